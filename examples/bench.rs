@@ -1,9 +1,8 @@
-//! Measures etcdtop and compares it with htop: `make bench`. Prints a Markdown table.
+//! Measures etcdtop and compares it with htop and btop: `make bench`. Prints a Markdown table.
 //!
 //! Everything is measured from outside: bytes that arrive at a pseudo terminal, CPU and memory from /proc, and calls of
 //! write(2) with strace if it is installed.
 
-use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use color_eyre::Result;
@@ -64,8 +63,22 @@ fn writes_per_frame(pid: u32) -> Option<f64> {
     (frames > 0).then(|| writes as f64 / frames as f64)
 }
 
-fn htop() -> Option<PathBuf> {
-    std::env::split_paths(&std::env::var_os("PATH")?).map(|p| p.join("htop")).find(|p| p.is_file())
+/// The time to the first frame in milliseconds: the median of several starts.
+fn first_frame(program: &str, args: &[&str], text: &str) -> Result<f64> {
+    let time = |_| Ok(Run::start(program, args)?.wait(text, Duration::from_secs(5))?.as_secs_f64() * 1e3);
+    Ok(quantile_of((0..11).map(time).collect::<Result<_>>()?, 0.5))
+}
+
+/// The first frame and the idle cost of another monitor. `None` if it is not installed.
+fn measure_peer(program: &str, args: &[&str], text: &str, seconds: u32) -> Result<Option<(f64, Idle)>> {
+    if Run::start(program, args).is_err() {
+        eprintln!("bench: {program} is not installed, so the table has no values for it");
+        return Ok(None);
+    }
+    let first = first_frame(program, args, text)?;
+    let run = Run::start(program, args)?;
+    std::thread::sleep(Duration::from_secs(5));
+    Ok(Some((first, idle(&run, seconds)?)))
 }
 
 fn main() -> Result<()> {
@@ -80,16 +93,7 @@ fn main() -> Result<()> {
     let seconds = std::env::var("BENCH_SECONDS").ok().and_then(|s| s.parse().ok()).unwrap_or(60);
     eprintln!("bench: etcd {}, {seconds} s of idling each", cluster.binaries().version);
 
-    // The time to the first frame, with an unreachable cluster.
-    let first = |program: &str, args: &[&str], text: &str| -> Result<f64> {
-        let mut times = Vec::new();
-        for _ in 0..11 {
-            let run = Run::start(program, args)?;
-            times.push(run.wait(text, Duration::from_secs(5))?.as_secs_f64() * 1e3);
-        }
-        Ok(quantile_of(times, 0.5))
-    };
-    let etcdtop_first = first(&etcdtop, &["--endpoints", "127.0.0.1:1"], "etcdtop")?;
+    let etcdtop_first = first_frame(&etcdtop, &["--endpoints", "127.0.0.1:1"], "etcdtop")?;
 
     let mut run = Run::start(&etcdtop, &["--endpoints", &endpoints])?;
     run.wait("HEALTHY", Duration::from_secs(10))?;
@@ -111,46 +115,42 @@ fn main() -> Result<()> {
     cluster.resume(1)?;
     drop(run);
 
-    let htop_values = if let Some(htop) = htop() {
-        let htop = htop.display().to_string();
-        let first = first(&htop, &["-d", "10"], "Tasks")?;
-        let run = Run::start(&htop, &["-d", "10"])?;
-        std::thread::sleep(Duration::from_secs(5));
-        Some((first, idle(&run, seconds)?))
-    } else {
-        eprintln!("bench: htop is not installed, so the table has no values for it");
-        None
+    let peers = [
+        measure_peer("htop", &["-d", "10"], "Tasks", seconds)?,
+        measure_peer("btop", &["--utf-force"], "cpu", seconds)?,
+    ];
+    let peer_values = |f: &dyn Fn(&(f64, Idle)) -> String| {
+        peers.each_ref().map(|peer| peer.as_ref().map_or_else(|| "-".into(), f)).join(" | ")
     };
-    let htop_value = |f: &dyn Fn(&(f64, Idle)) -> String| htop_values.as_ref().map_or_else(|| "-".into(), f);
-    println!("| what | htop, same run | etcdtop | budget |");
-    println!("|---|---|---|---|");
+    println!("| what | htop | btop (every 2 s) | etcdtop | budget |");
+    println!("|---|---|---|---|---|");
     println!(
         "| first frame, cluster unreachable | {} | {etcdtop_first:.0} ms | 15 ms |",
-        htop_value(&|t| format!("{:.0} ms", t.0))
+        peer_values(&|t| format!("{:.0} ms", t.0))
     );
     println!(
         "| bytes to the terminal a second, {COLUMNS}x{ROWS}, 3 idle members, 1 Hz | {} | {:.0} | 300 |",
-        htop_value(&|t| format!("{:.0}", t.1.bytes_per_second)),
+        peer_values(&|t| format!("{:.0}", t.1.bytes_per_second)),
         etcdtop_idle.bytes_per_second
     );
     println!(
         "| CPU, same, /metrics scraped | {} | {:.2}% | 0.3% |",
-        htop_value(&|t| format!("{:.2}%", t.1.cpu_percent)),
+        peer_values(&|t| format!("{:.2}%", t.1.cpu_percent)),
         etcdtop_idle.cpu_percent
     );
     println!(
         "| memory, same | {} | {:.1} MiB | 16 MiB |",
-        htop_value(&|t| format!("{:.1} MiB", t.1.memory)),
+        peer_values(&|t| format!("{:.1} MiB", t.1.memory)),
         etcdtop_idle.memory
     );
     println!(
-        "| key to repaint, a member stopped: p50, p99 | - | {:.1} ms, {:.1} ms | 5 ms |",
+        "| key to repaint, a member stopped: p50, p99 | - | - | {:.1} ms, {:.1} ms | 5 ms |",
         quantile_of(latencies.clone(), 0.5),
         quantile_of(latencies, 0.99)
     );
-    println!("| a suspended member is shown as hung | - | {hung_after:.1} s | 2.5 s |");
+    println!("| a suspended member is shown as hung | - | - | {hung_after:.1} s | 2.5 s |");
     println!(
-        "| write(2) calls a frame | - | {} | 1 |",
+        "| write(2) calls a frame | - | - | {} | 1 |",
         writes.map_or_else(|| "strace is not installed".into(), |w| format!("{w:.1}"))
     );
     Ok(())

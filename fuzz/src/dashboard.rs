@@ -59,8 +59,8 @@ impl Dashboard {
         update(&mut self.state, Message::Resize(size.0, size.1));
         update(&mut self.state, Message::Wheel(3));
         let area = Rect::new(0, 0, size.0, size.1);
-        let max_scroll = ui::draw(&self.state, area, &mut Buffer::empty(area));
-        self.state.clamp_scroll(max_scroll);
+        let layout = ui::draw(&self.state, area, &mut Buffer::empty(area));
+        self.state.set_frame(layout);
     }
 
     pub fn draw_all(&mut self) {

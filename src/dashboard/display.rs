@@ -5,11 +5,10 @@ use std::time::Duration;
 use color_eyre::Result;
 use tokio::time::Instant;
 
-use super::PrintLine;
 use super::state::operation_progress::operation_share;
 use super::state::{Message, State};
 use super::terminal::{Painter, Signals, TerminalGuard, TerminalInput, output, progress};
-use super::ui;
+use super::{PrintLine, ui};
 
 /// A user does not type more keys between two turns of the loop: more are a paste that the terminal did not mark.
 const MAX_TYPED_KEYS: usize = 3;
@@ -69,8 +68,8 @@ impl<'a> Display<'a> {
     pub(super) fn draw(&mut self, state: &mut State) -> Result<()> {
         let (width, height) = state.size;
         let mut frame = Painter::blank(width, height);
-        let max_scroll = ui::draw(state, frame.area, &mut frame);
-        state.clamp_scroll(max_scroll);
+        let layout = ui::draw(state, frame.area, &mut frame);
+        state.set_frame(layout);
         output::show(frame)?;
         progress::show(operation_share(state));
         self.drawn_at = Instant::now();

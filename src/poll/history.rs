@@ -8,6 +8,7 @@ use std::time::Duration;
 use jiff::{SignedDuration, Timestamp};
 
 use super::phases::PhaseHistory;
+pub use super::scrapes::COARSE_SPAN;
 use super::scrapes::{MIXIN_WINDOW, ScrapeHistory, ScrapeWindow, shift_time};
 use crate::model::metrics::LatencySummary;
 use crate::model::units::time_between;
@@ -34,7 +35,7 @@ pub struct MemberHistory {
 pub const FINE_SPAN: Duration = Duration::from_secs(15 * 60);
 /// Samples in the fine ring are at least this far apart.
 const FINE_STEP: Duration = Duration::from_millis(900);
-pub const COARSE_SPAN: Duration = Duration::from_secs(24 * 3600);
+
 /// An older sample does not count as current.
 const MAX_SAMPLE_AGE: Duration = Duration::from_secs(5);
 /// The window for leader changes, as in the etcd mixin.
@@ -49,6 +50,14 @@ impl MemberHistory {
 
     pub const fn coarse(&self) -> &VecDeque<Sample> {
         &self.coarse
+    }
+
+    /// The samples of both rings from a time on. One earlier sample of each ring says what the value was at that time.
+    pub fn since(&self, from: Timestamp) -> impl Iterator<Item = &Sample> {
+        let first = |ring: &VecDeque<Sample>| ring.partition_point(|s| s.at < from).saturating_sub(1);
+        let first_fine = self.fine.front().map(|s| s.at);
+        let coarse = self.coarse.range(first(&self.coarse)..).take_while(move |s| Some(s.at) < first_fine);
+        coarse.chain(self.fine.range(first(&self.fine)..))
     }
 
     fn push(&mut self, sample: Sample) {
@@ -141,7 +150,7 @@ impl ClusterHistory {
     #[must_use]
     pub fn before(&self, at: Timestamp, clock_ahead: SignedDuration) -> Self {
         let mut before = Self {
-            // They cover no more than 15 minutes.
+            // The recording of the last hour supplies them again.
             scrapes: BTreeMap::new(),
             ..self.clone()
         };

@@ -1,7 +1,6 @@
 //! The scrapes of one member over 15 minutes, with rates and quantiles over time windows, as Prometheus' `rate` and
 //! `histogram_quantile` compute them.
 
-use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,6 +12,8 @@ use crate::model::{MemberId, Revision};
 
 /// The longest window of the etcd mixin (failed proposals).
 pub const SCRAPES_SPAN: Duration = Duration::from_secs(15 * 60);
+/// How long values for charts are kept.
+pub const COARSE_SPAN: Duration = Duration::from_secs(24 * 3600);
 /// The window of the etcd mixin for latencies and requests.
 pub const MIXIN_WINDOW: Duration = Duration::from_secs(5 * 60);
 /// An older scrape does not count as current, unless the scrape interval is long.
@@ -41,7 +42,7 @@ pub struct LatencyPoint {
 #[derive(Clone, Debug, Default)]
 pub struct ScrapeHistory {
     kept: Vec<Scrape>,
-    points: VecDeque<LatencyPoint>,
+    points: Vec<LatencyPoint>,
     floor: Option<CompactRevisionState>,
 }
 
@@ -85,7 +86,7 @@ impl ScrapeHistory {
             Some(last) => {
                 let mut point = point(&last.sample, sample, at);
                 point.rtt.retain(|(peer, _)| serves(*peer));
-                self.points.push_back(point);
+                self.points.push(point);
             }
             None => {}
         }
@@ -95,7 +96,7 @@ impl ScrapeHistory {
             self.floor = Some(CompactRevisionState { revision, since: at, moved: self.floor.is_some() });
         }
         self.kept.push(Scrape { at, sample: Arc::clone(sample) });
-        self.points.retain(|p| time_between(p.at, at) <= SCRAPES_SPAN);
+        self.merge_old_points(at);
         self.kept.retain(|s| time_between(s.at, at) <= SCRAPES_SPAN);
         let mut i = 1;
         while i + 1 < self.kept.len() {
@@ -106,6 +107,23 @@ impl ScrapeHistory {
                 i += 1;
             }
         }
+    }
+
+    /// Keeps a day of points in little memory: the slowest values of each minute, and after two hours of every five minutes.
+    fn merge_old_points(&mut self, now: Timestamp) {
+        self.points.retain(|p| time_between(p.at, now) <= COARSE_SPAN);
+        self.points.dedup_by(|later, kept| {
+            let age = time_between(later.at, now);
+            let step = if age > Duration::from_secs(2 * 3_600) { 300 } else { 60 };
+            let is_merged = age > SCRAPES_SPAN && later.at.as_second() / step == kept.at.as_second() / step;
+            if is_merged {
+                (kept.fsync, kept.commit) = (kept.fsync.max(later.fsync), kept.commit.max(later.commit));
+                kept.rtt.append(&mut later.rtt);
+                kept.rtt.sort_by(|a, b| b.cmp(a));
+                kept.rtt.dedup_by_key(|(peer, _)| *peer);
+            }
+            is_merged
+        });
     }
 
     /// The host's clock was set. All scrapes move with it, so that their age stays right.
@@ -123,8 +141,9 @@ impl ScrapeHistory {
         let window = window.max(self.interval() * 5 / 2);
         let first = self.kept.iter().position(|s| s.at > now || time_between(s.at, now) < window)?;
         let scrapes = &self.kept[first..];
-        let stands = scrapes.last().is_some_and(|s| now.duration_since(s.at).unsigned_abs() < self.max_age());
-        (stands && scrapes.len() > 1).then_some(ScrapeWindow { scrapes })
+        let is_current =
+            scrapes.last().is_some_and(|s| now.duration_since(s.at).unsigned_abs() < self.max_age());
+        (is_current && scrapes.len() > 1).then_some(ScrapeWindow { scrapes })
     }
 
     /// The time between the last two scrapes. Zero with only one.
@@ -139,7 +158,7 @@ impl ScrapeHistory {
     }
 
     /// All points, the oldest first.
-    pub const fn points(&self) -> &VecDeque<LatencyPoint> {
+    pub fn points(&self) -> &[LatencyPoint] {
         &self.points
     }
 
@@ -187,10 +206,10 @@ impl<'a> ScrapeWindow<'a> {
 
     /// After a restart of the process, the counter starts at 0 again.
     pub fn increase(&self, counter: impl Fn(&MetricsSample) -> Option<u64>) -> Option<u64> {
-        let mut told = self.scrapes.iter().filter_map(|s| counter(&s.sample));
-        let mut last = told.next()?;
+        let mut values = self.scrapes.iter().filter_map(|s| counter(&s.sample));
+        let mut last = values.next()?;
         let mut grown = None;
-        for now in told {
+        for now in values {
             let more = now.checked_sub(last).unwrap_or(now);
             grown = Some(grown.unwrap_or(0_u64).saturating_add(more));
             last = now;
@@ -208,18 +227,18 @@ impl<'a> ScrapeWindow<'a> {
     /// The change of a gauge per second.
     #[allow(clippy::cast_precision_loss)] // rates for people
     pub fn slope(&self, gauge: impl Fn(&MetricsSample) -> Option<u64>) -> Option<f64> {
-        let mut told = self.scrapes.iter().filter_map(|s| Some((s.at, gauge(&s.sample)? as f64)));
-        let ((from, before), (to, now)) = (told.next()?, told.next_back()?);
+        let mut values = self.scrapes.iter().filter_map(|s| Some((s.at, gauge(&s.sample)? as f64)));
+        let ((from, before), (to, now)) = (values.next()?, values.next_back()?);
         let span = time_between(from, to).as_secs_f64();
         (span > 0.0).then(|| (now - before) / span)
     }
 
     /// `None` if nothing was observed.
     pub fn spread(&self, histogram: impl Fn(&MetricsSample) -> Option<&Histogram>) -> Option<LatencySummary> {
-        let mut told = self.scrapes.iter().filter_map(|s| histogram(&s.sample));
-        let mut last = told.next()?;
+        let mut values = self.scrapes.iter().filter_map(|s| histogram(&s.sample));
+        let mut last = values.next()?;
         let mut sum = Histogram::default();
-        for now in told {
+        for now in values {
             let more = now.since(last);
             if sum.buckets.is_empty() {
                 sum = more;
@@ -259,6 +278,13 @@ mod tests {
             scrapes.push(at(second), &sample, |_| true);
         }
         scrapes
+    }
+
+    #[test]
+    fn one_slow_fsync_stays_in_the_few_points_of_a_day() {
+        let s = scrapes((0..4_000_u64).map(|i| (i.cast_signed() * 20, fsyncs(i, u64::from(i >= 7)))));
+        assert!(s.points().len() < 420, "{}", s.points().len());
+        assert!(s.points()[0].fsync > Some(Duration::from_millis(500)));
     }
 
     #[test]

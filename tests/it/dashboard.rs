@@ -37,7 +37,9 @@ fn lab_shows_a_cluster_and_removes_it_on_quit() {
     // Keys still work while a member hangs.
     p.keys("4");
     p.wait("SINCE START");
-    p.keys("1");
+    // A click on the first tab.
+    p.keys("m\x1b[<0;5;39M\x1b[<0;5;39m");
+    p.wait("OF QUOTA");
     send(members[2], Signal::KILL);
     p.wait("QUORUM LOST 1/3");
     send(members[1], Signal::CONT);

@@ -210,7 +210,7 @@ impl ReplayPlayer {
         state.replay = new.replay.take();
         state.observe(new);
         // They belong to the other cluster.
-        state.selected = None;
+        state.lists.selected.clear();
         state.mark = None;
         (self.recording, self.thread, self.cursor) = (next.recording, next.thread, Cursor::default());
         self.moved_at = Instant::now();

@@ -7,10 +7,12 @@ use std::time::Duration;
 
 use jiff::tz::TimeZone;
 use jiff::{SignedDuration, Timestamp};
-use tui_input::Input;
 
 use super::bindings::Keymap;
+use super::evidence::Evidence;
 use super::fleet::{Fleet, FleetAccess};
+use super::frame::FrameLayout;
+use super::list::Lists;
 use super::message::{Effect, Screen};
 use super::overlay::Overlay;
 use super::replay::Replay;
@@ -20,24 +22,14 @@ use crate::diagnose::FlapFilter;
 use crate::model::coach::CoachView;
 use crate::model::event::EventKind;
 use crate::model::finding::FindingKey;
-use crate::model::fleet::ContextRow;
 use crate::model::hashes::HashCheck;
 use crate::model::revisions::RevisionRange;
 use crate::model::units::age;
-use crate::model::{ClusterView, Endpoint, Event, Finding, MemberId, Revision, Severity, Verdict};
+use crate::model::{ClusterView, Event, Finding, MemberId, Revision, Severity, Verdict};
 use crate::ops::Plan;
 use crate::ops::operation::Operation;
-use crate::ops::operation_history::OperationHistory;
-use crate::poll::history::ClusterHistory;
-use crate::snapshot::SavedSnapshot;
-
-/// Identifies a row across polls: by member id, or by endpoint until the id is known.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum RowKey {
-    Member(MemberId),
-    /// An endpoint without a response so far.
-    Endpoint(Endpoint),
-}
+use crate::ops::operation_history::{OperationHistory, PastOperation};
+use crate::poll::history::{COARSE_SPAN, ClusterHistory, FINE_SPAN};
 
 /// A message at the bottom that disappears by itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -136,6 +128,12 @@ impl OperationsState {
         self.operation.as_ref().filter(|o| o.is_running())
     }
 
+    /// Whether an operation of the journal still runs, here or in another etcdtop.
+    pub fn is_running(&self, past: &PastOperation) -> bool {
+        self.running().is_some_and(|o| o.plan.id == past.plan)
+            || self.history.running_elsewhere().is_some_and(|(p, _)| p.plan == past.plan)
+    }
+
     /// The operation that the header shows: the running one on every screen, and the last one until its result was read.
     pub fn on_screen(&self, screen: Screen) -> Option<&Operation> {
         let shows_result = matches!(screen, Screen::Overview | Screen::Operations) && !self.follow_up.is_read;
@@ -143,22 +141,8 @@ impl OperationsState {
     }
 }
 
-/// The filter of `/`.
-#[derive(Clone, Debug, Default)]
-pub struct Filter {
-    pub input: Input,
-    /// Whether keys go to the input line.
-    pub editing: bool,
-}
-
-/// The finding whose chart is on screen, and where the user came from.
-#[derive(Clone, Debug)]
-pub struct Evidence {
-    pub finding: FindingKey,
-    pub screen: Screen,
-    pub selected: Option<RowKey>,
-}
-
+/// The spans of the time axis, in the order of `z`.
+pub(super) const CHART_SPANS: [Duration; 3] = [FINE_SPAN, Duration::from_secs(2 * 3_600), COARSE_SPAN];
 const MESSAGE_TIME: Duration = Duration::from_secs(4);
 /// The poll intervals for `+` and `-`, in milliseconds.
 const INTERVALS: [u64; 8] = [250, 500, 1_000, 2_000, 5_000, 10_000, 30_000, 60_000];
@@ -190,13 +174,15 @@ pub struct State {
     pub history: ClusterHistory,
     pub timeline: VecDeque<Event>,
     pub screen: Screen,
-    pub selected: Option<RowKey>,
+    pub lists: Lists,
+    pub frame: FrameLayout,
+    /// The span of the time axis that the user chose with `z`.
+    pub(super) zoom: Option<Duration>,
     /// The round trips on screen, by member. Small changes are ignored, so that the cell is not redrawn every second.
     pub pings: BTreeMap<MemberId, Duration>,
     /// The first visible line of a screen that scrolls.
     pub scroll: u16,
-    /// The filter of member rows and timeline.
-    pub filter: Filter,
+
     /// The selected revision on the Internals screen. `None`: the current one, which moves.
     pub mark: Option<Revision>,
     pub coach: Option<Box<CoachView>>,
@@ -263,10 +249,12 @@ impl State {
             history: ClusterHistory::default(),
             timeline: VecDeque::new(),
             screen: Screen::Overview,
-            selected: None,
+            lists: Lists::default(),
+            frame: FrameLayout::default(),
+            zoom: None,
             pings: BTreeMap::new(),
             scroll: 0,
-            filter: Filter::default(),
+
             mark: None,
             coach: None,
             overlay: None,
@@ -352,7 +340,7 @@ impl State {
     }
 
     /// Whether the user has paused the display, or looks at an earlier time of a live cluster.
-    pub const fn frozen(&self) -> bool {
+    pub const fn is_paused(&self) -> bool {
         self.live.is_some()
     }
 
@@ -372,22 +360,6 @@ impl State {
         self.live_state().operations.running().filter(|_| !is_recording)
     }
 
-    /// Indices into `view.members` of the rows that match the filter. On the Timeline and Snapshots screens the
-    /// filter does not apply to members.
-    pub fn rows(&self) -> Vec<usize> {
-        let filters_members = !matches!(self.screen, Screen::Timeline | Screen::Snapshots);
-        let needle = if filters_members { self.filter.input.value().to_lowercase() } else { String::new() };
-        let matches = |i: &usize| {
-            let m = &self.view.members[*i];
-            let endpoint = m.endpoint.as_ref().map(ToString::to_string).unwrap_or_default();
-            needle.is_empty()
-                || [m.label().as_str(), endpoint.as_str(), m.role.as_str(), m.state.as_str()]
-                    .iter()
-                    .any(|text| text.to_lowercase().contains(&needle))
-        };
-        (0..self.view.members.len()).filter(matches).collect()
-    }
-
     /// The newest view, whatever is on screen.
     pub fn newest(&self) -> Arc<ClusterView> {
         Arc::clone(&self.live_state().view)
@@ -396,12 +368,6 @@ impl State {
     /// The number of events since the time on screen.
     pub fn new_event_count(&self) -> usize {
         self.live_state().timeline.iter().rev().take_while(|e| e.at > self.display_time).count()
-    }
-
-    /// The matching timeline events, newest first.
-    pub fn entries(&self) -> impl Iterator<Item = &Event> {
-        let needle = self.filter.input.value().to_lowercase();
-        self.timeline.iter().rev().filter(move |e| e.line.to_lowercase().contains(&needle))
     }
 
     /// `None` until a member has reported its revision.
@@ -415,44 +381,21 @@ impl State {
         })
     }
 
-    /// Limits the scroll position to `max_scroll` lines.
-    pub fn clamp_scroll(&mut self, max_scroll: u16) {
+    /// Until the user zooms, the Storage screen shows the whole history, because sizes change slowly.
+    pub fn chart_span(&self) -> Duration {
+        let wanted = if self.screen == Screen::Storage { self.history.span() } else { FINE_SPAN };
+        self.zoom.or(CHART_SPANS.into_iter().find(|span| wanted <= *span)).unwrap_or(COARSE_SPAN)
+    }
+
+    /// Also limits the scroll position, so that one step back always has an effect.
+    pub fn set_frame(&mut self, frame: FrameLayout) {
+        self.frame = frame;
         let scroll = match &mut self.overlay {
             Some(overlay) => overlay.scroll_mut(),
             None => Some(&mut self.scroll),
         };
         if let Some(scroll) = scroll {
-            *scroll = max_scroll.min(*scroll);
+            *scroll = self.frame.max_scroll.min(*scroll);
         }
-    }
-
-    /// The index of the selected row in `view.members`. The first row if none is selected or the member was removed.
-    pub fn selected_row(&self) -> Option<usize> {
-        let rows = self.rows();
-        let is_selected = |i: &&usize| {
-            let m = &self.view.members[**i];
-            match &self.selected {
-                Some(RowKey::Member(id)) => m.id == Some(*id),
-                Some(RowKey::Endpoint(endpoint)) => m.endpoint.as_ref() == Some(endpoint),
-                None => false,
-            }
-        };
-        rows.iter().find(is_selected).or(rows.first()).copied()
-    }
-    pub fn selected_context(&self) -> Option<&ContextRow> {
-        let fleet = self.fleet.as_ref()?;
-        let shown = fleet.visible_rows(self.filter.input.value());
-        fleet.selected(&shown).map(|i| shown[i])
-    }
-
-    /// The open snapshot, else the selected one, else the newest. The filter does not hide an open snapshot.
-    pub fn selected_snapshot(&self) -> Option<&SavedSnapshot> {
-        let folder = &self.snapshot_folder;
-        if let Some((open, _)) = &folder.opened {
-            return folder.saved().iter().find(|s| s.path == *open);
-        }
-        let rows = folder.rows(self.filter.input.value());
-        let selected = rows.iter().find(|s| Some(&s.path) == folder.selected.as_ref());
-        selected.or(rows.first()).copied()
     }
 }

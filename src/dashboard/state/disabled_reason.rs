@@ -1,10 +1,11 @@
 //! Why an action is not possible now. An action never disappears from the screen, but gives this reason.
 
 use super::dashboard_state::State;
+use super::evidence::evidence_of;
 use super::fleet::FleetAccess;
 use super::keymap::{Action, Group};
+use super::list::ListId;
 use super::message::{ActionId, Screen};
-use super::update::evidence::has_evidence;
 use crate::model::AlarmKind;
 use crate::model::coach::ScenarioState;
 
@@ -20,7 +21,6 @@ impl Action {
             return Some(reason);
         }
         match self.id {
-            ActionId::Open | ActionId::Copy if state.fleet.is_some() => None,
             ActionId::Faster | ActionId::Slower if state.replay.is_some() => None,
             ActionId::Verify if state.screen != Screen::Snapshots => {
                 Some("select a snapshot on the Snapshots screen first")
@@ -34,16 +34,27 @@ impl Action {
             ActionId::Prune if state.snapshot_folder.of_cluster(state.view.cluster_id).next().is_none() => {
                 Some("there is no snapshot of this cluster to remove")
             }
-            ActionId::Open | ActionId::Show(Screen::Member) if state.view.members.is_empty() => {
-                Some("no member yet")
+            ActionId::Open if state.screen == Screen::Operations => {
+                Some("the details of the selected operation are below the list")
             }
+            ActionId::Open | ActionId::Copy => {
+                state.list(state.screen.list()).rows.is_empty().then_some("nothing is selected")
+            }
+            ActionId::Show(Screen::Member) if state.view.members.is_empty() => Some("no member yet"),
             ActionId::Stop if state.running_now().is_none() => Some("no operation runs"),
             ActionId::Stop => None,
-            ActionId::Sort if state.fleet.is_none() => Some("only the list of all clusters can be sorted"),
-            ActionId::ShowChart if !has_evidence(state) => Some("there is no finding"),
+            ActionId::Sort if state.screen.sort_columns().is_empty() => {
+                Some("this screen has no table to sort")
+            }
+            ActionId::Zoom if state.screen.list() != ListId::Members || state.screen == Screen::Internals => {
+                Some("this screen has no time axis")
+            }
+            ActionId::ShowChart if state.live_state().findings.iter().all(|f| evidence_of(f).is_none()) => {
+                Some("there is no finding")
+            }
             _ if self.group == Group::Lab => lab_reason(state, self.id),
             _ if self.group == Group::Change => change_reason(state, self.id),
-            ActionId::Copy if state.selected_row().is_none() => Some("nothing is selected"),
+
             ActionId::Faster if state.next_interval(true).is_none() => {
                 Some("250 ms is the shortest interval")
             }
@@ -88,7 +99,7 @@ fn fleet_reason(state: &State, id: ActionId) -> Option<&'static str> {
     if state.fleet.is_some() {
         return match id {
             Show(Screen::Fleet) => Some("these are all contexts: enter opens one"),
-            Open | Copy if state.selected_context().is_none() => Some("nothing is selected"),
+
             Up | Down | PageUp | PageDown | First | Last | Open | Back | Filter | Palette | Help
             | Explain | PollNow | Slower | Faster | Copy | Mouse | Sort | Theme | Redraw | Suspend | Quit => {
                 None

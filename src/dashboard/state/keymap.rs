@@ -15,29 +15,22 @@ pub struct Action {
     pub group: Group,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::Display)]
 pub enum Group {
-    Views,
+    #[strum(to_string = "SCREENS")]
+    Screens,
+    #[strum(to_string = "SELECT AND SCROLL")]
     Move,
+    #[strum(to_string = "CHANGE THE CLUSTER (each opens a plan first)")]
     Change,
-    Look,
+    #[strum(to_string = "DISPLAY")]
+    Display,
+    #[strum(to_string = "LAB SCENARIO")]
     Lab,
+    #[strum(to_string = "PROGRAM")]
     Program,
+    #[strum(to_string = "EARLIER TIMES")]
     Replay,
-}
-
-impl Group {
-    pub const fn title(self) -> &'static str {
-        match self {
-            Self::Views => "SCREENS",
-            Self::Move => "SELECT AND SCROLL",
-            Self::Change => "CHANGE THE CLUSTER (each opens a plan first)",
-            Self::Look => "DISPLAY",
-            Self::Lab => "LAB SCENARIO",
-            Self::Program => "PROGRAM",
-            Self::Replay => "EARLIER TIMES",
-        }
-    }
 }
 
 macro_rules! action {
@@ -57,26 +50,26 @@ macro_rules! action {
 
 /// In the order of help and footer.
 pub static ACTIONS: &[Action] = &[
-    action!(Help, "help", ["?", "f1"], Look, "every key", "help"),
-    action!(Show(Fleet), "fleet", ["0"], Views, "all contexts, worst first"),
-    action!(Show(Overview), "overview", ["1"], Views, "all members, findings, storage"),
-    action!(Show(Member), "member", ["2"], Views, "details of the selected member"),
-    action!(Show(Storage), "storage", ["3"], Views, "sizes, quota, growth, revisions"),
-    action!(Show(Raft), "raft", ["4"], Views, "term, index, lag, round trips"),
-    action!(Show(Operations), "operations", ["5"], Views, "running and past operations", "all steps"),
-    action!(Show(Snapshots), "snapshots", ["6"], Views, "the snapshot folder and its contents"),
-    action!(Show(Timeline), "timeline", ["7"], Views, "events since the start"),
-    action!(Show(Latency), "latency", ["8"], Views, "fsync, commit, round trips, requests"),
-    action!(Show(Internals), "internals", ["9"], Views, "revisions, pages and log of etcd"),
-    action!(NextScreen, "next_screen", ["tab", "right", "l"], Views, "the next screen", "next screen"),
-    action!(PreviousScreen, "previous_screen", ["shift-tab", "left", "h"], Views, "the previous screen"),
+    action!(Help, "help", ["?", "f1"], Display, "every key", "help"),
+    action!(Show(Fleet), "fleet", ["0"], Screens, "all contexts, worst first"),
+    action!(Show(Overview), "overview", ["1"], Screens, "all members, findings, storage"),
+    action!(Show(Member), "member", ["2"], Screens, "details of the selected member"),
+    action!(Show(Storage), "storage", ["3"], Screens, "sizes, quota, growth, revisions"),
+    action!(Show(Raft), "raft", ["4"], Screens, "term, index, lag, round trips"),
+    action!(Show(Operations), "operations", ["5"], Screens, "running and past operations", "all steps"),
+    action!(Show(Snapshots), "snapshots", ["6"], Screens, "the snapshot folder and its contents"),
+    action!(Show(Timeline), "timeline", ["7"], Screens, "events since the start"),
+    action!(Show(Latency), "latency", ["8"], Screens, "fsync, commit, round trips, requests"),
+    action!(Show(Internals), "internals", ["9"], Screens, "revisions, pages and log of etcd"),
+    action!(NextScreen, "next_screen", ["tab", "right", "l"], Screens, "the next screen", "next screen"),
+    action!(PreviousScreen, "previous_screen", ["shift-tab", "left", "h"], Screens, "the previous screen"),
     action!(Up, "up", ["up", "k"], Move, "one row up"),
     action!(Down, "down", ["down", "j"], Move, "one row down"),
     action!(PageUp, "page_up", ["pgup", "ctrl-b"], Move, "a page up"),
     action!(PageDown, "page_down", ["pgdn", "ctrl-f"], Move, "a page down"),
     action!(First, "first", ["home", "g"], Move, "the first row"),
     action!(Last, "last", ["end", "G"], Move, "the last row"),
-    action!(NextMember, "next_member", ["n"], Move, "the next member, on every screen"),
+    action!(NextMember, "next_member", ["n"], Move, "the next member, on every screen", "next member"),
     action!(PreviousMember, "previous_member", ["N"], Move, "the previous member"),
     action!(Open, "open", ["enter"], Move, "open the selected row", "open"),
     action!(Back, "back", ["esc"], Move, "close, clear filter, overview, fleet"),
@@ -94,37 +87,38 @@ pub static ACTIONS: &[Action] = &[
     action!(Disarm, "alarms", ["a"], Change, "disarm alarms", "alarms"),
     action!(MoveLeader, "move_leader", ["L"], Change, "make the selected member the leader", "move leader"),
     action!(Recover, "recover", ["R"], Change, "recover from NOSPACE with one plan", "recover"),
-    action!(Resume, "resume", ["o"], Change, "resume the interrupted operation"),
+    action!(Resume, "resume", ["o"], Change, "resume the interrupted operation", "resume"),
     action!(Stop, "stop", ["x"], Change, "stop after the current step", "stop"),
-    action!(HashCheck, "hash_check", ["H"], Change, "hash check: compare all members"),
-    action!(Verify, "verify", ["v"], Look, "verify every byte of the snapshot"),
-    action!(Prune, "prune", ["P"], Program, "remove old snapshots, after a plan"),
-    action!(Filter, "filter", ["/"], Look, "show only rows with this text", "filter"),
-    action!(Sort, "sort", ["S"], Look, "sort the clusters: worst, name, quota, db size", "sort"),
-    action!(Explain, "explain", ["e"], Look, "explain the values on this screen", "explain"),
-    action!(Freeze, "freeze", ["p"], Look, "pause the display; polling continues", "pause"),
+    action!(HashCheck, "hash_check", ["H"], Change, "hash check: compare all members", "hash check"),
+    action!(Verify, "verify", ["v"], Display, "verify every byte of the snapshot", "verify"),
+    action!(Prune, "prune", ["P"], Program, "remove old snapshots, after a plan", "prune"),
+    action!(Filter, "filter", ["/"], Display, "show rows with a text; !text hides them", "filter"),
+    action!(Sort, "sort", ["S"], Display, "sort by the next column", "sort"),
+    action!(Zoom, "zoom", ["z"], Display, "time axis: 15 min, 2 h, 24 h", "zoom"),
+    action!(Explain, "explain", ["e"], Display, "explain the values on this screen", "explain"),
+    action!(Freeze, "freeze", ["p"], Display, "pause the display; polling continues", "pause"),
     action!(
         ShowChart,
         "show_chart",
         ["f"],
-        Look,
+        Display,
         "show the chart of the worst finding, when it began; again: of the next one",
         "show the chart"
     ),
-    action!(PollNow, "poll_now", ["r"], Look, "poll now"),
-    action!(Faster, "faster", ["+", "="], Look, "poll more often; in a replay: faster"),
-    action!(Slower, "slower", ["-"], Look, "poll less often; in a replay: slower"),
-    action!(Copy, "copy", ["y"], Look, "copy the row (OSC 52: works over SSH)", "copy"),
+    action!(PollNow, "poll_now", ["r"], Display, "poll now"),
+    action!(Faster, "faster", ["+", "="], Display, "poll more often; in a replay: faster"),
+    action!(Slower, "slower", ["-"], Display, "poll less often; in a replay: slower"),
+    action!(Copy, "copy", ["y"], Display, "copy the row (OSC 52: works over SSH)", "copy"),
     action!(Hint, "hint", ["i"], Lab, "show a hint; it costs points"),
     action!(LabMenu, "lab_menu", ["A"], Lab, "actions on the lab: hosts, etcdctl"),
     action!(Coach, "coach", ["C"], Lab, "all texts of the coach"),
-    action!(Record, "record", ["w"], Look, "start or stop a recording"),
+    action!(Record, "record", ["w"], Display, "start or stop a recording"),
     action!(Palette, "palette", [":"], Program, "run a command, open a screen or member", "commands"),
     action!(Theme, "theme", ["t"], Program, "the next theme"),
     action!(Mouse, "mouse", ["m"], Program, "mouse on or off (off: select text)"),
     action!(Redraw, "redraw", ["ctrl-l"], Program, "redraw the screen"),
     action!(Suspend, "suspend", ["ctrl-z"], Program, "suspend: back to the shell until fg"),
-    action!(Quit, "quit", ["q", "ctrl-c"], Program, "leave", "quit"),
+    action!(Quit, "quit", ["q", "ctrl-c"], Program, "quit", "quit"),
     action!(
         PlayPause,
         "play",
@@ -134,9 +128,9 @@ pub static ACTIONS: &[Action] = &[
         "play"
     ),
     action!(PreviousEvent, "previous_event", ["["], Replay, "the previous event", "previous event"),
-    action!(NextEvent, "next_event", ["]"], Replay, "the next event, or the end", "next"),
+    action!(NextEvent, "next_event", ["]"], Replay, "the next event, or the end", "next event"),
     action!(Back10s, "back_10s", [","], Replay, "10 s back", "look back"),
-    action!(Forward10s, "forward_10s", ["."], Replay, "10 s forward", "on"),
+    action!(Forward10s, "forward_10s", ["."], Replay, "10 s forward", "forward"),
     action!(Back1min, "back_1min", ["<"], Replay, "1 min back"),
     action!(Forward1min, "forward_1min", [">"], Replay, "1 min forward"),
     action!(GoToTime, "go_to_time", ["T"], Replay, "to a time: 14:02:30, +5m, -30s, 50%", "time"),

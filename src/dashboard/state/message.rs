@@ -57,6 +57,7 @@ pub enum ActionId {
     Back,
     Filter,
     Sort,
+    Zoom,
     Palette,
     Help,
     Explain,
@@ -104,6 +105,8 @@ pub enum Message {
     Paste(String),
     /// Rows down (negative: up).
     Wheel(i16),
+    /// The left button was pressed in this column and row.
+    Click(u16, u16),
     Resize(u16, u16),
     Tick(Timestamp),
     /// The clock of this host was set ahead (negative: back).

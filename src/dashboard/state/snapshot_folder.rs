@@ -25,7 +25,7 @@ pub struct SnapshotFolder {
     pub listing: Option<Result<FolderListing, String>>,
     /// The free space, or why nothing can be saved.
     pub free_space: Option<Result<FolderSpace, String>>,
-    pub selected: Option<PathBuf>,
+
     /// The open snapshot and its contents. `None` while they are read.
     pub opened: Option<(PathBuf, Option<ContentsResult>)>,
     /// The snapshot that is being verified, and since when.
@@ -76,14 +76,6 @@ impl SnapshotFolder {
             id.is_some() && s.metadata.as_ref().is_some_and(|metadata| metadata.cluster_id == id)
         };
         self.saved().iter().filter(has_id)
-    }
-
-    pub fn rows(&self, filter: &str) -> Vec<&SavedSnapshot> {
-        let needle = filter.to_lowercase();
-        let matches = |s: &&SavedSnapshot| {
-            needle.is_empty() || s.path.to_string_lossy().to_lowercase().contains(&needle)
-        };
-        self.saved().iter().filter(matches).collect()
     }
 }
 

@@ -1,10 +1,12 @@
 //! Changes the state: `update(&mut State, Message) -> Vec<Effect>`. No other function does.
 
 pub mod coach;
-pub(super) mod evidence;
+mod evidence;
 mod fleet;
 mod follow_up;
 mod interrupted;
+mod list;
+mod mouse;
 mod operation;
 mod overlay;
 mod recording;
@@ -17,15 +19,17 @@ use std::time::Duration;
 use jiff::Timestamp;
 use tui_input::Input;
 
-use super::dashboard_state::{Filter, RowKey, State};
+use super::dashboard_state::{CHART_SPANS, State};
+use super::dialog::next_field;
 use super::fleet::FleetAccess;
+use super::frame::FrameLayout;
 use super::key::{Key, KeyCode};
 use super::keymap::action;
+use super::list::ListId;
 use super::message::{ActionId, Effect, LabRequest, Message, SCREENS, Screen, SnapshotTask};
 use super::overlay::Overlay;
 use crate::config::ThemeName;
 use crate::model::Revision;
-use crate::model::text::shell_quoted;
 use crate::recording::RecordingEntry;
 
 /// Returns what the event loop must do.
@@ -34,6 +38,7 @@ pub fn update(state: &mut State, msg: Message) -> Vec<Effect> {
         Message::Key(key) => on_key(state, key),
         Message::Paste(text) => overlay::on_paste(state, &text),
         Message::Wheel(rows) => move_by(state, rows),
+        Message::Click(x, y) => mouse::on_click(state, x, y),
         Message::Resize(width, height) => state.size = (width, height),
         Message::Replay(event) => replay::on_event(state, event),
         msg => {
@@ -51,11 +56,7 @@ fn on_change(state: &mut State, msg: Message) {
         Message::Inspected(path, found) => snapshot_folder::on_contents(state, &path, found),
         Message::Removed(count, failed) => snapshot_folder::on_removal(state, count, &failed),
         Message::Recording(event) => recording::on_event(state, event),
-        Message::Fleet(rows) => {
-            if let Some(fleet) = &mut state.fleet {
-                fleet.apply_rows(rows);
-            }
-        }
+        Message::Fleet(rows) => fleet::on_rows(state, rows),
         Message::ClockSet(by) => view::on_clock_set(state, by),
         Message::Tick(now) => {
             // A replay uses the time of the recording.
@@ -67,6 +68,7 @@ fn on_change(state: &mut State, msg: Message) {
         Message::Key(_)
         | Message::Paste(_)
         | Message::Wheel(_)
+        | Message::Click(..)
         | Message::Resize(..)
         | Message::Replay(_) => {}
     }
@@ -100,7 +102,7 @@ fn on_entry(state: &mut State, entry: RecordingEntry) {
 /// The next time at which the screen changes without a message. `None` if it does not.
 pub fn next_deadline(state: &State) -> Option<Timestamp> {
     let toast = state.toast.as_ref().map(|t| t.until);
-    if state.replay.is_some() || state.frozen() {
+    if state.replay.is_some() || state.is_paused() {
         return toast;
     }
     if state.fleet.is_some() {
@@ -136,15 +138,15 @@ fn on_key(state: &mut State, key: Key) {
         }
     } else if state.overlay.is_some() {
         overlay::on_key(state, key);
-    } else if !state.filter.editing {
+    } else if !state.lists.is_editing {
         if let Some(id) = action {
             perform(state, id);
         }
     } else {
         match key.code {
-            KeyCode::Esc => state.filter = Filter::default(),
-            KeyCode::Enter => state.filter.editing = false,
-            _ => key.edit(&mut state.filter.input),
+            KeyCode::Esc => list::clear_filter(state),
+            KeyCode::Enter => state.lists.is_editing = false,
+            _ => key.edit(state.lists.filters.entry(state.screen.list()).or_default()),
         }
     }
 }
@@ -168,44 +170,31 @@ fn perform(state: &mut State, id: ActionId) {
     match id {
         ActionId::Show(Screen::Fleet) => state.effects.push(Effect::Fleet),
         ActionId::Show(screen) => show(state, screen),
-        ActionId::NextScreen => show_next(state, 1),
-        ActionId::PreviousScreen => show_next(state, SCREENS.len() - 1),
+        ActionId::NextScreen => show(state, next_field(&SCREENS, state.screen, 1)),
+        ActionId::PreviousScreen => show(state, next_field(&SCREENS, state.screen, -1)),
         ActionId::Up => move_by(state, -1),
         ActionId::Down => move_by(state, 1),
         ActionId::PageUp => move_by(state, -10),
         ActionId::PageDown => move_by(state, 10),
         ActionId::First => move_by(state, i16::MIN),
         ActionId::Last => move_by(state, i16::MAX),
-        ActionId::NextMember => select_by(state, 1),
-        ActionId::PreviousMember => select_by(state, -1),
-        ActionId::Open if state.fleet.is_some() => fleet::open(state),
-        ActionId::Open if state.screen == Screen::Snapshots => snapshot_folder::open(state),
-        ActionId::Open => show(state, Screen::Member),
+        ActionId::NextMember => next_member(state, 1),
+        ActionId::PreviousMember => next_member(state, -1),
+        ActionId::Open => open(state),
         ActionId::Verify => snapshot_folder::verify(state),
         ActionId::Prune => snapshot_folder::prune(state),
         ActionId::Back if snapshot_folder::close(state) => state.scroll = 0,
         ActionId::Back if evidence::close(state) => {}
-        ActionId::Back => {
-            let has_result = state.operations.on_screen(state.screen).is_some_and(|o| !o.is_running());
-            if state.screen == Screen::Overview && has_result {
-                // The user has read the result. Screen 5 still shows it.
-                state.operations.follow_up.is_read = true;
-            } else if !state.filter.input.value().is_empty() {
-                state.filter = Filter::default();
-            } else if state.screen == Screen::Overview && state.fleet_access == FleetAccess::OpenedFromFleet {
-                perform(state, ActionId::Show(Screen::Fleet));
-            } else if state.fleet.is_none() {
-                show(state, Screen::Overview);
-            }
-        }
-        ActionId::Filter => state.filter.editing = true,
-        ActionId::Sort => fleet::sort(state),
+        ActionId::Back => back(state),
+        ActionId::Filter => state.lists.is_editing = true,
+        ActionId::Sort => list::sort_by_next_column(state),
+        ActionId::Zoom => state.zoom = Some(next_field(&CHART_SPANS, state.chart_span(), 1)),
         ActionId::Palette => {
             state.overlay = Some(Overlay::Palette { input: Input::default(), chosen: 0 });
         }
         ActionId::Help => state.overlay = Some(Overlay::Help { scroll: 0 }),
         ActionId::Explain => overlay::explain(state),
-        ActionId::Freeze if state.frozen() => replay::back_to_live(state),
+        ActionId::Freeze if state.is_paused() => replay::back_to_live(state),
         ActionId::Freeze => replay::pause(state),
         ActionId::ShowChart => evidence::show(state),
         ActionId::PollNow => {
@@ -226,10 +215,10 @@ fn perform(state: &mut State, id: ActionId) {
         ActionId::Faster | ActionId::Slower if state.replay.is_some() => replay::perform(state, id),
         ActionId::Record => state.effects.push(Effect::Record),
         ActionId::Faster | ActionId::Slower => set_interval(state, id == ActionId::Faster),
-        ActionId::Copy => copy(state),
+        ActionId::Copy => list::copy(state),
         ActionId::Mouse => {
             state.mouse = !state.mouse;
-            let on = "mouse on: the wheel scrolls; hold shift to select text";
+            let on = "mouse on: click rows, headings and charts; hold shift to select text";
             state.show_message(if state.mouse { on } else { "mouse off: text can be selected" }, false);
             state.effects.push(Effect::SetMouse(state.mouse));
         }
@@ -256,15 +245,8 @@ fn perform(state: &mut State, id: ActionId) {
 fn show(state: &mut State, screen: Screen) {
     if state.screen != screen {
         state.scroll = 0;
-        // A filter for events does not fit members or files, and the reverse.
-        let about = |s: Screen| match s {
-            Screen::Timeline => 1,
-            Screen::Snapshots => 2,
-            _ => 0,
-        };
-        if about(state.screen) != about(screen) {
-            state.filter = Filter::default();
-        }
+        // The next click must not reach the rows of the previous screen.
+        state.frame = FrameLayout::default();
     }
     state.screen = screen;
     // Another program may have saved or removed a snapshot.
@@ -273,9 +255,44 @@ fn show(state: &mut State, screen: Screen) {
     }
 }
 
-fn show_next(state: &mut State, by: usize) {
-    let at = SCREENS.iter().position(|s| *s == state.screen).unwrap_or_default();
-    show(state, SCREENS[(at + by) % SCREENS.len()]);
+fn open(state: &mut State) {
+    match state.screen.list() {
+        ListId::Members => show(state, Screen::Member),
+        ListId::Snapshots => snapshot_folder::open(state),
+        ListId::Contexts => fleet::open(state),
+        ListId::Events => {
+            if state
+                .events()
+                .selected()
+                .map(|e| e.at)
+                .is_some_and(|at| replay::show_time_or_explain(state, at))
+            {
+                show(state, Screen::Overview);
+            }
+        }
+        ListId::Operations => {}
+    }
+}
+
+fn back(state: &mut State) {
+    let has_result = state.operations.on_screen(state.screen).is_some_and(|o| !o.is_running());
+    if state.screen == Screen::Overview && has_result {
+        // The user has read the result. Screen 5 still shows it.
+        state.operations.follow_up.is_read = true;
+    } else if !state.filter().is_empty() {
+        list::clear_filter(state);
+    } else if state.screen == Screen::Overview && state.fleet_access == FleetAccess::OpenedFromFleet {
+        perform(state, ActionId::Show(Screen::Fleet));
+    } else if state.fleet.is_none() {
+        show(state, Screen::Overview);
+    }
+}
+
+/// The first member follows after the last one.
+fn next_member(state: &mut State, by: i16) {
+    if !list::select_by(state, ListId::Members, by) {
+        list::select_by(state, ListId::Members, -by * i16::MAX);
+    }
 }
 
 /// Moves the selection, or scrolls a screen without member rows.
@@ -286,16 +303,14 @@ fn move_by(state: &mut State, rows: i16) {
         }
         return;
     }
+    // `State::set_frame` limits it to the length of the page.
+    let scrolled = state.scroll.saturating_add_signed(rows);
     match state.screen {
-        _ if state.fleet.is_some() => fleet::move_by(state, rows),
-        Screen::Snapshots => snapshot_folder::move_by(state, rows),
         Screen::Internals => move_mark(state, rows),
-        // The event loop limits it to the length of the text.
-        Screen::Timeline | Screen::Member | Screen::Operations | Screen::Latency => {
-            state.scroll = state.scroll.saturating_add_signed(rows);
-        }
+        Screen::Member | Screen::Latency => state.scroll = scrolled,
+        Screen::Snapshots if state.snapshot_folder.opened.is_some() => state.scroll = scrolled,
         Screen::Storage | Screen::Raft => select_or_scroll(state, rows),
-        _ => select_by(state, rows),
+        screen => _ = list::select_by(state, screen.list(), rows),
     }
 }
 
@@ -307,9 +322,7 @@ fn select_or_scroll(state: &mut State, rows: i16) {
             return;
         }
     }
-    let before = state.selected_row();
-    select_by(state, rows);
-    if rows > 0 && state.selected_row() == before {
+    if !list::select_by(state, ListId::Members, rows) && rows > 0 {
         state.scroll = state.scroll.saturating_add_signed(rows);
     }
 }
@@ -327,56 +340,11 @@ fn move_mark(state: &mut State, rows: i16) {
     state.mark = (to != line.current_revision).then_some(to);
 }
 
-fn select_by(state: &mut State, rows: i16) {
-    let visible = state.rows();
-    let Some(current) = state.selected_row() else { return };
-    let at = visible.iter().position(|i| *i == current).unwrap_or_default();
-    let to = at.saturating_add_signed(rows.into()).min(visible.len().saturating_sub(1));
-    select(state, visible[to]);
-}
-
-/// `index`: of a member of the view.
-fn select(state: &mut State, index: usize) {
-    let m = &state.view.members[index];
-    state.selected = match (m.id, &m.endpoint) {
-        (Some(id), _) => Some(RowKey::Member(id)),
-        (None, Some(endpoint)) => Some(RowKey::Endpoint(endpoint.clone())),
-        (None, None) => None,
-    };
-}
-
 fn set_interval(state: &mut State, is_faster: bool) {
     let Some(next) = state.next_interval(is_faster) else { return };
     state.interval = next;
     state.show_message(format!("polling every {}", state.format_interval()), false);
     state.effects.push(Effect::SetInterval(next));
-}
-
-fn copy(state: &mut State) {
-    let text = match state.screen {
-        _ if state.fleet.is_some() => {
-            state.selected_context().map(|row| join_words(&[&row.context, row.headline(), row.reason()]))
-        }
-        Screen::Timeline => {
-            let event = state.entries().nth(state.scroll.into());
-            event.map(|e| format!("{} {}", e.at.strftime("%Y-%m-%dT%H:%M:%SZ"), e.line))
-        }
-        // The user will paste it after a command.
-        Screen::Snapshots => state.selected_snapshot().map(|s| shell_quoted(&s.path.display().to_string())),
-        _ => state.selected_row().map(|row| {
-            let m = &state.view.members[row];
-            let id = m.id.map(|id| id.to_string()).unwrap_or_default();
-            let endpoint = m.endpoint.as_ref().map(ToString::to_string).unwrap_or_default();
-            join_words(&[&m.name.to_string(), &id, &endpoint])
-        }),
-    };
-    let Some(text) = text else { return state.show_message("nothing is selected", true) };
-    state.show_message(format!("copied if the terminal allows it: {text}"), false);
-    state.effects.push(Effect::Copy(text));
-}
-
-fn join_words(words: &[&str]) -> String {
-    words.iter().filter(|w| !w.is_empty()).copied().collect::<Vec<_>>().join(" ")
 }
 
 fn next_theme(state: &mut State) {

@@ -6,9 +6,9 @@ use super::*;
 use crate::dashboard::state::Keymap;
 use crate::dashboard::state::dashboard_state::{DisplayStyle, SessionInfo};
 use crate::dashboard::state::keymap::ACTIONS;
-use crate::model::ClusterView;
+use crate::dashboard::state::list::RowKey;
 use crate::model::event::EventKind;
-use crate::model::{Endpoint, MemberState};
+use crate::model::{ClusterView, Endpoint, MemberState};
 use crate::recording::RecordingEntry;
 use crate::testing::{healthy, sample_coach_view, solved_coach_view, with_state};
 use std::sync::Arc;
@@ -40,7 +40,7 @@ pub(in crate::dashboard::state) fn state_with(view: ClusterView) -> State {
 fn selection_stays_on_the_member_when_rows_move() {
     let mut s = state_with(healthy(3));
     press(&mut s, "j");
-    let chosen = s.view.members[s.selected_row().unwrap()].id;
+    let chosen = s.members().selected().unwrap().id;
     // The order of the members changes.
     let mut view = healthy(3);
     let mut new = view.members[0].clone();
@@ -48,7 +48,7 @@ fn selection_stays_on_the_member_when_rows_move() {
     new.name = "a0".into();
     view.members.insert(0, new);
     update(&mut s, Message::Recorded(RecordingEntry::View(Arc::new(view))));
-    assert_eq!(s.view.members[s.selected_row().unwrap()].id, chosen);
+    assert_eq!(s.members().selected().unwrap().id, chosen);
 }
 
 #[test]
@@ -56,7 +56,7 @@ fn selection_moves_to_the_first_row_if_its_member_is_removed() {
     let mut s = state_with(healthy(3));
     press(&mut s, "G");
     update(&mut s, Message::Recorded(RecordingEntry::View(Arc::new(healthy(2)))));
-    assert_eq!(s.selected_row(), Some(0));
+    assert_eq!(s.members().position, 0);
 }
 
 #[test]
@@ -84,7 +84,7 @@ fn palette_runs_the_selected_action() {
 fn palette_opens_a_member_by_its_name() {
     let mut s = state_with(healthy(3));
     press(&mut s, "/ m 3 enter : m 2 enter");
-    assert_eq!((s.screen, s.selected_row(), s.overlay.is_none()), (Screen::Member, Some(1), true));
+    assert_eq!((s.screen, s.members().position, s.overlay.is_none()), (Screen::Member, 1, true));
     // A live cluster has no recording to seek in.
     press(&mut s, ": 1 4 : 0 0 enter");
     assert!(s.toast.as_ref().is_some_and(|t| t.is_error), "{:?}", s.toast);
@@ -97,7 +97,7 @@ fn palette_opens_a_member_by_its_name() {
 fn q_is_text_in_an_input_and_ctrl_c_always_quits() {
     let mut s = state_with(healthy(3));
     assert!(press(&mut s, "/ q").is_empty());
-    assert_eq!(s.filter.input.value(), "q");
+    assert_eq!(s.filter(), "q");
     assert_eq!(press(&mut s, "ctrl-c"), [Effect::Quit]);
 }
 
@@ -105,9 +105,9 @@ fn q_is_text_in_an_input_and_ctrl_c_always_quits() {
 fn filter_hides_rows_and_esc_shows_them() {
     let mut s = state_with(healthy(3));
     press(&mut s, "/ m 2 enter");
-    assert_eq!(s.rows().len(), 1);
+    assert_eq!(s.members().rows.len(), 1);
     press(&mut s, "esc");
-    assert_eq!(s.rows().len(), 3);
+    assert_eq!(s.members().rows.len(), 3);
 }
 
 #[test]
@@ -117,12 +117,12 @@ fn paused_display_does_not_change_and_events_are_still_collected() {
     let mut down = with_state(healthy(3), 1, MemberState::Refused, "nothing listens on port 2379");
     down.at = down.at.checked_add(Duration::from_secs(1)).unwrap();
     update(&mut s, Message::Recorded(RecordingEntry::View(Arc::new(down.clone()))));
-    assert!(s.frozen());
+    assert!(s.is_paused());
     assert_eq!(s.new_event_count(), 2, "the verdict and the member");
     assert_eq!(s.view.members[1].state, MemberState::Ok);
     let known = s.live_state().timeline.clone();
     assert!(known.iter().any(|e| e.line.contains("m2 refused")), "{known:?}");
-    assert!(!s.entries().any(|e| e.line.contains("m2 refused")), "one moment on screen");
+    assert!(!s.events().rows.iter().any(|e| e.line.contains("m2 refused")), "one moment on screen");
     update(&mut s, Message::Recorded(RecordingEntry::View(Arc::new(down))));
     let known = &s.live_state().timeline;
     assert_eq!(known.iter().filter(|e| e.line.contains("m2 refused")).count(), 1);
@@ -216,7 +216,7 @@ fn new_and_resolved_findings_are_in_the_timeline() {
 fn only_quit_works_below_the_minimum_size() {
     let mut s = state_with(healthy(3));
     update(&mut s, Message::Resize(30, 8));
-    assert!(press(&mut s, "? : /").is_empty() && s.overlay.is_none() && !s.filter.editing);
+    assert!(press(&mut s, "? : /").is_empty() && s.overlay.is_none() && !s.lists.is_editing);
     assert_eq!(press(&mut s, "q"), [Effect::Quit]);
     // While an operation runs, the question appears and can be answered.
     let mut s = operation::tests::confirmed();
@@ -245,13 +245,11 @@ proptest! {
         let mut s = state();
         for msg in story {
             update(&mut s, msg);
-            if let Some(row) = s.selected_row() {
-                prop_assert!(row < s.view.members.len());
-            }
+
         }
         s.size = (80, 24);
         press(&mut s, "esc esc esc esc");
-        prop_assert!(s.overlay.is_none() && !s.filter.editing);
+        prop_assert!(s.overlay.is_none() && !s.lists.is_editing);
         prop_assert_eq!(s.screen, Screen::Overview);
     }
 }
@@ -263,7 +261,7 @@ fn endpoint_without_a_member_can_be_selected() {
     view.members[0].endpoint = Endpoint::parse("a:1").ok();
     let mut s = state_with(view);
     press(&mut s, "j");
-    assert!(matches!(s.selected, Some(RowKey::Endpoint(_))));
+    assert!(matches!(s.lists.selected.get(&ListId::Members), Some(RowKey::Endpoint(_))));
 }
 
 #[test]

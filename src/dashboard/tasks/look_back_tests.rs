@@ -103,6 +103,15 @@ impl Dashboard {
         self.state.view.at.duration_since(test_time()).as_secs()
     }
 
+    /// Draws a frame, and returns the first row that contains this text.
+    fn row_with(&mut self, wanted: &str) -> Option<(u16, Vec<char>)> {
+        let mut buffer = Buffer::empty(Rect::new(0, 0, 120, 40));
+        let layout = ui::draw(&self.state, buffer.area, &mut buffer);
+        self.state.set_frame(layout);
+        let mut rows = (0..40).map(|y| (y, (0..120).map(|x| buffer[(x, y)].symbol()).collect::<String>()));
+        rows.find(|(_, row)| row.contains(wanted)).map(|(y, row)| (y, row.chars().collect()))
+    }
+
     /// All screens, without what only an earlier time has.
     fn screens(&self) -> Vec<Buffer> {
         let mut state = self.state.clone();
@@ -149,19 +158,19 @@ fn each_key_shows_its_time() {
     ] {
         d.press(keys);
         assert_eq!(d.shown(), shown, "{keys}");
-        assert!(d.state.frozen(), "{keys}");
+        assert!(d.state.is_paused(), "{keys}");
     }
     d.press("space");
-    assert_eq!((d.shown(), d.state.frozen(), d.state.replay.is_none()), (600, false, true));
+    assert_eq!((d.shown(), d.state.is_paused(), d.state.replay.is_none()), (600, false, true));
     assert!(d.look_back.opened.is_none(), "its memory is free");
     // The newest time is live, also after a step forward.
     for keys in [", .", ", >", ", ] ] ] ]", "p space", "p p", ", p", ", esc", "p .", "T + 5 m enter"] {
         d.press(keys);
-        assert_eq!((d.shown(), d.state.frozen()), (600, false), "{keys}");
+        assert_eq!((d.shown(), d.state.is_paused()), (600, false), "{keys}");
     }
     d.press("T 9 : 0 0 enter");
     assert!(d.state.toast.as_ref().unwrap().text.contains("9:00"), "{:?}", d.state.toast);
-    assert!(!d.state.frozen());
+    assert!(!d.state.is_paused());
 }
 
 #[test]
@@ -222,9 +231,9 @@ fn changes_are_blocked_at_an_earlier_time_and_a_running_operation_can_be_stopped
     d.press("esc");
     d.record(RecordingEntry::Started(Box::new(running_defrag())));
     d.press("< x");
-    assert!(!d.state.frozen() && d.effects.contains(&Effect::StopOperation));
+    assert!(!d.state.is_paused() && d.effects.contains(&Effect::StopOperation));
     d.press("< q");
-    assert!(matches!(d.state.overlay, Some(Overlay::ConfirmQuit)) && !d.state.frozen());
+    assert!(matches!(d.state.overlay, Some(Overlay::ConfirmQuit)) && !d.state.is_paused());
 }
 
 #[test]
@@ -257,9 +266,9 @@ fn member_that_was_added_later_is_not_shown() {
     d.press("> .");
     assert_eq!((d.shown(), d.state.view.members.len()), (105, 4));
     d.press("G ,");
-    assert_eq!(d.state.selected_row(), Some(0), "the selected member did not exist yet");
+    assert_eq!(d.state.members().position, 0, "the selected member did not exist yet");
     d.press("space");
-    assert_eq!(d.state.selected_row(), Some(3));
+    assert_eq!(d.state.members().position, 3);
 }
 
 /// Otherwise a long listing on a busy disk would leave memory for a few minutes only.
@@ -281,9 +290,9 @@ fn chart_of_a_finding_is_shown_when_it_began() {
     d.poll(60, &hung());
     d.press("3 f");
     assert_eq!((d.state.screen, d.shown()), (Screen::Member, 305));
-    assert_eq!(d.state.selected_row(), Some(1));
+    assert_eq!(d.state.members().position, 1);
     d.press("esc");
-    assert_eq!((d.state.screen, d.shown(), d.state.frozen()), (Screen::Storage, 360, false));
+    assert_eq!((d.state.screen, d.shown(), d.state.is_paused()), (Screen::Storage, 360, false));
     // Again: the next finding, and the first one after the last.
     let count = d.state.findings.iter().filter(|f| crate::diagnose::rule(f.key.rule).is_some()).count();
     assert!(count > 1, "{:?}", d.state.findings);
@@ -296,5 +305,47 @@ fn chart_of_a_finding_is_shown_when_it_began() {
     }
     assert_eq!(d.state.evidence.clone().unwrap().finding, first);
     d.press("esc");
-    assert_eq!((d.state.screen, d.state.frozen()), (Screen::Storage, false));
+    assert_eq!((d.state.screen, d.state.is_paused()), (Screen::Storage, false));
+}
+
+#[test]
+fn click_on_a_chart_shows_that_time_with_a_cursor_and_the_later_values() {
+    let mut d = after_incident();
+    let (y, mut line) = d.row_with("─█").unwrap();
+    let x = line.iter().position(|c| *c == '█').unwrap() + 3;
+    d.send(Message::Click(x.try_into().unwrap(), y));
+    assert_eq!(d.shown(), 335);
+    line[x] = '│';
+    let (y, with_cursor) = d.row_with("─█").unwrap();
+    assert_eq!(with_cursor, line);
+    // There is no data at the left end.
+    d.send(Message::Click(12, y));
+    assert_eq!(d.shown(), 335);
+    assert!(d.row_with("only times after 08:00:05").is_some());
+}
+
+#[test]
+fn zoom_shows_an_incident_that_is_older_than_15_minutes() {
+    let mut d = after_incident();
+    d.poll(1_500, &healthy(3));
+    for (title, is_visible) in [("LAST 2 H", true), ("LAST 24 H", true), ("LAST 15 MIN", false)] {
+        d.press("z");
+        assert!(d.row_with(title).is_some(), "{title}");
+        assert_eq!(d.row_with("█─").is_some(), is_visible, "{title}");
+    }
+}
+
+#[test]
+fn enter_on_an_event_shows_its_time() {
+    let mut d = after_incident();
+    d.press("7 / h u n g enter G enter");
+    assert_eq!((d.state.screen, d.shown()), (Screen::Overview, 305));
+}
+
+#[test]
+fn member_screen_at_an_earlier_time_has_the_events_until_then() {
+    let mut d = after_incident();
+    d.go_to(350);
+    d.press("2 n");
+    assert!(d.row_with("hung (was ok)").is_some());
 }

@@ -1,7 +1,8 @@
-//! Turns keys, pastes, the mouse wheel and size changes into messages.
+//! Turns keys, pastes, the mouse and size changes into messages.
 
 use crossterm::event::{
-    Event, EventStream, KeyCode as CrosstermCode, KeyEvent, KeyEventKind, KeyModifiers, MouseEventKind,
+    Event, EventStream, KeyCode as CrosstermCode, KeyEvent, KeyEventKind, KeyModifiers, MouseButton,
+    MouseEventKind,
 };
 use futures_util::StreamExt;
 
@@ -37,6 +38,7 @@ fn message(event: Event) -> Option<Message> {
         Event::Paste(text) => Some(Message::Paste(text)),
         Event::Resize(width, height) => Some(Message::Resize(width, height)),
         Event::Mouse(mouse) => match mouse.kind {
+            MouseEventKind::Down(MouseButton::Left) => Some(Message::Click(mouse.column, mouse.row)),
             MouseEventKind::ScrollDown => Some(Message::Wheel(1)),
             MouseEventKind::ScrollUp => Some(Message::Wheel(-1)),
             _ => None,

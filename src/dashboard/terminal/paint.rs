@@ -12,6 +12,7 @@ use super::color::sgr;
 /// `CSI ? 2026 h`: the terminal shows the frame when it is complete. Other terminals ignore it.
 const BEGIN: &str = "\x1b[?2026h";
 const END: &str = "\x1b[?2026l";
+const BRAILLE: std::ops::RangeInclusive<char> = '\u{2800}'..='\u{28ff}';
 
 /// Remembers the contents of the terminal. A new one knows nothing, so its first frame draws every cell.
 #[derive(Debug, Default)]
@@ -46,7 +47,8 @@ impl Painter {
             style.change(cell, &mut self.out);
             self.out.push_str(cell.symbol());
             // Terminals disagree about the width of some characters, so the cursor is set again after a wide one.
-            at = cell.symbol().is_ascii().then_some((x + 1, y));
+            let is_narrow = |c: char| c.is_ascii() || BRAILLE.contains(&c);
+            at = cell.symbol().chars().all(is_narrow).then_some((x + 1, y));
         }
         if !self.out.is_empty() {
             if style != CellStyle::default() {

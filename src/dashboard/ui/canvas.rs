@@ -8,6 +8,7 @@ use tui_input::Input;
 use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
 
 use super::theme::{Glyphs, Theme};
+use crate::dashboard::state::frame::{ClickTarget, FrameLayout};
 pub use crate::model::text::wrap;
 
 /// A line of text, or a part of one.
@@ -17,8 +18,7 @@ pub struct ThemedBuffer<'a> {
     buffer: &'a mut Buffer,
     pub theme: &'a Theme,
     pub glyphs: &'a Glyphs,
-    /// The largest possible scroll position of the current screen.
-    pub max_scroll: u16,
+    pub layout: FrameLayout,
 }
 
 pub fn to_u16(n: usize) -> u16 {
@@ -30,14 +30,18 @@ pub fn width(text: &str) -> u16 {
 }
 
 impl<'a> ThemedBuffer<'a> {
-    pub const fn new(buffer: &'a mut Buffer, theme: &'a Theme, glyphs: &'a Glyphs) -> Self {
-        Self { buffer, theme, glyphs, max_scroll: 0 }
+    pub fn new(buffer: &'a mut Buffer, theme: &'a Theme, glyphs: &'a Glyphs) -> Self {
+        Self { buffer, theme, glyphs, layout: FrameLayout::default() }
+    }
+
+    pub fn on_click(&mut self, area: Rect, target: ClickTarget) {
+        self.layout.targets.push((area, target));
     }
 
     /// Limits a scroll position, so that the last of `lines` is in the last of `rows`. Returns the first visible line.
     pub fn scroll(&mut self, position: u16, lines: usize, rows: u16) -> usize {
-        self.max_scroll = to_u16(lines).saturating_sub(rows);
-        position.min(self.max_scroll).into()
+        self.layout.max_scroll = to_u16(lines).saturating_sub(rows);
+        position.min(self.layout.max_scroll).into()
     }
 
     /// Draws a page of `rows` rows. If `area` has fewer, it shows a part, and its last row says how to scroll.
@@ -54,11 +58,18 @@ impl<'a> ThemedBuffer<'a> {
         }
         let mut page = Buffer::empty(Rect { y: 0, height: rows, ..area });
         let whole = page.area;
-        draw(&mut ThemedBuffer::new(&mut page, self.theme, self.glyphs), whole);
+        let mut canvas = ThemedBuffer::new(&mut page, self.theme, self.glyphs);
+        draw(&mut canvas, whole);
+        let layout = canvas.layout;
         let visible = area.height.saturating_sub(1);
         let first = to_u16(self.scroll(position, rows.into(), visible));
         for (x, y) in (0..visible).flat_map(|y| (0..area.width).map(move |x| (area.x + x, y))) {
             self.buffer[(x, area.y + y)].clone_from(&page[(x, first + y)]);
+        }
+        self.layout.first_row = layout.first_row;
+        for (on_page, target) in layout.targets {
+            let shown = on_page.intersection(Rect { y: first, height: visible, ..area });
+            self.on_click(Rect { y: area.y + (shown.y - first), ..shown }, target);
         }
         self.right(row(area, visible), &format!("{keys} "), self.theme.muted);
     }
@@ -104,6 +115,16 @@ impl<'a> ThemedBuffer<'a> {
         let cell = Position { x: area.x + x, y: area.y };
         if x < area.width && area.height > 0 && self.buffer.area.contains(cell) {
             self.buffer[cell].set_char(symbol).set_style(style);
+        }
+    }
+
+    /// Draws a line of a chart behind its values: a cell with a value only gets the style.
+    pub fn underlay(&mut self, area: Rect, symbol: &str, style: Style) {
+        for position in area.intersection(self.buffer.area).positions() {
+            let cell = self.buffer[position].set_style(style);
+            if cell.symbol() == " " {
+                cell.set_symbol(symbol);
+            }
         }
     }
 
@@ -165,6 +186,11 @@ impl<'a> ThemedBuffer<'a> {
 pub fn below(area: Rect, rows: u16) -> Rect {
     let rows = rows.min(area.height);
     Rect { y: area.y + rows, height: area.height - rows, ..area }
+}
+
+/// Some columns of `area`, as far as they exist.
+pub fn columns_of(area: Rect, x: u16, width: u16) -> Rect {
+    Rect { x: area.x + x, width, ..area }.intersection(area)
 }
 
 /// A row of `area`. Its height is 0 if the row does not exist.

@@ -9,6 +9,7 @@ mod widgets;
 use ratatui::buffer::Buffer;
 use ratatui::layout::{Constraint, Layout, Rect};
 
+use crate::dashboard::state::frame::FrameLayout;
 use crate::dashboard::state::overlay::Overlay;
 use crate::dashboard::state::update::MIN_SIZE;
 use crate::dashboard::state::{ActionId, State};
@@ -16,8 +17,7 @@ use canvas::ThemedBuffer;
 pub(crate) use canvas::fit_columns;
 use theme::{Glyphs, Theme};
 
-/// Returns the largest scroll position. The event loop limits the state to it, so that one step back always has an effect.
-pub fn draw(state: &State, area: Rect, buffer: &mut Buffer) -> u16 {
+pub fn draw(state: &State, area: Rect, buffer: &mut Buffer) -> FrameLayout {
     let area = area.intersection(buffer.area);
     let theme = Theme::new(state.style.theme, state.style.colors);
     let glyphs = Glyphs::new(state.style.symbols);
@@ -29,7 +29,7 @@ pub fn draw(state: &State, area: Rect, buffer: &mut Buffer) -> u16 {
             _ => format!("{}x{}: needs {}x{}; {quit} quits", area.width, area.height, MIN_SIZE.0, MIN_SIZE.1),
         };
         canvas.text(area, 0, &text, theme.text);
-        return u16::MAX;
+        return FrameLayout { max_scroll: u16::MAX, ..FrameLayout::default() };
     }
     let header = match &state.fleet {
         Some(_) => screens::fleet::HEADER,
@@ -51,10 +51,10 @@ pub fn draw(state: &State, area: Rect, buffer: &mut Buffer) -> u16 {
     widgets::replay::draw(state, &mut canvas, canvas::row(bottom, 0));
     widgets::footer::draw(state, &mut canvas, canvas::below(bottom, widgets::replay::height(state)));
     if let Some(overlay) = &state.overlay {
-        canvas.max_scroll = 0;
+        canvas.layout.max_scroll = 0;
         overlays::draw(state, &mut canvas, body, overlay);
     }
-    canvas.max_scroll
+    canvas.layout
 }
 
 #[cfg(test)]

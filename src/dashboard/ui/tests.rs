@@ -22,6 +22,7 @@ mod coach;
 mod fleet;
 mod internals;
 mod latency;
+mod lists;
 mod operation;
 mod replay;
 mod sizes;
@@ -61,8 +62,8 @@ fn buffer(s: &State, width: u16, height: u16) -> Buffer {
 /// Draws a frame and limits the scroll position, as the event loop does.
 fn clamp_scroll(s: &mut State) {
     let area = Rect::new(0, 0, s.size.0, s.size.1);
-    let max_scroll = draw(s, area, &mut Buffer::empty(area));
-    s.clamp_scroll(max_scroll);
+    let layout = draw(s, area, &mut Buffer::empty(area));
+    s.set_frame(layout);
 }
 
 fn text(s: &mut State, width: u16, height: u16) -> String {
@@ -342,7 +343,7 @@ fn control_characters_of_a_cluster_are_escaped() {
 /// At the end of a text, one step back has an effect.
 #[test]
 fn scrolling_stops_at_the_end_of_the_text() {
-    for (keys, last) in [("?", "leave"), ("e", "are healthy again"), ("2", "no requests")] {
+    for (keys, last) in [("?", "to a time"), ("e", "are healthy again"), ("2", "no requests")] {
         let mut s = state(&[healthy(3), hung()]);
         s.size = (80, 24);
         press(&mut s, keys);

@@ -195,6 +195,7 @@ pub struct Glyphs {
     /// Revisions that can still be read.
     pub history: &'static str,
     pub points_up: &'static str,
+    pub sorted: &'static str,
     /// Three levels of a filled cell.
     pub shades: [&'static str; 3],
     /// Eighths of a cell. ASCII has three levels.
@@ -236,6 +237,7 @@ impl Glyphs {
             free: pick("·", "."),
             history: pick("━", "="),
             points_up: pick("▲", "^"),
+            sorted: pick("▼", "v"),
             shades: [pick("░", ":"), pick("▒", "-"), pick("▓", "=")],
             levels: if ascii {
                 &[" ", "_", "_", "-", "-", "=", "=", "#", "#"]

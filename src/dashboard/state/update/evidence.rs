@@ -2,64 +2,44 @@
 
 use super::replay;
 use crate::dashboard::state::State;
-use crate::dashboard::state::dashboard_state::{Evidence, RowKey};
-use crate::dashboard::state::message::Screen;
-use crate::diagnose;
-use crate::model::Finding;
-
-/// `None` for notes about settings and files, which no screen explains.
-fn evidence_screen(finding: &Finding) -> Option<Screen> {
-    diagnose::rule(finding.key.rule)?;
-    Some(match finding.key.rule {
-        "alarm_nospace" | "quota_nearly_full" | "quotas_differ" | "quota_large" | "quota_soon"
-        | "fragmented" | "sizes_differ" | "sizes_contradict" | "revisions_pile_up" => Screen::Storage,
-        "no_backup" => Screen::Snapshots,
-        "quorum_lost" | "no_leader" | "leaders_differ" | "leader_changes" | "lag" | "proposals_failed"
-        | "proposals_pending" | "slow_applies" | "fsync_slow" | "commit_slow" | "rtt_slow" | "peer_cut"
-        | "requests_slow" | "requests_failed" => Screen::Raft,
-        _ => Screen::Member,
-    })
-}
-
-/// The findings of now, worst first.
-fn findings(state: &State) -> impl Iterator<Item = (&Finding, Screen)> {
-    state.live_state().findings.iter().filter_map(|f| Some((f, evidence_screen(f)?)))
-}
-
-pub(in crate::dashboard::state) fn has_evidence(state: &State) -> bool {
-    findings(state).next().is_some()
-}
+use crate::dashboard::state::evidence::{Evidence, evidence_of};
+use crate::dashboard::state::list::{ListId, RowKey};
 
 /// Shows the worst finding, or the one after that on screen.
 pub(super) fn show(state: &mut State) {
     let before = state.evidence.take();
-    let is_shown = |(f, _): &(&Finding, Screen)| before.as_ref().is_some_and(|e| e.finding == f.key);
-    let next = findings(state).skip_while(|f| !is_shown(f)).nth(1).or_else(|| findings(state).next());
-    let Some((finding, screen)) = next else { return };
-    let key = finding.key.clone();
-    let since = state.live_state().findings_since.get(&key).copied();
-    let origin = before.map_or_else(|| (state.screen, state.selected.clone()), |e| (e.screen, e.selected));
+    let findings = state.live_state().findings.iter().filter_map(|f| Some((f.clone(), evidence_of(f)?)));
+    let shown = findings.clone().position(|(f, _)| before.as_ref().is_some_and(|e| e.finding.key == f.key));
+    let Some((finding, (screen, chart))) = findings.cycle().nth(shown.map_or(0, |at| at + 1)) else { return };
+    let since = state.live_state().findings_since.get(&finding.key).copied();
+    let (previous_screen, previous_member) = match before {
+        Some(before) => (before.previous_screen, before.previous_member),
+        None => (state.screen, state.lists.selected.get(&ListId::Members).cloned()),
+    };
     replay::back_to_live(state);
     super::show(state, screen);
-    if let Some(id) = key.member {
-        state.selected = Some(RowKey::Member(id));
+    if let Some(id) = finding.key.member {
+        // A filter may hide the member.
+        state.lists.filters.remove(&ListId::Members);
+        state.lists.selected.insert(ListId::Members, RowKey::Member(id));
     }
     if let Some(since) = since {
         replay::show_time(state, since);
     }
-    state.evidence = Some(Evidence { finding: key, screen: origin.0, selected: origin.1 });
+    state.evidence = Some(Evidence { finding, screen, chart, previous_screen, previous_member });
 }
 
 /// Returns to the current time, and to the screen before [`show`]. False if both are on screen.
 pub(super) fn close(state: &mut State) -> bool {
     let evidence = state.evidence.take();
-    if evidence.is_none() && !state.frozen() {
+    if evidence.is_none() && !state.is_paused() {
         return false;
     }
     replay::back_to_live(state);
     if let Some(evidence) = evidence {
-        super::show(state, evidence.screen);
-        state.selected = evidence.selected;
+        super::show(state, evidence.previous_screen);
+        state.lists.selected.remove(&ListId::Members);
+        state.lists.selected.extend(evidence.previous_member.map(|key| (ListId::Members, key)));
     }
     true
 }

@@ -2,32 +2,29 @@
 
 use jiff::Timestamp;
 
-use super::AGE_STEP;
+use super::{AGE_STEP, list};
+use crate::dashboard::state::list::ListId;
 use crate::dashboard::state::{Effect, State};
-use crate::model::fleet::ContextRow;
+use crate::model::VerdictKind;
+use crate::model::fleet::{ContextRow, ContextStatus};
 
-pub(super) fn move_by(state: &mut State, by: i16) {
+pub(super) fn on_rows(state: &mut State, rows: Vec<ContextRow>) {
     let Some(fleet) = &mut state.fleet else { return };
-    let shown = fleet.visible_rows(state.filter.input.value());
-    let Some(at) = fleet.selected(&shown) else { return };
-    let to = at.saturating_add_signed(by.into()).min(shown.len() - 1);
-    fleet.selected = Some(shown[to].context.clone());
-}
-
-pub(super) fn sort(state: &mut State) {
-    let Some(fleet) = &mut state.fleet else { return };
-    let order = fleet.sort_by_next_order();
-    state.show_message(order.label(), false);
+    fleet.apply_rows(rows);
+    // Until every cluster was polled, the first (worst) row is selected.
+    let is_connecting =
+        fleet.rows().iter().any(|r| r.status() == ContextStatus::Polled(VerdictKind::Connecting));
+    if !is_connecting && !state.lists.selected.contains_key(&ListId::Contexts) {
+        list::pin_selection(state);
+    }
 }
 
 pub(super) fn open(state: &mut State) {
-    let Some(row) = state.selected_context().cloned() else { return };
+    let Some(row) = state.contexts().selected().cloned() else { return };
     if let Err(reason) = row.summary {
         return state.show_message(reason, true);
     }
-    if let Some(fleet) = &mut state.fleet {
-        fleet.selected = Some(row.context.clone());
-    }
+    list::pin_selection(state);
     state.effects.push(Effect::OpenContext(row.context));
 }
 

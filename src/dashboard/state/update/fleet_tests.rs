@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use super::*;
 use crate::dashboard::state::dashboard_state::{DisplayStyle, SessionInfo};
-use crate::dashboard::state::fleet::Fleet;
-use crate::dashboard::state::fleet::FleetAccess;
+use crate::dashboard::state::fleet::{Fleet, FleetAccess};
 use crate::dashboard::state::message::Screen;
 use crate::dashboard::state::overlay::Overlay;
 use crate::dashboard::state::{Key, Keymap, Message, update};
@@ -32,7 +31,7 @@ fn press(state: &mut State, keys: &str) -> Vec<Effect> {
 }
 
 fn selected(state: &State) -> &str {
-    state.selected_context().map_or("", |r| r.context.as_str())
+    state.contexts().selected().map_or("", |r| r.context.as_str())
 }
 
 #[test]
@@ -60,7 +59,7 @@ fn clusters_are_sorted_by_name_quota_and_size() {
     let mut s = fleet(contexts());
     press(&mut s, "j");
     let chosen = selected(&s).to_owned();
-    let rows = |s: &State| s.fleet.as_ref().unwrap().rows().to_vec();
+    let rows = |s: &State| s.contexts().rows.into_iter().cloned().collect::<Vec<_>>();
     let db = |r: &ContextRow| r.summary.as_ref().ok().and_then(|t| t.db);
     let worst_first = rows(&s);
     press(&mut s, "S");
@@ -97,9 +96,9 @@ fn filter_matches_names_verdicts_and_reasons() {
         update(&mut s, Message::Paste(typed.into()));
         press(&mut s, "enter");
         assert_eq!(selected(&s), found, "{typed}");
-        assert_eq!(s.fleet.as_ref().unwrap().visible_rows(s.filter.input.value()).len(), 1, "{typed}");
+        assert_eq!(s.contexts().rows.len(), 1, "{typed}");
         press(&mut s, "esc");
-        assert!(s.filter.input.value().is_empty());
+        assert!(s.filter().is_empty());
     }
     // Without a match, Enter opens nothing.
     press(&mut s, "/ z z z enter");

@@ -24,7 +24,7 @@ const MIN_NOTIFIED: SignedDuration = SignedDuration::from_secs(10);
 pub(super) fn open(state: &mut State, id: ActionId) {
     // The plan needs the newest view, not the one of a paused display.
     let view = state.newest();
-    let selected = state.selected_row().and_then(|i| view.member(state.view.members[i].id?));
+    let selected = state.members().selected().and_then(|m| view.member(m.id?));
     let selected = selected.and_then(|m| Some((m.role, m.id?)));
     let operations = &state.operations;
     let (history, folder) = (&operations.history, operations.snapshot_path.clone());

@@ -2,8 +2,10 @@
 
 use tui_input::{Input, InputRequest};
 
-use super::{coach, operation, perform, replay, select, snapshot_folder};
-use crate::dashboard::state::dashboard_state::Filter;
+use super::{coach, operation, perform, replay, snapshot_folder};
+use crate::dashboard::state::list::ListId;
+use crate::dashboard::state::list_rows::ListRow;
+
 use crate::dashboard::state::overlay::Overlay;
 use crate::dashboard::state::palette::{self, PaletteEntry};
 use crate::dashboard::state::{ActionId, Key, KeyCode, State, keymap};
@@ -89,8 +91,8 @@ fn run(state: &mut State, entry: &PaletteEntry) {
         (PaletteEntry::Action(action), None) => perform(state, action.id),
         (PaletteEntry::Member(index), None) => {
             // A filter may hide the member.
-            state.filter = Filter::default();
-            select(state, *index);
+            state.lists.filters.remove(&ListId::Members);
+            state.lists.selected.extend(state.view.members[*index].key().map(|key| (ListId::Members, key)));
             perform(state, entry.action());
         }
         (PaletteEntry::Time(typed), None) => {
@@ -106,7 +108,7 @@ pub(super) fn on_paste(state: &mut State, text: &str) {
     let input = match &mut state.overlay {
         Some(Overlay::Palette { input, .. } | Overlay::GoToTime { input }) => input,
         Some(Overlay::Plan(dialog)) => return dialog.paste(text),
-        None if state.filter.editing => &mut state.filter.input,
+        None if state.lists.is_editing => state.lists.filters.entry(state.screen.list()).or_default(),
         _ => return,
     };
     for c in text.chars().filter(|c| !c.is_control()).take(200) {

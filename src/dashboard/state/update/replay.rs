@@ -144,14 +144,29 @@ pub(super) fn extend_to_now(state: &mut State) {
     }
 }
 
-/// Shows this time. A live cluster stays at the current time if the last hour does not have it.
-pub(super) fn show_time(state: &mut State, at: Timestamp) {
-    let at = state.recorded_time(at);
-    open_last_hour(state);
-    match state.replay.as_ref().map(|replay| time_between(replay.start(), at)) {
-        Some(position) if !position.is_zero() => seek(state, position),
-        _ => back_to_live(state),
+fn earliest_time(state: &State) -> Timestamp {
+    state.replay.as_ref().map_or_else(|| Replay::of_live(state).start(), |replay| replay.start())
+}
+
+/// Returns false and changes nothing if the recording or the last hour starts after this time.
+pub(super) fn show_time(state: &mut State, at: Timestamp) -> bool {
+    let start = earliest_time(state);
+    let position = time_between(start, state.recorded_time(at));
+    if !position.is_zero() {
+        open_last_hour(state);
+        seek(state, position);
     }
+    !position.is_zero()
+}
+
+pub(super) fn show_time_or_explain(state: &mut State, at: Timestamp) -> bool {
+    let is_shown = show_time(state, at);
+    if !is_shown {
+        let start = earliest_time(state);
+        let start = state.format_time(start, "%H:%M:%S");
+        state.show_message(format!("only times after {start} can be shown"), true);
+    }
+    is_shown
 }
 
 /// The time that the host showed. The clock of a recording never jumps, so changes of the host's clock are added.
@@ -221,7 +236,7 @@ pub fn initial_entries(state: &State) -> Vec<RecordingEntry> {
 
 pub(super) fn perform(state: &mut State, id: ActionId) {
     match id {
-        ActionId::PlayPause if state.frozen() => {
+        ActionId::PlayPause if state.is_paused() => {
             // It may be about the earlier time.
             state.toast = None;
             return back_to_live(state);
@@ -232,7 +247,7 @@ pub(super) fn perform(state: &mut State, id: ActionId) {
         }
         _ => open_last_hour(state),
     }
-    let is_live = state.frozen();
+    let is_live = state.is_paused();
     let Some(replay) = &mut state.replay else { return };
     let (ten, minute) = (Duration::from_secs(10), Duration::from_secs(60));
     let to = match id {
@@ -270,7 +285,7 @@ pub(super) fn perform(state: &mut State, id: ActionId) {
 }
 
 fn seek(state: &mut State, to: Duration) {
-    let is_live = state.frozen();
+    let is_live = state.is_paused();
     let Some(replay) = &mut state.replay else { return };
     if is_live && to >= replay.length {
         return back_to_live(state);
@@ -300,7 +315,7 @@ pub(super) fn go_to(state: &mut State, typed: &str) -> Result<(), String> {
     let target = SeekTarget::parse(typed)?;
     let replay = state.replay.as_deref().cloned().unwrap_or_else(|| Replay::of_live(state));
     let position = position_of(&replay, &state.zone, target).ok_or_else(|| match &state.replay {
-        Some(_) if !state.frozen() => format!("the recording has no {}", typed.trim()),
+        Some(_) if !state.is_paused() => format!("the recording has no {}", typed.trim()),
         _ => format!("no data for {}: only the last hour is kept", typed.trim()),
     })?;
     state.overlay = None;

@@ -9,26 +9,13 @@ use crate::dashboard::state::prune::PruneDialog;
 use crate::dashboard::state::snapshot_folder::{VerifyResult, name_of};
 use crate::dashboard::state::{Effect, Key, State};
 
-/// Moves the selection, or scrolls an open snapshot.
-pub(super) fn move_by(state: &mut State, by: i16) {
-    if state.snapshot_folder.opened.is_some() {
-        state.scroll = state.scroll.saturating_add_signed(by);
-        return;
-    }
-    let rows = state.snapshot_folder.rows(state.filter.input.value());
-    let Some(current) = state.selected_snapshot() else { return };
-    let at = rows.iter().position(|s| s.path == current.path).unwrap_or_default();
-    let to = at.saturating_add_signed(by.into()).min(rows.len().saturating_sub(1));
-    state.snapshot_folder.selected = Some(rows[to].path.clone());
-}
-
 pub(super) fn open(state: &mut State) {
     let Some(path) = state.selected_snapshot().map(|s| s.path.clone()) else { return };
     if state.snapshot_folder.opened.is_some() {
         return;
     }
     state.scroll = 0;
-    state.snapshot_folder.selected = Some(path.clone());
+    super::list::pin_selection(state);
     state.snapshot_folder.opened = Some((path.clone(), None));
     state.effects.push(Effect::Snapshots(SnapshotTask::Inspect(path)));
 }

@@ -9,9 +9,7 @@ use crate::dashboard::state::update::update;
 use crate::dashboard::state::{Key, Keymap, Message};
 use crate::model::Bytes;
 use crate::recording::RecordingEntry;
-use crate::snapshot::FolderListing;
-use crate::snapshot::FolderSpace;
-use crate::snapshot::SavedSnapshot;
+use crate::snapshot::{FolderListing, FolderSpace, SavedSnapshot};
 use crate::testing::{healthy, listing};
 
 fn state() -> State {
@@ -44,7 +42,7 @@ fn selection_stays_on_the_file_when_rows_move() {
     let mut s = state();
     press(&mut s, "6 j");
     let chosen = s.snapshot_folder.saved()[1].path.clone();
-    assert_eq!(s.snapshot_folder.selected.as_ref(), Some(&chosen));
+    assert_eq!(s.selected_snapshot().map(|saved| &saved.path), Some(&chosen));
     let mut grown = listing();
     let mut new = grown.snapshots[0].clone();
     new.path = "/var/lib/etcdtop/newer.db".into();
@@ -52,7 +50,7 @@ fn selection_stays_on_the_file_when_rows_move() {
     update(&mut s, Message::Recorded(RecordingEntry::Listed(Ok(grown), Err("full".into()))));
     assert_eq!(s.selected_snapshot().unwrap().path, chosen);
     // The selected member does not change.
-    assert_eq!(s.selected_row(), Some(0));
+    assert_eq!(s.members().position, 0);
 }
 
 #[test]

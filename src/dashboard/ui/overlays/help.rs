@@ -36,7 +36,7 @@ fn lines(state: &State, theme: &Theme, groups: &[Group], columns: u16) -> Vec<He
         }
         let actions: Vec<_> = ACTIONS.iter().filter(|a| a.group == *group).collect();
         let reasons: Vec<_> = actions.iter().map(|a| a.disabled_reason(state)).collect();
-        add(group.title().to_owned(), theme.strong, "", theme.text);
+        add(group.to_string(), theme.strong, "", theme.text);
         // If the reason is the same for all keys, it is given once.
         let common = reasons[0].filter(|_| reasons.iter().all(|r| *r == reasons[0]));
         for line in common.iter().flat_map(|reason| wrap(reason, columns.saturating_sub(1))) {
@@ -58,11 +58,11 @@ fn lines(state: &State, theme: &Theme, groups: &[Group], columns: u16) -> Vec<He
 }
 
 pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, scroll: u16) {
-    use Group::{Change, Lab, Look, Move, Program, Replay, Views};
+    use Group::{Change, Display, Lab, Move, Program, Replay, Screens};
     let (columns, groups) = if area.width >= 110 {
-        (116, vec![vec![Views, Move, Lab, Replay], vec![Change, Look, Program]])
+        (116, vec![vec![Screens, Move, Lab, Replay], vec![Change, Display, Program]])
     } else {
-        (78, vec![vec![Views, Change, Move, Look, Lab, Program, Replay]])
+        (78, vec![vec![Screens, Change, Move, Display, Lab, Program, Replay]])
     };
     let columns = columns.min(area.width);
     let share = columns.saturating_sub(4) / to_u16(groups.len());

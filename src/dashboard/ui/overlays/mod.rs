@@ -66,8 +66,8 @@ fn draw_lines(canvas: &mut ThemedBuffer<'_>, area: Rect, title: &str, lines: &[S
 
 /// Says that a window has more lines than it shows.
 fn draw_more(canvas: &mut ThemedBuffer<'_>, line: Rect, first: usize) {
-    if canvas.max_scroll > 0 {
-        let more = if to_u16(first) < canvas.max_scroll { "pgdn: more" } else { "pgup: back" };
+    if canvas.layout.max_scroll > 0 {
+        let more = if to_u16(first) < canvas.layout.max_scroll { "pgdn: more" } else { "pgup: back" };
         canvas.right(line, more, canvas.theme.accent);
     }
 }

@@ -3,13 +3,14 @@
 use ratatui::layout::Rect;
 use ratatui::style::Style;
 
-use super::nothing_shown;
+use crate::dashboard::state::list::SortColumn;
+
 use crate::dashboard::state::State;
 use crate::dashboard::state::fleet::Fleet;
 use crate::dashboard::ui::canvas::{StyledText, ThemedBuffer, below, row, width, wrap_to};
 use crate::dashboard::ui::theme::Theme;
 use crate::dashboard::ui::widgets::header;
-use crate::dashboard::ui::widgets::table::{Column, Table, TableRow, visible_note, visible_rows};
+use crate::dashboard::ui::widgets::table::{Column, Table, TableRow, sortable};
 use crate::model::VerdictKind;
 use crate::model::fleet::{ClusterSummary, ContextRow, ContextStatus, count_words};
 use crate::model::units::age;
@@ -24,9 +25,12 @@ type FleetRow<'a> = TableRow<'a, ContextRow>;
 
 const COLUMNS: &[Column<ContextRow>] = &[
     Column::fitted("VERDICT", |s| widest(s, |r| width(r.headline()) + 2, 9, 21), 0, verdict),
-    Column::fitted("CLUSTER", name_width, 0, |r| {
-        (r.glyphs.fit_middle(&r.row.context, name_width(r.state)), r.theme.strong)
-    }),
+    sortable(
+        SortColumn::Name,
+        Column::fitted("CLUSTER", name_width, 0, |r| {
+            (r.glyphs.fit_middle(&r.row.context, name_width(r.state)), r.theme.strong)
+        }),
+    ),
     // Healthy members of all members.
     Column::right("OK", 4, 1, |r| {
         let is_whole = r.summary().is_some_and(|t| t.members.is_none_or(|n| t.healthy_count == n));
@@ -36,14 +40,19 @@ const COLUMNS: &[Column<ContextRow>] = &[
     Column::drawn("REASON", [28, 80], 2, |r, canvas, area| {
         canvas.text(area, 0, &reason(r.state, r.row), r.style());
     }),
-    Column::right("QUOTA", 5, 3, |r| r.quota_share(r.summary().and_then(|t| Some(t.db?.share_of(t.quota?))))),
+    sortable(
+        SortColumn::Quota,
+        Column::right("QUOTA", 5, 3, |r| {
+            r.quota_share(r.summary().and_then(|t| Some(t.db?.share_of(t.quota?))))
+        }),
+    ),
     Column::fitted(
         "LEADER",
         |s| widest(s, |r| width(leader(r)), 6, 16),
         5,
         |r| r.value(r.summary().and_then(|t| Some(r.glyphs.fit_middle(t.leader.as_deref()?, 16)))),
     ),
-    Column::right("DB SIZE", 8, 4, |r| r.value(r.summary().and_then(|t| t.db))),
+    sortable(SortColumn::Size, Column::right("DB SIZE", 8, 4, |r| r.value(r.summary().and_then(|t| t.db)))),
     Column::fitted(
         "ETCD",
         |s| widest(s, |r| r.summary.as_ref().map_or(0, |t| width(&t.versions)), 6, 14),
@@ -76,32 +85,18 @@ pub fn header(state: &State, fleet: &Fleet, canvas: &mut ThemedBuffer<'_>, area:
     let (every, dot) = (state.format_interval(), canvas.glyphs.dot);
     let facts = format!(
         "{} {dot} every {every} {dot} from Status alone, no /metrics {dot} contexts of {}",
-        fleet.order().label(),
+        state.sort_column().map_or_else(|| "worst first".to_owned(), |column| format!("by {column}")),
         fleet.file
     );
     canvas.text(row(area, 1), 1, &facts, theme.muted);
 }
 
 pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
-    let Some(fleet) = &state.fleet else { return };
-    let matching = fleet.visible_rows(state.filter.input.value());
-    let selected = fleet.selected(&matching);
     let details = if area.height >= 12 { DETAIL_ROWS } else { 0 };
-    let list = Rect { height: area.height - details, ..area };
-    let visible = visible_rows(matching.len(), selected.unwrap_or(0), list.height.saturating_sub(1));
-    let table = Table::new(state, COLUMNS, area.width);
-    table.draw_heading(canvas, row(list, 0), &visible_note(&visible, matching.len(), fleet.rows().len()));
-    if matching.is_empty() {
-        canvas.text(below(list, 1), 1, nothing_shown(state, "no context yet"), canvas.theme.muted);
-        return;
-    }
-    for (y, i) in (1..).zip(visible) {
-        let r = matching[i];
-        let is_old = r.status() == ContextStatus::Polled(VerdictKind::Unreachable);
-        let context = TableRow { state, theme: canvas.theme, glyphs: canvas.glyphs, row: r, is_old };
-        table.draw_row(canvas, row(list, y), &context, selected == Some(i));
-    }
-    if let Some(r) = selected.map(|i| matching[i]).filter(|_| details > 0) {
+    let mut table = Table::from_list(COLUMNS, state.contexts(), "no context yet");
+    table.is_old = |_, r| r.status() == ContextStatus::Polled(VerdictKind::Unreachable);
+    table.draw(state, canvas, Rect { height: area.height - details, ..area });
+    if let Some(r) = table.list.selected().filter(|_| details > 0) {
         explain(state, canvas, below(area, area.height - details), r);
     }
 }

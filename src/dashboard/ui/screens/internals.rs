@@ -18,14 +18,13 @@ const LOG_HEAD: u16 = 1;
 const PAGES_HEAD: u16 = 1;
 
 pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
-    let shown = state.rows();
+    let shown = state.members();
     // Both tables show the same members around the selected one.
     let least = |members: usize| MIN_REVISION_ROWS + PAGES_HEAD + LOG_HEAD + 2 * height(members);
-    let fitting = (2..=shown.len()).rev().find(|members| least(*members) <= area.height).unwrap_or(1);
-    let at = shown.iter().position(|i| Some(*i) == state.selected_row()).unwrap_or(0);
-    let visible = visible_rows(shown.len(), at, height(fitting));
-    let note = visible_note(&visible, shown.len(), state.view.members.len());
-    let part = &shown[visible];
+    let fitting = (2..=shown.rows.len()).rev().find(|members| least(*members) <= area.height).unwrap_or(1);
+    let visible = visible_rows(state, canvas, &shown, height(fitting));
+    let note = visible_note(&visible, &shown);
+    let part = &shown.rows[visible];
     let spare = area.height.saturating_sub(least(part.len()));
     // Extra height goes to blank rows, then to sentences, then to events of the pages.
     let gap = u16::from(spare >= 2);
@@ -59,11 +58,11 @@ fn role_width(state: &State) -> u16 {
 }
 
 /// Selection mark, name and role.
-fn member(state: &State, canvas: &mut ThemedBuffer<'_>, line: Rect, index: usize) {
+fn member(state: &State, canvas: &mut ThemedBuffer<'_>, line: Rect, m: &MemberView) {
     let (theme, glyphs) = (canvas.theme, canvas.glyphs);
-    let m = &state.view.members[index];
+
     let names = names(state);
-    if state.selected_row() == Some(index) {
+    if state.members().selected().is_some_and(|selected| std::ptr::eq(selected, m)) {
         canvas.text(line, 1, glyphs.cursor, theme.key);
     }
     canvas.text(line, 3, &rows::name(state, m, names, glyphs), theme.strong);

@@ -9,7 +9,7 @@ use crate::dashboard::ui::widgets::rows::scroll_keys;
 
 pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     let mut charts = disks(state);
-    for m in state.rows().into_iter().map(|i| &state.view.members[i]) {
+    for m in state.members().rows {
         for peer in state.view.members.iter().filter(|peer| peer.listed && peer.id != m.id) {
             let name = format!("RTT {} to {}", m.label(), peer.label());
             charts.extend(peer.id.map(|id| LatencyChart::new(name, m, LatencyKind::RoundTrip(id), 1)));
@@ -24,7 +24,7 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
 
 /// The fsync of all members, then their commits, so that a slow disk stands out.
 pub fn disks(state: &State) -> Vec<LatencyChart<'_>> {
-    let members: Vec<_> = state.rows().into_iter().map(|i| &state.view.members[i]).collect();
+    let members = state.members().rows;
     let charts = [("fsync", LatencyKind::Fsync), ("commit", LatencyKind::Commit)].into_iter();
     charts
         .flat_map(|(name, kind)| {

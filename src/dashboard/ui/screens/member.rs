@@ -17,7 +17,7 @@ use crate::model::{Event, MemberStatus, MemberView, Quota, Role};
 const MIN_EVENT_ROWS: u16 = 4;
 
 pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
-    let Some(m) = state.selected_row().map(|i| &state.view.members[i]) else { return };
+    let Some(m) = state.members().selected() else { return };
     let values = MemberFields { state, theme: canvas.theme, glyphs: canvas.glyphs, m };
     let (main, side) = fields::main_and_side(area);
     let mut groups = vec![values.health(), values.raft(), values.identity()];
@@ -66,7 +66,7 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
 /// Events about the member, and others that contain its name.
 fn events_of<'a>(state: &'a State, m: &MemberView) -> impl Iterator<Item = &'a Event> {
     let (id, name) = (m.id, m.label());
-    state.timeline.iter().rev().skip(state.new_event_count()).filter(move |event| {
+    state.timeline.iter().rev().filter(move |event| {
         let mut words = event.line.split(|c: char| c.is_whitespace() || ",:;()".contains(c));
         id.is_some() && event.member == id || words.any(|word| word == name)
     })

@@ -14,16 +14,14 @@ mod timeline;
 use ratatui::layout::Rect;
 
 use super::canvas::ThemedBuffer;
+use super::widgets::evidence;
+use super::widgets::table::NO_MATCH;
 use crate::dashboard::state::message::Screen;
 use crate::dashboard::state::{ActionId, State};
 
 /// Says that the filter hides everything, or else the text of the screen.
 fn nothing_shown<'a>(state: &State, otherwise: &'a str) -> &'a str {
-    if state.filter.input.value().is_empty() {
-        otherwise
-    } else {
-        "nothing matches the filter: esc clears it"
-    }
+    if state.filter().is_empty() { otherwise } else { NO_MATCH }
 }
 
 pub struct ScreenInfo {
@@ -52,12 +50,12 @@ macro_rules! screen {
 pub const TABLE: &[ScreenInfo] = &[
     screen!(Overview, "Overview", overview, [Open, Snapshot, Compact, RollingDefrag]),
     screen!(Member, "Member", member, [NextMember, Defragment, MoveLeader, Snapshot]),
-    screen!(Storage, "Store", storage, [RollingDefrag, Compact, Snapshot]),
+    screen!(Storage, "Store", storage, [RollingDefrag, Compact, Snapshot, Zoom]),
     screen!(Raft, "Raft", raft, [MoveLeader, HashCheck, Open]),
     screen!(Operations, "Ops", operations, [Resume, RollingDefrag, Snapshot]),
     screen!(Snapshots, "Snaps", snapshots, [Open, Snapshot, Verify, Prune]),
-    screen!(Timeline, "Timeline", timeline, [Copy]),
-    screen!(Latency, "Latency", latency, [MoveLeader]),
+    screen!(Timeline, "Timeline", timeline, [Open, Copy]),
+    screen!(Latency, "Latency", latency, [Zoom, MoveLeader]),
     screen!(Internals, "Inside", internals, [Compact]),
     screen!(Fleet, "Fleet", fleet, [Open, Sort, Copy]),
 ];
@@ -67,9 +65,10 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
         state.screen,
         Screen::Member | Screen::Storage | Screen::Raft | Screen::Latency | Screen::Internals
     );
-    if needs_member && state.rows().is_empty() {
+    if needs_member && state.members().rows.is_empty() {
         canvas.text(area, 1, nothing_shown(state, "no member yet"), canvas.theme.muted);
     } else if let Some(screen) = TABLE.iter().find(|s| s.id == state.screen) {
-        (screen.draw)(state, canvas, area);
+        let rest = evidence::draw(state, canvas, area);
+        (screen.draw)(state, canvas, rest);
     }
 }

@@ -12,7 +12,7 @@ use crate::dashboard::ui::widgets::{cluster_charts, findings, members, operation
 const WIDE: u16 = 170;
 
 pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
-    if state.rows().is_empty() && !state.view.members.is_empty() {
+    if state.members().rows.is_empty() && !state.view.members.is_empty() {
         canvas.text(area, 1, nothing_shown(state, ""), canvas.theme.muted);
         return;
     }

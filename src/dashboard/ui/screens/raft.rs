@@ -6,31 +6,34 @@ use ratatui::layout::Rect;
 
 use super::latency;
 use crate::dashboard::state::State;
+use crate::dashboard::state::list::SortColumn;
 use crate::dashboard::ui::canvas::{StyledText, ThemedBuffer, below, row, to_u16, width};
 use crate::dashboard::ui::widgets::header::per_second;
 use crate::dashboard::ui::widgets::members::{self, MemberRow};
-use crate::dashboard::ui::widgets::table::Column;
+use crate::dashboard::ui::widgets::table::{Column, sortable};
 use crate::dashboard::ui::widgets::time_chart::{TimeAxis, Values, draw_values, peak};
 use crate::dashboard::ui::widgets::{latency_chart, rows};
 use crate::model::units::{age, latency as latency_text, thousands};
 use crate::model::{MemberId, MemberView, MetricsSample};
-use crate::poll::history::MemberHistory;
 
 const RAFT: &[Column<MemberView>] = &[
     Column::fitted("RAFT", name_width, 0, members::name),
-    Column::fitted("STATE", state_width, 1, |r| {
-        let state = r.row.state;
-        let old = r.row.status_age(r.state.display_time).filter(|_| r.is_old);
-        let old = old.map_or_else(String::new, |old| format!(", values {} old", age(old)));
-        (format!("{} {}{old}", r.glyphs.state(state), state.label()), r.theme.state(state))
-    }),
+    sortable(
+        SortColumn::State,
+        Column::fitted("STATE", state_width, 1, |r| {
+            let state = r.row.state;
+            let old = r.row.status_age(r.state.display_time).filter(|_| r.is_old);
+            let old = old.map_or_else(String::new, |old| format!(", values {} old", age(old)));
+            (format!("{} {}{old}", r.glyphs.state(state), state.label()), r.theme.state(state))
+        }),
+    ),
     Column::left("LEADER", 8, 3, |r| {
         r.value(r.status().map(|s| s.leader.map_or_else(|| "none".into(), |id| r.state.view.name_of(id))))
     }),
     Column::right("TERM", 5, 2, |r| r.value(r.status().map(|s| s.raft_term.0))),
     Column::right("COMMITTED", 11, 4, |r| r.value(r.status().map(|s| thousands(s.raft_index.0)))),
     Column::right("APPLIED", 11, 5, |r| r.value(r.status().map(|s| thousands(s.raft_applied_index.0)))),
-    Column::right("LAG", 6, 1, members::lag),
+    sortable(SortColumn::Lag, Column::right("LAG", 6, 1, members::lag)),
     Column::right("ENTRIES/S", 9, 6, |r| {
         let ring = r.row.id.and_then(|id| r.state.history.ring(id)).filter(|_| !r.is_old);
         let rate = ring.and_then(|ring| ring.rate(RATE, |s| s.raft_index.map(|i| i128::from(i.0))));
@@ -90,7 +93,7 @@ fn counter(r: &MemberRow<'_>, value: fn(&MetricsSample) -> Option<u64>) -> Style
 fn draw_entries(r: &MemberRow<'_>, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     let axis = TimeAxis::with_margins(r.state, area.width, [0, 0]);
     let rates = |id: MemberId| -> Values {
-        let samples = r.state.history.ring(id).into_iter().flat_map(MemberHistory::fine);
+        let samples = axis.samples(id);
         #[allow(clippy::cast_precision_loss)] // for a chart
         axis.rate(samples.filter_map(|s| Some((s.at, s.raft_index?.0 as f64))))
     };
@@ -105,7 +108,7 @@ fn draw_round_trips(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     let (theme, glyphs) = (canvas.theme, canvas.glyphs);
     let inner = canvas.section(area, "RTT P99");
     let names = name_width(state);
-    let shown: Vec<_> = state.rows().into_iter().map(|i| &state.view.members[i]).collect();
+    let shown = state.members().rows;
     let count = to_u16(shown.len()).max(1);
     let width = ((area.width.saturating_sub(names + 2) / count).saturating_sub(1)).clamp(6, 16);
     let column = |i: u16| names + 2 + i * (width + 1);

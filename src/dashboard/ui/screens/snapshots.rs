@@ -3,13 +3,14 @@
 use ratatui::layout::Rect;
 use ratatui::style::Style;
 
-use super::nothing_shown;
+use crate::dashboard::state::list::SortColumn;
+
 use crate::dashboard::state::snapshot_folder::name_of;
 use crate::dashboard::state::{ActionId, State};
 use crate::dashboard::ui::canvas::{ThemedBuffer, below, row, wrap};
 use crate::dashboard::ui::widgets::fields::{Field, FieldGroup};
 use crate::dashboard::ui::widgets::rows::{possible_key, scroll_keys};
-use crate::dashboard::ui::widgets::table::{Column, Table, TableRow, visible_note, visible_rows};
+use crate::dashboard::ui::widgets::table::{Column, Table, sortable};
 use crate::dashboard::ui::widgets::{inspected, verification};
 use crate::model::text::{printable, shell_quoted};
 use crate::model::units::{age, thousands, time_between};
@@ -17,23 +18,29 @@ use crate::snapshot::{SavedSnapshot, SnapshotContents};
 
 const COLUMNS: &[Column<SavedSnapshot>] = &[
     Column::left("AGE", 10, 0, |r| r.value(Some(age(r.state.time_since(r.row.taken_at))))),
-    Column::right("REVISION", 13, 3, |r| {
-        r.value(r.row.metadata.as_ref().and_then(|m| u64::try_from(m.revision.0).ok()).map(thousands))
-    }),
+    sortable(
+        SortColumn::Revision,
+        Column::right("REVISION", 13, 3, |r| {
+            r.value(r.row.metadata.as_ref().and_then(|m| u64::try_from(m.revision.0).ok()).map(thousands))
+        }),
+    ),
     Column::right("KEYS", 11, 5, |r| {
         r.value(r.row.metadata.as_ref().and_then(|m| m.status.as_ref()).map(|s| thousands(s.total_key)))
     }),
-    Column::right("SIZE", 9, 1, |r| r.value(Some(r.row.size))),
+    sortable(SortColumn::Size, Column::right("SIZE", 9, 1, |r| r.value(Some(r.row.size)))),
     Column::left("VERIFIED", 16, 2, |r| {
         let (glyph, word, style) = verification::describe(r.state, r.row, r.theme, r.glyphs);
         (format!("{glyph} {word}"), style)
     }),
-    Column::drawn("FILE", [18, 200], 4, |r, canvas, area| {
-        let is_other = is_of_other_cluster(r.state, r.row);
-        let end = if is_other { canvas.right(area, "  other cluster", r.style()) } else { area.width };
-        // The end of a file name contains the revision.
-        canvas.text(area, 0, &r.glyphs.fit_middle(&name_of(&r.row.path), end), r.style());
-    }),
+    sortable(
+        SortColumn::Name,
+        Column::drawn("FILE", [18, 200], 4, |r, canvas, area| {
+            let is_other = is_of_other_cluster(r.state, r.row);
+            let end = if is_other { canvas.right(area, "  other cluster", r.style()) } else { area.width };
+            // The end of a file name contains the revision.
+            canvas.text(area, 0, &r.glyphs.fit_middle(&name_of(&r.row.path), end), r.style());
+        }),
+    ),
 ];
 
 /// False without a metadata file, because the cluster is unknown then.
@@ -68,48 +75,32 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
         }
         return;
     }
-    let selected = state.selected_snapshot();
-    let details = selected.map(|saved| details(state, canvas, saved));
-    let details_height = details.as_ref().map_or(0, |d| d.height(area.width)).min(area.height / 2);
-    draw_list(state, canvas, Rect { height: area.height - details_height, ..area }, selected);
-    if let Some(details) = details {
-        details.draw(canvas, below(area, area.height - details_height));
-    }
+    let details = state.selected_snapshot().map(|saved| details(state, canvas, saved));
+    let list = details.map_or(area, |details| details.draw_at_bottom(canvas, area));
+    draw_list(state, canvas, list);
 }
 
-fn draw_list(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, selected: Option<&SavedSnapshot>) {
-    let (theme, glyphs, folder) = (canvas.theme, canvas.glyphs, &state.snapshot_folder);
+fn draw_list(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
+    let (theme, folder) = (canvas.theme, &state.snapshot_folder);
     let free = match &folder.free_space {
         Some(Ok(space)) => format!(", {} free", space.free),
         _ => String::new(),
     };
     canvas.text(area, 1, &format!("{}{free}", state.operations.snapshot_path.display()), theme.muted);
-    let inner = below(area, 1);
-    let shown = folder.rows(state.filter.input.value());
-    let at = shown.iter().position(|saved| Some(*saved) == selected).unwrap_or(0);
-    let visible = visible_rows(shown.len(), at, inner.height.saturating_sub(2));
-    let table = Table::new(state, COLUMNS, inner.width);
-    table.draw_heading(canvas, row(inner, 0), &visible_note(&visible, shown.len(), folder.saved().len()));
-    let mut rest = below(inner, 1);
     let save = possible_key(state, ActionId::Snapshot)
         .map_or_else(|| "no snapshots".to_owned(), |key| format!("no snapshots; {key} save a snapshot"));
-    let note = match &folder.listing {
-        None => Some(("reading the folder", theme.muted)),
-        Some(Err(reason)) => Some((reason.as_str(), theme.critical)),
-        Some(Ok(_)) if folder.saved().is_empty() => Some((save.as_str(), theme.muted)),
-        Some(Ok(_)) if shown.is_empty() => Some((nothing_shown(state, ""), theme.muted)),
-        Some(Ok(_)) => None,
+    let if_empty = match &folder.listing {
+        None => "reading the folder",
+        Some(Err(reason)) => reason,
+        Some(Ok(_)) => &save,
     };
-    if let Some((text, style)) = note {
-        canvas.text(rest, 1, text, style);
-        rest = below(rest, 1);
-    }
-    for saved in &shown[visible] {
-        // Snapshots of other clusters are muted.
-        let is_old = saved.metadata.is_none() || is_of_other_cluster(state, saved);
-        let snapshot = TableRow { state, theme, glyphs, row: *saved, is_old };
-        table.draw_row(canvas, row(rest, 0), &snapshot, selected == Some(*saved));
-        rest = below(rest, 1);
+    let mut table = Table::from_list(COLUMNS, state.snapshots(), if_empty);
+    table.is_old = |state, saved| saved.metadata.is_none() || is_of_other_cluster(state, saved);
+    // The last row is left for a partial file.
+    let end = table.draw(state, canvas, below(Rect { height: area.height.saturating_sub(1), ..area }, 1));
+    let rest = below(area, end.y - area.y);
+    if matches!(folder.listing, Some(Err(_))) {
+        canvas.shade(row(area, 2), theme.critical);
     }
     let reason = if state.operations.running().is_some() {
         "partial file"

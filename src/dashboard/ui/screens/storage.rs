@@ -4,18 +4,19 @@ use std::time::Duration;
 
 use ratatui::layout::Rect;
 
+use crate::dashboard::state::evidence::SizeThreshold;
+use crate::dashboard::state::list::SortColumn;
 use crate::dashboard::state::message::Screen;
 use crate::dashboard::state::{ActionId, State};
 use crate::dashboard::ui::canvas::{ThemedBuffer, below, row, to_u16};
 use crate::dashboard::ui::widgets::bar::{self, DbSizeBar};
-use crate::dashboard::ui::widgets::cluster_charts::{as_f64, samples, size_scale};
+use crate::dashboard::ui::widgets::{evidence, size_chart, space_events, verification};
+
 use crate::dashboard::ui::widgets::fields::{self, Field, FieldGroup};
 use crate::dashboard::ui::widgets::header::per_second;
 use crate::dashboard::ui::widgets::members::{self, MemberRow};
 use crate::dashboard::ui::widgets::rows::{possible_key, scroll_keys};
-use crate::dashboard::ui::widgets::table::Column;
-use crate::dashboard::ui::widgets::time_chart::{TimeAxis, Values, draw_layers, newest, peak};
-use crate::dashboard::ui::widgets::{space_events, verification};
+use crate::dashboard::ui::widgets::table::{Column, sortable};
 use crate::diagnose::forecast::{Confidence, ForecastResult, MIN_SPAN, forecast};
 use crate::diagnose::{DiagnosisInput, kept_revisions};
 use crate::model::revisions::format_revision;
@@ -25,10 +26,19 @@ use crate::poll::history::{FINE_SPAN, MemberHistory, Sample};
 
 const COLUMNS: &[Column<MemberView>] = &[
     members::NAME,
-    Column::right("DB SIZE", 8, 1, |r| r.value(r.status().and_then(|s| s.db_size))),
-    Column::right("IN USE", 8, 3, |r| r.value(r.status().and_then(|s| s.db_size_in_use))),
-    Column::right("RECLAIMABLE", 11, 4, |r| r.value(r.status().and_then(MemberStatus::reclaimable))),
-    Column::drawn("OF QUOTA", [16, 70], 2, draw_quota_bar),
+    sortable(
+        SortColumn::Size,
+        Column::right("DB SIZE", 8, 1, |r| r.value(r.status().and_then(|s| s.db_size))),
+    ),
+    sortable(
+        SortColumn::InUse,
+        Column::right("IN USE", 8, 3, |r| r.value(r.status().and_then(|s| s.db_size_in_use))),
+    ),
+    sortable(
+        SortColumn::Reclaimable,
+        Column::right("RECLAIMABLE", 11, 4, |r| r.value(r.status().and_then(MemberStatus::reclaimable))),
+    ),
+    sortable(SortColumn::Quota, Column::drawn("OF QUOTA", [16, 70], 2, draw_quota_bar)),
 ];
 
 /// The heading and the smallest chart.
@@ -40,7 +50,7 @@ const MAX_SNAPSHOTS: usize = 3;
 
 pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     let (main, side) = fields::main_and_side(area);
-    let member = state.selected_row().map(|i| &state.view.members[i]);
+    let member = state.members().selected();
     let history = member.and_then(|m| state.history.ring(m.id?));
     let mut helps = vec![what_helps(state, canvas)];
     let mut groups = vec![revisions(state, canvas, member), growth(state, canvas, member.zip(history))];
@@ -60,7 +70,8 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     let events = space_events::newest_first(state);
     let fixed = top + 1 + groups_height + 1 + 1 + rest_height;
     let spare = area.height.saturating_sub(fixed + MIN_EVENT_ROWS);
-    let chart = spare.clamp(MIN_CHART_ROWS, MAX_CHART_ROWS);
+    let chart =
+        if evidence::on_screen(state).is_some() { 0 } else { spare.clamp(MIN_CHART_ROWS, MAX_CHART_ROWS) };
     let event_rows =
         area.height.saturating_sub(fixed + chart).clamp(MIN_EVENT_ROWS, to_u16(events.len()).max(2) + 1);
 
@@ -74,8 +85,14 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
         let at = below(area, top + 1);
         fields::draw(canvas, at, &groups);
         let at = below(at, groups_height + 1);
-        if let Some((member, history)) = member.zip(history) {
-            draw_sizes(state, canvas, Rect { height: chart.min(at.height), ..at }, member, history);
+        if let Some(member) = member {
+            size_chart::draw(
+                state,
+                canvas,
+                Rect { height: chart.min(at.height), ..at },
+                member,
+                SizeThreshold::None,
+            );
         }
         let at = below(at, chart + 1);
         space_events::draw(state, canvas, Rect { height: event_rows.min(at.height), ..at }, &events);
@@ -247,61 +264,4 @@ fn snapshots(state: &State, canvas: &ThemedBuffer<'_>) -> FieldGroup {
         fields.push(field(canvas, "newest", is_known.then_some(save)));
     }
     FieldGroup { note: "verified".into(), ..FieldGroup::new("SNAPSHOTS", canvas.theme.muted, fields) }
-}
-
-/// The db size and the size in use over time, below the quota.
-fn draw_sizes(
-    state: &State,
-    canvas: &mut ThemedBuffer<'_>,
-    area: Rect,
-    m: &MemberView,
-    history: &MemberHistory,
-) {
-    let theme = canvas.theme;
-    let axis =
-        TimeAxis::of_whole_history(state, area.width, if area.width < 100 { [11, 10] } else { [12, 18] });
-    axis.draw_titled_heading(state, canvas, area, &axis.span_title());
-    canvas.text(area, axis.notes_column(), &m.label(), theme.strong);
-    let area = below(area, 1);
-    let [size, in_use] =
-        [|s: &Sample| s.db_size, |s: &Sample| s.in_use].map(|size| sizes(state, &axis, history, size));
-    let Some(most) = peak(&size) else {
-        canvas.text(area, 1, "no values yet", theme.muted);
-        return;
-    };
-    let (top, is_quota) = size_scale(most, m.quota().bytes());
-    let plot = axis.plot(area);
-    let last = area.height.saturating_sub(1);
-    canvas.text(area, 1, &canvas.glyphs.pad(&top.to_string(), 9, true), theme.muted);
-    canvas.text(row(area, last), 1, &canvas.glyphs.pad("0", 9, true), theme.muted);
-    if is_quota {
-        canvas.text(plot, 0, &canvas.glyphs.rule.repeat(plot.width.into()), theme.warning);
-        canvas.text(area, axis.notes_column(), "quota", theme.warning);
-    }
-    let height = |value: f64| value / as_f64(top);
-    // The names stand beside the newest values, in different rows.
-    let row_of = |values: &Values| {
-        newest(values).map(|value| last.saturating_sub(bar::cell(height(value), area.height)))
-    };
-    let (at_in_use, at_size) = (row_of(&in_use), row_of(&size));
-    if let Some(y) = at_in_use {
-        canvas.text(row(area, y), axis.notes_column(), "in use", theme.accent);
-    }
-    if let Some(y) = at_size {
-        let y = if Some(y) == at_in_use { y.saturating_sub(1) } else { y };
-        canvas.text(row(area, y.max(u16::from(is_quota))), axis.notes_column(), "db size", theme.text);
-    }
-    draw_layers(canvas, plot, [&in_use, &size], &height, [&|_| theme.accent, &|_| theme.reclaimable]);
-}
-
-/// One value per minute, and one per second for the last 15 minutes.
-fn sizes(
-    state: &State,
-    axis: &TimeAxis,
-    history: &MemberHistory,
-    size: fn(&Sample) -> Option<Bytes>,
-) -> Values {
-    let points = samples(history).filter_map(|s| Some((s.at, as_f64(size(s)?))));
-    let stands = if axis.span() > FINE_SPAN { Duration::from_secs(90) } else { Duration::from_secs(3) };
-    axis.highest(points, stands.max(state.interval * 3))
 }

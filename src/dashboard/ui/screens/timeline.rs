@@ -4,27 +4,36 @@ use ratatui::layout::Rect;
 
 use super::nothing_shown;
 use crate::dashboard::state::State;
+use crate::dashboard::state::frame::ClickTarget;
+use crate::dashboard::state::list_rows::ListRow;
 use crate::dashboard::ui::canvas::{ThemedBuffer, below, row, to_u16, wrap, wrap_to};
+use crate::dashboard::ui::widgets::table::{visible_note, visible_rows};
 use crate::model::Event;
 
+/// The column after date, time and severity.
+const TEXT_COLUMN: u16 = 23;
+
 pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
-    let matching: Vec<_> = state.entries().collect();
-    let inner = canvas.section(area, "TIMELINE");
-    canvas.right(row(area, 0), &format!("{}, newest first ", matching.len()), canvas.theme.muted);
-    if matching.is_empty() {
-        canvas.text(inner, 1, nothing_shown(state, "no events yet"), canvas.theme.muted);
+    let events = state.events();
+    let mut rest = canvas.section(area, "TIMELINE, NEWEST FIRST");
+    // The selected event is shown completely.
+    let lines = events.selected().map_or(1, |e| wrap(&e.line, area.width.saturating_sub(TEXT_COLUMN)).len());
+    let visible = visible_rows(state, canvas, &events, rest.height.saturating_sub(to_u16(lines)) + 1);
+    canvas.right(area, &format!("{} ", visible_note(&visible, &events)), canvas.theme.accent);
+    if events.rows.is_empty() {
+        canvas.text(rest, 1, nothing_shown(state, "no events yet"), canvas.theme.muted);
+        rest = below(rest, 1);
     }
-    // Each event can be in the first row.
-    let first = canvas.scroll(state.scroll, matching.len(), 1);
-    let mut rest = inner;
-    for (i, event) in matching.into_iter().skip(first).enumerate() {
-        if rest.height == 0 {
-            break;
+    for i in visible {
+        let (event, is_selected) = (events.rows[i], i == events.position);
+        let used = draw_event(state, canvas, rest, event, "%Y-%m-%d %H:%M:%S", is_selected);
+        let rows = Rect { height: used.min(rest.height), ..rest };
+        if is_selected {
+            canvas.text(rows, 0, canvas.glyphs.cursor, canvas.theme.key);
+            canvas.shade(rows, canvas.theme.selected);
         }
-        // The first event is the selected one. It is shown completely.
-        let used = draw_event(state, canvas, rest, event, "%Y-%m-%d %H:%M:%S", i == 0);
-        if i == 0 {
-            (0..used).for_each(|y| canvas.shade(row(rest, y), canvas.theme.selected));
+        if let Some(key) = event.key() {
+            canvas.on_click(rows, ClickTarget::Row(key));
         }
         rest = below(rest, used);
     }
@@ -38,7 +47,7 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
 fn describe_start(state: &State) -> String {
     let Some(at) = state.history.started_at() else { return String::new() };
     let at = state.format_time(at, "%H:%M:%S");
-    if state.replay.is_some() {
+    if state.replay.is_some() && !state.is_paused() {
         return format!("the recording starts at {at}");
     }
     let logs = if state.access.lab { "" } else { "journalctl -u etcd, or " };

@@ -20,7 +20,7 @@ fn took(ms: u64, count: u64) -> Histogram {
 
 /// Ten minutes of three members. From the sixth minute on, the disk of the second one and its connection to the third
 /// are slow.
-fn slow_disk() -> State {
+pub(super) fn slow_disk() -> State {
     measured(3, |_| {})
 }
 
@@ -112,4 +112,22 @@ fn each_plan_step_has_an_explanation() {
         assert!(steps.contains(&term), "{term} is not in the glossary");
     }
     assert_eq!(source.matches("\"step: ").count(), steps.len());
+}
+
+#[test]
+fn chart_of_each_finding_has_its_threshold_on_a_small_terminal() {
+    let mut s = slow_disk();
+    for (rule, label) in
+        [("fsync_slow", "threshold 500 ms"), ("rtt_slow", "threshold 150 ms"), ("fragmented", "50% of db")]
+    {
+        let is_shown = (0..s.findings.len()).any(|_| {
+            press(&mut s, "f");
+            s.evidence.as_ref().unwrap().finding.key.rule == rule
+        });
+        let screen = text(&mut s, 80, 24);
+        assert!(
+            is_shown && screen.lines().any(|l| l.contains(label) && l.contains("───")),
+            "{rule}:\n{screen}"
+        );
+    }
 }

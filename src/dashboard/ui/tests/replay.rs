@@ -6,8 +6,7 @@ use std::time::Duration;
 use jiff::{SignedDuration, Timestamp};
 
 use super::{buffer, press, text};
-use crate::dashboard::state::dashboard_state::SymbolSet;
-use crate::dashboard::state::dashboard_state::{DisplayStyle, SessionInfo};
+use crate::dashboard::state::dashboard_state::{DisplayStyle, SessionInfo, SymbolSet};
 use crate::dashboard::state::keymap::ACTIONS;
 use crate::dashboard::state::message::{RecordingEvent, ReplayEvent};
 use crate::dashboard::state::replay::Replay;
@@ -143,7 +142,7 @@ fn seek_shows_the_same_screen_as_playback() {
         }
         update(&mut straight, Message::Replay(ReplayEvent::Time(at, clock)));
         assert_eq!(cursor.at(), next);
-        straight.selected.clone_from(&user.selected);
+        straight.lists.clone_from(&user.lists);
         assert!(
             screens(&mut user) == screens(&mut straight),
             "at {at:?}:\n{}\n{}",

@@ -73,8 +73,8 @@ fn draw_at_every_size(what: &str, s: &mut State) {
     for size in widths.chain(heights).chain([(40, 12), MAX_SIZE]) {
         s.size = size;
         let drawn = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
-            let max_scroll = draw(s, Rect::new(0, 0, size.0, size.1), &mut buffer);
-            s.clamp_scroll(max_scroll);
+            let layout = draw(s, Rect::new(0, 0, size.0, size.1), &mut buffer);
+            s.set_frame(layout);
         }));
         assert!(drawn.is_ok(), "{what} cannot be drawn at {size:?}");
     }
@@ -95,6 +95,14 @@ fn screens_are_drawn_at_any_size() {
             draw_at_every_size(&format!("{screen:?}, coached: {coached}"), &mut s);
         }
     }
+    for _ in 0..s.findings.len() {
+        s.size = (80, 24);
+        press(&mut s, "f z");
+        for (width, height) in [(40, 12), (49, 13), (80, 24), MAX_SIZE] {
+            super::text(&mut s, width, height);
+        }
+    }
+    press(&mut s, "esc");
     for (what, keys) in [("the menu of the lab", "A"), ("the coach", "esc C"), ("a filter", "esc / a b c")] {
         s.size = (80, 24);
         press(&mut s, keys);

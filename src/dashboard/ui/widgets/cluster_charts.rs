@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use itertools::Itertools;
 use jiff::Timestamp;
 use ratatui::layout::Rect;
 
@@ -10,9 +11,9 @@ use super::latency_chart::LatencyKind;
 use super::time_chart::{TimeAxis, TimeChart, Values, members_with_phases, peak, round_scale};
 use crate::dashboard::state::State;
 use crate::dashboard::ui::canvas::{ThemedBuffer, below, row, to_u16};
-use crate::model::Bytes;
 use crate::model::units::latency;
-use crate::poll::history::{MemberHistory, Sample};
+use crate::model::{Bytes, MemberId};
+use crate::poll::history::{ClusterHistory, Sample};
 
 /// Rows of a chart. More rows do not make it clearer.
 const MAX_CHART_ROWS: u16 = 5;
@@ -52,29 +53,20 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) -> u16 {
     used
 }
 
-/// One sample per minute, and then one per second.
-pub fn samples(history: &MemberHistory) -> impl Iterator<Item = &Sample> {
-    let first_fine = history.fine().front().map(|s| s.at);
-    history.coarse().iter().take_while(move |s| Some(s.at) < first_fine).chain(history.fine())
-}
-
 /// The revision of the cluster over time. All members have the same revisions, some a little later.
-pub fn revisions(state: &State) -> Vec<(Timestamp, f64)> {
-    let mut revisions: Vec<(Timestamp, f64)> = Vec::new();
-    for ring in state.history.rings() {
-        revisions.extend(ring.fine().iter().filter_map(|s| Some((s.at, revision(s)?))));
-    }
-    revisions.sort_by_key(|(at, _)| *at);
-    let mut highest = 0.0_f64;
-    for (_, revision) in &mut revisions {
-        highest = highest.max(*revision);
-        *revision = highest;
-    }
-    revisions
+pub fn revisions(history: &ClusterHistory, from: Timestamp) -> Vec<(Timestamp, f64)> {
+    // A restore lowers the revision, so only the last value of each member counts.
+    let mut last = vec![None; history.rings().count()];
+    let rings = history.rings().enumerate().map(|(i, ring)| ring.since(from).map(move |sample| (i, sample)));
+    let highest = |(i, sample): (usize, &Sample)| {
+        last[i] = revision(sample);
+        Some((sample.at, peak(&last)?))
+    };
+    rings.kmerge_by(|a, b| a.1.at < b.1.at).filter_map(highest).collect()
 }
 
 fn writes(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, axis: &TimeAxis) {
-    let values = axis.rate(revisions(state).into_iter());
+    let values = axis.rate(revisions(axis.history, axis.time_at(0)).into_iter());
     let now = state.history.revision_rate().filter(|_| state.verdict.kind.takes_writes());
     let highest = peak(&values);
     draw_writes(canvas, area, axis, values, [(now, "now"), (highest, "highest")]);
@@ -139,17 +131,11 @@ fn fsync(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, axis: &TimeAx
 fn in_use(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, axis: &TimeAxis) {
     let size = |id| state.view.member(id).and_then(|m| m.status.as_ref()?.db_size);
     let largest = state.view.members.iter().filter_map(|m| m.id).max_by_key(|id| size(*id));
-    let Some(ring) = largest.and_then(|id| state.history.ring(id)) else { return };
-    let of = |value: fn(&Sample) -> Option<Bytes>| {
-        axis.highest(
-            ring.fine().iter().filter_map(|s| Some((s.at, as_f64(value(s)?)))),
-            Duration::from_secs(3),
-        )
-    };
-    let values = of(|s| s.in_use);
+    let Some(id) = largest else { return };
+    let values = sizes(state, axis, id, |s| s.in_use);
     let most = peak(&values).unwrap_or(1.0).max(1.0);
     let (top, is_quota) = size_scale(most, state.view.fullest_db().map(|(_, quota)| quota));
-    let member = largest.and_then(|id| state.view.member(id)).filter(|m| m.state.is_responding());
+    let member = state.view.member(id).filter(|m| m.state.is_responding());
     let now = member.and_then(|m| m.status.as_ref()?.db_size_in_use);
     let theme = canvas.theme;
     TimeChart {
@@ -163,6 +149,11 @@ fn in_use(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, axis: &TimeA
         ],
     }
     .draw(canvas, area, axis);
+}
+
+pub fn sizes(state: &State, axis: &TimeAxis, member: MemberId, size: fn(&Sample) -> Option<Bytes>) -> Values {
+    let points = axis.samples(member).filter_map(|s| Some((s.at, as_f64(size(s)?))));
+    axis.highest(points, state.interval.max(Duration::from_secs(1)) * 3)
 }
 
 /// The top of a chart of sizes, and whether it is the quota: that is so if the largest size is above half of it.

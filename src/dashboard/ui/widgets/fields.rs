@@ -67,6 +67,13 @@ impl FieldGroup {
         to_u16(1 + self.fields.iter().map(|f| wrap_all(&f.value, room).len()).sum::<usize>())
     }
 
+    /// Uses at most half of `area`. Returns the area above.
+    pub fn draw_at_bottom(&self, canvas: &mut ThemedBuffer<'_>, area: Rect) -> Rect {
+        let height = area.height - self.height(area.width).min(area.height / 2);
+        self.draw(canvas, below(area, height));
+        Rect { height, ..area }
+    }
+
     pub fn draw(&self, canvas: &mut ThemedBuffer<'_>, area: Rect) {
         let mut rest = canvas.section(area, &self.title);
         if !self.note.is_empty() {

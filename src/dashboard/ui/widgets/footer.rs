@@ -3,22 +3,23 @@
 use ratatui::layout::Rect;
 
 use crate::dashboard::state::fleet::FleetAccess;
+use crate::dashboard::state::frame::ClickTarget;
 use crate::dashboard::state::keymap::{ACTIONS, Action, Group, action};
 use crate::dashboard::state::message::Screen;
 use crate::dashboard::state::{ActionId, State};
-use crate::dashboard::ui::canvas::{ThemedBuffer, row, width};
+use crate::dashboard::ui::canvas::{ThemedBuffer, columns_of, row, width};
 use crate::dashboard::ui::screens;
 use crate::dashboard::ui::widgets::{header, operation};
 
 pub const HEIGHT: u16 = 2;
 
 pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
-    views(state, canvas, row(area, 0));
+    tabs(state, canvas, row(area, 0));
     let line = row(area, 1);
     let theme = canvas.theme;
     let toast =
         state.toast.as_ref().map(|t| (&t.text, if t.is_error { theme.warning } else { theme.accent }));
-    if state.filter.editing || !state.filter.input.value().is_empty() {
+    if state.lists.is_editing || !state.filter().is_empty() {
         let x = filter(state, canvas, line, toast.is_some());
         if let Some((text, style)) = toast {
             canvas.text(line, x + 3, text, style);
@@ -32,25 +33,19 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
 
 /// Returns the column after the filter. A message gets at least half of the row.
 fn filter(state: &State, canvas: &mut ThemedBuffer<'_>, line: Rect, has_message: bool) -> u16 {
-    let (theme, filter) = (canvas.theme, state.filter.input.value());
+    let (theme, filter) = (canvas.theme, state.filter());
     let shown = canvas.glyphs.fit(filter, if has_message { line.width / 2 } else { line.width });
     let mut x = canvas.spans(line, 1, &[("/", theme.key), (&shown, theme.strong)]);
-    if state.filter.editing {
+    if state.lists.is_editing {
         x = canvas.text(line, x, " ", theme.selected.patch(theme.badge));
     }
     if has_message {
         return x;
     }
-    let (matching, all) = match (&state.fleet, state.screen) {
-        (Some(fleet), _) => (fleet.visible_rows(filter).len(), fleet.rows().len()),
-        (None, Screen::Timeline) => (state.entries().count(), state.timeline.len()),
-        (None, Screen::Snapshots) => {
-            (state.snapshot_folder.rows(filter).len(), state.snapshot_folder.saved().len())
-        }
-        (None, _) => (state.rows().len(), state.view.members.len()),
-    };
-    let keys = if state.filter.editing {
-        "enter keep   esc clear".into()
+    let list = state.list(state.screen.list());
+    let (matching, all) = (list.rows.len(), list.total);
+    let keys = if state.lists.is_editing {
+        "!text hides rows   enter keep   esc clear".into()
     } else {
         format!("{} clear", state.keymap.first(ActionId::Back))
     };
@@ -93,17 +88,19 @@ fn keys(state: &State, canvas: &mut ThemedBuffer<'_>, line: Rect) {
     let mut x = 1;
     for action in helpful_actions(state) {
         let (Some(word), Some(key)) = (action.footer, state.keymap.keys(action.id).first()) else { continue };
-        let word = if action.id == ActionId::PlayPause && state.frozen() { "back to now" } else { word };
+        let word = if action.id == ActionId::PlayPause && state.is_paused() { "back to now" } else { word };
         let key = key.to_string();
         if x + width(&key) + width(word) + 3 > end {
             break;
         }
-        x = canvas.spans(line, x, &[(&key, theme.key), (" ", theme.muted), (word, theme.muted)]) + 2;
+        let after = canvas.spans(line, x, &[(&key, theme.key), (" ", theme.muted), (word, theme.muted)]);
+        canvas.on_click(columns_of(line, x, after - x), ClickTarget::Action(action.id));
+        x = after + 2;
     }
 }
 
 /// The screens with their keys.
-fn views(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
+fn tabs(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     let theme = canvas.theme;
     canvas.shade(area, theme.band);
     let titles = |title: fn(&screens::ScreenInfo) -> &'static str| -> Vec<_> {
@@ -123,6 +120,7 @@ fn views(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     let mut x = 1;
     for (id, title) in &titles {
         let style = if *id == state.screen { theme.badge } else { theme.muted };
+        canvas.on_click(columns_of(area, x, width(title)), ClickTarget::Action(ActionId::Show(*id)));
         x = canvas.text(area, x, &format!("{title}{air}"), style);
     }
     let inside = state.screen == Screen::Snapshots && state.snapshot_folder.opened.is_some();

@@ -69,7 +69,7 @@ pub fn right_end(state: &State, canvas: &mut ThemedBuffer<'_>, first: Rect) -> R
     let earlier = state.live.as_ref().map_or_else(String::new, |live| earlier_time(state, live));
     let lab = if state.access.lab { " LAB " } else { "" };
     let clock = state.format_time(state.display_time, "%H:%M");
-    let replay = if state.replay.is_some() && !state.frozen() { " REPLAY " } else { "" };
+    let replay = if state.replay.is_some() && !state.is_paused() { " REPLAY " } else { "" };
     let rec = if state.recording.is_some() { " REC " } else { "" };
     let badges: Vec<_> = [replay, rec, lab, &earlier, mode].into_iter().filter(|b| !b.is_empty()).collect();
     let right: u16 = badges.iter().map(|b| width(b) + 1).sum::<u16>() + width(&clock) + 1;
@@ -215,7 +215,7 @@ fn pace(state: &State) -> Option<String> {
     let age_of_view = state.time_since(state.view.at);
     let every =
         (state.interval != Duration::from_secs(1)).then(|| format!("every {}", state.format_interval()));
-    if age_of_view < AGE_STEP || state.frozen() {
+    if age_of_view < AGE_STEP || state.is_paused() {
         return every;
     }
     let polled = format!("polled {} ago", age(age_of_view));

@@ -7,21 +7,19 @@ use ratatui::style::Style;
 
 use super::time_chart::{TimeAxis, TimeChart, Values};
 use crate::dashboard::state::State;
+use crate::dashboard::state::list_rows::LATENCY_WINDOW;
 use crate::dashboard::ui::canvas::{ThemedBuffer, below, row, to_u16, width};
 use crate::dashboard::ui::theme::Theme;
 use crate::model::member::SLOW_AFTER;
 use crate::model::metrics::LatencySummary;
 use crate::model::units::latency;
 use crate::model::{MemberId, MemberView};
-use crate::poll::history::MemberHistory;
 use crate::poll::scrapes::{LatencyPoint, MIXIN_WINDOW};
 
 /// The usual scrape interval.
 const STEP: Duration = Duration::from_secs(5);
 /// etcd measures round trips twice a minute, and the next scrape contains them. Until the next one, the value stays.
-const RTT_STANDS: Duration = Duration::from_secs(40);
-/// The window of the current value.
-pub const NOW: Duration = Duration::from_secs(60);
+const RTT_MAX_AGE: Duration = Duration::from_secs(40);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LatencyKind {
@@ -70,7 +68,7 @@ impl LatencyKind {
     pub fn current(self, state: &State, m: &MemberView) -> Option<Duration> {
         let value = match self {
             Self::Ping => state.ping(m),
-            _ => self.spread(state, m, NOW).map(|s| s.p99),
+            _ => self.spread(state, m, LATENCY_WINDOW).map(|s| s.p99),
         };
         value.filter(|_| m.state.is_responding())
     }
@@ -87,15 +85,14 @@ impl LatencyKind {
     /// The slowest value of each half cell, in seconds.
     pub fn values(self, state: &State, id: MemberId, axis: &TimeAxis) -> Values {
         if self == Self::Ping {
-            let samples = state.history.ring(id).into_iter().flat_map(MemberHistory::fine);
-            let points = samples.filter_map(|s| Some((s.at, s.latency?.as_secs_f64())));
+            let points = axis.samples(id).filter_map(|s| Some((s.at, s.latency?.as_secs_f64())));
             return axis.highest(points, state.interval * 3);
         }
-        let Some(scrapes) = state.history.scrapes(id) else { return Values::new() };
-        let stands = if matches!(self, Self::RoundTrip(_)) { RTT_STANDS } else { STEP };
+        let Some(scrapes) = axis.history.scrapes(id) else { return Values::new() };
+        let valid_for = if matches!(self, Self::RoundTrip(_)) { RTT_MAX_AGE } else { STEP };
         let points = scrapes.points().iter();
         let points = points.filter_map(|p| Some((p.at, self.latency_of(p)?.as_secs_f64())));
-        axis.highest(points, stands.max(scrapes.interval()))
+        axis.highest(points, valid_for.max(scrapes.interval()))
     }
 
     /// Between 0 and 1: from a tenth of the good value to the warning, on a logarithmic scale.

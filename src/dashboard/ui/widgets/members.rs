@@ -3,11 +3,13 @@
 use ratatui::layout::Rect;
 
 use super::bar::{self, DbSizeBar};
-use super::latency_chart::{self, LatencyKind, NOW};
+use super::latency_chart::{self, LatencyKind};
 use super::rows;
-use super::table::{Column, LEAD, Table, TableRow, visible_note, visible_rows};
+use super::table::{Column, Table, TableRow, sortable};
 use crate::dashboard::state::State;
-use crate::dashboard::ui::canvas::{StyledText, ThemedBuffer, row, to_u16, width};
+use crate::dashboard::state::list::SortColumn;
+use crate::dashboard::state::list_rows::LATENCY_WINDOW;
+use crate::dashboard::ui::canvas::{StyledText, ThemedBuffer, to_u16, width};
 use crate::model::revisions::format_revision;
 use crate::model::units::{latency, thousands};
 use crate::model::{MemberState, MemberStatus, MemberView, Role};
@@ -16,27 +18,40 @@ use crate::ops::conditions::MAX_LAG;
 pub type MemberRow<'a> = TableRow<'a, MemberView>;
 
 /// The first column of every table of members.
-pub const NAME: Column<MemberView> = Column::fitted("MEMBER", name_width, 0, name);
+pub const NAME: Column<MemberView> =
+    sortable(SortColumn::Name, Column::fitted("MEMBER", name_width, 0, name));
 
 const COLUMNS: &[Column<MemberView>] = &[
     NAME,
     Column::left("ROLE", 10, 1, role),
-    Column::fitted("STATE", state_width, 0, |r| {
-        let state = r.row.state;
-        (format!("{} {}", r.glyphs.state(state), state.label()), r.theme.state(state))
-    }),
-    Column::right("PING", 7, 4, |r| {
-        r.value_or_warning(r.state.ping(r.row).map(latency), r.row.state == MemberState::Slow)
-    }),
-    Column::right("DB SIZE", 8, 1, |r| r.value(r.status().and_then(|s| s.db_size))),
-    Column::drawn("OF QUOTA", [13, 20], 2, |r, canvas, area| {
-        if let Some(parts) = DbSizeBar::new(r.row, bar::common_whole(&r.state.view.members)) {
-            bar::draw_with_share(canvas, area, parts, &quota_share(r));
-        }
-    }),
-    Column::right("LAG", 6, 3, lag),
+    sortable(
+        SortColumn::State,
+        Column::fitted("STATE", state_width, 0, |r| {
+            let state = r.row.state;
+            (format!("{} {}", r.glyphs.state(state), state.label()), r.theme.state(state))
+        }),
+    ),
+    sortable(
+        SortColumn::Ping,
+        Column::right("PING", 7, 4, |r| {
+            r.value_or_warning(r.state.ping(r.row).map(latency), r.row.state == MemberState::Slow)
+        }),
+    ),
+    sortable(
+        SortColumn::Size,
+        Column::right("DB SIZE", 8, 1, |r| r.value(r.status().and_then(|s| s.db_size))),
+    ),
+    sortable(
+        SortColumn::Quota,
+        Column::drawn("OF QUOTA", [13, 20], 2, |r, canvas, area| {
+            if let Some(parts) = DbSizeBar::new(r.row, bar::common_whole(&r.state.view.members)) {
+                bar::draw_with_share(canvas, area, parts, &quota_share(r));
+            }
+        }),
+    ),
+    sortable(SortColumn::Lag, Column::right("LAG", 6, 3, lag)),
     Column::right("RAFT INDEX", 11, 7, |r| r.value(r.status().map(|s| thousands(s.raft_index.0)))),
-    Column::right("FSYNC", 7, 5, |r| r.latency(Some(LatencyKind::Fsync))),
+    sortable(SortColumn::Fsync, Column::right("FSYNC", 7, 5, |r| r.latency(Some(LatencyKind::Fsync)))),
     Column::right("COMMIT", 7, 8, |r| r.latency(Some(LatencyKind::Commit))),
     // To the slowest peer.
     Column::right("RTT", 7, 9, |r| r.latency(latency_chart::slowest_peer(r.state, r.row))),
@@ -48,7 +63,7 @@ const COLUMNS: &[Column<MemberView>] = &[
 
 /// The heading and a row for each member.
 pub fn preferred_height(state: &State) -> u16 {
-    to_u16(1 + state.rows().len().max(1))
+    to_u16(1 + state.members().rows.len().max(1))
 }
 
 pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
@@ -61,22 +76,8 @@ pub fn draw_columns(
     area: Rect,
     columns: &'static [Column<MemberView>],
 ) {
-    let theme = canvas.theme;
-    let (matching, all) = (state.rows(), state.view.members.len());
-    let selected = state.selected_row();
-    let at = matching.iter().position(|i| Some(*i) == selected).unwrap_or(0);
-    let visible = visible_rows(matching.len(), at, area.height.saturating_sub(1));
-    let table = Table::new(state, columns, area.width);
-    table.draw_heading(canvas, row(area, 0), &visible_note(&visible, matching.len(), all));
-    if all == 0 {
-        canvas.text(row(area, 1), LEAD, "no endpoint yet", theme.muted);
-    }
-    for (y, index) in (1..).zip(&matching[visible]) {
-        let m = &state.view.members[*index];
-        let member =
-            TableRow { state, theme, glyphs: canvas.glyphs, row: m, is_old: !m.state.is_responding() };
-        table.draw_row(canvas, row(area, y), &member, selected == Some(*index));
-    }
+    let table = Table::from_list(columns, state.members(), "no endpoint yet");
+    Table { is_old: |_, m: &MemberView| !m.state.is_responding(), ..table }.draw(state, canvas, area);
 }
 
 /// Names get more space if an address is the only other information.
@@ -102,7 +103,7 @@ impl MemberRow<'_> {
 
     /// Of the last minute (round trips: five minutes), with the colour of its threshold.
     fn latency(&self, kind: Option<LatencyKind>) -> StyledText {
-        let p99 = kind.and_then(|kind| Some((kind, kind.spread(self.state, self.row, NOW)?.p99)));
+        let p99 = kind.and_then(|kind| Some((kind, kind.spread(self.state, self.row, LATENCY_WINDOW)?.p99)));
         let (text, style) = self.value(p99.map(|(_, p99)| latency(p99)));
         match p99 {
             Some((kind, p99)) if self.row.state.is_responding() && p99 > kind.thresholds()[0] => {

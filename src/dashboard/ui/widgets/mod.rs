@@ -3,6 +3,7 @@
 pub mod bar;
 pub mod cluster_charts;
 pub mod coach;
+pub mod evidence;
 pub mod fields;
 pub mod findings;
 pub mod footer;
@@ -15,6 +16,7 @@ pub mod recovery_plan;
 pub mod replay;
 pub mod requests;
 pub mod rows;
+pub mod size_chart;
 pub mod space_events;
 pub mod table;
 pub mod time_chart;

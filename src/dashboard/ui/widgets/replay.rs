@@ -6,6 +6,7 @@ use ratatui::layout::Rect;
 
 use super::bar;
 use crate::dashboard::state::State;
+use crate::dashboard::state::frame::ClickTarget;
 use crate::dashboard::state::replay::Replay;
 use crate::dashboard::ui::canvas::{ThemedBuffer, width};
 use crate::model::Severity;
@@ -22,7 +23,7 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     let Some(replay) = &state.replay else { return };
     let theme = canvas.theme;
     // The last hour of a live cluster is not played.
-    let (glyph, speed) = if state.frozen() {
+    let (glyph, speed) = if state.is_paused() {
         ("", String::new())
     } else {
         (canvas.glyphs.player(replay.player.playing), format!(" {:<4} ", replay.player.speed_label()))
@@ -47,7 +48,10 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     let words = width(&text).min(room.saturating_sub((room / 3).max(MIN_WIDTH) + 2));
     let line = if words >= MIN_WIDTH { room - words - 2 } else { room };
     if line >= 4 {
-        scrubber(replay, canvas, Rect { x: area.x + x, width: line, ..area });
+        let bar = Rect { x: area.x + x, width: line, ..area };
+        scrubber(replay, canvas, bar);
+        let start = state.display_time.checked_sub(replay.player.at).unwrap_or(state.display_time);
+        canvas.on_click(bar, ClickTarget::Times(start, start.checked_add(replay.length).unwrap_or(start)));
         x += line + 2;
     }
     if words >= MIN_WIDTH {

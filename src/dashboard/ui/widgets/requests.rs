@@ -5,9 +5,9 @@ use std::time::Duration;
 use ratatui::layout::Rect;
 
 use super::header::rounded;
-use super::table::{Column, LEAD, Table, TableRow};
+use super::table::{Column, Table};
 use crate::dashboard::state::State;
-use crate::dashboard::ui::canvas::{ThemedBuffer, row};
+use crate::dashboard::ui::canvas::ThemedBuffer;
 use crate::model::MemberView;
 use crate::model::units::latency;
 use crate::poll::scrapes::MIXIN_WINDOW;
@@ -60,14 +60,5 @@ pub fn of_member(state: &State, m: &MemberView) -> Vec<RequestStats> {
 }
 
 pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, requests: &[RequestStats]) {
-    let (theme, glyphs) = (canvas.theme, canvas.glyphs);
-    let table = Table::new(state, COLUMNS, area.width);
-    table.draw_heading(canvas, row(area, 0), "");
-    if requests.is_empty() {
-        canvas.text(row(area, 1), LEAD, "no requests in /metrics yet", theme.muted);
-    }
-    for (y, request) in (1..).zip(requests) {
-        let request = TableRow { state, theme, glyphs, row: request, is_old: false };
-        table.draw_row(canvas, row(area, y), &request, false);
-    }
+    Table::new(COLUMNS, requests, "no requests in /metrics yet").draw(state, canvas, area);
 }

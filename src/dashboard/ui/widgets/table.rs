@@ -6,12 +6,16 @@ use ratatui::layout::Rect;
 use ratatui::style::Style;
 
 use crate::dashboard::state::State;
-use crate::dashboard::ui::canvas::{StyledText, ThemedBuffer};
+use crate::dashboard::state::frame::ClickTarget;
+use crate::dashboard::state::list::{RowKey, SortColumn};
+use crate::dashboard::state::list_rows::{ListRow, ShownRows};
+use crate::dashboard::ui::canvas::{StyledText, ThemedBuffer, below, columns_of, row, width};
 use crate::dashboard::ui::theme::{Glyphs, Theme};
 use crate::model::units::percent;
 
 /// The selection mark.
-pub const LEAD: u16 = 1;
+const LEAD: u16 = 1;
+pub const NO_MATCH: &str = "nothing matches the filter: esc clears it";
 
 pub struct TableRow<'a, R> {
     pub state: &'a State,
@@ -61,6 +65,7 @@ pub struct Column<R> {
     /// On a narrow terminal, columns with a higher rank disappear first.
     rank: u8,
     content: Content<R>,
+    sort: Option<SortColumn>,
 }
 
 impl<R> Column<R> {
@@ -70,7 +75,7 @@ impl<R> Column<R> {
         rank: u8,
         cell: fn(&TableRow<'_, R>) -> StyledText,
     ) -> Self {
-        Self { title, width, measure: None, is_right: false, rank, content: Content::Text(cell) }
+        Self { title, width, measure: None, is_right: false, rank, sort: None, content: Content::Text(cell) }
     }
 
     pub const fn right(
@@ -98,16 +103,77 @@ impl<R> Column<R> {
         rank: u8,
         draw: fn(&TableRow<'_, R>, &mut ThemedBuffer<'_>, Rect),
     ) -> Self {
-        Self { title, width: min, measure: None, is_right: false, rank, content: Content::Drawn(draw, max) }
+        Self {
+            title,
+            width: min,
+            measure: None,
+            is_right: false,
+            rank,
+            sort: None,
+            content: Content::Drawn(draw, max),
+        }
     }
 }
 
-pub struct Table<R: 'static>(Vec<(&'static Column<R>, u16)>);
+pub const fn sortable<R>(by: SortColumn, column: Column<R>) -> Column<R> {
+    Column { sort: Some(by), ..column }
+}
 
-impl<R> Table<R> {
-    pub fn new(state: &State, columns: &'static [Column<R>], room: u16) -> Self {
+pub struct Table<'a, R: 'static> {
+    pub columns: &'static [Column<R>],
+    pub list: ShownRows<'a, R>,
+    /// Whether the row at the position of the list is marked.
+    pub has_selection: bool,
+    /// The text of a table without rows.
+    pub if_empty: &'a str,
+    pub is_old: fn(&State, &R) -> bool,
+    pub key: fn(&R) -> Option<RowKey>,
+}
+
+impl<'a, R> Table<'a, R> {
+    /// A table without a filter and without a selection.
+    pub fn new(columns: &'static [Column<R>], rows: &'a [R], if_empty: &'a str) -> Self {
+        let list = ShownRows { rows: rows.iter().collect(), position: 0, total: rows.len() };
+        Self { columns, list, has_selection: false, if_empty, is_old: |_, _| false, key: |_| None }
+    }
+
+    pub fn from_list(columns: &'static [Column<R>], list: ShownRows<'a, R>, if_empty: &'a str) -> Self
+    where
+        R: ListRow,
+    {
+        Self { list, has_selection: true, key: R::key, ..Self::new(columns, &[], if_empty) }
+    }
+
+    /// Draws the heading and the rows that fit. Returns the area below them.
+    pub fn draw(&self, state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) -> Rect {
+        let (theme, glyphs, list) = (canvas.theme, canvas.glyphs, &self.list);
+        let columns = self.fitting_columns(state, area.width);
+        let visible = visible_rows(state, canvas, list, area.height.saturating_sub(1));
+        draw_heading(state, canvas, row(area, 0), &columns, &visible_note(&visible, list));
+        let mut rest = below(area, 1);
+        if list.rows.is_empty() {
+            canvas.text(rest, LEAD, if list.total == 0 { self.if_empty } else { NO_MATCH }, theme.muted);
+            return below(rest, 1);
+        }
+        for i in visible {
+            let (line, item) = (row(rest, 0), list.rows[i]);
+            let cells = TableRow { state, theme, glyphs, row: item, is_old: (self.is_old)(state, item) };
+            draw_row(canvas, line, &columns, &cells);
+            if self.has_selection && i == list.position {
+                canvas.text(line, 0, glyphs.cursor, theme.key);
+                canvas.shade(line, theme.selected);
+            }
+            if let Some(key) = (self.key)(item) {
+                canvas.on_click(line, ClickTarget::Row(key));
+            }
+            rest = below(rest, 1);
+        }
+        rest
+    }
+
+    fn fitting_columns(&self, state: &State, room: u16) -> Vec<(&Column<R>, u16)> {
         let mut chosen: Vec<_> =
-            columns.iter().map(|c| (c, c.measure.map_or(c.width, |measure| measure(state)))).collect();
+            self.columns.iter().map(|c| (c, c.measure.map_or(c.width, |measure| measure(state)))).collect();
         let needed = |chosen: &[(&Column<R>, u16)]| LEAD + chosen.iter().map(|(_, w)| w + 1).sum::<u16>();
         while needed(&chosen) > room + 1 && chosen.len() > 2 {
             let worst = chosen.iter().enumerate().max_by_key(|(_, (c, _))| c.rank).map_or(0, |(i, _)| i);
@@ -120,59 +186,74 @@ impl<R> Table<R> {
                 (*width, left) = (*width + more, left - more);
             }
         }
-        Self(chosen)
+        chosen
     }
+}
 
-    /// The titles on a tinted row. `note` stands at its end, such as `3 of 40`.
-    pub fn draw_heading(&self, canvas: &mut ThemedBuffer<'_>, line: Rect, note: &str) {
-        let mut x = LEAD;
-        for (i, (column, width)) in self.0.iter().enumerate() {
-            let style = if i == 0 { canvas.theme.strong } else { canvas.theme.muted };
-            canvas.text(line, x, &canvas.glyphs.pad(column.title, *width, column.is_right), style);
-            x += width + 1;
+fn draw_heading<R>(
+    state: &State,
+    canvas: &mut ThemedBuffer<'_>,
+    line: Rect,
+    columns: &[(&Column<R>, u16)],
+    note: &str,
+) {
+    let mut x = LEAD;
+    for (column, room) in columns {
+        let is_sorted = column.sort.is_some() && column.sort == state.sort_column();
+        let style = if x == LEAD || is_sorted { canvas.theme.strong } else { canvas.theme.muted };
+        let indent = if column.is_right { room.saturating_sub(width(column.title)) } else { 0 };
+        let end = canvas.text(line, x + indent, &canvas.glyphs.fit(column.title, *room), style);
+        if is_sorted {
+            let at = if end < line.width { end } else { x + indent - 1 };
+            canvas.text(line, at, canvas.glyphs.sorted, canvas.theme.key);
         }
-        if !note.is_empty() {
-            canvas.right(line, &format!(" {note} "), canvas.theme.accent);
+        if let Some(sort) = column.sort {
+            canvas.on_click(columns_of(line, x, *room), ClickTarget::Heading(sort));
         }
-        canvas.shade(line, canvas.theme.band);
+        x += room + 1;
     }
+    if !note.is_empty() {
+        canvas.right(line, &format!(" {note} "), canvas.theme.accent);
+    }
+    canvas.shade(line, canvas.theme.band);
+}
 
-    pub fn draw_row(
-        &self,
-        canvas: &mut ThemedBuffer<'_>,
-        line: Rect,
-        row: &TableRow<'_, R>,
-        is_selected: bool,
-    ) {
-        let mut x = LEAD;
-        for (column, width) in &self.0 {
-            match column.content {
-                Content::Text(cell) => {
-                    let (text, style) = cell(row);
-                    canvas.text(line, x, &row.glyphs.pad(&text, *width, column.is_right), style);
-                }
-                Content::Drawn(draw, _) => {
-                    draw(row, canvas, Rect { x: line.x + x, width: *width, ..line }.intersection(line));
-                }
+fn draw_row<R>(
+    canvas: &mut ThemedBuffer<'_>,
+    line: Rect,
+    columns: &[(&Column<R>, u16)],
+    row: &TableRow<'_, R>,
+) {
+    let mut x = LEAD;
+    for (column, width) in columns {
+        match column.content {
+            Content::Text(cell) => {
+                let (text, style) = cell(row);
+                canvas.text(line, x, &row.glyphs.pad(&text, *width, column.is_right), style);
             }
-            x += width + 1;
+            Content::Drawn(draw, _) => draw(row, canvas, columns_of(line, x, *width)),
         }
-        if is_selected {
-            canvas.text(line, 0, row.glyphs.cursor, row.theme.key);
-            canvas.shade(line, row.theme.selected);
-        }
+        x += width + 1;
     }
 }
 
-/// The part of `rows` that fits into `height` and contains the selected one.
-pub fn visible_rows(rows: usize, selected: usize, height: u16) -> Range<usize> {
-    let height = usize::from(height);
-    let first = (selected + 1).saturating_sub(height).min(selected);
-    first..(first + height).min(rows)
+/// The rows that fit into `height`. They include the selected one, and move as little as possible since the last frame.
+pub fn visible_rows<R>(
+    state: &State,
+    canvas: &mut ThemedBuffer<'_>,
+    list: &ShownRows<'_, R>,
+    height: u16,
+) -> Range<usize> {
+    let (height, count) = (usize::from(height), list.rows.len());
+    let first = state.frame.first_row.min(count.saturating_sub(height));
+    let first = first.max((list.position + 1).saturating_sub(height)).min(list.position);
+    canvas.layout.first_row = first;
+    first..(first + height).min(count)
 }
 
-/// Such as `2 to 5 of 9`. Empty if all rows are visible. `all` includes the rows that the filter hides.
-pub fn visible_note(visible: &Range<usize>, matching: usize, all: usize) -> String {
+/// Such as `2 to 5 of 9`. Empty if all rows are visible.
+pub fn visible_note<R>(visible: &Range<usize>, list: &ShownRows<'_, R>) -> String {
+    let (matching, all) = (list.rows.len(), list.total);
     if visible.len() < matching {
         format!("{} to {} of {matching}", visible.start + 1, visible.end)
     } else if matching < all {

@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use ratatui::layout::Rect;
-use ratatui::style::Style;
+use ratatui::style::{Color, Style};
 
 use crate::dashboard::state::State;
+use crate::dashboard::state::frame::ClickTarget;
 use crate::dashboard::ui::canvas::{ThemedBuffer, row, width};
 use crate::model::MemberId;
-use crate::model::units::age;
-use crate::poll::history::{COARSE_SPAN, FINE_SPAN};
+use crate::poll::history::{ClusterHistory, FINE_SPAN, Sample};
 use crate::poll::phases::MemberPhase;
 
 /// A cell has two values, as a braille pattern has two columns of dots.
@@ -23,7 +23,10 @@ const MIN_CELL: u64 = 5;
 pub type Values = Vec<Option<f64>>;
 
 #[derive(Clone, Copy, Debug)]
-pub struct TimeAxis {
+pub struct TimeAxis<'a> {
+    pub history: &'a ClusterHistory,
+    /// The time on screen, if the chart also shows later times.
+    cursor: Option<Timestamp>,
     /// The end of the last cell. It moves by whole cells, so that few cells are redrawn.
     end: Timestamp,
     cell: Duration,
@@ -36,43 +39,48 @@ const fn margins(columns: u16) -> [u16; 2] {
     if columns >= 100 { [12, 18] } else { [10, 10] }
 }
 
-impl TimeAxis {
+impl<'a> TimeAxis<'a> {
     /// For charts of this width, with the names and values beside them.
-    pub fn new(state: &State, columns: u16) -> Self {
+    pub fn new(state: &'a State, columns: u16) -> Self {
         Self::with_margins(state, columns, margins(columns))
     }
 
-    pub fn with_margins(state: &State, columns: u16, margins: [u16; 2]) -> Self {
-        Self::with_span(state, columns, margins, FINE_SPAN)
+    /// While the user looks back, the axis still ends now and has a cursor, if it includes the time on screen.
+    pub fn with_margins(state: &'a State, columns: u16, margins: [u16; 2]) -> Self {
+        let span = state.chart_span();
+        // The newest history has no removed members, and its times move when the clock is set.
+        let is_comparable = |live: &&State| {
+            live.clock_ahead == state.clock_ahead
+                && state.view.members.iter().filter_map(|m| m.id).all(|id| live.view.member(id).is_some())
+        };
+        let live = state.live.as_deref().filter(|_| state.replay.is_some()).filter(is_comparable);
+        match live.map(|live| Self::with_span(live, columns, margins, span)) {
+            Some(axis) if axis.time_at(0) <= state.display_time => {
+                Self { cursor: Some(state.display_time), ..axis }
+            }
+            _ => Self::with_span(state, columns, margins, span),
+        }
     }
 
-    /// The shortest of 15 min, 1 h, 6 h and 24 h that contains the whole history.
-    pub fn of_whole_history(state: &State, columns: u16, margins: [u16; 2]) -> Self {
-        let spans = [FINE_SPAN, Duration::from_secs(3_600), Duration::from_secs(6 * 3_600), COARSE_SPAN];
-        let known = state.history.span();
-        let span = spans.into_iter().find(|span| known <= *span).unwrap_or(COARSE_SPAN);
-        Self::with_span(state, columns, margins, span)
-    }
-
-    fn with_span(state: &State, columns: u16, margins: [u16; 2], span: Duration) -> Self {
+    fn with_span(state: &'a State, columns: u16, margins: [u16; 2], span: Duration) -> Self {
         let columns = columns.saturating_sub(margins[0] + margins[1]).max(1);
         // Cells contain whole scrapes.
         let whole = span.as_secs().div_ceil(columns.into()).next_multiple_of(MIN_CELL);
-        let cell = if state.history.span() < MIN_SPAN { MIN_CELL } else { whole };
+        let cell = if state.history.span() < MIN_SPAN && span == FINE_SPAN { MIN_CELL } else { whole };
         let step = i64::try_from(cell).unwrap_or(1);
         let end = (state.display_time.as_second().div_euclid(step) + 1) * step;
         let end = Timestamp::from_second(end).unwrap_or(state.display_time);
         let needed = span.as_secs().div_ceil(cell);
         let columns = columns.min(u16::try_from(needed).unwrap_or(u16::MAX));
-        Self { end, cell: Duration::from_secs(cell), columns, margins }
+        Self { history: &state.history, cursor: None, end, cell: Duration::from_secs(cell), columns, margins }
     }
 
     /// From the start of an operation on. It does not move.
-    pub fn of_operation(start: Timestamp, span: Duration, columns: u16) -> Self {
+    pub fn of_operation(state: &'a State, start: Timestamp, span: Duration, columns: u16) -> Self {
         let margins = margins(columns);
         let columns = columns.saturating_sub(margins[0] + margins[1]).max(1);
         let end = start.checked_add(span).unwrap_or(start);
-        Self { end, cell: span / u32::from(columns), columns, margins }
+        Self { history: &state.history, cursor: None, end, cell: span / u32::from(columns), columns, margins }
     }
 
     /// The column of a time after the start of the axis, from the left end of the chart.
@@ -80,6 +88,33 @@ impl TimeAxis {
     pub fn column_at(&self, since_start: Duration) -> u16 {
         let cells = since_start.as_secs_f64() / self.cell.as_secs_f64().max(f64::EPSILON);
         self.margins[0] + (cells.round().min(f64::from(self.columns)) as u16)
+    }
+
+    /// One sample per minute, and one per second for the last 15 minutes.
+    pub fn samples(&self, member: MemberId) -> impl Iterator<Item = &'a Sample> + use<'a> {
+        let from = self.time_at(0);
+        self.history.ring(member).into_iter().flat_map(move |ring| ring.since(from))
+    }
+
+    /// Draws the cursor over a chart, and lets a click move it.
+    pub fn draw_cursor(&self, canvas: &mut ThemedBuffer<'_>, area: Rect) {
+        let plot = self.plot(area);
+        canvas.on_click(plot, ClickTarget::Times(self.time_at(0), self.end));
+        let Some(half_cell) = self.cursor.and_then(|at| u16::try_from(self.half_cell(at)).ok()) else {
+            return;
+        };
+        let style = canvas.theme.strong.fg(Color::Reset);
+        for line in plot.rows() {
+            canvas.text(line, half_cell / PER_CELL, canvas.glyphs.side, style);
+        }
+    }
+
+    /// Draws a line at a height between 0 and 1. Returns its row.
+    pub fn draw_threshold(&self, canvas: &mut ThemedBuffer<'_>, area: Rect, height: f64, label: &str) -> u16 {
+        let y = row_at_height(area, height);
+        canvas.underlay(self.plot(row(area, y)), canvas.glyphs.rule, canvas.theme.warning);
+        canvas.text(row(area, y), self.notes_column(), label, canvas.theme.warning);
+        y
     }
 
     /// Removes values of the future.
@@ -98,7 +133,7 @@ impl TimeAxis {
     }
 
     /// The start of a column.
-    fn time_at(&self, column: u16) -> Timestamp {
+    pub fn time_at(&self, column: u16) -> Timestamp {
         self.end.checked_sub(self.cell * u32::from(self.columns.saturating_sub(column))).unwrap_or(self.end)
     }
 
@@ -110,12 +145,14 @@ impl TimeAxis {
         i64::from(self.columns * PER_CELL) - back.max(1)
     }
 
-    /// The highest value of each half cell. A value stays valid until the next one, but not longer than `stands`.
-    pub fn highest(&self, points: impl Iterator<Item = (Timestamp, f64)>, stands: Duration) -> Values {
+    /// The highest value of each half cell. A value stays valid until the next one, but not longer than `valid_for`.
+    pub fn highest(&self, points: impl Iterator<Item = (Timestamp, f64)>, valid_for: Duration) -> Values {
         let mut values: Values = vec![None; usize::from(self.columns * PER_CELL)];
         let mut last = None;
-        let stands =
-            self.half_cell(self.end) - self.half_cell(self.end.checked_sub(stands).unwrap_or(self.end));
+        // Values older than 15 minutes are further apart.
+        let valid_for = if self.span() > FINE_SPAN * 2 { valid_for.max(self.cell * 2) } else { valid_for };
+        let valid_for =
+            self.half_cell(self.end) - self.half_cell(self.end.checked_sub(valid_for).unwrap_or(self.end));
         let mut fill = |from: i64, to: i64, value: f64| {
             for i in from..=to {
                 if let Some(slot) = usize::try_from(i).ok().and_then(|i| values.get_mut(i)) {
@@ -126,12 +163,12 @@ impl TimeAxis {
         for (at, value) in points {
             let here = self.half_cell(at);
             if let Some((before, old)) = last.replace((here, value)) {
-                fill(before + 1, (here - 1).min(before + stands), old);
+                fill(before + 1, (here - 1).min(before + valid_for), old);
             }
             fill(here, here, value);
         }
         if let Some((before, old)) = last {
-            fill(before + 1, before + stands, old);
+            fill(before + 1, before + valid_for, old);
         }
         values
     }
@@ -177,8 +214,7 @@ impl TimeAxis {
     pub fn span_title(&self) -> String {
         // The last cell may reach a little further than a whole hour.
         let seconds = self.span().as_secs();
-        age(Duration::from_secs(if seconds < 3_600 { seconds } else { seconds / 3_600 * 3_600 }))
-            .to_uppercase()
+        if seconds < 3_600 { format!("{} MIN", seconds / 60) } else { format!("{} H", seconds / 3_600) }
     }
 
     pub fn draw_titled_heading(&self, state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, title: &str) {
@@ -208,7 +244,7 @@ impl TimeAxis {
         let [leader, healthy, problem] = canvas.glyphs.phases;
         for column in 0..self.columns {
             let (from, to) = (self.time_at(column), self.time_at(column + 1));
-            let (symbol, style) = match state.history.phases().worst(member, from, to) {
+            let (symbol, style) = match self.history.phases().worst(member, from, to) {
                 Some(MemberPhase::Leader) => (leader, theme.accent),
                 Some(MemberPhase::Healthy) => (healthy, theme.ok),
                 Some(MemberPhase::Problem) => (problem, theme.critical),
@@ -216,6 +252,7 @@ impl TimeAxis {
             };
             canvas.symbol(line, self.margins[0] + column, symbol, style);
         }
+        self.draw_cursor(canvas, line);
     }
 }
 
@@ -235,6 +272,7 @@ impl TimeChart<'_> {
     pub fn draw(&self, canvas: &mut ThemedBuffer<'_>, area: Rect, axis: &TimeAxis) {
         canvas.text(area, 1, self.name, canvas.theme.text);
         draw_values(canvas, axis.plot(area), &self.values, self.height, self.style);
+        axis.draw_cursor(canvas, area);
         let x = axis.notes_column();
         // A narrow terminal has space for the current value only.
         let shown = if axis.margins[1] < 12 { 1 } else { 2 };
@@ -294,6 +332,12 @@ pub fn draw_layers(
     }
 }
 
+/// The row of a chart in which a value of this height ends.
+pub fn row_at_height(area: Rect, height: f64) -> u16 {
+    let rows_below = (1..area.height).filter(|rows| f64::from(*rows) < height * f64::from(area.height)).max();
+    area.height.saturating_sub(1 + rows_below.unwrap_or(0))
+}
+
 /// Every second dot of a braille pattern.
 const FEWER_DOTS: u32 = 0x95;
 
@@ -325,7 +369,7 @@ pub fn round_scale(most: f64) -> f64 {
 pub fn members_with_phases(state: &State, axis: &TimeAxis, max: usize) -> Vec<MemberId> {
     let mut ids: Vec<_> = state.view.members.iter().filter_map(|m| m.id).collect();
     if ids.len() > max.min(5) {
-        let phase = |id: &MemberId| state.history.phases().worst(*id, axis.time_at(0), axis.end);
+        let phase = |id: &MemberId| axis.history.phases().worst(*id, axis.time_at(0), axis.end);
         ids.retain(|id| state.view.leader == Some(*id) || phase(id) == Some(MemberPhase::Problem));
         ids.sort_by_key(|id| std::cmp::Reverse(phase(id)));
         ids.truncate(max);
@@ -339,8 +383,15 @@ mod tests {
     use crate::testing::test_time;
 
     /// Five cells of four seconds.
-    fn axis() -> TimeAxis {
-        TimeAxis { end: test_time(), cell: Duration::from_secs(4), columns: 5, margins: [0, 0] }
+    fn axis() -> TimeAxis<'static> {
+        TimeAxis {
+            history: Box::leak(Box::default()),
+            cursor: None,
+            end: test_time(),
+            cell: Duration::from_secs(4),
+            columns: 5,
+            margins: [0, 0],
+        }
     }
 
     fn ago(points: &[(u64, f64)]) -> impl Iterator<Item = (Timestamp, f64)> {

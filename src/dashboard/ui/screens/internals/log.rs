@@ -60,7 +60,7 @@ fn round_up(n: u64) -> u64 {
     }
 }
 
-pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, part: &[usize]) {
+pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, part: &[&MemberView]) {
     let inner = canvas.section(area, "RAFT LOG");
     let members = &state.view.members;
     let indices = || members.iter().filter_map(|m| m.status.as_ref());
@@ -103,10 +103,9 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, part: &[us
         canvas.text(head_line, x, &glyphs.pad(title, *w, true), theme.muted);
         x += w + 1;
     }
-    for (y, index) in (0_u16..).zip(part) {
-        let m = &members[*index];
+    for (y, m) in (0_u16..).zip(part) {
         let line = row(inner, y);
-        member(state, canvas, line, *index);
+        member(state, canvas, line, m);
         let Some(status) = &m.status else {
             canvas.text(line, lead, m.state.label(), theme.state(m.state));
             continue;

@@ -19,16 +19,20 @@ const MAX_EVENTS: usize = 3;
 const MIN_BAR_WIDTH: u16 = 12;
 
 /// The most event rows that these members need.
-pub fn most_lines(state: &State, part: &[usize]) -> u16 {
-    let lines = |i: &usize| {
-        let m = &state.view.members[*i];
-        describe_events(state, m, &events(state, m)).len()
-    };
+pub fn most_lines(state: &State, part: &[&MemberView]) -> u16 {
+    let lines = |m: &&MemberView| describe_events(state, m, &events(state, m)).len();
     to_u16(part.iter().map(lines).max().unwrap_or(0).min(MAX_EVENTS))
 }
 
 /// Each member has one row, and `each` more for events. If `each` is 0, the last event is in the member's row.
-pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, part: &[usize], each: u16, note: &str) {
+pub fn draw(
+    state: &State,
+    canvas: &mut ThemedBuffer<'_>,
+    area: Rect,
+    part: &[&MemberView],
+    each: u16,
+    note: &str,
+) {
     let g = canvas.glyphs;
     let (whole, up_to) = scale(&state.view.members);
     let inner = canvas.section(area, "PAGES");
@@ -39,17 +43,16 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, part: &[us
         canvas.right(row(area, 0), &format!(" {note} "), canvas.theme.accent);
     }
     let room = inner.width.saturating_sub(lead + 1);
-    let values_width = part.iter().map(|i| width(&values(&state.view.members[*i]))).max().unwrap_or(0);
+    let values_width = part.iter().map(|m| width(&values(m))).max().unwrap_or(0);
     // If the last event is in the same row, the bar gets the rest.
     let bar_width = if each > 0 {
         room.saturating_sub(values_width + 2)
     } else {
         (room / 4).max(MIN_BAR_WIDTH).min(room.saturating_sub(values_width + 2))
     };
-    for (y, index) in (0_u16..).step_by(usize::from(1 + each)).zip(part) {
-        let m = &state.view.members[*index];
+    for (y, m) in (0_u16..).step_by(usize::from(1 + each)).zip(part) {
         let line = row(inner, y);
-        member(state, canvas, line, *index);
+        member(state, canvas, line, m);
         // Free pages are known only with the size in use.
         if let Some(parts) = DbSizeBar::new(m, whole).filter(|p| p.in_use.is_some()) {
             bar::draw(canvas, Rect { x: line.x + lead, width: bar_width, ..line }, parts);

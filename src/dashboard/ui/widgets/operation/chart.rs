@@ -9,7 +9,7 @@ use ratatui::layout::Rect;
 use crate::dashboard::state::State;
 use crate::dashboard::state::operation_progress::{OperationProgress, Span, StepProgress};
 use crate::dashboard::ui::canvas::{ThemedBuffer, below, row, to_u16, width};
-use crate::dashboard::ui::widgets::cluster_charts::{as_f64, draw_writes, revisions, samples};
+use crate::dashboard::ui::widgets::cluster_charts::{as_f64, draw_writes, revisions};
 use crate::dashboard::ui::widgets::time_chart::{TimeAxis, draw_values, newest};
 use crate::model::units::age;
 use crate::model::{Bytes, MemberId};
@@ -33,7 +33,7 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, progress: 
         return 0;
     }
     let (span, label_step) = axis_span(progress);
-    let axis = TimeAxis::of_operation(progress.started_at, span, area.width);
+    let axis = TimeAxis::of_operation(state, progress.started_at, span, area.width);
     heading(canvas, row(area, 0), &axis, span, label_step);
     // Two rows for each member and one between them, if there is space for that and the writes.
     let is_large = area.height >= 1 + 3 * count + 3;
@@ -146,7 +146,7 @@ fn fill(
 
 /// The sizes that the member reported. The response to the defragmentation is newer than the next poll.
 fn db_sizes(state: &State, id: MemberId, step: &StepProgress, start: Timestamp) -> Vec<(Timestamp, f64)> {
-    let samples = state.history.ring(id).into_iter().flat_map(samples);
+    let samples = state.history.ring(id).into_iter().flat_map(|ring| ring.since(start));
     let mut points: Vec<_> = samples.filter_map(|s| Some((s.at, as_f64(s.db_size?)))).collect();
     if let (true, Some((_, to)), Some(after)) = (step.is_ended(), step.span, step.after)
         && let Ok(at) = start.checked_add(to)
@@ -166,7 +166,7 @@ fn writes(
 ) {
     // Members report the same revision at different times, so points that are close together give wrong rates.
     let mut points: Vec<(Timestamp, f64)> = Vec::new();
-    for (at, revision) in revisions(state) {
+    for (at, revision) in revisions(&state.history, start.checked_sub(TIME_BEFORE).unwrap_or(start)) {
         if points.last().is_none_or(|(last, _)| at.duration_since(*last).as_secs_f64() >= 0.9) {
             points.push((at, revision));
         }

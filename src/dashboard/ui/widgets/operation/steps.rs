@@ -4,10 +4,9 @@ use ratatui::layout::Rect;
 
 use crate::dashboard::state::State;
 use crate::dashboard::state::operation_progress::{OperationProgress, StepProgress};
-use crate::dashboard::ui::canvas::{StyledText, ThemedBuffer, row, width};
-use crate::dashboard::ui::widgets::bar;
-use crate::dashboard::ui::widgets::rows;
-use crate::dashboard::ui::widgets::table::{Column, Table, TableRow, visible_note, visible_rows};
+use crate::dashboard::ui::canvas::{StyledText, ThemedBuffer, width};
+use crate::dashboard::ui::widgets::table::{Column, Table, TableRow};
+use crate::dashboard::ui::widgets::{bar, rows};
 use crate::model::units::{age, latency, short_duration, thousands};
 use crate::model::{Bytes, MemberView, Role};
 use crate::ops::EngineTimeouts;
@@ -59,22 +58,17 @@ const COLUMNS: &[Column<StepRow>] = &[
 ];
 
 pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, progress: &OperationProgress) {
-    let (theme, glyphs) = (canvas.theme, canvas.glyphs);
     let steps = &progress.steps;
     let is_rolling = steps.iter().all(|s| s.action.defragmented_member().is_some());
     let largest = steps.iter().filter_map(|s| s.before.max(s.after)).max().unwrap_or_default();
     let is_current = |s: &StepProgress| matches!(s.state, StepState::Running(_) | StepState::Settling(..));
     let next = steps.iter().position(|s| s.state == StepState::Pending);
     let at = steps.iter().position(is_current).or(next).unwrap_or(steps.len().saturating_sub(1));
-    let visible = visible_rows(steps.len(), at, area.height.saturating_sub(1));
-    let table = Table::new(state, COLUMNS, area.width);
-    table.draw_heading(canvas, row(area, 0), &visible_note(&visible, steps.len(), steps.len()));
-    for (y, i) in (1..).zip(visible) {
-        let step = StepRow { step: steps[i].clone(), is_rolling, is_next: next == Some(i), largest };
-        let is_running = is_current(&step.step);
-        let step = TableRow { state, theme, glyphs, row: &step, is_old: false };
-        table.draw_row(canvas, row(area, y), &step, is_running);
-    }
+    let row = |i: usize| StepRow { step: steps[i].clone(), is_rolling, is_next: next == Some(i), largest };
+    let rows: Vec<_> = (0..steps.len()).map(row).collect();
+    let mut table = Table::new(COLUMNS, &rows, "");
+    (table.list.position, table.has_selection) = (at, steps.iter().any(is_current));
+    table.draw(state, canvas, area);
 }
 
 impl Cell<'_> {

@@ -1,0 +1,64 @@
+//! The chart that shows why a finding was raised.
+
+use super::list::RowKey;
+use super::message::Screen;
+use crate::diagnose;
+use crate::model::{Finding, Severity};
+
+/// The finding whose chart is on screen, and where the user came from.
+#[derive(Clone, Debug)]
+pub struct Evidence {
+    pub finding: Finding,
+    pub screen: Screen,
+    pub chart: EvidenceChart,
+    pub previous_screen: Screen,
+    pub previous_member: Option<RowKey>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum EvidenceChart {
+    /// The screen itself is the evidence.
+    None,
+    MemberStates,
+    Fsync,
+    Commit,
+    RoundTrip,
+    Lag,
+    Sizes(SizeThreshold),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SizeThreshold {
+    None,
+    PercentOfQuota(u8),
+    PercentOfDbSize(u8),
+}
+
+/// `None` for notes about settings and files, which no screen explains.
+pub(super) fn evidence_of(finding: &Finding) -> Option<(Screen, EvidenceChart)> {
+    diagnose::rule(finding.key.rule)?;
+    let sizes = |threshold| (Screen::Storage, EvidenceChart::Sizes(threshold));
+    Some(match finding.key.rule {
+        "alarm_nospace" | "quota_soon" => sizes(SizeThreshold::PercentOfQuota(100)),
+        "quota_nearly_full" if finding.severity == Severity::Critical => {
+            sizes(SizeThreshold::PercentOfQuota(95))
+        }
+        "quota_nearly_full" => sizes(SizeThreshold::PercentOfQuota(80)),
+        "fragmented" if finding.severity == Severity::Note => sizes(SizeThreshold::PercentOfDbSize(75)),
+        "fragmented" => sizes(SizeThreshold::PercentOfDbSize(50)),
+        "sizes_differ" | "sizes_contradict" | "revisions_pile_up" => sizes(SizeThreshold::None),
+        "quotas_differ" | "quota_large" => (Screen::Storage, EvidenceChart::None),
+        "no_backup" => (Screen::Snapshots, EvidenceChart::None),
+        "fsync_slow" => (Screen::Raft, EvidenceChart::Fsync),
+        "commit_slow" => (Screen::Raft, EvidenceChart::Commit),
+        "rtt_slow" => (Screen::Raft, EvidenceChart::RoundTrip),
+        "lag" => (Screen::Raft, EvidenceChart::Lag),
+        "quorum_lost" | "no_leader" | "leaders_differ" | "leader_changes" | "proposals_failed"
+        | "peer_cut" => (Screen::Raft, EvidenceChart::MemberStates),
+        "proposals_pending" | "slow_applies" | "requests_slow" | "requests_failed" => {
+            (Screen::Raft, EvidenceChart::None)
+        }
+        "member_not_serving" | "unreachable" => (Screen::Member, EvidenceChart::MemberStates),
+        _ => (Screen::Member, EvidenceChart::None),
+    })
+}

@@ -1,0 +1,263 @@
+//! The rows of each list: their texts for filter and clipboard, and their values for sorting.
+
+use std::time::Duration;
+
+use itertools::Itertools;
+
+use super::dashboard_state::State;
+use super::list::{ListId, RowKey, SortColumn, SortValue};
+use super::snapshot_folder::name_of;
+use crate::model::fleet::ContextRow;
+use crate::model::text::shell_quoted;
+use crate::model::{Bytes, Event, MemberStatus, MemberView};
+use crate::ops::journal::OperationOutcome;
+use crate::ops::operation_history::PastOperation;
+use crate::snapshot::SavedSnapshot;
+
+/// Tables show the p99 of this time.
+pub const LATENCY_WINDOW: Duration = Duration::from_secs(60);
+
+pub trait ListRow {
+    fn key(&self) -> Option<RowKey>;
+
+    fn has_key(&self, key: &RowKey) -> bool {
+        self.key().as_ref() == Some(key)
+    }
+
+    fn filter_text(&self, state: &State) -> String;
+
+    fn clipboard_text(&self) -> String;
+
+    fn sort_value(&self, _state: &State, _column: SortColumn) -> SortValue {
+        SortValue::Unknown
+    }
+}
+
+/// The rows that match the filter, in the order on screen.
+pub struct ShownRows<'a, R: ?Sized> {
+    pub rows: Vec<&'a R>,
+    /// An index into `rows`. It is 0 if the selected row is gone or hidden.
+    pub position: usize,
+    /// Includes the rows that the filter hides.
+    pub total: usize,
+}
+
+impl<'a, R: ?Sized> ShownRows<'a, R> {
+    pub fn selected(&self) -> Option<&'a R> {
+        self.rows.get(self.position).copied()
+    }
+}
+
+impl<'a, R: ListRow + 'static> ShownRows<'a, R> {
+    fn new(state: &State, list: ListId, all: impl IntoIterator<Item = &'a R>) -> Self {
+        let mut rows = Vec::from_iter(all);
+        let total = rows.len();
+        rows.retain(|row| state.lists.matches(list, || row.filter_text(state)));
+        if let Some(column) = state.sort_column().filter(|_| state.screen.list() == list) {
+            rows.sort_by_cached_key(|row| row.sort_value(state, column));
+        }
+        let selected = state.lists.selected.get(&list);
+        let position = selected.and_then(|key| rows.iter().position(|row| row.has_key(key)));
+        Self { rows, position: position.unwrap_or(0), total }
+    }
+
+    fn into_dyn(self) -> ShownRows<'a, dyn ListRow> {
+        let rows = self.rows.into_iter().map(|row| row as &dyn ListRow).collect();
+        ShownRows { rows, position: self.position, total: self.total }
+    }
+}
+
+impl State {
+    pub fn members(&self) -> ShownRows<'_, MemberView> {
+        ShownRows::new(self, ListId::Members, &self.view.members)
+    }
+
+    pub fn past_operations(&self) -> ShownRows<'_, PastOperation> {
+        ShownRows::new(self, ListId::Operations, self.operations.history.operations.iter().rev())
+    }
+
+    pub fn snapshots(&self) -> ShownRows<'_, SavedSnapshot> {
+        ShownRows::new(self, ListId::Snapshots, self.snapshot_folder.saved())
+    }
+
+    pub fn events(&self) -> ShownRows<'_, Event> {
+        ShownRows::new(self, ListId::Events, self.timeline.iter().rev())
+    }
+
+    pub fn contexts(&self) -> ShownRows<'_, ContextRow> {
+        ShownRows::new(self, ListId::Contexts, self.fleet.iter().flat_map(|fleet| fleet.rows()))
+    }
+
+    pub fn list(&self, list: ListId) -> ShownRows<'_, dyn ListRow> {
+        match list {
+            ListId::Members => self.members().into_dyn(),
+            ListId::Operations => self.past_operations().into_dyn(),
+            ListId::Snapshots => self.snapshots().into_dyn(),
+            ListId::Events => self.events().into_dyn(),
+            ListId::Contexts => self.contexts().into_dyn(),
+        }
+    }
+
+    /// The filter of the open screen.
+    pub fn filter(&self) -> &str {
+        self.lists.filter(self.screen.list())
+    }
+
+    pub fn sort_column(&self) -> Option<SortColumn> {
+        self.lists.sorted_by.get(&self.screen).copied()
+    }
+
+    /// The filter does not hide an open snapshot.
+    pub fn selected_snapshot(&self) -> Option<&SavedSnapshot> {
+        match &self.snapshot_folder.opened {
+            Some((open, _)) => self.snapshot_folder.saved().iter().find(|s| s.path == *open),
+            None => self.snapshots().selected(),
+        }
+    }
+
+    /// One word for the end of an operation.
+    pub fn outcome_of(&self, past: &PastOperation) -> &'static str {
+        match past.end {
+            Some(OperationOutcome::Done) => "done",
+            Some(OperationOutcome::StoppedByUser(_) | OperationOutcome::CheckFailed(_)) => "stopped",
+            Some(OperationOutcome::Failed(_)) => "failed",
+            Some(OperationOutcome::Unknown(_)) => "unknown",
+            None if self.operations.is_running(past) => "running",
+            None => "interrupted",
+        }
+    }
+}
+
+fn size(bytes: Option<Bytes>) -> SortValue {
+    SortValue::number(bytes.map(|b| b.0))
+}
+
+fn quota_share(size: Option<Bytes>, quota: Option<Bytes>) -> SortValue {
+    let millionths =
+        |(size, quota): (Bytes, Bytes)| (u128::from(size.0) * 1_000_000).checked_div(quota.0.into());
+    SortValue::number(size.zip(quota).and_then(millionths))
+}
+
+impl ListRow for MemberView {
+    fn key(&self) -> Option<RowKey> {
+        self.id.map(RowKey::Member).or_else(|| self.endpoint.clone().map(RowKey::Endpoint))
+    }
+
+    fn has_key(&self, key: &RowKey) -> bool {
+        match key {
+            // The row stays selected when its id becomes known.
+            RowKey::Endpoint(endpoint) => self.endpoint.as_ref() == Some(endpoint),
+            _ => self.key().as_ref() == Some(key),
+        }
+    }
+
+    fn filter_text(&self, _: &State) -> String {
+        [&self.label(), &self.endpoint.iter().join(""), self.role.as_str(), self.state.label()].join("\n")
+    }
+
+    fn clipboard_text(&self) -> String {
+        let words = [self.name.to_string(), self.id.iter().join(""), self.endpoint.iter().join("")];
+        words.iter().filter(|word| !word.is_empty()).join(" ")
+    }
+
+    fn sort_value(&self, state: &State, column: SortColumn) -> SortValue {
+        let status = self.status.as_ref();
+        match column {
+            SortColumn::State => SortValue::number(Some(self.state.has_problem())),
+            SortColumn::Ping => SortValue::number(state.ping(self).map(|ping| ping.as_micros())),
+            SortColumn::Size => size(self.db_size()),
+            SortColumn::InUse => size(status.and_then(|s| s.db_size_in_use)),
+            SortColumn::Reclaimable => size(status.and_then(MemberStatus::reclaimable)),
+            SortColumn::Quota => quota_share(self.db_size(), self.quota().bytes()),
+            SortColumn::Lag => SortValue::number(self.lag),
+            SortColumn::Fsync => {
+                let fsync = self.id.and_then(|id| state.history.fsync(id, LATENCY_WINDOW));
+                SortValue::number(fsync.map(|fsync| fsync.p99.as_micros()))
+            }
+            _ => SortValue::Text(self.label()),
+        }
+    }
+}
+
+impl ListRow for PastOperation {
+    fn key(&self) -> Option<RowKey> {
+        Some(RowKey::Operation(self.plan.clone()))
+    }
+
+    fn filter_text(&self, state: &State) -> String {
+        [state.outcome_of(self), &self.clipboard_text()].join("\n")
+    }
+
+    fn clipboard_text(&self) -> String {
+        let outcome = self.end.as_ref().map_or_else(|| "not finished".to_owned(), ToString::to_string);
+        format!("{}, by {}: {outcome}", self.title, self.by)
+    }
+
+    fn sort_value(&self, _: &State, column: SortColumn) -> SortValue {
+        match column {
+            SortColumn::Outcome => SortValue::number(Some(self.end != Some(OperationOutcome::Done))),
+            _ => SortValue::Text(self.title.clone()),
+        }
+    }
+}
+
+impl ListRow for SavedSnapshot {
+    fn key(&self) -> Option<RowKey> {
+        Some(RowKey::Snapshot(self.path.clone()))
+    }
+
+    fn filter_text(&self, _: &State) -> String {
+        name_of(&self.path)
+    }
+
+    /// The user will paste it after a command.
+    fn clipboard_text(&self) -> String {
+        shell_quoted(&self.path.display().to_string())
+    }
+
+    fn sort_value(&self, _: &State, column: SortColumn) -> SortValue {
+        match column {
+            SortColumn::Revision => SortValue::number(self.metadata.as_ref().map(|m| m.revision.0)),
+            SortColumn::Size => size(Some(self.size)),
+            _ => SortValue::Text(name_of(&self.path)),
+        }
+    }
+}
+
+impl ListRow for Event {
+    fn key(&self) -> Option<RowKey> {
+        Some(RowKey::Event(self.at, self.line.clone()))
+    }
+
+    fn filter_text(&self, _: &State) -> String {
+        self.line.clone()
+    }
+
+    fn clipboard_text(&self) -> String {
+        format!("{} {}", self.at.strftime("%Y-%m-%dT%H:%M:%SZ"), self.line)
+    }
+}
+
+impl ListRow for ContextRow {
+    fn key(&self) -> Option<RowKey> {
+        Some(RowKey::Context(self.context.clone()))
+    }
+
+    fn filter_text(&self, _: &State) -> String {
+        let others = self.summary.iter().flat_map(|s| s.leader.iter().chain([&s.versions]));
+        others.chain([&self.clipboard_text()]).join("\n")
+    }
+
+    fn clipboard_text(&self) -> String {
+        [&self.context, self.headline(), self.reason()].join(" ").trim_end().to_owned()
+    }
+
+    fn sort_value(&self, _: &State, column: SortColumn) -> SortValue {
+        let (db, quota) = self.summary.as_ref().map_or((None, None), |s| (s.db, s.quota));
+        match column {
+            SortColumn::Quota => quota_share(db, quota),
+            SortColumn::Size => size(db),
+            _ => SortValue::Text(self.context.clone()),
+        }
+    }
+}

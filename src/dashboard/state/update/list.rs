@@ -1,0 +1,54 @@
+//! Selects, sorts and copies the rows of a list.
+
+use crate::dashboard::state::list::{ListId, SortColumn};
+use crate::dashboard::state::list_rows::ListRow;
+use crate::dashboard::state::{Effect, State};
+
+/// Returns whether another row is selected now.
+pub(super) fn select_by(state: &mut State, list: ListId, rows: i16) -> bool {
+    let shown = state.list(list);
+    let from = shown.position;
+    let to = from.saturating_add_signed(rows.into()).min(shown.rows.len().saturating_sub(1));
+    if let Some(key) = shown.rows.get(to).and_then(|row| row.key()) {
+        state.lists.selected.insert(list, key);
+    }
+    to != from
+}
+
+/// Keeps the selection on its row when the order of the rows changes.
+pub(super) fn pin_selection(state: &mut State) {
+    select_by(state, state.screen.list(), 0);
+}
+
+pub(super) fn clear_filter(state: &mut State) {
+    state.lists.filters.remove(&state.screen.list());
+    state.lists.is_editing = false;
+}
+
+/// The default order follows after the last column.
+pub(super) fn sort_by_next_column(state: &mut State) {
+    let columns = state.screen.sort_columns();
+    let next = columns.iter().position(|c| Some(*c) == state.sort_column()).map_or(0, |at| at + 1);
+    sort_by(state, columns.get(next).copied());
+}
+
+pub(super) fn sort_by(state: &mut State, column: Option<SortColumn>) {
+    pin_selection(state);
+    if let Some(column) = column {
+        state.lists.sorted_by.insert(state.screen, column);
+        state.show_message(format!("sorted by {column}"), false);
+    } else {
+        state.lists.sorted_by.remove(&state.screen);
+        state.show_message("default order", false);
+    }
+}
+
+pub(super) fn copy(state: &mut State) {
+    let text = match state.screen.list() {
+        ListId::Snapshots => state.selected_snapshot().map(ListRow::clipboard_text),
+        list => state.list(list).selected().map(ListRow::clipboard_text),
+    };
+    let Some(text) = text else { return state.show_message("nothing is selected", true) };
+    state.show_message(format!("copied if the terminal allows it: {text}"), false);
+    state.effects.push(Effect::Copy(text));
+}

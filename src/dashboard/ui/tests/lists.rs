@@ -1,0 +1,130 @@
+//! Filters, sorting and the mouse.
+
+use super::*;
+use crate::dashboard::state::Effect;
+use crate::dashboard::state::message::Screen;
+use crate::testing::context;
+
+fn names(s: &State) -> Vec<String> {
+    s.members().rows.iter().map(|m| m.label()).collect()
+}
+
+fn selected(s: &State) -> String {
+    s.members().selected().unwrap().label()
+}
+
+/// Draws a frame, and clicks on the first place with this text.
+fn click(s: &mut State, wanted: &str) -> Vec<Effect> {
+    clamp_scroll(s);
+    let screen = text(s, 80, 24);
+    let found = (0..).zip(screen.lines()).find_map(|(y, line)| Some((line.split_once(wanted)?.0, y)));
+    let (before, y) = found.unwrap_or_else(|| panic!("no {wanted}:\n{screen}"));
+    update(s, Message::Click(before.chars().count().try_into().unwrap(), y))
+}
+
+/// m3 has the largest db, and the size of m1 is unknown.
+fn different_sizes() -> State {
+    let mut view = healthy(3);
+    for (m, size) in view.members.iter_mut().zip([None, Some(Bytes(300 << 20)), Some(Bytes(310 << 20))]) {
+        m.status.as_mut().unwrap().db_size = size;
+    }
+    state(&[view])
+}
+
+#[test]
+fn each_list_keeps_its_own_filter_and_exclamation_mark_excludes() {
+    let mut s = state(&[healthy(3), hung()]);
+    press(&mut s, "/ !");
+    assert_eq!(names(&s).len(), 3);
+    press(&mut s, "H U N G enter 7");
+    assert!(s.events().rows.iter().any(|e| e.line.contains("hung")));
+    press(&mut s, "/ x y z enter 1");
+    assert_eq!(names(&s), ["m1", "m3"]);
+    press(&mut s, "esc");
+    assert_eq!((names(&s).len(), s.events().rows.len()), (3, 0));
+}
+
+#[test]
+fn sorting_keeps_the_selected_member_and_puts_unknown_values_last() {
+    let mut s = different_sizes();
+    press(&mut s, "3 S");
+    assert_eq!(names(&s), ["m3", "m2", "m1"]);
+    assert_eq!(selected(&s), "m1");
+    assert!(text(&mut s, 80, 24).contains("DB SIZE▼"));
+    press(&mut s, "S S S S");
+    assert_eq!(names(&s), ["m1", "m2", "m3"]);
+}
+
+#[test]
+fn each_sort_column_has_a_mark_in_its_heading() {
+    let screens = ["1", "3", "4", "5", "6"].map(|key| {
+        let mut s = different_sizes();
+        press(&mut s, key);
+        s
+    });
+    for mut s in screens.into_iter().chain([fleet::fleet(crate::testing::contexts())]) {
+        for column in s.screen.sort_columns() {
+            press(&mut s, "S");
+            assert!(text(&mut s, 120, 40).contains('▼'), "{:?}, {column}", s.screen);
+        }
+    }
+}
+
+#[test]
+fn clicks_change_the_screen_sort_select_and_open() {
+    let mut s = different_sizes();
+    click(&mut s, "3 Store");
+    click(&mut s, "DB SIZE");
+    assert_eq!(names(&s), ["m3", "m2", "m1"]);
+    // The page is scrolled by one row.
+    s.scroll = 1;
+    click(&mut s, " m2  ");
+    assert_eq!((s.screen, selected(&s).as_str()), (Screen::Storage, "m2"));
+    click(&mut s, "▸m2");
+    assert_eq!(s.screen, Screen::Member);
+}
+
+#[test]
+fn no_click_acts_while_a_plan_is_open() {
+    let mut s = state(&[healthy(3)]);
+    press(&mut s, "s");
+    clamp_scroll(&mut s);
+    for at in Rect::new(0, 0, 80, 24).positions() {
+        assert_eq!(update(&mut s, Message::Click(at.x, at.y)), []);
+    }
+    assert!(s.overlay.is_some() && s.screen == Screen::Overview);
+}
+
+#[test]
+fn double_click_in_a_scrolled_list_opens_the_row_under_the_pointer() {
+    let mut s = fleet::fleet((0..100).map(|i| context(&format!("c{i:02}"), &healthy(3))).collect());
+    press(&mut s, "G");
+    clamp_scroll(&mut s);
+    let line = text(&mut s, 80, 24).lines().nth(6).unwrap().to_owned();
+    assert_eq!(update(&mut s, Message::Click(20, 6)), []);
+    clamp_scroll(&mut s);
+    let effects = update(&mut s, Message::Click(20, 6));
+    assert!(
+        matches!(&effects[..], [Effect::OpenContext(name)] if line.contains(name)),
+        "{line}: {effects:?}"
+    );
+}
+
+#[test]
+fn selected_event_stays_selected_when_new_events_arrive() {
+    let mut s = state(&[healthy(3), hung()]);
+    press(&mut s, "7 G");
+    let (event, count) = (s.events().selected().cloned(), s.events().total);
+    update(&mut s, Message::Recorded(RecordingEntry::View(Arc::new(quorum_lost()))));
+    assert!(s.events().total > count);
+    assert_eq!(s.events().selected().cloned(), event);
+}
+
+#[test]
+fn next_member_after_the_last_one_is_the_first() {
+    let mut s = state(&[healthy(3)]);
+    press(&mut s, "2 n n n");
+    assert_eq!(selected(&s), "m1");
+    press(&mut s, "N");
+    assert_eq!(selected(&s), "m3");
+}
