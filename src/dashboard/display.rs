@@ -97,11 +97,9 @@ impl<'a> Display<'a> {
 
 /// Reads everything that was typed so far, so that one frame follows: a held key must not queue up frames. True: it came as fast
 /// as a paste.
-pub(super) async fn read_ready(first: Message, input: &mut TerminalInput) -> (Vec<Message>, bool) {
+pub(super) fn read_ready(first: Message, input: &mut TerminalInput) -> (Vec<Message>, bool) {
     let mut ready = vec![first];
-    while let Some(next) = input.ready().await {
-        ready.push(next);
-    }
+    ready.extend(std::iter::from_fn(|| input.ready()));
     let is_paste = ready.iter().filter(|m| matches!(m, Message::Key(_))).count() > MAX_TYPED_KEYS;
     (ready, is_paste)
 }

@@ -91,7 +91,7 @@ pub(super) async fn run<S: Source>(
             message = input.next() => {
                 // The terminal was closed.
                 let Some(first) = message else { return Ok(ExitReason::Signal(1)) };
-                let (messages, is_paste) = read_ready(first, input).await;
+                let (messages, is_paste) = read_ready(first, input);
                 this.advance()?;
                 this.state.is_paste = is_paste;
                 if let Some(reason) = this.handle_all(messages)? {

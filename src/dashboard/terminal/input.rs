@@ -4,12 +4,21 @@ use crossterm::event::{
     Event, EventStream, KeyCode as CrosstermCode, KeyEvent, KeyEventKind, KeyModifiers, MouseButton,
     MouseEventKind,
 };
-use futures_util::StreamExt;
+use futures_util::FutureExt;
+use futures_util::stream::{SelectAll, StreamExt, select_all};
 
 use crate::dashboard::state::{Key, KeyCode, Message};
 
-#[derive(Debug, Default)]
-pub struct TerminalInput(EventStream);
+/// `SelectAll` polls the stream only after the stream has woken it. Each other poll would spin on a lock of crossterm and
+/// yield the CPU seven times, which delays a frame by tens of milliseconds on a busy host.
+#[derive(Debug)]
+pub struct TerminalInput(SelectAll<EventStream>);
+
+impl Default for TerminalInput {
+    fn default() -> Self {
+        Self(select_all([EventStream::new()]))
+    }
+}
 
 impl TerminalInput {
     /// `None` if the terminal was closed.
@@ -21,14 +30,9 @@ impl TerminalInput {
         }
     }
 
-    /// Returns only a message that is already there. It polls with the waker of the caller, because the stream keeps
-    /// its first waker. A waker without effect would stop all keys.
-    pub async fn ready(&mut self) -> Option<Message> {
-        tokio::select! {
-            biased;
-            message = self.next() => message,
-            () = std::future::ready(()) => None,
-        }
+    /// Returns only a message that is already there.
+    pub fn ready(&mut self) -> Option<Message> {
+        self.next().now_or_never().flatten()
     }
 }
 
