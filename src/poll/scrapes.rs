@@ -236,17 +236,18 @@ impl<'a> ScrapeWindow<'a> {
     /// `None` if nothing was observed.
     pub fn spread(&self, histogram: impl Fn(&MetricsSample) -> Option<&Histogram>) -> Option<LatencySummary> {
         let mut values = self.scrapes.iter().filter_map(|s| histogram(&s.sample));
-        let mut last = values.next()?;
-        let mut sum = Histogram::default();
+        let mut first = values.next()?;
+        let (mut last, mut sum) = (first, Histogram::default());
+        // Between two restarts of the process, the first and the last scrape are enough.
         for now in values {
-            let more = now.since(last);
-            if sum.buckets.is_empty() {
-                sum = more;
-            } else {
-                sum.add(&more);
+            if now.count() < last.count() {
+                sum.add(&last.since(first));
+                sum.add(now);
+                first = now;
             }
             last = now;
         }
+        sum.add(&last.since(first));
         sum.spread(self.span())
     }
 }
