@@ -1,7 +1,7 @@
 //! A dashboard that draws to a screen in memory.
 
 use std::sync::Arc;
-use std::time::Duration;
+
 
 use etcdtop::dashboard::state::dashboard_state::DisplayStyle;
 use etcdtop::dashboard::state::message::{ReplayEvent, SCREENS};
@@ -10,7 +10,7 @@ use etcdtop::dashboard::state::update::replay::new_state;
 use etcdtop::dashboard::state::{Keymap, Message, State, update};
 use etcdtop::dashboard::ui;
 use etcdtop::model::ClusterView;
-use etcdtop::recording::{Cursor, Playback, Recording, RecordingEntry};
+use etcdtop::recording::{Cursor,  Recording, RecordingEntry};
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use ratatui::buffer::Buffer;
@@ -36,13 +36,11 @@ impl Dashboard {
         state.replay = Some(Box::new(Replay {
             name: "fuzz".into(),
             length: recording.length(),
-            player: Playback::default(),
+            
             clock: from,
-            marks: Vec::new(),
+            
             gaps: recording.gaps().collect(),
-            read: Duration::ZERO,
-            seeking: None,
-            follows: false,
+            ..Replay::default()
         }));
         Self { state, drawn: 0 }
     }

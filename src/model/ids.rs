@@ -77,6 +77,11 @@ impl RaftIndex {
 pub struct Bytes(pub u64);
 
 impl Bytes {
+    #[allow(clippy::cast_precision_loss)] // for charts and estimates
+    pub const fn as_f64(self) -> f64 {
+        self.0 as f64
+    }
+
     /// `None` for zero and negative values, which mean "unknown": the db of a started member is never empty, and
     /// early releases of 3.6 report a quota of 0.
     pub fn non_zero(raw: i64) -> Option<Self> {

@@ -4,8 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use jiff::{SignedDuration, Timestamp};
 
-use super::history::COARSE_SPAN;
-use super::scrapes::shift_time;
+use super::scrapes::{COARSE_SPAN, shift_time};
 use crate::model::units::time_between;
 use crate::model::{ClusterView, MemberId, MemberState, MemberView, Role};
 

@@ -20,7 +20,7 @@ use crate::dashboard::tasks::lab_follower::{LabFollower, NextRecording};
 use crate::dashboard::tasks::replay_thread::{ReplayProgress, ReplayThread};
 use crate::model::text::printable;
 use crate::recording::reader::INCOMPLETE;
-use crate::recording::{Cursor, Playback, Recording};
+use crate::recording::{Cursor, Recording};
 
 /// How often a recording that is still being written is read.
 const GROWTH_INTERVAL: Duration = Duration::from_millis(200);
@@ -91,13 +91,12 @@ fn open(recording: Recording, display: &DisplayOptions, follow: bool) -> Result<
     state.replay = Some(Box::new(Replay {
         name: printable(&recording.path().display().to_string()).into_owned(),
         length: recording.length(),
-        player: Playback::default(),
+
         clock: from,
-        marks: Vec::new(),
+
         gaps: recording.gaps().collect(),
-        read: Duration::ZERO,
-        seeking: None,
         follows: follow,
+        ..Replay::default()
     }));
     let thread = ReplayThread::start(recording.clone(), MAX_MEMORY, first_state)?;
     Ok(OpenedRecording { recording, thread, state, notice })
@@ -231,7 +230,7 @@ impl Source for ReplayPlayer {
                         Some(ReplayProgress::Read(until, marks)) => {
                             Ok(vec![Message::Replay(ReplayEvent::Read(until, marks))])
                         }
-                        Some(ReplayProgress::There { found, at, clock, next }) => {
+                        Some(ReplayProgress::Found { found, at, clock, next }) => {
                             self.cursor.seek(&self.recording, next);
                             self.moved_at = Instant::now();
                             finish_seek(state, *found, at, clock);

@@ -105,12 +105,12 @@ pub struct PlanDialog {
     pub keep: Option<Input>,
     pub snapshot_first: bool,
     enter_presses: EnterPresses,
-    frozen: DialogContext,
+    context: DialogContext,
 }
 
 impl PlanDialog {
     /// The error says why there is no plan for this request.
-    pub fn open(request: PlanRequest, frozen: DialogContext) -> Result<Self, String> {
+    pub fn open(request: PlanRequest, context: DialogContext) -> Result<Self, String> {
         let keep = match &request {
             PlanRequest::Compact(KeepRevisions::Last(n)) | PlanRequest::RecoverNoSpace { keep: n, .. } => {
                 Some(Input::new(n.to_string()))
@@ -118,7 +118,7 @@ impl PlanDialog {
             _ => None,
         };
         let snapshot_first = matches!(request, PlanRequest::RecoverNoSpace { folder: Some(_), .. });
-        let plan = make(&request, &frozen, snapshot_first).map_err(|e| e.to_string())?;
+        let plan = make_plan(&request, &context, snapshot_first).map_err(|e| e.to_string())?;
         let mut dialog = Self {
             request,
             plan,
@@ -127,7 +127,7 @@ impl PlanDialog {
             keep,
             snapshot_first,
             enter_presses: EnterPresses::default(),
-            frozen,
+            context,
         };
         if dialog.required_name().is_some() {
             dialog.focus = PlanField::Name;
@@ -161,19 +161,19 @@ impl PlanDialog {
     }
 
     pub fn view_time(&self) -> Timestamp {
-        self.frozen.view.at
+        self.context.view.at
     }
 
     /// A member when the dialog opened.
     pub fn member(&self, id: MemberId) -> Option<&MemberView> {
-        self.frozen.view.member(id)
+        self.context.view.member(id)
     }
 
-    /// `in_burst`: the key arrived together with others, as in a paste that the terminal does not mark.
-    pub fn key(&mut self, key: Key, in_burst: bool, now: Timestamp) -> DialogResult {
+    /// `is_paste`: the key arrived together with others, as in a paste that the terminal does not mark.
+    pub fn key(&mut self, key: Key, is_paste: bool, now: Timestamp) -> DialogResult {
         if key.code == KeyCode::Enter {
             let is_new = self.enter_presses.is_new(now);
-            return self.enter(in_burst, is_new);
+            return self.enter(is_paste, is_new);
         }
         self.enter_presses = EnterPresses::default();
         match key.code {
@@ -230,11 +230,11 @@ impl PlanDialog {
     }
 
     /// Only a new press of Enter on "Start" confirms. `is_new`: the user does not still hold the key.
-    fn enter(&mut self, in_burst: bool, is_new: bool) -> DialogResult {
+    fn enter(&mut self, is_paste: bool, is_new: bool) -> DialogResult {
         let refused = |reason: &str| DialogResult::Refused(reason.to_owned());
         match self.focus {
             PlanField::Cancel => return DialogResult::Close,
-            PlanField::Name | PlanField::Run if in_burst => {
+            PlanField::Name | PlanField::Run if is_paste => {
                 return refused("this looks like pasted text: press enter again");
             }
             PlanField::Keep if self.required_name().is_some() => self.focus = PlanField::Name,
@@ -271,7 +271,7 @@ impl PlanDialog {
             return Some(format!("blocked: {}", self.shorten(line)));
         }
         if self.plan.steps.is_empty() {
-            let revisions = revision_count(&self.frozen.view).filter(|_| self.keep.is_some());
+            let revisions = revision_count(&self.context.view).filter(|_| self.keep.is_some());
             return Some(match revisions {
                 Some(n) => format!("there are only {} revisions: keep fewer", thousands(n)),
                 None => "there is nothing to do".to_owned(),
@@ -287,7 +287,7 @@ impl PlanDialog {
 
     /// The short form of a check that blocks the plan.
     fn shorten(&self, line: &str) -> String {
-        let voters = self.frozen.view.members.iter().filter(|m| m.is_voter() && !m.state.is_healthy());
+        let voters = self.context.view.members.iter().filter(|m| m.is_voter() && !m.state.is_healthy());
         let unhealthy: Vec<_> = voters.map(|m| format!("{} is {}", m.label(), m.state.label())).collect();
         let members = unhealthy.join(", ");
         if line.contains("voters healthy") && !members.is_empty() {
@@ -304,16 +304,18 @@ impl PlanDialog {
 
     /// How many revisions a compaction to this one removes. `None` if the compact revision is unknown.
     pub fn removed_revisions(&self, to: Revision) -> Option<u64> {
-        u64::try_from(to.0.saturating_sub(self.frozen.view.compact_revision?.0)).ok()
+        u64::try_from(to.0.saturating_sub(self.context.view.compact_revision?.0)).ok()
     }
 
     fn toggle(&mut self) -> bool {
         match (self.focus, &mut self.request) {
-            (PlanField::MoveLeader, PlanRequest::Defragment(roll)) => roll.move_leader = !roll.move_leader,
+            (PlanField::MoveLeader, PlanRequest::Defragment(options)) => {
+                options.move_leader = !options.move_leader
+            }
             (PlanField::SnapshotFirst, request) => {
                 self.snapshot_first = !self.snapshot_first;
                 if let PlanRequest::RecoverNoSpace { folder, .. } = request {
-                    *folder = self.snapshot_first.then(|| self.frozen.snapshots.clone());
+                    *folder = self.snapshot_first.then(|| self.context.snapshots.clone());
                 }
             }
             (PlanField::Verify, PlanRequest::Snapshot { verify, .. }) => {
@@ -333,21 +335,21 @@ impl PlanDialog {
             StepAction::Snapshot { member, .. } => Some(member),
             _ => None,
         });
-        self.frozen.view.member(source?)
+        self.context.view.member(source?)
     }
 
     /// Selects the next responding member for the snapshot.
     fn next_source(&mut self) -> bool {
         let now = self.source().and_then(|m| m.id);
-        let view = &self.frozen.view;
-        let answering: Vec<_> = view
+        let view = &self.context.view;
+        let responding: Vec<_> = view
             .members
             .iter()
             .filter(|m| m.listed && m.state.is_responding())
             .filter_map(|m| m.id)
             .collect();
-        let at = answering.iter().position(|id| Some(*id) == now).map_or(0, |at| at + 1);
-        let next = answering.get(at).or(answering.first()).copied();
+        let at = responding.iter().position(|id| Some(*id) == now).map_or(0, |at| at + 1);
+        let next = responding.get(at).or(responding.first()).copied();
         if let PlanRequest::Snapshot { member, .. } = &mut self.request {
             *member = next;
         }
@@ -385,7 +387,7 @@ impl PlanDialog {
 
     /// Makes the plan again from the same view with other options.
     fn replan(&mut self) {
-        if let Ok(plan) = make(&self.request, &self.frozen, self.snapshot_first) {
+        if let Ok(plan) = make_plan(&self.request, &self.context, self.snapshot_first) {
             self.plan = plan;
         }
     }
@@ -410,31 +412,35 @@ pub fn revisions_to_keep(view: &ClusterView) -> u64 {
     keep
 }
 
-fn make(request: &PlanRequest, frozen: &DialogContext, snapshot_first: bool) -> Result<Plan, PlanError> {
+fn make_plan(
+    request: &PlanRequest,
+    context: &DialogContext,
+    snapshot_first: bool,
+) -> Result<Plan, PlanError> {
     let plan = planner::plan(
         request,
         PlanInput {
-            view: &frozen.view,
-            cluster_name: &frozen.cluster_name,
-            rates: &frozen.rates,
-            last_snapshot: frozen.last_snapshot,
-            snapshot_first: snapshot_first.then_some(frozen.snapshots.as_path()),
-            different_data: &frozen.different_data,
-            snapshot_space: frozen.place.as_ref(),
-            running_operation: frozen.busy.as_deref(),
-            test_key: &frozen.proof_key,
-            options: frozen.continues.as_ref().map(|past| &past.options),
+            view: &context.view,
+            cluster_name: &context.cluster_name,
+            rates: &context.rates,
+            last_snapshot: context.last_snapshot,
+            snapshot_first: snapshot_first.then_some(context.snapshots.as_path()),
+            different_data: &context.different_data,
+            snapshot_space: context.place.as_ref(),
+            running_operation: context.busy.as_deref(),
+            test_key: &context.proof_key,
+            options: context.continues.as_ref().map(|past| &past.options),
         },
     )?;
-    let Some(past) = &frozen.continues else { return Ok(plan) };
+    let Some(past) = &context.continues else { return Ok(plan) };
     let mut plan = Plan { continues: Some(past.plan.clone()), ..plan };
     plan.consequences.insert(0, "Resumes the interrupted operation with its remaining steps.".into());
-    if !past.cluster_name.is_empty() && past.cluster_name != frozen.cluster_name {
+    if !past.cluster_name.is_empty() && past.cluster_name != context.cluster_name {
         plan.checks.push(PreflightCheck {
             result: CheckResult::Warn,
             line: format!(
                 "it was started on {}, this is {}: resume only if both names mean the same cluster",
-                past.cluster_name, frozen.cluster_name
+                past.cluster_name, context.cluster_name
             ),
         });
     }

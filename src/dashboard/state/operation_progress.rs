@@ -75,7 +75,7 @@ impl OperationProgress {
             let (before, after) = sizes(state, operation, i);
             let estimate = match (&step.action, rate, after) {
                 (StepAction::Defragment { .. }, Some(rate), Some(after)) => {
-                    Duration::try_from_secs_f64(as_f64(after) / rate).ok()
+                    Duration::try_from_secs_f64(after.as_f64() / rate).ok()
                 }
                 _ => estimate(operation, step, step_state),
             };
@@ -180,11 +180,6 @@ fn add(at: Timestamp, by: Duration) -> Timestamp {
     at.checked_add(by).unwrap_or(at)
 }
 
-#[allow(clippy::cast_precision_loss)] // for estimates
-fn as_f64(bytes: Bytes) -> f64 {
-    bytes.0 as f64
-}
-
 /// The db size before and after a defragmentation. Before it, the expected size is what is in use now.
 fn sizes(state: &State, operation: &Operation, step: usize) -> (Option<Bytes>, Option<Bytes>) {
     let Some((of, step_state)) = operation.steps.get(step) else { return (None, None) };
@@ -207,7 +202,7 @@ fn defragmentation_rate(operation: &Operation) -> Option<f64> {
         StepState::Ended(StepOutcome::Done, stats) => {
             step.action.defragmented_member()?;
             let took = Duration::from_millis(stats.took_ms.filter(|ms| *ms > 0)?);
-            Some(as_f64(stats.after.filter(|size| size.0 > 0)?) / took.as_secs_f64())
+            Some(stats.after.filter(|size| size.0 > 0)?.as_f64() / took.as_secs_f64())
         }
         _ => None,
     });
@@ -222,7 +217,7 @@ fn estimate(operation: &Operation, step: &Step, state: &StepState) -> Option<Dur
             StepAction::Snapshot { .. },
             StepState::Running(_),
             Progress::Bytes { of: Some(of), per_second: Some(rate), .. },
-        ) if rate.0 > 0 => Duration::try_from_secs_f64(as_f64(of) / as_f64(rate)).ok(),
+        ) if rate.0 > 0 => Duration::try_from_secs_f64(of.as_f64() / rate.as_f64()).ok(),
         _ => step.estimate,
     }
 }

@@ -79,8 +79,8 @@ impl PruneDialog {
         }
     }
 
-    /// `in_burst`: the key arrived together with others, as in a paste that the terminal does not mark.
-    pub(super) fn key(&mut self, key: Key, in_burst: bool) -> DialogResult {
+    /// `is_paste`: the key arrived together with others, as in a paste that the terminal does not mark.
+    pub(super) fn key(&mut self, key: Key, is_paste: bool) -> DialogResult {
         use PruneField::{Cancel, Count, Run};
         const FIELDS: [PruneField; 6] = [Cancel, Count(0), Count(1), Count(2), Count(3), Run];
         match (key.code, self.focus) {
@@ -91,7 +91,7 @@ impl PruneDialog {
             (KeyCode::Enter, Count(_)) => {
                 return DialogResult::Refused("press tab for the next field".into());
             }
-            (KeyCode::Enter, Run) if in_burst => {
+            (KeyCode::Enter, Run) if is_paste => {
                 return DialogResult::Refused("this looks like pasted text: press enter again".into());
             }
             (KeyCode::Enter, Run) => {

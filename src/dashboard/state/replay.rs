@@ -4,19 +4,11 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
-use super::dashboard_state::State;
 use super::message::ReplayMarker;
-use crate::model::Event;
-use crate::model::units::time_between;
-use crate::recording::{Playback, recent};
-
-/// `None` if `later` is earlier.
-fn checked_time_between(earlier: Timestamp, later: Timestamp) -> Option<Duration> {
-    Duration::try_from(later.duration_since(earlier)).ok()
-}
+use crate::recording::Playback;
 
 /// A time span that the dashboard can show, and the position in it.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Replay {
     pub name: String,
     pub length: Duration,
@@ -34,39 +26,6 @@ pub struct Replay {
 }
 
 impl Replay {
-    /// The last hour of a live cluster, at the time on screen.
-    pub(super) fn of_live(state: &State) -> Self {
-        let live = state.live_state();
-        let clock = state.recorded_time(state.view.at);
-        let end = live.recorded_time(live.view.at);
-        let start = end.checked_sub(live.history.span().min(recent::SPAN)).unwrap_or(end).min(clock);
-        let at = time_between(start, clock);
-        let mut replay = Self {
-            name: "the last hour".into(),
-            length: Duration::ZERO,
-            player: Playback::paused_at(at),
-            clock,
-            marks: Vec::new(),
-            gaps: Vec::new(),
-            read: Duration::ZERO,
-            seeking: None,
-            follows: false,
-        };
-        replay.extend(live);
-        replay
-    }
-
-    /// The live cluster has newer data. Events from before the host's clock was set may be missing.
-    pub(super) fn extend(&mut self, live: &State) {
-        let start = self.start();
-        let position = |at| checked_time_between(start, live.recorded_time(at));
-        self.length = position(live.view.at).unwrap_or_default();
-        let mark = |e: &Event| {
-            Some(ReplayMarker { at: position(e.at)?, severity: e.severity, line: e.line.clone() })
-        };
-        self.marks = live.timeline.iter().filter_map(mark).collect();
-    }
-
     /// The time of the start, on the clock of the recording.
     pub fn start(&self) -> Timestamp {
         self.clock.checked_sub(self.player.at).unwrap_or(self.clock)

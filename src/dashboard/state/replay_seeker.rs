@@ -11,13 +11,13 @@ use crate::recording::{Cursor, Recording, RecordingEntry};
 
 /// The number of stored states. Each has several hundred kilobytes. From the nearest one, the entries are applied
 /// again.
-const KEPT: usize = 64;
+const CHECKPOINTS: usize = 64;
 /// An upper bound for the memory of all stored states. Each has the listing of the snapshot folder, which can be long.
 pub const MAX_MEMORY: usize = 512 << 20;
 /// The history of a member over a day.
 const MEMBER_HISTORY: usize = 350 << 10;
 /// The smallest distance between two stored states. Applying this many entries takes a few milliseconds.
-const CLOSEST: usize = 32;
+const MIN_CHECKPOINT_DISTANCE: usize = 32;
 
 /// A position in a recording, and the state there.
 #[derive(Debug)]
@@ -43,7 +43,7 @@ impl ReplaySeeker {
             checkpoints: Vec::new(),
             memory: 0,
             max_memory: MAX_MEMORY,
-            interval: (recording.records().len() / KEPT).max(CLOSEST),
+            interval: (recording.records().len() / CHECKPOINTS).max(MIN_CHECKPOINT_DISTANCE),
             back: Cursor::default(),
         }
     }
@@ -97,7 +97,7 @@ impl ReplaySeeker {
         self.checkpoints.push((self.cursor.at(), self.state.clone()));
         self.memory += self.cursor.memory() + self.state.view.members.len() * MEMBER_HISTORY;
         // A recording that is still being written gets more states. Then every second one is removed.
-        if self.checkpoints.len() > KEPT * 2 || self.memory > self.max_memory {
+        if self.checkpoints.len() > CHECKPOINTS * 2 || self.memory > self.max_memory {
             self.memory /= 2;
             let mut odd = false;
             self.checkpoints.retain(|_| {
@@ -165,7 +165,7 @@ mod tests {
             let mut entries = sample_recording()[..3].to_vec();
             entries.push((at, RecordingEntry::Listed(Ok(listing), Err("full".into()))));
             let action = RecordingEntry::UserAction(UserAction::Stop);
-            entries.extend(std::iter::repeat_n((at, action), 64 * CLOSEST));
+            entries.extend(std::iter::repeat_n((at, action), 64 * MIN_CHECKPOINT_DISTANCE));
             let recording =
                 Recording::from_bytes("test", Encoder::new(None).file(&entries).unwrap()).unwrap();
             let style =

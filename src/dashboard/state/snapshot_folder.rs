@@ -55,7 +55,7 @@ impl SnapshotFolder {
     }
 
     /// Whether the snapshot was verified, when it was saved or later, without a damage.
-    pub fn trusted(&self, saved: &SavedSnapshot) -> bool {
+    pub fn is_verified(&self, saved: &SavedSnapshot) -> bool {
         self.verify_result(saved).map_or_else(|| saved.is_verified(), |result| result.damages.is_empty())
     }
 
@@ -67,7 +67,7 @@ impl SnapshotFolder {
         let (Some(cluster), Some(Ok(_))) = (cluster, &self.listing) else { return LatestSnapshot::Unknown };
         self.newest(cluster).map_or(LatestSnapshot::None, |newest| LatestSnapshot::Taken {
             age: Duration::try_from(now.duration_since(newest.taken_at)).unwrap_or_default(),
-            verified: self.trusted(newest),
+            verified: self.is_verified(newest),
         })
     }
 

@@ -9,6 +9,7 @@ mod list;
 mod mouse;
 mod operation;
 mod overlay;
+mod plan_dialog;
 mod recording;
 pub mod replay;
 mod snapshot_folder;
@@ -233,7 +234,7 @@ fn perform(state: &mut State, id: ActionId) {
         | ActionId::MoveLeader
         | ActionId::Recover
         | ActionId::HashCheck
-        | ActionId::Resume => operation::open(state, id),
+        | ActionId::Resume => plan_dialog::open(state, id),
         ActionId::Stop => operation::stop(state),
         ActionId::Hint => state.effects.push(Effect::Lab(LabRequest::Hint)),
         ActionId::LabMenu => coach::open_menu(state),

@@ -82,7 +82,7 @@ impl LookBack {
                 let until = opened.start.checked_add(until).unwrap_or(opened.end);
                 return vec![Message::Replay(ReplayEvent::Read(position(until), Vec::new()))];
             }
-            Some(ReplayProgress::There { found, clock, .. }) => {
+            Some(ReplayProgress::Found { found, clock, .. }) => {
                 finish_seek(state, *found, position(clock), clock);
             }
             None => {

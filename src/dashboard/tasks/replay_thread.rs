@@ -24,7 +24,7 @@ pub(crate) enum ReplayProgress {
     /// The recording was read up to this time; what happened since the last report.
     Read(Duration, Vec<ReplayMarker>),
     /// The state at the time that was sought.
-    There {
+    Found {
         found: Box<State>,
         at: Duration,
         clock: Timestamp,
@@ -153,7 +153,7 @@ impl ReplayWorker {
                     self.report_progress()?;
                     let at = to.max(self.recording.first_view());
                     let (found, clock) = (Box::new(seen), self.recording.time_at(at));
-                    self.progress.send(ReplayProgress::There { found, at, clock, next }).ok()?;
+                    self.progress.send(ReplayProgress::Found { found, at, clock, next }).ok()?;
                 }
                 // Not read yet.
                 None if later.is_empty() => return Some(()),

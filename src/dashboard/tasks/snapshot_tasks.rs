@@ -104,13 +104,13 @@ fn run_task(folder: &Path, cluster: Option<&SnapshotLister>, work: SnapshotTask)
             };
             Message::Recorded(RecordingEntry::Verified(path, damages))
         }
-        SnapshotTask::Remove(fates) => {
-            let mut saved: Vec<_> = fates.iter().map(|(s, _)| s.clone()).collect();
+        SnapshotTask::Remove(decisions) => {
+            let mut saved: Vec<_> = decisions.iter().map(|(s, _)| s.clone()).collect();
             let two_clusters = mark_shared_ids(&mut saved);
             if !two_clusters.is_empty() {
                 return Message::Removed(0, two_clusters);
             }
-            let decided: Vec<_> = fates.iter().map(|(s, reason)| (s, reason.clone())).collect();
+            let decided: Vec<_> = decisions.iter().map(|(s, reason)| (s, reason.clone())).collect();
             let done = prune(&decided, &[]);
             Message::Removed(done.removed.len(), done.kept)
         }

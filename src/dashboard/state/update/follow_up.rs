@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use jiff::SignedDuration;
 
-use super::operation::recovery_plan;
+use super::plan_dialog::recovery_plan;
 use crate::dashboard::state::State;
 use crate::dashboard::state::dashboard_state::is_outage;
 use crate::model::event::EventKind;

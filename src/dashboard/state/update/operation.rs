@@ -1,126 +1,22 @@
-//! Opens the dialogs of operations, starts and stops them, and asks before the program is left.
-
-use std::sync::Arc;
+//! Follows and stops the running operation, and asks before the program quits.
 
 use jiff::SignedDuration;
 
-use super::{follow_up, interrupted, replay, view};
+use super::{follow_up, replay, view};
 use crate::dashboard::state::dashboard_state::OperationFollowUp;
-use crate::dashboard::state::dialog::{DialogContext, DialogResult, PlanDialog, revisions_to_keep};
+
 use crate::dashboard::state::message::SnapshotTask;
 use crate::dashboard::state::overlay::Overlay;
-use crate::dashboard::state::{ActionId, Effect, Key, KeyCode, State};
+use crate::dashboard::state::{Effect, Key, KeyCode, State};
+use crate::model::Severity;
 use crate::model::event::EventKind;
-use crate::model::hashes::HashCheck;
-use crate::model::{ClusterView, Role, Severity};
+use crate::ops::OperationEvent;
 use crate::ops::journal::OperationOutcome;
 use crate::ops::operation::Operation;
-use crate::ops::plan::{DefragOptions, KeepRevisions, PlanRequest, VerifyLevel};
-use crate::ops::{OperationEvent, Plan, last_snapshot};
+use crate::ops::plan::PlanRequest;
 
 /// The user may have gone on with something else after this time.
 const MIN_NOTIFIED: SignedDuration = SignedDuration::from_secs(10);
-
-pub(super) fn open(state: &mut State, id: ActionId) {
-    // The plan needs the newest view, not the one of a paused display.
-    let view = state.newest();
-    let selected = state.members().selected().and_then(|m| view.member(m.id?));
-    let selected = selected.and_then(|m| Some((m.role, m.id?)));
-    let operations = &state.operations;
-    let (history, folder) = (&operations.history, operations.snapshot_path.clone());
-    let request = match (id, selected) {
-        (ActionId::Compact, _) => Ok(PlanRequest::Compact(KeepRevisions::Last(revisions_to_keep(&view)))),
-        (ActionId::Defragment | ActionId::MoveLeader, None) => Err("no member is selected"),
-        (ActionId::Defragment, Some((Role::Learner, _))) => Err("etcd does not defragment learners"),
-        (ActionId::Defragment, Some((_, member))) => {
-            Ok(PlanRequest::Defragment(DefragOptions { members: vec![member], ..DefragOptions::default() }))
-        }
-        (ActionId::RollingDefrag, _) => Ok(PlanRequest::Defragment(DefragOptions::default())),
-        (ActionId::Snapshot, _) => {
-            Ok(PlanRequest::Snapshot { member: None, folder, name: None, verify: VerifyLevel::Full })
-        }
-        (ActionId::Disarm, _) => Ok(PlanRequest::Disarm),
-        (ActionId::HashCheck, _) => Ok(PlanRequest::HashCheck),
-        (ActionId::MoveLeader, Some((Role::Leader, _))) => {
-            Err("it is already the leader: select another member")
-        }
-        (ActionId::MoveLeader, Some((Role::Learner, _))) => {
-            Err("a learner has no vote and cannot be the leader")
-        }
-        (ActionId::MoveLeader, Some((_, to))) => Ok(PlanRequest::MoveLeader { to }),
-        (ActionId::Resume, _) => match interrupted::remaining_request(history, &view) {
-            Some(Ok(rest)) => Ok(rest),
-            Some(Err(reason)) => {
-                return state.show_message(format!("nothing left to resume: {reason}"), false);
-            }
-            None => Err("there is no interrupted operation"),
-        },
-        (ActionId::Recover, _) => {
-            Ok(PlanRequest::RecoverNoSpace { folder: Some(folder), keep: revisions_to_keep(&view) })
-        }
-        _ => return,
-    };
-    let context = dialog_context(state, id, view);
-    match request.map_err(str::to_owned).and_then(|r| PlanDialog::open(r, context)) {
-        Ok(dialog) => state.overlay = Some(Overlay::Plan(Box::new(dialog))),
-        Err(reason) => state.show_message(reason, true),
-    }
-}
-
-/// What a recovery from NOSPACE would do now.
-pub(super) fn recovery_plan(state: &State) -> Option<Plan> {
-    let (folder, view) = (Some(state.operations.snapshot_path.clone()), state.newest());
-    let request = PlanRequest::RecoverNoSpace { folder, keep: revisions_to_keep(&view) };
-    let context = dialog_context(state, ActionId::Recover, view);
-    PlanDialog::open(request, context).ok().map(|dialog| dialog.plan)
-}
-
-fn dialog_context(state: &State, id: ActionId, view: Arc<ClusterView>) -> DialogContext {
-    let operations = &state.operations;
-    let history = &operations.history;
-    let (saved, cluster_id) = (state.snapshot_folder.saved(), state.view.cluster_id);
-    let hashes = state.hashes.as_ref();
-    DialogContext {
-        view,
-        cluster_name: state.access.name.clone(),
-        rates: history.rates.clone(),
-        last_snapshot: last_snapshot(history, &operations.snapshot_path, saved, cluster_id),
-        different_data: hashes.map_or_else(|| history.different_data.clone(), HashCheck::different_members),
-        busy: operations.running().map(|o| o.plan.title.clone()).or_else(|| {
-            // A snapshot may run at the same time.
-            let (past, holder) = history.running_elsewhere().filter(|_| id != ActionId::Snapshot)?;
-            Some(format!("{}, in another etcdtop ({holder})", past.title))
-        }),
-        snapshots: operations.snapshot_path.clone(),
-        place: state.snapshot_folder.free_space.clone(),
-        proof_key: operations.proof_key.clone(),
-        continues: history.resumable_operation().filter(|_| id == ActionId::Resume).cloned(),
-    }
-}
-
-/// The answer to Esc and "Cancel" in a dialog.
-pub(super) const CANCELLED: &str = "cancelled: nothing was changed";
-
-pub(super) fn on_dialog_key(state: &mut State, key: Key) {
-    let Some(Overlay::Plan(dialog)) = &mut state.overlay else { return };
-    match dialog.key(key, state.is_paste, state.wall_time) {
-        DialogResult::Open => {}
-        DialogResult::Close => {
-            state.overlay = None;
-            state.show_message(CANCELLED, false);
-        }
-        DialogResult::Refused(reason) => state.show_message(reason, true),
-        DialogResult::Confirmed => {
-            let (plan, typed) = (dialog.plan.clone(), dialog.typed.value().to_owned());
-            state.overlay = None;
-            let operations = &mut state.operations;
-            operations.operation = Some(Operation::new(plan.clone(), state.data_time));
-            (operations.is_starting, operations.quit_when_done) = (true, false);
-            operations.follow_up = OperationFollowUp::default();
-            state.effects.push(Effect::Start(Box::new(plan), typed));
-        }
-    }
-}
 
 /// The engine has started the plan. An earlier request to stop still holds.
 pub(super) fn on_start(state: &mut State, operation: Operation) {

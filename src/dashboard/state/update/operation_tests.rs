@@ -8,6 +8,7 @@ use tui_input::Input;
 use super::*;
 use crate::dashboard::state::Message;
 use crate::dashboard::state::dialog::PlanField;
+use crate::dashboard::state::update::plan_dialog::CANCELLED;
 use crate::dashboard::state::update::tests::{press, state_with};
 use crate::dashboard::state::update::update;
 use crate::model::{Alarm, AlarmKind, Bytes};

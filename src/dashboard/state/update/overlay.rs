@@ -2,7 +2,7 @@
 
 use tui_input::{Input, InputRequest};
 
-use super::{coach, operation, perform, replay, snapshot_folder};
+use super::{coach, operation, perform, plan_dialog, replay, snapshot_folder};
 use crate::dashboard::state::list::ListId;
 use crate::dashboard::state::list_rows::ListRow;
 
@@ -34,7 +34,7 @@ pub(super) fn on_key(state: &mut State, key: Key) {
         Some(Overlay::Palette { .. }) => on_palette_key(state, key),
         // All letters are for the name that confirms the plan.
         Some(Overlay::Plan(_)) if key.code == KeyCode::F(1) => explain(state),
-        Some(Overlay::Plan(_)) => operation::on_dialog_key(state, key),
+        Some(Overlay::Plan(_)) => plan_dialog::on_key(state, key),
         Some(Overlay::Prune(_)) => snapshot_folder::on_prune_key(state, key),
         Some(Overlay::LabMenu(_)) => coach::on_menu_key(state, key),
         Some(Overlay::ConfirmQuit) => operation::on_quit_key(state, key),

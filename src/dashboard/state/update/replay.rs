@@ -10,7 +10,7 @@ use tui_input::Input;
 
 use super::{update, view};
 use crate::dashboard::state::dashboard_state::{DisplayStyle, SessionInfo, State};
-use crate::dashboard::state::message::{ReplayEvent, SnapshotTask};
+use crate::dashboard::state::message::{ReplayEvent, ReplayMarker, SnapshotTask};
 use crate::dashboard::state::overlay::Overlay;
 use crate::dashboard::state::replay::Replay;
 use crate::dashboard::state::{ActionId, Effect, Key, KeyCode, Keymap, Message};
@@ -18,7 +18,7 @@ use crate::model::units::time_between;
 use crate::model::{ClusterView, Event, Finding, Severity};
 use crate::ops::operation_history::OperationHistory;
 use crate::recording::playback::SeekTarget;
-use crate::recording::{Cursor, Recording, RecordingEntry, RecordingMeta, UserAction};
+use crate::recording::{Cursor, Playback, Recording, RecordingEntry, RecordingMeta, UserAction, recent};
 
 /// A smaller difference between the wall clock and the monotonic clock is not a clock that was set.
 pub const MIN_CLOCK_JUMP: SignedDuration = SignedDuration::from_secs(2);
@@ -114,10 +114,33 @@ pub fn finish_seek(state: &mut State, found: State, at: Duration, clock: Timesta
     }
 }
 
+/// The last hour of a live cluster, at the time on screen.
+fn last_hour(state: &State) -> Replay {
+    let live = state.live_state();
+    let clock = state.recorded_time(state.view.at);
+    let end = live.recorded_time(live.view.at);
+    let start = end.checked_sub(live.history.span().min(recent::SPAN)).unwrap_or(end).min(clock);
+    let at = time_between(start, clock);
+    let mut replay =
+        Replay { name: "the last hour".into(), player: Playback::paused_at(at), clock, ..Replay::default() };
+    extend(&mut replay, live);
+    replay
+}
+
+/// The live cluster has newer data. Events from before the host's clock was set may be missing.
+fn extend(replay: &mut Replay, live: &State) {
+    let start = replay.start();
+    let position = |at| Duration::try_from(live.recorded_time(at).duration_since(start)).ok();
+    replay.length = position(live.view.at).unwrap_or_default();
+    let mark =
+        |e: &Event| Some(ReplayMarker { at: position(e.at)?, severity: e.severity, line: e.line.clone() });
+    replay.marks = live.timeline.iter().filter_map(mark).collect();
+}
+
 /// Pauses the display of a live cluster, and opens its last hour.
 fn open_last_hour(state: &mut State) {
     if state.replay.is_none() {
-        state.replay = Some(Box::new(Replay::of_live(state)));
+        state.replay = Some(Box::new(last_hour(state)));
         pause(state);
     }
 }
@@ -140,12 +163,12 @@ pub fn back_to_live(state: &mut State) {
 /// The last hour of a live cluster ends now.
 pub(super) fn extend_to_now(state: &mut State) {
     if let (Some(live), Some(replay)) = (&state.live, &mut state.replay) {
-        replay.extend(live);
+        extend(replay, live);
     }
 }
 
 fn earliest_time(state: &State) -> Timestamp {
-    state.replay.as_ref().map_or_else(|| Replay::of_live(state).start(), |replay| replay.start())
+    state.replay.as_ref().map_or_else(|| last_hour(state).start(), |replay| replay.start())
 }
 
 /// Returns false and changes nothing if the recording or the last hour starts after this time.
@@ -313,7 +336,7 @@ pub(super) fn on_time_key(state: &mut State, key: Key) {
 /// Seeks to a typed time, such as `14:02:30` or `+5m`. The error says why that is not possible.
 pub(super) fn go_to(state: &mut State, typed: &str) -> Result<(), String> {
     let target = SeekTarget::parse(typed)?;
-    let replay = state.replay.as_deref().cloned().unwrap_or_else(|| Replay::of_live(state));
+    let replay = state.replay.as_deref().cloned().unwrap_or_else(|| last_hour(state));
     let position = position_of(&replay, &state.zone, target).ok_or_else(|| match &state.replay {
         Some(_) if !state.is_paused() => format!("the recording has no {}", typed.trim()),
         _ => format!("no data for {}: only the last hour is kept", typed.trim()),

@@ -30,8 +30,8 @@ fn press(s: &mut State, keys: &str) -> Vec<Effect> {
 
 fn removed(effects: &[Effect]) -> Option<usize> {
     effects.iter().find_map(|e| match e {
-        Effect::Snapshots(SnapshotTask::Remove(fates)) => {
-            Some(fates.iter().filter(|(_, why)| why.is_none()).count())
+        Effect::Snapshots(SnapshotTask::Remove(decisions)) => {
+            Some(decisions.iter().filter(|(_, why)| why.is_none()).count())
         }
         _ => None,
     })
@@ -76,16 +76,16 @@ fn one_snapshot_is_verified_at_a_time_and_only_verified_ones_are_trusted() {
     assert!(matches!(effects.last(), Some(Effect::Snapshots(SnapshotTask::Verify(_)))), "{effects:?}");
     assert_eq!(press(&mut s, "v"), []);
     let never = s.snapshot_folder.saved()[3].clone();
-    assert!(!s.snapshot_folder.trusted(&never));
+    assert!(!s.snapshot_folder.is_verified(&never));
     update(&mut s, Message::Recorded(RecordingEntry::Verified(never.path.clone(), Vec::new())));
-    assert!(s.snapshot_folder.trusted(&never) && s.snapshot_folder.verifying.is_none());
+    assert!(s.snapshot_folder.is_verified(&never) && s.snapshot_folder.verifying.is_none());
     // The file was replaced by another one.
     let other = SavedSnapshot { size: Bytes(1), ..never };
-    assert!(!s.snapshot_folder.trusted(&other));
+    assert!(!s.snapshot_folder.is_verified(&other));
     let newest = s.snapshot_folder.saved()[0].clone();
     update(&mut s, Message::Recorded(RecordingEntry::Verified(newest.path.clone(), vec!["trailer".into()])));
     assert!(
-        newest.is_verified() && !s.snapshot_folder.trusted(&newest),
+        newest.is_verified() && !s.snapshot_folder.is_verified(&newest),
         "what was found now outweighs what was found then"
     );
 }
@@ -124,8 +124,10 @@ fn prune_touches_only_the_cluster_on_screen() {
     both.snapshots.push(older);
     update(&mut s, Message::Recorded(RecordingEntry::Listed(Ok(both), Err("full".into()))));
     let effects = press(&mut s, "6 P tab backspace 1 tab tab backspace 0 tab backspace 0 tab enter");
-    let Some(Effect::Snapshots(SnapshotTask::Remove(fates))) = effects.last() else { panic!("{effects:?}") };
-    let named: Vec<_> = fates.iter().map(|(s, why)| (&s.path, why.is_none())).collect();
+    let Some(Effect::Snapshots(SnapshotTask::Remove(decisions))) = effects.last() else {
+        panic!("{effects:?}")
+    };
+    let named: Vec<_> = decisions.iter().map(|(s, why)| (&s.path, why.is_none())).collect();
     let ours = listing().snapshots;
     assert_eq!(named, [(&ours[0].path, false), (&ours[1].path, true)]);
     // Without a snapshot of this cluster there is nothing to remove.
@@ -156,8 +158,10 @@ fn prune_removes_only_files_that_were_listed_when_the_dialog_opened() {
     other.snapshots.remove(1);
     update(&mut s, Message::Recorded(RecordingEntry::Listed(Ok(other), Err("full".into()))));
     let effects = press(&mut s, "enter");
-    let Some(Effect::Snapshots(SnapshotTask::Remove(fates))) = effects.last() else { panic!("{effects:?}") };
-    let going: Vec<_> = fates.iter().filter(|(_, why)| why.is_none()).map(|(s, _)| &s.path).collect();
+    let Some(Effect::Snapshots(SnapshotTask::Remove(decisions))) = effects.last() else {
+        panic!("{effects:?}")
+    };
+    let going: Vec<_> = decisions.iter().filter(|(_, why)| why.is_none()).map(|(s, _)| &s.path).collect();
     assert_eq!(going, [&listing().snapshots[1].path]);
 }
 
@@ -171,10 +175,12 @@ fn snapshot_found_damaged_does_not_count_as_newest() {
         Message::Recorded(RecordingEntry::Verified(newest.clone(), vec!["trailer: another".into()])),
     );
     let effects = press(&mut s, "P tab backspace 1 tab tab backspace 0 tab backspace 0 tab enter");
-    let Some(Effect::Snapshots(SnapshotTask::Remove(fates))) = effects.last() else { panic!("{effects:?}") };
-    let older = fates.iter().find(|(s, _)| s.path == listing().snapshots[1].path).unwrap();
+    let Some(Effect::Snapshots(SnapshotTask::Remove(decisions))) = effects.last() else {
+        panic!("{effects:?}")
+    };
+    let older = decisions.iter().find(|(s, _)| s.path == listing().snapshots[1].path).unwrap();
     assert_eq!(older.1.as_deref(), Some("newest verified, last"));
-    assert!(fates.iter().any(|(s, why)| s.path == newest && why.is_none()));
+    assert!(decisions.iter().any(|(s, why)| s.path == newest && why.is_none()));
 }
 
 #[test]

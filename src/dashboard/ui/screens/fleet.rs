@@ -9,8 +9,8 @@ use crate::dashboard::state::State;
 use crate::dashboard::state::fleet::Fleet;
 use crate::dashboard::ui::canvas::{StyledText, ThemedBuffer, below, row, width, wrap_to};
 use crate::dashboard::ui::theme::Theme;
-use crate::dashboard::ui::widgets::header;
 use crate::dashboard::ui::widgets::table::{Column, Table, TableRow, sortable};
+use crate::dashboard::ui::widgets::{header, rate};
 use crate::model::VerdictKind;
 use crate::model::fleet::{ClusterSummary, ContextRow, ContextStatus, count_words};
 use crate::model::units::age;
@@ -158,5 +158,5 @@ fn verdict(r: &FleetRow<'_>) -> StyledText {
 fn rate(r: &FleetRow<'_>) -> StyledText {
     // Without writes, the last rate means nothing.
     let rate = r.summary().filter(|t| t.verdict.kind.takes_writes()).and_then(|t| t.rate);
-    r.value(rate.map(header::per_second))
+    r.value(rate.map(rate::per_second))
 }

@@ -30,7 +30,7 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     let gap = u16::from(spare >= 2);
     let spare = spare - 2 * gap;
     let more = revisions::preferred_height(state, area.width).saturating_sub(MIN_REVISION_ROWS).min(spare);
-    let each = ((spare - more) / height(part.len()).max(1)).min(pages::most_lines(state, part));
+    let each = ((spare - more) / height(part.len()).max(1)).min(pages::max_event_rows(state, part));
 
     let revisions = MIN_REVISION_ROWS + more;
     revisions::draw(state, canvas, Rect { height: revisions.min(area.height), ..area });

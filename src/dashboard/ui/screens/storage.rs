@@ -13,8 +13,8 @@ use crate::dashboard::ui::widgets::bar::{self, DbSizeBar};
 use crate::dashboard::ui::widgets::{evidence, size_chart, space_events, verification};
 
 use crate::dashboard::ui::widgets::fields::{self, Field, FieldGroup};
-use crate::dashboard::ui::widgets::header::per_second;
 use crate::dashboard::ui::widgets::members::{self, MemberRow};
+use crate::dashboard::ui::widgets::rate::per_second;
 use crate::dashboard::ui::widgets::rows::{possible_key, scroll_keys};
 use crate::dashboard::ui::widgets::table::{Column, sortable};
 use crate::diagnose::forecast::{Confidence, ForecastResult, MIN_SPAN, forecast};

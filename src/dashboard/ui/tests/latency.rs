@@ -36,19 +36,19 @@ pub(super) fn measured(members: usize, change: impl Fn(&mut ClusterView)) -> Sta
         fsyncs[usize::from(slow)] += 100;
         for (n, m) in view.members.iter_mut().enumerate() {
             (m.status_at, m.metrics_at) = (Some(view.at), Some(view.at));
-            let ailing = n == 1;
+            let is_slow_member = n == 1;
             let mut fsync = took(2, fsyncs[0]);
-            fsync.add(&took(if ailing { 700 } else { 3 }, fsyncs[1]));
+            fsync.add(&took(if is_slow_member { 700 } else { 3 }, fsyncs[1]));
             let metrics = m.metrics_mut();
             metrics.wal_fsync = Some(fsync);
-            metrics.backend_commit = Some(took(if ailing { 30 } else { 6 }, i * 40));
+            metrics.backend_commit = Some(took(if is_slow_member { 30 } else { 6 }, i * 40));
             metrics.peer_rtt = ids
                 .iter()
                 .enumerate()
                 .filter(|(peer, _)| *peer != n)
-                .map(|(peer, id)| (*id, took(if ailing && peer == 2 { 200 } else { 1 }, i / 6)))
+                .map(|(peer, id)| (*id, took(if is_slow_member && peer == 2 { 200 } else { 1 }, i / 6)))
                 .collect();
-            if ailing {
+            if is_slow_member {
                 let handling = Some(took(720, i * 9));
                 metrics.methods = vec![(
                     GrpcMethod("KV/Put".into()),

@@ -6,8 +6,8 @@ use itertools::Itertools;
 use jiff::Timestamp;
 use ratatui::layout::Rect;
 
-use super::header::per_second;
 use super::latency_chart::LatencyKind;
+use super::rate::per_second;
 use super::time_chart::{TimeAxis, TimeChart, Values, members_with_phases, peak, round_scale};
 use crate::dashboard::state::State;
 use crate::dashboard::ui::canvas::{ThemedBuffer, below, row, to_u16};
@@ -141,7 +141,7 @@ fn in_use(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, axis: &TimeA
     TimeChart {
         name: "db in use",
         values,
-        height: &|value| value / as_f64(top),
+        height: &|value| value / top.as_f64(),
         style: &|_| theme.accent,
         notes: [
             now.map_or_else(String::new, |now| format!("{now} now")),
@@ -152,22 +152,17 @@ fn in_use(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, axis: &TimeA
 }
 
 pub fn sizes(state: &State, axis: &TimeAxis, member: MemberId, size: fn(&Sample) -> Option<Bytes>) -> Values {
-    let points = axis.samples(member).filter_map(|s| Some((s.at, as_f64(size(s)?))));
+    let points = axis.samples(member).filter_map(|s| Some((s.at, size(s)?.as_f64())));
     axis.highest(points, state.interval.max(Duration::from_secs(1)) * 3)
 }
 
 /// The top of a chart of sizes, and whether it is the quota: that is so if the largest size is above half of it.
 pub fn size_scale(most: f64, quota: Option<Bytes>) -> (Bytes, bool) {
-    match quota.filter(|quota| as_f64(*quota) < most * 2.0) {
+    match quota.filter(|quota| quota.as_f64() < most * 2.0) {
         Some(quota) => (quota, true),
         // Room at the top: a small db must not look full.
         None => (Bytes(next_power(most * 1.5)), false),
     }
-}
-
-#[allow(clippy::cast_precision_loss)] // for a chart
-pub fn as_f64(bytes: Bytes) -> f64 {
-    bytes.0 as f64
 }
 
 #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss)] // sizes are not negative

@@ -70,7 +70,7 @@ pub fn describe_state(coach: &CoachView, theme: &Theme, glyphs: &Glyphs) -> Opti
     }
 }
 
-const fn over(coach: &CoachView) -> bool {
+const fn is_over(coach: &CoachView) -> bool {
     matches!(coach.state, ScenarioState::Solved | ScenarioState::Lost(_))
 }
 
@@ -120,12 +120,12 @@ fn keys(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, coach: &CoachV
     let theme = canvas.theme;
     let number = |n: usize, noun: &str| format!("{n} {noun}{}", if n == 1 { "" } else { "s" });
     let hint = format!("{} left", number(coach.hints_left, "hint"));
-    let (acts, all) = if over(coach) {
+    let (actions, all) = if is_over(coach) {
         ("restart".to_owned(), "what etcd did")
     } else {
         (number(coach.choices.len(), "action"), "all")
     };
-    let words = [(ActionId::Hint, hint), (ActionId::LabMenu, acts), (ActionId::Coach, all.to_owned())];
+    let words = [(ActionId::Hint, hint), (ActionId::LabMenu, actions), (ActionId::Coach, all.to_owned())];
     let mut x = 0;
     for (id, word) in words {
         let unavailable = action(id).is_some_and(|a| a.disabled_reason(state).is_some());
@@ -160,16 +160,16 @@ fn column(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, coach: &Coac
     let inner = Rect { height: inner.height.saturating_sub(2), ..below(inner, 1) };
 
     let mut blocks = column_blocks(coach, canvas, inner);
-    if over(coach) {
+    if is_over(coach) {
         let inside = format!("{}: what happened inside", state.keymap.first(ActionId::Coach));
         blocks.insert(1.min(blocks.len()), vec![(inside, theme.key)]);
     }
     // Blank lines only if enough space for the changes remains.
     let total = blocks.iter().map(Vec::len).sum::<usize>();
-    let airy = total + blocks.len() + MIN_CHANGE_ROWS + 2 <= usize::from(inner.height);
+    let has_gaps = total + blocks.len() + MIN_CHANGE_ROWS + 2 <= usize::from(inner.height);
     let mut lines: Vec<StyledText> = Vec::new();
     for block in blocks {
-        if airy {
+        if has_gaps {
             lines.push((String::new(), theme.text));
         }
         lines.extend(block);

@@ -3,20 +3,28 @@
 use ratatui::layout::Rect;
 use ratatui::style::Style;
 
-use super::header;
 use crate::dashboard::state::State;
+use crate::dashboard::state::dashboard_state::is_outage;
 use crate::dashboard::state::keymap::ACTIONS;
 use crate::dashboard::ui::canvas::{ThemedBuffer, below, row, to_u16, width, wrap};
-use crate::model::Finding;
+use crate::model::{Finding, Severity};
 
 /// The column after the glyph.
 const INDENT: u16 = 3;
 /// From this width on, all next steps stand in one column beside the findings.
 const WIDE: u16 = 100;
 
+/// The finding that the header explains: the worst one, if it is more than a note. Beside an operation only an outage.
+pub fn explained_finding(state: &State) -> Option<&Finding> {
+    if state.operations.on_screen(state.screen).is_none() {
+        return state.findings.first().filter(|f| f.severity > Severity::Note);
+    }
+    state.findings.iter().find(|f| f.severity == Severity::Critical && is_outage(&f.key))
+}
+
 /// The findings that the header does not explain.
 fn others(state: &State) -> Vec<&Finding> {
-    let explained = header::explained_finding(state);
+    let explained = explained_finding(state);
     state.findings.iter().filter(|f| !explained.is_some_and(|e| std::ptr::eq(e, *f))).collect()
 }
 

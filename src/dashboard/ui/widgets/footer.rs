@@ -9,7 +9,7 @@ use crate::dashboard::state::message::Screen;
 use crate::dashboard::state::{ActionId, State};
 use crate::dashboard::ui::canvas::{ThemedBuffer, columns_of, row, width};
 use crate::dashboard::ui::screens;
-use crate::dashboard::ui::widgets::{header, operation};
+use crate::dashboard::ui::widgets::{findings, operation};
 
 pub const HEIGHT: u16 = 2;
 
@@ -55,7 +55,7 @@ fn filter(state: &State, canvas: &mut ThemedBuffer<'_>, line: Rect, has_message:
 /// The keys that help now, the most important first: stop the operation, the next step of the worst finding, the keys
 /// of a replay, and those of the screen. Keys that do nothing now are only in the help.
 fn helpful_actions(state: &State) -> Vec<&'static Action> {
-    let finding = header::explained_finding(state);
+    let finding = findings::explained_finding(state);
     let next_step = finding.and_then(|f| f.action);
     let of_finding = ACTIONS
         .iter()
@@ -112,16 +112,16 @@ fn tabs(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
         screens.map(|s| (s.id, format!(" {} {}", key(s), title(s)))).collect()
     };
     let needed =
-        |titles: &[(Screen, String)], air: u16| titles.iter().map(|(_, t)| width(t) + air).sum::<u16>() + 1;
+        |titles: &[(Screen, String)], gap: u16| titles.iter().map(|(_, t)| width(t) + gap).sum::<u16>() + 1;
     let long = titles(|s| s.title);
     // Spaces between the titles only if they fit.
-    let air = if needed(&long, 1) <= area.width { " " } else { "" };
+    let gap = if needed(&long, 1) <= area.width { " " } else { "" };
     let titles = if needed(&long, 0) <= area.width { long } else { titles(|s| s.short) };
     let mut x = 1;
     for (id, title) in &titles {
         let style = if *id == state.screen { theme.badge } else { theme.muted };
         canvas.on_click(columns_of(area, x, width(title)), ClickTarget::Action(ActionId::Show(*id)));
-        x = canvas.text(area, x, &format!("{title}{air}"), style);
+        x = canvas.text(area, x, &format!("{title}{gap}"), style);
     }
     let inside = state.screen == Screen::Snapshots && state.snapshot_folder.opened.is_some();
     let to = match state.screen {

@@ -4,15 +4,17 @@ use std::time::Duration;
 
 use ratatui::layout::Rect;
 
-use super::{findings, operation};
+use super::findings::{self, explained_finding};
+use super::operation;
+use super::rate::per_second;
 use crate::dashboard::state::State;
-use crate::dashboard::state::dashboard_state::is_outage;
+
 use crate::dashboard::state::update::AGE_STEP;
 use crate::dashboard::ui::canvas::{ThemedBuffer, below, row, to_u16, width, wrap_to};
-use crate::model::revisions::format_revision;
-use crate::model::units::{age, percent, thousands, time_between};
+
+use crate::model::VerdictKind;
+use crate::model::units::{age, percent, time_between};
 use crate::model::verdict::tolerated_failures_text;
-use crate::model::{Finding, Severity, VerdictKind};
 use crate::ops::operation::Operation;
 
 /// A cause or a next step gets up to two rows.
@@ -24,14 +26,6 @@ const NEXT: &str = "next  ";
 /// The verdict, the rows below it, and an empty one.
 pub fn height(state: &State, columns: u16) -> u16 {
     2 + operation::header_height(state, columns) + to_u16(lines(state, columns).len())
-}
-
-/// The finding that the header explains: the worst one, if it is more than a note. Beside an operation only an outage.
-pub fn explained_finding(state: &State) -> Option<&Finding> {
-    if state.operations.on_screen(state.screen).is_none() {
-        return state.findings.first().filter(|f| f.severity > Severity::Note);
-    }
-    state.findings.iter().find(|f| f.severity == Severity::Critical && is_outage(&f.key))
 }
 
 /// A row below the verdict.
@@ -168,13 +162,14 @@ fn facts(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     let view = &state.view;
     let mut facts: Vec<String> = Vec::new();
     // First, because all values are as old as the last poll.
-    if let Some(pace) = pace(state) {
-        facts.push(pace);
+    if let Some(polled) = poll_age(state) {
+        facts.push(polled);
     }
     if let Some(leader) = view.leader {
         let since = view.term.map_or_else(String::new, |t| format!(", term {}", t.0));
         facts.push(format!("leader {}{since}", view.name_of(leader)));
     }
+    facts.extend(state.history.revision_rate().map(|rate| format!("{} writes/s", per_second(rate))));
     if let Some((size, quota)) = view.fullest_db() {
         let full = state.time_to_quota.map_or_else(String::new, |left| format!(", full in ~{}", age(left)));
         facts.push(format!("db {size} of {quota} ({}){full}", percent(size.share_of(quota))));
@@ -182,9 +177,7 @@ fn facts(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     if let Some(snapshot) = last_snapshot(state) {
         facts.push(snapshot);
     }
-    if let Some(revision) = view.revision {
-        facts.push(format!("rev {}{}", format_revision(revision), revision_rate(state)));
-    }
+
     facts.push("read-write".into());
     if !state.access.origin.is_empty() {
         facts.push(state.access.origin.clone());
@@ -204,14 +197,14 @@ fn last_snapshot(state: &State) -> Option<String> {
     };
     let Some(newest) = state.snapshot_folder.newest(cluster) else { return Some("no snapshot here".into()) };
     let old = state.time_since(newest.taken_at);
-    let word = if state.snapshot_folder.trusted(newest) { "verified" } else { "not verified" };
+    let word = if state.snapshot_folder.is_verified(newest) { "verified" } else { "not verified" };
     // No seconds, because this row is always visible.
     let when = if old < Duration::from_secs(60) { "just now".into() } else { format!("{} ago", age(old)) };
     Some(format!("snapshot {when}, {word}"))
 }
 
 /// Such as `polled 15 s ago, every 1 min`. `None` with an interval of a second.
-fn pace(state: &State) -> Option<String> {
+fn poll_age(state: &State) -> Option<String> {
     let age_of_view = state.time_since(state.view.at);
     let every =
         (state.interval != Duration::from_secs(1)).then(|| format!("every {}", state.format_interval()));
@@ -220,25 +213,4 @@ fn pace(state: &State) -> Option<String> {
     }
     let polled = format!("polled {} ago", age(age_of_view));
     Some(every.map_or(polled.clone(), |every| format!("{polled}, {every}")))
-}
-
-/// Such as ` +12/s`, the average of a minute. It would be wrong for a cluster that accepts no writes.
-pub fn revision_rate(state: &State) -> String {
-    let rate = state.history.revision_rate().filter(|r| *r >= 0.5 && state.verdict.kind.takes_writes());
-    rate.map_or_else(String::new, |r| format!(" +{}/s", rounded(r)))
-}
-
-/// Such as `31`. A rate below 0.5 is `0`.
-pub fn per_second(rate: f64) -> String {
-    if rate < 0.5 { "0".into() } else { rounded(rate) }
-}
-
-/// Two significant digits, so that a steady rate does not change. At least `1`.
-#[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss)] // rates are small and not negative
-pub fn rounded(rate: f64) -> String {
-    if rate < 10.0 {
-        return format!("{:.0}", rate.max(1.0));
-    }
-    let step = 10_f64.powf(rate.log10().floor() - 1.0);
-    thousands(((rate / step).round() * step) as u64)
 }

@@ -12,6 +12,7 @@ pub mod inspected;
 pub mod latency_chart;
 pub mod members;
 pub mod operation;
+pub mod rate;
 pub mod recovery_plan;
 pub mod replay;
 pub mod requests;

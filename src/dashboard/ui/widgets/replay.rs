@@ -49,7 +49,7 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     let line = if words >= MIN_WIDTH { room - words - 2 } else { room };
     if line >= 4 {
         let bar = Rect { x: area.x + x, width: line, ..area };
-        scrubber(replay, canvas, bar);
+        draw_time_bar(replay, canvas, bar);
         let start = state.display_time.checked_sub(replay.player.at).unwrap_or(state.display_time);
         canvas.on_click(bar, ClickTarget::Times(start, start.checked_add(replay.length).unwrap_or(start)));
         x += line + 2;
@@ -81,7 +81,7 @@ pub fn format_position(d: Duration) -> String {
 }
 
 /// The played part, the worst event of each column, and the position.
-fn scrubber(replay: &Replay, canvas: &mut ThemedBuffer<'_>, area: Rect) {
+fn draw_time_bar(replay: &Replay, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     let theme = canvas.theme;
     let length = replay.length.as_secs_f64().max(1e-3);
     let column = |at: Duration| bar::cell(at.as_secs_f64() / length, area.width);

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use ratatui::layout::Rect;
 
-use super::header::rounded;
+use super::rate::rounded;
 use super::table::{Column, Table};
 use crate::dashboard::state::State;
 use crate::dashboard::ui::canvas::ThemedBuffer;

@@ -2,7 +2,7 @@
 
 use ratatui::layout::Rect;
 
-use super::cluster_charts::{as_f64, size_scale, sizes};
+use super::cluster_charts::{size_scale, sizes};
 use super::time_chart::{TimeAxis, draw_layers, newest, peak, row_at_height};
 use crate::dashboard::state::State;
 use crate::dashboard::state::evidence::SizeThreshold;
@@ -35,7 +35,7 @@ pub fn draw(
     };
     canvas.text(area, 1, &canvas.glyphs.pad(&top.to_string(), 9, true), theme.muted);
     canvas.text(row(area, area.height.saturating_sub(1)), 1, &canvas.glyphs.pad("0", 9, true), theme.muted);
-    let height = |value: f64| value / as_f64(top);
+    let height = |value: f64| value / top.as_f64();
     draw_layers(
         canvas,
         axis.plot(area),
@@ -48,7 +48,7 @@ pub fn draw(
         SizeThreshold::PercentOfDbSize(percent) => (m.db_size(), percent, format!("{percent}% of db")),
         _ => (quota.filter(|_| is_quota), 100, "quota".to_owned()),
     };
-    let line = whole.map(|whole| height(as_f64(whole) * f64::from(percent) / 100.0));
+    let line = whole.map(|whole| height(whole.as_f64() * f64::from(percent) / 100.0));
     let mut used_rows = Vec::from_iter(line.map(|line| axis.draw_threshold(canvas, area, line, &label)));
     // Each name gets the free row that is nearest to its newest value.
     for (values, name, style) in [(&in_use, "in use", theme.accent), (&size, "db size", theme.text)] {

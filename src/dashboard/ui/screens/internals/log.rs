@@ -8,7 +8,7 @@ use super::{lead, member, old};
 use crate::dashboard::state::State;
 use crate::dashboard::ui::canvas::{ThemedBuffer, row, width};
 use crate::dashboard::ui::widgets::bar;
-use crate::dashboard::ui::widgets::header::rounded;
+use crate::dashboard::ui::widgets::rate::rounded;
 use crate::model::units::thousands;
 use crate::model::{MemberView, RaftIndex};
 

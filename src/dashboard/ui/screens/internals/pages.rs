@@ -19,7 +19,7 @@ const MAX_EVENTS: usize = 3;
 const MIN_BAR_WIDTH: u16 = 12;
 
 /// The most event rows that these members need.
-pub fn most_lines(state: &State, part: &[&MemberView]) -> u16 {
+pub fn max_event_rows(state: &State, part: &[&MemberView]) -> u16 {
     let lines = |m: &&MemberView| describe_events(state, m, &events(state, m)).len();
     to_u16(part.iter().map(lines).max().unwrap_or(0).min(MAX_EVENTS))
 }
@@ -63,7 +63,7 @@ pub fn draw(
         if each == 0 {
             let x = lead + bar_width + values_width + 4;
             let room = line.width.saturating_sub(x + 1);
-            if let Some((texts, style)) = most_telling(state, m, &events) {
+            if let Some((texts, style)) = most_important(state, m, &events) {
                 // The longest text that fits.
                 let text = texts.iter().find(|t| width(t) <= room).or(texts.last());
                 canvas.text(line, x, text.map_or("", String::as_str), style(canvas.theme));
@@ -120,11 +120,11 @@ fn scale(members: &[MemberView]) -> (Bytes, String) {
 }
 
 /// In a single row, a compaction or defragmentation stays visible for this long, although puts go on.
-const STAYS: Duration = Duration::from_secs(30);
+const MIN_VISIBLE_TIME: Duration = Duration::from_secs(30);
 
 /// The most important event for a member with a single row.
-fn most_telling(state: &State, m: &MemberView, events: &[PageEvent]) -> Option<(Vec<String>, StyleOf)> {
-    let fresh = |e: &PageEvent| state.display_time.duration_since(e.to).unsigned_abs() < STAYS;
+fn most_important(state: &State, m: &MemberView, events: &[PageEvent]) -> Option<(Vec<String>, StyleOf)> {
+    let fresh = |e: &PageEvent| state.display_time.duration_since(e.to).unsigned_abs() < MIN_VISIBLE_TIME;
     let notable = |e: &&PageEvent| matches!(e.change, PageChange::Freed | PageChange::Rewritten) && fresh(e);
     match events.iter().rev().find(notable).filter(|_| m.state.is_responding()) {
         Some(event) => Some(line(state, event)),

@@ -9,7 +9,7 @@ use crate::dashboard::state::{ActionId, State};
 use crate::dashboard::ui::canvas::{StyledText, ThemedBuffer, below, row, to_u16, width, wrap};
 use crate::dashboard::ui::theme::{Glyphs, Theme};
 use crate::dashboard::ui::widgets::bar::cell;
-use crate::dashboard::ui::widgets::header::revision_rate;
+use crate::dashboard::ui::widgets::rate::revision_rate;
 use crate::model::coach::WatcherView;
 use crate::model::revisions::{RevisionRange, RevisionZone, format_revision};
 use crate::model::units::{age, thousands};

@@ -9,7 +9,7 @@ use ratatui::layout::Rect;
 use crate::dashboard::state::State;
 use crate::dashboard::state::operation_progress::{OperationProgress, Span, StepProgress};
 use crate::dashboard::ui::canvas::{ThemedBuffer, below, row, to_u16, width};
-use crate::dashboard::ui::widgets::cluster_charts::{as_f64, draw_writes, revisions};
+use crate::dashboard::ui::widgets::cluster_charts::{draw_writes, revisions};
 use crate::dashboard::ui::widgets::time_chart::{TimeAxis, draw_values, newest};
 use crate::model::units::age;
 use crate::model::{Bytes, MemberId};
@@ -106,7 +106,7 @@ fn member(
     let mut values = axis.highest(points.into_iter(), SAMPLE_TIME);
     axis.cut_after(&mut values, now);
     let plot = axis.plot(area);
-    draw_values(canvas, plot, &values, &|value| value / as_f64(largest).max(1.0), &|_| theme.accent);
+    draw_values(canvas, plot, &values, &|value| value / largest.as_f64().max(1.0), &|_| theme.accent);
     let is_called = step.state != StepState::Pending;
     let ends = step.estimate.zip(step.span).map(|(estimate, (from, _))| from + estimate);
     let [silent, planned] = [(glyphs.plan[0], theme.muted), (glyphs.plan[1], theme.muted)];
@@ -147,12 +147,12 @@ fn fill(
 /// The sizes that the member reported. The response to the defragmentation is newer than the next poll.
 fn db_sizes(state: &State, id: MemberId, step: &StepProgress, start: Timestamp) -> Vec<(Timestamp, f64)> {
     let samples = state.history.ring(id).into_iter().flat_map(|ring| ring.since(start));
-    let mut points: Vec<_> = samples.filter_map(|s| Some((s.at, as_f64(s.db_size?)))).collect();
+    let mut points: Vec<_> = samples.filter_map(|s| Some((s.at, s.db_size?.as_f64()))).collect();
     if let (true, Some((_, to)), Some(after)) = (step.is_ended(), step.span, step.after)
         && let Ok(at) = start.checked_add(to)
     {
         let next = points.partition_point(|(t, _)| *t < at);
-        points.insert(next, (at, as_f64(after)));
+        points.insert(next, (at, after.as_f64()));
     }
     points
 }
