@@ -17,7 +17,7 @@ pub(super) fn credentials(
     password_file: Option<&Sourced<PathBuf>>,
 ) -> Result<CredentialSettings, ConfigError> {
     // A command that uses no cluster accepts a password without a user.
-    let Some(user) = user else { return Ok((None, password)) };
+    let Some(mut user) = user else { return Ok((None, password)) };
     // With a separate password the whole text is the name, colons included. A password file from a stronger layer
     // wins.
     let stronger = |p: &Sourced<Secret>| password_file.is_none_or(|f| p.origin.rank() <= f.origin.rank());
@@ -25,9 +25,12 @@ pub(super) fn credentials(
         return Ok((Some(user), password));
     }
     let inline_first = password_file.is_none_or(|f| user.origin.rank() <= f.origin.rank());
-    if let Some((name, inline)) = user.value.split_once(':').filter(|_| inline_first) {
+    if let Some((name, inline)) = user.value.split_once(':') {
         let password = Sourced { value: Secret::new(inline), origin: user.origin.clone() };
-        return Ok((Some(Sourced { value: name.to_owned(), origin: user.origin }), Some(password)));
+        user.value = name.to_owned();
+        if inline_first {
+            return Ok((Some(user), Some(password)));
+        }
     }
     let Some(file) = password_file else { return Ok((Some(user), None)) };
     let text = std::fs::read_to_string(&file.value);

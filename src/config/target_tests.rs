@@ -202,3 +202,11 @@ fn etcd_of_another_network_namespace_is_not_this_host() {
     assert_eq!(case("net:[1]"), "http://127.0.0.1:4001");
     assert_eq!(case("net:[2]"), "127.0.0.1:2379");
 }
+
+#[test]
+fn password_that_a_password_file_overrides_is_not_part_of_the_user_name() {
+    let case = ConfigCase::new().env("ETCDCTL_USER", "root:s3cret").host_file("pw", "new\n");
+    let settings = case.flag("password_file", "~/pw").load().unwrap();
+    assert_eq!(settings.user.unwrap().value, "root");
+    assert_eq!(settings.password.unwrap().value.expose(), "new");
+}

@@ -111,7 +111,8 @@ impl ConnectionOptions {
             };
         };
         if let Some(endpoint) = settings.endpoints.value.iter().find(|e| !options.can_send_password(e)) {
-            let (user, origin) = (&user.value, &user.origin);
+            // The text after a colon is probably a password.
+            let (user, origin) = (user.value.split(':').next().unwrap_or_default(), &user.origin);
             let error = format!("endpoint {endpoint}, user {user} ({origin}): {NO_PASSWORD}");
             return Err(ConfigError(error).into());
         }
@@ -144,5 +145,21 @@ impl ConnectionOptions {
             || self.insecure_skip_verify
             || self.require_tls
             || self.server_name.is_some()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::{HostFiles, Inputs, load};
+
+    #[test]
+    fn refusal_of_plain_http_does_not_show_a_password() {
+        let flags = [("endpoints", "http://m1:2379"), ("user", "root:s3cret"), ("password", "other")];
+        let flags = flags.map(|(name, value)| (name, value.to_owned())).into();
+        let host = HostFiles::tree("/nonexistent", "h");
+        let settings = load(&Inputs { flags, context: None, config: None, env: &|_| None, host }).unwrap();
+        let error = ConnectionOptions::from_settings(&settings).unwrap_err().to_string();
+        assert!(error.contains("user root") && !error.contains("s3cret"), "{error}");
     }
 }
