@@ -30,21 +30,24 @@ const FAILED: [&[u8]; 7] = [
 /// A last line without a line feed is ignored, because the body was cut off there.
 pub fn parse(body: &[u8]) -> Result<MetricsSample, &'static str> {
     let mut sample = MetricsSample::default();
-    let mut known = 0_usize;
+    let mut is_etcd = false;
     let whole = body.iter().rposition(|&b| b == b'\n').map_or(&[][..], |end| &body[..end]);
     let mut start = 0;
     for end in memchr::memchr_iter(b'\n', whole).chain([whole.len()]) {
         let line = &whole[start..end];
         start = end + 1;
-        if line.starts_with(b"etcd_") || line.starts_with(b"process_") {
-            known += usize::from(parse_line(line, &mut sample).is_some());
+        if line.starts_with(b"etcd_") {
+            is_etcd |= parse_line(line, &mut sample).is_some();
+        } else if line.starts_with(b"process_") {
+            // Every Go program exports these.
+            let _ = parse_line(line, &mut sample);
         } else if let Some(rest) = line.strip_prefix(b"grpc_server_hand") {
             let _ = calls(rest, &mut sample.methods);
         } else if line.starts_with(b"grpc_server_started_total{grpc_method=\"Snapshot\"") {
             sample.snapshots_started = count(line);
         }
     }
-    if known == 0 {
+    if !is_etcd {
         return Err(NO_ETCD_METRIC);
     }
     // A histogram that was cut off looks like a restarted process, so it is dropped.
@@ -337,6 +340,11 @@ grpc_server_handling_seconds_bucket{grpc_method=\"Watch\",grpc_service=\"etcdser
             .unwrap();
         let sample = parse(&SCRAPE.as_bytes()[..end]).unwrap();
         assert_eq!(sample.peer_rtt, []);
+    }
+
+    #[test]
+    fn metrics_of_another_go_program_are_an_error() {
+        assert!(parse(b"node_load1 0.5\nprocess_open_fds 9\nprocess_max_fds 1024\n").is_err());
     }
 
     #[test]
