@@ -49,6 +49,8 @@ enum WaitError {
     NotMet(String),
     /// Neither this step nor any other that blocks clients may start any more.
     TooLate(String),
+    /// The step ends without a call, see [`skip_by_rule`].
+    Skipped(StepOutcome),
     Stopped(StopReason),
     /// The operation ends here.
     Ended(OperationOutcome),
@@ -144,6 +146,10 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
             let (end, unavailable) = match result {
                 Ok(ended) => ended,
                 Err(WaitError::NotMet(why)) => (self.skip(plan, i, step, &why).await, None),
+                Err(WaitError::Skipped(end)) => {
+                    self.end_step(plan, i, step, &end, StepStats::default()).await;
+                    (end, None)
+                }
                 Err(WaitError::TooLate(why)) => {
                     self.skip(plan, i, step, &why).await;
                     rolling.finish(OperationOutcome::CheckFailed(format!("{why}, before {}", step.title)));
@@ -216,6 +222,13 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
                     deadline = self.cluster.clock() + self.timeouts.condition_timeout * 2;
                     continue 'prepare;
                 }
+                // This comes first: the leader is not moved for a step that is not needed.
+                if !is_started
+                    && let Some(end) =
+                        skip_by_rule(plan, &steps[i..], &view, self.after_compaction.as_deref())
+                {
+                    return Err(WaitError::Skipped(end));
+                }
                 if move_leader_last(plan, &steps[i..], &view).is_some() {
                     break;
                 }
@@ -283,13 +296,6 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
             return Err(WaitError::Stopped(reason));
         }
         let prepared = prepared?;
-        if prepared.target.is_ok()
-            && let Some(end) =
-                skip_by_rule(plan, &steps[i..], &prepared.view, self.after_compaction.as_deref())
-        {
-            self.end_step(plan, i, step, &end, StepStats::default()).await;
-            return Ok((end, None));
-        }
         let at = self.cluster.now();
         match self.write(plan, JournalEntry::StepStarted { step: i + 1, body: step }).await {
             Err(e) if plan.needs_journal() => {
@@ -320,6 +326,7 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
         mut prepared: PreparedStep<C::Target>,
     ) -> Result<(Arc<ClusterView>, CallResult), WaitError> {
         let action = steps[i].action.clone();
+        let deadline = self.cluster.clock() + self.timeouts.condition_timeout * 2;
         loop {
             let PreparedStep { target, view, until } = prepared;
             let target = match target {
@@ -336,12 +343,15 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
                 let called = self.call(target, permit, &action).await;
                 let can_retry = action.runs_on_any_voter()
                     && matches!(&called.outcome, Err(fault) if fault.can_retry_elsewhere());
-                if !can_retry {
+                if !can_retry || self.cluster.clock() >= deadline {
                     return Ok((view, called));
                 }
                 self.pause(PollScope::Status).await;
             }
             prepared = self.prepare(plan, steps, i, true).await?;
+            if let Some(reason) = self.stop_reason() {
+                return Err(WaitError::Stopped(reason));
+            }
         }
     }
 
@@ -405,7 +415,7 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
             return Err(WaitError::Ended(stopped(reason, "in", step)));
         }
         let stopped = match settled {
-            Ok(_) => return Ok((end, Some(unavailable))),
+            Ok(_) | Err(WaitError::Skipped(_)) => return Ok((end, Some(unavailable))),
             Err(WaitError::Stopped(reason)) => stopped(reason, "after", step),
             Err(WaitError::NotMet(why) | WaitError::TooLate(why)) => {
                 OperationOutcome::CheckFailed(format!("after {}: {why}", step.title))

@@ -96,3 +96,30 @@ fn member_is_not_waited_for_after_the_window() {
     );
     assert_eq!(log.calls, [1]);
 }
+
+#[test]
+fn leader_is_not_moved_if_the_rule_skips_it() {
+    let rule = Some(DefragRule::parse("dbSize < 1").unwrap());
+    let request = DefragOptions { rule, compact: Some(10), move_leader: true, ..DefragOptions::default() };
+    let (end, _, events) = defragment_with(&RunOptions::default(), request, Vec::new());
+    let started = events.iter().filter(|e| matches!(e, OperationEvent::StepStarted { .. })).count();
+    assert_eq!((end, started), (OperationOutcome::Done, 1), "only the compaction: {events:?}");
+}
+
+const NO_LEADER: SimFault = SimFault::Error(2);
+
+#[test]
+fn call_is_not_sent_after_a_request_to_stop() {
+    let request = PlanRequest::Compact(KeepRevisions::Last(10));
+    // The user stops the operation while etcd refuses the first call.
+    let faults = vec![(1, NO_LEADER), (4, SimFault::StopRequested(StopMode::AtOnce))];
+    let (end, log, _) = run_plan(&request, healthy(3), faults);
+    assert!(matches!(end, OperationOutcome::StoppedByUser(_)), "{end:?}: {:?}", log.journal);
+}
+
+#[test]
+fn call_that_etcd_always_refuses_fails() {
+    let request = PlanRequest::Compact(KeepRevisions::Last(10));
+    let (end, ..) = run_plan(&request, healthy(3), (1..2_000).map(|at| (at, NO_LEADER)).collect());
+    assert!(matches!(&end, OperationOutcome::Failed(why) if why.contains("no leader")), "{end:?}");
+}

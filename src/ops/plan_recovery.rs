@@ -194,6 +194,16 @@ mod tests {
 
     const RECOVER: PlanRequest = PlanRequest::RecoverNoSpace { folder: None, keep: 1_000 };
 
+    #[test]
+    fn full_backup_disk_names_the_recovery_without_a_snapshot() {
+        let view = with_alarms(healthy(3), &[AlarmKind::NoSpace]);
+        let space = Err("/backups is full".to_owned());
+        let input = PlanInput { snapshot_space: Some(&space), ..PlanInput::new(&view, "prod", "k") };
+        let request = PlanRequest::RecoverNoSpace { folder: Some("/backups".into()), keep: 1_000 };
+        assert!(plan(&request, input).unwrap().blocking_checks().any(|line| line.contains("--no-snapshot")));
+        assert_eq!(plan(&RECOVER, input).unwrap().blocking_checks().next(), None);
+    }
+
     /// Up to etcd 3.5 disarming either alarm allows writes.
     #[test]
     fn corrupt_is_disarmed_first_and_nospace_stays_until_recovery() {

@@ -191,13 +191,15 @@ pub(super) fn skip_by_rule(
     if let (StepAction::MoveLeader { .. }, PlanRequest::Defragment(_), Some(leader)) =
         (&step.action, &plan.request, view.leader)
     {
-        let is_pending = pending.iter().any(|s| s.action.defragmented_member() == Some(leader));
-        return (!is_pending).then(|| {
-            StepOutcome::NotNeeded(format!(
-                "{} is now the leader and does not have to be moved",
-                view.name_of(leader)
-            ))
-        });
+        let name = view.name_of(leader);
+        let why = match pending.iter().position(|s| s.action.defragmented_member() == Some(leader)) {
+            None => format!("{name} is now the leader and does not have to be moved"),
+            Some(at) => match skip_by_rule(plan, &pending[at..], view, after_compaction)? {
+                StepOutcome::NotNeeded(_) => format!("{name} needs no defragmentation and stays the leader"),
+                _ => return None,
+            },
+        };
+        return Some(StepOutcome::NotNeeded(why));
     }
     let id = step.action.defragmented_member()?;
     let m = view.member(id)?;
