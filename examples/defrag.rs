@@ -205,6 +205,7 @@ async fn run_etcdtop(cluster: &LabCluster, poll: &ClusterPoller, move_leader: bo
         let _ = event_sender.send(event);
     };
     let engine = Engine::new(
+        confirmed,
         live_cluster,
         journal,
         on_event,
@@ -214,7 +215,7 @@ async fn run_etcdtop(cluster: &LabCluster, poll: &ClusterPoller, move_leader: bo
     );
     let writers = Writers::start(cluster).await?;
     let started = Instant::now();
-    let outcome = Box::pin(engine.run(confirmed, "bench")).await;
+    let outcome = Box::pin(engine.run("bench")).await;
     let total = started.elapsed();
     let stalls = writers.stop().await?;
     if outcome != OperationOutcome::Done {

@@ -21,7 +21,7 @@ use crate::model::units::age;
 mod schedule;
 mod wait;
 
-use schedule::{RollingState, check_stall, move_leader_last, skip_by_rule, snapshot_of};
+use schedule::{RollingState, snapshot_of};
 use wait::stop_requested;
 
 pub(super) use schedule::move_leader;
@@ -31,6 +31,12 @@ const MAX_REORDERS: usize = 8;
 
 #[derive(Debug)]
 pub struct Engine<C, J, F> {
+    plan: Plan,
+    permit: Permit,
+    /// The steps in the order in which they are done, which can differ from the plan.
+    steps: Vec<Step>,
+    /// The index of the step whose turn it is.
+    current: usize,
     cluster: C,
     journal: J,
     report: F,
@@ -43,13 +49,13 @@ pub struct Engine<C, J, F> {
     after_compaction: Option<Arc<ClusterView>>,
 }
 
-/// Why a step is not sent, or what must be true after it is not waited for any longer.
+/// Why the engine does not wait any longer before or after a step.
 enum WaitError {
     /// A condition failed, or was not met in time.
     NotMet(String),
     /// Neither this step nor any other that blocks clients may start any more.
     TooLate(String),
-    /// The step ends without a call, see [`skip_by_rule`].
+    /// The step ends without a call, see [`Engine::skip_by_rule`].
     Skipped(StepOutcome),
     Stopped(StopReason),
     /// The operation ends here.
@@ -66,8 +72,8 @@ struct PreparedStep<Target> {
     until: Duration,
 }
 
-/// The outcome of a step, and the time for which its member was unavailable, if the call was sent.
-type StepResult = Result<(StepOutcome, Option<Duration>), WaitError>;
+/// The outcome of a step, and the time for which its member was unavailable.
+type StepResult = Result<(StepOutcome, Duration), WaitError>;
 
 /// How old a view may be when a call is sent: less than an election takes, but longer where members respond slowly. A poll
 /// waits until the one before it and the member list have been answered.
@@ -84,20 +90,9 @@ const fn scope_before(action: &StepAction) -> PollScope {
     }
 }
 
-fn stopped(reason: StopReason, place: &str, step: &Step) -> OperationOutcome {
-    OperationOutcome::StoppedByUser(StopPoint::new(reason, &format!("{place} {}", step.title)))
-}
-
-#[derive(Clone, Copy)]
-struct WaitOptions {
-    timeout: Duration,
-    /// Polls in a row that must meet the condition.
-    good_polls: u32,
-    scope: PollScope,
-}
-
 impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C, J, F> {
-    pub const fn new(
+    pub fn new(
+        confirmed: ConfirmedPlan,
         cluster: C,
         journal: J,
         report: F,
@@ -105,131 +100,133 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
         stop: watch::Receiver<Option<StopRequest>>,
         progress: watch::Sender<Progress>,
     ) -> Self {
-        let started_at = Duration::ZERO;
-        Self { cluster, journal, report, timeouts, stop, progress, started_at, after_compaction: None }
+        let (plan, permit) = confirmed.into_parts();
+        let (steps, started_at) = (plan.steps.clone(), cluster.clock());
+        Self {
+            plan,
+            permit,
+            steps,
+            current: 0,
+            cluster,
+            journal,
+            report,
+            timeouts,
+            stop,
+            progress,
+            started_at,
+            after_compaction: None,
+        }
     }
 
     /// Carries the plan out. `by` is the user who confirmed it.
-    pub async fn run(mut self, confirmed: ConfirmedPlan, by: &str) -> OperationOutcome {
-        let (plan, permit) = confirmed.into_parts();
+    pub async fn run(mut self, by: &str) -> OperationOutcome {
+        let plan = &self.plan.clone();
         let record = if plan.needs_journal() { self.cluster.record_mark().await } else { None };
         let entry =
-            JournalEntry::Confirmed { by: by.to_owned(), host: journal::host_id(), record, body: &plan };
-        let end = match self.journal.write(self.cluster.now(), &plan.id, entry).await {
+            JournalEntry::Confirmed { by: by.to_owned(), host: journal::host_id(), record, body: plan };
+        let end = match self.write(entry).await {
             Err(e) if plan.needs_journal() => OperationOutcome::Failed(format!("nothing was started: {e}")),
-            _ => self.run_steps(&plan, &permit).await,
+            _ => self.run_steps().await,
         };
-        let _ = self.write(&plan, JournalEntry::Ended { end: end.clone() }).await;
+        let _ = self.write(JournalEntry::Ended { end: end.clone() }).await;
         self.cluster.finish(&end).await;
         (self.report)(OperationEvent::Ended(end.clone()));
         end
     }
 
-    async fn run_steps(&mut self, plan: &Plan, permit: &Permit) -> OperationOutcome {
-        let mut steps = plan.steps.clone();
-        self.started_at = self.cluster.clock();
+    fn step(&self) -> &Step {
+        &self.steps[self.current]
+    }
+
+    /// The steps after the current one.
+    fn pending(&self) -> &[Step] {
+        &self.steps[self.current + 1..]
+    }
+
+    async fn run_steps(&mut self) -> OperationOutcome {
         let mut rolling = RollingState::default();
-        let mut next = 0;
-        while next < steps.len() {
-            let i = next;
-            next += 1;
-            if let Some(reason) = self.stop_reason() {
-                return stopped(reason, "before", &steps[i]);
-            }
-            let step = steps[i].clone();
-            let result = match self.schedule(plan, &step, i, &rolling).await {
-                Ok(()) => self.run_step(plan, permit, &mut steps, i).await,
-                Err(error) => Err(error),
-            };
-            // The pending steps may have a new order now.
-            let step = &steps[i];
-            let (end, unavailable) = match result {
-                Ok(ended) => ended,
-                Err(WaitError::NotMet(why)) => (self.skip(plan, i, step, &why).await, None),
-                Err(WaitError::Skipped(end)) => {
-                    self.end_step(plan, i, step, &end, StepStats::default()).await;
-                    (end, None)
-                }
-                Err(WaitError::TooLate(why)) => {
-                    self.skip(plan, i, step, &why).await;
-                    rolling.finish(OperationOutcome::CheckFailed(format!("{why}, before {}", step.title)));
-                    continue;
-                }
-                Err(WaitError::Stopped(reason)) => return stopped(reason, "before", step),
-                Err(WaitError::Ended(end)) => return end,
-            };
-            let missed = match end {
-                StepOutcome::Done => {
-                    rolling.has_started |= step.action.is_rolling();
-                    let stall = unavailable.and_then(|time| check_stall(plan, step, time));
-                    // After the last member the limit has nothing left to prevent.
-                    if let Some(why) = stall
-                        && steps[i + 1..].iter().any(|s| s.action.is_rolling())
-                    {
-                        rolling.finish(OperationOutcome::CheckFailed(why));
-                    }
-                    continue;
-                }
-                StepOutcome::NotNeeded(_) => continue,
-                StepOutcome::Unknown(why) => {
-                    return OperationOutcome::Unknown(format!("{}: {why}", step.title));
-                }
-                StepOutcome::Skipped(why) => OperationOutcome::CheckFailed(format!("{}: {why}", step.title)),
-                StepOutcome::Failed(why) => OperationOutcome::Failed(format!("{}: {why}", step.title)),
-            };
-            if let Some(end) = rolling.on_missed_step(missed, plan, &steps[i..]) {
+        while self.current < self.steps.len() {
+            let result = self.run_step(&rolling).await;
+            if let Some(end) = self.after_step(result, &mut rolling).await {
                 return end;
             }
+            self.current += 1;
         }
         rolling.worst.unwrap_or(OperationOutcome::Done)
+    }
+
+    /// Returns the outcome of the operation if it ends with this step.
+    async fn after_step(
+        &mut self,
+        result: StepResult,
+        rolling: &mut RollingState,
+    ) -> Option<OperationOutcome> {
+        let title = self.step().title.clone();
+        let (end, unavailable) = match result {
+            Ok(ended) => ended,
+            Err(WaitError::NotMet(why)) => (self.skip(&why).await, Duration::ZERO),
+            Err(WaitError::Skipped(end)) => (self.end_step(end, StepStats::default()).await, Duration::ZERO),
+            Err(WaitError::TooLate(why)) => {
+                self.skip(&why).await;
+                rolling.finish(OperationOutcome::CheckFailed(format!("{why}, before {title}")));
+                return None;
+            }
+            Err(WaitError::Stopped(reason)) => return Some(self.stopped(reason, "before")),
+            Err(WaitError::Ended(end)) => return Some(end),
+        };
+        let missed = match end {
+            StepOutcome::Done => {
+                rolling.has_started |= self.step().action.is_rolling();
+                if let Some(why) = self.check_stall(unavailable) {
+                    rolling.finish(OperationOutcome::CheckFailed(why));
+                }
+                return None;
+            }
+            StepOutcome::NotNeeded(_) => return None,
+            StepOutcome::Unknown(why) => return Some(OperationOutcome::Unknown(format!("{title}: {why}"))),
+            StepOutcome::Skipped(why) => OperationOutcome::CheckFailed(format!("{title}: {why}")),
+            StepOutcome::Failed(why) => OperationOutcome::Failed(format!("{title}: {why}")),
+        };
+        rolling.on_missed_step(missed, &self.plan, &self.steps[self.current..])
     }
 
     /// Waits until a step may start, connects to its member, and polls once more right before the call. A connection that fails is
     /// tried again. Unless the step `is_started` in the journal, a member that has become the leader moves to the end, and another
     /// follower comes first while a snapshot of this member is being saved.
-    async fn prepare(
-        &mut self,
-        plan: &Plan,
-        steps: &mut Vec<Step>,
-        i: usize,
-        is_started: bool,
-    ) -> Result<PreparedStep<C::Target>, WaitError> {
+    async fn prepare(&mut self, is_started: bool) -> Result<PreparedStep<C::Target>, WaitError> {
         let started_at = self.cluster.clock();
         let mut deadline = started_at + self.timeouts.condition_timeout * 2;
         let (mut reorders, mut last_fault) = (0, None);
         'prepare: loop {
-            let step = steps[i].clone();
-            let condition =
-                |cluster, view: &ClusterView| match conditions::check_before(cluster, &step.action, view) {
-                    // That can take much longer than the other conditions.
-                    Condition::NotYet(_) if snapshot_of(&step, view).is_some() => Condition::Met,
-                    checked => checked,
-                };
+            let step = self.step().clone();
+            let condition = |plan: &Plan, view: &ClusterView| match conditions::check_before(
+                plan.cluster,
+                &step.action,
+                view,
+            ) {
+                // That can take much longer than the other conditions.
+                Condition::NotYet(_) if snapshot_of(&step, view).is_some() => Condition::Met,
+                checked => checked,
+            };
             let mut connected: Option<(C::Target, Arc<ClusterView>)> = None;
             // `/metrics` can be slow, so the `Status` that lets the step start is polled after them.
             for scope in [scope_before(&step.action), PollScope::Status] {
                 let polled_at = self.cluster.clock();
-                let options = WaitOptions { timeout: self.timeouts.condition_timeout, good_polls: 1, scope };
-                let view = self.wait_for(plan, i, condition, options).await?;
+                let view = self.wait_for(condition, scope, self.timeouts.condition_timeout, 1).await?;
                 if snapshot_of(&step, &view).is_some() {
                     let may_reorder = !is_started && reorders < MAX_REORDERS;
-                    let order = self.wait_for_snapshot(plan, &steps[i..], i, started_at, may_reorder).await?;
-                    if let Some(pending) = order {
+                    if let Some(order) = self.wait_for_snapshot(started_at, may_reorder).await? {
                         reorders += 1;
-                        steps.splice(i.., pending);
-                        (self.report)(OperationEvent::Reordered(steps.clone()));
+                        self.reorder(order);
                     }
                     deadline = self.cluster.clock() + self.timeouts.condition_timeout * 2;
                     continue 'prepare;
                 }
                 // This comes first: the leader is not moved for a step that is not needed.
-                if !is_started
-                    && let Some(end) =
-                        skip_by_rule(plan, &steps[i..], &view, self.after_compaction.as_deref())
-                {
+                if !is_started && let Some(end) = self.skip_by_rule(&step, &view) {
                     return Err(WaitError::Skipped(end));
                 }
-                if move_leader_last(plan, &steps[i..], &view).is_some() {
+                if self.move_leader_last(&view).is_some() {
                     break;
                 }
                 if let Some(why) = find_unplanned_leader(&step, &view) {
@@ -239,7 +236,7 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
                     let until = polled_at + max_view_age(&before);
                     if self.cluster.clock() <= until {
                         // The wait may have lasted until after the window or the timeout.
-                        self.check_time(plan, &step)?;
+                        self.check_time()?;
                         return Ok(PreparedStep { target: Ok(target), view: before, until });
                     }
                     // The poll is too old now, and the connection may be lost.
@@ -254,25 +251,23 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
                             return Ok(PreparedStep { target: Err(fault), view, until: deadline });
                         }
                         if last_fault.as_ref() != Some(&fault) {
-                            (self.report)(OperationEvent::Waiting { step: i, why: fault.to_string() });
+                            self.report_waiting(fault.to_string());
                             last_fault = Some(fault);
                         }
                         break;
                     }
                 }
             }
-            if let Some(reason) = self.stop_reason() {
-                return Err(WaitError::Stopped(reason));
-            }
+            self.check_stop()?;
             let view = self.cluster.refresh_view(PollScope::Status).await;
-            if let Some(pending) = move_leader_last(plan, &steps[i..], &view) {
+            if let Some(order) = self.move_leader_last(&view) {
                 reorders += 1;
                 // Each time that leadership comes back to a member the plan gets one step more.
-                if is_started || reorders > MAX_REORDERS || steps.len() > plan.steps.len() + MAX_REORDERS {
+                let added = self.steps.len().saturating_sub(self.plan.steps.len());
+                if is_started || reorders > MAX_REORDERS || added > MAX_REORDERS {
                     return Err(WaitError::NotMet("its member is now the leader, which must be last".into()));
                 }
-                steps.splice(i.., pending);
-                (self.report)(OperationEvent::Reordered(steps.clone()));
+                self.reorder(order);
             } else if self.cluster.clock() >= deadline {
                 return Err(WaitError::NotMet(format!(
                     "timed out after {}: each poll was too old when the call was to be sent; check whether this machine is overloaded or suspended",
@@ -283,33 +278,31 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
         }
     }
 
-    async fn run_step(
-        &mut self,
-        plan: &Plan,
-        permit: &Permit,
-        steps: &mut Vec<Step>,
-        i: usize,
-    ) -> StepResult {
-        let prepared = self.prepare(plan, steps, i, false).await;
-        let step = &steps[i].clone();
-        if let Some(reason) = self.stop_reason() {
-            return Err(WaitError::Stopped(reason));
-        }
+    /// Replaces the current step and those after it.
+    fn reorder(&mut self, order: Vec<Step>) {
+        self.steps.splice(self.current.., order);
+        (self.report)(OperationEvent::Reordered(self.steps.clone()));
+    }
+
+    async fn run_step(&mut self, rolling: &RollingState) -> StepResult {
+        self.check_stop()?;
+        self.schedule(rolling).await?;
+        let prepared = self.prepare(false).await;
+        self.check_stop()?;
         let prepared = prepared?;
-        let at = self.cluster.now();
-        match self.write(plan, JournalEntry::StepStarted { step: i + 1, body: step }).await {
-            Err(e) if plan.needs_journal() => {
-                return Err(WaitError::Ended(OperationOutcome::CheckFailed(e.to_string())));
-            }
-            _ => {}
+        let (at, body) = (self.cluster.now(), &self.step().clone());
+        if let Err(e) = self.write(JournalEntry::StepStarted { step: self.current + 1, body }).await
+            && self.plan.needs_journal()
+        {
+            return Err(WaitError::Ended(OperationOutcome::CheckFailed(e.to_string())));
         }
-        (self.report)(OperationEvent::StepStarted { step: i, at });
+        (self.report)(OperationEvent::StepStarted { step: self.current, at });
         self.progress.send_replace(Progress::default());
-        match self.send(plan, permit, steps, i, prepared).await {
-            Ok((before, called)) => self.conclude(plan, permit, i, step, &before, called).await,
+        match self.send(prepared).await {
+            Ok((before, called)) => self.conclude(&before, called).await,
             Err(error) => {
                 if let WaitError::Stopped(reason) = &error {
-                    self.skip(plan, i, step, &reason.to_string()).await;
+                    self.skip(&reason.to_string()).await;
                 }
                 Err(error)
             }
@@ -319,52 +312,32 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
     /// Sends the call of a started step. Returns the members before it, too.
     async fn send(
         &mut self,
-        plan: &Plan,
-        permit: &Permit,
-        steps: &mut Vec<Step>,
-        i: usize,
         mut prepared: PreparedStep<C::Target>,
     ) -> Result<(Arc<ClusterView>, CallResult), WaitError> {
-        let action = steps[i].action.clone();
         let deadline = self.cluster.clock() + self.timeouts.condition_timeout * 2;
         loop {
             let PreparedStep { target, view, until } = prepared;
             let target = match target {
                 Ok(target) => target,
-                Err(fault) => {
-                    return Ok((
-                        view,
-                        CallResult { via: None, duration: Duration::ZERO, outcome: Err(fault) },
-                    ));
-                }
+                Err(fault) => return Ok((view, CallResult::without_call(Err(fault)))),
             };
             // Writing the journal may have taken too long, or this process was suspended.
             if self.cluster.clock() <= until {
-                let called = self.call(target, permit, &action).await;
-                let can_retry = action.runs_on_any_voter()
+                let called = self.call(target).await;
+                let can_retry = self.step().action.runs_on_any_voter()
                     && matches!(&called.outcome, Err(fault) if fault.can_retry_elsewhere());
                 if !can_retry || self.cluster.clock() >= deadline {
                     return Ok((view, called));
                 }
                 self.pause(PollScope::Status).await;
             }
-            prepared = self.prepare(plan, steps, i, true).await?;
-            if let Some(reason) = self.stop_reason() {
-                return Err(WaitError::Stopped(reason));
-            }
+            prepared = self.prepare(true).await?;
+            self.check_stop()?;
         }
     }
 
     /// Finds out how a call ended, and waits for the condition after it.
-    async fn conclude(
-        &mut self,
-        plan: &Plan,
-        permit: &Permit,
-        i: usize,
-        step: &Step,
-        before: &ClusterView,
-        called: CallResult,
-    ) -> StepResult {
+    async fn conclude(&mut self, before: &ClusterView, called: CallResult) -> StepResult {
         let is_cancelled = matches!(&called.outcome, Err(EtcdError::Cancelled { .. }));
         let sent_at = self.cluster.clock().saturating_sub(called.duration);
         let mut took_ms = Some(u64::try_from(called.duration.as_millis()).unwrap_or(u64::MAX));
@@ -379,21 +352,21 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
             }
             Err(fault) if fault.is_outcome_unknown() => {
                 took_ms = None;
-                let pending = PendingCall::new(&step.action, called.via, fault, sent_at);
-                self.resolve_outcome(permit, i, step, before, pending).await
+                let pending = PendingCall::new(&self.step().action, called.via, fault, sent_at);
+                self.resolve_outcome(before, pending).await
             }
             Err(fault) => StepOutcome::Failed(fault.to_string()),
         };
         let unavailable = self.cluster.clock().saturating_sub(sent_at);
-        let answered = JournalEntry::StepAnswered { step: i + 1, end: end.clone(), took_ms };
-        let journal_error = self.write(plan, answered).await.err();
-        (self.report)(OperationEvent::StepAnswered { step: i, end: end.clone(), took_ms });
+        let answered = JournalEntry::StepAnswered { step: self.current + 1, end: end.clone(), took_ms };
+        let journal_error = self.write(answered).await.err();
+        (self.report)(OperationEvent::StepAnswered { step: self.current, end: end.clone(), took_ms });
         // The sizes after the step come from the same poll as the condition after it.
         let settled = match end {
-            StepOutcome::Done => self.settle(plan, i, step, before).await,
+            StepOutcome::Done => self.settle(before).await,
             StepOutcome::NotNeeded(_) => {
                 let compacted = self.cluster.refresh_view(PollScope::StatusAndMetrics).await;
-                self.wait_for_in_use(plan, i, compacted).await
+                self.wait_for_in_use(compacted).await
             }
             _ => Ok(self.cluster.refresh_view(PollScope::Status).await),
         };
@@ -401,7 +374,7 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
             Ok(view) => Arc::clone(view),
             Err(_) => self.cluster.refresh_view(PollScope::Status).await,
         };
-        let size = |view: &ClusterView| view.member(step.action.member()?)?.status.as_ref()?.db_size;
+        let size = |view: &ClusterView| view.member(self.step().action.member()?)?.db_size();
         let figures = StepStats {
             before: size(before),
             after: size(&after),
@@ -410,15 +383,15 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
             file: output.file,
             hashes: output.hashes,
         };
-        self.end_step(plan, i, step, &end, figures).await;
+        let end = self.end_step(end, figures).await;
         if let Some(reason) = self.stop_reason().filter(|_| is_cancelled) {
-            return Err(WaitError::Ended(stopped(reason, "in", step)));
+            return Err(WaitError::Ended(self.stopped(reason, "in")));
         }
         let stopped = match settled {
-            Ok(_) | Err(WaitError::Skipped(_)) => return Ok((end, Some(unavailable))),
-            Err(WaitError::Stopped(reason)) => stopped(reason, "after", step),
+            Ok(_) | Err(WaitError::Skipped(_)) => return Ok((end, unavailable)),
+            Err(WaitError::Stopped(reason)) => self.stopped(reason, "after"),
             Err(WaitError::NotMet(why) | WaitError::TooLate(why)) => {
-                OperationOutcome::CheckFailed(format!("after {}: {why}", step.title))
+                OperationOutcome::CheckFailed(format!("after {}: {why}", self.step().title))
             }
             Err(WaitError::Ended(end)) => end,
         };
@@ -429,17 +402,29 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
         self.stop.borrow().as_ref().map(|request| request.reason)
     }
 
+    fn check_stop(&self) -> Result<(), WaitError> {
+        self.stop_reason().map_or(Ok(()), |reason| Err(WaitError::Stopped(reason)))
+    }
+
+    fn stopped(&self, reason: StopReason, place: &str) -> OperationOutcome {
+        OperationOutcome::StoppedByUser(StopPoint::new(reason, &format!("{place} {}", self.step().title)))
+    }
+
+    fn report_waiting(&mut self, why: String) {
+        (self.report)(OperationEvent::Waiting { step: self.current, why });
+    }
+
     /// Sends one call. [`StopMode::AtOnce`] cancels a call that changes nothing, such as a snapshot. Only [`StopMode::Abandon`] ends
     /// the wait for any other.
-    async fn call(&mut self, target: C::Target, permit: &Permit, action: &StepAction) -> CallResult {
-        let mut stop = self.stop.clone();
+    async fn call(&mut self, target: C::Target) -> CallResult {
+        let (permit, action) = (&self.permit, &self.steps[self.current].action);
         let sent_at = self.cluster.clock();
         let call = self.cluster.execute(target, permit, action, self.timeouts.call_timeout, &self.progress);
         let min_mode = if action.changes_cluster() { StopMode::Abandon } else { StopMode::AtOnce };
         let reason = tokio::select! {
             biased;
             called = call => return called,
-            reason = stop_requested(&mut stop, min_mode) => reason.to_string(),
+            reason = stop_requested(&mut self.stop, min_mode) => reason.to_string(),
         };
         let outcome = if action.changes_cluster() {
             Err(EtcdError::Abandoned { reason })
@@ -450,23 +435,23 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
         CallResult { via: None, duration: self.cluster.clock().saturating_sub(sent_at), outcome }
     }
 
-    async fn skip(&mut self, plan: &Plan, i: usize, step: &Step, why: &str) -> StepOutcome {
-        let end = StepOutcome::Skipped(format!("not done: {why}"));
-        self.end_step(plan, i, step, &end, StepStats::default()).await;
+    async fn skip(&mut self, why: &str) -> StepOutcome {
+        self.end_step(StepOutcome::Skipped(format!("not done: {why}")), StepStats::default()).await
+    }
+
+    async fn end_step(&mut self, end: StepOutcome, figures: StepStats) -> StepOutcome {
+        let step = self.current;
+        (self.report)(OperationEvent::StepEnded { step, end: end.clone(), figures: figures.clone() });
+        let action = Some(self.step().action.clone());
+        let entry = JournalEntry::StepEnded { step: step + 1, action, end: end.clone(), figures };
+        let _ = self.write(entry).await;
         end
     }
 
-    async fn end_step(&mut self, plan: &Plan, i: usize, step: &Step, end: &StepOutcome, figures: StepStats) {
-        (self.report)(OperationEvent::StepEnded { step: i, end: end.clone(), figures: figures.clone() });
-        let action = Some(step.action.clone());
-        let entry = JournalEntry::StepEnded { step: i + 1, action, end: end.clone(), figures };
-        let _ = self.write(plan, entry).await;
-    }
-
     /// The caller may ignore an error about something that has happened: the next step cannot be announced then.
-    async fn write(&mut self, plan: &Plan, entry: WrittenEntry<'_>) -> Result<(), JournalError> {
-        let written = self.journal.write(self.cluster.now(), &plan.id, entry).await;
-        written.inspect_err(|e| tracing::error!("{}: {e}", plan.id))
+    async fn write(&mut self, entry: WrittenEntry<'_>) -> Result<(), JournalError> {
+        let written = self.journal.write(self.cluster.now(), &self.plan.id, entry).await;
+        written.inspect_err(|e| tracing::error!("{}: {e}", self.plan.id))
     }
 }
 

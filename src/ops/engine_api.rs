@@ -31,6 +31,12 @@ pub struct CallResult {
     pub outcome: Result<CallOutput, EtcdError>,
 }
 
+impl CallResult {
+    pub(super) const fn without_call(outcome: Result<CallOutput, EtcdError>) -> Self {
+        Self { via: None, duration: Duration::ZERO, outcome }
+    }
+}
+
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CallOutput {
     pub note: Option<String>,

@@ -465,6 +465,7 @@ pub(super) fn try_run_plan(
     };
     let mut events = Vec::new();
     let engine = Engine::new(
+        confirmed,
         sim,
         SimJournal { log: Arc::clone(&log), max_entries },
         |e| events.push(e),
@@ -473,7 +474,7 @@ pub(super) fn try_run_plan(
         watch::Sender::new(Progress::default()),
     );
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
-    let end = runtime.block_on(engine.run(confirmed, "me"));
+    let end = runtime.block_on(engine.run("me"));
     let log = std::mem::take(&mut *log.lock().unwrap());
     Ok((end, log, events))
 }

@@ -131,8 +131,8 @@ pub fn launch(prepared: PreparedOperation, limits: EngineTimeouts) -> RunningOpe
         // If the receiver is gone, the journal still has it.
         let _ = event_sender.send(event);
     };
-    let engine = Engine::new(live_cluster, journal, report, limits, stopped, progress_tx);
+    let engine = Engine::new(confirmed, live_cluster, journal, report, limits, stopped, progress_tx);
     let by = journal::current_user(&env);
-    let task = tokio::spawn(async move { Box::pin(engine.run(confirmed, &by)).await });
+    let task = tokio::spawn(async move { Box::pin(engine.run(&by)).await });
     RunningOperation { events, progress, stop, task }
 }

@@ -262,11 +262,10 @@ impl ClusterApi for LiveCluster {
         progress: &watch::Sender<Progress>,
     ) -> CallResult {
         match target {
-            CallTarget::NotNeeded(why) => CallResult {
-                via: None,
-                duration: Duration::ZERO,
-                outcome: Ok(CallOutput { note: Some(why.to_owned()), ..CallOutput::default() }),
-            },
+            CallTarget::NotNeeded(why) => CallResult::without_call(Ok(CallOutput {
+                note: Some(why.to_owned()),
+                ..CallOutput::default()
+            })),
             CallTarget::Member(member, connection) => {
                 self.save = SaveHandle::default();
                 let sent_at = self.clock();

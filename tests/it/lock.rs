@@ -167,8 +167,9 @@ async fn check_lock_during_long_defragmentation(ttl: Duration) {
     let progress = watch::Sender::new(Progress::default());
     let (event_sender, mut events) = tokio::sync::mpsc::unbounded_channel();
     let on_event = move |event| event_sender.send(event).unwrap();
-    let engine = Engine::new(live_cluster, journal, on_event, EngineTimeouts::default(), stop, progress);
-    let run = tokio::spawn(async move { Box::pin(engine.run(confirmed, "test")).await });
+    let engine =
+        Engine::new(confirmed, live_cluster, journal, on_event, EngineTimeouts::default(), stop, progress);
+    let run = tokio::spawn(async move { Box::pin(engine.run("test")).await });
     while !matches!(events.recv().await, Some(OperationEvent::StepStarted { .. })) {}
     let deadline = std::time::Instant::now() + ttl + wait_timeout();
     let serializable = || Some(GetOptions::new().with_serializable());

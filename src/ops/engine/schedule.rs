@@ -3,16 +3,16 @@
 
 use std::time::Duration;
 
-use super::super::conditions::{self, Condition};
-use super::super::defrag_rule::{DefragRule, RuleResult};
-use super::super::engine_api::{ClusterApi, PollScope};
-use super::super::event::OperationEvent;
-use super::super::journal::JournalWriter;
-use super::super::outcome::{OperationOutcome, StepOutcome};
-use super::super::plan::{OnStepFailure, Plan, PlanRequest, Step, StepAction};
 use super::{Engine, WaitError};
 use crate::model::units::{age, short_duration};
 use crate::model::{Bytes, ClusterView, MemberId, MemberView};
+use crate::ops::conditions::{self, Condition};
+use crate::ops::defrag_rule::{DefragRule, RuleResult};
+use crate::ops::engine_api::{ClusterApi, PollScope};
+use crate::ops::event::OperationEvent;
+use crate::ops::journal::JournalWriter;
+use crate::ops::outcome::{OperationOutcome, StepOutcome};
+use crate::ops::plan::{OnStepFailure, Plan, PlanRequest, Step, StepAction};
 
 #[derive(Debug, Default)]
 pub(super) struct RollingState {
@@ -62,63 +62,50 @@ impl RollingState {
 
 impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C, J, F> {
     /// Waits between two members if the user asked for that, and checks whether there is time for the next step.
-    pub(super) async fn schedule(
-        &mut self,
-        plan: &Plan,
-        step: &Step,
-        i: usize,
-        rolling: &RollingState,
-    ) -> Result<(), WaitError> {
-        if !step.action.blocks_clients() {
+    pub(super) async fn schedule(&mut self, rolling: &RollingState) -> Result<(), WaitError> {
+        if !self.step().action.blocks_clients() {
             return Ok(());
         }
         if rolling.is_finished {
             return Err(WaitError::TooLate("no further member is defragmented".into()));
         }
-        if let Some(wait) = plan.options.wait.filter(|_| rolling.has_started && step.action.is_rolling()) {
-            let why = format!("{} between two members, as requested", short_duration(wait));
-            (self.report)(OperationEvent::Waiting { step: i, why });
+        let is_between_members = rolling.has_started && self.step().action.is_rolling();
+        if let Some(wait) = self.plan.options.wait.filter(|_| is_between_members) {
+            self.report_waiting(format!("{} between two members, as requested", short_duration(wait)));
             let until = self.cluster.clock() + wait;
             while self.cluster.clock() < until {
-                if let Some(reason) = self.stop_reason() {
-                    return Err(WaitError::Stopped(reason));
-                }
+                self.check_stop()?;
                 let left = until.saturating_sub(self.cluster.clock());
                 self.cluster.sleep(left.min(self.timeouts.interval)).await;
             }
         }
-        self.check_time(plan, step)
+        self.check_time()
     }
 
-    /// Waits while another client saves a snapshot of the first of these steps' members: until `--timeout` or the end of the window.
+    /// Waits while another client saves a snapshot of the current step's member: until `--timeout` or the end of the window.
     /// Returns a new order if another follower can be defragmented meanwhile.
     pub(super) async fn wait_for_snapshot(
         &mut self,
-        plan: &Plan,
-        steps: &[Step],
-        i: usize,
         since: Duration,
         may_reorder: bool,
     ) -> Result<Option<Vec<Step>>, WaitError> {
-        let timeout = self.timeouts.total_timeout.unwrap_or_else(|| match plan.options.window {
-            // It ends sooner.
+        let timeout = self.timeouts.total_timeout.unwrap_or_else(|| match self.plan.options.window {
+            // The window ends sooner.
             Some(_) => Duration::from_secs(86_400),
             None => self.timeouts.outcome_timeout,
         });
         let mut is_reported = false;
         loop {
             let view = self.poll_view(PollScope::StatusAndMetrics).await.map_err(WaitError::Stopped)?;
-            let Some(why) = snapshot_of(&steps[0], &view) else { return Ok(None) };
+            let Some(why) = snapshot_of(self.step(), &view) else { return Ok(None) };
             if !std::mem::replace(&mut is_reported, true) {
-                (self.report)(OperationEvent::Waiting { step: i, why: why.clone() });
+                self.report_waiting(why.clone());
             }
-            if let Some(order) = defragment_another_first(plan, steps, &view).filter(|_| may_reorder) {
+            if let Some(order) = self.defragment_another_first(&view).filter(|_| may_reorder) {
                 return Ok(Some(order));
             }
-            if let Some(reason) = self.stop_reason() {
-                return Err(WaitError::Stopped(reason));
-            }
-            self.check_time(plan, &steps[0])?;
+            self.check_stop()?;
+            self.check_time()?;
             if self.cluster.clock() >= since + timeout {
                 return Err(WaitError::NotMet(format!("timed out after {}: {why}", age(timeout))));
             }
@@ -127,35 +114,111 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
     }
 
     /// Fails with [`WaitError::TooLate`] outside the window of the plan, and if the step would take longer than `--timeout` allows.
-    pub(super) fn check_time(&self, plan: &Plan, step: &Step) -> Result<(), WaitError> {
-        if !step.action.blocks_clients() {
+    pub(super) fn check_time(&self) -> Result<(), WaitError> {
+        if !self.step().action.blocks_clients() {
             return Ok(());
         }
-        if let Some(window) = plan.options.window.filter(|w| !w.is_open(self.cluster.now())) {
+        if let Some(window) = self.plan.options.window.filter(|w| !w.is_open(self.cluster.now())) {
             return Err(WaitError::TooLate(format!("outside the window {window}")));
         }
         let spent = self.cluster.clock().saturating_sub(self.started_at);
-        let Some((estimate, all)) = step.estimate.zip(self.timeouts.total_timeout) else { return Ok(()) };
-        let left = all.saturating_sub(spent);
+        let left = self.timeouts.total_timeout.map(|total| total.saturating_sub(spent));
+        let Some((estimate, left)) = self.step().estimate.zip(left) else { return Ok(()) };
         if estimate <= left {
             return Ok(());
         }
         let (estimate, left) = (short_duration(estimate), short_duration(left));
         Err(WaitError::TooLate(format!("it takes about {estimate}, and only {left} of --timeout are left")))
     }
-}
 
-/// The error if a defragmentation made its member unavailable for longer than the plan allows.
-pub(super) fn check_stall(plan: &Plan, step: &Step, unavailable: Duration) -> Option<String> {
-    let max = plan.options.max_stall?;
-    (step.action.defragmented_member().is_some() && unavailable > max).then(|| {
-        format!(
-            "after {}: the member was unavailable for {}, longer than --max-stall of {}",
-            step.title,
-            short_duration(unavailable),
-            short_duration(max)
-        )
-    })
+    /// The error if the current step made its member unavailable for longer than the plan allows.
+    pub(super) fn check_stall(&self, unavailable: Duration) -> Option<String> {
+        let max = self.plan.options.max_stall.filter(|max| unavailable > *max)?;
+        let Step { action: StepAction::Defragment { .. }, title, .. } = self.step() else { return None };
+        let (time, max) = (short_duration(unavailable), short_duration(max));
+        // After the last member the limit has nothing left to prevent.
+        self.pending().iter().any(|s| s.action.is_rolling()).then(|| {
+            format!("after {title}: the member was unavailable for {time}, longer than --max-stall of {max}")
+        })
+    }
+
+    /// The outcome of a step that is not needed any more, or whose rule cannot be evaluated.
+    pub(super) fn skip_by_rule(&self, step: &Step, view: &ClusterView) -> Option<StepOutcome> {
+        let (plan, after_compaction) = (&self.plan, self.after_compaction.as_deref());
+        if let (StepAction::MoveLeader { .. }, PlanRequest::Defragment(_), Some(leader)) =
+            (&step.action, &plan.request, view.leader)
+        {
+            let name = view.name_of(leader);
+            let why = match self.pending().iter().find(|s| s.action.defragmented_member() == Some(leader)) {
+                None => format!("{name} is now the leader and does not have to be moved"),
+                Some(of_leader) => match self.skip_by_rule(of_leader, view)? {
+                    StepOutcome::NotNeeded(_) => {
+                        format!("{name} needs no defragmentation and stays the leader")
+                    }
+                    _ => return None,
+                },
+            };
+            return Some(StepOutcome::NotNeeded(why));
+        }
+        let id = step.action.defragmented_member()?;
+        let m = view.member(id)?;
+        let compacted = after_compaction.and_then(|view| view.member(id));
+        let before =
+            if after_compaction.is_some() { compacted.and_then(MemberView::db_size) } else { step.before };
+        // Only a defragmentation makes a file smaller.
+        if let Some((before, now)) = before.zip(m.db_size()).filter(|(before, now)| now < before) {
+            return Some(StepOutcome::NotNeeded(format!(
+                "another client has defragmented it: {before} to {now}"
+            )));
+        }
+        let (rule, quota) = defrag_rule(plan)?;
+        match rule.evaluate(m, quota) {
+            RuleResult::True => None,
+            RuleResult::False(mut why) => {
+                let is_old = compacted.is_some_and(|then| !conditions::is_in_use_updated(then, m));
+                if is_old && depends_on_in_use(plan, m) {
+                    why += "; this may include what was compacted, because etcd updates it only when clients write";
+                }
+                Some(StepOutcome::NotNeeded(why))
+            }
+            RuleResult::Unknown(why) => Some(StepOutcome::Skipped(format!("not done: {why}"))),
+        }
+    }
+
+    /// A new order of the remaining steps, if the current one defragments the leader too early: the leader must be the last. If the plan moves
+    /// the leader, that comes right before it.
+    pub(super) fn move_leader_last(&self, view: &ClusterView) -> Option<Vec<Step>> {
+        let (plan, first, pending) = (&self.plan, self.step(), self.pending());
+        let leader = first.action.defragmented_member().filter(|m| Some(*m) == view.leader)?;
+        let moves_leader = matches!(&plan.request, PlanRequest::Defragment(options) if options.move_leader)
+            && !first.can_be_leader;
+        let is_planned = |m: &MemberView| {
+            plan.steps.iter().any(|s| s.action.defragmented_member().is_some_and(|id| Some(id) == m.id))
+        };
+        let move_step = if moves_leader { move_leader(view, leader, is_planned) } else { None };
+        if move_step.is_none() && !pending.iter().any(|s| s.action.defragmented_member().is_some()) {
+            return None;
+        }
+        let is_replaced =
+            |s: &&Step| move_step.is_some() && matches!(s.action, StepAction::MoveLeader { .. });
+        let mut steps: Vec<_> = pending.iter().filter(|s| !is_replaced(s)).cloned().collect();
+        let end =
+            steps.iter().rposition(|s| s.action.defragmented_member().is_some()).map_or(0, |last| last + 1);
+        steps.splice(end..end, move_step.into_iter().chain([first.clone()]));
+        Some(steps)
+    }
+
+    /// The remaining steps, with the first follower in front that can be defragmented now.
+    fn defragment_another_first(&self, view: &ClusterView) -> Option<Vec<Step>> {
+        let can_start = |step: &Step| {
+            step.action.defragmented_member().is_some_and(|id| Some(id) != view.leader)
+                && conditions::check_before(self.plan.cluster, &step.action, view) == Condition::Met
+        };
+        let mut steps = self.steps[self.current..].to_vec();
+        let next = steps.iter().position(can_start)?;
+        steps[..=next].rotate_right(1);
+        Some(steps)
+    }
 }
 
 /// The rule that decides which members are defragmented, and the quota of members that do not report theirs.
@@ -179,93 +242,12 @@ pub(super) fn depends_on_in_use(plan: &Plan, m: &MemberView) -> bool {
     })
 }
 
-/// The outcome of the first of these steps if it is not needed any more. `after_compaction` is the view at the end of the
-/// plan's compaction.
-pub(super) fn skip_by_rule(
-    plan: &Plan,
-    steps: &[Step],
-    view: &ClusterView,
-    after_compaction: Option<&ClusterView>,
-) -> Option<StepOutcome> {
-    let (step, pending) = steps.split_first()?;
-    if let (StepAction::MoveLeader { .. }, PlanRequest::Defragment(_), Some(leader)) =
-        (&step.action, &plan.request, view.leader)
-    {
-        let name = view.name_of(leader);
-        let why = match pending.iter().position(|s| s.action.defragmented_member() == Some(leader)) {
-            None => format!("{name} is now the leader and does not have to be moved"),
-            Some(at) => match skip_by_rule(plan, &pending[at..], view, after_compaction)? {
-                StepOutcome::NotNeeded(_) => format!("{name} needs no defragmentation and stays the leader"),
-                _ => return None,
-            },
-        };
-        return Some(StepOutcome::NotNeeded(why));
-    }
-    let id = step.action.defragmented_member()?;
-    let m = view.member(id)?;
-    let compacted = after_compaction.and_then(|view| view.member(id));
-    let before =
-        if after_compaction.is_some() { compacted.and_then(MemberView::db_size) } else { step.before };
-    // Only a defragmentation makes a file smaller.
-    if let Some((before, now)) = before.zip(m.db_size()).filter(|(before, now)| now < before) {
-        return Some(StepOutcome::NotNeeded(format!(
-            "another client has defragmented it: {before} to {now}"
-        )));
-    }
-    let (rule, quota) = defrag_rule(plan)?;
-    match rule.evaluate(m, quota) {
-        RuleResult::True => None,
-        RuleResult::False(mut why) => {
-            let is_old = compacted.is_some_and(|then| !conditions::is_in_use_updated(then, m));
-            if is_old && depends_on_in_use(plan, m) {
-                why +=
-                    "; this may include what was compacted, because etcd updates it only when clients write";
-            }
-            Some(StepOutcome::NotNeeded(why))
-        }
-        RuleResult::Unknown(why) => Some(StepOutcome::Skipped(format!("not done: {why}"))),
-    }
-}
-
-/// A new order of these steps, if the first one defragments the leader too early: the leader must be the last. If the plan moves
-/// the leader, that comes right before it.
-pub(super) fn move_leader_last(plan: &Plan, steps: &[Step], view: &ClusterView) -> Option<Vec<Step>> {
-    let (first, pending) = steps.split_first()?;
-    let leader = first.action.defragmented_member().filter(|m| Some(*m) == view.leader)?;
-    let moves_leader = matches!(&plan.request, PlanRequest::Defragment(options) if options.move_leader)
-        && !first.can_be_leader;
-    let is_planned = |m: &MemberView| {
-        plan.steps.iter().any(|s| s.action.defragmented_member().is_some_and(|id| Some(id) == m.id))
-    };
-    let move_step = if moves_leader { move_leader(view, leader, is_planned) } else { None };
-    if move_step.is_none() && !pending.iter().any(|s| s.action.defragmented_member().is_some()) {
-        return None;
-    }
-    let is_replaced = |s: &&Step| move_step.is_some() && matches!(s.action, StepAction::MoveLeader { .. });
-    let mut steps: Vec<_> = pending.iter().filter(|s| !is_replaced(s)).cloned().collect();
-    let end = steps.iter().rposition(|s| s.action.defragmented_member().is_some()).map_or(0, |last| last + 1);
-    steps.splice(end..end, move_step.into_iter().chain([first.clone()]));
-    Some(steps)
-}
-
 /// Why the member of this step cannot be defragmented yet, if another client saves a snapshot of it.
 pub(super) fn snapshot_of(step: &Step, view: &ClusterView) -> Option<String> {
     match conditions::no_snapshot_of(view, step.action.defragmented_member()?) {
         Condition::NotYet(why) => Some(why),
         _ => None,
     }
-}
-
-/// These steps with the first follower in front that can be defragmented now.
-fn defragment_another_first(plan: &Plan, steps: &[Step], view: &ClusterView) -> Option<Vec<Step>> {
-    let can_start = |step: &Step| {
-        step.action.defragmented_member().is_some_and(|id| Some(id) != view.leader)
-            && conditions::check_before(plan.cluster, &step.action, view) == Condition::Met
-    };
-    let next = steps.iter().position(can_start)?;
-    let mut steps = steps.to_vec();
-    steps[..=next].rotate_right(1);
-    Some(steps)
 }
 
 /// The step that moves the leader from a member to a healthy voter. It prefers members that are defragmented before (`is_done`),

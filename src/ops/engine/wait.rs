@@ -1,21 +1,22 @@
 //! Polls the members until a condition is met, or until the outcome of a call is known.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::sync::watch;
 
-use super::super::conditions::{self, Condition};
-use super::super::engine_api::{ClusterApi, PollScope};
-use super::super::event::{OperationEvent, StopMode, StopRequest};
-use super::super::journal::JournalWriter;
-use super::super::outcome::{StepOutcome, StopReason};
-use super::super::pending_call::PendingCall;
-use super::super::plan::{Plan, PlanRequest, Step, StepAction};
 use super::schedule::{defrag_rule, depends_on_in_use};
-use super::{Engine, WaitError, WaitOptions};
-use crate::etcd::{EtcdError, Permit};
+use super::{Engine, WaitError};
+use crate::etcd::EtcdError;
+use crate::model::ClusterView;
 use crate::model::units::age;
-use crate::model::{ClusterId, ClusterView};
+use crate::ops::conditions::{self, Condition};
+use crate::ops::engine_api::{ClusterApi, PollScope};
+use crate::ops::event::{OperationEvent, StopMode, StopRequest};
+use crate::ops::journal::JournalWriter;
+use crate::ops::outcome::{StepOutcome, StopReason};
+use crate::ops::pending_call::PendingCall;
+use crate::ops::plan::{Plan, PlanRequest, StepAction};
 
 /// Waits for a request to stop that is at least as soon as `min_mode`.
 pub(super) async fn stop_requested(
@@ -34,30 +35,29 @@ pub(super) async fn stop_requested(
 impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C, J, F> {
     /// Polls the members, unless [`StopMode::Abandon`] is requested meanwhile.
     pub(super) async fn poll_view(&mut self, scope: PollScope) -> Result<Arc<ClusterView>, StopReason> {
-        let mut stop = self.stop.clone();
         tokio::select! {
             biased;
-            reason = stop_requested(&mut stop, StopMode::Abandon) => Err(reason),
+            reason = stop_requested(&mut self.stop, StopMode::Abandon) => Err(reason),
             view = self.cluster.refresh_view(scope) => Ok(view),
         }
     }
 
-    /// Polls until the condition is met in enough polls in a row.
+    /// Polls until the condition is met in `min_polls` polls in a row.
     pub(super) async fn wait_for(
         &mut self,
-        plan: &Plan,
-        step: usize,
-        condition: impl Fn(ClusterId, &ClusterView) -> Condition + Send,
-        options: WaitOptions,
+        condition: impl Fn(&Plan, &ClusterView) -> Condition + Send,
+        scope: PollScope,
+        timeout: Duration,
+        min_polls: u32,
     ) -> Result<Arc<ClusterView>, WaitError> {
-        let deadline = self.cluster.clock() + options.timeout;
+        let deadline = self.cluster.clock() + timeout;
         let (mut good_polls, mut reported) = (0, String::new());
         loop {
-            let view = self.poll_view(options.scope).await.map_err(WaitError::Stopped)?;
-            match condition(plan.cluster, &view) {
+            let view = self.poll_view(scope).await.map_err(WaitError::Stopped)?;
+            match condition(&self.plan, &view) {
                 Condition::Met => {
                     good_polls += 1;
-                    if good_polls >= options.good_polls {
+                    if good_polls >= min_polls {
                         return Ok(view);
                     }
                 }
@@ -65,74 +65,60 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
                 Condition::NotYet(why) => {
                     good_polls = 0;
                     if self.cluster.clock() >= deadline {
-                        let why = format!("timed out after {}: {why}", age(options.timeout));
-                        return Err(WaitError::NotMet(why));
+                        return Err(WaitError::NotMet(format!("timed out after {}: {why}", age(timeout))));
                     }
-                    if let Some(reason) = self.stop_reason() {
-                        return Err(WaitError::Stopped(reason));
-                    }
+                    self.check_stop()?;
                     if why != reported {
-                        (self.report)(OperationEvent::Waiting { step, why: why.clone() });
+                        self.report_waiting(why.clone());
                         reported = why;
                     }
                 }
             }
-            self.pause(options.scope).await;
+            self.pause(scope).await;
         }
     }
 
     /// Waits for the condition after a step that was done.
-    pub(super) async fn settle(
-        &mut self,
-        plan: &Plan,
-        i: usize,
-        step: &Step,
-        before: &ClusterView,
-    ) -> Result<Arc<ClusterView>, WaitError> {
-        if matches!(step.action, StepAction::Compact { .. }) {
+    pub(super) async fn settle(&mut self, before: &ClusterView) -> Result<Arc<ClusterView>, WaitError> {
+        let action = self.step().action.clone();
+        if matches!(action, StepAction::Compact { .. }) {
             // Each member deletes the old revisions by itself, and only `/metrics` show when it has finished.
             let scope = PollScope::StatusAndMetrics;
-            let options = WaitOptions { timeout: self.timeouts.call_timeout, good_polls: 1, scope };
-            let condition = |_, view: &ClusterView| conditions::check_compacted(before, view);
-            return match self.wait_for(plan, i, condition, options).await {
-                Ok(compacted) => self.wait_for_in_use(plan, i, compacted).await,
+            let condition = |_: &Plan, view: &ClusterView| conditions::check_compacted(before, view);
+            return match self.wait_for(condition, scope, self.timeouts.call_timeout, 1).await {
+                Ok(compacted) => self.wait_for_in_use(compacted).await,
                 // It still runs, or a member does not report it: a defragmentation reclaims less then, and does no harm.
                 Err(WaitError::NotMet(_)) => Ok(self.cluster.refresh_view(PollScope::Status).await),
                 Err(error) => Err(error),
             };
         }
-        let good_polls = if step.action.changes_cluster() { self.timeouts.good_polls } else { 1 };
-        let options =
-            WaitOptions { timeout: self.timeouts.condition_timeout, good_polls, scope: PollScope::Status };
-        let condition = |cluster, view: &ClusterView| match (&plan.request, &step.action, view.leader) {
+        let good_polls = if action.changes_cluster() { self.timeouts.good_polls } else { 1 };
+        let condition = |plan: &Plan, view: &ClusterView| match (&plan.request, &action, view.leader) {
             // An election may have chosen another member since. That is as good for a rolling defragmentation.
             (PlanRequest::Defragment(_), StepAction::MoveLeader { from, .. }, Some(to)) => {
-                conditions::check_after(cluster, &StepAction::MoveLeader { from: *from, to }, view)
+                conditions::check_after(plan.cluster, &StepAction::MoveLeader { from: *from, to }, view)
             }
-            _ => conditions::check_after(cluster, &step.action, view),
+            _ => conditions::check_after(plan.cluster, &action, view),
         };
-        self.wait_for(plan, i, condition, options).await
+        self.wait_for(condition, PollScope::Status, self.timeouts.condition_timeout, good_polls).await
     }
 
     /// Waits until the members report how much is in use after a compaction, if the plan's rule depends on it. `compacted` is the
     /// view at the end of the compaction.
     pub(super) async fn wait_for_in_use(
         &mut self,
-        plan: &Plan,
-        i: usize,
         compacted: Arc<ClusterView>,
     ) -> Result<Arc<ClusterView>, WaitError> {
         self.after_compaction = Some(Arc::clone(&compacted));
-        if defrag_rule(plan).is_none() {
+        if defrag_rule(&self.plan).is_none() {
             return Ok(compacted);
         }
-        let condition = |_, view: &ClusterView| {
+        let condition = |plan: &Plan, view: &ClusterView| {
             conditions::check_in_use(&compacted, view, |m| depends_on_in_use(plan, m))
         };
-        let scope = PollScope::StatusAndMetrics;
-        let options = WaitOptions { timeout: self.timeouts.condition_timeout, good_polls: 1, scope };
-        match self.wait_for(plan, i, condition, options).await {
-            // Nobody writes, so etcd does not update the figure. `skip_by_rule` explains that.
+        match self.wait_for(condition, PollScope::StatusAndMetrics, self.timeouts.condition_timeout, 1).await
+        {
+            // No client writes, so etcd does not update the value. `skip_by_rule` explains that.
             Err(WaitError::NotMet(_)) => Ok(compacted),
             other => other,
         }
@@ -147,19 +133,16 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
     /// Finds out whether etcd carried out a call whose response was lost. It may still be doing so.
     pub(super) async fn resolve_outcome(
         &mut self,
-        permit: &Permit,
-        i: usize,
-        step: &Step,
         before: &ClusterView,
         mut pending: PendingCall,
     ) -> StepOutcome {
-        let deadline = self.cluster.clock() + self.timeouts.outcome_timeout;
+        let (action, timeout) = (self.step().action.clone(), self.timeouts.outcome_timeout);
+        let deadline = self.cluster.clock() + timeout;
         if let EtcdError::Abandoned { .. } = pending.fault {
             return StepOutcome::Unknown(pending.fault.to_string());
         }
         let polled = pending.via.map_or_else(|| "the members".to_owned(), |id| before.name_of(id));
-        let why = format!("{}; polling {polled} for the outcome", pending.fault);
-        (self.report)(OperationEvent::Waiting { step: i, why });
+        self.report_waiting(format!("{}; polling {polled} for the outcome", pending.fault));
         loop {
             let view = match self.poll_view(PollScope::StatusAndMetrics).await {
                 Ok(view) => view,
@@ -170,20 +153,20 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
             };
             let at = self.cluster.clock();
             pending.observe(&view, at);
-            if let Some(end) = pending.resolve(&step.action, before, &view, at) {
+            if let Some(end) = pending.resolve(&action, before, &view, at) {
                 return end;
             }
             // These can be sent twice: the test key is our own, and etcd refuses to compact a revision again.
-            if matches!(step.action, StepAction::TestWrite { .. } | StepAction::Compact { .. })
+            if matches!(action, StepAction::TestWrite { .. } | StepAction::Compact { .. })
                 && pending.has_expired(at)
-                && let Ok(target) = self.cluster.connect(&step.action).await
+                && let Ok(target) = self.cluster.connect(&action).await
             {
-                let called = self.call(target, permit, &step.action).await;
+                let called = self.call(target).await;
                 match called.outcome {
                     Ok(_) => return StepOutcome::Done,
                     Err(fault) if fault.is_compacted() => return StepOutcome::Done,
                     Err(fault) if fault.is_outcome_unknown() => {
-                        pending = PendingCall::new(&step.action, called.via, fault, at);
+                        pending = PendingCall::new(&action, called.via, fault, at);
                     }
                     Err(EtcdError::NotSent { .. } | EtcdError::NoLeader) => {}
                     Err(fault) => return StepOutcome::Failed(fault.to_string()),
@@ -193,17 +176,14 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
             let cause = match self.stop_reason().filter(|_| pending.is_min_wait_over(at)) {
                 Some(reason) => format!("stopped while polling for the outcome ({reason})"),
                 None if at >= deadline => {
-                    format!(
-                        "the members did not show the outcome within {}",
-                        age(self.timeouts.outcome_timeout)
-                    )
+                    format!("the members did not show the outcome within {}", age(timeout))
                 }
                 None => {
                     self.pause(PollScope::StatusAndMetrics).await;
                     continue;
                 }
             };
-            let left_behind = match &step.action {
+            let left_behind = match &action {
                 StepAction::TestWrite { key } => format!("; the key {key} may still exist: delete it"),
                 _ => String::new(),
             };

@@ -89,6 +89,7 @@ pub async fn run_with_events(
     let (_stop, stop) = watch::channel(None);
     let (event_sender, mut event_receiver) = tokio::sync::mpsc::unbounded_channel();
     let engine = Engine::new(
+        confirmed,
         live_cluster,
         journal,
         move |e| {
@@ -99,7 +100,7 @@ pub async fn run_with_events(
         stop,
         watch::Sender::new(Progress::default()),
     );
-    let outcome = Box::pin(engine.run(confirmed, "test")).await;
+    let outcome = Box::pin(engine.run("test")).await;
     let mut events = Vec::new();
     while let Some(event) = event_receiver.recv().await {
         events.push(event);
