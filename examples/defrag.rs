@@ -3,7 +3,6 @@
 //! for a put. With `--overhead` it only prints the time for the conditions between steps, which is the last row of
 //! `make bench`.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -178,19 +177,7 @@ async fn run_etcdctl(cluster: &LabCluster, poll: &ClusterPoller) -> Result<Measu
 
 async fn run_etcdtop(cluster: &LabCluster, poll: &ClusterPoller, move_leader: bool) -> Result<Measurement> {
     let view = wait_healthy(poll).await?;
-    let rates = BTreeMap::new();
-    let input = PlanInput {
-        view: &view,
-        cluster_name: "bench",
-        rates: &rates,
-        last_snapshot: Some(view.at),
-        snapshot_first: None,
-        different_data: &[],
-        snapshot_space: None,
-        running_operation: None,
-        test_key: "k",
-        options: None,
-    };
+    let input = PlanInput { last_snapshot: Some(view.at), ..PlanInput::new(&view, "bench", "k") };
     let request = PlanRequest::Defragment(DefragOptions { move_leader, ..DefragOptions::default() });
     let plan = planner::plan(&request, input)?;
     let id = plan.cluster;

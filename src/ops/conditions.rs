@@ -41,7 +41,7 @@ fn same_cluster(view: &ClusterView, cluster: ClusterId) -> Condition {
 }
 
 /// The right cluster with exactly one leader.
-fn has_leader(view: &ClusterView, cluster: ClusterId) -> Condition {
+pub(super) fn has_leader(view: &ClusterView, cluster: ClusterId) -> Condition {
     let differ = view.conflicts.iter().any(|c| matches!(c, Conflict::LeadersDiffer { .. }));
     let leader = match view.leader {
         _ if differ => NotYet("members report different leaders".into()),
@@ -88,18 +88,10 @@ pub fn can_defragment(view: &ClusterView, member: MemberId) -> Condition {
 }
 
 /// etcd waits with a defragmentation until all snapshots of the member have been sent, and does not respond until then (measured with
-/// 3.4 to 3.7).
-pub(super) fn no_snapshot_of(view: &ClusterView, member: MemberId) -> Condition {
-    match view.member(member) {
-        Some(m)
-            if m.state.is_responding()
-                && m.metrics_error.is_none()
-                && m.metrics.as_ref().is_some_and(|s| s.open_snapshots() > 0) =>
-        {
-            NotYet(format!("a snapshot of {} is being saved", m.label()))
-        }
-        _ => Met,
-    }
+/// 3.4 to 3.7). Returns that reason to wait.
+pub(super) fn running_snapshot(view: &ClusterView, member: MemberId) -> Option<String> {
+    let m = view.member(member).filter(|m| m.state.is_responding() && m.metrics_error.is_none())?;
+    (m.metrics.as_ref()?.open_snapshots() > 0).then(|| format!("a snapshot of {} is being saved", m.label()))
 }
 
 /// Whether there is a leader and every voter is healthy. If this is [`NotYet`], a plan that is blocked now may be possible soon.
@@ -167,21 +159,18 @@ fn voter(view: &ClusterView, id: MemberId) -> Result<&MemberView, Condition> {
 }
 
 pub fn check_before(cluster: ClusterId, action: &StepAction, view: &ClusterView) -> Condition {
-    // A snapshot needs neither a leader nor a quorum, and it is needed most without them.
-    if let StepAction::Snapshot { member, .. } = action {
-        return match view.member(*member) {
+    let has_leader = has_leader(view, cluster);
+    match action {
+        // A snapshot needs neither a leader nor a quorum, and it is needed most without them.
+        StepAction::Snapshot { member, .. } => match view.member(*member) {
             Some(m) if m.state.is_responding() => Met,
             Some(m) => NotYet(m.describe_state()),
             None => Failed(format!("member {member} was removed")),
-        };
-    }
-    if matches!(action, StepAction::HashCheck) {
-        return hash_check(view, cluster);
-    }
-    let has_leader = has_leader(view, cluster);
-    match action {
+        },
+        StepAction::HashCheck => hash_check(view, cluster),
         StepAction::Defragment { member } => {
-            all([has_leader, no_corrupt(view), can_defragment(view, *member), no_snapshot_of(view, *member)])
+            let no_snapshot = running_snapshot(view, *member).map_or(Met, NotYet);
+            all([has_leader, no_corrupt(view), can_defragment(view, *member), no_snapshot])
         }
         // The lag does not matter: the old leader waits until the new one has caught up.
         StepAction::MoveLeader { to, .. } => match voter(view, *to) {
@@ -198,7 +187,7 @@ pub fn check_before(cluster: ClusterId, action: &StepAction, view: &ClusterView)
             )),
             _ => has_leader,
         },
-        StepAction::TestWrite { .. } | StepAction::Snapshot { .. } | StepAction::HashCheck => has_leader,
+        StepAction::TestWrite { .. } => has_leader,
     }
 }
 
@@ -246,7 +235,7 @@ fn can_disarm(view: &ClusterView, member: Option<MemberId>, alarm: AlarmKind, be
     }
     let below = below.share();
     let responding = view.members.iter().filter(|m| m.listed && m.state.is_responding());
-    let sizes = responding.filter_map(|m| Some((m, m.status.as_ref()?.db_size?, m.quota().bytes()?)));
+    let sizes = responding.filter_map(|m| Some((m, m.db_size()?, m.quota().bytes()?)));
     let Some((m, size, quota)) = sizes.into_iter().find(|(_, size, quota)| size.share_of(*quota) >= below)
     else {
         return Met;
@@ -297,8 +286,8 @@ pub fn check_compacted(before: &ClusterView, now: &ClusterView) -> Condition {
     Met
 }
 
-/// Commits of the backend after a compaction until `dbSizeInUse` excludes what it freed, at most. bbolt keeps freed pages pending while
-/// an older read transaction is open. etcd ends its own during a commit, and takes the figure from the statistics of that
+/// `dbSizeInUse` excludes what a compaction freed after at most this many commits of the backend. bbolt keeps freed pages pending while
+/// an older read transaction is open. etcd ends its own during a commit, and takes the value from the statistics of that
 /// transaction (`batchTxBuffered.unsafeCommit`, `backend.begin`), so the next commit or the one after it has it. Before 3.6 the first
 /// can be that of the deletions themselves. etcd commits ten times a second while clients write, and otherwise never.
 const COMMITS_UNTIL_UPDATED: u64 = 3;
@@ -343,14 +332,11 @@ pub fn check_after(cluster: ClusterId, action: &StepAction, view: &ClusterView) 
             }
             all([has_leader, NotYet("fewer members than a quorum report the new leader".into())])
         }
-        StepAction::Disarm { member, alarm, .. } => {
-            if is_raised(view, *member, *alarm) {
-                NotYet(format!("{alarm} is still raised"))
-            } else {
-                Met
-            }
+        StepAction::Disarm { member, alarm, .. } if is_raised(view, *member, *alarm) => {
+            NotYet(format!("{alarm} is still raised"))
         }
-        StepAction::Compact { .. }
+        StepAction::Disarm { .. }
+        | StepAction::Compact { .. }
         | StepAction::TestWrite { .. }
         | StepAction::Snapshot { .. }
         | StepAction::HashCheck => Met,

@@ -16,9 +16,6 @@ pub mod operation_history;
 pub mod outcome;
 mod pending_call;
 pub mod plan;
-mod plan_defrag;
-mod plan_recovery;
-mod plan_snapshot;
 pub mod planner;
 pub mod run_options;
 pub mod save_snapshot;
@@ -30,5 +27,5 @@ pub use event::{EngineTimeouts, OperationEvent, Progress, StopMode, StopRequest}
 pub use guard::{AccessMode, ConfirmError, ConfirmedPlan, confirm};
 pub use outcome::StopReason;
 pub use plan::{Plan, PlanRequest};
-pub use plan_snapshot::is_generated_name;
+pub use planner::is_generated_name;
 pub use snapshots::{SnapshotLister, last_snapshot, last_snapshots_elsewhere};

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use itertools::Itertools;
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use thiserror::Error;
@@ -18,6 +19,12 @@ use crate::model::verdict::proxy_line;
 use crate::model::{ClusterId, ClusterView, MemberId, MemberState, MemberView, Revision};
 use crate::snapshot::FolderSpace;
 
+mod defrag;
+mod recovery;
+mod snapshot;
+
+pub use snapshot::is_generated_name;
+
 /// What a plan is made from.
 #[derive(Clone, Copy, Debug)]
 pub struct PlanInput<'a> {
@@ -28,6 +35,7 @@ pub struct PlanInput<'a> {
     pub rates: &'a BTreeMap<MemberId, f64>,
     /// The last snapshot of this cluster that is known on this host.
     pub last_snapshot: Option<Timestamp>,
+    pub last_snapshot_file: Option<&'a Path>,
     /// Save a snapshot into this folder first.
     pub snapshot_first: Option<&'a Path>,
     /// Members whose data differed from that of the majority in the last hash check. No snapshot is saved from them.
@@ -51,6 +59,7 @@ impl<'a> PlanInput<'a> {
             cluster_name,
             rates: NO_RATES,
             last_snapshot: None,
+            last_snapshot_file: None,
             snapshot_first: None,
             different_data: &[],
             snapshot_space: None,
@@ -69,12 +78,6 @@ pub enum PlanError {
     Impossible(String),
 }
 
-impl From<String> for PlanError {
-    fn from(why: String) -> Self {
-        Self::Impossible(why)
-    }
-}
-
 impl From<&str> for PlanError {
     fn from(why: &str) -> Self {
         Self::Impossible(why.to_owned())
@@ -82,13 +85,13 @@ impl From<&str> for PlanError {
 }
 
 /// The reason to type a name before a compaction.
-pub(super) const COMPACTION_IS_FINAL: &str = "removed revisions cannot be restored";
+const COMPACTION_IS_FINAL: &str = "removed revisions cannot be restored";
 
 /// A dialog must have space for the name twice: in the text and in the input field.
 const MAX_NAME_CHARS: usize = 32;
 
 /// The name if it can be typed on any keyboard, else the id.
-pub(super) fn name_to_type(name: &str, id: &str) -> String {
+fn name_to_type(name: &str, id: &str) -> String {
     let is_on_keyboard = |c: char| c.is_ascii_graphic() || c == ' ';
     let can_be_typed =
         name.chars().all(is_on_keyboard) && name.trim() == name && (1..=MAX_NAME_CHARS).contains(&name.len());
@@ -98,27 +101,14 @@ pub(super) fn name_to_type(name: &str, id: &str) -> String {
 /// # Errors
 /// When there is nothing to do, or too little is known of the cluster.
 pub fn plan(request: &PlanRequest, input: PlanInput<'_>) -> Result<Plan, PlanError> {
-    plan_with_snapshot_file(request, input, None)
-}
-
-/// As [`plan`]. The checks name the file of the last snapshot.
-///
-/// # Errors
-/// As [`plan`].
-pub fn plan_with_snapshot_file(
-    request: &PlanRequest,
-    input: PlanInput<'_>,
-    last_snapshot_file: Option<&Path>,
-) -> Result<Plan, PlanError> {
     let cluster = input.view.cluster_id.ok_or("no member has responded yet")?;
     if let Some(endpoint) = input.view.blocking_proxy() {
-        return Err(proxy_line(endpoint).into());
+        return Err(PlanError::Impossible(proxy_line(endpoint)));
     }
     if input.view.member_count() == 0 {
         return Err("the member list is unknown".into());
     }
     let mut builder = PlanBuilder::new(input, cluster, request);
-    builder.last_snapshot_file = last_snapshot_file;
     match request {
         PlanRequest::Compact(keep) => builder.compact(*keep)?,
         PlanRequest::Defragment(options) => builder.defragment(options),
@@ -133,22 +123,17 @@ pub fn plan_with_snapshot_file(
     Ok(builder.finish())
 }
 
-pub(super) struct PlanBuilder<'a> {
-    pub(super) input: PlanInput<'a>,
-    pub(super) last_snapshot_file: Option<&'a Path>,
-    pub(super) plan: Plan,
+struct PlanBuilder<'a> {
+    input: PlanInput<'a>,
+    plan: Plan,
 }
 
 impl<'a> PlanBuilder<'a> {
     fn new(input: PlanInput<'a>, cluster: ClusterId, request: &PlanRequest) -> Self {
         let at = input.view.at;
+        let (nanoseconds, process) = (Timestamp::now().subsec_nanosecond(), std::process::id());
         let plan = Plan {
-            id: PlanId(format!(
-                "{}.{:09}-{:x}",
-                at.strftime("%Y%m%dT%H%M%S"),
-                jiff::Timestamp::now().subsec_nanosecond(),
-                std::process::id()
-            )),
+            id: PlanId(format!("{}.{nanoseconds:09}-{process:x}", at.strftime("%Y%m%dT%H%M%S"))),
             request: request.clone(),
             continues: None,
             made_at: at,
@@ -165,78 +150,69 @@ impl<'a> PlanBuilder<'a> {
             after_failure: OnStepFailure::Stop,
             options: input.options.cloned().unwrap_or_default(),
         };
-        Self { input, last_snapshot_file: None, plan }
+        Self { input, plan }
     }
 
     fn finish(mut self) -> Plan {
         let blocks_clients = self.plan.steps.iter().any(|s| s.action.blocks_clients());
         if let Some(window) = self.plan.options.window.filter(|_| blocks_clients) {
-            let now = self.input.view.at;
-            self.check(
-                window.is_open(now),
-                format!("within {window}"),
-                CheckResult::Block,
-                format!("it is {}, outside the window {window}", time_of_day(now)),
-            );
+            if window.is_open(self.input.view.at) {
+                self.pass(format!("within {window}"));
+            } else {
+                let now = self.input.view.at.to_zoned(TimeZone::system());
+                self.block(format!("it is {}, outside the window {window}", now.strftime("%H:%M %Z")));
+            }
         }
-        let busy = self.input.running_operation;
-        self.check(
-            busy.is_none(),
-            "no other operation is running",
-            CheckResult::Block,
-            busy.map_or_else(String::new, |title| format!("another operation is running: {title}")),
-        );
+        match self.input.running_operation {
+            Some(title) => self.block(format!("another operation is running: {title}")),
+            None => self.pass("no other operation is running"),
+        }
         self.plan
     }
 
-    /// `result` and `line` are for a check that does not pass.
-    pub(super) fn check(
-        &mut self,
-        passes: bool,
-        pass_line: impl Into<String>,
-        result: CheckResult,
-        line: impl Into<String>,
-    ) {
-        let (result, line) =
-            if passes { (CheckResult::Pass, pass_line.into()) } else { (result, line.into()) };
-        self.plan.checks.push(PreflightCheck { result, line });
+    fn add_check(&mut self, result: CheckResult, line: impl Into<String>) {
+        self.plan.checks.push(PreflightCheck { result, line: line.into() });
     }
 
-    pub(super) fn warn(&mut self, line: impl Into<String>) {
-        self.check(false, "", CheckResult::Warn, line);
+    fn pass(&mut self, line: impl Into<String>) {
+        self.add_check(CheckResult::Pass, line);
     }
 
-    pub(super) fn block(&mut self, line: impl Into<String>) {
-        self.check(false, "", CheckResult::Block, line);
+    fn warn(&mut self, line: impl Into<String>) {
+        self.add_check(CheckResult::Warn, line);
+    }
+
+    fn block(&mut self, line: impl Into<String>) {
+        self.add_check(CheckResult::Block, line);
     }
 
     /// Blocks the plan unless the condition is met that the engine checks right before this action.
-    pub(super) fn condition_check(&mut self, action: &StepAction, pass_line: impl Into<String>) {
-        match conditions::check_before(self.plan.cluster, action, self.input.view) {
-            Condition::Met => self.check(true, pass_line, CheckResult::Pass, ""),
+    fn condition_check(&mut self, action: &StepAction, pass_line: impl Into<String>) {
+        self.require(conditions::check_before(self.plan.cluster, action, self.input.view), pass_line);
+    }
+
+    fn require(&mut self, condition: Condition, pass_line: impl Into<String>) {
+        match condition {
+            Condition::Met => self.pass(pass_line),
             Condition::NotYet(why) | Condition::Failed(why) => self.block(why),
         }
     }
 
-    pub(super) fn add_consequence(&mut self, consequence: impl Into<String>) {
+    fn add_consequence(&mut self, consequence: impl Into<String>) {
         self.plan.consequences.push(consequence.into());
     }
 
-    pub(super) fn step(&mut self, action: StepAction, title: String, etcdctl: String) {
+    fn step(&mut self, action: StepAction, title: String, etcdctl: String) {
         self.plan.steps.push(Step::new(action, title, etcdctl));
     }
 
-    pub(super) fn name(&self, id: MemberId) -> String {
-        self.input.view.name_of(id)
-    }
-
-    pub(super) fn voters(&self) -> Vec<&'a MemberView> {
+    fn voters(&self) -> Vec<&'a MemberView> {
         self.input.view.members.iter().filter(|m| m.is_voter()).collect()
     }
 
     /// Checks that the voters are healthy and have caught up, that there is one leader, and that CORRUPT is not raised. An unhealthy
     /// voter blocks only a defragmentation that could cost the quorum.
-    pub(super) fn health_checks(&mut self) {
+    fn health_checks(&mut self) {
         let view = self.input.view;
         let voters = self.voters();
         let mut defragmented = self.plan.steps.iter().filter_map(|s| s.action.defragmented_member());
@@ -245,8 +221,10 @@ impl<'a> PlanBuilder<'a> {
         let (healthy, unhealthy): (Vec<_>, Vec<_>) =
             voters.iter().copied().partition(|m| m.state.is_healthy());
         let count = format!("{} of {} voters healthy", healthy.len(), voters.len());
-        let hidden = view.out_of_reach_names();
-        let line = if hidden.is_empty() {
+        let out_of_reach = view.out_of_reach_names();
+        if unhealthy.is_empty() {
+            self.pass(count);
+        } else if out_of_reach.is_empty() {
             let names = labels(&unhealthy);
             let advice = if view.outage().is_some() {
                 format!("Repair {names} first, and do not remove a member while the quorum is lost")
@@ -259,48 +237,32 @@ impl<'a> PlanBuilder<'a> {
                     "Repair {names}, then run this again: the quorum could be lost while another member is defragmented"
                 )
             };
-            let states: Vec<_> = unhealthy.iter().map(|m| m.describe_state()).collect();
-            format!("{} ({count}). {advice}", states.join(", "))
+            let states = unhealthy.iter().map(|m| m.describe_state()).join(", ");
+            self.add_check(result, format!("{states} ({count}). {advice}"));
         } else {
-            format!(
-                "{count}, and the health of {hidden} is unknown: not reachable from this host; add a tunnel or another URL for each to --endpoints"
-            )
-        };
-        self.check(unhealthy.is_empty(), count, result, line);
-        let leader = view.leader.map(|id| self.name(id));
+            self.add_check(result, format!(
+                "{count}, and the health of {out_of_reach} is unknown: not reachable from this host; add a tunnel or another URL for each to --endpoints"
+            ));
+        }
+        let leader = view.leader.map(|id| view.name_of(id)).unwrap_or_default();
         let term = view.term.map_or_else(String::new, |t| format!(", term {}", t.0));
-        let differ = view.conflicts.iter().any(|c| matches!(c, crate::model::Conflict::LeadersDiffer { .. }));
-        self.check(
-            leader.is_some() && !differ,
-            format!("one leader, {}{term}", leader.unwrap_or_default()),
-            CheckResult::Block,
-            if differ { "members report different leaders" } else { "no leader" },
-        );
+        self.require(conditions::has_leader(view, self.plan.cluster), format!("one leader, {leader}{term}"));
         let (known, unknown): (Vec<_>, Vec<_>) =
             healthy.into_iter().partition(|m| conditions::lag(view, m).is_some());
         match known.iter().filter_map(|m| conditions::lag(view, m)).max() {
             _ if !unknown.is_empty() => self.warn(format!("the lag of {} is unknown", labels(&unknown))),
             None => self.warn("no voter is healthy, so the lag is unknown"),
-            Some(lag) => self.check(
-                lag <= conditions::MAX_LAG,
-                format!("lag {lag}"),
-                result,
-                format!("a voter has a lag of {} entries", thousands(lag)),
-            ),
+            Some(lag) if lag <= conditions::MAX_LAG => self.pass(format!("lag {lag}")),
+            Some(lag) => self.add_check(result, format!("a voter has a lag of {} entries", thousands(lag))),
         }
-        match conditions::no_corrupt(view) {
-            Condition::Failed(line) | Condition::NotYet(line) => self.block(line),
-            Condition::Met => self.check(true, "no CORRUPT alarm", CheckResult::Pass, ""),
-        }
+        self.require(conditions::no_corrupt(view), "no CORRUPT alarm");
     }
 
     fn compact(&mut self, keep: KeepRevisions) -> Result<(), PlanError> {
         let current = self.input.view.revision.ok_or("the current revision is unknown")?;
         let revision = match keep {
             KeepRevisions::From(revision) => revision,
-            KeepRevisions::Last(n) => {
-                Revision(current.0.saturating_sub(i64::try_from(n).unwrap_or(i64::MAX)))
-            }
+            KeepRevisions::Last(n) => Revision(current.0.saturating_sub_unsigned(n)),
         };
         self.plan.title = format!("Compaction of {}", self.input.cluster_name);
         let compacted = self.input.view.compact_revision.map_or(0, |r| r.0);
@@ -336,27 +298,22 @@ impl<'a> PlanBuilder<'a> {
         self.compact_step(revision);
         let pass_line = format!("revision {} can be compacted", shown(revision.0));
         self.condition_check(&StepAction::Compact { revision }, pass_line);
-        let voters = self.voters();
         // A member that is only unreachable from this host can be healthy.
         let is_down = |m: &&MemberView| !m.state.is_responding() && m.state != MemberState::OutOfReach;
-        let down: Vec<_> = voters.into_iter().filter(is_down).collect();
-        let hidden = self.input.view.out_of_reach_names();
-        let except = if hidden.is_empty() {
-            hidden
+        let down: Vec<_> = self.voters().into_iter().filter(is_down).collect();
+        let out_of_reach = self.input.view.out_of_reach_names();
+        if !down.is_empty() {
+            self.warn(format!("no response from {}: it compacts when it is back", labels(&down)));
+        } else if out_of_reach.is_empty() {
+            self.pass("every voter responds");
         } else {
-            format!(" except {hidden}, not reachable from this host")
-        };
-        self.check(
-            down.is_empty(),
-            format!("every voter responds{except}"),
-            CheckResult::Warn,
-            format!("no response from {}: it compacts when it is back", labels(&down)),
-        );
+            self.pass(format!("every voter responds except {out_of_reach}, not reachable from this host"));
+        }
         self.snapshot_check();
         Ok(())
     }
 
-    pub(super) fn compact_step(&mut self, revision: Revision) {
+    fn compact_step(&mut self, revision: Revision) {
         self.step(
             StepAction::Compact { revision },
             format!("compact to revision {}", format_revision(revision)),
@@ -374,17 +331,14 @@ impl<'a> PlanBuilder<'a> {
             "Compares the data of {order} at one revision, in this order, and names the member with different data. It changes nothing."
         ));
         self.add_consequence("Each member reads all its keys, and clients of that member wait with their writes until it has finished.");
-        self.step(
-            StepAction::HashCheck,
-            format!("compare {order}"),
-            "etcdctl endpoint hashkv --cluster".into(),
-        );
+        let etcdctl = "etcdctl endpoint hashkv --cluster".into();
+        self.step(StepAction::HashCheck, format!("compare {order}"), etcdctl);
         self.condition_check(&StepAction::HashCheck, "two voters or more respond");
         self.plan.skipped = down.iter().map(|m| format!("{}: {}", m.label(), m.state.label())).collect();
     }
 
     fn move_leader(&mut self, to: MemberId) {
-        let name = self.name(to);
+        let name = self.input.view.name_of(to);
         self.plan.title = format!("Moving the leader to {name}");
         self.add_consequence("Writes wait during the election, usually 10 to 300 ms.");
         let Some(from) = self.input.view.leader else {
@@ -397,29 +351,19 @@ impl<'a> PlanBuilder<'a> {
         }
         self.plan.steps.push(Step::move_leader(self.input.view, from, to));
         self.condition_check(&StepAction::MoveLeader { from, to }, format!("{name} is healthy"));
-        let lag = self.input.view.member(to).and_then(|m| conditions::lag(self.input.view, m));
-        let Some(lag) = lag else {
-            self.warn(format!("the lag of {name} is unknown"));
-            return;
-        };
-        self.check(
-            lag <= conditions::MAX_LAG,
-            format!("{name} has caught up"),
-            CheckResult::Warn,
-            format!(
+        match self.input.view.member(to).and_then(|m| conditions::lag(self.input.view, m)) {
+            None => self.warn(format!("the lag of {name} is unknown")),
+            Some(..=conditions::MAX_LAG) => self.pass(format!("{name} has caught up")),
+            Some(lag) => self.warn(format!(
                 "{name} has a lag of {} entries: the leader accepts no writes until {name} has caught up, or until the election timeout",
                 thousands(lag)
-            ),
-        );
+            )),
+        }
     }
 }
 
 fn labels(members: &[&MemberView]) -> String {
-    members.iter().map(|m| m.label()).collect::<Vec<_>>().join(", ")
-}
-
-fn time_of_day(at: Timestamp) -> String {
-    at.to_zoned(TimeZone::system()).strftime("%H:%M %Z").to_string()
+    members.iter().map(|m| m.label()).join(", ")
 }
 
 #[cfg(test)]

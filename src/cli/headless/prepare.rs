@@ -234,6 +234,7 @@ async fn plan(
         cluster_name: &name,
         rates: &history.rates,
         last_snapshot: newest.as_ref().map(|s| s.taken_at),
+        last_snapshot_file: newest.as_ref().map(|s| s.path.as_path()),
         snapshot_first: None,
         different_data: &history.different_data,
         snapshot_space: space.as_ref(),
@@ -241,9 +242,7 @@ async fn plan(
         test_key: &test_key,
         options: Some(&command.options),
     };
-    let file = newest.as_ref().map(|s| s.path.as_path());
-    let plan = planner::plan_with_snapshot_file(request, input, file)?;
-    Ok((plan, history, old_snapshots))
+    Ok((planner::plan(request, input)?, history, old_snapshots))
 }
 
 #[cfg(test)]

@@ -418,6 +418,7 @@ fn make(request: &PlanRequest, frozen: &DialogContext, snapshot_first: bool) -> 
             cluster_name: &frozen.cluster_name,
             rates: &frozen.rates,
             last_snapshot: frozen.last_snapshot,
+            last_snapshot_file: None,
             snapshot_first: snapshot_first.then_some(frozen.snapshots.as_path()),
             different_data: &frozen.different_data,
             snapshot_space: frozen.place.as_ref(),

@@ -244,10 +244,7 @@ pub(super) fn depends_on_in_use(plan: &Plan, m: &MemberView) -> bool {
 
 /// Why the member of this step cannot be defragmented yet, if another client saves a snapshot of it.
 pub(super) fn snapshot_of(step: &Step, view: &ClusterView) -> Option<String> {
-    match conditions::no_snapshot_of(view, step.action.defragmented_member()?) {
-        Condition::NotYet(why) => Some(why),
-        _ => None,
-    }
+    conditions::running_snapshot(view, step.action.defragmented_member()?)
 }
 
 /// The step that moves the leader from a member to a healthy voter. It prefers members that are defragmented before (`is_done`),

@@ -1,6 +1,5 @@
 //! Runs operations with the same engine as the dashboard and the commands, and writes test data.
 
-use std::collections::BTreeMap;
 use std::path::Path;
 
 use etcdtop::etcd::Dialer;
@@ -23,23 +22,8 @@ pub fn dialer(cluster: &TestCluster) -> Dialer {
 }
 
 pub fn plan(request: &PlanRequest, view: &ClusterView) -> Result<Plan, String> {
-    let rates = BTreeMap::new();
-    planner::plan(
-        request,
-        PlanInput {
-            view,
-            cluster_name: "test",
-            rates: &rates,
-            last_snapshot: Some(view.at),
-            snapshot_first: None,
-            different_data: &[],
-            snapshot_space: None,
-            running_operation: None,
-            test_key: "etcdtop/proof",
-            options: None,
-        },
-    )
-    .map_err(|e| e.to_string())
+    let input = PlanInput { last_snapshot: Some(view.at), ..PlanInput::new(view, "test", "etcdtop/proof") };
+    planner::plan(request, input).map_err(|e| e.to_string())
 }
 
 /// The outcome of an operation, its events, and the history that the next start of etcdtop reads from the journal.

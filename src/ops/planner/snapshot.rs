@@ -3,12 +3,12 @@
 use std::path::Path;
 use std::time::Duration;
 
-use super::conditions;
-use super::plan::{CheckResult, PlanRequest, Step, StepAction, VerifyLevel, endpoint_argument};
-use super::planner::{PlanBuilder, PlanError};
+use super::{PlanBuilder, PlanError};
 use crate::model::text::shell_quoted;
 use crate::model::units::{age, thousands, time_between};
 use crate::model::{AlarmKind, MemberId, MemberView, Role};
+use crate::ops::conditions;
+use crate::ops::plan::{PlanRequest, Step, StepAction, VerifyLevel, endpoint_argument};
 
 /// Backup practice is one snapshot every 1 to 24 h.
 const MAX_SNAPSHOT_AGE: Duration = Duration::from_secs(24 * 3600);
@@ -32,7 +32,7 @@ impl<'a> PlanBuilder<'a> {
         if let Some((folder, source)) = self.input.snapshot_first.zip(self.snapshot_source()) {
             self.snapshot_step(source, folder, None, VerifyLevel::Full);
             self.plan.steps.rotate_right(1);
-            self.check(true, "a snapshot is saved first", CheckResult::Pass, "");
+            self.pass("a snapshot is saved first");
             return;
         }
         let Some(saved_at) = self.input.last_snapshot else {
@@ -41,13 +41,12 @@ impl<'a> PlanBuilder<'a> {
         };
         let old = time_between(saved_at, self.input.view.at);
         let place =
-            self.last_snapshot_file.map_or_else(String::new, |file| format!(", in {}", file.display()));
-        self.check(
-            old < MAX_SNAPSHOT_AGE,
-            format!("last snapshot {} ago{place}", age(old)),
-            CheckResult::Warn,
-            format!("the last snapshot is {} old{place}: save a new one first", age(old)),
-        );
+            self.input.last_snapshot_file.map_or_else(String::new, |file| format!(", in {}", file.display()));
+        if old < MAX_SNAPSHOT_AGE {
+            self.pass(format!("last snapshot {} ago{place}", age(old)));
+        } else {
+            self.warn(format!("the last snapshot is {} old{place}: save a new one first", age(old)));
+        }
     }
 
     /// Whether the last hash check of etcdtop, or of etcd (a CORRUPT alarm), found different data in a member.
@@ -91,7 +90,7 @@ impl<'a> PlanBuilder<'a> {
             self.block(source.describe_state());
             return Ok(());
         }
-        self.check(true, format!("{} responds", source.label()), CheckResult::Pass, "");
+        self.pass(format!("{} responds", source.label()));
         if self.has_different_data(source) {
             self.warn(format!(
                 "the data of {} differs from that of the majority, and the snapshot will have it",
@@ -99,12 +98,11 @@ impl<'a> PlanBuilder<'a> {
             ));
         }
         match source.lag {
-            Some(lag) => self.check(
-                lag <= conditions::MAX_LAG,
-                "it has caught up with the leader",
-                CheckResult::Warn,
-                format!("it has a lag of {} entries, which the snapshot will not contain", thousands(lag)),
-            ),
+            Some(..=conditions::MAX_LAG) => self.pass("it has caught up with the leader"),
+            Some(lag) => self.warn(format!(
+                "it has a lag of {} entries, which the snapshot will not contain",
+                thousands(lag)
+            )),
             None => self.warn("its lag is unknown: there is no leader, or the leader does not respond"),
         }
         Ok(())
@@ -112,25 +110,18 @@ impl<'a> PlanBuilder<'a> {
 
     /// Checks that the snapshot folder can be written and has enough space.
     fn space_check(&mut self, source: &MemberView, folder: &Path) {
-        let size = source.db_size();
         let without = match self.plan.request {
             PlanRequest::Snapshot { .. } => "",
             PlanRequest::RecoverNoSpace { .. } => ", or run without a snapshot (--no-snapshot)",
             _ => ", or run without a snapshot",
         };
-        match self.input.snapshot_space {
-            None => {}
-            Some(Err(why)) => self.block(format!("{why}: set --snapshot-dir{without}")),
-            Some(Ok(space)) => {
-                let Some(size) = size else { return };
-                match space.check(folder, size, "the snapshot") {
-                    Ok(()) => {
-                        let line = format!("{} free in {}", space.free, folder.display());
-                        self.check(true, line, CheckResult::Pass, "");
-                    }
-                    Err(why) => self.block(format!("{why}: free space there, set --snapshot-dir{without}")),
-                }
-            }
+        match (self.input.snapshot_space, source.db_size()) {
+            (Some(Err(why)), _) => self.block(format!("{why}: set --snapshot-dir{without}")),
+            (Some(Ok(space)), Some(size)) => match space.check(folder, size, "the snapshot") {
+                Ok(()) => self.pass(format!("{} free in {}", space.free, folder.display())),
+                Err(why) => self.block(format!("{why}: free space there, set --snapshot-dir{without}")),
+            },
+            _ => {}
         }
     }
 
@@ -152,10 +143,9 @@ impl<'a> PlanBuilder<'a> {
         let path = shell_quoted(&file.display().to_string());
         let endpoint = endpoint_argument(self.input.view, id);
         let etcdctl = format!("etcdctl snapshot save {path} --endpoints={endpoint}");
-        let size = source.db_size();
         let action = StepAction::Snapshot { member: id, file, numbered: name.is_none(), verify };
         let title = format!("save a snapshot of {}", source.label());
-        self.plan.steps.push(Step { before: size, ..Step::new(action, title, etcdctl) });
+        self.plan.steps.push(Step { before: source.db_size(), ..Step::new(action, title, etcdctl) });
         self.space_check(source, folder);
     }
 }

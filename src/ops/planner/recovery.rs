@@ -2,12 +2,12 @@
 
 use std::path::Path;
 
-use super::conditions;
-use super::plan::{CheckResult, DefragOptions, OnStepFailure, StepAction, VerifyLevel};
-use super::planner::{PlanBuilder, PlanError};
+use super::{PlanBuilder, PlanError, labels};
 use crate::model::text::shell_quoted;
 use crate::model::units::{percent, thousands};
 use crate::model::{AlarmKind, Bytes, MemberState, MemberView, Quota};
+use crate::ops::conditions;
+use crate::ops::plan::{DefragOptions, OnStepFailure, StepAction, VerifyLevel};
 
 /// If more than this share of the quota is in use after a recovery, the file is soon full again.
 const MAX_IN_USE: f64 = 0.6;
@@ -41,7 +41,7 @@ impl<'a> PlanBuilder<'a> {
     pub(super) fn disarm_steps(&mut self, kind: AlarmKind) {
         let below = self.plan.options.disarm_below.unwrap_or_default();
         let view = self.input.view;
-        let members: Vec<_> = view.alarms.iter().filter(|a| a.kind == kind).map(|a| a.member).collect();
+        let members: Vec<_> = view.alarm_member_ids(kind).collect();
         let etcdctl = "etcdctl alarm disarm";
         if kind == AlarmKind::NoSpace && !members.is_empty() {
             let title = format!("disarm {kind} of {}", view.alarm_members(kind));
@@ -50,7 +50,7 @@ impl<'a> PlanBuilder<'a> {
             return;
         }
         for member in members {
-            let title = format!("disarm {kind} of {}", self.name(member));
+            let title = format!("disarm {kind} of {}", view.name_of(member));
             self.step(StepAction::Disarm { member: Some(member), alarm: kind, below }, title, etcdctl.into());
         }
     }
@@ -61,26 +61,17 @@ impl<'a> PlanBuilder<'a> {
         let started = members.filter(|m| m.listed && m.state != MemberState::Unstarted);
         let (responding, down): (Vec<_>, Vec<_>) = started.partition(|m| m.state.is_responding());
         let unknown: Vec<_> = responding.into_iter().filter(|m| m.quota() == Quota::Unknown).collect();
-        for (members, assumption) in [
-            (
-                down,
-                "no response, so its file is assumed to be below the quota; if it is full, it raises the alarm again when it is back: defragment it then",
-            ),
-            (
-                unknown,
-                "its quota is unknown (--metrics-url), so its file is assumed to be below it; if it is not, the next write raises the alarm again",
-            ),
-        ] {
-            let labels: Vec<_> = members.iter().map(|m| m.label()).collect();
-            if !labels.is_empty() {
-                self.warn(format!("{}: {assumption}", labels.join(", ")));
-            }
+        if !down.is_empty() {
+            self.warn(labels(&down) + ": no response, so its file is assumed to be below the quota; if it is full, it raises the alarm again when it is back: defragment it then");
+        }
+        if !unknown.is_empty() {
+            self.warn(labels(&unknown) + ": its quota is unknown (--metrics-url), so its file is assumed to be below it; if it is not, the next write raises the alarm again");
         }
     }
 
     /// A member whose quota is smaller than that of the others is soon full again.
     fn small_quota_check(&mut self) {
-        for (m, size, quota) in self.sizes(|m| m.status.as_ref()?.db_size) {
+        for (m, size, quota) in self.sizes(MemberView::db_size) {
             if let Some(advice) = self.input.view.advise_larger_quota(size).filter(|_| size >= quota) {
                 let label = m.label();
                 self.warn(format!(
@@ -92,10 +83,8 @@ impl<'a> PlanBuilder<'a> {
 
     /// A learner cannot be defragmented. If its file is full, the next write raises the alarm again.
     fn learner_check(&mut self, below: f64) {
-        let full = self
-            .sizes(|m| m.status.as_ref()?.db_size)
-            .into_iter()
-            .find(|(m, size, quota)| m.learner && size.share_of(*quota) >= below);
+        let sizes = self.sizes(MemberView::db_size);
+        let full = sizes.into_iter().find(|(m, size, quota)| m.learner && size.share_of(*quota) >= below);
         if let Some((m, size, quota)) = full {
             let label = m.label();
             self.block(format!(
@@ -121,7 +110,6 @@ impl<'a> PlanBuilder<'a> {
         } else {
             self.snapshot_check();
         }
-        let compacts = self.revision_to_keep(keep).is_some();
         self.compact_first(keep);
         let targets = self.targets(&DefragOptions::default());
         self.defragment_steps(&targets, false);
@@ -130,7 +118,7 @@ impl<'a> PlanBuilder<'a> {
         let quoted = shell_quoted(&key);
         let etcdctl = format!("etcdctl put {quoted} etcdtop && etcdctl del {quoted}");
         self.step(StepAction::TestWrite { key }, "test that writes work".into(), etcdctl);
-        let reason = if compacts { "removes old revisions and defragments" } else { "defragments" };
+        let reason = if self.compacts() { "removes old revisions and defragments" } else { "defragments" };
         self.plan.confirm_reason = Some(format!("it {reason} every member"));
         self.add_consequence("Removes old revisions, defragments one member at a time, disarms the alarm when every file is below the quota, and tests it with a put and a delete of its own key.");
         self.add_consequence("Afterwards find out what fills the database. If the data is needed, raise --quota-backend-bytes (etcd suggests at most 8 GiB).");
@@ -139,22 +127,22 @@ impl<'a> PlanBuilder<'a> {
         self.small_quota_check();
         let below = self.plan.options.disarm_below.unwrap_or_default().share();
         self.learner_check(below);
-        self.in_use_check(below, keep, compacts);
+        self.in_use_check(below, keep);
         Ok(())
     }
 
     /// A defragmentation does not help against what is in use.
-    fn in_use_check(&mut self, below: f64, keep: u64, compacts: bool) {
+    fn in_use_check(&mut self, below: f64, keep: u64) {
         let in_use = self.sizes(|m| m.status.as_ref()?.db_size_in_use);
         let above = |share: f64| in_use.iter().find(|(_, in_use, quota)| in_use.share_of(*quota) >= share);
         let is_full = above(below).is_some();
         let Some((m, in_use, quota)) = above(below).or_else(|| above(MAX_IN_USE)) else { return };
         let share = percent(in_use.share_of(*quota));
         let line = format!("{in_use} ({share}) of {}'s quota {quota} are in use", m.label());
-        if compacts {
+        if self.compacts() {
             if is_full {
                 let hint = "The compaction frees the old revisions among them; the rest are keys";
-                self.check(true, format!("{line}. {hint}"), CheckResult::Pass, "");
+                self.pass(format!("{line}. {hint}"));
             }
             return;
         }
@@ -177,7 +165,7 @@ impl<'a> PlanBuilder<'a> {
 mod tests {
     use super::*;
     use crate::model::{Alarm, ClusterView, Revision};
-    use crate::ops::plan::{Plan, PlanRequest};
+    use crate::ops::plan::{CheckResult, Plan, PlanRequest};
     use crate::ops::planner::{PlanInput, plan};
     use crate::testing::{healthy, with_state};
 

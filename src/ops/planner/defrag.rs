@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use super::defrag_rule::RuleResult;
-use super::engine::move_leader;
-use super::plan::{DefragOptions, OnStepFailure, Step, StepAction, endpoint_argument};
-use super::planner::{COMPACTION_IS_FINAL, PlanBuilder, name_to_type};
+use super::{COMPACTION_IS_FINAL, PlanBuilder, name_to_type};
 use crate::model::known_defects::{DEFECTS, DefectCondition, Release};
 use crate::model::units::thousands;
 use crate::model::{AlarmKind, Bytes, MemberId, MemberView, Revision, Role};
+use crate::ops::defrag_rule::RuleResult;
+use crate::ops::engine::move_leader;
+use crate::ops::plan::{DefragOptions, OnStepFailure, Step, StepAction, endpoint_argument};
 
 impl<'a> PlanBuilder<'a> {
     /// The voters to defragment, in order: the smallest file first, the leader last.
@@ -50,7 +50,7 @@ impl<'a> PlanBuilder<'a> {
         targets
     }
 
-    fn compacts(&self) -> bool {
+    pub(super) fn compacts(&self) -> bool {
         self.plan.steps.iter().any(|s| matches!(s.action, StepAction::Compact { .. }))
     }
 
@@ -79,22 +79,15 @@ impl<'a> PlanBuilder<'a> {
         self.defragment_warnings(options, &targets);
     }
 
+    /// Compacts all but the newest `keep` revisions.
     pub(super) fn compact_first(&mut self, keep: u64) {
-        match self.revision_to_keep(keep) {
-            Some(revision) => self.compact_step(revision),
-            None => self.plan.skipped.push(format!(
-                "compaction: there are no more than {} revisions, which are kept",
-                thousands(keep)
-            )),
+        let revision = self.input.view.revision.map_or(0, |r| r.0).saturating_sub_unsigned(keep);
+        if revision > self.input.view.compact_revision.map_or(0, |r| r.0).max(0) {
+            self.compact_step(Revision(revision));
+        } else {
+            let why = format!("there are no more than {} revisions, which are kept", thousands(keep));
+            self.plan.skipped.push(format!("compaction: {why}"));
         }
-    }
-
-    /// The revision to compact to, so that this number of revisions is kept. None if there are no more.
-    pub(super) fn revision_to_keep(&self, keep: u64) -> Option<Revision> {
-        let current = self.input.view.revision.map_or(0, |r| r.0);
-        let compacted = self.input.view.compact_revision.map_or(0, |r| r.0);
-        let revision = current.saturating_sub(i64::try_from(keep).unwrap_or(i64::MAX));
-        (revision > compacted.max(0)).then_some(Revision(revision))
     }
 
     /// The expected reclaimed bytes, and the db size, of all members together.
