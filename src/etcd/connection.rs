@@ -1,5 +1,6 @@
 //! A gRPC connection to one member, and the calls that only read.
 
+use std::error::Error;
 use std::future::ready;
 use std::time::Duration;
 
@@ -11,10 +12,11 @@ use tokio::time::{Instant, sleep, timeout};
 use tonic::transport::Endpoint as TonicEndpoint;
 use tower::service_fn;
 
-use super::connection_options::NO_PASSWORD;
+use super::connection_options::{MIN_KEEPALIVE, NO_PASSWORD};
 use super::error::EtcdError;
 use super::permit::Permit;
 use super::stream::{Dialer, LastError, Protocol};
+use crate::model::endpoint::Address;
 use crate::model::member::PeerCertificate;
 use crate::model::{
     Bytes, ClusterId, Endpoint, KeyRecord, MemberId, MemberStatus, MemberView, RaftIndex, Revision, Term,
@@ -60,7 +62,7 @@ pub struct KvHash {
 #[derive(Clone)]
 pub struct Connection {
     client: Client,
-    fault: LastError,
+    last_error: LastError,
     certificate: Option<PeerCertificate>,
     /// Set after [`Self::verify_member`].
     cluster: Option<ClusterId>,
@@ -84,13 +86,13 @@ impl Dialer {
         }
         let stream = self.stream(endpoint, Protocol::Http2).await?;
         let certificate = stream.certificate.clone();
-        let fault = stream.fault.clone();
+        let last_error = stream.last_error.clone();
         let scheme = if self.uses_tls(endpoint) { "https" } else { "http" };
         let uri = format!("{scheme}://{}", authority(endpoint));
         let access = self.access();
         let settings = TonicEndpoint::from_shared(uri)
             .map_err(|e| EtcdError::Unreachable { reason: e.to_string() })?
-            .http2_keep_alive_interval(access.keepalive_time.max(super::connection_options::MIN_KEEPALIVE))
+            .http2_keep_alive_interval(access.keepalive_time.max(MIN_KEEPALIVE))
             .keep_alive_timeout(access.keepalive_timeout)
             .keep_alive_while_idle(false)
             // With the default window, a snapshot waits for a round trip after each 64 KiB.
@@ -105,11 +107,7 @@ impl Dialer {
         let channel = settings.connect_with_connector(connector);
         let channel = match timeout(access.dial_timeout, channel).await {
             Ok(Ok(channel)) => channel,
-            Ok(Err(e)) => {
-                return Err(fault
-                    .take()
-                    .unwrap_or_else(|| EtcdError::ConnectionLost { reason: root_cause(&e) }));
-            }
+            Ok(Err(e)) => return Err(transport_error(&e, &last_error)),
             Err(_) => return Err(EtcdError::Hung { after: access.dial_timeout }),
         };
         let mut options = ConnectOptions::new();
@@ -120,10 +118,10 @@ impl Dialer {
         let connecting = Client::from_channel(Channel::Tonic(channel), Some(options));
         let client = match timeout(access.command_timeout, connecting).await {
             Ok(Ok(client)) => client,
-            Ok(Err(e)) => return Err(fault_of(e, &fault)),
+            Ok(Err(e)) => return Err(convert_error(e, &last_error)),
             Err(_) => return Err(EtcdError::AuthTimeout { after: access.command_timeout }),
         };
-        Ok(Connection { client, fault, certificate, cluster: None })
+        Ok(Connection { client, last_error, certificate, cluster: None })
     }
 }
 
@@ -139,6 +137,7 @@ impl Connection {
             .header()
             .ok_or_else(|| EtcdError::NotEtcd { reason: "a Status response without a header".into() })?;
         let text = |s: &str| Some(UntrustedText::from(s)).filter(|t| !t.is_empty());
+        let downgrade = reply.downgrade_info().filter(|d| d.enabled());
         Ok(MemberStatus {
             member_id: MemberId(header.member_id()),
             cluster_id: ClusterId(header.cluster_id()),
@@ -154,10 +153,7 @@ impl Connection {
             revision: Revision(header.revision()),
             is_learner: reply.is_learner(),
             errors: reply.errors().iter().map(|e| UntrustedText::from(e.trim_end())).collect(),
-            downgrade_target: reply
-                .downgrade_info()
-                .filter(|d| d.enabled())
-                .and_then(|d| text(d.target_version())),
+            downgrade_target: downgrade.and_then(|d| text(d.target_version())),
         })
     }
 
@@ -165,17 +161,14 @@ impl Connection {
     pub async fn members(&self, limit: Duration) -> Result<Vec<ListedMember>, EtcdError> {
         let reply = self.call(limit, self.client.cluster_client().member_list()).await?;
         let texts = |urls: &[String]| urls.iter().map(|u| UntrustedText::from(u.as_str())).collect();
-        Ok(reply
-            .members()
-            .iter()
-            .map(|m| ListedMember {
-                id: MemberId(m.id()),
-                name: UntrustedText::from(m.name()),
-                peer_urls: texts(m.peer_urls()),
-                client_urls: texts(m.client_urls()),
-                learner: m.is_learner(),
-            })
-            .collect())
+        let members = reply.members().iter().map(|m| ListedMember {
+            id: MemberId(m.id()),
+            name: UntrustedText::from(m.name()),
+            peer_urls: texts(m.peer_urls()),
+            client_urls: texts(m.client_urls()),
+            learner: m.is_learner(),
+        });
+        Ok(members.collect())
     }
 
     /// Reads a key that does not exist, and returns the duration. A linearizable read goes through the leader and a
@@ -190,17 +183,14 @@ impl Connection {
         loop {
             let left = limit.saturating_sub(started.elapsed());
             match self.call(left, self.kv().get("health", Some(options.clone()))).await {
-                Ok(_) => return Ok(started.elapsed()),
-                Err(EtcdError::Auth { reason }) if reason.contains("permission denied") => {
-                    return Ok(started.elapsed());
-                }
+                Ok(_) | Err(EtcdError::PermissionDenied) => return Ok(started.elapsed()),
                 // An election is running. The read can be repeated.
                 Err(EtcdError::Rpc { message, .. })
                     if message.contains("leader changed") && started.elapsed() < limit =>
                 {
                     sleep(Duration::from_millis(100)).await;
                 }
-                Err(fault) => return Err(fault),
+                Err(error) => return Err(error),
             }
         }
     }
@@ -292,13 +282,18 @@ impl Connection {
         Ok(self)
     }
 
-    /// Whether the permit belongs to the cluster that responds here.
-    pub(super) fn check_permit(&self, permit: &Permit) -> Result<(), EtcdError> {
-        if permit.covers(self.cluster) {
-            return Ok(());
+    /// Runs a call if the permit belongs to the cluster that responds here.
+    pub(super) async fn call_with_permit<T>(
+        &self,
+        permit: &Permit,
+        limit: Duration,
+        call: impl Future<Output = Result<T, etcd_client::Error>>,
+    ) -> Result<T, EtcdError> {
+        if !permit.covers(self.cluster) {
+            let reason = "the confirmed plan is for another cluster".to_owned();
+            return Err(EtcdError::Unreachable { reason }.not_sent());
         }
-        let reason = "the confirmed plan is for another cluster".to_owned();
-        Err(EtcdError::NotSent { fault: Box::new(EtcdError::Unreachable { reason }) })
+        self.call(limit, call).await
     }
 
     pub(super) fn kv(&self) -> etcd_client::KvClient {
@@ -324,7 +319,7 @@ impl Connection {
     ) -> Result<T, EtcdError> {
         match timeout(limit, call).await {
             Ok(Ok(reply)) => Ok(reply),
-            Ok(Err(error)) => Err(fault_of(error, &self.fault)),
+            Ok(Err(error)) => Err(convert_error(error, &self.last_error)),
             Err(_) => Err(EtcdError::Timeout { after: limit }),
         }
     }
@@ -332,45 +327,36 @@ impl Connection {
 
 pub(super) fn authority(endpoint: &Endpoint) -> String {
     match endpoint.address() {
-        crate::model::endpoint::Address::Tcp { host, port } if host.contains(':') => {
+        Address::Tcp { host, port } if host.contains(':') => {
             format!("[{host}]:{port}")
         }
-        crate::model::endpoint::Address::Tcp { host, port } => format!("{host}:{port}"),
-        crate::model::endpoint::Address::Unix(_) => "localhost".into(),
+        Address::Tcp { host, port } => format!("{host}:{port}"),
+        Address::Unix(_) => "localhost".into(),
     }
 }
 
-/// Converts an error of etcd-client. If the stream knows a better reason, that is used.
-pub(super) fn fault_of(error: etcd_client::Error, stream: &LastError) -> EtcdError {
-    match error {
-        etcd_client::Error::GRpcStatus(status) => {
-            // tonic reports a broken transport as `Unknown` or `Unavailable` with a source. A status from the server
-            // has no source.
-            if std::error::Error::source(&status).is_some() {
-                return stream
-                    .take()
-                    .unwrap_or_else(|| EtcdError::ConnectionLost { reason: root_cause(&status) });
-            }
-            if let Some(http) =
-                status.message().strip_prefix("grpc-status header missing, mapped from HTTP status code ")
-            {
-                return EtcdError::NotEtcd {
-                    reason: format!("an HTTP server that is not etcd responds with status {http}"),
-                };
-            }
-            EtcdError::from_grpc(status.code(), status.message())
-        }
-        etcd_client::Error::TransportError(e) => {
-            stream.take().unwrap_or_else(|| EtcdError::ConnectionLost { reason: root_cause(&e) })
-        }
-        other => EtcdError::ConnectionLost { reason: other.to_string() },
+fn convert_error(error: etcd_client::Error, stream: &LastError) -> EtcdError {
+    let status = match error {
+        etcd_client::Error::GRpcStatus(status) => status,
+        etcd_client::Error::TransportError(e) => return transport_error(&e, stream),
+        other => return EtcdError::ConnectionLost { reason: other.to_string() },
+    };
+    // tonic reports a broken transport as `Unknown` or `Unavailable` with a source. A status from the server has no source.
+    if status.source().is_some() {
+        return transport_error(&status, stream);
+    }
+    match status.message().strip_prefix("grpc-status header missing, mapped from HTTP status code ") {
+        Some(http) => EtcdError::NotEtcd {
+            reason: format!("an HTTP server that is not etcd responds with status {http}"),
+        },
+        None => EtcdError::from_grpc(status.code(), status.message()),
     }
 }
 
-fn root_cause(error: &dyn std::error::Error) -> String {
-    let mut cause = error;
+/// The last error of the stream says most. Without one, the reason is the root cause.
+fn transport_error(mut cause: &dyn Error, stream: &LastError) -> EtcdError {
     while let Some(next) = cause.source() {
         cause = next;
     }
-    cause.to_string()
+    stream.take().unwrap_or_else(|| EtcdError::ConnectionLost { reason: cause.to_string() })
 }

@@ -124,7 +124,7 @@ impl ConnectionOptions {
         Ok(options)
     }
 
-    /// Whether `endpoint` is spoken to in TLS.
+    /// The scheme decides. Without one, see [`Self::has_tls`].
     pub const fn uses_tls(&self, endpoint: &Endpoint) -> bool {
         match endpoint.transport() {
             Transport::Tls => true,
@@ -133,7 +133,7 @@ impl ConnectionOptions {
         }
     }
 
-    /// Whether nobody on the network can read a password that is sent to `endpoint`.
+    /// Whether a password that is sent to `endpoint` is safe from others on the network.
     pub fn can_send_password(&self, endpoint: &Endpoint) -> bool {
         self.uses_tls(endpoint) || endpoint.is_loopback()
     }

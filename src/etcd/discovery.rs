@@ -2,6 +2,7 @@
 
 use hickory_resolver::TokioResolver;
 use hickory_resolver::proto::rr::RData;
+use itertools::Itertools;
 use std::time::Duration;
 use thiserror::Error;
 use tokio::time::timeout;
@@ -56,19 +57,14 @@ async fn discover(
     for (name, scheme) in asked.iter().zip(["https", "http"]) {
         match timeout(limit, resolver.srv_lookup(name.as_str())).await {
             Ok(Ok(reply)) => {
-                let mut targets: Vec<_> = reply
-                    .answers()
-                    .iter()
-                    .filter_map(|r| match &r.data {
-                        RData::SRV(srv) => Some((srv.priority, srv.target.to_utf8(), srv.port)),
-                        _ => None,
-                    })
-                    .collect();
-                targets.sort();
-                let endpoint = |(_, host, port): &(u16, String, u16)| {
+                let targets = reply.answers().iter().filter_map(|r| match &r.data {
+                    RData::SRV(srv) => Some((srv.priority, srv.target.to_utf8(), srv.port)),
+                    _ => None,
+                });
+                let endpoint = |(_, host, port): (u16, String, u16)| {
                     Endpoint::parse(&format!("{scheme}://{}:{port}", host.trim_end_matches('.'))).ok()
                 };
-                let found: Vec<_> = targets.iter().filter_map(endpoint).collect();
+                let found: Vec<_> = targets.sorted().filter_map(endpoint).collect();
                 if !found.is_empty() {
                     return Ok(found);
                 }

@@ -46,7 +46,9 @@ pub enum EtcdError {
     AuthTimeout { after: Duration },
     #[error("the connection broke ({}): the member restarts, or it is not etcd", printable(.reason))]
     ConnectionLost { reason: String },
-    /// The user, password, token or role was rejected.
+    #[error("permission denied: this call needs a user with the root role")]
+    PermissionDenied,
+    /// The user, password or token was rejected.
     #[error("{reason}")]
     Auth { reason: String },
     #[error("etcd has no leader")]
@@ -54,8 +56,8 @@ pub enum EtcdError {
     #[error("the member is a learner and does not support this call: use the endpoint of a voter")]
     Learner,
     /// The call was not sent, because the connection had failed before.
-    #[error("{fault}; nothing was sent")]
-    NotSent { fault: Box<EtcdError> },
+    #[error("{0}; nothing was sent")]
+    NotSent(Box<EtcdError>),
     #[error("another member responds at this address: {found} of cluster {cluster}")]
     WrongMember { found: MemberId, cluster: ClusterId },
     #[error("{reason}")]
@@ -74,9 +76,14 @@ pub enum EtcdError {
 }
 
 impl EtcdError {
+    /// Marks an error that happened before the call was sent.
+    pub(crate) fn not_sent(self) -> Self {
+        Self::NotSent(Box::new(self))
+    }
+
     pub fn state(&self) -> MemberState {
         match self {
-            Self::NotSent { fault } => fault.state(),
+            Self::NotSent(error) => error.state(),
             Self::Refused { .. } => MemberState::Refused,
             Self::Resolve { .. }
             | Self::Unreachable { .. }
@@ -87,7 +94,7 @@ impl EtcdError {
             Self::Hung { .. } | Self::Timeout { .. } | Self::AuthTimeout { .. } => MemberState::Hung,
             Self::Starting { .. } => MemberState::Starting,
             Self::Restarting { .. } => MemberState::Restarting,
-            Self::Auth { .. } => MemberState::Auth,
+            Self::Auth { .. } | Self::PermissionDenied => MemberState::Auth,
             Self::NoLeader => MemberState::NoLeader,
             Self::Learner
             | Self::NotEtcd { .. }
@@ -128,11 +135,12 @@ impl EtcdError {
                     | Code::Unimplemented
                     | Code::DataLoss
             ),
-            Self::NotSent { .. }
+            Self::NotSent(_)
             | Self::WrongMember { .. }
             | Self::LocalFile { .. }
             | Self::Cancelled { .. }
             | Self::Auth { .. }
+            | Self::PermissionDenied
             | Self::Learner
             | Self::NoLeader => false,
             _ => true,
@@ -142,7 +150,7 @@ impl EtcdError {
     /// Whether the call changed nothing and another member may accept it.
     pub fn can_retry_elsewhere(&self) -> bool {
         match self {
-            Self::NotSent { .. } | Self::NoLeader => true,
+            Self::NotSent(_) | Self::NoLeader => true,
             // `MoveLeader` right after an election.
             Self::Rpc { code: Code::FailedPrecondition, message } => message.contains("not leader"),
             _ => false,
@@ -156,8 +164,9 @@ impl EtcdError {
     /// Whether a retry may succeed: after a lost connection yes, after a wrong password no.
     pub fn is_transient(&self) -> bool {
         match self {
-            Self::NotSent { fault } => fault.is_transient(),
+            Self::NotSent(error) => error.is_transient(),
             Self::Auth { .. }
+            | Self::PermissionDenied
             | Self::Tls { .. }
             | Self::WrongMember { .. }
             | Self::NotEtcd { .. }
@@ -198,7 +207,7 @@ impl EtcdError {
             }
             // Up to 3.5, maintenance calls return it with the code `Unknown`.
             (code, m) if code == Code::PermissionDenied || m.contains("permission denied") => {
-                auth("permission denied: this call needs a user with the root role".into())
+                Self::PermissionDenied
             }
             (Code::Unauthenticated, m) => {
                 auth(format!("the server rejects the token or certificate: {}", printable(m)))
@@ -240,7 +249,7 @@ mod tests {
 
     #[test]
     fn server_messages_are_escaped() {
-        let fault = EtcdError::from_grpc(Code::Unknown, "\u{1b}[2Jboo");
-        assert!(!fault.to_string().contains('\u{1b}'), "{fault}");
+        let error = EtcdError::from_grpc(Code::Unknown, "\u{1b}[2Jboo");
+        assert!(!error.to_string().contains('\u{1b}'), "{error}");
     }
 }

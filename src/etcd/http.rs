@@ -75,20 +75,16 @@ impl HttpConnection {
         let reply = sender.send_request(request).await.map_err(lost)?;
         let status = reply.status();
         let date = reply.headers().get(hyper::header::DATE).and_then(|d| d.to_str().ok()).and_then(date);
-        let body = Limited::new(reply.into_body(), MAX_BODY)
-            .collect()
-            .await
-            .map_err(|e| {
-                let reason = if e.is::<LengthLimitError>() {
-                    format!("{path} is larger than {} MiB and was not read", MAX_BODY >> 20)
-                } else {
-                    format!("{path} ended too early: {e}")
-                };
-                EtcdError::ConnectionLost { reason }
-            })?
-            .to_bytes();
+        let body = Limited::new(reply.into_body(), MAX_BODY).collect().await.map_err(|e| {
+            let reason = if e.is::<LengthLimitError>() {
+                format!("{path} is larger than {} MiB and was not read", MAX_BODY >> 20)
+            } else {
+                format!("{path} ended too early: {e}")
+            };
+            EtcdError::ConnectionLost { reason }
+        })?;
         self.sender = Some(sender);
-        Ok(HttpReply { status, date, body })
+        Ok(HttpReply { status, date, body: body.to_bytes() })
     }
 }
 

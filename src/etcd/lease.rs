@@ -9,6 +9,12 @@ use super::error::EtcdError;
 use super::permit::Permit;
 use crate::model::Revision;
 
+/// All versions of etcdtop must use the same key. `--test-key-prefix` does not change it.
+pub const KEY: &str = "etcdtop/lock";
+
+/// An operation runs without a lock that cannot be written within this time.
+pub const LOCK_TIMEOUT: Duration = Duration::from_secs(5);
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LeaseId(i64);
 
@@ -21,36 +27,34 @@ pub enum LockResult {
 }
 
 impl Connection {
-    /// Puts `key` with a new lease, if the key does not exist or if `may_replace` accepts its value.
+    /// Puts the key with a new lease, if the key does not exist or if `may_replace` accepts its value.
     /// After an error, the put may have succeeded all the same. Then the key expires with its lease.
     pub async fn acquire_lock(
         &self,
         permit: &Permit,
-        key: &str,
         holder: &str,
         ttl: Duration,
-        limit: Duration,
         may_replace: impl Fn(&str) -> bool,
     ) -> Result<LockResult, EtcdError> {
         let seconds = i64::try_from(ttl.as_secs()).unwrap_or(i64::MAX);
-        let granted = self.call_with_permit(permit, limit, self.leases().grant(seconds, None)).await?;
+        let granted = self.call_with_permit(permit, LOCK_TIMEOUT, self.leases().grant(seconds, None)).await?;
         let lease = LeaseId(granted.id());
-        let mut condition = Compare::create_revision(key, CompareOp::Equal, 0);
+        let mut condition = Compare::create_revision(KEY, CompareOp::Equal, 0);
         loop {
             let put = Txn::new()
                 .when([condition])
-                .and_then([TxnOp::put(key, holder, Some(PutOptions::new().with_lease(lease.0)))])
-                .or_else([TxnOp::get(key, None)]);
-            let reply = match self.call_with_permit(permit, limit, self.kv().txn(put)).await {
+                .and_then([TxnOp::put(KEY, holder, Some(PutOptions::new().with_lease(lease.0)))])
+                .or_else([TxnOp::get(KEY, None)]);
+            let reply = match self.call_with_permit(permit, LOCK_TIMEOUT, self.kv().txn(put)).await {
                 Ok(reply) if reply.succeeded() => {
                     let revision = reply.header().map_or(0, etcd_client::ResponseHeader::revision);
                     return Ok(LockResult::Ours(lease, Revision(revision)));
                 }
                 Ok(reply) => reply,
-                Err(fault) => {
+                Err(error) => {
                     // If this fails, the lease expires later.
-                    let _ = self.release_lock(permit, lease, limit).await;
-                    return Err(fault);
+                    let _ = self.release_lock(permit, lease).await;
+                    return Err(error);
                 }
             };
             let found = reply.op_responses().into_iter().find_map(|r| match r {
@@ -59,59 +63,48 @@ impl Connection {
             });
             condition = match found {
                 // The key expired after the comparison.
-                None => Compare::create_revision(key, CompareOp::Equal, 0),
+                None => Compare::create_revision(KEY, CompareOp::Equal, 0),
                 Some(value) => {
                     let theirs = String::from_utf8_lossy(&value).into_owned();
                     if !may_replace(&theirs) {
-                        let _ = self.release_lock(permit, lease, limit).await;
+                        let _ = self.release_lock(permit, lease).await;
                         return Ok(LockResult::Theirs(theirs));
                     }
-                    Compare::value(key, CompareOp::Equal, value)
+                    Compare::value(KEY, CompareOp::Equal, value)
                 }
             };
         }
     }
 
-    pub async fn lock_holder(&self, key: &str, limit: Duration) -> Result<Option<String>, EtcdError> {
-        let reply = self.call(limit, self.kv().get(key, None)).await?;
+    pub async fn lock_holder(&self) -> Result<Option<String>, EtcdError> {
+        let reply = self.call(LOCK_TIMEOUT, self.kv().get(KEY, None)).await?;
         Ok(reply.kvs().first().map(|kv| String::from_utf8_lossy(kv.value()).into_owned()))
     }
 
     /// Whether the history of the cluster has this value of the lock key at `revision`. True if etcd has compacted that revision.
-    pub async fn had_lock(
-        &self,
-        key: &str,
-        holder: &str,
-        revision: Revision,
-        limit: Duration,
-    ) -> Result<bool, EtcdError> {
+    pub async fn had_lock(&self, holder: &str, revision: Revision) -> Result<bool, EtcdError> {
         let then = GetOptions::new().with_revision(revision.0);
-        match self.call(limit, self.kv().get(key, Some(then))).await {
+        match self.call(LOCK_TIMEOUT, self.kv().get(KEY, Some(then))).await {
             Ok(reply) => Ok(reply.kvs().first().is_some_and(|kv| kv.value() == holder.as_bytes())),
-            Err(fault) if fault.is_compacted() => Ok(true),
-            Err(fault) if fault.is_future_revision() => Ok(false),
-            Err(fault) => Err(fault),
+            Err(error) if error.is_compacted() => Ok(true),
+            Err(error) if error.is_future_revision() => Ok(false),
+            Err(error) => Err(error),
         }
     }
 
     /// Whether the lease has expired although etcd still has the key. (Under CORRUPT etcd removes no expired keys.)
-    pub async fn is_lock_expired(&self, key: &str, limit: Duration) -> Result<bool, EtcdError> {
+    pub async fn is_lock_expired(&self) -> Result<bool, EtcdError> {
         let (mut kv, mut leases) = (self.kv(), self.leases());
         let seconds_left = async move {
-            let reply = kv.get(key, None).await?;
+            let reply = kv.get(KEY, None).await?;
             let Some(lease) = reply.kvs().first().map(etcd_client::KeyValue::lease) else { return Ok(None) };
             leases.time_to_live(lease, None).await.map(|reply| Some(reply.ttl()))
         };
-        Ok(self.call(limit, seconds_left).await?.is_some_and(|seconds| seconds <= 0))
+        Ok(self.call(LOCK_TIMEOUT, seconds_left).await?.is_some_and(|seconds| seconds <= 0))
     }
 
     /// Returns whether the lease still existed.
-    pub async fn renew_lock(
-        &self,
-        permit: &Permit,
-        lease: LeaseId,
-        limit: Duration,
-    ) -> Result<bool, EtcdError> {
+    pub async fn renew_lock(&self, permit: &Permit, lease: LeaseId) -> Result<bool, EtcdError> {
         let mut leases = self.leases();
         let renewed = async move {
             // This call already waits for the first response.
@@ -121,17 +114,12 @@ impl Connection {
                 Err(e) => Err(e),
             }
         };
-        self.call_with_permit(permit, limit, renewed).await
+        self.call_with_permit(permit, LOCK_TIMEOUT, renewed).await
     }
 
     /// Revokes the lease, which deletes the key.
     /// If that fails, the key expires later.
-    pub async fn release_lock(
-        &self,
-        permit: &Permit,
-        lease: LeaseId,
-        limit: Duration,
-    ) -> Result<(), EtcdError> {
-        self.call_with_permit(permit, limit, self.leases().revoke(lease.0)).await.map(drop)
+    pub async fn release_lock(&self, permit: &Permit, lease: LeaseId) -> Result<(), EtcdError> {
+        self.call_with_permit(permit, LOCK_TIMEOUT, self.leases().revoke(lease.0)).await.map(drop)
     }
 }

@@ -90,22 +90,19 @@ fn parse_line(line: &[u8], sample: &mut MetricsSample) -> Option<()> {
         b"etcd_network_client_grpc_received_bytes_total" => return counter(&mut sample.client_received),
         b"etcd_network_client_grpc_sent_bytes_total" => return counter(&mut sample.client_sent),
         b"etcd_network_peer_sent_failures_total" => {
-            let to = peer_id(rest, b"To")?;
+            let to = member_id(rest, b"To")?;
             if sample.send_failures.len() < MAX_PEERS {
                 sample.send_failures.push((to, count(rest)?));
             }
         }
         b"etcd_network_active_peers" => {
-            let peer = peer_id(rest, b"Remote")?;
+            let peer = member_id(rest, b"Remote")?;
             if sample.active_peers.len() < MAX_PEERS {
                 sample.active_peers.push((peer, count(rest)? > 0));
             }
         }
         b"etcd_server_heartbeat_send_failures_total" => return counter(&mut sample.heartbeat_failures),
-        b"etcd_server_id" => {
-            let id = std::str::from_utf8(label(rest, b"server_id")?).ok()?;
-            sample.server_id = u64::from_str_radix(id, 16).ok().map(MemberId);
-        }
+        b"etcd_server_id" => sample.server_id = Some(member_id(rest, b"server_id")?),
         b"etcd_disk_defrag_inflight" => sample.defrag_inflight = count(rest).map(|n| n > 0),
         b"process_resident_memory_bytes" => sample.resident_memory = count(rest).map(Bytes),
         b"etcd_disk_backend_defrag_duration_seconds_count" => return counter(&mut sample.defragmentations),
@@ -129,7 +126,7 @@ fn histogram_part(name: &[u8], rest: &[u8], sample: &mut MetricsSample) -> Optio
     let histogram = match base {
         b"etcd_disk_wal_fsync_duration_seconds" => sample.wal_fsync.get_or_insert_default(),
         b"etcd_disk_backend_commit_duration_seconds" => sample.backend_commit.get_or_insert_default(),
-        b"etcd_network_peer_round_trip_time_seconds" => peer(&mut sample.peer_rtt, peer_id(rest, b"To")?)?,
+        b"etcd_network_peer_round_trip_time_seconds" => peer(&mut sample.peer_rtt, member_id(rest, b"To")?)?,
         _ => return None,
     };
     if name.ends_with(b"_bucket") {
@@ -144,10 +141,8 @@ fn bucket(histogram: &mut Histogram, rest: &[u8]) -> Option<()> {
     if histogram.buckets.len() >= MAX_BUCKETS {
         return Some(());
     }
-    let le = match label(rest, b"le")? {
-        b"+Inf" => f64::INFINITY,
-        le => std::str::from_utf8(le).ok()?.parse().ok()?,
-    };
+    // Rust parses `+Inf` too.
+    let le = std::str::from_utf8(label(rest, b"le")?).ok()?.parse().ok()?;
     histogram.buckets.push((le, count(rest)?));
     Some(())
 }
@@ -194,7 +189,7 @@ fn method<'a>(methods: &'a mut Vec<(GrpcMethod, MethodStats)>, rest: &[u8]) -> O
     methods.last_mut().map(|(_, calls)| calls)
 }
 
-fn peer_id(rest: &[u8], name: &[u8]) -> Option<MemberId> {
+fn member_id(rest: &[u8], name: &[u8]) -> Option<MemberId> {
     let id = std::str::from_utf8(label(rest, name)?).ok()?;
     u64::from_str_radix(id, 16).ok().map(MemberId)
 }

@@ -14,7 +14,7 @@ use super::stream::Dialer;
 use crate::model::{AlarmKind, Bytes, ClusterId, Endpoint, MemberId, Revision};
 
 /// The value of the test key. Other versions of etcdtop recognise it.
-const PROOF: &str = "etcdtop: proof that the cluster takes writes";
+const TEST_VALUE: &str = "etcdtop: proof that the cluster takes writes";
 
 const VERIFY_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -43,17 +43,6 @@ impl Dialer {
 }
 
 impl Connection {
-    /// Runs a call if the permit belongs to the cluster that responds here.
-    pub(super) async fn call_with_permit<T>(
-        &self,
-        permit: &Permit,
-        limit: Duration,
-        call: impl Future<Output = Result<T, etcd_client::Error>>,
-    ) -> Result<T, EtcdError> {
-        self.check_permit(permit)?;
-        self.call(limit, call).await
-    }
-
     /// `KV.Compact` with `physical`: returns when the old revisions are removed from this member's file.
     /// After [`EtcdError::Timeout`] and [`EtcdError::ConnectionLost`] etcd may have compacted all the same.
     pub async fn compact(
@@ -96,14 +85,14 @@ impl Connection {
     /// A key with another value stays unchanged, and the error is `AlreadyExists`.
     pub async fn test_write(&self, permit: &Permit, key: &str, limit: Duration) -> Result<(), EtcdError> {
         let absent = Compare::create_revision(key, CompareOp::Equal, 0);
-        let has_our_value = Compare::value(key, CompareOp::Equal, PROOF);
+        let has_our_value = Compare::value(key, CompareOp::Equal, TEST_VALUE);
         let put = Txn::new()
             .when([absent])
-            .and_then([TxnOp::put(key, PROOF, None)])
+            .and_then([TxnOp::put(key, TEST_VALUE, None)])
             .or_else([TxnOp::get(key, None)]);
         let reply = self.call_with_permit(permit, limit, self.kv().txn(put)).await?;
         let ours = |r: &TxnOpResponse| match r {
-            TxnOpResponse::Get(got) => got.kvs().iter().any(|kv| kv.value() == PROOF.as_bytes()),
+            TxnOpResponse::Get(got) => got.kvs().iter().any(|kv| kv.value() == TEST_VALUE.as_bytes()),
             _ => false,
         };
         if !reply.succeeded() {
@@ -112,12 +101,12 @@ impl Connection {
                 return Err(EtcdError::Rpc { code: tonic::Code::AlreadyExists, message });
             }
             // An earlier test left the key. That is not a proof, so the test runs again.
-            let put = Txn::new().when([has_our_value.clone()]).and_then([TxnOp::put(key, PROOF, None)]);
+            let put = Txn::new().when([has_our_value.clone()]).and_then([TxnOp::put(key, TEST_VALUE, None)]);
             self.call_with_permit(permit, limit, self.kv().txn(put)).await?;
         }
         let delete = Txn::new().when([has_our_value]).and_then([TxnOp::delete(key, None)]);
         let deleted = self.call_with_permit(permit, limit, self.kv().txn(delete)).await;
-        deleted.map(drop).map_err(|fault| match fault {
+        deleted.map(drop).map_err(|error| match error {
             EtcdError::Rpc { code, message } => {
                 EtcdError::Rpc { code, message: format!("{message}; the key {key} is left behind") }
             }

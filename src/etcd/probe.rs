@@ -9,7 +9,7 @@ use tokio_rustls::TlsConnector;
 use super::error::EtcdError;
 use super::http::HttpConnection;
 use super::metrics;
-use super::stream::{Dialer, Protocol};
+use super::stream::{Dialer, Protocol, open_socket};
 use super::tls::TlsConfigs;
 use crate::model::Endpoint;
 use crate::model::endpoint::{Address, Transport};
@@ -25,38 +25,29 @@ const PROBE_TIMEOUT: Duration = Duration::from_millis(800);
 
 impl Dialer {
     /// Checks whether only one side uses TLS, or whether the port does not belong to etcd v3. Returns the better
-    /// explanation, or `fault` itself.
-    pub async fn explain(&self, endpoint: &Endpoint, fault: EtcdError) -> EtcdError {
-        // If plain HTTP is forbidden, the probe does not use it either.
-        let is_forbidden = self.access().require_tls && !self.uses_tls(endpoint);
-        if is_forbidden
-            || !matches!(
-                fault,
-                EtcdError::Tls { .. } | EtcdError::ConnectionLost { .. } | EtcdError::NotEtcd { .. }
-            )
-        {
-            return fault;
-        }
-        let better = if !self.uses_tls(endpoint) {
-            self.tls_behind(endpoint).await
-        } else if matches!(fault, EtcdError::Tls { .. }) {
-            self.plain_behind(endpoint).await
-        } else if matches!(fault, EtcdError::NotEtcd { .. }) {
-            self.metrics_behind(endpoint).await
-        } else {
-            self.refused_after_handshake(endpoint).await
+    /// explanation, or `error` itself.
+    pub async fn explain(&self, endpoint: &Endpoint, error: EtcdError) -> EtcdError {
+        use EtcdError::{ConnectionLost, NotEtcd, Tls};
+        let better = match (self.uses_tls(endpoint), &error) {
+            // If plain HTTP is forbidden, the probe does not use it either.
+            (false, _) if self.access().require_tls => None,
+            (false, Tls { .. } | ConnectionLost { .. } | NotEtcd { .. }) => self.probe_tls(endpoint).await,
+            (true, Tls { .. }) => self.probe_plain_http(endpoint).await,
+            (true, NotEtcd { .. }) => self.probe_tls_metrics(endpoint).await,
+            (true, ConnectionLost { .. }) => self.probe_client_certificate(endpoint).await,
+            _ => None,
         };
-        better.unwrap_or(fault)
+        better.unwrap_or(error)
     }
 
     /// After a failed TLS handshake: does the port speak plain HTTP?
-    async fn plain_behind(&self, endpoint: &Endpoint) -> Option<EtcdError> {
+    async fn probe_plain_http(&self, endpoint: &Endpoint) -> Option<EtcdError> {
         let reply = self.plain_reply(endpoint, "/version").await?;
         if !reply.starts_with("HTTP/") {
             return Some(EtcdError::NotEtcd { reason: describe_server(&reply) });
         }
-        if let Some(fault) = self.metrics_port(endpoint, &reply).await {
-            return Some(fault);
+        if let Some(error) = self.metrics_port(endpoint, &reply).await {
+            return Some(error);
         }
         // A Go server with TLS answers plain HTTP with this line.
         if reply.contains("HTTP request to an HTTPS server") {
@@ -73,14 +64,14 @@ impl Dialer {
     /// After a broken TLS connection. With TLS 1.3 the client learns only after the handshake that its certificate is
     /// missing or rejected. A client that writes first may see a broken pipe instead of the reason, so this one only
     /// reads.
-    async fn refused_after_handshake(&self, endpoint: &Endpoint) -> Option<EtcdError> {
+    async fn probe_client_certificate(&self, endpoint: &Endpoint) -> Option<EtcdError> {
         let mut stream = timeout(PROBE_TIMEOUT, self.stream(endpoint, Protocol::Http2)).await.ok()?.ok()?;
         let _ = timeout(PROBE_TIMEOUT, stream.read(&mut [0; 64])).await;
-        stream.fault.take().filter(|f| matches!(f, EtcdError::Tls { .. }))
+        stream.last_error.take().filter(|f| matches!(f, EtcdError::Tls { .. }))
     }
 
     /// After a TLS server without gRPC: is it etcd's metrics port?
-    async fn metrics_behind(&self, endpoint: &Endpoint) -> Option<EtcdError> {
+    async fn probe_tls_metrics(&self, endpoint: &Endpoint) -> Option<EtcdError> {
         let reply = HttpConnection::default().get(self, endpoint, "/metrics", PROBE_TIMEOUT).await.ok()?;
         metrics::parse(&reply.body).ok().map(|_| EtcdError::NotEtcd { reason: METRICS_PORT.into() })
     }
@@ -95,7 +86,7 @@ impl Dialer {
     }
 
     /// After a failed plain gRPC connection: does the port speak TLS, or is it not etcd v3?
-    async fn tls_behind(&self, endpoint: &Endpoint) -> Option<EtcdError> {
+    async fn probe_tls(&self, endpoint: &Endpoint) -> Option<EtcdError> {
         let speaks_tls =
             EtcdError::Tls { reason: "the server uses TLS on this port: use https:// and --cacert".into() };
         if let Some(reply) = self.plain_reply(endpoint, "/version").await {
@@ -106,7 +97,7 @@ impl Dialer {
             return metrics_port.or_else(|| Some(EtcdError::NotEtcd { reason: describe_server(&reply) }));
         }
         let config = TlsConfigs::probe()?;
-        let io = self.raw_stream(endpoint).await.ok()?;
+        let io = open_socket(endpoint, PROBE_TIMEOUT).await.ok()?;
         let name = rustls::pki_types::ServerName::try_from("probe.invalid").ok()?;
         match timeout(PROBE_TIMEOUT, TlsConnector::from(config).connect(name, io)).await.ok()? {
             Ok(_) => Some(speaks_tls),
@@ -122,7 +113,7 @@ impl Dialer {
     /// The first kilobyte of the response to a plain `GET`. `None` if it is not text.
     async fn plain_reply(&self, endpoint: &Endpoint, path: &str) -> Option<String> {
         let Address::Tcp { host, .. } = endpoint.address() else { return None };
-        let mut io = self.raw_stream(endpoint).await.ok()?;
+        let mut io = open_socket(endpoint, PROBE_TIMEOUT).await.ok()?;
         let request = format!("GET {path} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n");
         let mut reply = Vec::with_capacity(1024);
         // Not every server closes the connection after its response, so the text received until the timeout counts.
@@ -134,13 +125,6 @@ impl Dialer {
         // A TLS alert starts with byte 21 and may look like text. So may frames of another HTTP/2 server.
         let is_text = |r: &String| !r.lines().next().unwrap_or_default().chars().any(char::is_control);
         String::from_utf8(reply).ok().filter(|r| !r.is_empty()).filter(is_text)
-    }
-
-    async fn raw_stream(&self, endpoint: &Endpoint) -> Result<super::stream::MemberStream, EtcdError> {
-        let plain = Endpoint::parse(&format!("http://{}", super::connection::authority(endpoint)))
-            .map_err(|e| EtcdError::Unreachable { reason: e.to_string() })?;
-        let stream = timeout(PROBE_TIMEOUT, self.unchecked_stream(&plain)).await;
-        stream.unwrap_or(Err(EtcdError::ConnectTimeout { after: PROBE_TIMEOUT }))
     }
 }
 
@@ -186,8 +170,8 @@ mod tests {
             ..ConnectionOptions::default()
         };
         let dialer = Dialer::new(access, &[]).unwrap();
-        let fault = dialer.connect(&endpoint).await.unwrap_err();
-        assert!(dialer.explain(&endpoint, fault).await.to_string().contains("--insecure-transport=false"));
+        let error = dialer.connect(&endpoint).await.unwrap_err();
+        assert!(dialer.explain(&endpoint, error).await.to_string().contains("--insecure-transport=false"));
         assert!(server.accept().is_err(), "a connection was opened");
     }
 

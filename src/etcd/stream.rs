@@ -61,7 +61,7 @@ impl Dialer {
 
     /// Opens a TCP connection and closes it at once, to see whether the port accepts.
     pub async fn accepts(&self, endpoint: &Endpoint, limit: Duration) -> Result<(), EtcdError> {
-        self.raw(endpoint, Instant::now() + limit, limit).await.map(drop)
+        open_socket(endpoint, limit).await.map(drop)
     }
 
     /// The certificate that the server presents now. etcd reads its certificate files for each connection.
@@ -76,23 +76,19 @@ impl Dialer {
         protocol: Protocol,
     ) -> Result<MemberStream, EtcdError> {
         let limit = self.access.dial_timeout;
-        let deadline = Instant::now() + limit;
         if !self.uses_tls(endpoint) {
             if self.access.require_tls {
                 return Err(EtcdError::Tls {
                     reason: "--insecure-transport=false does not allow plain http: use https://".into(),
                 });
             }
-            return self.unchecked_stream(endpoint).await;
+            return Ok(MemberStream::new(open_socket(endpoint, limit).await?, None, ""));
         }
         // The member list may contain `https` URLs although the user typed `http`. Then TLS is set up now.
-        let (config, authorities) = {
-            let tls = self.tls.current(&self.access).map_err(|e| EtcdError::Tls { reason: e.to_string() })?;
-            let config = match protocol {
-                Protocol::Http2 => tls.h2,
-                Protocol::Http1 => tls.http1,
-            };
-            (config, tls.authorities)
+        let configs = self.tls.current(&self.access).map_err(|e| EtcdError::Tls { reason: e.to_string() })?;
+        let config = match protocol {
+            Protocol::Http2 => configs.h2,
+            Protocol::Http1 => configs.http1,
         };
         let name = self.access.server_name.as_deref().unwrap_or_else(|| match endpoint.address() {
             Address::Tcp { host, .. } => host,
@@ -101,89 +97,63 @@ impl Dialer {
         let server_name = ServerName::try_from(name.to_owned()).map_err(|_| EtcdError::Tls {
             reason: format!("a certificate cannot contain the name {name:?}: use --server-name"),
         })?;
-        let io = self.raw(endpoint, deadline, limit).await?;
+        let deadline = Instant::now() + limit;
+        let io = open_socket(endpoint, limit).await?;
         match timeout_at(deadline, TlsConnector::from(config).connect(server_name, io)).await {
             Ok(Ok(stream)) => {
-                let certificate =
-                    stream.get_ref().1.peer_certificates().and_then(|c| tls::describe(c, &authorities));
-                let mut wrapped = MemberStream::new(Box::new(stream), certificate);
-                name.clone_into(&mut wrapped.expected_name);
-                Ok(wrapped)
+                let chain = stream.get_ref().1.peer_certificates();
+                let certificate = chain.and_then(|chain| tls::describe(chain, &configs.authorities));
+                Ok(MemberStream::new(Box::new(stream), certificate, name))
             }
             Ok(Err(error)) => Err(match error.kind() {
                 io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset => EtcdError::Tls {
                     reason: "the server closed the connection during the TLS handshake".into(),
                 },
-                _ => stream_fault(&error, name),
+                _ => stream_error(&error, name),
             }),
             // TCP was accepted, and the process does not respond.
             Err(_) => Err(EtcdError::Hung { after: limit }),
         }
     }
+}
 
-    /// A stream without TLS, whatever the settings say.
-    pub(super) async fn unchecked_stream(&self, endpoint: &Endpoint) -> Result<MemberStream, EtcdError> {
-        let limit = self.access.dial_timeout;
-        let io = self.raw(endpoint, Instant::now() + limit, limit).await?;
-        Ok(MemberStream::new(io, None))
-    }
-
-    async fn raw(
-        &self,
-        endpoint: &Endpoint,
-        deadline: Instant,
-        limit: Duration,
-    ) -> Result<BoxedStream, EtcdError> {
-        match endpoint.address() {
-            Address::Unix(path) => match timeout_at(deadline, UnixStream::connect(path)).await {
-                Ok(Ok(stream)) => Ok(Box::new(stream)),
-                Ok(Err(e)) => Err(EtcdError::Unreachable { reason: describe_io_error(&e) }),
-                Err(_) => Err(EtcdError::ConnectTimeout { after: limit }),
-            },
-            Address::Tcp { host, port } => {
-                let resolve = lookup_host((host.as_str(), *port));
-                let resolve_fault = |reason: String| EtcdError::Resolve { host: host.clone(), reason };
-                let addresses: Vec<SocketAddr> = match timeout_at(deadline, resolve).await {
-                    Ok(Ok(found)) => found.collect(),
-                    Ok(Err(e)) => return Err(resolve_fault(describe_io_error(&e))),
-                    Err(_) => return Err(resolve_fault("the resolver does not respond".into())),
-                };
-                connect_any(&addresses, deadline, limit)
-                    .await
-                    .unwrap_or_else(|| Err(resolve_fault("the name has no address".into())))
-            }
-        }
+/// A stream without TLS, whatever the settings say.
+pub(super) async fn open_socket(endpoint: &Endpoint, limit: Duration) -> Result<BoxedStream, EtcdError> {
+    match endpoint.address() {
+        Address::Tcp { host, port } => Ok(Box::new(connect_tcp(host, *port, limit).await?)),
+        Address::Unix(path) => match timeout(limit, UnixStream::connect(path)).await {
+            Ok(Ok(stream)) => Ok(Box::new(stream)),
+            Ok(Err(e)) => Err(EtcdError::Unreachable { reason: describe_io_error(&e) }),
+            Err(_) => Err(EtcdError::ConnectTimeout { after: limit }),
+        },
     }
 }
 
-/// Tries one address after the other. Each gets its share of the remaining time. `None` if there is no address.
-async fn connect_any(
-    addresses: &[SocketAddr],
-    deadline: Instant,
-    limit: Duration,
-) -> Option<Result<BoxedStream, EtcdError>> {
-    let mut last = None;
-    for (tried, address) in addresses.iter().enumerate() {
+/// Tries the addresses of a host one at a time. Each gets its share of the remaining time.
+async fn connect_tcp(host: &str, port: u16, limit: Duration) -> Result<TcpStream, EtcdError> {
+    let deadline = Instant::now() + limit;
+    let unresolved = |reason: &str| EtcdError::Resolve { host: host.into(), reason: reason.into() };
+    let addresses: Vec<SocketAddr> = match timeout(limit, lookup_host((host, port))).await {
+        Ok(Ok(found)) => found.collect(),
+        Ok(Err(e)) => return Err(unresolved(&describe_io_error(&e))),
+        Err(_) => return Err(unresolved("the resolver does not respond")),
+    };
+    let mut error = unresolved("the name has no address");
+    for (tried, &address) in addresses.iter().enumerate() {
         let left = u32::try_from(addresses.len() - tried).unwrap_or(u32::MAX);
         let share = deadline.saturating_duration_since(Instant::now()) / left;
-        match timeout(share, TcpStream::connect(address)).await {
+        error = match timeout(share, TcpStream::connect(address)).await {
             Ok(Ok(stream)) => {
                 // With Nagle's algorithm, small requests would take up to 40 ms longer.
                 let _ = stream.set_nodelay(true);
-                return Some(Ok(Box::new(stream)));
+                return Ok(stream);
             }
-            Ok(Err(e)) => last = Some(Err(connect_fault(&e, *address))),
-            Err(_) => last = Some(Err(EtcdError::ConnectTimeout { after: limit })),
-        }
+            Ok(Err(e)) if e.kind() == io::ErrorKind::ConnectionRefused => EtcdError::Refused { address },
+            Ok(Err(e)) => EtcdError::Unreachable { reason: describe_io_error(&e) },
+            Err(_) => EtcdError::ConnectTimeout { after: limit },
+        };
     }
-    last
-}
-
-fn connect_fault(error: &io::Error, address: SocketAddr) -> EtcdError {
-    match error.kind() {
-        io::ErrorKind::ConnectionRefused => EtcdError::Refused { address },
-        _ => EtcdError::Unreachable { reason: describe_io_error(error) },
-    }
+    Err(error)
 }
 
 /// The message of the system without Rust's `(os error 111)`.
@@ -193,14 +163,14 @@ fn describe_io_error(error: &io::Error) -> String {
 }
 
 /// The error of an open stream to the server `name`.
-fn stream_fault(error: &io::Error, name: &str) -> EtcdError {
+fn stream_error(error: &io::Error, name: &str) -> EtcdError {
     match error.get_ref().and_then(|e| e.downcast_ref()) {
         Some(tls) => EtcdError::Tls { reason: tls::explain(tls, name) },
         None => EtcdError::ConnectionLost { reason: describe_io_error(error) },
     }
 }
 
-trait ReadWrite: AsyncRead + AsyncWrite + Send + Unpin {}
+pub(super) trait ReadWrite: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> ReadWrite for T {}
 type BoxedStream = Box<dyn ReadWrite>;
 
@@ -214,8 +184,8 @@ impl LastError {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).take()
     }
 
-    pub(super) fn set(&self, fault: EtcdError) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(fault);
+    pub(super) fn set(&self, last_error: EtcdError) {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(last_error);
     }
 }
 
@@ -223,20 +193,21 @@ impl LastError {
 pub(super) struct MemberStream {
     io: BoxedStream,
     pub(super) certificate: Option<PeerCertificate>,
-    pub(super) fault: LastError,
+    pub(super) last_error: LastError,
     expected_name: String,
 }
 
 impl MemberStream {
-    fn new(io: BoxedStream, certificate: Option<PeerCertificate>) -> Self {
-        Self { io, certificate, fault: LastError::default(), expected_name: String::new() }
+    fn new(io: BoxedStream, certificate: Option<PeerCertificate>, name: &str) -> Self {
+        Self { io, certificate, last_error: LastError::default(), expected_name: name.to_owned() }
     }
 
-    fn note<T>(&self, result: &Poll<io::Result<T>>) {
-        if let Poll::Ready(Err(error)) = result {
+    fn keep_error<T>(&self, result: Poll<io::Result<T>>) -> Poll<io::Result<T>> {
+        if let Poll::Ready(Err(error)) = &result {
             // With TLS 1.3, the client learns only after the handshake that its certificate is missing.
-            self.fault.set(stream_fault(error, &self.expected_name));
+            self.last_error.set(stream_error(error, &self.expected_name));
         }
+        result
     }
 }
 
@@ -247,16 +218,14 @@ impl AsyncRead for MemberStream {
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let result = Pin::new(&mut self.io).poll_read(cx, buf);
-        self.note(&result);
-        result
+        self.keep_error(result)
     }
 }
 
 impl AsyncWrite for MemberStream {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
         let result = Pin::new(&mut self.io).poll_write(cx, buf);
-        self.note(&result);
-        result
+        self.keep_error(result)
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
@@ -273,8 +242,7 @@ impl AsyncWrite for MemberStream {
         bufs: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let result = Pin::new(&mut self.io).poll_write_vectored(cx, bufs);
-        self.note(&result);
-        result
+        self.keep_error(result)
     }
 
     fn is_write_vectored(&self) -> bool {

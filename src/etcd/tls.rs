@@ -38,36 +38,37 @@ pub(super) struct TlsConfigs {
 }
 
 impl TlsConfigs {
-    pub(super) fn load(access: &ConnectionOptions) -> Result<Self, ConfigError> {
+    pub(super) fn load(options: &ConnectionOptions) -> Result<Self, ConfigError> {
         let provider = Arc::new(ring::default_provider());
         let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))
             .with_safe_default_protocol_versions()
             .map_err(no_roots)?;
-        let builder = if access.insecure_skip_verify {
+        let builder = if options.insecure_skip_verify {
             builder.dangerous().with_custom_certificate_verifier(Arc::new(AcceptAnyCertificate(provider)))
         } else {
-            builder.with_root_certificates(roots(&access.tls)?)
+            builder.with_root_certificates(roots(&options.tls)?)
         };
-        let mut config = match identity(&access.tls)? {
+        // The settings have both or none.
+        let mut config = match options.tls.cert.as_ref().zip(options.tls.key.as_ref()) {
             None => builder.with_no_client_auth(),
-            Some((chain, key)) => builder.with_client_auth_cert(chain, key).map_err(|e| {
-                let [cert, key] = [&access.tls.cert, &access.tls.key].map(|f| f.clone().unwrap_or_default());
-                match e {
+            Some((cert, key)) => {
+                let chain = certificates("--cert", cert)?;
+                builder.with_client_auth_cert(chain, private_key(key)?).map_err(|e| match e {
                     RustlsError::InconsistentKeys(_) => ConfigError(format!(
                         "--cert {} and --key {} do not match: use the key that belongs to the certificate",
                         cert.display(),
                         key.display()
                     )),
-                    e => not_pem("--key", &key, "key of a supported type", e),
-                }
-            })?,
+                    e => not_pem("--key", key, "key of a supported type", e),
+                })?
+            }
         };
         // In a resumed session the server sends no certificate, so a renewed one would not be noticed.
         config.resumption = Resumption::disabled();
         config.alpn_protocols = vec![b"h2".to_vec()];
         let mut http1 = config.clone();
         http1.alpn_protocols = vec![b"http/1.1".to_vec()];
-        let authorities = match &access.tls.cacert {
+        let authorities = match &options.tls.cacert {
             Some(path) => Arc::new(certificates("--cacert", path)?),
             None => Arc::default(),
         };
@@ -83,7 +84,7 @@ impl TlsConfigs {
 
 type CertFileTimes = [Option<SystemTime>; 3];
 
-fn stamp(files: &TlsFiles) -> CertFileTimes {
+fn file_times(files: &TlsFiles) -> CertFileTimes {
     let written = |path: &Option<PathBuf>| std::fs::metadata(path.as_ref()?).ok()?.modified().ok();
     [&files.cacert, &files.cert, &files.key].map(written)
 }
@@ -94,13 +95,13 @@ pub(super) struct ReloadingTls(Arc<Mutex<Option<(CertFileTimes, TlsConfigs)>>>);
 
 impl ReloadingTls {
     /// The configurations of the current files. If a renewal is incomplete, the last good ones stay in use.
-    pub(super) fn current(&self, access: &ConnectionOptions) -> Result<TlsConfigs, ConfigError> {
-        let now = stamp(&access.tls);
+    pub(super) fn current(&self, options: &ConnectionOptions) -> Result<TlsConfigs, ConfigError> {
+        let now = file_times(&options.tls);
         let mut loaded = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some((_, configs)) = loaded.as_ref().filter(|(then, _)| *then == now) {
             return Ok(configs.clone());
         }
-        match (TlsConfigs::load(access), loaded.as_ref()) {
+        match (TlsConfigs::load(options), loaded.as_ref()) {
             (Ok(configs), _) => {
                 *loaded = Some((now, configs.clone()));
                 Ok(configs)
@@ -152,15 +153,8 @@ fn roots(files: &TlsFiles) -> Result<RootCertStore, ConfigError> {
     Ok(store)
 }
 
-type ClientIdentity = (Vec<CertificateDer<'static>>, PrivateKeyDer<'static>);
-
-fn identity(files: &TlsFiles) -> Result<Option<ClientIdentity>, ConfigError> {
-    // The settings have both or none.
-    let Some((cert, path)) = files.cert.as_ref().zip(files.key.as_ref()) else { return Ok(None) };
-    let chain = certificates("--cert", cert)?;
-    let pem = read("--key", path)?;
-    let key = PrivateKeyDer::from_pem_slice(&pem);
-    Ok(Some((chain, key.map_err(|e| not_pem("--key", path, "private key", e))?)))
+fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, ConfigError> {
+    PrivateKeyDer::from_pem_slice(&read("--key", path)?).map_err(|e| not_pem("--key", path, "private key", e))
 }
 
 /// Describes the server's certificate chain. `trusted` comes from `--cacert`.
@@ -172,7 +166,7 @@ pub(super) fn describe(
     let authorities: Vec<_> = shown.iter().skip(1).chain(trusted).filter_map(parse).collect();
     Some(PeerCertificate {
         subject: UntrustedText::new(own.subject().to_string()),
-        not_after: end(&own)?,
+        not_after: expiry(&own)?,
         authority: first_to_expire(&own, &authorities),
     })
 }
@@ -181,7 +175,7 @@ fn parse<'a>(der: &'a CertificateDer<'_>) -> Option<X509Certificate<'a>> {
     X509Certificate::from_der(der).ok().map(|(_, parsed)| parsed)
 }
 
-fn end(certificate: &X509Certificate<'_>) -> Option<jiff::Timestamp> {
+fn expiry(certificate: &X509Certificate<'_>) -> Option<jiff::Timestamp> {
     jiff::Timestamp::from_second(certificate.validity().not_after.timestamp()).ok()
 }
 
@@ -192,15 +186,15 @@ fn first_to_expire(own: &X509Certificate<'_>, known: &[X509Certificate<'_>]) -> 
     // A bundle may contain the old and the new certificate of one authority. It is trusted until the later one
     // expires.
     while let Some(issuer) =
-        known.iter().filter(|c| has_issued(c, chain[chain.len() - 1])).max_by_key(|c| end(c))
+        known.iter().filter(|c| has_issued(c, chain[chain.len() - 1])).max_by_key(|c| expiry(c))
         && !chain.iter().any(|c| c.subject() == issuer.subject())
     {
         chain.push(issuer);
     }
-    let first = chain.into_iter().skip(1).min_by_key(|c| end(c))?;
+    let first = chain.into_iter().skip(1).min_by_key(|c| expiry(c))?;
     Some(CertificateAuthority {
         subject: UntrustedText::new(first.subject().to_string()),
-        not_after: end(first)?,
+        not_after: expiry(first)?,
     })
 }
 
@@ -337,17 +331,17 @@ mod tests {
         };
         let issue = || rcgen::generate_simple_self_signed(["ca".to_owned()]).unwrap().cert.pem();
         let tls = TlsFiles { cacert: Some(file.clone()), ..TlsFiles::default() };
-        let access = ConnectionOptions { tls, ..ConnectionOptions::default() };
+        let options = ConnectionOptions { tls, ..ConnectionOptions::default() };
         let followed = ReloadingTls::default();
         write(&issue());
-        let first = followed.current(&access).unwrap();
-        assert!(Arc::ptr_eq(&first.h2, &followed.current(&access).unwrap().h2), "unchanged");
+        let first = followed.current(&options).unwrap();
+        assert!(Arc::ptr_eq(&first.h2, &followed.current(&options).unwrap().h2), "unchanged");
         write(&issue());
-        let renewed = followed.current(&access).unwrap();
+        let renewed = followed.current(&options).unwrap();
         assert!(!Arc::ptr_eq(&first.h2, &renewed.h2), "renewed");
         write("half a fi");
-        assert!(Arc::ptr_eq(&renewed.h2, &followed.current(&access).unwrap().h2), "the last good ones");
-        assert!(ReloadingTls::default().current(&access).is_err());
+        assert!(Arc::ptr_eq(&renewed.h2, &followed.current(&options).unwrap().h2), "the last good ones");
+        assert!(ReloadingTls::default().current(&options).is_err());
     }
 
     #[test]

@@ -199,7 +199,7 @@ impl LabCluster {
                 Ok(status) if status.leader.is_some() => return Ok(()),
                 Ok(_) => "it has no leader".to_owned(),
                 // Authentication is on, so the member works.
-                Err(EtcdError::Auth { .. }) => return Ok(()),
+                Err(EtcdError::Auth { .. } | EtcdError::PermissionDenied) => return Ok(()),
                 Err(error) => error.to_string(),
             };
             if !member.is_running() {

@@ -196,7 +196,7 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
     async fn prepare(&mut self, is_started: bool) -> Result<PreparedStep<C::Target>, WaitError> {
         let started_at = self.cluster.clock();
         let mut deadline = started_at + self.timeouts.condition_timeout * 2;
-        let (mut reorders, mut last_fault) = (0, None);
+        let (mut reorders, mut last_error) = (0, None);
         'prepare: loop {
             let step = self.step().clone();
             let condition = |plan: &Plan, view: &ClusterView| match conditions::check_before(
@@ -246,13 +246,13 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
                 self.cluster.check_lock(&step.action).await.map_err(WaitError::NotMet)?;
                 match self.cluster.connect(&step.action).await {
                     Ok(target) => connected = Some((target, view)),
-                    Err(fault) => {
-                        if !fault.is_transient() || self.cluster.clock() >= deadline {
-                            return Ok(PreparedStep { target: Err(fault), view, until: deadline });
+                    Err(error) => {
+                        if !error.is_transient() || self.cluster.clock() >= deadline {
+                            return Ok(PreparedStep { target: Err(error), view, until: deadline });
                         }
-                        if last_fault.as_ref() != Some(&fault) {
-                            self.report_waiting(fault.to_string());
-                            last_fault = Some(fault);
+                        if last_error.as_ref() != Some(&error) {
+                            self.report_waiting(error.to_string());
+                            last_error = Some(error);
                         }
                         break;
                     }
@@ -319,13 +319,13 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
             let PreparedStep { target, view, until } = prepared;
             let target = match target {
                 Ok(target) => target,
-                Err(fault) => return Ok((view, CallResult::without_call(Err(fault)))),
+                Err(error) => return Ok((view, CallResult::without_call(Err(error)))),
             };
             // Writing the journal may have taken too long, or this process was suspended.
             if self.cluster.clock() <= until {
                 let called = self.call(target).await;
                 let can_retry = self.step().action.runs_on_any_voter()
-                    && matches!(&called.outcome, Err(fault) if fault.can_retry_elsewhere());
+                    && matches!(&called.outcome, Err(error) if error.can_retry_elsewhere());
                 if !can_retry || self.cluster.clock() >= deadline {
                     return Ok((view, called));
                 }
@@ -347,15 +347,15 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
                 output = returned;
                 StepOutcome::Done
             }
-            Err(fault) if fault.is_compacted() => {
+            Err(error) if error.is_compacted() => {
                 StepOutcome::NotNeeded("another client has already compacted this revision".into())
             }
-            Err(fault) if fault.is_outcome_unknown() => {
+            Err(error) if error.is_outcome_unknown() => {
                 took_ms = None;
-                let pending = PendingCall::new(&self.step().action, called.via, fault, sent_at);
+                let pending = PendingCall::new(&self.step().action, called.via, error, sent_at);
                 self.resolve_outcome(before, pending).await
             }
-            Err(fault) => StepOutcome::Failed(fault.to_string()),
+            Err(error) => StepOutcome::Failed(error.to_string()),
         };
         let unavailable = self.cluster.clock().saturating_sub(sent_at);
         let answered = JournalEntry::StepAnswered { step: self.current + 1, end: end.clone(), took_ms };

@@ -243,16 +243,13 @@ impl ClusterApi for SimCluster {
         self.pass_time(Duration::from_millis(20));
         if let Some(SimFault::NoConnection) = self.next_call {
             self.next_call = None;
-            return Err(EtcdError::NotSent {
-                fault: Box::new(EtcdError::Hung { after: Duration::from_secs(2) }),
-            });
+            return Err(EtcdError::Hung { after: Duration::from_secs(2) }.not_sent());
         }
         match action {
             StepAction::Defragment { member }
                 if !self.view.members[self.index(*member)].state.is_responding() =>
             {
-                let fault = Box::new(EtcdError::Hung { after: Duration::from_secs(2) });
-                Err(EtcdError::NotSent { fault })
+                Err(EtcdError::Hung { after: Duration::from_secs(2) }.not_sent())
             }
             _ => Ok(()),
         }

@@ -14,7 +14,7 @@ use super::plan::StepAction;
 use super::save_snapshot::{self, SaveHandle};
 use super::snapshots::SnapshotLister;
 use crate::etcd::{Connection, Dialer, EtcdError, Permit};
-use crate::model::{Alarm, ClusterId, ClusterView, Endpoint, MemberId, MemberState, MemberView, RecordMark};
+use crate::model::{Alarm, ClusterId, ClusterView, MemberId, MemberState, MemberView, RecordMark};
 use crate::poll::PollHandle;
 use crate::poll::hash_check::run_hash_check;
 
@@ -51,40 +51,26 @@ impl LiveCluster {
     }
 
     /// Connects to one member and verifies that the endpoint leads to it. Every error means that the call was not sent.
-    async fn connect_to(&self, member: MemberId) -> Result<Connection, EtcdError> {
-        let view = self.poll.view();
-        let endpoint = view.member(member).and_then(|m| m.endpoint.clone());
-        let endpoint = endpoint.ok_or_else(|| {
-            not_sent(EtcdError::Unreachable {
-                reason: "this host cannot reach it through any endpoint".into(),
-            })
-        })?;
-        match Box::pin(self.dialer.connect_to(&endpoint, self.cluster, member)).await {
-            // Behind a load balancer each connection can lead to another member. The poller's may lead to the right one.
-            Err(wrong_member @ EtcdError::WrongMember { .. }) => {
-                self.poller_connection(&endpoint, member).await.ok_or_else(|| not_sent(wrong_member))
-            }
-            connected => connected.map_err(not_sent),
-        }
-    }
-
-    /// The connection of the poller, if it leads to this member.
-    async fn poller_connection(&self, endpoint: &Endpoint, member: MemberId) -> Option<Connection> {
-        Box::pin(self.poll.connection(endpoint)?.verify_member(self.cluster, member, POLL_TIMEOUT)).await.ok()
-    }
-
-    /// Connects for a call that only reads. Without a quorum no new connection can authenticate, but that of the poller has its token
-    /// already, and a snapshot is needed most then.
-    async fn connect_for_read(&self, member: MemberId) -> Result<Connection, EtcdError> {
-        let fault = match self.connect_to(member).await {
-            Ok(connection) => return Ok(connection),
-            Err(fault) => fault,
+    async fn connect_to(&self, member: MemberId, action: &StepAction) -> Result<Connection, EtcdError> {
+        let Some(endpoint) = self.poll.view().member(member).and_then(|m| m.endpoint.clone()) else {
+            let reason = "this host cannot reach it through any endpoint".into();
+            return Err(EtcdError::Unreachable { reason }.not_sent());
         };
-        let endpoint = self.poll.view().member(member).and_then(|m| m.endpoint.clone());
-        match endpoint.filter(|_| self.dialer.access().user.is_some()) {
-            Some(endpoint) => self.poller_connection(&endpoint, member).await.ok_or(fault),
-            None => Err(fault),
+        let error = match Box::pin(self.dialer.connect_to(&endpoint, self.cluster, member)).await {
+            Ok(connection) => return Ok(connection),
+            Err(error) => error,
+        };
+        // Behind a load balancer each connection can lead to another member. The poller's may lead to the right one.
+        let is_wrong_member = matches!(error, EtcdError::WrongMember { .. });
+        // Without a quorum no new connection can authenticate. The poller's has its token already, and a snapshot is needed most then.
+        let is_read_with_login = !action.changes_cluster() && self.dialer.access().user.is_some();
+        if (is_wrong_member || is_read_with_login)
+            && let Some(open) = self.poll.connection(&endpoint)
+            && let Ok(connection) = Box::pin(open.verify_member(self.cluster, member, POLL_TIMEOUT)).await
+        {
+            return Ok(connection);
         }
+        Err(error.not_sent())
     }
 
     /// The member that an action is sent to.
@@ -96,8 +82,8 @@ impl LiveCluster {
             StepAction::HashCheck => {
                 let view = self.poll.view();
                 let mut voters = view.members.iter().filter(|m| m.is_voter() && m.state.is_responding());
-                let fault = || EtcdError::Unreachable { reason: "no voter responds".into() };
-                voters.find_map(|m| m.id).ok_or_else(fault)
+                let error = || EtcdError::Unreachable { reason: "no voter responds".into() };
+                voters.find_map(|m| m.id).ok_or_else(error)
             }
             // Any voter forwards the call to the leader.
             _ => reachable_voters(&self.poll.view()).first().and_then(|m| m.id).ok_or(EtcdError::NoLeader),
@@ -149,7 +135,7 @@ impl LiveCluster {
             }
             StepAction::HashCheck => {
                 let checked = run_hash_check(&self.poll.view(), &self.poll, &self.dialer).await;
-                let hashes = checked.map_err(|reason| not_sent(EtcdError::Unreachable { reason }))?;
+                let hashes = checked.map_err(|reason| EtcdError::Unreachable { reason }.not_sent())?;
                 output.note = Some(hashes.describe());
                 output.hashes = Some(hashes);
             }
@@ -161,10 +147,6 @@ impl LiveCluster {
         }
         Ok(output)
     }
-}
-
-fn not_sent(fault: EtcdError) -> EtcdError {
-    EtcdError::NotSent { fault: Box::new(fault) }
 }
 
 /// The view with only what members reported to requests after `since`. Members that did not respond count as hung: neither a condition
@@ -197,12 +179,8 @@ fn is_poll_complete(view: &ClusterView, since: Timestamp, scope: PollScope) -> b
     // A member that never returned `/metrics` is not waited for.
     let is_scraped =
         |m: &MemberView| scope == PollScope::Status || m.metrics.is_none() || is_new(m.scrape_requested_at);
-    view.at >= since
-        && view
-            .members
-            .iter()
-            .filter(|m| m.state.is_responding())
-            .all(|m| is_new(m.status_requested_at) && is_scraped(m))
+    let mut responding = view.members.iter().filter(|m| m.state.is_responding());
+    view.at >= since && responding.all(|m| is_new(m.status_requested_at) && is_scraped(m))
 }
 
 #[derive(Debug)]
@@ -241,12 +219,7 @@ impl ClusterApi for LiveCluster {
             return Ok(CallTarget::NotNeeded(why));
         }
         let member = self.target_member(action)?;
-        let connection = match action {
-            StepAction::Snapshot { .. } | StepAction::HashCheck => {
-                Box::pin(self.connect_for_read(member)).await?
-            }
-            _ => self.connect_to(member).await?,
-        };
+        let connection = Box::pin(self.connect_to(member, action)).await?;
         if let Some(lock) = self.lock.as_ref().filter(|_| action.changes_cluster()) {
             lock.check_connection(&connection).await?;
         }
@@ -366,8 +339,8 @@ mod tests {
         };
         let dialer = Dialer::new(access, &[endpoint]).unwrap();
         let live = LiveCluster::new(dialer, cluster, PollHandle::still(view));
-        let Err(fault) = live.connect_to(member).await else { panic!("it does not respond") };
-        assert!(matches!(fault, EtcdError::NotSent { .. }) && !fault.is_outcome_unknown(), "{fault:?}");
-        assert!(fault.to_string().contains("nothing was sent"), "{fault}");
+        let Err(error) = live.connect_to(member).await else { panic!("it does not respond") };
+        assert!(matches!(error, EtcdError::NotSent(_)) && !error.is_outcome_unknown(), "{error:?}");
+        assert!(error.to_string().contains("nothing was sent"), "{error}");
     }
 }

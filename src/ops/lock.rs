@@ -11,19 +11,15 @@ use tokio::time::{sleep, timeout};
 
 use super::guard::ConfirmedPlan;
 use super::plan::PlanId;
+pub use crate::etcd::lease::KEY;
+use crate::etcd::lease::LOCK_TIMEOUT;
 use crate::etcd::{Connection, Dialer, EtcdError, LeaseId, LockResult, Permit};
 use crate::model::text::printable;
 use crate::model::{ClusterId, ClusterView, MemberView, Revision};
 use crate::poll::PollHandle;
 
-/// All versions of etcdtop must use the same key. `--test-key-prefix` does not change it.
-pub const KEY: &str = "etcdtop/lock";
-
 /// The lock of a killed process expires after this time. An election must be shorter, because it delays the renewal.
 pub const TTL: Duration = Duration::from_secs(120);
-
-/// The operation runs without a lock that cannot be written within this time.
-const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The time to live while the leader is being defragmented, because etcd renews no lease until that is done (etcd#13313).
 /// It is as long as the engine waits, see `EngineTimeouts::call_timeout` and `EngineTimeouts::outcome_timeout`.
@@ -134,8 +130,7 @@ impl ClusterLock {
 
     /// Makes sure, right before a step, that no other process holds the lock.
     ///
-    /// # Errors
-    /// Never [`LockError::NotWritten`].
+    /// A lock that cannot be written is no error.
     pub async fn check(&self, is_leader_defrag: bool) -> Result<(), LockError> {
         let holder = &self.holder;
         let ttl = if is_leader_defrag { LEADER_DEFRAG_TTL } else { holder.ttl };
@@ -163,10 +158,10 @@ impl ClusterLock {
         if lease.is_none() {
             return Ok(());
         }
-        match connection.lock_holder(KEY, CALL_TIMEOUT).await {
+        match connection.lock_holder().await {
             Ok(value) if value.as_ref() != Some(&self.holder.value) => {
                 let reason = "the cluster lock is missing: this is another cluster with the same id, or the lock was removed";
-                Err(EtcdError::NotSent { fault: Box::new(EtcdError::Unreachable { reason: reason.into() }) })
+                Err(EtcdError::Unreachable { reason: reason.into() }.not_sent())
             }
             _ => Ok(()),
         }
@@ -178,11 +173,9 @@ impl ClusterLock {
         let lease = self.holder.lease.lock().await.take();
         self.renewal.abort_all();
         let Some(lease) = lease else { return };
-        let call = async {
-            self.holder.connect().await?.release_lock(&self.holder.permit, lease.id, CALL_TIMEOUT).await
-        };
-        if let Err(fault) = with_timeout(call).await {
-            tracing::warn!("the cluster lock cannot be removed and will expire: {fault}");
+        let call = async { self.holder.connect().await?.release_lock(&self.holder.permit, lease.id).await };
+        if let Err(error) = with_timeout(call).await {
+            tracing::warn!("the cluster lock cannot be removed and will expire: {error}");
         }
     }
 }
@@ -190,21 +183,21 @@ impl ClusterLock {
 impl LockState {
     /// Connects to the leader if it is reachable, or else to another healthy voter.
     async fn connect(&self) -> Result<Connection, EtcdError> {
-        let mut fault = EtcdError::NoLeader;
+        let mut error = EtcdError::NoLeader;
         for m in reachable_voters(&self.poll.view()) {
             let Some((endpoint, id)) = m.endpoint.as_ref().zip(m.id) else { continue };
             // The connection of the poller is already open. On a slow network a new one takes longer than the call.
             if let Some(open) = self.poll.connection(endpoint)
-                && let Ok(connection) = Box::pin(open.verify_member(self.cluster, id, CALL_TIMEOUT)).await
+                && let Ok(connection) = Box::pin(open.verify_member(self.cluster, id, LOCK_TIMEOUT)).await
             {
                 return Ok(connection);
             }
             match Box::pin(self.dialer.connect_to(endpoint, self.cluster, id)).await {
                 Ok(connection) => return Ok(connection),
-                Err(error) => fault = error,
+                Err(e) => error = e,
             }
         }
-        Err(fault)
+        Err(error)
     }
 
     fn may_replace(&self, value: &str) -> bool {
@@ -217,23 +210,23 @@ impl LockState {
         let call = Box::pin(async {
             let connection = self.connect().await?;
             if let Some(revision) = self.revision.get()
-                && !connection.had_lock(KEY, &self.value, *revision, CALL_TIMEOUT).await?
+                && !connection.had_lock(&self.value, *revision).await?
             {
                 return Ok((connection, None));
             }
             let replaces = |value: &str| self.may_replace(value);
-            match connection.acquire_lock(&self.permit, KEY, &self.value, ttl, CALL_TIMEOUT, replaces).await {
+            match connection.acquire_lock(&self.permit, &self.value, ttl, replaces).await {
                 Ok(locked) => Ok((connection, Some(locked))),
                 // A read-only cluster still returns the holder of the lock.
-                Err(fault) => match connection.lock_holder(KEY, CALL_TIMEOUT).await {
+                Err(error) => match connection.lock_holder().await {
                     // Under CORRUPT etcd does not remove expired leases, so the key of an ended process stays.
                     Ok(Some(value))
                         if !self.may_replace(&value)
-                            && !connection.is_lock_expired(KEY, CALL_TIMEOUT).await.unwrap_or(false) =>
+                            && !connection.is_lock_expired().await.unwrap_or(false) =>
                     {
                         Ok((connection, Some(LockResult::Theirs(value))))
                     }
-                    _ => Err(fault),
+                    _ => Err(error),
                 },
             }
         });
@@ -243,7 +236,7 @@ impl LockState {
                 self.revision.get_or_init(|| revision);
                 if let Some(old) = lease.replace(LockLease { id, ttl, renewed_at }) {
                     // The key does not belong to the old lease any more.
-                    let _ = Box::pin(connection.release_lock(&self.permit, old.id, CALL_TIMEOUT)).await;
+                    let _ = Box::pin(connection.release_lock(&self.permit, old.id)).await;
                 }
                 Ok(())
             }
@@ -261,8 +254,8 @@ impl LockState {
             let requested_at = boottime();
             let call = async {
                 let connection = self.connect().await?;
-                Ok(connection.renew_lock(&self.permit, held.id, CALL_TIMEOUT).await?
-                    && connection.lock_holder(KEY, CALL_TIMEOUT).await?.as_ref() == Some(&self.value))
+                Ok(connection.renew_lock(&self.permit, held.id).await?
+                    && connection.lock_holder().await?.as_ref() == Some(&self.value))
             };
             match with_timeout(call).await {
                 Ok(true) => held.renewed_at = requested_at,
@@ -278,5 +271,5 @@ impl LockState {
 }
 
 async fn with_timeout<T>(call: impl Future<Output = Result<T, EtcdError>>) -> Result<T, EtcdError> {
-    timeout(CALL_TIMEOUT, Box::pin(call)).await.unwrap_or(Err(EtcdError::Timeout { after: CALL_TIMEOUT }))
+    timeout(LOCK_TIMEOUT, Box::pin(call)).await.unwrap_or(Err(EtcdError::Timeout { after: LOCK_TIMEOUT }))
 }

@@ -23,7 +23,7 @@ const MAX_TCP_RETRY: Duration = Duration::from_secs(125);
 pub(super) struct PendingCall {
     /// The member that it was sent to, if it is known.
     pub(super) via: Option<MemberId>,
-    pub(super) fault: EtcdError,
+    pub(super) error: EtcdError,
     /// All times here are by [`super::engine_api::ClusterApi::clock`].
     sent_at: Duration,
     /// Members that may still carry it out. For a move of the leader that is also the new leader: the old one may already have
@@ -39,7 +39,7 @@ impl PendingCall {
     pub(super) fn new(
         action: &StepAction,
         via: Option<MemberId>,
-        fault: EtcdError,
+        error: EtcdError,
         sent_at: Duration,
     ) -> Self {
         let mut members: Vec<_> = via.into_iter().collect();
@@ -47,7 +47,7 @@ impl PendingCall {
             members.push(*to);
         }
         let needs_leader = action.runs_on_any_voter();
-        Self { via, fault, sent_at, members, needs_leader, responding_since: None }
+        Self { via, error, sent_at, members, needs_leader, responding_since: None }
     }
 
     pub(super) fn observe(&mut self, view: &ClusterView, at: Duration) {
@@ -113,7 +113,7 @@ impl PendingCall {
                 has_expired.then(|| self.failed(&why))
             }
             StepAction::Snapshot { .. } | StepAction::HashCheck => {
-                Some(StepOutcome::Failed(self.fault.to_string()))
+                Some(StepOutcome::Failed(self.error.to_string()))
             }
             // The engine sends it again.
             StepAction::TestWrite { .. } => None,
@@ -121,7 +121,7 @@ impl PendingCall {
     }
 
     fn failed(&self, why: &str) -> StepOutcome {
-        StepOutcome::Failed(format!("{}; {why}", self.fault))
+        StepOutcome::Failed(format!("{}; {why}", self.error))
     }
 
     fn resolve_defragmentation(

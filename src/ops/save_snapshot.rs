@@ -126,10 +126,10 @@ pub async fn save(
     let WrittenSnapshot { sha256, file_sha256, size, file: locked } =
         match copy(connection, writer, progress).await {
             Ok(written) => written,
-            Err(fault) => {
+            Err(error) => {
                 // Removing gigabytes takes time.
                 let _ = timeout(REMOVAL_TIMEOUT, tokio::task::spawn_blocking(move || drop(part))).await;
-                return Err(fault);
+                return Err(error);
             }
         };
     progress.send_replace(Progress::Verifying);

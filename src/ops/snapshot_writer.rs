@@ -111,7 +111,7 @@ impl SnapshotWriter {
 
     async fn failure(&mut self) -> EtcdError {
         match (&mut self.writer).await {
-            Ok(Err(fault)) => fault,
+            Ok(Err(error)) => error,
             _ => internal_error("the writing thread ended"),
         }
     }

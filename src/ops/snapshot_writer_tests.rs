@@ -52,14 +52,14 @@ async fn stream_without_right_checksum_fails() {
     for size in [4096, BLOCK, BLOCK + 4096] {
         let stream = streamed(size);
         for length in [0, 1, 31, 32, 512, size - 512, size - 512 + 32, size - 1, size, size + 1, size + 31] {
-            let fault = write_stream(folder.path(), &stream[..length], 32 << 10).await.err().unwrap();
-            assert!(matches!(&fault, EtcdError::ConnectionLost { .. }), "{length} of {size}: {fault}");
+            let error = write_stream(folder.path(), &stream[..length], 32 << 10).await.err().unwrap();
+            assert!(matches!(&error, EtcdError::ConnectionLost { .. }), "{length} of {size}: {error}");
         }
         for byte in [0, size / 2, size - 1, size, size + 31] {
             let mut other = stream.clone();
             other[byte] ^= 0x10;
-            let fault = write_stream(folder.path(), &other, 32 << 10).await.err().unwrap();
-            assert!(fault.to_string().contains("checksum"), "byte {byte} of {size}: {fault}");
+            let error = write_stream(folder.path(), &other, 32 << 10).await.err().unwrap();
+            assert!(error.to_string().contains("checksum"), "byte {byte} of {size}: {error}");
         }
     }
 }
@@ -68,8 +68,8 @@ async fn stream_without_right_checksum_fails() {
 async fn write_error(file: File, limits: DiskLimits) -> String {
     let mut writer = SnapshotWriter::start(file, "x.db.part".into(), limits);
     for _ in 0..=BLOCKS {
-        if let Err(fault) = writer.write_chunk(&vec![0; BLOCK]).await {
-            return fault.to_string();
+        if let Err(error) = writer.write_chunk(&vec![0; BLOCK]).await {
+            return error.to_string();
         }
     }
     panic!("{} bytes were accepted", writer.received);
@@ -79,8 +79,8 @@ async fn write_error(file: File, limits: DiskLimits) -> String {
 async fn stream_ends_before_the_disk_is_full() {
     let folder = tempfile::tempdir().unwrap();
     let file = File::create(folder.path().join("x")).unwrap();
-    let fault = write_error(file, DiskLimits { spare: Bytes(u64::MAX), ..limits() }).await;
-    assert!(fault.starts_with("x.db.part was cancelled") && fault.contains("must stay free"), "{fault}");
+    let error = write_error(file, DiskLimits { spare: Bytes(u64::MAX), ..limits() }).await;
+    assert!(error.starts_with("x.db.part was cancelled") && error.contains("must stay free"), "{error}");
 }
 
 /// The pipe accepts some kilobytes and then blocks, like a disk that hangs.
@@ -88,8 +88,8 @@ async fn stream_ends_before_the_disk_is_full() {
 async fn stream_ends_when_the_disk_hangs() {
     let (reader, writer) = std::io::pipe().unwrap();
     let writer = File::from(std::os::fd::OwnedFd::from(writer));
-    let fault = write_error(writer, DiskLimits { stall: Duration::from_millis(50), ..limits() }).await;
-    assert!(fault.contains("has not written anything"), "{fault}");
+    let error = write_error(writer, DiskLimits { stall: Duration::from_millis(50), ..limits() }).await;
+    assert!(error.contains("has not written anything"), "{error}");
     drop(reader);
 }
 

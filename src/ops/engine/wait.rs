@@ -138,17 +138,17 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
     ) -> StepOutcome {
         let (action, timeout) = (self.step().action.clone(), self.timeouts.outcome_timeout);
         let deadline = self.cluster.clock() + timeout;
-        if let EtcdError::Abandoned { .. } = pending.fault {
-            return StepOutcome::Unknown(pending.fault.to_string());
+        if let EtcdError::Abandoned { .. } = pending.error {
+            return StepOutcome::Unknown(pending.error.to_string());
         }
         let polled = pending.via.map_or_else(|| "the members".to_owned(), |id| before.name_of(id));
-        self.report_waiting(format!("{}; polling {polled} for the outcome", pending.fault));
+        self.report_waiting(format!("{}; polling {polled} for the outcome", pending.error));
         loop {
             let view = match self.poll_view(PollScope::StatusAndMetrics).await {
                 Ok(view) => view,
                 Err(reason) => {
-                    let fault = EtcdError::Abandoned { reason: reason.to_string() };
-                    return StepOutcome::Unknown(fault.to_string());
+                    let error = EtcdError::Abandoned { reason: reason.to_string() };
+                    return StepOutcome::Unknown(error.to_string());
                 }
             };
             let at = self.cluster.clock();
@@ -164,12 +164,12 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
                 let called = self.call(target).await;
                 match called.outcome {
                     Ok(_) => return StepOutcome::Done,
-                    Err(fault) if fault.is_compacted() => return StepOutcome::Done,
-                    Err(fault) if fault.is_outcome_unknown() => {
-                        pending = PendingCall::new(&action, called.via, fault, at);
+                    Err(error) if error.is_compacted() => return StepOutcome::Done,
+                    Err(error) if error.is_outcome_unknown() => {
+                        pending = PendingCall::new(&action, called.via, error, at);
                     }
-                    Err(EtcdError::NotSent { .. } | EtcdError::NoLeader) => {}
-                    Err(fault) => return StepOutcome::Failed(fault.to_string()),
+                    Err(EtcdError::NotSent(_) | EtcdError::NoLeader) => {}
+                    Err(error) => return StepOutcome::Failed(error.to_string()),
                 }
             }
             let at = self.cluster.clock();
@@ -187,7 +187,7 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
                 StepAction::TestWrite { key } => format!("; the key {key} may still exist: delete it"),
                 _ => String::new(),
             };
-            return StepOutcome::Unknown(format!("{}; {cause}{left_behind}", pending.fault));
+            return StepOutcome::Unknown(format!("{}; {cause}{left_behind}", pending.error));
         }
     }
 }
