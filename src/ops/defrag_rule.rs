@@ -8,7 +8,6 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::units::bytes;
 use crate::model::{Bytes, MemberView, Quota};
 
 /// Journals store its text.
@@ -209,11 +208,7 @@ impl DefragRule {
         if self.is_true(&variables) {
             return RuleResult::True;
         }
-        RuleResult::False(format!(
-            "the rule {self} is false for a db size of {} with {} in use",
-            bytes(size.0),
-            bytes(in_use.0)
-        ))
+        RuleResult::False(format!("the rule {self} is false for a db size of {size} with {in_use} in use"))
     }
 }
 
@@ -221,9 +216,9 @@ impl DefragRule {
 #[must_use]
 pub enum RuleResult {
     True,
-    /// With the sizes.
+    /// The text has the sizes.
     False(String),
-    /// Which value is unknown.
+    /// The text names the unknown value.
     Unknown(String),
 }
 

@@ -100,7 +100,7 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
         stop: watch::Receiver<Option<StopRequest>>,
         progress: watch::Sender<Progress>,
     ) -> Self {
-        let (plan, permit) = confirmed.into_parts();
+        let (permit, plan) = (confirmed.permit(), confirmed.into_plan());
         let (steps, started_at) = (plan.steps.clone(), cluster.clock());
         Self {
             plan,

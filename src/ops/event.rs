@@ -42,8 +42,7 @@ impl fmt::Display for Progress {
                 }
                 let Some(rate) = per_second.filter(|rate| rate.0 > 0) else { return Ok(()) };
                 write!(f, ", {rate}/s")?;
-                let Some(left) = of.map(|of| of.saturating_sub(*done).0 / rate.0) else { return Ok(()) };
-                match left {
+                match of.map_or(0, |of| of.saturating_sub(*done).0 / rate.0) {
                     0 => Ok(()),
                     left => write!(f, ", ~{} left", age(Duration::from_secs(left))),
                 }

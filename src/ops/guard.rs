@@ -3,7 +3,7 @@
 
 use thiserror::Error;
 
-use super::plan::{CheckResult, Plan};
+use super::plan::Plan;
 use crate::etcd::Permit;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,24 +26,21 @@ pub enum ConfirmError {
     NotConfirmed(String),
 }
 
-/// A plan that the user has confirmed, with the permit to carry it out.
+/// A plan that the user has confirmed.
 #[derive(Debug)]
-pub struct ConfirmedPlan {
-    plan: Plan,
-    permit: Permit,
-}
+pub struct ConfirmedPlan(Plan);
 
 impl ConfirmedPlan {
     pub const fn plan(&self) -> &Plan {
-        &self.plan
+        &self.0
     }
 
-    pub(super) const fn lock_permit(&self) -> Permit {
-        Permit::granted(self.plan.cluster)
+    pub(super) const fn permit(&self) -> Permit {
+        Permit::granted(self.0.cluster)
     }
 
-    pub(super) fn into_parts(self) -> (Plan, Permit) {
-        (self.plan, self.permit)
+    pub(super) fn into_plan(self) -> Plan {
+        self.0
     }
 }
 
@@ -54,8 +51,8 @@ pub fn refusal(plan: &Plan, mode: &AccessMode) -> Option<ConfirmError> {
     {
         return Some(ConfirmError::ReadOnly(setting.clone()));
     }
-    if let Some(check) = plan.checks.iter().find(|c| c.result == CheckResult::Block) {
-        return Some(ConfirmError::Blocked(check.line.clone()));
+    if let Some(line) = plan.blocking_checks().next() {
+        return Some(ConfirmError::Blocked(line.to_owned()));
     }
     plan.steps.is_empty().then(|| ConfirmError::NothingToDo(plan.skipped.join("; ")))
 }
@@ -68,6 +65,5 @@ pub fn confirm(plan: Plan, mode: &AccessMode, typed: &str) -> Result<ConfirmedPl
     if let Some(name) = plan.required_name().filter(|name| *name != typed.trim()) {
         return Err(ConfirmError::NotConfirmed(name.to_owned()));
     }
-    let permit = Permit::granted(plan.cluster);
-    Ok(ConfirmedPlan { plan, permit })
+    Ok(ConfirmedPlan(plan))
 }

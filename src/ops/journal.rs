@@ -2,8 +2,8 @@
 //! before it starts, so that the next start knows what was interrupted.
 
 use std::fs::{self, File, OpenOptions};
-use std::io::{self, Read, Seek, SeekFrom, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::io::{self, Write};
+use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,9 +15,8 @@ use serde_json::Value;
 use thiserror::Error;
 
 use super::plan::{Plan, PlanId, Step, StepAction};
-use crate::model::ClusterId;
-use crate::model::RecordMark;
 use crate::model::text::{printable, printable_json};
+use crate::model::{ClusterId, RecordMark};
 
 pub use super::outcome::{OperationOutcome, StepOutcome, StepStats, step_line};
 
@@ -145,7 +144,7 @@ impl Journal {
     }
 
     /// A journal that stores nothing, for a plan that needs none if [`Self::open`] fails.
-    pub fn nowhere() -> Self {
+    pub fn without_file() -> Self {
         Self { path: PathBuf::new(), file: None, _lock: None }
     }
 }
@@ -213,12 +212,9 @@ pub fn host_id() -> String {
 
 /// Ends a line that a crash or a full disk has cut, so that the next one can be read.
 fn end_last_line(mut file: &File) -> io::Result<()> {
-    if file.metadata()?.len() == 0 {
-        return Ok(());
-    }
+    let Some(end) = file.metadata()?.len().checked_sub(1) else { return Ok(()) };
     let mut last = [0];
-    file.seek(SeekFrom::End(-1))?;
-    file.read_exact(&mut last)?;
+    file.read_exact_at(&mut last, end)?;
     if last == *b"\n" { Ok(()) } else { file.write_all(b"\n") }
 }
 

@@ -17,10 +17,9 @@ use crate::config::{Settings, env};
 use crate::etcd::Dialer;
 use crate::poll::PollHandle;
 
-/// How often it is tried to lock what another process holds.
+/// The time between two attempts to get a lock that another process holds.
 const LOCK_INTERVAL: Duration = Duration::from_millis(200);
 
-/// An operation that runs.
 pub struct RunningOperation {
     pub events: mpsc::UnboundedReceiver<OperationEvent>,
     pub progress: watch::Receiver<Progress>,
@@ -38,7 +37,7 @@ pub struct PreparedOperation {
 }
 
 impl PreparedOperation {
-    /// Gives up an operation that was not launched. Otherwise its lock would block others until it expires.
+    /// Cancels an operation that was not launched. Otherwise its lock would block others until it expires.
     pub async fn cancel(mut self) {
         self.live_cluster.release_lock().await;
     }
@@ -90,11 +89,11 @@ pub async fn prepare(
         let journal = match open(&folder) {
             Err(JournalError::Io { path, reason }) if !needs_journal => {
                 let warning = format!("the journal {} cannot be written: {reason}", path.display());
-                return Ok((Journal::nowhere(), Vec::new(), Some(warning)));
+                return Ok((Journal::without_file(), Vec::new(), Some(warning)));
             }
             opened => opened?,
         };
-        // No other process of this host writes it now: whatever it tells of has ended. Other hosts may share the folder.
+        // No other process of this host writes it now: all its operations have ended. Other hosts may share the folder.
         let here = journal::host_id();
         let of_host =
             operation_history::read(&folder, cluster).operations.into_iter().filter(|past| past.host == here);
@@ -103,7 +102,7 @@ pub async fn prepare(
     let opened = opened.await.map_err(|e| format!("internal error while the journal was opened: {e}"))?;
     let (journal, ended, mut warning) = opened.map_err(|e: JournalError| e.to_string())?;
     let mut lock = None;
-    if confirmed.plan().is_exclusive() {
+    if is_exclusive {
         let owner = format!(
             "{} on {}, process {}, {} since {}",
             journal::current_user(&env),
@@ -122,7 +121,7 @@ pub async fn prepare(
 }
 
 /// Hands a plan to its engine.
-pub fn launch(prepared: PreparedOperation, limits: EngineTimeouts) -> RunningOperation {
+pub fn launch(prepared: PreparedOperation, timeouts: EngineTimeouts) -> RunningOperation {
     let PreparedOperation { confirmed, live_cluster, journal, .. } = prepared;
     let (event_sender, events) = mpsc::unbounded_channel();
     let (stop, stopped) = watch::channel(None);
@@ -131,7 +130,7 @@ pub fn launch(prepared: PreparedOperation, limits: EngineTimeouts) -> RunningOpe
         // If the receiver is gone, the journal still has it.
         let _ = event_sender.send(event);
     };
-    let engine = Engine::new(confirmed, live_cluster, journal, report, limits, stopped, progress_tx);
+    let engine = Engine::new(confirmed, live_cluster, journal, report, timeouts, stopped, progress_tx);
     let by = journal::current_user(&env);
     let task = tokio::spawn(async move { Box::pin(engine.run(&by)).await });
     RunningOperation { events, progress, stop, task }

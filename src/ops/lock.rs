@@ -106,7 +106,7 @@ impl ClusterLock {
             dialer,
             poll,
             cluster: plan.cluster,
-            permit: confirmed.lock_permit(),
+            permit: confirmed.permit(),
             value: format!("{owner}, plan {}", plan.id),
             ended,
             ttl,

@@ -1,4 +1,4 @@
-//! The operations that the journal of a cluster tells of: what was interrupted, what is left to do, and how fast members
+//! The operations in the journal of a cluster: what was interrupted, what is left to do, and how fast members
 //! defragment.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -37,7 +37,6 @@ pub struct PastOperation {
     #[serde(skip)]
     pub record: Option<RecordMark>,
     /// The cluster on screen does not have that record, so it may be another cluster with the same id.
-    #[serde(default)]
     pub is_record_missing: bool,
     /// The user who confirmed it.
     pub by: String,
@@ -46,8 +45,7 @@ pub struct PastOperation {
     /// None if a later version wrote it in another way.
     #[serde(deserialize_with = "if_readable")]
     pub request: Option<PlanRequest>,
-    #[serde(deserialize_with = "if_readable")]
-    #[serde(rename = "terms")]
+    #[serde(deserialize_with = "if_readable", rename = "terms")]
     pub options: RunOptions,
     /// The interrupted operation that this one resumed.
     pub continues: Option<PlanId>,
@@ -84,18 +82,13 @@ impl PastOperation {
         self.end.is_none()
     }
 
-    /// Whether an operation of the same journal changed the same cluster. Clusters with one id share a journal. If their records
-    /// differ, the operation stays open: to resume it once more does less harm than to forget it.
-    fn may_be_done_by(&self, later: &Self) -> bool {
-        later.continues.as_ref() == Some(&self.plan)
-            || self.record.is_none()
-            || later.record.is_none()
-            || self.record == later.record
-    }
-
-    /// The operations of `later` on the same cluster.
+    /// The operations of `later` on the same cluster. Clusters with one id share a journal. If their records differ, this operation
+    /// stays open: to resume it once more does less harm than to forget it.
     fn same_cluster<'a>(&self, later: &'a [Self]) -> impl Iterator<Item = &'a Self> {
-        later.iter().filter(|later| self.may_be_done_by(later))
+        later.iter().filter(|later| {
+            later.continues.as_ref() == Some(&self.plan)
+                || self.record.zip(later.record).is_none_or(|(own, other)| own == other)
+        })
     }
 
     /// Members that later operations defragmented, or did not need to defragment.
@@ -275,10 +268,7 @@ impl OperationHistory {
         operations.find(|(at, past)| can_resume(*at, past)).map(|(_, past)| past)
     }
 
-    /// What is left to do of an interrupted operation.
-    ///
-    /// # Errors
-    /// Why nothing is left to do.
+    /// What is left to do of an interrupted operation. The error says why nothing is left.
     pub fn remaining_request(&self, past: &PastOperation, view: &ClusterView) -> Result<PlanRequest, String> {
         let at = self.operations.iter().position(|p| p.plan == past.plan);
         let later = at.map_or(&[][..], |at| &self.operations[at + 1..]);

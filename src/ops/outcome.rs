@@ -28,44 +28,37 @@ pub enum StepOutcome {
 }
 
 /// The texts say why.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, strum::Display)]
 #[serde(rename_all = "snake_case")]
 pub enum OperationOutcome {
+    #[strum(to_string = "done")]
     Done,
     #[serde(rename = "cancelled")]
+    #[strum(to_string = "stopped: {0}")]
     StoppedByUser(StopPoint),
     /// A condition before or after a step was not met.
     #[serde(rename = "stopped")]
+    #[strum(to_string = "stopped: {0}")]
     CheckFailed(String),
+    #[strum(to_string = "failed: {0}")]
     Failed(String),
+    #[strum(to_string = "outcome unknown: {0}")]
     Unknown(String),
 }
 
-impl fmt::Display for OperationOutcome {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Done => f.write_str("done"),
-            Self::StoppedByUser(point) => write!(f, "stopped: {point}"),
-            Self::CheckFailed(why) => write!(f, "stopped: {why}"),
-            Self::Failed(why) => write!(f, "failed: {why}"),
-            Self::Unknown(why) => write!(f, "outcome unknown: {why}"),
-        }
-    }
-}
-
 /// `defragment m1: done, 1.28 GiB to 281 MiB, 2.1 s`.
-pub fn step_line(step: &Step, end: &StepOutcome, figures: &StepStats) -> String {
-    let duration = figures.took_ms.map(|ms| latency(Duration::from_millis(ms)));
+pub fn step_line(step: &Step, end: &StepOutcome, stats: &StepStats) -> String {
+    let duration = stats.took_ms.map(|ms| latency(Duration::from_millis(ms)));
     match end {
         StepOutcome::Done => {
-            let sizes = match (figures.before, figures.after) {
+            let sizes = match (stats.before, stats.after) {
                 (Some(before), Some(after)) if matches!(step.action, StepAction::Defragment { .. }) => {
                     format!("{before} to {after}, ")
                 }
                 _ => String::new(),
             };
             let duration = duration.unwrap_or_else(|| "confirmed by polling".into());
-            let note = figures.note.as_ref().map_or_else(String::new, |note| format!(": {note}"));
+            let note = stats.note.as_ref().map_or_else(String::new, |note| format!(": {note}"));
             format!("{}: done, {sizes}{duration}{note}", step.title)
         }
         StepOutcome::Failed(why) => {

@@ -1,4 +1,4 @@
-//! What became of a call whose response was lost, judged from the views before and after it. No I/O.
+//! The outcome of a call whose response was lost, judged from the views before and after it. No I/O.
 //!
 //! etcd may have carried the call out, may still do so, or may even start later: a suspended process reads it from its socket
 //! when it continues, and TCP sends it again after a partition. So "done" can be said at once, and "failed" only when it cannot

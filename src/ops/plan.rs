@@ -46,8 +46,7 @@ pub enum PlanRequest {
 pub struct DefragOptions {
     /// Empty: every voter.
     pub members: Vec<MemberId>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    #[serde(rename = "without")]
+    #[serde(skip_serializing_if = "Vec::is_empty", rename = "without")]
     pub excluded: Vec<MemberId>,
     /// Move the leader before its member is defragmented.
     pub move_leader: bool,
@@ -85,8 +84,9 @@ pub enum VerifyLevel {
 }
 
 /// What a step does.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, strum::IntoStaticStr)]
 #[serde(tag = "do", rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
 pub enum StepAction {
     /// `KV.Compact` with `physical`, so that the member responds when it has finished.
     Compact {
@@ -126,6 +126,7 @@ pub enum StepAction {
     HashCheck,
     /// A put and a delete of a key of etcdtop.
     #[serde(rename = "prove_write")]
+    #[strum(serialize = "prove_write")]
     TestWrite {
         /// `etcdtop/proof`, or with another prefix by `--test-key-prefix`.
         key: String,
@@ -167,10 +168,7 @@ impl StepAction {
 
     /// Whether clients may have to wait for it. It only starts within the window of the plan.
     pub const fn blocks_clients(&self) -> bool {
-        matches!(
-            self,
-            Self::Defragment { .. } | Self::Compact { .. } | Self::MoveLeader { .. } | Self::HashCheck
-        )
+        self.is_rolling() || matches!(self, Self::Compact { .. } | Self::HashCheck)
     }
 
     /// Whether it goes through Raft, so that any voter can forward it.
@@ -279,8 +277,7 @@ pub struct Plan {
     #[serde(rename = "name_to_type")]
     pub confirm_name: String,
     pub after_failure: OnStepFailure,
-    #[serde(default)]
-    #[serde(rename = "terms")]
+    #[serde(default, rename = "terms")]
     pub options: RunOptions,
 }
 

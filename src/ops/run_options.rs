@@ -100,9 +100,8 @@ fn two_digits(text: &str) -> Option<i8> {
 
 impl fmt::Display for TimeWindow {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (from, to) = (self.from, self.to);
         let zone = if self.utc { "Z" } else { "" };
-        write!(f, "{:02}:{:02}-{:02}:{:02}{zone}", from.hour(), from.minute(), to.hour(), to.minute())
+        write!(f, "{}-{}{zone}", self.from.strftime("%H:%M"), self.to.strftime("%H:%M"))
     }
 }
 

@@ -25,7 +25,7 @@ use crate::etcd::{Connection, EtcdError};
 use crate::model::revisions::format_revision;
 use crate::model::text::printable_json;
 use crate::model::units::thousands;
-use crate::model::{Bytes, ClusterView, MemberId, Revision, UntrustedText};
+use crate::model::{Bytes, ClusterView, MemberId, MemberView, Revision, UntrustedText};
 use crate::snapshot::{
     MIN_PARTIAL_FILE_AGE, MetadataMember, Snapshot, SnapshotError, SnapshotMetadata, TRAILER_SIZE,
     VerifyDepth, check_folder, remove_partial_file, verify_fast, verify_file,
@@ -90,10 +90,7 @@ pub struct SaveOptions<'a> {
     pub verify: VerifyLevel,
 }
 
-/// Saves a snapshot of `member`, which `connection` leads to. The output has the path and a summary.
-///
-/// # Errors
-/// After an error no file is left.
+/// Saves a snapshot of `member`, which `connection` leads to. The output has the path and a summary. After an error no file is left.
 pub async fn save(
     connection: &Connection,
     view: &ClusterView,
@@ -104,7 +101,7 @@ pub async fn save(
 ) -> Result<CallOutput, EtcdError> {
     let SaveOptions { file, numbered, verify } = options;
     let m = view.member(member);
-    let size = m.and_then(|m| m.status.as_ref()?.db_size);
+    let size = m.and_then(MemberView::db_size);
     progress.send_replace(Progress::Bytes { done: Bytes(0), of: size, per_second: None });
     // On a thread of its own: while the disk hangs, the members are still polled.
     let requested = file.to_owned();
@@ -121,7 +118,6 @@ pub async fn save(
         open(&file, size).map(|(part, opened)| (file, part, opened))
     })
     .await?;
-    let file = file.as_path();
     let writer = SnapshotWriter::start(opened, part.path.clone(), DiskLimits::default());
     let WrittenSnapshot { sha256, file_sha256, size, file: locked } =
         match copy(connection, writer, progress).await {
@@ -155,11 +151,10 @@ pub async fn save(
         status: None,
         verified: String::new(),
     };
-    let path = file.to_owned();
     let is_cancelled = Arc::clone(&handle.is_cancelled);
     let mut completed = Arc::clone(&handle.output).lock_owned().await;
     run_blocking(move || {
-        let output = finalize(part, &path, numbered, metadata, verify, &is_cancelled)?;
+        let output = finalize(part, &file, numbered, metadata, verify, &is_cancelled)?;
         // The lock must last until the file has its final name.
         drop(locked);
         *completed = Some(output.clone());
@@ -360,16 +355,13 @@ pub fn remove_stale_parts(history: &OperationHistory) -> Vec<String> {
         Some(StepAction::Snapshot { file, .. }) if file.is_absolute() => Some(file),
         _ => None,
     });
-    let mut removed = Vec::new();
-    for file in files {
+    let remove = |file: &PathBuf| {
         let part = part_of(file);
         let is_removed = remove_partial_file(&part, Duration::ZERO).unwrap_or(false);
         remove_stale_metadata(file);
-        if is_removed {
-            removed.push(part.display().to_string());
-        }
-    }
-    removed
+        is_removed.then(|| part.display().to_string())
+    };
+    files.filter_map(remove).collect()
 }
 
 /// Removes metadata files whose snapshot never got its final name.

@@ -41,9 +41,6 @@ impl SnapshotLister {
     }
 
     /// The newest known snapshot of the polled cluster: from `folder`, or the last one that this host saved in another folder.
-    ///
-    /// # Errors
-    /// When the folder cannot be read.
     pub async fn newest(
         &self,
         folder: PathBuf,

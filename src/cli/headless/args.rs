@@ -51,15 +51,15 @@ pub struct ChangeArgs {
     window: Option<TimeWindow>,
     #[command(flatten)]
     pub(in crate::cli) run: RunArgs,
-    /// For `snapshot save`: which old snapshots of the cluster to keep. The others are removed first.
+    /// Only `snapshot save` has it: which old snapshots of the cluster to keep. The others are removed first.
     #[arg(skip)]
-    pub(super) retention: RetentionPolicy,
+    pub(super) retention: Option<RetentionPolicy>,
 }
 
 impl ChangeArgs {
     /// For `snapshot save`, which does not change the cluster, so that it needs no confirmation.
     pub(in crate::cli) fn for_snapshot(run: RunArgs, retention: RetentionPolicy) -> Self {
-        Self { run, retention, ..Self::default() }
+        Self { run, retention: Some(retention), ..Self::default() }
     }
 
     /// The run options that every command has.

@@ -1,6 +1,6 @@
 //! Prints a plan and asks for its confirmation.
 
-use std::io::{BufRead, IsTerminal};
+use std::io::IsTerminal;
 use std::time::Duration;
 
 use tokio::task::spawn_blocking;
@@ -51,11 +51,8 @@ pub(super) async fn ask(plan: &Plan, args: &ChangeArgs, is_plan_shown: &mut bool
         None => "Start? [y/N] ".into(),
     };
     output::write_stderr(&printable_lines(&format!("{}{question}", format_plan(plan))));
-    let answer = spawn_blocking(|| {
-        let mut line = String::new();
-        std::io::stdin().lock().read_line(&mut line).map(|_| line)
-    });
-    let answer = answer.await.ok().and_then(Result::ok).unwrap_or_default();
+    let answer =
+        spawn_blocking(|| std::io::stdin().lines().next()?.ok()).await.ok().flatten().unwrap_or_default();
     let answer = answer.trim();
     match plan.required_name() {
         Some(name) if answer == name => Ok(name.to_owned()),
@@ -90,8 +87,8 @@ fn format_plan(plan: &Plan) -> String {
             result = "";
         }
     }
-    if let Some(danger) = &plan.confirm_reason {
-        out.push_str(&format!("warning  {danger}\n"));
+    if let Some(reason) = &plan.confirm_reason {
+        out.push_str(&format!("warning  {reason}\n"));
     }
     if let Some(estimate) = plan.estimate().filter(|e| e.as_secs() > 0) {
         out.push_str(&format!("about {}\n", age(estimate)));
@@ -104,14 +101,15 @@ fn format_steps(steps: &[StepJson<'_>], is_plan: bool) -> String {
         return String::new();
     }
     // A compaction frees an unknown part of each file.
-    let compaction = steps.iter().position(|s| s.action == "compact").filter(|_| is_plan);
+    let compaction = steps.iter().position(|s| matches!(s.action, StepAction::Compact { .. }));
     let row = |s: &StepJson<'_>| {
-        let is_unknown = s.action == "defragment" && compaction.is_some_and(|step| step + 1 < s.step);
+        let is_after_compaction = compaction.is_some_and(|step| step + 1 < s.step);
+        let is_unknown = is_plan && is_after_compaction && s.action.defragmented_member().is_some();
         let after = if is_unknown { "known after the compaction".to_owned() } else { or_dash(s.after) };
         let took = s.took_ms.map(|ms| latency(Duration::from_millis(ms)));
         let took = if is_plan { took.map(|estimate| format!("~{estimate}")) } else { took };
         let mut row = vec![s.step.to_string(), s.title.to_owned()];
-        row.extend((!is_plan).then(|| s.state.replace('_', " ")));
+        row.extend((!is_plan).then(|| s.state.as_ref().replace('_', " ")));
         row.extend([or_dash(s.before), after, or_dash(took)]);
         row
     };
@@ -133,11 +131,8 @@ pub(super) fn format_result(run: &CommandRun, report: &RunReport<'_>) -> String 
     }
     let mut out = format_steps(&report.steps, false);
     if report.reclaimed_bytes > 0 {
-        out.push_str(&format!(
-            "reclaimed {} in {}\n",
-            bytes(report.reclaimed_bytes),
-            latency(Duration::from_secs_f64(report.seconds))
-        ));
+        let duration = latency(Duration::from_secs_f64(report.seconds));
+        out.push_str(&format!("reclaimed {} in {duration}\n", bytes(report.reclaimed_bytes)));
     }
     out
 }

@@ -151,7 +151,7 @@ impl MetricsText {
         let states = ["done", "failed", "unknown", "skipped", "needless", "not_begun"];
         let mut counts: BTreeMap<&str, usize> = states.into_iter().map(|state| (state, 0)).collect();
         for step in &report.steps {
-            *counts.entry(step.state).or_default() += 1;
+            *counts.entry(step.state.as_ref()).or_default() += 1;
         }
         self.add_help("etcdtop_run_steps", "Steps of the last run, by result.");
         for (state, count) in counts {

@@ -17,7 +17,7 @@ use tokio::time::{Instant, timeout};
 
 use self::args::ChangeArgs;
 use self::old_snapshots::OldSnapshots;
-use self::prepare::{ConfirmedRun, PreparedRun};
+use self::prepare::ConfirmedRun;
 use self::progress::ProgressPrinter;
 use self::report::{EventJson, RunEvent, RunReport, RunResult};
 use super::connect::{output_format, warn};
@@ -30,12 +30,13 @@ use crate::model::text::printable;
 use crate::model::units::short_duration;
 use crate::model::{ClusterId, ClusterView};
 use crate::ops::EngineTimeouts;
-use crate::ops::journal::OperationOutcome;
-use crate::ops::launch::{RunningOperation, launch};
+use crate::ops::launch::{PreparedOperation, launch};
 use crate::ops::operation::Operation;
+use crate::ops::outcome::OperationOutcome;
 use crate::ops::plan::{Plan, PlanRequest};
 use crate::ops::planner::PlanError;
 use crate::ops::run_options::RunOptions;
+use crate::poll::ClusterPoller;
 
 /// How long the end of the program waits until the cluster lock is removed.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -105,21 +106,16 @@ impl CommandRun {
     }
 
     /// Sets the result of a plan that was not started.
-    fn set_not_started(&mut self, why: NotStarted) -> Result<()> {
+    fn set_not_started(&mut self, why: NotStarted, is_snapshot: bool) -> Result<()> {
         let (exit, result, reason) = match why {
             NotStarted::Error(error) => return Err(error),
-            NotStarted::DryRun => {
-                self.set_result(Exit::Done, RunResult::Planned, "--dry-run: nothing was done");
-                return Ok(());
-            }
+            NotStarted::DryRun => (Exit::Done, RunResult::Planned, "--dry-run: nothing was done".to_owned()),
             NotStarted::NothingToDo(why) => {
                 stderr_line!("etcdtop: nothing to do: {why}");
-                self.set_result(Exit::Done, RunResult::NothingToDo, why);
-                return Ok(());
+                (Exit::Done, RunResult::NothingToDo, why)
             }
             NotStarted::Refused(why) => {
                 // Old snapshots may have been removed already.
-                let is_snapshot = self.command == "snapshot save";
                 let result = if is_snapshot { "no snapshot was saved" } else { "nothing was changed" };
                 let line = format!("{result}: {why}");
                 self.set_result(Exit::Refused, RunResult::Refused, why);
@@ -159,7 +155,7 @@ impl CommandRun {
             (None, Some(plan)) => report::planned_steps(plan),
             (None, None) => Vec::new(),
         };
-        let plan = self.plan.as_ref().or(self.operation.as_ref().map(|o| &o.plan));
+        let plan = self.plan.as_ref();
         RunReport {
             command: self.command,
             result: self.result,
@@ -173,7 +169,7 @@ impl CommandRun {
             started_at: self.started_at,
             finished_at: Timestamp::now(),
             seconds: (self.start.elapsed().as_secs_f64() * 1e3).round() / 1e3,
-            reclaimed_bytes: self.operation.as_ref().map_or(0, report::reclaimed_bytes),
+            reclaimed_bytes: report::reclaimed_bytes(&steps),
             steps,
             skipped: plan.map_or(&[], |p| p.skipped.as_slice()),
             removes: self.old_snapshots.files(),
@@ -248,33 +244,23 @@ pub(super) async fn run_plan(
         is_pruned: true,
     };
     let deadline = deadline_after(command.args.run.timeout);
-    let confirming = Box::pin(prepare::confirm_plan(settings, command, request, &mut run));
-    let prepared = match unless_interrupted(wait_for_end(&mut signals), deadline, confirming).await {
-        Ok(Ok(confirmed)) => match remove_old_snapshots(&mut run, &mut signals, deadline).await {
-            Ok(()) => Box::pin(take_locks(&mut signals, deadline, confirmed)).await,
-            Err(interruption) => Err(NotStarted::InterruptedRemoval(interruption)),
-        },
-        Ok(Err(why)) => Err(why),
-        Err(interruption) => Err(NotStarted::Interrupted(interruption)),
+    let preparing = async {
+        let confirming = Box::pin(prepare::confirm_plan(settings, command, request, &mut run));
+        let confirmed = unless_interrupted(wait_for_end(&mut signals), deadline, confirming).await;
+        let confirmed = confirmed.map_err(NotStarted::Interrupted)??;
+        let old_snapshots = run.old_snapshots.clone();
+        let removing = spawn_blocking(move || old_snapshots.remove());
+        let removed = unless_interrupted(wait_for_end(&mut signals), deadline, removing).await;
+        run.is_pruned = removed.map_err(NotStarted::InterruptedRemoval)?.unwrap_or(false);
+        Box::pin(take_locks(&mut signals, deadline, confirmed)).await
     };
-    match prepared {
-        Ok(prepared) => Box::pin(run_operation(settings, &mut run, prepared, deadline, signals)).await,
-        Err(why) => run.set_not_started(why)?,
+    match preparing.await {
+        Ok((prepared, _poll)) => {
+            Box::pin(run_operation(settings, &mut run, prepared, deadline, signals)).await
+        }
+        Err(why) => run.set_not_started(why, command.args.retention.is_some())?,
     }
     Ok(run)
-}
-
-/// Removes the old snapshots of a confirmed plan. `run` gets whether all could be removed.
-async fn remove_old_snapshots(
-    run: &mut CommandRun,
-    signals: &mut Signals,
-    deadline: Deadline,
-) -> Result<(), Interruption> {
-    let old = run.old_snapshots.clone();
-    let removing = spawn_blocking(move || old.remove());
-    let removed = unless_interrupted(wait_for_end(signals), deadline, removing).await?;
-    run.is_pruned = removed.unwrap_or(false);
-    Ok(())
 }
 
 /// Takes the locks of a confirmed plan. If a signal or the timeout stops this, the cluster lock may exist already. It is
@@ -283,7 +269,7 @@ async fn take_locks(
     signals: &mut Signals,
     deadline: Deadline,
     run: ConfirmedRun,
-) -> Result<PreparedRun, NotStarted> {
+) -> Result<(PreparedOperation, ClusterPoller), NotStarted> {
     let is_exclusive = run.confirmed.plan().is_exclusive();
     let mut locking = Box::pin(prepare::take_locks(run));
     let stopped = match unless_interrupted(wait_for_end(signals), deadline, &mut locking).await {
@@ -291,8 +277,8 @@ async fn take_locks(
         Err(stopped) => stopped,
     };
     let release = async {
-        if let Ok(run) = locking.await {
-            run.prepared.cancel().await;
+        if let Ok((prepared, _poll)) = locking.await {
+            prepared.cancel().await;
         }
     };
     if is_exclusive {
@@ -305,32 +291,28 @@ async fn take_locks(
 async fn run_operation(
     settings: &Settings,
     run: &mut CommandRun,
-    ready: PreparedRun,
+    prepared: PreparedOperation,
     deadline: Deadline,
     mut signals: Signals,
 ) {
-    let operation = Operation::new(ready.prepared.confirmed.plan().clone(), Timestamp::now());
+    let operation = Operation::new(prepared.confirmed.plan().clone(), Timestamp::now());
     let total_timeout = deadline.map(|(at, _)| at.saturating_duration_since(Instant::now()));
-    let RunningOperation { events, progress, stop, mut task } =
-        launch(ready.prepared, EngineTimeouts { total_timeout, ..EngineTimeouts::default() });
-    let (format, ascii) = (output_format(settings), settings.ascii.value);
-    let mut printer = ProgressPrinter::new(operation, format, ascii, settings.on_hangup.value);
-    let has_ended = printer.print_events(&mut signals, events, progress, &stop, deadline).await;
-    let outcome = if has_ended {
-        timeout(Duration::from_secs(10), &mut task)
+    let mut running = launch(prepared, EngineTimeouts { total_timeout, ..EngineTimeouts::default() });
+    let mut printer = ProgressPrinter::new(operation, settings);
+    let outcome = if printer.print_events(&mut signals, &mut running, deadline).await {
+        timeout(Duration::from_secs(10), running.task)
             .await
             .map_or_else(|e| Err(e.to_string()), |ended| ended.map_err(|e| e.to_string()))
             .unwrap_or_else(|e| OperationOutcome::Unknown(format!("internal error: {e}")))
     } else {
-        task.abort();
+        running.task.abort();
         OperationOutcome::Unknown("it did not stop when requested; the journal has the last step".into())
     };
     let signal = printer.signals.first().map(|(number, _)| *number);
     output::keep_signals(signals, signal.is_some());
-    let (exit, result, reason) =
-        result_of(&outcome, signal, printer.has_started, &printer.operation.plan.missing);
+    let has_started = !printer.operation.times.is_empty();
+    let (exit, result, reason) = result_of(&outcome, signal, has_started, &printer.operation.plan.missing);
     run.operation = Some(printer.operation);
-    run.plan = None;
     run.set_result(exit, result, reason);
 }
 

@@ -38,36 +38,29 @@ impl OldSnapshots {
         folder: &Path,
         policy: RetentionPolicy,
     ) -> Self {
-        let mut old = Self { is_requested: !policy.is_empty(), ..Self::default() };
-        let Some(cluster) = view.cluster_id.filter(|_| old.is_requested) else { return old };
+        let none = Self { is_requested: !policy.is_empty(), ..Self::default() };
+        let Some(cluster) = view.cluster_id.filter(|_| none.is_requested) else { return none };
         if settings.read_only.value {
-            old.problems.push(format!("read-only ({}): nothing is removed", settings.read_only.origin));
-            return old;
+            let problem = format!("read-only ({}): nothing is removed", settings.read_only.origin);
+            return Self { problems: vec![problem], ..none };
         }
-        let listing = match timeout(FOLDER_TIMEOUT, lister.list(folder.to_owned())).await {
-            Ok(Err(e)) if e.kind() == std::io::ErrorKind::NotFound => return old,
+        let keep_all =
+            |why| Self { problems: vec![format!("no old snapshot is removed: {why}")], ..none.clone() };
+        let listing = timeout(FOLDER_TIMEOUT, lister.list(folder.to_owned())).await;
+        let FolderListing { mut snapshots, mut partial_files } = match listing {
             Ok(Ok(listing)) => listing,
-            Ok(Err(e)) => {
-                old.problems.push(format!("no old snapshot is removed: {}: {e}", folder.display()));
-                return old;
-            }
-            Err(_) => {
-                old.problems
-                    .push(format!("no old snapshot is removed: {} does not respond", folder.display()));
-                return old;
-            }
+            Ok(Err(e)) if e.kind() == std::io::ErrorKind::NotFound => return none,
+            Ok(Err(e)) => return keep_all(format!("{}: {e}", folder.display())),
+            Err(_) => return keep_all(format!("{} does not respond", folder.display())),
         };
-        let FolderListing { mut snapshots, mut partial_files } = listing;
         snapshots.retain(|s| s.metadata.as_ref().is_some_and(|m| m.cluster_id == Some(cluster)));
         // Without any key, the data of the cluster cannot be compared with that of its snapshots.
         let revision = |s: &SavedSnapshot| s.metadata.as_ref().map(|m| m.revision);
         if let Some(newer) = snapshots.iter().find(|s| revision(s) > view.revision) {
-            old.problems.push(format!(
-                "no old snapshot is removed: {} is newer than the data of this cluster, which has lost data or has the \
-                    same id as another cluster",
+            return keep_all(format!(
+                "{} is newer than the data of this cluster, which has lost data or has the same id as another cluster",
                 newer.path.display()
             ));
-            return old;
         }
         let name = settings.cluster_name();
         partial_files.retain(|file| is_generated_name(file, &name));
@@ -77,9 +70,8 @@ impl OldSnapshots {
                 apply_retention(&snapshots, policy).into_iter().map(|(_, reason)| reason).collect();
             (snapshots.into_iter().zip(reasons).collect(), problems)
         });
-        (old.decisions, old.problems) = deciding.await.unwrap_or_default();
-        old.partial_files = partial_files;
-        old
+        let (decisions, problems) = deciding.await.unwrap_or_default();
+        Self { decisions, partial_files, problems, ..none }
     }
 
     /// The files that will be removed.

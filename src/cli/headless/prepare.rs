@@ -1,11 +1,12 @@
 //! Turns a request into an operation that can be started: view, plan, confirmation, journal and locks. It changes
 //! nothing in the cluster except the lock.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use color_eyre::Result;
+use itertools::Itertools;
 use jiff::Timestamp;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout, timeout_at};
@@ -44,11 +45,6 @@ pub(super) struct ConfirmedRun {
     history: OperationHistory,
 }
 
-pub(super) struct PreparedRun {
-    pub(super) prepared: PreparedOperation,
-    _poll: ClusterPoller,
-}
-
 /// Plans a run and asks for confirmation. `run` gets the cluster and the plan, also if the plan is refused.
 pub(super) async fn confirm_plan(
     settings: &Settings,
@@ -61,12 +57,11 @@ pub(super) async fn confirm_plan(
     let (poll, view) = poll_cluster(settings, options).await?;
     run.cluster_id = view.cluster_id;
     if !view.members.iter().any(|m| m.state.is_responding()) {
-        let reasons = view.members.iter().map(|m| {
+        let mut reasons = view.members.iter().map(|m| {
             let detail = m.detail.as_ref().map_or_else(String::new, |d| format!(": {d}"));
             format!("{}{detail}", m.describe_state())
         });
-        let reasons = reasons.collect::<Vec<_>>().join("; ");
-        return Err(NotStarted::Unreachable(format!("no member responds: {reasons}")));
+        return Err(NotStarted::Unreachable(format!("no member responds: {}", reasons.join("; "))));
     }
     let request = request(&view)?;
     let folder = state_folder()
@@ -99,12 +94,11 @@ pub(super) async fn confirm_plan(
     Ok(ConfirmedRun { confirmed, folder, dialer, poll, history })
 }
 
-/// Opens the journal and takes the locks. The error says why that is not possible.
-pub(super) async fn take_locks(run: ConfirmedRun) -> Result<PreparedRun, String> {
+/// Opens the journal and takes the locks. The poller must run until the operation has ended.
+pub(super) async fn take_locks(run: ConfirmedRun) -> Result<(PreparedOperation, ClusterPoller), String> {
     let ConfirmedRun { confirmed, folder, dialer, poll, history } = run;
-    let on_wait = |holder: &str| {
-        stderr_line!("etcdtop: waiting: {holder} is saving a snapshot of this cluster");
-    };
+    let on_wait =
+        |holder: &str| stderr_line!("etcdtop: waiting: {holder} is saving a snapshot of this cluster");
     let prepared = launch::prepare(confirmed, folder, dialer, poll.handle(), SNAPSHOT_TIMEOUT, on_wait);
     let prepared = Box::pin(prepared).await?;
     if let Some(warning) = &prepared.warning {
@@ -116,7 +110,7 @@ pub(super) async fn take_locks(run: ConfirmedRun) -> Result<PreparedRun, String>
     for part in removed.map(Result::unwrap_or_default).unwrap_or_default() {
         stderr_line!("etcdtop: removed the partial file {part} of an interrupted snapshot");
     }
-    Ok(PreparedRun { prepared, _poll: poll })
+    Ok((prepared, poll))
 }
 
 /// The warning about an operation that was interrupted and can be resumed.
@@ -155,7 +149,7 @@ async fn plan_when_steady(
     command: &PlanCommand<'_>,
     poll: &ClusterPoller,
     request: &PlanRequest,
-    folder: &std::path::Path,
+    folder: &Path,
 ) -> Result<(Plan, OperationHistory, OldSnapshots), PlanError> {
     let mut views = poll.views();
     let lister = SnapshotLister::new(poll.handle());
@@ -182,11 +176,7 @@ async fn plan_when_steady(
 
 /// A reason without its numbers, such as the seconds since the last response. Names like `m2` stay.
 pub(super) fn without_numbers(reason: &str) -> String {
-    reason
-        .split(' ')
-        .filter(|word| !word.starts_with(|c: char| c.is_ascii_digit()))
-        .collect::<Vec<_>>()
-        .join(" ")
+    reason.split(' ').filter(|word| !word.starts_with(|c: char| c.is_ascii_digit())).join(" ")
 }
 
 async fn plan(
@@ -195,7 +185,7 @@ async fn plan(
     view: &ClusterView,
     lister: &SnapshotLister,
     request: &PlanRequest,
-    folder: &std::path::Path,
+    folder: &Path,
 ) -> Result<(Plan, OperationHistory, OldSnapshots), PlanError> {
     let name = settings.cluster_name();
     let mut history = match view.cluster_id {
@@ -208,8 +198,8 @@ async fn plan(
     lister.look_for_records(&mut history).await;
     let test_key = format!("{}proof", settings.test_key_prefix.value);
     let mut old_snapshots = OldSnapshots::default();
-    if let PlanRequest::Snapshot { folder, .. } = request {
-        old_snapshots = OldSnapshots::find(settings, view, lister, folder, command.args.retention).await;
+    if let (PlanRequest::Snapshot { folder, .. }, Some(policy)) = (request, command.args.retention) {
+        old_snapshots = OldSnapshots::find(settings, view, lister, folder, policy).await;
     }
     let mut space = match request {
         PlanRequest::Snapshot { folder, .. } | PlanRequest::RecoverNoSpace { folder: Some(folder), .. } => {
@@ -251,7 +241,7 @@ mod tests {
     use crate::ops::operation_history::PastOperation;
 
     #[test]
-    fn interrupted_operation_is_told_even_if_it_may_belong_to_another_cluster() {
+    fn interrupted_operation_is_reported_even_if_it_may_belong_to_another_cluster() {
         for (is_record_missing, warning) in [
             (false, "Roll was interrupted after step 0 of 0; the dashboard can resume it (o)"),
             (

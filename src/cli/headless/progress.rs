@@ -5,20 +5,22 @@ use std::io::IsTerminal;
 use std::time::Duration;
 
 use jiff::Timestamp;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until};
 
 use super::prepare::without_numbers;
 use super::report::{EventJson, RunEvent};
+use crate::cli::connect::output_format;
 use crate::cli::output::{self, print_json, warn_if_unwritten};
 use crate::cli::runtime::Deadline;
-use crate::config::{OnHangup, OutputFormat};
+use crate::config::{OnHangup, OutputFormat, Settings};
 use crate::dashboard::terminal::{Signal, Signals};
 use crate::dashboard::ui::fit_columns;
 use crate::model::text::printable;
 use crate::model::units::age;
-use crate::ops::journal;
+use crate::ops::launch::RunningOperation;
 use crate::ops::operation::{Operation, REORDERED, StepState};
+use crate::ops::outcome::step_line;
 use crate::ops::{OperationEvent, Progress, StopMode, StopReason, StopRequest};
 
 /// The numbers of SIGHUP and SIGINT.
@@ -33,13 +35,9 @@ const JSON_INTERVAL: Duration = Duration::from_secs(1);
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 const BAR_WIDTH: usize = 20;
 
-#[allow(clippy::struct_excessive_bools)] // independent properties
-pub(super) struct ProgressPrinter {
+pub(super) struct ProgressPrinter<'a> {
     pub(super) operation: Operation,
-    format: OutputFormat,
-    ascii: bool,
-    on_hangup: OnHangup,
-    pub(super) has_started: bool,
+    settings: &'a Settings,
     /// Monotonic, because the clock of the host may change.
     step_started_at: Instant,
     /// The signals that end the program, in their order, and when each came first.
@@ -51,15 +49,12 @@ pub(super) struct ProgressPrinter {
     waiting_reason: String,
 }
 
-impl ProgressPrinter {
-    pub(super) fn new(operation: Operation, format: OutputFormat, ascii: bool, on_hangup: OnHangup) -> Self {
+impl<'a> ProgressPrinter<'a> {
+    pub(super) fn new(operation: Operation, settings: &'a Settings) -> Self {
         let is_dumb = std::env::var_os("TERM").is_some_and(|term| term == "dumb");
         Self {
             operation,
-            format,
-            ascii,
-            on_hangup,
-            has_started: false,
+            settings,
             step_started_at: Instant::now(),
             signals: Vec::new(),
             is_terminal: std::io::stderr().is_terminal() && !is_dumb,
@@ -73,11 +68,10 @@ impl ProgressPrinter {
     pub(super) async fn print_events(
         &mut self,
         signals: &mut Signals,
-        mut events: mpsc::UnboundedReceiver<OperationEvent>,
-        mut progress: watch::Receiver<Progress>,
-        stop: &watch::Sender<Option<StopRequest>>,
+        running: &mut RunningOperation,
         mut deadline: Deadline,
     ) -> bool {
+        let RunningOperation { events, progress, stop, .. } = running;
         let mut stop_deadline: Option<Instant> = None;
         let now = Instant::now();
         let mut redraw = interval(REDRAW_INTERVAL);
@@ -123,7 +117,7 @@ impl ProgressPrinter {
     }
 
     fn handle_signal(&mut self, number: u8, stop: &watch::Sender<Option<StopRequest>>) -> StopMode {
-        if number == HANGUP && self.on_hangup == OnHangup::Finish {
+        if number == HANGUP && self.settings.on_hangup.value == OnHangup::Finish {
             self.print_line("the terminal was closed; the plan continues (--on-hangup finish)");
             return StopMode::SafePoint;
         }
@@ -148,7 +142,7 @@ impl ProgressPrinter {
     }
 
     fn print_json(&self, event: Option<RunEvent<'_>>) {
-        if self.format == OutputFormat::Jsonl
+        if output_format(self.settings) == OutputFormat::Jsonl
             && let Some(event) = event
         {
             warn_if_unwritten(print_json(&EventJson { at: Timestamp::now(), event }));
@@ -169,14 +163,14 @@ impl ProgressPrinter {
             }
             OperationEvent::StepStarted { step, .. } => {
                 self.waiting_reason.clear();
-                (self.has_started, self.step_started_at) = (true, Instant::now());
+                self.step_started_at = Instant::now();
                 if let Some(title) = self.operation.steps.get(step).map(|(s, _)| s.title.clone()) {
                     self.print_line(&title);
                 }
             }
             OperationEvent::StepEnded { step, end, figures } => {
                 if let Some((step, _)) = self.operation.steps.get(step) {
-                    self.print_line(&journal::step_line(step, &end, &figures));
+                    self.print_line(&step_line(step, &end, &figures));
                 }
             }
             OperationEvent::Reordered(_) => self.print_line(REORDERED),
@@ -213,7 +207,7 @@ impl ProgressPrinter {
         }
         let width =
             rustix::termios::tcgetwinsize(std::io::stderr()).map_or(80, |size| usize::from(size.ws_col));
-        let bar = format_bar(&self.operation, self.step_started_at.elapsed(), self.ascii);
+        let bar = format_bar(&self.operation, self.step_started_at.elapsed(), self.settings.ascii.value);
         // A full line would wrap, and the next bar would be drawn in the wrong line.
         let text = fit_columns(printable(&bar).chars(), width.saturating_sub(1));
         output::write_stderr(&format!("\r{text}\x1b[K"));
@@ -233,13 +227,9 @@ fn is_second_request(number: u8, since_first: Duration) -> bool {
 
 /// Requests a stop. An earlier, more urgent request is kept.
 fn request_stop(stop: &watch::Sender<Option<StopRequest>>, request: StopRequest) {
-    stop.send_if_modified(|stop| {
-        let is_more_urgent = stop.as_ref().is_none_or(|s| s.mode < request.mode);
-        if is_more_urgent {
-            *stop = Some(request);
-        }
-        is_more_urgent
-    });
+    if stop.borrow().is_none_or(|earlier| earlier.mode < request.mode) {
+        stop.send_replace(Some(request));
+    }
 }
 
 /// For example `[████████············] 1/3  defragment m2  4 s of ~6 s`.
@@ -268,7 +258,6 @@ fn format_bar(operation: &Operation, step_time: Duration, ascii: bool) -> String
         None => operation.waiting.as_ref().map_or_else(String::new, |why| format!("waiting: {why}")),
     };
     #[allow(clippy::cast_precision_loss, clippy::cast_possible_truncation, clippy::cast_sign_loss)]
-    // of a bar
     let full = (((ended as f64 + share) / total as f64 * BAR_WIDTH as f64) as usize).min(BAR_WIDTH);
     let (done, pending) = if ascii { ("#", ".") } else { ("█", "·") };
     format!("[{}{}] {ended}/{total}  {text}", done.repeat(full), pending.repeat(BAR_WIDTH - full))

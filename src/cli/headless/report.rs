@@ -7,8 +7,8 @@ use serde::Serialize;
 
 use crate::model::{Bytes, ClusterId, MemberId};
 use crate::ops::OperationEvent;
-use crate::ops::journal::StepOutcome;
 use crate::ops::operation::{Operation, StepState};
+use crate::ops::outcome::StepOutcome;
 use crate::ops::plan::{Plan, PlanId, PreflightCheck, Step, StepAction};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -59,15 +59,32 @@ pub(in crate::cli) struct RunReport<'a> {
     pub(in crate::cli) checks: &'a [PreflightCheck],
 }
 
+/// The state of a step, with the names that JSON and metrics files have.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, strum::AsRefStr)]
+#[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
+pub(super) enum ReportedState {
+    Planned,
+    NotBegun,
+    Begun,
+    Done,
+    Failed,
+    Unknown,
+    Skipped,
+    Needless,
+}
+
 #[derive(Debug, Serialize)]
 pub(in crate::cli) struct StepJson<'a> {
     /// Starts at 1.
     pub(super) step: usize,
+    #[serde(skip)]
+    pub(super) action: &'a StepAction,
     #[serde(rename = "do")]
-    pub(super) action: &'static str,
+    action_name: &'static str,
     pub(super) title: &'a str,
     member_id: Option<MemberId>,
-    pub(super) state: &'static str,
+    pub(super) state: ReportedState,
     reason: Option<&'a str>,
     /// The db size in bytes. In a plan, the current one.
     pub(super) before: Option<Bytes>,
@@ -82,12 +99,12 @@ pub(in crate::cli) struct StepJson<'a> {
 
 impl StepJson<'_> {
     pub(in crate::cli) fn saved_file(&self) -> Option<&Path> {
-        self.file.filter(|_| self.state == "done")
+        self.file.filter(|_| self.state == ReportedState::Done)
     }
 
     /// The defragmented member, if this is a finished defragmentation.
     pub(super) fn defragmented_member(&self) -> Option<MemberId> {
-        self.member_id.filter(|_| self.state == "done" && self.action == "defragment")
+        self.action.defragmented_member().filter(|_| self.state == ReportedState::Done)
     }
 }
 
@@ -136,18 +153,6 @@ pub(super) enum RunEvent<'a> {
     Ended(&'a RunReport<'a>),
 }
 
-const fn action_name(action: &StepAction) -> &'static str {
-    match action {
-        StepAction::Compact { .. } => "compact",
-        StepAction::Defragment { .. } => "defragment",
-        StepAction::MoveLeader { .. } => "move_leader",
-        StepAction::Disarm { .. } => "disarm",
-        StepAction::Snapshot { .. } => "snapshot",
-        StepAction::HashCheck => "hash_check",
-        StepAction::TestWrite { .. } => "prove_write",
-    }
-}
-
 pub(super) fn planned_steps(plan: &Plan) -> Vec<StepJson<'_>> {
     plan.steps.iter().enumerate().map(|(i, step)| planned_step(i, step)).collect()
 }
@@ -155,10 +160,11 @@ pub(super) fn planned_steps(plan: &Plan) -> Vec<StepJson<'_>> {
 fn planned_step(i: usize, step: &Step) -> StepJson<'_> {
     StepJson {
         step: i + 1,
-        action: action_name(&step.action),
+        action: &step.action,
+        action_name: (&step.action).into(),
         title: &step.title,
         member_id: step.action.member(),
-        state: "planned",
+        state: ReportedState::Planned,
         reason: None,
         before: step.before,
         after: step.after,
@@ -175,19 +181,15 @@ pub(super) fn operation_steps(operation: &Operation) -> Vec<StepJson<'_>> {
 
 fn operation_step<'a>(i: usize, step: &'a Step, state: &'a StepState) -> StepJson<'a> {
     let planned = planned_step(i, step);
-    let mut json =
-        StepJson { state: "not_begun", before: None, after: None, took_ms: None, file: None, ..planned };
+    let mut json = StepJson { before: None, after: None, took_ms: None, file: None, ..planned };
     let outcome = match state {
-        StepState::Pending => return json,
-        StepState::Running(_) => {
-            json.state = "begun";
-            return json;
-        }
+        StepState::Pending => return StepJson { state: ReportedState::NotBegun, ..json },
+        StepState::Running(_) => return StepJson { state: ReportedState::Begun, ..json },
         StepState::Settling(outcome, took_ms) => {
             json.took_ms = *took_ms;
             outcome
         }
-        StepState::Ended(outcome, figures) => {
+        StepState::Ended(outcome, stats) => {
             // Only a defragmentation changes the db size of its member.
             let has_size = match step.action {
                 StepAction::Defragment { .. } => true,
@@ -195,26 +197,25 @@ fn operation_step<'a>(i: usize, step: &'a Step, state: &'a StepState) -> StepJso
                 _ => false,
             };
             if has_size {
-                (json.before, json.after) = (figures.before, figures.after);
+                (json.before, json.after) = (stats.before, stats.after);
             }
             (json.took_ms, json.note, json.file) =
-                (figures.took_ms, figures.note.as_deref(), figures.file.as_deref());
+                (stats.took_ms, stats.note.as_deref(), stats.file.as_deref());
             outcome
         }
     };
     (json.state, json.reason) = match outcome {
-        StepOutcome::Done => ("done", None),
-        StepOutcome::Failed(why) => ("failed", Some(why.as_str())),
-        StepOutcome::Unknown(why) => ("unknown", Some(why.as_str())),
-        StepOutcome::Skipped(why) => ("skipped", Some(why.as_str())),
-        StepOutcome::NotNeeded(why) => ("needless", Some(why.as_str())),
+        StepOutcome::Done => (ReportedState::Done, None),
+        StepOutcome::Failed(why) => (ReportedState::Failed, Some(why.as_str())),
+        StepOutcome::Unknown(why) => (ReportedState::Unknown, Some(why.as_str())),
+        StepOutcome::Skipped(why) => (ReportedState::Skipped, Some(why.as_str())),
+        StepOutcome::NotNeeded(why) => (ReportedState::Needless, Some(why.as_str())),
     };
     json
 }
 
 /// Bytes that finished defragmentations reclaimed.
-pub(super) fn reclaimed_bytes(operation: &Operation) -> u64 {
-    let steps = operation_steps(operation);
+pub(super) fn reclaimed_bytes(steps: &[StepJson<'_>]) -> u64 {
     let finished = steps.iter().filter(|step| step.defragmented_member().is_some());
     finished.filter_map(|step| Some(step.before?.saturating_sub(step.after?).0)).sum()
 }
