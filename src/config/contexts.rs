@@ -1,10 +1,8 @@
 //! All contexts of the config file, each with its own settings.
 
 use std::path::PathBuf;
-use std::sync::Arc;
 
 use super::error::ConfigError;
-use super::file::ConfigFile;
 use super::layers::{Inputs, Layers};
 use super::load::{config_path, read_file, resolve, resolve_without_cluster};
 use super::setting_table::SETTINGS;
@@ -14,7 +12,7 @@ use super::target::refuse;
 #[derive(Debug)]
 pub struct FleetContext {
     pub name: String,
-    /// Or why they cannot be used.
+    /// An error in one context does not affect the others.
     pub settings: Result<Settings, ConfigError>,
 }
 
@@ -40,38 +38,27 @@ pub fn reject_cluster_flags(inputs: &Inputs<'_>) -> Result<(), ConfigError> {
     refuse("--all-contexts", &Layers::new(inputs, None).contradictions())
 }
 
-/// The config file, if it contains contexts.
-fn find(inputs: &Inputs<'_>) -> Result<Arc<ConfigFile>, ConfigError> {
-    let file = read_file(inputs)?;
-    let exists = file.is_some();
-    file.filter(|f| !f.contexts.is_empty()).map(Arc::new).ok_or_else(|| {
-        let reason = match config_path(inputs.config.as_deref(), inputs.env) {
-            Some(path) if exists => format!("the config file {} has no context; add", path.display()),
-            Some(path) => format!("there is no config file at {}; write one with", path.display()),
-            None => {
-                return ConfigError(
-                    "--all-contexts: there is no folder for a config file: neither XDG_CONFIG_HOME nor HOME is \
-                     set; use --config FILE"
-                        .into(),
-                );
-            }
-        };
-        ConfigError(format!("--all-contexts: {reason} a table [contexts.NAME] for each cluster"))
-    })
-}
-
 /// The settings of every context. `current_context` does not matter.
 pub fn load_contexts(inputs: &Inputs<'_>) -> Result<FleetContexts, ConfigError> {
     reject_cluster_flags(inputs)?;
-    let file = find(inputs)?;
+    let Some(path) = config_path(inputs.config.as_deref(), inputs.env) else {
+        let reason = "there is no folder for a config file: neither XDG_CONFIG_HOME nor HOME is set";
+        return Err(ConfigError(format!("--all-contexts: {reason}; use --config FILE")));
+    };
+    let fail = |why| ConfigError(format!("--all-contexts: {why} a table [contexts.NAME] for each cluster"));
+    let file = match read_file(inputs)? {
+        Some(file) if !file.contexts.is_empty() => file,
+        Some(_) => return Err(fail(format!("the config file {} has no context; add", path.display()))),
+        None => return Err(fail(format!("there is no config file at {}; write one with", path.display()))),
+    };
     let context = |name: &String| {
-        let mut layers = Layers::new(inputs, Some(Arc::clone(&file)));
+        let mut layers = Layers::new(inputs, Some(&file));
         layers.context = Some((name.clone(), Origin::Flag("--all-contexts".into())));
         FleetContext { name: name.clone(), settings: resolve(layers) }
     };
     let each = file.contexts.keys().map(context).collect();
-    let common = resolve_without_cluster(Layers::new(inputs, Some(Arc::clone(&file))))?;
-    Ok(FleetContexts { common, file: file.path.clone(), each })
+    let common = resolve_without_cluster(Layers::new(inputs, Some(&file)))?;
+    Ok(FleetContexts { common, file: path, each })
 }
 
 #[cfg(test)]

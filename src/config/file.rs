@@ -11,6 +11,8 @@ use super::setting_table::{SETTINGS, Setting};
 use super::settings::Rebinding;
 
 const VERSION: &str = "1";
+/// Keys at the top of the file that are not settings.
+const SPECIAL_KEYS: [&str; 4] = ["version", "current_context", "contexts", "keys"];
 
 /// Setting name, text of the value, and line number.
 pub(super) type Values = BTreeMap<&'static str, (String, usize)>;
@@ -58,38 +60,23 @@ impl ConfigFile {
                 }
                 ("contexts", DeValue::Table(contexts)) => {
                     for (name, table) in contexts {
-                        let line = reader.line(name.span().start);
-                        let Some(table) = table.get_ref().as_table() else {
-                            return Err(reader.fail(
-                                line,
-                                format!("context {:?} must be a table [contexts.NAME]", name.get_ref()),
-                            ));
-                        };
-                        file.contexts
-                            .insert(name.get_ref().to_string(), reader.values(table, |s| s.in_context)?);
+                        let (line, name) = (reader.line(name.span().start), name.get_ref());
+                        let no_table = format!("context {name:?} must be a table [contexts.NAME]");
+                        let table = table.get_ref().as_table().ok_or_else(|| reader.fail(line, no_table))?;
+                        file.contexts.insert(name.to_string(), reader.context(table)?);
                     }
                 }
                 ("keys", DeValue::Table(keys)) => {
                     for (action, bound) in keys {
-                        file.keys.push(reader.rebinding(
-                            action.get_ref(),
-                            bound.get_ref(),
-                            reader.line(action.span().start),
-                        )?);
+                        let line = reader.line(action.span().start);
+                        file.keys.push(reader.rebinding(action.get_ref(), bound.get_ref(), line)?);
                     }
                 }
-                ("current_context" | "contexts" | "keys", other) => {
-                    return Err(
-                        reader.fail(line, format!("{} must not be a {}", key.get_ref(), other.type_str()))
-                    );
+                (name, other) if SPECIAL_KEYS.contains(&name) => {
+                    return Err(reader.fail(line, format!("{name} must not be a {}", other.type_str())));
                 }
                 (name, value) => {
-                    let setting = reader.setting(
-                        name,
-                        line,
-                        &["version", "current_context", "contexts", "keys"],
-                        |s| !s.is_secret,
-                    )?;
+                    let setting = reader.setting(name, line, &SPECIAL_KEYS, |s| !s.is_secret)?;
                     file.top.insert(setting.name, (reader.text_of(setting, value, line)?, line));
                 }
             }
@@ -112,11 +99,11 @@ impl ConfigReader<'_> {
         ConfigError(format!("config file {}, line {line}: {reason}", self.path.display()))
     }
 
-    fn values(&self, table: &DeTable<'_>, allowed: fn(&Setting) -> bool) -> Result<Values, ConfigError> {
+    fn context(&self, table: &DeTable<'_>) -> Result<Values, ConfigError> {
         let mut values = Values::new();
         for (key, value) in table {
             let line = self.line(key.span().start);
-            let setting = self.setting(key.get_ref(), line, &[], allowed)?;
+            let setting = self.setting(key.get_ref(), line, &[], |s| s.in_context)?;
             values.insert(setting.name, (self.text_of(setting, value.get_ref(), line)?, line));
         }
         Ok(values)

@@ -12,6 +12,8 @@ use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+use itertools::Itertools;
+
 use super::settings::Origin;
 
 /// The root of the file system, or a folder that a test has filled.
@@ -250,12 +252,8 @@ impl HostFiles {
     fn processes(&self) -> Vec<(u32, EtcdFlags)> {
         let network = |process: &str| fs::read_link(self.path(&format!("proc/{process}/ns/net"))).ok();
         let host = network("self");
-        let mut pids: Vec<u32> = fs::read_dir(self.root.join("proc"))
-            .into_iter()
-            .flatten()
-            .filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok())
-            .collect();
-        pids.sort_unstable();
+        let entries = fs::read_dir(self.path("proc")).into_iter().flatten().flatten();
+        let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse::<u32>().ok());
         // Only root can read the network namespace of another user's process.
         let is_elsewhere = |pid: &u32| network(&pid.to_string()).is_some_and(|n| Some(n) != host);
         let of_pid = |pid: u32| {
@@ -279,7 +277,7 @@ impl HostFiles {
             }
             Some((pid, flags))
         };
-        pids.into_iter().filter(|pid| !is_elsewhere(pid)).filter_map(of_pid).collect()
+        pids.sorted().filter(|pid| !is_elsewhere(pid)).filter_map(of_pid).collect()
     }
 }
 
@@ -287,11 +285,7 @@ impl HostFiles {
 /// etcdtop would send its certificates to the URL of that program.
 fn is_trusted(process: &Path) -> bool {
     const FIRST_USER: u32 = 1_000;
-    process
-        .metadata()
-        .ok()
-        .map(|m| m.uid())
-        .is_some_and(|uid| uid < FIRST_USER || uid == rustix::process::geteuid().as_raw())
+    process.metadata().is_ok_and(|m| m.uid() < FIRST_USER || m.uid() == rustix::process::geteuid().as_raw())
 }
 
 fn check_access(path: &Path) -> FileAccess {
@@ -339,11 +333,8 @@ fn env_file(text: &str) -> EtcdFlags {
 
 /// Reads the `- --flag=value` lines of a static pod manifest.
 fn manifest_flags(text: &str) -> EtcdFlags {
-    parse_args(
-        text.lines()
-            .filter_map(|l| l.trim().strip_prefix("- "))
-            .map(|l| l.trim_matches(['"', '\'']).to_owned()),
-    )
+    let items = text.lines().filter_map(|line| line.trim().strip_prefix("- "));
+    parse_args(items.map(|item| item.trim_matches(['"', '\'']).to_owned()))
 }
 
 /// Reads `name: value` lines of etcd's config file. Nested settings (TLS) have their inner name.
@@ -367,16 +358,9 @@ fn yaml_pairs(text: &str) -> EtcdFlags {
 /// A listen URL, else an advertised one. A wildcard address becomes loopback.
 fn client_url(flags: &EtcdFlags) -> Option<String> {
     let urls = flags.get("listen-client-urls").or_else(|| flags.get("advertise-client-urls"))?;
-    let mut urls: Vec<_> = urls
-        .split(',')
-        .map(str::trim)
-        .filter(|u| !u.is_empty())
-        .map(|u| u.replace("//0.0.0.0:", "//127.0.0.1:").replace("//[::]:", "//127.0.0.1:"))
-        .collect();
-    if urls.iter().any(|u| u.starts_with("https://")) {
-        urls.retain(|u| u.starts_with("https://"));
-    }
-    // One endpoint is enough, because the member list contains the others. Most certificates include loopback, and no
-    // firewall blocks it.
-    urls.iter().find(|u| u.contains("127.0.0.1")).or(urls.first()).cloned()
+    let urls = urls.replace("//0.0.0.0:", "//127.0.0.1:").replace("//[::]:", "//127.0.0.1:");
+    let urls = urls.split(',').map(str::trim).filter(|url| !url.is_empty());
+    // One endpoint is enough, because the member list contains the others. TLS comes first, then loopback: most certificates
+    // include it, and no firewall blocks it.
+    urls.min_by_key(|url| (!url.starts_with("https://"), !url.contains("127.0.0.1"))).map(str::to_owned)
 }

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::Arc;
 
 use super::file::ConfigFile;
 use super::host::HostFiles;
@@ -20,6 +19,13 @@ pub struct Inputs<'a> {
     pub host: HostFiles,
 }
 
+impl Inputs<'_> {
+    /// An empty variable counts as not set.
+    pub(super) fn variable(&self, name: &str) -> Option<SourcedText> {
+        Some(((self.env)(name).filter(|text| !text.is_empty())?, Origin::Env(name.to_owned())))
+    }
+}
+
 pub(super) type SourcedText = (String, Origin);
 
 /// How the endpoints in use relate to the config file.
@@ -32,19 +38,20 @@ pub(super) enum ContextMatch {
     Tunnel,
     /// Another cluster. The certificates and the user of the config file do not belong to it.
     Other,
+    /// The command uses no cluster.
     None,
 }
 
 pub(super) struct Layers<'a> {
     pub(super) inputs: &'a Inputs<'a>,
-    pub(super) file: Option<Arc<ConfigFile>>,
+    pub(super) file: Option<&'a ConfigFile>,
     pub(super) context: Option<SourcedText>,
     pub(super) target: ContextMatch,
     pub(super) host: BTreeMap<&'static str, SourcedText>,
 }
 
 impl<'a> Layers<'a> {
-    pub(super) const fn new(inputs: &'a Inputs<'a>, file: Option<Arc<ConfigFile>>) -> Self {
+    pub(super) const fn new(inputs: &'a Inputs<'a>, file: Option<&'a ConfigFile>) -> Self {
         let target = ContextMatch::Configured;
         Self { inputs, file, context: None, target, host: BTreeMap::new() }
     }
@@ -71,20 +78,17 @@ impl<'a> Layers<'a> {
         Some((text.clone(), Origin::Flag(format!("--{}", name.replace('_', "-")))))
     }
 
-    /// The variables of a setting, the strongest first. An empty variable counts as not set.
+    /// The variables of a setting, the strongest first.
     pub(super) fn find_variables(&self, setting: &'static Setting) -> impl Iterator<Item = SourcedText> {
         let prefixes: &[&str] = if setting.etcdctl { &["ETCDTOP_", "ETCDCTL_"] } else { &["ETCDTOP_"] };
-        prefixes.iter().filter_map(move |prefix| {
-            let variable = format!("{prefix}{}", setting.name.to_uppercase());
-            let text = (self.inputs.env)(&variable).filter(|v| !v.is_empty())?;
-            Some((text, Origin::Env(variable)))
-        })
+        let name = setting.name.to_uppercase();
+        prefixes.iter().filter_map(move |prefix| self.inputs.variable(&format!("{prefix}{name}")))
     }
 
     /// From the context, else from the top of the file.
     pub(super) fn find_in_file(&self, name: &'static str) -> Option<SourcedText> {
         let is_of_cluster = || SETTINGS.iter().any(|s| s.name == name && s.is_of_cluster);
-        let file = self.file.as_ref().filter(|_| self.target != ContextMatch::Other || !is_of_cluster())?;
+        let file = self.file.filter(|_| self.target != ContextMatch::Other || !is_of_cluster())?;
         if let Some((context, _)) = &self.context
             && let Some((text, line)) = file.contexts.get(context).and_then(|values| values.get(name))
         {

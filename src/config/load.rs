@@ -2,7 +2,8 @@
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+
+use itertools::Itertools;
 
 use super::checks::{check_transport, check_tunnel, credentials, without_password, world_readable};
 use super::error::ConfigError;
@@ -16,16 +17,14 @@ use crate::model::Endpoint;
 use crate::model::text::printable;
 
 pub fn load(inputs: &Inputs<'_>) -> Result<Settings, ConfigError> {
-    let mut layers = Layers::new(inputs, read_file(inputs)?.map(Arc::new));
+    let file = read_file(inputs)?;
+    let mut layers = Layers::new(inputs, file.as_ref());
     layers.choose_context()?;
-    let file = layers.file.as_ref().filter(|_| layers.context.is_none());
-    let contexts = file.map_or_else(String::new, |file| {
-        file.contexts.keys().map(|name| printable(name)).collect::<Vec<_>>().join(", ")
-    });
+    let contexts = file.iter().flat_map(|file| file.contexts.keys()).map(|name| printable(name)).join(", ");
     let mut settings = resolve(layers)?;
     // Endpoints of a flag or a variable are a choice, too.
     let is_chosen = matches!(settings.target_origin(), Origin::Flag(_) | Origin::Env(_));
-    if !contexts.is_empty() && !is_chosen {
+    if !contexts.is_empty() && settings.context.is_none() && !is_chosen {
         settings.warnings.push(format!(
             "no context is selected, so this is the cluster at {}; --context NAME selects one of {contexts}",
             settings.cluster_name()
@@ -36,7 +35,8 @@ pub fn load(inputs: &Inputs<'_>) -> Result<Settings, ConfigError> {
 
 /// For commands that use no cluster. Certificates, users and passwords are not read.
 pub fn load_without_cluster(inputs: &Inputs<'_>) -> Result<Settings, ConfigError> {
-    let mut layers = Layers::new(inputs, read_file(inputs)?.map(Arc::new));
+    let file = read_file(inputs)?;
+    let mut layers = Layers::new(inputs, file.as_ref());
     layers.choose_context()?;
     resolve_without_cluster(layers)
 }
@@ -98,16 +98,12 @@ impl SettingsReader<'_> {
         (text, origin): (String, Origin),
         parse: impl Fn(&str) -> Result<T, String>,
     ) -> Result<Sourced<T>, ConfigError> {
-        match parse(&text) {
-            Ok(value) => {
-                self.rows.push(SettingRow { setting, value: Some(text), origin: origin.clone() });
-                Ok(Sourced { value, origin })
-            }
-            Err(reason) => {
-                let value = without_password(&text);
-                Err(ConfigError(format!("{setting} \"{}\" ({origin}): {reason}", printable(&value))))
-            }
-        }
+        let value = parse(&text).map_err(|reason| {
+            let text = without_password(&text);
+            ConfigError(format!("{setting} \"{}\" ({origin}): {reason}", printable(&text)))
+        })?;
+        self.rows.push(SettingRow { setting, value: Some(text), origin: origin.clone() });
+        Ok(Sourced { value, origin })
     }
 
     fn optional<T>(
@@ -144,7 +140,7 @@ impl SettingsReader<'_> {
         let Some(found) = self.optional(setting, parse_text)? else { return Ok(None) };
         let path = PathBuf::from(found.value);
         let home = (self.layers.inputs.env)("HOME");
-        let file = self.layers.file.as_ref().filter(|_| found.origin.is_config_file());
+        let file = self.layers.file.filter(|_| found.origin.is_config_file());
         let value = match (path.strip_prefix("~"), home, file.and_then(|file| file.path.parent())) {
             (Ok(below), Some(home), _) => Path::new(&home).join(below),
             (_, _, Some(folder)) => folder.join(path),
@@ -190,15 +186,9 @@ impl SettingsReader<'_> {
     /// A locale without UTF-8 gets ASCII. No locale at all gets UTF-8.
     fn ascii(&mut self) -> Result<Sourced<bool>, ConfigError> {
         let ascii = self.value("ascii", "false", parse_switch)?;
-        let locale = ["LC_ALL", "LC_CTYPE", "LANG"]
-            .into_iter()
-            .find_map(|name| Some((name, (self.layers.inputs.env)(name).filter(|v| !v.is_empty())?)));
-        match locale {
-            Some((name, locale))
-                if ascii.origin == Origin::Default
-                    && !locale.to_lowercase().replace('-', "").contains("utf8") =>
-            {
-                let origin = Origin::Env(name.to_owned());
+        let is_utf8 = |locale: &str| locale.to_lowercase().replace('-', "").contains("utf8");
+        match ["LC_ALL", "LC_CTYPE", "LANG"].into_iter().find_map(|name| self.layers.inputs.variable(name)) {
+            Some((locale, origin)) if ascii.origin == Origin::Default && !is_utf8(&locale) => {
                 self.set_row("ascii", "true", &origin);
                 Ok(Sourced { value: true, origin })
             }
@@ -244,10 +234,10 @@ impl SettingsReader<'_> {
             warnings.extend(world_readable(&file.value));
         }
         let context = self.layers.context.clone().map(|(value, origin)| Sourced { value, origin });
-        let file = self.layers.file.clone();
+        let file = self.layers.file;
         let mut settings = Settings {
             context,
-            config_file: file.as_ref().map(|f| f.path.clone()),
+            config_file: file.map(|f| f.path.clone()),
             endpoints,
             discovery_srv,
             discovery_srv_name: self.optional("discovery_srv_name", parse_text)?,
@@ -282,7 +272,7 @@ impl SettingsReader<'_> {
                 // etcdctl calls its plain output `simple`.
                 parse_choice(if text == "simple" { "table" } else { text })
             })?,
-            keys: file.as_ref().map(|f| f.keys.clone()).unwrap_or_default(),
+            keys: file.map(|f| f.keys.clone()).unwrap_or_default(),
             has_contexts: file.is_some_and(|f| !f.contexts.is_empty()),
             warnings,
             rows: Vec::new(),
@@ -297,23 +287,15 @@ impl SettingsReader<'_> {
     }
 
     fn hide_password(&mut self, settings: &Settings) {
-        for row in &mut self.rows {
-            match (row.setting, &settings.password) {
-                ("password", _) if row.value.is_some() => row.value = Some("***".into()),
-                // The password came from `user:password` or from the password file.
-                ("password", Some(password)) => {
-                    (row.value, row.origin) = (Some("***".into()), password.origin.clone());
-                }
-                ("user", _) => {
-                    // The text after a colon is probably a password.
-                    let hide = |user: &Sourced<String>| match user.value.split_once(':') {
-                        Some((name, _)) => format!("{name}:***"),
-                        None => user.value.clone(),
-                    };
-                    row.value = settings.user.as_ref().map(hide);
-                }
-                _ => {}
-            }
+        // A password that is not used is hidden too.
+        let password = settings.password.as_ref().map(|password| password.origin.clone());
+        if let Some(origin) = password.or_else(|| Some(self.layers.find("password")?.1)) {
+            self.set_row("password", "***", &origin);
+        }
+        if let Some(Sourced { value, origin }) = &settings.user {
+            // The text after a colon is probably a password.
+            let hidden = value.split_once(':').map(|(name, _)| format!("{name}:***"));
+            self.set_row("user", hidden.as_ref().unwrap_or(value), origin);
         }
     }
 }

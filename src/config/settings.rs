@@ -9,26 +9,15 @@ use serde::{Serialize, Serializer};
 
 use crate::model::Endpoint;
 
+/// Where a value comes from. `File` is the config file outside its contexts, and lines start at 1. `Host` names a distribution
+/// such as `kubeadm`, or a process.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Origin {
-    /// Such as `--endpoints`.
     Flag(String),
     Env(String),
-    Context {
-        name: String,
-        /// Starts at 1.
-        line: usize,
-    },
-    /// A setting outside the contexts.
-    File {
-        /// Starts at 1.
-        line: usize,
-    },
-    Host {
-        /// Such as `kubeadm`.
-        what: String,
-        path: PathBuf,
-    },
+    Context { name: String, line: usize },
+    File { line: usize },
+    Host { what: String, path: PathBuf },
     Default,
 }
 
@@ -154,7 +143,7 @@ pub struct Settings {
     pub insecure_transport: Sourced<bool>,
     pub insecure_skip_tls_verify: Sourced<bool>,
     pub user: Option<Sourced<String>>,
-    /// `None` if the user must be asked for it.
+    /// `None` if the user must be keepalive for it.
     pub password: Option<Sourced<Secret>>,
     pub dial_timeout: Sourced<Duration>,
     pub command_timeout: Sourced<Duration>,
@@ -195,21 +184,21 @@ pub struct SettingRow {
 }
 
 impl Settings {
-    /// Raises a keep-alive interval below `least`, with a warning.
-    pub fn raise_keepalive(&mut self, least: Duration) {
-        let asked = &mut self.keepalive_time;
-        if asked.value >= least {
+    /// Raises a keep-alive interval below `min`, with a warning.
+    pub fn raise_keepalive(&mut self, min: Duration) {
+        let keepalive = &mut self.keepalive_time;
+        if keepalive.value >= min {
             return;
         }
         let row = self.rows.iter_mut().find(|r| r.setting == "keepalive_time");
         let was = row.as_ref().and_then(|r| r.value.clone()).unwrap_or_default();
-        let in_force = format!("{}s", least.as_secs());
+        let in_force = format!("{}s", min.as_secs());
         self.warnings.push(format!(
             "keepalive_time {was} ({}) is raised to {in_force}, as in etcdctl: etcd disconnects clients that ping \
                 more often than every 5s",
-            asked.origin
+            keepalive.origin
         ));
-        asked.value = least;
+        keepalive.value = min;
         if let Some(row) = row {
             row.value = Some(in_force);
         }

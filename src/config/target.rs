@@ -3,6 +3,8 @@
 //! Certificates and users of the config file belong to the endpoints of the config file. A context that the user
 //! names comes as a whole. If the environment contradicts it, etcdtop refuses.
 
+use itertools::Itertools;
+
 use super::error::ConfigError;
 use super::file::default_path;
 use super::layers::{ContextMatch, Layers, SourcedText};
@@ -14,48 +16,31 @@ use crate::model::endpoint::Transport;
 use crate::model::text::printable;
 
 /// Settings that select a cluster. In one layer, discovery wins over endpoints, as in etcdctl.
-const NAMES_CLUSTER: [&str; 2] = ["discovery_srv", "endpoints"];
+const CLUSTER_SELECTORS: [&str; 2] = ["discovery_srv", "endpoints"];
 
 impl Layers<'_> {
     /// The context from `--context`, `ETCDTOP_CONTEXT` or the config file.
     pub(super) fn choose_context(&mut self) -> Result<(), ConfigError> {
-        let env = |name: &str| (self.inputs.env)(name).filter(|v| !v.is_empty());
-        let chosen = self
-            .inputs
-            .context
-            .clone()
-            .map(|c| (c, Origin::Flag("--context".into())))
-            .or_else(|| env("ETCDTOP_CONTEXT").map(|c| (c, Origin::Env("ETCDTOP_CONTEXT".into()))))
-            .or_else(|| {
-                let (name, line) = self.file.as_ref()?.current_context.clone()?;
-                Some((name, Origin::File { line }))
-            });
-        if let Some((name, _)) = &chosen {
-            let path = self.file.as_ref().map(|f| f.path.clone()).or_else(|| default_path(self.inputs.env));
-            let known: Vec<_> =
-                self.file.iter().flat_map(|f| f.contexts.keys().map(String::as_str)).collect();
-            if self.file.is_none() {
-                return Err(ConfigError(format!(
-                    "no context \"{0}\": there is no config file at {1}. Create it with a table [contexts.{0}] and the \
-                        endpoints of the cluster in it, or use --endpoints instead of --context",
-                    printable(name),
-                    path.unwrap_or_default().display()
-                )));
-            }
-            if !known.contains(&name.as_str()) {
-                let known = match known.as_slice() {
-                    [] => "it has none; add a table [contexts.NAME]".to_owned(),
-                    known => format!("it has {}", known.join(", ")),
-                };
-                return Err(ConfigError(format!(
-                    "no context \"{}\" in {}: {known}",
-                    printable(name),
-                    path.unwrap_or_default().display()
-                )));
-            }
+        let flag = self.inputs.context.clone().map(|name| (name, Origin::Flag("--context".into())));
+        let current = self.file.and_then(|file| file.current_context.clone());
+        let current = current.map(|(name, line)| (name, Origin::File { line }));
+        self.context = flag.or(self.inputs.variable("ETCDTOP_CONTEXT")).or(current);
+        let Some((name, _)) = &self.context else { return Ok(()) };
+        let Some(file) = self.file else {
+            return Err(ConfigError(format!(
+                "no context \"{0}\": there is no config file at {1}. Create it with a table [contexts.{0}] and the \
+                    endpoints of the cluster in it, or use --endpoints instead of --context",
+                printable(name),
+                default_path(self.inputs.env).unwrap_or_default().display()
+            )));
+        };
+        if file.contexts.contains_key(name) {
+            return Ok(());
         }
-        self.context = chosen;
-        Ok(())
+        let known = file.contexts.keys().join(", ");
+        let known = if known.is_empty() { "none; add a table [contexts.NAME]" } else { &known };
+        let (name, path) = (printable(name), file.path.display());
+        Err(ConfigError(format!("no context \"{name}\" in {path}: it has {known}")))
     }
 
     /// Whether `user` differs from the user of the config file. Then its password file does not apply.
@@ -88,7 +73,7 @@ impl Layers<'_> {
     /// Whether the credentials at the top of the file may be used with endpoints that no context was chosen for. If the file has
     /// contexts, the credentials belong to their clusters.
     fn may_share_credentials(&self, endpoints: &str) -> bool {
-        let contexts = self.file.as_ref().map(|file| &file.contexts).into_iter().flatten();
+        let contexts = self.file.iter().flat_map(|file| &file.contexts);
         let mut own = contexts.map(|(_, values)| values.get("endpoints")).peekable();
         own.peek().is_none() || own.flatten().any(|(own, _)| is_among(endpoints, own))
     }
@@ -123,7 +108,7 @@ impl Layers<'_> {
             self.target = ContextMatch::Tunnel;
             return Ok(None);
         }
-        let is_credential = |s: &&Setting| s.is_of_cluster && !NAMES_CLUSTER.contains(&s.name);
+        let is_credential = |s: &&Setting| s.is_of_cluster && !CLUSTER_SELECTORS.contains(&s.name);
         let has_credentials =
             SETTINGS.iter().filter(is_credential).any(|s| self.find_in_file(s.name).is_some());
         self.target = ContextMatch::Other;
@@ -139,7 +124,7 @@ impl Layers<'_> {
 }
 
 fn strongest(find: impl Fn(&'static str) -> Option<SourcedText>) -> Option<(&'static str, SourcedText)> {
-    let found = NAMES_CLUSTER.into_iter().filter_map(|name| Some((name, find(name)?)));
+    let found = CLUSTER_SELECTORS.into_iter().filter_map(|name| Some((name, find(name)?)));
     found.min_by_key(|(_, (_, origin))| origin.rank())
 }
 
@@ -159,11 +144,10 @@ pub(super) fn refuse(context: &str, variables: &[Origin]) -> Result<(), ConfigEr
     if variables.is_empty() {
         return Ok(());
     }
-    let names: Vec<_> = variables.iter().map(ToString::to_string).collect();
     Err(ConfigError(format!(
         "{context} and the environment contradict each other ({}): a context has its own endpoints, certificates and \
             user. Nothing was done. To use {context}: env -u {} etcdtop ...",
-        names.join(", "),
-        names.join(" -u ")
+        variables.iter().join(", "),
+        variables.iter().join(" -u ")
     )))
 }
