@@ -271,6 +271,10 @@ fn quota_forecast_needs_ten_minutes_of_data() {
     assert!(line.contains("2 h") && line.contains("medium confidence"), "{line}");
     assert_eq!(severities(&found(&growing(20, 1 << 20)), rule), [], "full in a day is not soon");
     assert_eq!(severities(&found(&growing(20, 0)), rule), []);
+    let ((mut view, mut history), jump) = (growing(20, 10 << 20), jiff::SignedDuration::from_hours(2));
+    history.set_clock(jump);
+    view.at += jump;
+    assert_eq!(severities(&found(&(view, history)), rule), [Severity::Warning], "the clock was set");
 }
 
 #[test]
