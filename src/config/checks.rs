@@ -27,7 +27,7 @@ pub(super) fn credentials(
     let inline_first = password_file.is_none_or(|f| user.origin.rank() <= f.origin.rank());
     if let Some((name, inline)) = user.value.split_once(':') {
         let password = Sourced { value: Secret::new(inline), origin: user.origin.clone() };
-        user.value = name.to_owned();
+        user.value.truncate(name.len());
         if inline_first {
             return Ok((Some(user), Some(password)));
         }

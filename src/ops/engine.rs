@@ -199,14 +199,11 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
         let (mut reorders, mut last_error) = (0, None);
         'prepare: loop {
             let step = self.step().clone();
-            let condition = |plan: &Plan, view: &ClusterView| match conditions::check_before(
-                plan.cluster,
-                &step.action,
-                view,
-            ) {
-                // That can take much longer than the other conditions.
-                Condition::NotYet(_) if snapshot_of(&step, view).is_some() => Condition::Met,
-                checked => checked,
+            let condition = |plan: &Plan, view: &ClusterView| {
+                let checked = conditions::check_before(plan.cluster, &step.action, view);
+                // A snapshot can take much longer than the other conditions, so it has its own wait.
+                let is_saving = matches!(checked, Condition::NotYet(_)) && snapshot_of(&step, view).is_some();
+                if is_saving { Condition::Met } else { checked }
             };
             let mut connected: Option<(C::Target, Arc<ClusterView>)> = None;
             // `/metrics` can be slow, so the `Status` that lets the step start is polled after them.

@@ -339,7 +339,7 @@ mod tests {
         };
         let dialer = Dialer::new(access, &[endpoint]).unwrap();
         let live = LiveCluster::new(dialer, cluster, PollHandle::still(view));
-        let Err(error) = live.connect_to(member).await else { panic!("it does not respond") };
+        let error = live.connect_to(member, &StepAction::Defragment { member }).await.unwrap_err();
         assert!(matches!(error, EtcdError::NotSent(_)) && !error.is_outcome_unknown(), "{error:?}");
         assert!(error.to_string().contains("nothing was sent"), "{error}");
     }

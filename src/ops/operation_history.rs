@@ -45,7 +45,7 @@ pub struct PastOperation {
     /// None if a later version wrote it in another way.
     #[serde(deserialize_with = "if_readable")]
     pub request: Option<PlanRequest>,
-    #[serde(deserialize_with = "if_readable", rename = "terms")]
+    #[serde(rename = "terms", deserialize_with = "if_readable")]
     pub options: RunOptions,
     /// The interrupted operation that this one resumed.
     pub continues: Option<PlanId>,

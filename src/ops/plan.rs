@@ -46,7 +46,7 @@ pub enum PlanRequest {
 pub struct DefragOptions {
     /// Empty: every voter.
     pub members: Vec<MemberId>,
-    #[serde(skip_serializing_if = "Vec::is_empty", rename = "without")]
+    #[serde(rename = "without", skip_serializing_if = "Vec::is_empty")]
     pub excluded: Vec<MemberId>,
     /// Move the leader before its member is defragmented.
     pub move_leader: bool,
@@ -277,7 +277,7 @@ pub struct Plan {
     #[serde(rename = "name_to_type")]
     pub confirm_name: String,
     pub after_failure: OnStepFailure,
-    #[serde(default, rename = "terms")]
+    #[serde(rename = "terms", default)]
     pub options: RunOptions,
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use etcd_client::Client;
 use etcdtop::lab::LabClusterOptions;
 use etcdtop::model::{ClusterView, Conflict};
-use etcdtop::ops::lock::{self, ClusterLock};
+use etcdtop::ops::lock::ClusterLock;
 use etcdtop::ops::plan::{DefragOptions, PlanRequest};
 use etcdtop::ops::{AccessMode, confirm};
 use etcdtop::snapshot::SnapshotMetadata;

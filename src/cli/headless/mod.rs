@@ -256,7 +256,7 @@ pub(super) async fn run_plan(
     };
     match preparing.await {
         Ok((prepared, _poll)) => {
-            Box::pin(run_operation(settings, &mut run, prepared, deadline, signals)).await
+            Box::pin(run_operation(settings, &mut run, prepared, deadline, signals)).await;
         }
         Err(why) => run.set_not_started(why, command.args.retention.is_some())?,
     }

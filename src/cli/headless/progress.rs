@@ -133,9 +133,12 @@ impl<'a> ProgressPrinter<'a> {
         if first.is_none() {
             self.signals.push((number, Instant::now()));
             let point = self.operation.safe_point();
-            self.print_line(&format!(
-                "{reason}: stopping {point}; press again to exit now, the outcome will be unknown"
-            ));
+            let hint = match number {
+                HANGUP => "",
+                INTERRUPT => "; press again to exit now, the outcome will be unknown",
+                _ => "; send the signal again to exit now, the outcome will be unknown",
+            };
+            self.print_line(&format!("{reason}: stopping {point}{hint}"));
         }
         request_stop(stop, StopRequest { reason, mode });
         mode
@@ -271,7 +274,10 @@ mod tests {
     /// When a session ends, logind sends SIGTERM and then SIGHUP.
     #[test]
     fn running_step_is_only_abandoned_on_purpose() {
+        use crate::config::{Flags, HostFiles, Inputs, load};
         const TERMINATE: u8 = 15;
+        let (flags, host) = (Flags::new(), HostFiles::tree("/nonexistent", "h"));
+        let settings = load(&Inputs { flags, context: None, config: None, env: &|_| None, host }).unwrap();
         for (signals, mode) in [
             (&[HANGUP, HANGUP, HANGUP][..], StopMode::AtOnce),
             (&[TERMINATE, HANGUP], StopMode::AtOnce),
@@ -279,8 +285,7 @@ mod tests {
             (&[TERMINATE, INTERRUPT], StopMode::AtOnce),
             (&[INTERRUPT, INTERRUPT], StopMode::Abandon),
         ] {
-            let mut printer =
-                ProgressPrinter::new(running_defrag(), OutputFormat::Table, true, OnHangup::Step);
+            let mut printer = ProgressPrinter::new(running_defrag(), &settings);
             let stop = watch::Sender::new(None);
             for number in signals {
                 printer.handle_signal(*number, &stop);

@@ -189,7 +189,7 @@ fn operation_step<'a>(i: usize, step: &'a Step, state: &'a StepState) -> StepJso
             json.took_ms = *took_ms;
             outcome
         }
-        StepState::Ended(outcome, stats) => {
+        StepState::Ended(outcome, measured) => {
             // Only a defragmentation changes the db size of its member.
             let has_size = match step.action {
                 StepAction::Defragment { .. } => true,
@@ -197,10 +197,10 @@ fn operation_step<'a>(i: usize, step: &'a Step, state: &'a StepState) -> StepJso
                 _ => false,
             };
             if has_size {
-                (json.before, json.after) = (stats.before, stats.after);
+                (json.before, json.after) = (measured.before, measured.after);
             }
             (json.took_ms, json.note, json.file) =
-                (stats.took_ms, stats.note.as_deref(), stats.file.as_deref());
+                (measured.took_ms, measured.note.as_deref(), measured.file.as_deref());
             outcome
         }
     };
