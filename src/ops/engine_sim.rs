@@ -243,16 +243,13 @@ impl ClusterApi for SimCluster {
         self.pass_time(Duration::from_millis(20));
         if let Some(SimFault::NoConnection) = self.next_call {
             self.next_call = None;
-            return Err(EtcdError::NotSent {
-                fault: Box::new(EtcdError::Hung { after: Duration::from_secs(2) }),
-            });
+            return Err(EtcdError::Hung { after: Duration::from_secs(2) }.not_sent());
         }
         match action {
             StepAction::Defragment { member }
                 if !self.view.members[self.index(*member)].state.is_responding() =>
             {
-                let fault = Box::new(EtcdError::Hung { after: Duration::from_secs(2) });
-                Err(EtcdError::NotSent { fault })
+                Err(EtcdError::Hung { after: Duration::from_secs(2) }.not_sent())
             }
             _ => Ok(()),
         }
@@ -465,6 +462,7 @@ pub(super) fn try_run_plan(
     };
     let mut events = Vec::new();
     let engine = Engine::new(
+        confirmed,
         sim,
         SimJournal { log: Arc::clone(&log), max_entries },
         |e| events.push(e),
@@ -473,7 +471,7 @@ pub(super) fn try_run_plan(
         watch::Sender::new(Progress::default()),
     );
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
-    let end = runtime.block_on(engine.run(confirmed, "me"));
+    let end = runtime.block_on(engine.run("me"));
     let log = std::mem::take(&mut *log.lock().unwrap());
     Ok((end, log, events))
 }

@@ -424,6 +424,7 @@ fn make_plan(
             cluster_name: &context.cluster_name,
             rates: &context.rates,
             last_snapshot: context.last_snapshot,
+            last_snapshot_file: None,
             snapshot_first: snapshot_first.then_some(context.snapshots.as_path()),
             different_data: &context.different_data,
             snapshot_space: context.place.as_ref(),

@@ -1,6 +1,5 @@
 //! Runs operations with the same engine as the dashboard and the commands, and writes test data.
 
-use std::collections::BTreeMap;
 use std::path::Path;
 
 use etcdtop::etcd::Dialer;
@@ -23,23 +22,8 @@ pub fn dialer(cluster: &TestCluster) -> Dialer {
 }
 
 pub fn plan(request: &PlanRequest, view: &ClusterView) -> Result<Plan, String> {
-    let rates = BTreeMap::new();
-    planner::plan(
-        request,
-        PlanInput {
-            view,
-            cluster_name: "test",
-            rates: &rates,
-            last_snapshot: Some(view.at),
-            snapshot_first: None,
-            different_data: &[],
-            snapshot_space: None,
-            running_operation: None,
-            test_key: "etcdtop/proof",
-            options: None,
-        },
-    )
-    .map_err(|e| e.to_string())
+    let input = PlanInput { last_snapshot: Some(view.at), ..PlanInput::new(view, "test", "etcdtop/proof") };
+    planner::plan(request, input).map_err(|e| e.to_string())
 }
 
 /// The outcome of an operation, its events, and the history that the next start of etcdtop reads from the journal.
@@ -89,6 +73,7 @@ pub async fn run_with_events(
     let (_stop, stop) = watch::channel(None);
     let (event_sender, mut event_receiver) = tokio::sync::mpsc::unbounded_channel();
     let engine = Engine::new(
+        confirmed,
         live_cluster,
         journal,
         move |e| {
@@ -99,7 +84,7 @@ pub async fn run_with_events(
         stop,
         watch::Sender::new(Progress::default()),
     );
-    let outcome = Box::pin(engine.run(confirmed, "test")).await;
+    let outcome = Box::pin(engine.run("test")).await;
     let mut events = Vec::new();
     while let Some(event) = event_receiver.recv().await {
         events.push(event);
