@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use flate2::{Decompress, FlushDecompress};
+use flate2::{Decompress, FlushDecompress, Status};
 use jiff::Timestamp;
 use serde_json::Value;
 use thiserror::Error;
@@ -419,10 +419,12 @@ impl Cursor {
         let start = self.inflate.total_in();
         let mut read = 0;
         loop {
-            self.inflate.decompress_vec(payload.get(read..)?, &mut out, FlushDecompress::Sync).ok()?;
+            let status =
+                self.inflate.decompress_vec(payload.get(read..)?, &mut out, FlushDecompress::Sync).ok()?;
             read = usize::try_from(self.inflate.total_in() - start).ok()?;
-            if read >= payload.len() && out.len() < out.capacity() {
-                return Some(out);
+            // With space left, the decompressor has stopped: at the end of the payload, or at an end mark that etcdtop never writes.
+            if out.len() < out.capacity() && (read == payload.len() || status != Status::Ok) {
+                return (read == payload.len()).then_some(out);
             }
             if out.len() > MAX_MEMORY {
                 return None;

@@ -427,3 +427,15 @@ fn search_for_a_full_view_ends_in_a_hostile_file() {
     bytes.extend(Encoder::new(None).encode(entries[3].0, &entries[3].1).unwrap().unwrap());
     assert_eq!(read(&open(bytes).unwrap()), entries[..3]);
 }
+
+#[test]
+fn record_with_bytes_after_the_end_of_its_stream_is_skipped() {
+    let entries = &sample_recording()[..3];
+    let mut bytes = encode(entries).to_vec();
+    // The first two bytes are an empty last block of deflate.
+    let payload = [&[3, 0][..], &[0xff; 64]].concat();
+    bytes.extend(frame::record(kind::FULL_VIEW, entries[2].0, &payload).unwrap());
+    let (sender, result) = std::sync::mpsc::channel();
+    std::thread::spawn(move || sender.send(read(&open(bytes).unwrap())));
+    assert_eq!(result.recv_timeout(std::time::Duration::from_secs(20)).unwrap(), entries);
+}
