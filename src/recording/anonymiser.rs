@@ -303,9 +303,9 @@ impl Anonymiser {
             for (key, replacement) in &self.keys {
                 out = replace_words(&out, key, replacement);
             }
-            out = self.replace_paths(&out);
-            out = self.replace_sums(&out);
         }
+        out = self.replace_paths(&out);
+        out = self.replace_sums(&out);
         for name in &self.names {
             out = replace_words(&out, &name.text, &name.replacement);
         }
@@ -334,7 +334,7 @@ impl Anonymiser {
             |c: char| c.is_whitespace() || matches!(c, '"' | '\'' | ',' | ';' | ')' | '(' | '=');
         let mut out = String::with_capacity(text.len());
         for piece in text.split_inclusive(is_separator) {
-            let path = piece.trim_end_matches(is_separator).trim_end_matches(':');
+            let path = piece.trim_end_matches(is_separator).trim_end_matches([':', '.']);
             if path.starts_with('/') && path.len() > 1 && !ETCD_PATHS.contains(&path) {
                 out.push_str(&self.path(path));
                 out.push_str(&piece[path.len()..]);
@@ -377,12 +377,10 @@ impl Anonymiser {
         out + rest
     }
 
-    /// The replacement for a path. It has the same file extension.
+    /// The replacement for a path. Only known extensions are kept: `etcd.acme` can be the name of a folder.
     fn path(&mut self, path: &str) -> String {
-        let name = path.rsplit('/').next().unwrap_or_default();
-        let extension =
-            name.rsplit_once('.').map_or_else(String::new, |(_, extension)| format!(".{extension}"));
-        self.replacement(path.to_owned(), |n| format!("/file-{n}{extension}"))
+        let extension = [".db", ".part", ".json", ".jsonl"].into_iter().find(|e| path.ends_with(e));
+        self.replacement(path.to_owned(), |n| format!("/file-{n}{}", extension.unwrap_or_default()))
     }
 }
 
@@ -403,6 +401,18 @@ pub fn host_of(url: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn report_has_no_paths() {
+        let mut report = Value::from("the last snapshot is 2 d old, in /srv/acme/x.db");
+        Anonymiser::for_report(&crate::testing::healthy(1), Vec::new()).hide(&mut report);
+        assert_eq!(report, "the last snapshot is 2 d old, in /file-1.db");
+    }
+
+    #[test]
+    fn name_after_a_dot_is_not_kept_as_an_extension() {
+        assert_eq!(Anonymiser::for_recording(Vec::new()).path("/backups/etcd.acme-payments"), "/file-1");
+    }
 
     #[test]
     fn host_is_found_in_urls_and_sockets() {
