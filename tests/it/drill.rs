@@ -63,6 +63,17 @@ async fn drill_that_cannot_run_leaves_the_snapshot_verified() {
     assert_eq!(metadata.verified, "full");
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn drill_that_finds_damage_marks_the_snapshot() {
+    let home = tempfile::tempdir().unwrap();
+    let file = saved_path(&save(TestCluster::shared_single().await, home.path(), "full", &[]));
+    let mut bytes = std::fs::read(&file).unwrap();
+    bytes[10_000] ^= 1;
+    std::fs::write(&file, bytes).unwrap();
+    assert_eq!(run(&["snapshot", "drill", file.to_str().unwrap()]).code, 1);
+    assert_eq!(SnapshotMetadata::read_valid(&file).unwrap().verified, "damaged");
+}
+
 #[test]
 fn drill_error_names_old_etcd_and_full_disk() {
     let cache = tempfile::tempdir().unwrap();

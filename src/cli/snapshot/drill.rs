@@ -5,9 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use color_eyre::Result;
+use color_eyre::eyre::{bail, eyre};
 use tokio::task::spawn_blocking;
 
-use super::verify::{print_damages, read};
+use super::verify::{print_damages, verify_and_store};
 use crate::cli::exit::Exit;
 use crate::cli::output::{format_revision, print_json};
 use crate::cli::runtime::{
@@ -16,67 +17,60 @@ use crate::cli::runtime::{
 use crate::config::OutputFormat;
 use crate::dashboard::terminal::Signals;
 use crate::lab::LabError;
-use crate::lab::drill::drill;
+use crate::lab::drill::{DrillReport, drill};
 use crate::model::units::thousands;
-use crate::snapshot::{DRILL_FAILED, SnapshotMetadata, VerifyDepth};
+use crate::snapshot::{DRILL_FAILED, SnapshotMetadata};
 
 /// Stores the result in the metadata file too, for `snapshot list` and the retention. `format` is `None` if nothing is
 /// printed. `time_left` is the rest of `--timeout`.
 pub(super) fn run(file: &Path, format: Option<OutputFormat>, time_left: Option<Duration>) -> Result<Exit> {
-    let launcher = std::env::current_exe().ok();
-    let path = file.to_owned();
-    let drilled = run_async(async {
-        let drilling = async {
-            let reading = spawn_blocking(move || {
-                let (snapshot, report) = read(&path, VerifyDepth::Full)?;
-                if !report.damages.is_empty() {
-                    print_damages(&path, &report.damages);
-                    return None;
-                }
-                Some((snapshot, report.status))
-            });
-            let (snapshot, status) = reading.await.ok().flatten()?;
-            Some(Box::pin(drill(Arc::new(snapshot), &status, launcher)).await)
-        };
+    let outcome = run_async(async {
         // A signal drops the cluster, which stops its processes and removes its folder.
         // The started etcd would go on running while this program is suspended.
         let mut signals = Signals::listen()?;
         let signal = wait_for_end_without_suspend(&mut signals);
-        Ok(unless_interrupted(signal, deadline_after(time_left), drilling).await)
+        Ok(unless_interrupted(signal, deadline_after(time_left), verify_and_drill(file)).await)
     })?;
-    let (exit, result) = match drilled {
-        Ok(Some(Ok(drilled))) => {
-            match format {
-                Some(OutputFormat::Table) => {
-                    stderr_line!(
-                        "{}: etcd {} started from it, with revision {}, {} keys and the same hash",
-                        file.display(),
-                        drilled.version,
-                        format_revision(drilled.revision),
-                        thousands(drilled.keys)
-                    );
-                }
-                Some(OutputFormat::Json | OutputFormat::Jsonl) => print_json(&drilled)?,
-                None => {}
-            }
-            (Exit::Done, Some("drill"))
-        }
-        Ok(Some(Err(e))) => {
-            stderr_line!("etcdtop: {}: {e}", file.display());
-            (Exit::Failed, matches!(e, LabError::DataDiffers(_)).then_some(DRILL_FAILED))
-        }
-        // The snapshot cannot be read, or is damaged.
-        Ok(None) => (Exit::Failed, None),
-        Err(Interruption::Signal(number)) => (Exit::Signal(number), None),
-        Err(Interruption::Timeout(_)) => {
-            stderr_line!("etcdtop: {}: the restore drill exceeded --timeout", file.display());
-            (Exit::Failed, None)
-        }
+    let name = file.display();
+    let report = match outcome {
+        Ok(report) => report,
+        Err(Interruption::Signal(number)) => return Ok(Exit::Signal(number)),
+        Err(Interruption::Timeout(_)) => bail!("{name}: the restore drill exceeded --timeout"),
     };
-    if let Some(result) = result
-        && let Some(Err(e)) = SnapshotMetadata::read_valid(file).map(|m| m.store_verified(file, result))
-    {
+    let Some(report) = report? else { return Ok(Exit::Failed) };
+    match &report {
+        Ok(_) => store_result(file, "drill"),
+        Err(LabError::DataDiffers(_)) => store_result(file, DRILL_FAILED),
+        // A drill that could not run says nothing about the file.
+        Err(_) => {}
+    }
+    let report = report.map_err(|e| eyre!("{name}: {e}"))?;
+    match format {
+        Some(OutputFormat::Table) => stderr_line!(
+            "{name}: etcd {} started from it, with revision {}, {} keys and the same hash",
+            report.version,
+            format_revision(report.revision),
+            thousands(report.keys)
+        ),
+        Some(OutputFormat::Json | OutputFormat::Jsonl) => print_json(&report)?,
+        None => {}
+    }
+    Ok(Exit::Done)
+}
+
+/// For a damaged file, prints the damages and returns `None`.
+async fn verify_and_drill(file: &Path) -> Result<Option<Result<DrillReport, LabError>>> {
+    let path = file.to_owned();
+    let (snapshot, report) = spawn_blocking(move || verify_and_store(&path)).await??;
+    if !report.damages.is_empty() {
+        print_damages(file, &report.damages);
+        return Ok(None);
+    }
+    Ok(Some(Box::pin(drill(Arc::new(snapshot), &report.status, std::env::current_exe().ok())).await))
+}
+
+fn store_result(file: &Path, result: &str) {
+    if let Some(Err(e)) = SnapshotMetadata::read_valid(file).map(|m| m.store_verified(file, result)) {
         stderr_line!("etcdtop: {}: {e}", SnapshotMetadata::path_of(file).display());
     }
-    Ok(exit)
 }

@@ -95,7 +95,7 @@ pub(super) fn run(settings: &Settings, args: &SaveArgs) -> Result<Exit> {
         if args.verify == "drill" {
             let drilled = drill::run(file, Some(format).filter(|f| *f == OutputFormat::Table), time_left());
             let exit = drilled.unwrap_or_else(|e| {
-                stderr_line!("etcdtop: {}: {e:#}", file.display());
+                stderr_line!("etcdtop: {e:#}");
                 Exit::Failed
             });
             if exit != Exit::Done {

@@ -16,20 +16,27 @@ use crate::snapshot::{
     check_trailer_and_metadata, hex, verify_file,
 };
 
-/// Opens and verifies a file. Prints the error if it cannot be read.
-pub(super) fn read(file: &Path, depth: VerifyDepth) -> Option<(Snapshot, VerifyReport)> {
-    let read = Snapshot::open(file).and_then(|s| verify_file(&s, depth).map(|found| (s, found)));
-    read.map_err(|e| stderr_line!("etcdtop: {e}")).ok()
+/// Verifies every byte of a file, and stores in its metadata file whether it is damaged.
+pub(super) fn verify_and_store(file: &Path) -> Result<(Snapshot, VerifyReport), SnapshotError> {
+    let snapshot = Snapshot::open(file);
+    if let Err(SnapshotError::Damaged { .. }) = snapshot {
+        SnapshotMetadata::store_verify_result(file, true);
+    }
+    let snapshot = snapshot?;
+    let report = verify_file(&snapshot, VerifyDepth::Full)?;
+    SnapshotMetadata::store_verify_result(file, !report.damages.is_empty());
+    Ok((snapshot, report))
 }
 
 pub(super) fn run_status(file: &Path, format: OutputFormat) -> Result<Exit> {
-    let Some((snapshot, found)) = read(file, VerifyDepth::Status) else { return Ok(Exit::Failed) };
+    let snapshot = Snapshot::open(file)?;
+    let report = verify_file(&snapshot, VerifyDepth::Status)?;
     // The values of a damaged file could be wrong.
-    if !found.damages.is_empty() {
-        print_damages(file, &found.damages);
+    if !report.damages.is_empty() {
+        print_damages(file, &report.damages);
         return Ok(Exit::Failed);
     }
-    print_result(format, &format_status(&snapshot, &found.status), &found.status)?;
+    print_result(format, &format_status(&snapshot, &report.status), &report.status)?;
     Ok(Exit::Done)
 }
 
@@ -65,52 +72,34 @@ struct VerifyJson<'a> {
 }
 
 pub(super) fn run_verify(file: &Path, raw: bool, format: OutputFormat) -> Result<Exit> {
-    let read = Snapshot::open(file).and_then(|s| verify_file(&s, VerifyDepth::Full).map(|found| (s, found)));
-    let (snapshot, mut found) = match read {
-        Ok(read) => read,
-        Err(e) => {
-            if matches!(e, SnapshotError::Damaged { .. }) {
-                SnapshotMetadata::store_verify_result(file, true);
-            }
-            stderr_line!("etcdtop: {e}");
-            return Ok(Exit::Failed);
-        }
-    };
+    let (snapshot, mut report) = verify_and_store(file)?;
     let raw = raw || file.file_name().is_some_and(|name| name == "db");
-    SnapshotMetadata::store_verify_result(file, !found.damages.is_empty());
-    found.damages.splice(0..0, check_trailer_and_metadata(&snapshot, raw));
-    let is_valid = found.damages.is_empty();
-    match format {
-        OutputFormat::Table if is_valid => {
-            let sum = match found.sha256 {
-                Some(sum) => format!("SHA-256 {}", hex(&sum)),
-                None => {
-                    "no checksum, so this is a member's db file; a changed byte in a value is not noticed"
-                        .into()
-                }
-            };
-            let text = format!(
-                "{}: valid\n{sum}\n{} pages of {} bytes, revision {}, {} keys\n",
-                printable(&file.display().to_string()),
-                thousands(snapshot.pages()),
-                snapshot.meta().page_size,
-                format_revision(found.status.revision),
-                thousands(found.status.total_key)
-            );
-            print(&text)?;
-        }
-        OutputFormat::Table => print_damages(file, &found.damages),
-        OutputFormat::Json | OutputFormat::Jsonl => {
-            print_json(&VerifyJson {
-                file: file.display().to_string(),
-                is_valid,
-                checksum: snapshot.trailer().is_some(),
-                size: snapshot.size(),
-                sha256: found.sha256.as_ref().map(|sum| hex(sum)),
-                status: &found.status,
-                damages: &found.damages,
-            })?;
-        }
+    report.damages.splice(0..0, check_trailer_and_metadata(&snapshot, raw));
+    let is_valid = report.damages.is_empty();
+    let (name, sha256) = (file.display().to_string(), report.sha256.map(|sum| hex(&sum)));
+    if format != OutputFormat::Table {
+        print_json(&VerifyJson {
+            file: name,
+            is_valid,
+            checksum: snapshot.trailer().is_some(),
+            size: snapshot.size(),
+            sha256,
+            status: &report.status,
+            damages: &report.damages,
+        })?;
+    } else if is_valid {
+        let no_sum = "no checksum, so this is a member's db file; a changed byte in a value is not noticed";
+        print(&format!(
+            "{}: valid\n{}\n{} pages of {} bytes, revision {}, {} keys\n",
+            printable(&name),
+            sha256.map_or(no_sum.into(), |sum| format!("SHA-256 {sum}")),
+            thousands(snapshot.pages()),
+            snapshot.meta().page_size,
+            format_revision(report.status.revision),
+            thousands(report.status.total_key)
+        ))?;
+    } else {
+        print_damages(file, &report.damages);
     }
     Ok(if is_valid { Exit::Done } else { Exit::Failed })
 }
