@@ -429,6 +429,12 @@ mod tests {
     }
 
     #[test]
+    fn plan_names_the_host_path_and_a_separate_wal_folder() {
+        let text = printed(&metadata(), &options_for(Platform::Kubernetes));
+        assert!(text.contains("hostPath") && text.contains("--wal-dir"), "{text}");
+    }
+
+    #[test]
     fn storage_version_is_preferred_to_member_version() {
         let mut metadata = metadata();
         let text = |metadata: &SnapshotMetadata, storage_version| {

@@ -201,6 +201,11 @@ async fn member_with_different_data_is_found_by_majority() {
             .await;
     assert_eq!(output.code, 2, "{}", output.all());
     assert!(output.out.contains("m2 has different data than the majority"), "{}", output.out);
+    // Later snapshots know the result.
+    let endpoints = cluster.endpoints_text();
+    let plan =
+        run_blocking(&["snapshot", "save", "--dry-run", "--member", "m2", "--endpoints", &endpoints]).await;
+    assert!(plan.all().contains("the data of m2 differs"), "{}", plan.all());
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,6 +1,7 @@
 //! `etcdtop diagnose`: prints the findings, worst first. The exit codes are those of monitoring plugins.
 
 mod bundle;
+mod hash_check;
 mod watch;
 
 use std::path::PathBuf;
@@ -170,6 +171,11 @@ pub(super) async fn observe<'k>(
     require_one_cluster(&view)?;
     let hashes = if args.hashkv { Some(run_hash_check(&view, &poll.handle(), &dialer).await) } else { None };
     let compared = hashes.as_ref().and_then(|h| h.as_ref().ok());
+    if let Some(check) = compared
+        && let Err(e) = hash_check::store(&settings.cluster_name(), &view, check).await
+    {
+        stderr_line!("etcdtop: warning: later snapshots will not know the result of the hash check: {e}");
+    }
     let backup = latest_snapshot(settings, &view, &SnapshotLister::new(poll.handle())).await;
     let input = DiagnosisInput {
         backup: backup.latest,

@@ -1,0 +1,44 @@
+//! `diagnose --hashkv`: stores the result in the journal, so that later snapshots avoid a member with different data.
+
+use color_eyre::Result;
+use color_eyre::eyre::OptionExt;
+use tokio::task::spawn_blocking;
+use tokio::time::timeout;
+
+use crate::cli::runtime::FOLDER_TIMEOUT;
+use crate::config::{env, state_folder};
+use crate::model::ClusterView;
+use crate::model::hashes::HashCheck;
+use crate::ops::journal::{Journal, JournalEntry, JournalWriter, current_user, host_id};
+use crate::ops::operation_history;
+use crate::ops::outcome::{OperationOutcome, StepOutcome, StepStats};
+use crate::ops::plan::{PlanRequest, StepAction};
+use crate::ops::planner::{self, PlanInput};
+
+/// Writes only a result that differs from the stored one: a monitoring system can run the check every few minutes.
+pub(super) async fn store(cluster_name: &str, view: &ClusterView, check: &HashCheck) -> Result<()> {
+    let different = check.different_members();
+    let is_decided = check.all_same() || !different.is_empty();
+    let Some(cluster) = view.cluster_id.filter(|_| is_decided) else { return Ok(()) };
+    let folder = state_folder().ok_or_eyre("no folder for the journal: set XDG_STATE_HOME or HOME")?;
+    let opening = spawn_blocking(move || {
+        let is_new = operation_history::read(&folder, cluster).different_data != different;
+        is_new.then(|| Journal::open(&folder, cluster)).transpose()
+    });
+    let Some(mut journal) = timeout(FOLDER_TIMEOUT, opening).await??? else { return Ok(()) };
+    let plan = planner::plan(&PlanRequest::HashCheck, PlanInput::new(view, cluster_name, ""))?;
+    let figures = StepStats { hashes: Some(check.clone()), ..StepStats::default() };
+    for entry in [
+        JournalEntry::Confirmed { by: current_user(&env), host: host_id(), record: None, body: &plan },
+        JournalEntry::StepEnded {
+            step: 1,
+            action: Some(StepAction::HashCheck),
+            end: StepOutcome::Done,
+            figures,
+        },
+        JournalEntry::Ended { end: OperationOutcome::Done },
+    ] {
+        timeout(FOLDER_TIMEOUT, journal.write(check.at, &plan.id, entry)).await??;
+    }
+    Ok(())
+}
