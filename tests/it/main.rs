@@ -38,5 +38,6 @@ mod scrape;
 mod snapshot;
 mod snapshot_folder;
 mod states;
+mod stored_formats;
 mod support;
 mod unhealthy_clusters;

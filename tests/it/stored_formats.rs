@@ -1,0 +1,35 @@
+//! Reads a journal and a snapshot that the first version of etcdtop wrote (commit c3c9a8f). Do not write these files again.
+//! `src/recording/tests.rs` does the same with a recording.
+
+use std::path::Path;
+
+use etcdtop::ops::operation_history;
+use etcdtop::snapshot::list;
+use serde_json::Value;
+
+const FOLDER: &str = "tests/data/first-version";
+
+/// A snapshot, a compaction, and a rolling defragmentation whose terminal was closed after the first member.
+#[test]
+fn journal_of_the_first_version_is_read_and_can_be_resumed() {
+    let (_, history) = operation_history::read_all(Path::new(FOLDER)).remove(0);
+    assert_eq!((history.operations.len(), history.rates.len()), (3, 1), "{history:?}");
+    for past in &history.operations {
+        assert!(past.request.is_some() && past.steps.iter().all(|s| s.action.is_some()), "{past:?}");
+        assert!(past.steps[0].is_started && !past.is_interrupted(), "{past:?}");
+    }
+    let stopped = history.resumable_operation().unwrap();
+    assert_eq!(stopped.describe_position(), "after step 1 of 3");
+    assert_eq!(stopped.options.wait.unwrap().as_secs(), 60);
+}
+
+#[test]
+fn metadata_of_the_first_version_is_read_and_written_unchanged() {
+    let saved = list(Path::new(FOLDER)).unwrap().snapshots.remove(0);
+    assert!(!saved.is_damaged, "{saved:?}");
+    let stored = std::fs::read(format!("{FOLDER}/prod.db.json")).unwrap();
+    assert_eq!(
+        serde_json::to_value(saved.metadata).unwrap(),
+        serde_json::from_slice::<Value>(&stored).unwrap()
+    );
+}
