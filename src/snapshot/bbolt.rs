@@ -42,18 +42,6 @@ pub enum PageKind {
     Freelist,
 }
 
-impl PageKind {
-    const fn from_flags(flags: u16) -> Option<Self> {
-        match flags {
-            0x01 => Some(Self::Branch),
-            0x02 => Some(Self::Leaf),
-            0x04 => Some(Self::Meta),
-            0x10 => Some(Self::Freelist),
-            _ => None,
-        }
-    }
-}
-
 fn u16_at(bytes: &[u8], at: usize) -> Option<u16> {
     bytes.get(at..at + 2)?.try_into().ok().map(u16::from_le_bytes)
 }
@@ -87,13 +75,18 @@ impl PageHeader {
 
     /// `None` for flags that bbolt does not write.
     pub const fn kind(&self) -> Option<PageKind> {
-        PageKind::from_flags(self.flags)
+        match self.flags {
+            0x01 => Some(PageKind::Branch),
+            0x02 => Some(PageKind::Leaf),
+            0x04 => Some(PageKind::Meta),
+            0x10 => Some(PageKind::Freelist),
+            _ => None,
+        }
     }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MetaPage {
-    /// The page size in bytes.
     pub page_size: u32,
     /// The root page of the bucket that contains all other buckets.
     pub root: PageId,
@@ -105,26 +98,16 @@ pub struct MetaPage {
     pub txid: u64,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MetaPageError {
+    #[error("it has no bbolt magic number")]
     Magic,
+    #[error("it has format version {0}, but etcdtop only reads version {VERSION}")]
     Version(u32),
+    #[error("its checksum does not match")]
     Checksum,
-    /// The file ends before it.
+    #[error("the file ends before it")]
     Missing,
-}
-
-impl fmt::Display for MetaPageError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Magic => f.write_str("it has no bbolt magic number"),
-            Self::Version(version) => {
-                write!(f, "it has format version {version}, but etcdtop only reads version {VERSION}")
-            }
-            Self::Checksum => f.write_str("its checksum does not match"),
-            Self::Missing => f.write_str("the file ends before it"),
-        }
-    }
 }
 
 impl MetaPage {

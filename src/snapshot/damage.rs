@@ -16,6 +16,8 @@ use super::bbolt::PageId;
 pub enum IntegrityCheck {
     /// The file can be read. An I/O error proves no damage.
     Read,
+    /// The file is a bbolt database.
+    Format,
     /// The file has as many bytes as its meta page says.
     Size,
     /// The SHA-256 at the end of the file matches its contents.
@@ -39,9 +41,6 @@ pub enum IntegrityCheck {
     Metadata,
 }
 
-/// The description of a file without a valid meta page. It is not a damage of a page, so that it stands alone.
-pub(super) const NOT_A_SNAPSHOT: &str = "this is not an etcd snapshot (nor a member/snap/db file)";
-
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub struct Damage {
     pub check: IntegrityCheck,
@@ -63,10 +62,9 @@ impl Damage {
 
 impl fmt::Display for Damage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if self.description == NOT_A_SNAPSHOT {
-            return f.write_str(NOT_A_SNAPSHOT);
+        if self.check != IntegrityCheck::Format {
+            write!(f, "{}: ", self.check)?;
         }
-        write!(f, "{}: ", self.check)?;
         if let Some(page) = self.page {
             write!(f, "{page}: ")?;
         }

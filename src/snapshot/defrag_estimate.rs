@@ -4,7 +4,7 @@ use super::bbolt::{ELEMENT_SIZE, HEADER_SIZE};
 
 /// A defragmentation writes all entries in order. bbolt then fills each leaf to nine tenths, with at least two elements, and stores
 /// the first key of each leaf in a branch.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct DefragEstimate {
     page_size: usize,
     /// Bytes of the current leaf.
@@ -20,16 +20,8 @@ pub(super) struct DefragEstimate {
 }
 
 impl DefragEstimate {
-    pub(super) const fn new(page_size: usize) -> Self {
-        Self {
-            page_size,
-            size: HEADER_SIZE,
-            elements: 0,
-            leaves: 0,
-            leaf_pages: 0,
-            branch_bytes: 0,
-            unfinished_bytes: 0,
-        }
+    pub(super) fn new(page_size: usize) -> Self {
+        Self { page_size, size: HEADER_SIZE, ..Self::default() }
     }
 
     pub(super) fn add_entry(&mut self, key_size: usize, value_size: usize) {

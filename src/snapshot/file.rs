@@ -11,11 +11,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, mpsc};
 
 use super::bbolt::{HEADER_SIZE, MetaPage, MetaPageError, PageId};
-use super::damage::{Damage, IntegrityCheck, NOT_A_SNAPSHOT, SnapshotError};
+use super::damage::{Damage, IntegrityCheck, SnapshotError};
 use crate::model::Bytes;
 
 /// Bytes of the trailer, the SHA-256 that etcd appends to each snapshot.
 pub const TRAILER_SIZE: usize = 32;
+const NOT_A_SNAPSHOT: &str = "this is not an etcd snapshot (nor a member/snap/db file)";
 const TRAILER_LENGTH: u64 = TRAILER_SIZE as u64;
 pub(super) const MAX_READ_SIZE: usize = 512 << 10;
 /// As powers of two: 1 KiB to 128 KiB. bbolt tries the same ones.
@@ -25,8 +26,6 @@ const PAGE_SIZES: std::ops::RangeInclusive<u32> = 10..=17;
 pub struct Snapshot {
     path: PathBuf,
     file: File,
-    /// With the trailer.
-    length: u64,
     /// Without the trailer.
     size: u64,
     trailer: Option<[u8; TRAILER_SIZE]>,
@@ -62,17 +61,11 @@ impl Snapshot {
                 file.read_exact_at(&mut trailer, length - TRAILER_LENGTH).map_err(io)?;
                 (length - TRAILER_LENGTH, Some(trailer))
             }
-            _ => {
-                let is_bbolt = read_meta_pages(&file, length).map_err(io)?.is_ok();
-                let damage = if is_bbolt {
-                    let what =
-                        format!("the file is incomplete: {length} bytes are not a whole number of pages");
-                    Damage::new(IntegrityCheck::Size, what)
-                } else {
-                    Damage::new(IntegrityCheck::Meta, NOT_A_SNAPSHOT)
-                };
-                return Err(damaged(damage));
+            _ if read_meta_pages(&file, length).map_err(io)?.is_ok() => {
+                let what = format!("the file is incomplete: {length} bytes are not a whole number of pages");
+                return Err(damaged(Damage::new(IntegrityCheck::Size, what)));
             }
+            _ => return Err(damaged(Damage::new(IntegrityCheck::Format, NOT_A_SNAPSHOT))),
         };
         let (meta, other_meta) = read_meta_pages(&file, size).map_err(io)?.map_err(damaged)?;
         let page_size = u64::from(meta.page_size);
@@ -81,7 +74,7 @@ impl Snapshot {
                 format!("the file is incomplete: it has {} of {} pages", size / page_size, meta.high_water.0);
             return Err(damaged(Damage::new(IntegrityCheck::Size, what)));
         }
-        Ok(Self { path: path.to_owned(), file, length, size, trailer, meta, other_meta, is_cancelled })
+        Ok(Self { path: path.to_owned(), file, size, trailer, meta, other_meta, is_cancelled })
     }
 
     pub fn path(&self) -> &Path {
@@ -118,9 +111,9 @@ impl Snapshot {
         Damage::at(IntegrityCheck::Page, page, what)
     }
 
-    /// Reads `size` bytes, or less at the end of the file. The buffer is empty after an error.
+    /// Reads `size` bytes, or less at the end of the last page. The buffer is empty after an error.
     pub(super) fn read_at(&self, buffer: &mut Vec<u8>, offset: u64, size: usize) -> io::Result<()> {
-        let available = usize::try_from(self.length.saturating_sub(offset)).unwrap_or(usize::MAX);
+        let available = usize::try_from(self.size.saturating_sub(offset)).unwrap_or(usize::MAX);
         let size = size.min(available);
         buffer.reserve_exact(size.saturating_sub(buffer.len()));
         buffer.resize(size, 0);
@@ -129,10 +122,7 @@ impl Snapshot {
         } else {
             self.file.read_exact_at(buffer, offset)
         };
-        if read.is_err() {
-            buffer.clear();
-        }
-        read
+        read.inspect_err(|_| buffer.clear())
     }
 
     /// Calls `process` with all bytes before the trailer, in order. Another thread reads ahead.
@@ -155,16 +145,12 @@ impl Snapshot {
                 }
                 Ok(())
             });
-            let mut left = self.size;
             for buffer in full {
-                // The last buffer also has the trailer.
-                let length = buffer.len().min(usize::try_from(left).unwrap_or(usize::MAX));
-                process(&buffer[..length]);
-                left -= length as u64;
+                process(&buffer);
                 let _ = send_empty.send(buffer);
             }
             let panicked =
-                |_| Err(Damage::new(IntegrityCheck::Size, "internal error: the reading thread panicked"));
+                |_| Err(Damage::new(IntegrityCheck::Read, "internal error: the reading thread panicked"));
             reader.join().unwrap_or_else(panicked)
         })
     }
@@ -204,7 +190,7 @@ fn read_meta_pages(file: &File, size: u64) -> io::Result<Result<MetaPages, Damag
         (Ok(a), b) if is_valid(&a) => Ok((a, b)),
         (a, Ok(b)) if is_valid(&b) => Ok((b, a)),
         (Ok(meta), _) | (_, Ok(meta)) => damage(format!("invalid page size: {} bytes", meta.page_size)),
-        (Err(MetaPageError::Magic), Err(_)) => damage(NOT_A_SNAPSHOT.to_owned()),
+        (Err(MetaPageError::Magic), Err(_)) => Err(Damage::new(IntegrityCheck::Format, NOT_A_SNAPSHOT)),
         (Err(a), Err(b)) => damage(format!("meta page 0: {a}; meta page 1: {b}")),
     })
 }

@@ -67,15 +67,12 @@ pub fn list(folder: &Path) -> io::Result<FolderListing> {
     let mut listing = FolderListing::default();
     for entry in fs::read_dir(folder)? {
         let path = entry?.path();
-        let Ok(about) = fs::metadata(&path) else { continue };
-        if !about.is_file() {
-            continue;
-        }
+        let Some(stat) = fs::metadata(&path).ok().filter(fs::Metadata::is_file) else { continue };
         // Browsers and other programs also write `.part` files.
         if has_extension(&path, "part") && has_extension(&path.with_extension(""), "db") {
             listing.partial_files.push(path);
         } else if has_extension(&path, "db") || SnapshotMetadata::read_valid(&path).is_some() {
-            listing.snapshots.push(read_saved(path, &about));
+            listing.snapshots.push(read_saved(path, &stat));
         }
     }
     listing.snapshots.sort_by(|a, b| (b.taken_at, &b.path).cmp(&(a.taken_at, &a.path)));
@@ -85,16 +82,16 @@ pub fn list(folder: &Path) -> io::Result<FolderListing> {
 
 /// Reads the state of a single snapshot, as [`list`] does for all of a folder.
 pub fn read_snapshot(path: PathBuf) -> io::Result<SavedSnapshot> {
-    let about = fs::metadata(&path)?;
-    Ok(read_saved(path, &about))
+    let stat = fs::metadata(&path)?;
+    Ok(read_saved(path, &stat))
 }
 
-pub(super) fn read_saved(path: PathBuf, about: &fs::Metadata) -> SavedSnapshot {
-    let modified_at = about.modified().ok().and_then(|t| Timestamp::try_from(t).ok());
-    let stamp = (about.dev(), about.ino(), modified_at.map_or(0, Timestamp::as_nanosecond));
+fn read_saved(path: PathBuf, stat: &fs::Metadata) -> SavedSnapshot {
+    let modified_at = stat.modified().ok().and_then(|t| Timestamp::try_from(t).ok());
+    let stamp = (stat.dev(), stat.ino(), modified_at.map_or(0, Timestamp::as_nanosecond));
     let (metadata, problem) = match SnapshotMetadata::read(&path) {
         Ok(Some(metadata)) => {
-            let problem = find_problem(&path, about.len(), &metadata);
+            let problem = find_problem(&path, stat.len(), &metadata);
             (Some(metadata), problem)
         }
         Ok(None) => (None, Some((false, "not verified: it has no metadata file".to_owned()))),
@@ -107,16 +104,8 @@ pub(super) fn read_saved(path: PathBuf, about: &fs::Metadata) -> SavedSnapshot {
     // Otherwise a clock that was wrong once would make it the newest snapshot for a long time.
     let taken_at = metadata.as_ref().map(|m| m.taken_at).filter(|at| !is_in_future(*at));
     let taken_at = taken_at.or(modified_at.filter(|at| !is_in_future(*at))).unwrap_or(Timestamp::UNIX_EPOCH);
-    SavedSnapshot {
-        path,
-        size: Bytes(about.len()),
-        taken_at,
-        metadata,
-        problem,
-        is_damaged,
-        stamp,
-        is_of_other_cluster: false,
-    }
+    let size = Bytes(stat.len());
+    SavedSnapshot { path, size, taken_at, metadata, problem, is_damaged, stamp, is_of_other_cluster: false }
 }
 
 /// Why a snapshot does not count as verified, and whether that proves that the file is damaged.
@@ -134,15 +123,12 @@ fn find_problem(path: &Path, size: u64, metadata: &SnapshotMetadata) -> Option<(
         _ if hex(&trailer) != metadata.sha256 => "its checksum has changed since it was verified",
         DRILL_FAILED => "its restore drill failed: the restored etcd had different contents",
         FOUND_DAMAGED => "a full verification found damage",
-        _ => {
-            let taken_at = metadata.taken_at;
-            return is_in_future(taken_at).then(|| {
-                (
-                    false,
-                    format!("its metadata file says that it was taken at {taken_at}, which is in the future"),
-                )
-            });
+        _ if is_in_future(metadata.taken_at) => {
+            let at = metadata.taken_at;
+            let problem = format!("its metadata file says that it was taken at {at}, which is in the future");
+            return Some((false, problem));
         }
+        _ => return None,
     };
     Some((true, damage.to_owned()))
 }

@@ -43,7 +43,6 @@ impl From<rustix::fs::StatVfs> for FolderSpace {
 pub fn check_folder(folder: &Path) -> Result<FolderSpace, String> {
     // A new folder will be on the same disk as the nearest one that exists.
     let existing = folder.ancestors().find(|p| p.exists()).unwrap_or(Path::new("."));
-    let existing = if existing.as_os_str().is_empty() { Path::new(".") } else { existing };
     if !existing.is_dir() {
         return Err(format!("{} is not a folder", existing.display()));
     }

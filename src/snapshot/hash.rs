@@ -32,10 +32,8 @@ pub fn kv_digest(snapshot: &Snapshot) -> Result<KvDigest, Damage> {
             crc = crc32c::crc32c_combine(crc, part.crc, part.length);
         });
     }
-    match walker.into_damages().into_iter().next() {
-        Some(damage) => Err(damage),
-        None => Ok(KvDigest { keys: live - u64::from(has_empty_key), hash: (live > 0).then_some(crc) }),
-    }
+    walker.finish()?;
+    Ok(KvDigest { keys: live - u64::from(has_empty_key), hash: (live > 0).then_some(crc) })
 }
 
 struct KvHasher<'a> {

@@ -7,6 +7,8 @@
 
 use std::collections::BTreeMap;
 
+use itertools::Itertools;
+
 use super::damage::{Damage, SnapshotError};
 use super::file::Snapshot;
 use super::folder::SavedSnapshot;
@@ -40,11 +42,10 @@ pub fn mark_shared_ids(saved: &mut [SavedSnapshot]) -> Vec<String> {
     let mut messages = Vec::new();
     for (id, mut snapshots) in clusters {
         snapshots.sort_unstable();
-        let has_mismatch = |pair: &&[(Revision, usize)]| {
-            let [(revision, older), (_, newer)] = **pair else { return false };
-            find_mismatch(&saved[older], revision, &saved[newer]).unwrap_or(false)
-        };
-        if let Some([(_, older), (_, newer)]) = snapshots.windows(2).find(has_mismatch) {
+        let mismatch = snapshots.iter().tuple_windows().find(|((revision, older), (_, newer))| {
+            find_mismatch(&saved[*older], *revision, &saved[*newer]).unwrap_or(false)
+        });
+        if let Some(((_, older), (_, newer))) = mismatch {
             let path = |i: usize| printable(&saved[i].path.display().to_string()).into_owned();
             messages.push(format!(
                 "{} and {} have the same cluster id, {id}, but different data: they are of two clusters, a restore lies between \

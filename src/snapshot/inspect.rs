@@ -2,8 +2,8 @@
 //! a compaction and a defragmentation.
 
 use std::collections::HashMap;
-use std::collections::hash_map::Entry;
 
+use itertools::Itertools;
 use serde::Serialize;
 
 use super::bbolt::{PageHeader, PageId, PageKind};
@@ -33,7 +33,6 @@ pub struct SnapshotContents {
     pub leases: u64,
     /// Sorted by name.
     pub buckets: Vec<BucketStats>,
-    /// The page size in bytes.
     pub page_size: u64,
     /// Pages in use.
     pub pages: Vec<PageStats>,
@@ -106,12 +105,9 @@ pub fn inspect(snapshot: &Snapshot) -> Result<SnapshotContents, Damage> {
     let mut total = BucketPart::new(&branches, None, page_size);
     for bucket in walker.buckets() {
         let newest = (bucket.name == b"key").then_some(&newest);
-        let mut part = BucketPart::new(&branches, newest, page_size);
-        walker.visit_bucket(
-            &bucket,
-            || BucketPart::new(&branches, newest, page_size),
-            |next| part.append(next),
-        );
+        let new_part = || BucketPart::new(&branches, newest, page_size);
+        let mut part = new_part();
+        walker.visit_bucket(&bucket, new_part, |next| part.append(next));
         defragmented += part.defragmented.pages();
         compacted += part.compacted.pages();
         let name = String::from_utf8_lossy(&bucket.name).into_owned();
@@ -125,27 +121,22 @@ pub fn inspect(snapshot: &Snapshot) -> Result<SnapshotContents, Damage> {
         _ if branches.contains(page) => Some(PageKind::Branch),
         _ => Some(PageKind::Leaf),
     });
-    if let Some(damage) = walker.into_damages().into_iter().next() {
-        return Err(damage);
-    }
-    let pages = total.pages.into_iter();
-    let mut pages: Vec<_> =
-        pages.map(|(kind, (pages, used))| PageStats { kind, pages, used: Bytes(used) }).collect();
-    pages.sort_by_key(|p| std::cmp::Reverse(p.pages));
-    let mut prefixes: Vec<_> = total.prefixes.into_values().collect();
-    prefixes.sort_by(|a, b| (b.bytes, &a.prefix).cmp(&(a.bytes, &b.prefix)));
+    walker.finish()?;
+    let pages =
+        total.pages.into_iter().map(|(kind, (pages, used))| PageStats { kind, pages, used: Bytes(used) });
+    let prefixes = total.prefixes.into_iter().map(|(prefix, sum)| PrefixStats { prefix, ..sum });
     let size_of = |pages: u64| Bytes(pages.saturating_mul(page_size.into()));
     Ok(SnapshotContents {
         leases: buckets.iter().find(|b| b.name == "lease").map_or(0, |b| b.entries),
         buckets,
         page_size: page_size.into(),
-        pages,
+        pages: pages.sorted_by_key(|p| std::cmp::Reverse(p.pages)).collect(),
         free_pages: snapshot.pages() - used,
         size: snapshot.used_size(),
         in_use: size_of(used),
         after_defragmentation: size_of(defragmented),
         after_compaction: size_of(compacted),
-        prefixes,
+        prefixes: prefixes.sorted_by(|a, b| (b.bytes, &a.prefix).cmp(&(a.bytes, &b.prefix))).collect(),
         map,
         ..total.contents
     })
@@ -173,15 +164,9 @@ fn prefix_of(key: &[u8]) -> String {
     format!("{slash}{first}{more}")
 }
 
-fn add(sums: &mut HashMap<String, PrefixStats>, name: String, more: &PrefixStats) {
+fn add_to_prefix(sums: &mut HashMap<String, PrefixStats>, name: String, more: &PrefixStats) {
     let is_full = sums.len() >= MAX_PREFIXES && !sums.contains_key(&name);
-    let sum = match sums.entry(if is_full { "(other)".to_owned() } else { name }) {
-        Entry::Occupied(entry) => entry.into_mut(),
-        Entry::Vacant(entry) => {
-            let prefix = entry.key().clone();
-            entry.insert(PrefixStats { prefix, ..PrefixStats::default() })
-        }
-    };
+    let sum = sums.entry(if is_full { "(other)".to_owned() } else { name }).or_default();
     sum.live_keys += more.live_keys;
     sum.live_bytes.0 += more.live_bytes.0;
     sum.changes += more.changes;
@@ -276,7 +261,7 @@ impl<'a> BucketPart<'a> {
             *sum = (sum.0 + count, sum.1 + used);
         }
         for (name, prefix) in part.prefixes {
-            add(&mut self.prefixes, name, &prefix);
+            add_to_prefix(&mut self.prefixes, name, &prefix);
         }
         self.defragmented.append(&part.defragmented);
         self.compacted.append(&part.compacted);
@@ -300,7 +285,7 @@ impl<'a> BucketPart<'a> {
             changes: 1,
             bytes: size,
         };
-        add(&mut self.prefixes, prefix_of(kv.key), &stats);
+        add_to_prefix(&mut self.prefixes, prefix_of(kv.key), &stats);
         let changes = newest.changes.into();
         let top_key = || KeyStats {
             key: printable(&String::from_utf8_lossy(kv.key)).into_owned(),

@@ -106,7 +106,7 @@ impl SnapshotMetadata {
     /// Whether the snapshot was modified after its metadata file, which each verification writes. This does not prove a change of
     /// the contents: a copy can have another time than its original.
     pub fn is_older_than(snapshot: &Path) -> bool {
-        let modified_at = |path: &Path| std::fs::metadata(path).and_then(|about| about.modified()).ok();
+        let modified_at = |path: &Path| std::fs::metadata(path).and_then(|stat| stat.modified()).ok();
         modified_at(snapshot)
             .zip(modified_at(&Self::path_of(snapshot)))
             .is_some_and(|(snapshot, metadata)| snapshot > metadata)
@@ -115,12 +115,12 @@ impl SnapshotMetadata {
     /// Returns `None` if there is no metadata file. It is an error if the file belongs to another snapshot.
     pub fn read(snapshot: &Path) -> Result<Option<Self>, String> {
         let path = Self::path_of(snapshot);
-        let about = match std::fs::metadata(&path) {
+        let stat = match std::fs::metadata(&path) {
             Err(e) if e.kind() == std::io::ErrorKind::NotFound => return Ok(None),
             other => other.map_err(|e| e.to_string())?,
         };
         // Reading a named pipe could block for ever.
-        if !about.is_file() || about.len() > MAX_FILE_SIZE {
+        if !stat.is_file() || stat.len() > MAX_FILE_SIZE {
             return Err("it is not a metadata file of etcdtop".into());
         }
         let text = std::fs::read(&path).map_err(|e| e.to_string())?;

@@ -1,7 +1,7 @@
 //! Reads snapshot files without etcd: status, verification, contents, the snapshot folder with its retention, and restore plans. It
 //! uses a fixed amount of memory, and a few bytes for each distinct key.
 
-pub mod bbolt;
+mod bbolt;
 mod damage;
 mod defrag_estimate;
 pub mod direct_io;
@@ -13,7 +13,7 @@ mod identity;
 mod inspect;
 mod lookup;
 mod metadata;
-pub mod mvcc;
+mod mvcc;
 mod newest_changes;
 mod page_map;
 mod partial_file;
@@ -36,7 +36,6 @@ pub use lookup::{compact_revision, storage_version};
 pub use metadata::{DRILL_FAILED, MetadataMember, SnapshotMetadata, check_trailer_and_metadata};
 pub use page_map::{PageMap, PageMapSlot};
 pub use partial_file::{MIN_PARTIAL_FILE_AGE, remove_partial_file};
-pub use reader::PageReader;
 pub use restore::{Platform, RestoreCommand, RestoreOptions, RestorePlan, RestoreStep, restore_plan};
 pub use retention::{PruneDecision, PruneResult, RetentionPolicy, apply_retention, prune};
 pub use verify::{FastVerifyReport, SnapshotStatus, VerifyDepth, VerifyReport, verify_fast, verify_file};

@@ -33,8 +33,6 @@ pub struct KeyValue<'a> {
     /// 0 in a tombstone.
     pub mod_revision: u64,
     pub value: &'a [u8],
-    /// 0 if the key has no lease.
-    pub lease: u64,
 }
 
 impl<'a> KeyValue<'a> {
@@ -48,10 +46,7 @@ impl<'a> KeyValue<'a> {
                 (1, 2) => kv.key = bytes(&mut message)?,
                 (5, 2) => kv.value = bytes(&mut message)?,
                 (3, 0) => kv.mod_revision = varint(&mut message)?,
-                (6, 0) => kv.lease = varint(&mut message)?,
-                (2 | 4, 0) => {
-                    varint(&mut message)?;
-                }
+                (2 | 4 | 6, 0) => _ = varint(&mut message)?,
                 _ => return None,
             }
         }
@@ -102,7 +97,7 @@ mod tests {
             [&[0x0a, 2, b'/', b'a', 0x10, 5, 0x18, 9, 0x20, 1, 0x2a, 3, 1, 2, 3, 0x30, 0x81, 0x01][..]]
                 .concat();
         let kv = KeyValue::read(&message).unwrap();
-        assert_eq!((kv.key, kv.mod_revision, kv.value, kv.lease), (&b"/a"[..], 9, &[1, 2, 3][..], 129));
+        assert_eq!((kv.key, kv.mod_revision, kv.value), (&b"/a"[..], 9, &[1, 2, 3][..]));
         let accepted_lengths: Vec<usize> =
             (0..message.len()).filter(|n| KeyValue::read(&message[..*n]).is_some()).collect();
         assert_eq!(accepted_lengths, [0, 4, 6, 8, 10, 15], "a message can only end after a field");

@@ -14,7 +14,7 @@ const BUFFERS: usize = 4;
 
 /// Each thread needs one of its own.
 #[derive(Debug)]
-pub struct PageReader<'a> {
+pub(super) struct PageReader<'a> {
     snapshot: &'a Snapshot,
     /// The buffer that was used last is the first.
     buffers: Vec<ReadBuffer>,
@@ -38,7 +38,7 @@ impl ReadBuffer {
 }
 
 impl Snapshot {
-    pub fn reader(&self) -> PageReader<'_> {
+    pub(super) fn reader(&self) -> PageReader<'_> {
         PageReader { snapshot: self, buffers: Vec::with_capacity(BUFFERS), read_size: 4 * MIN_READ_SIZE }
     }
 }
@@ -66,10 +66,8 @@ impl PageReader<'_> {
             return Err(damage(format!("the file ends before its {} overflow pages", header.overflow)));
         }
         if size > MAX_PAGE_SIZE {
-            return Err(damage(format!(
-                "it has {} with its overflow pages, more than etcd writes",
-                Bytes(size)
-            )));
+            let size = Bytes(size);
+            return Err(damage(format!("it has {size} with its overflow pages, more than etcd writes")));
         }
         Ok((header, self.bytes(id, offset, size)?))
     }

@@ -7,6 +7,7 @@
 use std::fmt;
 use std::path::Path;
 
+use itertools::Itertools;
 use serde::Serialize;
 
 use super::metadata::SnapshotMetadata;
@@ -189,8 +190,9 @@ fn restore_commands(
     members: &[(String, Vec<String>)],
     options: &RestoreOptions<'_>,
 ) -> Vec<RestoreCommand> {
-    let urls = members.iter().flat_map(|(name, urls)| urls.iter().map(move |url| format!("{name}={url}")));
-    let cluster = shell_quoted(&urls.collect::<Vec<_>>().join(","));
+    let mut urls =
+        members.iter().flat_map(|(name, urls)| urls.iter().map(move |url| format!("{name}={url}")));
+    let cluster = shell_quoted(&urls.join(","));
     let data_dir = shell_quoted(&new_data(options));
     let mut more = String::new();
     if options.raw {
@@ -220,20 +222,16 @@ fn new_data(options: &RestoreOptions<'_>) -> String {
 fn replace_data(options: &RestoreOptions<'_>) -> RestoreStep {
     let (dir, new) = (options.data_dir, new_data(options));
     let old = format!("{dir}/old-{}", options.folder_suffix);
-    let quoted = |path: &str| shell_quoted(path);
-    let (member, new_member) = (quoted(&format!("{dir}/member")), quoted(&format!("{new}/member")));
-    step(
-        format!(
-            "Replace the old data with the new data. The old data is kept in {}, so that you can go back.",
-            printable(&old)
-        ),
-        &[format!(
-            "chown -R --reference={} {new} && {{ [ ! -e {member} ] || mv -T {member} {}; }} && mv -T {new_member} {member} && rmdir {new}",
-            quoted(dir),
-            quoted(&old),
-            new = quoted(&new)
-        )],
-    )
+    let kept_in = printable(&old);
+    let text = format!(
+        "Replace the old data with the new data. The old data is kept in {kept_in}, so that you can go back."
+    );
+    let [member, new_member] = [dir, &new].map(|folder| shell_quoted(&format!("{folder}/member")));
+    let [dir, old, new] = [dir, &old, &new].map(shell_quoted);
+    let command = format!(
+        "chown -R --reference={dir} {new} && {{ [ ! -e {member} ] || mv -T {member} {old}; }} && mv -T {new_member} {member} && rmdir {new}"
+    );
+    step(text, &[command])
 }
 
 fn notes(metadata: Option<&SnapshotMetadata>, options: &RestoreOptions<'_>, members: usize) -> Vec<String> {

@@ -1,16 +1,16 @@
 //! Decides which snapshots of a folder to keep, and removes the others.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fs;
 use std::io;
 use std::path::PathBuf;
 
 use clap::Args;
-use jiff::tz::TimeZone;
+use itertools::Itertools;
 
 use super::damage::SnapshotError;
 use super::file::Snapshot;
-use super::folder::{SavedSnapshot, read_saved};
+use super::folder::{SavedSnapshot, read_snapshot};
 use super::metadata::{FOUND_DAMAGED, SnapshotMetadata};
 use super::partial_file::{MIN_PARTIAL_FILE_AGE, remove_partial_file};
 use super::verify::{VerifyDepth, verify_file};
@@ -96,16 +96,8 @@ fn keep_of_cluster(
         (policy.daily, "daily", "%Y%m%d"),
         (policy.weekly, "weekly", "%G%V"),
     ] {
-        let mut periods = BTreeSet::new();
-        for i in &verified {
-            if periods.len() >= count as usize {
-                break;
-            }
-            let taken_at = saved[*i].taken_at.to_zoned(TimeZone::UTC);
-            if periods.insert(taken_at.strftime(period).to_string()) {
-                keep.push((*i, reason));
-            }
-        }
+        let newest_of_each = verified.iter().unique_by(|i| saved[**i].taken_at.strftime(period).to_string());
+        keep.extend(newest_of_each.take(count as usize).map(|i| (*i, reason)));
     }
     keep
 }
@@ -162,14 +154,10 @@ fn check_newest(decisions: &[PruneDecision<'_>], cluster: Option<ClusterId>) -> 
     problem.map_or(Ok(()), |problem| Err(format!("the newest verified snapshot, {name}, {problem}")))
 }
 
-fn read_again(snapshot: &SavedSnapshot) -> Option<SavedSnapshot> {
-    fs::metadata(&snapshot.path).ok().map(|about| read_saved(snapshot.path.clone(), &about))
-}
-
 /// The metadata file may have changed: another process can verify the snapshot at the same time.
 fn is_unchanged(snapshot: &SavedSnapshot) -> bool {
     let checksum = |s: &SavedSnapshot| s.metadata.as_ref().map(|m| m.sha256.clone());
-    read_again(snapshot).is_some_and(|now| {
+    read_snapshot(snapshot.path.clone()).is_ok_and(|now| {
         now.stamp == snapshot.stamp && now.size == snapshot.size && checksum(&now) == checksum(snapshot)
     })
 }
@@ -177,7 +165,7 @@ fn is_unchanged(snapshot: &SavedSnapshot) -> bool {
 /// Damage that only a full verification has found can have been a read error that does not occur again: verifies the file again.
 /// The error says why the file may be good.
 fn check_damage(snapshot: &SavedSnapshot) -> Result<(), String> {
-    let now = read_again(snapshot).ok_or("it cannot be read")?;
+    let now = read_snapshot(snapshot.path.clone()).map_err(|e| format!("it cannot be read: {e}"))?;
     if now.is_damaged && now.metadata.is_some_and(|m| m.verified != FOUND_DAMAGED) {
         return Ok(());
     }

@@ -141,6 +141,11 @@ impl<'a> TreeWalker<'a> {
         damages
     }
 
+    /// For results that any damage makes useless.
+    pub(super) fn finish(self) -> Result<(), Damage> {
+        self.into_damages().into_iter().next().map_or(Ok(()), Err)
+    }
+
     /// The top-level buckets, sorted by name.
     pub(super) fn buckets(&self) -> Vec<Bucket> {
         let mut buckets: Vec<Bucket> = Vec::new();
@@ -348,12 +353,8 @@ impl<'a> TreeWalker<'a> {
         visitor: &mut impl LeafVisitor,
     ) -> Vec<Subtree> {
         let id = branch.page;
-        let (header, page) = match reader.page(id) {
-            Ok(read) => read,
-            Err(damage) => {
-                self.add(damage);
-                return Vec::new();
-            }
+        let Ok((header, page)) = reader.page(id).map_err(|damage| self.add(damage)) else {
+            return Vec::new();
         };
         if header.kind() != Some(PageKind::Branch) {
             let kind = header.kind().map_or("unknown", Into::into);
