@@ -222,8 +222,7 @@ impl Anonymiser {
             Value::String(text) => *text = self.anonymise(text),
             Value::Array(list) => list.iter_mut().for_each(|v| self.hide(v)),
             Value::Object(map) => {
-                let old = std::mem::take(map);
-                for (key, mut v) in old {
+                for (key, mut v) in std::mem::take(map) {
                     self.hide(&mut v);
                     map.insert(self.anonymise(&key), v);
                 }
@@ -336,8 +335,7 @@ impl Anonymiser {
         for piece in text.split_inclusive(is_separator) {
             let path = piece.trim_end_matches(is_separator).trim_end_matches([':', '.']);
             if path.starts_with('/') && path.len() > 1 && !ETCD_PATHS.contains(&path) {
-                out.push_str(&self.path(path));
-                out.push_str(&piece[path.len()..]);
+                out.extend([&self.path(path), &piece[path.len()..]]);
             } else {
                 out.push_str(piece);
             }
@@ -360,21 +358,15 @@ impl Anonymiser {
     /// Replaces the digits after `SHA-256 `.
     fn replace_sums(&mut self, text: &str) -> String {
         const PREFIX: &str = "SHA-256 ";
-        let mut out = String::with_capacity(text.len());
-        let mut rest = text;
-        while let Some(at) = rest.find(PREFIX) {
-            let (before, after) = rest.split_at(at + PREFIX.len());
-            out.push_str(before);
-            let digits = after.find(|c: char| !c.is_ascii_hexdigit()).unwrap_or(after.len());
-            let (digits, after) = after.split_at(digits);
-            if digits.len() < SHORT_SUM {
-                out.push_str(digits);
-            } else {
-                out.push_str(&self.sum(digits));
-            }
-            rest = after;
+        let mut pieces = text.split(PREFIX);
+        let mut out = pieces.next().unwrap_or_default().to_owned();
+        for piece in pieces {
+            let length = piece.bytes().take_while(u8::is_ascii_hexdigit).count();
+            let (digits, rest) = piece.split_at(length);
+            let digits = if length < SHORT_SUM { digits.to_owned() } else { self.sum(digits) };
+            out.extend([PREFIX, &digits, rest]);
         }
-        out + rest
+        out
     }
 
     /// The replacement for a path. Only known extensions are kept: `etcd.acme` can be the name of a folder.

@@ -12,16 +12,11 @@ pub fn pack(value: Value) -> Value {
         // A patch replaces a list of plain values.
         Value::Array(list) if list.iter().all(|v| !v.is_object() && !v.is_array()) => Value::Array(list),
         Value::Array(list) => {
-            let mut map = Map::new();
-            map.insert(LENGTH.to_owned(), list.len().into());
-            for (i, v) in list.into_iter().enumerate() {
-                map.insert(i.to_string(), pack(v));
-            }
-            Value::Object(map)
+            let length = (LENGTH.to_owned(), list.len().into());
+            list.into_iter().enumerate().map(|(i, v)| (i.to_string(), pack(v))).chain([length]).collect()
         }
         Value::Object(map) => {
-            let known = map.into_iter().filter(|(_, v)| !v.is_null());
-            Value::Object(known.map(|(k, v)| (k, pack(v))).collect())
+            map.into_iter().filter(|(_, v)| !v.is_null()).map(|(k, v)| (k, pack(v))).collect()
         }
         plain => plain,
     }
@@ -44,28 +39,16 @@ pub fn unpack(value: &Value) -> Value {
 
 /// Returns the patch from `before` to `after`, which must be packed. `None` if they are equal.
 pub fn diff(before: &Value, after: &Value) -> Option<Value> {
-    match (before, after) {
-        (Value::Object(a), Value::Object(b)) => {
-            let mut patch = Map::new();
-            for key in a.keys().filter(|k| !b.contains_key(*k)) {
-                patch.insert(key.clone(), Value::Null);
-            }
-            for (key, new) in b {
-                match a.get(key) {
-                    Some(old) => {
-                        if let Some(change) = diff(old, new) {
-                            patch.insert(key.clone(), change);
-                        }
-                    }
-                    None => {
-                        patch.insert(key.clone(), new.clone());
-                    }
-                }
-            }
-            (!patch.is_empty()).then_some(Value::Object(patch))
-        }
-        _ => (before != after).then(|| after.clone()),
+    let (Value::Object(old), Value::Object(new)) = (before, after) else {
+        return (before != after).then(|| after.clone());
+    };
+    let removed = old.keys().filter(|key| !new.contains_key(*key));
+    let mut patch: Map<_, _> = removed.map(|key| (key.clone(), Value::Null)).collect();
+    for (key, value) in new {
+        let change = old.get(key).map_or_else(|| Some(value.clone()), |old| diff(old, value));
+        patch.extend(change.map(|change| (key.clone(), change)));
     }
+    (!patch.is_empty()).then_some(Value::Object(patch))
 }
 
 pub fn apply(to: &mut Value, patch: Value) {

@@ -41,21 +41,17 @@ impl Encoder {
 
     /// Returns `None` if the entry is skipped: its state has not changed, it is too large, or it cannot be anonymised.
     pub fn encode(&mut self, at: Timestamp, entry: &RecordingEntry) -> Result<Option<Vec<u8>>, String> {
-        let text = |e: serde_json::Error| e.to_string();
         let json = match &mut self.anonymiser {
-            Some(anonymiser) => anonymiser.entry(entry).map_err(text)?,
-            None => Some(entry.to_json().map_err(text)?),
+            Some(anonymiser) => anonymiser.entry(entry),
+            None => entry.to_json().map(Some),
         };
-        let Some((kind, value)) = json else { return Ok(None) };
-        let (kind, json) = if kind == kind::FULL_VIEW {
-            self.view(at, value)?
-        } else {
-            if STATE_KINDS.contains(&kind) && self.states.insert(kind, value.clone()).as_ref() == Some(&value)
-            {
-                return Ok(None);
-            }
-            (kind, serde_json::to_vec(&value).map_err(text)?)
-        };
+        let Some((kind, value)) = json.map_err(|e| e.to_string())? else { return Ok(None) };
+        if STATE_KINDS.contains(&kind) && self.states.insert(kind, value.clone()).as_ref() == Some(&value) {
+            return Ok(None);
+        }
+        let (kind, value) =
+            if kind == kind::FULL_VIEW { self.view_or_delta(at, value) } else { (kind, value) };
+        let json = serde_json::to_vec(&value).map_err(|e| e.to_string())?;
         if frame::memory_of(&json) > frame::MAX_MEMORY {
             if matches!(kind, kind::FULL_VIEW | kind::DELTA) {
                 return Err(format!("a cluster view of {} bytes is too large", json.len()));
@@ -71,26 +67,25 @@ impl Encoder {
         record.map(Some).ok_or_else(|| format!("an entry of {} compressed bytes is too large", payload.len()))
     }
 
-    fn view(&mut self, at: Timestamp, value: Value) -> Result<(u8, Vec<u8>), String> {
+    fn view_or_delta(&mut self, at: Timestamp, value: Value) -> (u8, Value) {
         let packed = pack(value);
         // The time can go back if the clock is changed.
         let is_recent = |full: Timestamp| {
             let age = at.duration_since(full);
             !age.is_negative() && age.unsigned_abs() < FULL_VIEW_INTERVAL
         };
-        let (kind, json) = match &self.previous_view {
+        let record = match &self.previous_view {
             Some(previous) if self.full_view_at.is_some_and(is_recent) => {
                 // A view without a change is also written: it shows that the members were polled.
-                let patch = diff(previous, &packed).unwrap_or_else(|| Value::Object(serde_json::Map::new()));
-                (kind::DELTA, serde_json::to_vec(&patch))
+                (kind::DELTA, diff(previous, &packed).unwrap_or_else(|| serde_json::json!({})))
             }
             _ => {
                 self.full_view_at = Some(at);
-                (kind::FULL_VIEW, serde_json::to_vec(&packed))
+                (kind::FULL_VIEW, packed.clone())
             }
         };
         self.previous_view = Some(packed);
-        Ok((kind, json.map_err(|e| e.to_string())?))
+        record
     }
 
     /// Flushes the compressor, so that the record can be read as soon as it is written.

@@ -135,14 +135,8 @@ impl RecordingEntry {
             kind::PROGRESS => Self::Progress(from_value(value)?),
             kind::REFUSED => Self::Refused(from_value(value)?),
             kind::JOURNAL => Self::Journal(from_value(value)?),
-            kind::LISTED => {
-                let (listing, space) = from_value(value)?;
-                Self::Listed(listing, space)
-            }
-            kind::VERIFIED => {
-                let (path, damages) = from_value(value)?;
-                Self::Verified(path, damages)
-            }
+            kind::LISTED => from_value(value).map(|(listing, space)| Self::Listed(listing, space))?,
+            kind::VERIFIED => from_value(value).map(|(path, damages)| Self::Verified(path, damages))?,
             kind::COMPARED => Self::Compared(from_value(value)?),
             kind::COACH => Self::Coach(from_value(value)?),
             kind::USER_ACTION => Self::UserAction(from_value(value)?),

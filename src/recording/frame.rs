@@ -103,7 +103,5 @@ impl RecordHeader {
 
 /// Checks the checksum of a record.
 pub fn is_valid(record: &[u8]) -> bool {
-    let Some(split) = record.len().checked_sub(CHECKSUM_SIZE) else { return false };
-    let (body, checksum) = record.split_at(split);
-    checksum == crc32c::crc32c(body).to_le_bytes()
+    record.split_last_chunk().is_some_and(|(body, checksum)| *checksum == crc32c::crc32c(body).to_le_bytes())
 }

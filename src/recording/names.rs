@@ -1,6 +1,6 @@
 //! Finds names in texts: member names in the titles of plans, user and host names in messages about locks, addresses and ids.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 
 /// Returns the members in the title of a plan or a step. For a member that was removed or renamed, no view has this name.
 pub(super) fn members_in_title(title: &str) -> Vec<&str> {
@@ -63,35 +63,22 @@ pub(super) fn replace_words(text: &str, name: &str, replacement: &str) -> String
 /// `address` or `id`.
 pub(super) fn hide_tokens(text: &str, mut replacement: impl FnMut(&str, &str) -> String) -> String {
     let is_token = |c: char| c.is_ascii_hexdigit() || c == '.' || c == ':';
-    let is_ipv4 = |t: &str| t.parse::<IpAddr>().is_ok_and(|ip| ip.is_ipv4());
     let mut out = String::with_capacity(text.len());
-    let mut token = String::new();
-    for c in text.chars().chain(std::iter::once('\0')) {
-        if is_token(c) {
-            token.push(c);
-            continue;
-        }
-        let length = token.trim_end_matches(['.', ':']).len();
-        let (bare, rest) = token.split_at(length);
-        let is_hex = bare.chars().all(|c| c.is_ascii_hexdigit());
-        let host = bare.rsplit_once(':').map_or(bare, |(host, _)| host);
+    for piece in text.split_inclusive(|c| !is_token(c)) {
+        let token = piece.trim_end_matches(|c: char| !c.is_ascii_hexdigit());
+        let is_hex = token.chars().all(|c| c.is_ascii_hexdigit());
+        let host = token.rsplit_once(':').map_or(token, |(host, _)| host);
         // An id has up to 16 hex digits. Without a letter, it is a number.
-        if is_hex && (12..=16).contains(&bare.len()) && bare.contains(|c: char| c.is_ascii_alphabetic()) {
-            out.push_str(&replacement(bare, "id"));
-            out.push_str(rest);
-        } else if is_ipv4(bare)
-            || is_ipv4(host)
-            || bare.matches(':').count() > 1 && bare.parse::<IpAddr>().is_ok()
-        {
-            out.push_str(&replacement(if is_ipv4(host) { host } else { bare }, "address"));
-            out.push_str(rest);
+        if is_hex && (12..=16).contains(&token.len()) && token.contains(|c: char| c.is_ascii_alphabetic()) {
+            out.push_str(&replacement(token, "id"));
+        } else if host.parse::<Ipv4Addr>().is_ok() {
+            out.push_str(&replacement(host, "address"));
+        } else if token.parse::<IpAddr>().is_ok() {
+            out.push_str(&replacement(token, "address"));
         } else {
-            out.push_str(&token);
+            out.push_str(token);
         }
-        token.clear();
-        if c != '\0' {
-            out.push(c);
-        }
+        out.push_str(&piece[token.len()..]);
     }
     out
 }

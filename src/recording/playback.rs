@@ -26,11 +26,8 @@ impl Default for Playback {
 /// A position in a recording, as the user enters it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SeekTarget {
-    /// Per cent of the length.
-    Share(u32),
-    /// Forward from the current position.
-    On(Duration),
-    /// Back from the current position.
+    Percent(u32),
+    Forward(Duration),
     Back(Duration),
     /// A time of day: hours, minutes, seconds.
     Clock(i8, i8, i8),
@@ -83,10 +80,10 @@ impl SeekTarget {
     /// Parses `14:02:30`, `14:02`, `+5m`, `-30s` or `50%`.
     pub fn parse(text: &str) -> Result<Self, String> {
         let text = text.trim();
-        let target = if let Some(share) = text.strip_suffix('%') {
-            share.trim().parse().ok().filter(|n| *n <= 100).map(Self::Share)
+        let target = if let Some(percent) = text.strip_suffix('%') {
+            percent.trim().parse().ok().filter(|n| *n <= 100).map(Self::Percent)
         } else if let Some(forward) = text.strip_prefix('+') {
-            parse_duration(forward).map(Self::On)
+            parse_duration(forward).map(Self::Forward)
         } else if let Some(back) = text.strip_prefix('-') {
             parse_duration(back).map(Self::Back)
         } else {
@@ -160,17 +157,17 @@ mod tests {
         for (text, target) in [
             ("14:02:30", Some(SeekTarget::Clock(14, 2, 30))),
             (" 9:05 ", Some(SeekTarget::Clock(9, 5, 0))),
-            ("+5m", Some(SeekTarget::On(s(300)))),
-            ("+1h30m", Some(SeekTarget::On(s(5_400)))),
+            ("+5m", Some(SeekTarget::Forward(s(300)))),
+            ("+1h30m", Some(SeekTarget::Forward(s(5_400)))),
             ("-30s", Some(SeekTarget::Back(s(30)))),
             ("-30", Some(SeekTarget::Back(s(30)))),
-            ("50%", Some(SeekTarget::Share(50))),
-            ("0%", Some(SeekTarget::Share(0))),
+            ("50%", Some(SeekTarget::Percent(50))),
+            ("0%", Some(SeekTarget::Percent(0))),
             ("101%", None),
             ("24:00", None),
             ("14:60:00", None),
             ("+", None),
-            ("+1d", Some(SeekTarget::On(s(86_400)))),
+            ("+1d", Some(SeekTarget::Forward(s(86_400)))),
             ("+5x", None),
             ("", None),
             ("noon", None),

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use flate2::{Decompress, FlushDecompress, Status};
+use itertools::Itertools;
 use jiff::Timestamp;
 use serde_json::Value;
 use thiserror::Error;
@@ -28,7 +29,7 @@ const MIN_GAP: Duration = Duration::from_secs(15);
 /// How many bytes are checked to find the next full view after damages. A hostile file can have the header of a long record at each byte.
 const MAX_CHECKED: usize = 512 << 20;
 /// The notice for a recording without an end record.
-pub const INCOMPLETE: &str = "it is incomplete: etcdtop was killed, or is still recording";
+pub(super) const INCOMPLETE: &str = "it is incomplete: etcdtop was killed, or is still recording";
 
 #[derive(Debug, Error)]
 pub enum RecordingError {
@@ -82,9 +83,7 @@ impl RecordingBytes {
             }
             Self::Bytes(bytes) => {
                 let from = usize::try_from(at).unwrap_or(usize::MAX).min(bytes.len());
-                let n = buffer.len().min(bytes.len() - from);
-                buffer[..n].copy_from_slice(&bytes[from..from + n]);
-                Ok(n)
+                io::Read::read(&mut &bytes[from..], buffer)
             }
         }
     }
@@ -107,11 +106,7 @@ pub struct Recording {
 
 impl Recording {
     pub fn open(path: &Path) -> Result<Self, RecordingError> {
-        let io = |reason| RecordingError::Io { path: path.to_owned(), reason };
-        let file = File::open(path).map_err(io)?;
-        if file.metadata().map_err(io)?.is_dir() {
-            return Err(io(io::Error::from(io::ErrorKind::IsADirectory)));
-        }
+        let file = File::open(path).map_err(|reason| RecordingError::Io { path: path.to_owned(), reason })?;
         Self::read(path.to_owned(), RecordingBytes::File(file))
     }
 
@@ -144,11 +139,9 @@ impl Recording {
         let first_view = recording.records.iter().position(|r| r.kind == kind::FULL_VIEW);
         let Some(first_view) = first_view else { return Err(RecordingError::Empty(recording.path)) };
         let mut cursor = Cursor::default();
-        while cursor.at() <= first_view {
-            match cursor.next(&recording) {
-                Some((_, RecordingEntry::Meta(meta))) => recording.meta = *meta,
-                Some(_) => {}
-                None => break,
+        while let Some((_, entry)) = cursor.next_before(&recording, first_view) {
+            if let RecordingEntry::Meta(meta) = entry {
+                recording.meta = *meta;
             }
         }
         Ok(recording)
@@ -160,15 +153,13 @@ impl Recording {
         let mut buffer = Vec::new();
         let mut checked = 0;
         loop {
-            match self.record_at(self.end, &mut buffer)? {
-                Some(header) => self.add_record(header),
-                None => match self.next_full_view(&mut buffer, &mut checked)? {
-                    Some(offset) => {
-                        self.damaged += offset - self.end;
-                        self.end = offset;
-                    }
-                    None => return Ok(self.records.len() > before),
-                },
+            if let Some(header) = self.record_at(self.end, &mut buffer)? {
+                self.add_record(header);
+            } else if let Some(offset) = self.next_full_view(&mut buffer, &mut checked)? {
+                self.damaged += offset - self.end;
+                self.end = offset;
+            } else {
+                return Ok(self.records.len() > before);
             }
         }
     }
@@ -188,9 +179,7 @@ impl Recording {
     fn record_at(&self, offset: u64, buffer: &mut Vec<u8>) -> io::Result<Option<RecordHeader>> {
         buffer.resize(HEADER_SIZE, 0);
         let n = self.source.read(buffer, offset)?;
-        let Some(header) = RecordHeader::read(&buffer[..n]).filter(|_| n == HEADER_SIZE) else {
-            return Ok(None);
-        };
+        let Some(header) = RecordHeader::read(&buffer[..n]) else { return Ok(None) };
         // A damaged length can be very large: the file must have the last byte before memory is allocated for the record.
         let mut last = [0];
         if self.source.read(&mut last, offset + header.total_size() as u64 - 1)? == 0 {
@@ -241,7 +230,6 @@ impl Recording {
         &self.records
     }
 
-    /// The start time.
     pub fn start_time(&self) -> Timestamp {
         self.records.first().map_or(Timestamp::UNIX_EPOCH, |r| r.at)
     }
@@ -275,6 +263,15 @@ impl Recording {
 
     /// Messages for the user about missing parts.
     pub fn notices(&self) -> Vec<String> {
+        let mut notices = self.lost_data();
+        if !self.is_complete && self.trailing_bytes() == 0 {
+            notices.push(INCOMPLETE.into());
+        }
+        notices
+    }
+
+    /// The notices without that of a missing end record, which is normal while etcdtop is still recording.
+    pub fn lost_data(&self) -> Vec<String> {
         let mut notices = self.meta.lost.clone();
         if self.version.1 > VERSION.1 {
             let (major, minor) = self.version;
@@ -285,26 +282,25 @@ impl Recording {
         if self.damaged > 0 {
             notices.push(format!("{} bytes are damaged and were skipped", self.damaged));
         }
+        if let bytes @ 1.. = self.trailing_bytes() {
+            notices.push(format!("it is incomplete: its last {bytes} bytes are only a part of a record"));
+        }
+        notices
+    }
+
+    fn trailing_bytes(&self) -> u64 {
         let size = match &*self.source {
             RecordingBytes::File(file) => file.metadata().map_or(self.end, |m| m.len()),
             RecordingBytes::Bytes(bytes) => bytes.len() as u64,
         };
-        if size > self.end {
-            notices.push(format!(
-                "it is incomplete: its last {} bytes are only a part of a record",
-                size - self.end
-            ));
-        } else if !self.is_complete {
-            notices.push(INCOMPLETE.into());
-        }
-        notices
+        size.saturating_sub(self.end)
     }
 
     /// The start and the length of each time without views.
     pub fn gaps(&self) -> impl Iterator<Item = (Duration, Duration)> + '_ {
         let mut usual_interval = Duration::MAX;
-        let views = || self.records.iter().filter(|r| matches!(r.kind, kind::FULL_VIEW | kind::DELTA));
-        views().zip(views().skip(1)).filter_map(move |(a, b)| {
+        let views = self.records.iter().filter(|r| matches!(r.kind, kind::FULL_VIEW | kind::DELTA));
+        views.tuple_windows().filter_map(move |(a, b)| {
             let interval = b.from_start.saturating_sub(a.from_start);
             let is_gap = interval > MIN_GAP && interval / 5 > usual_interval;
             if !is_gap {
@@ -350,12 +346,8 @@ impl Cursor {
 
     /// Moves to a record. Starts at the last full view before it and applies all changes since.
     pub fn seek(&mut self, recording: &Recording, to: usize) {
-        let full_view = recording
-            .records
-            .iter()
-            .take(to + 1)
-            .rposition(|r| r.kind == kind::FULL_VIEW)
-            .unwrap_or_default();
+        let mut earlier = recording.records.iter().take(to + 1);
+        let full_view = earlier.rposition(|r| r.kind == kind::FULL_VIEW).unwrap_or_default();
         if to < self.next || full_view > self.next {
             self.next = full_view;
             // The compressed stream starts at a full view, or at the start of the file.

@@ -18,7 +18,6 @@ use super::screen;
 use crate::config::Settings;
 use crate::dashboard::tasks::lab_follower::LabFollower;
 use crate::dashboard::{DisplayOptions, ReplayOptions, show_recording};
-use crate::recording::reader::INCOMPLETE;
 use crate::recording::{Anonymiser, Cursor, Recording, RecordingEntry};
 
 /// A real incident, included in the program.
@@ -89,8 +88,7 @@ fn anonymise(recording: &Recording, to: &Path) -> Result<Exit> {
     let mut cursor = Cursor::default();
     while let Some((record, mut entry)) = cursor.next(recording) {
         if let RecordingEntry::Meta(meta) = &mut entry {
-            // The copy repeats the notices about lost data. That the recording is incomplete is visible in the copy itself.
-            meta.lost = recording.notices().into_iter().filter(|n| n != INCOMPLETE).collect();
+            meta.lost = recording.lost_data();
         }
         if entry != RecordingEntry::End {
             recorder.record_blocking(record.at, entry);

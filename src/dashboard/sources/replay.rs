@@ -19,7 +19,6 @@ use crate::dashboard::state::{Effect, Message, State, update};
 use crate::dashboard::tasks::lab_follower::{LabFollower, NextRecording};
 use crate::dashboard::tasks::replay_thread::{ReplayProgress, ReplayThread};
 use crate::model::text::printable;
-use crate::recording::reader::INCOMPLETE;
 use crate::recording::{Cursor, Playback, Recording};
 
 /// How often a recording that is still being written is read.
@@ -84,7 +83,7 @@ fn open(recording: Recording, display: &DisplayOptions, follow: bool) -> Result<
     let (keymap, style) = (display.keymap.clone(), display.style);
     let meta = recording.meta().clone();
     let from = recording.start_time();
-    let notices: Vec<_> = recording.notices().into_iter().filter(|n| !(follow && n == INCOMPLETE)).collect();
+    let notices = if follow { recording.lost_data() } else { recording.notices() };
     let notice = notices.first().cloned();
     let first_state = move || new_state(&meta, from, notices.clone(), style, keymap.clone());
     let mut state = first_state();

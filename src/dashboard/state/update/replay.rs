@@ -312,8 +312,8 @@ pub(super) fn go_to(state: &mut State, typed: &str) -> Result<(), String> {
 /// `None` if the recording does not include the time.
 fn position_of(replay: &Replay, zone: &TimeZone, target: SeekTarget) -> Option<Duration> {
     let (hour, minute, second) = match target {
-        SeekTarget::Share(percent) => return Some(replay.length.saturating_mul(percent) / 100),
-        SeekTarget::On(by) => return Some(replay.target().saturating_add(by)),
+        SeekTarget::Percent(percent) => return Some(replay.length.saturating_mul(percent) / 100),
+        SeekTarget::Forward(by) => return Some(replay.target().saturating_add(by)),
         SeekTarget::Back(by) => return Some(replay.target().saturating_sub(by)),
         SeekTarget::Clock(hour, minute, second) => (hour, minute, second),
     };
