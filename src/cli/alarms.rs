@@ -8,7 +8,7 @@ use super::connect::{access, output_format, poll_cluster, settings, warn};
 use super::exit::Exit;
 use super::global_args::GlobalArgs;
 use super::headless::args::{ChangeArgs, parse_share};
-use super::headless::{PlanCommand, run as run_command};
+use super::headless::{self, PlanCommand};
 use super::output::{or_dash, print, print_json, table};
 use super::runtime::run_async;
 use crate::config::OutputFormat;
@@ -53,7 +53,7 @@ pub(super) fn run(global: &GlobalArgs, command: Option<&AlarmsCommand>) -> Resul
     let Some(AlarmsCommand::Disarm(args)) = command else { return list(global) };
     let options = RunOptions { disarm_below: Some(args.disarm_threshold), ..args.change.options() };
     let command = PlanCommand { name: "alarms disarm", args: &args.change, options };
-    run_command(&settings(global)?, &command, |_| Ok(PlanRequest::Disarm))
+    headless::run(&settings(global)?, &command, |_| Ok(PlanRequest::Disarm))
 }
 
 fn list(global: &GlobalArgs) -> Result<Exit> {
@@ -77,7 +77,7 @@ fn list(global: &GlobalArgs) -> Result<Exit> {
         stderr_line!("etcdtop: {}", if is_reachable { "no alarm is raised" } else { "no member responds" });
     } else {
         let row = |a: &AlarmJson| vec![a.alarm.to_string(), a.member.clone(), or_dash(a.member_id)];
-        print(&table(&["ALARM", "MEMBER", "ID"], &alarms.iter().map(row).collect::<Vec<_>>(), &[]))?;
+        print(&table(&["ALARM", "MEMBER", "ID"], alarms.iter().map(row), &[]))?;
     }
     Ok(if is_reachable { Exit::Done } else { Exit::Unreachable })
 }

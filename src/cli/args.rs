@@ -22,7 +22,6 @@ use super::replay::ReplayArgs;
 use super::snapshot::SnapshotCommand;
 use crate::model::text::shell_quoted;
 
-/// The terminal cockpit for etcd.
 #[derive(Debug, Parser)]
 #[command(
     name = "etcdtop",
@@ -37,7 +36,6 @@ use crate::model::text::shell_quoted;
     args_override_self = true
 )]
 pub struct Cli {
-    /// Flags of every command.
     #[command(flatten)]
     pub global: GlobalArgs,
     /// Without a command, the dashboard starts.
@@ -46,7 +44,7 @@ pub struct Cli {
 }
 
 /// Commands that work with `--all-contexts`.
-const OF_ALL_CONTEXTS: &[&str] = &["status", "health", "diagnose", "snapshot"];
+const FLEET_COMMANDS: &[&str] = &["status", "health", "diagnose", "snapshot"];
 
 impl Cli {
     /// The command line. The help of each command lists only the flags that it uses.
@@ -58,7 +56,7 @@ impl Cli {
         grammar.mut_subcommands(|command| {
             let name = command.get_name();
             let is_hidden = |flag: &&Arg| match flag.get_id().as_str() {
-                "all_contexts" => !OF_ALL_CONTEXTS.contains(&name),
+                "all_contexts" => !FLEET_COMMANDS.contains(&name),
                 "output" => name == "lab",
                 flag => is_cluster_flag(flag) && matches!(name, "lab" | "replay"),
             };
@@ -71,7 +69,7 @@ impl Cli {
     /// `health` and `diagnose` exit with 3 instead, because monitoring systems read 2 as critical.
     pub fn read() -> Self {
         let grammar = || with_program_name(Self::grammar(), std::env::args_os().next().as_deref());
-        let wrong = |e: clap::Error| -> ! {
+        let exit_with = |e: clap::Error| -> ! {
             if !e.use_stderr() {
                 e.exit();
             }
@@ -91,8 +89,8 @@ impl Cli {
             let is_plugin = arguments.iter().any(|a| a == "health" || a == "diagnose");
             std::process::exit(if is_plugin { PluginStatus::Unknown as i32 } else { e.exit_code() })
         };
-        let mut matches = grammar().try_get_matches().unwrap_or_else(|e| wrong(e));
-        Self::from_arg_matches_mut(&mut matches).unwrap_or_else(|e| wrong(e.format(&mut grammar())))
+        let mut matches = grammar().try_get_matches().unwrap_or_else(|e| exit_with(e));
+        Self::from_arg_matches_mut(&mut matches).unwrap_or_else(|e| exit_with(e.format(&mut grammar())))
     }
 }
 

@@ -7,7 +7,7 @@ use super::connect::settings;
 use super::exit::Exit;
 use super::global_args::GlobalArgs;
 use super::headless::args::ChangeArgs;
-use super::headless::{PlanCommand, run as run_command};
+use super::headless::{self, PlanCommand};
 use crate::model::Revision;
 use crate::ops::plan::{KeepRevisions, PlanRequest};
 
@@ -37,5 +37,5 @@ pub(super) fn run(global: &GlobalArgs, args: &CompactArgs) -> Result<Exit> {
         (keep, None) => KeepRevisions::Last(keep.unwrap_or_default()),
     };
     let command = PlanCommand { name: "compact", args: &args.change, options: args.change.options() };
-    run_command(&settings(global)?, &command, |_| Ok(PlanRequest::Compact(keep)))
+    headless::run(&settings(global)?, &command, |_| Ok(PlanRequest::Compact(keep)))
 }

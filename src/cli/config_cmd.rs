@@ -54,8 +54,7 @@ pub(super) fn run(global: &GlobalArgs, command: &ConfigCommand) -> Result<Exit> 
 
 fn format_settings(settings: &Settings, json: &ConfigJson<'_>) -> String {
     let row = |r: &SettingRow| vec![r.setting.into(), or_dash(r.value.as_ref()), r.origin.to_string()];
-    let rows: Vec<_> = settings.rows.iter().map(row).collect();
-    let mut out = table(&["SETTING", "VALUE", "FROM"], &rows, &[]) + "\n";
+    let mut out = table(&["SETTING", "VALUE", "FROM"], settings.rows.iter().map(row), &[]) + "\n";
     let mut line = |name: &str, text: &str| out.push_str(&format!("{name:<13}{}\n", printable(text)));
     line("config file", json.config_file.as_deref().unwrap_or("none"));
     let context = settings.context.as_ref();

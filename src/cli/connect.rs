@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use color_eyre::Result;
+use itertools::Itertools;
 
 use super::global_args::GlobalArgs;
 use crate::config::{
@@ -50,10 +51,9 @@ pub(super) fn warn(settings: &Settings) {
         stderr_line!("etcdtop: warning: {warning}");
     }
     if let Origin::Host { what, path } = &settings.endpoints.origin {
-        let list: Vec<_> = settings.endpoints.value.iter().map(ToString::to_string).collect();
         stderr_line!(
             "etcdtop: found {} on this host ({what}, {}); use --endpoints for another cluster",
-            list.join(","),
+            settings.endpoints.value.iter().join(","),
             path.display()
         );
     }
@@ -139,10 +139,9 @@ pub(super) fn first_verdict(view: &ClusterView) -> Verdict {
 /// The verdict after the first poll. A member that has not responded counts as missing, not as "connecting".
 pub(super) fn final_verdict(view: &ClusterView, findings: &[Finding]) -> Verdict {
     let verdict = assess_cluster(view, findings);
+    let is_reachable = view.members.iter().any(|m| m.state.is_responding());
     let kind = match verdict.kind {
-        VerdictKind::Connecting if view.members.iter().any(|m| m.state.is_responding()) => {
-            VerdictKind::Degraded
-        }
+        VerdictKind::Connecting if is_reachable => VerdictKind::Degraded,
         VerdictKind::Connecting => VerdictKind::Unreachable,
         _ => return verdict,
     };

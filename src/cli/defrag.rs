@@ -9,7 +9,7 @@ use super::connect::settings;
 use super::exit::Exit;
 use super::global_args::GlobalArgs;
 use super::headless::args::{ChangeArgs, parse_share};
-use super::headless::{PlanCommand, run as run_command};
+use super::headless::{self, PlanCommand};
 use super::members::find_member;
 use crate::config::{parse_duration, parse_positive_duration, parse_size};
 use crate::model::{Bytes, ClusterView, Endpoint, MemberId, MemberView};
@@ -20,7 +20,7 @@ use crate::ops::run_options::{Permille, RunOptions};
 // The comments of fields are the help texts of flags.
 #[allow(clippy::doc_markdown)]
 #[derive(Args, Debug)]
-#[allow(clippy::struct_excessive_bools)] // flags, each its own
+#[allow(clippy::struct_excessive_bools)] // independent flags
 pub struct DefragArgs {
     /// Only this member, by name, id or endpoint; can be repeated [default: all voters, the leader last]
     #[arg(long, value_name = "MEMBER", value_delimiter = ',', value_hint = ValueHint::Other)]
@@ -93,11 +93,10 @@ pub(super) fn run(global: &GlobalArgs, args: &DefragArgs) -> Result<Exit> {
         ..args.change.options()
     };
     let command = PlanCommand { name: "defrag", args: &args.change, options };
-    let endpoints = settings.endpoints.value.clone();
-    run_command(&settings, &command, |view| {
+    headless::run(&settings, &command, |view| {
         let mut members = find_members(view, &args.member)?;
         if !args.cluster {
-            members = members_behind(view, &endpoints)?;
+            members = members_of_endpoints(view, &settings.endpoints.value)?;
             if members.is_empty() {
                 return Err(usage_error!("--cluster=false: no endpoint belongs to a member of the cluster"));
             }
@@ -128,19 +127,19 @@ fn is_local(m: &MemberView) -> bool {
 }
 
 /// The members that the typed endpoints lead to.
-fn members_behind(view: &ClusterView, typed: &[Endpoint]) -> Result<Vec<MemberId>> {
+fn members_of_endpoints(view: &ClusterView, typed: &[Endpoint]) -> Result<Vec<MemberId>> {
     let is_typed = |e: &Endpoint| typed.iter().any(|t| t.same_address(e));
-    let ours = view.members.iter().filter(|m| m.endpoint.iter().chain(&m.other_endpoints).any(is_typed));
+    let members = view.members.iter().filter(|m| m.endpoint.iter().chain(&m.other_endpoints).any(is_typed));
     let id = |m: &MemberView| {
         m.id.ok_or_else(|| {
             usage_error!(
-                "--cluster=false: {} is {}, so it is unknown which member it leads to: start the member, or leave the endpoint out",
+                "--cluster=false: {} is {}, so it is unknown which member it leads to: start the member, or remove the endpoint",
                 m.label(),
                 m.state.label()
             )
         })
     };
-    ours.map(id).collect()
+    members.map(id).collect()
 }
 
 #[cfg(test)]
@@ -154,13 +153,13 @@ mod tests {
         let mut view = with_state(healthy(3), 2, MemberState::Hung, "");
         let typed: Vec<_> = view.members[1..].iter().filter_map(|m| m.endpoint.clone()).collect();
         let ids: Vec<_> = view.members[1..].iter().filter_map(|m| m.id).collect();
-        assert_eq!(members_behind(&view, &typed).unwrap(), ids);
+        assert_eq!(members_of_endpoints(&view, &typed).unwrap(), ids);
         // The member responds at its advertised URL only.
         let advertised = Endpoint::parse("http://10.9.9.9:2379").unwrap();
         view.members[1].other_endpoints = view.members[1].endpoint.replace(advertised).into_iter().collect();
-        assert_eq!(members_behind(&view, &typed).unwrap(), ids);
+        assert_eq!(members_of_endpoints(&view, &typed).unwrap(), ids);
         view.members[2].id = None;
-        let refused = members_behind(&view, &typed).unwrap_err().to_string();
+        let refused = members_of_endpoints(&view, &typed).unwrap_err().to_string();
         assert!(refused.contains(&format!("{} is hung", view.members[2].label())), "{refused}");
     }
 }

@@ -1,4 +1,4 @@
-//! Exit codes.
+//! The exit codes of all commands.
 
 use std::process::ExitCode;
 
@@ -28,8 +28,8 @@ pub enum Exit {
     Signal(u8),
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[repr(u8)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::Display)]
+#[strum(serialize_all = "lowercase")]
 pub enum PluginStatus {
     Ok = 0,
     /// The cluster works, but something is wrong.

@@ -2,7 +2,6 @@
 
 use std::path::PathBuf;
 
-use clap::builder::PossibleValuesParser;
 use clap::{Args, ValueHint};
 use serde::Serialize;
 
@@ -10,7 +9,7 @@ use crate::config::{Flags, SETTINGS, env};
 
 // The comments of fields are the help texts of flags.
 #[allow(clippy::doc_markdown)]
-/// Flags of every command. etcdctl's keep its names and meaning.
+/// Flags of every command. Those that etcdctl also has mean the same here.
 #[derive(Args, Debug, Default, Serialize)]
 #[command(next_help_heading = "Global flags")]
 pub struct GlobalArgs {
@@ -85,7 +84,7 @@ pub struct GlobalArgs {
     #[arg(long, global = true, value_name = "DIR", value_hint = ValueHint::DirPath)]
     pub snapshot_dir: Option<String>,
     /// If the terminal closes during an operation: finish its step or the whole plan [default: step]
-    #[arg(long, global = true, value_name = "WHAT", value_parser = PossibleValuesParser::new(["step", "finish"]))]
+    #[arg(long, global = true, value_name = "WHAT", value_parser = ["step", "finish"])]
     pub on_hangup: Option<String>,
     /// Prefix of the test key, which proves after a recovery that writes work [default: etcdtop/]
     #[arg(long, global = true, value_name = "PREFIX", value_hint = ValueHint::Other)]
@@ -93,21 +92,15 @@ pub struct GlobalArgs {
     /// Interval between polls, 250ms to 1m [default: 1s]
     #[arg(long, global = true, value_name = "DURATION", value_hint = ValueHint::Other)]
     pub interval: Option<String>,
-    #[arg(
-        long,
-        short = 'o',
-        visible_alias = "write-out",
-        visible_short_alias = 'w',
-        global = true,
-        value_name = "FORMAT",
-        value_parser = PossibleValuesParser::new(["table", "json", "jsonl", "simple"])
-    )]
+    /// Output format [default: table]
+    #[arg(long, short = 'o', visible_alias = "write-out", visible_short_alias = 'w', global = true)]
+    #[arg(value_name = "FORMAT", value_parser = ["table", "json", "jsonl", "simple"])]
     pub output: Option<String>,
     /// When to use colour [default: auto]
-    #[arg(long, global = true, value_name = "WHEN", value_parser = PossibleValuesParser::new(["auto", "always", "never"]))]
+    #[arg(long, global = true, value_name = "WHEN", value_parser = ["auto", "always", "never"])]
     pub color: Option<String>,
     /// Theme [default: dark]
-    #[arg(long, global = true, value_name = "NAME", value_parser = PossibleValuesParser::new(["dark", "light", "mono", "colorblind"]))]
+    #[arg(long, global = true, value_name = "NAME", value_parser = ["dark", "light", "mono", "colorblind"])]
     pub theme: Option<String>,
     /// Use ASCII characters only
     #[arg(long, global = true, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]

@@ -55,7 +55,7 @@ pub(super) fn run(global: &GlobalArgs) -> Result<Exit> {
     let access = access(&settings)?;
     let health = run_async(fetch(&settings, access))?;
     print_result(output_format(&settings), &health.format_table(), &health.json())?;
-    Ok(health.exit())
+    Ok(Exit::Plugin(health.status()))
 }
 
 /// Scrapes `/metrics` too: before 3.6 only they report the quota, and the verdict must be the same as in `status`.
@@ -120,13 +120,13 @@ impl Health {
 
     /// An unreachable cluster is critical for a monitoring system, not unknown. A learner does not count for the health
     /// of the cluster.
-    pub(super) fn exit(&self) -> Exit {
-        Exit::Plugin(match self.verdict.kind {
+    pub(super) fn status(&self) -> PluginStatus {
+        match self.verdict.kind {
             _ if !self.members.iter().any(|m| m.healthy && !m.is_learner) => PluginStatus::Critical,
             VerdictKind::Healthy if self.members.iter().all(|m| m.healthy || m.is_exempt) => PluginStatus::Ok,
             VerdictKind::Healthy | VerdictKind::Warning | VerdictKind::Degraded => PluginStatus::Warning,
             _ => PluginStatus::Critical,
-        })
+        }
     }
 
     fn format_table(&self) -> String {
@@ -144,9 +144,8 @@ impl Health {
                 m.error.clone().unwrap_or_default(),
             ]
         };
-        let rows: Vec<_> = self.members.iter().map(row).collect();
         let head = ["NAME", "ENDPOINT", "HEALTH", "READ", "ERROR"];
-        format!("{}\n\n{}", self.status_line(), table(&head, &rows, &[3]))
+        format!("{}\n\n{}", self.status_line(), table(&head, self.members.iter().map(row), &[3]))
     }
 
     /// The first line, which monitoring systems show as the status.

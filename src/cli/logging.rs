@@ -46,19 +46,13 @@ impl Write for LogWriter {
 
 /// Starts the log if `--log-file` is set. `RUST_LOG` selects the lines; the default is info and above, of etcdtop only.
 pub(super) fn start(settings: &Settings) -> Result<()> {
-    let Some(file) = &settings.log_file else { return Ok(()) };
-    if LOG.get().is_some() {
-        return Ok(());
-    }
+    let Some(file) = settings.log_file.as_ref().filter(|_| LOG.get().is_none()) else { return Ok(()) };
     let name = file.value.display().to_string();
-    let mut open = File::options()
-        .create(true)
-        .append(true)
-        .mode(0o600)
-        .open(&file.value)
-        .map_err(|e| usage_error!("cannot write the log file {name} ({}): {e}", file.origin))?;
+    let opened = File::options().create(true).append(true).mode(0o600).open(&file.value);
+    let mut out =
+        opened.map_err(|e| usage_error!("cannot write the log file {name} ({}): {e}", file.origin))?;
     let log = OutputThread::start(move |line| {
-        if let Err(e) = open.write_all(line.as_bytes()) {
+        if let Err(e) = out.write_all(line.as_bytes()) {
             FAILURE.get_or_init(|| format!("lines are missing in the log file {name}: {e}"));
         }
     });
@@ -76,10 +70,7 @@ pub(super) fn start(settings: &Settings) -> Result<()> {
 /// Waits until the log is written. Prints a warning if lines are missing.
 pub(super) fn flush() {
     let Some(LogWriter(log)) = LOG.get() else { return };
-    let _ = run_async(async {
-        let _ = timeout(FLUSH_TIMEOUT, log.wait_written()).await;
-        Ok(())
-    });
+    let _ = run_async(async { Ok(timeout(FLUSH_TIMEOUT, log.wait_written()).await) });
     if let Some(why) = FAILURE.get() {
         stderr_line!("etcdtop: warning: {why}");
     }

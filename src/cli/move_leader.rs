@@ -7,7 +7,7 @@ use super::connect::settings;
 use super::exit::Exit;
 use super::global_args::GlobalArgs;
 use super::headless::args::ChangeArgs;
-use super::headless::{PlanCommand, run as run_command};
+use super::headless::{self, PlanCommand};
 use super::members::find_member;
 use crate::ops::plan::PlanRequest;
 
@@ -22,7 +22,7 @@ pub struct MoveLeaderArgs {
 
 pub(super) fn run(global: &GlobalArgs, args: &MoveLeaderArgs) -> Result<Exit> {
     let command = PlanCommand { name: "move-leader", args: &args.change, options: args.change.options() };
-    run_command(&settings(global)?, &command, |view| {
+    headless::run(&settings(global)?, &command, |view| {
         Ok(PlanRequest::MoveLeader { to: find_member(view, &args.target)? })
     })
 }

@@ -44,18 +44,18 @@ pub struct RecordArgs {
 /// Names in the settings, each with its anonymous replacement.
 pub(super) fn names(settings: &Settings) -> Vec<(String, String)> {
     let mut names = Vec::new();
-    let mut put = |name: String, stands: &str| names.push((name, stands.to_owned()));
-    put(settings.cluster_name(), "cluster-name");
-    put(settings.context.as_ref().map(|c| c.value.clone()).unwrap_or_default(), "context");
-    put(settings.user.as_ref().map(|u| u.value.clone()).unwrap_or_default(), "user");
-    let elsewhere =
+    let mut add = |name: String, replacement: &str| names.push((name, replacement.to_owned()));
+    add(settings.cluster_name(), "cluster-name");
+    add(settings.context.as_ref().map(|c| c.value.clone()).unwrap_or_default(), "context");
+    add(settings.user.as_ref().map(|u| u.value.clone()).unwrap_or_default(), "user");
+    let hosts =
         [&settings.server_name, &settings.metrics_url, &settings.discovery_srv, &settings.discovery_srv_name];
-    for setting in elsewhere.into_iter().flatten() {
-        put(host_of(&setting.value), "named-host");
-        put(setting.value.clone(), "named-host");
+    for setting in hosts.into_iter().flatten() {
+        add(host_of(&setting.value), "named-host");
+        add(setting.value.clone(), "named-host");
     }
     for (i, endpoint) in (1..).zip(&settings.endpoints.value) {
-        put(endpoint.host().to_owned(), &format!("endpoint-{i}"));
+        add(endpoint.host().to_owned(), &format!("endpoint-{i}"));
     }
     names
 }

@@ -9,7 +9,7 @@ use super::connect::settings;
 use super::exit::Exit;
 use super::global_args::GlobalArgs;
 use super::headless::args::{ChangeArgs, parse_share};
-use super::headless::{PlanCommand, run as run_command};
+use super::headless::{self, PlanCommand};
 use super::snapshot::missing_folder;
 use crate::config::{parse_positive_duration, snapshot_dir};
 use crate::ops::plan::PlanRequest;
@@ -58,5 +58,5 @@ pub(super) fn run(global: &GlobalArgs, command: &RecoverCommand) -> Result<Exit>
             missing.display()
         ));
     }
-    run_command(&settings, &command, |_| Ok(PlanRequest::RecoverNoSpace { folder, keep: args.keep }))
+    headless::run(&settings, &command, |_| Ok(PlanRequest::RecoverNoSpace { folder, keep: args.keep }))
 }

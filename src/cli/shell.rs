@@ -163,10 +163,7 @@ fn add_command_pages(command: &Command, pages: &mut Vec<(String, Vec<u8>)>) -> R
     add_see_also(&mut roff, ["etcdtop".to_owned()].into_iter().chain(parent).chain(related));
     roff.to_writer(&mut out)?;
     pages.push((page.get_filename(), out));
-    for command in subcommands() {
-        add_command_pages(command, pages)?;
-    }
-    Ok(())
+    subcommands().try_for_each(|command| add_command_pages(command, pages))
 }
 
 fn add_definitions(roff: &mut Roff, heading: &str, definitions: &[(&str, &str)]) {

@@ -166,8 +166,7 @@ fn format_table(view: &ClusterView, verdict: &Verdict) -> String {
             or_dash(m.lag.map(thousands)),
         ]
     };
-    let rows: Vec<_> = view.members.iter().map(row).collect();
-    let mut out = table(&COLUMNS, &rows, &[5, 7, 8, 9, 10, 11, 12]);
+    let mut out = table(&COLUMNS, view.members.iter().map(row), &[5, 7, 8, 9, 10, 11, 12]);
     out.push_str(&format!("\n{}\n", verdict_line(verdict)));
     if let (Some(n), VerdictKind::Healthy) = (view.tolerated_failures(), verdict.kind) {
         let (healthy, total) = (view.healthy_count(), view.member_count());

@@ -64,26 +64,22 @@ pub(super) fn write(
 
 fn bundle_json(diagnosis: &Diagnosis<'_>, settings: &Settings) -> Result<Value> {
     let view = &diagnosis.view;
-    let metrics: Vec<_> = view
-        .members
-        .iter()
-        .map(|m| {
-            json!({
-                "member": m.label(),
-                "scraped_at": m.metrics_at,
-                "error": m.metrics_error.as_ref().map(ToString::to_string),
-                "clock_ahead_seconds": m.clock.map(|c| [c.low, c.high]),
-                "latency_ms": latencies(view, &diagnosis.history, m),
-                "sample": m.metrics.as_deref(),
-            })
+    let metrics = view.members.iter().map(|m| {
+        json!({
+            "member": m.label(),
+            "scraped_at": m.metrics_at,
+            "error": m.metrics_error.as_ref().map(ToString::to_string),
+            "clock_ahead_seconds": m.clock.map(|c| [c.low, c.high]),
+            "latency_ms": latencies(view, &diagnosis.history, m),
+            "sample": m.metrics.as_deref(),
         })
-        .collect();
+    });
     Ok(json!({
         "etcdtop": env!("CARGO_PKG_VERSION"),
         "at": view.at,
         "diagnosis": serde_json::to_value(diagnosis.json())?,
         "status": serde_json::to_value(status::json(view, &diagnosis.verdict))?,
-        "metrics": metrics,
+        "metrics": metrics.collect::<Value>(),
         "settings": settings.rows,
         "warnings": settings.warnings,
     }))
@@ -93,17 +89,13 @@ fn bundle_json(diagnosis: &Diagnosis<'_>, settings: &Settings) -> Result<Value> 
 fn latencies(view: &ClusterView, history: &ClusterHistory, m: &MemberView) -> Value {
     let Some(id) = m.id else { return Value::Null };
     let ms = |d: std::time::Duration| (d.as_secs_f64() * 1e5).round() / 100.0;
-    let shown =
+    let to_json =
         |s: Option<LatencySummary>| s.map(|s| json!({"p50": ms(s.p50), "p99": ms(s.p99), "count": s.count}));
-    let peers: serde_json::Map<_, _> = view
-        .members
-        .iter()
-        .filter_map(|peer| Some((peer.label(), shown(history.rtt(id, peer.id?))?)))
-        .collect();
+    let round_trip = |peer: &MemberView| Some((peer.label(), to_json(history.rtt(id, peer.id?))?));
     json!({
-        "fsync": shown(history.fsync(id, MIXIN_WINDOW)),
-        "commit": shown(history.commit(id, MIXIN_WINDOW)),
-        "round_trip": peers,
+        "fsync": to_json(history.fsync(id, MIXIN_WINDOW)),
+        "commit": to_json(history.commit(id, MIXIN_WINDOW)),
+        "round_trip": view.members.iter().filter_map(round_trip).collect::<Value>(),
     })
 }
 
@@ -129,8 +121,8 @@ const PUBLIC_SETTINGS: [&str; 15] = [
 /// Replaces the value of each other setting by whether it is set.
 fn hide_settings(bundle: &mut Value) {
     for row in bundle["settings"].as_array_mut().into_iter().flatten() {
-        let harmless = row["setting"].as_str().is_some_and(|name| PUBLIC_SETTINGS.contains(&name));
-        if !harmless && !row["value"].is_null() {
+        let is_public = row["setting"].as_str().is_some_and(|name| PUBLIC_SETTINGS.contains(&name));
+        if !is_public && !row["value"].is_null() {
             row["value"] = json!("(hidden)");
             row["origin"] = json!("(hidden)");
         }

@@ -38,13 +38,13 @@ use crate::poll::history::ClusterHistory;
 // The comments of fields are the help texts of flags.
 #[allow(clippy::doc_markdown)]
 #[derive(Args, Debug)]
-#[allow(clippy::struct_excessive_bools)] // flags, each its own
+#[allow(clippy::struct_excessive_bools)] // independent flags
 pub struct DiagnoseArgs {
     /// How long to observe the cluster for rates and latencies; 0s: only one poll
     #[arg(long = "for", value_name = "DURATION", default_value = "6s", value_parser = parse_observation_time)]
-    pub look: Duration,
+    pub duration: Duration,
     /// Keep running, and print a line when a finding appears, changes or disappears
-    #[arg(long, conflicts_with_all = ["bundle", "look"])]
+    #[arg(long, conflicts_with_all = ["bundle", "duration"])]
     pub watch: bool,
     /// Run a hash check too (writes through a member wait while it computes the hash)
     #[arg(long, conflicts_with = "watch")]
@@ -157,13 +157,13 @@ pub(super) async fn observe<'k>(
     // Rates need two scrapes within this time.
     options.metrics_interval = options
         .metrics_interval
-        .map(|every| every.min(args.look.mul_f64(0.8)).max(Duration::from_millis(500)));
+        .map(|interval| interval.min(args.duration.mul_f64(0.8)).max(Duration::from_millis(500)));
     let dialer = options.dialer.clone();
     let (poll, mut view) = poll_cluster(settings, options).await?;
     let mut history = ClusterHistory::default();
     history.push(&view);
     let mut views = poll.views();
-    let end = Instant::now() + args.look;
+    let end = Instant::now() + args.duration;
     while let Ok(Ok(())) = timeout_at(end, views.changed()).await {
         view = Arc::clone(&views.borrow_and_update());
         history.push(&view);
@@ -176,13 +176,8 @@ pub(super) async fn observe<'k>(
     {
         stderr_line!("etcdtop: warning: later snapshots will not know the result of the hash check: {e}");
     }
-    let backup = latest_snapshot(settings, &view, &SnapshotLister::new(poll.handle())).await;
-    let input = DiagnosisInput {
-        backup: backup.latest,
-        backup_file: backup.file.as_deref(),
-        hashes: compared,
-        ..DiagnosisInput::new(&view, &history)
-    };
+    let snapshot = latest_snapshot(settings, &view, &SnapshotLister::new(poll.handle())).await;
+    let input = DiagnosisInput { hashes: compared, ..snapshot.input(&view, &history) };
     let findings = diagnose::findings(&input);
     let verdict = final_verdict(&view, &findings);
     Ok(Diagnosis { keys, view, history, verdict, findings, hashes })
@@ -190,31 +185,38 @@ pub(super) async fn observe<'k>(
 
 /// The newest known snapshot of the cluster, and its file.
 #[derive(Default)]
-struct Backup {
+struct KnownSnapshot {
     latest: LatestSnapshot,
     file: Option<PathBuf>,
 }
 
+impl KnownSnapshot {
+    fn input<'a>(&'a self, view: &'a ClusterView, history: &'a ClusterHistory) -> DiagnosisInput<'a> {
+        let backup_file = self.file.as_deref();
+        DiagnosisInput { backup: self.latest, backup_file, ..DiagnosisInput::new(view, history) }
+    }
+}
+
 /// Looks in the snapshot folder and in the journal, as the checks of a plan do.
-async fn latest_snapshot(settings: &Settings, view: &ClusterView, lister: &SnapshotLister) -> Backup {
-    let Some(cluster) = view.cluster_id else { return Backup::default() };
-    let finding = async {
+async fn latest_snapshot(settings: &Settings, view: &ClusterView, lister: &SnapshotLister) -> KnownSnapshot {
+    let Some(cluster) = view.cluster_id else { return KnownSnapshot::default() };
+    let search = async {
         let reading = spawn_blocking(move || {
             state_folder().map(|journals| operation_history::read(&journals, cluster))
         });
         let history = reading.await.ok().flatten().unwrap_or_default();
         lister.newest(snapshot_dir(settings), &history).await
     };
-    match timeout(FOLDER_TIMEOUT, finding).await {
-        Ok(Ok(Some(newest))) => Backup {
+    match timeout(FOLDER_TIMEOUT, search).await {
+        Ok(Ok(Some(newest))) => KnownSnapshot {
             latest: LatestSnapshot::Taken {
                 age: time_between(newest.taken_at, view.at),
                 verified: newest.is_verified(),
             },
             file: Some(newest.path),
         },
-        Ok(Ok(None)) => Backup { latest: LatestSnapshot::None, file: None },
-        Ok(Err(_)) | Err(_) => Backup::default(),
+        Ok(Ok(None)) => KnownSnapshot { latest: LatestSnapshot::None, file: None },
+        Ok(Err(_)) | Err(_) => KnownSnapshot::default(),
     }
 }
 
@@ -274,9 +276,7 @@ impl Diagnosis<'_> {
             ));
         }
         if !has_rates {
-            out.push_str(
-                "not checked: fsync, commit, round trips, requests (they need two scrapes of /metrics)\n",
-            );
+            out += "not checked: fsync, commit, round trips, requests (they need two scrapes of /metrics)\n";
         }
         for f in &self.findings {
             out.push_str(&format!("\n{:<8}  {}\n", f.severity.as_str(), f.line));

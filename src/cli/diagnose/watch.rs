@@ -15,7 +15,7 @@ use crate::cli::exit::Exit;
 use crate::cli::output::{print, print_result};
 use crate::config::{OutputFormat, Settings};
 use crate::dashboard::state::Keymap;
-use crate::diagnose::{self, DiagnosisInput, FlapFilter};
+use crate::diagnose::{self, FlapFilter};
 use crate::etcd::ConnectionOptions;
 use crate::model::{Finding, VerdictKind};
 use crate::ops::SnapshotLister;
@@ -25,11 +25,21 @@ use crate::poll::{ClusterPoller, PollOptions};
 /// How often the snapshot folder is read.
 const SNAPSHOT_INTERVAL: Duration = Duration::from_secs(30);
 
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, strum::Display)]
+#[serde(rename_all = "lowercase")]
+#[strum(serialize_all = "lowercase")]
+enum FindingChange {
+    Found,
+    Worse,
+    Better,
+    Over,
+}
+
 /// A line of `diagnose --watch -o jsonl`.
 #[derive(Serialize)]
 struct ChangeJson<'a> {
     at: Timestamp,
-    event: &'static str,
+    event: FindingChange,
     finding: FindingJson<'a>,
 }
 
@@ -44,28 +54,24 @@ pub(super) async fn watch(settings: &Settings, access: ConnectionOptions, keys: 
     let mut shown: Vec<Finding> = Vec::new();
     let mut shown_verdict: Option<VerdictKind> = None;
     let lister = SnapshotLister::new(poll.handle());
-    let seen = Arc::clone(&views.borrow());
-    let mut backup = (latest_snapshot(settings, &seen, &lister).await, Instant::now());
+    let first_view = Arc::clone(&views.borrow());
+    let (mut snapshot, mut listed_at) =
+        (latest_snapshot(settings, &first_view, &lister).await, Instant::now());
     let format = output_format(settings);
     loop {
         let view = Arc::clone(&views.borrow_and_update());
         let time = view.at.strftime("%Y-%m-%dT%H:%M:%SZ");
         history.push(&view);
-        if backup.1.elapsed() > SNAPSHOT_INTERVAL {
-            backup = (latest_snapshot(settings, &view, &lister).await, Instant::now());
+        if listed_at.elapsed() > SNAPSHOT_INTERVAL {
+            (snapshot, listed_at) = (latest_snapshot(settings, &view, &lister).await, Instant::now());
         }
-        let input = DiagnosisInput {
-            backup: backup.0.latest,
-            backup_file: backup.0.file.as_deref(),
-            ..DiagnosisInput::new(&view, &history)
-        };
-        let findings = filter.settle(diagnose::findings(&input), &view);
+        let findings = filter.settle(diagnose::findings(&snapshot.input(&view, &history)), &view);
         let verdict = final_verdict(&view, &findings);
         if shown_verdict.replace(verdict.kind) != Some(verdict.kind) && format == OutputFormat::Table {
             print(&format!("{time}  {}\n", verdict_line(&verdict)))?;
         }
         for (event, finding) in changes_between(&shown, &findings) {
-            let has_next = event != "over" && !finding.next.is_empty();
+            let has_next = event != FindingChange::Over && !finding.next.is_empty();
             let next = if has_next { format!("  -> {}", finding.next) } else { String::new() };
             let text =
                 format!("{time}  {event:<7}  {:<8}  {}{next}\n", finding.severity.as_str(), finding.line);
@@ -83,14 +89,14 @@ pub(super) async fn watch(settings: &Settings, access: ConnectionOptions, keys: 
 const OUTAGES: [&str; 3] = ["unreachable", "quorum_lost", "no_leader"];
 
 /// The new, changed and resolved findings. A finding is changed if its severity is; a new value is not a change.
-fn changes_between<'a>(before: &'a [Finding], after: &'a [Finding]) -> Vec<(&'static str, &'a Finding)> {
+fn changes_between<'a>(before: &'a [Finding], after: &'a [Finding]) -> Vec<(FindingChange, &'a Finding)> {
     let find = |list: &'a [Finding], f: &Finding| list.iter().find(|other| other.key == f.key);
     let mut changes = Vec::new();
     for f in after {
         match find(before, f) {
-            None => changes.push(("found", f)),
-            Some(old) if old.severity < f.severity => changes.push(("worse", f)),
-            Some(old) if old.severity > f.severity => changes.push(("better", f)),
+            None => changes.push((FindingChange::Found, f)),
+            Some(old) if old.severity < f.severity => changes.push((FindingChange::Worse, f)),
+            Some(old) if old.severity > f.severity => changes.push((FindingChange::Better, f)),
             Some(_) => {}
         }
     }
@@ -98,6 +104,6 @@ fn changes_between<'a>(before: &'a [Finding], after: &'a [Finding]) -> Vec<(&'st
     let is_outage = |f: &Finding| OUTAGES.contains(&f.key.rule);
     let is_down = after.iter().any(is_outage);
     let over = before.iter().filter(|f| find(after, f).is_none() && !(is_outage(f) && is_down));
-    changes.extend(over.map(|f| ("over", f)));
+    changes.extend(over.map(|f| (FindingChange::Over, f)));
     changes
 }

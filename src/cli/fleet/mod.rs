@@ -4,9 +4,8 @@
 mod reports;
 mod save;
 
-use std::collections::BTreeSet;
-
 use color_eyre::Result;
+use itertools::Itertools;
 use serde::Serialize;
 
 use super::args::{Cli, Command};
@@ -51,11 +50,10 @@ pub(super) fn fleet_access(global: &GlobalArgs, settings: &Settings) -> FleetAcc
 
 /// Prints the warnings of all contexts on standard error, each text once.
 fn warn(contexts: &[FleetContext]) {
-    let mut said = BTreeSet::new();
-    for (context, settings) in contexts.iter().filter_map(|c| Some((c, c.settings.as_ref().ok()?))) {
-        for warning in settings.warnings.iter().filter(|w| said.insert((*w).clone())) {
-            stderr_line!("etcdtop: warning: {}: {warning}", context.name);
-        }
+    let valid = contexts.iter().filter_map(|c| Some((&c.name, c.settings.as_ref().ok()?)));
+    let warnings = valid.flat_map(|(name, settings)| settings.warnings.iter().map(move |text| (name, text)));
+    for (name, text) in warnings.unique_by(|(_, text)| *text) {
+        stderr_line!("etcdtop: warning: {name}: {text}");
     }
 }
 
@@ -67,7 +65,7 @@ pub(super) fn run(cli: &Cli) -> Result<Exit> {
     let Some(command) = &cli.command else {
         if global.recording_file().is_some() {
             return Err(usage_error!(
-                "--all-contexts and --record: a recording contains one cluster: use --context NAME"
+                "--all-contexts and --record: a recording contains one cluster; use --context NAME"
             ));
         }
         screen::require_terminal()?;
@@ -81,7 +79,7 @@ pub(super) fn run(cli: &Cli) -> Result<Exit> {
             Err(usage_error!("--all-contexts and --watch: use etcdtop --all-contexts to watch all of them"))
         }
         Command::Diagnose(args) if args.bundle.is_some() => Err(usage_error!(
-            "--all-contexts and --bundle: a bundle contains one cluster: use --context NAME"
+            "--all-contexts and --bundle: a bundle contains one cluster; use --context NAME"
         )),
         Command::Diagnose(args) => reports::diagnose(load_fleet(global)?, args),
         Command::Snapshot { command: SnapshotCommand::Save(args) } => save::run(global, args),

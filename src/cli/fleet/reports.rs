@@ -14,16 +14,16 @@ use tokio::time::timeout;
 use super::{FleetContext, FleetContexts, FleetReport, warn};
 use crate::cli::connect::output_format;
 use crate::cli::diagnose::{self, DiagnoseArgs};
-use crate::cli::exit::{Exit, PluginStatus};
+use crate::cli::exit::Exit;
 use crate::cli::output::{format_revision, or_dash, print, print_json, table};
 use crate::cli::runtime::run_async;
 use crate::cli::{health, status};
 use crate::config::{OutputFormat, Settings};
 use crate::dashboard::keymap;
 use crate::etcd::ConnectionOptions;
+use crate::model::Verdict;
 use crate::model::fleet::{ClusterSummary, ContextStatus, FleetSummary};
 use crate::model::units::{age, latency, percent};
-use crate::model::{Severity, Verdict};
 
 const MAX_PARALLEL: usize = 16;
 
@@ -60,7 +60,7 @@ fn context_timeout(settings: &Settings) -> Duration {
 pub(super) fn status(contexts: FleetContexts) -> Result<Exit> {
     let format = ReportFormat {
         field: "status",
-        head: &["SERVE", "LOSE", "LEADER", "DB SIZE", "OF QUOTA", "VERSION", "REVISION"],
+        head: &["HEALTHY", "CAN LOSE", "LEADER", "DB SIZE", "OF QUOTA", "VERSION", "REVISION"],
         right: &[0, 1, 3, 4, 6],
         is_plugin: false,
     };
@@ -91,21 +91,15 @@ pub(super) fn health(contexts: FleetContexts) -> Result<Exit> {
     let limit = |s: &Settings| Some(context_timeout(s) + s.command_timeout.value);
     run_for_all(contexts, &format, limit, &async |settings: &Settings, access| {
         let health = health::fetch(settings, access).await?;
-        let exit = health.exit();
-        let result = match exit {
-            Exit::Plugin(PluginStatus::Ok) => "ok",
-            Exit::Plugin(PluginStatus::Warning) => "warning",
-            Exit::Plugin(PluginStatus::Critical) => "critical",
-            _ => "unknown",
-        };
+        let status = health.status();
         let healthy = health.members.iter().filter(|m| m.healthy).count();
         let cells = vec![
-            result.to_owned(),
+            status.to_string(),
             format!("{healthy}/{}", health.members.len()),
             or_dash(health.members.iter().filter_map(|m| m.read_time).max().map(latency)),
         ];
         let json = to_raw_value(&health.json())?;
-        Ok(ContextReport { exit, verdict: health.verdict, cells, json })
+        Ok(ContextReport { exit: Exit::Plugin(status), verdict: health.verdict, cells, json })
     })
 }
 
@@ -114,14 +108,11 @@ pub(super) fn diagnose(contexts: FleetContexts, args: &DiagnoseArgs) -> Result<E
     let format =
         ReportFormat { field: "diagnosis", head: &["WORST", "FINDINGS"], right: &[1], is_plugin: true };
     // The duration of a hash check depends on the size of the keys, so there is no timeout for it here.
-    let limit = |s: &Settings| (!args.hashkv).then(|| context_timeout(s) + args.look);
+    let limit = |s: &Settings| (!args.hashkv).then(|| context_timeout(s) + args.duration);
     run_for_all(contexts, &format, limit, &async |settings: &Settings, access| {
         let diagnosis = diagnose::observe(settings, access, args, &keys).await?;
         let worst = diagnosis.findings.first();
-        let cells = vec![
-            or_dash(worst.map(|f| f.severity).map(Severity::as_str)),
-            diagnosis.findings.len().to_string(),
-        ];
+        let cells = vec![or_dash(worst.map(|f| f.severity.as_str())), diagnosis.findings.len().to_string()];
         let reason = worst.map_or_else(|| diagnosis.verdict.reason.clone(), |f| f.line.clone());
         let (exit, json) = (diagnosis.exit(), to_raw_value(&diagnosis.json())?);
         Ok(ContextReport { exit, verdict: Verdict { reason, ..diagnosis.verdict }, cells, json })
@@ -165,11 +156,10 @@ fn run_for_all(
     results.sort_by(|a, b| b.status().rank().cmp(&a.status().rank()).then_with(|| a.context.cmp(&b.context)));
     match output {
         OutputFormat::Table => {
-            let rows: Vec<_> = results.iter().map(ContextResult::row).collect();
             let head = [&["CONTEXT", "VERDICT"], format.head, &["REASON"]].concat();
             let right: Vec<_> = format.right.iter().map(|i| i + 2).collect();
             let summary = FleetSummary::from_statuses(results.iter().map(ContextResult::status));
-            print(&format!("{}\n{summary}\n", table(&head, &rows, &right)))?;
+            print(&format!("{}\n{summary}\n", table(&head, results.iter().map(ContextResult::row), &right)))?;
         }
         OutputFormat::Json => print_json(&FleetReport { contexts: &results })?,
         OutputFormat::Jsonl => {}
@@ -188,9 +178,7 @@ impl ContextResult<'_> {
 
     fn row(&self) -> Vec<String> {
         let (headline, cells, reason) = match &self.report {
-            Ok(ContextReport { verdict, cells, .. }) => {
-                (verdict.headline.as_str(), cells.clone(), verdict.reason.clone())
-            }
+            Ok(r) => (r.verdict.headline.as_str(), r.cells.clone(), r.verdict.reason.clone()),
             Err(error) => {
                 let cells = vec!["-".to_owned(); self.format.head.len()];
                 (ContextStatus::ConfigError.as_str(), cells, format!("{error:#}"))

@@ -9,7 +9,7 @@ use std::process::Stdio;
 
 use color_eyre::Result;
 use futures_util::stream::{self, StreamExt};
-use rustix::process::{Pid, Signal as Number, kill_process};
+use rustix::process::{Pid, Signal, kill_process};
 use serde::Serialize;
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::{Child, Command};
@@ -21,7 +21,7 @@ use crate::cli::exit::Exit;
 use crate::cli::global_args::GlobalArgs;
 use crate::cli::output::{self, format_revision, or_dash, print, print_json, table};
 use crate::cli::runtime::{run_async, wait_for_end};
-use crate::cli::snapshot::SaveArgs;
+use crate::cli::snapshot::{SaveArgs, is_folder};
 use crate::config::OutputFormat;
 use crate::dashboard::terminal::Signals;
 use crate::etcd::ConnectionOptions;
@@ -72,7 +72,6 @@ impl SaveResult {
 
 /// Returns an error for arguments that make sense for one cluster only.
 fn check(args: &SaveArgs) -> Result<()> {
-    let is_folder = |path: &Path| path.is_dir() || path.as_os_str().as_encoded_bytes().ends_with(b"/");
     if let Some(file) = args.path.as_deref().filter(|path| !is_folder(path)) {
         return Err(usage_error!(
             "--all-contexts saves a snapshot for each context, but {} is a single file: use a folder, or a new one \
@@ -108,9 +107,8 @@ pub(super) fn run(global: &GlobalArgs, args: &SaveArgs) -> Result<Exit> {
     saved.sort_by(|a, b| b.exit.rank().cmp(&a.exit.rank()).then_with(|| a.context.cmp(&b.context)));
     match format {
         OutputFormat::Table => {
-            let rows: Vec<_> = saved.iter().map(SaveResult::row).collect();
             let head = ["CONTEXT", "RESULT", "SIZE", "REVISION", "VERIFIED", "FILE OR REASON"];
-            print(&table(&head, &rows, &[2, 3]))?;
+            print(&table(&head, saved.iter().map(SaveResult::row), &[2, 3]))?;
         }
         OutputFormat::Json => print_json(&FleetReport { contexts: &saved })?,
         OutputFormat::Jsonl => {}
@@ -153,7 +151,7 @@ impl SaveProcesses {
     /// Forwards a signal to the processes and starts no more of them. Each one stops at a safe point.
     fn stop(&self, number: u8) {
         self.signal.set(Some(number));
-        let signal = Number::from_named_raw(number.into()).unwrap_or(Number::TERM);
+        let signal = Signal::from_named_raw(number.into()).unwrap_or(Signal::TERM);
         for pid in self.pids.borrow().iter().filter_map(|p| Pid::from_raw(i32::try_from(*p).ok()?)) {
             // The process may have ended already.
             let _ = kill_process(pid, signal);
@@ -174,15 +172,13 @@ async fn save_all(
     let mut saved = Vec::new();
     loop {
         tokio::select! {
-            next = finished.next() => match next {
-                Some(result) => {
-                    if format == OutputFormat::Jsonl {
-                        print_json(&result)?;
-                    }
-                    saved.push(result);
+            next = finished.next() => {
+                let Some(result) = next else { break };
+                if format == OutputFormat::Jsonl {
+                    print_json(&result)?;
                 }
-                None => break,
-            },
+                saved.push(result);
+            }
             // After Ctrl-Z, the processes continue meanwhile.
             number = wait_for_end(&mut signals) => running.stop(number),
         }
@@ -201,11 +197,8 @@ async fn save(
     if let Some(number) = running.signal.get() {
         return SaveResult::failed(name, Exit::Signal(number), "not started: stopped by a signal".into());
     }
-    let usable = settings
-        .map_err(|e| e.to_string())
-        .and_then(|s| ConnectionOptions::from_settings(&s).map_err(|e| e.to_string()));
-    if let Err(why) = usable {
-        return SaveResult::failed(name, Exit::Usage, why);
+    if let Err(e) = settings.and_then(|s| ConnectionOptions::from_settings(&s)) {
+        return SaveResult::failed(name, Exit::Usage, e.to_string());
     }
     // The process reads its credentials from the context. Its environment has none, because `--all-contexts` refuses
     // them.
@@ -219,7 +212,7 @@ async fn save(
         .stderr(Stdio::piped())
         .spawn();
     match child {
-        Ok(child) => follow(name, child, running).await,
+        Ok(child) => wait_for_result(name, child, running).await,
         Err(e) => {
             SaveResult::failed(name, Exit::Failed, format!("{} cannot be started: {e}", program.display()))
         }
@@ -227,13 +220,13 @@ async fn save(
 }
 
 /// Prints the messages of a process, each line after the name of its context, until the process ends.
-async fn follow(name: String, mut child: Child, running: &SaveProcesses) -> SaveResult {
+async fn wait_for_result(name: String, mut child: Child, running: &SaveProcesses) -> SaveResult {
     let pid = child.id();
     running.pids.borrow_mut().extend(pid);
-    let mut lines = child.stderr.take().map(|stderr| BufReader::new(stderr).lines());
+    let stderr = child.stderr.take();
     let messages = async {
-        let mut last_error = None;
-        while let Some(Ok(Some(line))) = async { Some(lines.as_mut()?.next_line().await) }.await {
+        let (mut lines, mut last_error) = (BufReader::new(stderr?).lines(), None);
+        while let Ok(Some(line)) = lines.next_line().await {
             stderr_line!("{name}: {line}");
             let error = line.strip_prefix("etcdtop: ").filter(|l| !l.starts_with("warning:"));
             last_error = error.map(str::to_owned).or(last_error);
@@ -241,9 +234,7 @@ async fn follow(name: String, mut child: Child, running: &SaveProcesses) -> Save
         last_error
     };
     let (last_error, output) = futures_util::future::join(messages, child.wait_with_output()).await;
-    if let Some(pid) = pid {
-        running.pids.borrow_mut().remove(&pid);
-    }
+    running.pids.borrow_mut().retain(|other| Some(*other) != pid);
     let output = output.ok();
     let exit = match output.as_ref().and_then(|output| output.status.code()) {
         Some(0) => Exit::Done,

@@ -6,14 +6,14 @@ use std::path::{Path, PathBuf};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
+use crate::cli::output::report_removal;
 use crate::cli::runtime::FOLDER_TIMEOUT;
-use crate::cli::snapshot::remove_files;
 use crate::config::Settings;
 use crate::model::text::printable;
 use crate::model::{Bytes, ClusterView};
 use crate::ops::{SnapshotLister, is_generated_name};
 use crate::snapshot::{
-    FolderListing, PruneDecision, RetentionPolicy, SavedSnapshot, apply_retention, mark_shared_ids,
+    FolderListing, PruneDecision, RetentionPolicy, SavedSnapshot, apply_retention, mark_shared_ids, prune,
 };
 
 /// What retention decided about the snapshots of one cluster.
@@ -100,7 +100,7 @@ impl OldSnapshots {
         }
         let decisions: Vec<PruneDecision<'_>> =
             self.decisions.iter().map(|(snapshot, reason)| (snapshot, reason.clone())).collect();
-        remove_files(&decisions, &self.partial_files) && self.problems.is_empty()
+        report_removal(&prune(&decisions, &self.partial_files)) && self.problems.is_empty()
     }
 
     /// The lines of a dry run. Empty if the user set no `--keep` flag.

@@ -1,24 +1,26 @@
 //! `etcdtop lab --check`: plays every scenario on a real cluster without a screen, with a right and a wrong answer.
 //! Plans go through the same planner, guard and engine as on the dashboard.
 
-use std::path::PathBuf;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use color_eyre::Result;
 use futures_util::StreamExt;
+use itertools::Itertools;
 use jiff::Timestamp;
 use serde::Serialize;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
-use super::{find_scenario, poll_options};
+use super::{LabArgs, poll_options, random_seed};
 use crate::cli::exit::Exit;
-use crate::cli::output::table;
+use crate::cli::output::{print_result, table};
+use crate::config::OutputFormat;
 use crate::etcd::Dialer;
 use crate::lab::actions::{LabAction, MemberSlot};
 use crate::lab::scenario::{AnswerStep, MYSTERY, Scenario};
-use crate::lab::scenarios::{self, TABLE};
+use crate::lab::scenarios::TABLE;
 use crate::lab::session::{LabSession, SessionOptions};
 use crate::lab::{snapshot_folder, state_folder};
 use crate::model::coach::{CoachView, ScenarioState};
@@ -58,76 +60,45 @@ struct ScenarioResult {
     seconds: f64,
 }
 
-pub(super) struct CheckOptions<'a> {
-    pub(super) scenario: Option<&'a str>,
-    /// A minor version such as `3.6`. `None`: the newest one on this machine.
-    pub(super) version: Option<String>,
-    /// Scenarios that run at the same time.
-    pub(super) jobs: usize,
-    pub(super) json: bool,
-    pub(super) seed: u64,
-    pub(super) launcher: PathBuf,
-}
-
-pub(super) async fn run(options: &CheckOptions<'_>) -> Result<Exit> {
-    let chosen: Vec<(&'static Scenario, bool)> = match options.scenario {
-        Some(MYSTERY) => vec![(scenarios::mystery(options.seed), true)],
-        Some(name) => vec![(find_scenario(name)?, false)],
-        None => TABLE.iter().map(|s| (*s, false)).chain([(scenarios::mystery(options.seed), true)]).collect(),
+pub(super) async fn run(args: &LabArgs, format: OutputFormat, launcher: &Path) -> Result<Exit> {
+    let seed = args.seed.unwrap_or_else(random_seed);
+    let names = match &args.scenario {
+        Some(name) => vec![name.as_str()],
+        None => TABLE.iter().map(|s| s.name).chain([MYSTERY]).collect(),
     };
-    let runs = chosen
-        .into_iter()
-        .flat_map(|(scenario, mystery)| [true, false].map(|right| (scenario, mystery, right)));
-    let mut checks = futures_util::stream::iter(runs)
-        .map(|(scenario, mystery, right)| {
-            let drill = SessionOptions {
-                scenario,
-                mystery,
-                seed: options.seed,
-                version: options.version.clone(),
-                launcher: Some(options.launcher.clone()),
-            };
-            Box::pin(check(drill, right))
-        })
-        .buffered(options.jobs.max(1));
+    let sessions: Vec<_> =
+        names.iter().map(|name| args.session_options(name, seed, launcher)).try_collect()?;
+    let runs = sessions.iter().cartesian_product([true, false]);
+    let runs = runs.map(|(options, is_right)| Box::pin(check(options, is_right)));
+    let mut checks = futures_util::stream::iter(runs).buffered(args.jobs.max(1));
     let mut all = Vec::new();
-    while let Some(checked) = checks.next().await {
-        stderr_line!(
-            "{} {} {} on {}, --seed {}: {}",
-            if checked.ok { "ok    " } else { "FAILED" },
-            checked.scenario,
-            checked.answer,
-            checked.etcd,
-            checked.seed,
-            checked.message
-        );
-        all.push(checked);
+    while let Some(result) = checks.next().await {
+        let ScenarioResult { scenario, answer, etcd, message, .. } = &result;
+        let status = if result.ok { "ok" } else { "FAILED" };
+        stderr_line!("{status:<6} {scenario} {answer} on {etcd}, --seed {seed}: {message}");
+        all.push(result);
     }
-    if options.json {
-        println!("{}", serde_json::to_string(&all)?);
-    } else {
-        let row = |c: &ScenarioResult| {
-            let result = if c.ok { "as expected" } else { "FAILED" };
-            let (score, seconds) = (c.score.to_string(), format!("{:.0}", c.seconds));
-            vec![c.scenario.into(), c.etcd.clone(), c.answer.into(), result.into(), score, seconds]
-        };
-        let rows: Vec<_> = all.iter().map(row).collect();
-        print!("{}", table(&["SCENARIO", "ETCD", "ANSWER", "RESULT", "SCORE", "SECONDS"], &rows, &[4, 5]));
-    }
+    let rows = all.iter().map(|c| {
+        let result = if c.ok { "as expected" } else { "FAILED" };
+        let (score, seconds) = (c.score.to_string(), format!("{:.0}", c.seconds));
+        [c.scenario.into(), c.etcd.clone(), c.answer.into(), result.into(), score, seconds]
+    });
+    let head = ["SCENARIO", "ETCD", "ANSWER", "RESULT", "SCORE", "SECONDS"];
+    print_result(format, &table(&head, rows, &[4, 5]), &all)?;
     Ok(if all.iter().all(|c| c.ok) { Exit::Done } else { Exit::Failed })
 }
 
-async fn check(drill: SessionOptions, right: bool) -> ScenarioResult {
-    let began = Instant::now();
-    let (mut etcd, mut score) = (drill.version.clone().unwrap_or_default(), 0);
-    let outcome = match ScenarioPlayer::start(&drill).await {
+async fn check(options: &SessionOptions, is_right: bool) -> ScenarioResult {
+    let started_at = Instant::now();
+    let (mut etcd, mut score) = (options.version.clone().unwrap_or_default(), 0);
+    let outcome = match ScenarioPlayer::start(options).await {
         Err(why) => Err(why),
         Ok(mut player) => {
             player.session.version.clone_into(&mut etcd);
-            let outcome = if right {
-                player.play_right_answer(drill.scenario).await
+            let outcome = if is_right {
+                player.play_right_answer(options.scenario).await
             } else {
-                player.play_wrong_answer(&drill).await
+                player.play_wrong_answer(options).await
             };
             score = player.coach.borrow().score;
             player.session.stop().await;
@@ -135,14 +106,14 @@ async fn check(drill: SessionOptions, right: bool) -> ScenarioResult {
         }
     };
     ScenarioResult {
-        scenario: if drill.mystery { MYSTERY } else { drill.scenario.name },
+        scenario: if options.mystery { MYSTERY } else { options.scenario.name },
         etcd,
-        answer: if right { "right" } else { "wrong" },
+        answer: if is_right { "right" } else { "wrong" },
         ok: outcome.is_ok(),
-        seed: drill.seed,
+        seed: options.seed,
         message: outcome.unwrap_or_else(|why| why),
         score,
-        seconds: began.elapsed().as_secs_f64(),
+        seconds: started_at.elapsed().as_secs_f64(),
     }
 }
 
@@ -156,8 +127,8 @@ struct ScenarioPlayer {
 }
 
 impl ScenarioPlayer {
-    async fn start(drill: &SessionOptions) -> Result<Self, String> {
-        let session = LabSession::start(drill).await.map_err(|e| e.to_string())?;
+    async fn start(options: &SessionOptions) -> Result<Self, String> {
+        let session = LabSession::start(options).await.map_err(|e| e.to_string())?;
         let options =
             poll_options(&session.access, session.endpoints.clone(), INTERVAL, Some(METRICS_INTERVAL))
                 .map_err(|e| e.to_string())?;
@@ -191,11 +162,8 @@ impl ScenarioPlayer {
         for step in scenario.right {
             self.play_step(*step, PLAN_TIMEOUT).await.map_err(|why| format!("{step:?}: {why}"))?;
         }
-        let coach = self
-            .wait_for_coach("it is solved", |c| {
-                matches!(c.state, ScenarioState::Solved | ScenarioState::Lost(_))
-            })
-            .await?;
+        let is_over = |c: &CoachView| matches!(c.state, ScenarioState::Solved | ScenarioState::Lost(_));
+        let coach = self.wait_for_coach("it is solved", is_over).await?;
         match coach.state {
             ScenarioState::Solved if coach.mistakes.is_empty() => {
                 Ok(format!("solved, {} points", coach.score))
@@ -205,8 +173,8 @@ impl ScenarioPlayer {
     }
 
     /// Plays the wrong answer. It must not solve the scenario, and the coach must say why.
-    async fn play_wrong_answer(&mut self, drill: &SessionOptions) -> Result<String, String> {
-        let scenario = drill.scenario;
+    async fn play_wrong_answer(&mut self, options: &SessionOptions) -> Result<String, String> {
+        let scenario = options.scenario;
         for (i, step) in scenario.wrong.iter().enumerate() {
             let refused = scenario.is_wrong_refused && i + 1 == scenario.wrong.len();
             match self.play_step(*step, if refused { REFUSAL_TIMEOUT } else { PLAN_TIMEOUT }).await {
@@ -216,17 +184,12 @@ impl ScenarioPlayer {
             }
         }
         // A mystery does not say what is missing.
-        let expected = if drill.mystery { "" } else { scenario.wrong_message };
-        let solved_after_all =
-            timeout(WRONG_ANSWER_TIME, self.coach.wait_for(|c| c.state == ScenarioState::Solved))
-                .await
-                .is_ok();
-        let coach = self
-            .wait_for_coach(&format!("the coach says {expected:?}"), |c| {
-                c.state == ScenarioState::Solved || describe_coach(c).contains(expected)
-            })
-            .await?;
-        if solved_after_all || coach.state == ScenarioState::Solved {
+        let expected = if options.mystery { "" } else { scenario.wrong_message };
+        let is_solved = |c: &CoachView| c.state == ScenarioState::Solved;
+        let was_solved = timeout(WRONG_ANSWER_TIME, self.coach.wait_for(is_solved)).await.is_ok();
+        let has_reacted = |c: &CoachView| is_solved(c) || describe_coach(c).contains(expected);
+        let coach = self.wait_for_coach(&format!("the coach says {expected:?}"), has_reacted).await?;
+        if was_solved || is_solved(&coach) {
             return Err("the wrong answer solved it".into());
         }
         Ok(describe_coach(&coach))
@@ -236,9 +199,10 @@ impl ScenarioPlayer {
     async fn play_step(&mut self, step: AnswerStep, plan_timeout: Duration) -> Result<(), String> {
         let slots = self.session.slots.clone();
         let view = self.poll.handle().view();
-        let id = |who: MemberSlot| {
-            slots.id(who, &view).ok_or_else(|| format!("{} is not in the member list", slots.name(who)))
+        let id = |slot: MemberSlot| {
+            slots.id(slot, &view).ok_or_else(|| format!("{} is not in the member list", slots.name(slot)))
         };
+        let folder = snapshot_folder(&self.session.folder);
         let request = match step {
             AnswerStep::WaitForGoal => {
                 self.steps += 1;
@@ -252,24 +216,19 @@ impl ScenarioPlayer {
             AnswerStep::RunAction(action) => return self.run_action(action).await,
             AnswerStep::HashCheck => PlanRequest::HashCheck,
             AnswerStep::Compact(keep) => PlanRequest::Compact(KeepRevisions::Last(keep)),
-            AnswerStep::Defragment(who) => {
-                PlanRequest::Defragment(DefragOptions { members: vec![id(who)?], ..DefragOptions::default() })
-            }
+            AnswerStep::Defragment(slot) => PlanRequest::Defragment(DefragOptions {
+                members: vec![id(slot)?],
+                ..DefragOptions::default()
+            }),
             AnswerStep::RollingDefrag { move_leader } => {
                 PlanRequest::Defragment(DefragOptions { move_leader, ..DefragOptions::default() })
             }
-            AnswerStep::Snapshot => PlanRequest::Snapshot {
-                member: None,
-                folder: snapshot_folder(&self.session.folder),
-                name: None,
-                verify: VerifyLevel::Full,
-            },
+            AnswerStep::Snapshot => {
+                PlanRequest::Snapshot { member: None, folder, name: None, verify: VerifyLevel::Full }
+            }
             AnswerStep::Disarm => PlanRequest::Disarm,
-            AnswerStep::MoveLeader(who) => PlanRequest::MoveLeader { to: id(who)? },
-            AnswerStep::Recover => PlanRequest::RecoverNoSpace {
-                folder: Some(snapshot_folder(&self.session.folder)),
-                keep: 1_000,
-            },
+            AnswerStep::MoveLeader(slot) => PlanRequest::MoveLeader { to: id(slot)? },
+            AnswerStep::Recover => PlanRequest::RecoverNoSpace { folder: Some(folder), keep: 1_000 },
         };
         self.run_plan(&request, plan_timeout).await
     }
@@ -357,7 +316,7 @@ fn describe_coach(coach: &CoachView) -> String {
         ScenarioState::Solved => "solved".into(),
         ScenarioState::Lost(why) => format!("lost: {why}"),
     };
-    let recent: Vec<_> = coach.changed.iter().rev().take(8).rev().map(|c| c.line.as_str()).collect();
+    let recent: Vec<_> = coach.changed.iter().tail(8).map(|c| c.line.as_str()).collect();
     let mut parts = vec![state];
     parts.extend(coach.missing.as_ref().map(|m| format!("missing: {m}")));
     parts.extend(coach.mistakes.iter().map(|m| format!("mistake: {m}")));

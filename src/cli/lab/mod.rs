@@ -4,7 +4,7 @@ mod check;
 mod follow;
 mod scenario;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
@@ -15,15 +15,16 @@ use jiff::Timestamp;
 use super::connect::{output_format, settings_without_cluster};
 use super::exit::Exit;
 use super::global_args::GlobalArgs;
-use super::output::table;
+use super::output::{print, table};
 use super::runtime::{run_async, wait_for_end};
 use super::screen;
-use crate::config::{ConfigError, OutputFormat, Settings, parse_size};
+use crate::config::{ConfigError, Settings, parse_size};
 use crate::dashboard::terminal::Signals;
 use crate::dashboard::{ClusterOptions, DisplayOptions, show_cluster};
 use crate::etcd::{ConnectionOptions, Dialer};
 use crate::lab::scenario::{MYSTERY, Scenario};
-use crate::lab::scenarios::{TABLE, find};
+use crate::lab::scenarios::{TABLE, find, mystery};
+use crate::lab::session::SessionOptions;
 use crate::lab::{LabCluster, LabClusterOptions, Load, LoadKind};
 use crate::model::{Bytes, Endpoint};
 use crate::poll::{HUNG_TIMEOUT, PollOptions};
@@ -69,6 +70,14 @@ pub struct LabArgs {
     no_dashboard: bool,
 }
 
+impl LabArgs {
+    fn session_options(&self, name: &str, seed: u64, launcher: &Path) -> Result<SessionOptions> {
+        let scenario = if name == MYSTERY { mystery(seed) } else { find_scenario(name)? };
+        let (version, launcher) = (self.etcd_version.clone(), Some(launcher.to_owned()));
+        Ok(SessionOptions { scenario, mystery: name == MYSTERY, seed, version, launcher })
+    }
+}
+
 pub(super) fn run(global: &GlobalArgs, args: &LabArgs) -> Result<Exit> {
     if let Some(flag) = global.cluster_flag() {
         return Err(usage_error!(
@@ -76,7 +85,7 @@ pub(super) fn run(global: &GlobalArgs, args: &LabArgs) -> Result<Exit> {
         ));
     }
     if args.list {
-        print!("{}", format_list());
+        print(&format_list())?;
         return Ok(Exit::Done);
     }
     if args.follow {
@@ -85,25 +94,17 @@ pub(super) fn run(global: &GlobalArgs, args: &LabArgs) -> Result<Exit> {
     let settings = settings_without_cluster(global)?;
     let launcher = std::env::current_exe().wrap_err("cannot find the etcdtop program itself")?;
     if args.check {
-        let options = check::CheckOptions {
-            scenario: args.scenario.as_deref(),
-            version: args.etcd_version.clone(),
-            jobs: args.jobs,
-            json: output_format(&settings) != OutputFormat::Table,
-            seed: args.seed.unwrap_or_else(random_seed),
-            launcher,
-        };
         // Unlike `run_async`, this waits until the labs have removed their members and folders.
         return tokio::runtime::Runtime::new()?.block_on(async {
             let mut signals = Signals::listen()?;
             tokio::select! {
-                exit = check::run(&options) => exit,
+                exit = check::run(args, output_format(&settings), &launcher) => exit,
                 number = wait_for_end(&mut signals) => Ok(Exit::Signal(number)),
             }
         });
     }
     if let Some(name) = &args.scenario {
-        return run_async(scenario::run(global, settings, name, args, launcher));
+        return run_async(scenario::run(global, settings, name, args, &launcher));
     }
     run_async(run_cluster(global, &settings, args, launcher))
 }
@@ -188,15 +189,9 @@ fn find_scenario(name: &str) -> Result<&'static Scenario> {
 }
 
 fn format_list() -> String {
-    let row =
-        |name: &str, title: &str, teaches: &str| vec![name.to_owned(), title.to_owned(), teaches.to_owned()];
-    let mut rows: Vec<_> = TABLE.iter().map(|s| row(s.name, s.title, s.teaches)).collect();
-    rows.push(row(
-        MYSTERY,
-        "Mystery drill",
-        "a secret scenario: find the problem and fix it, against the clock",
-    ));
-    table(&["SCENARIO", "TITLE", "TEACHES"], &rows, &[])
+    let mystery = [MYSTERY, "Mystery", "a secret scenario: find the problem and fix it, against the clock"];
+    let rows = TABLE.iter().map(|s| [s.name, s.title, s.teaches]).chain([mystery]);
+    table(&["SCENARIO", "TITLE", "TEACHES"], rows.map(|row| row.map(String::from)), &[])
 }
 
 fn random_seed() -> u64 {
@@ -209,11 +204,8 @@ fn print_endpoints(cluster: &LabCluster) {
     for (member, endpoint) in cluster.members().iter().zip(&endpoints) {
         stderr_line!("  {}  {endpoint}  process {}", member.name, member.pid().unwrap_or_default());
     }
-    stderr_line!(
-        "  {} --endpoints={} endpoint status -w table",
-        cluster.binaries().etcdctl.display(),
-        endpoints.join(",")
-    );
+    let (etcdctl, endpoints) = (cluster.binaries().etcdctl.display(), endpoints.join(","));
+    stderr_line!("  {etcdctl} --endpoints={endpoints} endpoint status -w table");
     stderr_line!("Ctrl-C stops the lab and removes its files.");
-    println!("{}", endpoints.join(","));
+    println!("{endpoints}");
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use color_eyre::Result;
 
-use super::{LabArgs, find_scenario, poll_options, random_seed};
+use super::{LabArgs, poll_options, random_seed};
 use crate::cli::exit::Exit;
 use crate::cli::global_args::GlobalArgs;
 use crate::cli::output::print;
@@ -15,9 +15,7 @@ use crate::config::{Origin, Settings};
 use crate::dashboard::tasks::session_recorder::SessionRecorder;
 use crate::dashboard::terminal::Signals;
 use crate::dashboard::{ClusterOptions, DisplayOptions, show_cluster};
-use crate::lab::scenario::MYSTERY;
-use crate::lab::scenarios::mystery;
-use crate::lab::session::{LabSession, SessionOptions};
+use crate::lab::session::LabSession;
 use crate::model::coach::{CoachView, ScenarioState};
 use crate::model::units::span;
 
@@ -30,26 +28,18 @@ pub(super) async fn run(
     mut settings: Settings,
     name: &str,
     args: &LabArgs,
-    launcher: PathBuf,
+    launcher: &Path,
 ) -> Result<Exit> {
     // Read-only mode from a context or a file is for another cluster. A flag or a variable is for this one.
     if !matches!(settings.read_only.origin, Origin::Flag(_) | Origin::Env(_)) {
         settings.read_only.value = false;
     }
-    let is_mystery = name == MYSTERY;
-    let named = if is_mystery { None } else { Some(find_scenario(name)?) };
-    screen::require_terminal()?;
     let mut round = 0;
     loop {
         round += 1;
         let seed = args.seed.filter(|_| round == 1).unwrap_or_else(random_seed);
-        let options = SessionOptions {
-            scenario: named.unwrap_or_else(|| mystery(seed)),
-            mystery: is_mystery,
-            seed,
-            version: args.etcd_version.clone(),
-            launcher: Some(launcher.clone()),
-        };
+        let options = args.session_options(name, seed, launcher)?;
+        screen::require_terminal()?;
         // Before the lab starts, because this may fail.
         let file = global.recording_file().map(|file| file_for_round(&file, round));
         let recorder = screen::recorder(file)?;
@@ -97,14 +87,12 @@ async fn show(settings: &Settings, session: &LabSession, recorder: SessionRecord
 
 /// The result, printed after the dashboard was closed.
 fn format_coach(coach: &CoachView) -> String {
-    let took = coach.started_at.zip(coach.finished_at).map_or_else(String::new, |(began, ended)| {
-        format!(" in {}", span(ended.duration_since(began).unsigned_abs()))
+    let took = coach.started_at.zip(coach.finished_at).map_or_else(String::new, |(start, end)| {
+        format!(" in {}", span(end.duration_since(start).unsigned_abs()))
     });
     match &coach.state {
         ScenarioState::Solved => format!("{}: solved{took}, {} points of 100", coach.scenario, coach.score),
         ScenarioState::Lost(why) => format!("{}: lost{took}: {why}", coach.scenario),
-        ScenarioState::Prepares(_) | ScenarioState::Runs => {
-            format!("{}: not solved", coach.scenario)
-        }
+        ScenarioState::Prepares(_) | ScenarioState::Runs => format!("{}: not solved", coach.scenario),
     }
 }

@@ -16,6 +16,7 @@ pub(super) use self::threads::{
 use crate::config::OutputFormat;
 pub(super) use crate::model::revisions::format_revision;
 use crate::model::text::{printable, printable_json, printable_lines};
+use crate::snapshot::PruneResult;
 
 /// Prints lines on standard output, with control characters escaped. A closed pipe (`| head`) is not an error.
 pub(super) fn print(text: &str) -> Result<()> {
@@ -41,4 +42,15 @@ pub(super) fn warn_if_unwritten(report: Result<()>) {
     if let Err(e) = report {
         stderr_line!("etcdtop: warning: standard output cannot be written: {e:#}");
     }
+}
+
+/// Prints each file that was removed, and each that could not be removed. Returns whether all were removed.
+pub(super) fn report_removal(result: &PruneResult) -> bool {
+    for path in &result.removed {
+        stderr_line!("removed {}", path.display());
+    }
+    for line in &result.kept {
+        stderr_line!("etcdtop: {line}");
+    }
+    result.kept.is_empty()
 }

@@ -2,6 +2,7 @@
 
 use std::fmt::Display;
 
+use itertools::Itertools;
 use unicode_width::UnicodeWidthStr;
 
 use crate::model::text::printable;
@@ -13,36 +14,24 @@ pub(in crate::cli) fn or_dash(value: Option<impl Display>) -> String {
 
 /// A table with two spaces between columns. `right` lists the columns that are aligned to the right. Cells are escaped,
 /// so a line feed in a name does not start a new row.
-pub(in crate::cli) fn table(head: &[&str], rows: &[Vec<String>], right: &[usize]) -> String {
-    let rows: Vec<Vec<_>> = rows.iter().map(|row| row.iter().map(|cell| printable(cell)).collect()).collect();
-    let mut widths: Vec<usize> = head.iter().map(|h| h.width()).collect();
-    for row in &rows {
-        for (width, cell) in widths.iter_mut().zip(row) {
-            *width = (*width).max(cell.width());
-        }
+pub(in crate::cli) fn table(
+    head: &[&str],
+    rows: impl IntoIterator<Item: AsRef<[String]>>,
+    right: &[usize],
+) -> String {
+    let mut lines = vec![head.iter().map(ToString::to_string).collect_vec()];
+    for row in rows {
+        lines.push(row.as_ref().iter().map(|cell| printable(cell).into_owned()).collect());
     }
+    let width = |column: usize| lines.iter().filter_map(|line| Some(line.get(column)?.width())).max();
+    let widths = (0..head.len()).filter_map(width).collect_vec();
     let mut out = String::new();
-    let mut line = |cells: &mut dyn Iterator<Item = &str>| {
-        let mut text = String::new();
-        for (i, (cell, width)) in cells.zip(&widths).enumerate() {
-            if i > 0 {
-                text.push_str("  ");
-            }
-            let pad = " ".repeat(width.saturating_sub(cell.width()));
-            if right.contains(&i) {
-                text.push_str(&pad);
-                text.push_str(cell);
-            } else {
-                text.push_str(cell);
-                text.push_str(&pad);
-            }
-        }
-        out.push_str(text.trim_end());
-        out.push('\n');
-    };
-    line(&mut head.iter().copied());
-    for row in &rows {
-        line(&mut row.iter().map(|cell| &**cell));
+    for line in &lines {
+        let mut cells = line.iter().zip(&widths).enumerate().map(|(column, (cell, width))| {
+            let pad = " ".repeat(width - cell.width());
+            if right.contains(&column) { format!("{pad}{cell}") } else { format!("{cell}{pad}") }
+        });
+        out.extend([cells.join("  ").trim_end(), "\n"]);
     }
     out
 }

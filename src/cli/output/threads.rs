@@ -68,6 +68,15 @@ impl OutputThread {
         *self.pending.borrow()
     }
 
+    /// Blocks for at most [`ORDER_TIMEOUT`]. Returns whether all texts were written in that time.
+    fn wait_briefly(&self) -> bool {
+        let deadline = Instant::now() + ORDER_TIMEOUT;
+        while self.pending_count() > 0 && Instant::now() < deadline {
+            std::thread::sleep(Duration::from_millis(2));
+        }
+        Instant::now() < deadline
+    }
+
     pub(in crate::cli) async fn wait_written(&self) {
         let _ = self.pending.subscribe().wait_for(|pending| *pending == 0).await;
     }
@@ -92,15 +101,10 @@ fn change_exit_wait(change: impl FnOnce(&mut ExitWait)) {
 fn spawn_threads() -> Option<OutputThreads> {
     let err = OutputThread::start(write_err)?;
     let (error_output, mut has_reported_error) = (err.clone(), false);
-    let texts = err.pending.subscribe();
     let mut in_order = true;
     let out = OutputThread::start(move |text| {
         // On a terminal, earlier messages on standard error must be above this text. Only wait for them once.
-        let before = std::time::Instant::now();
-        while *texts.borrow() > 0 && in_order {
-            std::thread::sleep(Duration::from_millis(2));
-            in_order = before.elapsed() < ORDER_TIMEOUT;
-        }
+        in_order = in_order && error_output.wait_briefly();
         if let Err(e) = write_out(text)
             && !std::mem::replace(&mut has_reported_error, true)
         {
@@ -113,10 +117,8 @@ fn spawn_threads() -> Option<OutputThreads> {
 /// Writes to standard output. A closed pipe (`| head`) is not an error. After [`start`], errors are reported on standard
 /// error instead.
 pub(in crate::cli) fn write_stdout(text: &str) -> io::Result<()> {
-    match OUTPUT.get() {
-        Some(threads) => threads.out.write(text),
-        None => return write_out(text),
-    }
+    let Some(threads) = OUTPUT.get() else { return write_out(text) };
+    threads.out.write(text);
     Ok(())
 }
 
@@ -129,11 +131,8 @@ pub(in crate::cli) fn write_stderr(text: &str) {
 
 /// Writes to standard error after the texts of standard output, so that a terminal shows it last.
 pub(in crate::cli) fn write_stderr_last(text: &str) {
-    let before = std::time::Instant::now();
-    while OUTPUT.get().is_some_and(|threads| threads.out.pending_count() > 0)
-        && before.elapsed() < ORDER_TIMEOUT
-    {
-        std::thread::sleep(Duration::from_millis(2));
+    if let Some(threads) = OUTPUT.get() {
+        threads.out.wait_briefly();
     }
     write_stderr(text);
 }
@@ -147,9 +146,8 @@ fn write_out(text: &str) -> io::Result<()> {
 }
 
 fn write_err(text: &str) {
-    let mut err = io::stderr().lock();
     // An error on standard error cannot be reported anywhere.
-    let _ = err.write_all(text.as_bytes()).and_then(|()| err.flush());
+    let _ = io::stderr().write_all(text.as_bytes());
 }
 
 pub(in crate::cli) fn is_stderr_flushed() -> bool {

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use itertools::Itertools;
 use jiff::Timestamp;
 use serde::Serialize;
 
@@ -150,24 +151,17 @@ pub(super) fn summarise(recording: &Recording) -> RecordingSummary {
         }
         last_view = Some((at, state.verdict.kind));
         for (id, m) in state.view.members.iter().filter_map(|m| Some((m.id?, m))) {
-            let name = String::new();
-            let new = MemberSummary { id, name, endpoint: None, versions: BTreeSet::new() };
+            let new = MemberSummary { id, name: m.label(), endpoint: None, versions: BTreeSet::new() };
             members.entry(id).or_insert(new).update(m);
         }
     }
     let seconds = recording.length().as_secs_f64();
     let known_time: Duration = verdict_times.values().sum();
-    let mut verdicts: Vec<_> = verdict_times
-        .into_iter()
-        .map(|(verdict, time)| VerdictSummary {
-            verdict,
-            seconds: time.as_secs_f64(),
-            share: time.as_secs_f64() / seconds.max(1e-9),
-        })
-        .collect();
-    verdicts.sort_by(|a, b| b.seconds.total_cmp(&a.seconds));
-    let mut members: Vec<_> = members.into_values().collect();
-    members.sort_by(|a, b| a.name.cmp(&b.name));
+    let verdicts = verdict_times.into_iter().map(|(verdict, time)| VerdictSummary {
+        verdict,
+        seconds: time.as_secs_f64(),
+        share: time.as_secs_f64() / seconds.max(1e-9),
+    });
     let state = seeker.state();
     let finding =
         |f: &Finding| FindingSummary { severity: f.severity, line: f.line.clone(), next: f.next.clone() };
@@ -185,8 +179,8 @@ pub(super) fn summarise(recording: &Recording) -> RecordingSummary {
         to: recording.time_at(recording.length()),
         seconds,
         views,
-        members,
-        verdicts,
+        members: members.into_values().sorted_by(|a, b| a.name.cmp(&b.name)).collect(),
+        verdicts: verdicts.sorted_by(|a, b| b.seconds.total_cmp(&a.seconds)).collect(),
         seconds_unknown: recording.length().saturating_sub(known_time).as_secs_f64(),
         events,
         operations: operations.into_iter().map(|(o, at)| OperationSummary::new(o, at)).collect(),
@@ -207,39 +201,29 @@ impl MemberSummary {
 impl OperationSummary {
     fn new(operation: Operation, started_at: Timestamp) -> Self {
         let (result, finished_at) = operation.end.unzip();
-        Self {
-            title: operation.plan.title,
-            started_at,
-            finished_at,
-            outcome: result.as_ref().map_or_else(
-                || "it was still running at the end of the recording".into(),
-                ToString::to_string,
-            ),
-            result,
-            steps: operation.steps.into_iter().map(|(step, state)| StepSummary::new(step, state)).collect(),
-        }
+        let unfinished = "it was still running at the end of the recording";
+        let outcome = result.as_ref().map_or(unfinished.into(), ToString::to_string);
+        let steps = operation.steps.into_iter().map(|(step, state)| StepSummary::new(step, state)).collect();
+        Self { title: operation.plan.title, started_at, finished_at, result, outcome, steps }
     }
 }
 
 impl StepSummary {
     fn new(step: Step, step_state: StepState) -> Self {
-        let (result, figures, outcome) = match step_state {
-            StepState::Ended(result, figures) => {
+        let (result, stats, outcome) = match step_state {
+            StepState::Ended(result, stats) => {
                 let outcome = match &result {
-                    StepOutcome::Done => {
-                        let note = figures.note.as_ref().map_or_else(String::new, |n| format!(": {n}"));
-                        format!("done{note}")
-                    }
+                    StepOutcome::Done => stats.note.as_ref().map_or("done".into(), |n| format!("done: {n}")),
                     StepOutcome::Failed(why) => format!("failed: {why}"),
                     StepOutcome::Unknown(why) => format!("outcome unknown: {why}"),
                     StepOutcome::Skipped(why) | StepOutcome::NotNeeded(why) => why.clone(),
                 };
-                (Some(result), figures, outcome)
+                (Some(result), stats, outcome)
             }
             StepState::Pending => (None, StepStats::default(), "not started".into()),
             _ => (None, StepStats::default(), "not finished in the recording".into()),
         };
-        let (before, after, took_ms) = (figures.before, figures.after, figures.took_ms);
+        let (before, after, took_ms) = (stats.before, stats.after, stats.took_ms);
         Self { title: step.title, result, outcome, before, after, took_ms }
     }
 }
@@ -254,44 +238,35 @@ fn utc(at: Timestamp) -> String {
 
 impl RecordingSummary {
     pub(super) fn format_markdown(&self) -> String {
-        let s = self;
         let time = |seconds: f64| span(Duration::from_secs_f64(seconds.max(0.0).round()));
-        let id = s.cluster_id.map_or_else(|| "unknown".into(), |id| id.to_string());
-        let lab = if s.lab { ", a lab" } else { "" };
-        let mut out = format!("# What happened in {}\n\n", cell(&s.name));
-        out += &format!(
-            "- cluster {id}{lab}\n- from {} to {} UTC, {}, {} polls\n",
-            utc(s.from),
-            utc(s.to),
-            time(s.seconds),
-            s.views
-        );
-        for m in &s.members {
-            let versions: Vec<_> = m.versions.iter().map(String::as_str).collect();
+        let id = self.cluster_id.map_or_else(|| "unknown".into(), |id| id.to_string());
+        let lab = if self.lab { ", a lab" } else { "" };
+        let mut out = format!("# What happened in {}\n\n", cell(&self.name));
+        let (from, to, length) = (utc(self.from), utc(self.to), time(self.seconds));
+        out += &format!("- cluster {id}{lab}\n- from {from} to {to} UTC, {length}, {} polls\n", self.views);
+        for m in &self.members {
+            let versions = m.versions.iter().join(", then ");
             let at = m.endpoint.as_ref().map_or_else(String::new, |e| format!(" at {e}"));
-            out += &format!("- member {} ({}){at}: etcd {}\n", m.name, m.id, versions.join(", then "));
+            out += &format!("- member {} ({}){at}: etcd {versions}\n", m.name, m.id);
         }
-        out += &format!(
-            "- recorded by etcdtop {}{}\n",
-            s.etcdtop,
-            if s.anonymised { ", anonymised" } else { "" }
-        );
+        let anonymised = if self.anonymised { ", anonymised" } else { "" };
+        out += &format!("- recorded by etcdtop {}{anonymised}\n", self.etcdtop);
         out += "\n## States of the cluster\n\n| verdict | for | share |\n|---|---:|---:|\n";
-        for v in &s.verdicts {
+        for v in &self.verdicts {
             out += &format!("| {} | {} | {} |\n", v.verdict.as_str(), time(v.seconds), percent(v.share));
         }
-        if s.seconds_unknown >= 0.5 {
-            let share = percent(s.seconds_unknown / s.seconds.max(1e-9));
-            out += &format!("| unknown | {} | {share} |\n", time(s.seconds_unknown));
+        if self.seconds_unknown >= 0.5 {
+            let share = percent(self.seconds_unknown / self.seconds.max(1e-9));
+            out += &format!("| unknown | {} | {share} |\n", time(self.seconds_unknown));
         }
         out += "\n## Events, in UTC\n\n| when | | what |\n|---|---|---|\n";
-        for e in &s.events {
+        for e in &self.events {
             out += &format!("| {} | {} | {} |\n", utc(e.at), e.severity.as_str(), cell(&e.line));
         }
-        if !s.operations.is_empty() {
+        if !self.operations.is_empty() {
             out += "\n## Operations\n";
         }
-        for o in &s.operations {
+        for o in &self.operations {
             let until = o.finished_at.map_or_else(String::new, |at| format!(" to {}", utc(at)));
             out += &format!("\n### {}\n\n{}{until} UTC: {}\n\n", o.title, utc(o.started_at), o.outcome);
             out += "| step | result | before | after | took |\n|---|---|---:|---:|---:|\n";
@@ -299,27 +274,24 @@ impl RecordingSummary {
                 let took = step.took_ms.map_or_else(String::new, |ms| latency(Duration::from_millis(ms)));
                 let size = |bytes: Option<Bytes>| bytes.map_or_else(String::new, |b| b.to_string());
                 let (before, after) = (size(step.before), size(step.after));
-                out += &format!(
-                    "| {} | {} | {before} | {after} | {took} |\n",
-                    cell(&step.title),
-                    cell(&step.outcome)
-                );
+                let (title, outcome) = (cell(&step.title), cell(&step.outcome));
+                out += &format!("| {title} | {outcome} | {before} | {after} | {took} |\n");
             }
         }
         out += "\n## Findings at the end\n\n";
-        if s.findings_at_the_end.is_empty() {
+        if self.findings_at_the_end.is_empty() {
             out += "None.\n";
         }
-        for f in &s.findings_at_the_end {
+        for f in &self.findings_at_the_end {
             out += &format!("- {}: {} (next: {})\n", f.severity.as_str(), f.line, f.next);
         }
-        if !s.gaps.is_empty() || !s.notices.is_empty() {
+        if !self.gaps.is_empty() || !self.notices.is_empty() {
             out += "\n## Missing data\n\n";
         }
-        for gap in &s.gaps {
+        for gap in &self.gaps {
             out += &format!("- no data for {} from {} UTC on\n", time(gap.seconds), utc(gap.from));
         }
-        for notice in &s.notices {
+        for notice in &self.notices {
             out += &format!("- {notice}\n");
         }
         out

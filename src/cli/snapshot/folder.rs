@@ -1,22 +1,26 @@
 //! `etcdtop snapshot list` and `prune`.
 
 use std::collections::BTreeMap;
-use std::io::{BufRead, ErrorKind, IsTerminal, Write};
+use std::io::{ErrorKind, IsTerminal};
 use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueHint};
 use color_eyre::Result;
 use color_eyre::eyre::eyre;
+use itertools::Itertools;
 use jiff::Timestamp;
 use serde::Serialize;
 
+use crate::cli::connect::output_format;
 use crate::cli::exit::Exit;
-use crate::cli::output::{format_revision, or_dash, print, print_json, table, warn_if_unwritten};
-use crate::config::{OutputFormat, state_folder};
+use crate::cli::output::{
+    format_revision, or_dash, print, print_json, report_removal, table, warn_if_unwritten, write_stderr,
+};
+use crate::config::{OutputFormat, Settings, snapshot_dir, state_folder};
 use crate::model::units::{age, thousands, time_between};
 use crate::model::{Bytes, ClusterId, Revision};
 use crate::ops::last_snapshots_elsewhere;
-use crate::ops::operation_history::{OperationHistory, read_all};
+use crate::ops::operation_history::read_all;
 use crate::snapshot::{
     FolderListing, PruneDecision, RetentionPolicy, SavedSnapshot, SnapshotMetadata, apply_retention, list,
     mark_shared_ids, prune,
@@ -26,12 +30,12 @@ use crate::snapshot::{
 pub struct PruneArgs {
     /// The folder with the snapshots, which can be of several clusters [default: --snapshot-dir]
     #[arg(value_hint = ValueHint::DirPath)]
-    pub(super) folder: Option<PathBuf>,
+    folder: Option<PathBuf>,
     #[command(flatten)]
     keep: RetentionPolicy,
     /// Only show which snapshots would be removed
     #[arg(long)]
-    pub(super) dry_run: bool,
+    dry_run: bool,
     /// Remove the snapshots without a question
     #[arg(short, long)]
     yes: bool,
@@ -80,12 +84,12 @@ impl<'a> SnapshotRow<'a> {
         Self { decision: Some(decision), ..Self::new(saved) }
     }
 
-    fn cells(&self, now: Timestamp, clusters: &ClusterNames) -> Vec<String> {
+    fn cells(&self, now: Timestamp, names: &BTreeMap<ClusterId, String>) -> Vec<String> {
         let damaged = self.problem.filter(|_| self.is_damaged).map(|problem| format!("DAMAGED: {problem}"));
         let snapshot_age = time_between(self.taken_at, now);
         let mut cells: Vec<_> = self.decision.iter().cloned().collect();
         cells.extend([
-            or_dash(self.cluster_id.map(|id| clusters.label(id))),
+            or_dash(self.cluster_id.map(|id| names.get(&id).cloned().unwrap_or_else(|| id.to_string()))),
             age(snapshot_age),
             or_dash(self.revision.map(format_revision)),
             or_dash(self.keys.map(thousands)),
@@ -97,63 +101,53 @@ impl<'a> SnapshotRow<'a> {
     }
 }
 
-/// The names under which this host knows the clusters, from their journals.
-struct ClusterNames(BTreeMap<ClusterId, String>);
-
-impl ClusterNames {
-    fn read() -> Self {
-        let journals = state_folder().map(|folder| read_all(&folder)).unwrap_or_default();
-        let name = |(id, history): (ClusterId, OperationHistory)| {
-            Some((id, history.operations.last()?.cluster_name.clone())).filter(|(_, name)| !name.is_empty())
-        };
-        Self(journals.into_iter().filter_map(name).collect())
-    }
-
-    /// The name, or the id if the name is unknown or two clusters have it.
-    fn label(&self, id: ClusterId) -> String {
-        let name = self.0.get(&id).filter(|name| self.0.values().filter(|other| other == name).count() == 1);
-        name.map_or_else(|| id.to_string(), Clone::clone)
-    }
+/// The names under which this host knows the clusters, from their journals. A name that two clusters have is ignored.
+fn cluster_names() -> BTreeMap<ClusterId, String> {
+    let journals = state_folder().map(|folder| read_all(&folder)).unwrap_or_default();
+    let names =
+        journals.iter().filter_map(|(id, history)| Some((&history.operations.last()?.cluster_name, *id)));
+    let unique = names.into_group_map().into_iter().filter(|(name, ids)| !name.is_empty() && ids.len() == 1);
+    unique.map(|(name, ids)| (ids[0], name.clone())).collect()
 }
 
-/// Prints the snapshots. `has_decisions`: there is a first column with the decisions of `prune`.
-fn print_rows(rows: &[SnapshotRow<'_>], has_decisions: bool, format: OutputFormat) -> Result<()> {
+fn print_rows(rows: &[SnapshotRow<'_>], folder: &Path, format: OutputFormat) -> Result<()> {
     let head = ["PLAN", "CLUSTER", "AGE", "REVISION", "KEYS", "SIZE", "VERIFIED", "FILE"];
-    let now = Timestamp::now();
-    match format {
-        OutputFormat::Table => {
-            let clusters = ClusterNames::read();
-            let cells: Vec<_> = rows.iter().map(|r| r.cells(now, &clusters)).collect();
-            if has_decisions {
-                print(&table(&head, &cells, &[2, 3, 4, 5]))
-            } else {
-                print(&table(&head[1..], &cells, &[1, 2, 3, 4]))
-            }
+    match (format, rows.first()) {
+        (OutputFormat::Table, None) => stderr_line!("etcdtop: no snapshot in {}", folder.display()),
+        (OutputFormat::Table, Some(first)) => {
+            let (now, names) = (Timestamp::now(), cluster_names());
+            let (head, right) =
+                if first.decision.is_some() { (&head[..], [2, 3, 4, 5]) } else { (&head[1..], [1, 2, 3, 4]) };
+            print(&table(head, rows.iter().map(|r| r.cells(now, &names)), &right))?;
         }
-        OutputFormat::Json => print_json(&rows),
-        OutputFormat::Jsonl => rows.iter().try_for_each(print_json),
+        (OutputFormat::Json, _) => print_json(&rows)?,
+        (OutputFormat::Jsonl, _) => rows.iter().try_for_each(print_json)?,
+    }
+    Ok(())
+}
+
+/// Lists the folder that the user named, or the default one, which does not have to exist.
+fn read_folder(settings: &Settings, named: Option<&Path>) -> Result<(PathBuf, FolderListing)> {
+    let folder = named.map_or_else(|| snapshot_dir(settings), Path::to_owned);
+    match list(&folder) {
+        Ok(listing) => Ok((folder, listing)),
+        Err(e) if e.kind() == ErrorKind::NotFound && named.is_none() => {
+            Ok((folder, FolderListing::default()))
+        }
+        Err(e) => Err(eyre!("{}: {e}", folder.display())),
     }
 }
 
-/// `is_named`: the user gave the folder. The default folder does not have to exist, and the list also has the last snapshot of each
-/// cluster that was saved in another folder.
-pub(super) fn run_list(folder: &Path, is_named: bool, format: OutputFormat) -> Result<Exit> {
-    let mut found = match list(folder) {
-        Err(e) if e.kind() == ErrorKind::NotFound && !is_named => FolderListing::default(),
-        found => found.map_err(|e| eyre!("{}: {e}", folder.display()))?,
-    };
-    if !is_named {
-        let journals = state_folder().unwrap_or_default();
-        found.snapshots.extend(last_snapshots_elsewhere(&journals, folder));
-        found.snapshots.sort_by_key(|s| std::cmp::Reverse(s.taken_at));
+/// Without a named folder, the list also has the last snapshot of each cluster that was saved in another folder.
+pub(super) fn run_list(settings: &Settings, named: Option<&Path>) -> Result<Exit> {
+    let (folder, mut listing) = read_folder(settings, named)?;
+    if named.is_none() {
+        listing.snapshots.extend(last_snapshots_elsewhere(&state_folder().unwrap_or_default(), &folder));
+        listing.snapshots.sort_by_key(|s| std::cmp::Reverse(s.taken_at));
     }
-    let rows: Vec<_> = found.snapshots.iter().map(SnapshotRow::new).collect();
-    if rows.is_empty() && format == OutputFormat::Table {
-        stderr_line!("etcdtop: no snapshot in {}", folder.display());
-    } else {
-        print_rows(&rows, false, format)?;
-    }
-    for part in &found.partial_files {
+    let rows: Vec<_> = listing.snapshots.iter().map(SnapshotRow::new).collect();
+    print_rows(&rows, &folder, output_format(settings))?;
+    for part in &listing.partial_files {
         stderr_line!(
             "etcdtop: {} is incomplete: another process is writing it, or was killed; if no process writes it, \
                 remove it",
@@ -163,27 +157,23 @@ pub(super) fn run_list(folder: &Path, is_named: bool, format: OutputFormat) -> R
     Ok(Exit::Done)
 }
 
-pub(super) fn run_prune(folder: &Path, args: &PruneArgs, format: OutputFormat) -> Result<Exit> {
+pub(super) fn run_prune(settings: &Settings, args: &PruneArgs) -> Result<Exit> {
+    if settings.read_only.value && !args.dry_run {
+        stderr_line!("etcdtop: read-only ({}): nothing is removed", settings.read_only.origin);
+        return Ok(Exit::Refused);
+    }
     if args.keep.is_empty() {
         return Err(usage_error!(
             "set how many snapshots to keep: --keep-last N, --keep-hourly N, --keep-daily N, --keep-weekly N"
         ));
     }
-    let mut found = match list(folder) {
-        Err(e) if e.kind() == ErrorKind::NotFound && args.folder.is_none() => FolderListing::default(),
-        found => found.map_err(|e| eyre!("{}: {e}", folder.display()))?,
-    };
-    if found.snapshots.is_empty() && format == OutputFormat::Table {
-        stderr_line!("etcdtop: no snapshot in {}", folder.display());
-    }
-    let shared_ids = mark_shared_ids(&mut found.snapshots);
-    let decisions = apply_retention(&found.snapshots, args.keep);
+    let (folder, mut listing) = read_folder(settings, args.folder.as_deref())?;
+    let shared_ids = mark_shared_ids(&mut listing.snapshots);
+    let decisions = apply_retention(&listing.snapshots, args.keep);
     let rows: Vec<_> = decisions.iter().map(SnapshotRow::with_decision).collect();
     // Pruning helps on a full disk, so it continues if the plan cannot be printed.
-    if !(rows.is_empty() && format == OutputFormat::Table) {
-        warn_if_unwritten(print_rows(&rows, true, format));
-    }
-    for part in &found.partial_files {
+    warn_if_unwritten(print_rows(&rows, &folder, output_format(settings)));
+    for part in &listing.partial_files {
         stderr_line!(
             "etcdtop: {} is incomplete and will be removed, unless another process is writing it",
             part.display()
@@ -196,27 +186,15 @@ pub(super) fn run_prune(folder: &Path, args: &PruneArgs, format: OutputFormat) -
         return Ok(Exit::Done);
     }
     let count = decisions.iter().filter(|(_, reason)| reason.is_none()).count();
-    if count == 0 && found.partial_files.is_empty() {
+    if count == 0 && listing.partial_files.is_empty() {
         return Ok(if shared_ids.is_empty() { Exit::Done } else { Exit::Refused });
     }
-    if !args.yes && !ask(&format!("remove {count} of {} snapshots?", found.snapshots.len()))? {
+    if !args.yes && !ask(&format!("remove {count} of {} snapshots?", listing.snapshots.len()))? {
         stderr_line!("etcdtop: no snapshot was removed");
         return Ok(Exit::Refused);
     }
-    let is_complete = remove_files(&decisions, &found.partial_files) && shared_ids.is_empty();
+    let is_complete = report_removal(&prune(&decisions, &listing.partial_files)) && shared_ids.is_empty();
     Ok(if is_complete { Exit::Done } else { Exit::Failed })
-}
-
-/// Removes the files and prints each one. Returns false if one could not be removed.
-pub(in crate::cli) fn remove_files(decisions: &[PruneDecision<'_>], partial_files: &[PathBuf]) -> bool {
-    let done = prune(decisions, partial_files);
-    for path in &done.removed {
-        stderr_line!("removed {}", path.display());
-    }
-    for line in &done.kept {
-        stderr_line!("etcdtop: {line}");
-    }
-    done.kept.is_empty()
 }
 
 /// Asks for confirmation. Without a terminal the answer is no.
@@ -225,9 +203,8 @@ fn ask(question: &str) -> Result<bool> {
         stderr_line!("etcdtop: {question} There is no terminal to confirm: use --yes");
         return Ok(false);
     }
-    eprint!("{question} [y/N] ");
-    std::io::stderr().flush()?;
+    write_stderr(&format!("{question} [y/N] "));
     let mut answer = String::new();
-    std::io::stdin().lock().read_line(&mut answer)?;
+    std::io::stdin().read_line(&mut answer)?;
     Ok(matches!(answer.trim(), "y" | "yes"))
 }

@@ -1,6 +1,5 @@
 //! `etcdtop snapshot inspect`: prints the contents of a snapshot.
 
-use std::fmt::Write as _;
 use std::path::Path;
 
 use color_eyre::Result;
@@ -11,7 +10,7 @@ use crate::cli::output::{format_revision, print_result, table};
 use crate::config::OutputFormat;
 use crate::model::Bytes;
 use crate::model::units::{percent, thousands};
-use crate::snapshot::{KeyStats, Snapshot, SnapshotContents, inspect};
+use crate::snapshot::{Snapshot, SnapshotContents, inspect};
 
 /// Maximum number of prefixes in the table. JSON contains all.
 const MAX_PREFIXES: usize = 15;
@@ -22,59 +21,38 @@ pub(super) fn run(file: &Path, format: OutputFormat) -> Result<Exit> {
     Ok(Exit::Done)
 }
 
-fn format_table(i: &SnapshotContents) -> String {
+fn format_table(c: &SnapshotContents) -> String {
     let mut out = String::new();
-    let share = |part: Bytes| percent(part.share_of(i.size));
-    let mut line = |name: &str, text: String| {
-        let _ = writeln!(out, "{name:<22}{text}");
-    };
-    line("revision", format_revision(i.revision));
-    line("keys", format!("{} keys, {} leases", thousands(i.live_keys), thousands(i.leases)));
-    line("changes", format!("{}, {} of them deletes", thousands(i.changes), thousands(i.tombstones)));
-    line("size", format!("{}, {} ({}) in use", i.size, i.in_use, share(i.in_use)));
-    line("free pages", thousands(i.free_pages));
-    line("defragmented", format!("about {}", i.after_defragmentation));
-    line("compacted as well", format!("about {}", i.after_compaction));
-    let rows = i.prefixes.iter().take(MAX_PREFIXES).map(|p| {
-        vec![
-            p.prefix.clone(),
-            thousands(p.live_keys),
-            p.live_bytes.to_string(),
-            thousands(p.changes),
-            p.bytes.to_string(),
-        ]
+    let share = |part: Bytes| percent(part.share_of(c.size));
+    let mut line = |name: &str, text: String| out.push_str(&format!("{name:<22}{text}\n"));
+    line("revision", format_revision(c.revision));
+    line("keys", format!("{} keys, {} leases", thousands(c.live_keys), thousands(c.leases)));
+    line("changes", format!("{}, {} of them deletes", thousands(c.changes), thousands(c.tombstones)));
+    line("size", format!("{}, {} ({}) in use", c.size, c.in_use, share(c.in_use)));
+    line("free pages", thousands(c.free_pages));
+    line("defragmented", format!("about {}", c.after_defragmentation));
+    line("compacted as well", format!("about {}", c.after_compaction));
+    let prefixes = c.prefixes.iter().take(MAX_PREFIXES).map(|p| {
+        let (keys, changes) = (thousands(p.live_keys), thousands(p.changes));
+        [p.prefix.clone(), keys, p.live_bytes.to_string(), changes, p.bytes.to_string()]
     });
-    let rows: Vec<_> = rows.collect();
-    if !rows.is_empty() {
-        out.push('\n');
-        out.push_str(&table(&["KEYS OF", "THERE", "BYTES", "CHANGES", "THEIR BYTES"], &rows, &[1, 2, 3, 4]));
+    out += &section(["PREFIX", "KEYS", "BYTES", "CHANGES", "TOTAL BYTES"], prefixes);
+    if c.prefixes.len() > MAX_PREFIXES {
+        out += &format!("and {} more (-o json)\n", c.prefixes.len() - MAX_PREFIXES);
     }
-    if i.prefixes.len() > MAX_PREFIXES {
-        let _ = writeln!(out, "and {} more (-o json)", i.prefixes.len() - MAX_PREFIXES);
+    for (title, keys) in [("LARGEST KEYS", &c.largest), ("MOST CHANGED KEYS", &c.most_revised)] {
+        let rows = keys.iter().map(|k| [k.key.clone(), k.bytes.to_string(), thousands(k.changes)]);
+        out += &section([title, "VALUE", "CHANGES"], rows);
     }
-    let mut keys = |title: &str, keys: &[KeyStats]| {
-        if !keys.is_empty() {
-            let rows: Vec<_> =
-                keys.iter().map(|k| vec![k.key.clone(), k.bytes.to_string(), thousands(k.changes)]).collect();
-            out.push('\n');
-            out.push_str(&table(&[title, "VALUE", "CHANGES"], &rows, &[1, 2]));
-        }
-    };
-    keys("LARGEST KEYS", &i.largest);
-    keys("MOST CHANGED KEYS", &i.most_revised);
-    let rows: Vec<_> =
-        i.buckets.iter().map(|b| vec![b.name.clone(), thousands(b.entries), b.bytes.to_string()]).collect();
-    out.push('\n');
-    out.push_str(&table(&["BUCKET", "ENTRIES", "BYTES"], &rows, &[1, 2]));
-    let rows: Vec<_> = i
-        .pages
-        .iter()
-        .map(|p| {
-            let whole = Bytes(p.pages * i.page_size);
-            vec![p.kind.to_owned(), thousands(p.pages), percent(p.used.share_of(whole))]
-        })
-        .collect();
-    out.push('\n');
-    out.push_str(&table(&["PAGES", "COUNT", "FILLED"], &rows, &[1, 2]));
-    out
+    let buckets = c.buckets.iter().map(|b| [b.name.clone(), thousands(b.entries), b.bytes.to_string()]);
+    out += &section(["BUCKET", "ENTRIES", "BYTES"], buckets);
+    let pages = c.pages.iter().map(|p| {
+        [p.kind.to_owned(), thousands(p.pages), percent(p.used.share_of(Bytes(p.pages * c.page_size)))]
+    });
+    out + &section(["PAGES", "COUNT", "FILLED"], pages)
+}
+
+/// An empty line and a table with numbers after its first column. Empty if there are no rows.
+fn section<const N: usize>(head: [&str; N], rows: impl ExactSizeIterator<Item = [String; N]>) -> String {
+    if rows.len() == 0 { String::new() } else { format!("\n{}", table(&head, rows, &[1, 2, 3, 4])) }
 }

@@ -7,20 +7,18 @@ mod restore_plan;
 mod save;
 mod verify;
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use clap::{Args, Subcommand, ValueHint};
 use color_eyre::Result;
 
 use self::folder::PruneArgs;
-pub(super) use self::folder::remove_files;
 use self::restore_plan::RestoreArgs;
 pub use self::save::SaveArgs;
-pub(super) use self::save::missing_folder;
+pub(super) use self::save::{is_folder, missing_folder};
 use super::connect::{output_format, settings, settings_without_cluster};
 use super::exit::Exit;
 use super::global_args::GlobalArgs;
-use crate::config::{Settings, snapshot_dir};
 
 #[derive(Debug, Subcommand)]
 pub enum SnapshotCommand {
@@ -65,31 +63,14 @@ pub(super) fn run(global: &GlobalArgs, command: &SnapshotCommand) -> Result<Exit
         _ => settings_without_cluster(global)?,
     };
     let format = output_format(&settings);
-    let folder_or_default =
-        |folder: Option<&Path>| folder.map_or_else(|| snapshot_dir(&settings), Path::to_owned);
     match command {
         SnapshotCommand::Save(args) => save::run(&settings, args),
-        SnapshotCommand::List { folder } => {
-            folder::run_list(&folder_or_default(folder.as_deref()), folder.is_some(), format)
-        }
-        SnapshotCommand::Prune(args) => {
-            if !args.dry_run && !is_removal_allowed(&settings) {
-                return Ok(Exit::Refused);
-            }
-            folder::run_prune(&folder_or_default(args.folder.as_deref()), args, format)
-        }
+        SnapshotCommand::List { folder } => folder::run_list(&settings, folder.as_deref()),
+        SnapshotCommand::Prune(args) => folder::run_prune(&settings, args),
         SnapshotCommand::RestorePlan(args) => restore_plan::run(args, format),
         SnapshotCommand::Status(SnapshotFile { file }) => verify::run_status(file, format),
         SnapshotCommand::Drill(SnapshotFile { file }) => drill::run(file, Some(format), None),
         SnapshotCommand::Inspect(SnapshotFile { file }) => inspect::run(file, format),
         SnapshotCommand::Verify { snapshot, raw } => verify::run_verify(&snapshot.file, *raw, format),
     }
-}
-
-/// Whether read-only mode allows removing snapshots. Prints the reason if not.
-fn is_removal_allowed(settings: &Settings) -> bool {
-    if settings.read_only.value {
-        stderr_line!("etcdtop: read-only ({}): nothing is removed", settings.read_only.origin);
-    }
-    !settings.read_only.value
 }

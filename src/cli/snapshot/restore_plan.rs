@@ -32,15 +32,15 @@ pub struct RestoreArgs {
 }
 
 pub(super) fn run(args: &RestoreArgs, format: OutputFormat) -> Result<Exit> {
-    let shown = args.file.display();
+    let file = args.file.display();
     let snapshot = Snapshot::open(&args.file)?;
     // A plan with the revision and members of another file would be dangerous.
     if let Some(damage) = check_trailer_and_metadata(&snapshot, true).first() {
-        return Err(eyre!("{shown}: {damage}"));
+        return Err(eyre!("{file}: {damage}"));
     }
     let verified = verify_file(&snapshot, VerifyDepth::Full);
     if let Some(damage) = verified.as_ref().ok().and_then(|report| report.damages.first()) {
-        stderr_line!("etcdtop: warning: {shown}: {damage}. Restore another snapshot if you have one");
+        stderr_line!("etcdtop: warning: {file}: {damage}. Restore another snapshot if you have one");
     }
     let members = args.initial_cluster.iter().map(|m| {
         let (name, url) = m
@@ -48,7 +48,7 @@ pub(super) fn run(args: &RestoreArgs, format: OutputFormat) -> Result<Exit> {
             .ok_or_else(|| usage_error!("--initial-cluster {m:?}: the format is NAME=PEER_URL"))?;
         Ok((name.to_owned(), url.to_owned()))
     });
-    let contents = inspect(&snapshot).map_err(|damage| eyre!("{shown}: {damage}"))?;
+    let contents = inspect(&snapshot).map_err(|damage| eyre!("{file}: {damage}"))?;
     // The API server always stores keys with one of these prefixes.
     let has = |prefix| contents.prefixes.iter().any(|p| p.prefix == prefix);
     let platform = if has("/kubernetes.io/") {

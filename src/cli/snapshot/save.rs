@@ -2,7 +2,6 @@
 
 use std::path::{Path, PathBuf};
 
-use clap::builder::PossibleValuesParser;
 use clap::{Args, ValueHint};
 use color_eyre::Result;
 use tokio::time::Instant;
@@ -39,7 +38,7 @@ pub struct SaveArgs {
     pub(in crate::cli) member: Option<String>,
     /// How to verify it: fast checks the checksum and the most important pages, full every byte, drill also
     /// restores it
-    #[arg(long, value_name = "HOW", default_value = "full", value_parser = PossibleValuesParser::new(["fast", "full", "drill"]))]
+    #[arg(long, value_name = "HOW", default_value = "full", value_parser = ["fast", "full", "drill"])]
     pub(in crate::cli) verify: String,
     #[command(flatten)]
     pub(in crate::cli) keep: RetentionPolicy,
@@ -169,12 +168,17 @@ pub(in crate::cli) fn missing_folder(folder: &Path, may_be_new: bool, is_default
     call_with_timeout(FOLDER_TIMEOUT, move || (!needed.exists()).then_some(needed)).flatten()
 }
 
+/// A path with a / at its end can be a new folder.
+pub(in crate::cli) fn is_folder(path: &Path) -> bool {
+    path.is_dir() || path.as_os_str().as_encoded_bytes().ends_with(b"/")
+}
+
 /// The folder, and the file name if the user gave one.
 fn target(settings: &Settings, path: Option<&Path>) -> Result<(PathBuf, Option<String>)> {
     let here = std::env::current_dir()?;
     let Some(path) = path else { return Ok((here.join(snapshot_dir(settings)), None)) };
     let path = here.join(path);
-    if path.is_dir() || path.as_os_str().as_encoded_bytes().ends_with(b"/") {
+    if is_folder(&path) {
         return Ok((path, None));
     }
     let name = path.file_name().and_then(|n| n.to_str());
