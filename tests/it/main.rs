@@ -25,6 +25,7 @@ mod indirect_endpoints;
 mod lab;
 mod lock;
 mod matrix;
+mod misleading_states;
 mod mixin;
 mod nightly_snapshots;
 mod operating;
