@@ -263,3 +263,12 @@ fn expiring_ca_is_one_finding_for_all_members() {
     assert_eq!((f.key.rule, f.severity), ("certificate_expires", Severity::Critical));
     assert_eq!(f.line, "the certificate authority CN=etcd-ca expires in 5 d");
 }
+
+#[test]
+fn unstarted_member_does_not_turn_stopped_members_into_a_network_problem() {
+    let view = changed(|v| {
+        v.members.iter_mut().for_each(|m| m.state = MemberState::Refused);
+        v.members[2].state = MemberState::Unstarted;
+    });
+    assert_eq!(found(&view, "unreachable").next, "nothing listens there: start etcd, or correct --endpoints");
+}

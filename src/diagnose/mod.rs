@@ -16,12 +16,14 @@ mod network;
 mod outage;
 mod process;
 mod raft;
+mod reclaimable;
 mod requests;
 mod revisions;
 mod space;
 mod versions;
 
 pub use flap_filter::FlapFilter;
+pub use reclaimable::ReclaimablePeaks;
 pub use revisions::kept_revisions;
 
 use std::path::Path;
@@ -61,6 +63,8 @@ pub struct DiagnosisInput<'a> {
     pub defragmented_by_us: Option<MemberId>,
     /// An older scrape does not count as current. Where the history has scrapes, their interval decides instead.
     pub max_scrape_age: Duration,
+    /// For callers that keep no history.
+    pub reclaimable_peaks: Option<&'a ReclaimablePeaks>,
 }
 
 impl<'a> DiagnosisInput<'a> {
@@ -73,6 +77,7 @@ impl<'a> DiagnosisInput<'a> {
             hashes: None,
             defragmented_by_us: None,
             max_scrape_age: MIN_SCRAPE_AGE,
+            reclaimable_peaks: None,
         }
     }
 

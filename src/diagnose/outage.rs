@@ -131,7 +131,9 @@ const RESTARTS: &str = "read its log: it says why etcd ends";
 
 fn unreachable(case: &DiagnosisInput<'_>, found: &mut FindingCollector<'_>) {
     if let Some(outage @ Outage::Unreachable) = case.view.outage() {
-        let silent = || case.view.members.iter().filter(|m| !m.state.is_responding());
+        // A member that was never started has no endpoint that could fail.
+        let is_failing = |m: &&MemberView| !m.state.is_responding() && m.state != MemberState::Unstarted;
+        let silent = || case.view.members.iter().filter(is_failing);
         // The credentials are the same for all members, so one refusal is enough.
         if let Some(m) = silent().find(|m| m.state == MemberState::Auth) {
             let reason = m.detail.as_ref().map_or_else(|| outage.to_string(), ToString::to_string);
@@ -164,8 +166,7 @@ fn unreachable(case: &DiagnosisInput<'_>, found: &mut FindingCollector<'_>) {
             None => "check network, firewall, certificates and endpoints from this host",
         };
         // Without a voter there is no member list, so the quorum may exist elsewhere.
-        let only_learner_answers = silent().count() < case.view.members.len();
-        let line = if only_learner_answers {
+        let line = if case.responding().next().is_some() {
             "only a learner responds to this host".into()
         } else {
             outage.to_string()

@@ -306,7 +306,8 @@ fn most_free(case: &DiagnosisInput<'_>, m: &MemberView, size: Bytes) -> Option<B
     let samples =
         m.id.and_then(|id| case.history.ring(id)).into_iter().flat_map(|ring| ring.fine().iter().rev());
     let sizes = samples.map_while(|s| Some((s.db_size.filter(|old| *old <= size)?, s.in_use)));
-    sizes.filter_map(|(size, in_use)| Some(size.saturating_sub(in_use?))).chain([now]).max()
+    let peak = case.reclaimable_peaks.and_then(|peaks| peaks.max(m.id?));
+    sizes.filter_map(|(size, in_use)| Some(size.saturating_sub(in_use?))).chain([now]).chain(peak).max()
 }
 
 const DEFRAGMENT_LATER: &str = "defragment when all members are healthy again";

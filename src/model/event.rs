@@ -96,14 +96,17 @@ fn leader_change(before: &ClusterView, after: &ClusterView, push: &mut Push<'_>)
                 push(Severity::Note, EventKind::Leader, Some(leader), line);
             }
         }
-        (Some(old), None) => push(Severity::Critical, EventKind::Leader, Some(old), "no leader".into()),
+        // Without a response, the leader is unknown and not lost.
+        (Some(old), None) if after.members.iter().any(|m| m.state.is_responding()) => {
+            push(Severity::Critical, EventKind::Leader, Some(old), "no leader".into());
+        }
         (old, Some(leader)) => {
             let was = old.map_or_else(String::new, |id| format!(" (was {})", before.name_of(id)));
             let severity = if old.is_some() { Severity::Warning } else { Severity::Note };
             let line = format!("{} leads{term}{was}", after.name_of(leader));
             push(severity, EventKind::Leader, Some(leader), line);
         }
-        (None, None) => {}
+        (_, None) => {}
     }
 }
 
@@ -155,6 +158,28 @@ impl VerdictKind {
             Self::Healthy | Self::Connecting => Severity::Note,
             Self::Warning | Self::Degraded => Severity::Warning,
             _ => Severity::Critical,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::verdict::assess_cluster;
+    use crate::testing::healthy;
+
+    #[test]
+    fn leader_is_lost_only_if_a_member_says_so() {
+        for (state, is_lost) in [
+            (MemberState::NoLeader, true),
+            (MemberState::Unreachable, false),
+            (MemberState::Defragmenting, false),
+        ] {
+            let (before, mut after) = (healthy(1), healthy(1));
+            (after.leader, after.members[0].state) = (None, state);
+            let events =
+                diff_views(&before, &after, (&assess_cluster(&before, &[]), &assess_cluster(&after, &[])));
+            assert_eq!(events.iter().any(|e| e.kind == EventKind::Leader), is_lost, "{events:#?}");
         }
     }
 }

@@ -233,7 +233,7 @@ pub static GLOSSARY: &[GlossaryEntry] = &[
         meaning: "Revisions above the compact revision. They can still be read and watched, and they use space.",
         source: "header.revision minus etcd_debugging_mvcc_compact_revision; the age as observed since the start of \
             etcdtop",
-        threshold: "warning above 100,000 when nothing was compacted for 10 min (runbooks)",
+        threshold: "warning above 100,000 when nothing was compacted for 75 min (runbooks)",
         etcdctl: "etcdctl compact REVISION",
         topics: &[Topic::Storage],
     },

@@ -170,7 +170,6 @@ fn trouble(group: &[&MemberView]) -> String {
         MemberState::NoLeader => "has no leader".to_owned(),
         MemberState::Unstarted if many => "were never started".to_owned(),
         MemberState::Unstarted => "was never started".to_owned(),
-        MemberState::Failing => String::new(),
         MemberState::Tls => "TLS".to_owned(),
         other => other.as_str().to_owned(),
     };
@@ -179,7 +178,7 @@ fn trouble(group: &[&MemberView]) -> String {
     // The reason of one member may not hold for the others.
     let detail = m.detail.as_ref().filter(|d| group.iter().all(|other| other.detail.as_ref() == Some(*d)));
     match detail {
-        Some(detail) if what.is_empty() => format!("{names}: {detail}"),
+        Some(detail) if m.state == MemberState::Failing => format!("{names}: {detail}"),
         Some(detail) => format!("{names} {what}: {detail}"),
         None => format!("{names} {what}"),
     }
@@ -211,5 +210,17 @@ fn no_space_reason(view: &ClusterView, raisers: &str) -> String {
             format!("NOSPACE raised by {raisers}: db {size} of quota {quota}; puts fail")
         }
         _ => format!("NOSPACE raised by {raisers}: puts fail"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{healthy, with_state};
+
+    #[test]
+    fn members_with_different_errors_are_called_failing() {
+        let fail = |view, i| with_state(view, i, MemberState::Failing, &format!("error {i}"));
+        assert_eq!(assess_cluster(&(0..3).fold(healthy(3), fail), &[]).reason, "m1, m2, m3 failing");
     }
 }

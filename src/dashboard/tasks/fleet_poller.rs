@@ -10,7 +10,7 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use crate::config::{FleetContext, Settings};
-use crate::diagnose::{self, DiagnosisInput, FlapFilter};
+use crate::diagnose::{self, DiagnosisInput, FlapFilter, ReclaimablePeaks};
 use crate::etcd::{ConnectionOptions, ListedMember};
 use crate::model::fleet::{ClusterSummary, ContextRow};
 use crate::model::text::printable;
@@ -187,13 +187,19 @@ async fn follow(name: &str, settings: &Settings, updates: &RowUpdates, mut rate:
 #[derive(Default)]
 struct ContextTracker {
     flap_filter: FlapFilter,
+    reclaimable_peaks: ReclaimablePeaks,
     revisions: VecDeque<(Timestamp, Revision)>,
 }
 
 impl ContextTracker {
     fn summarize(&mut self, view: &ClusterView) -> ClusterSummary {
         let history = ClusterHistory::default();
-        let input = DiagnosisInput { max_scrape_age: MAX_SCRAPE_AGE, ..DiagnosisInput::new(view, &history) };
+        self.reclaimable_peaks.push(view);
+        let input = DiagnosisInput {
+            max_scrape_age: MAX_SCRAPE_AGE,
+            reclaimable_peaks: Some(&self.reclaimable_peaks),
+            ..DiagnosisInput::new(view, &history)
+        };
         let found = diagnose::findings(&input);
         let verdict = assess_cluster(view, &self.flap_filter.settle(found, view));
         ClusterSummary { rate: self.rate(view), ..ClusterSummary::new(view, verdict) }
@@ -222,7 +228,7 @@ impl ContextTracker {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::VerdictKind;
+    use crate::model::{Bytes, VerdictKind};
     use crate::testing::{cluster_without_findings, test_time};
 
     #[test]
@@ -241,5 +247,26 @@ mod tests {
             let verdict = tracker.summarize(&view).verdict;
             assert_eq!(verdict.kind, VerdictKind::Warning, "{seconds} s after the scrape: {verdict:?}");
         }
+    }
+
+    /// Kubernetes compacts every 5 min. Here 47% to 53% of the file are in use between two compactions.
+    #[test]
+    fn fragmentation_near_its_threshold_is_a_warning_until_its_cause_ends() {
+        let mut tracker = ContextTracker::default();
+        let mut verdict = |seconds: u64, size: u64, in_use: u64| {
+            let mut view = cluster_without_findings(3);
+            view.at = test_time() + Duration::from_secs(seconds);
+            for status in view.members.iter_mut().filter_map(|m| m.status.as_mut()) {
+                (status.db_size, status.db_size_in_use) =
+                    (Some(Bytes(size << 20)), Some(Bytes(in_use << 20)));
+            }
+            tracker.summarize(&view).verdict.kind
+        };
+        for seconds in (0..3_600).step_by(7) {
+            assert_eq!(verdict(seconds, 1_000, 470 + seconds % 300 / 5), VerdictKind::Warning, "{seconds} s");
+        }
+        assert_eq!(verdict(3_600, 480, 470), VerdictKind::Healthy, "defragmented");
+        assert_eq!(verdict(3_610, 1_000, 470), VerdictKind::Warning);
+        assert_eq!(verdict(4_600, 1_000, 900), VerdictKind::Healthy, "the free pages are in use again");
     }
 }
