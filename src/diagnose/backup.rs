@@ -22,7 +22,7 @@ pub(super) const RULES: &[Rule] = &[Rule {
 
 const MAX_SNAPSHOT_AGE: Duration = Duration::from_secs(24 * 3600);
 
-fn no_backup(case: &DiagnosisInput<'_>, found: &mut FindingCollector<'_>) {
+fn no_backup(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     let place = case
         .backup_file
         .map_or_else(String::new, |file| format!(", in {}", printable(&file.display().to_string())));

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use super::FlapPolicy::DelayShowAndHide;
-use super::{DiagnosisInput, FindingCollector, LatencyThresholds, Rule, others};
+use super::{DiagnosisInput, FindingCollector, LatencyThresholds, Rule, describe_latency, others};
 use crate::model::metrics::{Histogram, LatencySummary, MetricsSample};
-use crate::model::units::{age, latency, thousands};
+use crate::model::units::latency;
 use crate::model::{MemberView, Role, Severity};
 use crate::poll::scrapes::MIXIN_WINDOW;
 
@@ -45,23 +45,23 @@ const COMMIT: LatencyThresholds = LatencyThresholds {
     critical: Duration::MAX,
 };
 
-fn fsync(case: &DiagnosisInput<'_>, found: &mut FindingCollector<'_>) {
+fn fsync(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     disk(case, found, &FSYNC, |s| s.wal_fsync.as_ref(), "fsync of its log");
 }
 
-fn commit(case: &DiagnosisInput<'_>, found: &mut FindingCollector<'_>) {
+fn commit(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     disk(case, found, &COMMIT, |s| s.backend_commit.as_ref(), "commit of its database");
 }
 
 fn disk(
     case: &DiagnosisInput<'_>,
-    found: &mut FindingCollector<'_>,
+    found: &mut FindingCollector,
     slow: &LatencyThresholds,
     histogram: fn(&MetricsSample) -> Option<&Histogram>,
     what: &str,
 ) {
     let mut notes: Vec<(&MemberView, LatencySummary)> = Vec::new();
-    for m in case.responding() {
+    for m in case.view.responding() {
         let Some(spread) = case.window(m, MIXIN_WINDOW).and_then(|w| w.spread(histogram)) else { continue };
         let Some(severity) = slow.severity(&spread) else { continue };
         if severity == Severity::Note {
@@ -69,12 +69,8 @@ fn disk(
             continue;
         }
         let is_leader = m.role == Role::Leader;
-        let line = format!(
-            "{}{}: {what} takes {} (p99)",
-            m.label(),
-            if is_leader { ", the leader" } else { "" },
-            latency(spread.p99)
-        );
+        let role = if is_leader { ", the leader" } else { "" };
+        let line = format!("{}{role}: {what} takes {} (p99)", m.label(), latency(spread.p99));
         let faster = faster_voter(case, histogram, spread.p99).filter(|_| is_leader);
         let next = faster.map_or_else(
             || "check its disk: which other program writes to it?".to_owned(),
@@ -82,8 +78,7 @@ fn disk(
         );
         let f = found.add(severity, m.id, line, &next);
         f.action = faster.map(|_| "move_leader");
-        f.evidence.push(describe_latency(&spread));
-        f.evidence.push(slow.describe());
+        f.evidence = vec![describe_latency(&spread), slow.describe()];
     }
     // Notes of several members become one finding, because their disks are mostly of the same kind.
     notes.sort_by_key(|(_, spread)| std::cmp::Reverse(spread.p99));
@@ -96,7 +91,7 @@ fn disk(
 }
 
 /// A voter whose disk needs less than half the time. A move of the leader to another slow disk would cost an election
-/// and help nobody.
+/// and not help.
 fn faster_voter<'a>(
     case: &DiagnosisInput<'a>,
     histogram: fn(&MetricsSample) -> Option<&Histogram>,
@@ -106,15 +101,4 @@ fn faster_voter<'a>(
     let voters = case.view.members.iter().filter(|m| m.is_voter() && m.state.is_healthy());
     let (took, fastest) = voters.filter_map(|m| Some((p99(m)?, m))).min_by_key(|(took, _)| *took)?;
     (took * 2 < than).then_some(fastest)
-}
-
-/// Such as `p50 1.2 ms, p99 14 ms of 1,204 in 5 min`.
-pub(super) fn describe_latency(spread: &LatencySummary) -> String {
-    format!(
-        "p50 {}, p99 {} of {} in {}",
-        latency(spread.p50),
-        latency(spread.p99),
-        thousands(spread.count),
-        age(spread.span)
-    )
 }

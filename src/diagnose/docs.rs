@@ -1,6 +1,6 @@
 //! Generates the sections of two pages from the tables of rules and values. The dashboard shows the same texts with `e`.
 
-use super::RULE_GROUPS;
+use super::{FlapPolicy, RULE_GROUPS, Rule};
 use crate::model::glossary::GLOSSARY;
 use crate::model::known_defects::DEFECTS;
 
@@ -11,14 +11,12 @@ pub fn findings() -> String {
         out.push_str(&format!("\n## {}\n", group.title));
         for rule in group.rules {
             let slowly = match rule.flap_policy {
-                super::FlapPolicy::Immediate => "",
-                super::FlapPolicy::DelayShow => " (when it lasts)",
-                super::FlapPolicy::DelayShowAndHide => " (settles slowly)",
+                FlapPolicy::Immediate => "",
+                FlapPolicy::DelayShow => " (when it lasts)",
+                FlapPolicy::DelayShowAndHide => " (settles slowly)",
             };
-            out.push_str(&format!(
-                "\n### `{}`{slowly}\n\n{}\n\n- when: {}\n",
-                rule.name, rule.meaning, rule.when
-            ));
+            let Rule { name, meaning, when, .. } = rule;
+            out.push_str(&format!("\n### `{name}`{slowly}\n\n{meaning}\n\n- when: {when}\n"));
             if !rule.source.is_empty() {
                 out.push_str(&format!("- threshold: {}\n", rule.source));
             }

@@ -10,11 +10,11 @@ use crate::model::finding::FindingKey;
 use crate::model::{ClusterView, Finding, Severity};
 
 /// A finding with this policy is shown after it lasted this long, which is two scrapes.
-pub const SHOW_AFTER: Duration = Duration::from_secs(10);
+const SHOW_AFTER: Duration = Duration::from_secs(10);
 /// It disappears, or becomes less severe, after this time.
-pub const HIDE_AFTER: Duration = Duration::from_secs(60);
+const HIDE_AFTER: Duration = Duration::from_secs(60);
 /// Notes disappear later. A value slightly above a good one returns often and does no harm on screen.
-pub const HIDE_NOTE_AFTER: Duration = Duration::from_secs(5 * 60);
+const HIDE_NOTE_AFTER: Duration = Duration::from_secs(5 * 60);
 
 const fn hide_delay(severity: Severity) -> Duration {
     match severity {
@@ -35,7 +35,6 @@ struct TrackedFinding {
     finding: Finding,
 }
 
-/// Remembers earlier findings.
 #[derive(Clone, Debug, Default)]
 pub struct FlapFilter {
     tracked: BTreeMap<FindingKey, TrackedFinding>,
@@ -55,7 +54,7 @@ impl FlapFilter {
         }
         self.tracked.retain(|key, h| {
             let absence = h.last.duration_since(at).unsigned_abs();
-            // If the member was removed or does not respond, nobody knows whether the finding still holds.
+            // If the member was removed or does not respond, it is unknown whether the finding still holds.
             let is_known =
                 key.member.is_none_or(|id| view.member(id).is_some_and(|m| m.state.is_responding()));
             // A finding that was never shown is not kept.
@@ -76,21 +75,19 @@ impl FlapFilter {
         shown
     }
 
-    fn track(&mut self, finding: Finding, at: Timestamp) {
+    fn track(&mut self, mut finding: Finding, at: Timestamp) {
         let Some(tracked) = self.tracked.get_mut(&finding.key) else {
-            let tracked =
-                TrackedFinding { since: at, last: at, worst: at, shown: false, finding: finding.clone() };
-            self.tracked.insert(finding.key.clone(), tracked);
+            let tracked = TrackedFinding { since: at, last: at, worst: at, shown: false, finding };
+            self.tracked.insert(tracked.finding.key.clone(), tracked);
             return;
         };
         tracked.last = at;
         let is_less_severe = finding.severity < tracked.finding.severity && !finding.is_over;
         if is_less_severe && at.duration_since(tracked.worst).unsigned_abs() < HIDE_AFTER {
-            let severity = tracked.finding.severity;
-            tracked.finding = Finding { severity, ..finding };
-            return;
+            finding.severity = tracked.finding.severity;
+        } else {
+            tracked.worst = at;
         }
-        tracked.worst = at;
         tracked.finding = finding;
     }
 }

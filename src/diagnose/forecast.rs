@@ -166,21 +166,13 @@ impl Forecast {
 
     /// Such as `in about 3 h 20 min at 3.2 MiB a minute, not before 3 h; medium confidence: known for 25 min`.
     pub fn describe(&self) -> String {
-        // Nobody believes a forecast for more than a year.
-        let far = Duration::from_secs(365 * 86_400);
-        let when = if self.full_in > far {
-            "in more than a year".to_owned()
+        // A time that is more than a year away is not credible.
+        let when = if self.full_in > Duration::from_secs(365 * 86_400) {
+            format!("in more than a year at {}", self.pace())
         } else {
-            format!("in about {}", age(self.full_in))
+            format!("in about {} at {}, not before {}", age(self.full_in), self.pace(), age(self.earliest))
         };
-        let earliest =
-            if self.full_in > far { String::new() } else { format!(", not before {}", age(self.earliest)) };
-        format!(
-            "{when} at {}{earliest}; {} confidence: known for {}",
-            self.pace(),
-            self.confidence,
-            age(self.known)
-        )
+        format!("{when}; {} confidence: known for {}", self.confidence, age(self.known))
     }
 }
 

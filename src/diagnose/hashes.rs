@@ -18,7 +18,7 @@ pub(super) const RULES: &[Rule] = &[Rule {
     find: differ,
 }];
 
-fn differ(case: &DiagnosisInput<'_>, found: &mut FindingCollector<'_>) {
+fn differ(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     let Some(check) = case.hashes else { return };
     let HashCheckResult::Differ { different_members: members } = check.agreement() else { return };
     // A member that was replaced since the check does not count.

@@ -1,5 +1,7 @@
 //! Rules about voters, learners and certificates.
 
+use itertools::Itertools;
+
 use super::FlapPolicy::Immediate;
 use super::{DiagnosisInput, FindingCollector, Rule};
 use crate::model::member::EXPIRES_SOON;
@@ -69,7 +71,7 @@ fn expiry(case: &DiagnosisInput<'_>, not_after: jiff::Timestamp) -> Option<(Seve
     Some((severity, words))
 }
 
-fn certificates(case: &DiagnosisInput<'_>, found: &mut FindingCollector<'_>) {
+fn certificates(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     let known = || case.view.members.iter().filter_map(|m| Some((m, m.certificate.as_ref()?)));
     for (m, certificate) in known() {
         let Some((severity, expires)) = expiry(case, certificate.not_after) else { continue };
@@ -80,13 +82,8 @@ fn certificates(case: &DiagnosisInput<'_>, found: &mut FindingCollector<'_>) {
             "warning below 30 days, critical below 7; a renewed certificate is noticed within seconds".into(),
         );
     }
-    let mut reported = Vec::new();
-    for authority in known().filter_map(|(_, c)| c.authority.as_ref()) {
+    for authority in known().filter_map(|(_, c)| c.authority.as_ref()).unique() {
         let Some((severity, expires)) = expiry(case, authority.not_after) else { continue };
-        if reported.contains(&authority) {
-            continue;
-        }
-        reported.push(authority);
         let line = format!("the certificate authority {} {expires}", authority.subject);
         let next = "add a new authority to the trusted ones of members and clients, restart one member at a time, \
             then renew the certificates";
@@ -99,7 +96,7 @@ fn certificates(case: &DiagnosisInput<'_>, found: &mut FindingCollector<'_>) {
     }
 }
 
-fn even_voters(case: &DiagnosisInput<'_>, found: &mut FindingCollector<'_>) {
+fn even_voters(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     let voters = case.view.voter_count();
     // Without a quorum no member can be added or removed.
     if case.view.outage().is_none() && voters > 0 && voters.is_multiple_of(2) {
@@ -109,14 +106,14 @@ fn even_voters(case: &DiagnosisInput<'_>, found: &mut FindingCollector<'_>) {
     }
 }
 
-fn single_voter(case: &DiagnosisInput<'_>, found: &mut FindingCollector<'_>) {
+fn single_voter(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     if case.view.voter_count() == 1 {
         let line = "one voter: the cluster tolerates no failure".into();
         found.add(Severity::Note, None, line, "three voters tolerate one failure");
     }
 }
 
-fn learners(case: &DiagnosisInput<'_>, found: &mut FindingCollector<'_>) {
+fn learners(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     for m in case.view.members.iter().filter(|m| m.role == Role::Learner) {
         let line = match m.lag {
             Some(lag) if lag > 0 => format!("{} is a learner with a lag of {lag} entries", m.label()),

@@ -15,8 +15,8 @@ pub(super) const RULES: &[Rule] = &[Rule {
     find: missing,
 }];
 
-fn missing(case: &DiagnosisInput<'_>, found: &mut FindingCollector<'_>) {
-    let without: Vec<_> = case.responding().filter(|m| m.metrics_error.is_some()).collect();
+fn missing(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
+    let without: Vec<_> = case.view.responding().filter(|m| m.metrics_error.is_some()).collect();
     let Some(m) = without.first() else { return };
     let reason = m.metrics_error.as_ref().map(ToString::to_string).unwrap_or_default();
     let quota =

@@ -31,7 +31,7 @@ use std::time::Duration;
 
 use crate::model::hashes::HashCheck;
 use crate::model::metrics::LatencySummary;
-use crate::model::units::latency;
+use crate::model::units::{age, latency, thousands};
 use crate::model::{ClusterView, Finding, MemberId, MemberView, MetricsSample, Severity};
 use crate::poll::history::ClusterHistory;
 use crate::poll::scrapes::{MIN_SCRAPE_AGE, ScrapeHistory, ScrapeWindow};
@@ -81,11 +81,6 @@ impl<'a> DiagnosisInput<'a> {
         }
     }
 
-    /// The members that responded to the last poll.
-    fn responding(&self) -> impl Iterator<Item = &'a MemberView> + use<'a> {
-        self.view.members.iter().filter(|m| m.state.is_responding())
-    }
-
     /// The scrapes of a member within the last `span`.
     fn window(&self, m: &MemberView, span: Duration) -> Option<ScrapeWindow<'a>> {
         self.history.window(m.id?, span)
@@ -124,26 +119,19 @@ pub struct Rule {
     /// What it means, and what etcd does internally.
     pub meaning: &'static str,
     pub flap_policy: FlapPolicy,
-    find: fn(&DiagnosisInput<'_>, &mut FindingCollector<'_>),
+    find: fn(&DiagnosisInput<'_>, &mut FindingCollector),
 }
 
 /// Collects the findings of one rule.
-struct FindingCollector<'a> {
+struct FindingCollector {
     rule: &'static Rule,
-    list: &'a mut Vec<Finding>,
+    list: Vec<Finding>,
 }
 
-impl FindingCollector<'_> {
+impl FindingCollector {
     /// Returns the new finding, so that the rule can add more to it.
-    fn add(
-        &mut self,
-        severity: Severity,
-        member: Option<MemberId>,
-        line: String,
-        next: &str,
-    ) -> &mut Finding {
-        let finding = Finding::new(self.rule.name, member, severity, line, next, self.rule.meaning);
-        self.list.push(finding);
+    fn add(&mut self, severity: Severity, id: Option<MemberId>, line: String, next: &str) -> &mut Finding {
+        self.list.push(Finding::new(self.rule.name, id, severity, line, next, self.rule.meaning));
         let last = self.list.len() - 1;
         &mut self.list[last]
     }
@@ -180,7 +168,9 @@ pub fn rule(name: &str) -> Option<&'static Rule> {
 pub fn findings(case: &DiagnosisInput<'_>) -> Vec<Finding> {
     let mut list = Vec::new();
     for rule in RULE_GROUPS.iter().flat_map(|f| f.rules) {
-        (rule.find)(case, &mut FindingCollector { rule, list: &mut list });
+        let mut found = FindingCollector { rule, list: Vec::new() };
+        (rule.find)(case, &mut found);
+        list.extend(found.list);
     }
     worst_first(&mut list);
     list
@@ -216,20 +206,28 @@ impl LatencyThresholds {
     }
 
     fn describe(&self) -> String {
-        let critical = if self.critical == Duration::MAX {
-            String::new()
-        } else {
-            format!(", critical above {}", latency(self.critical))
-        };
-        format!("note above {}, warning above {}{critical}", latency(self.note), latency(self.warning))
+        let (note, warning, critical) = (latency(self.note), latency(self.warning), latency(self.critical));
+        let text = format!("note above {note}, warning above {warning}");
+        if self.critical == Duration::MAX { text } else { format!("{text}, critical above {critical}") }
     }
+}
+
+/// Such as `p50 1.2 ms, p99 14 ms of 1,204 in 5 min`.
+fn describe_latency(spread: &LatencySummary) -> String {
+    let (p50, p99) = (latency(spread.p50), latency(spread.p99));
+    format!("p50 {p50}, p99 {p99} of {} in {}", thousands(spread.count), age(spread.span))
+}
+
+/// The reason for the state of each member, as evidence.
+fn details<'a>(members: impl IntoIterator<Item = &'a MemberView>) -> Vec<String> {
+    members.into_iter().filter_map(|m| Some(format!("{}: {}", m.label(), m.detail.as_ref()?))).collect()
 }
 
 /// Such as `; m2, m3 too` after the line about the worst member.
 fn others<T>(over: &[T], label: impl Fn(&T) -> String) -> String {
     match over.iter().skip(1).map(label).collect::<Vec<_>>() {
         names if names.is_empty() => String::new(),
-        names if names.len() > 3 => format!("; {} members more too", names.len()),
+        names if names.len() > 3 => format!("; {} other members too", names.len()),
         names => format!("; {} too", names.join(", ")),
     }
 }

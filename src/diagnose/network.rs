@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use super::FlapPolicy::{DelayShow, DelayShowAndHide, Immediate};
-use super::disk::describe_latency;
-use super::{DiagnosisInput, FindingCollector, LatencyThresholds, Rule};
+use super::{DiagnosisInput, FindingCollector, LatencyThresholds, Rule, describe_latency, details};
+use crate::model::member::join_labels;
 use crate::model::metrics::LatencySummary;
-use crate::model::units::latency;
+use crate::model::units::{latency, time_between};
 use crate::model::verdict::proxy_line;
-use crate::model::{Conflict, MemberId, MemberState, MemberView, Severity};
+use crate::model::{Conflict, MemberId, MemberState, MemberView, MetricsSample, Severity};
 use crate::poll::scrapes::MIXIN_WINDOW;
 
 pub(super) const RULES: &[Rule] = &[
@@ -70,7 +70,7 @@ pub(super) const RULES: &[Rule] = &[
     },
 ];
 
-fn grpc_proxy(case: &DiagnosisInput<'_>, found: &mut FindingCollector<'_>) {
+fn grpc_proxy(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     let is_hiding = case.view.blocking_proxy().is_some();
     let severity = if is_hiding { Severity::Warning } else { Severity::Note };
     for conflict in &case.view.conflicts {
@@ -81,34 +81,21 @@ fn grpc_proxy(case: &DiagnosisInput<'_>, found: &mut FindingCollector<'_>) {
     }
 }
 
-fn out_of_reach(case: &DiagnosisInput<'_>, found: &mut FindingCollector<'_>) {
-    let hidden = |has_peers| {
-        let of_it = move |m: &&MemberView| m.state == MemberState::OutOfReach && m.has_peers == has_peers;
-        case.view.members.iter().filter(of_it).collect::<Vec<_>>()
-    };
-    for (members, severity, known, next) in [
-        (
-            hidden(Some(true)),
-            Severity::Note,
-            "running, but not reachable from this host",
-            "use --endpoints with a tunnel or another URL for each",
-        ),
-        (
-            hidden(None),
-            Severity::Warning,
-            "not reachable from this host, and no member reports a connection to it",
-            "start it, or use --endpoints with its tunnel",
-        ),
-    ] {
-        let names: Vec<_> = members.iter().map(|m| m.label()).collect();
-        if names.is_empty() {
-            continue;
+fn out_of_reach(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
+    let mut report = |has_peers, severity, problem: &str, next| {
+        let hidden = case.view.members.iter().filter(|m| m.state == MemberState::OutOfReach);
+        let members = hidden.filter(|m| m.has_peers == has_peers);
+        let names = join_labels(members.clone());
+        if !names.is_empty() {
+            let f = found.add(severity, None, format!("{names}: {problem}"), next);
+            f.key.subject = Some(problem.to_owned());
+            f.evidence = details(members);
         }
-        let f = found.add(severity, None, format!("{}: {known}", names.join(", ")), next);
-        f.key.subject = Some(known.to_owned());
-        let reason = |m: &&MemberView| m.detail.as_ref().map(|d| format!("{}: {d}", m.label()));
-        f.evidence.extend(members.iter().filter_map(reason));
-    }
+    };
+    let problem = "running, but not reachable from this host";
+    report(Some(true), Severity::Note, problem, "use --endpoints with a tunnel or another URL for each");
+    let problem = "not reachable from this host, and no member reports a connection to it";
+    report(None, Severity::Warning, problem, "start it, or use --endpoints with its tunnel");
 }
 
 const RTT: LatencyThresholds = LatencyThresholds {
@@ -117,20 +104,14 @@ const RTT: LatencyThresholds = LatencyThresholds {
     critical: Duration::MAX,
 };
 
-fn rtt(case: &DiagnosisInput<'_>, found: &mut FindingCollector<'_>) {
+fn rtt(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     let mut notes: Vec<(String, LatencySummary)> = Vec::new();
-    for m in case.responding() {
+    // For a peer that was removed or is down, etcd keeps exporting the last round trip. etcd also smooths the value, so
+    // after an outage it shows the outage for minutes, and not the network.
+    let stable = || case.view.responding().filter(|m| !case.history.came_back(m, 2 * MIXIN_WINDOW));
+    for m in stable() {
         let Some(window) = case.window(m, MIXIN_WINDOW) else { continue };
-        let peers: Vec<MemberId> =
-            window.newest().map(|s| s.peer_rtt.iter().map(|(id, _)| *id).collect()).unwrap_or_default();
-        // For a peer that was removed or is down, etcd keeps exporting the last round trip.
-        let there = |to: &MemberId| case.view.member(*to).is_some_and(|peer| peer.state.is_responding());
-        for to in peers.into_iter().filter(there) {
-            // etcd smooths this value, so after an outage it shows the outage for minutes, and not the network.
-            let back = |m: &MemberView| case.history.came_back(m, 2 * MIXIN_WINDOW);
-            if back(m) || case.view.member(to).is_some_and(back) {
-                continue;
-            }
+        for to in stable().filter_map(|peer| peer.id) {
             let Some(spread) = window.spread(|s| s.rtt_to(to)) else { continue };
             let Some(severity) = RTT.severity(&spread) else { continue };
             let pair = format!("{} to {}", m.label(), case.view.name_of(to));
@@ -141,8 +122,7 @@ fn rtt(case: &DiagnosisInput<'_>, found: &mut FindingCollector<'_>) {
             let line = format!("{pair} and back takes {} (p99)", latency(spread.p99));
             let f = found.add(severity, m.id, line, "check the network between them");
             f.key.subject = Some(format!("to {to}"));
-            f.evidence.push(describe_latency(&spread));
-            f.evidence.push(RTT.describe());
+            f.evidence = vec![describe_latency(&spread), RTT.describe()];
         }
     }
     // Notes of several pairs become one finding.
@@ -150,8 +130,8 @@ fn rtt(case: &DiagnosisInput<'_>, found: &mut FindingCollector<'_>) {
     let Some((pair, spread)) = notes.first() else { return };
     let more = match notes.len() - 1 {
         0 => String::new(),
-        1 => "; one pair more too".to_owned(),
-        n => format!("; {n} pairs more too"),
+        1 => "; one other pair too".to_owned(),
+        n => format!("; {n} other pairs too"),
     };
     let line = format!("{pair} and back takes {} (p99){more}", latency(spread.p99));
     let f = found.add(Severity::Note, None, line, "watch it; check the network between them");
@@ -161,13 +141,12 @@ fn rtt(case: &DiagnosisInput<'_>, found: &mut FindingCollector<'_>) {
 
 /// Failures count only while they go on. After a member has recovered, the window still contains its failures for
 /// minutes.
-fn peer_cut(case: &DiagnosisInput<'_>, found: &mut FindingCollector<'_>) {
+fn peer_cut(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     const WINDOW: Duration = Duration::from_secs(120);
     const JUST_NOW: Duration = Duration::from_secs(25);
     /// Failed messages to a member that was down appear in one more scrape after its return.
     const BACK_FOR: Duration = Duration::from_secs(45);
-    let long =
-        |at: jiff::Timestamp| case.view.at.duration_since(at) > BACK_FOR.try_into().unwrap_or_default();
+    let long = |at| time_between(at, case.view.at) > BACK_FOR;
     let settled = |m: &&MemberView| {
         let started = m.metrics.as_ref().and_then(|x| x.started_at);
         m.listed && m.state.is_responding() && long(m.since) && started.is_none_or(long)
@@ -176,9 +155,7 @@ fn peer_cut(case: &DiagnosisInput<'_>, found: &mut FindingCollector<'_>) {
     for m in &members {
         let Some(id) = m.id else { continue };
         let failures = |span, to: MemberId| {
-            let of = |s: &crate::model::MetricsSample| {
-                s.send_failures.iter().find(|(id, _)| *id == to).map(|(_, n)| *n)
-            };
+            let of = |s: &MetricsSample| s.send_failures.iter().find(|(id, _)| *id == to).map(|(_, n)| *n);
             let window = case.history.window(id, span)?;
             Some((window.rate(of)?, window.increase(of)?))
         };
@@ -199,8 +176,8 @@ fn peer_cut(case: &DiagnosisInput<'_>, found: &mut FindingCollector<'_>) {
     }
 }
 
-fn clocks(case: &DiagnosisInput<'_>, found: &mut FindingCollector<'_>) {
-    let known: Vec<_> = case.responding().filter_map(|m| Some((m, m.clock?))).collect();
+fn clocks(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
+    let known: Vec<_> = case.view.responding().filter_map(|m| Some((m, m.clock?))).collect();
     let ahead = known.iter().max_by(|a, b| a.1.low.total_cmp(&b.1.low));
     let behind = known.iter().min_by(|a, b| a.1.high.total_cmp(&b.1.high));
     let Some((ahead, behind)) = ahead.zip(behind) else { return };

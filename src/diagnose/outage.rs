@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use super::FlapPolicy::Immediate;
-use super::{DiagnosisInput, FindingCollector, Rule};
-use crate::model::member::SLOW_AFTER;
+use super::{DiagnosisInput, FindingCollector, Rule, details};
+use crate::model::member::{SLOW_AFTER, join_labels};
 use crate::model::units::{age, latency};
 use crate::model::verdict::conflict_line;
 use crate::model::{Conflict, MemberState, MemberView, Outage, Role, Severity};
@@ -129,75 +129,69 @@ const HUNG_AFTER_START: &str =
 
 const RESTARTS: &str = "read its log: it says why etcd ends";
 
-fn unreachable(case: &DiagnosisInput<'_>, found: &mut FindingCollector<'_>) {
-    if let Some(outage @ Outage::Unreachable) = case.view.outage() {
-        // A member that was never started has no endpoint that could fail.
-        let is_failing = |m: &&MemberView| !m.state.is_responding() && m.state != MemberState::Unstarted;
-        let silent = || case.view.members.iter().filter(is_failing);
-        // The credentials are the same for all members, so one refusal is enough.
-        if let Some(m) = silent().find(|m| m.state == MemberState::Auth) {
-            let reason = m.detail.as_ref().map_or_else(|| outage.to_string(), ToString::to_string);
-            let next = "check --user, its password and its role";
-            found.add(Severity::Critical, None, format!("unreachable: {reason}"), next);
-            return;
-        }
-        if let Some(m) = silent().next().filter(|_| silent().all(|m| m.state == MemberState::Tls)) {
-            let (reason, next) = split_tls_reason(m);
-            let f = found.add(Severity::Critical, None, format!("unreachable: {reason}"), &next);
-            f.evidence
-                .extend(silent().filter_map(|m| Some(format!("{}: {}", m.label(), m.detail.as_ref()?))));
-            return;
-        }
-        let advice: [(&[MemberState], &str); 5] = [
-            (&[MemberState::Refused], "nothing listens there: start etcd, or correct --endpoints"),
-            (&[MemberState::Restarting], RESTARTS),
-            (&[MemberState::Hung, MemberState::Starting, MemberState::Restarting], HUNG_WITHOUT_QUORUM),
-            (
-                &[MemberState::Refused, MemberState::Hung, MemberState::Starting, MemberState::Restarting],
-                "start the refused members: the others may wait for a quorum",
-            ),
-            (&[MemberState::Failing], "use the members' client URLs with --endpoints, mostly port 2379"),
-        ];
-        let next = match advice.iter().find(|(states, _)| silent().all(|m| states.contains(&m.state))) {
-            Some((_, next)) => next,
-            None if case.view.members.len() == 1 && case.view.member_count() == 0 => {
-                "check network, firewall and certificates, or use another endpoint"
-            }
-            None => "check network, firewall, certificates and endpoints from this host",
-        };
-        // Without a voter there is no member list, so the quorum may exist elsewhere.
-        let line = if case.responding().next().is_some() {
-            "only a learner responds to this host".into()
-        } else {
-            outage.to_string()
-        };
-        found.add(Severity::Critical, None, format!("unreachable: {line}"), next);
+fn unreachable(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
+    use MemberState::{Failing, Hung, Refused, Restarting, Starting};
+    let Some(outage @ Outage::Unreachable) = case.view.outage() else { return };
+    // A member that was never started has no endpoint that could fail.
+    let is_failing = |m: &&MemberView| !m.state.is_responding() && m.state != MemberState::Unstarted;
+    let silent = || case.view.members.iter().filter(is_failing);
+    // The credentials are the same for all members, so one refusal is enough.
+    if let Some(m) = silent().find(|m| m.state == MemberState::Auth) {
+        let reason = m.detail.as_ref().map_or_else(|| outage.to_string(), ToString::to_string);
+        let next = "check --user, its password and its role";
+        found.add(Severity::Critical, None, format!("unreachable: {reason}"), next);
+        return;
     }
+    if let Some(m) = silent().next().filter(|_| silent().all(|m| m.state == MemberState::Tls)) {
+        let (reason, next) = split_tls_reason(m);
+        found.add(Severity::Critical, None, format!("unreachable: {reason}"), &next).evidence =
+            details(silent());
+        return;
+    }
+    let advice: [(&[MemberState], &str); 5] = [
+        (&[Refused], "nothing listens there: start etcd, or correct --endpoints"),
+        (&[Restarting], RESTARTS),
+        (&[Hung, Starting, Restarting], HUNG_WITHOUT_QUORUM),
+        (
+            &[Refused, Hung, Starting, Restarting],
+            "start the refused members: the others may wait for a quorum",
+        ),
+        (&[Failing], "use the members' client URLs with --endpoints, mostly port 2379"),
+    ];
+    let next = match advice.iter().find(|(states, _)| silent().all(|m| states.contains(&m.state))) {
+        Some((_, next)) => next,
+        None if case.view.members.len() == 1 && case.view.member_count() == 0 => {
+            "check network, firewall and certificates, or use another endpoint"
+        }
+        None => "check network, firewall, certificates and endpoints from this host",
+    };
+    // Without a voter there is no member list, so the quorum may exist elsewhere.
+    let line = if case.view.responding().next().is_some() {
+        "only a learner responds to this host".into()
+    } else {
+        outage.to_string()
+    };
+    found.add(Severity::Critical, None, format!("unreachable: {line}"), next);
 }
 
-fn quorum_lost(case: &DiagnosisInput<'_>, found: &mut FindingCollector<'_>) {
-    if let Some(outage @ Outage::QuorumLost { .. }) = case.view.outage() {
-        let responding = case.view.members.iter().filter(|m| m.is_voter() && m.state.is_responding());
-        let responding: Vec<_> = responding.map(MemberView::label).collect();
-        let line = format!("quorum lost: {outage}");
-        if responding.is_empty() {
-            let next = "start the voters: without a quorum no learner can be promoted";
-            found.add(Severity::Critical, None, line, next);
-            return;
-        }
-        // After a restart, a member answers no client until there is a quorum. Then no snapshot is possible.
-        let next = format!(
-            "save a snapshot now: it needs no quorum; then repair the other voters, and do not restart {}: after that it \
-                responds only with a quorum",
-            responding.join(", ")
-        );
-        let f = found.add(Severity::Critical, None, line, &next);
-        // A snapshot needs no quorum.
-        f.action = Some("snapshot");
+fn quorum_lost(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
+    let Some(outage @ Outage::QuorumLost { .. }) = case.view.outage() else { return };
+    let responding = join_labels(case.view.responding().filter(|m| m.is_voter()));
+    let line = format!("quorum lost: {outage}");
+    if responding.is_empty() {
+        let next = "start the voters: without a quorum no learner can be promoted";
+        found.add(Severity::Critical, None, line, next);
+        return;
     }
+    // After a restart, a member answers no client until there is a quorum. Then no snapshot is possible.
+    let next = format!(
+        "save a snapshot now: it needs no quorum; then repair the other voters, and do not restart {responding}: after \
+            that it responds only with a quorum"
+    );
+    found.add(Severity::Critical, None, line, &next).action = Some("snapshot");
 }
 
-fn no_leader(case: &DiagnosisInput<'_>, found: &mut FindingCollector<'_>) {
+fn no_leader(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     if let Some(outage @ Outage::NoLeader { .. }) = case.view.outage() {
         let next = "wait some seconds; then check network and disks of the members";
         found.add(Severity::Critical, None, format!("no leader: {outage}"), next);
@@ -216,23 +210,14 @@ fn split_tls_reason(m: &MemberView) -> (String, String) {
 }
 
 /// If no member has a leader, the cluster has one finding instead of one for each member.
-fn not_serving(case: &DiagnosisInput<'_>, found: &mut FindingCollector<'_>) {
+fn not_serving(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     let outage = case.view.outage();
     for group in case.view.problem_groups() {
         let m = group[0];
-        // The finding about the outage has the reason already.
-        let is_reported = match m.state {
-            MemberState::NoLeader => outage.is_some(),
-            MemberState::Tls => {
-                outage == Some(Outage::Unreachable)
-                    && case.view.members.iter().all(|m| m.state == MemberState::Tls)
-            }
-            _ => false,
-        };
-        if is_reported {
-            continue;
-        }
         let (severity, next) = match m.state {
+            // The finding about the outage has the reason already.
+            MemberState::NoLeader if outage.is_some() => continue,
+            MemberState::Tls if case.view.members.iter().all(|m| m.state == MemberState::Tls) => continue,
             // Slow members have a rule of their own, which looks at more than one poll. A removed member is not in
             // the member list and counts as an unmatched endpoint.
             MemberState::Ok
@@ -270,38 +255,28 @@ fn not_serving(case: &DiagnosisInput<'_>, found: &mut FindingCollector<'_>) {
         // Few members get one finding each, so that each can disappear on its own. Many members share one line.
         if group.len() <= 3 {
             for m in group {
-                let detail = m.detail.as_ref().map_or_else(String::new, |d| format!(": {d}"));
-                let line = format!("{} {}{detail}", m.label(), m.state.label());
-                let f = found.add(severity, m.id, line, next);
+                let f = found.add(severity, m.id, format!("{} {}", m.label(), m.state_with_detail()), next);
                 f.key.subject = m.id.is_none().then(|| m.label());
-                f.evidence.extend(endpoint_and_last_response(case, m));
+                f.evidence.extend(m.endpoint.as_ref().map(|e| format!("endpoint {e}")));
+                f.evidence.push(match m.status_age(case.view.at) {
+                    Some(time) => format!("last response {} ago", age(time)),
+                    None => "no response since the start of etcdtop".to_owned(),
+                });
                 if m.state == MemberState::Hung {
                     f.evidence.push(HUNG_AFTER_START.into());
                 }
             }
             continue;
         }
-        let names: Vec<_> = group.iter().map(|m| m.label()).collect();
-        let line = format!("{} {}", names.join(", "), m.state.label());
+        let line = format!("{} {}", join_labels(group.iter().copied()), m.state.label());
         let f = found.add(severity, None, line, next);
         f.key.subject = Some(m.state.label().to_owned());
-        let reason = |m: &&MemberView| m.detail.as_ref().map(|d| format!("{}: {d}", m.label()));
-        f.evidence.extend(group.iter().filter_map(reason));
+        f.evidence = details(group);
     }
 }
 
-/// The endpoint, and when the member last responded.
-fn endpoint_and_last_response(case: &DiagnosisInput<'_>, m: &MemberView) -> Vec<String> {
-    let mut seen: Vec<String> = m.endpoint.iter().map(|e| format!("endpoint {e}")).collect();
-    seen.push(m.status_age(case.view.at).map_or_else(
-        || "no response since the start of etcdtop".to_owned(),
-        |old| format!("last response {} ago", age(old)),
-    ));
-    seen
-}
-
 /// Another client defragments the member. While etcdtop itself does, the screen shows it.
-fn defragmented_elsewhere(case: &DiagnosisInput<'_>, found: &mut FindingCollector<'_>) {
+fn defragmented_elsewhere(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     let silent = case.view.members.iter().filter(|m| m.state == MemberState::Defragmenting);
     for m in silent.filter(|m| m.id.is_none() || m.id != case.defragmented_by_us) {
         let line = format!("{} does not respond: another client defragments it", m.label());
@@ -310,7 +285,7 @@ fn defragmented_elsewhere(case: &DiagnosisInput<'_>, found: &mut FindingCollecto
     }
 }
 
-fn slow(case: &DiagnosisInput<'_>, found: &mut FindingCollector<'_>) {
+fn slow(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     const SPAN: Duration = Duration::from_secs(30);
     for m in case.view.members.iter().filter(|m| m.state.is_healthy()) {
         let ago = |at: jiff::Timestamp| case.view.at.duration_since(at).unsigned_abs();
@@ -332,15 +307,12 @@ fn slow(case: &DiagnosisInput<'_>, found: &mut FindingCollector<'_>) {
         let leads = if m.role == Role::Leader { ", the leader," } else { "" };
         let line = format!("{}{leads} is slow: Status took up to {}", m.label(), latency(**worst));
         let f = found.add(Severity::Warning, m.id, line, "check its CPU and memory, then its disk");
-        f.evidence.push(format!(
-            "{} of {} Status calls in 30 s took longer than 500 ms",
-            late.len(),
-            recent.len()
-        ));
+        let (late, all) = (late.len(), recent.len());
+        f.evidence.push(format!("{late} of {all} Status calls in 30 s took longer than 500 ms"));
     }
 }
 
-fn other_cluster(case: &DiagnosisInput<'_>, found: &mut FindingCollector<'_>) {
+fn other_cluster(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     for conflict in &case.view.conflicts {
         if let Conflict::OtherCluster { endpoint, .. } = conflict {
             let line = conflict_line(case.view, conflict);
@@ -350,7 +322,7 @@ fn other_cluster(case: &DiagnosisInput<'_>, found: &mut FindingCollector<'_>) {
     }
 }
 
-fn member_lists_differ(case: &DiagnosisInput<'_>, found: &mut FindingCollector<'_>) {
+fn member_lists_differ(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     for conflict in &case.view.conflicts {
         if let Conflict::MemberListsDiffer { member } = conflict {
             let line = conflict_line(case.view, conflict);
@@ -359,7 +331,7 @@ fn member_lists_differ(case: &DiagnosisInput<'_>, found: &mut FindingCollector<'
     }
 }
 
-fn leaders_differ(case: &DiagnosisInput<'_>, found: &mut FindingCollector<'_>) {
+fn leaders_differ(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     for conflict in &case.view.conflicts {
         if let Conflict::LeadersDiffer { .. } = conflict {
             let line = conflict_line(case.view, conflict);
@@ -368,18 +340,15 @@ fn leaders_differ(case: &DiagnosisInput<'_>, found: &mut FindingCollector<'_>) {
     }
 }
 
-fn stray_endpoints(case: &DiagnosisInput<'_>, found: &mut FindingCollector<'_>) {
-    let view = case.view;
-    for m in
-        view.members.iter().filter(|m| view.is_unmatched_endpoint(m) && m.state != MemberState::Connecting)
-    {
+fn stray_endpoints(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
+    let unmatched = case.view.members.iter().filter(|m| case.view.is_unmatched_endpoint(m));
+    for m in unmatched.filter(|m| m.state != MemberState::Connecting) {
         if m.state == MemberState::Removed {
             let line = format!("{} was removed from the cluster, and its process still runs", m.label());
             found.add(Severity::Warning, m.id, line, "stop it, and remove it from --endpoints");
             continue;
         }
-        let detail = m.detail.as_ref().map_or_else(String::new, |d| format!(": {d}"));
-        let line = format!("{} belongs to no member, {}{detail}", m.label(), m.state.label());
+        let line = format!("{} belongs to no member, {}", m.label(), m.state_with_detail());
         found.add(Severity::Warning, None, line, "correct --endpoints").key.subject = Some(m.label());
     }
 }

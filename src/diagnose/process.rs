@@ -30,7 +30,7 @@ pub(super) const RULES: &[Rule] = &[
 ];
 
 #[allow(clippy::cast_precision_loss)] // a share
-fn open_files(case: &DiagnosisInput<'_>, found: &mut FindingCollector<'_>) {
+fn open_files(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     for m in &case.view.members {
         let Some((open, most)) = case.fresh(m).and_then(|x| Some((x.open_fds?, x.max_fds?))) else {
             continue;
@@ -38,29 +38,22 @@ fn open_files(case: &DiagnosisInput<'_>, found: &mut FindingCollector<'_>) {
         let share = open as f64 / most.max(1) as f64;
         if share > 0.8 {
             let line = format!("{}: {} of its {} files are open", m.label(), percent(share), thousands(most));
-            let f = found.add(
-                Severity::Warning,
-                m.id,
-                line,
-                "find the client with many connections, or raise \
-                LimitNOFILE",
-            );
+            let next = "find the client with many connections, or raise LimitNOFILE";
+            let f = found.add(Severity::Warning, m.id, line, next);
             f.evidence.push(format!("{} of {}; warning above 80%", thousands(open), thousands(most)));
         }
     }
 }
 
-fn memory(case: &DiagnosisInput<'_>, found: &mut FindingCollector<'_>) {
+fn memory(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     const MIN_MEMORY: Bytes = Bytes(1 << 30);
     for m in &case.view.members {
-        let Some(memory) = case.fresh(m).and_then(|x| x.resident_memory).filter(|b| *b > MIN_MEMORY) else {
-            continue;
-        };
-        let Some(size) = m.db_size() else { continue };
-        if memory.0 / 3 > size.0 {
+        let Some(metrics) = case.fresh(m) else { continue };
+        let Some((memory, size)) = metrics.resident_memory.zip(m.db_size()) else { continue };
+        if memory > MIN_MEMORY && memory.0 / 3 > size.0 {
             let line = format!("{} uses {memory} of memory for a db size of {size}", m.label());
             let f = found.add(Severity::Warning, m.id, line, "look for slow watchers and large ranges");
-            let watchers = case.fresh(m).and_then(|x| Some((x.watchers?, x.slow_watchers?)));
+            let watchers = metrics.watchers.zip(metrics.slow_watchers);
             f.evidence.extend(watchers.map(|(all, slow)| format!("{all} watchers, {slow} of them slow")));
             f.evidence.push("warning above 1 GiB and three times the file".into());
         }

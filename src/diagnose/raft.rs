@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use itertools::Itertools;
+
 use super::FlapPolicy::{DelayShowAndHide, Immediate};
 use super::requests::LATELY;
 use super::{DiagnosisInput, FindingCollector, Rule};
@@ -65,17 +67,12 @@ pub(super) const RULES: &[Rule] = &[
     },
 ];
 
-/// From its lag and from its own apply queue.
-fn lag_of(m: &MemberView) -> Option<u64> {
-    let s = m.status.as_ref().filter(|_| m.state.is_responding())?;
-    let own = s.raft_applied_index.behind(s.raft_index);
-    Some(m.lag.unwrap_or(0).max(own))
-}
-
-fn lag(case: &DiagnosisInput<'_>, found: &mut FindingCollector<'_>) {
-    for m in &case.view.members {
-        // A new learner has to catch up. Its lag is part of the rule `learner`.
-        let Some(lag) = lag_of(m).filter(|_| !m.learner) else { continue };
+fn lag(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
+    // A new learner has to catch up. Its lag is part of the rule `learner`.
+    for m in case.view.responding().filter(|m| !m.learner) {
+        let Some(status) = &m.status else { continue };
+        // Its own apply queue is known also without the index of the leader.
+        let lag = m.lag.unwrap_or(0).max(status.raft_applied_index.behind(status.raft_index));
         let growth = describe_growth(case, m, lag);
         let severity = match lag {
             10_001.. => Severity::Critical,
@@ -87,11 +84,8 @@ fn lag(case: &DiagnosisInput<'_>, found: &mut FindingCollector<'_>) {
         let line = format!("{} has a lag of {} entries{more}", m.label(), thousands(lag));
         let f = found.add(severity, m.id, line, "check its disk, CPU and network");
         f.evidence.extend(growth);
-        f.evidence.extend(
-            m.status
-                .as_ref()
-                .map(|s| format!("committed {}, applied {}", s.raft_index.0, s.raft_applied_index.0)),
-        );
+        f.evidence
+            .push(format!("committed {}, applied {}", status.raft_index.0, status.raft_applied_index.0));
         f.evidence.push("warning above 1,000, critical above 10,000".into());
     }
 }
@@ -106,17 +100,13 @@ fn describe_growth(case: &DiagnosisInput<'_>, m: &MemberView, now: u64) -> Optio
     let recent = samples.iter().take_while(|(at, _)| ago(*at) <= SPAN).count();
     let samples = samples.get(..recent.max(9))?;
     // Newest first.
-    let mut thirds = samples.chunks(samples.len().div_ceil(3)).map(|third| {
-        let mut lags: Vec<_> = third.iter().map(|(_, lag)| *lag).collect();
-        lags.sort_unstable();
-        lags[lags.len() / 2]
-    });
-    let (c, b, a) = (thirds.next()?, thirds.next()?, thirds.next()?);
+    let median = |third: &[(_, u64)]| third.iter().map(|(_, lag)| *lag).sorted().nth(third.len() / 2);
+    let (c, b, a) = samples.chunks(samples.len().div_ceil(3)).filter_map(median).next_tuple()?;
     let span = ago(samples.last()?.0).as_secs();
     (a < b && b < c && now >= c / 2).then(|| format!("lag in the last {span} s: {a}, {b}, {c}"))
 }
 
-fn leader_changes(case: &DiagnosisInput<'_>, found: &mut FindingCollector<'_>) {
+fn leader_changes(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     let seen = case.history.leader_changes() as u64;
     // The counters of the members include leader changes between two polls.
     let members = case.view.members.iter();
@@ -132,7 +122,7 @@ fn leader_changes(case: &DiagnosisInput<'_>, found: &mut FindingCollector<'_>) {
     }
 }
 
-fn proposals_failed(case: &DiagnosisInput<'_>, found: &mut FindingCollector<'_>) {
+fn proposals_failed(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     for m in &case.view.members {
         let Some(window) = case.window(m, SCRAPES_SPAN) else { continue };
         let Some(rate) = window.rate(|s| s.proposals_failed).filter(|rate| *rate > 5.0) else { continue };
@@ -151,7 +141,7 @@ fn proposals_failed(case: &DiagnosisInput<'_>, found: &mut FindingCollector<'_>)
     }
 }
 
-fn proposals_pending(case: &DiagnosisInput<'_>, found: &mut FindingCollector<'_>) {
+fn proposals_pending(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     for m in &case.view.members {
         let Some(pending) = case.fresh(m).and_then(|x| x.proposals_pending).filter(|n| *n > 100) else {
             continue;
@@ -162,7 +152,7 @@ fn proposals_pending(case: &DiagnosisInput<'_>, found: &mut FindingCollector<'_>
     }
 }
 
-fn slow_applies(case: &DiagnosisInput<'_>, found: &mut FindingCollector<'_>) {
+fn slow_applies(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     for m in &case.view.members {
         let Some(window) = case.window(m, MIXIN_WINDOW) else { continue };
         let Some(slow) = window.increase(|s| s.slow_applies).filter(|n| *n >= 20) else { continue };

@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use super::FlapPolicy::DelayShowAndHide;
-use super::disk::describe_latency;
-use super::{DiagnosisInput, FindingCollector, LatencyThresholds, Rule};
+use super::{DiagnosisInput, FindingCollector, LatencyThresholds, Rule, describe_latency};
 use crate::model::metrics::{GrpcMethod, MethodStats};
 use crate::model::units::{age, latency, thousands};
 use crate::model::{MemberView, Severity};
@@ -39,7 +38,7 @@ pub(super) const RULES: &[Rule] = &[
 
 /// Fewer failures than this are only a note.
 const MIN_FAILED: u64 = 10;
-/// Fewer failures than this are ignored: somebody mistyped a command.
+/// Fewer failures than this are ignored: a user mistyped a command.
 const MIN_SLOW: u64 = 5;
 /// etcdtop calls them for its cluster lock, and again if they fail. Under a NOSPACE alarm they always fail.
 const LOCK_METHODS: [&str; 2] = ["KV/Txn", "Lease/LeaseGrant"];
@@ -61,9 +60,9 @@ fn methods<'a>(case: &DiagnosisInput<'a>, m: &MemberView) -> Option<(ScrapeWindo
 }
 
 #[allow(clippy::cast_precision_loss)] // shares of calls
-fn failed(case: &DiagnosisInput<'_>, found: &mut FindingCollector<'_>) {
+fn failed(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     let since_alarm = case.history.time_since_nospace().filter(|time| *time < MIXIN_WINDOW);
-    for m in case.responding() {
+    for m in case.view.responding() {
         let Some((window, methods)) = methods(case, m) else { continue };
         // A shorter window also has scrapes from before.
         let min_window =
@@ -103,34 +102,27 @@ fn failed(case: &DiagnosisInput<'_>, found: &mut FindingCollector<'_>) {
             } else {
                 "failed, none in the last 30 s"
             };
-            let line = format!(
-                "{}: {:.1}% of {} calls {verb} ({} of {})",
-                m.label(),
-                share * 100.0,
-                method.0,
-                thousands(failed),
-                thousands(handled)
-            );
+            let counts = format!("{} of {}", thousands(failed), thousands(handled));
+            let line =
+                format!("{}: {:.1}% of {} calls {verb} ({counts})", m.label(), share * 100.0, method.0);
             let next = "read its log and the alarms for the reason";
             let f = found.add(severity, m.id, line, next);
             f.key.subject = Some(method.0.to_string());
             f.is_over = over;
-            let (failed, handled) = (thousands(failed), thousands(handled));
-            f.evidence.push(format!("{failed} of {handled} in {}", age(window.span())));
+            f.evidence.push(format!("{counts} in {}", age(window.span())));
             f.evidence.push("warning above 1%, critical above 5%, from 10 failures on".into());
         }
     }
 }
 
-fn slow(case: &DiagnosisInput<'_>, found: &mut FindingCollector<'_>) {
-    for m in case.responding() {
+fn slow(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
+    for m in case.view.responding() {
         let Some((window, methods)) = methods(case, m) else { continue };
         for method in methods.into_iter().filter(|m| !m.0.ends_with("/Defragment")) {
             let Some(spread) = window.spread(|s| s.calls(method)?.handling.as_ref()) else { continue };
-            if spread.count < MIN_CALLS {
+            let Some(severity) = SLOW.severity(&spread).filter(|_| spread.count >= MIN_CALLS) else {
                 continue;
-            }
-            let Some(severity) = SLOW.severity(&spread) else { continue };
+            };
             let line = format!("{}: {} takes {} (p99)", m.label(), method.0, latency(spread.p99));
             let f = found.add(severity, m.id, line, "check fsync, commit and round trips");
             f.key.subject = Some(method.0.to_string());

@@ -38,7 +38,7 @@ pub fn kept_revisions(case: &DiagnosisInput<'_>) -> Option<(u64, Revision)> {
     Some((u64::try_from(current.0.saturating_sub(compact_revision.0)).unwrap_or_default(), compact_revision))
 }
 
-fn pile_up(case: &DiagnosisInput<'_>, found: &mut FindingCollector<'_>) {
+fn pile_up(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     let Some((kept, compact_revision)) = kept_revisions(case).filter(|(kept, _)| *kept > MAX_KEPT) else {
         return;
     };

@@ -1,8 +1,11 @@
 //! Rules about alarms, quota and fragmentation.
 
+use itertools::Itertools;
+
 use super::FlapPolicy::Immediate;
 use super::forecast::{ForecastResult, forecast};
 use super::{DiagnosisInput, FindingCollector, Rule, kept_revisions, others};
+use crate::model::member::join_labels;
 use crate::model::units::{age, percent};
 use crate::model::{Alarm, AlarmKind, Bytes, MemberView, Quota, Severity};
 
@@ -105,10 +108,10 @@ pub(super) const RULES: &[Rule] = &[
 ];
 
 fn sizes<'a>(case: &DiagnosisInput<'a>) -> impl Iterator<Item = (&'a MemberView, Bytes)> + use<'a> {
-    case.responding().filter_map(|m| Some((m, m.status.as_ref()?.db_size?)))
+    case.view.responding().filter_map(|m| Some((m, m.status.as_ref()?.db_size?)))
 }
 
-fn corrupt(case: &DiagnosisInput<'_>, found: &mut FindingCollector<'_>) {
+fn corrupt(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     let raisers = case.view.alarm_members(AlarmKind::Corrupt);
     if !raisers.is_empty() {
         let line = format!("{} raised by {raisers}: writes fail", AlarmKind::Corrupt);
@@ -122,16 +125,15 @@ fn corrupt(case: &DiagnosisInput<'_>, found: &mut FindingCollector<'_>) {
     }
 }
 
-fn no_space(case: &DiagnosisInput<'_>, found: &mut FindingCollector<'_>) {
+fn no_space(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     let raisers = case.view.alarm_members(AlarmKind::NoSpace);
     if raisers.is_empty() {
         return;
     }
-    // If the db is below its quota again, only the alarm is left. 90% leaves room for writes until somebody acts.
+    // If the db is below its quota again, only the alarm is left. 90% leaves room for writes until the user acts.
     let fill = quota_use(case).into_iter().next().filter(|fill| fill.share >= 0.9);
     let is_down = |m: &&MemberView| m.state.has_problem() && !m.state.is_responding();
-    let down = case.view.alarm_raisers(AlarmKind::NoSpace).filter(is_down);
-    let down = down.map(MemberView::label).collect::<Vec<_>>().join(", ");
+    let down = join_labels(case.view.alarm_raisers(AlarmKind::NoSpace).filter(is_down));
     let (next, action) = match fill.map(|fill| make_room(case, &fill)) {
         // Its db may still be above the quota. Then it raises the alarm again.
         None if !down.is_empty() => {
@@ -165,9 +167,7 @@ fn quota_use<'a>(case: &DiagnosisInput<'a>) -> Vec<QuotaUse<'a>> {
         let quota = member.quota().bytes()?;
         Some(QuotaUse { share: size.share_of(quota), member, size, quota })
     };
-    let mut all: Vec<_> = sizes(case).filter_map(of).collect();
-    all.sort_by(|a, b| b.share.total_cmp(&a.share));
-    all
+    sizes(case).filter_map(of).sorted_by(|a, b| b.share.total_cmp(&a.share)).collect()
 }
 
 /// What frees space, and the matching action. It depends on the cause: a smaller quota than the other members have,
@@ -191,7 +191,7 @@ fn make_room(case: &DiagnosisInput<'_>, full: &QuotaUse<'_>) -> (String, Option<
 }
 
 /// One finding for all members, because they hold the same data.
-fn quota(case: &DiagnosisInput<'_>, found: &mut FindingCollector<'_>) {
+fn quota(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     // The finding about the alarm contains the sizes already.
     if case.view.alarm_member_ids(AlarmKind::NoSpace).next().is_some() {
         return;
@@ -214,26 +214,18 @@ fn quota(case: &DiagnosisInput<'_>, found: &mut FindingCollector<'_>) {
 
 /// `None` inside the pair: no limit.
 fn quotas<'a>(case: &DiagnosisInput<'a>) -> Vec<(&'a MemberView, Option<Bytes>)> {
-    let known = |m: &'a MemberView| match m.quota() {
-        Quota::Limited(quota, _) => Some((m, Some(quota))),
-        Quota::Unlimited => Some((m, None)),
-        Quota::Unknown => None,
-    };
-    case.responding().filter_map(known).collect()
+    case.view.responding().filter(|m| m.quota() != Quota::Unknown).map(|m| (m, m.quota().bytes())).collect()
 }
 
 fn quota_words(quota: Option<Bytes>) -> String {
     quota.map_or_else(|| "no limit".into(), |quota| quota.to_string())
 }
 
-fn quotas_differ(case: &DiagnosisInput<'_>, found: &mut FindingCollector<'_>) {
+fn quotas_differ(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     let quotas = quotas(case);
     // `None` means no limit, which is the largest.
     let by_size = |(_, quota): &&(&MemberView, Option<Bytes>)| quota.map_or(u64::MAX, |q| q.0);
-    let (Some(least), Some(most)) = (quotas.iter().min_by_key(by_size), quotas.iter().max_by_key(by_size))
-    else {
-        return;
-    };
+    let Some((least, most)) = quotas.iter().minmax_by_key(by_size).into_option() else { return };
     if least.1 == most.1 {
         return;
     }
@@ -245,56 +237,39 @@ fn quotas_differ(case: &DiagnosisInput<'_>, found: &mut FindingCollector<'_>) {
         .extend(quotas.iter().map(|(m, quota)| format!("{}: quota {}", m.label(), quota_words(*quota))));
 }
 
-fn quota_large(case: &DiagnosisInput<'_>, found: &mut FindingCollector<'_>) {
+fn quota_large(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     const SUGGESTED: Bytes = Bytes(8 << 30);
     let mut large = quotas(case);
     large.retain(|(_, quota)| quota.is_none_or(|q| q > SUGGESTED));
     let Some((m, quota)) = large.first() else { return };
-    let others = others(&large, |(m, _)| m.label());
+    let (name, others) = (m.label(), others(&large, |(m, _)| m.label()));
     let (line, next) = match quota {
         Some(quota) => (
-            format!(
-                "{}: quota {quota} is above {SUGGESTED}, the maximum that etcd suggests{others}",
-                m.label()
-            ),
+            format!("{name}: quota {quota} is above {SUGGESTED}, the maximum that etcd suggests{others}"),
             "lower it if possible; otherwise test how long a restart and a restore take",
         ),
         None => (
-            format!("{}: no quota, so the db may grow until the disk is full{others}", m.label()),
+            format!("{name}: no quota, so the db may grow until the disk is full{others}"),
             "set --quota-backend-bytes, and watch the free disk space until then",
         ),
     };
     found.add(Severity::Note, None, line, next);
 }
 
-fn quota_soon(case: &DiagnosisInput<'_>, found: &mut FindingCollector<'_>) {
-    let mut soon: Vec<_> = case
-        .responding()
-        .filter_map(|m| match forecast(m, case.history.ring(m.id?)?, |s| s.db_size) {
-            ForecastResult::Grows(f) if f.is_full_soon => Some((m, f)),
-            _ => None,
-        })
-        .collect();
-    soon.sort_by_key(|(_, f)| f.full_in);
+fn quota_soon(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
+    let full_soon = |m| match forecast(m, case.history.ring(m.id?)?, |s| s.db_size) {
+        ForecastResult::Grows(f) if f.is_full_soon => Some((m, f)),
+        _ => None,
+    };
+    let soon = case.view.responding().filter_map(full_soon).sorted_by_key(|(_, f)| f.full_in).collect_vec();
     let Some((m, f)) = soon.first() else { return };
     let others = others(&soon, |(m, _)| m.label());
-    let line = format!(
-        "{}: db reaches its quota in about {} at {} ({} confidence){others}",
-        m.label(),
-        age(f.full_in),
-        f.pace(),
-        f.confidence
-    );
-    let finding = found.add(
-        Severity::Warning,
-        None,
-        line,
-        "find the client that writes so much; compact if no other client does",
-    );
+    let when = format!("in about {} at {} ({} confidence)", age(f.full_in), f.pace(), f.confidence);
+    let line = format!("{}: db reaches its quota {when}{others}", m.label());
+    let next = "find the client that writes so much; compact if no other client does";
+    let finding = found.add(Severity::Warning, None, line, next);
     finding.action = Some("compact");
-    for (m, f) in &soon {
-        finding.evidence.push(format!("{}: {}", m.label(), f.describe()));
-    }
+    finding.evidence.extend(soon.iter().map(|(m, f)| format!("{}: {}", m.label(), f.describe())));
     finding.evidence.push("warning if the db reaches the quota within 4 h".into());
 }
 
@@ -313,7 +288,7 @@ fn most_free(case: &DiagnosisInput<'_>, m: &MemberView, size: Bytes) -> Option<B
 const DEFRAGMENT_LATER: &str = "defragment when all members are healthy again";
 
 /// One finding for all members, because one rolling defragmentation fixes it.
-fn fragmentation(case: &DiagnosisInput<'_>, found: &mut FindingCollector<'_>) {
+fn fragmentation(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     let view = case.view;
     // The rule of the etcd mixin. A file with little data in use wastes disk and memory too, so it gives a note.
     let mut is_warning = false;
@@ -362,11 +337,9 @@ fn fragmentation(case: &DiagnosisInput<'_>, found: &mut FindingCollector<'_>) {
     );
 }
 
-fn sizes_differ(case: &DiagnosisInput<'_>, found: &mut FindingCollector<'_>) {
-    let voters = || sizes(case).filter(|(m, _)| !m.learner);
-    let smallest = voters().min_by_key(|(_, size)| *size);
-    let largest = voters().max_by_key(|(_, size)| *size);
-    if let (Some((small, a)), Some((large, b))) = (smallest, largest)
+fn sizes_differ(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
+    let voters = sizes(case).filter(|(m, _)| !m.learner);
+    if let Some(((small, a), (large, b))) = voters.minmax_by_key(|(_, size)| *size).into_option()
         && b.0 > 100 * MIB
         && b.0 / 2 > a.0
     {
@@ -378,7 +351,7 @@ fn sizes_differ(case: &DiagnosisInput<'_>, found: &mut FindingCollector<'_>) {
 }
 
 /// No real etcd reports more in use than allocated, so neither value is reliable.
-fn contradiction(case: &DiagnosisInput<'_>, found: &mut FindingCollector<'_>) {
+fn contradiction(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     for (m, size) in sizes(case) {
         if let Some(in_use) = m.status.as_ref().and_then(|s| s.db_size_in_use).filter(|b| *b > size) {
             let line = format!("{} reports {in_use} in use, but a db size of {size}", m.label());

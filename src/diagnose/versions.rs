@@ -1,5 +1,7 @@
 //! Rules about versions: different ones, known defects, end of support, and downgrades.
 
+use itertools::Itertools;
+
 use super::FlapPolicy::Immediate;
 use super::{DiagnosisInput, FindingCollector, Rule};
 use crate::model::Severity;
@@ -51,11 +53,10 @@ pub(super) const RULES: &[Rule] = &[
     },
 ];
 
-fn versions_differ(case: &DiagnosisInput<'_>, found: &mut FindingCollector<'_>) {
+fn versions_differ(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     let versions = case.view.versions();
     if versions.len() > 1 {
-        let list: Vec<_> = versions.iter().map(ToString::to_string).collect();
-        let line = format!("members run different versions: {}", list.join(", "));
+        let line = format!("members run different versions: {}", versions.iter().join(", "));
         let releases: Vec<_> = versions.iter().filter_map(|v| Release::parse(v.raw())).collect();
         let is_too_early = |r: &Release| defects_of(*r).any(|d| d.condition == UPGRADE_TO_3_6);
         let next = if downgrade_target(case).is_some() {
@@ -75,7 +76,7 @@ fn version_of_each(case: &DiagnosisInput<'_>) -> impl Iterator<Item = String> {
     members.filter_map(|m| Some(format!("{}: {}", m.label(), m.status.as_ref()?.version)))
 }
 
-fn version_known_bad(case: &DiagnosisInput<'_>, found: &mut FindingCollector<'_>) {
+fn version_known_bad(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     for version in &case.view.versions() {
         let Some(release) = Release::parse(version.raw()) else { continue };
         let defects: Vec<_> = defects_of(release).filter(|d| can_do_harm(case, d.condition)).collect();
@@ -109,10 +110,11 @@ fn version_known_bad(case: &DiagnosisInput<'_>, found: &mut FindingCollector<'_>
 
 /// Whether a defect can do harm in this cluster. An unknown condition counts as true and is printed with the defect.
 fn can_do_harm(case: &DiagnosisInput<'_>, condition: DefectCondition) -> bool {
-    let has_tls = || case.responding().any(|m| m.certificate.is_some());
+    let has_tls = || case.view.responding().any(|m| m.certificate.is_some());
     // `/metrics` have no entry for a method that was never called.
     let may_call = |method: &str| {
-        case.responding()
+        case.view
+            .responding()
             .any(|m| case.fresh(m).is_none_or(|x| x.methods.iter().any(|(m, _)| &*m.0 == method)))
     };
     match condition {
@@ -129,7 +131,7 @@ fn can_do_harm(case: &DiagnosisInput<'_>, condition: DefectCondition) -> bool {
     }
 }
 
-fn version_unsupported(case: &DiagnosisInput<'_>, found: &mut FindingCollector<'_>) {
+fn version_unsupported(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     let is_old = |v: &str| Release::parse(v).is_some_and(|r| !is_supported(r, case.view.at));
     for version in case.view.versions().iter().filter(|v| is_old(v.raw())) {
         let line = format!("etcd {version} is out of support");
@@ -144,7 +146,7 @@ fn downgrade_target(case: &DiagnosisInput<'_>) -> Option<String> {
     members.find_map(|m| m.status.as_ref()?.downgrade_target.as_ref().map(ToString::to_string))
 }
 
-fn downgrade(case: &DiagnosisInput<'_>, found: &mut FindingCollector<'_>) {
+fn downgrade(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     if let Some(target) = downgrade_target(case) {
         let line = format!("a downgrade to {target} is in progress");
         let next = "finish it, one member at a time, or cancel it: etcdctl downgrade cancel";

@@ -2,12 +2,13 @@
 
 use std::fmt;
 
+use itertools::Itertools;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::endpoint::Endpoint;
 use super::ids::{Bytes, ClusterId, MemberId, RaftIndex, Revision, Term};
-use super::member::{MemberState, MemberView, Quota, Role};
+use super::member::{MemberState, MemberView, Quota, Role, join_labels};
 use super::status::{Alarm, AlarmKind};
 use super::text::UntrustedText;
 
@@ -97,7 +98,7 @@ impl ClusterView {
     /// healthy. A voter that this host has never reached may be reachable for the other members.
     pub fn outage(&self) -> Option<Outage> {
         let connecting = self.members.iter().any(|m| m.state == MemberState::Connecting);
-        if !self.members.iter().any(|m| m.state.is_responding()) {
+        if self.responding().next().is_none() {
             // A member responds again after its defragmentation. The other voters may still be too few for a quorum.
             let defragments = |m: &&MemberView| m.state == MemberState::Defragmenting;
             let possible = |m: &&MemberView| m.is_voter() && (defragments(m) || m.may_be_healthy());
@@ -141,6 +142,11 @@ impl ClusterView {
         Self { at, ..Self::default() }
     }
 
+    /// The members that responded to the last poll.
+    pub fn responding(&self) -> impl Iterator<Item = &MemberView> {
+        self.members.iter().filter(|m| m.state.is_responding())
+    }
+
     /// The number of voters in the member list, with voters that were never started and without learners.
     pub fn voter_count(&self) -> usize {
         self.members.iter().filter(|m| m.is_voter()).count()
@@ -170,10 +176,7 @@ impl ClusterView {
 
     /// The votes that a commit needs: voters / 2 + 1. `None` while the member list is unknown.
     pub fn quorum(&self) -> Option<usize> {
-        match self.voter_count() {
-            0 => None,
-            voters => Some(voters / 2 + 1),
-        }
+        (self.voter_count() > 0).then(|| self.voter_count() / 2 + 1)
     }
 
     /// How many more voters may fail before the quorum is lost. `None` if this host cannot tell: a quorum exists, but
@@ -189,18 +192,16 @@ impl ClusterView {
 
     /// The gRPC proxy that hides all members from this host.
     pub fn blocking_proxy(&self) -> Option<&Endpoint> {
-        let is_hidden = !self.members.iter().any(|m| m.listed && m.state.is_responding());
-        let mut proxies = self.conflicts.iter().filter_map(|c| match c {
-            Conflict::Proxy { endpoint } => Some(endpoint),
+        let is_hidden = !self.responding().any(|m| m.listed);
+        self.conflicts.iter().find_map(|c| match c {
+            Conflict::Proxy { endpoint } if is_hidden => Some(endpoint),
             _ => None,
-        });
-        proxies.next().filter(|_| is_hidden)
+        })
     }
 
     /// The names of members that run but cannot be reached from this host. Empty if all can be reached.
     pub fn out_of_reach_names(&self) -> String {
-        let names = self.members.iter().filter(|m| m.state == MemberState::OutOfReach).map(MemberView::label);
-        names.collect::<Vec<_>>().join(", ")
+        join_labels(self.members.iter().filter(|m| m.state == MemberState::OutOfReach))
     }
 
     pub fn member(&self, id: MemberId) -> Option<&MemberView> {
@@ -235,9 +236,7 @@ impl ClusterView {
 
     /// The names of the members that raised the alarm, or an empty string.
     pub fn alarm_members(&self, kind: AlarmKind) -> String {
-        let mut names: Vec<_> = self.alarm_member_ids(kind).map(|id| self.name_of(id)).collect();
-        names.sort();
-        names.join(", ")
+        self.alarm_member_ids(kind).map(|id| self.name_of(id)).sorted().join(", ")
     }
 
     /// Unhealthy members, grouped by state, because members in the same state often have the same cause.
@@ -278,11 +277,9 @@ impl ClusterView {
 
     /// The advice to raise the quotas that are smaller than others. None if a file of this size fills 80% of the largest quota, too.
     pub fn advise_larger_quota(&self, size: Bytes) -> Option<String> {
-        let responding = self.members.iter().filter(|m| m.state.is_responding());
-        let quotas: Vec<_> = responding.filter_map(|m| Some((m.label(), m.quota().bytes()?))).collect();
-        let largest = quotas.iter().map(|(_, quota)| *quota).max()?;
-        let smaller = quotas.into_iter().filter(|(_, quota)| *quota < largest).map(|(label, _)| label);
-        let labels = smaller.collect::<Vec<_>>().join(", ");
+        let largest = self.responding().filter_map(|m| m.quota().bytes()).max()?;
+        let labels =
+            join_labels(self.responding().filter(|m| m.quota().bytes().is_some_and(|q| q < largest)));
         (size.share_of(largest) < 0.8).then(|| {
             format!("set --quota-backend-bytes of {labels} to {largest} as on the others, and restart it")
         })
@@ -293,10 +290,7 @@ impl ClusterView {
     }
 
     pub fn versions(&self) -> Vec<UntrustedText> {
-        let mut all: Vec<_> =
-            self.members.iter().filter_map(|m| Some(m.status.as_ref()?.version.clone())).collect();
-        all.sort();
-        all.dedup();
-        all
+        let versions = self.members.iter().filter_map(|m| Some(m.status.as_ref()?.version.clone()));
+        versions.sorted().dedup().collect()
     }
 }

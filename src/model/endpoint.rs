@@ -77,22 +77,15 @@ impl Endpoint {
                 if path.is_empty() {
                     return Err(fail("the socket's path is missing"));
                 }
-                return Ok(Self {
-                    shown: text.to_owned(),
-                    transport,
-                    address: Address::Unix(path.to_owned()),
-                });
+                let address = Address::Unix(path.to_owned());
+                return Ok(Self { shown: text.to_owned(), transport, address });
             }
         }
-        let (transport, url) = if let Some((scheme, _)) = text.split_once("://") {
-            let transport = match scheme {
-                "http" => Transport::Plain,
-                "https" => Transport::Tls,
-                other => return Err(fail(&format!("unknown scheme {:?}", printable(other)))),
-            };
-            (transport, Url::parse(text))
-        } else {
-            (Transport::Unsaid, Url::parse(&format!("http://{text}")))
+        let (transport, url) = match text.split_once("://") {
+            Some(("http", _)) => (Transport::Plain, Url::parse(text)),
+            Some(("https", _)) => (Transport::Tls, Url::parse(text)),
+            Some((other, _)) => return Err(fail(&format!("unknown scheme {:?}", printable(other)))),
+            None => (Transport::Unsaid, Url::parse(&format!("http://{text}"))),
         };
         let url = url.map_err(|e| fail(&e.to_string()))?;
         if !url.username().is_empty() || url.password().is_some() {
@@ -145,13 +138,9 @@ impl Endpoint {
     }
 
     pub fn is_loopback(&self) -> bool {
-        match &self.address {
-            Address::Unix(_) => true,
-            Address::Tcp { host, .. } => {
-                host.eq_ignore_ascii_case("localhost")
-                    || host.parse::<std::net::IpAddr>().is_ok_and(|ip| ip.is_loopback())
-            }
-        }
+        matches!(self.address, Address::Unix(_))
+            || self.host().eq_ignore_ascii_case("localhost")
+            || self.host().parse::<std::net::IpAddr>().is_ok_and(|ip| ip.is_loopback())
     }
 
     /// Whether this is what etcd advertises if nothing else is configured: port 2379 of whatever host uses the URL.

@@ -6,7 +6,7 @@ use super::cluster::ClusterView;
 use super::finding::Severity;
 use super::ids::MemberId;
 use super::member::{MemberState, MemberView};
-use super::verdict::{Verdict, VerdictKind};
+use super::verdict::Verdict;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Event {
@@ -40,18 +40,16 @@ pub fn diff_views(before: &ClusterView, after: &ClusterView, verdicts: (&Verdict
         |severity, kind, member, line| events.push(Event { at: after.at, severity, kind, member, line });
 
     // Before the first member list, new data is not a change of the cluster.
-    let known = before.member_count() > 0;
-    if let (false, Some(id)) = (known || after.member_count() == 0, after.cluster_id) {
+    if before.member_count() > 0 {
+        leader_change(before, after, &mut push);
+        membership(before, after, &mut push);
+    } else if let Some(id) = after.cluster_id.filter(|_| after.member_count() > 0) {
         let leader = after.leader.map_or_else(String::new, |id| format!(", {} leads", after.name_of(id)));
         let term = after.term.map_or_else(String::new, |t| format!(", term {}", t.0));
         let count = after.member_count();
         let members = if count == 1 { "member" } else { "members" };
         let line = format!("found {count} {members}{leader}{term}, cluster {id}");
         push(Severity::Note, EventKind::Membership, None, line);
-    }
-    if known {
-        leader_change(before, after, &mut push);
-        membership(before, after, &mut push);
     }
     for m in &after.members {
         let Some(old) = find_same(before, m) else { continue };
@@ -97,7 +95,7 @@ fn leader_change(before: &ClusterView, after: &ClusterView, push: &mut Push<'_>)
             }
         }
         // Without a response, the leader is unknown and not lost.
-        (Some(old), None) if after.members.iter().any(|m| m.state.is_responding()) => {
+        (Some(old), None) if after.responding().next().is_some() => {
             push(Severity::Critical, EventKind::Leader, Some(old), "no leader".into());
         }
         (old, Some(leader)) => {
@@ -150,16 +148,6 @@ const fn state_severity(state: MemberState) -> Severity {
 fn state_line(old: &MemberView, now: &MemberView) -> String {
     let detail = now.detail.as_ref().map_or_else(String::new, |d| format!(": {d}"));
     format!("{} {} (was {}){detail}", now.label(), now.state.label(), old.state.label())
-}
-
-impl VerdictKind {
-    pub const fn severity(self) -> Severity {
-        match self {
-            Self::Healthy | Self::Connecting => Severity::Note,
-            Self::Warning | Self::Degraded => Severity::Warning,
-            _ => Severity::Critical,
-        }
-    }
 }
 
 #[cfg(test)]

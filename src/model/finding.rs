@@ -33,6 +33,25 @@ pub struct FindingKey {
     pub subject: Option<String>,
 }
 
+/// All texts are safe to print.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Finding {
+    pub key: FindingKey,
+    pub severity: Severity,
+    /// The problem with its values, in one line.
+    pub line: String,
+    /// Empty if the user can only wait and watch.
+    pub next: String,
+    /// The name in the table of keys. `None` if etcdtop cannot do the next step.
+    pub action: Option<&'static str>,
+    /// Values and thresholds, one line each.
+    pub evidence: Vec<String>,
+    /// It happened a short time ago, and has ended.
+    pub is_over: bool,
+    /// The meaning, and the source of the threshold.
+    pub meaning: &'static str,
+}
+
 impl Finding {
     pub fn new(
         rule: &'static str,
@@ -59,23 +78,4 @@ impl Finding {
         self.key.subject = Some(subject.into());
         self
     }
-}
-
-/// All texts are safe to print.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Finding {
-    pub key: FindingKey,
-    pub severity: Severity,
-    /// The problem with its values, in one line.
-    pub line: String,
-    /// Empty if the user can only wait and watch.
-    pub next: String,
-    /// The name in the table of keys. `None` if etcdtop cannot do the next step.
-    pub action: Option<&'static str>,
-    /// Values and thresholds, one line each.
-    pub evidence: Vec<String>,
-    /// It happened a short time ago, and has ended.
-    pub is_over: bool,
-    /// The meaning, and the source of the threshold.
-    pub meaning: &'static str,
 }

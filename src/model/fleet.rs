@@ -3,6 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
+use itertools::Itertools;
 use jiff::Timestamp;
 
 use super::cluster::ClusterView;
@@ -10,7 +11,7 @@ use super::ids::{Bytes, Revision};
 use super::units::time_between;
 use super::verdict::{Verdict, VerdictKind};
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ContextStatus {
     /// The settings cannot be used, so the cluster was not polled.
     ConfigError,
@@ -45,16 +46,9 @@ pub struct FleetSummary {
 
 impl FleetSummary {
     pub fn from_statuses(statuses: impl Iterator<Item = ContextStatus>) -> Self {
-        let mut summary = Self::default();
-        for status in statuses {
-            summary.total += 1;
-            match summary.counts.iter_mut().find(|(s, _)| *s == status) {
-                Some((_, n)) => *n += 1,
-                None => summary.counts.push((status, 1)),
-            }
-        }
-        summary.counts.sort_by_key(|(s, _)| std::cmp::Reverse(s.rank()));
-        summary
+        let counts = statuses.counts();
+        let total = counts.values().sum();
+        Self { total, counts: counts.into_iter().sorted_by_key(|(s, _)| s.rank()).rev().collect() }
     }
 
     pub fn total_words(&self) -> String {
@@ -110,19 +104,15 @@ impl ClusterSummary {
         let share = |m: &super::MemberView| {
             m.db_size().zip(m.quota().bytes()).map_or(0.0, |(size, quota)| size.share_of(quota))
         };
-        let fullest = view
-            .members
-            .iter()
-            .filter(|m| m.db_size().is_some())
-            .max_by(|a, b| share(a).total_cmp(&share(b)).then_with(|| a.db_size().cmp(&b.db_size())));
-        let versions: Vec<_> = view.versions().iter().map(ToString::to_string).collect();
+        let known = view.members.iter().filter(|m| m.db_size().is_some());
+        let fullest = known.max_by(|a, b| share(a).total_cmp(&share(b)).then(a.db_size().cmp(&b.db_size())));
         Self {
             verdict,
             healthy_count: view.healthy_count(),
             members: Some(view.member_count()).filter(|n| *n > 0),
             tolerated_failures: view.tolerated_failures(),
             leader: view.leader.map(|id| view.name_of(id)),
-            versions: versions.join(", "),
+            versions: view.versions().iter().join(", "),
             db: fullest.and_then(super::MemberView::db_size),
             in_use: fullest.and_then(|m| m.status.as_ref()?.db_size_in_use),
             quota: fullest.and_then(|m| m.quota().bytes()),
@@ -158,10 +148,7 @@ impl ContextRow {
 
     /// Such as `QUORUM LOST 1/3`.
     pub fn headline(&self) -> &str {
-        match &self.summary {
-            Ok(summary) => &summary.verdict.headline,
-            Err(_) => ContextStatus::ConfigError.as_str(),
-        }
+        self.summary.as_ref().map_or(self.status().as_str(), |summary| &summary.verdict.headline)
     }
 
     /// Empty if the cluster is healthy.

@@ -1,7 +1,6 @@
 //! The hash check: `HashKV` of all members at one revision.
 
-use std::collections::BTreeMap;
-
+use itertools::Itertools;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
@@ -43,37 +42,29 @@ pub enum HashCheckResult {
     TooFew,
 }
 
-/// The most frequent value, and how often it occurs. Of equally frequent values, the greatest one.
-fn most_frequent<T: Ord>(values: impl Iterator<Item = T>) -> Option<(T, usize)> {
-    let mut counts: BTreeMap<T, usize> = BTreeMap::new();
-    values.for_each(|value| *counts.entry(value).or_default() += 1);
-    counts.into_iter().max_by_key(|(_, n)| *n)
+/// Of equally frequent values, the greatest one.
+pub fn most_frequent<T: Ord>(values: impl Iterator<Item = T>) -> Option<T> {
+    values.sorted().dedup_with_count().max().map(|(_, value)| value)
 }
 
 impl HashCheck {
     /// Compares hashes with the most frequent compact revision, as etcd's own check does.
     pub fn agreement(&self) -> HashCheckResult {
-        let answered = self.answers.iter().filter(|a| a.hash.is_some());
-        let Some((compact_revision, _)) = most_frequent(answered.clone().filter_map(|a| a.compact_revision))
+        let hashes = self.answers.iter().filter_map(|a| Some((a.member, a.hash?, a.compact_revision?)));
+        let compact_revision = most_frequent(hashes.clone().map(|(_, _, compacted)| compacted));
+        let hashes = hashes.filter(|(_, _, compacted)| Some(*compacted) == compact_revision).collect_vec();
+        let Some(hash) = most_frequent(hashes.iter().map(|(_, hash, _)| *hash)).filter(|_| hashes.len() > 1)
         else {
             return HashCheckResult::TooFew;
         };
-        let comparable = answered.filter(|a| a.compact_revision == Some(compact_revision));
-        let hashes: Vec<(MemberId, u32)> = comparable.filter_map(|a| Some((a.member, a.hash?))).collect();
-        let Some((hash, most)) = most_frequent(hashes.iter().map(|(_, hash)| *hash)) else {
-            return HashCheckResult::TooFew;
-        };
-        if hashes.len() < 2 {
-            return HashCheckResult::TooFew;
-        }
-        if most == hashes.len() {
-            return HashCheckResult::Same { members: most, hash };
+        let different =
+            hashes.iter().filter(|(_, other, _)| *other != hash).map(|(id, ..)| *id).collect_vec();
+        if different.is_empty() {
+            return HashCheckResult::Same { members: hashes.len(), hash };
         }
         // As in etcd's own check: a member without a hash may agree with the minority.
-        let majority = most * 2 > self.answers.len();
-        let different_members =
-            hashes.iter().filter(|(_, h)| majority && *h != hash).map(|(id, _)| *id).collect();
-        HashCheckResult::Differ { different_members }
+        let has_majority = (hashes.len() - different.len()) * 2 > self.answers.len();
+        HashCheckResult::Differ { different_members: if has_majority { different } else { Vec::new() } }
     }
 
     pub fn different_members(&self) -> Vec<MemberId> {
@@ -93,13 +84,9 @@ impl HashCheck {
 
     pub fn describe(&self) -> String {
         let revision = self.revision.0;
-        let missing: Vec<_> = self.members_without_hash().collect();
-        let no_hash = if missing.is_empty() {
-            String::new()
-        } else {
-            let reasons: Vec<_> = missing.iter().map(|(name, why)| format!("{name}: {why}")).collect();
-            format!("; no hash from {}", reasons.join(", "))
-        };
+        let missing = self.answers.iter().filter_map(|a| Some((&a.name, a.problem.as_ref()?))).collect_vec();
+        let reasons = missing.iter().map(|(name, reason)| format!("{name}: {reason}")).join(", ");
+        let no_hash = if missing.is_empty() { String::new() } else { format!("; no hash from {reasons}") };
         match self.agreement() {
             HashCheckResult::Same { members, hash } => {
                 let others = self.answers.len() - members;
@@ -118,15 +105,9 @@ impl HashCheck {
                 format!("members have different data at revision {revision}, and no majority agrees{no_hash}")
             }
             HashCheckResult::Differ { different_members } => {
-                let name = |id: &MemberId| {
-                    let known = self.answers.iter().find(|a| a.member == *id);
-                    known.map_or_else(|| id.to_string(), |a| a.name.clone())
-                };
-                let names: Vec<_> = different_members.iter().map(name).collect();
-                format!(
-                    "{} has different data than the majority at revision {revision}{no_hash}",
-                    names.join(", ")
-                )
+                let different = self.answers.iter().filter(|a| different_members.contains(&a.member));
+                let names = different.map(|a| &a.name).join(", ");
+                format!("{names} has different data than the majority at revision {revision}{no_hash}")
             }
             HashCheckResult::TooFew => {
                 format!("fewer than two members returned a hash at revision {revision}{no_hash}")
@@ -136,11 +117,6 @@ impl HashCheck {
 
     pub fn all_same(&self) -> bool {
         matches!(self.agreement(), HashCheckResult::Same { members, .. } if members == self.answers.len())
-    }
-
-    /// The members without a comparable hash, each with the reason.
-    pub fn members_without_hash(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.answers.iter().filter_map(|a| Some((a.name.as_str(), a.problem.as_deref()?)))
     }
 }
 

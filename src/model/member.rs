@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use itertools::Itertools;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use strum::IntoStaticStr;
@@ -176,7 +177,7 @@ pub struct PeerCertificate {
 }
 
 /// An intermediate or root certificate.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct CertificateAuthority {
     pub subject: UntrustedText,
     pub not_after: Timestamp,
@@ -252,6 +253,11 @@ pub struct MemberView {
     pub lag: Option<u64>,
 }
 
+/// Such as `m1, m3`. Empty if there is no member.
+pub fn join_labels<'a>(members: impl IntoIterator<Item = &'a MemberView>) -> String {
+    members.into_iter().map(MemberView::label).join(", ")
+}
+
 impl MemberView {
     pub fn unknown(since: Timestamp) -> Self {
         Self { since, ..Self::default() }
@@ -294,6 +300,12 @@ impl MemberView {
         } else {
             "?".into()
         }
+    }
+
+    /// Its state with the reason, such as `hung: accepts TCP, no response for 3 s`.
+    pub fn state_with_detail(&self) -> String {
+        let state = self.state.label();
+        self.detail.as_ref().map_or_else(|| state.to_owned(), |detail| format!("{state}: {detail}"))
     }
 
     /// Its name and state as a clause, such as `m2 is hung`.

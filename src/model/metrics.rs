@@ -118,19 +118,11 @@ fn bounds<S: serde::Serializer>(buckets: &[(f64, u64)], to: S) -> Result<S::Ok, 
 }
 
 fn read_bounds<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<(f64, u64)>, D::Error> {
-    #[derive(Deserialize)]
-    #[serde(untagged)]
-    enum Bound {
-        Finite(f64),
-        Open(String),
-    }
-    let buckets = Vec::<(Bound, u64)>::deserialize(from)?;
-    let bound = |b| match b {
-        Bound::Finite(le) => Ok(le),
-        Bound::Open(text) if text == "+Inf" => Ok(f64::INFINITY),
-        Bound::Open(text) => Err(serde::de::Error::custom(format!("{text:?} is not a bound of a histogram"))),
+    let bound = |le: serde_json::Value| {
+        let number = if le == "+Inf" { Some(f64::INFINITY) } else { le.as_f64() };
+        number.ok_or_else(|| serde::de::Error::custom(format!("{le} is not a bound of a histogram")))
     };
-    buckets.into_iter().map(|(le, n)| Ok((bound(le)?, n))).collect()
+    Vec::deserialize(from)?.into_iter().map(|(le, n)| Ok((bound(le)?, n))).collect()
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -148,12 +140,10 @@ impl Histogram {
     /// The observations since `earlier`. All of them if the process was restarted in between.
     #[must_use]
     pub fn since(&self, earlier: &Self) -> Self {
-        let same =
-            self.buckets.len() == earlier.buckets.len()
-                && self.buckets.iter().zip(&earlier.buckets).all(|((a, n), (b, m))| {
-                    n >= m && (a.total_cmp(b).is_eq() || (a - b).abs() < f64::EPSILON)
-                });
-        if !same {
+        let mut pairs = self.buckets.iter().zip(&earlier.buckets);
+        let has_grown =
+            pairs.all(|((a, n), (b, m))| n >= m && (a.total_cmp(b).is_eq() || (a - b).abs() < f64::EPSILON));
+        if !has_grown || self.buckets.len() != earlier.buckets.len() {
             return self.clone();
         }
         let buckets =

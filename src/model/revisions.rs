@@ -81,7 +81,7 @@ impl RevisionRange {
     }
 
     /// The revision at a position on the line.
-    #[allow(clippy::cast_precision_loss, clippy::cast_possible_truncation)] // a place that somebody points at
+    #[allow(clippy::cast_precision_loss, clippy::cast_possible_truncation)] // a position on the drawn line
     fn at(self, share: f64) -> Revision {
         let (oldest, floor) = (self.oldest(), self.floor_share());
         let between = |from: i64, to: i64, part: f64| {

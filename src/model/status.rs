@@ -15,20 +15,13 @@ pub struct Alarm {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "UPPERCASE")]
+#[derive(strum::Display, strum::EnumString)]
+#[strum(serialize_all = "UPPERCASE")]
 pub enum AlarmKind {
     /// The db is larger than its quota. Puts fail, other calls work.
     NoSpace,
     /// The data of the members differs. Writes fail.
     Corrupt,
-}
-
-impl std::fmt::Display for AlarmKind {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.pad(match self {
-            Self::NoSpace => "NOSPACE",
-            Self::Corrupt => "CORRUPT",
-        })
-    }
 }
 
 impl Alarm {
@@ -40,19 +33,12 @@ impl Alarm {
     /// times out, and this line is the only source. etcd does not print an id of 0, so a line without an id is an
     /// alarm for the whole cluster. `None` for other lines.
     pub fn from_status_error(line: &str) -> Option<Self> {
-        let (mut member, mut kind) = (Some(Self::WHOLE_CLUSTER), None);
-        for word in line.split_whitespace() {
-            if let Some(id) = word.strip_prefix("memberID:") {
-                member = id.parse().ok().map(MemberId);
-            } else if let Some(name) = word.strip_prefix("alarm:") {
-                kind = match name {
-                    "NOSPACE" => Some(AlarmKind::NoSpace),
-                    "CORRUPT" => Some(AlarmKind::Corrupt),
-                    _ => None,
-                };
-            }
-        }
-        Some(Self { member: member?, kind: kind? })
+        let field = |prefix| line.split_whitespace().find_map(|word| word.strip_prefix(prefix));
+        let member = match field("memberID:") {
+            Some(id) => MemberId(id.parse().ok()?),
+            None => Self::WHOLE_CLUSTER,
+        };
+        Some(Self { member, kind: field("alarm:")?.parse().ok()? })
     }
 }
 

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use humansize::{BINARY, FormatSizeOptions};
+use itertools::Itertools;
 use jiff::Timestamp;
 
 /// Zero if `later` is earlier.
@@ -25,49 +26,31 @@ pub fn bytes(n: u64) -> String {
 }
 
 pub fn thousands(n: u64) -> String {
-    let digits = n.to_string();
-    let mut out = String::with_capacity(digits.len() + digits.len() / 3);
-    for (i, c) in digits.chars().enumerate() {
-        if i > 0 && (digits.len() - i).is_multiple_of(3) {
-            out.push(',');
-        }
-        out.push(c);
-    }
-    out
+    n.to_string().as_bytes().rchunks(3).rev().map(String::from_utf8_lossy).join(",")
 }
 
 /// Two significant digits: `0.8 ms`, `1.2 ms`, `12 ms`, `250 ms`, `1.4 s`.
 pub fn latency(d: Duration) -> String {
     let ms = d.as_secs_f64() * 1e3;
-    if ms < 0.95 {
-        // Below a millisecond the first digit says enough.
-        format!("{:.1} ms", ms.max(0.1))
-    } else if ms < 9.95 {
-        format!("{ms:.1} ms")
-    } else if ms < 99.5 {
-        format!("{ms:.0} ms")
-    } else if ms < 995.0 {
-        format!("{:.0} ms", (ms / 10.0).round() * 10.0)
-    } else if ms < 9_950.0 {
-        format!("{:.1} s", ms / 1e3)
-    } else {
-        age(d)
+    match ms {
+        ..9.95 => format!("{:.1} ms", ms.max(0.1)),
+        9.95..99.5 => format!("{ms:.0} ms"),
+        99.5..995.0 => format!("{:.0} ms", (ms / 10.0).round() * 10.0),
+        995.0..9_950.0 => format!("{:.1} s", ms / 1e3),
+        _ => age(d),
     }
 }
 
 /// The largest unit and the next one: `4 s`, `3 min`, `6 h 12 min`, `3 d 4 h`.
 pub fn age(d: Duration) -> String {
     let s = d.as_secs();
-    let (unit, rest) = match s {
-        0..60 => return format!("{s} s"),
-        60..3_600 => return format!("{} min", s / 60),
-        3_600..86_400 => ((s / 3_600, "h"), (s % 3_600 / 60, "min")),
-        _ => ((s / 86_400, "d"), (s % 86_400 / 3_600, "h")),
-    };
-    if rest.0 == 0 {
-        format!("{} {}", unit.0, unit.1)
-    } else {
-        format!("{} {} {} {}", unit.0, unit.1, rest.0, rest.1)
+    match (s / 86_400, s / 3_600 % 24, s / 60 % 60) {
+        (0, 0, 0) => format!("{s} s"),
+        (0, 0, minutes) => format!("{minutes} min"),
+        (0, hours, 0) => format!("{hours} h"),
+        (0, hours, minutes) => format!("{hours} h {minutes} min"),
+        (days, 0, _) => format!("{days} d"),
+        (days, hours, _) => format!("{days} d {hours} h"),
     }
 }
 

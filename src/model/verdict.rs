@@ -1,11 +1,12 @@
 //! The state of the cluster in one line. It must be right when the cluster is wrong.
 
+use itertools::Itertools;
 use serde::Serialize;
 
 use super::cluster::{ClusterView, Conflict, Outage};
 use super::endpoint::Endpoint;
 use super::finding::{Finding, Severity};
-use super::member::{MemberState, MemberView};
+use super::member::{MemberState, MemberView, join_labels};
 use super::status::AlarmKind;
 
 /// Ordered: the worst is the greatest.
@@ -45,6 +46,14 @@ impl VerdictKind {
         }
     }
 
+    pub const fn severity(self) -> Severity {
+        match self {
+            Self::Healthy | Self::Connecting => Severity::Note,
+            Self::Warning | Self::Degraded => Severity::Warning,
+            _ => Severity::Critical,
+        }
+    }
+
     /// Whether writes work, as far as this verdict shows.
     pub const fn takes_writes(self) -> bool {
         matches!(self, Self::Healthy | Self::Warning | Self::Degraded)
@@ -63,26 +72,21 @@ pub struct Verdict {
 /// `findings` are those of `diagnose` for the same view, worst first. They matter only if the view shows nothing
 /// worse.
 pub fn assess_cluster(view: &ClusterView, findings: &[Finding]) -> Verdict {
-    let verdict = |kind: VerdictKind, headline: String, reason: String| Verdict { kind, headline, reason };
-    let plain = |kind: VerdictKind, reason: String| verdict(kind, kind.as_str().to_owned(), reason);
+    let plain = |kind: VerdictKind, reason| Verdict { kind, headline: kind.as_str().to_owned(), reason };
 
     match view.outage() {
         Some(Outage::Unreachable) => return plain(VerdictKind::Unreachable, problems(view).join("; ")),
         Some(outage @ Outage::QuorumLost { answering, voters, .. }) => {
             let headline = format!("{} {answering}/{voters}", VerdictKind::QuorumLost.as_str());
-            return verdict(VerdictKind::QuorumLost, headline, outage_reason(view, outage));
+            return Verdict { kind: VerdictKind::QuorumLost, headline, reason: outage_reason(view, outage) };
         }
         Some(outage @ Outage::NoLeader { .. }) => {
             return plain(VerdictKind::NoLeader, outage_reason(view, outage));
         }
-        None if !view
-            .members
-            .iter()
-            .any(|m| m.state.is_responding() || m.state == MemberState::Defragmenting) =>
-        {
-            return plain(VerdictKind::Connecting, waiting_for(view));
-        }
         None => {}
+    }
+    if !view.members.iter().any(|m| m.state.is_responding() || m.state == MemberState::Defragmenting) {
+        return plain(VerdictKind::Connecting, waiting_for(view));
     }
     let corrupt = view.alarm_members(AlarmKind::Corrupt);
     if !corrupt.is_empty() {
@@ -97,9 +101,7 @@ pub fn assess_cluster(view: &ClusterView, findings: &[Finding]) -> Verdict {
     let conflicts = view.conflicts.iter().filter(|c| !matches!(c, Conflict::Proxy { .. }));
     parts.extend(conflicts.map(|c| conflict_line(view, c)));
     if !parts.is_empty() {
-        if let Some(n) = view.tolerated_failures() {
-            parts.push(tolerated_failures_text(n));
-        }
+        parts.extend(view.tolerated_failures().map(tolerated_failures_text));
         return plain(VerdictKind::Degraded, parts.join("; "));
     }
     if let Some(endpoint) = view.blocking_proxy() {
@@ -123,7 +125,7 @@ fn outage_reason(view: &ClusterView, outage: Outage) -> String {
     let ailing = view.problem_groups();
     let at_fault = |g: &&Vec<&MemberView>| !matches!(g[0].state, MemberState::NoLeader | MemberState::Slow);
     let silent = ailing.iter().filter(at_fault).map(|g| trouble(g));
-    std::iter::once(outage.to_string()).chain(silent).collect::<Vec<_>>().join("; ")
+    std::iter::once(outage.to_string()).chain(silent).join("; ")
 }
 
 /// Such as `tolerates 1 failure`.
@@ -132,22 +134,16 @@ pub fn tolerated_failures_text(n: usize) -> String {
 }
 
 fn waiting_for(view: &ClusterView) -> String {
-    let names: Vec<_> = view
-        .members
-        .iter()
-        .filter(|m| m.state == MemberState::Connecting)
-        .map(|m| match &m.detail {
-            Some(detail) => format!("{} ({detail})", m.label()),
-            None => m.label(),
-        })
-        .collect();
-    match (names.is_empty(), view.members.is_empty()) {
-        (false, _) => format!("waiting for {}", names.join(", ")),
-        (true, false) => view.list_refused.as_ref().map_or_else(
-            || "waiting for the member list".into(),
-            |reason| format!("no member returned the member list: {reason}"),
-        ),
-        (true, true) => "waiting for endpoints".into(),
+    let describe = |m: &MemberView| match &m.detail {
+        Some(detail) => format!("{} ({detail})", m.label()),
+        None => m.label(),
+    };
+    let names = view.members.iter().filter(|m| m.state == MemberState::Connecting).map(describe).join(", ");
+    match &view.list_refused {
+        _ if view.members.is_empty() => "waiting for endpoints".into(),
+        _ if !names.is_empty() => format!("waiting for {names}"),
+        Some(reason) => format!("no member returned the member list: {reason}"),
+        None => "waiting for the member list".into(),
     }
 }
 
@@ -166,15 +162,14 @@ fn trouble(group: &[&MemberView]) -> String {
     let Some(m) = group.first() else { return String::new() };
     let many = group.len() > 1;
     let what = match m.state {
-        MemberState::NoLeader if many => "have no leader".to_owned(),
-        MemberState::NoLeader => "has no leader".to_owned(),
-        MemberState::Unstarted if many => "were never started".to_owned(),
-        MemberState::Unstarted => "was never started".to_owned(),
-        MemberState::Tls => "TLS".to_owned(),
-        other => other.as_str().to_owned(),
+        MemberState::NoLeader if many => "have no leader",
+        MemberState::NoLeader => "has no leader",
+        MemberState::Unstarted if many => "were never started",
+        MemberState::Unstarted => "was never started",
+        MemberState::Tls => "TLS",
+        other => other.as_str(),
     };
-    let names: Vec<_> = group.iter().map(|m| m.label()).collect();
-    let names = names.join(", ");
+    let names = join_labels(group.iter().copied());
     // The reason of one member may not hold for the others.
     let detail = m.detail.as_ref().filter(|d| group.iter().all(|other| other.detail.as_ref() == Some(*d)));
     match detail {
