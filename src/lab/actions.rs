@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::model::coach::ActionChoice;
 use crate::model::{Bytes, ClusterView, MemberId};
 
-/// A member in the texts of a scenario. The lab assigns real members at random for each run, so that nobody learns
+/// A member in the texts of a scenario. The lab assigns real members at random for each run, so that users do not learn
 /// the names by heart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MemberSlot {

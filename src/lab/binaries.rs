@@ -33,11 +33,7 @@ impl Binaries {
     /// `wanted` is a minor version such as `3.6`. `None`: the newest installed release.
     pub fn find(wanted: Option<&str>) -> Result<Self, LabError> {
         let cache = cache_folder();
-        let candidates: Vec<_> = match wanted {
-            Some(version) => vec![version],
-            None => TESTED_VERSIONS.iter().rev().copied().collect(),
-        };
-        for version in candidates {
+        for version in wanted.map_or(TESTED_VERSIONS.to_vec(), |version| vec![version]).into_iter().rev() {
             let folder = cache.join("etcd").join(version);
             if folder.join("etcd").is_file() {
                 return Self::in_folder(&folder);
@@ -64,12 +60,9 @@ impl Binaries {
         let broken = |reason: String| LabError::Host(format!("{} does not run: {reason}", etcd.display()));
         let output = clean_command(&etcd).arg("--version").output().map_err(|e| broken(e.to_string()))?;
         let text = String::from_utf8_lossy(&output.stdout);
-        let version = text
-            .lines()
-            .find_map(|l| l.strip_prefix("etcd Version: "))
-            .ok_or_else(|| broken("it does not print its version".into()))?
-            .trim()
-            .to_owned();
+        let version = text.lines().find_map(|line| line.strip_prefix("etcd Version: "));
+        let version =
+            version.ok_or_else(|| broken("it does not print its version".into()))?.trim().to_owned();
         let etcdutl = Some(folder.join("etcdutl")).filter(|p| p.is_file());
         Ok(Self { etcdctl: folder.join("etcdctl"), etcdutl, version, etcd })
     }

@@ -6,9 +6,10 @@ use std::fs::{self, File};
 use std::io;
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Stdio};
+use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
+use itertools::Itertools;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::time::{Instant, sleep};
 
@@ -59,7 +60,7 @@ pub struct LabMember {
 pub struct LabCluster {
     members: Vec<LabMember>,
     binaries: Binaries,
-    access: ConnectionOptions,
+    dialer: Dialer,
     authority: Option<CertAuthority>,
     launcher: Option<PathBuf>,
     // Dropped last, after the members have exited.
@@ -95,21 +96,16 @@ impl LabCluster {
         let scheme = if needs_authority || tls.is_some() { "https" } else { "http" };
         let peer_scheme = if options.is_private { "https" } else { "http" };
         let ports = free_ports(count * 2).map_err(LabError::host("cannot find free ports"))?;
-        let peer_urls: Vec<_> = ports[count..]
-            .iter()
-            .enumerate()
-            .map(|(i, port)| match options.peers.get(i) {
-                Some((_, advertised)) => format!("{peer_scheme}://{advertised}"),
-                None => format!("{peer_scheme}://127.0.0.1:{port}"),
-            })
-            .collect();
-        let named_urls: Vec<_> =
-            peer_urls.iter().enumerate().map(|(i, url)| format!("m{}={url}", i + 1)).collect();
+        let peer_url = |i: usize| match options.peers.get(i) {
+            Some((_, advertised)) => format!("{peer_scheme}://{advertised}"),
+            None => format!("{peer_scheme}://127.0.0.1:{}", ports[count + i]),
+        };
+        let initial_cluster = (0..count).map(|i| format!("m{}={}", i + 1, peer_url(i))).join(",");
         let mut members = Vec::with_capacity(count);
-        for (i, peer_url) in peer_urls.iter().enumerate() {
-            let client = format!("{scheme}://127.0.0.1:{}", ports[i]);
-            let mut member = LabMember::new(folder.path(), i, &client, peer_url)?;
-            member.set_flag("--initial-cluster", &named_urls.join(","));
+        for (i, port) in ports[..count].iter().enumerate() {
+            let client = format!("{scheme}://127.0.0.1:{port}");
+            let mut member = LabMember::new(folder.path(), i, &client, &peer_url(i))?;
+            member.set_flag("--initial-cluster", &initial_cluster);
             if let Some((port, _)) = options.peers.get(i) {
                 member.set_flag("--listen-peer-urls", &format!("{peer_scheme}://127.0.0.1:{port}"));
             }
@@ -136,8 +132,10 @@ impl LabCluster {
             }),
             ..ConnectionOptions::default()
         };
+        let endpoints = members.iter().map(|m| m.client.clone()).collect_vec();
+        let dialer = Dialer::new(access, &endpoints).map_err(LabError::host("certificates"))?;
         let launcher = options.launcher.clone();
-        let mut cluster = Self { members, binaries, access, authority, launcher, folder };
+        let mut cluster = Self { members, binaries, dialer, authority, launcher, folder };
         for i in 0..count {
             cluster.spawn(i)?;
         }
@@ -154,8 +152,19 @@ impl LabCluster {
         self.members.iter().map(|m| m.client.clone()).collect()
     }
 
-    pub const fn access(&self) -> &ConnectionOptions {
-        &self.access
+    pub fn access(&self) -> &ConnectionOptions {
+        self.dialer.access()
+    }
+
+    pub(super) const fn dialer(&self) -> &Dialer {
+        &self.dialer
+    }
+
+    /// A command for etcdctl or etcdutl. The process stops with etcdtop.
+    pub(super) fn command(&self, program: &Path) -> Command {
+        let mut command = process::child_command(self.launcher.as_deref(), program);
+        command.env("ETCDCTL_API", "3");
+        command
     }
 
     pub const fn binaries(&self) -> &Binaries {
@@ -191,10 +200,9 @@ impl LabCluster {
             reason,
             log: member.log_end(),
         };
-        let dialer =
-            Dialer::new(self.access.clone(), &self.endpoints()).map_err(|e| not_ready(e.to_string()))?;
         loop {
-            let status = async { dialer.connect(&member.client).await?.status(Duration::from_secs(1)).await };
+            let status =
+                async { self.dialer.connect(&member.client).await?.status(Duration::from_secs(1)).await };
             let reason = match status.await {
                 Ok(status) if status.leader.is_some() => return Ok(()),
                 Ok(_) => "it has no leader".to_owned(),
@@ -214,11 +222,8 @@ impl LabCluster {
 
     fn spawn(&mut self, index: usize) -> Result<(), LabError> {
         let Some(member) = self.members.get_mut(index) else { return Ok(()) };
-        let log = File::options()
-            .create(true)
-            .append(true)
-            .open(member.log_path())
-            .map_err(LabError::host("cannot open a member's log"))?;
+        let log = File::options().create(true).append(true).open(member.log_path());
+        let log = log.map_err(LabError::host("cannot open a member's log"))?;
         let mut command = process::child_command(self.launcher.as_deref(), &self.binaries.etcd);
         // In its own process group, so that Ctrl-C in the terminal does not reach the members.
         std::os::unix::process::CommandExt::process_group(&mut command, 0);
@@ -322,7 +327,7 @@ impl LabMember {
         // etcd logs the reason, and may then log the stack of every goroutine.
         let is_reason = |l: &&str| l.contains(r#""level":"fatal""#) || l.contains(r#""level":"panic""#);
         let start = lines.iter().rposition(is_reason).unwrap_or(lines.len().saturating_sub(8));
-        lines[start..].iter().take(8).copied().collect::<Vec<_>>().join("\n")
+        lines[start..].iter().take(8).join("\n")
     }
 
     fn reap(&mut self) {
@@ -355,8 +360,6 @@ static NEXT_PORT: std::sync::atomic::AtomicU32 = std::sync::atomic::AtomicU32::n
 /// Finds free loopback ports and holds all of them at the same time, so that none is returned twice. They are below
 /// the range that the kernel uses for outgoing connections.
 pub fn free_ports(count: usize) -> io::Result<Vec<u16>> {
-    let mut held = Vec::with_capacity(count);
-    let mut ports = Vec::with_capacity(count);
     let lowest_ephemeral = fs::read_to_string("/proc/sys/net/ipv4/ip_local_port_range")
         .ok()
         .and_then(|t| t.split_whitespace().next()?.parse::<u16>().ok())
@@ -364,16 +367,11 @@ pub fn free_ports(count: usize) -> io::Result<Vec<u16>> {
         .max(20_000);
     let span = u32::from(lowest_ephemeral - 10_000);
     let start = std::process::id().wrapping_mul(97);
-    for _ in 0..span {
+    let candidates = (0..span).map(|_| {
         let step = NEXT_PORT.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
-        let port = 10_000 + u16::try_from(start.wrapping_add(step) % span).unwrap_or_default();
-        if let Ok(listener) = TcpListener::bind(("127.0.0.1", port)) {
-            held.push(listener);
-            ports.push(port);
-            if ports.len() == count {
-                return Ok(ports);
-            }
-        }
-    }
-    Err(io::Error::other("no free port on loopback"))
+        10_000 + u16::try_from(start.wrapping_add(step) % span).unwrap_or_default()
+    });
+    let bind = |port| Some((port, TcpListener::bind(("127.0.0.1", port)).ok()?));
+    let (ports, _listeners): (Vec<_>, Vec<_>) = candidates.filter_map(bind).take(count).unzip();
+    if ports.len() == count { Ok(ports) } else { Err(io::Error::other("no free port on loopback")) }
 }

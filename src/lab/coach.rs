@@ -115,6 +115,11 @@ impl Coach {
         self.state == ScenarioState::Runs
     }
 
+    /// One action at a time, and only while the user can work.
+    pub fn can_start_action(&self) -> bool {
+        self.is_running() && self.running_action.is_none()
+    }
+
     pub fn show_hint(&mut self) {
         if self.is_running() {
             let count = self.scenario.steps[self.step].hints.len();

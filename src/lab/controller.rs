@@ -6,19 +6,20 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use itertools::Itertools;
 use tokio::time::{Instant, sleep};
 
 use super::actions::{InjectedFault, MemberSlot, SlotAssignment};
 use super::cluster::{LabCluster, LabClusterOptions, free_ports, parse_endpoint};
 use super::consumer::Consumer;
-use super::error::LabError;
+use super::error::{ActionResult, LabError};
 use super::fill_data;
 use super::load::{Load, LoadKind, permit};
 use super::network::LabNetwork;
 use super::process;
 use super::scenario::{ProxyMode, ScenarioCluster};
 use super::write_probe::WriteProbes;
-use crate::etcd::{Connection, Dialer};
+use crate::etcd::Connection;
 use crate::model::{AlarmKind, Endpoint, MemberId, MemberStatus};
 
 /// For things that always happen in the end.
@@ -34,11 +35,9 @@ pub(super) struct LabController {
     network: Option<LabNetwork>,
     pub(super) cluster: LabCluster,
     slots: SlotAssignment,
-    dialer: Dialer,
     /// The members, or the proxies in front of them.
     pub(super) endpoints: Vec<Endpoint>,
     suspended: BTreeSet<usize>,
-    launcher: Option<PathBuf>,
     /// The `ETCD_INITIAL_CLUSTER` of the member that was added.
     initial_cluster: Option<String>,
 }
@@ -54,7 +53,7 @@ impl LabController {
             members: scenario.members,
             version,
             quota: scenario.quota,
-            launcher: launcher.clone(),
+            launcher,
             has_member_certs: scenario.tls,
             ..LabClusterOptions::default()
         };
@@ -82,8 +81,7 @@ impl LabController {
                 endpoints[i] = parse_endpoint(&format!("http://{}", proxy.address))?;
             }
         }
-        let dialer =
-            Dialer::new(cluster.access().clone(), &own_endpoints).map_err(LabError::host("certificates"))?;
+        let dialer = cluster.dialer().clone();
         let names = cluster.members().iter().map(|m| m.name.clone());
         let write_probes =
             scenario.write_probes.then(|| WriteProbes::start(&dialer, names.zip(endpoints.clone())));
@@ -98,61 +96,56 @@ impl LabController {
             network,
             cluster,
             slots,
-            dialer,
             endpoints,
             suspended: BTreeSet::new(),
-            launcher,
             initial_cluster: None,
         })
     }
 
-    async fn member_status(&self, slot: MemberSlot) -> Result<MemberStatus, String> {
+    async fn member_status(&self, slot: MemberSlot) -> ActionResult<MemberStatus> {
         let member = &self.cluster.members()[self.slots.index(slot)];
-        let status =
-            async { self.dialer.connect(&member.client).await?.status(Duration::from_secs(2)).await };
-        status.await.map_err(|e| e.to_string())
+        Ok(self.cluster.dialer().connect(&member.client).await?.status(Duration::from_secs(2)).await?)
     }
 
-    async fn member_id(&self, slot: MemberSlot) -> Result<MemberId, String> {
+    async fn member_id(&self, slot: MemberSlot) -> ActionResult<MemberId> {
         Ok(self.member_status(slot).await?.member_id)
     }
 
     /// Connects to the first member that responds.
-    async fn connect(&self) -> Result<Connection, String> {
+    async fn connect(&self) -> ActionResult<Connection> {
         let mut reason = "no member runs".to_owned();
         for member in self.cluster.members().iter().filter(|m| m.pid().is_some()) {
-            match self.dialer.connect(&member.client).await {
+            match self.cluster.dialer().connect(&member.client).await {
                 Ok(connection) => return Ok(connection),
                 Err(error) => reason = error.to_string(),
             }
         }
-        Err(reason)
+        Err(reason.into())
     }
 
     /// Runs etcdctl on the running members, except for the one with the name `excluded`.
-    async fn run_etcdctl_without(&self, excluded: &str, args: &[&str]) -> Result<String, String> {
+    async fn run_etcdctl_without(&self, excluded: &str, args: &[&str]) -> ActionResult<String> {
         let members = self.cluster.members().iter().filter(|m| m.pid().is_some() && m.name != excluded);
-        let endpoints: Vec<_> = members.map(|m| m.client.to_string()).collect();
-        self.run_etcdctl_at(&endpoints.join(","), args).await
+        self.run_etcdctl_at(&members.map(|m| &m.client).join(","), args).await
     }
 
-    async fn run_etcdctl(&self, args: &[&str]) -> Result<String, String> {
+    async fn run_etcdctl(&self, args: &[&str]) -> ActionResult<String> {
         self.run_etcdctl_without("", args).await
     }
 
-    async fn run_etcdctl_at(&self, endpoints: &str, args: &[&str]) -> Result<String, String> {
-        let mut command = process::child_command(self.launcher.as_deref(), &self.cluster.binaries().etcdctl);
-        command.env("ETCDCTL_API", "3").arg(format!("--endpoints={endpoints}"));
+    async fn run_etcdctl_at(&self, endpoints: &str, args: &[&str]) -> ActionResult<String> {
+        let mut command = self.cluster.command(&self.cluster.binaries().etcdctl);
+        command.arg(format!("--endpoints={endpoints}"));
         command.args(["--dial-timeout=2s", "--command-timeout=5s"]);
         if let Some(ca) = &self.cluster.access().tls.cacert {
             command.arg(format!("--cacert={}", ca.display()));
         }
         command.args(args);
-        process::run(command).await
+        Ok(process::run(command).await?)
     }
 
     /// The hex id of a member from `etcdctl member list`.
-    async fn listed_id(&self, slot: MemberSlot) -> Result<String, String> {
+    async fn listed_id(&self, slot: MemberSlot) -> ActionResult<String> {
         let list = self.run_etcdctl(&["member", "list"]).await?;
         let name = self.slots.name(slot);
         // The columns are id, state, name, peer URLs, client URLs, learner. A member that was never started has no
@@ -166,44 +159,33 @@ impl LabController {
         Ok(line[0].to_owned())
     }
 
-    pub(super) async fn inject_fault(&mut self, fault: InjectedFault) -> Result<(), String> {
+    pub(super) async fn inject_fault(&mut self, fault: InjectedFault) -> ActionResult {
+        let index = |slot| self.slots.index(slot);
         match fault {
-            InjectedFault::MakeLeader(slot) => self.make_leader(slot).await,
-            InjectedFault::Crash(slot) => {
-                self.cluster.kill(self.slots.index(slot));
-                Ok(())
-            }
+            InjectedFault::MakeLeader(slot) => self.make_leader(slot).await?,
+            InjectedFault::Crash(slot) => self.cluster.kill(index(slot)),
             InjectedFault::Freeze(slot) => {
-                let index = self.slots.index(slot);
-                self.suspended.insert(index);
-                self.cluster.suspend(index).map_err(|e| e.to_string())
+                self.suspended.insert(index(slot));
+                self.cluster.suspend(index(slot))?;
             }
-            InjectedFault::Wipe(slot) => {
-                self.cluster.delete_data(self.slots.index(slot)).map_err(|e| e.to_string())
-            }
-            InjectedFault::Isolate(slot) => {
-                self.network()?.isolate(self.slots.index(slot), self.member_id(slot).await?);
-                Ok(())
-            }
+            InjectedFault::Wipe(slot) => self.cluster.delete_data(index(slot))?,
+            InjectedFault::Isolate(slot) => self.network()?.isolate(index(slot), self.member_id(slot).await?),
             InjectedFault::Slow(slot, delay) => {
-                self.network()?.slow(self.slots.index(slot), self.member_id(slot).await?, delay);
-                Ok(())
+                self.network()?.slow(index(slot), self.member_id(slot).await?, delay);
             }
             InjectedFault::Expire(slot) => {
-                let index = self.slots.index(slot);
-                self.cluster.issue_cert(index, false).map_err(|e| e.to_string())?;
-                self.cluster.restart(index).map_err(|e| e.to_string())
+                self.cluster.issue_cert(index(slot), false)?;
+                self.cluster.restart(index(slot))?;
             }
-            InjectedFault::FillWithHistory => fill_data::fill_with_history(&self.connect().await?).await,
-            InjectedFault::FillWithKeys => fill_data::fill_with_keys(&self.connect().await?).await,
+            InjectedFault::FillWithHistory => fill_data::fill_with_history(&self.connect().await?).await?,
+            InjectedFault::FillWithKeys => fill_data::fill_with_keys(&self.connect().await?).await?,
             InjectedFault::Write { size, per_second } => {
                 self.load = Load::start(&self.cluster, LoadKind::Steady { size, per_second });
-                Ok(())
             }
             InjectedFault::Fragment { live, free } => {
-                fill_data::fragment(&self.connect().await?, live.0, free.0).await
+                fill_data::fragment(&self.connect().await?, live.0, free.0).await?;
             }
-            InjectedFault::Seed => fill_data::seed(&self.connect().await?, 100).await,
+            InjectedFault::Seed => fill_data::seed(&self.connect().await?, 100).await?,
             InjectedFault::ConsumerSleeps => {
                 let consumer = self.consumer.as_ref().ok_or("no client watches")?;
                 fill_data::seed(&self.connect().await?, 50).await?;
@@ -211,22 +193,22 @@ impl LabController {
                 let has_caught_up = || consumer.view.borrow().next_revision > 50;
                 wait_until("the consumer has received all events so far", has_caught_up).await?;
                 consumer.awake.send_replace(false);
-                fill_data::seed(&self.connect().await?, 300).await
+                fill_data::seed(&self.connect().await?, 300).await?;
             }
             InjectedFault::RaiseCorrupt(slot) => {
                 let id = self.member_id(slot).await?;
-                let raised = self.connect().await?.raise_alarm(&permit(), id, AlarmKind::Corrupt).await;
-                raised.map_err(|e| e.to_string())
+                self.connect().await?.raise_alarm(&permit(), id, AlarmKind::Corrupt).await?;
             }
-            InjectedFault::Disarm => self.run_etcdctl(&["alarm", "disarm"]).await.map(drop),
+            InjectedFault::Disarm => drop(self.run_etcdctl(&["alarm", "disarm"]).await?),
         }
+        Ok(())
     }
 
-    fn network(&self) -> Result<&LabNetwork, String> {
-        self.network.as_ref().ok_or_else(|| "this lab's network has no proxies".to_owned())
+    fn network(&self) -> ActionResult<&LabNetwork> {
+        self.network.as_ref().ok_or_else(|| "this lab's network has no proxies".into())
     }
 
-    async fn make_leader(&self, slot: MemberSlot) -> Result<(), String> {
+    async fn make_leader(&self, slot: MemberSlot) -> ActionResult {
         let deadline = Instant::now() + WAIT_TIMEOUT;
         loop {
             let status = self.member_status(slot).await?;
@@ -234,7 +216,7 @@ impl LabController {
                 return Ok(());
             }
             if Instant::now() > deadline {
-                return Err(format!("{} does not become the leader", self.slots.name(slot)));
+                return Err(format!("{} does not become the leader", self.slots.name(slot)).into());
             }
             // The call must go to the leader, which may change in between.
             let target = status.member_id.to_string();
@@ -247,11 +229,11 @@ impl LabController {
     }
 }
 
-async fn wait_until(what: &str, mut reached: impl FnMut() -> bool) -> Result<(), String> {
+async fn wait_until(what: &str, mut reached: impl FnMut() -> bool) -> ActionResult {
     let deadline = Instant::now() + WAIT_TIMEOUT;
     while !reached() {
         if Instant::now() > deadline {
-            return Err(format!("timed out waiting until {what}"));
+            return Err(format!("timed out waiting until {what}").into());
         }
         sleep(Duration::from_millis(50)).await;
     }

@@ -1,7 +1,7 @@
 //! Generates the scenarios in `docs/guides/lab.md` from their table.
 
 use super::actions::SlotAssignment;
-use super::scenario::AnswerStep;
+use super::scenario::{AnswerStep, Scenario};
 use super::scenarios::TABLE;
 use crate::model::units::span;
 
@@ -10,28 +10,17 @@ pub fn scenarios() -> String {
     for s in TABLE {
         let slots = SlotAssignment::assign(s.cluster.members, 0);
         let kind = if s.incident { " *(incident)*" } else { "" };
-        out.push_str(&format!("\n## {}: {}{kind}\n\n", s.name, slots.fill_in_names(s.title)));
-        out.push_str(&format!(
-            "{}\n\nTeaches {}. Par: {}.\n\n",
-            slots.fill_in_names(s.symptom),
-            s.teaches,
-            span(s.expected_time)
-        ));
-        out.push_str("<details><summary>For the instructor: steps, the answer, what etcd did</summary>\n\n");
-        for (i, step) in s.steps.iter().enumerate() {
-            out.push_str(&format!(
-                "{}. {} Look at: {}.\n",
-                i + 1,
-                slots.fill_in_names(step.task),
-                slots.fill_in_names(step.where_to_look)
-            ));
+        let Scenario { name, title, symptom, teaches, .. } = s;
+        let mut text = format!("\n## {name}: {title}{kind}\n\n{symptom}\n\n");
+        text += &format!("Teaches {teaches}. An expert needs {}.\n\n", span(s.expected_time));
+        text += "<details><summary>For the instructor: steps, the answer, what etcd did</summary>\n\n";
+        for (number, step) in (1..).zip(s.steps) {
+            text += &format!("{number}. {} Look at: {}.\n", step.task, step.where_to_look);
         }
-        out.push_str(&format!("\n- solves it: {}\n", describe_answer(s.right, &slots)));
-        out.push_str(&format!("- does not: {}\n", describe_answer(s.wrong, &slots)));
-        for paragraph in s.debrief {
-            out.push_str(&format!("\n{}\n", slots.fill_in_names(paragraph)));
-        }
-        out.push_str("\n</details>\n");
+        text += &format!("\n- solves it: {}\n", describe_answer(s.right, &slots));
+        text += &format!("- does not: {}\n", describe_answer(s.wrong, &slots));
+        text += &format!("\n{}\n\n</details>\n", s.debrief.join("\n\n"));
+        out += &slots.fill_in_names(&text);
     }
     out
 }

@@ -11,7 +11,7 @@ use super::binaries::{Binaries, TESTED_VERSIONS};
 use super::cluster::{LabCluster, LabClusterOptions, LabMember};
 use super::error::LabError;
 use super::{process, scratch};
-use crate::etcd::{Connection, Dialer};
+use crate::etcd::Connection;
 use crate::model::known_defects::minor_release;
 use crate::model::text::printable;
 use crate::model::{Bytes, Revision};
@@ -42,10 +42,8 @@ pub async fn drill(
     let binaries = find_binaries(&status.version)?;
     let version = binaries.version.clone();
     let etcdutl = binaries.etcdutl.clone().ok_or_else(|| {
-        LabError::Host(format!(
-            "etcdutl cannot restore it: there is no etcdutl next to {}",
-            binaries.etcd.display()
-        ))
+        let etcd = binaries.etcd.display();
+        LabError::Host(format!("etcdutl cannot restore it: there is no etcdutl next to {etcd}"))
     })?;
     check_space(&scratch::temp_dir(), snapshot.size())?;
     // Before etcd starts, because leases expire while a large file is read.
@@ -76,9 +74,7 @@ pub async fn drill(
         }
         other => other,
     })?;
-    let endpoints = cluster.endpoints();
-    let dialer = Dialer::new(cluster.access().clone(), &endpoints).map_err(no_response)?;
-    let connection = dialer.connect(&endpoints[0]).await.map_err(no_response)?;
+    let connection = cluster.dialer().connect(&cluster.members()[0].client).await.map_err(no_response)?;
     expected.compare(&connection).await?;
     Ok(DrillReport { version, revision: expected.revision, keys: expected.digest.keys })
 }

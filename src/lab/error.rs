@@ -30,3 +30,6 @@ impl LabError {
         move |error| Self::Host(format!("lab: {what}: {error}"))
     }
 }
+
+/// The result of a fault or an action. The coach shows the error as text.
+pub(super) type ActionResult<T = ()> = Result<T, Box<dyn std::error::Error + Send + Sync>>;

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
+use super::error::ActionResult;
 use super::load::permit;
 use crate::etcd::lab_client::LIMIT;
 use crate::etcd::{Connection, EtcdError};
@@ -26,7 +27,7 @@ const SMALL_PUTS: usize = 1_100;
 
 /// Fills the quota with old revisions. First large values, then enough small ones that a default compaction removes
 /// the large ones, then large ones again.
-pub(super) async fn fill_with_history(connection: &Connection) -> Result<(), String> {
+pub(super) async fn fill_with_history(connection: &Connection) -> ActionResult {
     for i in 0..44 {
         put(connection, &format!("lab/state/{}", i % 4), LARGE_VALUE).await?;
     }
@@ -36,24 +37,24 @@ pub(super) async fn fill_with_history(connection: &Connection) -> Result<(), Str
     fill(connection, |i| format!("lab/state/{}", i % 4)).await
 }
 
-pub(super) async fn fill_with_keys(connection: &Connection) -> Result<(), String> {
+pub(super) async fn fill_with_keys(connection: &Connection) -> ActionResult {
     fill(connection, |i| format!("lab/reports/{i:04}")).await
 }
 
 /// Writes until even a small put does not fit, and leaves NOSPACE raised. etcd refuses a put that does not fit, so a
 /// file may refuse a large value and still accept small ones.
-async fn fill(connection: &Connection, key: impl Fn(usize) -> String) -> Result<(), String> {
+async fn fill(connection: &Connection, key: impl Fn(usize) -> String) -> ActionResult {
     let mut size = LARGE_VALUE;
     for i in 0..MAX_PUTS {
         match put(connection, &key(i), size).await {
-            Ok(()) => {}
+            Ok(_) => {}
             Err(error) if is_no_space(&error) && size <= SMALL_VALUE => return Ok(()),
             // While the alarm is raised, etcd refuses every put and does not check the size.
             Err(error) if is_no_space(&error) => match disarm(connection).await {
                 Ok(()) => size /= 8,
                 Err(_) => sleep(Duration::from_millis(300)).await,
             },
-            Err(error) => return Err(error),
+            Err(error) => return Err(error.into()),
         }
     }
     Err("the db did not reach the quota".into())
@@ -66,12 +67,12 @@ async fn disarm(connection: &Connection) -> Result<(), EtcdError> {
     Ok(())
 }
 
-fn is_no_space(error: &str) -> bool {
-    error.contains("space exceeded")
+fn is_no_space(error: &EtcdError) -> bool {
+    matches!(error, EtcdError::Rpc { message, .. } if message.contains("space exceeded"))
 }
 
 /// Writes `live` bytes that stay and `free` bytes that are deleted, so that the db file has free pages.
-pub(super) async fn fragment(connection: &Connection, live: u64, free: u64) -> Result<(), String> {
+pub(super) async fn fragment(connection: &Connection, live: u64, free: u64) -> ActionResult {
     let keys = |bytes: u64| usize::try_from(bytes).unwrap_or_default() / LARGE_VALUE;
     // Both kinds alternate, as in a db file that has been in use for long.
     for i in 0..keys(live).max(keys(free)) {
@@ -84,33 +85,27 @@ pub(super) async fn fragment(connection: &Connection, live: u64, free: u64) -> R
     }
     let mut revision = Revision(0);
     for i in 0..keys(free) {
-        let deleted = connection.delete(&permit(), &format!("lab/gone/{i:04}")).await;
-        revision = deleted.map_err(|e| e.to_string())?;
+        revision = connection.delete(&permit(), &format!("lab/gone/{i:04}")).await?;
     }
-    connection.compact(&permit(), revision, LIMIT).await.map_err(|e| e.to_string())
+    Ok(connection.compact(&permit(), revision, LIMIT).await?)
 }
 
 /// Writes a few small keys again and again.
-pub(super) async fn seed(connection: &Connection, puts: usize) -> Result<(), String> {
+pub(super) async fn seed(connection: &Connection, puts: usize) -> ActionResult {
     for i in 0..puts {
         put(connection, &format!("lab/orders/{}", i % 25), 200).await?;
     }
     Ok(())
 }
 
-async fn put(connection: &Connection, key: &str, bytes: usize) -> Result<(), String> {
+async fn put(connection: &Connection, key: &str, bytes: usize) -> Result<Revision, EtcdError> {
     let value = vec![b'x'; bytes];
-    let mut error = String::new();
-    // An election, or a busy host.
-    for _ in 0..MAX_TRIES {
+    for _ in 1..MAX_TRIES {
         match connection.put(&permit(), key, &value).await {
-            Ok(_) => return Ok(()),
-            Err(e) => error = e.to_string(),
+            // An election, or a busy host.
+            Err(error) if !is_no_space(&error) => sleep(Duration::from_millis(300)).await,
+            result => return result,
         }
-        if is_no_space(&error) {
-            break;
-        }
-        sleep(Duration::from_millis(300)).await;
     }
-    Err(error)
+    connection.put(&permit(), key, &value).await
 }

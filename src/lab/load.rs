@@ -8,7 +8,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 use super::cluster::LabCluster;
 use crate::etcd::lab_client::LIMIT;
 use crate::etcd::{Connection, Dialer, EtcdError, Permit};
-use crate::model::{Bytes, Revision};
+use crate::model::{Bytes, Endpoint, Revision};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
 pub enum LoadKind {
@@ -46,45 +46,33 @@ impl Load {
             LoadKind::Kubernetes => 30,
             LoadKind::Steady { per_second, .. } => per_second,
         };
-        let endpoints = cluster.endpoints();
-        let Ok(dialer) = Dialer::new(cluster.access().clone(), &endpoints) else { return Self::default() };
-        let mut task = JoinSet::new();
-        task.spawn(async move {
-            let mut source = KeyGenerator::new(kind);
-            let mut attempt = 0_usize;
-            let mut compacted = Instant::now();
-            let mut last_round = Revision(0);
+        let task = write_keys(cluster.dialer().clone(), cluster.endpoints(), kind, per_second);
+        Self { _task: JoinSet::from_iter([task]) }
+    }
+}
+
+async fn write_keys(dialer: Dialer, endpoints: Vec<Endpoint>, kind: LoadKind, per_second: u32) {
+    let mut keys = KeyGenerator { kind, random: 0x9e37_79b9_7f4a_7c15, step: 0 };
+    let (mut compacted_at, mut last_round) = (Instant::now(), None);
+    let mut ticks = interval(Duration::from_secs(1) / per_second);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    // After an error, the next member is used.
+    for endpoint in endpoints.iter().cycle() {
+        if let Ok(connection) = dialer.connect(endpoint).await {
             loop {
-                // After an error, the next member is used.
-                let endpoint = &endpoints[attempt % endpoints.len()];
-                attempt += 1;
-                let Ok(connection) = dialer.connect(endpoint).await else {
-                    sleep(ERROR_PAUSE).await;
-                    continue;
-                };
-                let mut ticks = interval(Duration::from_secs(1) / per_second);
-                ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-                loop {
-                    ticks.tick().await;
-                    let Ok(revision) = source.write(&connection).await else {
-                        // Without space or quorum, hundreds of refused puts per second would not be realistic.
-                        sleep(ERROR_PAUSE).await;
-                        break;
-                    };
-                    if kind == LoadKind::Kubernetes && compacted.elapsed() > COMPACT_INTERVAL {
-                        compacted = Instant::now();
-                        // Compact to the revision of the last round, as the API server does.
-                        let compact_revision = std::mem::replace(&mut last_round, revision);
-                        if compact_revision > Revision(0)
-                            && connection.compact(&permit(), compact_revision, LIMIT).await.is_err()
-                        {
-                            break;
-                        }
+                ticks.tick().await;
+                let Ok(revision) = keys.write(&connection).await else { break };
+                if kind == LoadKind::Kubernetes && compacted_at.elapsed() > COMPACT_INTERVAL {
+                    compacted_at = Instant::now();
+                    // Compact to the revision of the last round, as the API server does. The next round repairs a failure.
+                    if let Some(revision) = last_round.replace(revision) {
+                        let _ = connection.compact(&permit(), revision, LIMIT).await;
                     }
                 }
             }
-        });
-        Self { _task: task }
+        }
+        // Without space or quorum, hundreds of refused puts per second would not be realistic.
+        sleep(ERROR_PAUSE).await;
     }
 }
 
@@ -101,10 +89,6 @@ struct KeyGenerator {
 }
 
 impl KeyGenerator {
-    const fn new(kind: LoadKind) -> Self {
-        Self { kind, random: 0x9e37_79b9_7f4a_7c15, step: 0 }
-    }
-
     /// xorshift64: good enough to spread keys and sizes, and the same in every run.
     const fn random(&mut self, below: u64) -> u64 {
         self.random ^= self.random << 13;
@@ -141,11 +125,6 @@ impl KeyGenerator {
     }
 
     fn value(&mut self, size: u64) -> Vec<u8> {
-        let mut value = Vec::with_capacity(usize::try_from(size).unwrap_or_default() + 8);
-        while (value.len() as u64) < size {
-            let word = self.random(u64::MAX);
-            value.extend_from_slice(&word.to_le_bytes());
-        }
-        value
+        (0..size.div_ceil(8)).flat_map(|_| self.random(u64::MAX).to_le_bytes()).collect()
     }
 }

@@ -27,12 +27,11 @@ struct NetworkFaults {
     slow: Option<(PeerId, Duration)>,
 }
 
-#[derive(Clone, Debug)]
 struct ProxiedConnection {
     /// The member behind the proxy.
     to: usize,
     /// The member that dialled, as soon as it is known. Clients never send an id.
-    from: Arc<OnceLock<MemberId>>,
+    from: OnceLock<MemberId>,
     peers: bool,
 }
 
@@ -110,18 +109,12 @@ impl PortProxy {
         let own_target = Arc::clone(&target);
         let task = async move {
             let mut connections = JoinSet::new();
-            loop {
-                tokio::select! {
-                    accepted = listener.accept() => match accepted {
-                        Ok((stream, _)) => if let Some(target) = own_target.get() {
-                            let connection = ProxiedConnection { to, from: Arc::default(), peers };
-                            connections.spawn(forward(stream, String::clone(target), connection, faults.clone()));
-                        },
-                        Err(_) => return,
-                    },
-                    // Removes finished connections.
-                    Some(_) = connections.join_next() => {}
-                }
+            while let Ok((stream, _)) = listener.accept().await {
+                // Removes finished connections.
+                while connections.try_join_next().is_some() {}
+                let Some(target) = own_target.get().cloned() else { continue };
+                let connection = ProxiedConnection { to, from: OnceLock::new(), peers };
+                connections.spawn(forward(stream, target, connection, faults.clone()));
             }
         };
         Ok(Self { address, target, _task: JoinSet::from_iter([task]) })
@@ -142,7 +135,8 @@ async fn forward(
     let server = TcpStream::connect(&target).await?;
     let (from_client, to_client) = from.into_split();
     let (from_server, to_server) = server.into_split();
-    let (requests, responses) = (faults.clone(), faults.clone());
+    let requests = copy(from_client, to_server, faults.clone(), &connection, true);
+    let responses = copy(from_server, to_client, faults.clone(), &connection, false);
     let blocked = async {
         // As in a network that drops packets: nothing passes until the fault is removed. Lost data cannot be
         // repeated, so the sender must reconnect.
@@ -151,23 +145,16 @@ async fn forward(
     };
     tokio::select! {
         () = blocked => Ok(()),
-        ended = async {
-            tokio::try_join!(
-                copy(from_client, to_server, requests, &connection, true),
-                copy(from_server, to_client, responses, &connection, false)
-            )
-        } => ended.map(drop),
+        ended = futures_util::future::try_join(requests, responses) => ended.map(drop),
     }
 }
 
 /// From `X-Server-From` in a request of `rafthttp`.
 fn sender_id(head: &[u8]) -> Option<MemberId> {
     let text = String::from_utf8_lossy(head);
-    let value = text.lines().find_map(|line| {
-        let (name, value) = line.split_once(':')?;
-        name.eq_ignore_ascii_case("x-server-from").then(|| value.trim().to_owned())
-    })?;
-    u64::from_str_radix(&value, 16).ok().map(MemberId)
+    let mut headers = text.lines().filter_map(|line| line.split_once(':'));
+    let (_, value) = headers.find(|(name, _)| name.eq_ignore_ascii_case("x-server-from"))?;
+    u64::from_str_radix(value.trim(), 16).ok().map(MemberId)
 }
 
 async fn copy(
@@ -219,7 +206,7 @@ mod tests {
         let way = |to, from: Option<usize>, peers| {
             let told = OnceLock::new();
             from.map(|from| told.set(id(from)));
-            ProxiedConnection { to, from: Arc::new(told), peers }
+            ProxiedConnection { to, from: told, peers }
         };
         let isolated = NetworkFaults { isolated: Some((1, id(1))), slow: None };
         assert!(isolated.blocks(&way(1, Some(0), true)) && isolated.blocks(&way(0, Some(1), true)));

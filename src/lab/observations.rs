@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use itertools::Itertools;
 use jiff::Timestamp;
 
 use super::actions::{LabAction, MemberSlot, SlotAssignment};
@@ -120,10 +121,9 @@ impl ScenarioHistory {
 
 /// A file that is smaller by a fifth and by a megabyte. Only a defragmentation does that.
 fn find_defrag(before: &ClusterView, view: &ClusterView, m: &MemberView) -> Option<ObservedDefrag> {
-    let size = |m: &MemberView| m.status.as_ref()?.db_size;
-    let (member, after) = (m.id?, size(m).filter(|_| m.state.is_responding())?);
+    let (member, after) = (m.id?, m.db_size().filter(|_| m.state.is_responding())?);
     let old = before.member(member)?;
-    let old_size = size(old)?;
+    let old_size = old.db_size()?;
     if old_size.saturating_sub(after).0 < (1 << 20).max(old_size.0 / 5) {
         return None;
     }
@@ -181,14 +181,12 @@ impl<'a> GoalContext<'a> {
             return Err(outage.to_string());
         }
         let unhealthy = self.now.members.iter().filter(|m| m.listed && !m.state.is_healthy());
-        let lines: Vec<_> = unhealthy
-            .map(|m| match m.state {
-                MemberState::NoLeader => format!("{} has no leader", m.label()),
-                state => format!("{} is {}", m.label(), state.label()),
-            })
-            .collect();
-        require(!lines.is_empty(), "all members are healthy now, wait some seconds")?;
-        Err(lines.join(", "))
+        let problems = unhealthy.map(MemberView::describe_state).join(", ");
+        Err(if problems.is_empty() {
+            "all members are healthy now, wait some seconds".into()
+        } else {
+            problems
+        })
     }
 
     /// Met if there was no alarm for `span`.

@@ -10,7 +10,7 @@ use std::io::{self, Read, Seek};
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
-use std::sync::{Mutex, OnceLock, PoisonError, mpsc};
+use std::sync::{LazyLock, mpsc};
 use std::time::Duration;
 
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, getppid, set_parent_process_death_signal, waitid};
@@ -33,22 +33,18 @@ type SpawnRequest = (Command, mpsc::Sender<io::Result<Child>>);
 
 /// Starts a process from the thread that never ends.
 pub(super) fn spawn(command: Command) -> io::Result<Child> {
-    static SPAWNER: OnceLock<Mutex<mpsc::Sender<SpawnRequest>>> = OnceLock::new();
-    let spawner = SPAWNER.get_or_init(|| {
+    static SPAWNER: LazyLock<mpsc::Sender<SpawnRequest>> = LazyLock::new(|| {
         let (requests, incoming) = mpsc::channel::<SpawnRequest>();
         std::thread::spawn(move || {
             for (mut command, reply) in incoming {
                 let _ = reply.send(command.spawn());
             }
         });
-        Mutex::new(requests)
+        requests
     });
     let (reply, outcome) = mpsc::channel();
-    spawner
-        .lock()
-        .unwrap_or_else(PoisonError::into_inner)
-        .send((command, reply))
-        .map_err(|_| io::Error::other("the thread that starts processes has ended"))?;
+    // If this fails, `recv` fails too.
+    let _ = SPAWNER.send((command, reply));
     outcome.recv().map_err(|_| io::Error::other("the thread that starts processes has ended"))?
 }
 

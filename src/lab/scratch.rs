@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Stdio};
 use std::time::Duration;
 
+use itertools::Itertools;
 use rustix::fs::{Mode, OFlags};
 use tempfile::TempDir;
 
@@ -132,9 +133,7 @@ pub fn running() -> Vec<(u32, PathBuf)> {
 
 fn running_below(below: &Path) -> Vec<(u32, PathBuf)> {
     let running = list_folders(below).into_iter().filter(|(process, _)| process.is_running());
-    let mut found: Vec<_> = running.map(|(process, folder)| (process.pid, folder)).collect();
-    found.sort();
-    found
+    running.map(|(process, folder)| (process.pid, folder)).sorted().collect()
 }
 
 /// The process of a lab. The start time is needed because the kernel reuses process ids.
@@ -189,10 +188,9 @@ const REMOVAL_TRIES: u32 = 50;
 
 /// Waits for the end of standard input, then removes the folder in `args`.
 pub fn cleanup_main(mut args: impl Iterator<Item = OsString>) -> io::Result<()> {
-    let folder = args.next().map(PathBuf::from).ok_or_else(|| io::Error::other("no folder to look after"))?;
-    let mut nothing = Vec::new();
+    let folder = args.next().map(PathBuf::from).ok_or_else(|| io::Error::other("the folder is missing"))?;
     // The pipe closes when its last holder exits, for any reason.
-    let _ = io::stdin().read_to_end(&mut nothing);
+    let _ = io::stdin().read_to_end(&mut Vec::new());
     let mut outcome = Ok(());
     for _ in 0..REMOVAL_TRIES {
         // The folder was removed already, is kept on purpose, or does not belong to a lab.

@@ -42,6 +42,9 @@ enum SessionCommand {
     AddHashCheck(HashCheck),
     ShowHint,
     RunAction(usize),
+    // From the controller.
+    FaultsInjected(Result<(), String>),
+    ActionFinished(LabAction, Result<String, String>),
 }
 
 /// Known also if the coach hides it.
@@ -50,12 +53,6 @@ pub struct SessionProgress {
     pub finished_steps: usize,
     pub finished_actions: usize,
     pub refused: Option<String>,
-}
-
-#[derive(Debug)]
-enum ControllerEvent {
-    FaultsInjected(Result<(), String>),
-    ActionFinished(LabAction, Result<String, String>),
 }
 
 /// Dropping it stops the cluster. After [`Self::stop`], all ports and files are free.
@@ -91,7 +88,6 @@ impl LabSession {
         let actions = coach.actions();
         let (commands, incoming_commands) = mpsc::unbounded_channel();
         let (requests, incoming_requests) = mpsc::unbounded_channel();
-        let (events, incoming_events) = mpsc::unbounded_channel();
         let (coach_view, coach_views) = watch::channel(coach.current_view());
         let (progress, progress_updates) = watch::channel(SessionProgress::default());
         let sources = ObservationSources {
@@ -100,16 +96,8 @@ impl LabSession {
             folder: folder.clone(),
         };
         let mut tasks = JoinSet::new();
-        tasks.spawn(run_coach(
-            coach,
-            incoming_commands,
-            incoming_events,
-            requests,
-            sources,
-            coach_view,
-            progress,
-        ));
-        tasks.spawn(run_controller(controller, scenario.faults, incoming_requests, events));
+        tasks.spawn(run_coach(coach, incoming_commands, requests, sources, coach_view, progress));
+        tasks.spawn(run_controller(controller, scenario.faults, incoming_requests, commands.clone()));
         Ok(Self {
             endpoints,
             access,
@@ -195,39 +183,47 @@ async fn run_controller(
     mut controller: LabController,
     faults: &[InjectedFault],
     mut requests: mpsc::UnboundedReceiver<LabAction>,
-    events: mpsc::UnboundedSender<ControllerEvent>,
+    events: mpsc::UnboundedSender<SessionCommand>,
 ) {
     let mut injected = Ok(());
     for fault in faults {
         if injected.is_ok() {
-            injected = controller.inject_fault(*fault).await;
+            injected = controller.inject_fault(*fault).await.map_err(|e| e.to_string());
         }
     }
-    let _ = events.send(ControllerEvent::FaultsInjected(injected));
+    let _ = events.send(SessionCommand::FaultsInjected(injected));
     while let Some(action) = requests.recv().await {
-        let result = controller.run_action(action).await;
-        let _ = events.send(ControllerEvent::ActionFinished(action, result));
+        let result = controller.run_action(action).await.map_err(|e| e.to_string());
+        let _ = events.send(SessionCommand::ActionFinished(action, result));
     }
 }
 
 async fn run_coach(
     mut coach: Coach,
     mut commands: mpsc::UnboundedReceiver<SessionCommand>,
-    mut events: mpsc::UnboundedReceiver<ControllerEvent>,
     requests: mpsc::UnboundedSender<LabAction>,
     sources: ObservationSources,
     coach_view: watch::Sender<CoachView>,
     progress: watch::Sender<SessionProgress>,
 ) {
-    let mut is_busy = false;
     let mut views: Option<watch::Receiver<Arc<ClusterView>>> = None;
     loop {
         tokio::select! {
-            Some(event) = events.recv() => match event {
-                ControllerEvent::FaultsInjected(Ok(())) => coach.faults_injected(Timestamp::now()),
-                ControllerEvent::FaultsInjected(Err(reason)) => coach.fail(&reason),
-                ControllerEvent::ActionFinished(action, result) => {
-                    is_busy = false;
+            view = next_view(&mut views) => coach.observe(&view, sources.observe().await),
+            Some(command) = commands.recv() => match command {
+                SessionCommand::Follow(new_views) => views = Some(new_views),
+                SessionCommand::AddHashCheck(check) => coach.add_hash_check(&check),
+                SessionCommand::ShowHint => coach.show_hint(),
+                SessionCommand::RunAction(choice) => {
+                    if let Some(&action) = coach.actions().get(choice).filter(|_| coach.can_start_action()) {
+                        coach.start_action(action, Timestamp::now());
+                        // The controller lives as long as the coach.
+                        let _ = requests.send(action);
+                    }
+                }
+                SessionCommand::FaultsInjected(Ok(())) => coach.faults_injected(Timestamp::now()),
+                SessionCommand::FaultsInjected(Err(reason)) => coach.fail(&reason),
+                SessionCommand::ActionFinished(action, result) => {
                     progress.send_modify(|progress| {
                         progress.finished_actions += 1;
                         progress.refused = result.as_ref().err().cloned();
@@ -235,44 +231,18 @@ async fn run_coach(
                     coach.finish_action(action, result, Timestamp::now());
                 }
             },
-            view = next_view(&mut views) => coach.observe(&view, sources.observe().await),
-            command = commands.recv() => match command {
-                None => return,
-                Some(SessionCommand::Follow(new_views)) => views = Some(new_views),
-                Some(SessionCommand::AddHashCheck(check)) => coach.add_hash_check(&check),
-                Some(SessionCommand::ShowHint) => coach.show_hint(),
-                Some(SessionCommand::RunAction(choice)) => {
-                    // One action at a time, and only while the user can work.
-                    let action = coach.actions().get(choice).copied();
-                    if let Some(action) = action.filter(|_| !is_busy && coach.is_running()) {
-                        is_busy = true;
-                        coach.start_action(action, Timestamp::now());
-                        // The controller lives as long as the coach.
-                        let _ = requests.send(action);
-                    }
-                }
-            },
         }
-        progress.send_if_modified(|progress| {
-            std::mem::replace(&mut progress.finished_steps, coach.finished_steps()) != coach.finished_steps()
-        });
-        coach_view.send_if_modified(|view| {
-            let now = coach.current_view();
-            let is_changed = *view != now;
-            *view = now;
-            is_changed
-        });
+        progress.send_modify(|progress| progress.finished_steps = coach.finished_steps());
+        coach_view.send_if_modified(|view| std::mem::replace(view, coach.current_view()) != *view);
     }
 }
 
-/// Never returns if there are no views.
+/// Never returns if there is no poller, or if it has ended.
 async fn next_view(views: &mut Option<watch::Receiver<Arc<ClusterView>>>) -> Arc<ClusterView> {
-    if let Some(receiver) = views {
-        if receiver.changed().await.is_ok() {
-            return Arc::clone(&receiver.borrow_and_update());
-        }
-        // The poller has ended.
-        *views = None;
+    if let Some(views) = views
+        && views.changed().await.is_ok()
+    {
+        return Arc::clone(&views.borrow_and_update());
     }
     std::future::pending().await
 }

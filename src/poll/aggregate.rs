@@ -1,13 +1,14 @@
 //! Values that need the responses of all members: leader, term, lag, alarms, conflicts. Pure functions.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
+use itertools::Itertools;
 use jiff::Timestamp;
 
+use crate::model::hashes::most_frequent;
 use crate::model::status::Alarm;
 use crate::model::{
-    ClusterId, ClusterView, Conflict, MemberId, MemberState, MemberView, Role, Term, UntrustedText,
+    ClusterId, ClusterView, Conflict, MemberId, MemberState, MemberView, Role, UntrustedText,
 };
 
 /// Two responses within this time count as simultaneous, and only then is the difference of two indices a lag. At
@@ -30,11 +31,11 @@ pub(super) fn build_cluster_view(
     // current leader. So members with a leader are more reliable.
     let led = believers().map(|s| s.raft_term).max();
     let term = led.or_else(|| answering().map(|s| s.raft_term).max());
-    let (leader, split) =
-        leader_of(believers().filter(|s| Some(s.raft_term) == term).filter_map(|s| s.leader), term);
+    let leaders = || believers().filter(|s| Some(s.raft_term) == term).filter_map(|s| s.leader);
+    let leader = most_frequent(leaders());
     // During an election, two members may report different leaders in one applied term. The merger waits until it
     // lasts.
-    conflicts.extend(split.map(|term| Conflict::LeadersDiffer { term }));
+    conflicts.extend(term.filter(|_| !leaders().all_equal()).map(|term| Conflict::LeadersDiffer { term }));
     let revision = answering().map(|s| s.revision).max().or_else(|| known().map(|s| s.revision).max());
     let compact_revision =
         members.iter().filter_map(|m| m.metrics.as_ref()?.compact_revision).filter(|r| r.0 > 0).max();
@@ -76,39 +77,23 @@ fn alarms(members: &[MemberView]) -> Vec<Alarm> {
         Some(((m.state.is_responding(), status.raft_applied_index), status))
     });
     let newest = reported.clone().map(|(age, _)| age).max();
-    let mut alarms: Vec<_> =
-        reported.filter(|(age, _)| Some(*age) == newest).flat_map(|(_, status)| status.alarms()).collect();
-    alarms.sort_unstable();
-    alarms.dedup();
-    alarms
+    let current = reported.filter(|(age, _)| Some(*age) == newest);
+    current.flat_map(|(_, status)| status.alarms()).sorted().dedup().collect()
 }
 
 /// Members with the same name (often `default`) are shown by host and port, or by id if those are equal too.
 fn tell_apart(members: &mut [MemberView]) {
-    let is_shared =
-        |m: &MemberView| !m.name.is_empty() && members.iter().filter(|o| o.name == m.name).count() > 1;
-    let namesakes: Vec<usize> = (0..members.len()).filter(|i| is_shared(&members[*i])).collect();
-    let address = |i: &usize| {
-        let url = members[*i].client_urls.first()?.raw();
+    let names = members.iter().counts_by(|m| m.name.clone());
+    let is_shared = |m: &MemberView| !m.name.is_empty() && names[&m.name] > 1;
+    let address = |m: &MemberView| {
+        let url = m.client_urls.first()?.raw();
         Some(url.split_once("://").map_or(url, |(_, host)| host).trim_end_matches('/').to_owned())
     };
-    let addresses: Vec<_> = namesakes.iter().map(address).collect();
-    for (i, address) in namesakes.into_iter().zip(&addresses) {
-        let is_own = addresses.iter().filter(|a| *a == address).count() == 1;
-        let address = address.clone().filter(|_| is_own);
-        let id = members[i].id.map(|id| id.to_string());
-        members[i].distinct_name = address.or(id).map(UntrustedText::new);
+    let addresses = members.iter().filter(|m| is_shared(m)).filter_map(address).counts();
+    for m in members.iter_mut().filter(|m| is_shared(m)) {
+        let own_address = address(m).filter(|address| addresses[address] == 1);
+        m.distinct_name = own_address.or(m.id.map(|id| id.to_string())).map(UntrustedText::new);
     }
-}
-
-/// The leader that most members report, and the term if they report several leaders.
-fn leader_of(named: impl Iterator<Item = MemberId>, term: Option<Term>) -> (Option<MemberId>, Option<Term>) {
-    let mut votes: BTreeMap<MemberId, usize> = BTreeMap::new();
-    for leader in named {
-        *votes.entry(leader).or_default() += 1;
-    }
-    let winner = votes.iter().max_by_key(|(_, count)| **count).map(|(id, _)| *id);
-    (winner, term.filter(|_| votes.len() > 1))
 }
 
 /// A member that does not respond is shown as follower only while another member is known to lead.

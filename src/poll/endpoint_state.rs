@@ -8,7 +8,7 @@ use jiff::Timestamp;
 use super::report::{EndpointReport, ReportBody};
 use crate::etcd::{EtcdError, ListedMember};
 use crate::model::member::{ClockOffset, HUNG_AFTER, SLOW_AFTER};
-use crate::model::units::age;
+use crate::model::units::{self, age};
 use crate::model::{
     ClusterId, Endpoint, MemberId, MemberState, MemberView, MetricsSample, RaftIndex, UntrustedText,
 };
@@ -20,7 +20,6 @@ const MAX_SCRAPE_AGE: Duration = Duration::from_secs(3);
 /// After this number of failed scrapes in a row, the connections from the last scrape are out of date.
 const MAX_FAILED_SCRAPES: u8 = 3;
 
-/// One endpoint and its last responses.
 #[allow(clippy::struct_excessive_bools)] // independent facts about one endpoint
 #[derive(Debug)]
 pub(super) struct EndpointState {
@@ -91,10 +90,8 @@ impl EndpointState {
                     Some(_) if latency > SLOW_AFTER => MemberState::Slow,
                     Some(_) => MemberState::Ok,
                 };
-                let detail = (state == MemberState::Slow).then(|| {
-                    let took = crate::model::units::latency(latency);
-                    UntrustedText::new(format!("Status took {took}"))
-                });
+                let detail = (state == MemberState::Slow)
+                    .then(|| format!("Status took {}", units::latency(latency)).into());
                 self.enter(state, detail, at);
                 if self.is_not(status.member_id) {
                     // A load balancer, or a new member at the same address. Nothing is known about it, but the member
@@ -239,7 +236,6 @@ impl EndpointState {
     }
 }
 
-/// The client URLs that the member advertises.
 pub(super) fn client_endpoints(member: &ListedMember) -> Vec<Endpoint> {
     member.client_urls.iter().filter_map(|url| Endpoint::parse(url.raw()).ok()).collect()
 }

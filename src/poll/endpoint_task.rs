@@ -10,10 +10,10 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
 
 use super::OpenConnections;
-use super::metrics_scraper::{MetricsScraper, kubeadm, metrics_endpoint};
+use super::backoff::Backoff;
+use super::metrics_scraper::MetricsScraper;
 use super::report::{PollMode, PollTriggers, Reachability, ReportBody, ReportSender};
 use super::restart::RestartDetector;
-use super::retry::Backoff;
 use crate::etcd::{Connection, Dialer, EtcdError};
 use crate::model::member::{HUNG_AFTER, SLOW_AFTER};
 use crate::model::{Endpoint, MemberId, MemberStatus};
@@ -50,13 +50,8 @@ impl EndpointTask {
         let mode = watch::Sender::new(PollMode::EveryTick);
         let reachability = watch::Sender::new(Reachability::Gone);
         let mut tasks = Vec::with_capacity(2);
-        let metrics_url = dialer.access().metrics_url.as_deref();
-        if let Some(interval) = metrics_interval
-            && let Some(metrics) = metrics_endpoint(&endpoint, metrics_url)
-        {
+        if let Some(interval) = metrics_interval {
             let scraper = MetricsScraper {
-                endpoint: metrics,
-                elsewhere: metrics_url.is_none().then(|| kubeadm(&endpoint)).flatten(),
                 dialer: dialer.clone(),
                 reports: reports.clone(),
                 reachability: reachability.subscribe(),
@@ -64,15 +59,10 @@ impl EndpointTask {
                 trigger: triggers.scrape,
                 interval,
             };
-            tasks.push(tokio::spawn(scraper.run()));
-        } else if metrics_interval.is_some() {
-            reports.try_send(ReportBody::Metrics(Err(
-                "--metrics-url cannot be used with this endpoint".to_owned()
-            )));
+            tasks.push(tokio::spawn(scraper.run(endpoint.clone())));
         }
-        let task_endpoint = endpoint.clone();
         let poller = StatusPoller {
-            endpoint,
+            endpoint: endpoint.clone(),
             dialer,
             reports,
             mode: mode.subscribe(),
@@ -90,7 +80,7 @@ impl EndpointTask {
             restart,
         };
         tasks.push(tokio::spawn(poller.run(triggers.tick)));
-        Self { tasks, mode, endpoint: task_endpoint, open }
+        Self { tasks, mode, endpoint, open }
     }
 
     /// Whether the task has panicked. While the poller runs, it ends for no other reason.
@@ -128,7 +118,6 @@ struct StatusPoller {
     /// Leader and term of the last response. If they change, the member list may have changed too.
     last_leader: Option<(Option<MemberId>, crate::model::Term)>,
     silent_since: Option<Instant>,
-    /// The duration of the last response.
     response_time: Duration,
     /// The last error that was examined, and its explanation.
     explained: Option<(EtcdError, EtcdError)>,
@@ -140,12 +129,10 @@ impl StatusPoller {
     async fn run(mut self, mut tick: watch::Receiver<u64>) {
         let mut last = Instant::now();
         // The first tick may have come before this task started.
-        let mut due = *tick.borrow_and_update() > 0;
-        loop {
-            if !due && tick.changed().await.is_err() {
-                return;
-            }
-            due = false;
+        if *tick.borrow() > 0 {
+            tick.mark_changed();
+        }
+        while tick.changed().await.is_ok() {
             let standby = *self.mode.borrow() == PollMode::Standby;
             if standby && self.connection.is_some() && last.elapsed() < STANDBY_INTERVAL {
                 continue;
@@ -159,18 +146,13 @@ impl StatusPoller {
         if self.has_new_certificate().await {
             self.connect().await;
         }
-        let had_connection = self.connection.is_some();
-        if !had_connection {
-            let connected = self.retry.is_due() && self.connect().await;
-            if !connected {
-                return;
-            }
-        }
-        if self.request_status(had_connection).await {
-            return;
-        }
-        // The member may have restarted, so a broken connection says nothing about it. Reconnect at once.
-        if had_connection && self.connection.is_none() && self.connect().await {
+        let should_connect = if self.connection.is_some() {
+            // The member may have restarted, so a broken connection says nothing about it. Reconnect at once.
+            !self.request_status(true).await && self.connection.is_none()
+        } else {
+            self.retry.is_due()
+        };
+        if should_connect && self.connect().await {
             self.request_status(false).await;
         }
     }
@@ -294,13 +276,11 @@ impl StatusPoller {
                 if first {
                     self.request_members(&connection, answered).await;
                 }
-                self.reports
-                    .send_response(asked, false, ReportBody::Status(Box::new(status), self.response_time))
-                    .await;
+                let body = ReportBody::Status(Box::new(status), self.response_time);
+                self.reports.send_response(asked, false, body).await;
                 self.set_reachability(Reachability::Answers);
-                if !first
-                    && (changed || self.members_requested_at.is_none_or(|t| t.elapsed() >= MEMBERS_INTERVAL))
-                {
+                let is_due = self.members_requested_at.is_none_or(|at| at.elapsed() >= MEMBERS_INTERVAL);
+                if !first && (changed || is_due) {
                     self.request_members(&connection, answered).await;
                 }
                 true

@@ -1,8 +1,8 @@
 //! The hash check: `HashKV` of every member, at a revision that all members have.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
+use itertools::Itertools;
 use jiff::Timestamp;
 
 use super::PollHandle;
@@ -12,7 +12,6 @@ use crate::model::{ClusterView, Endpoint, MemberId, MemberView, Revision, Role};
 
 /// Hashing 120,000 small keys took 0.1 s. Large stores on slow disks need much longer.
 const HASH_TIMEOUT: Duration = Duration::from_secs(120);
-/// The timeout of `Status`.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
 /// After a compaction in between, the hashes cannot be compared, and the check starts again at a newer revision.
 const ATTEMPTS: usize = 3;
@@ -28,11 +27,9 @@ pub async fn run_hash_check(
     poll: &PollHandle,
     dialer: &Dialer,
 ) -> Result<HashCheck, String> {
-    let mut voters: Vec<&MemberView> =
-        view.members.iter().filter(|m| m.is_voter() && m.id.is_some()).collect();
-    voters.sort_by_key(|m| m.role == Role::Leader);
+    let voters = view.members.iter().filter(|m| m.is_voter() && m.id.is_some());
     let mut targets = Vec::new();
-    for m in voters {
+    for m in voters.sorted_by_key(|m| m.role == Role::Leader) {
         let connection = match &m.endpoint {
             Some(endpoint) if m.state.is_responding() => connect(endpoint, poll, dialer).await,
             _ => Err(m.state.label().to_owned()),
@@ -40,14 +37,12 @@ pub async fn run_hash_check(
         targets.push((m, connection));
     }
     for _ in 1..ATTEMPTS {
-        let check = compare_hashes(&mut targets).await?;
-        let compacted: BTreeSet<_> = check.answers.iter().filter_map(|a| a.compact_revision).collect();
-        let is_compacted = |a: &MemberHash| a.problem.as_ref().is_some_and(|p| p.contains("compacted"));
-        if compacted.len() < 2 && !check.answers.iter().any(is_compacted) {
+        let (check, was_compacted) = compare_hashes(&mut targets).await?;
+        if !was_compacted {
             return Ok(check);
         }
     }
-    compare_hashes(&mut targets).await
+    Ok(compare_hashes(&mut targets).await?.0)
 }
 
 async fn connect(endpoint: &Endpoint, poll: &PollHandle, dialer: &Dialer) -> Result<Connection, String> {
@@ -57,7 +52,9 @@ async fn connect(endpoint: &Endpoint, poll: &PollHandle, dialer: &Dialer) -> Res
     }
 }
 
-async fn compare_hashes(targets: &mut [HashTarget<'_>]) -> Result<HashCheck, String> {
+/// Also returns whether a compaction came in between.
+async fn compare_hashes(targets: &mut [HashTarget<'_>]) -> Result<(HashCheck, bool), String> {
+    let mut was_compacted = false;
     let at = Timestamp::now();
     let revision = common_revision(targets).await?;
     let mut answers = Vec::with_capacity(targets.len());
@@ -67,7 +64,10 @@ async fn compare_hashes(targets: &mut [HashTarget<'_>]) -> Result<HashCheck, Str
             Ok(connection) => match connection.hash_kv(revision, HASH_TIMEOUT).await {
                 Ok(hash) if hash.member == id => Ok(hash),
                 Ok(hash) => Err(wrong_member(hash.member)),
-                Err(error) => Err(error.to_string()),
+                Err(error) => {
+                    was_compacted |= error.is_compacted();
+                    Err(error.to_string())
+                }
             },
             Err(reason) => Err(reason.clone()),
         };
@@ -80,7 +80,8 @@ async fn compare_hashes(targets: &mut [HashTarget<'_>]) -> Result<HashCheck, Str
         });
     }
     answers.sort_by(|a, b| a.name.cmp(&b.name));
-    Ok(HashCheck { revision, at, answers })
+    was_compacted |= !answers.iter().filter_map(|a| a.compact_revision).all_equal();
+    Ok((HashCheck { revision, at, answers }, was_compacted))
 }
 
 /// The address may belong to another member now. Its hash must not count for the intended member.

@@ -40,7 +40,7 @@ pub fn configured(settings: &Settings) -> Vec<Endpoint> {
 pub fn remember(settings: &Settings, view: &ClusterView) {
     let members: Vec<_> = view.members.iter().filter_map(ListedMember::from_view).collect();
     // Without a response, the view only has the stored members.
-    if members.is_empty() || !view.members.iter().any(|m| m.state.is_responding()) {
+    if members.is_empty() || view.responding().next().is_none() {
         return;
     }
     let Some((authority, file)) = authority(settings).zip(file()) else { return };

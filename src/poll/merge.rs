@@ -1,9 +1,13 @@
 //! Merges the reports of many endpoints into the view of one cluster. Pure: no clock, no I/O.
 
+mod advertised;
+mod reach;
+
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use itertools::Itertools;
 use jiff::Timestamp;
 
 use super::aggregate::build_cluster_view;
@@ -197,9 +201,8 @@ impl Merger {
 
     /// The endpoints that give the rows. Others are second addresses of the same members.
     pub(super) fn active(&self) -> BTreeSet<EndpointId> {
-        let mut sources: Vec<_> = self.sources.iter().collect();
         // Stable: of equal endpoints, the first one wins.
-        sources.sort_by_key(|(_, s)| Reverse(s.preference()));
+        let mut sources = self.sources.iter().sorted_by_key(|(_, s)| Reverse(s.preference())).collect_vec();
         let mut seen = BTreeSet::new();
         sources.retain(|(_, s)| s.member().is_none_or(|member| seen.insert((member, s.is_other))));
         sources.into_iter().map(|(id, _)| *id).collect()
@@ -251,10 +254,8 @@ impl Merger {
         let mut responding = ours.iter().filter(|s| s.row.state.is_responding());
         let list_refused = responding.find_map(|s| s.list_refused.as_ref()).filter(|_| list.is_none());
         let list_refused = list_refused.map(|fault| UntrustedText::new(fault.to_string()));
-        ClusterView {
-            list_refused,
-            ..build_cluster_view(members, self.cluster_id(), self.conflicts(now), now)
-        }
+        let view = build_cluster_view(members, self.cluster_id(), self.conflicts(now), now);
+        ClusterView { list_refused, ..view }
     }
 
     /// The row of a listed member. `sources` lead to it.

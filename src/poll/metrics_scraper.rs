@@ -18,11 +18,11 @@ const WHILE_SILENT: Duration = Duration::from_secs(1);
 /// clock is known only in whole seconds (see `ClockOffset`).
 const PHASE: Duration = Duration::from_millis(61);
 
+/// kubeadm also serves `/metrics` without TLS on a port of its own.
+const KUBEADM_URL: &str = "http://*:2381";
+
 /// Scrapes `/metrics` at its own interval while the member responds, and faster while it does not.
 pub(super) struct MetricsScraper {
-    pub(super) endpoint: Endpoint,
-    /// A second address of `/metrics`.
-    pub(super) elsewhere: Option<Endpoint>,
     pub(super) dialer: Dialer,
     pub(super) reports: ReportSender,
     pub(super) reachability: watch::Receiver<Reachability>,
@@ -32,7 +32,17 @@ pub(super) struct MetricsScraper {
 }
 
 impl MetricsScraper {
-    pub(super) async fn run(mut self) {
+    pub(super) async fn run(mut self, client_url: Endpoint) {
+        let metrics_url = self.dialer.access().metrics_url.as_deref();
+        let Some(mut endpoint) =
+            metrics_url.map_or(Some(client_url.clone()), |url| on_host_of(&client_url, url))
+        else {
+            let reason = "--metrics-url cannot be used with this endpoint".to_owned();
+            self.reports.send(ReportBody::Metrics(Err(reason))).await;
+            // A task that ends counts as failed.
+            return std::future::pending().await;
+        };
+        let mut fallback = on_host_of(&client_url, KUBEADM_URL).filter(|_| metrics_url.is_none());
         let mut http = HttpConnection::default();
         let mut last: Option<Instant> = None;
         loop {
@@ -40,11 +50,8 @@ impl MetricsScraper {
             else {
                 return;
             };
-            let every = if reachability == Reachability::Silent {
-                WHILE_SILENT
-            } else {
-                self.interval.saturating_sub(PHASE)
-            };
+            let is_silent = reachability == Reachability::Silent;
+            let every = if is_silent { WHILE_SILENT } else { self.interval.saturating_sub(PHASE) };
             let mut awaited = false;
             tokio::select! {
                 () = sleep_until(last.map_or_else(Instant::now, |at| at + every)) => {}
@@ -60,19 +67,18 @@ impl MetricsScraper {
                 continue;
             }
             let limit = self.dialer.access().command_timeout;
-            let limit =
-                if reachability == Reachability::Silent { limit.min(WHILE_SILENT * 2) } else { limit };
-            let (mut result, mut date) = scrape(&mut http, &self.dialer, &self.endpoint, limit).await;
+            let limit = if is_silent { limit.min(WHILE_SILENT * 2) } else { limit };
+            let (mut result, mut date) = scrape(&mut http, &self.dialer, &endpoint, limit).await;
             if result.is_err()
-                && reachability == Reachability::Answers
-                && let Some(elsewhere) = self.elsewhere.take()
+                && !is_silent
+                && let Some(elsewhere) = fallback.take()
             {
                 // Tried once only. Otherwise a closed port would get a connection every five seconds.
                 let mut other = HttpConnection::default();
                 if let (Ok(sample), told) = scrape(&mut other, &self.dialer, &elsewhere, limit).await {
-                    tracing::info!(endpoint = %self.endpoint, at = %elsewhere, "found /metrics at another URL");
+                    tracing::info!(endpoint = %endpoint, at = %elsewhere, "found /metrics at another URL");
                     (result, date) = (Ok(sample), told);
-                    (self.endpoint, http) = (elsewhere, other);
+                    (endpoint, http) = (elsewhere, other);
                 }
             }
             if let Some(date) = date {
@@ -95,14 +101,8 @@ async fn scrape(http: &mut HttpConnection, dialer: &Dialer, at: &Endpoint, limit
     }
 }
 
-/// kubeadm also serves `/metrics` without TLS on a port of its own.
-pub(super) fn kubeadm(endpoint: &Endpoint) -> Option<Endpoint> {
-    metrics_endpoint(endpoint, Some("http://*:2381"))
-}
-
-/// The client URL, or `--metrics-url` with `*` for the member's own host.
-pub(super) fn metrics_endpoint(endpoint: &Endpoint, metrics_url: Option<&str>) -> Option<Endpoint> {
-    let Some(url) = metrics_url else { return Some(endpoint.clone()) };
+/// `url` with the host of the endpoint in the place of `*`.
+fn on_host_of(endpoint: &Endpoint, url: &str) -> Option<Endpoint> {
     let host = endpoint.host();
     let host = if host.contains(':') { format!("[{host}]") } else { host.to_owned() };
     Endpoint::parse(&url.replace('*', &host)).ok()

@@ -3,8 +3,8 @@
 //! All tasks poll on the same tick, so that the indices of the members can be compared. The supervisor publishes one
 //! view per tick: at once when every member has responded, a moment later if one has not.
 
-mod advertised;
 mod aggregate;
+mod backoff;
 mod endpoint_state;
 mod endpoint_task;
 mod former_leader;
@@ -15,10 +15,8 @@ pub mod merge;
 mod metrics_scraper;
 pub mod pages;
 pub mod phases;
-mod reach;
 mod report;
 mod restart;
-mod retry;
 mod same_cluster;
 pub mod scrapes;
 
@@ -45,7 +43,7 @@ use same_cluster::{Compared, find_others};
 
 /// The minimum wait for members that have not responded in this tick.
 const GATHER: Duration = Duration::from_millis(60);
-/// How often it is checked whether all endpoints lead to one cluster, as long as no other ones serve.
+/// How often it is checked whether all endpoints lead to one cluster, while the same endpoints are healthy.
 const COMPARE_INTERVAL: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Debug)]
@@ -82,7 +80,7 @@ impl PollOptions {
             endpoints,
             interval: settings.interval.value,
             metrics_interval: settings.metrics_interval.value,
-            // As long as was asked for, otherwise not as long as a call may take.
+            // The default of `--command-timeout` is too long for this.
             hung_timeout: match settings.command_timeout.origin {
                 Origin::Default => HUNG_TIMEOUT,
                 _ => settings.command_timeout.value,
@@ -93,7 +91,7 @@ impl PollOptions {
     }
 }
 
-/// Longer than any member that is of use takes to answer, shorter than people wait.
+/// A usable member responds sooner, and users do not want to wait longer.
 pub const HUNG_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Dropping it stops all tasks.
@@ -152,7 +150,7 @@ impl PollHandle {
         fresh: impl FnMut(&Arc<ClusterView>) -> bool,
     ) -> Option<Arc<ClusterView>> {
         // Without a poller nothing new arrives.
-        let _ = self.commands.send(PollCommand::Poll { with_metrics: closely });
+        let _ = self.commands.send(PollCommand::Poll { with_metrics });
         let seen = tokio::time::timeout(limit, self.views.wait_for(fresh)).await;
         seen.ok()?.ok().map(|view| Arc::clone(&view))
     }
@@ -263,10 +261,7 @@ impl Supervisor {
             let publish_at = self.publish_at;
             tokio::select! {
                 _ = ticks.tick() => self.tick(),
-                report = self.reports.recv() => match report {
-                    Some(report) => self.apply_report(report),
-                    None => return,
-                },
+                Some(report) = self.reports.recv() => self.apply_report(report),
                 Some(Ok(found)) = self.comparison.join_next() => {
                     self.merger.set_others(found);
                     self.reconcile();
@@ -280,9 +275,7 @@ impl Supervisor {
                             self.scrape.send_modify(|n| *n += 1);
                         }
                     }
-                    Some(PollCommand::Interval(interval)) => {
-                        ticks = ticker(interval);
-                    }
+                    Some(PollCommand::Interval(interval)) => ticks = ticker(interval),
                     None => return,
                 },
             }

@@ -143,19 +143,19 @@ pub fn of_member(history: &ClusterHistory, id: MemberId) -> Vec<PageEvent> {
     let Some(ring) = history.ring(id) else { return Vec::new() };
     let mut events = events(ring.fine());
     let Some(newest) = ring.fine().back().map(|s| s.at) else { return events };
-    let mut counts = [0_u64; 2];
+    let (mut defragmentations, mut compactions) = (0, 0);
     for event in events.iter_mut().rev() {
         let back = time_between(event.from, newest) + MAX_METRICS_DELAY;
         let Some(window) = history.window(id, back) else { continue };
         // The counter grew as often as changes were found since then, so this one is confirmed.
         event.is_reported = match event.change {
             PageChange::Rewritten => {
-                counts[0] += 1;
-                window.increase(|s| s.defragmentations) >= Some(counts[0])
+                defragmentations += 1;
+                window.increase(|s| s.defragmentations) >= Some(defragmentations)
             }
             PageChange::Freed => {
-                counts[1] += 1;
-                window.increase(|s| s.compactions) >= Some(counts[1])
+                compactions += 1;
+                window.increase(|s| s.compactions) >= Some(compactions)
             }
             PageChange::Filled | PageChange::Grew => false,
         };

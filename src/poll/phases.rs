@@ -1,13 +1,16 @@
 //! What each member was over time: the leader, healthy, or with a problem.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
 
-use super::history::COARSE_SPAN;
 use super::scrapes::shift_time;
 use crate::model::units::time_between;
 use crate::model::{ClusterView, MemberId, MemberState, MemberView, Role};
+
+/// As long as the history keeps samples.
+const MAX_AGE: Duration = Duration::from_secs(24 * 3600);
 
 /// Ordered by importance: a problem is the greatest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -46,7 +49,7 @@ impl PhaseHistory {
                 changes.push_back((view.at, now));
             }
             // The last change before the span says what the member was at its start.
-            while changes.get(1).is_some_and(|(at, _)| time_between(*at, view.at) > COARSE_SPAN) {
+            while changes.get(1).is_some_and(|(at, _)| time_between(*at, view.at) > MAX_AGE) {
                 changes.pop_front();
             }
         }

@@ -48,7 +48,6 @@ pub(super) enum ReportBody {
     Members(Result<Vec<ListedMember>, EtcdError>),
     /// The endpoint is a proxy that sends each call to any member.
     Proxy,
-    /// The certificate of the server.
     Certificate(PeerCertificate),
     /// A scrape, or why it failed.
     Metrics(Result<Box<MetricsSample>, String>),
@@ -82,17 +81,9 @@ impl ReportSender {
     }
 
     pub(super) async fn send_response(&self, requested_at: Timestamp, awaited: bool, body: ReportBody) {
+        let report = EndpointReport { source: self.id, requested_at, at: Timestamp::now(), awaited, body };
         // This fails when the poller was dropped, and this task with it.
-        let _ = self.reports.send(self.report(requested_at, awaited, body)).await;
-    }
-
-    /// Does not wait. The channel is full only if the supervisor is far behind.
-    pub(super) fn try_send(&self, body: ReportBody) {
-        let _ = self.reports.try_send(self.report(Timestamp::now(), false, body));
-    }
-
-    fn report(&self, requested_at: Timestamp, awaited: bool, body: ReportBody) -> EndpointReport {
-        EndpointReport { source: self.id, requested_at, at: Timestamp::now(), awaited, body }
+        let _ = self.reports.send(report).await;
     }
 }
 

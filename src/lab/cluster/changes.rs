@@ -76,9 +76,8 @@ impl LabCluster {
     pub async fn restore(&self, index: usize, snapshot: &Path) -> Result<(), LabError> {
         let Some(member) = self.members.get(index) else { return Ok(()) };
         let tool = self.binaries.etcdutl.as_ref().unwrap_or(&self.binaries.etcdctl);
-        let mut command = process::child_command(self.launcher.as_deref(), tool);
-        command.env("ETCDCTL_API", "3").args(["snapshot", "restore"]).arg(snapshot);
-        command.args(member.restore_flags());
+        let mut command = self.command(tool);
+        command.args(["snapshot", "restore"]).arg(snapshot).args(member.restore_flags());
         process::run(command).await.map(drop).map_err(LabError::Restore)
     }
 

@@ -6,13 +6,13 @@ use tokio::time::{Instant, sleep};
 
 use super::{LabController, WAIT_TIMEOUT, wait_until};
 use crate::lab::actions::{LabAction, MemberSlot};
-use crate::lab::error::LabError;
+use crate::lab::error::{ActionResult, LabError};
 use crate::lab::scratch::snapshot_folder;
 use crate::snapshot;
 
 impl LabController {
     /// Returns the result as text for the user.
-    pub(in crate::lab) async fn run_action(&mut self, action: LabAction) -> Result<String, String> {
+    pub(in crate::lab) async fn run_action(&mut self, action: LabAction) -> ActionResult<String> {
         match action {
             LabAction::Put => {
                 self.run_etcdctl(&["put", "lab/hello", "world"]).await?;
@@ -61,7 +61,7 @@ impl LabController {
                 let initial_cluster = self.initial_cluster.clone().ok_or("no new member was added yet")?;
                 self.check_not_running(MemberSlot::New)?;
                 let index = self.slots.index(MemberSlot::New);
-                self.cluster.join(index, &initial_cluster).map_err(|e| e.to_string())?;
+                self.cluster.join(index, &initial_cluster)?;
                 self.check_started(MemberSlot::New, "was started").await
             }
             LabAction::Promote => {
@@ -69,7 +69,7 @@ impl LabController {
                 let id = self.listed_id(MemberSlot::New).await?;
                 // A learner does not support this call, and etcdctl 3.4 does not try another endpoint.
                 self.run_etcdctl_without(&learner, &["member", "promote", &id]).await?;
-                Ok(format!("{learner} votes"))
+                Ok(format!("{learner} is a voter now"))
             }
             LabAction::WakeConsumer => {
                 let consumer = self.consumer.as_ref().ok_or("no client watches")?;
@@ -80,24 +80,23 @@ impl LabController {
                     now.next_revision > before.next_revision || now.cancelled_at.is_some()
                 };
                 if before.paused {
-                    wait_until("the consumer is already running", has_response).await?;
+                    wait_until("the consumer watches again", has_response).await?;
                 }
                 Ok("the consumer was resumed".into())
             }
             LabAction::DestroyAllDisks => {
                 for index in 0..self.cluster.members().len() {
                     self.cluster.kill(index);
-                    self.cluster.delete_data(index).map_err(|e| e.to_string())?;
+                    self.cluster.delete_data(index)?;
                 }
                 Ok("all members were stopped, and all data was deleted".into())
             }
             LabAction::Restore => {
                 self.check_all_stopped()?;
-                let folder = snapshot_folder(self.cluster.folder());
-                let listing = snapshot::list(&folder).map_err(|e| e.to_string())?;
+                let listing = snapshot::list(&snapshot_folder(self.cluster.folder()))?;
                 let newest = listing.snapshots.first().ok_or("there is no snapshot to restore")?;
                 for index in 0..self.cluster.members().len() {
-                    self.cluster.restore(index, &newest.path).await.map_err(|e| e.to_string())?;
+                    self.cluster.restore(index, &newest.path).await?;
                 }
                 self.start_all()?;
                 Ok("every member was restored and started".into())
@@ -108,16 +107,16 @@ impl LabController {
                 Ok("every member was started with an empty disk".into())
             }
             LabAction::Renew(slot) => {
-                self.cluster.issue_cert(self.slots.index(slot), true).map_err(|e| e.to_string())?;
+                self.cluster.issue_cert(self.slots.index(slot), true)?;
                 Ok(format!("{} has a new certificate, valid for ten years", self.slots.name(slot)))
             }
         }
     }
 
-    async fn stop_member(&mut self, slot: MemberSlot) -> Result<String, String> {
+    async fn stop_member(&mut self, slot: MemberSlot) -> ActionResult<String> {
         let index = self.slots.index(slot);
         if !self.cluster.is_running(index) {
-            return Err(format!("{} is not running", self.slots.name(slot)));
+            return Err(format!("{} is not running", self.slots.name(slot)).into());
         }
         // A suspended process does not handle SIGTERM. A service manager sends SIGKILL after its timeout.
         if self.suspended.remove(&index) {
@@ -128,34 +127,34 @@ impl LabController {
         Ok(format!("{} was stopped", self.slots.name(slot)))
     }
 
-    fn check_not_running(&self, slot: MemberSlot) -> Result<(), String> {
+    fn check_not_running(&self, slot: MemberSlot) -> ActionResult {
         if self.cluster.is_running(self.slots.index(slot)) {
-            return Err(format!("{} is already running", self.slots.name(slot)));
+            return Err(format!("{} is already running", self.slots.name(slot)).into());
         }
         Ok(())
     }
 
-    async fn start_member(&mut self, slot: MemberSlot, result: &str) -> Result<String, String> {
-        self.cluster.restart(self.slots.index(slot)).map_err(|e| e.to_string())?;
+    async fn start_member(&mut self, slot: MemberSlot, result: &str) -> ActionResult<String> {
+        self.cluster.restart(self.slots.index(slot))?;
         self.check_started(slot, result).await
     }
 
     /// Waits a moment. A process that exits at once was not started successfully.
-    async fn check_started(&self, slot: MemberSlot, result: &str) -> Result<String, String> {
+    async fn check_started(&self, slot: MemberSlot, result: &str) -> ActionResult<String> {
         let (index, name) = (self.slots.index(slot), self.slots.name(slot));
         let deadline = Instant::now() + Duration::from_millis(500);
         while Instant::now() < deadline {
             if !self.cluster.is_running(index) {
                 let log = self.cluster.log_end(index);
                 let last = log.lines().last().unwrap_or_default();
-                return Err(format!("{name} {result} and exited immediately: {last}"));
+                return Err(format!("{name} {result} and exited immediately: {last}").into());
             }
             sleep(Duration::from_millis(20)).await;
         }
         Ok(format!("{name} {result}"))
     }
 
-    async fn raise_quota(&mut self) -> Result<String, String> {
+    async fn raise_quota(&mut self) -> ActionResult<String> {
         let mut skipped = Vec::new();
         for index in 0..self.cluster.members().len() {
             self.cluster.set_flag(index, "--quota-backend-bytes", &(64 << 20).to_string());
@@ -164,14 +163,14 @@ impl LabController {
                 continue;
             }
             self.cluster.shut_down(index).await;
-            self.cluster.restart(index).map_err(|e| e.to_string())?;
+            self.cluster.restart(index)?;
             // One at a time: wait until this member is back.
             let member = &self.cluster.members()[index];
             match self.cluster.wait_member_ready(member, Instant::now() + WAIT_TIMEOUT).await {
                 Err(LabError::NotReady { member, reason, .. }) => {
-                    return Err(format!("{member} did not become healthy again: {reason}"));
+                    return Err(format!("{member} did not become healthy again: {reason}").into());
                 }
-                ready => ready.map_err(|e| e.to_string())?,
+                ready => ready?,
             }
         }
         Ok(if skipped.is_empty() {
@@ -182,10 +181,10 @@ impl LabController {
         })
     }
 
-    async fn add_member(&mut self, as_learner: bool) -> Result<String, String> {
+    async fn add_member(&mut self, as_learner: bool) -> ActionResult<String> {
         let index = self.slots.index(MemberSlot::New);
         if index == self.cluster.members().len() {
-            self.cluster.add_member_slot().map_err(|e| e.to_string())?;
+            self.cluster.add_member_slot()?;
         }
         let member = &self.cluster.members()[index];
         let urls = format!("--peer-urls={}", member.peer_url);
@@ -194,26 +193,20 @@ impl LabController {
         let output = self.run_etcdctl(&args).await?;
         // etcdctl prints the settings for the new member.
         let initial = output.lines().find_map(|l| l.strip_prefix("ETCD_INITIAL_CLUSTER="));
-        let result = format!(
-            "{} was added as a {}; it does not run yet",
-            member.name,
-            if as_learner { "learner" } else { "voter" }
-        );
+        let role = if as_learner { "learner" } else { "voter" };
         self.initial_cluster = Some(initial.unwrap_or_default().trim_matches('"').to_owned());
-        Ok(result)
+        Ok(format!("{} was added as a {role}; it does not run yet", member.name))
     }
 
-    fn check_all_stopped(&self) -> Result<(), String> {
+    fn check_all_stopped(&self) -> ActionResult {
         let mut members = self.cluster.members().iter().enumerate();
         match members.find(|(index, _)| self.cluster.is_running(*index)) {
-            Some((_, member)) => Err(format!("{} is running and has its data", member.name)),
+            Some((_, member)) => Err(format!("{} is running and has its data", member.name).into()),
             None => Ok(()),
         }
     }
 
-    fn start_all(&mut self) -> Result<(), String> {
-        (0..self.cluster.members().len())
-            .try_for_each(|index| self.cluster.restart(index))
-            .map_err(|e| e.to_string())
+    fn start_all(&mut self) -> ActionResult {
+        Ok((0..self.cluster.members().len()).try_for_each(|index| self.cluster.restart(index))?)
     }
 }

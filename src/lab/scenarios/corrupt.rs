@@ -8,11 +8,8 @@ fn check_corrupt_alarm(lab: &GoalContext<'_>) -> GoalResult {
 }
 
 fn check_same_data(lab: &GoalContext<'_>) -> GoalResult {
-    match lab.history.hash_checks.last() {
-        Some(true) => Ok(()),
-        Some(false) => Err("the members hold different data".into()),
-        None => Err("no hash check has run yet".into()),
-    }
+    let is_same = lab.history.hash_checks.last().ok_or("no hash check has run yet")?;
+    require(*is_same, "the members hold different data")
 }
 
 fn check_disarmed(lab: &GoalContext<'_>) -> GoalResult {

@@ -2,7 +2,6 @@
 
 use super::prelude::*;
 
-/// Half of the file.
 const MAX_FREE_SHARE: f64 = 0.5;
 
 /// The share of free pages, by member.
@@ -23,12 +22,9 @@ fn check_fragmented(lab: &GoalContext<'_>) -> GoalResult {
 }
 
 fn check_defragmented(lab: &GoalContext<'_>) -> GoalResult {
-    let mut left = free_shares(lab);
-    left.retain(|(_, share)| *share >= MAX_FREE_SHARE);
-    if !left.is_empty() {
-        let names: Vec<_> = left.into_iter().map(|(name, _)| name).collect();
-        return Err(format!("more than half of the file is free pages: {}", names.join(", ")));
-    }
+    let left = free_shares(lab).into_iter().filter(|(_, share)| *share >= MAX_FREE_SHARE);
+    let names: Vec<_> = left.map(|(name, _)| name).collect();
+    require(names.is_empty(), &format!("more than half of the file is free pages: {}", names.join(", ")))?;
     lab.check_healthy_for(STABLE_TIME)
 }
 
@@ -37,7 +33,7 @@ pub(super) static SCENARIO: Scenario = Scenario {
     title: "Large files with little data",
     teaches: "a rolling defragmentation: one member at a time, the leader last",
     symptom: "A cleanup job deleted most keys last night, but the files are as large as before.",
-    // Clients notice nothing, so nobody would search for it in a mystery.
+    // Clients notice nothing, so the user would not search for it in a mystery.
     incident: false,
     faults: &[MakeLeader(A), Fragment { live: Bytes(4 << 20), free: Bytes(40 << 20) }],
     check_symptom: check_fragmented,

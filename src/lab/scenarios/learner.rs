@@ -9,9 +9,8 @@ fn check_learner_runs(lab: &GoalContext<'_>) -> GoalResult {
 }
 
 fn check_promoted(lab: &GoalContext<'_>) -> GoalResult {
-    if lab.now.voter_count() < 3 {
-        return Err(format!("{} voters: {{New}} has no vote yet", lab.now.voter_count()));
-    }
+    let voters = lab.now.voter_count();
+    require(voters >= 3, &format!("{voters} voters: {{New}} has no vote yet"))?;
     require(lab.member(New).is_some_and(|m| m.role != Role::Learner), "{New} has no vote yet")?;
     lab.check_healthy_for(STABLE_TIME)
 }

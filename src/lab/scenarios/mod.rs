@@ -110,13 +110,9 @@ fn check_free_space(lab: &GoalContext<'_>) -> GoalResult {
     lab.check_no_alarm_for(STABLE_TIME)?;
     lab.check_writes_for(STABLE_TIME)?;
     lab.check_healthy_for(STABLE_TIME)?;
-    match lab.now.fullest_db() {
-        Some((size, quota)) if size.share_of(quota) > 0.8 => {
-            Err(format!("the db size is {size}, still above 80% of the quota, {quota}"))
-        }
-        Some(_) => Ok(()),
-        None => Err("the quota is unknown".into()),
-    }
+    let (size, quota) = lab.now.fullest_db().ok_or("the quota is unknown")?;
+    let missing = format!("the db size is {size}, still above 80% of the quota, {quota}");
+    require(size.share_of(quota) <= 0.8, &missing)
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ pub(super) static SCENARIO: Scenario = Scenario {
     title: "The quorum is lost",
     teaches: "what works without a quorum, and how the quorum returns",
     symptom: "All writes fail. Two of the three hosts do not respond.",
-    // In a mystery, nobody would tell the user to save a snapshot first.
+    // In a mystery, the coach would not tell the user to save a snapshot first.
     incident: false,
     faults: &[MakeLeader(A), Crash(A), Crash(B)],
     check_symptom: |lab| {

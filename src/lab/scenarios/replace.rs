@@ -13,9 +13,7 @@ fn check_new_member(lab: &GoalContext<'_>) -> GoalResult {
 
 fn check_three_voters(lab: &GoalContext<'_>) -> GoalResult {
     let voters = lab.now.voter_count();
-    if voters < 3 {
-        return Err(format!("there are {voters} voters instead of three"));
-    }
+    require(voters >= 3, &format!("there are {voters} voters instead of three"))?;
     lab.check_healthy_for(STABLE_TIME)
 }
 

@@ -5,13 +5,8 @@ use super::prelude::*;
 fn check_restored(lab: &GoalContext<'_>) -> GoalResult {
     lab.check_healthy_for(STABLE_TIME)?;
     let saved = lab.history.snapshot_at_loss.map(|snapshot| snapshot.revision);
-    match (lab.now.revision, saved) {
-        (Some(now), Some(saved)) if now >= saved => Ok(()),
-        (Some(now), Some(saved)) => {
-            Err(format!("the cluster is at revision {}, the snapshot at {}", now.0, saved.0))
-        }
-        _ => Err("the revision is unknown".into()),
-    }
+    let (now, saved) = lab.now.revision.zip(saved).ok_or("the revision is unknown")?;
+    require(now >= saved, &format!("the cluster is at revision {}, the snapshot at {}", now.0, saved.0))
 }
 
 fn lost_reason(lab: &GoalContext<'_>) -> Option<String> {

@@ -3,11 +3,8 @@
 use super::prelude::*;
 
 fn check_revision_grown(lab: &GoalContext<'_>) -> GoalResult {
-    match (lab.step.revision, lab.now.revision) {
-        (Some(before), Some(now)) if now > before => Ok(()),
-        (Some(before), _) => Err(format!("the revision is still {}", before.0)),
-        _ => Err("the revision is unknown".into()),
-    }
+    let before = lab.step.revision.ok_or("the revision is unknown")?;
+    require(lab.now.revision > Some(before), &format!("the revision is still {}", before.0))
 }
 
 fn check_leader_changed(lab: &GoalContext<'_>) -> GoalResult {
@@ -18,9 +15,7 @@ fn check_leader_changed(lab: &GoalContext<'_>) -> GoalResult {
 }
 
 fn check_follower_caught_up(lab: &GoalContext<'_>) -> GoalResult {
-    let Some(downtime) = lab.finished_downtimes().last() else {
-        return Err("no follower was stopped and started yet".into());
-    };
+    let downtime = lab.finished_downtimes().last().ok_or("no follower was stopped and started yet")?;
     require(
         downtime.revision < lab.now.revision,
         "no key was written while it was down: stop it again, write, then start it",

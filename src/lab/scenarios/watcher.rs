@@ -21,9 +21,7 @@ fn check_compacted(lab: &GoalContext<'_>) -> GoalResult {
     let (consumer, revision) = consumer(lab)?;
     let compact_revision = lab.now.compact_revision.map_or(0, |r| r.0);
     let kept = revision - compact_revision;
-    if kept > MAX_REVISIONS {
-        return Err(format!("{kept} revisions are kept; keep at most {MAX_REVISIONS}"));
-    }
+    require(kept <= MAX_REVISIONS, &format!("{kept} revisions are kept; keep at most {MAX_REVISIONS}"))?;
     require(
         !consumer.paused,
         "the consumer is still suspended: resume it to see whether its watch still works",

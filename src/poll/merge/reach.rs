@@ -1,9 +1,9 @@
 //! Members that have never responded to this host. "Not reachable from here" does not mean "down", so the other
 //! members are asked. Pure.
 
-use super::endpoint_state::EndpointState;
-use super::merge::Merger;
+use super::Merger;
 use crate::model::{MemberId, MemberState, MemberView, UntrustedText};
+use crate::poll::endpoint_state::EndpointState;
 
 impl Merger {
     /// Endpoints of healthy voters. A learner may still report a dead leader.

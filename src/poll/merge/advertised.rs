@@ -1,9 +1,9 @@
 //! The client URLs that members advertise: which of them are polled, and why a member has none. Pure.
 
-use super::endpoint_state::{EndpointState, client_endpoints};
-use super::merge::Merger;
+use super::Merger;
 use crate::model::endpoint::Transport;
 use crate::model::{Endpoint, MemberState};
+use crate::poll::endpoint_state::{EndpointState, client_endpoints};
 
 /// Limits the endpoints from member lists. A hostile list may be very long.
 const MAX_ENDPOINTS: usize = 64;
