@@ -67,7 +67,7 @@ fn list(global: &GlobalArgs) -> Result<Exit> {
     let is_reachable = view.members.iter().any(|m| m.state.is_responding());
     let alarm = |a: &Alarm| AlarmJson {
         alarm: a.kind,
-        member_id: MemberId::known(a.member.0),
+        member_id: MemberId::non_zero(a.member.0),
         member: view.name_of(a.member),
     };
     let alarms: Vec<_> = view.alarms.iter().map(alarm).collect();

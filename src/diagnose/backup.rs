@@ -22,11 +22,11 @@ pub(super) const RULES: &[Rule] = &[Rule {
 
 const MAX_SNAPSHOT_AGE: Duration = Duration::from_secs(24 * 3600);
 
-fn no_backup(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
-    let place = case
+fn no_backup(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
+    let place = input
         .backup_file
         .map_or_else(String::new, |file| format!(", in {}", printable(&file.display().to_string())));
-    let (line, next, action) = match case.backup {
+    let (line, next, action) = match input.backup {
         LatestSnapshot::None => {
             ("no known snapshot of this cluster".to_owned(), "save a snapshot", "snapshot")
         }

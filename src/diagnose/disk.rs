@@ -45,24 +45,24 @@ const COMMIT: LatencyThresholds = LatencyThresholds {
     critical: Duration::MAX,
 };
 
-fn fsync(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
-    disk(case, found, &FSYNC, |s| s.wal_fsync.as_ref(), "fsync of its log");
+fn fsync(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
+    disk(input, found, &FSYNC, |s| s.wal_fsync.as_ref(), "fsync of its log");
 }
 
-fn commit(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
-    disk(case, found, &COMMIT, |s| s.backend_commit.as_ref(), "commit of its database");
+fn commit(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
+    disk(input, found, &COMMIT, |s| s.backend_commit.as_ref(), "commit of its database");
 }
 
 fn disk(
-    case: &DiagnosisInput<'_>,
+    input: &DiagnosisInput<'_>,
     found: &mut FindingCollector,
     slow: &LatencyThresholds,
     histogram: fn(&MetricsSample) -> Option<&Histogram>,
     what: &str,
 ) {
     let mut notes: Vec<(&MemberView, LatencySummary)> = Vec::new();
-    for m in case.view.responding() {
-        let Some(spread) = case.window(m, MIXIN_WINDOW).and_then(|w| w.spread(histogram)) else { continue };
+    for m in input.view.responding() {
+        let Some(spread) = input.window(m, MIXIN_WINDOW).and_then(|w| w.spread(histogram)) else { continue };
         let Some(severity) = slow.severity(&spread) else { continue };
         if severity == Severity::Note {
             notes.push((m, spread));
@@ -71,7 +71,7 @@ fn disk(
         let is_leader = m.role == Role::Leader;
         let role = if is_leader { ", the leader" } else { "" };
         let line = format!("{}{role}: {what} takes {} (p99)", m.label(), latency(spread.p99));
-        let faster = faster_voter(case, histogram, spread.p99).filter(|_| is_leader);
+        let faster = faster_voter(input, histogram, spread.p99).filter(|_| is_leader);
         let next = faster.map_or_else(
             || "check its disk: which other program writes to it?".to_owned(),
             |other| format!("move the leader to {}: its disk is faster; then check this disk", other.label()),
@@ -93,12 +93,12 @@ fn disk(
 /// A voter whose disk needs less than half the time. A move of the leader to another slow disk would cost an election
 /// and not help.
 fn faster_voter<'a>(
-    case: &DiagnosisInput<'a>,
+    input: &DiagnosisInput<'a>,
     histogram: fn(&MetricsSample) -> Option<&Histogram>,
     than: Duration,
 ) -> Option<&'a MemberView> {
-    let p99 = |m: &MemberView| Some(case.window(m, MIXIN_WINDOW)?.spread(histogram)?.p99);
-    let voters = case.view.members.iter().filter(|m| m.is_voter() && m.state.is_healthy());
+    let p99 = |m: &MemberView| Some(input.window(m, MIXIN_WINDOW)?.spread(histogram)?.p99);
+    let voters = input.view.members.iter().filter(|m| m.is_voter() && m.state.is_healthy());
     let (took, fastest) = voters.filter_map(|m| Some((p99(m)?, m))).min_by_key(|(took, _)| *took)?;
     (took * 2 < than).then_some(fastest)
 }

@@ -10,13 +10,13 @@ pub fn findings() -> String {
     for group in RULE_GROUPS {
         out.push_str(&format!("\n## {}\n", group.title));
         for rule in group.rules {
-            let slowly = match rule.flap_policy {
+            let delay = match rule.flap_policy {
                 FlapPolicy::Immediate => "",
                 FlapPolicy::DelayShow => " (when it lasts)",
                 FlapPolicy::DelayShowAndHide => " (settles slowly)",
             };
             let Rule { name, meaning, when, .. } = rule;
-            out.push_str(&format!("\n### `{name}`{slowly}\n\n{meaning}\n\n- when: {when}\n"));
+            out.push_str(&format!("\n### `{name}`{delay}\n\n{meaning}\n\n- when: {when}\n"));
             if !rule.source.is_empty() {
                 out.push_str(&format!("- threshold: {}\n", rule.source));
             }
@@ -40,7 +40,7 @@ pub fn findings() -> String {
 }
 
 /// For `docs/reference/values.md`: every value on the screens.
-pub fn figures() -> String {
+pub fn values() -> String {
     let mut out = String::new();
     for entry in GLOSSARY {
         out.push_str(&format!("\n## {}\n\n{}\n\n- from: {}\n", entry.term, entry.meaning, entry.source));

@@ -48,23 +48,23 @@ impl FlapFilter {
         let (mut shown, delayed): (Vec<_>, Vec<_>) =
             found.into_iter().partition(|f| policy(f) == FlapPolicy::Immediate);
         // After the clock was set back, an entry from the future would never expire.
-        self.tracked.retain(|_, h| h.last <= at);
+        self.tracked.retain(|_, t| t.last <= at);
         for finding in delayed {
             self.track(finding, at);
         }
-        self.tracked.retain(|key, h| {
-            let absence = h.last.duration_since(at).unsigned_abs();
+        self.tracked.retain(|key, t| {
+            let absence = t.last.duration_since(at).unsigned_abs();
             // If the member was removed or does not respond, it is unknown whether the finding still holds.
             let is_known =
                 key.member.is_none_or(|id| view.member(id).is_some_and(|m| m.state.is_responding()));
             // A finding that was never shown is not kept.
-            let is_kept = h.shown && is_known && policy(&h.finding) == FlapPolicy::DelayShowAndHide;
-            absence.is_zero() || is_kept && absence < hide_delay(h.finding.severity)
+            let is_kept = t.shown && is_known && policy(&t.finding) == FlapPolicy::DelayShowAndHide;
+            absence.is_zero() || is_kept && absence < hide_delay(t.finding.severity)
         });
-        for h in self.tracked.values_mut() {
-            h.shown |= at.duration_since(h.since).unsigned_abs() >= SHOW_AFTER;
+        for t in self.tracked.values_mut() {
+            t.shown |= at.duration_since(t.since).unsigned_abs() >= SHOW_AFTER;
         }
-        shown.extend(self.tracked.values().filter(|h| h.shown).map(|h| h.with_absence(at)));
+        shown.extend(self.tracked.values().filter(|t| t.shown).map(|t| t.with_absence(at)));
         // A note about all members is hidden beside a worse finding of the same kind.
         let worse: Vec<_> =
             shown.iter().filter(|f| f.severity > Severity::Note).map(|f| f.key.rule).collect();

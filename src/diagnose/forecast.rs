@@ -157,7 +157,7 @@ impl LinearFit {
 
 impl Forecast {
     #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss)] // positive, for people
-    pub fn pace(&self) -> String {
+    pub fn describe_rate(&self) -> String {
         match (self.rate * 60.0).round() as u64 {
             0..10_240 => format!("{} an hour", bytes((self.rate * 3_600.0).round() as u64)),
             minute => format!("{} a minute", bytes(minute)),
@@ -168,9 +168,14 @@ impl Forecast {
     pub fn describe(&self) -> String {
         // A time that is more than a year away is not credible.
         let when = if self.full_in > Duration::from_secs(365 * 86_400) {
-            format!("in more than a year at {}", self.pace())
+            format!("in more than a year at {}", self.describe_rate())
         } else {
-            format!("in about {} at {}, not before {}", age(self.full_in), self.pace(), age(self.earliest))
+            format!(
+                "in about {} at {}, not before {}",
+                age(self.full_in),
+                self.describe_rate(),
+                age(self.earliest)
+            )
         };
         format!("{when}; {} confidence: known for {}", self.confidence, age(self.known))
     }

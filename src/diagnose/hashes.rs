@@ -18,11 +18,11 @@ pub(super) const RULES: &[Rule] = &[Rule {
     find: differ,
 }];
 
-fn differ(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
-    let Some(check) = case.hashes else { return };
+fn differ(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
+    let Some(check) = input.hashes else { return };
     let HashCheckResult::Differ { different_members: members } = check.agreement() else { return };
     // A member that was replaced since the check does not count.
-    if !members.is_empty() && members.iter().all(|id| case.view.member(*id).is_none()) {
+    if !members.is_empty() && members.iter().all(|id| input.view.member(*id).is_none()) {
         return;
     }
     let next = if members.is_empty() {

@@ -157,8 +157,8 @@ fn failed_requests_are_reported_by_share_above_a_minimum_count() {
             view.members[1].metrics_mut().methods = calls(handled, handled * failed_of_hundred / 100, None);
         });
         let found = found(&history);
-        let case = format!("{failed_of_hundred}% of {total}: {found:#?}");
-        assert_eq!(severities(&found, "requests_failed").first().copied(), expected, "{case}");
+        let input = format!("{failed_of_hundred}% of {total}: {found:#?}");
+        assert_eq!(severities(&found, "requests_failed").first().copied(), expected, "{input}");
     }
 }
 
@@ -322,10 +322,10 @@ fn many_revisions_without_compaction_are_a_warning() {
     assert!(long[0].evidence.iter().any(|e| e.contains("at least 1 h 30 min")), "{long:#?}");
     // Kubernetes compacts every 5 min. With many writes, many revisions are normal.
     let compacted = history_of(15 * 60, 15, |s, view| {
-        let floor = 50_000 * (1 + s / 300);
-        view.revision = Some(Revision(floor + 150_000));
+        let compacted = 50_000 * (1 + s / 300);
+        view.revision = Some(Revision(compacted + 150_000));
         for m in &mut view.members {
-            m.metrics_mut().compact_revision = Some(Revision(floor));
+            m.metrics_mut().compact_revision = Some(Revision(compacted));
         }
     });
     assert_eq!(found(&compacted), []);

@@ -56,14 +56,14 @@ pub(super) const RULES: &[Rule] = &[
 const DAY: u64 = 86_400;
 
 /// `None` if the certificate is valid for long enough.
-fn expiry(case: &DiagnosisInput<'_>, not_after: jiff::Timestamp) -> Option<(Severity, String)> {
-    let left = time_between(case.view.at, not_after);
+fn expiry(input: &DiagnosisInput<'_>, not_after: jiff::Timestamp) -> Option<(Severity, String)> {
+    let left = time_between(input.view.at, not_after);
     let severity = match left {
         left if left >= EXPIRES_SOON => return None,
         left if left.as_secs() / DAY >= 7 => Severity::Warning,
         _ => Severity::Critical,
     };
-    let words = if not_after <= case.view.at {
+    let words = if not_after <= input.view.at {
         format!("expired on {}", not_after.strftime("%Y-%m-%d"))
     } else {
         format!("expires in {}", age(left))
@@ -71,10 +71,10 @@ fn expiry(case: &DiagnosisInput<'_>, not_after: jiff::Timestamp) -> Option<(Seve
     Some((severity, words))
 }
 
-fn certificates(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
-    let known = || case.view.members.iter().filter_map(|m| Some((m, m.certificate.as_ref()?)));
+fn certificates(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
+    let known = || input.view.members.iter().filter_map(|m| Some((m, m.certificate.as_ref()?)));
     for (m, certificate) in known() {
-        let Some((severity, expires)) = expiry(case, certificate.not_after) else { continue };
+        let Some((severity, expires)) = expiry(input, certificate.not_after) else { continue };
         let next = "renew it, and check its peer certificate, which etcdtop cannot see";
         let f = found.add(severity, m.id, format!("the server certificate of {} {expires}", m.label()), next);
         f.evidence.push(format!("{}: valid until {}", certificate.subject, certificate.not_after));
@@ -83,7 +83,7 @@ fn certificates(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
         );
     }
     for authority in known().filter_map(|(_, c)| c.authority.as_ref()).unique() {
-        let Some((severity, expires)) = expiry(case, authority.not_after) else { continue };
+        let Some((severity, expires)) = expiry(input, authority.not_after) else { continue };
         let line = format!("the certificate authority {} {expires}", authority.subject);
         let next = "add a new authority to the trusted ones of members and clients, restart one member at a time, \
             then renew the certificates";
@@ -96,30 +96,30 @@ fn certificates(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     }
 }
 
-fn even_voters(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
-    let voters = case.view.voter_count();
+fn even_voters(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
+    let voters = input.view.voter_count();
     // Without a quorum no member can be added or removed.
-    if case.view.outage().is_none() && voters > 0 && voters.is_multiple_of(2) {
+    if input.view.outage().is_none() && voters > 0 && voters.is_multiple_of(2) {
         let line = format!("{voters} voters tolerate no more failures than {} voters", voters - 1);
         let next = if voters == 2 { "add a third voter" } else { "add or remove one voter" };
         found.add(Severity::Note, None, line, next);
     }
 }
 
-fn single_voter(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
-    if case.view.voter_count() == 1 {
+fn single_voter(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
+    if input.view.voter_count() == 1 {
         let line = "one voter: the cluster tolerates no failure".into();
         found.add(Severity::Note, None, line, "three voters tolerate one failure");
     }
 }
 
-fn learners(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
-    for m in case.view.members.iter().filter(|m| m.role == Role::Learner) {
+fn learners(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
+    for m in input.view.members.iter().filter(|m| m.role == Role::Learner) {
         let line = match m.lag {
             Some(lag) if lag > 0 => format!("{} is a learner with a lag of {lag} entries", m.label()),
             _ => format!("{} is a learner and has no vote", m.label()),
         };
-        let next = match case.view.outage() {
+        let next = match input.view.outage() {
             Some(_) => "start the voters first: promoting it needs a quorum",
             None => "promote it when it is in sync",
         };

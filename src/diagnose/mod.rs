@@ -165,11 +165,11 @@ pub fn rule(name: &str) -> Option<&'static Rule> {
 }
 
 /// Worst first, then in the order of the rules.
-pub fn findings(case: &DiagnosisInput<'_>) -> Vec<Finding> {
+pub fn findings(input: &DiagnosisInput<'_>) -> Vec<Finding> {
     let mut list = Vec::new();
     for rule in RULE_GROUPS.iter().flat_map(|f| f.rules) {
         let mut found = FindingCollector { rule, list: Vec::new() };
-        (rule.find)(case, &mut found);
+        (rule.find)(input, &mut found);
         list.extend(found.list);
     }
     worst_first(&mut list);

@@ -70,10 +70,10 @@ pub(super) const RULES: &[Rule] = &[
     },
 ];
 
-fn grpc_proxy(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
-    let is_hiding = case.view.blocking_proxy().is_some();
+fn grpc_proxy(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
+    let is_hiding = input.view.blocking_proxy().is_some();
     let severity = if is_hiding { Severity::Warning } else { Severity::Note };
-    for conflict in &case.view.conflicts {
+    for conflict in &input.view.conflicts {
         if let Conflict::Proxy { endpoint } = conflict {
             let next = "use the members' client URLs with --endpoints";
             found.add(severity, None, proxy_line(endpoint), next).key.subject = Some(endpoint.to_string());
@@ -81,9 +81,9 @@ fn grpc_proxy(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     }
 }
 
-fn out_of_reach(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
+fn out_of_reach(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     let mut report = |has_peers, severity, problem: &str, next| {
-        let hidden = case.view.members.iter().filter(|m| m.state == MemberState::OutOfReach);
+        let hidden = input.view.members.iter().filter(|m| m.state == MemberState::OutOfReach);
         let members = hidden.filter(|m| m.has_peers == has_peers);
         let names = join_labels(members.clone());
         if !names.is_empty() {
@@ -104,17 +104,17 @@ const RTT: LatencyThresholds = LatencyThresholds {
     critical: Duration::MAX,
 };
 
-fn rtt(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
+fn rtt(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     let mut notes: Vec<(String, LatencySummary)> = Vec::new();
     // For a peer that was removed or is down, etcd keeps exporting the last round trip. etcd also smooths the value, so
     // after an outage it shows the outage for minutes, and not the network.
-    let stable = || case.view.responding().filter(|m| !case.history.came_back(m, 2 * MIXIN_WINDOW));
+    let stable = || input.view.responding().filter(|m| !input.history.came_back(m, 2 * MIXIN_WINDOW));
     for m in stable() {
-        let Some(window) = case.window(m, MIXIN_WINDOW) else { continue };
+        let Some(window) = input.window(m, MIXIN_WINDOW) else { continue };
         for to in stable().filter_map(|peer| peer.id) {
             let Some(spread) = window.spread(|s| s.rtt_to(to)) else { continue };
             let Some(severity) = RTT.severity(&spread) else { continue };
-            let pair = format!("{} to {}", m.label(), case.view.name_of(to));
+            let pair = format!("{} to {}", m.label(), input.view.name_of(to));
             if severity == Severity::Note {
                 notes.push((pair, spread));
                 continue;
@@ -141,32 +141,32 @@ fn rtt(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
 
 /// Failures count only while they go on. After a member has recovered, the window still contains its failures for
 /// minutes.
-fn peer_cut(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
+fn peer_cut(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     const WINDOW: Duration = Duration::from_secs(120);
-    const JUST_NOW: Duration = Duration::from_secs(25);
+    const RECENT: Duration = Duration::from_secs(25);
     /// Failed messages to a member that was down appear in one more scrape after its return.
-    const BACK_FOR: Duration = Duration::from_secs(45);
-    let long = |at| time_between(at, case.view.at) > BACK_FOR;
-    let settled = |m: &&MemberView| {
+    const MIN_UPTIME: Duration = Duration::from_secs(45);
+    let is_old = |at| time_between(at, input.view.at) > MIN_UPTIME;
+    let is_stable = |m: &&MemberView| {
         let started = m.metrics.as_ref().and_then(|x| x.started_at);
-        m.listed && m.state.is_responding() && long(m.since) && started.is_none_or(long)
+        m.listed && m.state.is_responding() && is_old(m.since) && started.is_none_or(is_old)
     };
-    let members: Vec<&MemberView> = case.view.members.iter().filter(settled).collect();
+    let members: Vec<&MemberView> = input.view.members.iter().filter(is_stable).collect();
     for m in &members {
         let Some(id) = m.id else { continue };
         let failures = |span, to: MemberId| {
-            let of = |s: &MetricsSample| s.send_failures.iter().find(|(id, _)| *id == to).map(|(_, n)| *n);
-            let window = case.history.window(id, span)?;
-            Some((window.rate(of)?, window.increase(of)?))
+            let count = |s: &MetricsSample| s.send_failures.iter().find(|(id, _)| *id == to).map(|(_, n)| *n);
+            let window = input.history.window(id, span)?;
+            Some((window.rate(count)?, window.increase(count)?))
         };
         for to in members.iter().filter_map(|p| p.id).filter(|to| *to != id) {
             let Some((rate, count)) = failures(WINDOW, to).filter(|(rate, n)| *rate > 0.01 && *n > 1) else {
                 continue;
             };
-            if failures(JUST_NOW, to).is_none_or(|(_, now)| now == 0) {
+            if failures(RECENT, to).is_none_or(|(_, now)| now == 0) {
                 continue;
             }
-            let peer = case.view.name_of(to);
+            let peer = input.view.name_of(to);
             let line =
                 format!("messages from {} to {peer} fail or are dropped, although both respond", m.label());
             let f = found.add(Severity::Warning, m.id, line, "check the network between their peer URLs");
@@ -176,8 +176,8 @@ fn peer_cut(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     }
 }
 
-fn clocks(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
-    let known: Vec<_> = case.view.responding().filter_map(|m| Some((m, m.clock?))).collect();
+fn clocks(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
+    let known: Vec<_> = input.view.responding().filter_map(|m| Some((m, m.clock?))).collect();
     let ahead = known.iter().max_by(|a, b| a.1.low.total_cmp(&b.1.low));
     let behind = known.iter().min_by(|a, b| a.1.high.total_cmp(&b.1.high));
     let Some((ahead, behind)) = ahead.zip(behind) else { return };

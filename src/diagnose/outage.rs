@@ -49,7 +49,7 @@ pub(super) const RULES: &[Rule] = &[
         meaning: "An unhealthy voter still counts for the quorum. The cluster works only while a majority of the \
             voters is healthy.",
         flap_policy: Immediate,
-        find: not_serving,
+        find: unhealthy_members,
     },
     Rule {
         name: "member_defragmented",
@@ -129,23 +129,23 @@ const HUNG_AFTER_START: &str =
 
 const RESTARTS: &str = "read its log: it says why etcd ends";
 
-fn unreachable(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
+fn unreachable(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     use MemberState::{Failing, Hung, Refused, Restarting, Starting};
-    let Some(outage @ Outage::Unreachable) = case.view.outage() else { return };
+    let Some(outage @ Outage::Unreachable) = input.view.outage() else { return };
     // A member that was never started has no endpoint that could fail.
     let is_failing = |m: &&MemberView| !m.state.is_responding() && m.state != MemberState::Unstarted;
-    let silent = || case.view.members.iter().filter(is_failing);
+    let failing = || input.view.members.iter().filter(is_failing);
     // The credentials are the same for all members, so one refusal is enough.
-    if let Some(m) = silent().find(|m| m.state == MemberState::Auth) {
+    if let Some(m) = failing().find(|m| m.state == MemberState::Auth) {
         let reason = m.detail.as_ref().map_or_else(|| outage.to_string(), ToString::to_string);
         let next = "check --user, its password and its role";
         found.add(Severity::Critical, None, format!("unreachable: {reason}"), next);
         return;
     }
-    if let Some(m) = silent().next().filter(|_| silent().all(|m| m.state == MemberState::Tls)) {
+    if let Some(m) = failing().next().filter(|_| failing().all(|m| m.state == MemberState::Tls)) {
         let (reason, next) = split_tls_reason(m);
         found.add(Severity::Critical, None, format!("unreachable: {reason}"), &next).evidence =
-            details(silent());
+            details(failing());
         return;
     }
     let advice: [(&[MemberState], &str); 5] = [
@@ -158,15 +158,15 @@ fn unreachable(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
         ),
         (&[Failing], "use the members' client URLs with --endpoints, mostly port 2379"),
     ];
-    let next = match advice.iter().find(|(states, _)| silent().all(|m| states.contains(&m.state))) {
+    let next = match advice.iter().find(|(states, _)| failing().all(|m| states.contains(&m.state))) {
         Some((_, next)) => next,
-        None if case.view.members.len() == 1 && case.view.member_count() == 0 => {
+        None if input.view.members.len() == 1 && input.view.member_count() == 0 => {
             "check network, firewall and certificates, or use another endpoint"
         }
         None => "check network, firewall, certificates and endpoints from this host",
     };
     // Without a voter there is no member list, so the quorum may exist elsewhere.
-    let line = if case.view.responding().next().is_some() {
+    let line = if input.view.responding().next().is_some() {
         "only a learner responds to this host".into()
     } else {
         outage.to_string()
@@ -174,9 +174,9 @@ fn unreachable(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     found.add(Severity::Critical, None, format!("unreachable: {line}"), next);
 }
 
-fn quorum_lost(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
-    let Some(outage @ Outage::QuorumLost { .. }) = case.view.outage() else { return };
-    let responding = join_labels(case.view.responding().filter(|m| m.is_voter()));
+fn quorum_lost(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
+    let Some(outage @ Outage::QuorumLost { .. }) = input.view.outage() else { return };
+    let responding = join_labels(input.view.responding().filter(|m| m.is_voter()));
     let line = format!("quorum lost: {outage}");
     if responding.is_empty() {
         let next = "start the voters: without a quorum no learner can be promoted";
@@ -191,8 +191,8 @@ fn quorum_lost(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     found.add(Severity::Critical, None, line, &next).action = Some("snapshot");
 }
 
-fn no_leader(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
-    if let Some(outage @ Outage::NoLeader { .. }) = case.view.outage() {
+fn no_leader(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
+    if let Some(outage @ Outage::NoLeader { .. }) = input.view.outage() {
         let next = "wait some seconds; then check network and disks of the members";
         found.add(Severity::Critical, None, format!("no leader: {outage}"), next);
     }
@@ -210,14 +210,14 @@ fn split_tls_reason(m: &MemberView) -> (String, String) {
 }
 
 /// If no member has a leader, the cluster has one finding instead of one for each member.
-fn not_serving(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
-    let outage = case.view.outage();
-    for group in case.view.problem_groups() {
+fn unhealthy_members(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
+    let outage = input.view.outage();
+    for group in input.view.problem_groups() {
         let m = group[0];
         let (severity, next) = match m.state {
             // The finding about the outage has the reason already.
             MemberState::NoLeader if outage.is_some() => continue,
-            MemberState::Tls if case.view.members.iter().all(|m| m.state == MemberState::Tls) => continue,
+            MemberState::Tls if input.view.members.iter().all(|m| m.state == MemberState::Tls) => continue,
             // Slow members have a rule of their own, which looks at more than one poll. A removed member is not in
             // the member list and counts as an unmatched endpoint.
             MemberState::Ok
@@ -258,7 +258,7 @@ fn not_serving(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
                 let f = found.add(severity, m.id, format!("{} {}", m.label(), m.state_with_detail()), next);
                 f.key.subject = m.id.is_none().then(|| m.label());
                 f.evidence.extend(m.endpoint.as_ref().map(|e| format!("endpoint {e}")));
-                f.evidence.push(match m.status_age(case.view.at) {
+                f.evidence.push(match m.status_age(input.view.at) {
                     Some(time) => format!("last response {} ago", age(time)),
                     None => "no response since the start of etcdtop".to_owned(),
                 });
@@ -276,20 +276,20 @@ fn not_serving(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
 }
 
 /// Another client defragments the member. While etcdtop itself does, the screen shows it.
-fn defragmented_elsewhere(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
-    let silent = case.view.members.iter().filter(|m| m.state == MemberState::Defragmenting);
-    for m in silent.filter(|m| m.id.is_none() || m.id != case.defragmented_by_us) {
+fn defragmented_elsewhere(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
+    let failing = input.view.members.iter().filter(|m| m.state == MemberState::Defragmenting);
+    for m in failing.filter(|m| m.id.is_none() || m.id != input.defragmented_by_us) {
         let line = format!("{} does not respond: another client defragments it", m.label());
         let f = found.add(Severity::Warning, m.id, line, "wait: it responds again after that");
         f.evidence.extend(m.detail.as_ref().map(ToString::to_string));
     }
 }
 
-fn slow(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
+fn slow(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     const SPAN: Duration = Duration::from_secs(30);
-    for m in case.view.members.iter().filter(|m| m.state.is_healthy()) {
-        let ago = |at: jiff::Timestamp| case.view.at.duration_since(at).unsigned_abs();
-        let recent: Vec<_> = match m.id.and_then(|id| case.history.ring(id)) {
+    for m in input.view.members.iter().filter(|m| m.state.is_healthy()) {
+        let ago = |at: jiff::Timestamp| input.view.at.duration_since(at).unsigned_abs();
+        let recent: Vec<_> = match m.id.and_then(|id| input.history.ring(id)) {
             Some(ring) => {
                 let fine = ring.fine().iter().rev().take_while(|s| ago(s.at) <= SPAN);
                 fine.filter_map(|s| s.latency).collect()
@@ -312,36 +312,36 @@ fn slow(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     }
 }
 
-fn other_cluster(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
-    for conflict in &case.view.conflicts {
+fn other_cluster(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
+    for conflict in &input.view.conflicts {
         if let Conflict::OtherCluster { endpoint, .. } = conflict {
-            let line = conflict_line(case.view, conflict);
+            let line = conflict_line(input.view, conflict);
             let f = found.add(Severity::Critical, None, line, "use endpoints of one cluster only");
             f.key.subject = Some(endpoint.to_string());
         }
     }
 }
 
-fn member_lists_differ(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
-    for conflict in &case.view.conflicts {
+fn member_lists_differ(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
+    for conflict in &input.view.conflicts {
         if let Conflict::MemberListsDiffer { member } = conflict {
-            let line = conflict_line(case.view, conflict);
+            let line = conflict_line(input.view, conflict);
             found.add(Severity::Critical, Some(*member), line, "compare the member list of each member");
         }
     }
 }
 
-fn leaders_differ(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
-    for conflict in &case.view.conflicts {
+fn leaders_differ(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
+    for conflict in &input.view.conflicts {
         if let Conflict::LeadersDiffer { .. } = conflict {
-            let line = conflict_line(case.view, conflict);
+            let line = conflict_line(input.view, conflict);
             found.add(Severity::Warning, None, line, "wait until the election ends");
         }
     }
 }
 
-fn stray_endpoints(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
-    let unmatched = case.view.members.iter().filter(|m| case.view.is_unmatched_endpoint(m));
+fn stray_endpoints(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
+    let unmatched = input.view.members.iter().filter(|m| input.view.is_unmatched_endpoint(m));
     for m in unmatched.filter(|m| m.state != MemberState::Connecting) {
         if m.state == MemberState::Removed {
             let line = format!("{} was removed from the cluster, and its process still runs", m.label());

@@ -30,25 +30,26 @@ pub(super) const RULES: &[Rule] = &[
 ];
 
 #[allow(clippy::cast_precision_loss)] // a share
-fn open_files(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
-    for m in &case.view.members {
-        let Some((open, most)) = case.fresh(m).and_then(|x| Some((x.open_fds?, x.max_fds?))) else {
+fn open_files(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
+    for m in &input.view.members {
+        let Some((open, limit)) = input.fresh(m).and_then(|x| Some((x.open_fds?, x.max_fds?))) else {
             continue;
         };
-        let share = open as f64 / most.max(1) as f64;
+        let share = open as f64 / limit.max(1) as f64;
         if share > 0.8 {
-            let line = format!("{}: {} of its {} files are open", m.label(), percent(share), thousands(most));
+            let line =
+                format!("{}: {} of its {} files are open", m.label(), percent(share), thousands(limit));
             let next = "find the client with many connections, or raise LimitNOFILE";
             let f = found.add(Severity::Warning, m.id, line, next);
-            f.evidence.push(format!("{} of {}; warning above 80%", thousands(open), thousands(most)));
+            f.evidence.push(format!("{} of {}; warning above 80%", thousands(open), thousands(limit)));
         }
     }
 }
 
-fn memory(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
+fn memory(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     const MIN_MEMORY: Bytes = Bytes(1 << 30);
-    for m in &case.view.members {
-        let Some(metrics) = case.fresh(m) else { continue };
+    for m in &input.view.members {
+        let Some(metrics) = input.fresh(m) else { continue };
         let Some((memory, size)) = metrics.resident_memory.zip(m.db_size()) else { continue };
         if memory > MIN_MEMORY && memory.0 / 3 > size.0 {
             let line = format!("{} uses {memory} of memory for a db size of {size}", m.label());

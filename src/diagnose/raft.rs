@@ -5,7 +5,7 @@ use std::time::Duration;
 use itertools::Itertools;
 
 use super::FlapPolicy::{DelayShowAndHide, Immediate};
-use super::requests::LATELY;
+use super::requests::RECENT;
 use super::{DiagnosisInput, FindingCollector, Rule};
 use crate::model::units::thousands;
 use crate::model::{MemberView, Severity};
@@ -67,13 +67,13 @@ pub(super) const RULES: &[Rule] = &[
     },
 ];
 
-fn lag(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
+fn lag(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     // A new learner has to catch up. Its lag is part of the rule `learner`.
-    for m in case.view.responding().filter(|m| !m.learner) {
+    for m in input.view.responding().filter(|m| !m.learner) {
         let Some(status) = &m.status else { continue };
         // Its own apply queue is known also without the index of the leader.
         let lag = m.lag.unwrap_or(0).max(status.raft_applied_index.behind(status.raft_index));
-        let growth = describe_growth(case, m, lag);
+        let growth = describe_growth(input, m, lag);
         let severity = match lag {
             10_001.. => Severity::Critical,
             1_001.. => Severity::Warning,
@@ -91,9 +91,9 @@ fn lag(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
 }
 
 /// `Some` if the lag grew in each third of the last half minute, or of the last nine polls.
-fn describe_growth(case: &DiagnosisInput<'_>, m: &MemberView, now: u64) -> Option<String> {
+fn describe_growth(input: &DiagnosisInput<'_>, m: &MemberView, now: u64) -> Option<String> {
     const SPAN: Duration = Duration::from_secs(30);
-    let fine = case.history.ring(m.id?)?.fine();
+    let fine = input.history.ring(m.id?)?.fine();
     let newest = fine.back()?.at;
     let ago = |at: jiff::Timestamp| newest.duration_since(at).unsigned_abs();
     let samples: Vec<_> = fine.iter().rev().filter_map(|s| Some((s.at, s.lag?))).collect();
@@ -106,11 +106,11 @@ fn describe_growth(case: &DiagnosisInput<'_>, m: &MemberView, now: u64) -> Optio
     (a < b && b < c && now >= c / 2).then(|| format!("lag in the last {span} s: {a}, {b}, {c}"))
 }
 
-fn leader_changes(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
-    let seen = case.history.leader_changes() as u64;
+fn leader_changes(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
+    let seen = input.history.leader_changes() as u64;
     // The counters of the members include leader changes between two polls.
-    let members = case.view.members.iter();
-    let counted = members.filter_map(|m| case.window(m, SCRAPES_SPAN)?.increase(|s| s.leader_changes)).max();
+    let members = input.view.members.iter();
+    let counted = members.filter_map(|m| input.window(m, SCRAPES_SPAN)?.increase(|s| s.leader_changes)).max();
     let changes = seen.max(counted.unwrap_or(0));
     if changes >= 4 {
         let minutes = LEADERS_SPAN.as_secs() / 60;
@@ -122,12 +122,12 @@ fn leader_changes(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     }
 }
 
-fn proposals_failed(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
-    for m in &case.view.members {
-        let Some(window) = case.window(m, SCRAPES_SPAN) else { continue };
+fn proposals_failed(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
+    for m in &input.view.members {
+        let Some(window) = input.window(m, SCRAPES_SPAN) else { continue };
         let Some(rate) = window.rate(|s| s.proposals_failed).filter(|rate| *rate > 5.0) else { continue };
         // The window contains failures of an outage for 15 minutes.
-        if case.window(m, LATELY).and_then(|w| w.increase(|s| s.proposals_failed)) == Some(0) {
+        if input.window(m, RECENT).and_then(|w| w.increase(|s| s.proposals_failed)) == Some(0) {
             continue;
         }
         let line = format!("{}: {rate:.1} proposals fail a second", m.label());
@@ -141,9 +141,9 @@ fn proposals_failed(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     }
 }
 
-fn proposals_pending(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
-    for m in &case.view.members {
-        let Some(pending) = case.fresh(m).and_then(|x| x.proposals_pending).filter(|n| *n > 100) else {
+fn proposals_pending(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
+    for m in &input.view.members {
+        let Some(pending) = input.fresh(m).and_then(|x| x.proposals_pending).filter(|n| *n > 100) else {
             continue;
         };
         let line = format!("{}: {} pending proposals", m.label(), thousands(pending));
@@ -152,9 +152,9 @@ fn proposals_pending(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     }
 }
 
-fn slow_applies(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
-    for m in &case.view.members {
-        let Some(window) = case.window(m, MIXIN_WINDOW) else { continue };
+fn slow_applies(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
+    for m in &input.view.members {
+        let Some(window) = input.window(m, MIXIN_WINDOW) else { continue };
         let Some(slow) = window.increase(|s| s.slow_applies).filter(|n| *n >= 20) else { continue };
         let seconds = window.span().as_secs();
         let line = format!("{}: {} slow requests in {seconds} s", m.label(), thousands(slow));

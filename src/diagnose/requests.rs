@@ -39,11 +39,11 @@ pub(super) const RULES: &[Rule] = &[
 /// Fewer failures than this are only a note.
 const MIN_FAILED: u64 = 10;
 /// Fewer failures than this are ignored: a user mistyped a command.
-const MIN_SLOW: u64 = 5;
+const MIN_REPORTED: u64 = 5;
 /// etcdtop calls them for its cluster lock, and again if they fail. Under a NOSPACE alarm they always fail.
 const LOCK_METHODS: [&str; 2] = ["KV/Txn", "Lease/LeaseGrant"];
 /// Without a failure for this long, the problem is over.
-pub(super) const LATELY: Duration = Duration::from_secs(30);
+pub(super) const RECENT: Duration = Duration::from_secs(30);
 /// With fewer calls the p99 is the slowest call, such as one `MoveLeader`.
 const MIN_CALLS: u64 = 20;
 /// The mixin has one threshold, which is critical.
@@ -53,23 +53,26 @@ const SLOW: LatencyThresholds = LatencyThresholds {
     critical: Duration::from_millis(150),
 };
 
-fn methods<'a>(case: &DiagnosisInput<'a>, m: &MemberView) -> Option<(ScrapeWindow<'a>, Vec<&'a GrpcMethod>)> {
-    let window = case.window(m, MIXIN_WINDOW)?;
+fn methods<'a>(
+    input: &DiagnosisInput<'a>,
+    m: &MemberView,
+) -> Option<(ScrapeWindow<'a>, Vec<&'a GrpcMethod>)> {
+    let window = input.window(m, MIXIN_WINDOW)?;
     let methods = window.newest()?.methods.iter().map(|(m, _)| m).collect();
     Some((window, methods))
 }
 
 #[allow(clippy::cast_precision_loss)] // shares of calls
-fn failed(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
-    let since_alarm = case.history.time_since_nospace().filter(|time| *time < MIXIN_WINDOW);
-    for m in case.view.responding() {
-        let Some((window, methods)) = methods(case, m) else { continue };
+fn failed(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
+    let since_alarm = input.history.time_since_nospace().filter(|time| *time < MIXIN_WINDOW);
+    for m in input.view.responding() {
+        let Some((window, methods)) = methods(input, m) else { continue };
         // A shorter window also has scrapes from before.
         let min_window =
-            m.id.and_then(|id| case.history.scrapes(id)).map_or(MIXIN_WINDOW, |s| s.interval() * 3);
+            m.id.and_then(|id| input.history.scrapes(id)).map_or(MIXIN_WINDOW, |s| s.interval() * 3);
         for method in methods {
             // The finding about the alarm explains the failures of that time.
-            let after_alarm = since_alarm.map(|time| case.window(m, time).filter(|_| time > min_window));
+            let after_alarm = since_alarm.map(|time| input.window(m, time).filter(|_| time > min_window));
             let is_of_lock = LOCK_METHODS.contains(&&*method.0);
             let Some(window) = after_alarm.filter(|_| is_of_lock).unwrap_or(Some(window)) else { continue };
             // A method without an earlier entry had 0 calls before.
@@ -79,7 +82,7 @@ fn failed(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
             let handled = count(window, |c| c.handled).unwrap_or(0);
             let failed = count(window, |c| c.failed).unwrap_or(0);
             let share = failed as f64 / handled.max(1) as f64;
-            if share <= 0.01 || failed < MIN_SLOW {
+            if share <= 0.01 || failed < MIN_REPORTED {
                 continue;
             }
             let stream = window.newest().and_then(|s| s.calls(method)).is_some_and(|c| c.stream);
@@ -87,7 +90,7 @@ fn failed(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
             let is_alarm_over = since_alarm.is_some_and(|time| !time.is_zero());
             let new_failures = after_alarm.flatten().and_then(|w| count(w, |c| c.failed)).unwrap_or(0);
             let over = is_alarm_over && new_failures == 0
-                || case.window(m, LATELY).and_then(|w| count(w, |c| c.failed)) == Some(0);
+                || input.window(m, RECENT).and_then(|w| count(w, |c| c.failed)) == Some(0);
             let severity = match share {
                 _ if over => Severity::Note,
                 // On older releases, a watcher that disconnects counts as a failed stream.
@@ -115,9 +118,9 @@ fn failed(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     }
 }
 
-fn slow(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
-    for m in case.view.responding() {
-        let Some((window, methods)) = methods(case, m) else { continue };
+fn slow(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
+    for m in input.view.responding() {
+        let Some((window, methods)) = methods(input, m) else { continue };
         for method in methods.into_iter().filter(|m| !m.0.ends_with("/Defragment")) {
             let Some(spread) = window.spread(|s| s.calls(method)?.handling.as_ref()) else { continue };
             let Some(severity) = SLOW.severity(&spread).filter(|_| spread.count >= MIN_CALLS) else {

@@ -31,20 +31,20 @@ const MAX_COMPACTION_AGE: Duration = Duration::from_secs(75 * 60);
 const MAX_FIRST_COMPACTION_AGE: Duration = Duration::from_secs(25 * 3_600);
 
 /// The number of revisions above the compact revision.
-pub fn kept_revisions(case: &DiagnosisInput<'_>) -> Option<(u64, Revision)> {
-    let current = case.view.revision?;
-    let compact_revisions = case.view.members.iter().filter_map(|m| case.fresh(m)?.compact_revision);
+pub fn kept_revisions(input: &DiagnosisInput<'_>) -> Option<(u64, Revision)> {
+    let current = input.view.revision?;
+    let compact_revisions = input.view.members.iter().filter_map(|m| input.fresh(m)?.compact_revision);
     let compact_revision = compact_revisions.max()?;
     Some((u64::try_from(current.0.saturating_sub(compact_revision.0)).unwrap_or_default(), compact_revision))
 }
 
-fn pile_up(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
-    let Some((kept, compact_revision)) = kept_revisions(case).filter(|(kept, _)| *kept > MAX_KEPT) else {
+fn pile_up(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
+    let Some((kept, compact_revision)) = kept_revisions(input).filter(|(kept, _)| *kept > MAX_KEPT) else {
         return;
     };
     // With regular compactions and many writes, many kept revisions are normal.
-    let Some(quiet) = time_without_compaction(case, compact_revision) else { return };
-    let max_age = max_compaction_age(case, compact_revision);
+    let Some(quiet) = time_without_compaction(input, compact_revision) else { return };
+    let max_age = max_compaction_age(input, compact_revision);
     let (severity, words) = if quiet >= max_age {
         (Severity::Warning, format!(", nothing compacted for {}", age(quiet)))
     } else {
@@ -56,7 +56,7 @@ fn pile_up(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     let f = found.add(severity, None, line, next);
     f.action = Some("compact");
     f.evidence.push(format!("compacted up to {}", compact_revision.0));
-    if let Some((age_of, exact)) = case.history.age_of(Revision(compact_revision.0.saturating_add(1))) {
+    if let Some((age_of, exact)) = input.history.age_of(Revision(compact_revision.0.saturating_add(1))) {
         let at_least = if exact { "" } else { "at least " };
         f.evidence.push(format!("the oldest was written {at_least}{} ago", age(age_of)));
     }
@@ -65,8 +65,8 @@ fn pile_up(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
 }
 
 /// How long a cluster with automatic compactions may be without one.
-fn max_compaction_age(case: &DiagnosisInput<'_>, compact_revision: Revision) -> Duration {
-    let mut metrics = case.view.members.iter().filter_map(|m| case.fresh(m));
+fn max_compaction_age(input: &DiagnosisInput<'_>, compact_revision: Revision) -> Duration {
+    let mut metrics = input.view.members.iter().filter_map(|m| input.fresh(m));
     let has_restarted = compact_revision > Revision(0) && metrics.all(|x| x.compactions == Some(0));
     if has_restarted { MAX_FIRST_COMPACTION_AGE } else { MAX_COMPACTION_AGE }
 }
@@ -74,18 +74,18 @@ fn max_compaction_age(case: &DiagnosisInput<'_>, compact_revision: Revision) -> 
 /// The time since the last compaction that a member reports. Without one: how long the compact revision has not
 /// changed, or the uptime of a member that has compacted nothing. The longest known time counts, because a restarted
 /// member knows only its own uptime. `None` after a compaction within [`MAX_COMPACTION_AGE`].
-fn time_without_compaction(case: &DiagnosisInput<'_>, compact_revision: Revision) -> Option<Duration> {
+fn time_without_compaction(input: &DiagnosisInput<'_>, compact_revision: Revision) -> Option<Duration> {
     let mut was_compacted = false;
     let mut longest = Duration::ZERO;
-    for m in &case.view.members {
-        let (Some(metrics), Some(scraped)) = (case.fresh(m), m.metrics_at) else { continue };
+    for m in &input.view.members {
+        let (Some(metrics), Some(scraped)) = (input.fresh(m), m.metrics_at) else { continue };
         let since = |at: jiff::Timestamp| time_between(at, scraped);
         if let Some(at) = metrics.compacted_at {
             was_compacted |= since(at) < MAX_COMPACTION_AGE;
             longest = longest.max(since(at));
         }
         if let Some(seen) =
-            m.id.and_then(|id| case.history.scrapes(id)?.floor()).filter(|f| f.revision == compact_revision)
+            m.id.and_then(|id| input.history.scrapes(id)?.floor()).filter(|f| f.revision == compact_revision)
         {
             longest = longest.max(since(seen.since));
             was_compacted |= seen.moved && since(seen.since) < MAX_COMPACTION_AGE;

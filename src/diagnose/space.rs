@@ -107,39 +107,40 @@ pub(super) const RULES: &[Rule] = &[
     },
 ];
 
-fn sizes<'a>(case: &DiagnosisInput<'a>) -> impl Iterator<Item = (&'a MemberView, Bytes)> + use<'a> {
-    case.view.responding().filter_map(|m| Some((m, m.status.as_ref()?.db_size?)))
+fn sizes<'a>(input: &DiagnosisInput<'a>) -> impl Iterator<Item = (&'a MemberView, Bytes)> + use<'a> {
+    input.view.responding().filter_map(|m| Some((m, m.status.as_ref()?.db_size?)))
 }
 
-fn corrupt(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
-    let raisers = case.view.alarm_members(AlarmKind::Corrupt);
+fn corrupt(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
+    let raisers = input.view.alarm_members(AlarmKind::Corrupt);
     if !raisers.is_empty() {
         let line = format!("{} raised by {raisers}: writes fail", AlarmKind::Corrupt);
         let f =
             found.add(Severity::Critical, None, line, "find the member with different data, and replace it");
         f.action = Some("hash_check");
-        if case.view.alarm_member_ids(AlarmKind::Corrupt).any(|id| id == Alarm::WHOLE_CLUSTER) {
-            let why = "etcd names no member: the data differs, and no majority shows which member is wrong";
-            f.evidence.push(why.into());
+        if input.view.alarm_member_ids(AlarmKind::Corrupt).any(|id| id == Alarm::WHOLE_CLUSTER) {
+            let reason =
+                "etcd names no member: the data differs, and no majority shows which member is wrong";
+            f.evidence.push(reason.into());
         }
     }
 }
 
-fn no_space(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
-    let raisers = case.view.alarm_members(AlarmKind::NoSpace);
+fn no_space(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
+    let raisers = input.view.alarm_members(AlarmKind::NoSpace);
     if raisers.is_empty() {
         return;
     }
     // If the db is below its quota again, only the alarm is left. 90% leaves room for writes until the user acts.
-    let fill = quota_use(case).into_iter().next().filter(|fill| fill.share >= 0.9);
+    let fill = quota_use(input).into_iter().next().filter(|fill| fill.share >= 0.9);
     let is_down = |m: &&MemberView| m.state.has_problem() && !m.state.is_responding();
-    let down = join_labels(case.view.alarm_raisers(AlarmKind::NoSpace).filter(is_down));
-    let (next, action) = match fill.map(|fill| make_room(case, &fill)) {
+    let down = join_labels(input.view.alarm_raisers(AlarmKind::NoSpace).filter(is_down));
+    let (next, action) = match fill.map(|fill| advise_on_space(input, &fill)) {
         // Its db may still be above the quota. Then it raises the alarm again.
         None if !down.is_empty() => {
             (format!("start and defragment {down} first, then disarm the alarm"), None)
         }
-        None if case.view.is_below_quota_again() => {
+        None if input.view.is_below_quota_again() => {
             ("the db is below the quota again: disarm the alarm".to_owned(), Some("alarms"))
         }
         Some((first, None)) => (format!("{first}; then disarm the alarm"), None),
@@ -148,7 +149,7 @@ fn no_space(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     let line = format!("{} raised by {raisers}: puts fail on every member", AlarmKind::NoSpace);
     let f = found.add(Severity::Critical, None, line, &next);
     f.action = action;
-    for (m, size) in sizes(case) {
+    for (m, size) in sizes(input) {
         f.evidence.extend(m.quota().bytes().map(|quota| format!("{}: db {size} / quota {quota}", m.label())));
     }
 }
@@ -162,18 +163,18 @@ struct QuotaUse<'a> {
 }
 
 /// Responding members, the fullest first.
-fn quota_use<'a>(case: &DiagnosisInput<'a>) -> Vec<QuotaUse<'a>> {
-    let of = |(member, size): (&'a MemberView, Bytes)| {
+fn quota_use<'a>(input: &DiagnosisInput<'a>) -> Vec<QuotaUse<'a>> {
+    let to_use = |(member, size): (&'a MemberView, Bytes)| {
         let quota = member.quota().bytes()?;
         Some(QuotaUse { share: size.share_of(quota), member, size, quota })
     };
-    sizes(case).filter_map(of).sorted_by(|a, b| b.share.total_cmp(&a.share)).collect()
+    sizes(input).filter_map(to_use).sorted_by(|a, b| b.share.total_cmp(&a.share)).collect()
 }
 
 /// What frees space, and the matching action. It depends on the cause: a smaller quota than the other members have,
 /// free pages, old revisions, or live keys.
-fn make_room(case: &DiagnosisInput<'_>, full: &QuotaUse<'_>) -> (String, Option<&'static str>) {
-    if let Some(next) = case.view.advise_larger_quota(full.size) {
+fn advise_on_space(input: &DiagnosisInput<'_>, full: &QuotaUse<'_>) -> (String, Option<&'static str>) {
+    if let Some(next) = input.view.advise_larger_quota(full.size) {
         return (next, None);
     }
     let in_use = full.member.status.as_ref().and_then(|s| s.db_size_in_use).unwrap_or(full.size);
@@ -182,8 +183,8 @@ fn make_room(case: &DiagnosisInput<'_>, full: &QuotaUse<'_>) -> (String, Option<
         return (format!("defragment one member at a time: that frees {free}"), Some("rolling_defrag"));
     }
     // The newest revision of each live key also counts as kept. Only the rest can be compacted.
-    let keys = case.view.members.iter().filter_map(|m| case.fresh(m)?.keys).max();
-    if kept_revisions(case).zip(keys).is_some_and(|((kept, _), keys)| kept < keys / 4) {
+    let keys = input.view.members.iter().filter_map(|m| input.fresh(m)?.keys).max();
+    if kept_revisions(input).zip(keys).is_some_and(|((kept, _), keys)| kept < keys / 4) {
         let next = "live keys fill it: raise the quota, or delete keys before you compact and defragment";
         return (next.into(), None);
     }
@@ -191,19 +192,19 @@ fn make_room(case: &DiagnosisInput<'_>, full: &QuotaUse<'_>) -> (String, Option<
 }
 
 /// One finding for all members, because they hold the same data.
-fn quota(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
+fn quota(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     // The finding about the alarm contains the sizes already.
-    if case.view.alarm_member_ids(AlarmKind::NoSpace).next().is_some() {
+    if input.view.alarm_member_ids(AlarmKind::NoSpace).next().is_some() {
         return;
     }
-    let mut over = quota_use(case);
+    let mut over = quota_use(input);
     over.retain(|u| u.share > 0.80);
     let Some(worst) = over.first() else { return };
     let others = others(&over, |u| u.member.label());
     let (share, size, quota) = (percent(worst.share), worst.size, worst.quota);
     let line = format!("{}: db {size} is {share} of its quota {quota}{others}", worst.member.label());
     let severity = if worst.share > 0.95 { Severity::Critical } else { Severity::Warning };
-    let (next, action) = make_room(case, worst);
+    let (next, action) = advise_on_space(input, worst);
     let f = found.add(severity, None, line, &next);
     f.action = action;
     for u in &over {
@@ -213,33 +214,34 @@ fn quota(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
 }
 
 /// `None` inside the pair: no limit.
-fn quotas<'a>(case: &DiagnosisInput<'a>) -> Vec<(&'a MemberView, Option<Bytes>)> {
-    case.view.responding().filter(|m| m.quota() != Quota::Unknown).map(|m| (m, m.quota().bytes())).collect()
+fn quotas<'a>(input: &DiagnosisInput<'a>) -> Vec<(&'a MemberView, Option<Bytes>)> {
+    input.view.responding().filter(|m| m.quota() != Quota::Unknown).map(|m| (m, m.quota().bytes())).collect()
 }
 
-fn quota_words(quota: Option<Bytes>) -> String {
+fn describe_quota(quota: Option<Bytes>) -> String {
     quota.map_or_else(|| "no limit".into(), |quota| quota.to_string())
 }
 
-fn quotas_differ(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
-    let quotas = quotas(case);
+fn quotas_differ(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
+    let quotas = quotas(input);
     // `None` means no limit, which is the largest.
     let by_size = |(_, quota): &&(&MemberView, Option<Bytes>)| quota.map_or(u64::MAX, |q| q.0);
-    let Some((least, most)) = quotas.iter().minmax_by_key(by_size).into_option() else { return };
-    if least.1 == most.1 {
+    let Some((smallest, largest)) = quotas.iter().minmax_by_key(by_size).into_option() else { return };
+    if smallest.1 == largest.1 {
         return;
     }
-    let (small, large) = (quota_words(least.1), quota_words(most.1));
-    let line = format!("quotas differ: {} has {small}, {} has {large}", least.0.label(), most.0.label());
+    let (small, large) = (describe_quota(smallest.1), describe_quota(largest.1));
+    let line =
+        format!("quotas differ: {} has {small}, {} has {large}", smallest.0.label(), largest.0.label());
     let next = "set the same --quota-backend-bytes on every member, and restart one at a time";
     let f = found.add(Severity::Warning, None, line, next);
     f.evidence
-        .extend(quotas.iter().map(|(m, quota)| format!("{}: quota {}", m.label(), quota_words(*quota))));
+        .extend(quotas.iter().map(|(m, quota)| format!("{}: quota {}", m.label(), describe_quota(*quota))));
 }
 
-fn quota_large(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
+fn quota_large(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     const SUGGESTED: Bytes = Bytes(8 << 30);
-    let mut large = quotas(case);
+    let mut large = quotas(input);
     large.retain(|(_, quota)| quota.is_none_or(|q| q > SUGGESTED));
     let Some((m, quota)) = large.first() else { return };
     let (name, others) = (m.label(), others(&large, |(m, _)| m.label()));
@@ -256,15 +258,15 @@ fn quota_large(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     found.add(Severity::Note, None, line, next);
 }
 
-fn quota_soon(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
-    let full_soon = |m| match forecast(m, case.history.ring(m.id?)?, |s| s.db_size) {
+fn quota_soon(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
+    let full_soon = |m| match forecast(m, input.history.ring(m.id?)?, |s| s.db_size) {
         ForecastResult::Grows(f) if f.is_full_soon => Some((m, f)),
         _ => None,
     };
-    let soon = case.view.responding().filter_map(full_soon).sorted_by_key(|(_, f)| f.full_in).collect_vec();
+    let soon = input.view.responding().filter_map(full_soon).sorted_by_key(|(_, f)| f.full_in).collect_vec();
     let Some((m, f)) = soon.first() else { return };
     let others = others(&soon, |(m, _)| m.label());
-    let when = format!("in about {} at {} ({} confidence)", age(f.full_in), f.pace(), f.confidence);
+    let when = format!("in about {} at {} ({} confidence)", age(f.full_in), f.describe_rate(), f.confidence);
     let line = format!("{}: db reaches its quota {when}{others}", m.label());
     let next = "find the client that writes so much; compact if no other client does";
     let finding = found.add(Severity::Warning, None, line, next);
@@ -276,25 +278,25 @@ fn quota_soon(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
 /// The largest free part of the file within 15 min. A compaction frees pages and each write takes some, so a single
 /// value would cross the threshold again and again. Only a defragmentation makes the file smaller, and older values do
 /// not count after it.
-fn most_free(case: &DiagnosisInput<'_>, m: &MemberView, size: Bytes) -> Option<Bytes> {
+fn max_reclaimable(input: &DiagnosisInput<'_>, m: &MemberView, size: Bytes) -> Option<Bytes> {
     let now = size.saturating_sub(m.status.as_ref()?.db_size_in_use?);
     let samples =
-        m.id.and_then(|id| case.history.ring(id)).into_iter().flat_map(|ring| ring.fine().iter().rev());
+        m.id.and_then(|id| input.history.ring(id)).into_iter().flat_map(|ring| ring.fine().iter().rev());
     let sizes = samples.map_while(|s| Some((s.db_size.filter(|old| *old <= size)?, s.in_use)));
-    let peak = case.reclaimable_peaks.and_then(|peaks| peaks.max(m.id?));
+    let peak = input.reclaimable_peaks.and_then(|peaks| peaks.max(m.id?));
     sizes.filter_map(|(size, in_use)| Some(size.saturating_sub(in_use?))).chain([now]).chain(peak).max()
 }
 
 const DEFRAGMENT_LATER: &str = "defragment when all members are healthy again";
 
 /// One finding for all members, because one rolling defragmentation fixes it.
-fn fragmentation(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
-    let view = case.view;
+fn fragmentation(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
+    let view = input.view;
     // The rule of the etcd mixin. A file with little data in use wastes disk and memory too, so it gives a note.
     let mut is_warning = false;
     let mut over: Vec<(f64, &MemberView, Bytes)> = Vec::new();
-    for (m, size) in sizes(case) {
-        let Some(free) = most_free(case, m, size) else { continue };
+    for (m, size) in sizes(input) {
+        let Some(free) = max_reclaimable(input, m, size) else { continue };
         let in_use = size.saturating_sub(free);
         let is_fragmented = in_use.0 > 100 * MIB && in_use.share_of(size) < 0.5;
         // A large file always has some free pages.
@@ -316,19 +318,19 @@ fn fragmentation(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     if let Some(memory) = m.metrics.as_ref().and_then(|s| s.resident_memory).filter(|_| !is_warning) {
         line.push_str(&format!("; its etcd uses {memory} of memory"));
     }
-    let all_serve = view.healthy_voter_count() == view.voter_count();
+    let all_healthy = view.healthy_voter_count() == view.voter_count();
     let next = match over.len() {
         _ if m.learner => "promote it first: etcd does not defragment learners",
-        _ if !all_serve && !view.out_of_reach_names().is_empty() => {
+        _ if !all_healthy && !view.out_of_reach_names().is_empty() => {
             "use --endpoints with a tunnel or another URL for each member, then defragment"
         }
-        _ if !all_serve => DEFRAGMENT_LATER,
+        _ if !all_healthy => DEFRAGMENT_LATER,
         1 => "defragment it",
         _ => "defragment one member at a time",
     };
     let severity = if is_warning { Severity::Warning } else { Severity::Note };
     let f = found.add(severity, None, line, next);
-    f.action = (all_serve && !m.learner).then_some("rolling_defrag");
+    f.action = (all_healthy && !m.learner).then_some("rolling_defrag");
     for (share, m, free) in &over {
         f.evidence.push(format!("{}: in_use / db_size = {share:.3}, {free} free", m.label()));
     }
@@ -337,22 +339,22 @@ fn fragmentation(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     );
 }
 
-fn sizes_differ(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
-    let voters = sizes(case).filter(|(m, _)| !m.learner);
+fn sizes_differ(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
+    let voters = sizes(input).filter(|(m, _)| !m.learner);
     if let Some(((small, a), (large, b))) = voters.minmax_by_key(|(_, size)| *size).into_option()
         && b.0 > 100 * MIB
         && b.0 / 2 > a.0
     {
         let line = format!("the db of {} has {b}, the db of {} only {a}", large.label(), small.label());
-        let can_defragment = case.view.healthy_voter_count() == case.view.voter_count();
+        let can_defragment = input.view.healthy_voter_count() == input.view.voter_count();
         let next = if can_defragment { "defragment the larger ones" } else { DEFRAGMENT_LATER };
         found.add(Severity::Note, large.id, line, next).action = can_defragment.then_some("rolling_defrag");
     }
 }
 
 /// No real etcd reports more in use than allocated, so neither value is reliable.
-fn contradiction(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
-    for (m, size) in sizes(case) {
+fn contradiction(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
+    for (m, size) in sizes(input) {
         if let Some(in_use) = m.status.as_ref().and_then(|s| s.db_size_in_use).filter(|b| *b > size) {
             let line = format!("{} reports {in_use} in use, but a db size of {size}", m.label());
             let next = "do not rely on its sizes; check the file on its disk";

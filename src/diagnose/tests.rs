@@ -65,9 +65,9 @@ fn expires_in(days: i64) -> ClusterView {
     })
 }
 
-/// Three members without a leader. The first `answering` of them respond.
-fn leaderless(answering: usize) -> ClusterView {
-    let state = |i| if i < answering { MemberState::NoLeader } else { MemberState::Refused };
+/// Three members without a leader. The first `responding` of them respond.
+fn leaderless(responding: usize) -> ClusterView {
+    let state = |i| if i < responding { MemberState::NoLeader } else { MemberState::Refused };
     (0..3).fold(clean(), |view, i| with_state(view, i, state(i), "why"))
 }
 

@@ -53,13 +53,13 @@ pub(super) const RULES: &[Rule] = &[
     },
 ];
 
-fn versions_differ(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
-    let versions = case.view.versions();
+fn versions_differ(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
+    let versions = input.view.versions();
     if versions.len() > 1 {
         let line = format!("members run different versions: {}", versions.iter().join(", "));
         let releases: Vec<_> = versions.iter().filter_map(|v| Release::parse(v.raw())).collect();
         let is_too_early = |r: &Release| defects_of(*r).any(|d| d.condition == UPGRADE_TO_3_6);
-        let next = if downgrade_target(case).is_some() {
+        let next = if downgrade_target(input).is_some() {
             "finish or cancel the downgrade"
         } else if releases.iter().any(is_too_early) && releases.iter().any(|r| *r >= Release(3, 6, 0)) {
             "update the members of 3.5 to its newest patch release first, then finish the upgrade"
@@ -67,19 +67,19 @@ fn versions_differ(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
             "finish the upgrade"
         };
         let f = found.add(Severity::Warning, None, line, next);
-        f.evidence.extend(version_of_each(case));
+        f.evidence.extend(version_of_each(input));
     }
 }
 
-fn version_of_each(case: &DiagnosisInput<'_>) -> impl Iterator<Item = String> {
-    let members = case.view.members.iter();
+fn version_of_each(input: &DiagnosisInput<'_>) -> impl Iterator<Item = String> {
+    let members = input.view.members.iter();
     members.filter_map(|m| Some(format!("{}: {}", m.label(), m.status.as_ref()?.version)))
 }
 
-fn version_known_bad(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
-    for version in &case.view.versions() {
+fn version_known_bad(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
+    for version in &input.view.versions() {
         let Some(release) = Release::parse(version.raw()) else { continue };
-        let defects: Vec<_> = defects_of(release).filter(|d| can_do_harm(case, d.condition)).collect();
+        let defects: Vec<_> = defects_of(release).filter(|d| can_do_harm(input, d.condition)).collect();
         // A defect that no patch release fixes, or that needs a rare action, is reported only beside other defects.
         let is_reason = |c: DefectCondition| !matches!(c, DefectCondition::Action(_));
         if !defects.iter().any(|d| is_reason(d.condition) && d.fix_for(release).is_some()) {
@@ -109,31 +109,32 @@ fn version_known_bad(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
 }
 
 /// Whether a defect can do harm in this cluster. An unknown condition counts as true and is printed with the defect.
-fn can_do_harm(case: &DiagnosisInput<'_>, condition: DefectCondition) -> bool {
-    let has_tls = || case.view.responding().any(|m| m.certificate.is_some());
+fn can_do_harm(input: &DiagnosisInput<'_>, condition: DefectCondition) -> bool {
+    let has_tls = || input.view.responding().any(|m| m.certificate.is_some());
     // `/metrics` have no entry for a method that was never called.
     let may_call = |method: &str| {
-        case.view
+        input
+            .view
             .responding()
-            .any(|m| case.fresh(m).is_none_or(|x| x.methods.iter().any(|(m, _)| &*m.0 == method)))
+            .any(|m| input.fresh(m).is_none_or(|x| x.methods.iter().any(|(m, _)| &*m.0 == method)))
     };
     match condition {
         DefectCondition::Tls => has_tls(),
         // A client certificate can contain the user name. Then no call shows that authentication is on.
         DefectCondition::Authentication => has_tls() || may_call("Auth/Authenticate"),
-        DefectCondition::Learners => case.view.members.iter().any(|m| m.learner),
+        DefectCondition::Learners => input.view.members.iter().any(|m| m.learner),
         DefectCondition::Leases => may_call("Lease/LeaseGrant"),
         DefectCondition::Always
         | DefectCondition::AlwaysDataLoss
         | DefectCondition::Defragmentation
-        | DefectCondition::Unseen(_)
+        | DefectCondition::Unreported(_)
         | DefectCondition::Action(_) => true,
     }
 }
 
-fn version_unsupported(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
-    let is_old = |v: &str| Release::parse(v).is_some_and(|r| !is_supported(r, case.view.at));
-    for version in case.view.versions().iter().filter(|v| is_old(v.raw())) {
+fn version_unsupported(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
+    let is_old = |v: &str| Release::parse(v).is_some_and(|r| !is_supported(r, input.view.at));
+    for version in input.view.versions().iter().filter(|v| is_old(v.raw())) {
         let line = format!("etcd {version} is out of support");
         let f = found.add(Severity::Note, None, line, "plan an upgrade, one minor version at a time");
         f.key.subject = Some(version.to_string());
@@ -141,15 +142,15 @@ fn version_unsupported(case: &DiagnosisInput<'_>, found: &mut FindingCollector) 
 }
 
 /// The target version of a running downgrade.
-fn downgrade_target(case: &DiagnosisInput<'_>) -> Option<String> {
-    let mut members = case.view.members.iter();
+fn downgrade_target(input: &DiagnosisInput<'_>) -> Option<String> {
+    let mut members = input.view.members.iter();
     members.find_map(|m| m.status.as_ref()?.downgrade_target.as_ref().map(ToString::to_string))
 }
 
-fn downgrade(case: &DiagnosisInput<'_>, found: &mut FindingCollector) {
-    if let Some(target) = downgrade_target(case) {
+fn downgrade(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
+    if let Some(target) = downgrade_target(input) {
         let line = format!("a downgrade to {target} is in progress");
         let next = "finish it, one member at a time, or cancel it: etcdctl downgrade cancel";
-        found.add(Severity::Warning, None, line, next).evidence.extend(version_of_each(case));
+        found.add(Severity::Warning, None, line, next).evidence.extend(version_of_each(input));
     }
 }

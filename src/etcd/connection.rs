@@ -147,7 +147,7 @@ impl Connection {
             db_size: Bytes::non_zero(reply.db_size()),
             db_size_in_use: Bytes::non_zero(reply.raft_used_db_size()),
             db_quota: Bytes::non_zero(reply.db_size_quota()),
-            leader: MemberId::known(reply.leader()),
+            leader: MemberId::non_zero(reply.leader()),
             raft_term: Term(reply.raft_term()),
             raft_index: RaftIndex(reply.raft_index()),
             raft_applied_index: RaftIndex(reply.raft_applied_index()),

@@ -128,7 +128,7 @@ impl ConnectionOptions {
         match endpoint.transport() {
             Transport::Tls => true,
             Transport::Plain => false,
-            Transport::Unsaid => self.has_tls(),
+            Transport::Unspecified => self.has_tls(),
         }
     }
 

@@ -48,11 +48,11 @@ pub fn parse(body: &[u8]) -> Result<MetricsSample, &'static str> {
         return Err(NO_ETCD_METRIC);
     }
     // A histogram that was cut off looks like a restarted process, so it is dropped.
-    sample.wal_fsync.take_if(|h| !h.is_whole());
-    sample.backend_commit.take_if(|h| !h.is_whole());
-    sample.peer_rtt.retain(|(_, h)| h.is_whole());
+    sample.wal_fsync.take_if(|h| !h.is_complete());
+    sample.backend_commit.take_if(|h| !h.is_complete());
+    sample.peer_rtt.retain(|(_, h)| h.is_complete());
     for (_, calls) in &mut sample.methods {
-        calls.handling.take_if(|h| !h.is_whole());
+        calls.handling.take_if(|h| !h.is_complete());
     }
     // etcd exports all methods and codes from the start, most of them with 0.
     sample.methods.retain(|(_, calls)| calls.handled > 0);

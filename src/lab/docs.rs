@@ -9,7 +9,7 @@ pub fn scenarios() -> String {
     let mut out = String::new();
     for s in TABLE {
         let slots = SlotAssignment::assign(s.cluster.members, 0);
-        let kind = if s.incident { " *(incident)*" } else { "" };
+        let kind = if s.is_incident { " *(incident)*" } else { "" };
         let Scenario { name, title, symptom, teaches, .. } = s;
         let mut text = format!("\n## {name}: {title}{kind}\n\n{symptom}\n\n");
         text += &format!("Teaches {teaches}. An expert needs {}.\n\n", span(s.expected_time));

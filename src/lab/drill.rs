@@ -59,14 +59,14 @@ pub async fn drill(
         }
         process::run(command).await.map(drop)
     };
-    let spec = LabClusterOptions {
+    let options = LabClusterOptions {
         members: 1,
         launcher: launcher.clone(),
         binaries: Some(binaries),
         is_private: true,
         ..LabClusterOptions::default()
     };
-    let cluster = LabCluster::start_from(&spec, restore, READY_TIMEOUT).await.map_err(|e| match e {
+    let cluster = LabCluster::start_from(&options, restore, READY_TIMEOUT).await.map_err(|e| match e {
         LabError::Restore(reason) => LabError::Host(format!("etcdutl cannot restore it: {reason}")),
         LabError::NotReady { reason, log, .. } => {
             let reason = find_reason(&log).unwrap_or(reason);

@@ -35,7 +35,7 @@ pub struct Load {
 /// The API server compacts every five minutes. Here it happens more often, so that the user sees it.
 const COMPACT_INTERVAL: Duration = Duration::from_secs(30);
 
-const ERROR_PAUSE: Duration = Duration::from_millis(500);
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 impl Load {
     /// Goes on when members stop or the quorum is lost.
@@ -72,7 +72,7 @@ async fn write_keys(dialer: Dialer, endpoints: Vec<Endpoint>, kind: LoadKind, pe
             }
         }
         // Without space or quorum, hundreds of refused puts per second would not be realistic.
-        sleep(ERROR_PAUSE).await;
+        sleep(RETRY_INTERVAL).await;
     }
 }
 

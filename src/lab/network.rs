@@ -203,17 +203,22 @@ mod tests {
     #[test]
     fn faults_of_a_member_apply_to_all_its_connections() {
         let id = |n: usize| MemberId(n as u64 + 10);
-        let way = |to, from: Option<usize>, peers| {
-            let told = OnceLock::new();
-            from.map(|from| told.set(id(from)));
-            ProxiedConnection { to, from: told, peers }
+        let connection = |to, from: Option<usize>, peers| {
+            let sender = OnceLock::new();
+            from.map(|from| sender.set(id(from)));
+            ProxiedConnection { to, from: sender, peers }
         };
         let isolated = NetworkFaults { isolated: Some((1, id(1))), slow: None };
-        assert!(isolated.blocks(&way(1, Some(0), true)) && isolated.blocks(&way(0, Some(1), true)));
-        assert!(!isolated.blocks(&way(0, Some(2), true)));
-        assert!(!isolated.blocks(&way(1, None, false)), "clients reach it");
+        assert!(
+            isolated.blocks(&connection(1, Some(0), true)) && isolated.blocks(&connection(0, Some(1), true))
+        );
+        assert!(!isolated.blocks(&connection(0, Some(2), true)));
+        assert!(!isolated.blocks(&connection(1, None, false)), "clients reach it");
         let slow = NetworkFaults { isolated: None, slow: Some(((2, id(2)), Duration::from_secs(1))) };
-        assert!(slow.delay(&way(2, None, false)).is_some() && slow.delay(&way(0, Some(2), true)).is_some());
-        assert!(slow.delay(&way(0, None, false)).is_none());
+        assert!(
+            slow.delay(&connection(2, None, false)).is_some()
+                && slow.delay(&connection(0, Some(2), true)).is_some()
+        );
+        assert!(slow.delay(&connection(0, None, false)).is_none());
     }
 }

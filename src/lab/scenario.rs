@@ -89,7 +89,7 @@ pub struct Scenario {
     pub teaches: &'static str,
     pub symptom: &'static str,
     /// The scenario starts with a problem, so it can be the mystery.
-    pub incident: bool,
+    pub is_incident: bool,
     pub cluster: ScenarioCluster,
     pub faults: &'static [InjectedFault],
     pub check_symptom: fn(&GoalContext<'_>) -> GoalResult,
@@ -121,7 +121,7 @@ impl Scenario {
         title: "",
         teaches: "",
         symptom: "",
-        incident: false,
+        is_incident: false,
         cluster: ScenarioCluster::DEFAULT,
         faults: &[],
         check_symptom: |_| Ok(()),

@@ -32,7 +32,7 @@ pub fn temp_dir() -> PathBuf {
 /// Whether the files of a folder are in the memory of the host.
 pub(super) fn is_in_memory(folder: &Path) -> bool {
     const TMPFS_MAGIC: u64 = 0x0102_1994;
-    rustix::fs::statfs(folder).is_ok_and(|about| u64::try_from(about.f_type) == Ok(TMPFS_MAGIC))
+    rustix::fs::statfs(folder).is_ok_and(|metadata| u64::try_from(metadata.f_type) == Ok(TMPFS_MAGIC))
 }
 
 #[derive(Debug)]
@@ -154,9 +154,9 @@ impl LabProcess {
     fn read_mark(folder: &Path) -> Option<Self> {
         let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
         let file = fs::File::from(rustix::fs::open(folder.join(OWNER), flags, Mode::empty()).ok()?);
-        let about = file.metadata().ok()?;
-        let is_own = about.is_file() && about.uid() == rustix::process::getuid().as_raw();
-        if !is_own || about.len() > MAX_MARK_SIZE {
+        let metadata = file.metadata().ok()?;
+        let is_own = metadata.is_file() && metadata.uid() == rustix::process::getuid().as_raw();
+        if !is_own || metadata.len() > MAX_MARK_SIZE {
             return None;
         }
         let mut mark = String::new();

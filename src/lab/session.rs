@@ -37,7 +37,7 @@ pub struct SessionOptions {
 }
 
 #[derive(Debug)]
-enum SessionCommand {
+enum SessionMessage {
     Follow(watch::Receiver<Arc<ClusterView>>),
     AddHashCheck(HashCheck),
     ShowHint,
@@ -69,7 +69,7 @@ pub struct LabSession {
     /// The newest texts of the coach.
     pub coach: watch::Receiver<CoachView>,
     pub progress: watch::Receiver<SessionProgress>,
-    commands: mpsc::UnboundedSender<SessionCommand>,
+    commands: mpsc::UnboundedSender<SessionMessage>,
     tasks: JoinSet<()>,
     needs_restart: AtomicBool,
 }
@@ -124,23 +124,23 @@ impl LabSession {
 
     /// The coach observes these views from now on.
     pub fn follow(&self, views: watch::Receiver<Arc<ClusterView>>) {
-        self.send(SessionCommand::Follow(views));
+        self.send(SessionMessage::Follow(views));
     }
 
     pub fn add_hash_check(&self, check: HashCheck) {
-        self.send(SessionCommand::AddHashCheck(check));
+        self.send(SessionMessage::AddHashCheck(check));
     }
 
     pub fn show_hint(&self) {
-        self.send(SessionCommand::ShowHint);
+        self.send(SessionMessage::ShowHint);
     }
 
     /// `choice` is an index into [`CoachView::choices`].
     pub fn run_action(&self, choice: usize) {
-        self.send(SessionCommand::RunAction(choice));
+        self.send(SessionMessage::RunAction(choice));
     }
 
-    fn send(&self, command: SessionCommand) {
+    fn send(&self, command: SessionMessage) {
         // The scenario may have ended.
         let _ = self.commands.send(command);
     }
@@ -183,7 +183,7 @@ async fn run_controller(
     mut controller: LabController,
     faults: &[InjectedFault],
     mut requests: mpsc::UnboundedReceiver<LabAction>,
-    events: mpsc::UnboundedSender<SessionCommand>,
+    events: mpsc::UnboundedSender<SessionMessage>,
 ) {
     let mut injected = Ok(());
     for fault in faults {
@@ -191,16 +191,16 @@ async fn run_controller(
             injected = controller.inject_fault(*fault).await.map_err(|e| e.to_string());
         }
     }
-    let _ = events.send(SessionCommand::FaultsInjected(injected));
+    let _ = events.send(SessionMessage::FaultsInjected(injected));
     while let Some(action) = requests.recv().await {
         let result = controller.run_action(action).await.map_err(|e| e.to_string());
-        let _ = events.send(SessionCommand::ActionFinished(action, result));
+        let _ = events.send(SessionMessage::ActionFinished(action, result));
     }
 }
 
 async fn run_coach(
     mut coach: Coach,
-    mut commands: mpsc::UnboundedReceiver<SessionCommand>,
+    mut commands: mpsc::UnboundedReceiver<SessionMessage>,
     requests: mpsc::UnboundedSender<LabAction>,
     sources: ObservationSources,
     coach_view: watch::Sender<CoachView>,
@@ -211,19 +211,19 @@ async fn run_coach(
         tokio::select! {
             view = next_view(&mut views) => coach.observe(&view, sources.observe().await),
             Some(command) = commands.recv() => match command {
-                SessionCommand::Follow(new_views) => views = Some(new_views),
-                SessionCommand::AddHashCheck(check) => coach.add_hash_check(&check),
-                SessionCommand::ShowHint => coach.show_hint(),
-                SessionCommand::RunAction(choice) => {
+                SessionMessage::Follow(new_views) => views = Some(new_views),
+                SessionMessage::AddHashCheck(check) => coach.add_hash_check(&check),
+                SessionMessage::ShowHint => coach.show_hint(),
+                SessionMessage::RunAction(choice) => {
                     if let Some(&action) = coach.actions().get(choice).filter(|_| coach.can_start_action()) {
                         coach.start_action(action, Timestamp::now());
                         // The controller lives as long as the coach.
                         let _ = requests.send(action);
                     }
                 }
-                SessionCommand::FaultsInjected(Ok(())) => coach.faults_injected(Timestamp::now()),
-                SessionCommand::FaultsInjected(Err(reason)) => coach.fail(&reason),
-                SessionCommand::ActionFinished(action, result) => {
+                SessionMessage::FaultsInjected(Ok(())) => coach.faults_injected(Timestamp::now()),
+                SessionMessage::FaultsInjected(Err(reason)) => coach.fail(&reason),
+                SessionMessage::ActionFinished(action, result) => {
                     progress.send_modify(|progress| {
                         progress.finished_actions += 1;
                         progress.refused = result.as_ref().err().cloned();

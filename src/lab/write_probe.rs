@@ -40,7 +40,7 @@ impl WriteProbeState {
 /// By member name.
 pub type WriteProbeStates = BTreeMap<String, WriteProbeState>;
 
-const PAUSE: Duration = Duration::from_millis(100);
+const PUT_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Stops when dropped.
 #[derive(Debug)]
@@ -65,7 +65,7 @@ async fn write_through(
 ) {
     let key = format!("lab/pulse/{name}");
     let mut open = None;
-    let mut ticks = interval(PAUSE);
+    let mut ticks = interval(PUT_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         ticks.tick().await;

@@ -66,10 +66,10 @@ pub enum Outage {
     /// No member responds, or only a learner that returns no member list.
     Unreachable,
     /// Too few voters respond for a quorum, and none of them has a leader.
-    QuorumLost { answering: usize, voters: usize, quorum: usize },
+    QuorumLost { responding: usize, voters: usize, quorum: usize },
     /// Enough voters respond for a quorum, and none of them has a leader.
     NoLeader {
-        answering: usize,
+        responding: usize,
         /// 0 if the member list is unknown.
         voters: usize,
     },
@@ -77,15 +77,15 @@ pub enum Outage {
 
 impl fmt::Display for Outage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let answer = |n: usize| if n == 1 { "responds" } else { "respond" };
+        let verb = |n: usize| if n == 1 { "responds" } else { "respond" };
         match *self {
             Self::Unreachable => f.write_str("no member responds to this host"),
-            Self::QuorumLost { answering, voters, quorum } => {
-                write!(f, "{answering} of {voters} voters {}, {quorum} are needed", answer(answering))
+            Self::QuorumLost { responding, voters, quorum } => {
+                write!(f, "{responding} of {voters} voters {}, {quorum} are needed", verb(responding))
             }
             Self::NoLeader { voters: 0, .. } => f.write_str("no responding member has a leader"),
-            Self::NoLeader { answering, voters } => {
-                write!(f, "{answering} of {voters} voters {}, none has a leader", answer(answering))
+            Self::NoLeader { responding, voters } => {
+                write!(f, "{responding} of {voters} voters {}, none has a leader", verb(responding))
             }
         }
     }
@@ -121,11 +121,12 @@ impl ClusterView {
         if self.member_count() == 0 && !electors().any(|m| m.state.is_responding()) {
             return (!connecting && electors().next().is_some()).then_some(Outage::Unreachable);
         }
-        let (answering, voters) = (self.responding_voter_count(), self.voter_count());
-        let possible = answering + self.members.iter().filter(|m| m.is_voter() && m.may_be_healthy()).count();
+        let (responding, voters) = (self.responding_voter_count(), self.voter_count());
+        let possible =
+            responding + self.members.iter().filter(|m| m.is_voter() && m.may_be_healthy()).count();
         Some(match self.quorum() {
-            Some(quorum) if possible < quorum => Outage::QuorumLost { answering, voters, quorum },
-            _ => Outage::NoLeader { answering, voters },
+            Some(quorum) if possible < quorum => Outage::QuorumLost { responding, voters, quorum },
+            _ => Outage::NoLeader { responding, voters },
         })
     }
 
@@ -183,8 +184,8 @@ impl ClusterView {
     /// some of its voters cannot be reached from here.
     pub fn tolerated_failures(&self) -> Option<usize> {
         let (healthy, quorum) = (self.healthy_voter_count(), self.quorum()?);
-        let is_seen = !self.members.iter().any(|m| m.is_voter() && m.state == MemberState::OutOfReach);
-        if self.outage().is_none() && (healthy < quorum || !is_seen) {
+        let can_reach_all = !self.members.iter().any(|m| m.is_voter() && m.state == MemberState::OutOfReach);
+        if self.outage().is_none() && (healthy < quorum || !can_reach_all) {
             return None;
         }
         Some(healthy.saturating_sub(quorum))

@@ -13,7 +13,7 @@ pub const DEFAULT_CLIENT_PORT: u16 = 2379;
 /// Displayed as it was typed. Compared by scheme, host and port.
 #[derive(Clone, Debug)]
 pub struct Endpoint {
-    shown: String,
+    text: String,
     transport: Transport,
     address: Address,
 }
@@ -21,7 +21,7 @@ pub struct Endpoint {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Transport {
     /// No scheme was typed. As in etcdctl, TLS is used if TLS is configured.
-    Unsaid,
+    Unspecified,
     Plain,
     Tls,
 }
@@ -78,14 +78,14 @@ impl Endpoint {
                     return Err(fail("the socket's path is missing"));
                 }
                 let address = Address::Unix(path.to_owned());
-                return Ok(Self { shown: text.to_owned(), transport, address });
+                return Ok(Self { text: text.to_owned(), transport, address });
             }
         }
         let (transport, url) = match text.split_once("://") {
             Some(("http", _)) => (Transport::Plain, Url::parse(text)),
             Some(("https", _)) => (Transport::Tls, Url::parse(text)),
             Some((other, _)) => return Err(fail(&format!("unknown scheme {:?}", printable(other)))),
-            None => (Transport::Unsaid, Url::parse(&format!("http://{text}"))),
+            None => (Transport::Unspecified, Url::parse(&format!("http://{text}"))),
         };
         let url = url.map_err(|e| fail(&e.to_string()))?;
         if !url.username().is_empty() || url.password().is_some() {
@@ -103,14 +103,16 @@ impl Endpoint {
         // `Url` drops the default port of a scheme, so an explicit `:80` or `:443` must be found in the text.
         let typed_default = match transport {
             Transport::Tls if text.trim_end_matches('/').ends_with(":443") => Some(443),
-            Transport::Plain | Transport::Unsaid if text.trim_end_matches('/').ends_with(":80") => Some(80),
+            Transport::Plain | Transport::Unspecified if text.trim_end_matches('/').ends_with(":80") => {
+                Some(80)
+            }
             _ => None,
         };
         let port = url.port().or(typed_default).unwrap_or(DEFAULT_CLIENT_PORT);
         if port == 0 {
             return Err(fail("port 0 is not a valid port"));
         }
-        Ok(Self { shown: text.to_owned(), transport, address: Address::Tcp { host, port } })
+        Ok(Self { text: text.to_owned(), transport, address: Address::Tcp { host, port } })
     }
 
     /// Reads a comma-separated list, as in `--endpoints`. Empty parts are ignored.
@@ -151,7 +153,7 @@ impl Endpoint {
     }
 
     pub fn raw(&self) -> &str {
-        &self.shown
+        &self.text
     }
 
     /// Ignores spelling and scheme.
@@ -177,13 +179,13 @@ impl std::hash::Hash for Endpoint {
 
 impl fmt::Display for Endpoint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(&printable(&self.shown))
+        f.pad(&printable(&self.text))
     }
 }
 
 impl Serialize for Endpoint {
     fn serialize<S: Serializer>(&self, s: S) -> Result<S::Ok, S::Error> {
-        s.serialize_str(&self.shown)
+        s.serialize_str(&self.text)
     }
 }
 
@@ -201,8 +203,8 @@ mod tests {
     #[test]
     fn usual_endpoint_forms_are_parsed() {
         for (text, host, port, transport) in [
-            ("10.0.0.1:2379", "10.0.0.1", 2379, Transport::Unsaid),
-            ("localhost", "localhost", 2379, Transport::Unsaid),
+            ("10.0.0.1:2379", "10.0.0.1", 2379, Transport::Unspecified),
+            ("localhost", "localhost", 2379, Transport::Unspecified),
             ("http://m1:2379", "m1", 2379, Transport::Plain),
             ("https://m1", "m1", 2379, Transport::Tls),
             ("https://m1:443", "m1", 443, Transport::Tls),

@@ -65,11 +65,11 @@ pub fn diff_views(before: &ClusterView, after: &ClusterView, verdicts: (&Verdict
     }
     for alarm in after.alarms.iter().filter(|a| !before.alarms.contains(a)) {
         let line = format!("alarm {} raised by {}", alarm.kind, after.name_of(alarm.member));
-        push(Severity::Critical, EventKind::Alarm, MemberId::known(alarm.member.0), line);
+        push(Severity::Critical, EventKind::Alarm, MemberId::non_zero(alarm.member.0), line);
     }
     for alarm in before.alarms.iter().filter(|a| !after.alarms.contains(a)) {
         let line = format!("alarm {} of {} disarmed", alarm.kind, after.name_of(alarm.member));
-        push(Severity::Note, EventKind::Alarm, MemberId::known(alarm.member.0), line);
+        push(Severity::Note, EventKind::Alarm, MemberId::non_zero(alarm.member.0), line);
     }
     if verdicts.0.kind != verdicts.1.kind {
         let v = verdicts.1;

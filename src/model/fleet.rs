@@ -51,12 +51,12 @@ impl FleetSummary {
         Self { total, counts: counts.into_iter().sorted_by_key(|(s, _)| s.rank()).rev().collect() }
     }
 
-    pub fn total_words(&self) -> String {
+    pub fn describe_total(&self) -> String {
         format!("{} {}", self.total, if self.total == 1 { "cluster" } else { "clusters" })
     }
 }
 
-pub fn count_words(status: ContextStatus, n: usize) -> String {
+pub fn describe_count(status: ContextStatus, n: usize) -> String {
     let word = match status {
         ContextStatus::Polled(VerdictKind::ReadOnly) => "READ-ONLY",
         other => other.as_str(),
@@ -67,8 +67,8 @@ pub fn count_words(status: ContextStatus, n: usize) -> String {
 /// Such as `12 clusters: 1 quorum lost, 2 degraded, 9 healthy`.
 impl fmt::Display for FleetSummary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let counts: Vec<_> = self.counts.iter().map(|(s, n)| count_words(*s, *n)).collect();
-        write!(f, "{}: {}", self.total_words(), counts.join(", "))
+        let counts: Vec<_> = self.counts.iter().map(|(s, n)| describe_count(*s, *n)).collect();
+        write!(f, "{}: {}", self.describe_total(), counts.join(", "))
     }
 }
 
@@ -97,7 +97,7 @@ pub struct ClusterSummary {
 }
 
 /// A response is late if it is older than this and older than two polls.
-const LATE: Duration = Duration::from_secs(3);
+const MAX_RESPONSE_AGE: Duration = Duration::from_secs(3);
 
 impl ClusterSummary {
     pub fn new(view: &ClusterView, verdict: Verdict) -> Self {
@@ -126,7 +126,7 @@ impl ClusterSummary {
     /// The age of the last response, if the next one is late.
     pub fn late(&self, now: Timestamp) -> Option<Duration> {
         let old = time_between(self.answered?, now);
-        Some(old).filter(|old| *old > LATE.max(self.interval * 2))
+        Some(old).filter(|old| *old > MAX_RESPONSE_AGE.max(self.interval * 2))
     }
 }
 
@@ -155,7 +155,7 @@ impl ContextRow {
     pub fn reason(&self) -> &str {
         match &self.summary {
             Ok(summary) => &summary.verdict.reason,
-            Err(why) => why,
+            Err(reason) => reason,
         }
     }
 }

@@ -98,7 +98,8 @@ impl HashCheck {
                     return same;
                 }
                 // The missing members come first, because the end of the line may be cut off.
-                let missing: Vec<_> = missing.iter().map(|(name, why)| format!("{name} ({why})")).collect();
+                let missing: Vec<_> =
+                    missing.iter().map(|(name, reason)| format!("{name} ({reason})")).collect();
                 format!("not compared: {}; {same}", missing.join(", "))
             }
             HashCheckResult::Differ { different_members } if different_members.is_empty() => {
@@ -125,11 +126,11 @@ mod tests {
     use super::*;
 
     fn comparison(hashes: &[(Option<u32>, i64)]) -> HashCheck {
-        let answer = |(i, (hash, floor)): (usize, &(Option<u32>, i64))| MemberHash {
+        let answer = |(i, (hash, compacted)): (usize, &(Option<u32>, i64))| MemberHash {
             member: MemberId(i as u64 + 1),
             name: format!("m{}", i + 1),
             hash: *hash,
-            compact_revision: hash.map(|_| Revision(*floor)),
+            compact_revision: hash.map(|_| Revision(*compacted)),
             problem: hash.is_none().then(|| "hung".to_owned()),
         };
         HashCheck {

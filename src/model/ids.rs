@@ -13,7 +13,7 @@ macro_rules! hex_id {
 
         impl $name {
             /// `None` for 0. etcd uses 0 for "none" and "unknown".
-            pub const fn known(raw: u64) -> Option<Self> {
+            pub const fn non_zero(raw: u64) -> Option<Self> {
                 if raw == 0 { None } else { Some(Self(raw)) }
             }
         }
@@ -116,7 +116,7 @@ mod tests {
 
     #[test]
     fn zero_id_and_size_are_none() {
-        assert_eq!(MemberId::known(0), None);
+        assert_eq!(MemberId::non_zero(0), None);
         assert_eq!(Bytes::non_zero(0), None);
         assert_eq!(Bytes::non_zero(-5), None);
         assert_eq!(Bytes::non_zero(7), Some(Bytes(7)));

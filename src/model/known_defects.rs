@@ -42,7 +42,7 @@ pub enum DefectCondition {
     Leases,
     Defragmentation,
     /// A condition that etcd does not report.
-    Unseen(&'static str),
+    Unreported(&'static str),
     /// A rare action of the operator.
     Action(&'static str),
 }
@@ -57,7 +57,7 @@ impl DefectCondition {
             Self::Learners => "with learners",
             Self::Leases => "with leases",
             Self::Defragmentation => "during a defragmentation",
-            Self::Unseen(words) | Self::Action(words) => words,
+            Self::Unreported(words) | Self::Action(words) => words,
         }
     }
 }
@@ -140,7 +140,7 @@ pub const DEFECTS: &[Defect] = &[
         what: "members can have different data",
         since: Release(3, 4, 0),
         fixed_in: &[Release(3, 7, 0)],
-        condition: DefectCondition::Unseen("with transactions that read at a given revision"),
+        condition: DefectCondition::Unreported("with transactions that read at a given revision"),
         source: "etcd#18667",
     },
     Defect {
@@ -175,7 +175,7 @@ pub const DEFECTS: &[Defect] = &[
         what: "revoked client certificates are accepted",
         since: Release(3, 5, 8),
         fixed_in: &[Release(3, 5, 32), Release(3, 6, 13), Release(3, 7, 0)],
-        condition: DefectCondition::Unseen("with --listen-client-http-urls and a revocation list"),
+        condition: DefectCondition::Unreported("with --listen-client-http-urls and a revocation list"),
         source: "GHSA-3wh4-j44w-pg92",
     },
     Defect {
@@ -217,7 +217,7 @@ pub const DEFECTS: &[Defect] = &[
         what: "many reads can starve watchers; the fix needs --listen-client-http-urls, too",
         since: Release(3, 4, 0),
         fixed_in: &[Release(3, 5, 8)],
-        condition: DefectCondition::Unseen("in large clusters with TLS"),
+        condition: DefectCondition::Unreported("in large clusters with TLS"),
         source: "etcd#15402",
     },
     Defect {

@@ -265,8 +265,8 @@ impl MemberView {
 
     /// Half way between request and response of the last `Status`.
     pub fn status_time(&self) -> Option<Timestamp> {
-        let (asked, at) = (self.status_requested_at?, self.status_at?);
-        asked.checked_add(at.duration_since(asked) / 2).ok()
+        let (requested_at, at) = (self.status_requested_at?, self.status_at?);
+        requested_at.checked_add(at.duration_since(requested_at) / 2).ok()
     }
 
     /// `Status` reports the quota from 3.6 on, `/metrics` in every version. Only `/metrics` tell that there is none.

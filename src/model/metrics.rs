@@ -80,8 +80,8 @@ impl MetricsSample {
 
     /// Whether both samples are of the same process. True if the start time is unknown.
     pub fn same_process(&self, other: &Self) -> bool {
-        let apart = self.started_at.zip(other.started_at).map(|(a, b)| b.duration_since(a).unsigned_abs());
-        apart.is_none_or(|apart| apart <= SAME_START)
+        let distance = self.started_at.zip(other.started_at).map(|(a, b)| b.duration_since(a).unsigned_abs());
+        distance.is_none_or(|distance| distance <= SAME_START)
     }
 }
 
@@ -164,7 +164,7 @@ impl Histogram {
     }
 
     /// Whether the last, infinite bucket exists. Without it the scrape was cut off.
-    pub fn is_whole(&self) -> bool {
+    pub fn is_complete(&self) -> bool {
         self.buckets.last().is_some_and(|(le, _)| le.is_infinite())
     }
 

@@ -23,9 +23,9 @@ pub enum RevisionZone {
 }
 
 /// The part of the drawn line for compacted revisions, if there are any.
-const GONE: f64 = 0.2;
+const COMPACT_POSITION: f64 = 0.2;
 /// The position of the current revision on the drawn line. Future revisions follow.
-const HEAD: f64 = 0.9;
+const CURRENT_POSITION: f64 = 0.9;
 
 impl RevisionRange {
     /// The oldest revision that can be read and watched, as far as is known.
@@ -59,41 +59,49 @@ impl RevisionRange {
     }
 
     /// The position of the compact revision on the line, from 0 to 1.
-    pub fn floor_share(self) -> f64 {
-        if self.oldest() > 1 { GONE } else { 0.0 }
+    pub fn compact_position(self) -> f64 {
+        if self.oldest() > 1 { COMPACT_POSITION } else { 0.0 }
     }
 
     /// The position of the current revision on the line, from 0 to 1.
-    pub const fn head_share(self) -> f64 {
-        HEAD
+    pub const fn current_position(self) -> f64 {
+        CURRENT_POSITION
     }
 
     /// The position of a revision on the line, from 0 to 1. Each zone has its own scale, because there may be
     /// millions of compacted and only a thousand readable revisions.
     pub fn share(self, r: Revision) -> f64 {
-        let (oldest, floor) = (self.oldest(), self.floor_share());
+        let (oldest, compact) = (self.oldest(), self.compact_position());
         let part = |from: i64, to: i64| part(r.0, from, to).clamp(0.0, 1.0);
         match self.zone(r) {
-            RevisionZone::Compacted => part(1, oldest) * floor,
-            RevisionZone::Readable => floor + part(oldest, self.current_revision.0) * (HEAD - floor),
-            RevisionZone::Future => HEAD + part(self.current_revision.0, self.last().0) * (1.0 - HEAD),
+            RevisionZone::Compacted => part(1, oldest) * compact,
+            RevisionZone::Readable => {
+                compact + part(oldest, self.current_revision.0) * (CURRENT_POSITION - compact)
+            }
+            RevisionZone::Future => {
+                CURRENT_POSITION + part(self.current_revision.0, self.last().0) * (1.0 - CURRENT_POSITION)
+            }
         }
     }
 
     /// The revision at a position on the line.
     #[allow(clippy::cast_precision_loss, clippy::cast_possible_truncation)] // a position on the drawn line
     fn at(self, share: f64) -> Revision {
-        let (oldest, floor) = (self.oldest(), self.floor_share());
+        let (oldest, compact) = (self.oldest(), self.compact_position());
         let between = |from: i64, to: i64, part: f64| {
             from.saturating_add((to.saturating_sub(from) as f64 * part).round() as i64)
         };
         let share = share.clamp(0.0, 1.0);
-        Revision(if share < floor {
-            between(1, oldest, share / floor)
-        } else if share <= HEAD {
-            between(oldest, self.current_revision.0.max(1), (share - floor) / (HEAD - floor))
+        Revision(if share < compact {
+            between(1, oldest, share / compact)
+        } else if share <= CURRENT_POSITION {
+            between(oldest, self.current_revision.0.max(1), (share - compact) / (CURRENT_POSITION - compact))
         } else {
-            between(self.current_revision.0.max(1), self.last().0, (share - HEAD) / (1.0 - HEAD))
+            between(
+                self.current_revision.0.max(1),
+                self.last().0,
+                (share - CURRENT_POSITION) / (1.0 - CURRENT_POSITION),
+            )
         })
     }
 
@@ -180,9 +188,9 @@ mod tests {
 
     #[test]
     fn no_revision_is_compacted_without_a_compaction() {
-        for floor in [None, Some(Revision(0))] {
-            let line = RevisionRange { compact_revision: floor, ..LINE };
-            assert_eq!((line.compacted_count(), line.readable(), line.floor_share()), (0, 10, 0.0));
+        for compact in [None, Some(Revision(0))] {
+            let line = RevisionRange { compact_revision: compact, ..LINE };
+            assert_eq!((line.compacted_count(), line.readable(), line.compact_position()), (0, 10, 0.0));
             assert_eq!(line.zone(Revision(1)), RevisionZone::Readable);
         }
     }
@@ -216,8 +224,8 @@ mod tests {
     proptest! {
         /// For any values, steps move and stay on the line.
         #[test]
-        fn any_step_moves_and_stays_on_the_line(floor in proptest::option::of(any::<i64>()), head: i64, from: i64, by in -100_i16..100) {
-            let line = RevisionRange { compact_revision: floor.map(Revision), current_revision: Revision(head) };
+        fn any_step_moves_and_stays_on_the_line(compact in proptest::option::of(any::<i64>()), current: i64, from: i64, by in -100_i16..100) {
+            let line = RevisionRange { compact_revision: compact.map(Revision), current_revision: Revision(current) };
             let start = Revision(from.clamp(1, line.last().0));
             let to = line.step(Revision(from), by);
             prop_assert!((1..=line.last().0).contains(&to.0));

@@ -55,7 +55,7 @@ impl VerdictKind {
     }
 
     /// Whether writes work, as far as this verdict shows.
-    pub const fn takes_writes(self) -> bool {
+    pub const fn is_writable(self) -> bool {
         matches!(self, Self::Healthy | Self::Warning | Self::Degraded)
     }
 }
@@ -76,8 +76,8 @@ pub fn assess_cluster(view: &ClusterView, findings: &[Finding]) -> Verdict {
 
     match view.outage() {
         Some(Outage::Unreachable) => return plain(VerdictKind::Unreachable, problems(view).join("; ")),
-        Some(outage @ Outage::QuorumLost { answering, voters, .. }) => {
-            let headline = format!("{} {answering}/{voters}", VerdictKind::QuorumLost.as_str());
+        Some(outage @ Outage::QuorumLost { responding, voters, .. }) => {
+            let headline = format!("{} {responding}/{voters}", VerdictKind::QuorumLost.as_str());
             return Verdict { kind: VerdictKind::QuorumLost, headline, reason: outage_reason(view, outage) };
         }
         Some(outage @ Outage::NoLeader { .. }) => {
@@ -122,10 +122,10 @@ pub fn assess_cluster(view: &ClusterView, findings: &[Finding]) -> Verdict {
 /// Such as `1 of 3 voters responds, 2 are needed`, with the state of the others. A member that only lacks a leader is
 /// not a cause.
 fn outage_reason(view: &ClusterView, outage: Outage) -> String {
-    let ailing = view.problem_groups();
-    let at_fault = |g: &&Vec<&MemberView>| !matches!(g[0].state, MemberState::NoLeader | MemberState::Slow);
-    let silent = ailing.iter().filter(at_fault).map(|g| trouble(g));
-    std::iter::once(outage.to_string()).chain(silent).join("; ")
+    let groups = view.problem_groups();
+    let is_cause = |g: &&Vec<&MemberView>| !matches!(g[0].state, MemberState::NoLeader | MemberState::Slow);
+    let causes = groups.iter().filter(is_cause).map(|g| describe_group(g));
+    std::iter::once(outage.to_string()).chain(causes).join("; ")
 }
 
 /// Such as `tolerates 1 failure`.
@@ -150,15 +150,15 @@ fn waiting_for(view: &ClusterView) -> String {
 /// One phrase for each unhealthy member, or for several members in the same state. Slow members are healthy. A
 /// learner that was never started is not a problem.
 fn problems(view: &ClusterView) -> Vec<String> {
-    let missed = |g: &&Vec<&MemberView>| match g[0].state {
+    let is_problem = |g: &&Vec<&MemberView>| match g[0].state {
         MemberState::Slow => false,
         MemberState::Unstarted => g[0].is_voter(),
         _ => true,
     };
-    view.problem_groups().iter().filter(missed).map(|g| trouble(g)).collect()
+    view.problem_groups().iter().filter(is_problem).map(|g| describe_group(g)).collect()
 }
 
-fn trouble(group: &[&MemberView]) -> String {
+fn describe_group(group: &[&MemberView]) -> String {
     let Some(m) = group.first() else { return String::new() };
     let many = group.len() > 1;
     let what = match m.state {

@@ -22,26 +22,27 @@ pub(super) fn build_cluster_view(
     mut conflicts: Vec<Conflict>,
     now: Timestamp,
 ) -> ClusterView {
-    let answering = || members.iter().filter(|m| m.state.is_responding()).filter_map(|m| m.status.as_ref());
+    let responding = || members.iter().filter(|m| m.state.is_responding()).filter_map(|m| m.status.as_ref());
     let known = || members.iter().filter_map(|m| m.status.as_ref());
     // A suspended member that wakes up still reports its old leader. That member itself knows better.
-    let deposed = |id: MemberId| answering().any(|s| s.member_id == id && s.leader != Some(id));
-    let believers = || answering().filter(|s| !s.is_learner && s.leader.is_some_and(|id| !deposed(id)));
+    let has_stepped_down = |id: MemberId| responding().any(|s| s.member_id == id && s.leader != Some(id));
+    let with_leader =
+        || responding().filter(|s| !s.is_learner && s.leader.is_some_and(|id| !has_stepped_down(id)));
     // `Status` returns the term of the last applied entry (seen on 3.4: a candidate in term 11 reported 2) and the
     // current leader. So members with a leader are more reliable.
-    let led = believers().map(|s| s.raft_term).max();
-    let term = led.or_else(|| answering().map(|s| s.raft_term).max());
-    let leaders = || believers().filter(|s| Some(s.raft_term) == term).filter_map(|s| s.leader);
+    let leader_term = with_leader().map(|s| s.raft_term).max();
+    let term = leader_term.or_else(|| responding().map(|s| s.raft_term).max());
+    let leaders = || with_leader().filter(|s| Some(s.raft_term) == term).filter_map(|s| s.leader);
     let leader = most_frequent(leaders());
     // During an election, two members may report different leaders in one applied term. The merger waits until it
     // lasts.
     conflicts.extend(term.filter(|_| !leaders().all_equal()).map(|term| Conflict::LeadersDiffer { term }));
-    let revision = answering().map(|s| s.revision).max().or_else(|| known().map(|s| s.revision).max());
+    let revision = responding().map(|s| s.revision).max().or_else(|| known().map(|s| s.revision).max());
     let compact_revision =
         members.iter().filter_map(|m| m.metrics.as_ref()?.compact_revision).filter(|r| r.0 > 0).max();
     let alarms = alarms(&members);
 
-    tell_apart(&mut members);
+    set_distinct_names(&mut members);
     let leader_read = members
         .iter()
         .find(|m| m.id.is_some() && m.id == leader && m.state.is_responding())
@@ -51,8 +52,8 @@ pub(super) fn build_cluster_view(
         m.alarms = alarms.iter().filter(|a| Some(a.member) == m.id).map(|a| a.kind).collect();
         m.lag = leader_read.and_then(|(index, at)| {
             let status = m.status.as_ref().filter(|_| m.state.is_responding())?;
-            let apart = m.status_time()?.duration_since(at).unsigned_abs();
-            (apart <= SAME_MOMENT).then(|| status.raft_applied_index.behind(index))
+            let distance = m.status_time()?.duration_since(at).unsigned_abs();
+            (distance <= SAME_MOMENT).then(|| status.raft_applied_index.behind(index))
         });
     }
     ClusterView {
@@ -82,7 +83,7 @@ fn alarms(members: &[MemberView]) -> Vec<Alarm> {
 }
 
 /// Members with the same name (often `default`) are shown by host and port, or by id if those are equal too.
-fn tell_apart(members: &mut [MemberView]) {
+fn set_distinct_names(members: &mut [MemberView]) {
     let names = members.iter().counts_by(|m| m.name.clone());
     let is_shared = |m: &MemberView| !m.name.is_empty() && names[&m.name] > 1;
     let address = |m: &MemberView| {

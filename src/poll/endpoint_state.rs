@@ -103,12 +103,12 @@ impl EndpointState {
                 self.row.status = Some(*status);
                 (self.row.status_requested_at, self.row.status_at) = (Some(requested_at), Some(at));
             }
-            ReportBody::Failed(fault) => {
+            ReportBody::Failed(error) => {
                 self.reported = true;
                 // Another process may listen there next time.
                 self.is_proxy = false;
-                self.silent_for = fault.silent_for();
-                self.enter(fault.state(), Some(UntrustedText::new(fault.to_string())), at);
+                self.silent_for = error.silent_for();
+                self.enter(error.state(), Some(UntrustedText::new(error.to_string())), at);
             }
             ReportBody::Members(Ok(members)) => {
                 let applied = self.row.status.as_ref().map_or(RaftIndex(0), |s| s.raft_applied_index);
@@ -116,7 +116,7 @@ impl EndpointState {
                 self.list_refused = None;
             }
             ReportBody::Proxy => self.is_proxy = true,
-            ReportBody::Members(Err(fault)) => self.list_refused = Some(fault),
+            ReportBody::Members(Err(error)) => self.list_refused = Some(error),
             ReportBody::Certificate(certificate) => self.row.certificate = Some(certificate),
             ReportBody::Metrics(result) => self.apply_scrape(result, requested_at, at),
             ReportBody::Date(date) => {

@@ -48,7 +48,7 @@ impl EndpointTask {
         reports: ReportSender,
     ) -> Self {
         let mode = watch::Sender::new(PollMode::EveryTick);
-        let reachability = watch::Sender::new(Reachability::Gone);
+        let reachability = watch::Sender::new(Reachability::Unreachable);
         let mut tasks = Vec::with_capacity(2);
         if let Some(interval) = metrics_interval {
             let scraper = MetricsScraper {
@@ -70,7 +70,7 @@ impl EndpointTask {
             open: open.clone(),
             connection: None,
             first_member: None,
-            retry: Backoff::default(),
+            backoff: Backoff::default(),
             members_requested_at: None,
             last_leader: None,
             silent_since: None,
@@ -113,7 +113,7 @@ struct StatusPoller {
     connection: Option<Connection>,
     /// The first member that responded on this connection.
     first_member: Option<MemberId>,
-    retry: Backoff,
+    backoff: Backoff,
     members_requested_at: Option<Instant>,
     /// Leader and term of the last response. If they change, the member list may have changed too.
     last_leader: Option<(Option<MemberId>, crate::model::Term)>,
@@ -150,7 +150,7 @@ impl StatusPoller {
             // The member may have restarted, so a broken connection says nothing about it. Reconnect at once.
             !self.request_status(true).await && self.connection.is_none()
         } else {
-            self.retry.is_due()
+            self.backoff.is_due()
         };
         if should_connect && self.connect().await {
             self.request_status(false).await;
@@ -210,7 +210,7 @@ impl StatusPoller {
             if let Ok(result) = timeout(SLOW_AFTER, &mut dialing).await {
                 return result;
             }
-            self.set_reachability(Reachability::Silent);
+            self.set_reachability(Reachability::Hung);
         }
         dialing.await
     }
@@ -218,7 +218,7 @@ impl StatusPoller {
     /// How long the member has not responded, after an attempt to connect that waited for `after`.
     fn silent_for(&mut self, after: Duration) -> Duration {
         // Each attempt opens a connection that etcd logs when it wakes up.
-        self.retry.failed();
+        self.backoff.failed();
         self.silent_since.get_or_insert_with(|| Instant::now() - after).elapsed()
     }
 
@@ -236,9 +236,9 @@ impl StatusPoller {
         let is_silent = error.silent_for().is_some();
         if error.breaks_connection() && !is_silent && !matches!(error, EtcdError::Timeout { .. }) {
             self.set_connection(None);
-            self.retry.failed();
+            self.backoff.failed();
         }
-        self.set_reachability(if is_silent { Reachability::Silent } else { Reachability::Gone });
+        self.set_reachability(if is_silent { Reachability::Hung } else { Reachability::Unreachable });
         let error = self.restart.interpret(error, Instant::now());
         self.reports.send(ReportBody::Failed(error)).await;
     }
@@ -248,10 +248,10 @@ impl StatusPoller {
     }
 
     /// One `Status` call, and the member list if it is due. Returns false if the connection broke. If the connection
-    /// worked before (`served`), the error is not reported, because the next connection will show more.
-    async fn request_status(&mut self, served: bool) -> bool {
+    /// worked before (`has_worked`), the error is not reported, because the next connection will show more.
+    async fn request_status(&mut self, has_worked: bool) -> bool {
         let Some(connection) = self.connection.clone() else { return false };
-        let (asked, started) = (Timestamp::now(), Instant::now());
+        let (requested_at, started) = (Timestamp::now(), Instant::now());
         let mut result = self.status(&connection, started).await;
         if result.as_ref().is_err_and(EtcdError::is_unavailable) {
             // The member behind a proxy has just stopped. The next call reaches another one.
@@ -259,7 +259,7 @@ impl StatusPoller {
         }
         match result {
             Ok(status) => {
-                self.retry.succeeded();
+                self.backoff.succeeded();
                 self.restart.responded();
                 self.silent_since = None;
                 self.explained = None;
@@ -277,8 +277,8 @@ impl StatusPoller {
                     self.request_members(&connection, answered).await;
                 }
                 let body = ReportBody::Status(Box::new(status), self.response_time);
-                self.reports.send_response(asked, false, body).await;
-                self.set_reachability(Reachability::Answers);
+                self.reports.send_response(requested_at, false, body).await;
+                self.set_reachability(Reachability::Responding);
                 let is_due = self.members_requested_at.is_none_or(|at| at.elapsed() >= MEMBERS_INTERVAL);
                 if !first && (changed || is_due) {
                     self.request_members(&connection, answered).await;
@@ -288,7 +288,7 @@ impl StatusPoller {
             Err(EtcdError::Timeout { .. }) => true, // already reported as hung, with its age
             Err(error) => {
                 let broke = error.breaks_connection();
-                if served && matches!(error, EtcdError::ConnectionLost { .. }) {
+                if has_worked && matches!(error, EtcdError::ConnectionLost { .. }) {
                     self.restart.connection_broke(self.silent_since.is_none(), Instant::now());
                     self.set_connection(None);
                     return false;
@@ -337,7 +337,7 @@ impl StatusPoller {
             return result;
         }
         // `/metrics` may show the reason before the member is called hung.
-        self.set_reachability(Reachability::Silent);
+        self.set_reachability(Reachability::Hung);
         // No response so far. If the host still accepts connections, the process is suspended: the kernel accepts for
         // it.
         let probed_at = Instant::now();

@@ -48,7 +48,7 @@ pub async fn run_hash_check(
 async fn connect(endpoint: &Endpoint, poll: &PollHandle, dialer: &Dialer) -> Result<Connection, String> {
     match poll.connection(endpoint) {
         Some(connection) => Ok(connection),
-        None => dialer.connect(endpoint).await.map_err(|fault| fault.to_string()),
+        None => dialer.connect(endpoint).await.map_err(|error| error.to_string()),
     }
 }
 

@@ -7,18 +7,18 @@ use crate::poll::former_leader::FormerLeaderDetector;
 #[test]
 fn disarmed_alarm_of_an_unreachable_member_is_removed() {
     let mut w = TestMembers::typed(&["http://10.0.0.1:2379"]);
-    w.answers("http://10.0.0.1:2379", status(1, 1)).lists("http://10.0.0.1:2379", three());
-    w.answers("http://10.0.0.2:2379", status(2, 1));
+    w.responds("http://10.0.0.1:2379", status(1, 1)).lists("http://10.0.0.1:2379", three());
+    w.responds("http://10.0.0.2:2379", status(2, 1));
     let mut cut_off = status(3, 0);
     cut_off.raft_applied_index = RaftIndex(90);
     cut_off.errors = vec!["etcdserver: no leader".into(), "memberID:2 alarm:NOSPACE ".into()];
-    w.answers("http://10.0.0.3:2379", cut_off.clone());
+    w.responds("http://10.0.0.3:2379", cut_off.clone());
     assert_eq!((w.view().alarms, assess_cluster(&w.view(), &[]).kind), (vec![], VerdictKind::Degraded));
     // A new alarm counts even if not every member knows it yet.
     let mut raised = status(1, 1);
     raised.raft_applied_index = RaftIndex(101);
     raised.errors = vec!["memberID:1 alarm:NOSPACE ".into()];
-    w.answers("http://10.0.0.1:2379", raised);
+    w.responds("http://10.0.0.1:2379", raised);
     assert_eq!(assess_cluster(&w.view(), &[]).kind, VerdictKind::ReadOnly);
 }
 
@@ -28,7 +28,7 @@ fn corrupt_alarm_without_a_member_belongs_to_the_cluster() {
     let mut w = TestMembers::typed(&["http://10.0.0.1:2379"]);
     let mut corrupt = status(1, 1);
     corrupt.errors = vec!["alarm:CORRUPT ".into()];
-    w.answers("http://10.0.0.1:2379", corrupt).lists("http://10.0.0.1:2379", three()[..1].to_vec());
+    w.responds("http://10.0.0.1:2379", corrupt).lists("http://10.0.0.1:2379", three()[..1].to_vec());
     let verdict = assess_cluster(&w.view(), &[]);
     assert_eq!(verdict.kind, VerdictKind::Corrupt);
     assert_eq!(verdict.reason, "CORRUPT alarm raised by the whole cluster: writes fail");
@@ -42,10 +42,10 @@ fn running_removed_member_is_shown_as_removed() {
     // The member lists arrive before the first `Status`. Its own list still has the member, which is not a conflict
     // between members.
     w.lists("http://10.0.0.1:2379", three()[..2].to_vec()).lists("http://10.0.0.3:2379", three());
-    w.answers("http://10.0.0.1:2379", status(1, 1)).answers("http://10.0.0.2:2379", status(2, 1));
-    w.answers("http://10.0.0.3:2379", removed.clone());
+    w.responds("http://10.0.0.1:2379", status(1, 1)).responds("http://10.0.0.2:2379", status(2, 1));
+    w.responds("http://10.0.0.3:2379", removed.clone());
     w.1 += 60_000;
-    w.answers("http://10.0.0.3:2379", removed);
+    w.responds("http://10.0.0.3:2379", removed);
     let view = w.view();
     let states: Vec<_> = view.members.iter().map(|m| m.state).collect();
     assert_eq!(states, [MemberState::Ok, MemberState::Ok, MemberState::Removed], "{view:#?}");
@@ -55,10 +55,10 @@ fn running_removed_member_is_shown_as_removed() {
 #[test]
 fn new_member_is_not_shown_as_removed_with_an_older_list() {
     let mut w = TestMembers::typed(&["http://10.0.0.1:2379", "http://10.0.0.3:2379"]);
-    w.answers("http://10.0.0.1:2379", status(1, 1)).lists("http://10.0.0.1:2379", three()[..2].to_vec());
+    w.responds("http://10.0.0.1:2379", status(1, 1)).lists("http://10.0.0.1:2379", three()[..2].to_vec());
     let mut new = status(3, 0);
     new.raft_applied_index = RaftIndex(102);
-    w.answers("http://10.0.0.3:2379", new);
+    w.responds("http://10.0.0.3:2379", new);
     assert_eq!(w.view().members.last().map(|m| m.state), Some(MemberState::NoLeader));
 }
 
@@ -68,7 +68,7 @@ fn responding_learner_does_not_hide_unreachable_voters() {
     let mut w = TestMembers::typed(&["http://10.0.0.1:2379", "http://10.0.0.4:2379"]);
     let mut learner = status(4, 1);
     learner.is_learner = true;
-    w.answers("http://10.0.0.4:2379", learner)
+    w.responds("http://10.0.0.4:2379", learner)
         .report("http://10.0.0.4:2379", ReportBody::Members(Err(EtcdError::Learner)));
     w.report("http://10.0.0.1:2379", ReportBody::Failed(refused()));
     assert_eq!(assess_cluster(&w.view(), &[]).kind, VerdictKind::Unreachable);
@@ -98,7 +98,7 @@ fn running_defragmentation_does_not_hide_dead_members() {
 fn frozen_leader(w: &mut TestMembers) -> ClusterView {
     for (member, leader, term) in [(1, 1, 3), (2, 2, 4), (3, 2, 4)] {
         let url = format!("http://10.0.0.{member}:2379");
-        w.answers(&url, MemberStatus { raft_term: Term(term), ..status(member, leader) });
+        w.responds(&url, MemberStatus { raft_term: Term(term), ..status(member, leader) });
     }
     w.view()
 }
@@ -124,7 +124,7 @@ fn two_short_elections_are_not_one_long_one() {
     let mut detector = FormerLeaderDetector::default();
     let view = detector.correct(frozen_leader(&mut w));
     assert!(detector.is_undecided(view.at), "a single look waits for more");
-    w.answers("http://10.0.0.1:2379", MemberStatus { raft_term: Term(4), ..status(1, 2) });
+    w.responds("http://10.0.0.1:2379", MemberStatus { raft_term: Term(4), ..status(1, 2) });
     let view = detector.correct(w.view());
     assert!(!detector.is_undecided(view.at));
     w.1 += 60_000;
@@ -135,15 +135,15 @@ fn two_short_elections_are_not_one_long_one() {
 fn only_a_member_that_started_during_the_polls_is_new() {
     let is_new = |w: &TestMembers| w.0.is_new_member(&endpoint("http://10.0.0.3:2379"));
     let mut w = TestMembers::typed(&["http://10.0.0.1:2379"]);
-    w.answers("http://10.0.0.1:2379", status(1, 1)).lists("http://10.0.0.1:2379", three());
+    w.responds("http://10.0.0.1:2379", status(1, 1)).lists("http://10.0.0.1:2379", three());
     assert!(!is_new(&w), "it may have started long ago");
     let mut w = TestMembers::typed(&["http://10.0.0.1:2379"]);
     let unstarted = [&three()[..2], &[listed(3, "", "")]].concat();
-    w.answers("http://10.0.0.1:2379", status(1, 1)).lists("http://10.0.0.1:2379", unstarted);
+    w.responds("http://10.0.0.1:2379", status(1, 1)).lists("http://10.0.0.1:2379", unstarted);
     assert!(!is_new(&w), "it has no URL yet");
     w.lists("http://10.0.0.1:2379", three());
     assert!(is_new(&w));
-    w.answers("http://10.0.0.3:2379", status(3, 1));
+    w.responds("http://10.0.0.3:2379", status(3, 1));
     assert!(!is_new(&w), "it has responded");
 }
 
@@ -152,11 +152,11 @@ fn responding_learner_is_not_a_quorum() {
     let mut w = TestMembers::typed(&["http://10.0.0.1:2379", "http://10.0.0.2:2379", "http://10.0.0.3:2379"]);
     let mut list = three();
     list[2].learner = true;
-    w.answers("http://10.0.0.1:2379", status(1, 0)).lists("http://10.0.0.1:2379", list);
+    w.responds("http://10.0.0.1:2379", status(1, 0)).lists("http://10.0.0.1:2379", list);
     w.report("http://10.0.0.2:2379", ReportBody::Failed(refused()));
     let mut learner = status(3, 1);
     learner.is_learner = true;
-    w.answers("http://10.0.0.3:2379", learner);
+    w.responds("http://10.0.0.3:2379", learner);
     let view = w.view();
     assert_eq!(
         (view.leader, assess_cluster(&view, &[]).headline),

@@ -20,9 +20,9 @@ use crate::model::{
 };
 
 /// Member lists that differ for longer than two refreshes differ permanently.
-const SETTLING: Duration = Duration::from_secs(12);
+const MAX_LIST_DELAY: Duration = Duration::from_secs(12);
 /// Different leaders for longer than this are not a normal election.
-const ELECTION: Duration = Duration::from_secs(3);
+const MAX_ELECTION: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Default)]
 pub struct Merger {
@@ -75,7 +75,7 @@ impl Merger {
     }
 
     /// Starts a tick. Every endpoint should report.
-    pub(super) fn begin_tick(&mut self, now: Timestamp) {
+    pub(super) fn start_tick(&mut self, now: Timestamp) {
         let differ = self.raw_view(now).conflicts.iter().any(|c| matches!(c, Conflict::LeadersDiffer { .. }));
         self.leaders_differ_since = differ.then(|| self.leaders_differ_since.unwrap_or(now));
         for source in self.sources.values_mut() {
@@ -91,7 +91,7 @@ impl Merger {
     }
 
     /// Whether every endpoint that responded last time has reported in this tick.
-    pub(super) fn tick_complete(&self) -> bool {
+    pub(super) fn is_tick_complete(&self) -> bool {
         self.responding().all(|s| s.reported)
             && !self.sources.values().any(|s| s.row.state == MemberState::Connecting)
     }
@@ -192,10 +192,13 @@ impl Merger {
         else {
             return false;
         };
-        self.newest_list().is_some_and(|(teller, list)| {
-            let ahead =
-                teller.row.status.as_ref().is_some_and(|s| s.raft_applied_index > status.raft_applied_index);
-            teller.row.state.is_healthy() && ahead && !list.members.iter().any(|m| m.id == status.member_id)
+        self.newest_list().is_some_and(|(reporter, list)| {
+            let ahead = reporter
+                .row
+                .status
+                .as_ref()
+                .is_some_and(|s| s.raft_applied_index > status.raft_applied_index);
+            reporter.row.state.is_healthy() && ahead && !list.members.iter().any(|m| m.id == status.member_id)
         })
     }
 
@@ -210,7 +213,7 @@ impl Merger {
 
     /// Whether every endpoint has responded or failed, and whether metrics have arrived (if wanted). An endpoint that
     /// accepts TCP and does not respond has failed only after `hung_timeout`.
-    pub(super) fn settled(&self, with_metrics: bool, hung_timeout: Duration) -> bool {
+    pub(super) fn is_complete(&self, with_metrics: bool, hung_timeout: Duration) -> bool {
         let active = self.active();
         let all_reported = self.sources.iter().all(|(id, s)| {
             let needs_metrics = with_metrics && s.row.state.is_responding() && active.contains(id);
@@ -227,7 +230,7 @@ impl Merger {
     pub fn view(&self, now: Timestamp) -> ClusterView {
         let mut view = self.raw_view(now);
         let lasts =
-            self.leaders_differ_since.is_some_and(|t| now.duration_since(t).unsigned_abs() >= ELECTION);
+            self.leaders_differ_since.is_some_and(|t| now.duration_since(t).unsigned_abs() >= MAX_ELECTION);
         view.conflicts.retain(|c| lasts || !matches!(c, Conflict::LeadersDiffer { .. }));
         view
     }
@@ -253,7 +256,7 @@ impl Merger {
         members.sort_by_cached_key(rank);
         let mut responding = ours.iter().filter(|s| s.row.state.is_responding());
         let list_refused = responding.find_map(|s| s.list_refused.as_ref()).filter(|_| list.is_none());
-        let list_refused = list_refused.map(|fault| UntrustedText::new(fault.to_string()));
+        let list_refused = list_refused.map(|error| UntrustedText::new(error.to_string()));
         let view = build_cluster_view(members, self.cluster_id(), self.conflicts(now), now);
         ClusterView { list_refused, ..view }
     }
@@ -328,7 +331,7 @@ impl Merger {
         let proxies = self.sources.values().filter(|s| s.is_proxy && s.row.state.is_responding());
         let proxies = proxies.map(|s| Conflict::Proxy { endpoint: s.endpoint.clone() });
         // A membership change reaches the members, and etcdtop, at different times.
-        let lasting = |since: Timestamp| now.duration_since(since).unsigned_abs() > SETTLING;
+        let lasting = |since: Timestamp| now.duration_since(since).unsigned_abs() > MAX_LIST_DELAY;
         let lists = self.sources.values().filter(|s| s.row.state.is_responding() && self.in_cluster(s));
         let lists = lists.filter(|s| s.list_differs_since.is_some_and(lasting) && !self.was_removed(s));
         others

@@ -27,7 +27,7 @@ fn status(member: u64, leader: u64) -> MemberStatus {
         db_size: Some(Bytes(1 << 20)),
         db_size_in_use: Some(Bytes(1 << 19)),
         db_quota: None,
-        leader: MemberId::known(leader),
+        leader: MemberId::non_zero(leader),
         raft_term: Term(3),
         raft_index: RaftIndex(100),
         raft_applied_index: RaftIndex(100),
@@ -80,7 +80,7 @@ impl TestMembers {
         self
     }
 
-    fn answers(&mut self, source: &str, status: MemberStatus) -> &mut Self {
+    fn responds(&mut self, source: &str, status: MemberStatus) -> &mut Self {
         self.report(source, ReportBody::Status(Box::new(status), Duration::from_millis(1)))
     }
 
@@ -102,12 +102,12 @@ fn refused() -> EtcdError {
 #[test]
 fn one_endpoint_is_enough_to_find_all_members() {
     let mut w = TestMembers::typed(&["http://10.0.0.1:2379"]);
-    w.answers("http://10.0.0.1:2379", status(1, 1)).lists("http://10.0.0.1:2379", three());
+    w.responds("http://10.0.0.1:2379", status(1, 1)).lists("http://10.0.0.1:2379", three());
     assert_eq!(w.0.sources.len(), 3, "{:?}", w.0);
-    assert!(!w.0.settled(false, HUNG_TIMEOUT), "two members have not been heard");
-    w.answers("http://10.0.0.2:2379", status(2, 1)).answers("http://10.0.0.3:2379", status(3, 1));
+    assert!(!w.0.is_complete(false, HUNG_TIMEOUT), "two members have not been heard");
+    w.responds("http://10.0.0.2:2379", status(2, 1)).responds("http://10.0.0.3:2379", status(3, 1));
     let view = w.view();
-    assert!(w.0.settled(false, HUNG_TIMEOUT));
+    assert!(w.0.is_complete(false, HUNG_TIMEOUT));
     assert_eq!(view.members.iter().map(|m| m.name.raw()).collect::<Vec<_>>(), ["m1", "m2", "m3"]);
     assert_eq!(view.leader, Some(MemberId(1)));
     assert_eq!((view.healthy_voter_count(), view.tolerated_failures()), (3, Some(1)));
@@ -124,7 +124,7 @@ fn known_members_are_polled_until_a_member_list_arrives() {
         "http://10.0.0.1:2379",
         ReportBody::Failed(EtcdError::ConnectTimeout { after: Duration::from_secs(2) }),
     );
-    w.answers("http://10.0.0.2:2379", status(2, 2)).answers("http://10.0.0.3:2379", status(3, 2));
+    w.responds("http://10.0.0.2:2379", status(2, 2)).responds("http://10.0.0.3:2379", status(3, 2));
     let view = w.view();
     assert_eq!(view.members.iter().map(|m| m.name.raw()).collect::<Vec<_>>(), ["m1", "m2", "m3"]);
     assert_eq!(assess_cluster(&view, &[]).kind, VerdictKind::Degraded);
@@ -140,7 +140,7 @@ fn typed_endpoints_of_a_tunnel_are_kept() {
     // A tunnel: the advertised URLs do not work here, and each member has a local port.
     let mut w = TestMembers::typed(&["localhost:1", "localhost:2", "localhost:3"]);
     for (port, id) in [("localhost:1", 1), ("localhost:2", 2), ("localhost:3", 3)] {
-        w.answers(port, status(id, 1)).lists(port, three());
+        w.responds(port, status(id, 1)).lists(port, three());
     }
     assert_eq!(w.0.sources.len(), 3, "no advertised url is tried while the typed one answers");
     let view = w.view();
@@ -156,13 +156,13 @@ fn typed_endpoints_of_a_tunnel_are_kept() {
     let view = w.view();
     assert_eq!(view.members.len(), 3);
     assert_eq!(view.members[1].state, MemberState::Refused, "the typed endpoint tells the story");
-    assert!(view.members[1].status.is_some(), "its last figures are kept");
+    assert!(view.members[1].status.is_some(), "its last values are kept");
 }
 
 #[test]
 fn two_endpoints_of_one_member_are_one_row() {
     let mut w = TestMembers::typed(&["10.0.0.1:2379", "m1.example:2379"]);
-    w.answers("10.0.0.1:2379", status(1, 1)).answers("m1.example:2379", status(1, 1));
+    w.responds("10.0.0.1:2379", status(1, 1)).responds("m1.example:2379", status(1, 1));
     w.lists("10.0.0.1:2379", vec![listed(1, "m1", "http://10.0.0.1:2379")]);
     let view = w.view();
     assert_eq!(view.members.len(), 1);
@@ -175,7 +175,7 @@ fn endpoint_of_another_cluster_is_reported_and_ignored() {
     let mut w = TestMembers::typed(&["a:1", "b:2"]);
     let mut other = status(9, 9);
     other.cluster_id = ClusterId(0xc2);
-    w.answers("a:1", status(1, 1)).answers("b:2", other.clone());
+    w.responds("a:1", status(1, 1)).responds("b:2", other.clone());
     w.lists("a:1", vec![listed(1, "m1", "http://a:1")]).lists("b:2", vec![listed(9, "x", "http://b:2")]);
     let view = w.view();
     assert_eq!(view.members.len(), 1);
@@ -189,13 +189,13 @@ fn endpoint_of_another_cluster_is_reported_and_ignored() {
 #[test]
 fn different_member_list_is_a_conflict_after_a_delay() {
     let mut w = TestMembers::typed(&["http://10.0.0.1:2379"]);
-    w.answers("http://10.0.0.1:2379", status(1, 1)).lists("http://10.0.0.1:2379", three());
-    w.answers("http://10.0.0.2:2379", status(2, 1)).lists("http://10.0.0.2:2379", three());
+    w.responds("http://10.0.0.1:2379", status(1, 1)).lists("http://10.0.0.1:2379", three());
+    w.responds("http://10.0.0.2:2379", status(2, 1)).lists("http://10.0.0.2:2379", three());
     let mut grown = three();
     grown.push(listed(4, "m4", "http://10.0.0.4:2379"));
     let mut ahead = status(1, 1);
     ahead.raft_applied_index = RaftIndex(200);
-    w.answers("http://10.0.0.1:2379", ahead).lists("http://10.0.0.1:2379", grown);
+    w.responds("http://10.0.0.1:2379", ahead).lists("http://10.0.0.1:2379", grown);
     assert_eq!(w.view().member_count(), 4, "the member that has applied more knows better");
     assert_eq!(w.view().conflicts, [], "the other has not been asked again yet");
     w.1 += 15_000;
@@ -206,12 +206,12 @@ fn different_member_list_is_a_conflict_after_a_delay() {
 #[test]
 fn quorum_is_not_lost_while_a_member_has_a_leader() {
     let mut w = TestMembers::typed(&["http://10.0.0.1:2379"]);
-    w.answers("http://10.0.0.1:2379", status(1, 3)).lists("http://10.0.0.1:2379", three());
+    w.responds("http://10.0.0.1:2379", status(1, 3)).lists("http://10.0.0.1:2379", three());
     for dead in ["http://10.0.0.2:2379", "http://10.0.0.3:2379"] {
         w.report(dead, ReportBody::Failed(refused()));
     }
     assert_eq!(w.view().outage(), None, "m1 still follows m3: it may live, unseen from here");
-    w.answers("http://10.0.0.1:2379", status(1, 0));
+    w.responds("http://10.0.0.1:2379", status(1, 0));
     let verdict = assess_cluster(&w.view(), &[]);
     assert_eq!((verdict.kind, verdict.headline.as_str()), (VerdictKind::QuorumLost, "QUORUM LOST 1/3"));
     assert!(verdict.reason.contains("m2 refused"), "{}", verdict.reason);
@@ -220,8 +220,8 @@ fn quorum_is_not_lost_while_a_member_has_a_leader() {
 #[test]
 fn quorum_without_a_leader_is_reported_as_no_leader() {
     let mut w = TestMembers::typed(&["http://10.0.0.1:2379"]);
-    w.answers("http://10.0.0.1:2379", status(1, 0)).lists("http://10.0.0.1:2379", three());
-    w.answers("http://10.0.0.2:2379", status(2, 0));
+    w.responds("http://10.0.0.1:2379", status(1, 0)).lists("http://10.0.0.1:2379", three());
+    w.responds("http://10.0.0.2:2379", status(2, 0));
     w.report("http://10.0.0.3:2379", ReportBody::Failed(EtcdError::Hung { after: Duration::from_secs(3) }));
     assert_eq!(assess_cluster(&w.view(), &[]).kind, VerdictKind::NoLeader);
 }
@@ -234,8 +234,8 @@ fn unstarted_members_count_as_voters_and_learners_do_not() {
     list.push(ListedMember { learner: true, ..listed(4, "l4", "http://10.0.0.4:2379") });
     let mut learner = status(4, 1);
     learner.is_learner = true;
-    w.answers("http://10.0.0.1:2379", status(1, 1)).lists("http://10.0.0.1:2379", list);
-    w.answers("http://10.0.0.2:2379", status(2, 1)).answers("http://10.0.0.4:2379", learner);
+    w.responds("http://10.0.0.1:2379", status(1, 1)).lists("http://10.0.0.1:2379", list);
+    w.responds("http://10.0.0.2:2379", status(2, 1)).responds("http://10.0.0.4:2379", learner);
     let view = w.view();
     assert_eq!(
         (view.voter_count(), view.member_count(), view.quorum(), view.tolerated_failures()),
@@ -250,10 +250,10 @@ fn alarm_reported_by_all_members_is_listed_once() {
     let mut w = TestMembers::typed(&["http://10.0.0.1:2379"]);
     let mut full = status(1, 1);
     full.errors = vec!["memberID:2 alarm:NOSPACE ".into()];
-    let mut told = full.clone();
-    told.member_id = MemberId(2);
-    w.answers("http://10.0.0.1:2379", full).lists("http://10.0.0.1:2379", three());
-    w.answers("http://10.0.0.2:2379", told).answers("http://10.0.0.3:2379", status(3, 1));
+    let mut second = full.clone();
+    second.member_id = MemberId(2);
+    w.responds("http://10.0.0.1:2379", full).lists("http://10.0.0.1:2379", three());
+    w.responds("http://10.0.0.2:2379", second).responds("http://10.0.0.3:2379", status(3, 1));
     let view = w.view();
     assert_eq!(view.alarms.len(), 1);
     assert_eq!(assess_cluster(&view, &[]).kind, VerdictKind::ReadOnly);
@@ -263,7 +263,7 @@ fn alarm_reported_by_all_members_is_listed_once() {
         assess_cluster(&view, &[]).reason
     );
     // A member that stopped responding keeps its last values, but not its old alarms.
-    w.answers("http://10.0.0.1:2379", status(1, 1));
+    w.responds("http://10.0.0.1:2379", status(1, 1));
     w.report("http://10.0.0.2:2379", ReportBody::Failed(refused()));
     assert!(w.view().alarms.is_empty());
 }
@@ -273,11 +273,11 @@ fn lag_is_none_if_the_leader_was_polled_earlier() {
     let mut w = TestMembers::typed(&["http://10.0.0.1:2379"]);
     let mut behind = status(2, 1);
     behind.raft_applied_index = RaftIndex(60);
-    w.answers("http://10.0.0.1:2379", status(1, 1)).lists("http://10.0.0.1:2379", three());
-    w.answers("http://10.0.0.2:2379", behind.clone());
+    w.responds("http://10.0.0.1:2379", status(1, 1)).lists("http://10.0.0.1:2379", three());
+    w.responds("http://10.0.0.2:2379", behind.clone());
     assert_eq!(w.view().members[1].lag, Some(40));
     w.1 += 5_000;
-    w.answers("http://10.0.0.2:2379", behind);
+    w.responds("http://10.0.0.2:2379", behind);
     assert_eq!(w.view().members[1].lag, None, "the leader was read five seconds earlier");
 }
 
@@ -290,7 +290,7 @@ fn members_with_the_same_advertised_url_are_separate_rows() {
         listed(2, "m2", "http://localhost:2379"),
         listed(3, "", ""),
     ];
-    w.answers("http://localhost:2379", status(1, 1)).lists("http://localhost:2379", list);
+    w.responds("http://localhost:2379", status(1, 1)).lists("http://localhost:2379", list);
     let view = w.view();
     let labels: Vec<_> = view.members.iter().map(|m| (m.label(), m.state)).collect();
     assert_eq!(labels[0], ("m1".into(), MemberState::Ok));
@@ -298,13 +298,13 @@ fn members_with_the_same_advertised_url_are_separate_rows() {
     assert_eq!(labels[2].1, MemberState::Unstarted, "those without a name come last");
     let detail = view.members[1].detail.as_ref().unwrap();
     assert!(detail.raw().contains("belongs to member 1"), "{detail}");
-    assert!(w.0.settled(false, HUNG_TIMEOUT), "there is nothing to wait for");
+    assert!(w.0.is_complete(false, HUNG_TIMEOUT), "there is nothing to wait for");
 }
 
 #[test]
 fn member_that_is_being_defragmented_is_not_hung() {
     let mut w = TestMembers::typed(&["localhost:1"]);
-    w.answers("localhost:1", status(1, 1)).lists("localhost:1", vec![listed(1, "m1", "localhost:1")]);
+    w.responds("localhost:1", status(1, 1)).lists("localhost:1", vec![listed(1, "m1", "localhost:1")]);
     w.report("localhost:1", ReportBody::Failed(EtcdError::Hung { after: Duration::from_millis(1_200) }));
     let scrape = |inflight, id| {
         let sample = MetricsSample {
@@ -317,7 +317,7 @@ fn member_that_is_being_defragmented_is_not_hung() {
     w.report("localhost:1", scrape(false, 1));
     assert_eq!(w.view().members[0].state, MemberState::Hung);
     w.report("localhost:1", scrape(true, 2));
-    assert_eq!(w.view().members[0].state, MemberState::Hung, "that was told of another member");
+    assert_eq!(w.view().members[0].state, MemberState::Hung, "the scrape is of another member");
     w.report("localhost:1", scrape(true, 1));
     let view = w.view();
     assert_eq!(view.members[0].state, MemberState::Defragmenting);
@@ -329,18 +329,18 @@ fn member_that_is_being_defragmented_is_not_hung() {
     w.1 += 3_000;
     w.report("localhost:1", ReportBody::Metrics(Err("no response within 2 s".into())));
     assert_eq!(w.view().members[0].state, MemberState::Hung);
-    w.answers("localhost:1", status(1, 1));
+    w.responds("localhost:1", status(1, 1));
     assert_eq!(w.view().members[0].state, MemberState::Ok);
 }
 
 #[test]
 fn restored_cluster_replaces_the_old_one() {
     let mut w = TestMembers::typed(&["localhost:1", "localhost:2"]);
-    w.answers("localhost:1", status(1, 1)).lists("localhost:1", three());
+    w.responds("localhost:1", status(1, 1)).lists("localhost:1", three());
     w.report("localhost:1", ReportBody::Failed(refused()));
     let mut restored = status(2, 2);
     restored.cluster_id = ClusterId(0xbee);
-    w.answers("localhost:2", restored).lists("localhost:2", vec![listed(2, "m2", "localhost:2")]);
+    w.responds("localhost:2", restored).lists("localhost:2", vec![listed(2, "m2", "localhost:2")]);
     let view = w.view();
     assert_eq!(view.cluster_id, Some(ClusterId(0xbee)));
     assert!(view.conflicts.is_empty(), "{:?}", view.conflicts);
@@ -355,7 +355,7 @@ fn https_endpoint_never_leads_to_plain_http() {
     let mut w = TestMembers(merger, 0);
     let mut list = three();
     list[1].client_urls = vec!["https://10.0.0.2:2379".into()];
-    w.answers("https://m1:2379", status(1, 1)).lists("https://m1:2379", list);
+    w.responds("https://m1:2379", status(1, 1)).lists("https://m1:2379", list);
     let started: Vec<_> = w.0.sources.values().map(|s| s.endpoint.to_string()).collect();
     assert!(started.contains(&"https://10.0.0.2:2379".into()), "{started:?}");
     assert!(!started.iter().any(|e| e.starts_with("http://")), "{started:?}");
@@ -367,7 +367,7 @@ fn https_endpoint_never_leads_to_plain_http() {
 #[test]
 fn voter_with_a_certificate_error_may_be_healthy() {
     let mut w = TestMembers::typed(&["http://10.0.0.1:2379", "http://10.0.0.2:2379", "http://10.0.0.3:2379"]);
-    w.answers("http://10.0.0.1:2379", status(1, 0)).lists("http://10.0.0.1:2379", three());
+    w.responds("http://10.0.0.1:2379", status(1, 0)).lists("http://10.0.0.1:2379", three());
     w.report("http://10.0.0.2:2379", ReportBody::Failed(EtcdError::Tls { reason: "expired".into() }));
     w.report("http://10.0.0.3:2379", ReportBody::Failed(refused()));
     assert_eq!(assess_cluster(&w.view(), &[]).kind, VerdictKind::NoLeader);
@@ -376,11 +376,11 @@ fn voter_with_a_certificate_error_may_be_healthy() {
 #[test]
 fn partitioned_member_does_not_change_the_term() {
     let mut w = TestMembers::typed(&["http://10.0.0.1:2379", "http://10.0.0.2:2379", "http://10.0.0.3:2379"]);
-    w.answers("http://10.0.0.1:2379", status(1, 1)).lists("http://10.0.0.1:2379", three());
-    w.answers("http://10.0.0.2:2379", status(2, 1));
+    w.responds("http://10.0.0.1:2379", status(1, 1)).lists("http://10.0.0.1:2379", three());
+    w.responds("http://10.0.0.2:2379", status(2, 1));
     let mut cut_off = status(3, 0);
     cut_off.raft_term = Term(99);
-    w.answers("http://10.0.0.3:2379", cut_off);
+    w.responds("http://10.0.0.3:2379", cut_off);
     let view = w.view();
     assert_eq!((view.leader, view.term), (Some(MemberId(1)), Some(status(1, 1).raft_term)));
     assert_eq!(assess_cluster(&view, &[]).kind, VerdictKind::Degraded);
@@ -389,15 +389,15 @@ fn partitioned_member_does_not_change_the_term() {
 #[test]
 fn resumed_member_does_not_restore_its_old_leader() {
     let mut w = TestMembers::typed(&["http://10.0.0.1:2379", "http://10.0.0.2:2379"]);
-    w.answers("http://10.0.0.1:2379", status(1, 0)).lists("http://10.0.0.1:2379", three());
-    w.answers("http://10.0.0.2:2379", status(2, 1));
-    assert_eq!(w.view().leader, None, "m1 itself says that nobody leads");
+    w.responds("http://10.0.0.1:2379", status(1, 0)).lists("http://10.0.0.1:2379", three());
+    w.responds("http://10.0.0.2:2379", status(2, 1));
+    assert_eq!(w.view().leader, None, "m1 itself says that there is no leader");
 }
 
 #[test]
 fn refused_member_list_is_shown_with_its_reason() {
     let mut w = TestMembers::typed(&["localhost:1"]);
-    w.answers("localhost:1", status(1, 1))
+    w.responds("localhost:1", status(1, 1))
         .report("localhost:1", ReportBody::Members(Err(EtcdError::Learner)));
     let verdict = assess_cluster(&w.view(), &[]);
     assert!(verdict.reason.contains("the endpoint of a voter"), "{verdict:?}");
@@ -407,17 +407,17 @@ fn refused_member_list_is_shown_with_its_reason() {
 fn poll_waits_for_a_member_until_it_is_hung() {
     let mut w = TestMembers::typed(&["localhost:1"]);
     w.report("localhost:1", ReportBody::Failed(EtcdError::Hung { after: Duration::from_millis(1_200) }));
-    assert!(!w.0.settled(false, HUNG_TIMEOUT), "it may be slow");
+    assert!(!w.0.is_complete(false, HUNG_TIMEOUT), "it may be slow");
     w.report("localhost:1", ReportBody::Failed(EtcdError::Hung { after: Duration::from_millis(2_200) }));
-    assert!(w.0.settled(false, HUNG_TIMEOUT), "it hangs");
-    w.answers("localhost:1", status(1, 1)).lists("localhost:1", vec![listed(1, "m1", "localhost:1")]);
-    assert!(w.0.settled(false, HUNG_TIMEOUT), "it answered after all");
+    assert!(w.0.is_complete(false, HUNG_TIMEOUT), "it hangs");
+    w.responds("localhost:1", status(1, 1)).lists("localhost:1", vec![listed(1, "m1", "localhost:1")]);
+    assert!(w.0.is_complete(false, HUNG_TIMEOUT), "it answered after all");
 }
 
 #[test]
 fn endpoint_of_a_removed_member_is_dropped() {
     let mut w = TestMembers::typed(&["http://10.0.0.1:2379"]);
-    w.answers("http://10.0.0.1:2379", status(1, 1)).lists("http://10.0.0.1:2379", three());
+    w.responds("http://10.0.0.1:2379", status(1, 1)).lists("http://10.0.0.1:2379", three());
     assert_eq!(w.0.sources.len(), 3);
     w.lists("http://10.0.0.1:2379", three()[..2].to_vec());
     assert_eq!(w.0.sources.len(), 2);
@@ -469,7 +469,7 @@ proptest! {
 #[test]
 fn member_list_before_the_first_status_is_kept() {
     let mut w = TestMembers::typed(&["http://10.0.0.1:2379"]);
-    w.lists("http://10.0.0.1:2379", three()).answers("http://10.0.0.1:2379", status(1, 1));
+    w.lists("http://10.0.0.1:2379", three()).responds("http://10.0.0.1:2379", status(1, 1));
     assert_eq!(w.view().member_count(), 3);
 }
 

@@ -12,7 +12,7 @@ use crate::etcd::{Dialer, metrics};
 use crate::model::{Endpoint, MetricsSample};
 
 /// The scrape interval for a member that does not answer `Status`.
-const WHILE_SILENT: Duration = Duration::from_secs(1);
+const HUNG_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Each scrape comes this much earlier than the interval says, so at a different fraction of the second. The member's
 /// clock is known only in whole seconds (see `ClockOffset`).
@@ -46,15 +46,16 @@ impl MetricsScraper {
         let mut http = HttpConnection::default();
         let mut last: Option<Instant> = None;
         loop {
-            let Ok(reachability) = self.reachability.wait_for(|p| *p != Reachability::Gone).await.map(|p| *p)
+            let Ok(reachability) =
+                self.reachability.wait_for(|p| *p != Reachability::Unreachable).await.map(|p| *p)
             else {
                 return;
             };
-            let is_silent = reachability == Reachability::Silent;
-            let every = if is_silent { WHILE_SILENT } else { self.interval.saturating_sub(PHASE) };
+            let is_hung = reachability == Reachability::Hung;
+            let interval = if is_hung { HUNG_INTERVAL } else { self.interval.saturating_sub(PHASE) };
             let mut awaited = false;
             tokio::select! {
-                () = sleep_until(last.map_or_else(Instant::now, |at| at + every)) => {}
+                () = sleep_until(last.map_or_else(Instant::now, |at| at + interval)) => {}
                 Ok(()) = self.trigger.changed() => awaited = true,
                 changed = self.reachability.changed() => match changed {
                     Ok(()) => continue,
@@ -62,29 +63,29 @@ impl MetricsScraper {
                 },
             }
             last = Some(Instant::now());
-            let asked = Timestamp::now();
+            let requested_at = Timestamp::now();
             if *self.mode.borrow() == PollMode::Standby {
                 continue;
             }
             let limit = self.dialer.access().command_timeout;
-            let limit = if is_silent { limit.min(WHILE_SILENT * 2) } else { limit };
+            let limit = if is_hung { limit.min(HUNG_INTERVAL * 2) } else { limit };
             let (mut result, mut date) = scrape(&mut http, &self.dialer, &endpoint, limit).await;
             if result.is_err()
-                && !is_silent
+                && !is_hung
                 && let Some(elsewhere) = fallback.take()
             {
                 // Tried once only. Otherwise a closed port would get a connection every five seconds.
                 let mut other = HttpConnection::default();
-                if let (Ok(sample), told) = scrape(&mut other, &self.dialer, &elsewhere, limit).await {
+                if let (Ok(sample), other_date) = scrape(&mut other, &self.dialer, &elsewhere, limit).await {
                     tracing::info!(endpoint = %endpoint, at = %elsewhere, "found /metrics at another URL");
-                    (result, date) = (Ok(sample), told);
+                    (result, date) = (Ok(sample), other_date);
                     (endpoint, http) = (elsewhere, other);
                 }
             }
             if let Some(date) = date {
-                self.reports.send_response(asked, false, ReportBody::Date(date)).await;
+                self.reports.send_response(requested_at, false, ReportBody::Date(date)).await;
             }
-            self.reports.send_response(asked, awaited, ReportBody::Metrics(result)).await;
+            self.reports.send_response(requested_at, awaited, ReportBody::Metrics(result)).await;
         }
     }
 }

@@ -39,10 +39,10 @@ use former_leader::FormerLeaderDetector;
 use merge::Merger;
 use report::{EndpointId, EndpointReport, PollMode, PollTriggers, ReportSender};
 use restart::RestartDetector;
-use same_cluster::{Compared, find_others};
+use same_cluster::{ComparedEndpoint, find_others};
 
 /// The minimum wait for members that have not responded in this tick.
-const GATHER: Duration = Duration::from_millis(60);
+const MIN_TICK_TIMEOUT: Duration = Duration::from_millis(60);
 /// How often it is checked whether all endpoints lead to one cluster, while the same endpoints are healthy.
 const COMPARE_INTERVAL: Duration = Duration::from_secs(60);
 
@@ -98,7 +98,7 @@ pub const HUNG_TIMEOUT: Duration = Duration::from_secs(2);
 #[derive(Debug)]
 pub struct ClusterPoller {
     handle: PollHandle,
-    settled: watch::Receiver<bool>,
+    complete: watch::Receiver<bool>,
     supervisor: JoinHandle<()>,
 }
 
@@ -141,11 +141,11 @@ impl PollHandle {
         Arc::clone(&self.views.borrow())
     }
 
-    /// Polls every member and waits for a view for which `fresh` is true. `None` after `limit`. With `closely`,
+    /// Polls every member and waits for a view for which `fresh` is true. `None` after `limit`. With `with_metrics`,
     /// `/metrics` are scraped too.
     pub async fn refresh(
         &mut self,
-        closely: bool,
+        with_metrics: bool,
         limit: Duration,
         fresh: impl FnMut(&Arc<ClusterView>) -> bool,
     ) -> Option<Arc<ClusterView>> {
@@ -176,11 +176,11 @@ impl ClusterPoller {
         merger.known_members.clone_from(&options.known_members);
         merger.configured_members.clone_from(&options.configured_members);
         let views = watch::Sender::new(Arc::new(merger.view(Timestamp::now())));
-        let settled = watch::Sender::new(false);
+        let complete = watch::Sender::new(false);
         let (commands, commands_rx) = mpsc::unbounded_channel();
         let handle = PollHandle { views: views.subscribe(), commands, open: OpenConnections::default() };
         let (reports_tx, reports) = mpsc::channel(256);
-        let settled_rx = settled.subscribe();
+        let complete_rx = complete.subscribe();
         let supervisor = Supervisor {
             options,
             merger,
@@ -191,13 +191,13 @@ impl ClusterPoller {
             reports_tx,
             reports,
             views,
-            settled,
+            complete,
             publish_at: None,
             former_leaders: FormerLeaderDetector::default(),
             compared: (BTreeSet::new(), Instant::now()),
             comparison: JoinSet::new(),
         };
-        Self { handle, settled: settled_rx, supervisor: tokio::spawn(supervisor.run(commands_rx)) }
+        Self { handle, complete: complete_rx, supervisor: tokio::spawn(supervisor.run(commands_rx)) }
     }
 
     /// Only the newest view is kept.
@@ -222,8 +222,8 @@ impl ClusterPoller {
     /// The first view in which every member has responded or failed, metrics included. After `limit`, the newest
     /// view.
     pub async fn wait_complete(&self, limit: Duration) -> Arc<ClusterView> {
-        let mut settled = self.settled.clone();
-        let _ = tokio::time::timeout(limit, settled.wait_for(|s| *s)).await;
+        let mut complete = self.complete.clone();
+        let _ = tokio::time::timeout(limit, complete.wait_for(|s| *s)).await;
         self.handle.view()
     }
 }
@@ -244,7 +244,7 @@ struct Supervisor {
     reports_tx: mpsc::Sender<EndpointReport>,
     reports: mpsc::Receiver<EndpointReport>,
     views: watch::Sender<Arc<ClusterView>>,
-    settled: watch::Sender<bool>,
+    complete: watch::Sender<bool>,
     publish_at: Option<Instant>,
     former_leaders: FormerLeaderDetector,
     /// The endpoints that were compared last, and when.
@@ -289,19 +289,19 @@ impl Supervisor {
             self.merger.reset_endpoint(id);
         }
         self.reconcile();
-        self.merger.begin_tick(Timestamp::now());
+        self.merger.start_tick(Timestamp::now());
         self.tick.send_modify(|n| *n += 1);
     }
 
     fn apply_report(&mut self, report: EndpointReport) {
-        let quiet = report.is_background() && *self.settled.borrow();
+        let can_wait = report.is_background() && *self.complete.borrow();
         if self.merger.apply(report) {
             self.reconcile();
         }
-        if self.merger.tick_complete() && !quiet {
+        if self.merger.is_tick_complete() && !can_wait {
             self.publish();
-        } else if !quiet {
-            let wait = self.merger.tick_timeout(GATHER);
+        } else if !can_wait {
+            let wait = self.merger.tick_timeout(MIN_TICK_TIMEOUT);
             self.publish_at.get_or_insert_with(|| Instant::now() + wait);
         }
     }
@@ -312,10 +312,10 @@ impl Supervisor {
         let view = self.former_leaders.correct(self.merger.view(Timestamp::now()));
         let is_undecided = self.former_leaders.is_undecided(view.at);
         self.views.send_replace(Arc::new(view));
-        let settled = !is_undecided
+        let complete = !is_undecided
             && self.comparison.is_empty()
-            && self.merger.settled(self.options.metrics_interval.is_some(), self.options.hung_timeout);
-        self.settled.send_if_modified(|s| std::mem::replace(s, settled) != settled);
+            && self.merger.is_complete(self.options.metrics_interval.is_some(), self.options.hung_timeout);
+        self.complete.send_if_modified(|s| std::mem::replace(s, complete) != complete);
     }
 
     /// Checks whether all endpoints lead to one cluster: when another endpoint becomes healthy, and from time to time.
@@ -324,18 +324,18 @@ impl Supervisor {
             return;
         }
         let endpoints = self.merger.comparable();
-        let serving: BTreeSet<_> = endpoints.iter().map(|(id, ..)| *id).collect();
+        let healthy: BTreeSet<_> = endpoints.iter().map(|(id, ..)| *id).collect();
         let (compared, at) = &mut self.compared;
         // An endpoint that returns may lead to another cluster.
-        compared.retain(|id| serving.contains(id));
-        if serving.len() < 2 || *compared == serving && at.elapsed() < COMPARE_INTERVAL {
+        compared.retain(|id| healthy.contains(id));
+        if healthy.len() < 2 || *compared == healthy && at.elapsed() < COMPARE_INTERVAL {
             return;
         }
         let connected = endpoints.into_iter().map(|(source, endpoint, committed)| {
-            Some(Compared { source, connection: self.open.get(&endpoint)?, committed })
+            Some(ComparedEndpoint { source, connection: self.open.get(&endpoint)?, committed })
         });
         if let Some(endpoints) = connected.collect() {
-            self.compared = (serving, Instant::now());
+            self.compared = (healthy, Instant::now());
             self.comparison.spawn(find_others(endpoints));
         }
     }

@@ -39,7 +39,7 @@ pub struct PageEvent {
 }
 
 /// Every commit uses and frees some pages. Smaller changes than this mean nothing for a file of this size.
-pub fn least(size: Bytes) -> Bytes {
+pub fn min_change(size: Bytes) -> Bytes {
     Bytes((size.0 / 200).max(128 << 10))
 }
 
@@ -127,7 +127,7 @@ pub fn events(samples: &VecDeque<Sample>) -> Vec<PageEvent> {
         }
         match &mut trend {
             None => trend = Some(TrendTracker::new(now)),
-            Some(trend) => events.extend(trend.push(now, i128::from(least(size).0))),
+            Some(trend) => events.extend(trend.push(now, i128::from(min_change(size).0))),
         }
         before = Some(now);
     }
@@ -139,7 +139,7 @@ pub fn events(samples: &VecDeque<Sample>) -> Vec<PageEvent> {
 const MAX_METRICS_DELAY: Duration = Duration::from_secs(20);
 
 /// The changes of the last 15 minutes, oldest first, with what `/metrics` confirm.
-pub fn of_member(history: &ClusterHistory, id: MemberId) -> Vec<PageEvent> {
+pub fn member_events(history: &ClusterHistory, id: MemberId) -> Vec<PageEvent> {
     let Some(ring) = history.ring(id) else { return Vec::new() };
     let mut events = events(ring.fine());
     let Some(newest) = ring.fine().back().map(|s| s.at) else { return events };
@@ -185,7 +185,7 @@ impl PageEvent {
     }
 
     /// For narrow places: `in use -12 MiB: compacted`.
-    pub fn short_words(&self) -> String {
+    pub fn describe_briefly(&self) -> String {
         let (in_use, size) = (signed(self.in_use), signed(self.size));
         match (self.change, self.is_reported) {
             (PageChange::Filled, _) => format!("in use {in_use}"),

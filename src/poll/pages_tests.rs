@@ -13,7 +13,7 @@ fn at(second: u64) -> Timestamp {
 }
 
 /// Seconds, MiB of the file, KiB in use.
-fn page_events(figures: &[(u64, u64, u64)]) -> Vec<PageEvent> {
+fn page_events(sizes: &[(u64, u64, u64)]) -> Vec<PageEvent> {
     let sample = |(second, size, in_use): &(u64, u64, u64)| Sample {
         at: at(*second),
         db_size: Some(Bytes(size * MIB)),
@@ -23,11 +23,11 @@ fn page_events(figures: &[(u64, u64, u64)]) -> Vec<PageEvent> {
         lag: None,
         revision: None,
     };
-    events(&figures.iter().map(sample).collect())
+    events(&sizes.iter().map(sample).collect())
 }
 
-fn describe_events(figures: &[(u64, u64, u64)]) -> Vec<String> {
-    page_events(figures).iter().map(PageEvent::describe).collect()
+fn describe_events(sizes: &[(u64, u64, u64)]) -> Vec<String> {
+    page_events(sizes).iter().map(PageEvent::describe).collect()
 }
 
 #[test]
@@ -108,12 +108,12 @@ fn counters_distinguish_compaction_and_defragmentation() {
     story.extend((60..80).map(|s| (s, 60, 20, 5, 2)));
     story.extend((80..100).map(|s| (s, 20, 20, 5, 3)));
     let (history, id) = fed(&story);
-    let words: Vec<_> = of_member(&history, id).iter().map(PageEvent::describe).collect();
+    let words: Vec<_> = member_events(&history, id).iter().map(PageEvent::describe).collect();
     assert_eq!(words, ["in use -30 MiB in 1 s: compacted, pages free", "file -40 MiB in 1 s: defragmented"]);
     // The same sizes without a defragmentation: the file was replaced.
     let mut story: Vec<_> = (0..60).map(|s| (s, 60, 50, 4, 2)).collect();
     story.extend((60..80).map(|s| (s, 20, 20, 4, 2)));
     let (history, id) = fed(&story);
-    let words: Vec<_> = of_member(&history, id).iter().map(PageEvent::describe).collect();
+    let words: Vec<_> = member_events(&history, id).iter().map(PageEvent::describe).collect();
     assert_eq!(words, ["file -40 MiB in 1 s: replaced"]);
 }

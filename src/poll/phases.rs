@@ -22,7 +22,7 @@ pub enum MemberPhase {
 
 impl MemberPhase {
     /// `None` until the member has responded or failed.
-    fn of(m: &MemberView) -> Option<Self> {
+    fn from_member(m: &MemberView) -> Option<Self> {
         match m.state {
             MemberState::Connecting | MemberState::OutOfReach | MemberState::Unstarted => None,
             state if !state.is_healthy() && state != MemberState::Defragmenting => Some(Self::Problem),
@@ -40,7 +40,7 @@ impl PhaseHistory {
     pub(super) fn push(&mut self, view: &ClusterView) {
         for m in &view.members {
             let Some(id) = m.id else { continue };
-            let (changes, now) = (self.0.entry(id).or_default(), MemberPhase::of(m));
+            let (changes, now) = (self.0.entry(id).or_default(), MemberPhase::from_member(m));
             // The clock was set back, so the existing changes lie in the future.
             if changes.back().is_some_and(|(at, _)| *at > view.at) {
                 changes.clear();

@@ -23,7 +23,7 @@ fn refuse_advertised(w: &mut TestMembers) {
 #[test]
 fn members_behind_a_load_balancer_are_not_down() {
     let mut w = TestMembers::typed(&["balancer:2379"]);
-    w.answers("balancer:2379", status(1, 1)).lists("balancer:2379", three());
+    w.responds("balancer:2379", status(1, 1)).lists("balancer:2379", three());
     refuse_advertised(&mut w);
     let hidden =
         |w: &TestMembers| w.view().members[1..].iter().map(|m| (m.state, m.has_peers)).collect::<Vec<_>>();
@@ -40,16 +40,16 @@ fn members_behind_a_load_balancer_are_not_down() {
 #[test]
 fn reconnect_to_another_member_removes_no_member() {
     let mut w = TestMembers::typed(&["balancer:2379"]);
-    w.answers("balancer:2379", status(1, 1)).lists("balancer:2379", three());
+    w.responds("balancer:2379", status(1, 1)).lists("balancer:2379", three());
     refuse_advertised(&mut w);
     let before = w.view();
-    w.answers("balancer:2379", status(2, 1));
+    w.responds("balancer:2379", status(2, 1));
     let after = w.view();
     assert_eq!(after.member_count(), 3, "{after:#?}");
     let events = |before: &ClusterView, after: &ClusterView| {
-        let told =
+        let events =
             event::diff_views(before, after, (&assess_cluster(before, &[]), &assess_cluster(after, &[])));
-        told.into_iter().map(|e| e.line).filter(|l| l.contains("removed")).collect::<Vec<_>>()
+        events.into_iter().map(|e| e.line).filter(|l| l.contains("removed")).collect::<Vec<_>>()
     };
     assert_eq!(events(&before, &after), [""; 0]);
     // The same holds for a view without a member list.
@@ -60,7 +60,9 @@ fn reconnect_to_another_member_removes_no_member() {
 #[test]
 fn leader_without_a_tunnel_is_not_down() {
     let mut w = TestMembers::typed(&["localhost:1", "localhost:3"]);
-    w.answers("localhost:1", status(1, 2)).lists("localhost:1", three()).answers("localhost:3", status(3, 2));
+    w.responds("localhost:1", status(1, 2))
+        .lists("localhost:1", three())
+        .responds("localhost:3", status(3, 2));
     refuse_advertised(&mut w);
     let view = w.view();
     assert_eq!(view.members[1].state, MemberState::OutOfReach);
@@ -71,8 +73,8 @@ fn leader_without_a_tunnel_is_not_down() {
 #[test]
 fn member_without_peer_connections_is_down() {
     let mut w = TestMembers::typed(&["http://10.0.0.1:2379"]);
-    w.answers("http://10.0.0.1:2379", status(1, 1)).lists("http://10.0.0.1:2379", three());
-    w.answers("http://10.0.0.3:2379", status(3, 1));
+    w.responds("http://10.0.0.1:2379", status(1, 1)).lists("http://10.0.0.1:2379", three());
+    w.responds("http://10.0.0.3:2379", status(3, 1));
     w.report("http://10.0.0.2:2379", ReportBody::Failed(refused()));
     w.report("http://10.0.0.1:2379", scrape(1, &[(2, false), (3, true)]));
     let view = w.view();
@@ -84,8 +86,8 @@ fn member_without_peer_connections_is_down() {
 #[test]
 fn member_that_responded_before_is_down_immediately() {
     let mut w = TestMembers::typed(&["http://10.0.0.1:2379"]);
-    w.answers("http://10.0.0.1:2379", status(1, 2)).lists("http://10.0.0.1:2379", three());
-    w.answers("http://10.0.0.2:2379", status(2, 2))
+    w.responds("http://10.0.0.1:2379", status(1, 2)).lists("http://10.0.0.1:2379", three());
+    w.responds("http://10.0.0.2:2379", status(2, 2))
         .report("http://10.0.0.2:2379", ReportBody::Failed(refused()));
     assert_eq!(w.view().members[1].state, MemberState::Refused, "its follower has not noticed yet");
 }
@@ -93,10 +95,10 @@ fn member_that_responded_before_is_down_immediately() {
 #[test]
 fn proxy_is_a_warning_and_hides_member_ids() {
     let mut w = TestMembers::typed(&["proxy:23790"]);
-    w.report("proxy:23790", ReportBody::Proxy).answers("proxy:23790", status(1, 1));
-    assert!(w.0.settled(false, HUNG_TIMEOUT), "no member list comes");
+    w.report("proxy:23790", ReportBody::Proxy).responds("proxy:23790", status(1, 1));
+    assert!(w.0.is_complete(false, HUNG_TIMEOUT), "no member list comes");
     for member in [2, 3, 1] {
-        w.answers("proxy:23790", status(member, 1));
+        w.responds("proxy:23790", status(member, 1));
         let view = w.view();
         let verdict = assess_cluster(&view, &[]);
         assert_eq!(verdict.kind, VerdictKind::Warning, "{verdict:?}");
@@ -110,7 +112,7 @@ fn proxy_is_a_warning_and_hides_member_ids() {
     assert_ne!(assess_cluster(&w.view(), &[]).kind, VerdictKind::NoLeader);
     assert!(w.view().blocking_proxy().is_some());
     for member in 1..=3 {
-        w.answers(&format!("http://10.0.0.{member}:2379"), status(member, 1));
+        w.responds(&format!("http://10.0.0.{member}:2379"), status(member, 1));
     }
     assert_eq!(assess_cluster(&w.view(), &[]).kind, VerdictKind::Healthy);
     assert!(w.view().blocking_proxy().is_none(), "the members themselves answer");
@@ -121,15 +123,15 @@ fn poll_is_complete_with_only_a_learner() {
     let mut w = TestMembers::typed(&["localhost:1"]);
     let mut learner = status(1, 2);
     learner.is_learner = true;
-    w.answers("localhost:1", learner).report("localhost:1", ReportBody::Members(Err(EtcdError::Learner)));
-    assert!(w.0.settled(false, HUNG_TIMEOUT), "it never tells the member list");
+    w.responds("localhost:1", learner).report("localhost:1", ReportBody::Members(Err(EtcdError::Learner)));
+    assert!(w.0.is_complete(false, HUNG_TIMEOUT), "it never tells the member list");
 }
 
 #[test]
 fn default_url_behind_a_tunnel_is_not_used() {
     let default = || vec![listed(1, "m1", "http://localhost:2379"), listed(2, "m2", "http://0.0.0.0:2379")];
     let mut w = TestMembers::typed(&["http://127.0.0.1:12379"]);
-    w.answers("http://127.0.0.1:12379", status(1, 1)).lists("http://127.0.0.1:12379", default());
+    w.responds("http://127.0.0.1:12379", status(1, 1)).lists("http://127.0.0.1:12379", default());
     w.report("http://127.0.0.1:12379", ReportBody::Failed(refused()));
     assert_eq!(w.0.sources.len(), 1, "another etcd may listen on this host: {:?}", w.0);
     let m2 = w.view().members[1].clone();
@@ -138,7 +140,7 @@ fn default_url_behind_a_tunnel_is_not_used() {
     let procfile =
         || vec![listed(1, "m1", "http://127.0.0.1:22379"), listed(2, "m2", "http://127.0.0.1:2379")];
     let mut w = TestMembers::typed(&["http://127.0.0.1:22379"]);
-    w.answers("http://127.0.0.1:22379", status(1, 1)).lists("http://127.0.0.1:22379", procfile());
+    w.responds("http://127.0.0.1:22379", status(1, 1)).lists("http://127.0.0.1:22379", procfile());
     assert_eq!(w.0.sources.len(), 2);
 }
 
@@ -149,9 +151,9 @@ fn dead_member_behind_a_shared_proxy_is_refused() {
         member.client_urls.push("http://proxy:2379".into());
     }
     let mut w = TestMembers::typed(&["http://proxy:2379"]);
-    w.answers("http://proxy:2379", status(1, 1)).report("http://proxy:2379", ReportBody::Proxy);
+    w.responds("http://proxy:2379", status(1, 1)).report("http://proxy:2379", ReportBody::Proxy);
     w.lists("http://proxy:2379", list);
-    w.answers("http://10.0.0.1:2379", status(1, 1)).answers("http://10.0.0.2:2379", status(2, 1));
+    w.responds("http://10.0.0.1:2379", status(1, 1)).responds("http://10.0.0.2:2379", status(2, 1));
     w.report("http://10.0.0.3:2379", ReportBody::Failed(refused()));
     let states: Vec<_> = w.view().members.iter().take(3).map(|m| m.state).collect();
     assert_eq!(states, [MemberState::Ok, MemberState::Ok, MemberState::OutOfReach], "{:#?}", w.view());
@@ -161,15 +163,15 @@ fn dead_member_behind_a_shared_proxy_is_refused() {
 
 #[test]
 fn advertised_url_without_our_certificates_is_no_outage() {
-    for fault in [EtcdError::Tls { reason: "no CA".into() }, EtcdError::Auth { reason: "no TLS".into() }] {
+    for error in [EtcdError::Tls { reason: "no CA".into() }, EtcdError::Auth { reason: "no TLS".into() }] {
         let mut w = TestMembers::typed(&["http://127.0.0.1:1"]);
-        w.answers("http://127.0.0.1:1", status(1, 1)).lists("http://127.0.0.1:1", three());
+        w.responds("http://127.0.0.1:1", status(1, 1)).lists("http://127.0.0.1:1", three());
         w.report("http://127.0.0.1:1", scrape(1, &[(2, true), (3, true)]));
         for url in ["http://10.0.0.2:2379", "http://10.0.0.3:2379"] {
-            w.report(url, ReportBody::Failed(fault.clone()));
+            w.report(url, ReportBody::Failed(error.clone()));
         }
         let verdict = assess_cluster(&w.view(), &[]);
-        assert_eq!(verdict.reason, "m2, m3 not reachable from this host", "{fault}");
+        assert_eq!(verdict.reason, "m2, m3 not reachable from this host", "{error}");
     }
 }
 
@@ -178,8 +180,8 @@ fn another_typed_cluster_never_replaces_the_dead_one() {
     let mut w = TestMembers::typed(&["http://prod:2379", "http://staging:2379"]);
     let mut staging = status(9, 9);
     staging.cluster_id = ClusterId(0xbee);
-    w.answers("http://prod:2379", status(1, 1)).answers("http://staging:2379", staging.clone());
-    w.report("http://prod:2379", ReportBody::Failed(refused())).answers("http://staging:2379", staging);
+    w.responds("http://prod:2379", status(1, 1)).responds("http://staging:2379", staging.clone());
+    w.report("http://prod:2379", ReportBody::Failed(refused())).responds("http://staging:2379", staging);
     let view = w.view();
     assert_eq!(view.cluster_id, Some(ClusterId(0xc1)), "{view:#?}");
     assert_eq!(assess_cluster(&view, &[]).kind, VerdictKind::Unreachable);
@@ -195,9 +197,12 @@ fn configured_members_are_polled_while_nothing_else_responds() {
     w.0.sync_endpoints();
     assert_eq!(w.0.sources.len(), 1, "it may still respond");
     w.report(own, ReportBody::Failed(refused()));
-    assert!(w.0.sources.len() == 3 && !w.0.settled(false, HUNG_TIMEOUT), "the others have not been heard");
-    w.answers("http://10.0.0.2:2379", status(2, 2)).lists("http://10.0.0.2:2379", three());
-    w.answers("http://10.0.0.3:2379", status(3, 2));
+    assert!(
+        w.0.sources.len() == 3 && !w.0.is_complete(false, HUNG_TIMEOUT),
+        "the others have not been heard"
+    );
+    w.responds("http://10.0.0.2:2379", status(2, 2)).lists("http://10.0.0.2:2379", three());
+    w.responds("http://10.0.0.3:2379", status(3, 2));
     assert!(!w.0.sources.values().any(|s| s.endpoint.raw() == "http://10.0.0.9:2379"));
     assert_eq!(w.view().healthy_voter_count(), 2);
 }

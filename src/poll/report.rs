@@ -91,8 +91,8 @@ impl ReportSender {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Reachability {
     /// It cannot be reached, or is not etcd.
-    Gone,
+    Unreachable,
     /// It accepts TCP and does not answer `Status`. It is hung or is being defragmented, which `/metrics` show.
-    Silent,
-    Answers,
+    Hung,
+    Responding,
 }

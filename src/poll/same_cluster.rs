@@ -18,7 +18,7 @@ use crate::model::{Endpoint, RaftIndex};
 const READ_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// An endpoint that is compared with others.
-pub(super) struct Compared {
+pub(super) struct ComparedEndpoint {
     pub(super) source: EndpointId,
     pub(super) connection: Connection,
     /// The committed index of the member before the comparison.
@@ -26,7 +26,7 @@ pub(super) struct Compared {
 }
 
 /// Whether each endpoint belongs to another cluster than the first one. Endpoints without a result are missing.
-pub(super) async fn find_others(mut endpoints: Vec<Compared>) -> BTreeMap<EndpointId, bool> {
+pub(super) async fn find_others(mut endpoints: Vec<ComparedEndpoint>) -> BTreeMap<EndpointId, bool> {
     let mut found = BTreeMap::new();
     // Twice: before 3.4.42, 3.5.28 and 3.6.9 a member whose process was paused may answer one read too early.
     for _ in 0..2 {
@@ -56,8 +56,8 @@ impl Merger {
     /// Empty if there is none.
     pub(super) fn comparable(&self) -> Vec<(EndpointId, Endpoint, RaftIndex)> {
         let shown = self.cluster_id();
-        let serving = self.sources.iter().filter(|(_, s)| s.row.state.is_healthy() && !s.is_proxy);
-        let mut found: Vec<_> = serving
+        let healthy = self.sources.iter().filter(|(_, s)| s.row.state.is_healthy() && !s.is_proxy);
+        let mut found: Vec<_> = healthy
             .filter_map(|(id, s)| Some((*id, s, s.row.status.as_ref()?)))
             .filter(|(_, _, status)| Some(status.cluster_id) == shown && !status.is_learner)
             .collect();

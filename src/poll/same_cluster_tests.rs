@@ -6,9 +6,9 @@ use super::*;
 #[test]
 fn members_of_another_cluster_with_the_same_id_are_excluded() {
     let mut w = TestMembers::typed(&["localhost:1"]);
-    w.answers("localhost:1", status(1, 2)).lists("localhost:1", three());
+    w.responds("localhost:1", status(1, 2)).lists("localhost:1", three());
     for (id, url) in [(2, "http://10.0.0.2:2379"), (3, "http://10.0.0.3:2379")] {
-        w.answers(url, status(id, 2));
+        w.responds(url, status(id, 2));
     }
     let compared: Vec<_> = w.0.comparable().into_iter().map(|(id, ..)| id).collect();
     assert_eq!(compared[0], w.source("localhost:1"));

@@ -197,7 +197,9 @@ fn file_of_the_first_version_is_read() {
     assert!(recording.meta().lab && kinds.len() >= 9, "{kinds:?}");
     let last = views.last().unwrap();
     assert_eq!((last.member_count(), last.healthy_count()), (3, 3));
-    assert!(last.members.iter().all(|m| m.metrics.as_ref().unwrap().wal_fsync.as_ref().unwrap().is_whole()));
+    assert!(
+        last.members.iter().all(|m| m.metrics.as_ref().unwrap().wal_fsync.as_ref().unwrap().is_complete())
+    );
 }
 
 #[test]

@@ -179,7 +179,7 @@ fn generated_pages_are_current() {
             "reference/findings.md",
             with_sections("reference/findings.md", &etcdtop::diagnose::docs::findings()),
         ),
-        ("reference/values.md", with_sections("reference/values.md", &etcdtop::diagnose::docs::figures())),
+        ("reference/values.md", with_sections("reference/values.md", &etcdtop::diagnose::docs::values())),
         ("guides/lab.md", with_sections("guides/lab.md", &etcdtop::lab::docs::scenarios())),
         ("reference/states.md", with_table("reference/states.md", &crate::states::table())),
         (

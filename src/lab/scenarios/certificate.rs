@@ -7,7 +7,7 @@ pub(super) static SCENARIO: Scenario = Scenario {
     title: "An expired certificate",
     teaches: "how an expired certificate looks, and that etcd needs no restart for a new one",
     symptom: "One member cannot be reached since its host was rebooted. The others report no problem.",
-    incident: true,
+    is_incident: true,
     cluster: ScenarioCluster { tls: true, ..ScenarioCluster::DEFAULT },
     faults: &[MakeLeader(A), Expire(B)],
     check_symptom: |lab| lab.check_state(B, MemberState::Tls, "{B} can still be reached"),

@@ -23,7 +23,7 @@ pub(super) static SCENARIO: Scenario = Scenario {
     teaches: "what the alarm means, and what to check before you disarm it",
     symptom: "`etcdserver: corrupt cluster`. All writes fail. (This is an exercise: the alarm was raised by hand, \
         and the data is valid.)",
-    incident: true,
+    is_incident: true,
     faults: &[Seed, MakeLeader(A), RaiseCorrupt(B)],
     check_symptom: check_corrupt_alarm,
     steps: &[

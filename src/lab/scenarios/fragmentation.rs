@@ -34,7 +34,7 @@ pub(super) static SCENARIO: Scenario = Scenario {
     teaches: "a rolling defragmentation: one member at a time, the leader last",
     symptom: "A cleanup job deleted most keys last night, but the files are as large as before.",
     // Clients notice nothing, so the user would not search for it in a mystery.
-    incident: false,
+    is_incident: false,
     faults: &[MakeLeader(A), Fragment { live: Bytes(4 << 20), free: Bytes(40 << 20) }],
     check_symptom: check_fragmented,
     steps: &[ScenarioStep {

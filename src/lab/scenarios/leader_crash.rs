@@ -7,7 +7,7 @@ pub(super) static SCENARIO: Scenario = Scenario {
     title: "The leader has crashed",
     teaches: "what an election does, and that a crashed member must be started, not removed",
     symptom: "All writes failed for two seconds. Now they work again, but the alert is still active.",
-    incident: true,
+    is_incident: true,
     faults: &[MakeLeader(A), Crash(A)],
     check_symptom: |lab| {
         check_new_leader(lab)?;

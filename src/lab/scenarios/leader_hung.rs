@@ -8,7 +8,7 @@ pub(super) static SCENARIO: Scenario = Scenario {
     teaches: "the difference between hung and refused, and why a health check must do more than connect",
     symptom: "The load balancer shows all three members as up, because it can connect. But a third of the requests \
         time out.",
-    incident: true,
+    is_incident: true,
     faults: &[MakeLeader(A), Freeze(A)],
     check_symptom: |lab| {
         check_new_leader(lab)?;

@@ -75,7 +75,7 @@ pub fn find(name: &str) -> Option<&'static Scenario> {
 
 /// A random scenario with a problem. The same `seed` gives the same one.
 pub fn mystery(seed: u64) -> &'static Scenario {
-    let possible: Vec<_> = TABLE.iter().filter(|s| s.incident).collect();
+    let possible: Vec<_> = TABLE.iter().filter(|s| s.is_incident).collect();
     // A test checks that the list is not empty.
     possible[usize::try_from(seed % possible.len() as u64).unwrap_or_default()]
 }
@@ -122,7 +122,7 @@ mod tests {
 
     #[test]
     fn each_scenario_is_complete() {
-        assert!(TABLE.iter().filter(|s| s.incident).count() > 5);
+        assert!(TABLE.iter().filter(|s| s.is_incident).count() > 5);
         for s in TABLE {
             assert!(
                 [s.name, s.title, s.teaches, s.symptom].iter().all(|text| !text.is_empty()),
@@ -144,7 +144,7 @@ mod tests {
                 }
             }
             // A mystery must offer what its answers need.
-            if s.incident {
+            if s.is_incident {
                 let all = s.as_mystery().actions(&slots);
                 for chosen in s.right {
                     if let AnswerStep::RunAction(action) = chosen {

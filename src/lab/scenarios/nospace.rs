@@ -7,7 +7,7 @@ pub(super) static SCENARIO: Scenario = Scenario {
     title: "NOSPACE: writes fail",
     teaches: "how to recover from NOSPACE: compact, defragment every member, disarm",
     symptom: "Deployments fail with `etcdserver: mvcc: database space exceeded`. Reads work.",
-    incident: true,
+    is_incident: true,
     cluster: ScenarioCluster { quota: Some(Bytes(16 << 20)), ..ScenarioCluster::DEFAULT },
     faults: &[MakeLeader(A), FillWithHistory],
     check_symptom: check_no_space,

@@ -7,7 +7,7 @@ pub(super) static SCENARIO: Scenario = Scenario {
     title: "NOSPACE with nothing to reclaim",
     teaches: "that a compaction does not help if live keys fill the quota",
     symptom: "NOSPACE. \"We compacted and defragmented every member twice, and reclaimed nothing.\"",
-    incident: true,
+    is_incident: true,
     cluster: ScenarioCluster { quota: Some(Bytes(16 << 20)), ..ScenarioCluster::DEFAULT },
     faults: &[MakeLeader(A), FillWithKeys],
     check_symptom: check_no_space,

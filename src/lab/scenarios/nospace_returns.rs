@@ -8,7 +8,7 @@ pub(super) static SCENARIO: Scenario = Scenario {
     teaches: "why disarming the alarm is not enough",
     symptom: "A colleague: \"`etcdctl alarm disarm` returned OK, but a second later writes failed again. I tried it \
         five times.\"",
-    incident: true,
+    is_incident: true,
     cluster: ScenarioCluster { quota: Some(Bytes(16 << 20)), ..ScenarioCluster::DEFAULT },
     faults: &[MakeLeader(A), FillWithHistory, InjectedFault::Disarm],
     check_symptom: check_no_space,

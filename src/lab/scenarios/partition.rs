@@ -21,7 +21,7 @@ pub(super) static SCENARIO: Scenario = Scenario {
     title: "A leader without followers",
     teaches: "why a leader without a majority steps down, and how it catches up",
     symptom: "Clients of one member get `etcdserver: request timed out`. Clients of the others notice nothing.",
-    incident: true,
+    is_incident: true,
     cluster: ScenarioCluster { proxies: ProxyMode::Peers, ..ScenarioCluster::DEFAULT },
     faults: &[MakeLeader(A), Isolate(A)],
     check_symptom: check_leader_cut_off,

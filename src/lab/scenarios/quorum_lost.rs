@@ -8,7 +8,7 @@ pub(super) static SCENARIO: Scenario = Scenario {
     teaches: "what works without a quorum, and how the quorum returns",
     symptom: "All writes fail. Two of the three hosts do not respond.",
     // In a mystery, the coach would not tell the user to save a snapshot first.
-    incident: false,
+    is_incident: false,
     faults: &[MakeLeader(A), Crash(A), Crash(B)],
     check_symptom: |lab| {
         let is_lost = matches!(lab.now.outage(), Some(Outage::QuorumLost { .. }));

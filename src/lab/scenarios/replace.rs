@@ -22,7 +22,7 @@ pub(super) static SCENARIO: Scenario = Scenario {
     title: "Replace a member that will not come back",
     teaches: "the right order, first remove and then add, and why etcd refuses the other one",
     symptom: "The disk of one host is lost. A new host, {New}, is ready.",
-    incident: true,
+    is_incident: true,
     faults: &[Seed, MakeLeader(A), Crash(C), Wipe(C)],
     check_symptom: |lab| {
         require(lab.now.leader.is_some(), "{C} is not down yet")?;

@@ -15,7 +15,7 @@ pub(super) static SCENARIO: Scenario = Scenario {
     title: "A slow member",
     teaches: "how to tell a slow network from a slow disk",
     symptom: "\"Every third request takes more than a second.\"",
-    incident: true,
+    is_incident: true,
     cluster: ScenarioCluster { proxies: ProxyMode::PeersAndClients, ..ScenarioCluster::DEFAULT },
     faults: &[MakeLeader(A), Slow(B, Duration::from_millis(300))],
     check_symptom: |lab| lab.check_state(B, MemberState::Slow, "{B} is not slow yet"),

@@ -7,7 +7,7 @@ use crate::poll::endpoint_state::EndpointState;
 
 impl Merger {
     /// Endpoints of healthy voters. A learner may still report a dead leader.
-    fn serving(&self) -> impl Iterator<Item = &EndpointState> {
+    fn healthy(&self) -> impl Iterator<Item = &EndpointState> {
         let votes = |s: &EndpointState| s.row.status.as_ref().is_some_and(|status| !status.is_learner);
         self.sources.values().filter(move |s| s.row.state.is_healthy() && votes(s) && self.in_cluster(s))
     }
@@ -16,14 +16,14 @@ impl Merger {
     fn is_connected(&self, id: MemberId) -> Option<bool> {
         let follows =
             |s: &EndpointState| s.row.status.as_ref().is_some_and(|status| status.leader == Some(id));
-        if self.serving().any(follows) {
+        if self.healthy().any(follows) {
             return Some(true);
         }
         // Members without a leader still report their peers. etcd reports a peer after its first connection, so a
         // missing peer has been away since that member started.
         let others = self.sources.values().filter(|s| s.row.state.is_responding() && self.in_cluster(s));
-        let told = others.map(|s| &s.connections).filter(|peers| !peers.is_empty());
-        told.map(|peers| peers.contains(&(id, true))).reduce(|a, b| a || b)
+        let reported = others.map(|s| &s.connections).filter(|peers| !peers.is_empty());
+        reported.map(|peers| peers.contains(&(id, true))).reduce(|a, b| a || b)
     }
 
     /// Corrects the row of a member that has never responded to this host. `is_typed`: the user typed one of its
@@ -49,10 +49,10 @@ impl Merger {
             None => " (its advertised URL; for a tunnel, use --endpoints)",
         };
         // While the cluster works, a failing advertised URL proves nothing.
-        if row.has_peers.unwrap_or(!is_typed && self.serving().next().is_some()) {
+        if row.has_peers.unwrap_or(!is_typed && self.healthy().next().is_some()) {
             row.state = MemberState::OutOfReach;
         }
-        let said = row.detail.as_ref().map_or_else(String::new, ToString::to_string);
-        row.detail = Some(UntrustedText::new(said + more));
+        let detail = row.detail.as_ref().map_or_else(String::new, ToString::to_string);
+        row.detail = Some(UntrustedText::new(detail + more));
     }
 }

@@ -11,7 +11,7 @@ use crate::dashboard::ui::theme::Theme;
 use crate::dashboard::ui::widgets::header;
 use crate::dashboard::ui::widgets::table::{Column, Table, TableRow, visible_note, visible_rows};
 use crate::model::VerdictKind;
-use crate::model::fleet::{ClusterSummary, ContextRow, ContextStatus, count_words};
+use crate::model::fleet::{ClusterSummary, ContextRow, ContextStatus, describe_count};
 use crate::model::units::age;
 
 /// The counts, the source of the data, and an empty row.
@@ -59,10 +59,10 @@ pub fn header(state: &State, fleet: &Fleet, canvas: &mut ThemedBuffer<'_>, area:
     let room = header::right_end(state, canvas, first);
     let summary = fleet.summary();
     let mut x = canvas.text(room, 0, " etcdtop ", theme.muted);
-    x = canvas.text(room, x, &summary.total_words(), theme.strong);
+    x = canvas.text(room, x, &summary.describe_total(), theme.strong);
     let mut line = room;
     for (i, (status, n)) in summary.counts.iter().enumerate() {
-        let words = count_words(*status, *n);
+        let words = describe_count(*status, *n);
         x = canvas.text(line, x, if i == 0 { ": " } else { "," }, theme.muted);
         // The counts matter more than the name of the config file, so they may use the next row.
         if line == room && x + width(&words) + 2 > room.width {
@@ -162,6 +162,6 @@ fn verdict(r: &FleetRow<'_>) -> StyledText {
 
 fn rate(r: &FleetRow<'_>) -> StyledText {
     // Without writes, the last rate means nothing.
-    let rate = r.summary().filter(|t| t.verdict.kind.takes_writes()).and_then(|t| t.rate);
+    let rate = r.summary().filter(|t| t.verdict.kind.is_writable()).and_then(|t| t.rate);
     r.value(rate.map(header::per_second))
 }

@@ -75,7 +75,7 @@ pub fn revisions(state: &State) -> Vec<(Timestamp, f64)> {
 
 fn writes(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, axis: &TimeAxis) {
     let values = axis.rate(revisions(state).into_iter());
-    let now = state.history.revision_rate().filter(|_| state.verdict.kind.takes_writes());
+    let now = state.history.revision_rate().filter(|_| state.verdict.kind.is_writable());
     let highest = peak(&values);
     draw_writes(canvas, area, axis, values, [(now, "now"), (highest, "highest")]);
 }

@@ -33,7 +33,7 @@ struct MemberChange {
 pub fn newest_first(state: &State) -> Vec<SpaceEvent> {
     let mut changes: Vec<MemberChange> = Vec::new();
     for (id, name) in state.view.members.iter().filter_map(|m| Some((m.id?, m.label()))) {
-        for event in pages::of_member(&state.history, id) {
+        for event in pages::member_events(&state.history, id) {
             let freed = match event.change {
                 PageChange::Freed => -event.in_use,
                 PageChange::Rewritten => -event.size,

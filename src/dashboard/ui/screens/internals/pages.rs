@@ -79,7 +79,7 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, part: &[us
 }
 
 fn events(state: &State, m: &MemberView) -> Vec<PageEvent> {
-    m.id.map(|id| pages::of_member(&state.history, id)).unwrap_or_default()
+    m.id.map(|id| pages::member_events(&state.history, id)).unwrap_or_default()
 }
 
 /// Both numbers have a unit, because the units may differ.
@@ -138,7 +138,7 @@ fn line(state: &State, event: &PageEvent) -> (Vec<String>, StyleOf) {
     let words = event.describe();
     // A time of day does not change every second, unlike an age.
     let time = state.format_time(event.to, "%H:%M:%S");
-    (vec![format!("{time} {words}"), words, event.short_words()], style)
+    (vec![format!("{time} {words}"), words, event.describe_briefly()], style)
 }
 
 /// Newest first. For a member that does not respond, that comes first.
@@ -149,7 +149,7 @@ fn describe_events(state: &State, m: &MemberView, events: &[PageEvent]) -> Vec<(
     }
     lines.extend(events.iter().rev().map(|event| line(state, event)));
     if lines.is_empty() {
-        let least = m.status.as_ref().and_then(|s| s.db_size).map(pages::least);
+        let least = m.status.as_ref().and_then(|s| s.db_size).map(pages::min_change);
         let above = least.map_or_else(String::new, |least| format!(" above {least}"));
         lines.push((vec![format!("no change{above} yet"), format!("nothing{above} yet")], |theme| {
             theme.muted

@@ -49,7 +49,7 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
 fn numbers(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, line: RevisionRange) {
     let theme = canvas.theme;
     let head = format!("current {}{}", format_revision(line.current_revision), revision_rate(state));
-    let end = cell(line.head_share(), area.width) + 1;
+    let end = cell(line.current_position(), area.width) + 1;
     let x = end.saturating_sub(width(&head));
     canvas.text(area, x, &head, theme.strong);
     let room = Rect { width: x.saturating_sub(2), ..area };
@@ -58,7 +58,7 @@ fn numbers(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, line: Revis
         Some(Revision(..=0)) => "nothing compacted yet".to_owned(),
         Some(floor) => format!("compact {}", format_revision(floor)),
     };
-    let at = cell(line.floor_share(), area.width);
+    let at = cell(line.compact_position(), area.width);
     let x = if at == 0 { canvas.text(room, 0, "1  ", theme.muted) } else { at };
     if x > 3 {
         canvas.text(room, 0, "1", theme.muted);
@@ -75,7 +75,8 @@ fn numbers(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, line: Revis
 
 fn zones(canvas: &mut ThemedBuffer<'_>, area: Rect, line: RevisionRange) {
     let (theme, glyphs) = (canvas.theme, canvas.glyphs);
-    let (floor, head) = (cell(line.floor_share(), area.width), cell(line.head_share(), area.width));
+    let (floor, head) =
+        (cell(line.compact_position(), area.width), cell(line.current_position(), area.width));
     for x in 0..area.width {
         let (glyph, style) = match x {
             _ if x == head => (glyphs.in_use, theme.strong),
