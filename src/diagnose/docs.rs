@@ -1,6 +1,6 @@
 //! Generates the sections of two pages from the tables of rules and values. The dashboard shows the same texts with `e`.
 
-use super::RULE_GROUPS;
+use super::{FlapPolicy, RULE_GROUPS, Rule};
 use crate::model::glossary::GLOSSARY;
 use crate::model::known_defects::DEFECTS;
 
@@ -10,15 +10,13 @@ pub fn findings() -> String {
     for group in RULE_GROUPS {
         out.push_str(&format!("\n## {}\n", group.title));
         for rule in group.rules {
-            let slowly = match rule.flap_policy {
-                super::FlapPolicy::Immediate => "",
-                super::FlapPolicy::DelayShow => " (when it lasts)",
-                super::FlapPolicy::DelayShowAndHide => " (settles slowly)",
+            let delay = match rule.flap_policy {
+                FlapPolicy::Immediate => "",
+                FlapPolicy::DelayShow => " (when it lasts)",
+                FlapPolicy::DelayShowAndHide => " (settles slowly)",
             };
-            out.push_str(&format!(
-                "\n### `{}`{slowly}\n\n{}\n\n- when: {}\n",
-                rule.name, rule.meaning, rule.when
-            ));
+            let Rule { name, meaning, when, .. } = rule;
+            out.push_str(&format!("\n### `{name}`{delay}\n\n{meaning}\n\n- when: {when}\n"));
             if !rule.source.is_empty() {
                 out.push_str(&format!("- threshold: {}\n", rule.source));
             }
@@ -42,7 +40,7 @@ pub fn findings() -> String {
 }
 
 /// For `docs/reference/values.md`: every value on the screens.
-pub fn figures() -> String {
+pub fn values() -> String {
     let mut out = String::new();
     for entry in GLOSSARY {
         out.push_str(&format!("\n## {}\n\n{}\n\n- from: {}\n", entry.term, entry.meaning, entry.source));

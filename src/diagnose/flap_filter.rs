@@ -10,11 +10,11 @@ use crate::model::finding::FindingKey;
 use crate::model::{ClusterView, Finding, Severity};
 
 /// A finding with this policy is shown after it lasted this long, which is two scrapes.
-pub const SHOW_AFTER: Duration = Duration::from_secs(10);
+const SHOW_AFTER: Duration = Duration::from_secs(10);
 /// It disappears, or becomes less severe, after this time.
-pub const HIDE_AFTER: Duration = Duration::from_secs(60);
+const HIDE_AFTER: Duration = Duration::from_secs(60);
 /// Notes disappear later. A value slightly above a good one returns often and does no harm on screen.
-pub const HIDE_NOTE_AFTER: Duration = Duration::from_secs(5 * 60);
+const HIDE_NOTE_AFTER: Duration = Duration::from_secs(5 * 60);
 
 const fn hide_delay(severity: Severity) -> Duration {
     match severity {
@@ -35,7 +35,6 @@ struct TrackedFinding {
     finding: Finding,
 }
 
-/// Remembers earlier findings.
 #[derive(Clone, Debug, Default)]
 pub struct FlapFilter {
     tracked: BTreeMap<FindingKey, TrackedFinding>,
@@ -49,23 +48,23 @@ impl FlapFilter {
         let (mut shown, delayed): (Vec<_>, Vec<_>) =
             found.into_iter().partition(|f| policy(f) == FlapPolicy::Immediate);
         // After the clock was set back, an entry from the future would never expire.
-        self.tracked.retain(|_, h| h.last <= at);
+        self.tracked.retain(|_, t| t.last <= at);
         for finding in delayed {
             self.track(finding, at);
         }
-        self.tracked.retain(|key, h| {
-            let absence = h.last.duration_since(at).unsigned_abs();
-            // If the member was removed or does not respond, nobody knows whether the finding still holds.
+        self.tracked.retain(|key, t| {
+            let absence = t.last.duration_since(at).unsigned_abs();
+            // If the member was removed or does not respond, it is unknown whether the finding still holds.
             let is_known =
                 key.member.is_none_or(|id| view.member(id).is_some_and(|m| m.state.is_responding()));
             // A finding that was never shown is not kept.
-            let is_kept = h.shown && is_known && policy(&h.finding) == FlapPolicy::DelayShowAndHide;
-            absence.is_zero() || is_kept && absence < hide_delay(h.finding.severity)
+            let is_kept = t.shown && is_known && policy(&t.finding) == FlapPolicy::DelayShowAndHide;
+            absence.is_zero() || is_kept && absence < hide_delay(t.finding.severity)
         });
-        for h in self.tracked.values_mut() {
-            h.shown |= at.duration_since(h.since).unsigned_abs() >= SHOW_AFTER;
+        for t in self.tracked.values_mut() {
+            t.shown |= at.duration_since(t.since).unsigned_abs() >= SHOW_AFTER;
         }
-        shown.extend(self.tracked.values().filter(|h| h.shown).map(|h| h.with_absence(at)));
+        shown.extend(self.tracked.values().filter(|t| t.shown).map(|t| t.with_absence(at)));
         // A note about all members is hidden beside a worse finding of the same kind.
         let worse: Vec<_> =
             shown.iter().filter(|f| f.severity > Severity::Note).map(|f| f.key.rule).collect();
@@ -76,21 +75,19 @@ impl FlapFilter {
         shown
     }
 
-    fn track(&mut self, finding: Finding, at: Timestamp) {
+    fn track(&mut self, mut finding: Finding, at: Timestamp) {
         let Some(tracked) = self.tracked.get_mut(&finding.key) else {
-            let tracked =
-                TrackedFinding { since: at, last: at, worst: at, shown: false, finding: finding.clone() };
-            self.tracked.insert(finding.key.clone(), tracked);
+            let tracked = TrackedFinding { since: at, last: at, worst: at, shown: false, finding };
+            self.tracked.insert(tracked.finding.key.clone(), tracked);
             return;
         };
         tracked.last = at;
         let is_less_severe = finding.severity < tracked.finding.severity && !finding.is_over;
         if is_less_severe && at.duration_since(tracked.worst).unsigned_abs() < HIDE_AFTER {
-            let severity = tracked.finding.severity;
-            tracked.finding = Finding { severity, ..finding };
-            return;
+            finding.severity = tracked.finding.severity;
+        } else {
+            tracked.worst = at;
         }
-        tracked.worst = at;
         tracked.finding = finding;
     }
 }

@@ -37,11 +37,14 @@ pub struct SessionOptions {
 }
 
 #[derive(Debug)]
-enum SessionCommand {
+enum SessionMessage {
     Follow(watch::Receiver<Arc<ClusterView>>),
     AddHashCheck(HashCheck),
     ShowHint,
     RunAction(usize),
+    // From the controller.
+    FaultsInjected(Result<(), String>),
+    ActionFinished(LabAction, Result<String, String>),
 }
 
 /// Known also if the coach hides it.
@@ -50,12 +53,6 @@ pub struct SessionProgress {
     pub finished_steps: usize,
     pub finished_actions: usize,
     pub refused: Option<String>,
-}
-
-#[derive(Debug)]
-enum ControllerEvent {
-    FaultsInjected(Result<(), String>),
-    ActionFinished(LabAction, Result<String, String>),
 }
 
 /// Dropping it stops the cluster. After [`Self::stop`], all ports and files are free.
@@ -72,7 +69,7 @@ pub struct LabSession {
     /// The newest texts of the coach.
     pub coach: watch::Receiver<CoachView>,
     pub progress: watch::Receiver<SessionProgress>,
-    commands: mpsc::UnboundedSender<SessionCommand>,
+    commands: mpsc::UnboundedSender<SessionMessage>,
     tasks: JoinSet<()>,
     needs_restart: AtomicBool,
 }
@@ -91,7 +88,6 @@ impl LabSession {
         let actions = coach.actions();
         let (commands, incoming_commands) = mpsc::unbounded_channel();
         let (requests, incoming_requests) = mpsc::unbounded_channel();
-        let (events, incoming_events) = mpsc::unbounded_channel();
         let (coach_view, coach_views) = watch::channel(coach.current_view());
         let (progress, progress_updates) = watch::channel(SessionProgress::default());
         let sources = ObservationSources {
@@ -100,16 +96,8 @@ impl LabSession {
             folder: folder.clone(),
         };
         let mut tasks = JoinSet::new();
-        tasks.spawn(run_coach(
-            coach,
-            incoming_commands,
-            incoming_events,
-            requests,
-            sources,
-            coach_view,
-            progress,
-        ));
-        tasks.spawn(run_controller(controller, scenario.faults, incoming_requests, events));
+        tasks.spawn(run_coach(coach, incoming_commands, requests, sources, coach_view, progress));
+        tasks.spawn(run_controller(controller, scenario.faults, incoming_requests, commands.clone()));
         Ok(Self {
             endpoints,
             access,
@@ -136,23 +124,23 @@ impl LabSession {
 
     /// The coach observes these views from now on.
     pub fn follow(&self, views: watch::Receiver<Arc<ClusterView>>) {
-        self.send(SessionCommand::Follow(views));
+        self.send(SessionMessage::Follow(views));
     }
 
     pub fn add_hash_check(&self, check: HashCheck) {
-        self.send(SessionCommand::AddHashCheck(check));
+        self.send(SessionMessage::AddHashCheck(check));
     }
 
     pub fn show_hint(&self) {
-        self.send(SessionCommand::ShowHint);
+        self.send(SessionMessage::ShowHint);
     }
 
     /// `choice` is an index into [`CoachView::choices`].
     pub fn run_action(&self, choice: usize) {
-        self.send(SessionCommand::RunAction(choice));
+        self.send(SessionMessage::RunAction(choice));
     }
 
-    fn send(&self, command: SessionCommand) {
+    fn send(&self, command: SessionMessage) {
         // The scenario may have ended.
         let _ = self.commands.send(command);
     }
@@ -195,39 +183,47 @@ async fn run_controller(
     mut controller: LabController,
     faults: &[InjectedFault],
     mut requests: mpsc::UnboundedReceiver<LabAction>,
-    events: mpsc::UnboundedSender<ControllerEvent>,
+    events: mpsc::UnboundedSender<SessionMessage>,
 ) {
     let mut injected = Ok(());
     for fault in faults {
         if injected.is_ok() {
-            injected = controller.inject_fault(*fault).await;
+            injected = controller.inject_fault(*fault).await.map_err(|e| e.to_string());
         }
     }
-    let _ = events.send(ControllerEvent::FaultsInjected(injected));
+    let _ = events.send(SessionMessage::FaultsInjected(injected));
     while let Some(action) = requests.recv().await {
-        let result = controller.run_action(action).await;
-        let _ = events.send(ControllerEvent::ActionFinished(action, result));
+        let result = controller.run_action(action).await.map_err(|e| e.to_string());
+        let _ = events.send(SessionMessage::ActionFinished(action, result));
     }
 }
 
 async fn run_coach(
     mut coach: Coach,
-    mut commands: mpsc::UnboundedReceiver<SessionCommand>,
-    mut events: mpsc::UnboundedReceiver<ControllerEvent>,
+    mut commands: mpsc::UnboundedReceiver<SessionMessage>,
     requests: mpsc::UnboundedSender<LabAction>,
     sources: ObservationSources,
     coach_view: watch::Sender<CoachView>,
     progress: watch::Sender<SessionProgress>,
 ) {
-    let mut is_busy = false;
     let mut views: Option<watch::Receiver<Arc<ClusterView>>> = None;
     loop {
         tokio::select! {
-            Some(event) = events.recv() => match event {
-                ControllerEvent::FaultsInjected(Ok(())) => coach.faults_injected(Timestamp::now()),
-                ControllerEvent::FaultsInjected(Err(reason)) => coach.fail(&reason),
-                ControllerEvent::ActionFinished(action, result) => {
-                    is_busy = false;
+            view = next_view(&mut views) => coach.observe(&view, sources.observe().await),
+            Some(command) = commands.recv() => match command {
+                SessionMessage::Follow(new_views) => views = Some(new_views),
+                SessionMessage::AddHashCheck(check) => coach.add_hash_check(&check),
+                SessionMessage::ShowHint => coach.show_hint(),
+                SessionMessage::RunAction(choice) => {
+                    if let Some(&action) = coach.actions().get(choice).filter(|_| coach.can_start_action()) {
+                        coach.start_action(action, Timestamp::now());
+                        // The controller lives as long as the coach.
+                        let _ = requests.send(action);
+                    }
+                }
+                SessionMessage::FaultsInjected(Ok(())) => coach.faults_injected(Timestamp::now()),
+                SessionMessage::FaultsInjected(Err(reason)) => coach.fail(&reason),
+                SessionMessage::ActionFinished(action, result) => {
                     progress.send_modify(|progress| {
                         progress.finished_actions += 1;
                         progress.refused = result.as_ref().err().cloned();
@@ -235,44 +231,18 @@ async fn run_coach(
                     coach.finish_action(action, result, Timestamp::now());
                 }
             },
-            view = next_view(&mut views) => coach.observe(&view, sources.observe().await),
-            command = commands.recv() => match command {
-                None => return,
-                Some(SessionCommand::Follow(new_views)) => views = Some(new_views),
-                Some(SessionCommand::AddHashCheck(check)) => coach.add_hash_check(&check),
-                Some(SessionCommand::ShowHint) => coach.show_hint(),
-                Some(SessionCommand::RunAction(choice)) => {
-                    // One action at a time, and only while the user can work.
-                    let action = coach.actions().get(choice).copied();
-                    if let Some(action) = action.filter(|_| !is_busy && coach.is_running()) {
-                        is_busy = true;
-                        coach.start_action(action, Timestamp::now());
-                        // The controller lives as long as the coach.
-                        let _ = requests.send(action);
-                    }
-                }
-            },
         }
-        progress.send_if_modified(|progress| {
-            std::mem::replace(&mut progress.finished_steps, coach.finished_steps()) != coach.finished_steps()
-        });
-        coach_view.send_if_modified(|view| {
-            let now = coach.current_view();
-            let is_changed = *view != now;
-            *view = now;
-            is_changed
-        });
+        progress.send_modify(|progress| progress.finished_steps = coach.finished_steps());
+        coach_view.send_if_modified(|view| std::mem::replace(view, coach.current_view()) != *view);
     }
 }
 
-/// Never returns if there are no views.
+/// Never returns if there is no poller, or if it has ended.
 async fn next_view(views: &mut Option<watch::Receiver<Arc<ClusterView>>>) -> Arc<ClusterView> {
-    if let Some(receiver) = views {
-        if receiver.changed().await.is_ok() {
-            return Arc::clone(&receiver.borrow_and_update());
-        }
-        // The poller has ended.
-        *views = None;
+    if let Some(views) = views
+        && views.changed().await.is_ok()
+    {
+        return Arc::clone(&views.borrow_and_update());
     }
     std::future::pending().await
 }

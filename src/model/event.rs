@@ -6,7 +6,7 @@ use super::cluster::ClusterView;
 use super::finding::Severity;
 use super::ids::MemberId;
 use super::member::{MemberState, MemberView};
-use super::verdict::{Verdict, VerdictKind};
+use super::verdict::Verdict;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Event {
@@ -40,18 +40,16 @@ pub fn diff_views(before: &ClusterView, after: &ClusterView, verdicts: (&Verdict
         |severity, kind, member, line| events.push(Event { at: after.at, severity, kind, member, line });
 
     // Before the first member list, new data is not a change of the cluster.
-    let known = before.member_count() > 0;
-    if let (false, Some(id)) = (known || after.member_count() == 0, after.cluster_id) {
+    if before.member_count() > 0 {
+        leader_change(before, after, &mut push);
+        membership(before, after, &mut push);
+    } else if let Some(id) = after.cluster_id.filter(|_| after.member_count() > 0) {
         let leader = after.leader.map_or_else(String::new, |id| format!(", {} leads", after.name_of(id)));
         let term = after.term.map_or_else(String::new, |t| format!(", term {}", t.0));
         let count = after.member_count();
         let members = if count == 1 { "member" } else { "members" };
         let line = format!("found {count} {members}{leader}{term}, cluster {id}");
         push(Severity::Note, EventKind::Membership, None, line);
-    }
-    if known {
-        leader_change(before, after, &mut push);
-        membership(before, after, &mut push);
     }
     for m in &after.members {
         let Some(old) = find_same(before, m) else { continue };
@@ -67,11 +65,11 @@ pub fn diff_views(before: &ClusterView, after: &ClusterView, verdicts: (&Verdict
     }
     for alarm in after.alarms.iter().filter(|a| !before.alarms.contains(a)) {
         let line = format!("alarm {} raised by {}", alarm.kind, after.name_of(alarm.member));
-        push(Severity::Critical, EventKind::Alarm, MemberId::known(alarm.member.0), line);
+        push(Severity::Critical, EventKind::Alarm, MemberId::non_zero(alarm.member.0), line);
     }
     for alarm in before.alarms.iter().filter(|a| !after.alarms.contains(a)) {
         let line = format!("alarm {} of {} disarmed", alarm.kind, after.name_of(alarm.member));
-        push(Severity::Note, EventKind::Alarm, MemberId::known(alarm.member.0), line);
+        push(Severity::Note, EventKind::Alarm, MemberId::non_zero(alarm.member.0), line);
     }
     if verdicts.0.kind != verdicts.1.kind {
         let v = verdicts.1;
@@ -96,14 +94,17 @@ fn leader_change(before: &ClusterView, after: &ClusterView, push: &mut Push<'_>)
                 push(Severity::Note, EventKind::Leader, Some(leader), line);
             }
         }
-        (Some(old), None) => push(Severity::Critical, EventKind::Leader, Some(old), "no leader".into()),
+        // Without a response, the leader is unknown and not lost.
+        (Some(old), None) if after.responding().next().is_some() => {
+            push(Severity::Critical, EventKind::Leader, Some(old), "no leader".into());
+        }
         (old, Some(leader)) => {
             let was = old.map_or_else(String::new, |id| format!(" (was {})", before.name_of(id)));
             let severity = if old.is_some() { Severity::Warning } else { Severity::Note };
             let line = format!("{} leads{term}{was}", after.name_of(leader));
             push(severity, EventKind::Leader, Some(leader), line);
         }
-        (None, None) => {}
+        (_, None) => {}
     }
 }
 
@@ -149,12 +150,24 @@ fn state_line(old: &MemberView, now: &MemberView) -> String {
     format!("{} {} (was {}){detail}", now.label(), now.state.label(), old.state.label())
 }
 
-impl VerdictKind {
-    pub const fn severity(self) -> Severity {
-        match self {
-            Self::Healthy | Self::Connecting => Severity::Note,
-            Self::Warning | Self::Degraded => Severity::Warning,
-            _ => Severity::Critical,
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::verdict::assess_cluster;
+    use crate::testing::healthy;
+
+    #[test]
+    fn leader_is_lost_only_if_a_member_says_so() {
+        for (state, is_lost) in [
+            (MemberState::NoLeader, true),
+            (MemberState::Unreachable, false),
+            (MemberState::Defragmenting, false),
+        ] {
+            let (before, mut after) = (healthy(1), healthy(1));
+            (after.leader, after.members[0].state) = (None, state);
+            let events =
+                diff_views(&before, &after, (&assess_cluster(&before, &[]), &assess_cluster(&after, &[])));
+            assert_eq!(events.iter().any(|e| e.kind == EventKind::Leader), is_lost, "{events:#?}");
         }
     }
 }

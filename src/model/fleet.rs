@@ -3,6 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
+use itertools::Itertools;
 use jiff::Timestamp;
 
 use super::cluster::ClusterView;
@@ -10,7 +11,7 @@ use super::ids::{Bytes, Revision};
 use super::units::time_between;
 use super::verdict::{Verdict, VerdictKind};
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ContextStatus {
     /// The settings cannot be used, so the cluster was not polled.
     ConfigError,
@@ -45,24 +46,17 @@ pub struct FleetSummary {
 
 impl FleetSummary {
     pub fn from_statuses(statuses: impl Iterator<Item = ContextStatus>) -> Self {
-        let mut summary = Self::default();
-        for status in statuses {
-            summary.total += 1;
-            match summary.counts.iter_mut().find(|(s, _)| *s == status) {
-                Some((_, n)) => *n += 1,
-                None => summary.counts.push((status, 1)),
-            }
-        }
-        summary.counts.sort_by_key(|(s, _)| std::cmp::Reverse(s.rank()));
-        summary
+        let counts = statuses.counts();
+        let total = counts.values().sum();
+        Self { total, counts: counts.into_iter().sorted_by_key(|(s, _)| s.rank()).rev().collect() }
     }
 
-    pub fn total_words(&self) -> String {
+    pub fn describe_total(&self) -> String {
         format!("{} {}", self.total, if self.total == 1 { "cluster" } else { "clusters" })
     }
 }
 
-pub fn count_words(status: ContextStatus, n: usize) -> String {
+pub fn describe_count(status: ContextStatus, n: usize) -> String {
     let word = match status {
         ContextStatus::Polled(VerdictKind::ReadOnly) => "READ-ONLY",
         other => other.as_str(),
@@ -73,8 +67,8 @@ pub fn count_words(status: ContextStatus, n: usize) -> String {
 /// Such as `12 clusters: 1 quorum lost, 2 degraded, 9 healthy`.
 impl fmt::Display for FleetSummary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let counts: Vec<_> = self.counts.iter().map(|(s, n)| count_words(*s, *n)).collect();
-        write!(f, "{}: {}", self.total_words(), counts.join(", "))
+        let counts: Vec<_> = self.counts.iter().map(|(s, n)| describe_count(*s, *n)).collect();
+        write!(f, "{}: {}", self.describe_total(), counts.join(", "))
     }
 }
 
@@ -103,26 +97,22 @@ pub struct ClusterSummary {
 }
 
 /// A response is late if it is older than this and older than two polls.
-const LATE: Duration = Duration::from_secs(3);
+const MAX_RESPONSE_AGE: Duration = Duration::from_secs(3);
 
 impl ClusterSummary {
     pub fn new(view: &ClusterView, verdict: Verdict) -> Self {
         let share = |m: &super::MemberView| {
             m.db_size().zip(m.quota().bytes()).map_or(0.0, |(size, quota)| size.share_of(quota))
         };
-        let fullest = view
-            .members
-            .iter()
-            .filter(|m| m.db_size().is_some())
-            .max_by(|a, b| share(a).total_cmp(&share(b)).then_with(|| a.db_size().cmp(&b.db_size())));
-        let versions: Vec<_> = view.versions().iter().map(ToString::to_string).collect();
+        let known = view.members.iter().filter(|m| m.db_size().is_some());
+        let fullest = known.max_by(|a, b| share(a).total_cmp(&share(b)).then(a.db_size().cmp(&b.db_size())));
         Self {
             verdict,
             healthy_count: view.healthy_count(),
             members: Some(view.member_count()).filter(|n| *n > 0),
             tolerated_failures: view.tolerated_failures(),
             leader: view.leader.map(|id| view.name_of(id)),
-            versions: versions.join(", "),
+            versions: view.versions().iter().join(", "),
             db: fullest.and_then(super::MemberView::db_size),
             in_use: fullest.and_then(|m| m.status.as_ref()?.db_size_in_use),
             quota: fullest.and_then(|m| m.quota().bytes()),
@@ -136,7 +126,7 @@ impl ClusterSummary {
     /// The age of the last response, if the next one is late.
     pub fn late(&self, now: Timestamp) -> Option<Duration> {
         let old = time_between(self.answered?, now);
-        Some(old).filter(|old| *old > LATE.max(self.interval * 2))
+        Some(old).filter(|old| *old > MAX_RESPONSE_AGE.max(self.interval * 2))
     }
 }
 
@@ -158,17 +148,14 @@ impl ContextRow {
 
     /// Such as `QUORUM LOST 1/3`.
     pub fn headline(&self) -> &str {
-        match &self.summary {
-            Ok(summary) => &summary.verdict.headline,
-            Err(_) => ContextStatus::ConfigError.as_str(),
-        }
+        self.summary.as_ref().map_or(self.status().as_str(), |summary| &summary.verdict.headline)
     }
 
     /// Empty if the cluster is healthy.
     pub fn reason(&self) -> &str {
         match &self.summary {
             Ok(summary) => &summary.verdict.reason,
-            Err(why) => why,
+            Err(reason) => reason,
         }
     }
 }

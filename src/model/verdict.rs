@@ -1,11 +1,12 @@
 //! The state of the cluster in one line. It must be right when the cluster is wrong.
 
+use itertools::Itertools;
 use serde::Serialize;
 
 use super::cluster::{ClusterView, Conflict, Outage};
 use super::endpoint::Endpoint;
 use super::finding::{Finding, Severity};
-use super::member::{MemberState, MemberView};
+use super::member::{MemberState, MemberView, join_labels};
 use super::status::AlarmKind;
 
 /// Ordered: the worst is the greatest.
@@ -45,8 +46,16 @@ impl VerdictKind {
         }
     }
 
+    pub const fn severity(self) -> Severity {
+        match self {
+            Self::Healthy | Self::Connecting => Severity::Note,
+            Self::Warning | Self::Degraded => Severity::Warning,
+            _ => Severity::Critical,
+        }
+    }
+
     /// Whether writes work, as far as this verdict shows.
-    pub const fn takes_writes(self) -> bool {
+    pub const fn is_writable(self) -> bool {
         matches!(self, Self::Healthy | Self::Warning | Self::Degraded)
     }
 }
@@ -63,26 +72,21 @@ pub struct Verdict {
 /// `findings` are those of `diagnose` for the same view, worst first. They matter only if the view shows nothing
 /// worse.
 pub fn assess_cluster(view: &ClusterView, findings: &[Finding]) -> Verdict {
-    let verdict = |kind: VerdictKind, headline: String, reason: String| Verdict { kind, headline, reason };
-    let plain = |kind: VerdictKind, reason: String| verdict(kind, kind.as_str().to_owned(), reason);
+    let plain = |kind: VerdictKind, reason| Verdict { kind, headline: kind.as_str().to_owned(), reason };
 
     match view.outage() {
         Some(Outage::Unreachable) => return plain(VerdictKind::Unreachable, problems(view).join("; ")),
-        Some(outage @ Outage::QuorumLost { answering, voters, .. }) => {
-            let headline = format!("{} {answering}/{voters}", VerdictKind::QuorumLost.as_str());
-            return verdict(VerdictKind::QuorumLost, headline, outage_reason(view, outage));
+        Some(outage @ Outage::QuorumLost { responding, voters, .. }) => {
+            let headline = format!("{} {responding}/{voters}", VerdictKind::QuorumLost.as_str());
+            return Verdict { kind: VerdictKind::QuorumLost, headline, reason: outage_reason(view, outage) };
         }
         Some(outage @ Outage::NoLeader { .. }) => {
             return plain(VerdictKind::NoLeader, outage_reason(view, outage));
         }
-        None if !view
-            .members
-            .iter()
-            .any(|m| m.state.is_responding() || m.state == MemberState::Defragmenting) =>
-        {
-            return plain(VerdictKind::Connecting, waiting_for(view));
-        }
         None => {}
+    }
+    if !view.members.iter().any(|m| m.state.is_responding() || m.state == MemberState::Defragmenting) {
+        return plain(VerdictKind::Connecting, waiting_for(view));
     }
     let corrupt = view.alarm_members(AlarmKind::Corrupt);
     if !corrupt.is_empty() {
@@ -97,9 +101,7 @@ pub fn assess_cluster(view: &ClusterView, findings: &[Finding]) -> Verdict {
     let conflicts = view.conflicts.iter().filter(|c| !matches!(c, Conflict::Proxy { .. }));
     parts.extend(conflicts.map(|c| conflict_line(view, c)));
     if !parts.is_empty() {
-        if let Some(n) = view.tolerated_failures() {
-            parts.push(tolerated_failures_text(n));
-        }
+        parts.extend(view.tolerated_failures().map(tolerated_failures_text));
         return plain(VerdictKind::Degraded, parts.join("; "));
     }
     if let Some(endpoint) = view.blocking_proxy() {
@@ -120,10 +122,10 @@ pub fn assess_cluster(view: &ClusterView, findings: &[Finding]) -> Verdict {
 /// Such as `1 of 3 voters responds, 2 are needed`, with the state of the others. A member that only lacks a leader is
 /// not a cause.
 fn outage_reason(view: &ClusterView, outage: Outage) -> String {
-    let ailing = view.problem_groups();
-    let at_fault = |g: &&Vec<&MemberView>| !matches!(g[0].state, MemberState::NoLeader | MemberState::Slow);
-    let silent = ailing.iter().filter(at_fault).map(|g| trouble(g));
-    std::iter::once(outage.to_string()).chain(silent).collect::<Vec<_>>().join("; ")
+    let groups = view.problem_groups();
+    let is_cause = |g: &&Vec<&MemberView>| !matches!(g[0].state, MemberState::NoLeader | MemberState::Slow);
+    let causes = groups.iter().filter(is_cause).map(|g| describe_group(g));
+    std::iter::once(outage.to_string()).chain(causes).join("; ")
 }
 
 /// Such as `tolerates 1 failure`.
@@ -132,54 +134,46 @@ pub fn tolerated_failures_text(n: usize) -> String {
 }
 
 fn waiting_for(view: &ClusterView) -> String {
-    let names: Vec<_> = view
-        .members
-        .iter()
-        .filter(|m| m.state == MemberState::Connecting)
-        .map(|m| match &m.detail {
-            Some(detail) => format!("{} ({detail})", m.label()),
-            None => m.label(),
-        })
-        .collect();
-    match (names.is_empty(), view.members.is_empty()) {
-        (false, _) => format!("waiting for {}", names.join(", ")),
-        (true, false) => view.list_refused.as_ref().map_or_else(
-            || "waiting for the member list".into(),
-            |reason| format!("no member returned the member list: {reason}"),
-        ),
-        (true, true) => "waiting for endpoints".into(),
+    let describe = |m: &MemberView| match &m.detail {
+        Some(detail) => format!("{} ({detail})", m.label()),
+        None => m.label(),
+    };
+    let names = view.members.iter().filter(|m| m.state == MemberState::Connecting).map(describe).join(", ");
+    match &view.list_refused {
+        _ if view.members.is_empty() => "waiting for endpoints".into(),
+        _ if !names.is_empty() => format!("waiting for {names}"),
+        Some(reason) => format!("no member returned the member list: {reason}"),
+        None => "waiting for the member list".into(),
     }
 }
 
 /// One phrase for each unhealthy member, or for several members in the same state. Slow members are healthy. A
 /// learner that was never started is not a problem.
 fn problems(view: &ClusterView) -> Vec<String> {
-    let missed = |g: &&Vec<&MemberView>| match g[0].state {
+    let is_problem = |g: &&Vec<&MemberView>| match g[0].state {
         MemberState::Slow => false,
         MemberState::Unstarted => g[0].is_voter(),
         _ => true,
     };
-    view.problem_groups().iter().filter(missed).map(|g| trouble(g)).collect()
+    view.problem_groups().iter().filter(is_problem).map(|g| describe_group(g)).collect()
 }
 
-fn trouble(group: &[&MemberView]) -> String {
+fn describe_group(group: &[&MemberView]) -> String {
     let Some(m) = group.first() else { return String::new() };
     let many = group.len() > 1;
     let what = match m.state {
-        MemberState::NoLeader if many => "have no leader".to_owned(),
-        MemberState::NoLeader => "has no leader".to_owned(),
-        MemberState::Unstarted if many => "were never started".to_owned(),
-        MemberState::Unstarted => "was never started".to_owned(),
-        MemberState::Failing => String::new(),
-        MemberState::Tls => "TLS".to_owned(),
-        other => other.as_str().to_owned(),
+        MemberState::NoLeader if many => "have no leader",
+        MemberState::NoLeader => "has no leader",
+        MemberState::Unstarted if many => "were never started",
+        MemberState::Unstarted => "was never started",
+        MemberState::Tls => "TLS",
+        other => other.as_str(),
     };
-    let names: Vec<_> = group.iter().map(|m| m.label()).collect();
-    let names = names.join(", ");
+    let names = join_labels(group.iter().copied());
     // The reason of one member may not hold for the others.
     let detail = m.detail.as_ref().filter(|d| group.iter().all(|other| other.detail.as_ref() == Some(*d)));
     match detail {
-        Some(detail) if what.is_empty() => format!("{names}: {detail}"),
+        Some(detail) if m.state == MemberState::Failing => format!("{names}: {detail}"),
         Some(detail) => format!("{names} {what}: {detail}"),
         None => format!("{names} {what}"),
     }
@@ -211,5 +205,17 @@ fn no_space_reason(view: &ClusterView, raisers: &str) -> String {
             format!("NOSPACE raised by {raisers}: db {size} of quota {quota}; puts fail")
         }
         _ => format!("NOSPACE raised by {raisers}: puts fail"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{healthy, with_state};
+
+    #[test]
+    fn members_with_different_errors_are_called_failing() {
+        let fail = |view, i| with_state(view, i, MemberState::Failing, &format!("error {i}"));
+        assert_eq!(assess_cluster(&(0..3).fold(healthy(3), fail), &[]).reason, "m1, m2, m3 failing");
     }
 }

@@ -10,10 +10,10 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
 
 use super::OpenConnections;
-use super::metrics_scraper::{MetricsScraper, kubeadm, metrics_endpoint};
+use super::backoff::Backoff;
+use super::metrics_scraper::MetricsScraper;
 use super::report::{PollMode, PollTriggers, Reachability, ReportBody, ReportSender};
 use super::restart::RestartDetector;
-use super::retry::Backoff;
 use crate::etcd::{Connection, Dialer, EtcdError};
 use crate::model::member::{HUNG_AFTER, SLOW_AFTER};
 use crate::model::{Endpoint, MemberId, MemberStatus};
@@ -48,15 +48,10 @@ impl EndpointTask {
         reports: ReportSender,
     ) -> Self {
         let mode = watch::Sender::new(PollMode::EveryTick);
-        let reachability = watch::Sender::new(Reachability::Gone);
+        let reachability = watch::Sender::new(Reachability::Unreachable);
         let mut tasks = Vec::with_capacity(2);
-        let metrics_url = dialer.access().metrics_url.as_deref();
-        if let Some(interval) = metrics_interval
-            && let Some(metrics) = metrics_endpoint(&endpoint, metrics_url)
-        {
+        if let Some(interval) = metrics_interval {
             let scraper = MetricsScraper {
-                endpoint: metrics,
-                elsewhere: metrics_url.is_none().then(|| kubeadm(&endpoint)).flatten(),
                 dialer: dialer.clone(),
                 reports: reports.clone(),
                 reachability: reachability.subscribe(),
@@ -64,15 +59,10 @@ impl EndpointTask {
                 trigger: triggers.scrape,
                 interval,
             };
-            tasks.push(tokio::spawn(scraper.run()));
-        } else if metrics_interval.is_some() {
-            reports.try_send(ReportBody::Metrics(Err(
-                "--metrics-url cannot be used with this endpoint".to_owned()
-            )));
+            tasks.push(tokio::spawn(scraper.run(endpoint.clone())));
         }
-        let task_endpoint = endpoint.clone();
         let poller = StatusPoller {
-            endpoint,
+            endpoint: endpoint.clone(),
             dialer,
             reports,
             mode: mode.subscribe(),
@@ -80,7 +70,7 @@ impl EndpointTask {
             open: open.clone(),
             connection: None,
             first_member: None,
-            retry: Backoff::default(),
+            backoff: Backoff::default(),
             members_requested_at: None,
             last_leader: None,
             silent_since: None,
@@ -90,7 +80,7 @@ impl EndpointTask {
             restart,
         };
         tasks.push(tokio::spawn(poller.run(triggers.tick)));
-        Self { tasks, mode, endpoint: task_endpoint, open }
+        Self { tasks, mode, endpoint, open }
     }
 
     /// Whether the task has panicked. While the poller runs, it ends for no other reason.
@@ -123,12 +113,11 @@ struct StatusPoller {
     connection: Option<Connection>,
     /// The first member that responded on this connection.
     first_member: Option<MemberId>,
-    retry: Backoff,
+    backoff: Backoff,
     members_requested_at: Option<Instant>,
     /// Leader and term of the last response. If they change, the member list may have changed too.
     last_leader: Option<(Option<MemberId>, crate::model::Term)>,
     silent_since: Option<Instant>,
-    /// The duration of the last response.
     response_time: Duration,
     /// The last error that was examined, and its explanation.
     explained: Option<(EtcdError, EtcdError)>,
@@ -140,12 +129,10 @@ impl StatusPoller {
     async fn run(mut self, mut tick: watch::Receiver<u64>) {
         let mut last = Instant::now();
         // The first tick may have come before this task started.
-        let mut due = *tick.borrow_and_update() > 0;
-        loop {
-            if !due && tick.changed().await.is_err() {
-                return;
-            }
-            due = false;
+        if *tick.borrow() > 0 {
+            tick.mark_changed();
+        }
+        while tick.changed().await.is_ok() {
             let standby = *self.mode.borrow() == PollMode::Standby;
             if standby && self.connection.is_some() && last.elapsed() < STANDBY_INTERVAL {
                 continue;
@@ -159,18 +146,13 @@ impl StatusPoller {
         if self.has_new_certificate().await {
             self.connect().await;
         }
-        let had_connection = self.connection.is_some();
-        if !had_connection {
-            let connected = self.retry.is_due() && self.connect().await;
-            if !connected {
-                return;
-            }
-        }
-        if self.request_status(had_connection).await {
-            return;
-        }
-        // The member may have restarted, so a broken connection says nothing about it. Reconnect at once.
-        if had_connection && self.connection.is_none() && self.connect().await {
+        let should_connect = if self.connection.is_some() {
+            // The member may have restarted, so a broken connection says nothing about it. Reconnect at once.
+            !self.request_status(true).await && self.connection.is_none()
+        } else {
+            self.backoff.is_due()
+        };
+        if should_connect && self.connect().await {
             self.request_status(false).await;
         }
     }
@@ -228,7 +210,7 @@ impl StatusPoller {
             if let Ok(result) = timeout(SLOW_AFTER, &mut dialing).await {
                 return result;
             }
-            self.set_reachability(Reachability::Silent);
+            self.set_reachability(Reachability::Hung);
         }
         dialing.await
     }
@@ -236,7 +218,7 @@ impl StatusPoller {
     /// How long the member has not responded, after an attempt to connect that waited for `after`.
     fn silent_for(&mut self, after: Duration) -> Duration {
         // Each attempt opens a connection that etcd logs when it wakes up.
-        self.retry.failed();
+        self.backoff.failed();
         self.silent_since.get_or_insert_with(|| Instant::now() - after).elapsed()
     }
 
@@ -254,9 +236,9 @@ impl StatusPoller {
         let is_silent = error.silent_for().is_some();
         if error.breaks_connection() && !is_silent && !matches!(error, EtcdError::Timeout { .. }) {
             self.set_connection(None);
-            self.retry.failed();
+            self.backoff.failed();
         }
-        self.set_reachability(if is_silent { Reachability::Silent } else { Reachability::Gone });
+        self.set_reachability(if is_silent { Reachability::Hung } else { Reachability::Unreachable });
         let error = self.restart.interpret(error, Instant::now());
         self.reports.send(ReportBody::Failed(error)).await;
     }
@@ -266,10 +248,10 @@ impl StatusPoller {
     }
 
     /// One `Status` call, and the member list if it is due. Returns false if the connection broke. If the connection
-    /// worked before (`served`), the error is not reported, because the next connection will show more.
-    async fn request_status(&mut self, served: bool) -> bool {
+    /// worked before (`has_worked`), the error is not reported, because the next connection will show more.
+    async fn request_status(&mut self, has_worked: bool) -> bool {
         let Some(connection) = self.connection.clone() else { return false };
-        let (asked, started) = (Timestamp::now(), Instant::now());
+        let (requested_at, started) = (Timestamp::now(), Instant::now());
         let mut result = self.status(&connection, started).await;
         if result.as_ref().is_err_and(EtcdError::is_unavailable) {
             // The member behind a proxy has just stopped. The next call reaches another one.
@@ -277,7 +259,7 @@ impl StatusPoller {
         }
         match result {
             Ok(status) => {
-                self.retry.succeeded();
+                self.backoff.succeeded();
                 self.restart.responded();
                 self.silent_since = None;
                 self.explained = None;
@@ -294,13 +276,11 @@ impl StatusPoller {
                 if first {
                     self.request_members(&connection, answered).await;
                 }
-                self.reports
-                    .send_response(asked, false, ReportBody::Status(Box::new(status), self.response_time))
-                    .await;
-                self.set_reachability(Reachability::Answers);
-                if !first
-                    && (changed || self.members_requested_at.is_none_or(|t| t.elapsed() >= MEMBERS_INTERVAL))
-                {
+                let body = ReportBody::Status(Box::new(status), self.response_time);
+                self.reports.send_response(requested_at, false, body).await;
+                self.set_reachability(Reachability::Responding);
+                let is_due = self.members_requested_at.is_none_or(|at| at.elapsed() >= MEMBERS_INTERVAL);
+                if !first && (changed || is_due) {
                     self.request_members(&connection, answered).await;
                 }
                 true
@@ -308,7 +288,7 @@ impl StatusPoller {
             Err(EtcdError::Timeout { .. }) => true, // already reported as hung, with its age
             Err(error) => {
                 let broke = error.breaks_connection();
-                if served && matches!(error, EtcdError::ConnectionLost { .. }) {
+                if has_worked && matches!(error, EtcdError::ConnectionLost { .. }) {
                     self.restart.connection_broke(self.silent_since.is_none(), Instant::now());
                     self.set_connection(None);
                     return false;
@@ -357,7 +337,7 @@ impl StatusPoller {
             return result;
         }
         // `/metrics` may show the reason before the member is called hung.
-        self.set_reachability(Reachability::Silent);
+        self.set_reachability(Reachability::Hung);
         // No response so far. If the host still accepts connections, the process is suspended: the kernel accepts for
         // it.
         let probed_at = Instant::now();

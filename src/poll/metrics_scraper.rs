@@ -12,17 +12,17 @@ use crate::etcd::{Dialer, metrics};
 use crate::model::{Endpoint, MetricsSample};
 
 /// The scrape interval for a member that does not answer `Status`.
-const WHILE_SILENT: Duration = Duration::from_secs(1);
+const HUNG_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Each scrape comes this much earlier than the interval says, so at a different fraction of the second. The member's
 /// clock is known only in whole seconds (see `ClockOffset`).
 const PHASE: Duration = Duration::from_millis(61);
 
+/// kubeadm also serves `/metrics` without TLS on a port of its own.
+const KUBEADM_URL: &str = "http://*:2381";
+
 /// Scrapes `/metrics` at its own interval while the member responds, and faster while it does not.
 pub(super) struct MetricsScraper {
-    pub(super) endpoint: Endpoint,
-    /// A second address of `/metrics`.
-    pub(super) elsewhere: Option<Endpoint>,
     pub(super) dialer: Dialer,
     pub(super) reports: ReportSender,
     pub(super) reachability: watch::Receiver<Reachability>,
@@ -32,22 +32,30 @@ pub(super) struct MetricsScraper {
 }
 
 impl MetricsScraper {
-    pub(super) async fn run(mut self) {
+    pub(super) async fn run(mut self, client_url: Endpoint) {
+        let metrics_url = self.dialer.access().metrics_url.as_deref();
+        let Some(mut endpoint) =
+            metrics_url.map_or(Some(client_url.clone()), |url| on_host_of(&client_url, url))
+        else {
+            let reason = "--metrics-url cannot be used with this endpoint".to_owned();
+            self.reports.send(ReportBody::Metrics(Err(reason))).await;
+            // A task that ends counts as failed.
+            return std::future::pending().await;
+        };
+        let mut fallback = on_host_of(&client_url, KUBEADM_URL).filter(|_| metrics_url.is_none());
         let mut http = HttpConnection::default();
         let mut last: Option<Instant> = None;
         loop {
-            let Ok(reachability) = self.reachability.wait_for(|p| *p != Reachability::Gone).await.map(|p| *p)
+            let Ok(reachability) =
+                self.reachability.wait_for(|p| *p != Reachability::Unreachable).await.map(|p| *p)
             else {
                 return;
             };
-            let every = if reachability == Reachability::Silent {
-                WHILE_SILENT
-            } else {
-                self.interval.saturating_sub(PHASE)
-            };
+            let is_hung = reachability == Reachability::Hung;
+            let interval = if is_hung { HUNG_INTERVAL } else { self.interval.saturating_sub(PHASE) };
             let mut awaited = false;
             tokio::select! {
-                () = sleep_until(last.map_or_else(Instant::now, |at| at + every)) => {}
+                () = sleep_until(last.map_or_else(Instant::now, |at| at + interval)) => {}
                 Ok(()) = self.trigger.changed() => awaited = true,
                 changed = self.reachability.changed() => match changed {
                     Ok(()) => continue,
@@ -55,30 +63,29 @@ impl MetricsScraper {
                 },
             }
             last = Some(Instant::now());
-            let asked = Timestamp::now();
+            let requested_at = Timestamp::now();
             if *self.mode.borrow() == PollMode::Standby {
                 continue;
             }
             let limit = self.dialer.access().command_timeout;
-            let limit =
-                if reachability == Reachability::Silent { limit.min(WHILE_SILENT * 2) } else { limit };
-            let (mut result, mut date) = scrape(&mut http, &self.dialer, &self.endpoint, limit).await;
+            let limit = if is_hung { limit.min(HUNG_INTERVAL * 2) } else { limit };
+            let (mut result, mut date) = scrape(&mut http, &self.dialer, &endpoint, limit).await;
             if result.is_err()
-                && reachability == Reachability::Answers
-                && let Some(elsewhere) = self.elsewhere.take()
+                && !is_hung
+                && let Some(elsewhere) = fallback.take()
             {
                 // Tried once only. Otherwise a closed port would get a connection every five seconds.
                 let mut other = HttpConnection::default();
-                if let (Ok(sample), told) = scrape(&mut other, &self.dialer, &elsewhere, limit).await {
-                    tracing::info!(endpoint = %self.endpoint, at = %elsewhere, "found /metrics at another URL");
-                    (result, date) = (Ok(sample), told);
-                    (self.endpoint, http) = (elsewhere, other);
+                if let (Ok(sample), other_date) = scrape(&mut other, &self.dialer, &elsewhere, limit).await {
+                    tracing::info!(endpoint = %endpoint, at = %elsewhere, "found /metrics at another URL");
+                    (result, date) = (Ok(sample), other_date);
+                    (endpoint, http) = (elsewhere, other);
                 }
             }
             if let Some(date) = date {
-                self.reports.send_response(asked, false, ReportBody::Date(date)).await;
+                self.reports.send_response(requested_at, false, ReportBody::Date(date)).await;
             }
-            self.reports.send_response(asked, awaited, ReportBody::Metrics(result)).await;
+            self.reports.send_response(requested_at, awaited, ReportBody::Metrics(result)).await;
         }
     }
 }
@@ -95,14 +102,8 @@ async fn scrape(http: &mut HttpConnection, dialer: &Dialer, at: &Endpoint, limit
     }
 }
 
-/// kubeadm also serves `/metrics` without TLS on a port of its own.
-pub(super) fn kubeadm(endpoint: &Endpoint) -> Option<Endpoint> {
-    metrics_endpoint(endpoint, Some("http://*:2381"))
-}
-
-/// The client URL, or `--metrics-url` with `*` for the member's own host.
-pub(super) fn metrics_endpoint(endpoint: &Endpoint, metrics_url: Option<&str>) -> Option<Endpoint> {
-    let Some(url) = metrics_url else { return Some(endpoint.clone()) };
+/// `url` with the host of the endpoint in the place of `*`.
+fn on_host_of(endpoint: &Endpoint, url: &str) -> Option<Endpoint> {
     let host = endpoint.host();
     let host = if host.contains(':') { format!("[{host}]") } else { host.to_owned() };
     Endpoint::parse(&url.replace('*', &host)).ok()

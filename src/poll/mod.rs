@@ -3,8 +3,8 @@
 //! All tasks poll on the same tick, so that the indices of the members can be compared. The supervisor publishes one
 //! view per tick: at once when every member has responded, a moment later if one has not.
 
-mod advertised;
 mod aggregate;
+mod backoff;
 mod endpoint_state;
 mod endpoint_task;
 mod former_leader;
@@ -15,10 +15,8 @@ pub mod merge;
 mod metrics_scraper;
 pub mod pages;
 pub mod phases;
-mod reach;
 mod report;
 mod restart;
-mod retry;
 mod same_cluster;
 pub mod scrapes;
 
@@ -41,11 +39,11 @@ use former_leader::FormerLeaderDetector;
 use merge::Merger;
 use report::{EndpointId, EndpointReport, PollMode, PollTriggers, ReportSender};
 use restart::RestartDetector;
-use same_cluster::{Compared, find_others};
+use same_cluster::{ComparedEndpoint, find_others};
 
 /// The minimum wait for members that have not responded in this tick.
-const GATHER: Duration = Duration::from_millis(60);
-/// How often it is checked whether all endpoints lead to one cluster, as long as no other ones serve.
+const MIN_TICK_TIMEOUT: Duration = Duration::from_millis(60);
+/// How often it is checked whether all endpoints lead to one cluster, while the same endpoints are healthy.
 const COMPARE_INTERVAL: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Debug)]
@@ -82,7 +80,7 @@ impl PollOptions {
             endpoints,
             interval: settings.interval.value,
             metrics_interval: settings.metrics_interval.value,
-            // As long as was asked for, otherwise not as long as a call may take.
+            // The default of `--command-timeout` is too long for this.
             hung_timeout: match settings.command_timeout.origin {
                 Origin::Default => HUNG_TIMEOUT,
                 _ => settings.command_timeout.value,
@@ -93,14 +91,14 @@ impl PollOptions {
     }
 }
 
-/// Longer than any member that is of use takes to answer, shorter than people wait.
+/// A usable member responds sooner, and users do not want to wait longer.
 pub const HUNG_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Dropping it stops all tasks.
 #[derive(Debug)]
 pub struct ClusterPoller {
     handle: PollHandle,
-    settled: watch::Receiver<bool>,
+    complete: watch::Receiver<bool>,
     supervisor: JoinHandle<()>,
 }
 
@@ -143,16 +141,16 @@ impl PollHandle {
         Arc::clone(&self.views.borrow())
     }
 
-    /// Polls every member and waits for a view for which `fresh` is true. `None` after `limit`. With `closely`,
+    /// Polls every member and waits for a view for which `fresh` is true. `None` after `limit`. With `with_metrics`,
     /// `/metrics` are scraped too.
     pub async fn refresh(
         &mut self,
-        closely: bool,
+        with_metrics: bool,
         limit: Duration,
         fresh: impl FnMut(&Arc<ClusterView>) -> bool,
     ) -> Option<Arc<ClusterView>> {
         // Without a poller nothing new arrives.
-        let _ = self.commands.send(PollCommand::Poll { with_metrics: closely });
+        let _ = self.commands.send(PollCommand::Poll { with_metrics });
         let seen = tokio::time::timeout(limit, self.views.wait_for(fresh)).await;
         seen.ok()?.ok().map(|view| Arc::clone(&view))
     }
@@ -178,11 +176,11 @@ impl ClusterPoller {
         merger.known_members.clone_from(&options.known_members);
         merger.configured_members.clone_from(&options.configured_members);
         let views = watch::Sender::new(Arc::new(merger.view(Timestamp::now())));
-        let settled = watch::Sender::new(false);
+        let complete = watch::Sender::new(false);
         let (commands, commands_rx) = mpsc::unbounded_channel();
         let handle = PollHandle { views: views.subscribe(), commands, open: OpenConnections::default() };
         let (reports_tx, reports) = mpsc::channel(256);
-        let settled_rx = settled.subscribe();
+        let complete_rx = complete.subscribe();
         let supervisor = Supervisor {
             options,
             merger,
@@ -193,13 +191,13 @@ impl ClusterPoller {
             reports_tx,
             reports,
             views,
-            settled,
+            complete,
             publish_at: None,
             former_leaders: FormerLeaderDetector::default(),
             compared: (BTreeSet::new(), Instant::now()),
             comparison: JoinSet::new(),
         };
-        Self { handle, settled: settled_rx, supervisor: tokio::spawn(supervisor.run(commands_rx)) }
+        Self { handle, complete: complete_rx, supervisor: tokio::spawn(supervisor.run(commands_rx)) }
     }
 
     /// Only the newest view is kept.
@@ -224,8 +222,8 @@ impl ClusterPoller {
     /// The first view in which every member has responded or failed, metrics included. After `limit`, the newest
     /// view.
     pub async fn wait_complete(&self, limit: Duration) -> Arc<ClusterView> {
-        let mut settled = self.settled.clone();
-        let _ = tokio::time::timeout(limit, settled.wait_for(|s| *s)).await;
+        let mut complete = self.complete.clone();
+        let _ = tokio::time::timeout(limit, complete.wait_for(|s| *s)).await;
         self.handle.view()
     }
 }
@@ -246,7 +244,7 @@ struct Supervisor {
     reports_tx: mpsc::Sender<EndpointReport>,
     reports: mpsc::Receiver<EndpointReport>,
     views: watch::Sender<Arc<ClusterView>>,
-    settled: watch::Sender<bool>,
+    complete: watch::Sender<bool>,
     publish_at: Option<Instant>,
     former_leaders: FormerLeaderDetector,
     /// The endpoints that were compared last, and when.
@@ -263,10 +261,7 @@ impl Supervisor {
             let publish_at = self.publish_at;
             tokio::select! {
                 _ = ticks.tick() => self.tick(),
-                report = self.reports.recv() => match report {
-                    Some(report) => self.apply_report(report),
-                    None => return,
-                },
+                Some(report) = self.reports.recv() => self.apply_report(report),
                 Some(Ok(found)) = self.comparison.join_next() => {
                     self.merger.set_others(found);
                     self.reconcile();
@@ -280,9 +275,7 @@ impl Supervisor {
                             self.scrape.send_modify(|n| *n += 1);
                         }
                     }
-                    Some(PollCommand::Interval(interval)) => {
-                        ticks = ticker(interval);
-                    }
+                    Some(PollCommand::Interval(interval)) => ticks = ticker(interval),
                     None => return,
                 },
             }
@@ -296,19 +289,19 @@ impl Supervisor {
             self.merger.reset_endpoint(id);
         }
         self.reconcile();
-        self.merger.begin_tick(Timestamp::now());
+        self.merger.start_tick(Timestamp::now());
         self.tick.send_modify(|n| *n += 1);
     }
 
     fn apply_report(&mut self, report: EndpointReport) {
-        let quiet = report.is_background() && *self.settled.borrow();
+        let can_wait = report.is_background() && *self.complete.borrow();
         if self.merger.apply(report) {
             self.reconcile();
         }
-        if self.merger.tick_complete() && !quiet {
+        if self.merger.is_tick_complete() && !can_wait {
             self.publish();
-        } else if !quiet {
-            let wait = self.merger.tick_timeout(GATHER);
+        } else if !can_wait {
+            let wait = self.merger.tick_timeout(MIN_TICK_TIMEOUT);
             self.publish_at.get_or_insert_with(|| Instant::now() + wait);
         }
     }
@@ -319,10 +312,10 @@ impl Supervisor {
         let view = self.former_leaders.correct(self.merger.view(Timestamp::now()));
         let is_undecided = self.former_leaders.is_undecided(view.at);
         self.views.send_replace(Arc::new(view));
-        let settled = !is_undecided
+        let complete = !is_undecided
             && self.comparison.is_empty()
-            && self.merger.settled(self.options.metrics_interval.is_some(), self.options.hung_timeout);
-        self.settled.send_if_modified(|s| std::mem::replace(s, settled) != settled);
+            && self.merger.is_complete(self.options.metrics_interval.is_some(), self.options.hung_timeout);
+        self.complete.send_if_modified(|s| std::mem::replace(s, complete) != complete);
     }
 
     /// Checks whether all endpoints lead to one cluster: when another endpoint becomes healthy, and from time to time.
@@ -331,18 +324,18 @@ impl Supervisor {
             return;
         }
         let endpoints = self.merger.comparable();
-        let serving: BTreeSet<_> = endpoints.iter().map(|(id, ..)| *id).collect();
+        let healthy: BTreeSet<_> = endpoints.iter().map(|(id, ..)| *id).collect();
         let (compared, at) = &mut self.compared;
         // An endpoint that returns may lead to another cluster.
-        compared.retain(|id| serving.contains(id));
-        if serving.len() < 2 || *compared == serving && at.elapsed() < COMPARE_INTERVAL {
+        compared.retain(|id| healthy.contains(id));
+        if healthy.len() < 2 || *compared == healthy && at.elapsed() < COMPARE_INTERVAL {
             return;
         }
         let connected = endpoints.into_iter().map(|(source, endpoint, committed)| {
-            Some(Compared { source, connection: self.open.get(&endpoint)?, committed })
+            Some(ComparedEndpoint { source, connection: self.open.get(&endpoint)?, committed })
         });
         if let Some(endpoints) = connected.collect() {
-            self.compared = (serving, Instant::now());
+            self.compared = (healthy, Instant::now());
             self.comparison.spawn(find_others(endpoints));
         }
     }

@@ -1,12 +1,16 @@
 //! What each member was over time: the leader, healthy, or with a problem.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
 
-use super::scrapes::{COARSE_SPAN, shift_time};
+use super::scrapes::shift_time;
 use crate::model::units::time_between;
 use crate::model::{ClusterView, MemberId, MemberState, MemberView, Role};
+
+/// As long as the history keeps samples.
+const MAX_AGE: Duration = Duration::from_secs(24 * 3600);
 
 /// Ordered by importance: a problem is the greatest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -18,7 +22,7 @@ pub enum MemberPhase {
 
 impl MemberPhase {
     /// `None` until the member has responded or failed.
-    fn of(m: &MemberView) -> Option<Self> {
+    fn from_member(m: &MemberView) -> Option<Self> {
         match m.state {
             MemberState::Connecting | MemberState::OutOfReach | MemberState::Unstarted => None,
             state if !state.is_healthy() && state != MemberState::Defragmenting => Some(Self::Problem),
@@ -36,7 +40,7 @@ impl PhaseHistory {
     pub(super) fn push(&mut self, view: &ClusterView) {
         for m in &view.members {
             let Some(id) = m.id else { continue };
-            let (changes, now) = (self.0.entry(id).or_default(), MemberPhase::of(m));
+            let (changes, now) = (self.0.entry(id).or_default(), MemberPhase::from_member(m));
             // The clock was set back, so the existing changes lie in the future.
             if changes.back().is_some_and(|(at, _)| *at > view.at) {
                 changes.clear();
@@ -45,7 +49,7 @@ impl PhaseHistory {
                 changes.push_back((view.at, now));
             }
             // The last change before the span says what the member was at its start.
-            while changes.get(1).is_some_and(|(at, _)| time_between(*at, view.at) > COARSE_SPAN) {
+            while changes.get(1).is_some_and(|(at, _)| time_between(*at, view.at) > MAX_AGE) {
                 changes.pop_front();
             }
         }

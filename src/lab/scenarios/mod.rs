@@ -75,7 +75,7 @@ pub fn find(name: &str) -> Option<&'static Scenario> {
 
 /// A random scenario with a problem. The same `seed` gives the same one.
 pub fn mystery(seed: u64) -> &'static Scenario {
-    let possible: Vec<_> = TABLE.iter().filter(|s| s.incident).collect();
+    let possible: Vec<_> = TABLE.iter().filter(|s| s.is_incident).collect();
     // A test checks that the list is not empty.
     possible[usize::try_from(seed % possible.len() as u64).unwrap_or_default()]
 }
@@ -110,13 +110,9 @@ fn check_free_space(lab: &GoalContext<'_>) -> GoalResult {
     lab.check_no_alarm_for(STABLE_TIME)?;
     lab.check_writes_for(STABLE_TIME)?;
     lab.check_healthy_for(STABLE_TIME)?;
-    match lab.now.fullest_db() {
-        Some((size, quota)) if size.share_of(quota) > 0.8 => {
-            Err(format!("the db size is {size}, still above 80% of the quota, {quota}"))
-        }
-        Some(_) => Ok(()),
-        None => Err("the quota is unknown".into()),
-    }
+    let (size, quota) = lab.now.fullest_db().ok_or("the quota is unknown")?;
+    let missing = format!("the db size is {size}, still above 80% of the quota, {quota}");
+    require(size.share_of(quota) <= 0.8, &missing)
 }
 
 #[cfg(test)]
@@ -126,7 +122,7 @@ mod tests {
 
     #[test]
     fn each_scenario_is_complete() {
-        assert!(TABLE.iter().filter(|s| s.incident).count() > 5);
+        assert!(TABLE.iter().filter(|s| s.is_incident).count() > 5);
         for s in TABLE {
             assert!(
                 [s.name, s.title, s.teaches, s.symptom].iter().all(|text| !text.is_empty()),
@@ -148,7 +144,7 @@ mod tests {
                 }
             }
             // A mystery must offer what its answers need.
-            if s.incident {
+            if s.is_incident {
                 let all = s.as_mystery().actions(&slots);
                 for chosen in s.right {
                     if let AnswerStep::RunAction(action) = chosen {
