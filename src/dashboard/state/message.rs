@@ -115,6 +115,8 @@ pub enum Message {
     Recorded(RecordingEntry),
     /// The contents of a snapshot, or why they cannot be read.
     Inspected(PathBuf, ContentsResult),
+    /// A snapshot could not be read, for this reason. That says nothing about its contents.
+    NotVerified(String),
     /// The number of removed snapshots, and a line for each failure.
     Removed(usize, Vec<String>),
     /// Events of the recording that is being written.

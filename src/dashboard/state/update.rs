@@ -55,6 +55,10 @@ fn on_change(state: &mut State, msg: Message) {
     match msg {
         Message::Recorded(entry) => on_entry(state, entry),
         Message::Inspected(path, found) => snapshot_folder::on_contents(state, &path, found),
+        Message::NotVerified(reason) => {
+            state.snapshot_folder.verifying = None;
+            state.show_message(format!("not verified: {reason}"), true);
+        }
         Message::Removed(count, failed) => snapshot_folder::on_removal(state, count, &failed),
         Message::Recording(event) => recording::on_event(state, event),
         Message::Fleet(rows) => fleet::on_rows(state, rows),

@@ -97,9 +97,9 @@ fn run_task(folder: &Path, cluster: Option<&SnapshotLister>, work: SnapshotTask)
                 Ok(damages)
             });
             let damages = match found {
-                // Its name is said already.
+                // The screen shows the name of the file.
                 Err(SnapshotError::Damaged { damage, .. }) => vec![damage.to_string()],
-                Err(e) => vec![e.to_string()],
+                Err(e) => return Message::NotVerified(e.to_string()),
                 Ok(damages) => damages.iter().map(ToString::to_string).collect(),
             };
             Message::Recorded(RecordingEntry::Verified(path, damages))
@@ -114,5 +114,18 @@ fn run_task(folder: &Path, cluster: Option<&SnapshotLister>, work: SnapshotTask)
             let done = prune(&decided, &[]);
             Message::Removed(done.removed.len(), done.kept)
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// `P` removes damaged snapshots.
+    #[test]
+    fn snapshot_that_cannot_be_read_is_not_reported_as_damaged() {
+        let folder = tempfile::tempdir().unwrap();
+        let message = run_task(folder.path(), None, SnapshotTask::Verify(folder.path().join("unmounted.db")));
+        assert!(matches!(message, Message::NotVerified(_)), "{message:?}");
     }
 }
