@@ -206,6 +206,10 @@ async fn member_with_different_data_is_found_by_majority() {
     let plan =
         run_blocking(&["snapshot", "save", "--dry-run", "--member", "m2", "--endpoints", &endpoints]).await;
     assert!(plan.all().contains("the data of m2 differs"), "{}", plan.all());
+    let refused =
+        run_blocking(&["diagnose", "--endpoints", &endpoints, "--for", "0s", "--hashkv", "--read-only"])
+            .await;
+    assert!(refused.all().contains("a hash check delays writes"), "{}", refused.all());
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,4 +1,4 @@
-//! `diagnose --hashkv`: stores the result in the journal, so that later snapshots avoid a member with different data.
+//! `diagnose --hashkv`: when it may run, and its result in the journal. Later snapshots avoid a member with different data.
 
 use color_eyre::Result;
 use color_eyre::eyre::OptionExt;
@@ -6,14 +6,23 @@ use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use crate::cli::runtime::FOLDER_TIMEOUT;
-use crate::config::{env, state_folder};
-use crate::model::ClusterView;
+use crate::config::{Settings, env, state_folder};
 use crate::model::hashes::HashCheck;
+use crate::model::{ClusterView, MemberState};
 use crate::ops::journal::{Journal, JournalEntry, JournalWriter, current_user, host_id};
 use crate::ops::operation_history;
 use crate::ops::outcome::{OperationOutcome, StepOutcome, StepStats};
 use crate::ops::plan::{PlanRequest, StepAction};
 use crate::ops::planner::{self, PlanInput};
+
+/// Writes through a member wait while it computes its hash.
+pub(super) fn refusal(settings: &Settings, view: &ClusterView) -> Option<String> {
+    if settings.read_only.value {
+        return Some("read-only: a hash check delays writes (--read-only=false allows it)".into());
+    }
+    let busy = view.members.iter().find(|m| m.state == MemberState::Defragmenting)?;
+    Some(format!("{} is being defragmented: try again when it responds", busy.label()))
+}
 
 /// Writes only a result that differs from the stored one: a monitoring system can run the check every few minutes.
 pub(super) async fn store(cluster_name: &str, view: &ClusterView, check: &HashCheck) -> Result<()> {

@@ -169,7 +169,11 @@ pub(super) async fn observe<'k>(
         history.push(&view);
     }
     require_one_cluster(&view)?;
-    let hashes = if args.hashkv { Some(run_hash_check(&view, &poll.handle(), &dialer).await) } else { None };
+    let hashes = match (args.hashkv, hash_check::refusal(settings, &view)) {
+        (false, _) => None,
+        (true, Some(reason)) => Some(Err(reason)),
+        (true, None) => Some(run_hash_check(&view, &poll.handle(), &dialer).await),
+    };
     let compared = hashes.as_ref().and_then(|h| h.as_ref().ok());
     if let Some(check) = compared
         && let Err(e) = hash_check::store(&settings.cluster_name(), &view, check).await
