@@ -6,7 +6,7 @@ use super::connect::{access, settings};
 use super::exit::Exit;
 use super::fleet;
 use super::global_args::GlobalArgs;
-use super::runtime::run_async;
+use super::runtime::run_with_workers;
 use super::screen::{print_last_line, recorder, require_terminal, show};
 use crate::dashboard::{ClusterOptions, DisplayOptions, show_cluster};
 
@@ -19,5 +19,6 @@ pub(super) fn run(global: &GlobalArgs) -> Result<Exit> {
     options.recorder = recorder(global.recording_file())?;
     options.fleet_access = fleet::fleet_access(global, &settings);
     options.load_fleet = Some(&load_fleet);
-    run_async(show(show_cluster(display, options, print_last_line)))
+    // One cluster needs one worker. A second one would cost memory, and CPU for waking it.
+    run_with_workers(1, show(show_cluster(display, options, print_last_line)))
 }

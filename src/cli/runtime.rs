@@ -14,8 +14,12 @@ pub(super) const FOLDER_TIMEOUT: Duration = Duration::from_secs(5);
 /// Runs a command. Its own code runs on the calling thread and all tasks on two others, so that drawing, the journal and polling
 /// do not wait for each other.
 pub(super) fn run_async<T>(command: impl Future<Output = Result<T>>) -> Result<T> {
+    run_with_workers(2, command)
+}
+
+pub(super) fn run_with_workers<T>(workers: usize, command: impl Future<Output = Result<T>>) -> Result<T> {
     let mut builder = tokio::runtime::Builder::new_multi_thread();
-    let runtime = builder.worker_threads(2).enable_all().build()?;
+    let runtime = builder.worker_threads(workers).enable_all().build()?;
     let outcome = runtime.block_on(command);
     // A DNS query or a disk that hangs must not delay the exit.
     runtime.shutdown_background();

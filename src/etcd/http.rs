@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use http_body_util::{BodyExt, Empty, LengthLimitError, Limited};
-use hyper::client::conn::http1::{SendRequest, handshake};
+use hyper::client::conn::http1::{Builder, SendRequest};
 use hyper::{Request, StatusCode};
 use hyper_util::rt::TokioIo;
 use jiff::Timestamp;
@@ -16,6 +16,8 @@ use crate::model::Endpoint;
 
 /// A real `/metrics` response has about 170 KiB.
 pub const MAX_BODY: usize = 8 << 20;
+/// Each open connection keeps its buffer, which would grow to 400 KiB by default.
+const READ_BUFFER: usize = 32 << 10;
 
 #[derive(Debug, Default)]
 pub struct HttpConnection {
@@ -62,7 +64,8 @@ impl HttpConnection {
             sender
         } else {
             let stream = dialer.stream(endpoint, Protocol::Http1).await?;
-            let (sender, connection) = handshake(TokioIo::new(stream)).await.map_err(lost)?;
+            let handshake = Builder::new().max_buf_size(READ_BUFFER).handshake(TokioIo::new(stream));
+            let (sender, connection) = handshake.await.map_err(lost)?;
             // The task ends when the sender is dropped or the server closes the connection.
             tokio::spawn(connection);
             sender
