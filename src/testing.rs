@@ -10,7 +10,7 @@ use crate::model::coach::{ActionChoice, CoachEvent, CoachView, ScenarioState, Wa
 use crate::model::fleet::{ClusterSummary, ContextRow};
 use crate::model::hashes::{HashCheck, MemberHash};
 use crate::model::metrics::Histogram;
-use crate::model::verdict::assess_cluster;
+
 use crate::model::{
     Alarm, AlarmKind, Bytes, ClusterId, ClusterView, Endpoint, MemberId, MemberState, MemberStatus,
     MemberView, MetricsSample, RaftIndex, Revision, Role, Term,
@@ -100,10 +100,10 @@ pub(crate) fn with_state(
 
 /// The fleet row of a context with this view.
 pub(crate) fn context(name: &str, view: &ClusterView) -> ContextRow {
-    let verdict = assess_cluster(view, &findings(&DiagnosisInput::new(view, &ClusterHistory::default())));
+    let found = findings(&DiagnosisInput::new(view, &ClusterHistory::default()));
     ContextRow {
         context: name.into(),
-        summary: Ok(ClusterSummary { rate: Some(42.0), ..ClusterSummary::new(view, verdict) }),
+        summary: Ok(ClusterSummary { rate: Some(42.0), ..ClusterSummary::new(view, &found) }),
     }
 }
 
@@ -161,10 +161,7 @@ pub(crate) fn contexts() -> Vec<ContextRow> {
         ContextRow { context: "payments-eu2".into(), summary: Err(password.into()) },
         ContextRow {
             context: "just-begun".into(),
-            summary: Ok(ClusterSummary::new(
-                &ClusterView::empty(test_time()),
-                assess_cluster(&ClusterView::empty(test_time()), &[]),
-            )),
+            summary: Ok(ClusterSummary::new(&ClusterView::empty(test_time()), &[])),
         },
     ]
 }

@@ -7,9 +7,10 @@ use itertools::Itertools;
 use jiff::Timestamp;
 
 use super::cluster::ClusterView;
+use super::finding::{Finding, Severity};
 use super::ids::{Bytes, Revision};
 use super::units::time_between;
-use super::verdict::{Verdict, VerdictKind};
+use super::verdict::{Verdict, VerdictKind, assess_cluster};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ContextStatus {
@@ -75,6 +76,8 @@ impl fmt::Display for FleetSummary {
 #[derive(Clone, Debug, PartialEq)]
 pub struct ClusterSummary {
     pub verdict: Verdict,
+    /// Of the worst finding, if that is more than a note.
+    pub next_step: Option<String>,
     pub healthy_count: usize,
     /// `None` while the member list is unknown.
     pub members: Option<usize>,
@@ -100,14 +103,16 @@ pub struct ClusterSummary {
 const MAX_RESPONSE_AGE: Duration = Duration::from_secs(3);
 
 impl ClusterSummary {
-    pub fn new(view: &ClusterView, verdict: Verdict) -> Self {
+    pub fn new(view: &ClusterView, findings: &[Finding]) -> Self {
         let share = |m: &super::MemberView| {
             m.db_size().zip(m.quota().bytes()).map_or(0.0, |(size, quota)| size.share_of(quota))
         };
         let known = view.members.iter().filter(|m| m.db_size().is_some());
         let fullest = known.max_by(|a, b| share(a).total_cmp(&share(b)).then(a.db_size().cmp(&b.db_size())));
+        let worst = findings.first().filter(|f| f.severity > Severity::Note && !f.next.is_empty());
         Self {
-            verdict,
+            verdict: assess_cluster(view, findings),
+            next_step: worst.map(|f| f.next.clone()),
             healthy_count: view.healthy_count(),
             members: Some(view.member_count()).filter(|n| *n > 0),
             tolerated_failures: view.tolerated_failures(),
@@ -169,14 +174,11 @@ pub fn worst_first(rows: &mut [ContextRow]) {
 mod tests {
     use super::*;
     use crate::model::MemberState;
-    use crate::model::verdict::assess_cluster;
+
     use crate::testing::{healthy, with_state};
 
     fn row(context: &str, view: &ClusterView) -> ContextRow {
-        ContextRow {
-            context: context.into(),
-            summary: Ok(ClusterSummary::new(view, assess_cluster(view, &[]))),
-        }
+        ContextRow { context: context.into(), summary: Ok(ClusterSummary::new(view, &[])) }
     }
 
     #[test]

@@ -66,7 +66,8 @@ pub(super) fn status(contexts: FleetContexts) -> Result<Exit> {
     };
     run_for_all(contexts, &format, |s| Some(context_timeout(s)), &async |settings: &Settings, access| {
         let status = status::fetch(settings, access).await?;
-        let summary = ClusterSummary::new(&status.view, status.verdict.clone());
+        let summary =
+            ClusterSummary { verdict: status.verdict.clone(), ..ClusterSummary::new(&status.view, &[]) };
         let cells = vec![
             or_dash(summary.members.map(|n| format!("{}/{n}", summary.healthy_count))),
             or_dash(summary.tolerated_failures),

@@ -18,9 +18,9 @@ use crate::dashboard::state::message::Screen;
 use crate::dashboard::state::{Effect, Message, State};
 use crate::dashboard::tasks::fleet_poller::FleetPoller;
 use crate::etcd::{ConnectionOptions, ListedMember};
+use crate::model::ClusterView;
 use crate::model::fleet::{ClusterSummary, ContextRow};
 use crate::model::text::printable;
-use crate::model::{ClusterView, verdict};
 
 /// The shortest interval between two polls of a context while the dashboard of another one is open.
 const BACKGROUND_INTERVAL: Duration = Duration::from_secs(5);
@@ -66,10 +66,7 @@ pub async fn show(terminal: &mut Terminal, contexts: FleetContexts) -> Result<Ex
 /// The row of a context that has not been polled yet.
 fn first_row(context: &FleetContext, now: Timestamp) -> ContextRow {
     let summary = match &context.settings {
-        Ok(_) => {
-            let view = ClusterView::empty(now);
-            Ok(ClusterSummary::new(&view, verdict::assess_cluster(&view, &[])))
-        }
+        Ok(_) => Ok(ClusterSummary::new(&ClusterView::empty(now), &[])),
         Err(error) => Err(printable(&error.to_string()).into_owned()),
     };
     ContextRow { context: printable(&context.name).into_owned(), summary }

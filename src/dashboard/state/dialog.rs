@@ -310,7 +310,7 @@ impl PlanDialog {
     fn toggle(&mut self) -> bool {
         match (self.focus, &mut self.request) {
             (PlanField::MoveLeader, PlanRequest::Defragment(options)) => {
-                options.move_leader = !options.move_leader
+                options.move_leader = !options.move_leader;
             }
             (PlanField::SnapshotFirst, request) => {
                 self.snapshot_first = !self.snapshot_first;

@@ -14,7 +14,7 @@ use crate::diagnose::{self, DiagnosisInput, FlapFilter, ReclaimablePeaks};
 use crate::etcd::{ConnectionOptions, ListedMember};
 use crate::model::fleet::{ClusterSummary, ContextRow};
 use crate::model::text::printable;
-use crate::model::verdict::assess_cluster;
+
 use crate::model::{ClusterView, Revision};
 use crate::poll::history::ClusterHistory;
 use crate::poll::{ClusterPoller, PollOptions};
@@ -201,8 +201,8 @@ impl ContextTracker {
             ..DiagnosisInput::new(view, &history)
         };
         let found = diagnose::findings(&input);
-        let verdict = assess_cluster(view, &self.flap_filter.settle(found, view));
-        ClusterSummary { rate: self.rate(view), ..ClusterSummary::new(view, verdict) }
+        let found = self.flap_filter.settle(found, view);
+        ClusterSummary { rate: self.rate(view), ..ClusterSummary::new(view, &found) }
     }
 
     /// Revisions a second, over at least [`MIN_RATE_TIME`].

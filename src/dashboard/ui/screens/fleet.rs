@@ -18,8 +18,8 @@ use crate::model::units::age;
 /// The counts, the source of the data, and an empty row.
 pub const HEADER: u16 = 3;
 const MAX_NAME_WIDTH: u16 = 40;
-/// The name of the selected cluster, and its reason.
-const DETAIL_ROWS: u16 = 4;
+/// The name of the selected cluster, its reason and its next step.
+const DETAIL_ROWS: u16 = 5;
 
 type FleetRow<'a> = TableRow<'a, ContextRow>;
 
@@ -101,13 +101,18 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     }
 }
 
-/// The whole reason of the selected cluster.
+/// The whole reason and the next step of the selected cluster.
 fn explain(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, r: &ContextRow) {
-    let inner = canvas.section(area, &r.context);
+    let mut rest = canvas.section(area, &r.context);
     let reason = reason(state, r);
     let text = if reason.is_empty() { "no problem" } else { &reason };
-    for (y, line) in (0..).zip(wrap_to(text, area.width.saturating_sub(2), usize::from(inner.height))) {
-        canvas.text(row(inner, y), 1, &line, style(canvas.theme, r.status()));
+    let next = r.summary.as_ref().ok().and_then(|summary| summary.next_step.as_ref());
+    let texts = [(text.to_owned(), style(canvas.theme, r.status()))].into_iter();
+    for (text, style) in texts.chain(next.map(|next| (format!("next  {next}"), canvas.theme.accent))) {
+        for line in wrap_to(&text, area.width.saturating_sub(2), usize::from(rest.height.max(1))) {
+            canvas.text(rest, 1, &line, style);
+            rest = below(rest, 1);
+        }
     }
 }
 
