@@ -219,17 +219,19 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
                     deadline = self.cluster.clock() + self.timeouts.condition_timeout * 2;
                     continue 'prepare;
                 }
-                // This comes first: the leader is not moved for a step that is not needed.
-                if !is_started && let Some(end) = self.skip_by_rule(&step, &view) {
-                    return Err(WaitError::Skipped(end));
-                }
-                if self.move_leader_last(&view).is_some() {
+                // The leader is not moved for a step that is not needed.
+                let skipped = self.skip_by_rule(&step, &view).filter(|_| !is_started);
+                if skipped.is_none() && self.move_leader_last(&view).is_some() {
                     break;
                 }
-                if let Some(why) = find_unplanned_leader(&step, &view) {
+                if let Some(why) = find_unplanned_leader(&step, &view).filter(|_| skipped.is_none()) {
                     return Err(WaitError::NotMet(why));
                 }
                 if let Some((target, before)) = connected.take() {
+                    // Only the connection proves that the view is of the right cluster.
+                    if let Some(end) = skipped {
+                        return Err(WaitError::Skipped(end));
+                    }
                     let until = polled_at + max_view_age(&before);
                     if self.cluster.clock() <= until {
                         // The wait may have lasted until after the window or the timeout.

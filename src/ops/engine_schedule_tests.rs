@@ -106,6 +106,13 @@ fn leader_is_not_moved_if_the_rule_skips_it() {
     assert_eq!((end, started), (OperationOutcome::Done, 1), "only the compaction: {events:?}");
 }
 
+#[test]
+fn smaller_files_of_another_server_do_not_count_as_defragmented() {
+    let faults = (0..3).map(SimFault::OtherClientDefragments).chain([SimFault::WrongServer]);
+    let (end, ..) = defragment_all(3, false, faults.map(|fault| (1, fault)).collect());
+    assert!(matches!(end, OperationOutcome::Failed(_)), "{end:?}");
+}
+
 const NO_LEADER: SimFault = SimFault::Error(2);
 
 #[test]

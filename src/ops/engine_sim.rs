@@ -241,6 +241,9 @@ impl ClusterApi for SimCluster {
     async fn connect(&mut self, action: &StepAction) -> Result<(), EtcdError> {
         self.next_moment();
         self.pass_time(Duration::from_millis(20));
+        if let Some(SimFault::WrongServer) = self.next_call {
+            return Err(EtcdError::PermissionDenied.not_sent());
+        }
         if let Some(SimFault::NoConnection) = self.next_call {
             self.next_call = None;
             return Err(EtcdError::Hung { after: Duration::from_secs(2) }.not_sent());

@@ -23,6 +23,8 @@ pub enum SimFault {
     RefusedCall,
     /// The next connection fails.
     NoConnection,
+    /// All further connections lead to another server.
+    WrongServer,
     /// Another client has compacted a newer revision before the next call.
     AlreadyCompacted,
     /// Another client defragments a member.

@@ -155,7 +155,7 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
                     StepOutcome::NotNeeded(_) => {
                         format!("{name} needs no defragmentation and stays the leader")
                     }
-                    _ => return None,
+                    skipped => return Some(skipped),
                 },
             };
             return Some(StepOutcome::NotNeeded(why));
