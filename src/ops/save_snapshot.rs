@@ -4,13 +4,12 @@
 //! stream without the checksum is incomplete.
 
 use std::collections::VecDeque;
-use std::fs;
-use std::io;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
+use std::{fs, io};
 
 use rustix::fs::{CWD, RenameFlags};
 use tokio::sync::watch;
@@ -44,6 +43,7 @@ fn file_id(metadata: &fs::Metadata) -> FileId {
 }
 
 /// The partial file. It is removed on drop, unless it was renamed or replaced by another file.
+#[derive(Debug)]
 struct PartFile {
     path: PathBuf,
     id: FileId,
@@ -69,13 +69,22 @@ pub struct SaveHandle {
     is_cancelled: Arc<AtomicBool>,
     /// Is locked until the thread has ended. Holds the output of a completed save.
     output: Arc<tokio::sync::Mutex<Option<CallOutput>>>,
+    /// Holds the file while it is written, so that a dropped future does not wait for the disk.
+    part: Arc<tokio::sync::Mutex<Option<PartFile>>>,
 }
 
 impl SaveHandle {
     /// Cancels the save and waits until its thread has ended, for 30 s at most. Returns the output if the snapshot was already complete.
     pub async fn cancel(&self) -> Option<CallOutput> {
         self.is_cancelled.store(true, Ordering::Relaxed);
+        self.remove_part().await;
         timeout(STREAM_TIMEOUT, self.output.lock()).await.ok()?.take()
+    }
+
+    /// Removing gigabytes takes time.
+    async fn remove_part(&self) {
+        let part = self.part.lock().await.take();
+        let _ = timeout(REMOVAL_TIMEOUT, tokio::task::spawn_blocking(move || drop(part))).await;
     }
 }
 
@@ -119,15 +128,18 @@ pub async fn save(
     })
     .await?;
     let writer = SnapshotWriter::start(opened, part.path.clone(), DiskLimits::default());
-    let WrittenSnapshot { sha256, file_sha256, size, file: locked } =
-        match copy(connection, writer, progress).await {
-            Ok(written) => written,
-            Err(error) => {
-                // Removing gigabytes takes time.
-                let _ = timeout(REMOVAL_TIMEOUT, tokio::task::spawn_blocking(move || drop(part))).await;
-                return Err(error);
-            }
-        };
+    *handle.part.lock().await = Some(part);
+    let written = copy(connection, writer, progress).await;
+    if written.is_err() {
+        handle.remove_part().await;
+    }
+    let WrittenSnapshot { sha256, file_sha256, size, file: locked } = written?;
+    let part = handle
+        .part
+        .lock()
+        .await
+        .take()
+        .ok_or_else(|| EtcdError::Cancelled { reason: "the save was cancelled".into() })?;
     progress.send_replace(Progress::Verifying);
     let texts = |urls: &[UntrustedText]| urls.iter().map(|u| u.raw().to_owned()).collect();
     let members = view.members.iter().filter(|m| m.listed).map(|m| MetadataMember {
