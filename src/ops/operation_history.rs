@@ -249,6 +249,9 @@ pub struct OperationHistory {
     /// Members with other data than the majority, from the newest hash check that could tell.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub different_data: Vec<MemberId>,
+    /// The same by the name of the cluster. A check of another cluster with the same id must not clear them.
+    #[serde(skip)]
+    pub different_data_by_name: BTreeMap<String, Vec<MemberId>>,
     /// The process that holds the lock now. It runs the last operation.
     #[serde(rename = "held_by")]
     pub lock_holder: Option<String>,
@@ -300,7 +303,8 @@ impl OperationHistory {
                 let is_done = end == StepOutcome::Done;
                 past.step_at(step, action.as_ref())?.end = Some(end);
                 if is_done {
-                    self.learn(at, &action?, figures);
+                    let cluster_name = past.cluster_name.clone();
+                    self.learn(cluster_name, at, &action?, figures);
                 }
             }
             JournalEntry::Ended { end } => past.end = Some(end),
@@ -309,7 +313,13 @@ impl OperationHistory {
     }
 
     /// Keeps what later plans need of a step: how fast the member defragments, the last snapshot, and members with different data.
-    fn learn(&mut self, at: Option<Timestamp>, action: &StepAction, figures: StepStats) {
+    fn learn(
+        &mut self,
+        cluster_name: String,
+        at: Option<Timestamp>,
+        action: &StepAction,
+        figures: StepStats,
+    ) {
         match action {
             StepAction::Snapshot { .. } if at.is_some() => {
                 (self.last_snapshot, self.last_snapshot_file) = (at, figures.file);
@@ -326,7 +336,8 @@ impl OperationHistory {
                 let different = check.different_members();
                 // A check without all members, or without a majority, does not prove that a member is right again.
                 if check.all_same() || !different.is_empty() {
-                    self.different_data = different;
+                    self.different_data_by_name.insert(cluster_name, different);
+                    self.different_data = self.different_data_by_name.values().flatten().copied().collect();
                 }
             }
             _ => {}

@@ -252,6 +252,11 @@ fn member_with_different_data_is_known_until_a_check_finds_all_equal() {
     assert_eq!(after([Some(7), Some(8), Some(7)]), [ids[1]]);
     assert_eq!(after([Some(7), None, Some(7)]), [ids[1]], "it was not compared");
     assert_eq!(after([Some(7), Some(7), Some(7)]), []);
+    after([Some(7), Some(8), Some(7)]);
+    let mut twin = interrupted_journal(&view);
+    twin[0] = twin[0].replacen(r#""title""#, r#""cluster_name":"twin","title""#, 1);
+    journal.extend(twin.into_iter().chain([check([Some(7); 3])]));
+    assert_eq!(read_journal(&view, &journal).different_data, [ids[1]], "another cluster was compared");
 }
 
 #[test]

@@ -209,6 +209,7 @@ async fn member_with_different_data_is_found_by_majority() {
     let refused =
         run_blocking(&["diagnose", "--endpoints", &endpoints, "--for", "0s", "--hashkv", "--read-only"])
             .await;
+    assert_ne!(refused.code, 0);
     assert!(refused.all().contains("a hash check delays writes"), "{}", refused.all());
 }
 

@@ -30,8 +30,10 @@ pub(super) async fn store(cluster_name: &str, view: &ClusterView, check: &HashCh
     let is_decided = check.all_same() || !different.is_empty();
     let Some(cluster) = view.cluster_id.filter(|_| is_decided) else { return Ok(()) };
     let folder = state_folder().ok_or_eyre("no folder for the journal: set XDG_STATE_HOME or HOME")?;
+    let name = cluster_name.to_owned();
     let opening = spawn_blocking(move || {
-        let is_new = operation_history::read(&folder, cluster).different_data != different;
+        let stored = operation_history::read(&folder, cluster).different_data_by_name.remove(&name);
+        let is_new = stored.unwrap_or_default() != different;
         is_new.then(|| Journal::open(&folder, cluster)).transpose()
     });
     let Some(mut journal) = timeout(FOLDER_TIMEOUT, opening).await??? else { return Ok(()) };

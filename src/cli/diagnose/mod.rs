@@ -178,9 +178,13 @@ pub(super) async fn observe<'k>(
     if let Some(check) = compared
         && let Err(e) = hash_check::store(&settings.cluster_name(), &view, check).await
     {
-        stderr_line!("etcdtop: warning: later snapshots will not know the result of the hash check: {e}");
+        stderr_line!(
+            "etcdtop: warning: later snapshots will not know the result of the hash check, so run it again: {e}"
+        );
     }
-    let snapshot = latest_snapshot(settings, &view, &SnapshotLister::new(poll.handle())).await;
+    let mut snapshot = latest_snapshot(settings, &view, &SnapshotLister::new(poll.handle())).await;
+    // The anonymiser does not recognise every path in a text.
+    snapshot.file.take_if(|_| args.anonymise);
     let input = DiagnosisInput { hashes: compared, ..snapshot.input(&view, &history) };
     let findings = diagnose::findings(&input);
     let verdict = final_verdict(&view, &findings);
