@@ -25,7 +25,10 @@ pub(super) fn credentials(
         return Ok((Some(user), password));
     }
     let inline_first = password_file.is_none_or(|f| user.origin.rank() <= f.origin.rank());
-    if let Some((name, inline)) = user.value.split_once(':') {
+    // The config file holds no passwords, so a colon there is a part of the name.
+    if let Some((name, inline)) = user.value.split_once(':')
+        && (inline_first || !user.origin.is_config_file())
+    {
         let password = Sourced { value: Secret::new(inline), origin: user.origin.clone() };
         user.value.truncate(name.len());
         if inline_first {

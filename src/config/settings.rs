@@ -143,7 +143,7 @@ pub struct Settings {
     pub insecure_transport: Sourced<bool>,
     pub insecure_skip_tls_verify: Sourced<bool>,
     pub user: Option<Sourced<String>>,
-    /// `None` if the user must be keepalive for it.
+    /// `None` if the user must be asked for it.
     pub password: Option<Sourced<Secret>>,
     pub dial_timeout: Sourced<Duration>,
     pub command_timeout: Sourced<Duration>,
