@@ -53,7 +53,7 @@ check: rust ## check formatting and lints, then run make test
 	@export PROTOC="$$(scripts/fetch-tools --protoc-path)"; $(CARGO) clippy --locked --all-targets -- -D warnings
 	@$(MAKE) --no-print-directory test
 
-bench: build ## measure the whole program, compared with htop
+bench: build ## measure the whole program, compared with htop and btop
 	@scripts/fetch-tools demo
 	@export PROTOC="$$(scripts/fetch-tools --protoc-path)"; $(CARGO) build --release --locked --example bench --example defrag --example snapshot
 	@$(TARGET)/release/examples/bench

@@ -70,7 +70,7 @@ fn first_frame(program: &str, args: &[&str], text: &str) -> Result<f64> {
 }
 
 /// The first frame and the idle cost of another monitor. `None` if it is not installed.
-fn measure_peer(program: &str, args: &[&str], text: &str, seconds: u32) -> Result<Option<(f64, Idle)>> {
+fn measure_monitor(program: &str, args: &[&str], text: &str, seconds: u32) -> Result<Option<(f64, Idle)>> {
     if Run::start(program, args).is_err() {
         eprintln!("bench: {program} is not installed, so the table has no values for it");
         return Ok(None);
@@ -115,32 +115,32 @@ fn main() -> Result<()> {
     cluster.resume(1)?;
     drop(run);
 
-    let peers = [
-        measure_peer("htop", &["-d", "10"], "Tasks", seconds)?,
-        measure_peer("btop", &["--utf-force"], "cpu", seconds)?,
+    let monitors = [
+        measure_monitor("htop", &["-d", "10"], "Tasks", seconds)?,
+        measure_monitor("btop", &["--utf-force"], "cpu", seconds)?,
     ];
-    let peer_values = |f: &dyn Fn(&(f64, Idle)) -> String| {
-        peers.each_ref().map(|peer| peer.as_ref().map_or_else(|| "-".into(), f)).join(" | ")
+    let monitor_values = |f: &dyn Fn(&(f64, Idle)) -> String| {
+        monitors.each_ref().map(|monitor| monitor.as_ref().map_or_else(|| "-".into(), f)).join(" | ")
     };
     println!("| what | htop | btop (every 2 s) | etcdtop | budget |");
     println!("|---|---|---|---|---|");
     println!(
         "| first frame, cluster unreachable | {} | {etcdtop_first:.0} ms | 15 ms |",
-        peer_values(&|t| format!("{:.0} ms", t.0))
+        monitor_values(&|t| format!("{:.0} ms", t.0))
     );
     println!(
         "| bytes to the terminal a second, {COLUMNS}x{ROWS}, 3 idle members, 1 Hz | {} | {:.0} | 300 |",
-        peer_values(&|t| format!("{:.0}", t.1.bytes_per_second)),
+        monitor_values(&|t| format!("{:.0}", t.1.bytes_per_second)),
         etcdtop_idle.bytes_per_second
     );
     println!(
         "| CPU, same, /metrics scraped | {} | {:.2}% | 0.3% |",
-        peer_values(&|t| format!("{:.2}%", t.1.cpu_percent)),
+        monitor_values(&|t| format!("{:.2}%", t.1.cpu_percent)),
         etcdtop_idle.cpu_percent
     );
     println!(
         "| memory, same | {} | {:.1} MiB | 16 MiB |",
-        peer_values(&|t| format!("{:.1} MiB", t.1.memory)),
+        monitor_values(&|t| format!("{:.1} MiB", t.1.memory)),
         etcdtop_idle.memory
     );
     println!(

@@ -10,7 +10,6 @@ use crate::model::coach::{ActionChoice, CoachEvent, CoachView, ScenarioState, Wa
 use crate::model::fleet::{ClusterSummary, ContextRow};
 use crate::model::hashes::{HashCheck, MemberHash};
 use crate::model::metrics::Histogram;
-
 use crate::model::{
     Alarm, AlarmKind, Bytes, ClusterId, ClusterView, Endpoint, MemberId, MemberState, MemberStatus,
     MemberView, MetricsSample, RaftIndex, Revision, Role, Term,

@@ -27,6 +27,7 @@ pub type PrintLine = fn(&str);
 pub struct DisplayOptions {
     keymap: Keymap,
     style: DisplayStyle,
+    mouse: bool,
 }
 
 /// The keys of the dashboard, with the user's bindings.
@@ -52,6 +53,7 @@ impl DisplayOptions {
         Ok(Self {
             keymap: keymap(settings)?,
             style: DisplayStyle { theme: settings.theme.value, colors, symbols },
+            mouse: false,
         })
     }
 }

@@ -30,7 +30,7 @@ pub enum EventKind {
     Finding,
     Operation,
     /// The clock of this host was set.
-    Clock,
+    Clock(jiff::SignedDuration),
 }
 
 /// Changes from `before` to `after`, the verdict first. `verdicts` belong to the two views.

@@ -76,8 +76,8 @@ impl fmt::Display for FleetSummary {
 #[derive(Clone, Debug, PartialEq)]
 pub struct ClusterSummary {
     pub verdict: Verdict,
-    /// Of the worst finding, if that is more than a note.
-    pub next_step: Option<String>,
+    /// The worst finding and its next step, if it is more than a note.
+    pub advice: Option<(String, String)>,
     pub healthy_count: usize,
     /// `None` while the member list is unknown.
     pub members: Option<usize>,
@@ -112,7 +112,7 @@ impl ClusterSummary {
         let worst = findings.first().filter(|f| f.severity > Severity::Note && !f.next.is_empty());
         Self {
             verdict: assess_cluster(view, findings),
-            next_step: worst.map(|f| f.next.clone()),
+            advice: worst.map(|f| (f.line.clone(), f.next.clone())),
             healthy_count: view.healthy_count(),
             members: Some(view.member_count()).filter(|n| *n > 0),
             tolerated_failures: view.tolerated_failures(),

@@ -63,6 +63,10 @@ impl MemberHistory {
     fn push(&mut self, sample: Sample) {
         push_into(&mut self.fine, sample, FINE_STEP, FINE_SPAN);
         push_into(&mut self.coarse, sample, COARSE_STEP, COARSE_SPAN);
+        // A short peak must stay visible in a chart of hours.
+        if let Some(minute) = self.coarse.back_mut() {
+            (minute.lag, minute.latency) = (minute.lag.max(sample.lag), minute.latency.max(sample.latency));
+        }
     }
 
     /// Growth per second over `window`: the slope of the best-fitting line, so that neither one batch nor the last

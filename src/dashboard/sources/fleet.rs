@@ -47,7 +47,7 @@ pub async fn show(terminal: &mut Terminal, contexts: FleetContexts) -> Result<Ex
         let found = contexts.each.iter().find(|c| printable(&c.name) == name);
         let Some(settings) = found.and_then(|c| c.settings.as_ref().ok()) else { continue };
         poller.set_min_interval(BACKGROUND_INTERVAL);
-        let display = DisplayOptions { style: state.style, ..display.clone() };
+        let display = DisplayOptions { style: state.style, mouse: state.mouse, ..display.clone() };
         let left = show_context(terminal, display, settings, poller.members(&name)).await;
         poller.set_min_interval(Duration::ZERO);
         poller.poll_now();

@@ -116,6 +116,7 @@ impl<'a> ClusterOptions<'a> {
         state.operations.snapshot_path =
             self.lab_folder.map_or_else(|| snapshot_dir(settings), snapshot_folder);
         state.operations.proof_key = format!("{}proof", settings.test_key_prefix.value);
+        state.mouse = display.mouse;
         state.notifies = settings.notifications.value;
         state.recording = self.recorder.file();
         state.fleet_access = self.fleet_access;

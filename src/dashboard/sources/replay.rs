@@ -90,9 +90,7 @@ fn open(recording: Recording, display: &DisplayOptions, follow: bool) -> Result<
     state.replay = Some(Box::new(Replay {
         name: printable(&recording.path().display().to_string()).into_owned(),
         length: recording.length(),
-
         clock: from,
-
         gaps: recording.gaps().collect(),
         follows: follow,
         ..Replay::default()

@@ -182,7 +182,6 @@ pub struct State {
     pub pings: BTreeMap<MemberId, Duration>,
     /// The first visible line of a screen that scrolls.
     pub scroll: u16,
-
     /// The selected revision on the Internals screen. `None`: the current one, which moves.
     pub mark: Option<Revision>,
     pub coach: Option<Box<CoachView>>,
@@ -254,7 +253,6 @@ impl State {
             zoom: None,
             pings: BTreeMap::new(),
             scroll: 0,
-
             mark: None,
             coach: None,
             overlay: None,
@@ -352,6 +350,17 @@ impl State {
     /// A time of this state on the clock of recordings, which does not change when the host's clock is set.
     pub fn recorded_time(&self, at: Timestamp) -> Timestamp {
         at.checked_sub(self.clock_ahead).unwrap_or(at)
+    }
+
+    /// The timeline, newest first, with times on the clock of recordings.
+    pub(super) fn recorded_events(&self) -> impl Iterator<Item = (Timestamp, &Event)> {
+        self.timeline.iter().rev().scan(self.clock_ahead, |ahead, event| {
+            let at = event.at.checked_sub(*ahead).unwrap_or(event.at);
+            if let EventKind::Clock(by) = event.kind {
+                *ahead = ahead.saturating_sub(by);
+            }
+            Some((at, event))
+        })
     }
 
     /// The operation that runs now, whatever is on screen. An operation in a recording does not run now.

@@ -61,11 +61,11 @@ pub struct DialogContext {
     /// Members with different data in the last hash check.
     pub different_data: Vec<MemberId>,
     /// The snapshot folder, or why it cannot be used.
-    pub place: Option<Result<FolderSpace, String>>,
-    pub busy: Option<String>,
+    pub snapshot_space: Option<Result<FolderSpace, String>>,
+    pub running_operation: Option<String>,
     pub snapshots: PathBuf,
     /// The test key, which proves that writes work.
-    pub proof_key: String,
+    pub test_key: String,
     /// The interrupted operation that this plan resumes.
     pub continues: Option<PastOperation>,
 }
@@ -427,9 +427,9 @@ fn make_plan(
             last_snapshot_file: None,
             snapshot_first: snapshot_first.then_some(context.snapshots.as_path()),
             different_data: &context.different_data,
-            snapshot_space: context.place.as_ref(),
-            running_operation: context.busy.as_deref(),
-            test_key: &context.proof_key,
+            snapshot_space: context.snapshot_space.as_ref(),
+            running_operation: context.running_operation.as_deref(),
+            test_key: &context.test_key,
             options: context.continues.as_ref().map(|past| &past.options),
         },
     )?;

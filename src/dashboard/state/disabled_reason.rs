@@ -54,7 +54,6 @@ impl Action {
             }
             _ if self.group == Group::Lab => lab_reason(state, self.id),
             _ if self.group == Group::Change => change_reason(state, self.id),
-
             ActionId::Faster if state.next_interval(true).is_none() => {
                 Some("250 ms is the shortest interval")
             }
@@ -99,7 +98,6 @@ fn fleet_reason(state: &State, id: ActionId) -> Option<&'static str> {
     if state.fleet.is_some() {
         return match id {
             Show(Screen::Fleet) => Some("these are all contexts: enter opens one"),
-
             Up | Down | PageUp | PageDown | First | Last | Open | Back | Filter | Palette | Help
             | Explain | PollNow | Slower | Faster | Copy | Mouse | Sort | Theme | Redraw | Suspend | Quit => {
                 None

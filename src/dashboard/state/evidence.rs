@@ -1,5 +1,7 @@
 //! The chart that shows why a finding was raised.
 
+use jiff::Timestamp;
+
 use super::list::RowKey;
 use super::message::Screen;
 use crate::diagnose;
@@ -11,8 +13,17 @@ pub struct Evidence {
     pub finding: Finding,
     pub screen: Screen,
     pub chart: EvidenceChart,
-    pub previous_screen: Screen,
-    pub previous_member: Option<RowKey>,
+    pub origin: EvidenceOrigin,
+}
+
+/// The screen before the first chart.
+#[derive(Clone, Debug)]
+pub struct EvidenceOrigin {
+    pub screen: Screen,
+    pub member: Option<RowKey>,
+    pub time: Timestamp,
+    /// With the time when each one began. A replay loses later findings when it shows an earlier time.
+    pub findings: Vec<(Finding, Option<Timestamp>)>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -74,7 +74,9 @@ impl Screen {
             Self::Snapshots => ListId::Snapshots,
             Self::Timeline => ListId::Events,
             Self::Fleet => ListId::Contexts,
-            _ => ListId::Members,
+            Self::Overview | Self::Member | Self::Storage | Self::Raft | Self::Latency | Self::Internals => {
+                ListId::Members
+            }
         }
     }
 
@@ -82,13 +84,13 @@ impl Screen {
     pub const fn sort_columns(self) -> &'static [SortColumn] {
         use SortColumn::{Fsync, InUse, Lag, Name, Outcome, Ping, Quota, Reclaimable, Revision, Size, State};
         match self {
-            Self::Overview => &[State, Ping, Size, Quota, Lag, Fsync],
-            Self::Storage => &[Size, InUse, Reclaimable, Quota],
+            Self::Overview => &[State, Ping, Size, Quota, Lag, Fsync, Name],
+            Self::Storage => &[Size, InUse, Reclaimable, Quota, Name],
             Self::Raft => &[State, Lag],
             Self::Operations => &[Outcome, Name],
             Self::Snapshots => &[Revision, Size, Name],
             Self::Fleet => &[Name, Quota, Size],
-            _ => &[],
+            Self::Member | Self::Timeline | Self::Latency | Self::Internals => &[],
         }
     }
 }

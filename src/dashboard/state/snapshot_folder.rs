@@ -25,7 +25,6 @@ pub struct SnapshotFolder {
     pub listing: Option<Result<FolderListing, String>>,
     /// The free space, or why nothing can be saved.
     pub free_space: Option<Result<FolderSpace, String>>,
-
     /// The open snapshot and its contents. `None` while they are read.
     pub opened: Option<(PathBuf, Option<ContentsResult>)>,
     /// The snapshot that is being verified, and since when.

@@ -1,4 +1,4 @@
-//! Changes the state: `update(&mut State, Message) -> Vec<Effect>`. No other function does.
+//! Changes the state: `update(&mut State, Message) -> Vec<Effect>`.
 
 pub mod coach;
 mod evidence;
@@ -250,6 +250,8 @@ fn perform(state: &mut State, id: ActionId) {
 fn show(state: &mut State, screen: Screen) {
     if state.screen != screen {
         state.scroll = 0;
+        // The next screen may have another order.
+        list::select_by(state, ListId::Members, 0);
         // The next click must not reach the rows of the previous screen.
         state.frame = FrameLayout::default();
     }
@@ -266,12 +268,9 @@ fn open(state: &mut State) {
         ListId::Snapshots => snapshot_folder::open(state),
         ListId::Contexts => fleet::open(state),
         ListId::Events => {
-            if state
-                .events()
-                .selected()
-                .map(|e| e.at)
-                .is_some_and(|at| replay::show_time_or_explain(state, at))
-            {
+            let selected = state.events().selected();
+            let at = state.recorded_events().find(|(_, e)| Some(*e) == selected).map(|(at, _)| at);
+            if at.is_some_and(|at| replay::show_time_or_explain(state, at)) {
                 show(state, Screen::Overview);
             }
         }

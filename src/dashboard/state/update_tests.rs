@@ -245,7 +245,6 @@ proptest! {
         let mut s = state();
         for msg in story {
             update(&mut s, msg);
-
         }
         s.size = (80, 24);
         press(&mut s, "esc esc esc esc");

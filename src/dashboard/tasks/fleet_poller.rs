@@ -14,7 +14,6 @@ use crate::diagnose::{self, DiagnosisInput, FlapFilter, ReclaimablePeaks};
 use crate::etcd::{ConnectionOptions, ListedMember};
 use crate::model::fleet::{ClusterSummary, ContextRow};
 use crate::model::text::printable;
-
 use crate::model::{ClusterView, Revision};
 use crate::poll::history::ClusterHistory;
 use crate::poll::{ClusterPoller, PollOptions};

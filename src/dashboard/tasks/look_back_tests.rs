@@ -311,13 +311,13 @@ fn chart_of_a_finding_is_shown_when_it_began() {
 #[test]
 fn click_on_a_chart_shows_that_time_with_a_cursor_and_the_later_values() {
     let mut d = after_incident();
-    let (y, mut line) = d.row_with("─█").unwrap();
+    let (y, line) = d.row_with("─█").unwrap();
     let x = line.iter().position(|c| *c == '█').unwrap() + 3;
     d.send(Message::Click(x.try_into().unwrap(), y));
     assert_eq!(d.shown(), 335);
-    line[x] = '│';
     let (y, with_cursor) = d.row_with("─█").unwrap();
     assert_eq!(with_cursor, line);
+    assert_eq!(d.row_with("─│─").unwrap().1[x], '│');
     // There is no data at the left end.
     d.send(Message::Click(12, y));
     assert_eq!(d.shown(), 335);
@@ -336,8 +336,12 @@ fn zoom_shows_an_incident_that_is_older_than_15_minutes() {
 }
 
 #[test]
-fn enter_on_an_event_shows_its_time() {
+fn enter_on_an_event_shows_its_time_also_after_the_clock_was_set() {
     let mut d = after_incident();
+    d.now += SignedDuration::from_mins(2);
+    d.send(Message::Tick(d.now));
+    d.send(Message::ClockSet(SignedDuration::from_mins(2)));
+    d.poll(20, &healthy(3));
     d.press("7 / h u n g enter G enter");
     assert_eq!((d.state.screen, d.shown()), (Screen::Overview, 305));
 }
@@ -348,4 +352,7 @@ fn member_screen_at_an_earlier_time_has_the_events_until_then() {
     d.go_to(350);
     d.press("2 n");
     assert!(d.row_with("hung (was ok)").is_some());
+    assert!(d.row_with("was hung").is_none());
+    d.press("space");
+    assert!(d.row_with("was hung").is_some());
 }

@@ -34,7 +34,7 @@ impl<'a> ThemedBuffer<'a> {
         Self { buffer, theme, glyphs, layout: FrameLayout::default() }
     }
 
-    pub fn on_click(&mut self, area: Rect, target: ClickTarget) {
+    pub fn add_click_target(&mut self, area: Rect, target: ClickTarget) {
         self.layout.targets.push((area, target));
     }
 
@@ -69,7 +69,7 @@ impl<'a> ThemedBuffer<'a> {
         self.layout.first_row = layout.first_row;
         for (on_page, target) in layout.targets {
             let shown = on_page.intersection(Rect { y: first, height: visible, ..area });
-            self.on_click(Rect { y: area.y + (shown.y - first), ..shown }, target);
+            self.add_click_target(Rect { y: area.y + (shown.y - first), ..shown }, target);
         }
         self.right(row(area, visible), &format!("{keys} "), self.theme.muted);
     }
@@ -122,7 +122,7 @@ impl<'a> ThemedBuffer<'a> {
     pub fn underlay(&mut self, area: Rect, symbol: &str, style: Style) {
         for position in area.intersection(self.buffer.area).positions() {
             let cell = self.buffer[position].set_style(style);
-            if cell.symbol() == " " {
+            if [" ", self.glyphs.rule].contains(&cell.symbol()) {
                 cell.set_symbol(symbol);
             }
         }

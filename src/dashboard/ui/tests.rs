@@ -60,7 +60,7 @@ fn buffer(s: &State, width: u16, height: u16) -> Buffer {
 }
 
 /// Draws a frame and limits the scroll position, as the event loop does.
-fn clamp_scroll(s: &mut State) {
+fn draw_frame(s: &mut State) {
     let area = Rect::new(0, 0, s.size.0, s.size.1);
     let layout = draw(s, area, &mut Buffer::empty(area));
     s.set_frame(layout);
@@ -348,11 +348,11 @@ fn scrolling_stops_at_the_end_of_the_text() {
         s.size = (80, 24);
         press(&mut s, keys);
         press(&mut s, "G");
-        clamp_scroll(&mut s);
+        draw_frame(&mut s);
         let end = text(&mut s, 80, 24);
         assert!(end.contains(last), "{keys}:\n{end}");
         press(&mut s, "k");
-        clamp_scroll(&mut s);
+        draw_frame(&mut s);
         assert_ne!(text(&mut s, 80, 24), end, "{keys}: one step up moves the text");
     }
 }

@@ -2,31 +2,64 @@
 
 use super::replay;
 use crate::dashboard::state::State;
-use crate::dashboard::state::evidence::{Evidence, evidence_of};
-use crate::dashboard::state::list::{ListId, RowKey};
+use crate::dashboard::state::evidence::{
+    Evidence, EvidenceChart, EvidenceOrigin, SizeThreshold, evidence_of,
+};
+use crate::dashboard::state::list::{ListId, RowKey, SortColumn, SortValue};
+use crate::dashboard::state::list_rows::ListRow;
+use crate::model::metrics::LatencySummary;
+use crate::model::{MemberId, MemberView};
+use crate::poll::scrapes::MIXIN_WINDOW;
 
 /// Shows the worst finding, or the one after that on screen.
 pub(super) fn show(state: &mut State) {
     let before = state.evidence.take();
-    let findings = state.live_state().findings.iter().filter_map(|f| Some((f.clone(), evidence_of(f)?)));
-    let shown = findings.clone().position(|(f, _)| before.as_ref().is_some_and(|e| e.finding.key == f.key));
-    let Some((finding, (screen, chart))) = findings.cycle().nth(shown.map_or(0, |at| at + 1)) else { return };
-    let since = state.live_state().findings_since.get(&finding.key).copied();
-    let (previous_screen, previous_member) = match before {
-        Some(before) => (before.previous_screen, before.previous_member),
-        None => (state.screen, state.lists.selected.get(&ListId::Members).cloned()),
-    };
     replay::back_to_live(state);
+    let shown = before.as_ref().map(|e| e.finding.key.clone());
+    let member = state.lists.selected.get(&ListId::Members).cloned();
+    let here = EvidenceOrigin {
+        screen: state.screen,
+        member,
+        time: state.recorded_time(state.display_time),
+        findings: Vec::new(),
+    };
+    let mut origin = before.map_or(here, |before| before.origin);
+    if state.replay.is_none() || origin.findings.is_empty() {
+        origin.findings =
+            state.findings.iter().map(|f| (f.clone(), state.findings_since.get(&f.key).copied())).collect();
+    }
+    let findings = origin.findings.iter().filter_map(|(f, since)| Some((f.clone(), *since, evidence_of(f)?)));
+    let next = findings.clone().position(|(f, ..)| Some(f.key) == shown).map_or(0, |at| at + 1);
+    let Some((finding, since, (screen, chart))) = findings.cycle().nth(next) else { return };
     super::show(state, screen);
-    if let Some(id) = finding.key.member {
+    if let Some(id) = finding.key.member.or_else(|| worst_member(state, chart)) {
         // A filter may hide the member.
         state.lists.filters.remove(&ListId::Members);
         state.lists.selected.insert(ListId::Members, RowKey::Member(id));
     }
     if let Some(since) = since {
-        replay::show_time(state, since);
+        replay::show_time(state, state.recorded_time(since));
     }
-    state.evidence = Some(Evidence { finding, screen, chart, previous_screen, previous_member });
+    state.evidence = Some(Evidence { finding, screen, chart, origin });
+}
+
+/// For a finding about the whole cluster.
+fn worst_member(state: &State, chart: EvidenceChart) -> Option<MemberId> {
+    let (history, members) = (&state.history, &state.view.members);
+    let p99 = |latency: Option<LatencySummary>| SortValue::number(latency.map(|l| l.p99.as_micros()));
+    let rank = |m: &MemberView| {
+        Some(match chart {
+            EvidenceChart::Sizes(SizeThreshold::PercentOfQuota(_)) => m.sort_value(state, SortColumn::Quota),
+            EvidenceChart::Sizes(_) => m.sort_value(state, SortColumn::Reclaimable),
+            EvidenceChart::Fsync => p99(history.fsync(m.id?, MIXIN_WINDOW)),
+            EvidenceChart::Commit => p99(history.commit(m.id?, MIXIN_WINDOW)),
+            EvidenceChart::RoundTrip => {
+                members.iter().filter_map(|peer| Some(p99(history.rtt(m.id?, peer.id?)))).min()?
+            }
+            _ => return None,
+        })
+    };
+    members.iter().filter_map(|m| Some((rank(m)?, m.id?))).min_by(|a, b| a.0.cmp(&b.0)).map(|(_, id)| id)
 }
 
 /// Returns to the current time, and to the screen before [`show`]. False if both are on screen.
@@ -36,10 +69,13 @@ pub(super) fn close(state: &mut State) -> bool {
         return false;
     }
     replay::back_to_live(state);
-    if let Some(evidence) = evidence {
-        super::show(state, evidence.previous_screen);
+    if let Some(Evidence { origin, .. }) = evidence {
+        if state.replay.is_some() {
+            replay::show_time(state, origin.time);
+        }
+        super::show(state, origin.screen);
         state.lists.selected.remove(&ListId::Members);
-        state.lists.selected.extend(evidence.previous_member.map(|key| (ListId::Members, key)));
+        state.lists.selected.extend(origin.member.map(|key| (ListId::Members, key)));
     }
     true
 }

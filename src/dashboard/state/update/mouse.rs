@@ -31,7 +31,7 @@ pub(super) fn on_click(state: &mut State, x: u16, y: u16) {
         ClickTarget::Times(from, to) => {
             let share = (f64::from(x - area.x) + 0.5) / f64::from(area.width);
             let at = from.checked_add(time_between(from, to).mul_f64(share)).unwrap_or(to);
-            replay::show_time_or_explain(state, at);
+            replay::show_time_or_explain(state, state.recorded_time(at));
         }
     }
 }

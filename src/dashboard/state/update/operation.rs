@@ -4,7 +4,6 @@ use jiff::SignedDuration;
 
 use super::{follow_up, replay, view};
 use crate::dashboard::state::dashboard_state::OperationFollowUp;
-
 use crate::dashboard::state::message::SnapshotTask;
 use crate::dashboard::state::overlay::Overlay;
 use crate::dashboard::state::{Effect, Key, KeyCode, State};

@@ -5,7 +5,6 @@ use tui_input::{Input, InputRequest};
 use super::{coach, operation, perform, plan_dialog, replay, snapshot_folder};
 use crate::dashboard::state::list::ListId;
 use crate::dashboard::state::list_rows::ListRow;
-
 use crate::dashboard::state::overlay::Overlay;
 use crate::dashboard::state::palette::{self, PaletteEntry};
 use crate::dashboard::state::{ActionId, Key, KeyCode, State, keymap};

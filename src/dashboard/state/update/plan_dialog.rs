@@ -71,21 +71,22 @@ fn dialog_context(state: &State, id: ActionId, view: Arc<ClusterView>) -> Dialog
     let operations = &state.operations;
     let history = &operations.history;
     let (saved, cluster_id) = (state.snapshot_folder.saved(), state.view.cluster_id);
-    let hashes = state.hashes.as_ref();
+    // The journal may have a newer check, or lack the check of this session.
+    let different = state.hashes.iter().flat_map(HashCheck::different_members);
     DialogContext {
         view,
         cluster_name: state.access.name.clone(),
         rates: history.rates.clone(),
         last_snapshot: last_snapshot(history, &operations.snapshot_path, saved, cluster_id),
-        different_data: hashes.map_or_else(|| history.different_data.clone(), HashCheck::different_members),
-        busy: operations.running().map(|o| o.plan.title.clone()).or_else(|| {
+        different_data: different.chain(history.different_data.iter().copied()).collect(),
+        running_operation: operations.running().map(|o| o.plan.title.clone()).or_else(|| {
             // A snapshot may run at the same time.
             let (past, holder) = history.running_elsewhere().filter(|_| id != ActionId::Snapshot)?;
             Some(format!("{}, in another etcdtop ({holder})", past.title))
         }),
         snapshots: operations.snapshot_path.clone(),
-        place: state.snapshot_folder.free_space.clone(),
-        proof_key: operations.proof_key.clone(),
+        snapshot_space: state.snapshot_folder.free_space.clone(),
+        test_key: operations.proof_key.clone(),
         continues: history.resumable_operation().filter(|_| id == ActionId::Resume).cloned(),
     }
 }

@@ -127,14 +127,16 @@ fn last_hour(state: &State) -> Replay {
     replay
 }
 
-/// The live cluster has newer data. Events from before the host's clock was set may be missing.
+/// The live cluster has newer data.
 fn extend(replay: &mut Replay, live: &State) {
     let start = replay.start();
-    let position = |at| Duration::try_from(live.recorded_time(at).duration_since(start)).ok();
-    replay.length = position(live.view.at).unwrap_or_default();
-    let mark =
-        |e: &Event| Some(ReplayMarker { at: position(e.at)?, severity: e.severity, line: e.line.clone() });
-    replay.marks = live.timeline.iter().filter_map(mark).collect();
+    let position = |at: Timestamp| Duration::try_from(at.duration_since(start)).ok();
+    replay.length = position(live.recorded_time(live.view.at)).unwrap_or_default();
+    let mark = |(at, e): (Timestamp, &Event)| {
+        Some(ReplayMarker { at: position(at)?, severity: e.severity, line: e.line.clone() })
+    };
+    replay.marks = live.recorded_events().filter_map(mark).collect();
+    replay.marks.reverse();
 }
 
 /// Pauses the display of a live cluster, and opens its last hour.
@@ -171,10 +173,10 @@ fn earliest_time(state: &State) -> Timestamp {
     state.replay.as_ref().map_or_else(|| last_hour(state).start(), |replay| replay.start())
 }
 
-/// Returns false and changes nothing if the recording or the last hour starts after this time.
+/// `at` is on the clock of recordings. Returns false and changes nothing if the recording or the last hour has nothing before it.
 pub(super) fn show_time(state: &mut State, at: Timestamp) -> bool {
     let start = earliest_time(state);
-    let position = time_between(start, state.recorded_time(at));
+    let position = time_between(start, at);
     if !position.is_zero() {
         open_last_hour(state);
         seek(state, position);
@@ -270,7 +272,9 @@ pub(super) fn perform(state: &mut State, id: ActionId) {
         }
         _ => open_last_hour(state),
     }
-    let is_live = state.is_paused();
+    // After another jump, `f` starts again with the findings of that time.
+    state.evidence.take_if(|_| state.live.is_none());
+    let is_looking_back = state.is_paused();
     let Some(replay) = &mut state.replay else { return };
     let (ten, minute) = (Duration::from_secs(10), Duration::from_secs(60));
     let to = match id {
@@ -296,7 +300,7 @@ pub(super) fn perform(state: &mut State, id: ActionId) {
         ActionId::PreviousEvent => replay.previous_event().map_or(Duration::ZERO, |m| m.at),
         ActionId::NextEvent => match replay.next_event() {
             Some(mark) => mark.at,
-            None if replay.read < replay.length && !is_live => {
+            None if replay.read < replay.length && !is_looking_back => {
                 let text = "the recording is still being read: try again in a moment";
                 return state.show_message(text, true);
             }
@@ -308,9 +312,9 @@ pub(super) fn perform(state: &mut State, id: ActionId) {
 }
 
 fn seek(state: &mut State, to: Duration) {
-    let is_live = state.is_paused();
+    let is_looking_back = state.is_paused();
     let Some(replay) = &mut state.replay else { return };
-    if is_live && to >= replay.length {
+    if is_looking_back && to >= replay.length {
         return back_to_live(state);
     }
     let to = to.min(replay.length);

@@ -43,7 +43,7 @@ pub(super) fn on_clock_set(state: &mut State, by: SignedDuration) {
     follow_up::on_clock_set(state, by);
     let direction = if by.is_positive() { "ahead" } else { "back" };
     let line = format!("the clock of this host was set {} {direction}", age(by.unsigned_abs()));
-    let (at, severity, kind) = (state.data_time, Severity::Note, EventKind::Clock);
+    let (at, severity, kind) = (state.data_time, Severity::Note, EventKind::Clock(by));
     add_event(state, Event { at, severity, kind, member: None, line });
 }
 

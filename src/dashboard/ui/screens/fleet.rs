@@ -3,10 +3,9 @@
 use ratatui::layout::Rect;
 use ratatui::style::Style;
 
-use crate::dashboard::state::list::SortColumn;
-
 use crate::dashboard::state::State;
 use crate::dashboard::state::fleet::Fleet;
+use crate::dashboard::state::list::SortColumn;
 use crate::dashboard::ui::canvas::{StyledText, ThemedBuffer, below, row, width, wrap_to};
 use crate::dashboard::ui::theme::Theme;
 use crate::dashboard::ui::widgets::table::{Column, Table, TableRow, sortable};
@@ -19,7 +18,7 @@ use crate::model::units::age;
 pub const HEADER: u16 = 3;
 const MAX_NAME_WIDTH: u16 = 40;
 /// The name of the selected cluster, its reason and its next step.
-const DETAIL_ROWS: u16 = 5;
+const DETAIL_ROWS: u16 = 6;
 
 type FleetRow<'a> = TableRow<'a, ContextRow>;
 
@@ -106,9 +105,15 @@ fn explain(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, r: &Context
     let mut rest = canvas.section(area, &r.context);
     let reason = reason(state, r);
     let text = if reason.is_empty() { "no problem" } else { &reason };
-    let next = r.summary.as_ref().ok().and_then(|summary| summary.next_step.as_ref());
-    let texts = [(text.to_owned(), style(canvas.theme, r.status()))].into_iter();
-    for (text, style) in texts.chain(next.map(|next| (format!("next  {next}"), canvas.theme.accent))) {
+    let mut texts = vec![(text.to_owned(), style(canvas.theme, r.status()))];
+    if let Some((finding, next)) = r.summary.as_ref().ok().and_then(|summary| summary.advice.as_ref()) {
+        // The reason of the verdict may be about another member than the next step.
+        if !reason.contains(finding) {
+            texts.push((finding.clone(), canvas.theme.text));
+        }
+        texts.push((format!("next  {next}"), canvas.theme.accent));
+    }
+    for (text, style) in texts {
         for line in wrap_to(&text, area.width.saturating_sub(2), usize::from(rest.height.max(1))) {
             canvas.text(rest, 1, &line, style);
             rest = below(rest, 1);

@@ -60,7 +60,6 @@ fn role_width(state: &State) -> u16 {
 /// Selection mark, name and role.
 fn member(state: &State, canvas: &mut ThemedBuffer<'_>, line: Rect, m: &MemberView) {
     let (theme, glyphs) = (canvas.theme, canvas.glyphs);
-
     let names = names(state);
     if state.members().selected().is_some_and(|selected| std::ptr::eq(selected, m)) {
         canvas.text(line, 1, glyphs.cursor, theme.key);

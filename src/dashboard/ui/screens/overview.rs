@@ -2,7 +2,6 @@
 
 use ratatui::layout::Rect;
 
-use super::nothing_shown;
 use crate::dashboard::state::State;
 use crate::dashboard::ui::canvas::{ThemedBuffer, below};
 use crate::dashboard::ui::screens::timeline;
@@ -12,10 +11,6 @@ use crate::dashboard::ui::widgets::{cluster_charts, findings, members, operation
 const WIDE: u16 = 170;
 
 pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
-    if state.members().rows.is_empty() && !state.view.members.is_empty() {
-        canvas.text(area, 1, nothing_shown(state, ""), canvas.theme.muted);
-        return;
-    }
     if let Some(operation) = operation::of_overview(state) {
         return operation::draw(state, canvas, area, operation);
     }

@@ -101,6 +101,7 @@ fn draw_entries(r: &MemberRow<'_>, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     let most = members.filter_map(|m| peak(&rates(m.id?))).fold(1.0, f64::max);
     let values = r.row.id.map(rates).unwrap_or_default();
     draw_values(canvas, area, &values, &|rate| rate / most, &|_| r.theme.accent);
+    axis.draw_cursor(canvas, area);
 }
 
 /// The p99 between each pair of members in the last five minutes.

@@ -4,7 +4,6 @@ use ratatui::layout::Rect;
 use ratatui::style::Style;
 
 use crate::dashboard::state::list::SortColumn;
-
 use crate::dashboard::state::snapshot_folder::name_of;
 use crate::dashboard::state::{ActionId, State};
 use crate::dashboard::ui::canvas::{ThemedBuffer, below, row, wrap};

@@ -10,13 +10,12 @@ use crate::dashboard::state::message::Screen;
 use crate::dashboard::state::{ActionId, State};
 use crate::dashboard::ui::canvas::{ThemedBuffer, below, row, to_u16};
 use crate::dashboard::ui::widgets::bar::{self, DbSizeBar};
-use crate::dashboard::ui::widgets::{evidence, size_chart, space_events, verification};
-
 use crate::dashboard::ui::widgets::fields::{self, Field, FieldGroup};
 use crate::dashboard::ui::widgets::members::{self, MemberRow};
 use crate::dashboard::ui::widgets::rate::per_second;
 use crate::dashboard::ui::widgets::rows::{possible_key, scroll_keys};
 use crate::dashboard::ui::widgets::table::{Column, sortable};
+use crate::dashboard::ui::widgets::{evidence, size_chart, space_events, verification};
 use crate::diagnose::forecast::{Confidence, ForecastResult, MIN_SPAN, forecast};
 use crate::diagnose::{DiagnosisInput, kept_revisions};
 use crate::model::revisions::format_revision;

@@ -33,7 +33,7 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
             canvas.shade(rows, canvas.theme.selected);
         }
         if let Some(key) = event.key() {
-            canvas.on_click(rows, ClickTarget::Row(key));
+            canvas.add_click_target(rows, ClickTarget::Row(key));
         }
         rest = below(rest, used);
     }

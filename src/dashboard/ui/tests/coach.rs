@@ -129,7 +129,7 @@ fn coach_window_and_lab_menu_match_stored_screens() {
                 text(&mut s, width, height)
             );
             press(&mut s, "G");
-            super::clamp_scroll(&mut s);
+            super::draw_frame(&mut s);
             let end = text(&mut s, width, height);
             assert!(end.contains("m1 leads, term 8 (was m2)"), "it can be read to its end:\n{end}");
         }

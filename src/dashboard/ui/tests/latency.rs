@@ -115,10 +115,10 @@ fn each_plan_step_has_an_explanation() {
 }
 
 #[test]
-fn chart_of_each_finding_has_its_threshold_on_a_small_terminal() {
+fn chart_of_a_finding_has_its_threshold_on_a_small_terminal() {
     let mut s = slow_disk();
     for (rule, label) in
-        [("fsync_slow", "threshold 500 ms"), ("rtt_slow", "threshold 150 ms"), ("fragmented", "50% of db")]
+        [("fsync_slow", "threshold 1.0 s"), ("rtt_slow", "threshold 150 ms"), ("fragmented", "50% of db")]
     {
         let is_shown = (0..s.findings.len()).any(|_| {
             press(&mut s, "f");

@@ -15,7 +15,7 @@ fn selected(s: &State) -> String {
 
 /// Draws a frame, and clicks on the first place with this text.
 fn click(s: &mut State, wanted: &str) -> Vec<Effect> {
-    clamp_scroll(s);
+    draw_frame(s);
     let screen = text(s, 80, 24);
     let found = (0..).zip(screen.lines()).find_map(|(y, line)| Some((line.split_once(wanted)?.0, y)));
     let (before, y) = found.unwrap_or_else(|| panic!("no {wanted}:\n{screen}"));
@@ -51,22 +51,48 @@ fn sorting_keeps_the_selected_member_and_puts_unknown_values_last() {
     assert_eq!(names(&s), ["m3", "m2", "m1"]);
     assert_eq!(selected(&s), "m1");
     assert!(text(&mut s, 80, 24).contains("DB SIZE▼"));
-    press(&mut s, "S S S S");
+    press(&mut s, "S S S S S");
     assert_eq!(names(&s), ["m1", "m2", "m3"]);
 }
 
 #[test]
-fn each_sort_column_has_a_mark_in_its_heading() {
-    let screens = ["1", "3", "4", "5", "6"].map(|key| {
-        let mut s = different_sizes();
+fn enter_opens_the_marked_member_when_the_filter_hides_the_earlier_one() {
+    let mut s = different_sizes();
+    press(&mut s, "3 S / ! m 1 enter");
+    assert_eq!(selected(&s), "m3");
+    press(&mut s, "enter esc");
+    assert_eq!((s.screen, selected(&s).as_str()), (Screen::Member, "m3"));
+}
+
+#[test]
+fn chart_of_a_full_quota_shows_the_fullest_member() {
+    let mut view = crate::testing::cluster_without_findings(3);
+    let status = view.members[2].status.as_mut().unwrap();
+    (status.db_size, status.db_size_in_use) = (Some(Bytes(2_000 << 20)), Some(Bytes(1_990 << 20)));
+    let mut s = state(&[view]);
+    press(&mut s, "f");
+    assert_eq!(selected(&s), "m3");
+    assert!(text(&mut s, 80, 24).contains("95% of quota"));
+}
+
+#[test]
+fn sort_key_marks_each_column_in_turn() {
+    for (key, headings) in [
+        ("1", "STATE,PING,DB SIZE,OF QUOTA,LAG,FSYNC,MEMBER"),
+        ("3", "DB SIZE,IN USE,RECLAIMABLE,OF QUOTA,MEMBER"),
+        ("4", "STATE,LAG"),
+        ("5", "OUTCOME,OPERATION"),
+        ("6", "REVISION,SIZE,FILE"),
+        ("", "CLUSTER,QUOTA,DB SIZE"),
+    ] {
+        let mut s = if key.is_empty() { fleet::fleet(crate::testing::contexts()) } else { different_sizes() };
         press(&mut s, key);
-        s
-    });
-    for mut s in screens.into_iter().chain([fleet::fleet(crate::testing::contexts())]) {
-        for column in s.screen.sort_columns() {
+        for heading in headings.split(',') {
             press(&mut s, "S");
-            assert!(text(&mut s, 120, 40).contains('▼'), "{:?}, {column}", s.screen);
+            assert!(text(&mut s, 200, 40).contains(&format!("{heading}▼")), "{key}: {heading}");
         }
+        press(&mut s, "S");
+        assert_eq!(s.sort_column(), None);
     }
 }
 
@@ -88,7 +114,7 @@ fn clicks_change_the_screen_sort_select_and_open() {
 fn no_click_acts_while_a_plan_is_open() {
     let mut s = state(&[healthy(3)]);
     press(&mut s, "s");
-    clamp_scroll(&mut s);
+    draw_frame(&mut s);
     for at in Rect::new(0, 0, 80, 24).positions() {
         assert_eq!(update(&mut s, Message::Click(at.x, at.y)), []);
     }
@@ -99,10 +125,10 @@ fn no_click_acts_while_a_plan_is_open() {
 fn double_click_in_a_scrolled_list_opens_the_row_under_the_pointer() {
     let mut s = fleet::fleet((0..100).map(|i| context(&format!("c{i:02}"), &healthy(3))).collect());
     press(&mut s, "G");
-    clamp_scroll(&mut s);
+    draw_frame(&mut s);
     let line = text(&mut s, 80, 24).lines().nth(6).unwrap().to_owned();
     assert_eq!(update(&mut s, Message::Click(20, 6)), []);
-    clamp_scroll(&mut s);
+    draw_frame(&mut s);
     let effects = update(&mut s, Message::Click(20, 6));
     assert!(
         matches!(&effects[..], [Effect::OpenContext(name)] if line.contains(name)),

@@ -34,7 +34,7 @@ fn snapshot_list_and_contents_match_stored_screens() {
         open(&mut s);
         insta::assert_snapshot!(format!("opened_{width}x{height}"), text(&mut s, width, height));
         press(&mut s, "G");
-        super::clamp_scroll(&mut s);
+        super::draw_frame(&mut s);
         let end = text(&mut s, width, height);
         assert!(end.contains("MOST CHANGED KEYS"), "{end}");
         press(&mut s, "esc P");

@@ -69,7 +69,7 @@ fn writes(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, axis: &TimeA
     let values = axis.rate(revisions(axis.history, axis.time_at(0)).into_iter());
     let now = state.history.revision_rate().filter(|_| state.verdict.kind.is_writable());
     let highest = peak(&values);
-    draw_writes(canvas, area, axis, values, [(now, "now"), (highest, "highest")]);
+    draw_writes(canvas, area, axis, values, [(now, axis.now_label()), (highest, "highest")]);
 }
 
 /// `notes` are rates with their names. The scale includes the second one.
@@ -116,7 +116,7 @@ fn fsync(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, axis: &TimeAx
         value.map_or_else(String::new, |value| format!("{} {word}", latency(value)))
     };
     let now = state.view.members.iter().filter_map(|m| kind.current(state, m)).max();
-    let notes = [text(now, "now"), text(peak(&values).map(Duration::from_secs_f64), "highest")];
+    let notes = [text(now, axis.now_label()), text(peak(&values).map(Duration::from_secs_f64), "highest")];
     TimeChart {
         name: "fsync p99",
         values,
@@ -144,7 +144,7 @@ fn in_use(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, axis: &TimeA
         height: &|value| value / top.as_f64(),
         style: &|_| theme.accent,
         notes: [
-            now.map_or_else(String::new, |now| format!("{now} now")),
+            now.map_or_else(String::new, |now| format!("{now} {}", axis.now_label())),
             format!("{} {top}", if is_quota { "quota" } else { "scale" }),
         ],
     }

@@ -12,7 +12,6 @@ use crate::dashboard::state::evidence::{Evidence, EvidenceChart};
 use crate::dashboard::ui::canvas::{ThemedBuffer, below, row, to_u16};
 use crate::model::units::{latency, thousands};
 use crate::model::{MemberView, Severity};
-use crate::ops::conditions::MAX_LAG;
 
 const MAX_ROWS: u16 = 10;
 
@@ -62,17 +61,23 @@ impl ThresholdChart {
             EvidenceChart::RoundTrip => ("RTT p99", slowest_peer(state, m)?),
             _ => {
                 let points = axis.samples(id).filter_map(|s| Some((s.at, s.lag? as f64)));
+                // A growing lag is a warning earlier.
+                let threshold = match (severity, m.lag) {
+                    (Severity::Critical, _) => 10_000.0,
+                    (_, Some(..=1_000)) => 100.0,
+                    _ => 1_000.0,
+                };
                 let values = axis.highest(points, state.interval * 3);
-                return Some(Self {
-                    name: "lag",
-                    values,
-                    threshold: MAX_LAG as f64,
-                    format: |lag| thousands(lag as u64),
-                });
+                return Some(Self { name: "lag", values, threshold, format: |lag| thousands(lag as u64) });
             }
         };
-        let [note, warning, _] = kind.thresholds();
-        let threshold = if severity == Severity::Note { note } else { warning }.as_secs_f64();
+        let [note, warning, critical] = kind.thresholds();
+        let threshold = match severity {
+            Severity::Note => note,
+            Severity::Warning => warning,
+            Severity::Critical => critical,
+        }
+        .as_secs_f64();
         let format = |seconds| latency(Duration::try_from_secs_f64(seconds).unwrap_or(Duration::MAX));
         Some(Self { name, values: kind.values(state, id, axis), threshold, format })
     }

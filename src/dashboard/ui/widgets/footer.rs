@@ -12,6 +12,8 @@ use crate::dashboard::ui::screens;
 use crate::dashboard::ui::widgets::{findings, operation};
 
 pub const HEIGHT: u16 = 2;
+/// With the key for help. More keys would hide the important ones.
+const MAX_KEYS: usize = 8;
 
 pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     tabs(state, canvas, row(area, 0));
@@ -77,7 +79,7 @@ fn helpful_actions(state: &State) -> Vec<&'static Action> {
 }
 
 /// On every screen, after its own keys.
-const COMMON_KEYS: &[ActionId] = &[ActionId::Back10s, ActionId::Explain, ActionId::Filter, ActionId::Palette];
+const COMMON_KEYS: &[ActionId] = &[ActionId::Back10s, ActionId::Explain, ActionId::Palette, ActionId::Filter];
 
 fn keys(state: &State, canvas: &mut ThemedBuffer<'_>, line: Rect) {
     let theme = canvas.theme;
@@ -85,8 +87,9 @@ fn keys(state: &State, canvas: &mut ThemedBuffer<'_>, line: Rect) {
     let quit = state.keymap.keys(ActionId::Quit).first().map(ToString::to_string).unwrap_or_default();
     let end = line.width.saturating_sub(width(&quit) + 6);
     canvas.spans(line, end, &[(&quit, theme.key), (" quit", theme.muted)]);
+    canvas.add_click_target(columns_of(line, end, line.width - end), ClickTarget::Action(ActionId::Quit));
     let mut x = 1;
-    for action in helpful_actions(state) {
+    for action in helpful_actions(state).into_iter().filter(|a| a.footer.is_some()).take(MAX_KEYS) {
         let (Some(word), Some(key)) = (action.footer, state.keymap.keys(action.id).first()) else { continue };
         let word = if action.id == ActionId::PlayPause && state.is_paused() { "back to now" } else { word };
         let key = key.to_string();
@@ -94,7 +97,7 @@ fn keys(state: &State, canvas: &mut ThemedBuffer<'_>, line: Rect) {
             break;
         }
         let after = canvas.spans(line, x, &[(&key, theme.key), (" ", theme.muted), (word, theme.muted)]);
-        canvas.on_click(columns_of(line, x, after - x), ClickTarget::Action(action.id));
+        canvas.add_click_target(columns_of(line, x, after - x), ClickTarget::Action(action.id));
         x = after + 2;
     }
 }
@@ -120,7 +123,7 @@ fn tabs(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     let mut x = 1;
     for (id, title) in &titles {
         let style = if *id == state.screen { theme.badge } else { theme.muted };
-        canvas.on_click(columns_of(area, x, width(title)), ClickTarget::Action(ActionId::Show(*id)));
+        canvas.add_click_target(columns_of(area, x, width(title)), ClickTarget::Action(ActionId::Show(*id)));
         x = canvas.text(area, x, &format!("{title}{gap}"), style);
     }
     let inside = state.screen == Screen::Snapshots && state.snapshot_folder.opened.is_some();
@@ -132,6 +135,7 @@ fn tabs(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     };
     let back = format!(" {} {to} ", state.keymap.first(ActionId::Back));
     if x + width(&back) + 2 < area.width {
-        canvas.right(Rect { width: area.width - 1, ..area }, &back, theme.muted);
+        let x = canvas.right(Rect { width: area.width - 1, ..area }, &back, theme.muted);
+        canvas.add_click_target(columns_of(area, x, width(&back)), ClickTarget::Action(ActionId::Back));
     }
 }

@@ -8,10 +8,8 @@ use super::findings::{self, explained_finding};
 use super::operation;
 use super::rate::per_second;
 use crate::dashboard::state::State;
-
 use crate::dashboard::state::update::AGE_STEP;
 use crate::dashboard::ui::canvas::{ThemedBuffer, below, row, to_u16, width, wrap_to};
-
 use crate::model::VerdictKind;
 use crate::model::units::{age, percent, time_between};
 use crate::model::verdict::tolerated_failures_text;

@@ -162,7 +162,7 @@ pub fn draw(
     let axis = TimeAxis::with_margins(state, area.width, [names + 2, 10]);
     let title = if title.is_empty() { axis.span_title() } else { format!("{title}, {}", axis.span_title()) };
     axis.draw_titled_heading(state, canvas, area, &title);
-    canvas.text(row(area, 0), axis.notes_column(), "p99 now", canvas.theme.muted);
+    canvas.text(row(area, 0), axis.notes_column(), &format!("p99 {}", axis.now_label()), canvas.theme.muted);
     let mut rest = below(area, 1);
     for chart in charts {
         let line = Rect { height: chart.height.min(rest.height), ..rest };

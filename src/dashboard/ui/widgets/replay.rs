@@ -51,7 +51,10 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
         let bar = Rect { x: area.x + x, width: line, ..area };
         draw_time_bar(replay, canvas, bar);
         let start = state.display_time.checked_sub(replay.player.at).unwrap_or(state.display_time);
-        canvas.on_click(bar, ClickTarget::Times(start, start.checked_add(replay.length).unwrap_or(start)));
+        canvas.add_click_target(
+            bar,
+            ClickTarget::Times(start, start.checked_add(replay.length).unwrap_or(start)),
+        );
         x += line + 2;
     }
     if words >= MIN_WIDTH {

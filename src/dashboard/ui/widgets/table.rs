@@ -164,7 +164,7 @@ impl<'a, R> Table<'a, R> {
                 canvas.shade(line, theme.selected);
             }
             if let Some(key) = (self.key)(item) {
-                canvas.on_click(line, ClickTarget::Row(key));
+                canvas.add_click_target(line, ClickTarget::Row(key));
             }
             rest = below(rest, 1);
         }
@@ -208,7 +208,7 @@ fn draw_heading<R>(
             canvas.text(line, at, canvas.glyphs.sorted, canvas.theme.key);
         }
         if let Some(sort) = column.sort {
-            canvas.on_click(columns_of(line, x, *room), ClickTarget::Heading(sort));
+            canvas.add_click_target(columns_of(line, x, *room), ClickTarget::Heading(sort));
         }
         x += room + 1;
     }
@@ -255,7 +255,8 @@ pub fn visible_rows<R>(
 pub fn visible_note<R>(visible: &Range<usize>, list: &ShownRows<'_, R>) -> String {
     let (matching, all) = (list.rows.len(), list.total);
     if visible.len() < matching {
-        format!("{} to {} of {matching}", visible.start + 1, visible.end)
+        let hidden = if matching < all { format!(", {} hidden", all - matching) } else { String::new() };
+        format!("{} to {} of {matching}{hidden}", visible.start + 1, visible.end)
     } else if matching < all {
         format!("{matching} of {all}")
     } else {

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use ratatui::layout::Rect;
-use ratatui::style::{Color, Style};
+use ratatui::style::Style;
 
 use crate::dashboard::state::State;
 use crate::dashboard::state::frame::ClickTarget;
-use crate::dashboard::ui::canvas::{ThemedBuffer, row, width};
+use crate::dashboard::ui::canvas::{ThemedBuffer, columns_of, row, width};
 use crate::model::MemberId;
 use crate::poll::history::{ClusterHistory, FINE_SPAN, Sample};
 use crate::poll::phases::MemberPhase;
@@ -96,17 +96,21 @@ impl<'a> TimeAxis<'a> {
         self.history.ring(member).into_iter().flat_map(move |ring| ring.since(from))
     }
 
+    /// The word for the values of the time on screen.
+    pub const fn now_label(&self) -> &'static str {
+        if self.cursor.is_some() { "then" } else { "now" }
+    }
+
     /// Draws the cursor over a chart, and lets a click move it.
     pub fn draw_cursor(&self, canvas: &mut ThemedBuffer<'_>, area: Rect) {
         let plot = self.plot(area);
-        canvas.on_click(plot, ClickTarget::Times(self.time_at(0), self.end));
+        canvas.add_click_target(plot, ClickTarget::Times(self.time_at(0), self.end));
         let Some(half_cell) = self.cursor.and_then(|at| u16::try_from(self.half_cell(at)).ok()) else {
             return;
         };
-        let style = canvas.theme.strong.fg(Color::Reset);
-        for line in plot.rows() {
-            canvas.text(line, half_cell / PER_CELL, canvas.glyphs.side, style);
-        }
+        // Values stay visible: the cell may be the only one with a problem.
+        let (column, theme) = (columns_of(plot, half_cell / PER_CELL, 1), canvas.theme);
+        canvas.underlay(column, canvas.glyphs.side, theme.selected);
     }
 
     /// Draws a line at a height between 0 and 1. Returns its row.
