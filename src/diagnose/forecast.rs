@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
+use crate::model::linear_fit::LinearFit;
 use crate::model::units::{age, bytes, time_between};
 use crate::model::{Bytes, ClusterView, MemberView};
 use crate::poll::history::{ClusterHistory, MemberHistory, Sample};
@@ -116,42 +117,6 @@ fn confidence(known: Duration, ahead: Duration, fit: f64) -> Confidence {
         3_600.. if fit >= 0.9 && !far(24) => Confidence::High,
         1_200.. if fit >= 0.6 && !far(100) => Confidence::Medium,
         _ => Confidence::Low,
-    }
-}
-
-/// A line through the samples, by least squares.
-struct LinearFit {
-    slope: f64,
-    at_zero: f64,
-    /// The standard error of the slope.
-    error: f64,
-    /// The explained share of the variance, 0 to 1.
-    fit: f64,
-}
-
-impl LinearFit {
-    #[allow(clippy::cast_precision_loss)] // some hundred points
-    fn through(points: &[(f64, f64)]) -> Option<Self> {
-        let n = points.len() as f64;
-        let mean = |of: fn(&(f64, f64)) -> f64| points.iter().map(of).sum::<f64>() / n;
-        let (mean_x, mean_y) = (mean(|p| p.0), mean(|p| p.1));
-        let (mut xx, mut xy, mut yy) = (0.0, 0.0, 0.0);
-        for (x, y) in points {
-            xx += (x - mean_x).powi(2);
-            xy += (x - mean_x) * (y - mean_y);
-            yy += (y - mean_y).powi(2);
-        }
-        if xx <= 0.0 || n < 3.0 {
-            return None;
-        }
-        let slope = xy / xx;
-        let unexplained = (yy - slope * xy).max(0.0);
-        Some(Self {
-            slope,
-            at_zero: mean_y - slope * mean_x,
-            error: (unexplained / (n - 2.0) / xx).sqrt(),
-            fit: if yy > 0.0 { 1.0 - unexplained / yy } else { 1.0 },
-        })
     }
 }
 

@@ -10,6 +10,7 @@ pub mod glossary;
 pub mod hashes;
 pub mod ids;
 pub mod known_defects;
+pub mod linear_fit;
 pub mod member;
 pub mod metrics;
 mod nanos;

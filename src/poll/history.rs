@@ -10,6 +10,7 @@ use jiff::{SignedDuration, Timestamp};
 use super::phases::PhaseHistory;
 pub use super::scrapes::COARSE_SPAN;
 use super::scrapes::{MIXIN_WINDOW, ScrapeHistory, ScrapeWindow, shift_time};
+use crate::model::linear_fit::LinearFit;
 use crate::model::metrics::LatencySummary;
 use crate::model::units::time_between;
 use crate::model::{AlarmKind, Bytes, ClusterView, MemberId, MemberState, MemberView, RaftIndex, Revision};
@@ -80,12 +81,7 @@ impl MemberHistory {
         if span.is_zero() || span < window / 3 {
             return None;
         }
-        let n = points.len() as f64;
-        let (mean_x, mean_y) = points.iter().fold((0.0, 0.0), |(a, b), (x, y)| (a + x / n, b + y / n));
-        let (covariance, variance) = points
-            .iter()
-            .fold((0.0, 0.0), |(c, v), (x, y)| (c + (x - mean_x) * (y - mean_y), v + (x - mean_x).powi(2)));
-        (variance > 0.0).then(|| covariance / variance)
+        LinearFit::through(&points).map(|line| line.slope)
     }
 
     /// The median of the last round trips. One slow response does not change it.
