@@ -1,12 +1,15 @@
 //! Runs a program in a pseudo terminal, and measures its output, CPU and memory from outside.
 
-use std::io::{Read, Write};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use color_eyre::Result;
 use color_eyre::eyre::{OptionExt, bail, eyre};
-use color_eyre::{Report, Result};
-use portable_pty::{CommandBuilder, PtySize, native_pty_system};
+use portable_pty::CommandBuilder;
+use pty_process::{PtyProcess, size};
+
+#[path = "../../tests/it/support/pty_process.rs"]
+mod pty_process;
 
 /// The size of the terminal.
 pub const COLUMNS: u16 = 120;
@@ -19,9 +22,7 @@ type Chunks = Vec<(Instant, Vec<u8>)>;
 pub struct Run {
     chunks: Arc<Mutex<Chunks>>,
     pub started: Instant,
-    writer: Box<dyn Write + Send>,
-    child: Box<dyn portable_pty::Child + Send + Sync>,
-    _master: Box<dyn portable_pty::MasterPty + Send>,
+    process: PtyProcess,
     _home: tempfile::TempDir,
 }
 
@@ -31,8 +32,6 @@ impl Run {
     }
 
     pub fn start_with_size(program: &str, args: &[&str], columns: u16, rows: u16) -> Result<Self> {
-        let size = PtySize { rows, cols: columns, pixel_width: 0, pixel_height: 0 };
-        let pair = native_pty_system().openpty(size).map_err(Report::msg)?;
         let mut command = CommandBuilder::new(program);
         command.args(args);
         command.env("TERM", "xterm-256color");
@@ -44,27 +43,13 @@ impl Run {
             command.env(folder, home.path());
         }
         let chunks = Arc::new(Mutex::new(Chunks::new()));
-        let mut reader = pair.master.try_clone_reader().map_err(Report::msg)?;
         let reader_chunks = Arc::clone(&chunks);
-        let started = Instant::now();
-        let child = pair.slave.spawn_command(command).map_err(Report::msg)?;
-        drop(pair.slave);
-        std::thread::spawn(move || {
-            let mut bytes = [0; 16 << 10];
-            while let Ok(n @ 1..) = reader.read(&mut bytes) {
-                if let Ok(mut chunks) = reader_chunks.lock() {
-                    chunks.push((Instant::now(), bytes[..n].to_vec()));
-                }
+        let process = PtyProcess::spawn(command, size(columns, rows), move |bytes| {
+            if let Ok(mut chunks) = reader_chunks.lock() {
+                chunks.push((Instant::now(), bytes.to_vec()));
             }
-        });
-        Ok(Self {
-            chunks,
-            started,
-            writer: pair.master.take_writer().map_err(Report::msg)?,
-            child,
-            _master: pair.master,
-            _home: home,
-        })
+        })?;
+        Ok(Self { chunks, started: process.started_at, process, _home: home })
     }
 
     /// Waits until the output contains a text. Returns the time from the start of the program until then.
@@ -110,13 +95,12 @@ impl Run {
     }
 
     pub fn write(&mut self, keys: &str) -> Result<()> {
-        self.writer.write_all(keys.as_bytes())?;
-        Ok(self.writer.flush()?)
+        self.process.write(keys)
     }
 
     #[allow(dead_code)] // for screenshots
     pub fn wait_for_exit(&mut self) -> Result<()> {
-        self.child.wait()?;
+        self.process.child.wait()?;
         Ok(())
     }
 
@@ -135,7 +119,7 @@ impl Run {
     }
 
     pub fn pid(&self) -> u32 {
-        self.child.process_id().unwrap_or_default()
+        self.process.child.process_id().unwrap_or_default()
     }
 
     /// CPU seconds used so far.
@@ -162,13 +146,6 @@ impl Run {
         let line = status.lines().find(|l| l.starts_with(which)).ok_or_eyre("no such value")?;
         let kib: u32 = line.split_whitespace().nth(1).ok_or_eyre("no value")?.parse()?;
         Ok(f64::from(kib) / 1024.0)
-    }
-}
-
-impl Drop for Run {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }
 

@@ -13,6 +13,7 @@ pub mod operate;
 pub mod process;
 pub mod proxy;
 pub mod pty;
+mod pty_process;
 pub mod watch;
 pub mod writes;
 

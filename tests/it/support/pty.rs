@@ -1,21 +1,18 @@
 //! Runs etcdtop in a pseudo terminal, and reads its screen, output and exit code.
 
-use std::io::{Read, Write};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use portable_pty::{Child, CommandBuilder, ExitStatus, MasterPty, PtySize, native_pty_system};
+use portable_pty::{CommandBuilder, ExitStatus};
 
 use super::cluster::program;
+use super::pty_process::{PtyProcess, size};
 use super::{wait_for, wait_timeout};
 
 pub struct Pty {
     output: Arc<Mutex<PtyOutput>>,
-    writer: Box<dyn Write + Send>,
-    child: Box<dyn Child + Send + Sync>,
-    master: Box<dyn MasterPty + Send>,
-    reader: std::thread::JoinHandle<()>,
+    process: PtyProcess,
     /// While this is true, the test does not read the output of the program.
     is_reader_paused: Arc<AtomicBool>,
 }
@@ -37,10 +34,6 @@ impl PtyOutput {
             self.frame = self.parser.screen().contents();
         }
     }
-}
-
-fn size(columns: u16, rows: u16) -> PtySize {
-    PtySize { rows, cols: columns, pixel_width: 0, pixel_height: 0 }
 }
 
 impl Pty {
@@ -86,35 +79,26 @@ impl Pty {
         for (name, value) in env {
             command.env(name, value);
         }
-        let pair = native_pty_system().openpty(size(columns, rows)).unwrap();
-        let child = pair.slave.spawn_command(command).unwrap();
-        drop(pair.slave);
         let output = Arc::new(Mutex::new(PtyOutput {
             parser: vt100::Parser::new(rows, columns, 0),
             bytes: Vec::new(),
             frame: String::new(),
         }));
-        let mut reader = pair.master.try_clone_reader().unwrap();
         let reader_output = Arc::clone(&output);
         let is_reader_paused = Arc::new(AtomicBool::new(false));
         let is_paused = Arc::clone(&is_reader_paused);
-        let reader = std::thread::spawn(move || {
-            let mut bytes = [0; 16 << 10];
-            while let Ok(n @ 1..) = reader.read(&mut bytes) {
-                while is_paused.load(Ordering::Relaxed) {
-                    std::thread::sleep(Duration::from_millis(10));
-                }
-                reader_output.lock().unwrap().process(&bytes[..n]);
+        let process = PtyProcess::spawn(command, size(columns, rows), move |bytes| {
+            while is_paused.load(Ordering::Relaxed) {
+                std::thread::sleep(Duration::from_millis(10));
             }
+            reader_output.lock().unwrap().process(bytes);
         });
-        let writer = pair.master.take_writer().unwrap();
-        Self { output, writer, child, master: pair.master, reader, is_reader_paused }
+        Self { output, process: process.unwrap(), is_reader_paused }
     }
 
     /// Types keys, as bytes that a terminal sends for them.
     pub fn keys(&mut self, keys: &str) {
-        self.writer.write_all(keys.as_bytes()).unwrap();
-        self.writer.flush().unwrap();
+        self.process.write(keys).unwrap();
     }
 
     pub fn screen(&self) -> String {
@@ -177,18 +161,18 @@ impl Pty {
 
     pub fn resize(&self, columns: u16, rows: u16) {
         self.output.lock().unwrap().parser.screen_mut().set_size(rows, columns);
-        self.master.resize(size(columns, rows)).unwrap();
+        self.process.master.resize(size(columns, rows)).unwrap();
     }
 
     pub fn pid(&self) -> i32 {
-        i32::try_from(self.child.process_id().unwrap()).unwrap()
+        i32::try_from(self.process.child.process_id().unwrap()).unwrap()
     }
 
     /// Waits until the program has exited and all its output has been read.
     pub fn exit(&mut self) -> ExitStatus {
-        let status = wait_for("etcdtop to exit", || self.child.try_wait().unwrap());
+        let status = wait_for("etcdtop to exit", || self.process.child.try_wait().unwrap());
         self.resume_reading();
-        wait_for("the end of the output", || self.reader.is_finished().then_some(()));
+        wait_for("the end of the output", || self.process.reader.is_finished().then_some(()));
         status
     }
 
@@ -196,7 +180,7 @@ impl Pty {
     pub fn is_cooked(&self) -> bool {
         // ICANON and ECHO of Linux.
         const COOKED: u32 = 0o2 | 0o10;
-        self.master.get_termios().unwrap().local_flags.bits() & COOKED == COOKED
+        self.process.master.get_termios().unwrap().local_flags.bits() & COOKED == COOKED
     }
 
     /// Whether etcdtop uses the terminal: raw mode and the alternate screen.
@@ -205,7 +189,7 @@ impl Pty {
     }
 
     pub fn device(&self) -> std::path::PathBuf {
-        self.master.tty_name().unwrap()
+        self.process.master.tty_name().unwrap()
     }
 
     /// Whether all terminal settings are as before the start of etcdtop.
@@ -223,7 +207,5 @@ impl Pty {
 impl Drop for Pty {
     fn drop(&mut self) {
         self.resume_reading();
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }
