@@ -29,7 +29,7 @@ pub struct GlobalArgs {
     /// CA certificate for the servers
     #[arg(long, global = true, value_name = "FILE", value_hint = ValueHint::FilePath)]
     pub cacert: Option<String>,
-    /// Client certificate
+    /// Client certificate, in PEM format
     #[arg(long, global = true, value_name = "FILE", value_hint = ValueHint::FilePath)]
     pub cert: Option<String>,
     /// Key of the client certificate

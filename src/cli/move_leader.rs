@@ -1,4 +1,4 @@
-//! `etcdtop move-leader`.
+//! `etcdtop move-leader`: makes another voter the leader.
 
 use clap::{Args, ValueHint};
 use color_eyre::Result;

@@ -56,7 +56,7 @@ pub struct LabArgs {
     /// Quota of the database, such as 16MiB [default: etcd's own, 2 GiB]
     #[arg(long, value_name = "SIZE", value_parser = parse_size)]
     quota: Option<Bytes>,
-    /// Write load
+    /// Write load on the cluster
     #[arg(long, value_enum, default_value_t = LoadKind::Light)]
     load: LoadKind,
     /// Keep the temporary folder

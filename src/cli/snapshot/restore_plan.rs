@@ -17,7 +17,7 @@ use crate::snapshot::{
 
 #[derive(Args, Clone, Debug)]
 pub struct RestoreArgs {
-    /// The snapshot
+    /// The snapshot file to restore
     #[arg(value_hint = ValueHint::FilePath)]
     file: PathBuf,
     /// Members as `NAME=PEER_URL`, comma-separated [default: from the metadata file]

@@ -287,7 +287,7 @@ mod tests {
     fn recovery_warns_of_assumptions_about_dead_voter() {
         let view = with_state(healthy(5), 4, MemberState::Refused, "nothing listens");
         let mut view = with_alarms(view, &[AlarmKind::NoSpace]);
-        // The last figures of a dead member are ignored.
+        // The last values of a dead member are ignored.
         view.members[4].status.as_mut().unwrap().db_size_in_use = Some(Bytes(2 << 30));
         let plan = plan_for(&RECOVER, &view);
         assert_eq!(plan.blocking_checks().next(), None);

@@ -125,7 +125,7 @@ impl<'a> PlanBuilder<'a> {
         }
     }
 
-    /// `prod-eu1-20261121T080000Z.db`.
+    /// The name has the cluster and the time in UTC: `prod-eu1-20261121T080000Z.db`.
     fn snapshot_name(&self) -> String {
         let cluster = safe_name(self.input.cluster_name);
         format!("{cluster}-{}.db", self.input.view.at.strftime("%Y%m%dT%H%M%SZ"))
