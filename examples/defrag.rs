@@ -210,8 +210,8 @@ async fn run_etcdtop(cluster: &LabCluster, poll: &ClusterPoller, move_leader: bo
     }
     let mut calls = Vec::new();
     while let Some(event) = events.recv().await {
-        if let OperationEvent::StepEnded { figures, .. } = event {
-            calls.push(Duration::from_millis(figures.took_ms.unwrap_or_default()));
+        if let OperationEvent::StepEnded { stats, .. } = event {
+            calls.push(Duration::from_millis(stats.took_ms.unwrap_or_default()));
         }
     }
     let what = format!("etcdtop, {}", if move_leader { "leader moved first" } else { "leader in place" });

@@ -249,7 +249,7 @@ pub(crate) fn sample_coach_view() -> CoachView {
         ],
         running_action: None,
         mistakes: Vec::new(),
-        state: ScenarioState::Runs,
+        state: ScenarioState::Running,
         score: 100,
         started_at: Some(second(0)),
         finished_at: None,
@@ -302,7 +302,7 @@ pub(crate) fn sample_recording() -> Vec<(Timestamp, RecordingEntry)> {
             told.push((at(s), RecordingEntry::UserAction(UserAction::Stop)));
         }
         if s == 40 {
-            let figures = StepStats {
+            let stats = StepStats {
                 before: Some(Bytes(438 << 20)),
                 after: Some(Bytes(281 << 20)),
                 took_ms: Some(9_800),
@@ -313,7 +313,7 @@ pub(crate) fn sample_recording() -> Vec<(Timestamp, RecordingEntry)> {
                 RecordingEntry::Operation(OperationEvent::StepEnded {
                     step: 0,
                     end: StepOutcome::Done,
-                    figures,
+                    stats,
                 }),
             ));
             told.push((at(s), RecordingEntry::Operation(OperationEvent::Ended(OperationOutcome::Done))));

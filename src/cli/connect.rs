@@ -81,7 +81,7 @@ pub(super) fn access(settings: &Settings) -> Result<ConnectionOptions> {
 
 /// How long the first poll may take: one connection, one call, and a second for member list and metrics.
 pub(super) fn first_poll_timeout(options: &PollOptions) -> Duration {
-    let access = options.dialer.access();
+    let access = options.dialer.options();
     access.dial_timeout + access.command_timeout + Duration::from_secs(1)
 }
 

@@ -94,7 +94,7 @@ async fn check_members(view: &ClusterView, dialer: &Dialer) -> Vec<MemberHealth>
 
 async fn time_read(dialer: &Dialer, endpoint: &Endpoint) -> Result<Duration, EtcdError> {
     let connection = dialer.connect(endpoint).await?;
-    connection.time_read(true, dialer.access().command_timeout).await
+    connection.time_read(true, dialer.options().command_timeout).await
 }
 
 impl MemberHealth {

@@ -15,14 +15,14 @@ const VERSION: &str = "1";
 const SPECIAL_KEYS: [&str; 4] = ["version", "current_context", "contexts", "keys"];
 
 /// Setting name, text of the value, and line number.
-pub(super) type Values = BTreeMap<&'static str, (String, usize)>;
+pub(super) type FileValues = BTreeMap<&'static str, (String, usize)>;
 
 #[derive(Debug, Default)]
 pub(super) struct ConfigFile {
     pub(super) path: PathBuf,
     pub(super) current_context: Option<(String, usize)>,
-    pub(super) top: Values,
-    pub(super) contexts: BTreeMap<String, Values>,
+    pub(super) top: FileValues,
+    pub(super) contexts: BTreeMap<String, FileValues>,
     pub(super) keys: Vec<Rebinding>,
 }
 
@@ -99,8 +99,8 @@ impl ConfigReader<'_> {
         ConfigError(format!("config file {}, line {line}: {reason}", self.path.display()))
     }
 
-    fn context(&self, table: &DeTable<'_>) -> Result<Values, ConfigError> {
-        let mut values = Values::new();
+    fn context(&self, table: &DeTable<'_>) -> Result<FileValues, ConfigError> {
+        let mut values = FileValues::new();
         for (key, value) in table {
             let line = self.line(key.span().start);
             let setting = self.setting(key.get_ref(), line, &[], |s| s.in_context)?;

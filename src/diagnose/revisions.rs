@@ -85,7 +85,8 @@ fn time_without_compaction(input: &DiagnosisInput<'_>, compact_revision: Revisio
             longest = longest.max(since(at));
         }
         if let Some(seen) =
-            m.id.and_then(|id| input.history.scrapes(id)?.floor()).filter(|f| f.revision == compact_revision)
+            m.id.and_then(|id| input.history.scrapes(id)?.compact_revision())
+                .filter(|f| f.revision == compact_revision)
         {
             longest = longest.max(since(seen.since));
             was_compacted |= seen.moved && since(seen.since) < MAX_COMPACTION_AGE;

@@ -81,7 +81,7 @@ impl Dialer {
     /// Connects to one member, and authenticates if a user is set.
     pub async fn connect(&self, endpoint: &Endpoint) -> Result<Connection, EtcdError> {
         // Endpoints also come from the member list and from SRV records.
-        if self.access().user.is_some() && !self.access().can_send_password(endpoint) {
+        if self.options().user.is_some() && !self.options().can_send_password(endpoint) {
             return Err(EtcdError::Auth { reason: NO_PASSWORD.into() });
         }
         let stream = self.stream(endpoint, Protocol::Http2).await?;
@@ -89,7 +89,7 @@ impl Dialer {
         let last_error = stream.last_error.clone();
         let scheme = if self.uses_tls(endpoint) { "https" } else { "http" };
         let uri = format!("{scheme}://{}", authority(endpoint));
-        let access = self.access();
+        let access = self.options();
         let settings = TonicEndpoint::from_shared(uri)
             .map_err(|e| EtcdError::Unreachable { reason: e.to_string() })?
             .http2_keep_alive_interval(access.keepalive_time.max(MIN_KEEPALIVE))

@@ -37,7 +37,7 @@ impl Dialer {
         cluster: ClusterId,
         member: MemberId,
     ) -> Result<Connection, EtcdError> {
-        let limit = VERIFY_TIMEOUT.min(self.access().command_timeout.max(Duration::from_secs(1)));
+        let limit = VERIFY_TIMEOUT.min(self.options().command_timeout.max(Duration::from_secs(1)));
         self.connect(endpoint).await?.verify_member(cluster, member, limit).await
     }
 }

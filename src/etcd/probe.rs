@@ -30,7 +30,7 @@ impl Dialer {
         use EtcdError::{ConnectionLost, NotEtcd, Tls};
         let better = match (self.uses_tls(endpoint), &error) {
             // If plain HTTP is forbidden, the probe does not use it either.
-            (false, _) if self.access().require_tls => None,
+            (false, _) if self.options().require_tls => None,
             (false, Tls { .. } | ConnectionLost { .. } | NotEtcd { .. }) => self.probe_tls(endpoint).await,
             (true, Tls { .. }) => self.probe_plain_http(endpoint).await,
             (true, NotEtcd { .. }) => self.probe_tls_metrics(endpoint).await,

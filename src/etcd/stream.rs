@@ -24,13 +24,13 @@ use crate::model::member::PeerCertificate;
 /// Connects to the members of one cluster. Cheap to clone.
 #[derive(Clone)]
 pub struct Dialer {
-    pub(super) access: Arc<ConnectionOptions>,
+    pub(super) options: Arc<ConnectionOptions>,
     tls: ReloadingTls,
 }
 
 impl std::fmt::Debug for Dialer {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Dialer").field("access", &self.access).finish_non_exhaustive()
+        f.debug_struct("Dialer").field("options", &self.options).finish_non_exhaustive()
     }
 }
 
@@ -42,21 +42,21 @@ pub(super) enum Protocol {
 
 impl Dialer {
     /// Reads certificates and keys. If no endpoint is `https` and there is no TLS setting, no file is read.
-    pub fn new(access: ConnectionOptions, endpoints: &[Endpoint]) -> Result<Self, ConfigError> {
-        let wants_tls = access.has_tls() || endpoints.iter().any(|e| e.transport() == Transport::Tls);
+    pub fn new(options: ConnectionOptions, endpoints: &[Endpoint]) -> Result<Self, ConfigError> {
+        let wants_tls = options.has_tls() || endpoints.iter().any(|e| e.transport() == Transport::Tls);
         let tls = ReloadingTls::default();
         if wants_tls {
-            tls.current(&access)?;
+            tls.current(&options)?;
         }
-        Ok(Self { access: Arc::new(access), tls })
+        Ok(Self { options: Arc::new(options), tls })
     }
 
-    pub fn access(&self) -> &ConnectionOptions {
-        &self.access
+    pub fn options(&self) -> &ConnectionOptions {
+        &self.options
     }
 
     pub fn uses_tls(&self, endpoint: &Endpoint) -> bool {
-        self.access.uses_tls(endpoint)
+        self.options.uses_tls(endpoint)
     }
 
     /// Opens a TCP connection and closes it at once, to see whether the port accepts.
@@ -75,9 +75,9 @@ impl Dialer {
         endpoint: &Endpoint,
         protocol: Protocol,
     ) -> Result<MemberStream, EtcdError> {
-        let limit = self.access.dial_timeout;
+        let limit = self.options.dial_timeout;
         if !self.uses_tls(endpoint) {
-            if self.access.require_tls {
+            if self.options.require_tls {
                 return Err(EtcdError::Tls {
                     reason: "--insecure-transport=false does not allow plain http: use https://".into(),
                 });
@@ -85,12 +85,13 @@ impl Dialer {
             return Ok(MemberStream::new(open_socket(endpoint, limit).await?, None, ""));
         }
         // The member list may contain `https` URLs although the user typed `http`. Then TLS is set up now.
-        let configs = self.tls.current(&self.access).map_err(|e| EtcdError::Tls { reason: e.to_string() })?;
+        let configs =
+            self.tls.current(&self.options).map_err(|e| EtcdError::Tls { reason: e.to_string() })?;
         let config = match protocol {
             Protocol::Http2 => configs.h2,
             Protocol::Http1 => configs.http1,
         };
-        let name = self.access.server_name.as_deref().unwrap_or_else(|| match endpoint.address() {
+        let name = self.options.server_name.as_deref().unwrap_or_else(|| match endpoint.address() {
             Address::Tcp { host, .. } => host,
             Address::Unix(_) => "localhost",
         });

@@ -153,7 +153,7 @@ impl LabCluster {
     }
 
     pub fn access(&self) -> &ConnectionOptions {
-        self.dialer.access()
+        self.dialer.options()
     }
 
     pub(super) const fn dialer(&self) -> &Dialer {

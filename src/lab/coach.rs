@@ -72,7 +72,7 @@ impl Coach {
             scenario: if is_mystery { scenario.as_mystery() } else { *scenario },
             is_mystery,
             slots,
-            state: ScenarioState::Prepares("the fault is being prepared".into()),
+            state: ScenarioState::Preparing("the fault is being prepared".into()),
             injected_at: None,
             step: 0,
             hints: vec![0; scenario.steps.len()],
@@ -94,7 +94,7 @@ impl Coach {
     /// All faults were injected. The symptom must follow.
     pub fn faults_injected(&mut self, at: Timestamp) {
         self.injected_at = Some(at);
-        self.state = ScenarioState::Prepares("waiting for the symptom".into());
+        self.state = ScenarioState::Preparing("waiting for the symptom".into());
     }
 
     /// The lab cannot show the scenario.
@@ -112,7 +112,7 @@ impl Coach {
 
     /// Whether the user can work on the scenario now.
     pub fn is_running(&self) -> bool {
-        self.state == ScenarioState::Runs
+        self.state == ScenarioState::Running
     }
 
     /// One action at a time, and only while the user can work.
@@ -161,8 +161,8 @@ impl Coach {
         self.observation = observation;
         self.now = Some(Arc::clone(view));
         match self.state {
-            ScenarioState::Prepares(_) => self.check_symptom(view),
-            ScenarioState::Runs => self.check_goal(view),
+            ScenarioState::Preparing(_) => self.check_symptom(view),
+            ScenarioState::Running => self.check_goal(view),
             ScenarioState::Solved | ScenarioState::Lost(_) => {}
         }
     }
@@ -174,7 +174,7 @@ impl Coach {
         let symptom = (self.scenario.check_symptom)(&self.goal_context(view));
         match symptom {
             Ok(()) => {
-                self.state = ScenarioState::Runs;
+                self.state = ScenarioState::Running;
                 self.history.start();
                 self.start = Some(Arc::clone(view));
                 self.step_start = Some(Arc::clone(view));

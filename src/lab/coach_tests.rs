@@ -33,7 +33,7 @@ fn running_coach(mystery: bool) -> Coach {
     let mut coach = Coach::new(scenario, SlotAssignment::assign(3, 0), mystery);
     coach.observe(&crashed(0), LabObservation::default());
     assert!(
-        matches!(coach.current_view().state, ScenarioState::Prepares(_)),
+        matches!(coach.current_view().state, ScenarioState::Preparing(_)),
         "the fault is not injected yet"
     );
     coach.faults_injected(at(0));
@@ -181,7 +181,7 @@ fn missing_symptom_fails_the_scenario_after_a_timeout() {
     let mut coach = Coach::new(scenario, SlotAssignment::assign(3, 0), false);
     coach.faults_injected(at(0));
     coach.observe(&healthy_view(180), LabObservation::default());
-    assert!(matches!(coach.current_view().state, ScenarioState::Prepares(_)));
+    assert!(matches!(coach.current_view().state, ScenarioState::Preparing(_)));
     coach.observe(&healthy_view(181), LabObservation::default());
     let view = coach.current_view();
     assert!(

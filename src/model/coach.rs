@@ -8,9 +8,11 @@ use serde::{Deserialize, Serialize};
 #[serde(rename_all = "snake_case")]
 pub enum ScenarioState {
     /// The lab is causing the fault. The text says what it does now.
-    Prepares(String),
+    #[serde(rename = "prepares")]
+    Preparing(String),
     #[default]
-    Runs,
+    #[serde(rename = "runs")]
+    Running,
     Solved,
     /// The goal cannot be reached any more. The text says why.
     Lost(String),

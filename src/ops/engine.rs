@@ -372,7 +372,7 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
             Err(_) => self.cluster.refresh_view(PollScope::Status).await,
         };
         let size = |view: &ClusterView| view.member(self.step().action.member()?)?.db_size();
-        let figures = StepStats {
+        let stats = StepStats {
             before: size(before),
             after: size(&after),
             took_ms,
@@ -380,7 +380,7 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
             file: output.file,
             hashes: output.hashes,
         };
-        let end = self.end_step(end, figures).await;
+        let end = self.end_step(end, stats).await;
         if let Some(reason) = self.stop_reason().filter(|_| is_cancelled) {
             return Err(WaitError::Ended(self.stopped(reason, "in")));
         }
@@ -407,8 +407,8 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
         OperationOutcome::StoppedByUser(StopPoint::new(reason, &format!("{place} {}", self.step().title)))
     }
 
-    fn report_waiting(&mut self, why: String) {
-        (self.report)(OperationEvent::Waiting { step: self.current, why });
+    fn report_waiting(&mut self, reason: String) {
+        (self.report)(OperationEvent::Waiting { step: self.current, reason });
     }
 
     /// Sends one call. [`StopMode::AtOnce`] cancels a call that changes nothing, such as a snapshot. Only [`StopMode::Abandon`] ends
@@ -436,11 +436,11 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
         self.end_step(StepOutcome::Skipped(format!("not done: {why}")), StepStats::default()).await
     }
 
-    async fn end_step(&mut self, end: StepOutcome, figures: StepStats) -> StepOutcome {
+    async fn end_step(&mut self, end: StepOutcome, stats: StepStats) -> StepOutcome {
         let step = self.current;
-        (self.report)(OperationEvent::StepEnded { step, end: end.clone(), figures: figures.clone() });
+        (self.report)(OperationEvent::StepEnded { step, end: end.clone(), stats: stats.clone() });
         let action = Some(self.step().action.clone());
-        let entry = JournalEntry::StepEnded { step: step + 1, action, end: end.clone(), figures };
+        let entry = JournalEntry::StepEnded { step: step + 1, action, end: end.clone(), stats };
         let _ = self.write(entry).await;
         end
     }

@@ -37,7 +37,7 @@ fn wait_between_members_can_be_stopped() {
     let options = RunOptions { wait: Some(Duration::from_secs(30)), ..RunOptions::default() };
     let (end, log, events) = defragment_with(&options, DefragOptions::default(), Vec::new());
     assert_eq!((end, log.calls.len()), (OperationOutcome::Done, 3));
-    let waits = |e: &&OperationEvent| matches!(e, OperationEvent::Waiting { why, .. } if why.contains("30 s between two members"));
+    let waits = |e: &&OperationEvent| matches!(e, OperationEvent::Waiting { reason, .. } if reason.contains("30 s between two members"));
     assert_eq!(events.iter().filter(waits).count(), 2);
     // Poll, connection, poll, call, and two polls after it.
     let (end, log, _) = defragment_with(

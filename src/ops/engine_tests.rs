@@ -177,7 +177,7 @@ fn leader_moves_although_journal_cannot_be_written() {
         run_plan(&PlanRequest::MoveLeader { to }, view, vec![(0, SimFault::JournalFull)]);
     assert_eq!(end, OperationOutcome::Done, "{:?}", log.journal);
     let has_note =
-        |e: &OperationEvent| matches!(e, OperationEvent::StepEnded { figures, .. } if figures.note.is_some());
+        |e: &OperationEvent| matches!(e, OperationEvent::StepEnded { stats, .. } if stats.note.is_some());
     assert!(events.iter().any(has_note), "{events:?}");
 }
 
@@ -218,7 +218,7 @@ fn defragmentation_is_waited_for_after_timeout() {
     assert_eq!(end, OperationOutcome::Done, "{:?}", log.journal);
     assert!(log.violations.is_empty(), "{:?}", log.violations);
     assert_eq!(log.defragmented.len(), 3);
-    let is_polled = |e: &OperationEvent| matches!(e, OperationEvent::Waiting { why, .. } if why.contains("for the outcome"));
+    let is_polled = |e: &OperationEvent| matches!(e, OperationEvent::Waiting { reason, .. } if reason.contains("for the outcome"));
     assert!(events.iter().any(is_polled), "{events:?}");
 }
 
@@ -250,7 +250,7 @@ fn election_at_any_moment_only_changes_the_order() {
 fn failed_connection_is_retried() {
     let (end, log, events) = defragment_all(3, false, vec![(1, SimFault::NoConnection)]);
     assert_eq!((end, log.calls.len()), (OperationOutcome::Done, 3), "{events:?}");
-    let is_reported = |e: &OperationEvent| matches!(e, OperationEvent::Waiting { why, .. } if why.contains("nothing was sent"));
+    let is_reported = |e: &OperationEvent| matches!(e, OperationEvent::Waiting { reason, .. } if reason.contains("nothing was sent"));
     assert!(events.iter().any(is_reported), "{events:?}");
 }
 
@@ -362,7 +362,7 @@ fn rule_waits_for_new_size_in_use_after_compaction() {
     };
     let waited = |events: &[OperationEvent]| {
         events.iter().any(
-            |e| matches!(e, OperationEvent::Waiting { why, .. } if why.contains("does not report yet how much is in use")),
+            |e| matches!(e, OperationEvent::Waiting { reason, .. } if reason.contains("does not report yet how much is in use")),
         )
     };
     let explained = |events: &[OperationEvent]| {

@@ -59,7 +59,8 @@ pub enum OperationEvent {
     /// The engine waits for a condition before or after a step.
     Waiting {
         step: usize,
-        why: String,
+        #[serde(rename = "why")]
+        reason: String,
     },
     #[serde(rename = "began")]
     StepStarted {
@@ -80,7 +81,8 @@ pub enum OperationEvent {
     StepEnded {
         step: usize,
         end: StepOutcome,
-        figures: StepStats,
+        #[serde(rename = "figures")]
+        stats: StepStats,
     },
     Ended(OperationOutcome),
 }
@@ -89,7 +91,7 @@ impl OperationEvent {
     /// The result of a hash check, if its step has ended.
     pub const fn hashes(&self) -> Option<&HashCheck> {
         match self {
-            Self::StepEnded { figures, .. } => figures.hashes.as_ref(),
+            Self::StepEnded { stats, .. } => stats.hashes.as_ref(),
             _ => None,
         }
     }

@@ -62,8 +62,8 @@ pub enum JournalEntry<P, S> {
         #[serde(default, deserialize_with = "if_readable")]
         action: Option<StepAction>,
         end: StepOutcome,
-        #[serde(default)]
-        figures: StepStats,
+        #[serde(default, rename = "figures")]
+        stats: StepStats,
     },
     Ended {
         end: OperationOutcome,

@@ -63,7 +63,7 @@ impl LiveCluster {
         // Behind a load balancer each connection can lead to another member. The poller's may lead to the right one.
         let is_wrong_member = matches!(error, EtcdError::WrongMember { .. });
         // Without a quorum no new connection can authenticate. The poller's has its token already, and a snapshot is needed most then.
-        let is_read_with_login = !action.changes_cluster() && self.dialer.access().user.is_some();
+        let is_read_with_login = !action.changes_cluster() && self.dialer.options().user.is_some();
         if (is_wrong_member || is_read_with_login)
             && let Some(open) = self.poll.connection(&endpoint)
             && let Ok(connection) = Box::pin(open.verify_member(self.cluster, member, POLL_TIMEOUT)).await

@@ -144,9 +144,9 @@ impl Operation {
 
     pub fn apply(&mut self, event: OperationEvent, at: Timestamp) {
         match event {
-            OperationEvent::Waiting { why, .. } => {
-                self.log.push((at, format!("waiting: {why}")));
-                self.waiting = Some(why);
+            OperationEvent::Waiting { reason, .. } => {
+                self.log.push((at, format!("waiting: {reason}")));
+                self.waiting = Some(reason);
             }
             OperationEvent::StepStarted { step, at } => {
                 self.waiting = None;
@@ -171,12 +171,12 @@ impl Operation {
                 self.steps.extend(pending.map(|step| (step, StepState::Pending)));
                 self.log.push((at, REORDERED.into()));
             }
-            OperationEvent::StepEnded { step, end, figures } => {
+            OperationEvent::StepEnded { step, end, stats } => {
                 self.waiting = None;
-                self.finish_call(step, figures.took_ms, at);
+                self.finish_call(step, stats.took_ms, at);
                 if let Some((s, state)) = self.steps.get_mut(step) {
-                    self.log.push((at, step_line(s, &end, &figures)));
-                    *state = StepState::Ended(end, figures);
+                    self.log.push((at, step_line(s, &end, &stats)));
+                    *state = StepState::Ended(end, stats);
                 }
             }
             OperationEvent::Ended(end) => {

@@ -296,11 +296,11 @@ impl OperationHistory {
                 *started = PastStep { is_started: true, ..body };
             }
             JournalEntry::StepAnswered { step, end, .. } => past.step_at(step, None)?.end = Some(end),
-            JournalEntry::StepEnded { step, action, end, figures } => {
+            JournalEntry::StepEnded { step, action, end, stats } => {
                 let is_done = end == StepOutcome::Done;
                 past.step_at(step, action.as_ref())?.end = Some(end);
                 if is_done {
-                    self.learn(at, &action?, figures);
+                    self.learn(at, &action?, stats);
                 }
             }
             JournalEntry::Ended { end } => past.end = Some(end),
@@ -309,20 +309,20 @@ impl OperationHistory {
     }
 
     /// Keeps what later plans need of a step: how fast the member defragments, the last snapshot, and members with different data.
-    fn learn(&mut self, at: Option<Timestamp>, action: &StepAction, figures: StepStats) {
+    fn learn(&mut self, at: Option<Timestamp>, action: &StepAction, stats: StepStats) {
         match action {
             StepAction::Snapshot { .. } if at.is_some() => {
-                (self.last_snapshot, self.last_snapshot_file) = (at, figures.file);
+                (self.last_snapshot, self.last_snapshot_file) = (at, stats.file);
             }
             StepAction::Defragment { member } => {
-                if let (Some(after), Some(took_ms @ 1..)) = (figures.after, figures.took_ms) {
+                if let (Some(after), Some(took_ms @ 1..)) = (stats.after, stats.took_ms) {
                     #[allow(clippy::cast_precision_loss)] // a rate for estimates
                     let rate = after.0 as f64 / Duration::from_millis(took_ms).as_secs_f64();
                     self.rates.insert(*member, rate);
                 }
             }
             StepAction::HashCheck => {
-                let Some(check) = figures.hashes else { return };
+                let Some(check) = stats.hashes else { return };
                 let different = check.different_members();
                 // A check without all members, or without a majority, does not prove that a member is right again.
                 if check.all_same() || !different.is_empty() {

@@ -224,10 +224,10 @@ fn defragmentation_without_its_last_disarm_is_resumable() {
     assert!(read_journal(&view, &journal).resumable_operation().is_none_or(|past| past.plan.0 != "p1"));
 }
 
-/// The journal line of a step that is done. `figures` are in JSON.
-fn done_step(step: usize, action: &str, figures: &str) -> String {
+/// The journal line of a step that is done. `stats` are in JSON.
+fn done_step(step: usize, action: &str, stats: &str) -> String {
     format!(
-        r#"{{"at":"2026-11-21T09:00:00Z","plan":"p1","event":"step_ended","step":{step},"action":{action},"end":"done","figures":{{"before":null,"after":null,"took_ms":1,"note":null,{figures}}}}}"#
+        r#"{{"at":"2026-11-21T09:00:00Z","plan":"p1","event":"step_ended","step":{step},"action":{action},"end":"done","figures":{{"before":null,"after":null,"took_ms":1,"note":null,{stats}}}}}"#
     )
 }
 

@@ -206,7 +206,7 @@ impl StatusPoller {
     /// Authentication blocks while the member is defragmented or starts. So `/metrics` are read before the timeout.
     async fn dial(&self) -> Result<Connection, EtcdError> {
         let mut dialing = pin!(self.dialer.connect(&self.endpoint));
-        if self.dialer.access().user.is_some() {
+        if self.dialer.options().user.is_some() {
             if let Ok(result) = timeout(SLOW_AFTER, &mut dialing).await {
                 return result;
             }
@@ -324,13 +324,13 @@ impl StatusPoller {
     /// Longer for a member with slow responses. Otherwise a member behind a slow network would change between slow
     /// and hung.
     fn scaled_timeout(&self, min_timeout: Duration) -> Duration {
-        (self.response_time * 2).min(self.dialer.access().command_timeout).max(min_timeout)
+        (self.response_time * 2).min(self.dialer.options().command_timeout).max(min_timeout)
     }
 
     /// Waits for `Status`, and reports while there is no response.
     async fn status(&mut self, connection: &Connection, started: Instant) -> Result<MemberStatus, EtcdError> {
         // Longer than the wait below. A call that ends earlier would leave the last state on screen.
-        let limit = self.dialer.access().command_timeout.max(self.scaled_timeout(HUNG_AFTER) * 2);
+        let limit = self.dialer.options().command_timeout.max(self.scaled_timeout(HUNG_AFTER) * 2);
         let mut call = pin!(connection.status(limit));
         let (slow_after, hung_after) = (self.scaled_timeout(SLOW_AFTER), self.scaled_timeout(HUNG_AFTER));
         if let Some(result) = wait_awake(&mut call, slow_after).await {

@@ -33,7 +33,7 @@ pub(super) struct MetricsScraper {
 
 impl MetricsScraper {
     pub(super) async fn run(mut self, client_url: Endpoint) {
-        let metrics_url = self.dialer.access().metrics_url.as_deref();
+        let metrics_url = self.dialer.options().metrics_url.as_deref();
         let Some(mut endpoint) =
             metrics_url.map_or(Some(client_url.clone()), |url| on_host_of(&client_url, url))
         else {
@@ -67,7 +67,7 @@ impl MetricsScraper {
             if *self.mode.borrow() == PollMode::Standby {
                 continue;
             }
-            let limit = self.dialer.access().command_timeout;
+            let limit = self.dialer.options().command_timeout;
             let limit = if is_hung { limit.min(HUNG_INTERVAL * 2) } else { limit };
             let (mut result, mut date) = scrape(&mut http, &self.dialer, &endpoint, limit).await;
             if result.is_err()

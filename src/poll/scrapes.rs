@@ -43,7 +43,7 @@ pub struct LatencyPoint {
 pub struct ScrapeHistory {
     kept: Vec<Scrape>,
     points: Vec<LatencyPoint>,
-    floor: Option<CompactRevisionState>,
+    compact_revision: Option<CompactRevisionState>,
 }
 
 /// The compact revision of a member over time.
@@ -91,9 +91,10 @@ impl ScrapeHistory {
             None => {}
         }
         if let Some(revision) = sample.compact_revision
-            && self.floor.is_none_or(|known| known.revision != revision)
+            && self.compact_revision.is_none_or(|known| known.revision != revision)
         {
-            self.floor = Some(CompactRevisionState { revision, since: at, moved: self.floor.is_some() });
+            self.compact_revision =
+                Some(CompactRevisionState { revision, since: at, moved: self.compact_revision.is_some() });
         }
         self.kept.push(Scrape { at, sample: Arc::clone(sample) });
         self.merge_old_points(at);
@@ -129,7 +130,7 @@ impl ScrapeHistory {
     /// The host's clock was set. All scrapes move with it, so that their age stays right.
     pub(super) fn set_clock(&mut self, by: SignedDuration) {
         let (kept, points) = (self.kept.iter_mut(), self.points.iter_mut());
-        let since = self.floor.iter_mut().map(|f| &mut f.since);
+        let since = self.compact_revision.iter_mut().map(|f| &mut f.since);
         for at in kept.map(|s| &mut s.at).chain(points.map(|p| &mut p.at)).chain(since) {
             *at = shift_time(*at, by);
         }
@@ -162,8 +163,8 @@ impl ScrapeHistory {
         &self.points
     }
 
-    pub const fn floor(&self) -> Option<CompactRevisionState> {
-        self.floor
+    pub const fn compact_revision(&self) -> Option<CompactRevisionState> {
+        self.compact_revision
     }
 
     /// The time of the first scrape without a gap.
@@ -341,11 +342,11 @@ mod tests {
 
     #[test]
     fn compact_revision_has_the_time_of_its_first_scrape() {
-        let floor =
+        let compact_revision =
             |n| Arc::new(MetricsSample { compact_revision: Some(Revision(n)), ..MetricsSample::default() });
-        let s = scrapes([(0, floor(5)), (5, floor(9)), (10, floor(9))]);
+        let s = scrapes([(0, compact_revision(5)), (5, compact_revision(9)), (10, compact_revision(9))]);
         assert_eq!(
-            s.floor(),
+            s.compact_revision(),
             Some(CompactRevisionState { revision: Revision(9), since: at(5), moved: true })
         );
     }

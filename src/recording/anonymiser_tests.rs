@@ -144,10 +144,10 @@ fn identifying_entries() -> Vec<(Timestamp, RecordingEntry)> {
         compact_revision: None,
         problem: None,
     };
-    let compared = |figures: [u32; 3]| HashCheck {
+    let compared = |values: [u32; 3]| HashCheck {
         revision: Revision(7),
         at: test_time(),
-        answers: figures.map(hashes).to_vec(),
+        answers: values.map(hashes).to_vec(),
     };
     [
         RecordingEntry::Meta(Box::new(RecordingMeta {
@@ -159,12 +159,12 @@ fn identifying_entries() -> Vec<(Timestamp, RecordingEntry)> {
         RecordingEntry::Operation(OperationEvent::StepEnded {
             step: 0,
             end: failed,
-            figures: StepStats::default(),
+            stats: StepStats::default(),
         }),
         RecordingEntry::Operation(OperationEvent::StepEnded {
             step: 0,
             end: StepOutcome::Done,
-            figures: StepStats { note: Some(note), ..StepStats::default() },
+            stats: StepStats { note: Some(note), ..StepStats::default() },
         }),
         RecordingEntry::Listed(Ok(listing), Err("?".into())),
         RecordingEntry::Journal(Box::new(OperationHistory {

@@ -77,7 +77,7 @@ const SEARCHED: &[&str] = &[
     "symptom",
     "task",
     "Lost",
-    "Prepares",
+    "prepares",
 ];
 /// Fields of `RecordingMeta`, which `Anonymiser::entry` replaces or removes.
 const REPLACED: &[&str] = &["lost", "notices", "origin", "proof_key", "read_only"];

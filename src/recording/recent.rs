@@ -19,14 +19,14 @@ const PART_SPAN: Duration = Duration::from_secs(5 * 60);
 
 /// The first record of each part is a full view, so that a reader can start there.
 #[derive(Debug)]
-struct Part {
+struct RecordingPart {
     started_at: Timestamp,
     /// The records of all data from before this part. Only those of the oldest part are read.
     start: Vec<u8>,
     records: Vec<u8>,
 }
 
-impl Part {
+impl RecordingPart {
     fn size(&self) -> usize {
         self.start.capacity() + self.records.capacity()
     }
@@ -35,7 +35,7 @@ impl Part {
 #[derive(Debug)]
 pub struct RecentRecording {
     encoder: Encoder,
-    parts: VecDeque<Part>,
+    parts: VecDeque<RecordingPart>,
 }
 
 impl Default for RecentRecording {
@@ -54,7 +54,7 @@ impl RecentRecording {
         entry: &RecordingEntry,
         start: impl FnOnce() -> Vec<(Timestamp, RecordingEntry)>,
     ) -> Result<(), String> {
-        let is_full = |part: &Part| {
+        let is_full = |part: &RecordingPart| {
             part.records.len() > MAX_BYTES / 10
                 || at.duration_since(part.started_at).unsigned_abs() >= PART_SPAN
         };
@@ -67,14 +67,14 @@ impl RecentRecording {
                 bytes.extend(encoder.encode(at, &entry)?.unwrap_or_default());
             }
             bytes.shrink_to_fit();
-            self.parts.push_back(Part { started_at: at, start: bytes, records: Vec::new() });
+            self.parts.push_back(RecordingPart { started_at: at, start: bytes, records: Vec::new() });
             // The first view of a new encoder is a full one.
             self.encoder = Encoder::new(None);
         }
         // Before the first view there is nothing to show.
         let Some(part) = self.parts.back_mut() else { return Ok(()) };
         part.records.extend(self.encoder.encode(at, entry)?.unwrap_or_default());
-        let is_old = |second: &Part| at.duration_since(second.started_at).unsigned_abs() >= SPAN;
+        let is_old = |second: &RecordingPart| at.duration_since(second.started_at).unsigned_abs() >= SPAN;
         while self.parts.get(1).is_some_and(|second| is_old(second) || self.size() > MAX_BYTES) {
             self.parts.pop_front();
         }
@@ -83,7 +83,7 @@ impl RecentRecording {
 
     /// The memory of all parts.
     pub fn size(&self) -> usize {
-        self.parts.iter().map(Part::size).sum()
+        self.parts.iter().map(RecordingPart::size).sum()
     }
 
     /// Copies all parts into one recording.

@@ -36,14 +36,14 @@ pub(super) async fn store(cluster_name: &str, view: &ClusterView, check: &HashCh
     });
     let Some(mut journal) = timeout(FOLDER_TIMEOUT, opening).await??? else { return Ok(()) };
     let plan = planner::plan(&PlanRequest::HashCheck, PlanInput::new(view, cluster_name, ""))?;
-    let figures = StepStats { hashes: Some(check.clone()), ..StepStats::default() };
+    let stats = StepStats { hashes: Some(check.clone()), ..StepStats::default() };
     for entry in [
         JournalEntry::Confirmed { by: current_user(&env), host: host_id(), record: None, body: &plan },
         JournalEntry::StepEnded {
             step: 1,
             action: Some(StepAction::HashCheck),
             end: StepOutcome::Done,
-            figures,
+            stats,
         },
         JournalEntry::Ended { end: OperationOutcome::Done },
     ] {

@@ -157,11 +157,11 @@ impl<'a> ProgressPrinter<'a> {
         self.operation.apply(event.clone(), Timestamp::now());
         self.print_json(RunEvent::from_event(&event, &self.operation));
         match event {
-            OperationEvent::Waiting { why, .. } => {
-                let reason = without_numbers(&why);
-                if self.waiting_reason != reason {
-                    self.print_line(&format!("waiting: {why}"));
-                    self.waiting_reason = reason;
+            OperationEvent::Waiting { reason, .. } => {
+                let words = without_numbers(&reason);
+                if self.waiting_reason != words {
+                    self.print_line(&format!("waiting: {reason}"));
+                    self.waiting_reason = words;
                 }
             }
             OperationEvent::StepStarted { step, .. } => {
@@ -171,9 +171,9 @@ impl<'a> ProgressPrinter<'a> {
                     self.print_line(&title);
                 }
             }
-            OperationEvent::StepEnded { step, end, figures } => {
+            OperationEvent::StepEnded { step, end, stats } => {
                 if let Some((step, _)) = self.operation.steps.get(step) {
-                    self.print_line(&step_line(step, &end, &figures));
+                    self.print_line(&step_line(step, &end, &stats));
                 }
             }
             OperationEvent::Reordered(_) => self.print_line(REORDERED),
@@ -258,7 +258,7 @@ fn format_bar(operation: &Operation, step_time: Duration, ascii: bool) -> String
             };
             format!("{}  {progress}", step.title)
         }
-        None => operation.waiting.as_ref().map_or_else(String::new, |why| format!("waiting: {why}")),
+        None => operation.waiting.as_ref().map_or_else(String::new, |reason| format!("waiting: {reason}")),
     };
     #[allow(clippy::cast_precision_loss, clippy::cast_possible_truncation, clippy::cast_sign_loss)]
     let full = (((ended as f64 + share) / total as f64 * BAR_WIDTH as f64) as usize).min(BAR_WIDTH);

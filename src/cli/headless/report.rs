@@ -224,7 +224,7 @@ impl<'a> RunEvent<'a> {
     /// Converts an event of the engine. `operation` must have applied it. The end has its own report.
     pub(super) fn from_event(event: &'a OperationEvent, operation: &'a Operation) -> Option<Self> {
         Some(match event {
-            OperationEvent::Waiting { step, why } => Self::Waiting { step: step + 1, reason: why },
+            OperationEvent::Waiting { step, reason } => Self::Waiting { step: step + 1, reason },
             OperationEvent::StepStarted { step, .. } => {
                 let (started, _) = operation.steps.get(*step)?;
                 Self::StepBegins { step: step + 1, title: &started.title, member_id: started.action.member() }

@@ -137,7 +137,7 @@ impl ScenarioPlayer {
         session.follow(poll.views());
         let coach = session.coach.clone();
         let mut this = Self { session, coach, poll, dialer, steps: 0 };
-        this.wait_for_coach("the symptom shows", |c| !matches!(c.state, ScenarioState::Prepares(_))).await?;
+        this.wait_for_coach("the symptom shows", |c| !matches!(c.state, ScenarioState::Preparing(_))).await?;
         Ok(this)
     }
 
@@ -311,8 +311,8 @@ impl ScenarioPlayer {
 /// The state of the scenario in one text, for error messages.
 fn describe_coach(coach: &CoachView) -> String {
     let state = match &coach.state {
-        ScenarioState::Prepares(what) => format!("preparing: {what}"),
-        ScenarioState::Runs => format!("step {} of {}", coach.step, coach.step_count),
+        ScenarioState::Preparing(what) => format!("preparing: {what}"),
+        ScenarioState::Running => format!("step {} of {}", coach.step, coach.step_count),
         ScenarioState::Solved => "solved".into(),
         ScenarioState::Lost(why) => format!("lost: {why}"),
     };

@@ -93,6 +93,6 @@ fn format_coach(coach: &CoachView) -> String {
     match &coach.state {
         ScenarioState::Solved => format!("{}: solved{took}, {} points of 100", coach.scenario, coach.score),
         ScenarioState::Lost(why) => format!("{}: lost{took}: {why}", coach.scenario),
-        ScenarioState::Prepares(_) | ScenarioState::Runs => format!("{}: not solved", coach.scenario),
+        ScenarioState::Preparing(_) | ScenarioState::Running => format!("{}: not solved", coach.scenario),
     }
 }

@@ -135,10 +135,10 @@ fn lab_reason(state: &State, id: ActionId) -> Option<&'static str> {
         _ if state.access.follower => {
             Some("this dashboard only follows the lab; use the keys in the etcdtop that runs it")
         }
-        ScenarioState::Prepares(_) => Some("the scenario is being prepared"),
+        ScenarioState::Preparing(_) => Some("the scenario is being prepared"),
         _ if id != ActionId::Hint => None,
         ScenarioState::Solved | ScenarioState::Lost(_) => Some("the scenario is over"),
-        ScenarioState::Runs => (coach.hints_left == 0).then_some("this step has no further hint"),
+        ScenarioState::Running => (coach.hints_left == 0).then_some("this step has no further hint"),
     }
 }
 

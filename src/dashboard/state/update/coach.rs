@@ -20,7 +20,8 @@ pub fn elapsed(coach: &CoachView, now: Timestamp) -> Option<Duration> {
 
 /// The next time at which the seconds on screen change. `None` unless a scenario runs here.
 pub(super) fn next_second(state: &State) -> Option<Timestamp> {
-    let coach = state.coach.as_ref().filter(|c| c.state == ScenarioState::Runs && c.finished_at.is_none())?;
+    let coach =
+        state.coach.as_ref().filter(|c| c.state == ScenarioState::Running && c.finished_at.is_none())?;
     let seconds = elapsed(coach, state.data_time)?.as_secs() + 1;
     coach.started_at?.checked_add(Duration::from_secs(seconds)).ok().filter(|_| !state.access.follower)
 }
@@ -33,8 +34,8 @@ pub(super) fn on_event(state: &mut State, now: Box<CoachView>) {
     let before = state.coach.take().filter(|b| b.scenario == now.scenario);
     let before = before.as_deref();
     let kind = EventKind::Operation;
-    if now.state == ScenarioState::Runs
-        && before.is_none_or(|b| b.step != now.step || b.state != ScenarioState::Runs)
+    if now.state == ScenarioState::Running
+        && before.is_none_or(|b| b.step != now.step || b.state != ScenarioState::Running)
     {
         let line = format!("lab: step {} of {}: {}", now.step, now.step_count, now.task);
         if now.step > 1 {
@@ -61,7 +62,7 @@ pub(super) fn on_event(state: &mut State, now: Box<CoachView>) {
             ScenarioState::Lost(reason) => {
                 state.announce(Severity::Warning, kind, format!("lab: lost: {reason}"));
             }
-            ScenarioState::Prepares(_) | ScenarioState::Runs => {}
+            ScenarioState::Preparing(_) | ScenarioState::Running => {}
         }
     }
     state.coach = Some(now);
@@ -106,7 +107,7 @@ fn run_chosen(state: &mut State) {
     let Some(choice) = menu.choices.get(menu.chosen) else {
         return state.effects.push(Effect::Lab(LabRequest::Restart));
     };
-    let coach = state.coach.as_ref().filter(|c| c.state == ScenarioState::Runs);
+    let coach = state.coach.as_ref().filter(|c| c.state == ScenarioState::Running);
     let index = coach.and_then(|c| c.choices.iter().position(|offered| offered == choice));
     match (coach.and_then(|c| c.running_action.as_ref()), index) {
         (Some(running), _) => state.show_message(format!("another action is running: {running}"), true),

@@ -41,7 +41,7 @@ fn disabled_keys_show_the_reason() {
         assert_eq!(refused(&mut s, key), "no lab scenario runs", "{key}");
     }
     let mut s =
-        state(Some(CoachView { state: ScenarioState::Prepares("starts m1".into()), ..sample_coach_view() }));
+        state(Some(CoachView { state: ScenarioState::Preparing("starts m1".into()), ..sample_coach_view() }));
     for key in ["i", "A"] {
         assert_eq!(refused(&mut s, key), "the scenario is being prepared", "{key}");
     }
@@ -113,7 +113,7 @@ fn lab_menu_runs_the_entry_that_was_selected() {
 #[test]
 fn each_scenario_step_is_in_the_timeline_once() {
     let mut s =
-        state(Some(CoachView { state: ScenarioState::Prepares("stops m2".into()), ..sample_coach_view() }));
+        state(Some(CoachView { state: ScenarioState::Preparing("stops m2".into()), ..sample_coach_view() }));
     let mut feed = |says: CoachView| update(&mut s, Message::Recorded(RecordingEntry::Coach(Box::new(says))));
     feed(sample_coach_view());
     feed(CoachView { score: 95, ..sample_coach_view() });
@@ -161,7 +161,7 @@ fn time_counts_only_while_the_user_can_act() {
     assert_eq!(next_deadline(&listens), None, "a recording's clock is not this one");
     assert_eq!(deadline(solved_coach_view()), None);
     assert_eq!(deadline(CoachView { started_at: None, ..sample_coach_view() }), None);
-    let prepares = ScenarioState::Prepares("starts m1".into());
+    let prepares = ScenarioState::Preparing("starts m1".into());
     assert_eq!(deadline(CoachView { state: prepares, ..sample_coach_view() }), None);
 }
 

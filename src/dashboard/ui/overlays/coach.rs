@@ -32,7 +32,7 @@ fn lines(state: &State, coach: &CoachView, theme: &Theme, glyphs: &Glyphs, colum
     // After the end, this is the interesting part.
     paragraph("WHAT ETCD DID", &coach.debrief, theme.text);
     paragraph("REPORT", slice::from_ref(&coach.symptom), theme.text);
-    if matches!(coach.state, ScenarioState::Runs) {
+    if matches!(coach.state, ScenarioState::Running) {
         paragraph("TASK", slice::from_ref(&coach.task), theme.strong);
         paragraph("NOT SOLVED YET", coach.missing.as_slice(), theme.warning);
         paragraph("WHERE TO LOOK", slice::from_ref(&coach.where_to_look), theme.text);

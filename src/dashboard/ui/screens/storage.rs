@@ -169,7 +169,8 @@ fn what_helps(state: &State, canvas: &ThemedBuffer<'_>) -> FieldGroup {
 
 fn revisions(state: &State, canvas: &ThemedBuffer<'_>, member: Option<&MemberView>) -> FieldGroup {
     let compact = state.revisions().and_then(|r| r.compact_revision).map(|compact| {
-        let known = state.view.members.iter().filter_map(|m| state.history.scrapes(m.id?)?.floor());
+        let known =
+            state.view.members.iter().filter_map(|m| state.history.scrapes(m.id?)?.compact_revision());
         let moved =
             known.filter(|known| known.moved && known.revision == compact).map(|known| known.since).min();
         let when = moved.map_or_else(String::new, |at| format!(", {} ago", age(state.time_since(at))));

@@ -61,11 +61,11 @@ fn rolling(end: i64) -> State {
     for (step, (from, to)) in TIMES.into_iter().enumerate() {
         let took_ms = u64::try_from(to - from).ok();
         let [before, after] = [SIZES[step].0, SIZES[step].1].map(|size| Some(Bytes(size << 20)));
-        let figures = StepStats { before, after, took_ms, ..StepStats::default() };
+        let stats = StepStats { before, after, took_ms, ..StepStats::default() };
         let [started, answered, ended] = [
             OperationEvent::StepStarted { step, at: at(from) },
             OperationEvent::StepAnswered { step, end: StepOutcome::Done, took_ms },
-            OperationEvent::StepEnded { step, end: StepOutcome::Done, figures },
+            OperationEvent::StepEnded { step, end: StepOutcome::Done, stats },
         ]
         .map(RecordingEntry::Operation);
         events.extend([(from, started), (to, answered), (to + 400, ended)]);
@@ -110,10 +110,10 @@ fn recovery_shows_each_step() {
         let operation = Operation::new(defrag_plan(&no_space(), &request), start);
         send(&mut s, RecordingEntry::Started(Box::new(operation)));
         for step in 0..2 {
-            let figures = StepStats { took_ms: Some(90), ..StepStats::default() };
+            let stats = StepStats { took_ms: Some(90), ..StepStats::default() };
             for event in [
                 OperationEvent::StepStarted { step, at: start },
-                OperationEvent::StepEnded { step, end: StepOutcome::Done, figures },
+                OperationEvent::StepEnded { step, end: StepOutcome::Done, stats },
             ] {
                 send(&mut s, RecordingEntry::Operation(event));
             }

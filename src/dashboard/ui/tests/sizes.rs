@@ -52,12 +52,15 @@ fn full() -> State {
 fn operate(s: &mut State) {
     let operation = Operation::new(crate::testing::running_defrag().plan, s.data_time);
     update(s, Message::Recorded(RecordingEntry::Started(Box::new(operation))));
-    let figures = StepStats { before: Some(Bytes(438 << 20)), after: Some(Bytes(9)), ..StepStats::default() };
+    let stats = StepStats { before: Some(Bytes(438 << 20)), after: Some(Bytes(9)), ..StepStats::default() };
     for event in [
         OperationEvent::StepStarted { step: 0, at: s.data_time },
-        OperationEvent::StepEnded { step: 0, end: StepOutcome::Done, figures },
+        OperationEvent::StepEnded { step: 0, end: StepOutcome::Done, stats },
         OperationEvent::StepStarted { step: 1, at: s.data_time },
-        OperationEvent::Waiting { step: 1, why: "a member is hung, and its answer is waited for ".repeat(4) },
+        OperationEvent::Waiting {
+            step: 1,
+            reason: "a member is hung, and its answer is waited for ".repeat(4),
+        },
     ] {
         update(s, Message::Recorded(RecordingEntry::Operation(event)));
     }

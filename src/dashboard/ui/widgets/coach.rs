@@ -63,8 +63,8 @@ pub fn describe_progress(state: &State, coach: &CoachView) -> String {
 /// A line for every state but "running".
 pub fn describe_state(coach: &CoachView, theme: &Theme, glyphs: &Glyphs) -> Option<StyledText> {
     match &coach.state {
-        ScenarioState::Prepares(what) => Some((format!("preparing: {what}"), theme.accent)),
-        ScenarioState::Runs => None,
+        ScenarioState::Preparing(what) => Some((format!("preparing: {what}"), theme.accent)),
+        ScenarioState::Running => None,
         ScenarioState::Solved => Some((format!("{} SOLVED", glyphs.done), theme.ok)),
         ScenarioState::Lost(reason) => Some((format!("{} LOST: {reason}", glyphs.critical), theme.critical)),
     }
@@ -89,7 +89,7 @@ fn pieces(coach: &CoachView, theme: &Theme, glyphs: &Glyphs) -> Vec<(u8, String,
     if let Some((text, style)) = describe_state(coach, theme, glyphs) {
         add(0, text, style);
     }
-    let runs = coach.state == ScenarioState::Runs;
+    let runs = coach.state == ScenarioState::Running;
     if !coach.symptom.is_empty() && (!runs || coach.step <= 1) {
         add(if runs { 5 } else { 4 }, coach.symptom.clone(), theme.text);
     }
