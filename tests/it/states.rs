@@ -1,4 +1,4 @@
-//! Fifteen states of a cluster, on each version of etcd: the dashboard must show the right verdict and the right advice.
+//! Sixteen states of a cluster, on each version of etcd: the dashboard must show the right verdict and the right advice.
 //! The table in docs/reference/states.md is generated from this file.
 
 use etcd_client::{AlarmAction, AlarmType, Client};
@@ -64,7 +64,7 @@ const HUNG: &str =
 const NO_QUORUM: &str =
     "save a snapshot now: it needs no quorum; then repair the other voters, and do not restart";
 
-const STATES: [ClusterState; 15] = [
+const STATES: [ClusterState; 16] = [
     members_down("All members run.", &[], &[], "HEALTHY 3/3 healthy", "s: save a snapshot"),
     members_down(
         "A follower is stopped: SIGSTOP, or a disk that is stuck.",
@@ -152,6 +152,14 @@ const STATES: [ClusterState; 15] = [
         killed: &[],
         extra_fault: ExtraFault::Added { learner: true },
         verdict: "HEALTHY",
+        advice: "start it, or remove it",
+    },
+    ClusterState {
+        description: "A fourth voter was added and never started.",
+        suspended: &[],
+        killed: &[],
+        extra_fault: ExtraFault::Added { learner: false },
+        verdict: "DEGRADED 3/4",
         advice: "start it, or remove it",
     },
     ClusterState {
