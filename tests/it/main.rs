@@ -30,6 +30,7 @@ mod mixin;
 mod nightly_snapshots;
 mod operating;
 mod ops;
+mod other_clients;
 mod packaging;
 mod replay;
 mod restore;

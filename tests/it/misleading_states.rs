@@ -1,12 +1,18 @@
 //! States of real clusters that look like another problem, or like none.
 
-use etcd_client::{AlarmAction, AlarmType, Client};
-use etcdtop::lab::LabClusterOptions;
-use etcdtop::model::{MemberState, Severity, VerdictKind};
+use std::time::{Duration, SystemTime};
 
+use etcd_client::{AlarmAction, AlarmType, Client};
+use etcdtop::etcd::ConnectionOptions;
+use etcdtop::etcd::http::HttpConnection;
+use etcdtop::lab::LabClusterOptions;
+use etcdtop::model::{Endpoint, MemberState, Severity, VerdictKind};
+
+use crate::support::certs::TestCerts;
 use crate::support::cluster::TestCluster;
 use crate::support::diagnosis_watch::DiagnosisWatch;
-use crate::support::operate::fill;
+use crate::support::learner::Learner;
+use crate::support::operate::{dialer, fill};
 use crate::support::proxy::{FaultProxy, ProxyFault, free_port};
 use crate::support::watch::PollWatch;
 use crate::support::{wait_for, wait_timeout};
@@ -92,4 +98,61 @@ async fn member_that_is_cut_off_keeps_neither_its_alarm_nor_its_membership() {
     etcdctl(&["member", "remove", &id(2)]);
     let mut watch = DiagnosisWatch::start(cluster.access(), &cluster.endpoints());
     watch.wait_for_finding("stray_endpoint", |f| f.next.starts_with("stop it")).await;
+}
+
+fn single_member() -> LabClusterOptions {
+    LabClusterOptions { members: 1, version: Some("3.6".into()), ..LabClusterOptions::default() }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn expiring_ca_is_found_behind_a_valid_server_certificate() {
+    let certs = TestCerts::with_ca(|ca| {
+        ca.distinguished_name.push(rcgen::DnType::CommonName, "old-ca");
+        ca.not_after = (SystemTime::now() + Duration::from_secs(5 * 86_400)).into();
+    });
+    let cluster =
+        TestCluster::start(LabClusterOptions { tls: Some(certs.mutual_tls().0), ..single_member() }).await;
+    let mut watch = DiagnosisWatch::start(cluster.access(), &cluster.endpoints());
+    let found = watch.wait_for_finding("certificate_expires", |_| true).await;
+    assert!(found.line.contains("certificate authority CN=old-ca expires"), "{found:?}");
+    assert_eq!((found.severity, found.key.member), (Severity::Critical, None));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn polled_learner_counts_no_failed_member_list_calls() {
+    let cluster = TestCluster::start(single_member()).await;
+    let learner = Learner::join(&cluster);
+    let endpoints = [Endpoint::parse(&learner.url).unwrap(), cluster.endpoints().remove(0)];
+    let dialer = dialer(&cluster);
+    let counted_calls = async || -> u64 {
+        let reply =
+            HttpConnection::default().get(&dialer, &endpoints[0], "/metrics", wait_timeout()).await.unwrap();
+        String::from_utf8_lossy(reply.body.as_ref())
+            .lines()
+            .filter(|line| line.starts_with("grpc_server_handled_total") && line.contains("MemberList"))
+            .map(|line| line.rsplit(' ').next().unwrap().parse::<u64>().unwrap())
+            .sum()
+    };
+    let watch = PollWatch::start(cluster.access(), &endpoints);
+    watch.wait_for_state("m4", MemberState::Ok).await;
+    watch.next_views(7).await;
+    assert_eq!(counted_calls().await, 0);
+    // This shows that etcd would have counted a call.
+    Client::connect([&learner.url], None).await.unwrap().member_list().await.unwrap_err();
+    assert_eq!(counted_calls().await, 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn slow_member_that_is_suspended_becomes_hung() {
+    let cluster = TestCluster::start(single_member()).await;
+    let proxy = FaultProxy::to(cluster.endpoints_text().replace("http://", "")).await;
+    // A round trip takes more than half of the command timeout.
+    proxy.set(ProxyFault::Delay(Duration::from_millis(700)));
+    let options =
+        ConnectionOptions { command_timeout: Duration::from_millis(2_600), ..cluster.access().clone() };
+    let watch = PollWatch::start(&options, &[Endpoint::parse(&proxy.address).unwrap()]);
+    watch.wait_for_state("m1", MemberState::Slow).await;
+    cluster.suspend(0).unwrap();
+    watch.wait_for_state("m1", MemberState::Hung).await;
+    watch.wait_for_verdict(VerdictKind::Unreachable).await;
 }

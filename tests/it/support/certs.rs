@@ -18,10 +18,16 @@ pub struct CertPair {
 impl TestCerts {
     /// Creates a certificate authority and writes its certificate to `ca.pem`.
     pub fn new() -> Self {
+        Self::with_ca(|_| {})
+    }
+
+    /// Like [`Self::new`], with other values in the certificate of the authority.
+    pub fn with_ca(change: impl FnOnce(&mut CertificateParams)) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let key = KeyPair::generate().unwrap();
         let mut params = CertificateParams::new(Vec::<String>::new()).unwrap();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        change(&mut params);
         let ca = params.self_signed(&key).unwrap();
         std::fs::write(dir.path().join("ca.pem"), ca.pem()).unwrap();
         Self { dir, issuer: Issuer::new(params, key) }
