@@ -203,6 +203,7 @@ pub(crate) fn listing() -> FolderListing {
             is_damaged: false,
             stamp: (0, 0, 0),
             is_of_other_cluster: false,
+            is_modified: false,
         }
     };
     FolderListing {

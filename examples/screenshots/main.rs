@@ -258,6 +258,11 @@ fn hung_member(folder: &Path) -> Result<()> {
     s.wait("3 of 3 members healthy", 20)?;
     pause(2);
     s.save_animation(folder, "hung-animated", from)?;
+    pause(20);
+    s.keys(",,,")?;
+    s.wait("back to now", 10)?;
+    pause(1);
+    s.save_screenshot(folder, "look-back-120x34")?;
     s.keys("q")?;
     s.run.wait_for_exit()
 }
@@ -283,6 +288,7 @@ fn rolling_defragmentation(folder: &Path) -> Result<()> {
     pause(10);
     s.keys("D")?;
     s.wait("f1 checks", 10)?;
+    s.save_screenshot(folder, "plan-120x34")?;
     let name = format!("{} +2", endpoints.split(',').next().unwrap_or_default());
     s.keys(&name)?;
     pause(1);
@@ -357,12 +363,17 @@ fn main() -> Result<()> {
     signal(hung, Signal::CONT)?;
     s.quit()?;
 
-    let s = Session::start(80, 24, &["lab", "--members", "3", "--load", "kubernetes", "--quota", "4MiB"])?;
+    let mut s =
+        Session::start(80, 24, &["lab", "--members", "3", "--load", "kubernetes", "--quota", "4MiB"])?;
     s.wait("HEALTHY", 60)?;
     s.save_screenshot(&folder, "overview-80x24")?;
     s.wait("READ-ONLY (NOSPACE)", 600)?;
     s.wait("puts fail", 10)?;
     s.save_screenshot(&folder, "nospace-80x24")?;
+    s.keys("f")?;
+    s.wait("back to now", 10)?;
+    pause(1);
+    s.save_screenshot(&folder, "finding-chart-80x24")?;
     s.quit()?;
     lab(&folder)?;
     hung_member(&folder)?;

@@ -212,10 +212,10 @@ impl LatencyThresholds {
     }
 }
 
-/// Such as `p50 1.2 ms, p99 14 ms of 1,204 in 5 min`.
+/// Such as `p50 1.2 ms, p99 14 ms (1,204 samples in 5 min)`.
 fn describe_latency(spread: &LatencySummary) -> String {
     let (p50, p99) = (latency(spread.p50), latency(spread.p99));
-    format!("p50 {p50}, p99 {p99} of {} in {}", thousands(spread.count), age(spread.span))
+    format!("p50 {p50}, p99 {p99} ({} samples in {})", thousands(spread.count), age(spread.span))
 }
 
 /// The reason for the state of each member, as evidence.

@@ -185,8 +185,7 @@ fn quorum_lost(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     }
     // After a restart, a member answers no client until there is a quorum. Then no snapshot is possible.
     let next = format!(
-        "save a snapshot now: it needs no quorum; then repair the other voters, and do not restart {responding}: after \
-            that it responds only with a quorum"
+        "save a snapshot now: it needs no quorum; then repair the other voters, and do not restart {responding}"
     );
     found.add(Severity::Critical, None, line, &next).action = Some("snapshot");
 }

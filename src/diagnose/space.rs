@@ -204,7 +204,10 @@ fn quota(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     let (share, size, quota) = (percent(worst.share), worst.size, worst.quota);
     let line = format!("{}: db {size} is {share} of its quota {quota}{others}", worst.member.label());
     let severity = if worst.share > 0.95 { Severity::Critical } else { Severity::Warning };
-    let (next, action) = advise_on_space(input, worst);
+    let (next, action) = match input.view.outage() {
+        Some(_) => ("free space when the cluster has a leader again".into(), None),
+        None => advise_on_space(input, worst),
+    };
     let f = found.add(severity, None, line, &next);
     f.action = action;
     for u in &over {

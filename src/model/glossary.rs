@@ -36,7 +36,7 @@ pub static GLOSSARY: &[GlossaryEntry] = &[
             LEADER: the same, but enough voters may be healthy. CORRUPT and READ-ONLY: an alarm blocks writes. \
             DEGRADED: the cluster works, but a member is unhealthy. WARNING: all members are healthy, and there is a \
             finding.",
-        source: "all of the below",
+        source: "Status and /metrics of each member",
         threshold: "",
         etcdctl: "etcdctl endpoint health --cluster",
         topics: &[Topic::Cluster, Topic::Fleet],

@@ -227,7 +227,7 @@ impl<'a> PlanBuilder<'a> {
         } else if out_of_reach.is_empty() {
             let names = labels(&unhealthy);
             let advice = if view.outage().is_some() {
-                format!("Repair {names} first, and do not remove a member while the quorum is lost")
+                "Restore the quorum first, and do not remove a member while the quorum is lost".into()
             } else if is_safe && view.tolerated_failures() == Some(0) {
                 "If another member fails now, the quorum is lost".into()
             } else if is_safe {

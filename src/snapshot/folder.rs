@@ -1,10 +1,9 @@
 //! Lists the snapshots in a folder.
 
-use std::fs;
-use std::io;
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+use std::{fs, io};
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -31,6 +30,9 @@ pub struct SavedSnapshot {
     /// Whether `problem` proves that the file is damaged. Other files may be good, so that they are not removed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_damaged: bool,
+    /// A verified file is newer than its metadata file. It may still be good, so retention verifies it again.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_modified: bool,
     /// Shows later whether the file is still the same.
     pub stamp: FileStamp,
     /// Whether another cluster has the same cluster id, and this snapshot is of that one: see `identity.rs`.
@@ -42,6 +44,13 @@ pub struct SavedSnapshot {
 pub type FileStamp = (u64, u64, i128);
 
 impl SavedSnapshot {
+    /// Why the user should not rely on the snapshot now.
+    pub fn warning(&self) -> Option<&str> {
+        self.problem
+            .as_deref()
+            .or(self.is_modified.then_some("changed after it was verified: verify it again"))
+    }
+
     /// Whether it was verified when it was saved or later, and has not changed since.
     pub const fn is_verified(&self) -> bool {
         self.metadata.is_some() && self.problem.is_none()
@@ -105,7 +114,18 @@ fn read_saved(path: PathBuf, stat: &fs::Metadata) -> SavedSnapshot {
     let taken_at = metadata.as_ref().map(|m| m.taken_at).filter(|at| !is_in_future(*at));
     let taken_at = taken_at.or(modified_at.filter(|at| !is_in_future(*at))).unwrap_or(Timestamp::UNIX_EPOCH);
     let size = Bytes(stat.len());
-    SavedSnapshot { path, size, taken_at, metadata, problem, is_damaged, stamp, is_of_other_cluster: false }
+    let is_modified = problem.is_none() && SnapshotMetadata::is_older_than(&path);
+    SavedSnapshot {
+        path,
+        size,
+        taken_at,
+        metadata,
+        problem,
+        is_damaged,
+        is_modified,
+        stamp,
+        is_of_other_cluster: false,
+    }
 }
 
 /// Why a snapshot does not count as verified, and whether that proves that the file is damaged.

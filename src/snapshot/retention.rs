@@ -1,9 +1,8 @@
 //! Decides which snapshots of a folder to keep, and removes the others.
 
 use std::collections::BTreeMap;
-use std::fs;
-use std::io;
 use std::path::PathBuf;
+use std::{fs, io};
 
 use clap::Args;
 use itertools::Itertools;
@@ -238,6 +237,7 @@ mod tests {
             is_damaged: !is_verified,
             stamp: (0, 0, 0),
             is_of_other_cluster: false,
+            is_modified: false,
         }
     }
 

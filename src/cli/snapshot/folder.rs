@@ -22,8 +22,8 @@ use crate::model::{Bytes, ClusterId, Revision};
 use crate::ops::last_snapshots_elsewhere;
 use crate::ops::operation_history::read_all;
 use crate::snapshot::{
-    FolderListing, PruneDecision, RetentionPolicy, SavedSnapshot, SnapshotMetadata, apply_retention, list,
-    mark_shared_ids, prune,
+    FolderListing, PruneDecision, RetentionPolicy, SavedSnapshot, apply_retention, list, mark_shared_ids,
+    prune,
 };
 
 #[derive(Args, Debug)]
@@ -58,13 +58,9 @@ struct SnapshotRow<'a> {
     is_damaged: bool,
 }
 
-/// The file is newer than its metadata file. It may still be good, so that retention verifies it again.
-const CHANGED: &str = "changed after it was verified: verify it again";
-
 impl<'a> SnapshotRow<'a> {
     fn new(saved: &'a SavedSnapshot) -> Self {
         let metadata = saved.metadata.as_ref();
-        let is_changed = saved.is_verified() && SnapshotMetadata::is_older_than(&saved.path);
         Self {
             file: saved.path.display().to_string(),
             taken_at: saved.taken_at,
@@ -72,8 +68,10 @@ impl<'a> SnapshotRow<'a> {
             cluster_id: metadata.and_then(|m| m.cluster_id),
             revision: metadata.map(|m| m.revision),
             keys: metadata.and_then(|m| m.status.as_ref()).map(|s| s.total_key),
-            verified: metadata.filter(|_| saved.is_verified() && !is_changed).map(|m| m.verified.as_str()),
-            problem: saved.problem.as_deref().or(is_changed.then_some(CHANGED)),
+            verified: metadata
+                .filter(|_| saved.is_verified() && !saved.is_modified)
+                .map(|m| m.verified.as_str()),
+            problem: saved.warning(),
             decision: None,
             is_damaged: saved.is_damaged,
         }

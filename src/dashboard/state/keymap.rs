@@ -131,7 +131,7 @@ pub static ACTIONS: &[Action] = &[
     action!(NextEvent, "next_event", ["]"], Replay, "the next event, or the end", "next event"),
     action!(Back10s, "back_10s", [","], Replay, "10 s back", "look back"),
     action!(Forward10s, "forward_10s", ["."], Replay, "10 s forward", "forward"),
-    action!(Back1min, "back_1min", ["<"], Replay, "1 min back"),
+    action!(Back1min, "back_1min", ["<"], Replay, "1 min back", "1 min back"),
     action!(Forward1min, "forward_1min", [">"], Replay, "1 min forward"),
     action!(GoToTime, "go_to_time", ["T"], Replay, "to a time: 14:02:30, +5m, -30s, 50%", "time"),
 ];

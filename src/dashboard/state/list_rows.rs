@@ -76,8 +76,16 @@ impl State {
         ShownRows::new(self, ListId::Operations, self.operations.history.operations.iter().rev())
     }
 
+    /// False without a metadata file, because the cluster is unknown then.
+    pub fn is_of_other_cluster(&self, saved: &SavedSnapshot) -> bool {
+        saved.is_of_other_cluster
+            || saved.metadata.as_ref().is_some_and(|m| m.cluster_id != self.view.cluster_id)
+    }
+
+    /// Snapshots of other clusters come last.
     pub fn snapshots(&self) -> ShownRows<'_, SavedSnapshot> {
-        ShownRows::new(self, ListId::Snapshots, self.snapshot_folder.saved())
+        let saved = self.snapshot_folder.saved().iter().sorted_by_key(|s| self.is_of_other_cluster(s));
+        ShownRows::new(self, ListId::Snapshots, saved)
     }
 
     pub fn events(&self) -> ShownRows<'_, Event> {

@@ -9,13 +9,14 @@ use jiff::Timestamp;
 use super::message::ContentsResult;
 use crate::diagnose::LatestSnapshot;
 use crate::model::{Bytes, ClusterId};
-use crate::snapshot::{FolderListing, FolderSpace, SavedSnapshot, newest};
+use crate::snapshot::{FileStamp, FolderListing, FolderSpace, SavedSnapshot, newest};
 
 /// A snapshot that was verified in this session.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VerifyResult {
     pub at: Timestamp,
     pub size: Bytes,
+    pub stamp: FileStamp,
     pub damages: Vec<String>,
 }
 
@@ -48,14 +49,17 @@ impl SnapshotFolder {
         }
     }
 
-    /// The result of the verification, if the file has not changed its size since.
+    /// The result of the verification, if the file has not changed since.
     pub fn verify_result(&self, saved: &SavedSnapshot) -> Option<&VerifyResult> {
-        self.verify_results.get(&saved.path).filter(|result| result.size == saved.size)
+        self.verify_results
+            .get(&saved.path)
+            .filter(|result| (result.size, result.stamp) == (saved.size, saved.stamp))
     }
 
     /// Whether the snapshot was verified, when it was saved or later, without a damage.
     pub fn is_verified(&self, saved: &SavedSnapshot) -> bool {
-        self.verify_result(saved).map_or_else(|| saved.is_verified(), |result| result.damages.is_empty())
+        self.verify_result(saved)
+            .map_or_else(|| saved.is_verified() && !saved.is_modified, |result| result.damages.is_empty())
     }
 
     pub fn newest(&self, cluster: ClusterId) -> Option<&SavedSnapshot> {

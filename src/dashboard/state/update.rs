@@ -191,7 +191,10 @@ fn perform(state: &mut State, id: ActionId) {
         ActionId::Back if snapshot_folder::close(state) => state.scroll = 0,
         ActionId::Back if evidence::close(state) => {}
         ActionId::Back => back(state),
-        ActionId::Filter => state.lists.is_editing = true,
+        ActionId::Filter => {
+            list::clear_filter(state);
+            state.lists.is_editing = true;
+        }
         ActionId::Sort => list::sort_by_next_column(state),
         ActionId::Zoom => state.zoom = Some(next_field(&CHART_SPANS, state.chart_span(), 1)),
         ActionId::Palette => {

@@ -343,7 +343,7 @@ fn control_characters_of_a_cluster_are_escaped() {
 /// At the end of a text, one step back has an effect.
 #[test]
 fn scrolling_stops_at_the_end_of_the_text() {
-    for (keys, last) in [("?", "to a time"), ("e", "are healthy again"), ("2", "no requests")] {
+    for (keys, last) in [("?", "to a time"), ("e", "$ etcd"), ("2", "no requests")] {
         let mut s = state(&[healthy(3), hung()]);
         s.size = (80, 24);
         press(&mut s, keys);

@@ -103,7 +103,7 @@ impl<'a> PlanBuilder<'a> {
                 "it has a lag of {} entries, which the snapshot will not contain",
                 thousands(lag)
             )),
-            None => self.warn("its lag is unknown: there is no leader, or the leader does not respond"),
+            None => self.warn("the snapshot may lack the newest writes: no leader responds"),
         }
         Ok(())
     }

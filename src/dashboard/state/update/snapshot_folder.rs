@@ -86,7 +86,7 @@ pub(super) fn on_verified(state: &mut State, path: PathBuf, damages: Vec<String>
         Some(first) => state.show_message(format!("{name} is damaged: {first}"), true),
     }
     if let Some(saved) = state.snapshot_folder.saved().iter().find(|s| s.path == path) {
-        let result = VerifyResult { at: state.data_time, size: saved.size, damages };
+        let result = VerifyResult { at: state.data_time, size: saved.size, stamp: saved.stamp, damages };
         state.snapshot_folder.verify_results.insert(path, result);
     }
     // The metadata file contains the result now.

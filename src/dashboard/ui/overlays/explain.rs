@@ -29,10 +29,6 @@ const fn topic(screen: Screen) -> Topic {
 /// Wrapped to `columns`.
 fn lines(state: &State, theme: &Theme, columns: u16) -> Vec<StyledText> {
     let mut lines = Vec::new();
-    // The values on screen come first, because the user asks for them.
-    for entry in GLOSSARY.iter().filter(|e| e.topics.contains(&topic(state.screen))) {
-        explain(&mut lines, entry, theme, columns);
-    }
     if !state.findings.is_empty() {
         lines.push(("FINDINGS".to_owned(), theme.strong));
     }
@@ -51,6 +47,10 @@ fn lines(state: &State, theme: &Theme, columns: u16) -> Vec<StyledText> {
             indented(&mut lines, &format!("next: {}", next_step(state, f)), columns, theme.accent);
         }
         lines.push((String::new(), theme.text));
+    }
+    lines.push(("VALUES ON THIS SCREEN".to_owned(), theme.strong));
+    for entry in GLOSSARY.iter().filter(|e| e.topics.contains(&topic(state.screen))) {
+        explain(&mut lines, entry, theme, columns);
     }
     lines.pop();
     lines
@@ -72,7 +72,7 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, scroll: u1
         Some(Overlay::Plan(dialog)) => {
             ("Details of the plan", plan_details::lines(dialog, canvas.theme, canvas.glyphs, columns))
         }
-        _ => ("Values on this screen, and findings", lines(state, canvas.theme, columns)),
+        _ => ("Findings, and values on this screen", lines(state, canvas.theme, columns)),
     };
     draw_lines(canvas, area, &format!("{title} ({}, esc closes)", scroll_keys(state)), &lines, scroll);
 }

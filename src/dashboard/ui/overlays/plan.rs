@@ -87,8 +87,9 @@ fn check_lines(
     let checks = &dialog.plan.checks;
     let passed = checks.iter().filter(|c| c.result == CheckResult::Pass).count();
     let mut lines = Vec::new();
-    if passed > 0 {
-        let text = format!("{} {passed} of {} passed", glyphs.done, count(checks.len(), "check"));
+    // A blocked plan must not look good.
+    if passed > 0 && dialog.plan.blocking_checks().next().is_none() {
+        let text = format!("{} {} passed", glyphs.done, count(passed, "check"));
         lines.push((text, theme.ok));
     }
     let mut problems: Vec<_> = problems(dialog, theme, glyphs)
@@ -209,12 +210,12 @@ fn options(dialog: &PlanDialog, canvas: &mut ThemedBuffer<'_>, line: Rect) {
         let tick = |on: bool| if on { "[x]" } else { "[ ]" };
         let label = match (field, &dialog.request) {
             (PlanField::MoveLeader, PlanRequest::Defragment(DefragOptions { move_leader, .. })) => {
-                format!("{} move the leader first", tick(*move_leader))
+                format!("{} move the leader before its turn", tick(*move_leader))
             }
             (PlanField::Source, _) => {
                 let m = dialog.source();
                 let of = m.map_or_else(String::new, |m| format!("{} ({})", m.label(), m.role.as_str()));
-                format!("{} of {}", canvas.glyphs.cursor, canvas.glyphs.fit_middle(&of, 30))
+                format!("{} from {}", canvas.glyphs.cursor, canvas.glyphs.fit_middle(&of, 30))
             }
             (PlanField::Verify, PlanRequest::Snapshot { verify, .. }) => format!(
                 "{} verify {}",
@@ -272,7 +273,7 @@ fn buttons(state: &State, dialog: &PlanDialog, canvas: &mut ThemedBuffer<'_>, li
         None if since.as_secs() >= 60 => {
             (format!("planned {} ago: esc, and open it again", age(since)), theme.warning)
         }
-        None if selected[1] => ("enter starts it".to_owned(), theme.muted),
+        None if selected[1] => ("not started yet: enter starts it".to_owned(), theme.accent),
         None => return,
     };
     canvas.text(line, x, &hint, style);

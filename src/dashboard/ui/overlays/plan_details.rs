@@ -6,6 +6,7 @@ use super::{indented, sections};
 use crate::dashboard::state::dialog::PlanDialog;
 use crate::dashboard::ui::canvas::StyledText;
 use crate::dashboard::ui::theme::{Glyphs, Theme};
+use crate::dashboard::ui::widgets::fields::wrap_all;
 use crate::model::glossary::GLOSSARY;
 use crate::ops::plan::{CheckResult, Step, StepAction};
 
@@ -35,7 +36,8 @@ pub fn lines(dialog: &PlanDialog, theme: &Theme, glyphs: &Glyphs, columns: u16) 
     }
     let mut commands: Vec<&str> = plan.steps.iter().map(|s| s.etcdctl.as_str()).collect();
     commands.dedup();
-    let commands = commands.into_iter().map(|c| (format!("  $ {c}"), theme.key)).collect();
+    let commands = commands.into_iter().flat_map(|c| wrap_all(&format!("$ {c}"), columns.saturating_sub(2)));
+    let commands = commands.map(|line| (format!("  {line}"), theme.key)).collect();
     let mut meanings = Vec::new();
     let terms: Vec<_> = plan.steps.iter().map(|s| term(&s.action)).collect();
     for entry in GLOSSARY.iter().filter(|e| terms.contains(&e.term)) {

@@ -34,19 +34,13 @@ const COLUMNS: &[Column<SavedSnapshot>] = &[
     sortable(
         SortColumn::Name,
         Column::drawn("FILE", [18, 200], 4, |r, canvas, area| {
-            let is_other = is_of_other_cluster(r.state, r.row);
+            let is_other = r.state.is_of_other_cluster(r.row);
             let end = if is_other { canvas.right(area, "  other cluster", r.style()) } else { area.width };
             // The end of a file name contains the revision.
             canvas.text(area, 0, &r.glyphs.fit_middle(&name_of(&r.row.path), end), r.style());
         }),
     ),
 ];
-
-/// False without a metadata file, because the cluster is unknown then.
-fn is_of_other_cluster(state: &State, saved: &SavedSnapshot) -> bool {
-    saved.is_of_other_cluster
-        || saved.metadata.as_ref().is_some_and(|metadata| metadata.cluster_id != state.view.cluster_id)
-}
 
 pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     if let Some((path, found)) = &state.snapshot_folder.opened {
@@ -94,7 +88,7 @@ fn draw_list(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
         Some(Ok(_)) => &save,
     };
     let mut table = Table::from_list(COLUMNS, state.snapshots(), if_empty);
-    table.is_old = |state, saved| saved.metadata.is_none() || is_of_other_cluster(state, saved);
+    table.is_old = |state, saved| saved.metadata.is_none() || state.is_of_other_cluster(saved);
     // The last row is left for a partial file.
     let end = table.draw(state, canvas, below(Rect { height: area.height.saturating_sub(1), ..area }, 1));
     let rest = below(area, end.y - area.y);
@@ -114,11 +108,13 @@ fn draw_list(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
 fn details(state: &State, canvas: &ThemedBuffer<'_>, saved: &SavedSnapshot) -> FieldGroup {
     let theme = canvas.theme;
     let mut lines: Vec<(&str, String, Style)> = Vec::new();
-    let (_, _, trusted) = verification::describe(state, saved, theme, canvas.glyphs);
-    if let Some(problem) = &saved.problem {
-        lines.push(("problem", problem.clone(), trusted));
+    let (_, _, style) = verification::describe(state, saved, theme, canvas.glyphs);
+    let result = state.snapshot_folder.verify_result(saved);
+    let has_damages = result.is_some_and(|result| !result.damages.is_empty());
+    if let Some(problem) = saved.warning().filter(|_| !has_damages) {
+        lines.push(("problem", problem.to_owned(), style));
     }
-    if let Some(result) = state.snapshot_folder.verify_result(saved) {
+    if let Some(result) = result {
         let ago = time_between(result.at, state.data_time);
         match result.damages.as_slice() {
             [] => lines.push(("verified", format!("{} ago: every byte was verified", age(ago)), theme.ok)),
@@ -144,20 +140,22 @@ fn details(state: &State, canvas: &ThemedBuffer<'_>, saved: &SavedSnapshot) -> F
                 "drill" => "restore drill: a real etcd started from it",
                 other => other,
             };
-            lines.push(("verified", how.to_owned(), theme.text));
+            if result.is_none() && !saved.is_damaged {
+                lines.push(("verified", how.to_owned(), theme.text));
+            }
             let cluster = metadata.cluster_id.map_or_else(|| "unknown".to_owned(), |id| id.to_string());
             let members: Vec<_> = metadata.members.iter().map(|m| printable(&m.name).into_owned()).collect();
             let other = if saved.is_of_other_cluster { " (another cluster with the same id)" } else { "" };
             lines.push(("cluster", format!("{cluster}: {}{other}", members.join(", ")), theme.text));
-            // A checksum that the user can compare with a copy. etcd's own checksum does not cover itself.
-            match &metadata.file_sha256 {
-                Some(sum) => lines.push(("sha256sum", sum.clone(), theme.muted)),
-                None => lines.push(("checksum", metadata.sha256.clone(), theme.muted)),
-            }
+            // etcd's own checksum does not cover itself, so `sha256sum` prints another one.
+            lines.push(("etcd hash", metadata.sha256.clone(), theme.muted));
+            lines.extend(metadata.file_sha256.clone().map(|sum| ("sha256sum", sum, theme.muted)));
         }
     }
     let path = shell_quoted(&saved.path.display().to_string());
-    lines.push(("restore", format!("etcdtop snapshot restore-plan {path}"), theme.muted));
+    if !has_damages && !saved.is_damaged {
+        lines.push(("restore", format!("etcdtop snapshot restore-plan {path}"), theme.muted));
+    }
     let fields = lines.into_iter().map(|(label, value, style)| Field { label: label.into(), value, style });
     FieldGroup::new(name_of(&saved.path), theme.muted, fields.collect())
 }

@@ -16,7 +16,7 @@ use crate::dashboard::ui::widgets::rate::per_second;
 use crate::dashboard::ui::widgets::rows::{possible_key, scroll_keys};
 use crate::dashboard::ui::widgets::table::{Column, sortable};
 use crate::dashboard::ui::widgets::{evidence, size_chart, space_events, verification};
-use crate::diagnose::forecast::{Confidence, ForecastResult, MIN_SPAN, forecast};
+use crate::diagnose::forecast::{Confidence, ForecastResult, forecast};
 use crate::diagnose::{DiagnosisInput, kept_revisions};
 use crate::model::revisions::format_revision;
 use crate::model::units::{age, bytes, thousands};
@@ -225,9 +225,7 @@ fn growth(
 fn time_to_quota(m: &MemberView, ring: &MemberHistory) -> Option<String> {
     Some(match forecast(m, ring, |s| s.db_size) {
         ForecastResult::Unknown => return None,
-        ForecastResult::TooShort(known) => {
-            format!("forecast in {}", age(MIN_SPAN.saturating_sub(known).max(Duration::from_secs(60))))
-        }
+        ForecastResult::TooShort(_) => "unknown: too little data".into(),
         ForecastResult::Steady(known) => format!("no growth in {}", age(known)),
         ForecastResult::Regrows(before) => format!("smaller than before ({before})"),
         ForecastResult::Grows(f) if f.full_in > Duration::from_secs(365 * 86_400) => {

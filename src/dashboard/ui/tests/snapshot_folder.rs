@@ -95,3 +95,19 @@ fn snapshots_are_readable_in_ascii_and_mono() {
     let shown = text(&mut s, 120, 40);
     assert!(shown.is_ascii(), "{shown}");
 }
+
+#[test]
+fn snapshot_that_was_modified_after_its_verification_is_not_shown_as_verified() {
+    let mut s = state(&[healthy(3)]);
+    fill(&mut s);
+    press(&mut s, "6");
+    let path = s.selected_snapshot().unwrap().path.clone();
+    update(&mut s, Message::Recorded(RecordingEntry::Verified(path, Vec::new())));
+    let Some(Ok(listing)) = &mut s.snapshot_folder.listing else { panic!("no listing") };
+    for saved in &mut listing.snapshots {
+        saved.stamp.2 += 1;
+        saved.is_modified = true;
+    }
+    let screen = text(&mut s, 120, 40);
+    assert!(screen.contains("changed after it was verified") && !screen.contains('✓'), "{screen}");
+}

@@ -91,7 +91,7 @@ impl FieldGroup {
 }
 
 /// Wraps a text, and splits words that are longer than a line. At least one line.
-fn wrap_all(text: &str, columns: u16) -> Vec<String> {
+pub fn wrap_all(text: &str, columns: u16) -> Vec<String> {
     let mut lines = Vec::new();
     for line in wrap(text, columns) {
         let mut rest = line.as_str();

@@ -105,15 +105,19 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
         canvas.text(room, x + 2, note, theme.text);
     }
     let first_line = 1 + operation::draw_header(state, canvas, below(area, 1));
+    let (glyph, style) = match explained_finding(state) {
+        Some(f) => (canvas.glyphs.severity(f.severity), theme.severity(f.severity)),
+        None => (canvas.glyphs.verdict(v.kind), theme.verdict(v.kind)),
+    };
     let mut is_first_step = true;
     for (y, line) in (first_line..).zip(lines(state, area.width)) {
         let at = row(area, y);
         match line {
             HeaderLine::Cause(text) => {
                 if y == first_line {
-                    canvas.text(at, 1, canvas.glyphs.verdict(v.kind), theme.verdict(v.kind));
+                    canvas.text(at, 1, glyph, style);
                 }
-                canvas.text(at, INDENT, &text, theme.verdict(v.kind));
+                canvas.text(at, INDENT, &text, style);
             }
             HeaderLine::NextStep(text) => {
                 let lead = if std::mem::take(&mut is_first_step) { NEXT } else { "" };

@@ -24,8 +24,9 @@ pub fn describe<'a>(
         return (glyphs.waiting, "verifying", theme.accent);
     }
     match &saved.metadata {
-        Some(metadata) if saved.problem.is_none() => (glyphs.done, metadata.verified.as_str(), theme.ok),
-        Some(_) => (glyphs.critical, "changed", theme.critical),
+        Some(_) if saved.is_damaged => (glyphs.critical, "damaged", theme.critical),
+        Some(metadata) if saved.warning().is_none() => (glyphs.done, metadata.verified.as_str(), theme.ok),
+        Some(_) => (glyphs.warning, "verify again", theme.warning),
         None => (glyphs.warning, "never", theme.warning),
     }
 }

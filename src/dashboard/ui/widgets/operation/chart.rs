@@ -184,6 +184,6 @@ fn writes(
     axis.cut_after(&mut values, now);
     let newest = newest(&values);
     // The chart ends with the operation, and stays on screen.
-    let name = if state.operations.running().is_some() { "now" } else { "last" };
+    let name = if state.operations.running().is_some() { "now" } else { "at the end" };
     draw_writes(canvas, area, axis, values, [(newest, name), (before, "before")]);
 }

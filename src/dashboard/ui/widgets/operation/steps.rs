@@ -30,7 +30,7 @@ type Cell<'a> = TableRow<'a, StepRow>;
 
 const COLUMNS: &[Column<StepRow>] = &[
     Column::fitted("MEMBER", |state| rows::names_width(state, 6, 22), 0, member),
-    Column::left("ROLE", 10, 2, |r| match r.member().map(|m| m.role) {
+    Column::left("ROLE NOW", 10, 2, |r| match r.member().map(|m| m.role) {
         Some(Role::Leader) => (format!("{} leader", r.glyphs.leader), r.theme.accent),
         Some(other) => (format!("  {}", other.as_str()), r.theme.text),
         None => (format!("  {}", r.glyphs.dash), r.theme.muted),
@@ -50,7 +50,7 @@ const COLUMNS: &[Column<StepRow>] = &[
         canvas.styled(area, 0, &bar::segments(r.theme, r.glyphs, [used, allocated, allocated]));
     }),
     Column::right("NO RESPONSE", 14, 1, silence),
-    Column::right("OTHERS, SLOWEST", 15, 5, |r| r.value(r.row.step.slowest_other.map(latency))),
+    Column::right("PING OF OTHERS", 15, 5, |r| r.value(r.row.step.slowest_other.map(latency))),
     Column::right("LAG", 6, 4, |r| {
         let lag = r.member().filter(|m| m.state.is_responding()).and_then(|m| m.lag);
         r.value_or_warning(lag.map(thousands), lag.is_some_and(|lag| lag > MAX_LAG))
