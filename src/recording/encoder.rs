@@ -14,6 +14,7 @@ use super::anonymiser::Anonymiser;
 use super::delta::{diff, pack};
 use super::entry::RecordingEntry;
 use super::frame::{self, kind};
+use crate::model::{ClusterView, MetricsSample};
 
 /// To seek, a reader starts at the last full view before the wanted time.
 pub const FULL_VIEW_INTERVAL: Duration = Duration::from_secs(60);
@@ -23,6 +24,8 @@ pub struct Encoder {
     deflate: DeflateEncoder<Vec<u8>>,
     /// The last view, packed.
     previous_view: Option<Value>,
+    /// Of each member of that view.
+    previous_metrics: Vec<Option<Arc<MetricsSample>>>,
     full_view_at: Option<Timestamp>,
     anonymiser: Option<Anonymiser>,
     /// The last value of each of the [`STATE_KINDS`].
@@ -36,21 +39,34 @@ impl Encoder {
     /// With an anonymiser, the records contain no names, addresses and ids.
     pub fn new(anonymiser: Option<Anonymiser>) -> Self {
         let deflate = DeflateEncoder::new(Vec::new(), Compression::default());
-        Self { deflate, previous_view: None, full_view_at: None, anonymiser, states: BTreeMap::new() }
+        Self {
+            deflate,
+            previous_view: None,
+            previous_metrics: Vec::new(),
+            full_view_at: None,
+            anonymiser,
+            states: BTreeMap::new(),
+        }
     }
 
     /// Returns `None` if the entry is skipped: its state has not changed, it is too large, or it cannot be anonymised.
     pub fn encode(&mut self, at: Timestamp, entry: &RecordingEntry) -> Result<Option<Vec<u8>>, String> {
-        let json = match &mut self.anonymiser {
-            Some(anonymiser) => anonymiser.entry(entry),
-            None => entry.to_json().map(Some),
+        let mut unchanged = Vec::new();
+        let json = match (&mut self.anonymiser, entry) {
+            (Some(anonymiser), _) => anonymiser.entry(entry),
+            (None, RecordingEntry::View(view)) => {
+                let mut view = ClusterView::clone(view);
+                unchanged = self.take_unchanged_metrics(&mut view);
+                RecordingEntry::View(Arc::new(view)).to_json().map(Some)
+            }
+            (None, _) => entry.to_json().map(Some),
         };
         let Some((kind, value)) = json.map_err(|e| e.to_string())? else { return Ok(None) };
         if STATE_KINDS.contains(&kind) && self.states.insert(kind, value.clone()).as_ref() == Some(&value) {
             return Ok(None);
         }
         let (kind, value) =
-            if kind == kind::FULL_VIEW { self.view_or_delta(at, value) } else { (kind, value) };
+            if kind == kind::FULL_VIEW { self.view_or_delta(at, value, unchanged) } else { (kind, value) };
         let json = serde_json::to_vec(&value).map_err(|e| e.to_string())?;
         if frame::memory_of(&json) > frame::MAX_MEMORY {
             if matches!(kind, kind::FULL_VIEW | kind::DELTA) {
@@ -67,22 +83,41 @@ impl Encoder {
         record.map(Some).ok_or_else(|| format!("an entry of {} compressed bytes is too large", payload.len()))
     }
 
-    fn view_or_delta(&mut self, at: Timestamp, value: Value) -> (u8, Value) {
-        let packed = pack(value);
+    /// Metrics are most of a view, and change only with a scrape. Unchanged ones are removed from this view and from the
+    /// previous one, so that they are not converted and compared again. Returns them packed, with the index of their member.
+    fn take_unchanged_metrics(&mut self, view: &mut ClusterView) -> Vec<(String, Value)> {
+        let metrics = view.members.iter().map(|m| m.metrics.clone()).collect();
+        let previous = std::mem::replace(&mut self.previous_metrics, metrics);
+        let members = view.members.iter_mut().zip(previous).enumerate();
+        members
+            .filter_map(|(i, (member, previous))| {
+                member.metrics.as_ref().zip(previous).filter(|(a, b)| Arc::ptr_eq(a, b))?;
+                let packed = self.previous_view.as_mut()?.pointer_mut(&format!("/members/{i}"))?;
+                let metrics = packed.as_object_mut()?.remove("metrics")?;
+                member.metrics = None;
+                Some((i.to_string(), metrics))
+            })
+            .collect()
+    }
+
+    fn view_or_delta(&mut self, at: Timestamp, value: Value, unchanged: Vec<(String, Value)>) -> (u8, Value) {
+        let mut packed = pack(value);
         // The time can go back if the clock is changed.
         let is_recent = |full: Timestamp| {
             let age = at.duration_since(full);
             !age.is_negative() && age.unsigned_abs() < FULL_VIEW_INTERVAL
         };
-        let record = match &self.previous_view {
-            Some(previous) if self.full_view_at.is_some_and(is_recent) => {
-                // A view without a change is also written: it shows that the members were polled.
-                (kind::DELTA, diff(previous, &packed).unwrap_or_else(|| serde_json::json!({})))
-            }
-            _ => {
-                self.full_view_at = Some(at);
-                (kind::FULL_VIEW, packed.clone())
-            }
+        let previous = self.previous_view.as_ref().filter(|_| self.full_view_at.is_some_and(is_recent));
+        // A view without a change is also written: it shows that the members were polled.
+        let delta = previous.map(|previous| diff(previous, &packed).unwrap_or_else(|| serde_json::json!({})));
+        for (index, metrics) in unchanged {
+            packed["members"][index]["metrics"] = metrics;
+        }
+        let record = if let Some(delta) = delta {
+            (kind::DELTA, delta)
+        } else {
+            self.full_view_at = Some(at);
+            (kind::FULL_VIEW, packed.clone())
         };
         self.previous_view = Some(packed);
         record
@@ -105,5 +140,30 @@ impl Encoder {
             bytes.extend(self.encode(*at, entry)?.unwrap_or_default());
         }
         Ok(bytes.into())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::healthy;
+
+    #[test]
+    fn shared_metrics_give_the_same_records_as_copies() {
+        let (mut of_shared, mut of_copies, mut view) = (Encoder::new(None), Encoder::new(None), healthy(3));
+        for i in 0..20 {
+            view.at += Duration::from_secs(10);
+            view.members[i % 2].metrics_mut().keys = Some(i as u64);
+            if i == 9 {
+                view.members.remove(0);
+            }
+            let mut copy = view.clone();
+            for m in &mut copy.members {
+                m.metrics = m.metrics.as_deref().cloned().map(Arc::new);
+            }
+            let [shared, copied] = [view.clone(), copy].map(|view| RecordingEntry::View(Arc::new(view)));
+            assert_eq!(of_shared.encode(view.at, &shared), of_copies.encode(view.at, &copied), "{i}");
+        }
+        assert_eq!(of_shared.take_unchanged_metrics(&mut view).len(), 2);
     }
 }

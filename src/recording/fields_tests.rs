@@ -175,8 +175,12 @@ fn fields_with_text() -> BTreeSet<(String, String)> {
             continue;
         }
         let mut stored_name = None;
-        for line in &types[&name] {
+        let mut lines = types[&name].iter();
+        while let Some(line) = lines.next() {
             let line = line.trim().trim_start_matches("pub ");
+            if line == "#[serde(skip)]" {
+                lines.next();
+            }
             if let Some((_, rest)) = line.split_once("serde(rename = \"") {
                 stored_name = rest.split('"').next();
             }

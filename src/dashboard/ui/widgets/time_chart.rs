@@ -142,11 +142,10 @@ impl<'a> TimeAxis<'a> {
     }
 
     /// The half cell of a time, from the left. Negative before the first one.
-    #[allow(clippy::cast_possible_truncation)] // a few thousand at most
     fn half_cell(&self, at: Timestamp) -> i64 {
-        let half = self.cell.as_secs_f64() / f64::from(PER_CELL);
-        let back = (self.end.duration_since(at).as_secs_f64() / half).ceil() as i64;
-        i64::from(self.columns * PER_CELL) - back.max(1)
+        let half = i64::try_from(self.cell.as_micros()).unwrap_or(i64::MAX) / i64::from(PER_CELL);
+        let from_end = (at.as_microsecond() - self.end.as_microsecond()).div_euclid(half.max(1));
+        i64::from(self.columns * PER_CELL) + from_end.min(-1)
     }
 
     /// The highest value of each half cell. A value stays valid until the next one, but not longer than `valid_for`.
