@@ -68,7 +68,10 @@ async fn etcdctl(cluster: &LabCluster, args: &[&str]) -> Result<String> {
 
 /// Changes the cluster after this time, and returns when the change is done.
 pub async fn change(cluster: &mut LabCluster, change: Change, after: Duration) -> Result<()> {
+    // Several members that load their data at once overload a small host, and then all members really are slow.
+    static ONE_AT_A_TIME: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
     sleep(after).await;
+    let _turn = ONE_AT_A_TIME.lock().await;
     match change {
         Change::None => Ok(()),
         Change::Learner => add_learner(cluster).await,

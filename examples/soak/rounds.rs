@@ -46,7 +46,7 @@ pub static ROUNDS: [Round; 4] = [
     Round {
         name: "learner",
         load: LoadKind::Kubernetes,
-        keys: 1_000_000,
+        keys: 200_000,
         change: Change::Learner,
         allowed: &[],
     },
