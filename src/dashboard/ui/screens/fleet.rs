@@ -108,7 +108,7 @@ fn explain(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, r: &Context
     let mut texts = vec![(text.to_owned(), style(canvas.theme, r.status()))];
     if let Some((finding, next)) = r.summary.as_ref().ok().and_then(|summary| summary.advice.as_ref()) {
         // The reason of the verdict may be about another member than the next step.
-        if !reason.contains(finding) {
+        if !format!("{}: {reason}", r.status().as_str()).to_lowercase().contains(&finding.to_lowercase()) {
             texts.push((finding.clone(), canvas.theme.text));
         }
         texts.push((format!("next  {next}"), canvas.theme.accent));
