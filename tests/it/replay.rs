@@ -298,7 +298,7 @@ fn full_disk_ends_only_the_recording() {
     p.wait("the recording ended");
     p.wait_until("the badge to disappear", |s| !s.contains(" REC "));
     p.keys("7/recording\r");
-    p.wait(" 1, newest first");
+    p.wait("/recording   1 of ");
     let file = PathBuf::from(format!("/proc/{}/root{}/x.etcdtop", p.pid(), small.display()));
     let recording = Recording::open(&file).unwrap();
     assert!(!views(&recording).is_empty());

@@ -60,7 +60,7 @@ fn context_timeout(settings: &Settings) -> Duration {
 pub(super) fn status(contexts: FleetContexts) -> Result<Exit> {
     let format = ReportFormat {
         field: "status",
-        head: &["HEALTHY", "CAN LOSE", "LEADER", "DB SIZE", "OF QUOTA", "VERSION", "REVISION"],
+        head: &["OK", "CAN LOSE", "LEADER", "DB SIZE", "OF QUOTA", "VERSION", "REVISION"],
         right: &[0, 1, 3, 4, 6],
         is_plugin: false,
     };
