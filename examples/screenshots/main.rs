@@ -370,6 +370,7 @@ fn main() -> Result<()> {
     s.wait("READ-ONLY (NOSPACE)", 600)?;
     s.wait("puts fail", 10)?;
     s.save_screenshot(&folder, "nospace-80x24")?;
+    pause(15);
     s.keys("f")?;
     s.wait("back to now", 10)?;
     pause(1);

@@ -51,7 +51,12 @@ pub fn draw(
     let line = whole.map(|whole| height(whole.as_f64() * f64::from(percent) / 100.0));
     let mut used_rows = Vec::from_iter(line.map(|line| axis.draw_threshold(canvas, area, line, &label)));
     // Each name gets the free row that is nearest to its newest value.
-    for (values, name, style) in [(&in_use, "in use", theme.accent), (&size, "db size", theme.text)] {
+    let mut names = [(&in_use, "in use", theme.accent), (&size, "db size", theme.text)];
+    if newest(&in_use).is_some_and(|value| row_at_height(area, height(value)) <= 1) {
+        // There is no free row above them.
+        names.reverse();
+    }
+    for (values, name, style) in names {
         let Some(wanted) = newest(values).map(|value| row_at_height(area, height(value))) else { continue };
         if let Some(y) =
             (0..area.height).filter(|y| !used_rows.contains(y)).min_by_key(|y| y.abs_diff(wanted))
