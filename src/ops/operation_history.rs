@@ -1,4 +1,4 @@
-//! The operations in the journal of a cluster: what was interrupted, what is left to do, and how fast members
+//! The operations in the journal of a cluster: interrupted operations, their remaining steps, and how fast members
 //! defragment.
 
 use std::collections::{BTreeMap, BTreeSet};
