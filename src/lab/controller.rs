@@ -13,7 +13,7 @@ use super::actions::{InjectedFault, MemberSlot, SlotAssignment};
 use super::cluster::{LabCluster, LabClusterOptions, free_ports, parse_endpoint};
 use super::consumer::Consumer;
 use super::error::{ActionResult, LabError};
-use super::fill_data;
+use super::fill_data::{self, WAIT_TIMEOUT, retry};
 use super::load::{Load, LoadKind, permit};
 use super::network::LabNetwork;
 use super::process;
@@ -21,9 +21,6 @@ use super::scenario::{ProxyMode, ScenarioCluster};
 use super::write_probe::WriteProbes;
 use crate::etcd::Connection;
 use crate::model::{AlarmKind, Endpoint, MemberId, MemberStatus};
-
-/// For things that always happen in the end.
-const WAIT_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Dropping it stops the whole lab.
 #[derive(Debug)]
@@ -104,7 +101,7 @@ impl LabController {
 
     async fn member_status(&self, slot: MemberSlot) -> ActionResult<MemberStatus> {
         let member = &self.cluster.members()[self.slots.index(slot)];
-        Ok(self.cluster.dialer().connect(&member.client).await?.status(Duration::from_secs(2)).await?)
+        Ok(self.cluster.dialer().connect(&member.client).await?.status(WAIT_TIMEOUT).await?)
     }
 
     async fn member_id(&self, slot: MemberSlot) -> ActionResult<MemberId> {
@@ -197,7 +194,8 @@ impl LabController {
             }
             InjectedFault::RaiseCorrupt(slot) => {
                 let id = self.member_id(slot).await?;
-                self.connect().await?.raise_alarm(&permit(), id, AlarmKind::Corrupt).await?;
+                let connection = self.connect().await?;
+                retry(|| async { connection.raise_alarm(&permit(), id, AlarmKind::Corrupt).await }).await?;
             }
             InjectedFault::Disarm => drop(self.run_etcdctl(&["alarm", "disarm"]).await?),
         }

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::error::ActionResult;
 use super::load::permit;
-use crate::etcd::lab_client::LIMIT;
+
 use crate::etcd::{Connection, EtcdError};
 use crate::model::{AlarmKind, Revision};
 
@@ -19,8 +19,8 @@ const SMALL_VALUE: usize = 512;
 /// After this many puts, the quota of a lab must be full.
 const MAX_PUTS: usize = 2_000;
 
-/// For errors that may be temporary.
-const MAX_TRIES: u32 = 12;
+/// How long the lab waits for a member. Several members share one disk, which can stall for many seconds.
+pub(super) const WAIT_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A little more than a compaction keeps by default.
 const SMALL_PUTS: usize = 1_100;
@@ -61,8 +61,8 @@ async fn fill(connection: &Connection, key: impl Fn(usize) -> String) -> ActionR
 }
 
 async fn disarm(connection: &Connection) -> Result<(), EtcdError> {
-    for alarm in connection.status(LIMIT).await?.alarms().filter(|a| a.kind == AlarmKind::NoSpace) {
-        connection.disarm(&permit(), alarm.member, alarm.kind, LIMIT).await?;
+    for alarm in connection.status(WAIT_TIMEOUT).await?.alarms().filter(|a| a.kind == AlarmKind::NoSpace) {
+        connection.disarm(&permit(), alarm.member, alarm.kind, WAIT_TIMEOUT).await?;
     }
     Ok(())
 }
@@ -85,9 +85,17 @@ pub(super) async fn fragment(connection: &Connection, live: u64, free: u64) -> A
     }
     let mut revision = Revision(0);
     for i in 0..keys(free) {
-        revision = connection.delete(&permit(), &format!("lab/gone/{i:04}")).await?;
+        let key = format!("lab/gone/{i:04}");
+        revision = retry(|| async { connection.delete(&permit(), &key).await }).await?;
     }
-    Ok(connection.compact(&permit(), revision, LIMIT).await?)
+    let compact = || async {
+        match connection.compact(&permit(), revision, WAIT_TIMEOUT).await {
+            // An earlier try has worked after its timeout.
+            Err(error) if error.is_compacted() => Ok(()),
+            result => result,
+        }
+    };
+    Ok(retry(compact).await?)
 }
 
 /// Writes a few small keys again and again.
@@ -100,12 +108,21 @@ pub(super) async fn seed(connection: &Connection, puts: usize) -> ActionResult {
 
 async fn put(connection: &Connection, key: &str, bytes: usize) -> Result<Revision, EtcdError> {
     let value = vec![b'x'; bytes];
-    for _ in 1..MAX_TRIES {
-        match connection.put(&permit(), key, &value).await {
-            // An election, or a busy host.
-            Err(error) if !is_no_space(&error) => sleep(Duration::from_millis(300)).await,
+    retry(|| async { connection.put(&permit(), key, &value).await }).await
+}
+
+/// Repeats a call that failed because of an election or a busy host.
+pub(super) async fn retry<T, F>(call: impl Fn() -> F) -> Result<T, EtcdError>
+where
+    F: Future<Output = Result<T, EtcdError>>,
+{
+    let started_at = Instant::now();
+    loop {
+        match call().await {
+            Err(error) if !is_no_space(&error) && started_at.elapsed() < WAIT_TIMEOUT => {
+                sleep(Duration::from_millis(300)).await;
+            }
             result => return result,
         }
     }
-    connection.put(&permit(), key, &value).await
 }
