@@ -9,87 +9,16 @@ use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 use color_eyre::Result;
-use color_eyre::eyre::{OptionExt, bail};
+use color_eyre::eyre::OptionExt;
 use rustix::process::Signal;
 
 #[allow(dead_code)]
 #[path = "../support/run.rs"]
 mod run;
+mod session;
 mod svg;
-use run::{Run, program};
-
-/// The dashboard in a pseudo terminal.
-struct Session {
-    run: Run,
-    columns: u16,
-    rows: u16,
-}
-
-impl Session {
-    fn start(columns: u16, rows: u16, args: &[&str]) -> Result<Self> {
-        Ok(Self { run: Run::start_with_size(&program()?, args, columns, rows)?, columns, rows })
-    }
-
-    fn keys(&mut self, keys: &str) -> Result<()> {
-        self.run.write(keys)
-    }
-
-    fn screen(&self) -> vt100::Parser {
-        let mut parser = vt100::Parser::new(self.rows, self.columns, 0);
-        parser.process(&self.run.output());
-        parser
-    }
-
-    fn text(&self) -> String {
-        self.screen().screen().contents()
-    }
-
-    fn wait(&self, what: &str, seconds: u64) -> Result<()> {
-        let deadline = Instant::now() + Duration::from_secs(seconds);
-        while !self.text().contains(what) {
-            if Instant::now() > deadline {
-                bail!("timed out waiting for {what:?} on the screen:\n{}", self.text());
-            }
-            std::thread::sleep(Duration::from_millis(50));
-        }
-        Ok(())
-    }
-
-    fn save_screenshot(&self, folder: &Path, name: &str) -> Result<()> {
-        let path = folder.join(format!("{name}.svg"));
-        std::fs::write(&path, svg::picture(self.screen().screen()))?;
-        eprintln!("{}", path.display());
-        Ok(())
-    }
-
-    /// Saves what the screen has shown since `from`, with at most two frames per second.
-    fn save_animation(&self, folder: &Path, name: &str, from: Instant) -> Result<()> {
-        const STEP: Duration = Duration::from_millis(500);
-        /// The last frame stays, so that it can be read.
-        const PAUSE: Duration = Duration::from_secs(5);
-        let mut parser = vt100::Parser::new(self.rows, self.columns, 0);
-        let mut frames: Vec<(Duration, svg::Frame)> = Vec::new();
-        for (at, bytes) in self.run.output_over_time() {
-            let at = at.saturating_duration_since(from);
-            if !at.is_zero() && frames.last().is_none_or(|(last, _)| at >= *last + STEP) {
-                let start = if frames.is_empty() { Duration::ZERO } else { at };
-                frames.push((start, svg::frame(parser.screen())));
-            }
-            parser.process(&bytes);
-        }
-        frames.push((from.elapsed(), svg::frame(parser.screen())));
-        let path = folder.join(format!("{name}.svg"));
-        std::fs::write(&path, svg::animation((self.rows, self.columns), &frames, from.elapsed() + PAUSE))?;
-        eprintln!("{}", path.display());
-        Ok(())
-    }
-
-    fn quit(mut self) -> Result<()> {
-        self.keys("\x1b\x1b")?;
-        self.keys("q")?;
-        self.run.wait_for_exit()
-    }
-}
+use run::program;
+use session::{SCREENS, Session};
 
 /// The process ids of the members of a lab.
 fn members_of(lab: u32) -> Vec<i32> {
@@ -138,10 +67,7 @@ fn incident(file: &str) -> Result<()> {
     s.keys("R")?;
     s.wait("f1 checks", 10)?;
     pause(3);
-    for keys in ["lab", "\t", "\r"] {
-        s.keys(keys)?;
-        std::thread::sleep(Duration::from_millis(400));
-    }
+    s.confirm("lab")?;
     s.wait("SOLVED", 90)?;
     pause(15);
     s.keys("7")?;
@@ -156,13 +82,13 @@ fn lab(folder: &Path) -> Result<()> {
     s.keys("9")?;
     s.wait("REVISIONS", 5)?;
     pause(3);
-    s.save_screenshot(folder, "internals-120x40")?;
+    s.save_both_sizes(folder, "internals")?;
     s.quit()?;
     let mut s = Session::start(80, 24, &["lab", "leader-crash", "--seed", "1"])?;
     s.wait("3 hints left", 60)?;
     s.keys("i")?;
     pause(2);
-    s.save_screenshot(folder, "coach-80x24")?;
+    s.save_both_sizes(folder, "coach")?;
     s.quit()?;
     let mut s = Session::start(120, 40, &["replay"])?;
     s.wait("REPLAY", 10)?;
@@ -172,7 +98,7 @@ fn lab(folder: &Path) -> Result<()> {
     }
     s.keys(" ")?;
     pause(1);
-    s.save_screenshot(folder, "replay-120x40")?;
+    s.save_both_sizes(folder, "replay")?;
     s.quit()
 }
 
@@ -238,7 +164,7 @@ fn fleet(folder: &Path) -> Result<()> {
     signal(member, Signal::STOP)?;
     s.wait("hung", 20)?;
     pause(5);
-    s.save_screenshot(folder, "fleet-120x40")?;
+    s.save_both_sizes(folder, "fleet")?;
     s.keys("q")?;
     s.run.wait_for_exit()
 }
@@ -247,7 +173,7 @@ fn fleet(folder: &Path) -> Result<()> {
 fn hung_member(folder: &Path) -> Result<()> {
     let mut s = Session::start(120, 34, &["lab", "--members", "3", "--load", "kubernetes", "--seed", "1"])?;
     s.wait("HEALTHY", 60)?;
-    pause(100);
+    pause(history_seconds());
     let from = Instant::now();
     pause(2);
     let member = *members_of(s.run.pid()).get(1).ok_or_eyre("the process of the member was not found")?;
@@ -263,12 +189,13 @@ fn hung_member(folder: &Path) -> Result<()> {
     s.wait("back to now", 10)?;
     pause(1);
     s.save_screenshot(folder, "look-back-120x34")?;
+    s.save_both_sizes(folder, "look-back")?;
     s.keys("q")?;
     s.run.wait_for_exit()
 }
 
-/// A rolling defragmentation of files that have twice the size of their data.
-fn rolling_defragmentation(folder: &Path) -> Result<()> {
+/// Its files have more than twice the size of their data.
+fn fragmented_lab() -> Result<Lab> {
     let lab = Lab::start(&["--members", "3"])?;
     let endpoints = lab.endpoints.as_str();
     tokio::runtime::Runtime::new()?.block_on(async {
@@ -283,19 +210,54 @@ fn rolling_defragmentation(folder: &Path) -> Result<()> {
         client.compact(revision, Some(etcd_client::CompactionOptions::new().with_physical())).await?;
         color_eyre::eyre::Ok(())
     })?;
-    let mut s = Session::start(120, 34, &["--endpoints", endpoints])?;
-    s.wait("HEALTHY", 60).or_else(|_| s.wait("WARNING", 5))?;
-    pause(10);
+    Ok(lab)
+}
+
+/// Opens the plan of a rolling defragmentation, and returns the name that confirms it.
+fn open_plan(s: &mut Session, lab: &Lab) -> Result<String> {
     s.keys("D")?;
     s.wait("f1 checks", 10)?;
+    Ok(format!("{} +2", lab.endpoints.split(',').next().unwrap_or_default()))
+}
+
+/// Before, during and after a rolling defragmentation.
+fn rolling_defragmentation(folder: &Path) -> Result<()> {
+    let lab = fragmented_lab()?;
+    let mut s = Session::start(120, 40, &["--endpoints", &lab.endpoints])?;
+    s.wait("reclaimable", 60)?;
+    pause(10);
+    s.show("3")?;
+    s.save_both_sizes(folder, "fragmented-storage")?;
+    s.show("1")?;
+    let name = open_plan(&mut s, &lab)?;
+    s.save_both_sizes(folder, "plan")?;
+    s.confirm(&name)?;
+    s.wait("member 2 of 3", 120)?;
+    s.save_overview(folder, "defragmenting")?;
+    s.save_screens(folder, "defragmenting-", &SCREENS)?;
+    if s.text().contains("esc close") {
+        eprintln!("warning: the defragmentation finished before its last picture");
+    }
+    s.wait("esc close", 120)?;
+    pause(5);
+    s.save_overview(folder, "defragmentation")?;
+    s.quit()
+}
+
+/// It needs a run of its own, because the size of the terminal must not change.
+fn animated_defragmentation(folder: &Path) -> Result<()> {
+    let lab = fragmented_lab()?;
+    let mut s = Session::start(120, 34, &["--endpoints", &lab.endpoints])?;
+    s.wait("reclaimable", 60)?;
+    pause(10);
+    let name = open_plan(&mut s, &lab)?;
     s.save_screenshot(folder, "plan-120x34")?;
-    let name = format!("{} +2", endpoints.split(',').next().unwrap_or_default());
     s.keys(&name)?;
     pause(1);
     let from = Instant::now();
     pause(2);
     s.keys("\t\r")?;
-    s.wait("done in", 120)?;
+    s.wait("esc close", 120)?;
     pause(1);
     s.save_animation(folder, "defragmentation-animated", from)?;
     s.save_screenshot(folder, "defragmentation-120x34")?;
@@ -305,79 +267,98 @@ fn rolling_defragmentation(folder: &Path) -> Result<()> {
     s.run.wait_for_exit()
 }
 
-fn main() -> Result<()> {
-    let first = std::env::args().nth(1).unwrap_or_else(|| "screenshots".into());
-    if first == "incident" {
-        return incident(&std::env::args().nth(2).ok_or_eyre("usage: screenshots incident FILE")?);
-    }
-    let folder = PathBuf::from(first);
-    match std::env::args().nth(2).as_deref() {
-        Some("lab") => return lab(&folder),
-        Some("fleet") => return fleet(&folder),
-        Some("hung") => return hung_member(&folder),
-        Some("defragmentation") => return rolling_defragmentation(&folder),
-        _ => {}
-    }
-    std::fs::create_dir_all(&folder)?;
+/// How long a cluster runs before its first picture. 900 fills the charts.
+fn history_seconds() -> u64 {
+    std::env::var("SCREENSHOT_SECONDS").ok().and_then(|t| t.parse().ok()).unwrap_or(200)
+}
 
-    // A healthy cluster runs for some time first, so that the screens show a history.
+/// A healthy cluster. Then a member hangs, and then the quorum is lost.
+fn cluster(folder: &Path) -> Result<()> {
     let mut s = Session::start(120, 40, &["lab", "--members", "3", "--load", "kubernetes"])?;
     s.wait("HEALTHY", 60)?;
-    let seconds = std::env::var("SCREENSHOT_SECONDS").ok().and_then(|t| t.parse().ok()).unwrap_or(75);
-    std::thread::sleep(Duration::from_secs(seconds));
-    s.save_screenshot(&folder, "overview-120x40")?;
-    for (key, title, name) in [
-        ("2", "IDENTITY", "member"),
-        ("3", "GROWTH", "storage"),
-        ("4", "RTT P99", "raft"),
-        ("7", "TIMELINE", "timeline"),
-        ("8", "LATENCY P99", "latency"),
-    ] {
-        s.keys(key)?;
-        s.wait(title, 5)?;
-        s.save_screenshot(&folder, &format!("{name}-120x40"))?;
-    }
+    pause(history_seconds());
     s.keys("s")?;
     s.wait("f1 checks", 5)?;
     s.keys("\x1b[Z\r")?;
-    s.wait(": done", 60)?;
-    s.keys("6")?;
-    s.wait("full", 10)?;
-    s.save_screenshot(&folder, "snapshots-120x40")?;
+    s.wait("esc close", 60)?;
+    s.escape()?;
+    s.wait("q quit", 10)?;
+    s.save_overview(folder, "overview")?;
+    // The picture of the internals comes from a scenario.
+    s.save_screens(folder, "", &SCREENS[..6])?;
+    s.save_screens(folder, "", &[("8", "latency"), ("9", "healthy-internals")])?;
+    s.show("6")?;
     s.keys("\r")?;
     s.wait("KEYS BY PREFIX", 10)?;
-    s.save_screenshot(&folder, "snapshot-120x40")?;
+    s.save_both_sizes(folder, "snapshot")?;
+    s.escape()?;
     s.keys("1?")?;
     s.wait("SELECT AND SCROLL", 5)?;
-    s.save_screenshot(&folder, "help-120x40")?;
-    s.keys("\x1b")?;
+    s.save_both_sizes(folder, "help")?;
+    s.escape()?;
+
     let pids = members_of(s.run.pid());
     let hung = *pids.get(1).ok_or_eyre("the process of the member was not found")?;
     signal(hung, Signal::STOP)?;
     s.wait("DEGRADED", 10)?;
     s.wait("hung", 10)?;
-    s.save_screenshot(&folder, "hung-120x40")?;
+    pause(20);
+    s.save_overview(folder, "hung")?;
+    s.keys("j")?;
+    s.save_screens(folder, "hung-", &SCREENS)?;
     signal(*pids.get(2).ok_or_eyre("the process of the third member was not found")?, Signal::KILL)?;
     s.wait("QUORUM LOST 1/3", 20)?;
-    s.save_screenshot(&folder, "quorum-lost-120x40")?;
+    s.save_overview(folder, "quorum-lost")?;
     signal(hung, Signal::CONT)?;
-    s.quit()?;
+    s.quit()
+}
 
+/// A full cluster and its recovery. The load fills it again.
+fn no_space(folder: &Path) -> Result<()> {
     let mut s =
-        Session::start(80, 24, &["lab", "--members", "3", "--load", "kubernetes", "--quota", "4MiB"])?;
-    s.wait("HEALTHY", 60)?;
-    s.save_screenshot(&folder, "overview-80x24")?;
-    s.wait("READ-ONLY (NOSPACE)", 600)?;
-    s.wait("puts fail", 10)?;
-    s.save_screenshot(&folder, "nospace-80x24")?;
+        Session::start(120, 40, &["lab", "--members", "3", "--load", "kubernetes", "--quota", "4MiB"])?;
+    s.wait("RECOVERY PLAN", 600)?;
     pause(15);
+    s.save_overview(folder, "nospace")?;
+    s.save_screens(folder, "nospace-", &SCREENS)?;
     s.keys("f")?;
     s.wait("back to now", 10)?;
     pause(1);
-    s.save_screenshot(&folder, "finding-chart-80x24")?;
-    s.quit()?;
-    lab(&folder)?;
-    hung_member(&folder)?;
-    rolling_defragmentation(&folder)?;
-    fleet(&folder)
+    s.save_both_sizes(folder, "finding-chart")?;
+    s.escape()?;
+    s.keys("R")?;
+    s.wait("f1 checks", 10)?;
+    s.save_both_sizes(folder, "recovery-plan")?;
+    s.confirm("lab")?;
+    s.wait("NOSPACE returned", 300)?;
+    s.wait("q quit", 10)?;
+    s.save_overview(folder, "nospace-returned")?;
+    s.quit()
+}
+
+type Part = fn(&Path) -> Result<()>;
+
+/// `screenshots FOLDER NAME` runs only one of them.
+const PARTS: [(&str, Part); 7] = [
+    ("cluster", cluster),
+    ("nospace", no_space),
+    ("lab", lab),
+    ("hung", hung_member),
+    ("defragmentation", rolling_defragmentation),
+    ("defragmentation-animated", animated_defragmentation),
+    ("fleet", fleet),
+];
+
+fn main() -> Result<()> {
+    let first = std::env::args().nth(1).unwrap_or_else(|| "screenshots".into());
+    let second = std::env::args().nth(2);
+    if first == "incident" {
+        return incident(&second.ok_or_eyre("usage: screenshots incident FILE")?);
+    }
+    let folder = PathBuf::from(first);
+    std::fs::create_dir_all(&folder)?;
+    let Some(wanted) = second else { return PARTS.iter().try_for_each(|(_, part)| part(&folder)) };
+    let usage = format!("usage: screenshots FOLDER [{}]", PARTS.map(|(name, _)| name).join("|"));
+    let (_, part) = PARTS.iter().find(|(name, _)| *name == wanted).ok_or_eyre(usage)?;
+    part(&folder)
 }

@@ -1,0 +1,175 @@
+//! Uses the dashboard like a user, and saves what it shows.
+
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use color_eyre::Result;
+use color_eyre::eyre::bail;
+
+use crate::run::{Run, program};
+use crate::svg;
+
+/// The keys and names of the screens after the Overview.
+pub const SCREENS: [(&str, &str); 7] = [
+    ("2", "member"),
+    ("3", "storage"),
+    ("4", "raft"),
+    ("5", "operations"),
+    ("6", "snapshots"),
+    ("7", "timeline"),
+    ("9", "internals"),
+];
+/// etcdtop writes each frame inside a synchronized update.
+const END_OF_FRAME: &[u8] = b"\x1b[?2026l";
+
+/// The dashboard in a pseudo terminal.
+pub struct Session {
+    pub run: Run,
+    columns: u16,
+    rows: u16,
+    /// The number of bytes that were written for earlier sizes of the terminal.
+    skipped: usize,
+}
+
+impl Session {
+    pub fn start(columns: u16, rows: u16, args: &[&str]) -> Result<Self> {
+        Ok(Self { run: Run::start_with_size(&program()?, args, columns, rows)?, columns, rows, skipped: 0 })
+    }
+
+    pub fn keys(&mut self, keys: &str) -> Result<()> {
+        self.run.write(keys)
+    }
+
+    fn screen(&self) -> vt100::Parser {
+        let mut parser = vt100::Parser::new(self.rows, self.columns, 0);
+        let output = &self.run.output()[self.skipped..];
+        let end = output.windows(END_OF_FRAME.len()).rposition(|bytes| bytes == END_OF_FRAME);
+        parser.process(&output[..end.unwrap_or(0)]);
+        parser
+    }
+
+    pub fn text(&self) -> String {
+        self.screen().screen().contents()
+    }
+
+    pub fn wait(&self, what: &str, seconds: u64) -> Result<()> {
+        self.wait_until(what, seconds, |screen| screen.contents().contains(what))
+    }
+
+    fn wait_until(&self, what: &str, seconds: u64, check: impl Fn(&vt100::Screen) -> bool) -> Result<()> {
+        let deadline = Instant::now() + Duration::from_secs(seconds);
+        while !check(self.screen().screen()) {
+            if Instant::now() > deadline {
+                bail!("timed out waiting for {what:?} on the screen:\n{}", self.text());
+            }
+            std::thread::sleep(Duration::from_millis(20));
+        }
+        Ok(())
+    }
+
+    /// The digits of the tab bar.
+    fn tabs<'a>(&self, screen: &'a vt100::Screen) -> Vec<&'a vt100::Cell> {
+        let cells = (0..self.columns).filter_map(|x| screen.cell(self.rows - 2, x));
+        cells.filter(|cell| cell.contents().parse::<u8>().is_ok()).collect()
+    }
+
+    /// Opens a screen, and waits until its tab differs from all others.
+    pub fn show(&mut self, key: &str) -> Result<()> {
+        self.keys(key)?;
+        self.wait_until(&format!("screen {key}"), 10, |screen| {
+            let style = |cell: &vt100::Cell| (cell.bgcolor(), cell.inverse());
+            let (wanted, others): (Vec<_>, Vec<_>) =
+                self.tabs(screen).into_iter().partition(|tab| tab.contents() == key);
+            wanted.first().is_some_and(|tab| others.iter().all(|other| style(other) != style(tab)))
+        })
+    }
+
+    /// Together with the next key, the terminal would read another key.
+    pub fn escape(&mut self) -> Result<()> {
+        self.keys("\x1b")?;
+        crate::pause(1);
+        Ok(())
+    }
+
+    /// Starts the open plan. Keys that arrive together count as a paste, which confirms nothing.
+    pub fn confirm(&mut self, name: &str) -> Result<()> {
+        for keys in [name, "\t", "\r"] {
+            std::thread::sleep(Duration::from_millis(400));
+            self.keys(keys)?;
+        }
+        Ok(())
+    }
+
+    fn resize(&mut self, columns: u16, rows: u16) -> Result<()> {
+        if (columns, rows) == (self.columns, self.rows) {
+            return Ok(());
+        }
+        (self.columns, self.rows, self.skipped) = (columns, rows, self.run.bytes());
+        self.run.resize(columns, rows)?;
+        // Only a frame that is drawn completely has the name of the program.
+        self.wait_until("the new size", 10, |screen| {
+            screen.contents().starts_with(" etcdtop") && !self.tabs(screen).is_empty()
+        })
+    }
+
+    fn save_sizes(&mut self, folder: &Path, name: &str, sizes: &[(u16, u16)]) -> Result<()> {
+        let before = (self.columns, self.rows);
+        for &(columns, rows) in sizes {
+            self.resize(columns, rows)?;
+            self.save_screenshot(folder, &format!("{name}-{columns}x{rows}"))?;
+        }
+        self.resize(before.0, before.1)
+    }
+
+    pub fn save_both_sizes(&mut self, folder: &Path, name: &str) -> Result<()> {
+        self.save_sizes(folder, name, &[(120, 40), (80, 24)])
+    }
+
+    pub fn save_overview(&mut self, folder: &Path, name: &str) -> Result<()> {
+        self.save_sizes(folder, name, &[(120, 40), (80, 24), (200, 50)])
+    }
+
+    /// Returns to the Overview afterwards.
+    pub fn save_screens(&mut self, folder: &Path, prefix: &str, screens: &[(&str, &str)]) -> Result<()> {
+        for (key, name) in screens {
+            self.show(key)?;
+            self.save_both_sizes(folder, &format!("{prefix}{name}"))?;
+        }
+        self.show("1")
+    }
+
+    pub fn save_screenshot(&self, folder: &Path, name: &str) -> Result<()> {
+        let path = folder.join(format!("{name}.svg"));
+        std::fs::write(&path, svg::picture(self.screen().screen()))?;
+        eprintln!("{}", path.display());
+        Ok(())
+    }
+
+    /// Saves what the screen has shown since `from`, with at most two frames per second.
+    pub fn save_animation(&self, folder: &Path, name: &str, from: Instant) -> Result<()> {
+        const STEP: Duration = Duration::from_millis(500);
+        /// The last frame stays, so that it can be read.
+        const PAUSE: Duration = Duration::from_secs(5);
+        let mut parser = vt100::Parser::new(self.rows, self.columns, 0);
+        let mut frames: Vec<(Duration, svg::Frame)> = Vec::new();
+        for (at, bytes) in self.run.output_over_time() {
+            let at = at.saturating_duration_since(from);
+            if !at.is_zero() && frames.last().is_none_or(|(last, _)| at >= *last + STEP) {
+                let start = if frames.is_empty() { Duration::ZERO } else { at };
+                frames.push((start, svg::frame(parser.screen())));
+            }
+            parser.process(&bytes);
+        }
+        frames.push((from.elapsed(), svg::frame(parser.screen())));
+        let path = folder.join(format!("{name}.svg"));
+        std::fs::write(&path, svg::animation((self.rows, self.columns), &frames, from.elapsed() + PAUSE))?;
+        eprintln!("{}", path.display());
+        Ok(())
+    }
+
+    pub fn quit(mut self) -> Result<()> {
+        self.keys("\x1b\x1b")?;
+        self.keys("q")?;
+        self.run.wait_for_exit()
+    }
+}
