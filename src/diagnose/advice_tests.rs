@@ -4,7 +4,9 @@ use super::{DiagnosisInput, findings};
 use crate::model::member::{CertificateAuthority, PeerCertificate};
 use crate::model::metrics::{GrpcMethod, Histogram};
 use crate::model::verdict::assess_cluster;
-use crate::model::{Alarm, AlarmKind, Bytes, ClusterView, Finding, MemberState, Revision, Role, Severity};
+use crate::model::{
+    Alarm, AlarmKind, Bytes, ClusterView, Endpoint, Finding, MemberState, Revision, Role, Severity,
+};
 use crate::poll::history::ClusterHistory;
 use crate::testing::{cluster_without_findings, test_time};
 
@@ -271,4 +273,23 @@ fn unstarted_member_does_not_turn_stopped_members_into_a_network_problem() {
         v.members[2].state = MemberState::Unstarted;
     });
     assert_eq!(found(&view, "unreachable").next, "nothing listens there: start etcd, or correct --endpoints");
+}
+
+#[test]
+fn advice_for_a_hung_member_names_its_host_and_not_a_tunnel() {
+    for (advertised, endpoint, start) in [
+        ("https://cp2.example:2380", "127.0.0.1:12379", "on cp2.example: "),
+        ("https://cp2.example:2380", "bastion:12379", "on cp2.example: "),
+        ("http://localhost:2380", "10.1.1.2:2379", "on 10.1.1.2: "),
+        ("http://0.0.0.0:2380", "10.1.1.2:2379", "on 10.1.1.2: "),
+        ("unix:///run/peer", "unix:///run/etcd", "on its host: "),
+    ] {
+        let view = changed(|v| {
+            let m = &mut v.members[1];
+            (m.state, m.endpoint) = (MemberState::Hung, Some(Endpoint::parse(endpoint).unwrap()));
+            (m.peer_urls, m.client_urls) = (vec![advertised.into()], Vec::new());
+        });
+        let next = found(&view, "member_not_serving").next;
+        assert!(next.starts_with(start), "{advertised}, {endpoint}: {next}");
+    }
 }

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use super::FlapPolicy::DelayShowAndHide;
-use super::{DiagnosisInput, FindingCollector, LatencyThresholds, Rule, describe_latency, others};
+use super::thresholds::{COMMIT, FSYNC, LatencyThresholds};
+use super::{DiagnosisInput, FindingCollector, Rule, describe_latency, others};
 use crate::model::metrics::{Histogram, LatencySummary, MetricsSample};
 use crate::model::units::latency;
 use crate::model::{MemberView, Role, Severity};
@@ -13,7 +14,7 @@ pub(super) const RULES: &[Rule] = &[
     Rule {
         name: "fsync_slow",
         when: "p99 over 5 min above 10 ms: note; 500 ms: warning; 1 s: critical",
-        source: "10 ms: etcd docs; the others: etcdHighFsyncDurations of the mixin",
+        source: "10 ms: etcd docs; the others: etcd's alert etcdHighFsyncDurations",
         from: "etcd_disk_wal_fsync_duration_seconds",
         meaning: "Every write waits until a majority has it in its log on disk. A slow leader delays all writes. A \
             slow follower delays them if the other members are not a majority without it. Above the election timeout \
@@ -24,7 +25,7 @@ pub(super) const RULES: &[Rule] = &[
     Rule {
         name: "commit_slow",
         when: "p99 over 5 min above 25 ms: note; 250 ms: warning",
-        source: "25 ms: etcd docs; 250 ms: etcdHighCommitDurations of the mixin",
+        source: "25 ms: etcd docs; 250 ms: etcd's alert etcdHighCommitDurations",
         from: "etcd_disk_backend_commit_duration_seconds",
         meaning: "Ten times a second (or every 10,000 changes) etcd writes the applied changes into its database \
             file. Meanwhile it applies nothing.",
@@ -32,18 +33,6 @@ pub(super) const RULES: &[Rule] = &[
         find: commit,
     },
 ];
-
-const FSYNC: LatencyThresholds = LatencyThresholds {
-    note: Duration::from_millis(10),
-    warning: Duration::from_millis(500),
-    critical: Duration::from_secs(1),
-};
-
-const COMMIT: LatencyThresholds = LatencyThresholds {
-    note: Duration::from_millis(25),
-    warning: Duration::from_millis(250),
-    critical: Duration::MAX,
-};
 
 fn fsync(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     disk(input, found, &FSYNC, |s| s.wal_fsync.as_ref(), "fsync of its log");

@@ -20,6 +20,7 @@ mod reclaimable;
 mod requests;
 mod revisions;
 mod space;
+pub mod thresholds;
 mod versions;
 
 pub use flap_filter::FlapFilter;
@@ -178,38 +179,6 @@ pub fn findings(input: &DiagnosisInput<'_>) -> Vec<Finding> {
 
 fn worst_first(list: &mut [Finding]) {
     list.sort_by_key(|f| std::cmp::Reverse(f.severity));
-}
-
-struct LatencyThresholds {
-    note: Duration,
-    warning: Duration,
-    critical: Duration,
-}
-
-impl LatencyThresholds {
-    /// `None` if the latency is good. More than a note needs a minute of history or a hundred observations, and at
-    /// least three slow ones. On a quiet cluster the p99 is one single stall.
-    fn severity(&self, spread: &LatencySummary) -> Option<Severity> {
-        let known_well = spread.count >= 100 || spread.span >= Duration::from_secs(60);
-        let severity = self.severity_of(spread.p99)?;
-        let lasting = spread.third_slowest.filter(|_| known_well).and_then(|took| self.severity_of(took));
-        Some(severity.min(lasting.unwrap_or(Severity::Note)))
-    }
-
-    fn severity_of(&self, took: Duration) -> Option<Severity> {
-        match took {
-            took if took > self.critical => Some(Severity::Critical),
-            took if took > self.warning => Some(Severity::Warning),
-            took if took > self.note => Some(Severity::Note),
-            _ => None,
-        }
-    }
-
-    fn describe(&self) -> String {
-        let (note, warning, critical) = (latency(self.note), latency(self.warning), latency(self.critical));
-        let text = format!("note above {note}, warning above {warning}");
-        if self.critical == Duration::MAX { text } else { format!("{text}, critical above {critical}") }
-    }
 }
 
 /// Such as `p50 1.2 ms, p99 14 ms (1,204 samples in 5 min)`.

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use super::FlapPolicy::{DelayShow, DelayShowAndHide, Immediate};
-use super::{DiagnosisInput, FindingCollector, LatencyThresholds, Rule, describe_latency, details};
+use super::thresholds::RTT;
+use super::{DiagnosisInput, FindingCollector, Rule, describe_latency, details};
 use crate::model::member::join_labels;
 use crate::model::metrics::LatencySummary;
 use crate::model::units::{latency, time_between};
@@ -38,7 +39,7 @@ pub(super) const RULES: &[Rule] = &[
         name: "peer_cut",
         when: "messages from a member to a peer fail or are dropped, although both have responded to this host for \
             45 s: warning",
-        source: "etcdMembersDown of the mixin (its rate of failures, without its 20 min)",
+        source: "etcd's alert etcdMembersDown (its rate of failures, without its 20 min)",
         from: "etcd_network_peer_sent_failures_total",
         meaning: "Both members run, but messages do not reach the peer URL, or not fast enough: a network partition, \
             a firewall, a peer certificate, or a slow peer. Raft works while a majority is connected, and the other \
@@ -49,7 +50,7 @@ pub(super) const RULES: &[Rule] = &[
     Rule {
         name: "rtt_slow",
         when: "p99 over 5 min above 10 ms: note; 150 ms: warning; not for 10 min after one of the two did not respond",
-        source: "10 ms: etcd docs; 150 ms: etcdMemberCommunicationSlow of the mixin",
+        source: "10 ms: etcd docs; 150 ms: etcd's alert etcdMemberCommunicationSlow",
         from: "etcd_network_peer_round_trip_time_seconds (observed every 30 s)",
         meaning: "Every write waits for the round trip from the leader to the fastest majority, and so do \
             heartbeats. etcd measures a smoothed value every 30 s, so an outage of a member stays in it for minutes. \
@@ -97,12 +98,6 @@ fn out_of_reach(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     let problem = "not reachable from this host, and no member reports a connection to it";
     report(None, Severity::Warning, problem, "start it, or use --endpoints with its tunnel");
 }
-
-const RTT: LatencyThresholds = LatencyThresholds {
-    note: Duration::from_millis(10),
-    warning: Duration::from_millis(150),
-    critical: Duration::MAX,
-};
 
 fn rtt(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     let mut notes: Vec<(String, LatencySummary)> = Vec::new();

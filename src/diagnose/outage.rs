@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use super::FlapPolicy::Immediate;
 use super::{DiagnosisInput, FindingCollector, Rule, details};
+use crate::model::endpoint::Address;
 use crate::model::member::{SLOW_AFTER, join_labels};
 use crate::model::units::{age, latency};
 use crate::model::verdict::conflict_line;
-use crate::model::{Conflict, MemberState, MemberView, Outage, Role, Severity};
+use crate::model::{Conflict, Endpoint, MemberState, MemberView, Outage, Role, Severity, UntrustedText};
 
 pub(super) const RULES: &[Rule] = &[
     Rule {
@@ -22,7 +23,7 @@ pub(super) const RULES: &[Rule] = &[
     Rule {
         name: "quorum_lost",
         when: "no responding voter has a leader, and too few of the other voters can be healthy: critical, at once",
-        source: "etcdInsufficientMembers of the mixin, without its 3 min",
+        source: "etcd's alert etcdInsufficientMembers, without its 3 min",
         from: "Status of each member",
         meaning: "Without a majority of the voters etcd can commit nothing: no writes, no linearizable reads. \
             Serializable reads and snapshots of a responding member still work. If a majority is lost permanently, \
@@ -33,7 +34,7 @@ pub(super) const RULES: &[Rule] = &[
     Rule {
         name: "no_leader",
         when: "no responding voter has a leader: critical, at once",
-        source: "etcdNoLeader of the mixin, without its minute",
+        source: "etcd's alert etcdNoLeader, without its minute",
         from: "Status.leader",
         meaning: "An election takes about a second. If it does not end, the voters cannot reach each other on their \
             peer URLs, or their disks are too slow for the election timeout.",
@@ -44,7 +45,7 @@ pub(super) const RULES: &[Rule] = &[
         name: "member_not_serving",
         when: "a member is hung, restarting, refused, unreachable, without a leader, or rejects TLS or the user: \
             critical; never started: warning; starting: note; at once",
-        source: "the alert etcdMembersDown of the mixin, which waits for 20 min",
+        source: "etcd's alert etcdMembersDown, which waits for 20 min",
         from: "TCP, TLS, Status",
         meaning: "An unhealthy voter still counts for the quorum. The cluster works only while a majority of the \
             voters is healthy.",
@@ -120,8 +121,9 @@ const ELECTION_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// etcd listens as soon as it starts. It responds after it has loaded its data and joined a quorum.
 pub(super) const HUNG_WITHOUT_QUORUM: &str = "start the stopped members: without a quorum, a started member hangs; then check systemctl status etcd, dmesg";
+const ONE_HUNG_WITHOUT_QUORUM: &str = "start the stopped members: without a quorum, a started member hangs; then on its host: systemctl status etcd, dmesg";
 /// With a quorum, a restart of the one member is safe.
-pub(super) const HUNG: &str =
+const HUNG: &str =
     "on its host: systemctl status etcd (or crictl ps), dmesg; if it stays hung, restart this member";
 
 const HUNG_AFTER_START: &str =
@@ -226,7 +228,7 @@ fn unhealthy_members(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
             | MemberState::Removed
             | MemberState::Slow => continue,
             MemberState::Hung | MemberState::Starting if outage.is_some() => {
-                (Severity::Critical, HUNG_WITHOUT_QUORUM)
+                (Severity::Critical, ONE_HUNG_WITHOUT_QUORUM)
             }
             MemberState::Starting => (Severity::Note, "wait: it loads its data"),
             MemberState::Restarting => (Severity::Critical, RESTARTS),
@@ -263,6 +265,9 @@ fn unhealthy_members(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
                 });
                 if m.state == MemberState::Hung {
                     f.evidence.push(HUNG_AFTER_START.into());
+                    if let Some(host) = host_of(m) {
+                        f.next = next.replace("its host", &host.to_string());
+                    }
                 }
             }
             continue;
@@ -272,6 +277,16 @@ fn unhealthy_members(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
         f.key.subject = Some(m.state.label().to_owned());
         f.evidence = details(group);
     }
+}
+
+/// The advertised URLs come first, because the endpoint may be a tunnel. A loopback address comes last.
+fn host_of(m: &MemberView) -> Option<UntrustedText> {
+    let advertised =
+        m.peer_urls.iter().chain(&m.client_urls).filter_map(|url| Endpoint::parse(&url.to_string()).ok());
+    let has_host =
+        |e: &Endpoint| matches!(e.address(), Address::Tcp { .. }) && !["0.0.0.0", "::"].contains(&e.host());
+    let best = advertised.chain(m.endpoint.clone()).filter(has_host).min_by_key(Endpoint::is_loopback)?;
+    Some(best.host().into())
 }
 
 /// Another client defragments the member. While etcdtop itself does, the screen shows it.

@@ -6,6 +6,7 @@ use itertools::Itertools;
 
 use super::FlapPolicy::{DelayShowAndHide, Immediate};
 use super::requests::RECENT;
+use super::thresholds::{GROWING_LAG_WARNING, LAG_CRITICAL, LAG_WARNING};
 use super::{DiagnosisInput, FindingCollector, Rule};
 use crate::model::units::thousands;
 use crate::model::{MemberView, Severity};
@@ -27,7 +28,7 @@ pub(super) const RULES: &[Rule] = &[
     Rule {
         name: "leader_changes",
         when: "four leader changes or more within 15 min: warning",
-        source: "etcdHighNumberOfLeaderChanges of the mixin",
+        source: "etcd's alert etcdHighNumberOfLeaderChanges",
         from: "Status.leader; etcd_server_leader_changes_seen_total",
         meaning: "Each election stops writes for about a second. The cluster loses its leader when heartbeats come \
             too late: slow disks, a bad network, or too little CPU.",
@@ -38,7 +39,7 @@ pub(super) const RULES: &[Rule] = &[
         name: "proposals_failed",
         when: "more than 5 failed proposals a second over the observed time (up to 15 min), and some in the last 30 \
             s: warning; observed for less than a minute: note",
-        source: "etcdHighNumberOfFailedProposals of the mixin",
+        source: "etcd's alert etcdHighNumberOfFailedProposals",
         from: "etcd_server_proposals_failed_total",
         meaning: "A proposal fails when it is not committed and applied in time: the leader was lost meanwhile, or \
             there is no quorum. The client gets an error and cannot know whether the change was applied.",
@@ -74,12 +75,11 @@ fn lag(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
         // Its own apply queue is known also without the index of the leader.
         let lag = m.lag.unwrap_or(0).max(status.raft_applied_index.behind(status.raft_index));
         let growth = describe_growth(input, m, lag);
-        let severity = match lag {
-            10_001.. => Severity::Critical,
-            1_001.. => Severity::Warning,
-            101.. if growth.is_some() => Severity::Warning,
-            _ => continue,
-        };
+        let threshold = if growth.is_some() { GROWING_LAG_WARNING } else { LAG_WARNING };
+        if lag <= threshold {
+            continue;
+        }
+        let severity = if lag > LAG_CRITICAL { Severity::Critical } else { Severity::Warning };
         let more = growth.as_ref().map_or("", |_| ", and growing");
         let line = format!("{} has a lag of {} entries{more}", m.label(), thousands(lag));
         let f = found.add(severity, m.id, line, "check its disk, CPU and network");

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use super::FlapPolicy::DelayShowAndHide;
-use super::{DiagnosisInput, FindingCollector, LatencyThresholds, Rule, describe_latency};
+use super::thresholds::LatencyThresholds;
+use super::{DiagnosisInput, FindingCollector, Rule, describe_latency};
 use crate::model::metrics::{GrpcMethod, MethodStats};
 use crate::model::units::{age, latency, thousands};
 use crate::model::{MemberView, Severity};
@@ -15,7 +16,7 @@ pub(super) const RULES: &[Rule] = &[
         when: "more than 1% of the calls of a method fail over 5 min: warning; more than 5%: critical; fewer than 10 \
             failures, none in the last 30 s or since a NOSPACE alarm, or a stream (Watch, LeaseKeepAlive): note; from 5 \
             failures on; not for KV/Txn and Lease/LeaseGrant under NOSPACE",
-        source: "etcdHighNumberOfFailedGRPCRequests of the mixin",
+        source: "etcd's alert etcdHighNumberOfFailedGRPCRequests",
         from: "grpc_server_handled_total",
         meaning: "These codes count: Unknown, FailedPrecondition, ResourceExhausted, Internal, Unavailable, \
             DataLoss, DeadlineExceeded. ResourceExhausted means the quota (NOSPACE) or too many requests. The cluster \
@@ -27,7 +28,7 @@ pub(super) const RULES: &[Rule] = &[
     Rule {
         name: "requests_slow",
         when: "p99 of 20 calls and more of a unary method but Defragment above 150 ms over 5 min: critical",
-        source: "etcdGRPCRequestsSlow of the mixin",
+        source: "etcd's alert etcdGRPCRequestsSlow",
         from: "grpc_server_handling_seconds (etcd --metrics=extensive only)",
         meaning: "How long clients wait for a response, without the network. Writes wait for disks and round trips, \
             linearizable reads for the leader, large ranges for CPU and memory.",

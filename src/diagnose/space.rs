@@ -4,6 +4,7 @@ use itertools::Itertools;
 
 use super::FlapPolicy::Immediate;
 use super::forecast::{ForecastResult, forecast};
+use super::thresholds::{IN_USE_NOTE, IN_USE_WARNING, QUOTA_CRITICAL, QUOTA_WARNING, to_share};
 use super::{DiagnosisInput, FindingCollector, Rule, kept_revisions, others};
 use crate::model::member::join_labels;
 use crate::model::units::{age, percent};
@@ -36,7 +37,7 @@ pub(super) const RULES: &[Rule] = &[
     Rule {
         name: "quota_nearly_full",
         when: "db size above 80% of the quota: warning; above 95%: critical; not under a NOSPACE alarm",
-        source: "95%: etcdDatabaseQuotaLowSpace of the mixin; 80%: etcd-defrag",
+        source: "95%: etcd's alert etcdDatabaseQuotaLowSpace; 80%: etcd-defrag",
         from: "Status.dbSize; Status.dbSizeQuota (3.6), etcd_server_quota_backend_bytes before",
         meaning: "At the quota etcd raises NOSPACE and refuses puts. A compaction removes old revisions and frees \
             pages inside the file. A defragmentation then makes the file smaller. Neither removes live keys: then \
@@ -67,7 +68,7 @@ pub(super) const RULES: &[Rule] = &[
     Rule {
         name: "quota_soon",
         when: "at the growth of the last 10 min to 4 h, the db reaches its quota within 4 h: warning",
-        source: "etcdExcessiveDatabaseGrowth of the mixin",
+        source: "etcd's alert etcdExcessiveDatabaseGrowth",
         from: "Status.dbSize over time",
         meaning: "A linear forecast with one size per minute. After a defragmentation the file takes some pages \
             back, which does not count as growth. The confidence is low if the growth comes in bursts or was \
@@ -79,7 +80,7 @@ pub(super) const RULES: &[Rule] = &[
         name: "fragmented",
         when: "less than half of the file is in use, and more than 100 MiB are: warning; more than 200 MiB and a \
             quarter of the file are free, or only a learner is fragmented: note",
-        source: "etcdDatabaseHighFragmentationRatio of the mixin (OpenShift: 45% free and 100 MB)",
+        source: "etcd's alert etcdDatabaseHighFragmentationRatio (OpenShift: 45% free and 100 MB)",
         from: "Status.dbSizeInUse, Status.dbSize: their largest difference within 15 min",
         meaning: "A compaction frees pages inside the file. Only a defragmentation makes the file smaller. etcd uses \
             free pages first, so a half empty file does not grow. It costs disk space, memory and time for copies. \
@@ -198,12 +199,13 @@ fn quota(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
         return;
     }
     let mut over = quota_use(input);
-    over.retain(|u| u.share > 0.80);
+    over.retain(|u| u.share > to_share(QUOTA_WARNING));
     let Some(worst) = over.first() else { return };
     let others = others(&over, |u| u.member.label());
     let (share, size, quota) = (percent(worst.share), worst.size, worst.quota);
     let line = format!("{}: db {size} is {share} of its quota {quota}{others}", worst.member.label());
-    let severity = if worst.share > 0.95 { Severity::Critical } else { Severity::Warning };
+    let severity =
+        if worst.share > to_share(QUOTA_CRITICAL) { Severity::Critical } else { Severity::Warning };
     let (next, action) = match input.view.outage() {
         Some(_) => ("free space when the cluster has a leader again".into(), None),
         None => advise_on_space(input, worst),
@@ -301,9 +303,9 @@ fn fragmentation(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     for (m, size) in sizes(input) {
         let Some(free) = max_reclaimable(input, m, size) else { continue };
         let in_use = size.saturating_sub(free);
-        let is_fragmented = in_use.0 > 100 * MIB && in_use.share_of(size) < 0.5;
+        let is_fragmented = in_use.0 > 100 * MIB && in_use.share_of(size) < to_share(IN_USE_WARNING);
         // A large file always has some free pages.
-        if is_fragmented || free.0 > 200 * MIB && free.share_of(size) > 0.25 {
+        if is_fragmented || free.0 > 200 * MIB && in_use.share_of(size) < to_share(IN_USE_NOTE) {
             over.push((in_use.share_of(size), m, free));
         }
         is_warning |= is_fragmented && !m.learner;

@@ -322,7 +322,10 @@ fn first_next_step_depends_on_the_member_states() {
     };
     let of = |states: [MemberState; 3]| (0..3).fold(clean(), |view, i| with_state(view, i, states[i], "why"));
     for (view, next) in [
-        (of([Ok, Ok, Hung]), super::outage::HUNG),
+        (
+            of([Ok, Ok, Hung]),
+            "on 10.0.0.3: systemctl status etcd (or crictl ps), dmesg; if it stays hung, restart this member",
+        ),
         (of([Hung, Hung, Hung]), super::outage::HUNG_WITHOUT_QUORUM),
         (of([Refused, Hung, Hung]), "start the refused members: the others may wait for a quorum"),
         (

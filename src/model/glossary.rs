@@ -89,7 +89,7 @@ pub static GLOSSARY: &[GlossaryEntry] = &[
             the file: the size in use falls, and the file keeps its size. Only a defragmentation makes the file \
             smaller. Reclaimable is the space that it would free.",
         source: "Status.dbSize, Status.dbSizeInUse",
-        threshold: "warning when less than half is in use and more than 100 MiB are (etcd mixin)",
+        threshold: "warning when less than half is in use and more than 100 MiB are (etcd's alerts)",
         etcdctl: STATUS,
         topics: &[Topic::Cluster, Topic::Member, Topic::Storage, Topic::Internals],
     },
@@ -100,7 +100,7 @@ pub static GLOSSARY: &[GlossaryEntry] = &[
             above the quota are normal. Each member has its own: the smallest counts. 0 means 2 GiB, a negative \
             value no limit.",
         source: "Status.dbSizeQuota (3.6 and later), etcd_server_quota_backend_bytes before",
-        threshold: "warning above 80% (etcd-defrag), critical above 95% (etcd mixin)",
+        threshold: "warning above 80% (etcd-defrag), critical above 95% (etcd's alerts)",
         etcdctl: "etcdctl alarm list",
         topics: &[Topic::Cluster, Topic::Storage, Topic::Internals],
     },
@@ -148,7 +148,7 @@ pub static GLOSSARY: &[GlossaryEntry] = &[
         meaning: "Grows with each election. A member reports the term of the last entry that it applied. If the term \
             grows without a reason, the cluster loses its leader again and again: slow disks or a bad network.",
         source: "Status.raftTerm",
-        threshold: "four leader changes in 15 min are too many (etcd mixin)",
+        threshold: "four leader changes in 15 min are too many (etcd's alerts)",
         etcdctl: STATUS,
         topics: &[Topic::Raft, Topic::Member],
     },
@@ -166,8 +166,8 @@ pub static GLOSSARY: &[GlossaryEntry] = &[
         term: "fsync p99",
         meaning: "How long etcd waits for the disk when it writes its log (p99). The leader cannot commit faster \
             than this, and slow followers get a lag.",
-        source: "etcd_disk_wal_fsync_duration_seconds, over the last minute (table) and five (mixin)",
-        threshold: "good below 10 ms (etcd docs), warning above 500 ms, critical above 1 s (etcd mixin)",
+        source: "etcd_disk_wal_fsync_duration_seconds, over the last minute (table) and five (findings)",
+        threshold: "good below 10 ms (etcd docs), warning above 500 ms, critical above 1 s (etcd's alerts)",
         etcdctl: "curl -s ENDPOINT/metrics | grep wal_fsync",
         topics: &[Topic::Cluster, Topic::Member, Topic::Raft, Topic::Latency],
     },
@@ -176,8 +176,8 @@ pub static GLOSSARY: &[GlossaryEntry] = &[
         meaning: "Ten times a second, or every 10,000 changes, etcd writes the applied changes into its database \
             file and syncs it. Meanwhile it applies nothing. The time grows with the amount of changes and with \
             scattered free pages.",
-        source: "etcd_disk_backend_commit_duration_seconds, over the last minute (table) and five (mixin)",
-        threshold: "good below 25 ms (etcd docs), warning above 250 ms (etcd mixin)",
+        source: "etcd_disk_backend_commit_duration_seconds, over the last minute (table) and five (findings)",
+        threshold: "good below 25 ms (etcd docs), warning above 250 ms (etcd's alerts)",
         etcdctl: "curl -s ENDPOINT/metrics | grep backend_commit",
         topics: &[Topic::Member, Topic::Raft, Topic::Latency],
     },
@@ -185,7 +185,7 @@ pub static GLOSSARY: &[GlossaryEntry] = &[
         term: "requests p99",
         meaning: "The time from a request to its response. Members report it only with --metrics=extensive.",
         source: "grpc_server_handling_seconds, unary methods, over five minutes",
-        threshold: "critical above 150 ms, but for Defragment (etcd mixin)",
+        threshold: "critical above 150 ms, but for Defragment (etcd's alerts)",
         etcdctl: "curl -s ENDPOINT/metrics | grep grpc_server_handling",
         topics: &[Topic::Member, Topic::Latency],
     },
@@ -205,7 +205,7 @@ pub static GLOSSARY: &[GlossaryEntry] = &[
         meaning: "The time of a message from one member to another and back. Every heartbeat and every log entry \
             needs it.",
         source: "etcd_network_peer_round_trip_time_seconds (observed every 30 s), over five minutes",
-        threshold: "good below 10 ms (etcd docs), warning above 150 ms (etcd mixin)",
+        threshold: "good below 10 ms (etcd docs), warning above 150 ms (etcd's alerts)",
         etcdctl: "curl -s ENDPOINT/metrics | grep peer_round_trip",
         topics: &[Topic::Member, Topic::Raft, Topic::Latency],
     },
@@ -255,7 +255,7 @@ pub static GLOSSARY: &[GlossaryEntry] = &[
             A defragmentation does not reduce the size in use. When that reaches the quota, only deleting keys or a \
             larger quota helps.",
         source: "Status.dbSize, Status.dbSizeInUse over time",
-        threshold: "warning within 4 h (etcd mixin)",
+        threshold: "warning within 4 h (etcd's alerts)",
         etcdctl: STATUS,
         topics: &[Topic::Storage],
     },
@@ -266,7 +266,7 @@ pub static GLOSSARY: &[GlossaryEntry] = &[
             than 100 ms; slow reads count too. Heartbeat failures: the leader could not send them in time, because its \
             disk or CPU was too slow.",
         source: "etcd_server_proposals_pending, _failed_total, _slow_apply_total, _heartbeat_send_failures_total",
-        threshold: "failed: warning above 5 a second (etcd mixin); slow applies: note from 20 in 5 min",
+        threshold: "failed: warning above 5 a second (etcd's alerts); slow applies: note from 20 in 5 min",
         etcdctl: "curl -s ENDPOINT/metrics | grep etcd_server_",
         topics: &[Topic::Raft],
     },

@@ -60,7 +60,7 @@ const fn members_down(
 
 const START: &str = "start etcd there, or read in its log why it stopped";
 const HUNG: &str =
-    "on its host: systemctl status etcd (or crictl ps), dmesg; if it stays hung, restart this member";
+    "on 127.0.0.1: systemctl status etcd (or crictl ps), dmesg; if it stays hung, restart this member";
 const NO_QUORUM: &str =
     "save a snapshot now: it needs no quorum; then repair the other voters, and do not restart";
 
@@ -249,6 +249,7 @@ pub fn table() -> String {
     for ClusterState { description, verdict, advice, .. } in &STATES {
         // On the screen, this advice ends with the name of the member.
         let advice = advice.replace("do not restart", "do not restart the member that responds");
+        let advice = advice.replace("127.0.0.1", "HOST");
         table.push_str(&format!("| {description} | {verdict} | {advice} |\n"));
     }
     table

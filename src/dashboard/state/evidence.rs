@@ -5,6 +5,7 @@ use jiff::Timestamp;
 use super::list::RowKey;
 use super::message::Screen;
 use crate::diagnose;
+use crate::diagnose::thresholds::{IN_USE_NOTE, IN_USE_WARNING, QUOTA_CRITICAL, QUOTA_WARNING};
 use crate::model::{Finding, Severity};
 
 /// The finding whose chart is on screen, and where the user came from.
@@ -52,11 +53,13 @@ pub(super) fn evidence_of(finding: &Finding) -> Option<(Screen, EvidenceChart)> 
     Some(match finding.key.rule {
         "alarm_nospace" | "quota_soon" => sizes(SizeThreshold::PercentOfQuota(100)),
         "quota_nearly_full" if finding.severity == Severity::Critical => {
-            sizes(SizeThreshold::PercentOfQuota(95))
+            sizes(SizeThreshold::PercentOfQuota(QUOTA_CRITICAL))
         }
-        "quota_nearly_full" => sizes(SizeThreshold::PercentOfQuota(80)),
-        "fragmented" if finding.severity == Severity::Note => sizes(SizeThreshold::PercentOfDbSize(75)),
-        "fragmented" => sizes(SizeThreshold::PercentOfDbSize(50)),
+        "quota_nearly_full" => sizes(SizeThreshold::PercentOfQuota(QUOTA_WARNING)),
+        "fragmented" if finding.severity == Severity::Note => {
+            sizes(SizeThreshold::PercentOfDbSize(IN_USE_NOTE))
+        }
+        "fragmented" => sizes(SizeThreshold::PercentOfDbSize(IN_USE_WARNING)),
         "sizes_differ" | "sizes_contradict" | "revisions_pile_up" => sizes(SizeThreshold::None),
         "quotas_differ" | "quota_large" => (Screen::Storage, EvidenceChart::None),
         "no_backup" => (Screen::Snapshots, EvidenceChart::None),

@@ -10,6 +10,7 @@ use super::time_chart::{TimeAxis, Values, draw_values, members_with_phases, peak
 use crate::dashboard::state::State;
 use crate::dashboard::state::evidence::{Evidence, EvidenceChart};
 use crate::dashboard::ui::canvas::{ThemedBuffer, below, row, to_u16};
+use crate::diagnose::thresholds::{GROWING_LAG_WARNING, LAG_CRITICAL, LAG_WARNING};
 use crate::model::units::{latency, thousands};
 use crate::model::{MemberView, Severity};
 
@@ -61,12 +62,11 @@ impl ThresholdChart {
             EvidenceChart::RoundTrip => ("RTT p99", slowest_peer(state, m)?),
             _ => {
                 let points = axis.samples(id).filter_map(|s| Some((s.at, s.lag? as f64)));
-                // A growing lag is a warning earlier.
                 let threshold = match (severity, m.lag) {
-                    (Severity::Critical, _) => 10_000.0,
-                    (_, Some(..=1_000)) => 100.0,
-                    _ => 1_000.0,
-                };
+                    (Severity::Critical, _) => LAG_CRITICAL,
+                    (_, Some(..=LAG_WARNING)) => GROWING_LAG_WARNING,
+                    _ => LAG_WARNING,
+                } as f64;
                 let values = axis.highest(points, state.interval * 3);
                 return Some(Self { name: "lag", values, threshold, format: |lag| thousands(lag as u64) });
             }

@@ -10,6 +10,7 @@ use crate::dashboard::state::State;
 use crate::dashboard::state::list_rows::LATENCY_WINDOW;
 use crate::dashboard::ui::canvas::{ThemedBuffer, below, row, to_u16, width};
 use crate::dashboard::ui::theme::Theme;
+use crate::diagnose::thresholds;
 use crate::model::member::SLOW_AFTER;
 use crate::model::metrics::LatencySummary;
 use crate::model::units::latency;
@@ -32,15 +33,15 @@ pub enum LatencyKind {
 }
 
 impl LatencyKind {
-    /// Good, warning and critical: from the etcd documentation and the mixin, as in `diagnose`.
+    /// Above these, a latency is a note, a warning, and critical.
     pub const fn thresholds(self) -> [Duration; 3] {
-        let ms = Duration::from_millis;
-        match self {
-            Self::Fsync => [ms(10), ms(500), ms(1_000)],
-            Self::Commit => [ms(25), ms(250), Duration::MAX],
-            Self::RoundTrip(_) => [ms(10), ms(150), Duration::MAX],
-            Self::Ping => [ms(10), SLOW_AFTER, Duration::MAX],
-        }
+        let of_rule = match self {
+            Self::Fsync => thresholds::FSYNC,
+            Self::Commit => thresholds::COMMIT,
+            Self::RoundTrip(_) => thresholds::RTT,
+            Self::Ping => return [thresholds::RTT.note, SLOW_AFTER, Duration::MAX],
+        };
+        [of_rule.note, of_rule.warning, of_rule.critical]
     }
 
     pub const fn style(self, theme: &Theme, p99: Duration) -> Style {

@@ -1,0 +1,76 @@
+//! Thresholds that both the rules and the charts use. The table of each rule names the source.
+
+use std::time::Duration;
+
+use crate::model::Severity;
+use crate::model::metrics::LatencySummary;
+use crate::model::units::latency;
+
+/// The db size, in percent of the quota.
+pub const QUOTA_WARNING: u8 = 80;
+pub const QUOTA_CRITICAL: u8 = 95;
+
+/// The size in use, in percent of the db size. Less is worse.
+pub const IN_USE_NOTE: u8 = 75;
+pub const IN_USE_WARNING: u8 = 50;
+
+/// In entries. A lag that grows is a warning earlier.
+pub const GROWING_LAG_WARNING: u64 = 100;
+pub const LAG_WARNING: u64 = 1_000;
+pub const LAG_CRITICAL: u64 = 10_000;
+
+pub(super) fn to_share(percent: u8) -> f64 {
+    f64::from(percent) / 100.0
+}
+
+pub const FSYNC: LatencyThresholds = LatencyThresholds {
+    note: Duration::from_millis(10),
+    warning: Duration::from_millis(500),
+    critical: Duration::from_secs(1),
+};
+
+pub const COMMIT: LatencyThresholds = LatencyThresholds {
+    note: Duration::from_millis(25),
+    warning: Duration::from_millis(250),
+    critical: Duration::MAX,
+};
+
+pub const RTT: LatencyThresholds = LatencyThresholds {
+    note: Duration::from_millis(10),
+    warning: Duration::from_millis(150),
+    critical: Duration::MAX,
+};
+
+/// Limits of a p99. `Duration::MAX` means that the severity is never reached.
+#[derive(Debug)]
+pub struct LatencyThresholds {
+    pub note: Duration,
+    pub warning: Duration,
+    pub critical: Duration,
+}
+
+impl LatencyThresholds {
+    /// `None` if the latency is good. More than a note needs a minute of history or a hundred observations, and at
+    /// least three slow ones. On a quiet cluster the p99 is one single stall.
+    pub(super) fn severity(&self, spread: &LatencySummary) -> Option<Severity> {
+        let known_well = spread.count >= 100 || spread.span >= Duration::from_secs(60);
+        let severity = self.severity_of(spread.p99)?;
+        let lasting = spread.third_slowest.filter(|_| known_well).and_then(|took| self.severity_of(took));
+        Some(severity.min(lasting.unwrap_or(Severity::Note)))
+    }
+
+    fn severity_of(&self, took: Duration) -> Option<Severity> {
+        match took {
+            took if took > self.critical => Some(Severity::Critical),
+            took if took > self.warning => Some(Severity::Warning),
+            took if took > self.note => Some(Severity::Note),
+            _ => None,
+        }
+    }
+
+    pub(super) fn describe(&self) -> String {
+        let (note, warning, critical) = (latency(self.note), latency(self.warning), latency(self.critical));
+        let text = format!("note above {note}, warning above {warning}");
+        if self.critical == Duration::MAX { text } else { format!("{text}, critical above {critical}") }
+    }
+}
