@@ -6,7 +6,7 @@ use super::cluster::ClusterView;
 use super::finding::Severity;
 use super::ids::MemberId;
 use super::member::{MemberState, MemberView};
-use super::verdict::Verdict;
+use super::verdict::{Verdict, VerdictKind};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Event {
@@ -73,8 +73,8 @@ pub fn diff_views(before: &ClusterView, after: &ClusterView, verdicts: (&Verdict
     }
     if verdicts.0.kind != verdicts.1.kind {
         let v = verdicts.1;
-        // Other events of the same time explain the verdict.
-        let is_explained = !events.is_empty() || v.reason.is_empty();
+        // Other events of the same time explain the verdict. But the cause of WARNING is a finding, which may be older.
+        let is_explained = v.kind != VerdictKind::Warning && !events.is_empty() || v.reason.is_empty();
         let line = if is_explained { v.headline.clone() } else { format!("{}: {}", v.headline, v.reason) };
         let severity = v.kind.severity();
         events.insert(0, Event { at: after.at, severity, kind: EventKind::Verdict, member: None, line });

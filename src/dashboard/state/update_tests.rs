@@ -213,6 +213,20 @@ fn new_and_resolved_findings_are_in_the_timeline() {
 }
 
 #[test]
+fn finding_that_changes_the_verdict_is_one_event() {
+    let mut view = crate::testing::cluster_without_findings(3);
+    let mut s = state_with(view.clone());
+    view.members[1].lag = Some(50_000);
+    for _ in 0..3 {
+        view.at += Duration::from_secs(10);
+        update(&mut s, Message::Recorded(RecordingEntry::View(Arc::new(view.clone()))));
+    }
+    let of_lag = s.timeline.iter().filter(|e| e.line.contains("lag"));
+    let events: Vec<_> = of_lag.map(|e| (e.line.as_str(), e.member, e.severity.as_str())).collect();
+    assert_eq!(events, [("WARNING: m2 has a lag of 50,000 entries", view.members[1].id, "critical")]);
+}
+
+#[test]
 fn only_quit_works_below_the_minimum_size() {
     let mut s = state_with(healthy(3));
     update(&mut s, Message::Resize(30, 8));

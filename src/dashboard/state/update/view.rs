@@ -74,10 +74,17 @@ fn apply_view(state: &mut State, view: Arc<ClusterView>) {
     let findings = state.flap_filter.settle(diagnose::findings(&case), &view);
     let verdict = assess_cluster(&view, &findings);
     state.time_to_quota = diagnose::forecast::time_to_quota(&view, &state.history);
-    for event in diff_views(&state.view, &view, (&state.verdict, &verdict)) {
+    let mut events = diff_views(&state.view, &view, (&state.verdict, &verdict));
+    for event in finding_events(state, &view, &findings) {
+        // A finding that changes the verdict is part of that event.
+        match events.iter_mut().find(|e| e.kind == EventKind::Verdict && e.line.contains(&event.line)) {
+            Some(e) => (e.member, e.severity) = (event.member, e.severity.max(event.severity)),
+            None => events.push(event),
+        }
+    }
+    for event in events {
         add_event(state, event);
     }
-    add_finding_events(state, &view, &findings);
     for id in view.members.iter().filter_map(|m| m.id) {
         if let Some(ping) = state.history.ring(id).and_then(MemberHistory::ping) {
             let shown = state.pings.entry(id).or_insert(ping);
@@ -125,7 +132,7 @@ pub(super) fn on_hash_check(state: &mut State, outcome: Result<HashCheck, String
     state.announce(severity, EventKind::Finding, line);
 }
 
-fn add_finding_events(state: &mut State, view: &ClusterView, findings: &[Finding]) {
+fn finding_events(state: &mut State, view: &ClusterView, findings: &[Finding]) -> Vec<Event> {
     // Findings of the first view are not new.
     let known = state.view.member_count() > 0;
     let is_reported =
@@ -149,9 +156,7 @@ fn add_finding_events(state: &mut State, view: &ClusterView, findings: &[Finding
         }
         !is_gone
     });
-    for event in events {
-        add_event(state, event);
-    }
+    events
 }
 
 /// Whether a round trip changed enough for the screen: by 5 ms, or by half and 0.3 ms.
