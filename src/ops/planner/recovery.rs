@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use super::{PlanBuilder, PlanError, labels};
+use super::{COMPACTION_IS_FINAL, PlanBuilder, PlanError, labels};
 use crate::model::text::shell_quoted;
 use crate::model::units::{percent, thousands};
 use crate::model::{AlarmKind, Bytes, MemberState, MemberView, Quota};
@@ -118,14 +118,18 @@ impl<'a> PlanBuilder<'a> {
         let quoted = shell_quoted(&key);
         let etcdctl = format!("etcdctl put {quoted} etcdtop && etcdctl del {quoted}");
         self.step(StepAction::TestWrite { key }, "test that writes work".into(), etcdctl);
-        let reason = if self.compacts() { "removes old revisions and defragments" } else { "defragments" };
-        self.plan.confirm_reason = Some(format!("it {reason} every member"));
-        self.add_consequence("Removes old revisions, defragments one member at a time, disarms the alarm when every file is below the quota, and tests it with a put and a delete of its own key.");
+        let reason = if self.compacts() {
+            COMPACTION_IS_FINAL
+        } else {
+            "short leases may expire while the leader is defragmented"
+        };
+        self.plan.confirm_reason = Some(reason.into());
+        let below = self.plan.options.disarm_below.unwrap_or_default().share();
+        self.add_consequence(format!("Removes old revisions, defragments one member at a time, disarms the alarm when every file is below {} of its quota, and tests it with a put and a delete of its own key.", percent(below)));
         self.add_consequence("Afterwards find out what fills the database. If the data is needed, raise --quota-backend-bytes (etcd suggests at most 8 GiB).");
         self.health_checks();
         self.defect_checks(&targets);
         self.small_quota_check();
-        let below = self.plan.options.disarm_below.unwrap_or_default().share();
         self.learner_check(below);
         self.in_use_check(below, keep);
         Ok(())

@@ -32,7 +32,7 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) -> u16 {
     }
     for (y, (step, result)) in (0..).zip(&steps) {
         let line = row(inner, y);
-        canvas.text(Rect { width: RESULT_COLUMN - 1, ..line }, 1, &format!("{} {step}", y + 1), theme.text);
+        canvas.text(Rect { width: RESULT_COLUMN - 1, ..line }, 1, step, theme.text);
         canvas.text(line, RESULT_COLUMN, result, theme.muted);
     }
     let room = Rect { height: area.height - height - MIN_BELOW, ..below(area, height) };
@@ -62,19 +62,20 @@ fn draw_checks(canvas: &mut ThemedBuffer<'_>, area: Rect, plan: &Plan) -> u16 {
     used
 }
 
-/// What is done, and the expected result. The defragmentations are one row.
+/// What is done, and the expected result. The defragmentations are one row. The numbers are those of the dialog.
 fn steps(view: &ClusterView, plan: &Plan) -> Vec<(String, String)> {
     let mut rows: Vec<(String, String)> = Vec::new();
     let mut compaction = None;
     let defragmented: Vec<_> =
         plan.steps.iter().filter(|s| s.action.defragmented_member().is_some()).collect();
-    for step in &plan.steps {
-        rows.push(match &step.action {
+    for (number, step) in (1_usize..).zip(&plan.steps) {
+        let mut numbers = number.to_string();
+        let (title, result) = match &step.action {
             StepAction::Snapshot { .. } => {
                 (step.title.clone(), step.before.map_or_else(String::new, |size| size.to_string()))
             }
             StepAction::Compact { revision } => {
-                compaction = Some(rows.len() + 1);
+                compaction = Some(number);
                 (step.title.clone(), removed(view, *revision))
             }
             StepAction::Defragment { .. }
@@ -83,6 +84,9 @@ fn steps(view: &ClusterView, plan: &Plan) -> Vec<(String, String)> {
                 continue;
             }
             StepAction::Defragment { .. } => {
+                if defragmented.len() > 1 {
+                    numbers = format!("{number}-{}", number + defragmented.len() - 1);
+                }
                 let names: Vec<_> = defragmented
                     .iter()
                     .filter_map(|s| s.action.member())
@@ -98,13 +102,12 @@ fn steps(view: &ClusterView, plan: &Plan) -> Vec<(String, String)> {
                 (format!("defragment {}", names.join(", ")), result)
             }
             StepAction::Disarm { below, .. } => {
-                ("disarm the alarm".into(), format!("needs every member below {}", percent(below.share())))
+                (step.title.clone(), format!("needs every db below {} of quota", percent(below.share())))
             }
-            StepAction::TestWrite { .. } => {
-                ("put and delete a test key".into(), "proves that writes work".into())
-            }
+            StepAction::TestWrite { .. } => (step.title.clone(), "puts and deletes a test key".into()),
             StepAction::MoveLeader { .. } | StepAction::HashCheck => (step.title.clone(), String::new()),
-        });
+        };
+        rows.push((format!("{numbers:<3} {title}"), result));
     }
     rows
 }
