@@ -133,3 +133,31 @@ fn time_left_is_known_after_the_first_member() {
         assert!(shown.contains(text), "{ms} ms:\n{shown}");
     }
 }
+
+#[test]
+fn warning_is_explained_beside_an_operation() {
+    for (ms, has_next_step) in [(2_500, false), (9_000, true)] {
+        let mut s = rolling(ms);
+        let mut view = view(ms + 100);
+        for status in view.members.iter_mut().filter_map(|m| m.status.as_mut()) {
+            (status.db_size, status.db_quota) = (Some(Bytes(281 << 20)), Some(Bytes(320 << 20)));
+        }
+        send(&mut s, RecordingEntry::View(Arc::new(view)));
+        let shown = text(&mut s, 80, 24);
+        assert!(shown.contains("WARNING") && shown.contains("reclaimed"), "{shown}");
+        assert_eq!(shown.matches("of its quota 320 MiB").count(), 1, "{shown}");
+        assert_eq!(shown.contains("\n   next  "), has_next_step, "{shown}");
+    }
+}
+
+#[test]
+fn recovery_steps_have_the_same_numbers_on_overview_and_dialog() {
+    let mut s = state(&[healthy(3), no_space()]);
+    for keys in ["1", "R"] {
+        press(&mut s, keys);
+        let shown = text(&mut s, 80, 24).split_whitespace().collect::<Vec<_>>().join(" ");
+        for step in ["2 compact", "6 disarm NOSPACE", "7 test that writes work"] {
+            assert!(shown.contains(step), "{keys}: no {step}: {shown}");
+        }
+    }
+}

@@ -7,19 +7,27 @@ use crate::dashboard::state::State;
 use crate::dashboard::state::dashboard_state::is_outage;
 use crate::dashboard::state::keymap::ACTIONS;
 use crate::dashboard::ui::canvas::{ThemedBuffer, below, row, to_u16, width, wrap};
-use crate::model::{Finding, Severity};
+use crate::model::{Finding, Severity, VerdictKind};
 
 /// The column after the glyph.
 const INDENT: u16 = 3;
 /// From this width on, all next steps stand in one column beside the findings.
 const WIDE: u16 = 100;
 
-/// The finding that the header explains: the worst one, if it is more than a note. Beside an operation only an outage.
+/// The finding that the header explains with its next step: the worst one, if it is more than a note.
+///
+/// During an operation it is only an outage, and also until the next poll: the operation may have removed the cause.
 pub fn explained_finding(state: &State) -> Option<&Finding> {
-    if state.operations.on_screen(state.screen).is_none() {
-        return state.findings.first().filter(|f| f.severity > Severity::Note);
-    }
-    state.findings.iter().find(|f| f.severity == Severity::Critical && is_outage(&f.key))
+    let worst = state.findings.first().filter(|f| f.severity > Severity::Note);
+    let Some(operation) = state.operations.on_screen(state.screen) else { return worst };
+    let is_polled = operation.end.as_ref().is_some_and(|(_, at)| state.view.at > *at);
+    let outage = state.findings.iter().find(|f| f.severity == Severity::Critical && is_outage(&f.key));
+    outage.or(worst.filter(|_| is_polled && needs_reason(state.verdict.kind)))
+}
+
+/// The other verdicts name their cause.
+pub const fn needs_reason(verdict: VerdictKind) -> bool {
+    matches!(verdict, VerdictKind::Warning | VerdictKind::Degraded)
 }
 
 /// The findings that the header does not explain.

@@ -8,6 +8,7 @@ use super::findings::{self, explained_finding};
 use super::operation;
 use super::rate::per_second;
 use crate::dashboard::state::State;
+use crate::dashboard::state::message::Screen;
 use crate::dashboard::state::update::AGE_STEP;
 use crate::dashboard::ui::canvas::{ThemedBuffer, below, row, to_u16, width, wrap_to};
 use crate::model::VerdictKind;
@@ -109,6 +110,10 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
         Some(f) => (canvas.glyphs.severity(f.severity), theme.severity(f.severity)),
         None => (canvas.glyphs.verdict(v.kind), theme.verdict(v.kind)),
     };
+    if is_reason_hidden(state) {
+        // It uses the empty row, so that nothing moves during the operation.
+        canvas.spans(row(area, first_line), 1, &[(glyph, style), (" ", style), (&v.reason, style)]);
+    }
     let mut is_first_step = true;
     for (y, line) in (first_line..).zip(lines(state, area.width)) {
         let at = row(area, y);
@@ -129,11 +134,20 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     }
 }
 
+/// Whether an operation has taken the place of the finding that explains the verdict.
+fn is_reason_hidden(state: &State) -> bool {
+    let lists_findings = state.screen == Screen::Overview && operation::of_overview(state).is_none();
+    state.operations.on_screen(state.screen).is_some()
+        && findings::needs_reason(state.verdict.kind)
+        && explained_finding(state).is_none()
+        && !lists_findings
+}
+
 /// What the verdict means for clients, or the number of healthy members. The longest text comes first.
 fn verdict_notes(state: &State) -> Vec<String> {
     let (view, listed) = (&state.view, state.view.member_count());
     if state.verdict.kind == VerdictKind::ReadOnly {
-        return vec!["puts fail, reads and deletes work".into()];
+        return vec!["puts fail, reads and deletes work".into(), "reads and deletes work".into()];
     }
     // In an outage, the verdict contains the numbers.
     if listed == 0 || view.outage().is_some() {
