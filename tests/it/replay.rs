@@ -151,15 +151,15 @@ const STORED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/recordings
 #[test]
 fn replay_seeks_and_plays_in_a_terminal() {
     let mut p = Pty::etcdtop(120, 40, &["replay", STORED]);
-    let screen = p.wait("/2:33");
+    let screen = p.wait(" of 2:33");
     assert!(screen.contains("REPLAY"), "{screen}");
     p.keys(" ");
     p.wait("‖ x1");
     // Go to the last events: a member was hung for some time.
     p.keys("T100%\r");
-    p.wait("2:33/2:33");
+    p.wait("2:33 of 2:33");
     p.keys("T90%\r");
-    p.wait("2:17/2:33");
+    p.wait("2:17 of 2:33");
     p.keys("]");
     let screen = p.wait("▲ DEGRADED  ");
     assert!(screen.contains("next: HEALTHY"), "{screen}");
@@ -175,9 +175,9 @@ fn replay_seeks_and_plays_in_a_terminal() {
     p.keys("\x1b");
     p.wait_until("the closed dialog", |s| !s.contains("Go to"));
     p.keys("T50%\r");
-    p.wait("1:16/2:33");
+    p.wait("1:16 of 2:33");
     p.keys("T100%\r");
-    p.wait("2:33/2:33");
+    p.wait("2:33 of 2:33");
     p.wait("Rolling defragmentation of cluster-name");
     p.keys(",+++++ ");
     p.wait("the end of the recording");

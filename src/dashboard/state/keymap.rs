@@ -52,7 +52,7 @@ macro_rules! action {
 pub static ACTIONS: &[Action] = &[
     action!(Help, "help", ["?", "f1"], Display, "every key", "help"),
     action!(Show(Fleet), "fleet", ["0"], Screens, "all contexts, worst first"),
-    action!(Show(Overview), "overview", ["1"], Screens, "all members, findings, storage"),
+    action!(Show(Overview), "overview", ["1"], Screens, "all members, findings, charts"),
     action!(Show(Member), "member", ["2"], Screens, "details of the selected member"),
     action!(Show(Storage), "storage", ["3"], Screens, "sizes, quota, growth, revisions"),
     action!(Show(Raft), "raft", ["4"], Screens, "term, index, lag, round trips"),

@@ -27,7 +27,7 @@ fn nothing_shown<'a>(state: &State, otherwise: &'a str) -> &'a str {
 pub struct ScreenInfo {
     pub id: Screen,
     pub title: &'static str,
-    /// The title on a narrow terminal.
+    /// The title on a narrow terminal. It is an abbreviation and never another word.
     pub short: &'static str,
     draw: fn(&State, &mut ThemedBuffer<'_>, Rect),
     /// For the footer, the most useful first.
@@ -50,13 +50,13 @@ macro_rules! screen {
 pub const TABLE: &[ScreenInfo] = &[
     screen!(Overview, "Overview", overview, [Open, Snapshot, Compact, RollingDefrag]),
     screen!(Member, "Member", member, [NextMember, Defragment, MoveLeader, Snapshot]),
-    screen!(Storage, "Store", storage, [RollingDefrag, Compact, Snapshot, Zoom]),
+    screen!(Storage, "Storage", storage, [RollingDefrag, Compact, Snapshot, Zoom]),
     screen!(Raft, "Raft", raft, [MoveLeader, HashCheck, Open]),
     screen!(Operations, "Ops", operations, [Resume, RollingDefrag, Snapshot]),
     screen!(Snapshots, "Snaps", snapshots, [Open, Snapshot, Verify, Prune]),
-    screen!(Timeline, "Timeline", timeline, [Open, Copy]),
+    screen!(Timeline, "Time", timeline, [Open, Copy]),
     screen!(Latency, "Latency", latency, [Zoom, MoveLeader]),
-    screen!(Internals, "Inside", internals, [Compact]),
+    screen!(Internals, "Internals", internals, [Compact]),
     screen!(Fleet, "Fleet", fleet, [Open, Sort, Copy]),
 ];
 

@@ -99,7 +99,7 @@ fn sort_key_marks_each_column_in_turn() {
 #[test]
 fn clicks_change_the_screen_sort_select_and_open() {
     let mut s = different_sizes();
-    click(&mut s, "3 Store");
+    click(&mut s, "3 Storage");
     click(&mut s, "DB SIZE");
     assert_eq!(names(&s), ["m3", "m2", "m1"]);
     // The page is scrolled by one row.

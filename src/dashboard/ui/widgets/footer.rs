@@ -120,7 +120,7 @@ fn tabs(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     // Spaces between the titles only if they fit.
     let gap = if needed(&long, 1) <= area.width { " " } else { "" };
     let titles = if needed(&long, 0) <= area.width { long } else { titles(|s| s.short) };
-    let mut x = 1;
+    let mut x = u16::from(needed(&titles, 0) <= area.width);
     for (id, title) in &titles {
         let style = if *id == state.screen { theme.badge } else { theme.muted };
         canvas.add_click_target(columns_of(area, x, width(title)), ClickTarget::Action(ActionId::Show(*id)));

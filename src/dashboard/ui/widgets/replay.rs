@@ -29,7 +29,12 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
         (canvas.glyphs.player(replay.player.playing), format!(" {:<4} ", replay.player.speed_label()))
     };
     let when = state.format_time(replay.clock, "%Y-%m-%d %H:%M:%S");
-    let position = format!("{}/{}", format_position(replay.player.at), format_position(replay.length));
+    // On a live cluster, the header says how long ago the time on screen is.
+    let position = if state.is_paused() {
+        format!("last {}", age(replay.length))
+    } else {
+        format!("at {} of {}", format_position(replay.player.at), format_position(replay.length))
+    };
     let mut x = canvas.spans(
         area,
         1,

@@ -15,8 +15,7 @@ use crate::poll::phases::MemberPhase;
 
 /// A cell has two values, as a braille pattern has two columns of dots.
 const PER_CELL: u16 = 2;
-/// With a shorter history, the axis has cells of [`MIN_CELL`].
-const MIN_SPAN: Duration = Duration::from_secs(5 * 60);
+/// In seconds.
 const MIN_CELL: u64 = 5;
 
 /// The value of each half cell, oldest first. `None` is unknown.
@@ -65,8 +64,7 @@ impl<'a> TimeAxis<'a> {
     fn with_span(state: &'a State, columns: u16, margins: [u16; 2], span: Duration) -> Self {
         let columns = columns.saturating_sub(margins[0] + margins[1]).max(1);
         // Cells contain whole scrapes.
-        let whole = span.as_secs().div_ceil(columns.into()).next_multiple_of(MIN_CELL);
-        let cell = if state.history.span() < MIN_SPAN && span == FINE_SPAN { MIN_CELL } else { whole };
+        let cell = span.as_secs().div_ceil(columns.into()).next_multiple_of(MIN_CELL);
         let step = i64::try_from(cell).unwrap_or(1);
         let end = (state.display_time.as_second().div_euclid(step) + 1) * step;
         let end = Timestamp::from_second(end).unwrap_or(state.display_time);

@@ -184,6 +184,10 @@ fn writes(
     axis.cut_after(&mut values, now);
     let newest = newest(&values);
     // The chart ends with the operation, and stays on screen.
-    let name = if state.operations.running().is_some() { "now" } else { "at the end" };
+    let name = match state.operations.running() {
+        Some(_) => "now",
+        None if area.width < 100 => "last",
+        None => "at the end",
+    };
     draw_writes(canvas, area, axis, values, [(newest, name), (before, "before")]);
 }
