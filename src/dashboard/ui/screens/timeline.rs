@@ -56,7 +56,10 @@ fn describe_start(state: &State) -> String {
 
 /// The newest events, for the Overview.
 pub fn latest(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
-    draw_latest(state, canvas, area, "EVENTS", state.timeline.iter().rev());
+    // A heading alone would look as if there were no events.
+    if area.height > 1 {
+        draw_latest(state, canvas, area, "EVENTS", state.timeline.iter().rev());
+    }
 }
 
 /// As many events as fit, each in one row.

@@ -278,6 +278,10 @@ impl TimeChart<'_> {
         // A narrow terminal has space for the current value only.
         let shown = if axis.margins[1] < 12 { 1 } else { 2 };
         for (y, note) in (0..).zip(&self.notes[..shown]) {
+            // The word after the value is left out and not cut.
+            let is_cut = x + width(note) > area.width;
+            let short = [" now", " then", " last"].iter().find_map(|word| note.strip_suffix(word));
+            let note = short.filter(|_| is_cut).unwrap_or(note);
             canvas.text(row(area, y), x, note, if y == 0 { canvas.theme.text } else { canvas.theme.muted });
         }
     }
