@@ -10,7 +10,7 @@ use super::conditions::{self, Condition};
 use super::engine_api::{CallOutput, CallResult, ClusterApi, PollScope};
 use super::event::{EngineTimeouts, OperationEvent, Progress, StopMode, StopRequest};
 use super::guard::ConfirmedPlan;
-use super::journal::{self, JournalEntry, JournalError, JournalWriter, WrittenEntry};
+use super::journal::{JournalError, JournalWriter};
 use super::outcome::{OperationOutcome, StepOutcome, StepStats, StopPoint, StopReason};
 use super::pending_call::PendingCall;
 use super::plan::{Plan, Step, StepAction};
@@ -122,15 +122,15 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
     pub async fn run(mut self, by: &str) -> OperationOutcome {
         let plan = &self.plan.clone();
         let record = if plan.needs_journal() { self.cluster.record_mark().await } else { None };
-        let entry =
-            JournalEntry::Confirmed { by: by.to_owned(), host: journal::host_id(), record, body: plan };
-        let end = match self.write(entry).await {
+        let written = self.journal.write_plan(self.cluster.now(), plan, by, record).await;
+        let end = match written.inspect_err(|e| tracing::error!("{}: {e}", plan.id)) {
             Err(e) if plan.needs_journal() => OperationOutcome::Failed(format!("nothing was started: {e}")),
             _ => self.run_steps().await,
         };
-        let _ = self.write(JournalEntry::Ended { end: end.clone() }).await;
+        let ended = OperationEvent::Ended(end.clone());
+        let _ = self.write(&ended).await;
         self.cluster.finish(&end).await;
-        (self.report)(OperationEvent::Ended(end.clone()));
+        (self.report)(ended);
         end
     }
 
@@ -289,13 +289,13 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
         let prepared = self.prepare(false).await;
         self.check_stop()?;
         let prepared = prepared?;
-        let (at, body) = (self.cluster.now(), &self.step().clone());
-        if let Err(e) = self.write(JournalEntry::StepStarted { step: self.current + 1, body }).await
+        let started = OperationEvent::StepStarted { step: self.current, at: self.cluster.now() };
+        if let Err(e) = self.write(&started).await
             && self.plan.needs_journal()
         {
             return Err(WaitError::Ended(OperationOutcome::CheckFailed(e.to_string())));
         }
-        (self.report)(OperationEvent::StepStarted { step: self.current, at });
+        (self.report)(started);
         self.progress.send_replace(Progress::default());
         match self.send(prepared).await {
             Ok((before, called)) => self.conclude(&before, called).await,
@@ -357,9 +357,9 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
             Err(error) => StepOutcome::Failed(error.to_string()),
         };
         let unavailable = self.cluster.clock().saturating_sub(sent_at);
-        let answered = JournalEntry::StepAnswered { step: self.current + 1, end: end.clone(), took_ms };
-        let journal_error = self.write(answered).await.err();
-        (self.report)(OperationEvent::StepAnswered { step: self.current, end: end.clone(), took_ms });
+        let answered = OperationEvent::StepAnswered { step: self.current, end: end.clone(), took_ms };
+        let journal_error = self.write(&answered).await.err();
+        (self.report)(answered);
         // The sizes after the step come from the same poll as the condition after it.
         let settled = match end {
             StepOutcome::Done => self.settle(before).await,
@@ -439,17 +439,15 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
     }
 
     async fn end_step(&mut self, end: StepOutcome, stats: StepStats) -> StepOutcome {
-        let step = self.current;
-        (self.report)(OperationEvent::StepEnded { step, end: end.clone(), stats: stats.clone() });
-        let action = Some(self.step().action.clone());
-        let entry = JournalEntry::StepEnded { step: step + 1, action, end: end.clone(), stats };
-        let _ = self.write(entry).await;
+        let ended = OperationEvent::StepEnded { step: self.current, end: end.clone(), stats };
+        (self.report)(ended.clone());
+        let _ = self.write(&ended).await;
         end
     }
 
     /// The caller may ignore an error about something that has happened: the next step cannot be announced then.
-    async fn write(&mut self, entry: WrittenEntry<'_>) -> Result<(), JournalError> {
-        let written = self.journal.write(self.cluster.now(), &self.plan.id, entry).await;
+    async fn write(&mut self, event: &OperationEvent) -> Result<(), JournalError> {
+        let written = self.journal.write_event(self.cluster.now(), &self.plan.id, &self.steps, event).await;
         written.inspect_err(|e| tracing::error!("{}: {e}", self.plan.id))
     }
 }

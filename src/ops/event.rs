@@ -52,7 +52,7 @@ impl fmt::Display for Progress {
     }
 }
 
-/// What happens while a plan runs. Steps are counted from 0. Recordings store these events.
+/// What happens while a plan runs. Steps are counted from 0. The journal and recordings store these events.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum OperationEvent {

@@ -9,75 +9,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use jiff::Timestamp;
-use serde::de::DeserializeOwned;
-use serde::{Deserialize, Deserializer, Serialize};
-use serde_json::Value;
 use thiserror::Error;
 
-use super::plan::{Plan, PlanId, Step, StepAction};
+use super::event::OperationEvent;
+use super::journal_format::{JournalPlan, encode_event, encode_plan};
+use super::plan::{Plan, PlanId, Step};
 use crate::model::text::{printable, printable_json};
 use crate::model::{ClusterId, RecordMark};
 
 pub use super::outcome::{OperationOutcome, StepOutcome, StepStats, step_line};
-
-/// One line of the file.
-#[derive(Debug, Serialize, Deserialize)]
-pub(super) struct JournalLine<P, S> {
-    pub(super) at: Option<Timestamp>,
-    pub(super) plan: PlanId,
-    #[serde(flatten)]
-    pub(super) entry: JournalEntry<P, S>,
-}
-
-/// What happened, as the journal stores it. Steps are counted from 1. A plan `P` and a step `S` are written completely, and
-/// read as far as the history needs them, so that the journals of other versions stay readable.
-#[derive(Debug, Serialize, Deserialize)]
-#[serde(tag = "event", rename_all = "snake_case")]
-pub enum JournalEntry<P, S> {
-    Confirmed {
-        /// User and address, see [`current_user`].
-        by: String,
-        /// The id of the host, see [`host_id`].
-        #[serde(default)]
-        host: String,
-        /// A record of the cluster. It tells the cluster from another one with the same id.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        record: Option<RecordMark>,
-        body: P,
-    },
-    /// Is written before the step starts.
-    #[serde(rename = "step_begins")]
-    StepStarted {
-        step: usize,
-        body: S,
-    },
-    /// The call of a step is over. The engine still waits for the condition after it.
-    StepAnswered {
-        step: usize,
-        end: StepOutcome,
-        took_ms: Option<u64>,
-    },
-    StepEnded {
-        step: usize,
-        #[serde(default, deserialize_with = "if_readable")]
-        action: Option<StepAction>,
-        end: StepOutcome,
-        #[serde(default, rename = "figures")]
-        stats: StepStats,
-    },
-    Ended {
-        end: OperationOutcome,
-    },
-}
-
-pub type WrittenEntry<'a> = JournalEntry<&'a Plan, &'a Step>;
-
-/// Reads a value that another version may have written in another way: then it is the default.
-pub(super) fn if_readable<'de, D: Deserializer<'de>, T: DeserializeOwned + Default>(
-    source: D,
-) -> Result<T, D::Error> {
-    Ok(serde_json::from_value(Value::deserialize(source)?).unwrap_or_default())
-}
 
 #[derive(Debug, Error)]
 pub enum JournalError {
@@ -147,33 +87,11 @@ impl Journal {
     pub fn without_file() -> Self {
         Self { path: PathBuf::new(), file: None, _lock: None }
     }
-}
 
-/// Where the engine writes what it does. Tests have a simulated one.
-pub trait JournalWriter: Send {
-    /// Writes an entry and waits until it is on the disk.
-    ///
-    /// # Errors
-    /// When the entry is not on the disk. Then what it announces must not be done.
-    fn write(
-        &mut self,
-        at: Timestamp,
-        plan: &PlanId,
-        entry: WrittenEntry<'_>,
-    ) -> impl Future<Output = Result<(), JournalError>> + Send;
-}
-
-impl JournalWriter for Journal {
-    async fn write(
-        &mut self,
-        at: Timestamp,
-        plan: &PlanId,
-        entry: WrittenEntry<'_>,
-    ) -> Result<(), JournalError> {
+    async fn append(&self, line: serde_json::Result<String>) -> Result<(), JournalError> {
         let Some(file) = self.file.clone() else { return Ok(()) };
         let failed = |reason| JournalError::Io { path: self.path.clone(), reason };
-        let line = JournalLine { at: Some(at), plan: plan.clone(), entry };
-        let line = serde_json::to_string(&line).map_err(|e| failed(e.into()))?;
+        let line = line.map_err(|e| failed(e.into()))?;
         let line = format!("{}\n", printable_json(&line));
         // On a thread of its own: while the disk hangs, the members are still polled.
         let written = tokio::task::spawn_blocking(move || {
@@ -183,6 +101,52 @@ impl JournalWriter for Journal {
             file.sync_data()
         });
         written.await.unwrap_or_else(|e| Err(io::Error::other(e))).map_err(failed)
+    }
+}
+
+/// Where the engine writes what it does. Tests have a simulated one. Each call waits until its line is on the disk. After an error,
+/// what the line announces must not be done.
+pub trait JournalWriter: Send {
+    /// `by` is the user who confirmed the plan, see [`current_user`].
+    fn write_plan(
+        &mut self,
+        at: Timestamp,
+        plan: &Plan,
+        by: &str,
+        record: Option<RecordMark>,
+    ) -> impl Future<Output = Result<(), JournalError>> + Send;
+
+    /// `steps` are all steps of the operation in their current order.
+    fn write_event(
+        &mut self,
+        at: Timestamp,
+        plan: &PlanId,
+        steps: &[Step],
+        event: &OperationEvent,
+    ) -> impl Future<Output = Result<(), JournalError>> + Send;
+}
+
+impl JournalWriter for Journal {
+    async fn write_plan(
+        &mut self,
+        at: Timestamp,
+        plan: &Plan,
+        by: &str,
+        record: Option<RecordMark>,
+    ) -> Result<(), JournalError> {
+        let plan = JournalPlan { by: by.to_owned(), host: host_id(), record, body: plan };
+        self.append(encode_plan(at, plan)).await
+    }
+
+    async fn write_event(
+        &mut self,
+        at: Timestamp,
+        plan: &PlanId,
+        steps: &[Step],
+        event: &OperationEvent,
+    ) -> Result<(), JournalError> {
+        let Some(line) = encode_event(at, plan, steps, event) else { return Ok(()) };
+        self.append(line).await
     }
 }
 

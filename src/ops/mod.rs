@@ -8,6 +8,7 @@ pub mod engine_api;
 pub mod event;
 pub mod guard;
 pub mod journal;
+mod journal_format;
 pub mod launch;
 pub mod live_cluster;
 pub mod lock;

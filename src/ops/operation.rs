@@ -28,6 +28,29 @@ pub enum StepState {
     Ended(StepOutcome, StepStats),
 }
 
+impl StepState {
+    /// The step that an event changes, and its new state. Screen, reports and history all get the states of steps from here.
+    pub(super) fn from_event(event: &OperationEvent) -> Option<(usize, Self)> {
+        match event {
+            OperationEvent::StepStarted { step, at } => Some((*step, Self::Running(*at))),
+            OperationEvent::StepAnswered { step, end, took_ms } => {
+                Some((*step, Self::Settling(end.clone(), *took_ms)))
+            }
+            OperationEvent::StepEnded { step, end, stats } => {
+                Some((*step, Self::Ended(end.clone(), stats.clone())))
+            }
+            OperationEvent::Waiting { .. } | OperationEvent::Reordered(_) | OperationEvent::Ended(_) => None,
+        }
+    }
+
+    pub(super) const fn outcome(&self) -> Option<&StepOutcome> {
+        match self {
+            Self::Pending | Self::Running(_) => None,
+            Self::Settling(end, _) | Self::Ended(end, _) => Some(end),
+        }
+    }
+}
+
 /// When the call of a step was sent, and when it was over.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StepTime {
@@ -143,27 +166,25 @@ impl Operation {
     }
 
     pub fn apply(&mut self, event: OperationEvent, at: Timestamp) {
+        if let Some((step, new)) = StepState::from_event(&event) {
+            self.waiting = None;
+            if let Some((_, state)) = self.steps.get_mut(step) {
+                *state = new;
+            }
+        }
         match event {
             OperationEvent::Waiting { reason, .. } => {
                 self.log.push((at, format!("waiting: {reason}")));
                 self.waiting = Some(reason);
             }
             OperationEvent::StepStarted { step, at } => {
-                self.waiting = None;
                 self.progress = Progress::default();
-                if let Some((s, state)) = self.steps.get_mut(step) {
+                if let Some((s, _)) = self.steps.get(step) {
                     self.log.push((at, s.title.clone()));
-                    *state = StepState::Running(at);
                     self.times.push(StepTime { step, started_at: at, finished_at: None });
                 }
             }
-            OperationEvent::StepAnswered { step, end, took_ms } => {
-                self.waiting = None;
-                self.finish_call(step, took_ms, at);
-                if let Some((_, state)) = self.steps.get_mut(step) {
-                    *state = StepState::Settling(end, took_ms);
-                }
-            }
+            OperationEvent::StepAnswered { step, took_ms, .. } => self.finish_call(step, took_ms, at),
             OperationEvent::Reordered(steps) => {
                 // Steps that were started keep their place.
                 self.steps.retain(|(_, state)| *state != StepState::Pending);
@@ -172,11 +193,9 @@ impl Operation {
                 self.log.push((at, REORDERED.into()));
             }
             OperationEvent::StepEnded { step, end, stats } => {
-                self.waiting = None;
                 self.finish_call(step, stats.took_ms, at);
-                if let Some((s, state)) = self.steps.get_mut(step) {
+                if let Some((s, _)) = self.steps.get(step) {
                     self.log.push((at, step_line(s, &end, &stats)));
-                    *state = StepState::Ended(end, stats);
                 }
             }
             OperationEvent::Ended(end) => {

@@ -12,7 +12,10 @@ use std::time::Duration;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::journal::{JournalEntry, JournalLine, if_readable, lock_of, path_of, snapshot_lock_of};
+use super::event::OperationEvent;
+use super::journal::{lock_of, path_of, snapshot_lock_of};
+use super::journal_format::{JournalLine, JournalPlan, LineContent, decode, if_readable};
+use super::operation::StepState;
 use super::outcome::{OperationOutcome, StepOutcome, StepStats};
 use super::plan::{DefragOptions, KeepRevisions, PlanId, PlanRequest, StepAction};
 use super::run_options::RunOptions;
@@ -144,10 +147,9 @@ impl PastOperation {
         format!("after step {ended} of {}", self.steps.len())
     }
 
-    /// Finds the step with this action and moves it to its place `number`, counted from 1. The engine may have changed the order,
+    /// Finds the step with this action and moves it to `index`. The engine may have changed the order,
     /// or added a step.
-    fn step_at(&mut self, number: usize, action: Option<&StepAction>) -> Option<&mut PastStep> {
-        let index = number.checked_sub(1)?;
+    fn step_at(&mut self, index: usize, action: Option<&StepAction>) -> Option<&mut PastStep> {
         let Some(action) = action else { return self.steps.get_mut(index) };
         // The engine may have chosen another new leader than the plan.
         let moves_leader = |a: &StepAction| matches!(a, StepAction::MoveLeader { .. });
@@ -285,29 +287,32 @@ impl OperationHistory {
     }
 
     /// Adds a line of the journal. None if it belongs to no known operation or step.
-    fn apply(&mut self, line: JournalLine<PastOperation, PastStep>) -> Option<()> {
-        let JournalLine { at, plan, entry } = line;
-        if let JournalEntry::Confirmed { by, host, record, body } = entry {
-            self.operations.push(PastOperation { plan, at, record, by, host, ..body });
+    fn apply(&mut self, line: JournalLine<LineContent<PastOperation>>) -> Option<()> {
+        let JournalLine { at, plan, content } = line;
+        let (event, named) = match content {
+            LineContent::Plan(JournalPlan { by, host, record, body }) => {
+                self.operations.push(PastOperation { plan, at, record, by, host, ..body });
+                return Some(());
+            }
+            LineContent::Event(event, named) => (event, named),
+        };
+        let past = self.operations.iter_mut().rev().find(|p| p.plan == plan)?;
+        if let OperationEvent::Ended(end) = event {
+            past.end = Some(end);
             return Some(());
         }
-        let past = self.operations.iter_mut().rev().find(|p| p.plan == plan)?;
-        match entry {
-            JournalEntry::Confirmed { .. } => {}
-            JournalEntry::StepStarted { step, body } => {
-                let started = past.step_at(step, body.action.as_ref())?;
-                *started = PastStep { is_started: true, ..body };
+        let (index, state) = StepState::from_event(&event)?;
+        let step = past.step_at(index, named.action.as_ref())?;
+        step.end = state.outcome().cloned();
+        match state {
+            StepState::Running(_) => {
+                (step.title, step.action, step.is_started) = (named.title, named.action, true)
             }
-            JournalEntry::StepAnswered { step, end, .. } => past.step_at(step, None)?.end = Some(end),
-            JournalEntry::StepEnded { step, action, end, stats } => {
-                let is_done = end == StepOutcome::Done;
-                past.step_at(step, action.as_ref())?.end = Some(end);
-                if is_done {
-                    let cluster_name = past.cluster_name.clone();
-                    self.learn(cluster_name, at, &action?, stats);
-                }
+            StepState::Ended(StepOutcome::Done, stats) => {
+                let cluster_name = past.cluster_name.clone();
+                self.learn(cluster_name, at, &named.action?, stats);
             }
-            JournalEntry::Ended { end } => past.end = Some(end),
+            _ => {}
         }
         Some(())
     }
@@ -373,7 +378,7 @@ pub fn read(folder: &Path, cluster: ClusterId) -> OperationHistory {
     history.lock_holder = lock_holder(&lock_of(folder, cluster));
     let is_saving = lock_holder(&snapshot_lock_of(folder, cluster)).is_some();
     for line in BufReader::new(file).split(b'\n').map_while(Result::ok) {
-        if let Ok(line) = serde_json::from_slice(&line) {
+        if let Some(line) = decode(&line) {
             history.apply(line);
         }
     }

@@ -4,8 +4,10 @@ use std::sync::{Arc, Mutex};
 
 use jiff::Timestamp;
 
-use crate::ops::journal::{JournalEntry, JournalError, JournalWriter, WrittenEntry};
-use crate::ops::plan::PlanId;
+use crate::model::RecordMark;
+use crate::ops::event::OperationEvent;
+use crate::ops::journal::{JournalError, JournalWriter};
+use crate::ops::plan::{Plan, PlanId, Step};
 
 #[derive(Default)]
 pub(crate) struct SimLog {
@@ -22,20 +24,44 @@ pub(crate) struct SimJournal {
     pub(crate) max_entries: Option<usize>,
 }
 
-impl JournalWriter for SimJournal {
-    async fn write(&mut self, _: Timestamp, _: &PlanId, entry: WrittenEntry<'_>) -> Result<(), JournalError> {
+impl SimJournal {
+    fn append(&self, line: String) -> Result<(), JournalError> {
         let mut log = self.log.lock().unwrap();
         if self.max_entries.is_some_and(|max| log.journal.len() >= max) {
             let reason = std::io::Error::other("no space left");
             return Err(JournalError::Io { path: "/journal".into(), reason });
         }
-        log.journal.push(match entry {
-            JournalEntry::Confirmed { .. } => "confirmed".into(),
-            JournalEntry::StepStarted { step, .. } => format!("begins {step}"),
-            JournalEntry::StepAnswered { step, end, .. } => format!("answered {step} {end:?}"),
-            JournalEntry::StepEnded { step, end, action, .. } => format!("ended {step} {action:?} {end:?}"),
-            JournalEntry::Ended { end } => format!("over {end:?}"),
-        });
+        log.journal.push(line);
         Ok(())
+    }
+}
+
+impl JournalWriter for SimJournal {
+    async fn write_plan(
+        &mut self,
+        _: Timestamp,
+        _: &Plan,
+        _: &str,
+        _: Option<RecordMark>,
+    ) -> Result<(), JournalError> {
+        self.append("confirmed".into())
+    }
+
+    async fn write_event(
+        &mut self,
+        _: Timestamp,
+        _: &PlanId,
+        steps: &[Step],
+        event: &OperationEvent,
+    ) -> Result<(), JournalError> {
+        self.append(match event {
+            OperationEvent::Waiting { .. } | OperationEvent::Reordered(_) => return Ok(()),
+            OperationEvent::StepStarted { step, .. } => format!("begins {step}"),
+            OperationEvent::StepAnswered { step, end, .. } => format!("answered {step} {end:?}"),
+            OperationEvent::StepEnded { step, end, .. } => {
+                format!("ended {step} {:?} {end:?}", steps[*step].action)
+            }
+            OperationEvent::Ended(end) => format!("over {end:?}"),
+        })
     }
 }

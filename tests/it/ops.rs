@@ -7,7 +7,7 @@ use etcdtop::config::Secret;
 use etcdtop::etcd::{ConnectionOptions, Credentials, Dialer};
 use etcdtop::lab::LabClusterOptions;
 use etcdtop::model::{Bytes, ClusterView, MemberStatus, VerdictKind};
-use etcdtop::ops::journal::{self, Journal, JournalError, JournalWriter, OperationOutcome, StepOutcome};
+use etcdtop::ops::journal::{Journal, JournalError, JournalWriter, OperationOutcome, StepOutcome};
 use etcdtop::ops::operation_history;
 use etcdtop::ops::plan::{DefragOptions, KeepRevisions, PlanRequest, StepAction, VerifyLevel};
 use etcdtop::ops::{AccessMode, confirm};
@@ -384,7 +384,7 @@ async fn journal_has_one_writer_and_shows_interrupted_operation() {
     // The next line starts after the incomplete one.
     let mut journal = Journal::open(folder.path(), id).unwrap();
     let plan = etcdtop::ops::plan::PlanId("p1".into());
-    let entry = journal::JournalEntry::Ended { end: OperationOutcome::Done };
-    journal.write(jiff::Timestamp::now(), &plan, entry).await.unwrap();
+    let event = OperationEvent::Ended(OperationOutcome::Done);
+    journal.write_event(jiff::Timestamp::now(), &plan, &[], &event).await.unwrap();
     assert!(!operation_history::read(folder.path(), id).operations[0].is_interrupted());
 }

@@ -9,10 +9,11 @@ use crate::cli::runtime::FOLDER_TIMEOUT;
 use crate::config::{Settings, env, state_folder};
 use crate::model::hashes::HashCheck;
 use crate::model::{ClusterView, MemberState};
-use crate::ops::journal::{Journal, JournalEntry, JournalWriter, current_user, host_id};
+use crate::ops::event::OperationEvent;
+use crate::ops::journal::{Journal, JournalWriter, current_user};
 use crate::ops::operation_history;
 use crate::ops::outcome::{OperationOutcome, StepOutcome, StepStats};
-use crate::ops::plan::{PlanRequest, StepAction};
+use crate::ops::plan::PlanRequest;
 use crate::ops::planner::{self, PlanInput};
 
 /// Writes through a member wait while it computes its hash.
@@ -39,17 +40,13 @@ pub(super) async fn store(cluster_name: &str, view: &ClusterView, check: &HashCh
     let Some(mut journal) = timeout(FOLDER_TIMEOUT, opening).await??? else { return Ok(()) };
     let plan = planner::plan(&PlanRequest::HashCheck, PlanInput::new(view, cluster_name, ""))?;
     let stats = StepStats { hashes: Some(check.clone()), ..StepStats::default() };
-    for entry in [
-        JournalEntry::Confirmed { by: current_user(&env), host: host_id(), record: None, body: &plan },
-        JournalEntry::StepEnded {
-            step: 1,
-            action: Some(StepAction::HashCheck),
-            end: StepOutcome::Done,
-            stats,
-        },
-        JournalEntry::Ended { end: OperationOutcome::Done },
+    let by = current_user(&env);
+    timeout(FOLDER_TIMEOUT, journal.write_plan(check.at, &plan, &by, None)).await??;
+    for event in [
+        OperationEvent::StepEnded { step: 0, end: StepOutcome::Done, stats },
+        OperationEvent::Ended(OperationOutcome::Done),
     ] {
-        timeout(FOLDER_TIMEOUT, journal.write(check.at, &plan.id, entry)).await??;
+        timeout(FOLDER_TIMEOUT, journal.write_event(check.at, &plan.id, &plan.steps, &event)).await??;
     }
     Ok(())
 }
