@@ -145,7 +145,7 @@ fn unreachable(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
         return;
     }
     if let Some(m) = failing().next().filter(|_| failing().all(|m| m.state == MemberState::Tls)) {
-        let (reason, next) = split_tls_reason(m);
+        let (reason, next) = tls_reason_and_remedy(m);
         found.add(Severity::Critical, None, format!("unreachable: {reason}"), &next).evidence =
             details(failing());
         return;
@@ -199,14 +199,12 @@ fn no_leader(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     }
 }
 
-/// The reason of a TLS error, and its remedy. Most reasons end with one: `the server uses TLS on this port: use https://`.
-fn split_tls_reason(m: &MemberView) -> (String, String) {
+/// A finding shows the remedy as its next step, so the reason does not repeat it.
+fn tls_reason_and_remedy(m: &MemberView) -> (String, String) {
     let detail = m.detail.as_ref().map_or_else(|| "TLS fails".to_owned(), ToString::to_string);
-    match detail.rsplit_once(": ") {
-        Some((reason, next)) if next.starts_with("use ") || next.starts_with("renew ") => {
-            (reason.to_owned(), next.to_owned())
-        }
-        _ => (detail, "check the certificates: etcdtop config show".to_owned()),
+    match &m.remedy {
+        Some(remedy) => (detail.replace(&format!(": {remedy}"), ""), remedy.to_string()),
+        None => (detail, "check the certificates: etcdtop config show".to_owned()),
     }
 }
 

@@ -24,8 +24,8 @@ pub enum EtcdError {
     /// No response to the TCP handshake. A firewall may drop the packets.
     #[error("no response to a TCP connect within {}: the host is down, or packets are dropped", units::latency(*.after))]
     ConnectTimeout { after: Duration },
-    #[error("{reason}")]
-    Tls { reason: String },
+    #[error("{reason}{}", .remedy.map_or_else(String::new, |remedy| format!(": {remedy}")))]
+    Tls { reason: String, remedy: Option<&'static str> },
     /// The member accepts TCP and does not respond.
     #[error("accepts TCP, no response for {}", units::age(*.after))]
     Hung { after: Duration },
@@ -76,6 +76,19 @@ pub enum EtcdError {
 }
 
 impl EtcdError {
+    pub(crate) fn tls(reason: impl Into<String>, remedy: Option<&'static str>) -> Self {
+        Self::Tls { reason: reason.into(), remedy }
+    }
+
+    /// What to do about a TLS error. The text of the error ends with it.
+    pub fn remedy(&self) -> Option<&'static str> {
+        match self {
+            Self::NotSent(error) => error.remedy(),
+            Self::Tls { remedy, .. } => *remedy,
+            _ => None,
+        }
+    }
+
     /// Marks an error that happened before the call was sent.
     pub(crate) fn not_sent(self) -> Self {
         Self::NotSent(Box::new(self))

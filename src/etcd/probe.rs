@@ -53,12 +53,15 @@ impl Dialer {
         if reply.contains("HTTP request to an HTTPS server") {
             return None;
         }
-        let reason = if endpoint.transport() == Transport::Tls {
-            "the server uses plain HTTP on this port, not TLS: use http://"
+        let (reason, remedy) = if endpoint.transport() == Transport::Tls {
+            ("the server uses plain HTTP on this port, not TLS", "use http://")
         } else {
-            "the server uses plain HTTP on this port, but certificates are set: use http:// before the endpoint"
+            (
+                "the server uses plain HTTP on this port, but certificates are set",
+                "use http:// before the endpoint",
+            )
         };
-        Some(EtcdError::Tls { reason: reason.into() })
+        Some(EtcdError::tls(reason, Some(remedy)))
     }
 
     /// After a broken TLS connection. With TLS 1.3 the client learns only after the handshake that its certificate is
@@ -88,7 +91,7 @@ impl Dialer {
     /// After a failed plain gRPC connection: does the port speak TLS, or is it not etcd v3?
     async fn probe_tls(&self, endpoint: &Endpoint) -> Option<EtcdError> {
         let speaks_tls =
-            EtcdError::Tls { reason: "the server uses TLS on this port: use https:// and --cacert".into() };
+            EtcdError::tls("the server uses TLS on this port", Some("use https:// and --cacert"));
         if let Some(reply) = self.plain_reply(endpoint, "/version").await {
             if reply.contains("HTTP request to an HTTPS server") {
                 return Some(speaks_tls);

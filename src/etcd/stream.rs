@@ -79,14 +79,14 @@ impl Dialer {
         if !self.uses_tls(endpoint) {
             if self.options.require_tls {
                 return Err(EtcdError::Tls {
-                    reason: "--insecure-transport=false does not allow plain http: use https://".into(),
+                    reason: "--insecure-transport=false does not allow plain http".into(),
+                    remedy: Some("use https://"),
                 });
             }
             return Ok(MemberStream::new(open_socket(endpoint, limit).await?, None, ""));
         }
         // The member list may contain `https` URLs although the user typed `http`. Then TLS is set up now.
-        let configs =
-            self.tls.current(&self.options).map_err(|e| EtcdError::Tls { reason: e.to_string() })?;
+        let configs = self.tls.current(&self.options).map_err(|e| EtcdError::tls(e.to_string(), None))?;
         let config = match protocol {
             Protocol::Http2 => configs.h2,
             Protocol::Http1 => configs.http1,
@@ -96,7 +96,8 @@ impl Dialer {
             Address::Unix(_) => "localhost",
         });
         let server_name = ServerName::try_from(name.to_owned()).map_err(|_| EtcdError::Tls {
-            reason: format!("a certificate cannot contain the name {name:?}: use --server-name"),
+            reason: format!("a certificate cannot contain the name {name:?}"),
+            remedy: Some("use --server-name"),
         })?;
         let deadline = Instant::now() + limit;
         let io = open_socket(endpoint, limit).await?;
@@ -109,6 +110,7 @@ impl Dialer {
             Ok(Err(error)) => Err(match error.kind() {
                 io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset => EtcdError::Tls {
                     reason: "the server closed the connection during the TLS handshake".into(),
+                    remedy: None,
                 },
                 _ => stream_error(&error, name),
             }),
@@ -166,7 +168,7 @@ fn describe_io_error(error: &io::Error) -> String {
 /// The error of an open stream to the server `name`.
 fn stream_error(error: &io::Error, name: &str) -> EtcdError {
     match error.get_ref().and_then(|e| e.downcast_ref()) {
-        Some(tls) => EtcdError::Tls { reason: tls::explain(tls, name) },
+        Some(tls) => tls::explain(tls, name),
         None => EtcdError::ConnectionLost { reason: describe_io_error(error) },
     }
 }

@@ -17,6 +17,7 @@ use rustls::{
 use x509_parser::prelude::{FromDer, ParsedExtension, X509Certificate};
 
 use super::connection_options::{ConnectionOptions, TlsFiles};
+use super::error::EtcdError;
 use crate::config::ConfigError;
 use crate::model::UntrustedText;
 use crate::model::member::{CertificateAuthority, PeerCertificate};
@@ -213,61 +214,66 @@ fn has_issued(issuer: &X509Certificate<'_>, certificate: &X509Certificate<'_>) -
 }
 
 /// The reason and the remedy in plain words.
-pub(super) fn explain(error: &RustlsError, expected_name: &str) -> String {
+pub(super) fn explain(error: &RustlsError, expected_name: &str) -> EtcdError {
     match error {
         RustlsError::InvalidCertificate(reason) => explain_certificate(reason, expected_name),
         RustlsError::AlertReceived(alert) => explain_alert(*alert),
         RustlsError::InvalidMessage(InvalidMessage::InvalidContentType) => {
-            "the server does not use TLS on this port: use http://".into()
+            EtcdError::tls("the server does not use TLS on this port", Some("use http://"))
         }
-        RustlsError::NoApplicationProtocol => {
-            "the server does not offer HTTP/2 (ALPN h2), so this is not an etcd client port".into()
-        }
-        other => format!("TLS failed: {other}"),
+        RustlsError::NoApplicationProtocol => EtcdError::tls(
+            "the server does not offer HTTP/2 (ALPN h2), so this is not an etcd client port",
+            None,
+        ),
+        other => EtcdError::tls(format!("TLS failed: {other}"), None),
     }
 }
 
-fn explain_certificate(reason: &CertificateError, expected_name: &str) -> String {
+fn explain_certificate(reason: &CertificateError, expected_name: &str) -> EtcdError {
     match reason {
-        CertificateError::Expired => "the server's certificate expired: renew it".into(),
+        CertificateError::Expired => EtcdError::tls("the server's certificate expired", Some("renew it")),
         CertificateError::ExpiredContext { not_after, .. } => {
-            let end = i64::try_from(not_after.as_secs()).ok().and_then(|s| jiff::Timestamp::from_second(s).ok());
+            let end =
+                i64::try_from(not_after.as_secs()).ok().and_then(|s| jiff::Timestamp::from_second(s).ok());
             let when = end.map_or_else(String::new, |t| format!(" on {}", t.strftime("%Y-%m-%d")));
-            format!("the server's certificate expired{when}: renew it")
+            EtcdError::tls(format!("the server's certificate expired{when}"), Some("renew it"))
         }
         CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => {
-            "the server's certificate is not valid yet: check the clocks".into()
+            EtcdError::tls("the server's certificate is not valid yet", Some("check the clocks"))
         }
-        CertificateError::UnknownIssuer => {
-            "the server's certificate is signed by an unknown authority: use --cacert with the right CA".into()
-        }
+        CertificateError::UnknownIssuer => EtcdError::tls(
+            "the server's certificate is signed by an unknown authority",
+            Some("use --cacert with the right CA"),
+        ),
         CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. } => {
-            format!("the server's certificate is not valid for {expected_name}: use a name from the certificate, or \
-                --server-name")
+            EtcdError::tls(
+                format!("the server's certificate is not valid for {expected_name}"),
+                Some("use a name from the certificate, or --server-name"),
+            )
         }
         // Clusters that one tool created have authorities with the same name and different keys.
-        CertificateError::BadSignature => {
-            "the server's certificate is signed by another authority with the same name: use --cacert with the right \
-                CA".into()
-        }
-        CertificateError::Revoked => "the server's certificate was revoked".into(),
-        other => format!("the server's certificate is not accepted: {other:?}"),
+        CertificateError::BadSignature => EtcdError::tls(
+            "the server's certificate is signed by another authority with the same name",
+            Some("use --cacert with the right CA"),
+        ),
+        CertificateError::Revoked => EtcdError::tls("the server's certificate was revoked", None),
+        other => EtcdError::tls(format!("the server's certificate is not accepted: {other:?}"), None),
     }
 }
 
-fn explain_alert(alert: AlertDescription) -> String {
+fn explain_alert(alert: AlertDescription) -> EtcdError {
     match alert {
         AlertDescription::CertificateRequired => {
-            "the server requires a client certificate: use --cert and --key".into()
+            EtcdError::tls("the server requires a client certificate", Some("use --cert and --key"))
         }
         // With TLS 1.2, a Go server reports a missing client certificate as `bad_certificate`.
-        AlertDescription::BadCertificate | AlertDescription::UnknownCA => {
+        AlertDescription::BadCertificate | AlertDescription::UnknownCA => EtcdError::tls(
             "the server rejects the client certificate: it is missing, or not signed by the server's \
-                --trusted-ca-file (use --cert and --key)"
-                .into()
-        }
-        AlertDescription::CertificateExpired => "the client certificate has expired".into(),
-        other => format!("the server refused the TLS handshake: {other:?}"),
+                --trusted-ca-file (use --cert and --key)",
+            None,
+        ),
+        AlertDescription::CertificateExpired => EtcdError::tls("the client certificate has expired", None),
+        other => EtcdError::tls(format!("the server refused the TLS handshake: {other:?}"), None),
     }
 }
 

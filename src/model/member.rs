@@ -222,6 +222,9 @@ pub struct MemberView {
     pub state: MemberState,
     /// The reason for the state, such as `accepts TCP, no response for 3 s`.
     pub detail: Option<UntrustedText>,
+    /// The end of `detail` that says what to do about a TLS error, such as `use https://`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub remedy: Option<UntrustedText>,
     /// Whether other members report a connection to it. Known only if it has never responded to this host.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub has_peers: Option<bool>,

@@ -109,6 +109,7 @@ impl EndpointState {
                 self.is_proxy = false;
                 self.silent_for = error.silent_for();
                 self.enter(error.state(), Some(UntrustedText::new(error.to_string())), at);
+                self.row.remedy = error.remedy().map(UntrustedText::from);
             }
             ReportBody::Members(Ok(members)) => {
                 let applied = self.row.status.as_ref().map_or(RaftIndex(0), |s| s.raft_applied_index);
@@ -232,7 +233,7 @@ impl EndpointState {
             tracing::info!(endpoint = %self.endpoint, state = state.as_str(), was, reason);
             (self.row.state, self.row.since) = (state, at);
         }
-        self.row.detail = detail;
+        (self.row.detail, self.row.remedy) = (detail, None);
     }
 }
 

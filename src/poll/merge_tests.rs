@@ -368,7 +368,7 @@ fn https_endpoint_never_leads_to_plain_http() {
 fn voter_with_a_certificate_error_may_be_healthy() {
     let mut w = TestMembers::typed(&["http://10.0.0.1:2379", "http://10.0.0.2:2379", "http://10.0.0.3:2379"]);
     w.responds("http://10.0.0.1:2379", status(1, 0)).lists("http://10.0.0.1:2379", three());
-    w.report("http://10.0.0.2:2379", ReportBody::Failed(EtcdError::Tls { reason: "expired".into() }));
+    w.report("http://10.0.0.2:2379", ReportBody::Failed(EtcdError::tls("expired", None)));
     w.report("http://10.0.0.3:2379", ReportBody::Failed(refused()));
     assert_eq!(assess_cluster(&w.view(), &[]).kind, VerdictKind::NoLeader);
 }

@@ -163,7 +163,7 @@ fn dead_member_behind_a_shared_proxy_is_refused() {
 
 #[test]
 fn advertised_url_without_our_certificates_is_no_outage() {
-    for error in [EtcdError::Tls { reason: "no CA".into() }, EtcdError::Auth { reason: "no TLS".into() }] {
+    for error in [EtcdError::tls("no CA", None), EtcdError::Auth { reason: "no TLS".into() }] {
         let mut w = TestMembers::typed(&["http://127.0.0.1:1"]);
         w.responds("http://127.0.0.1:1", status(1, 1)).lists("http://127.0.0.1:1", three());
         w.report("http://127.0.0.1:1", scrape(1, &[(2, true), (3, true)]));

@@ -27,6 +27,7 @@ const SEARCHED: &[&str] = &[
     "name",
     "peer_rtt",
     "peer_urls",
+    "remedy",
     "send_failures",
     "server_id",
     "subject",
