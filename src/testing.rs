@@ -234,8 +234,8 @@ pub(crate) fn sample_coach_view() -> CoachView {
         hints: Vec::new(),
         hints_left: 2,
         changed: vec![
-            CoachEvent { at: second(2), line: "m2 hung: accepts TCP, no response for 2 s".into() },
-            CoachEvent { at: second(5), line: "m1 leads, term 8 (was m2)".into() },
+            CoachEvent::from_change(second(2), "m2 hung: accepts TCP, no response for 2 s".into()),
+            CoachEvent::from_change(second(5), "m1 leads, term 8 (was m2)".into()),
         ],
         choices: vec![
             ActionChoice {

@@ -6,6 +6,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 
 use super::actions::{LabAction, SlotAssignment};
+use super::error::ActionError;
 use super::observations::{GoalContext, LabSnapshot, ScenarioHistory};
 use super::scenario::{MYSTERY, Scenario};
 use super::write_probe::WriteProbeStates;
@@ -129,19 +130,21 @@ impl Coach {
 
     pub fn start_action(&mut self, action: LabAction, at: Timestamp) {
         let title = action.choice(&self.slots).title;
-        self.add_change(at, format!("you: {title}"));
+        self.add_event(CoachEvent::from_action(at, format!("you: {title}")));
         self.running_action = Some(title);
     }
 
-    pub fn finish_action(&mut self, action: LabAction, result: Result<String, String>, at: Timestamp) {
+    pub fn finish_action(&mut self, action: LabAction, result: Result<String, ActionError>, at: Timestamp) {
         self.running_action = None;
         self.history.actions.push((action, result.as_ref().err().cloned(), at));
         if action == LabAction::DestroyAllDisks && result.is_ok() {
             self.history.are_disks_lost = true;
             self.history.snapshot_at_loss = self.observation.snapshots.first().copied();
         }
-        let line = result.unwrap_or_else(|reason| format!("refused: {reason}"));
-        self.add_change(at, printable(&line).into_owned());
+        self.add_event(match result {
+            Ok(line) => CoachEvent::from_change(at, printable(&line).into_owned()),
+            Err(error) => CoachEvent::from_action(at, format!("refused: {}", printable(&error.to_string()))),
+        });
     }
 
     pub fn add_hash_check(&mut self, check: &HashCheck) {
@@ -149,7 +152,11 @@ impl Coach {
     }
 
     fn add_change(&mut self, at: Timestamp, line: String) {
-        self.changes.push(CoachEvent { at, line });
+        self.add_event(CoachEvent::from_change(at, line));
+    }
+
+    fn add_event(&mut self, event: CoachEvent) {
+        self.changes.push(event);
         if self.changes.len() > MAX_CHANGES {
             self.changes.remove(0);
         }

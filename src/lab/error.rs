@@ -33,3 +33,27 @@ impl LabError {
 
 /// The result of a fault or an action. The coach shows the error as text.
 pub(super) type ActionResult<T = ()> = Result<T, Box<dyn std::error::Error + Send + Sync>>;
+
+/// Why an action of the user failed. Scenarios recognise mistakes by the variant. The text is for the user.
+#[derive(Clone, Debug, Error)]
+pub enum ActionError {
+    /// A member exited right after its start.
+    #[error("{0}")]
+    MemberExited(String),
+    /// etcd refused to promote a learner that has not caught up.
+    #[error("{0}")]
+    LearnerLags(String),
+    #[error("{0}")]
+    Other(String),
+}
+
+impl ActionError {
+    pub(super) fn from_boxed(error: Box<dyn std::error::Error + Send + Sync>) -> Self {
+        error.downcast().map_or_else(|other| Self::Other(other.to_string()), |known| *known)
+    }
+
+    /// etcdctl reports the reason of etcd only as text.
+    pub(super) fn from_promotion(output: String) -> Self {
+        if output.contains("in sync with leader") { Self::LearnerLags(output) } else { Self::Other(output) }
+    }
+}

@@ -8,6 +8,7 @@ use itertools::Itertools;
 use jiff::Timestamp;
 
 use super::actions::{LabAction, MemberSlot, SlotAssignment};
+use super::error::ActionError;
 use super::write_probe::{WriteProbeState, WriteProbeStates};
 use crate::model::coach::WatcherView;
 use crate::model::hashes::{HashCheck, HashCheckResult};
@@ -62,7 +63,7 @@ pub struct ScenarioHistory {
     pub hash_checks: Vec<bool>,
     pub disarmed_unchecked: bool,
     /// Each action, the reason if it was refused, and when it ended.
-    pub actions: Vec<(LabAction, Option<String>, Timestamp)>,
+    pub actions: Vec<(LabAction, Option<ActionError>, Timestamp)>,
     pub are_disks_lost: bool,
     pub snapshot_at_loss: Option<LabSnapshot>,
     last_view: Option<ClusterView>,
@@ -252,10 +253,9 @@ impl<'a> GoalContext<'a> {
         )
     }
 
-    /// Whether the user tried this, and etcd refused it with these words.
-    pub fn was_refused(&self, is: impl Fn(&LabAction) -> bool, words: &str) -> bool {
-        let has_words = |reason: &Option<String>| reason.as_ref().is_some_and(|r| r.contains(words));
-        self.history.actions.iter().any(|(action, refused, _)| is(action) && has_words(refused))
+    /// The actions of the user that failed.
+    pub fn failed_actions(&self) -> impl Iterator<Item = (LabAction, &'a ActionError)> {
+        self.history.actions.iter().filter_map(|(action, error, _)| Some((*action, error.as_ref()?)))
     }
 
     /// Members that recovered since the step started.

@@ -12,7 +12,7 @@ use tokio::task::{JoinSet, spawn_blocking};
 use super::actions::{InjectedFault, LabAction, SlotAssignment};
 use super::coach::{Coach, LabObservation};
 use super::controller::LabController;
-use super::error::LabError;
+use super::error::{ActionError, LabError};
 use super::observations::LabSnapshot;
 use super::scenario::Scenario;
 use super::scratch::snapshot_folder;
@@ -44,7 +44,7 @@ enum SessionMessage {
     RunAction(usize),
     // From the controller.
     FaultsInjected(Result<(), String>),
-    ActionFinished(LabAction, Result<String, String>),
+    ActionFinished(LabAction, Result<String, ActionError>),
 }
 
 /// Known also if the coach hides it.
@@ -193,7 +193,7 @@ async fn run_controller(
     }
     let _ = events.send(SessionMessage::FaultsInjected(injected));
     while let Some(action) = requests.recv().await {
-        let result = controller.run_action(action).await.map_err(|e| e.to_string());
+        let result = controller.run_action(action).await.map_err(ActionError::from_boxed);
         let _ = events.send(SessionMessage::ActionFinished(action, result));
     }
 }
@@ -226,7 +226,7 @@ async fn run_coach(
                 SessionMessage::ActionFinished(action, result) => {
                     progress.send_modify(|progress| {
                         progress.finished_actions += 1;
-                        progress.refused = result.as_ref().err().cloned();
+                        progress.refused = result.as_ref().err().map(ToString::to_string);
                     });
                     coach.finish_action(action, result, Timestamp::now());
                 }

@@ -32,6 +32,25 @@ pub struct CoachEvent {
     pub at: Timestamp,
     /// Such as `m2 is the new leader, term 3 (before: m1)`.
     pub line: String,
+    /// Old recordings do not have this field.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    is_action: Option<bool>,
+}
+
+impl CoachEvent {
+    pub const fn from_change(at: Timestamp, line: String) -> Self {
+        Self { at, line, is_action: Some(false) }
+    }
+
+    pub const fn from_action(at: Timestamp, line: String) -> Self {
+        Self { at, line, is_action: Some(true) }
+    }
+
+    /// Whether it is an action of the user or its refusal, and not a change in the cluster.
+    pub fn is_action(&self) -> bool {
+        const OLD_PREFIXES: [&str; 2] = ["you: ", "refused: "];
+        self.is_action.unwrap_or_else(|| OLD_PREFIXES.iter().any(|prefix| self.line.starts_with(prefix)))
+    }
 }
 
 /// All texts are safe to print.

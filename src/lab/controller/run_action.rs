@@ -6,7 +6,7 @@ use tokio::time::{Instant, sleep};
 
 use super::{LabController, WAIT_TIMEOUT, wait_until};
 use crate::lab::actions::{LabAction, MemberSlot};
-use crate::lab::error::{ActionResult, LabError};
+use crate::lab::error::{ActionError, ActionResult, LabError};
 use crate::lab::scratch::snapshot_folder;
 use crate::snapshot;
 
@@ -26,6 +26,7 @@ impl LabController {
                 let alarms = self.run_etcdctl(&["alarm", "disarm"]).await?.lines().count();
                 Ok(match alarms {
                     0 => "no alarm was raised".into(),
+                    1 => "etcdctl disarmed 1 alarm".into(),
                     _ => format!("etcdctl disarmed {alarms} alarms"),
                 })
             }
@@ -68,7 +69,8 @@ impl LabController {
                 let learner = self.slots.name(MemberSlot::New);
                 let id = self.listed_id(MemberSlot::New).await?;
                 // A learner does not support this call, and etcdctl 3.4 does not try another endpoint.
-                self.run_etcdctl_without(&learner, &["member", "promote", &id]).await?;
+                let promoted = self.run_etcdctl_without(&learner, &["member", "promote", &id]).await;
+                promoted.map_err(|e| ActionError::from_promotion(e.to_string()))?;
                 Ok(format!("{learner} is a voter now"))
             }
             LabAction::WakeConsumer => {
@@ -147,7 +149,8 @@ impl LabController {
             if !self.cluster.is_running(index) {
                 let log = self.cluster.log_end(index);
                 let last = log.lines().last().unwrap_or_default();
-                return Err(format!("{name} {result} and exited immediately: {last}").into());
+                let text = format!("{name} {result} and exited immediately: {last}");
+                return Err(ActionError::MemberExited(text).into());
             }
             sleep(Duration::from_millis(20)).await;
         }

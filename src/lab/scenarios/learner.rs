@@ -1,6 +1,7 @@
 //! Grow from two members to three with a learner.
 
 use super::prelude::*;
+use crate::lab::error::ActionError;
 
 fn check_learner_runs(lab: &GoalContext<'_>) -> GoalResult {
     let mut learners = lab.now.members.iter().filter(|m| m.listed && m.learner).peekable();
@@ -58,7 +59,7 @@ pub(super) static SCENARIO: Scenario = Scenario {
         ),
         (
             // `etcdserver: can only promote a learner member which is in sync with leader`
-            |lab| lab.was_refused(|action| *action == Promote, "in sync"),
+            |lab| lab.failed_actions().any(|(_, error)| matches!(error, ActionError::LearnerLags(_))),
             "the promotion was requested before the learner had caught up",
         ),
     ],

@@ -1,6 +1,7 @@
 //! Replace a member without data, in the right order.
 
 use super::prelude::*;
+use crate::lab::error::ActionError;
 
 /// Voter or learner: both are fine after the dead member was removed.
 fn check_new_member(lab: &GoalContext<'_>) -> GoalResult {
@@ -61,13 +62,13 @@ pub(super) static SCENARIO: Scenario = Scenario {
     mistakes: &[
         (
             // `unhealthy cluster`, or `re-configuration failed due to not enough started members`
-            |lab| lab.was_refused(|action| matches!(action, AddVoter | AddLearner), "") && !lab.is_removed(C),
+            |lab| lab.failed_actions().any(|f| matches!(f, (AddVoter | AddLearner, _))) && !lab.is_removed(C),
             "a new member was added before the dead one was removed: etcd refused",
         ),
         (
             |lab| {
-                let is_start = |action: &_| matches!(action, Start(C) | Restart(C));
-                lab.was_refused(is_start, "exited immediately")
+                lab.failed_actions()
+                    .any(|f| matches!(f, (Start(C) | Restart(C), ActionError::MemberExited(_))))
             },
             "{C} was started with an empty disk under its old id: it does not know its earlier votes",
         ),

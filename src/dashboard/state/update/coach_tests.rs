@@ -120,8 +120,8 @@ fn each_scenario_step_is_in_the_timeline_once() {
     let second = CoachView { step: 2, task: "Bring it back.".into(), ..sample_coach_view() };
     feed(second.clone());
     let mut acted = second.clone();
-    acted.changed.push(CoachEvent { at: test_time(), line: "you: start m2 again".into() });
-    acted.changed.push(CoachEvent { at: test_time(), line: "m2 ok (was hung)".into() });
+    acted.changed.push(CoachEvent::from_action(test_time(), "you: start m2 again".into()));
+    acted.changed.push(CoachEvent::from_change(test_time(), "m2 ok (was hung)".into()));
     feed(acted.clone());
     feed(acted);
     feed(solved_coach_view());
@@ -174,4 +174,12 @@ fn coach_window_scrolls_and_closes() {
     assert!(s.overlay.is_none());
     press(&mut s, "C j j k");
     assert!(matches!(s.overlay, Some(Overlay::Coach { scroll: 1 })), "{:?}", s.overlay);
+}
+
+#[test]
+fn action_in_an_old_recording_is_recognised_by_its_text() {
+    for (line, is_action) in [("you: start m2 again", true), ("m2 refused: nothing listens", false)] {
+        let stored = serde_json::json!({"at": test_time(), "line": line});
+        assert_eq!(serde_json::from_value::<CoachEvent>(stored).unwrap().is_action(), is_action, "{line}");
+    }
 }
