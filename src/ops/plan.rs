@@ -210,6 +210,15 @@ pub struct PreflightCheck {
     #[serde(rename = "verdict")]
     pub result: CheckResult,
     pub line: String,
+    /// Whether it blocks the plan because too few voters are healthy. No file stores a blocked plan.
+    #[serde(skip)]
+    pub is_quorum_block: bool,
+}
+
+impl PreflightCheck {
+    pub fn new(result: CheckResult, line: impl Into<String>) -> Self {
+        Self { result, line: line.into(), is_quorum_block: false }
+    }
 }
 
 impl Step {

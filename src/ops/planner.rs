@@ -171,7 +171,7 @@ impl<'a> PlanBuilder<'a> {
     }
 
     fn add_check(&mut self, result: CheckResult, line: impl Into<String>) {
-        self.plan.checks.push(PreflightCheck { result, line: line.into() });
+        self.plan.checks.push(PreflightCheck::new(result, line));
     }
 
     fn pass(&mut self, line: impl Into<String>) {
@@ -222,6 +222,7 @@ impl<'a> PlanBuilder<'a> {
             voters.iter().copied().partition(|m| m.state.is_healthy());
         let count = format!("{} of {} voters healthy", healthy.len(), voters.len());
         let out_of_reach = view.out_of_reach_names();
+        let check = |line: String| PreflightCheck { result, line, is_quorum_block: !is_safe };
         if unhealthy.is_empty() {
             self.pass(count);
         } else if out_of_reach.is_empty() {
@@ -238,11 +239,11 @@ impl<'a> PlanBuilder<'a> {
                 )
             };
             let states = unhealthy.iter().map(|m| m.describe_state()).join(", ");
-            self.add_check(result, format!("{states} ({count}). {advice}"));
+            self.plan.checks.push(check(format!("{states} ({count}). {advice}")));
         } else {
-            self.add_check(result, format!(
+            self.plan.checks.push(check(format!(
                 "{count}, and the health of {out_of_reach} is unknown: not reachable from this host; add a tunnel or another URL for each to --endpoints"
-            ));
+            )));
         }
         let leader = view.leader.map(|id| view.name_of(id)).unwrap_or_default();
         let term = view.term.map_or_else(String::new, |t| format!(", term {}", t.0));

@@ -267,8 +267,8 @@ impl PlanDialog {
         if self.keep.as_ref().is_some_and(|k| k.value().parse::<u64>().is_err()) {
             return Some("enter how many revisions to keep".into());
         }
-        if let Some(line) = self.plan.blocking_checks().next() {
-            return Some(format!("blocked: {}", self.shorten(line)));
+        if let Some(check) = self.plan.checks.iter().find(|c| c.result == CheckResult::Block) {
+            return Some(format!("blocked: {}", self.shorten(check)));
         }
         if self.plan.steps.is_empty() {
             let revisions = revision_count(&self.context.view).filter(|_| self.keep.is_some());
@@ -286,15 +286,15 @@ impl PlanDialog {
     }
 
     /// The short form of a check that blocks the plan.
-    fn shorten(&self, line: &str) -> String {
+    fn shorten(&self, check: &PreflightCheck) -> String {
         let voters = self.context.view.members.iter().filter(|m| m.is_voter() && !m.state.is_healthy());
         let unhealthy: Vec<_> = voters.map(|m| format!("{} is {}", m.label(), m.state.label())).collect();
         let members = unhealthy.join(", ");
-        if line.contains("voters healthy") && !members.is_empty() {
+        if check.is_quorum_block && !members.is_empty() {
             let count = format!("{} members are not healthy", unhealthy.len());
             return if members.chars().count() <= MAX_REASON { members } else { count };
         }
-        let clause = line.split([':', ';']).next().unwrap_or_default();
+        let clause = check.line.split([':', ';']).next().unwrap_or_default();
         if clause.chars().count() <= MAX_REASON {
             clause.to_owned()
         } else {
@@ -437,19 +437,19 @@ fn make_plan(
     let mut plan = Plan { continues: Some(past.plan.clone()), ..plan };
     plan.consequences.insert(0, "Resumes the interrupted operation with its remaining steps.".into());
     if !past.cluster_name.is_empty() && past.cluster_name != context.cluster_name {
-        plan.checks.push(PreflightCheck {
-            result: CheckResult::Warn,
-            line: format!(
+        plan.checks.push(PreflightCheck::new(
+            CheckResult::Warn,
+            format!(
                 "it was started on {}, this is {}: resume only if both names mean the same cluster",
                 past.cluster_name, context.cluster_name
             ),
-        });
+        ));
     }
     if past.is_record_missing {
-        plan.checks.push(PreflightCheck {
-            result: CheckResult::Warn,
-            line: "this cluster does not have the data of that time: resume only if it is not another cluster with the same id".into(),
-        });
+        plan.checks.push(PreflightCheck::new(
+            CheckResult::Warn,
+            "this cluster does not have the data of that time: resume only if it is not another cluster with the same id",
+        ));
     }
     Ok(plan)
 }
