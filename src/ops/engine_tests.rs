@@ -368,7 +368,7 @@ fn rule_waits_for_new_size_in_use_after_compaction() {
     let explained = |events: &[OperationEvent]| {
         let reasons = events.iter().filter_map(|e| match e {
             OperationEvent::StepEnded { end: StepOutcome::NotNeeded(why), .. } => {
-                Some(why.contains("this may include what was compacted"))
+                Some(why.contains("may be from before the compaction"))
             }
             _ => None,
         });

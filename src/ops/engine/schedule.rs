@@ -177,7 +177,7 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
             RuleResult::False(mut why) => {
                 let is_old = compacted.is_some_and(|then| !conditions::is_in_use_updated(then, m));
                 if is_old && depends_on_in_use(plan, m) {
-                    why += "; this may include what was compacted, because etcd updates it only when clients write";
+                    why += "; the size in use may be from before the compaction: run this again after a client has written";
                 }
                 Some(StepOutcome::NotNeeded(why))
             }
