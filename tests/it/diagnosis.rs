@@ -19,7 +19,7 @@ use crate::support::cluster::{TestCluster, stable_leader_args};
 use crate::support::diagnosis_watch::DiagnosisWatch;
 use crate::support::learner::Learner;
 use crate::support::operate::dialer;
-use crate::support::proxy::{FaultProxy, ProxyFault, free_port};
+use crate::support::proxy::{ProxyFault, free_port, peer_proxies};
 use crate::support::writes::{BackgroundPuts, client, puts};
 
 fn diagnosis_watch(cluster: &LabCluster) -> DiagnosisWatch {
@@ -324,18 +324,6 @@ async fn slow_disk_is_found_before_its_member_fails() {
     disk_thread.join().unwrap();
 }
 
-/// Starts a cluster whose members reach each other through proxies.
-async fn with_peer_proxies(spec: LabClusterOptions) -> (TestCluster, Vec<FaultProxy>) {
-    let (mut peers, mut proxies) = (Vec::new(), Vec::new());
-    for _ in 0..3 {
-        let port = free_port();
-        let proxy = FaultProxy::to(format!("127.0.0.1:{port}")).await;
-        peers.push((port, proxy.address.clone()));
-        proxies.push(proxy);
-    }
-    (TestCluster::start(LabClusterOptions { peers, ..spec }).await, proxies)
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn slow_and_cut_peer_connections_are_found() {
     let spec = LabClusterOptions {
@@ -343,7 +331,8 @@ async fn slow_and_cut_peer_connections_are_found() {
         extra_args: stable_leader_args(),
         ..LabClusterOptions::default()
     };
-    let (cluster, proxies) = with_peer_proxies(spec).await;
+    let (proxies, peers) = peer_proxies().await;
+    let cluster = TestCluster::start(LabClusterOptions { peers, ..spec }).await;
     let mut diagnosis_watch = diagnosis_watch(&cluster);
     diagnosis_watch.wait_healthy().await;
     // The proxy delays requests and responses.

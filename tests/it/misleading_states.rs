@@ -13,7 +13,7 @@ use crate::support::cluster::TestCluster;
 use crate::support::diagnosis_watch::DiagnosisWatch;
 use crate::support::learner::Learner;
 use crate::support::operate::{dialer, fill};
-use crate::support::proxy::{FaultProxy, ProxyFault, free_port};
+use crate::support::proxy::{FaultProxy, ProxyFault, peer_proxies};
 use crate::support::watch::PollWatch;
 use crate::support::{wait_for, wait_timeout};
 
@@ -54,13 +54,7 @@ async fn member_with_a_small_quota_and_the_name_of_another_is_named_by_its_addre
 
 #[tokio::test(flavor = "multi_thread")]
 async fn member_that_is_cut_off_keeps_neither_its_alarm_nor_its_membership() {
-    let (mut peers, mut proxies) = (Vec::new(), Vec::new());
-    for _ in 0..3 {
-        let port = free_port();
-        let proxy = FaultProxy::to(format!("127.0.0.1:{port}")).await;
-        peers.push((port, proxy.address.clone()));
-        proxies.push(proxy);
-    }
+    let (proxies, peers) = peer_proxies().await;
     let options = LabClusterOptions {
         version: Some("3.6".into()),
         peers: peers.clone(),

@@ -26,6 +26,18 @@ pub fn free_port() -> u16 {
     etcdtop::lab::free_ports(1).unwrap()[0]
 }
 
+/// Proxies through which three members reach each other, and the value for `LabClusterOptions::peers`.
+pub async fn peer_proxies() -> (Vec<FaultProxy>, Vec<(u16, String)>) {
+    let (mut proxies, mut peers) = (Vec::new(), Vec::new());
+    for _ in 0..3 {
+        let port = free_port();
+        let proxy = FaultProxy::to(format!("127.0.0.1:{port}")).await;
+        peers.push((port, proxy.address.clone()));
+        proxies.push(proxy);
+    }
+    (proxies, peers)
+}
+
 /// A running proxy. It stops when it is dropped.
 pub struct FaultProxy {
     pub address: String,
