@@ -137,6 +137,10 @@ async fn failed_context_does_not_stop_snapshots_of_others() {
         let verified = fleet.run(&["snapshot", "verify", context["path"].as_str().unwrap()]);
         assert_eq!(verified.code, 0, "{}", verified.all());
     }
+    assert!(report["contexts"][0]["error"].as_str().unwrap().starts_with("no member responds"), "{report}");
+    let no_parent = format!("{folder_arg}a/b/");
+    let refused = json(&fleet.run(&["snapshot", "save", "--all-contexts", "-o", "json", &no_parent]));
+    assert!(refused["contexts"][0]["error"].as_str().unwrap().starts_with("the folder"), "{refused}");
     // Each message starts with the name of its context.
     for line in ["big: ", "small: ", "gone: etcdtop: no member responds"] {
         assert!(saved.err.lines().any(|l| l.starts_with(line)), "{line}: {}", saved.err);

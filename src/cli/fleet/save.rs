@@ -10,7 +10,7 @@ use std::process::Stdio;
 use color_eyre::Result;
 use futures_util::stream::{self, StreamExt};
 use rustix::process::{Pid, Signal, kill_process};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::{Child, Command};
 use tokio::time::Instant;
@@ -127,9 +127,8 @@ fn arguments(global: &GlobalArgs, args: &SaveArgs) -> Vec<OsString> {
     if let Some(config) = &global.config {
         arguments.extend(["--config".into(), config.into()]);
     }
-    // With a table, standard output contains only the path. The metadata file has the rest.
     let verify = format!("--verify={}", args.verify);
-    arguments.extend(["--output=table", "snapshot", "save", &verify].map(Into::into));
+    arguments.extend(["--output=jsonl", "snapshot", "save", &verify].map(Into::into));
     if let Some(timeout) = args.run.timeout {
         // The timeout starts with each process.
         arguments.push(format!("--timeout={}ms", timeout.as_millis()).into());
@@ -219,21 +218,32 @@ async fn save(
     }
 }
 
+/// The parts of the last line of `-o jsonl` that the result needs. The metadata file has the rest.
+#[derive(Deserialize)]
+#[serde(tag = "event", rename_all = "snake_case")]
+enum SaveEvent {
+    Ended { reason: Option<String>, steps: Vec<SaveStep> },
+}
+
+#[derive(Deserialize)]
+struct SaveStep {
+    file: Option<PathBuf>,
+}
+
 /// Prints the messages of a process, each line after the name of its context, until the process ends.
 async fn wait_for_result(name: String, mut child: Child, running: &SaveProcesses) -> SaveResult {
     let pid = child.id();
     running.pids.borrow_mut().extend(pid);
     let stderr = child.stderr.take();
     let messages = async {
-        let (mut lines, mut last_error) = (BufReader::new(stderr?).lines(), None);
+        let (mut lines, mut last_line) = (BufReader::new(stderr?).lines(), None);
         while let Ok(Some(line)) = lines.next_line().await {
             stderr_line!("{name}: {line}");
-            let error = line.strip_prefix("etcdtop: ").filter(|l| !l.starts_with("warning:"));
-            last_error = error.map(str::to_owned).or(last_error);
+            last_line = Some(line);
         }
-        last_error
+        last_line
     };
-    let (last_error, output) = futures_util::future::join(messages, child.wait_with_output()).await;
+    let (last_line, output) = futures_util::future::join(messages, child.wait_with_output()).await;
     running.pids.borrow_mut().retain(|other| Some(*other) != pid);
     let output = output.ok();
     let exit = match output.as_ref().and_then(|output| output.status.code()) {
@@ -246,11 +256,17 @@ async fn wait_for_result(name: String, mut child: Child, running: &SaveProcesses
         // Killed, or an unknown exit code: the outcome is unknown.
         _ => Exit::Unknown,
     };
-    // Output that is not text contains no path. After a refusal, it is a plan.
     let stdout = output.and_then(|output| String::from_utf8(output.stdout).ok()).unwrap_or_default();
-    let path = stdout.lines().last().map(PathBuf::from).filter(|path| path.is_file());
-    let error =
-        (exit != Exit::Done).then(|| last_error.unwrap_or_else(|| "it exited without a message".into()));
+    let (reason, path) = match stdout.lines().last().and_then(|line| serde_json::from_str(line).ok()) {
+        // After a refusal, the step has a file that was only planned.
+        Some(SaveEvent::Ended { reason, steps }) => {
+            (reason, steps.into_iter().find_map(|step| step.file).filter(|file| file.is_file()))
+        }
+        None if exit == Exit::Unknown => (None, None),
+        // An error before the plan has no report. It is the last message.
+        None => (last_line.map(|line| line.trim_start_matches("etcdtop: ").to_owned()), None),
+    };
+    let error = (exit != Exit::Done).then(|| reason.unwrap_or_else(|| "it exited without a result".into()));
     let snapshot = path.as_deref().and_then(SnapshotMetadata::read_valid);
     SaveResult { context: name, path, snapshot, error, exit }
 }
