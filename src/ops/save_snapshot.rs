@@ -18,6 +18,7 @@ use tokio::time::timeout;
 use super::engine_api::CallOutput;
 use super::event::Progress;
 use super::operation_history::OperationHistory;
+use super::outcome::CHECKSUM_PREFIX;
 use super::plan::{StepAction, VerifyLevel};
 use super::snapshot_writer::{DiskLimits, SnapshotWriter, WrittenSnapshot, disk_error, internal_error};
 use crate::etcd::{Connection, EtcdError};
@@ -321,7 +322,7 @@ fn finalize(
     let keys =
         metadata.status.as_ref().map_or_else(String::new, |s| format!(", {} keys", thousands(s.total_key)));
     let note = format!(
-        "{} in {}, revision {}{keys}, SHA-256 {}, verified {}{sync_error}",
+        "{} in {}, revision {}{keys}, {CHECKSUM_PREFIX}{}, verified {}{sync_error}",
         metadata.size,
         file.display(),
         format_revision(metadata.revision),

@@ -7,8 +7,9 @@ use serde_json::Value;
 
 use super::entry::{RecordingEntry, RecordingMeta};
 use super::frame::kind;
-use super::names::{hide_tokens, members_in_title, replace_words, without_holder};
+use super::names::{TokenKind, hide_tokens, members_in_title, replace_words, without_holder};
 use crate::model::{ClusterView, Conflict, MemberId};
+use crate::ops::outcome::CHECKSUM_PREFIX;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum ReplacementStyle {
@@ -312,13 +313,13 @@ impl Anonymiser {
     }
 
     /// The replacement for an address or an id that no view has.
-    fn token(&mut self, token: &str, what: &str) -> String {
+    fn token(&mut self, token: &str, what: TokenKind) -> String {
         if self.style == ReplacementStyle::Words {
             return format!("({what})");
         }
         self.replacement(token.to_owned(), |n| match what {
-            "id" => format!("{:x}", 0xf000 + n),
-            _ => format!("{what}-{n}"),
+            TokenKind::Id => format!("{:x}", 0xf000 + n),
+            TokenKind::Address => format!("{what}-{n}"),
         })
     }
 
@@ -355,16 +356,14 @@ impl Anonymiser {
         self.replacement(format!("{what} {value}"), |n| n.to_string()).parse().unwrap_or_default()
     }
 
-    /// Replaces the digits after `SHA-256 `.
     fn replace_sums(&mut self, text: &str) -> String {
-        const PREFIX: &str = "SHA-256 ";
-        let mut pieces = text.split(PREFIX);
+        let mut pieces = text.split(CHECKSUM_PREFIX);
         let mut out = pieces.next().unwrap_or_default().to_owned();
         for piece in pieces {
             let length = piece.bytes().take_while(u8::is_ascii_hexdigit).count();
             let (digits, rest) = piece.split_at(length);
             let digits = if length < SHORT_SUM { digits.to_owned() } else { self.sum(digits) };
-            out.extend([PREFIX, &digits, rest]);
+            out.extend([CHECKSUM_PREFIX, &digits, rest]);
         }
         out
     }

@@ -2,7 +2,8 @@
 
 use std::net::{IpAddr, Ipv4Addr};
 
-/// Returns the members in the title of a plan or a step. For a member that was removed or renamed, no view has this name.
+/// Returns the members in the title of a plan or a step. For a member that was removed or renamed, no view has this name,
+/// and journals store it only in titles.
 pub(super) fn members_in_title(title: &str) -> Vec<&str> {
     const PREFIXES: [&str; 8] = [
         "compare ",
@@ -59,9 +60,15 @@ pub(super) fn replace_words(text: &str, name: &str, replacement: &str) -> String
     out
 }
 
-/// Replaces addresses and ids that no view has, for example in errors of the operating system. `replacement` receives the text and
-/// `address` or `id`.
-pub(super) fn hide_tokens(text: &str, mut replacement: impl FnMut(&str, &str) -> String) -> String {
+#[derive(Clone, Copy, strum::Display)]
+#[strum(serialize_all = "lowercase")]
+pub(super) enum TokenKind {
+    Address,
+    Id,
+}
+
+/// Replaces addresses and ids that no view has, for example in errors of the operating system.
+pub(super) fn hide_tokens(text: &str, mut replacement: impl FnMut(&str, TokenKind) -> String) -> String {
     let is_token = |c: char| c.is_ascii_hexdigit() || c == '.' || c == ':';
     let mut out = String::with_capacity(text.len());
     for piece in text.split_inclusive(|c| !is_token(c)) {
@@ -70,11 +77,11 @@ pub(super) fn hide_tokens(text: &str, mut replacement: impl FnMut(&str, &str) ->
         let host = token.rsplit_once(':').map_or(token, |(host, _)| host);
         // An id has up to 16 hex digits. Without a letter, it is a number.
         if is_hex && (12..=16).contains(&token.len()) && token.contains(|c: char| c.is_ascii_alphabetic()) {
-            out.push_str(&replacement(token, "id"));
+            out.push_str(&replacement(token, TokenKind::Id));
         } else if host.parse::<Ipv4Addr>().is_ok() {
-            out.push_str(&replacement(host, "address"));
+            out.push_str(&replacement(host, TokenKind::Address));
         } else if token.parse::<IpAddr>().is_ok() {
-            out.push_str(&replacement(token, "address"));
+            out.push_str(&replacement(token, TokenKind::Address));
         } else {
             out.push_str(token);
         }
@@ -86,6 +93,37 @@ pub(super) fn hide_tokens(text: &str, mut replacement: impl FnMut(&str, &str) ->
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::model::{Alarm, AlarmKind};
+    use crate::ops::plan::{DefragOptions, PlanRequest, VerifyLevel};
+    use crate::testing::{defrag_plan, healthy};
+
+    #[test]
+    fn members_are_found_in_all_titles_that_the_planner_writes() {
+        let mut view = healthy(3);
+        let member = view.members[1].id.unwrap();
+        let snapshot = PlanRequest::Snapshot {
+            member: Some(member),
+            folder: "/x".into(),
+            name: None,
+            verify: VerifyLevel::Fast,
+        };
+        for (request, alarm) in [
+            (
+                PlanRequest::Defragment(DefragOptions { members: vec![member], ..DefragOptions::default() }),
+                None,
+            ),
+            (PlanRequest::MoveLeader { to: member }, None),
+            (PlanRequest::HashCheck, None),
+            (snapshot, None),
+            (PlanRequest::Disarm, Some(AlarmKind::NoSpace)),
+            (PlanRequest::Disarm, Some(AlarmKind::Corrupt)),
+        ] {
+            view.alarms = alarm.map(|kind| Alarm { member, kind }).into_iter().collect();
+            let plan = defrag_plan(&view, &request);
+            assert!(members_in_title(&plan.steps[0].title).contains(&"m2"), "{plan:?}");
+            assert_eq!(members_in_title(&plan.title).contains(&"m2"), plan.title.contains("m2"), "{plan:?}");
+        }
+    }
 
     #[test]
     fn user_and_host_of_a_lock_are_removed() {
