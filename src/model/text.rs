@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
-use unicode_width::UnicodeWidthStr;
+use textwrap::{Options, WordSplitter};
 
 /// [`Display`](fmt::Display) escapes it. JSON contains it unchanged, because JSON has its own escapes.
 /// [`raw`](Self::raw) is for comparisons and for requests.
@@ -90,20 +90,10 @@ fn replace_chars(text: &str, escapes: fn(char) -> bool, escape: fn(char) -> Stri
 
 /// Wraps a text at its spaces. A word that is longer than `columns` stays whole.
 pub fn wrap(text: &str, columns: impl Into<usize>) -> Vec<String> {
-    let columns = columns.into().max(1);
-    let mut lines: Vec<String> = Vec::new();
-    let mut line = String::new();
-    for word in text.split(' ') {
-        if !line.is_empty() && line.width() + 1 + word.width() > columns {
-            lines.push(std::mem::take(&mut line));
-        }
-        if !line.is_empty() {
-            line.push(' ');
-        }
-        line.push_str(word);
-    }
-    lines.extend(Some(line).filter(|line| !line.is_empty()));
-    lines
+    // A flag such as `--dry-run` must stay on one line.
+    let options = Options::new(columns.into()).break_words(false).word_splitter(WordSplitter::NoHyphenation);
+    let lines = textwrap::wrap(text.trim_start(), options);
+    lines.into_iter().filter(|line| !line.is_empty()).map(Cow::into_owned).collect()
 }
 
 /// One argument of a shell command, quoted if necessary. bash and zsh understand the escapes.
