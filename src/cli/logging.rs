@@ -71,7 +71,7 @@ pub(super) fn start(settings: &Settings) -> Result<()> {
 pub(super) fn flush() {
     let Some(LogWriter(log)) = LOG.get() else { return };
     let _ = run_async(async { Ok(timeout(FLUSH_TIMEOUT, log.wait_written()).await) });
-    if let Some(why) = FAILURE.get() {
-        stderr_line!("etcdtop: warning: {why}");
+    if let Some(reason) = FAILURE.get() {
+        stderr_line!("etcdtop: warning: {reason}");
     }
 }

@@ -94,9 +94,9 @@ pub(super) fn run(global: &GlobalArgs, args: &RecordArgs) -> Result<Exit> {
             ended = recording => ended,
         }
     })?;
-    let written = recorder
-        .finish(Timestamp::now())
-        .map_err(|why| eyre!("the recording ended: {} cannot be written: {why}", args.file.display()))?;
+    let written = recorder.finish(Timestamp::now()).map_err(|reason| {
+        eyre!("the recording ended: {} cannot be written: {reason}", args.file.display())
+    })?;
     stderr_line!("etcdtop: {}", written.describe(&args.file));
     Ok(Exit::Done)
 }
@@ -110,8 +110,8 @@ async fn record_views(options: PollOptions, recorder: &mut Recorder) -> Result<(
     loop {
         tokio::select! {
             biased;
-            why = recorder.failed() => {
-                return Err(eyre!("the recording ended: {} cannot be written: {why}", recorder.path().display()));
+            reason = recorder.failed() => {
+                return Err(eyre!("the recording ended: {} cannot be written: {reason}", recorder.path().display()));
             }
             changed = views.changed() => changed.map_err(|_| eyre!("polling stopped after an internal error"))?,
         }

@@ -45,7 +45,8 @@ pub fn load_contexts(inputs: &Inputs<'_>) -> Result<FleetContexts, ConfigError> 
         let reason = "there is no folder for a config file: neither XDG_CONFIG_HOME nor HOME is set";
         return Err(ConfigError(format!("--all-contexts: {reason}; use --config FILE")));
     };
-    let fail = |why| ConfigError(format!("--all-contexts: {why} a table [contexts.NAME] for each cluster"));
+    let fail =
+        |reason| ConfigError(format!("--all-contexts: {reason} a table [contexts.NAME] for each cluster"));
     let file = match read_file(inputs)? {
         Some(file) if !file.contexts.is_empty() => file,
         Some(_) => return Err(fail(format!("the config file {} has no context; add", path.display()))),

@@ -154,8 +154,8 @@ impl HostFiles {
         };
         let mut put = |name, value: String| found.values.insert(name, (value, origin.clone()));
         put("endpoints", self.endpoint_of(processes, d));
-        if let FileAccess::Denied(why) = access {
-            found.unusable.push(unusable(d.name, &self.real_path(&cacert), &why));
+        if let FileAccess::Denied(reason) = access {
+            found.unusable.push(unusable(d.name, &self.real_path(&cacert), &reason));
             return true;
         }
         put("cacert", cacert.display().to_string());
@@ -171,13 +171,13 @@ impl HostFiles {
                     put("key", key.display().to_string());
                     return true;
                 }
-                (FileAccess::Denied(why), _) | (_, FileAccess::Denied(why)) => {
-                    denied = denied.or(Some((key, why)));
+                (FileAccess::Denied(reason), _) | (_, FileAccess::Denied(reason)) => {
+                    denied = denied.or(Some((key, reason)));
                 }
                 _ => {}
             }
         }
-        found.unusable.extend(denied.map(|(key, why)| unusable(d.name, &self.real_path(&key), &why)));
+        found.unusable.extend(denied.map(|(key, reason)| unusable(d.name, &self.real_path(&key), &reason)));
         true
     }
 
@@ -229,7 +229,7 @@ impl HostFiles {
                     found.values.insert(name, (file.display().to_string(), origin.clone()));
                 }
                 FileAccess::Missing => {}
-                FileAccess::Denied(why) => found.unusable.push(unusable(what, &file, &why)),
+                FileAccess::Denied(reason) => found.unusable.push(unusable(what, &file, &reason)),
             }
         }
         // A certificate without its key is useless.
@@ -299,8 +299,8 @@ fn check_access(path: &Path) -> FileAccess {
     }
 }
 
-fn unusable(what: &str, path: &Path, why: &str) -> String {
-    format!("found {what}, but {} cannot be read: {why}", path.display())
+fn unusable(what: &str, path: &Path, reason: &str) -> String {
+    format!("found {what}, but {} cannot be read: {reason}", path.display())
 }
 
 /// etcd's flags without the dashes.

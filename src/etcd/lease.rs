@@ -110,7 +110,7 @@ impl Connection {
             // This call already waits for the first response.
             match leases.keep_alive(lease.0).await {
                 Ok(_) => Ok(true),
-                Err(Error::LeaseKeepAliveError(why)) if why.contains("lease not found") => Ok(false),
+                Err(Error::LeaseKeepAliveError(reason)) if reason.contains("lease not found") => Ok(false),
                 Err(e) => Err(e),
             }
         };

@@ -110,7 +110,7 @@ fn unreachable_goal_ends_the_scenario() {
     coach.observe(&Arc::new(view), LabObservation::default());
     let view = coach.current_view();
     assert!(
-        matches!(&view.state, ScenarioState::Lost(why) if why.starts_with("m1 was removed")),
+        matches!(&view.state, ScenarioState::Lost(reason) if reason.starts_with("m1 was removed")),
         "{:?}",
         view.state
     );
@@ -185,7 +185,7 @@ fn missing_symptom_fails_the_scenario_after_a_timeout() {
     coach.observe(&healthy_view(181), LabObservation::default());
     let view = coach.current_view();
     assert!(
-        matches!(&view.state, ScenarioState::Lost(why) if why.contains("m1 is not down yet")),
+        matches!(&view.state, ScenarioState::Lost(reason) if reason.contains("m1 is not down yet")),
         "{:?}",
         view.state
     );

@@ -57,7 +57,7 @@ fn one_voter_of_five_may_be_down_but_not_two() {
         assert_ne!(check(&with_state(healthy(4), 3, state, "down")), Met, "three of four are the quorum");
     }
     let other = with_state(healthy(5), 4, MemberState::Defragmenting, "by another client");
-    assert!(matches!(check(&other), NotYet(why) if why.contains("m5 is defragmenting")));
+    assert!(matches!(check(&other), NotYet(reason) if reason.contains("m5 is defragmenting")));
     assert!(
         matches!(check(&with_state(healthy(5), 1, MemberState::Hung, "")), NotYet(_)),
         "the member itself"
@@ -69,7 +69,7 @@ fn defragmentation_waits_for_snapshot_of_its_member() {
     let mut view = healthy(3);
     view.members[1].metrics_mut().snapshots_started = Some(1);
     let check = |i: usize| check_before(cluster(), &StepAction::Defragment { member: id(&view, i) }, &view);
-    assert!(matches!(check(1), NotYet(why) if why == "a snapshot of m2 is being saved"));
+    assert!(matches!(check(1), NotYet(reason) if reason == "a snapshot of m2 is being saved"));
     assert_eq!(check(2), Met);
 }
 
@@ -92,7 +92,7 @@ fn slow_leader_does_not_block_steps() {
     assert_eq!(check_before(cluster(), &defragment, &view), Met);
     view.members[1].status.as_mut().unwrap().raft_applied_index.0 -= MAX_LAG + 1;
     assert!(
-        matches!(check_before(cluster(), &defragment, &view), NotYet(why) if why.contains("1,001 entries"))
+        matches!(check_before(cluster(), &defragment, &view), NotYet(reason) if reason.contains("1,001 entries"))
     );
     assert_eq!(
         check_before(cluster(), &move_leader, &view),
@@ -156,7 +156,7 @@ fn size_in_use_is_updated_three_commits_after_compaction() {
     let check = |now: &ClusterView| check_in_use(&compacted, now, |_| true);
     assert_eq!(check(&with_commits([13, 23, 33])), Met);
     let mut now = with_commits([13, 22, 33]);
-    assert!(matches!(check(&now), NotYet(why) if why.starts_with("m2 does not report yet")));
+    assert!(matches!(check(&now), NotYet(reason) if reason.starts_with("m2 does not report yet")));
     assert_eq!(check_in_use(&compacted, &now, |m| m.label() != "m2"), Met, "it is not needed there");
     // The member was restarted.
     now.members[1].metrics_mut().started_at = Some(jiff::Timestamp::UNIX_EPOCH);

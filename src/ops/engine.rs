@@ -164,11 +164,11 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
         let title = self.step().title.clone();
         let (end, unavailable) = match result {
             Ok(ended) => ended,
-            Err(WaitError::NotMet(why)) => (self.skip(&why).await, Duration::ZERO),
+            Err(WaitError::NotMet(reason)) => (self.skip(&reason).await, Duration::ZERO),
             Err(WaitError::Skipped(end)) => (self.end_step(end, StepStats::default()).await, Duration::ZERO),
-            Err(WaitError::TooLate(why)) => {
-                self.skip(&why).await;
-                rolling.finish(OperationOutcome::CheckFailed(format!("{why}, before {title}")));
+            Err(WaitError::TooLate(reason)) => {
+                self.skip(&reason).await;
+                rolling.finish(OperationOutcome::CheckFailed(format!("{reason}, before {title}")));
                 return None;
             }
             Err(WaitError::Stopped(reason)) => return Some(self.stopped(reason, "before")),
@@ -177,15 +177,17 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
         let missed = match end {
             StepOutcome::Done => {
                 rolling.has_started |= self.step().action.is_rolling();
-                if let Some(why) = self.check_stall(unavailable) {
-                    rolling.finish(OperationOutcome::CheckFailed(why));
+                if let Some(reason) = self.check_stall(unavailable) {
+                    rolling.finish(OperationOutcome::CheckFailed(reason));
                 }
                 return None;
             }
             StepOutcome::NotNeeded(_) => return None,
-            StepOutcome::Unknown(why) => return Some(OperationOutcome::Unknown(format!("{title}: {why}"))),
-            StepOutcome::Skipped(why) => OperationOutcome::CheckFailed(format!("{title}: {why}")),
-            StepOutcome::Failed(why) => OperationOutcome::Failed(format!("{title}: {why}")),
+            StepOutcome::Unknown(reason) => {
+                return Some(OperationOutcome::Unknown(format!("{title}: {reason}")));
+            }
+            StepOutcome::Skipped(reason) => OperationOutcome::CheckFailed(format!("{title}: {reason}")),
+            StepOutcome::Failed(reason) => OperationOutcome::Failed(format!("{title}: {reason}")),
         };
         rolling.on_missed_step(missed, &self.plan, &self.steps[self.current..])
     }
@@ -224,8 +226,8 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
                 if skipped.is_none() && self.move_leader_last(&view).is_some() {
                     break;
                 }
-                if let Some(why) = find_unplanned_leader(&step, &view).filter(|_| skipped.is_none()) {
-                    return Err(WaitError::NotMet(why));
+                if let Some(reason) = find_unplanned_leader(&step, &view).filter(|_| skipped.is_none()) {
+                    return Err(WaitError::NotMet(reason));
                 }
                 if let Some((target, before)) = connected.take() {
                     // Only the connection proves that the view is of the right cluster.
@@ -389,8 +391,8 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
         let stopped = match settled {
             Ok(_) | Err(WaitError::Skipped(_)) => return Ok((end, unavailable)),
             Err(WaitError::Stopped(reason)) => self.stopped(reason, "after"),
-            Err(WaitError::NotMet(why) | WaitError::TooLate(why)) => {
-                OperationOutcome::CheckFailed(format!("after {}: {why}", self.step().title))
+            Err(WaitError::NotMet(reason) | WaitError::TooLate(reason)) => {
+                OperationOutcome::CheckFailed(format!("after {}: {reason}", self.step().title))
             }
             Err(WaitError::Ended(end)) => end,
         };
@@ -434,8 +436,8 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
         CallResult { via: None, duration: self.cluster.clock().saturating_sub(sent_at), outcome }
     }
 
-    async fn skip(&mut self, why: &str) -> StepOutcome {
-        self.end_step(StepOutcome::Skipped(format!("not done: {why}")), StepStats::default()).await
+    async fn skip(&mut self, reason: &str) -> StepOutcome {
+        self.end_step(StepOutcome::Skipped(format!("not done: {reason}")), StepStats::default()).await
     }
 
     async fn end_step(&mut self, end: StepOutcome, stats: StepStats) -> StepOutcome {

@@ -9,8 +9,9 @@ fn long_backup_of_one_member_does_not_keep_the_others_from_being_defragmented() 
     assert_eq!((end, log.defragmented), (OperationOutcome::Done, vec![1, 2, 0]));
     // A backup that never ends does not let the operation run for ever.
     let (end, log, _) = defragment_all(3, false, vec![(1, SimFault::OtherClientSaves(2, 90_000))]);
-    let is_named = |why: &str| why.contains("timed out after 30 m") && why.contains("a snapshot of m3");
-    assert!(matches!(&end, OperationOutcome::CheckFailed(why) if is_named(why)), "{end:?}");
+    let is_named =
+        |reason: &str| reason.contains("timed out after 30 m") && reason.contains("a snapshot of m3");
+    assert!(matches!(&end, OperationOutcome::CheckFailed(reason) if is_named(reason)), "{end:?}");
     assert_eq!(log.defragmented, [1]);
 }
 
@@ -22,7 +23,7 @@ fn too_long_stall_ends_the_rolling_defragmentation() {
     assert_eq!(defragment_with(&options(2), DefragOptions::default(), Vec::new()).0, OperationOutcome::Done);
     let (end, log, _) = defragment_with(&options(1), DefragOptions::default(), Vec::new());
     assert!(
-        matches!(&end, OperationOutcome::CheckFailed(why) if why.contains("unavailable for 2 s, longer than --max-stall of 1 s")),
+        matches!(&end, OperationOutcome::CheckFailed(reason) if reason.contains("unavailable for 2 s, longer than --max-stall of 1 s")),
         "{end:?}"
     );
     assert_eq!(log.calls, [2]);
@@ -63,7 +64,7 @@ fn no_member_is_defragmented_outside_the_window() {
     };
     let (end, log, _) = defragment_with(&options(70), DefragOptions::default(), Vec::new());
     assert!(
-        matches!(&end, OperationOutcome::CheckFailed(why) if why.contains("outside the window 07:59-08:01Z, before defragment m2")),
+        matches!(&end, OperationOutcome::CheckFailed(reason) if reason.contains("outside the window 07:59-08:01Z, before defragment m2")),
         "{end:?}"
     );
     assert_eq!(log.calls, [2]);
@@ -77,7 +78,7 @@ fn step_that_exceeds_the_timeout_is_not_started() {
     assert_eq!(run(seconds(60)).0, OperationOutcome::Done);
     let (end, log, _) = run(seconds(2));
     assert!(
-        matches!(&end, OperationOutcome::CheckFailed(why) if why.contains("are left, before defragment m2")),
+        matches!(&end, OperationOutcome::CheckFailed(reason) if reason.contains("are left, before defragment m2")),
         "{end:?}"
     );
     assert_eq!(log.calls, [2]);
@@ -91,7 +92,7 @@ fn member_is_not_waited_for_after_the_window() {
     let faults = vec![(1, SimFault::OtherClientSaves(2, 3_600))];
     let (end, log, _) = defragment_with(&options, DefragOptions::default(), faults);
     assert!(
-        matches!(&end, OperationOutcome::CheckFailed(why) if why.contains("outside the window")),
+        matches!(&end, OperationOutcome::CheckFailed(reason) if reason.contains("outside the window")),
         "{end:?}"
     );
     assert_eq!(log.calls, [1]);
@@ -128,5 +129,5 @@ fn call_is_not_sent_after_a_request_to_stop() {
 fn call_that_etcd_always_refuses_fails() {
     let request = PlanRequest::Compact(KeepRevisions::Last(10));
     let (end, ..) = run_plan(&request, healthy(3), (1..2_000).map(|at| (at, NO_LEADER)).collect());
-    assert!(matches!(&end, OperationOutcome::Failed(why) if why.contains("no leader")), "{end:?}");
+    assert!(matches!(&end, OperationOutcome::Failed(reason) if reason.contains("no leader")), "{end:?}");
 }

@@ -150,7 +150,7 @@ proptest! {
         };
         let has_no_faults = faults.is_empty();
         match try_run_plan(&RunOptions::default(), None, &request, view, faults) {
-            Err(why) => prop_assert!(!is_possible, "{:?}: {}", request, why),
+            Err(reason) => prop_assert!(!is_possible, "{:?}: {}", request, reason),
             Ok((end, log, events)) => {
                 prop_assert!(is_possible, "{:?}: {:?}", request, end);
                 prop_assert!(log.violations.is_empty(), "{:?}\n{:?}", log.violations, log.journal);
@@ -204,7 +204,7 @@ fn outcome_of_lost_response_is_found_by_polling() {
     let (end, log, _) = defragment_all(3, false, vec![(2, SimFault::CrashInCall)]);
     // The member crashed, or only the network to it failed.
     assert!(
-        matches!(&end, OperationOutcome::Unknown(why) if why.contains("did not show the outcome within")),
+        matches!(&end, OperationOutcome::Unknown(reason) if reason.contains("did not show the outcome within")),
         "{end:?} {:?}",
         log.journal
     );
@@ -272,7 +272,10 @@ fn step_that_another_client_has_done_is_not_needed() {
 #[test]
 fn hung_member_stops_the_rolling_defragmentation() {
     let (end, log, events) = defragment_all(3, false, vec![(5, SimFault::Hang(0))]);
-    assert!(matches!(&end, OperationOutcome::CheckFailed(why) if why.contains("m1 is hung")), "{end:?}");
+    assert!(
+        matches!(&end, OperationOutcome::CheckFailed(reason) if reason.contains("m1 is hung")),
+        "{end:?}"
+    );
     assert_eq!(log.calls.len(), 1, "{:?}", log.journal);
     assert!(events.iter().any(|e| matches!(e, OperationEvent::Waiting { .. })), "it waited first");
 }
@@ -280,7 +283,7 @@ fn hung_member_stops_the_rolling_defragmentation() {
 #[test]
 fn no_step_starts_without_its_journal_entry() {
     let (end, log, _) = defragment_all(3, false, vec![(1, SimFault::JournalFull)]);
-    assert!(matches!(&end, OperationOutcome::CheckFailed(why) if why.contains("journal")), "{end:?}");
+    assert!(matches!(&end, OperationOutcome::CheckFailed(reason) if reason.contains("journal")), "{end:?}");
     assert!(log.calls.is_empty());
     // The entries are: confirmed, then three for each step. The last start is the eighth.
     let (end, log, _) = defragment_all(3, false, vec![(8, SimFault::JournalFull)]);
@@ -299,11 +302,17 @@ fn defragment_with(
 fn other_members_are_defragmented_after_a_failure_only_with_continue_on_error() {
     let faults = || vec![(2, SimFault::RefusedCall)];
     let (end, log, _) = defragment_with(&RunOptions::default(), DefragOptions::default(), faults());
-    assert!(matches!(&end, OperationOutcome::Failed(why) if why.starts_with("defragment m3")), "{end:?}");
+    assert!(
+        matches!(&end, OperationOutcome::Failed(reason) if reason.starts_with("defragment m3")),
+        "{end:?}"
+    );
     assert_eq!(log.calls, [2]);
     let options = RunOptions { continue_on_error: true, ..RunOptions::default() };
     let (end, log, _) = defragment_with(&options, DefragOptions::default(), faults());
-    assert!(matches!(&end, OperationOutcome::Failed(why) if why.starts_with("defragment m3")), "{end:?}");
+    assert!(
+        matches!(&end, OperationOutcome::Failed(reason) if reason.starts_with("defragment m3")),
+        "{end:?}"
+    );
     assert_eq!((log.calls, log.defragmented), (vec![2, 1, 0], vec![1, 0]));
 }
 
@@ -318,7 +327,10 @@ fn alarm_is_disarmed_after_failed_defragmentation() {
         full_cluster(),
         vec![(2, SimFault::RefusedCall)],
     );
-    assert!(matches!(&end, OperationOutcome::Failed(why) if why.starts_with("defragment m3")), "{end:?}");
+    assert!(
+        matches!(&end, OperationOutcome::Failed(reason) if reason.starts_with("defragment m3")),
+        "{end:?}"
+    );
     assert_eq!(log.calls, [2], "no other member is defragmented");
     let ended = |e: &OperationEvent| match e {
         OperationEvent::StepEnded { step, end, .. } => Some((*step, end.clone())),
@@ -343,7 +355,7 @@ fn rule_is_evaluated_right_before_each_step() {
     let (end, log, events) =
         run_plan_with(&RunOptions::default(), None, &PlanRequest::Defragment(request), view, Vec::new());
     assert_eq!((end, log.calls), (OperationOutcome::Done, vec![2, 0]));
-    let is_skipped = |e: &&OperationEvent| matches!(e, OperationEvent::StepEnded { end: StepOutcome::NotNeeded(why), .. } if why.contains("is false"));
+    let is_skipped = |e: &&OperationEvent| matches!(e, OperationEvent::StepEnded { end: StepOutcome::NotNeeded(reason), .. } if reason.contains("is false"));
     assert_eq!(events.iter().filter(is_skipped).count(), 1, "{events:?}");
 }
 
@@ -367,8 +379,8 @@ fn rule_waits_for_new_size_in_use_after_compaction() {
     };
     let explained = |events: &[OperationEvent]| {
         let reasons = events.iter().filter_map(|e| match e {
-            OperationEvent::StepEnded { end: StepOutcome::NotNeeded(why), .. } => {
-                Some(why.contains("may be from before the compaction"))
+            OperationEvent::StepEnded { end: StepOutcome::NotNeeded(reason), .. } => {
+                Some(reason.contains("may be from before the compaction"))
             }
             _ => None,
         });
@@ -399,7 +411,7 @@ fn outcome_of_abandoned_call_is_unknown() {
         let stop = (9, SimFault::StopRequested(StopMode::Abandon));
         let (end, log, _) = defragment_all(3, false, vec![(2, fault), stop]);
         assert!(
-            matches!(&end, OperationOutcome::Unknown(why) if why.contains("may still be running")),
+            matches!(&end, OperationOutcome::Unknown(reason) if reason.contains("may still be running")),
             "{end:?} {:?}",
             log.journal
         );
@@ -417,7 +429,10 @@ fn outcome_of_abandoned_call_is_unknown() {
 fn recovery_ends_if_its_snapshot_fails() {
     let request = PlanRequest::RecoverNoSpace { folder: Some("/nowhere".into()), keep: 1_000 };
     let (end, log, _) = run_plan(&request, full_cluster(), vec![(2, SimFault::RefusedCall)]);
-    assert!(matches!(&end, OperationOutcome::Failed(why) if why.starts_with("save a snapshot")), "{end:?}");
+    assert!(
+        matches!(&end, OperationOutcome::Failed(reason) if reason.starts_with("save a snapshot")),
+        "{end:?}"
+    );
     assert!(log.calls.is_empty(), "{:?}", log.journal);
     assert_eq!(log.journal.iter().filter(|l| l.starts_with("begins")).count(), 1, "{:?}", log.journal);
 }
@@ -428,7 +443,7 @@ fn recovery_continues_after_one_member_failed() {
     // Poll, compaction and polls, then the call for the first member.
     let (end, log, _) = run_plan(&request, full_cluster(), vec![(6, SimFault::RefusedCall)]);
     assert!(
-        matches!(&end, OperationOutcome::Failed(why) if why.starts_with("defragment")),
+        matches!(&end, OperationOutcome::Failed(reason) if reason.starts_with("defragment")),
         "{end:?} {:?}",
         log.journal
     );
@@ -444,7 +459,7 @@ fn new_leader_is_not_defragmented_if_the_plan_has_no_leader() {
         PlanRequest::Defragment(DefragOptions { members: vec![member], ..DefragOptions::default() });
     let (end, log, _) = run_plan(&request, view, vec![(1, SimFault::NewLeader(1))]);
     assert!(
-        matches!(&end, OperationOutcome::CheckFailed(why) if why.contains("is now the leader")),
+        matches!(&end, OperationOutcome::CheckFailed(reason) if reason.contains("is now the leader")),
         "{end:?}"
     );
     assert!(log.calls.is_empty());

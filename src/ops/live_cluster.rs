@@ -215,8 +215,8 @@ impl ClusterApi for LiveCluster {
     }
 
     async fn connect(&mut self, action: &StepAction) -> Result<CallTarget, EtcdError> {
-        if let Some(why) = self.already_done(action) {
-            return Ok(CallTarget::NotNeeded(why));
+        if let Some(reason) = self.already_done(action) {
+            return Ok(CallTarget::NotNeeded(reason));
         }
         let member = self.target_member(action)?;
         let connection = Box::pin(self.connect_to(member, action)).await?;
@@ -235,8 +235,8 @@ impl ClusterApi for LiveCluster {
         progress: &watch::Sender<Progress>,
     ) -> CallResult {
         match target {
-            CallTarget::NotNeeded(why) => CallResult::without_call(Ok(CallOutput {
-                note: Some(why.to_owned()),
+            CallTarget::NotNeeded(reason) => CallResult::without_call(Ok(CallOutput {
+                note: Some(reason.to_owned()),
                 ..CallOutput::default()
             })),
             CallTarget::Member(member, connection) => {

@@ -61,12 +61,12 @@ pub fn step_line(step: &Step, end: &StepOutcome, stats: &StepStats) -> String {
             let note = stats.note.as_ref().map_or_else(String::new, |note| format!(": {note}"));
             format!("{}: done, {sizes}{duration}{note}", step.title)
         }
-        StepOutcome::Failed(why) => {
+        StepOutcome::Failed(reason) => {
             let duration = duration.map_or_else(String::new, |duration| format!(" after {duration}"));
-            format!("{}: failed{duration}: {why}", step.title)
+            format!("{}: failed{duration}: {reason}", step.title)
         }
-        StepOutcome::Unknown(why) => format!("{}: outcome unknown: {why}", step.title),
-        StepOutcome::Skipped(why) | StepOutcome::NotNeeded(why) => format!("{}: {why}", step.title),
+        StepOutcome::Unknown(reason) => format!("{}: outcome unknown: {reason}", step.title),
+        StepOutcome::Skipped(reason) | StepOutcome::NotNeeded(reason) => format!("{}: {reason}", step.title),
     }
 }
 

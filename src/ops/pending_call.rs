@@ -109,8 +109,8 @@ impl PendingCall {
                 if compacted >= *revision {
                     return Some(StepOutcome::Done);
                 }
-                let why = format!("the compact revision is still {}", format_revision(compacted));
-                has_expired.then(|| self.failed(&why))
+                let reason = format!("the compact revision is still {}", format_revision(compacted));
+                has_expired.then(|| self.failed(&reason))
             }
             StepAction::Snapshot { .. } | StepAction::HashCheck => {
                 Some(StepOutcome::Failed(self.error.to_string()))
@@ -120,8 +120,8 @@ impl PendingCall {
         }
     }
 
-    fn failed(&self, why: &str) -> StepOutcome {
-        StepOutcome::Failed(format!("{}; {why}", self.error))
+    fn failed(&self, reason: &str) -> StepOutcome {
+        StepOutcome::Failed(format!("{}; {reason}", self.error))
     }
 
     fn resolve_defragmentation(
@@ -146,8 +146,8 @@ impl PendingCall {
             if has_shrunk {
                 return Some(StepOutcome::Done);
             }
-            let why = format!("{label} was restarted, and its file is as large as before");
-            return has_expired.then(|| self.failed(&why));
+            let reason = format!("{label} was restarted, and its file is as large as before");
+            return has_expired.then(|| self.failed(&reason));
         }
         match counts {
             Some((old, new)) if new > old => Some(StepOutcome::Done),
@@ -205,7 +205,7 @@ mod tests {
         let running = with_counters(true, 0);
         assert_eq!(pending.resolve(&action, &before, &running, s(90)), None, "it is running");
         assert!(
-            matches!(pending.resolve(&action, &before, &back, s(81)), Some(StepOutcome::Failed(why)) if why.contains("did not"))
+            matches!(pending.resolve(&action, &before, &back, s(81)), Some(StepOutcome::Failed(reason)) if reason.contains("did not"))
         );
         assert_eq!(
             pending.resolve(&action, &before, &with_counters(false, 1), s(41)),
@@ -229,7 +229,7 @@ mod tests {
             "the new process may still read the call"
         );
         assert!(
-            matches!(pending.resolve(&action, &before, &after, s(11)), Some(StepOutcome::Failed(why)) if why.contains("restarted"))
+            matches!(pending.resolve(&action, &before, &after, s(11)), Some(StepOutcome::Failed(reason)) if reason.contains("restarted"))
         );
         let status = after.members[1].status.as_mut().unwrap();
         status.db_size = Some(Bytes(1));

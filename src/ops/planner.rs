@@ -79,8 +79,8 @@ pub enum PlanError {
 }
 
 impl From<&str> for PlanError {
-    fn from(why: &str) -> Self {
-        Self::Impossible(why.to_owned())
+    fn from(reason: &str) -> Self {
+        Self::Impossible(reason.to_owned())
     }
 }
 
@@ -194,7 +194,7 @@ impl<'a> PlanBuilder<'a> {
     fn require(&mut self, condition: Condition, pass_line: impl Into<String>) {
         match condition {
             Condition::Met => self.pass(pass_line),
-            Condition::NotYet(why) | Condition::Failed(why) => self.block(why),
+            Condition::NotYet(reason) | Condition::Failed(reason) => self.block(reason),
         }
     }
 

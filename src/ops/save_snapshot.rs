@@ -269,8 +269,9 @@ fn finalize(
     is_cancelled: &Arc<AtomicBool>,
 ) -> Result<CallOutput, EtcdError> {
     // The checksum was right, so the member itself has the damage.
-    let invalid =
-        |why: String| EtcdError::LocalFile { reason: format!("the member sent an invalid database: {why}") };
+    let invalid = |reason: String| EtcdError::LocalFile {
+        reason: format!("the member sent an invalid database: {reason}"),
+    };
     let failed = |e: SnapshotError| match e {
         SnapshotError::Io { path, reason } => disk_error("cannot read", &path, &reason),
         e => invalid(e.to_string()),

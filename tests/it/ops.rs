@@ -120,8 +120,8 @@ async fn outcome_after_timeout_is_found_by_polling() {
         [StepOutcome::Done] => {
             assert_eq!((ran.outcome, defragmentations().await), (OperationOutcome::Done, Some(1)));
         }
-        [StepOutcome::Failed(why)] => {
-            assert!(why.contains("did not defragment"), "{why}");
+        [StepOutcome::Failed(reason)] => {
+            assert!(reason.contains("did not defragment"), "{reason}");
             assert_eq!(defragmentations().await, Some(0));
         }
         ref other => panic!("{other:?}"),
@@ -216,7 +216,7 @@ async fn recovery_is_refused_if_live_data_fills_the_quota() {
         if ran.outcome != OperationOutcome::Done {
             // The file is still above 90% of the quota.
             assert!(
-                matches!(&ran.outcome, OperationOutcome::CheckFailed(why) if why.contains("all of it is in use")),
+                matches!(&ran.outcome, OperationOutcome::CheckFailed(reason) if reason.contains("all of it is in use")),
                 "{:?}",
                 ran.outcome
             );
@@ -247,7 +247,7 @@ async fn hung_member_keeps_the_first_step_from_starting() {
     let ran = run(&dialer(&cluster), &watch, new_plan, limits, journals.path()).await;
     cluster.resume(index).unwrap();
     assert!(
-        matches!(&ran.outcome, OperationOutcome::CheckFailed(why) if why.contains("hung") || why.contains("no leader")),
+        matches!(&ran.outcome, OperationOutcome::CheckFailed(reason) if reason.contains("hung") || reason.contains("no leader")),
         "{:?}",
         ran.outcome
     );

@@ -64,7 +64,7 @@ async fn check_revision_limits(version: &str) {
         let expected_error = range.describe_read(zone).strip_prefix("fails: ");
         match (&read, expected_error) {
             (Ok(_), None) => {}
-            (Err(e), Some(why)) => assert!(e.to_string().contains(why), "{version}: read at {r}: {e}"),
+            (Err(e), Some(reason)) => assert!(e.to_string().contains(reason), "{version}: read at {r}: {e}"),
             _ => panic!("{version}: read at {r}: {read:?}, expected error: {expected_error:?}"),
         }
         // Only a future revision gives no event.

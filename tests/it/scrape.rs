@@ -140,8 +140,8 @@ async fn invalid_metrics_bodies_are_reported() {
     for (what, reply, words) in cases {
         let member = member().await;
         let metrics = FixedReplyServer::at("127.0.0.1:0", move || reply.clone()).await;
-        let why = scrape(access(Some(&metrics.address)), &member.address).await.unwrap_err();
-        assert!(why.contains(words) && !why.contains('\u{1b}'), "{what}: {why}");
+        let reason = scrape(access(Some(&metrics.address)), &member.address).await.unwrap_err();
+        assert!(reason.contains(words) && !reason.contains('\u{1b}'), "{what}: {reason}");
     }
     // An invalid line does not affect others, and a hostile name is escaped.
     let hostile = format!(
@@ -161,8 +161,8 @@ async fn metrics_of_another_member_are_ignored() {
     let member = member().await;
     let other = || http("200 OK", "", b"etcd_server_id{server_id=\"1\"} 1\nprocess_open_fds 3\n");
     let metrics = FixedReplyServer::at("127.0.0.1:0", other).await;
-    let why = scrape(access(Some(&metrics.address)), &member.address).await.unwrap_err();
-    assert!(why.contains("belong to member 1"), "{why}");
+    let reason = scrape(access(Some(&metrics.address)), &member.address).await.unwrap_err();
+    assert!(reason.contains("belong to member 1"), "{reason}");
 }
 
 /// In a kubeadm cluster, the client URL has no metrics. They are on port 2381 with plain HTTP.

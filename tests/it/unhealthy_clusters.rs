@@ -188,7 +188,7 @@ async fn snapshot_and_defragmentation_run_at_the_same_time() {
     job.expect_exit(0, &["compact", "--keep", "1", "--yes", "--endpoints", &direct]).await;
     let args = ["defrag", "--yes", "--member", &cluster.members()[follower].name, "--endpoints", &direct];
     let mut defrag = job.start(&args);
-    let is_waiting = |e: &Value| e["reason"].as_str().is_some_and(|why| why.contains("is being saved"));
+    let is_waiting = |e: &Value| e["reason"].as_str().is_some_and(|reason| reason.contains("is being saved"));
     defrag.wait_for_event("the wait for the snapshot", is_waiting).await;
     proxies[follower].set(ProxyFault::Pass);
     let (saved, defragmented) = tokio::join!(save.wait_for_exit(), defrag.wait_for_exit());

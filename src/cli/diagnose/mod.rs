@@ -272,7 +272,7 @@ impl Diagnosis<'_> {
         let mut out = verdict_line(&self.verdict) + "\n";
         match &self.hashes {
             Some(Ok(comparison)) => out.push_str(&format!("{}\n", comparison.describe())),
-            Some(Err(why)) => out.push_str(&format!("the hash check failed: {why}\n")),
+            Some(Err(reason)) => out.push_str(&format!("the hash check failed: {reason}\n")),
             None => {}
         }
         let has_rates = self.has_rates();

@@ -69,8 +69,8 @@ impl From<Report> for NotStarted {
 impl From<PlanError> for NotStarted {
     fn from(error: PlanError) -> Self {
         match error {
-            PlanError::NothingToDo(why) => Self::NothingToDo(why),
-            PlanError::Impossible(why) => Self::Refused(why),
+            PlanError::NothingToDo(reason) => Self::NothingToDo(reason),
+            PlanError::Impossible(reason) => Self::Refused(reason),
         }
     }
 }
@@ -106,43 +106,43 @@ impl CommandRun {
     }
 
     /// Sets the result of a plan that was not started.
-    fn set_not_started(&mut self, why: NotStarted, is_snapshot: bool) -> Result<()> {
-        let (exit, result, reason) = match why {
+    fn set_not_started(&mut self, cause: NotStarted, is_snapshot: bool) -> Result<()> {
+        let (exit, result, reason) = match cause {
             NotStarted::Error(error) => return Err(error),
             NotStarted::DryRun => (Exit::Done, RunResult::Planned, "--dry-run: nothing was done".to_owned()),
-            NotStarted::NothingToDo(why) => {
-                stderr_line!("etcdtop: nothing to do: {why}");
-                (Exit::Done, RunResult::NothingToDo, why)
+            NotStarted::NothingToDo(reason) => {
+                stderr_line!("etcdtop: nothing to do: {reason}");
+                (Exit::Done, RunResult::NothingToDo, reason)
             }
-            NotStarted::Refused(why) => {
+            NotStarted::Refused(reason) => {
                 // Old snapshots may have been removed already.
                 let result = if is_snapshot { "no snapshot was saved" } else { "nothing was changed" };
-                let line = format!("{result}: {why}");
-                self.set_result(Exit::Refused, RunResult::Refused, why);
+                let line = format!("{result}: {reason}");
+                self.set_result(Exit::Refused, RunResult::Refused, reason);
                 self.last_line = Some(line);
                 return Ok(());
             }
-            NotStarted::Unreachable(why) => (Exit::Unreachable, RunResult::Unreachable, why),
+            NotStarted::Unreachable(reason) => (Exit::Unreachable, RunResult::Unreachable, reason),
             NotStarted::Interrupted(Interruption::Signal(number)) => {
-                let why = "stopped by a signal before anything was started";
-                (Exit::Signal(number), RunResult::Stopped, why.to_owned())
+                let reason = "stopped by a signal before anything was started";
+                (Exit::Signal(number), RunResult::Stopped, reason.to_owned())
             }
             // For example a hung disk, or an unanswered prompt.
             NotStarted::Interrupted(Interruption::Timeout(limit)) => {
                 let limit = short_duration(limit);
-                let why = format!("timed out after {limit} (--timeout) before anything was started");
-                (Exit::Refused, RunResult::Refused, why)
+                let reason = format!("timed out after {limit} (--timeout) before anything was started");
+                (Exit::Refused, RunResult::Refused, reason)
             }
             NotStarted::InterruptedRemoval(Interruption::Signal(number)) => {
-                let why = "stopped by a signal while old snapshots were removed; no new one was saved";
-                (Exit::Signal(number), RunResult::Stopped, why.to_owned())
+                let reason = "stopped by a signal while old snapshots were removed; no new one was saved";
+                (Exit::Signal(number), RunResult::Stopped, reason.to_owned())
             }
             NotStarted::InterruptedRemoval(Interruption::Timeout(limit)) => {
                 let limit = short_duration(limit);
-                let why = format!(
+                let reason = format!(
                     "timed out after {limit} (--timeout) while old snapshots were removed; no new one was saved"
                 );
-                (Exit::Failed, RunResult::Failed, why)
+                (Exit::Failed, RunResult::Failed, reason)
             }
         };
         self.set_result(exit, result, reason);
@@ -258,7 +258,7 @@ pub(super) async fn run_plan(
         Ok((prepared, _poll)) => {
             Box::pin(run_operation(settings, &mut run, prepared, deadline, signals)).await;
         }
-        Err(why) => run.set_not_started(why, command.args.retention.is_some())?,
+        Err(cause) => run.set_not_started(cause, command.args.retention.is_some())?,
     }
     Ok(run)
 }

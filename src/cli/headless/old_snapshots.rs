@@ -45,7 +45,7 @@ impl OldSnapshots {
             return Self { problems: vec![problem], ..none };
         }
         let keep_all =
-            |why| Self { problems: vec![format!("no old snapshot is removed: {why}")], ..none.clone() };
+            |reason| Self { problems: vec![format!("no old snapshot is removed: {reason}")], ..none.clone() };
         let listing = timeout(FOLDER_TIMEOUT, lister.list(folder.to_owned())).await;
         let FolderListing { mut snapshots, mut partial_files } = match listing {
             Ok(Ok(listing)) => listing,

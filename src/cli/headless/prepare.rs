@@ -78,7 +78,7 @@ pub(super) async fn confirm_plan(
     run.plan = Some(plan.clone());
     let mode = access_mode(settings);
     match refusal(&plan, &mode) {
-        Some(ConfirmError::NothingToDo(why)) => return Err(NotStarted::NothingToDo(why)),
+        Some(ConfirmError::NothingToDo(reason)) => return Err(NotStarted::NothingToDo(reason)),
         Some(refusal) => return Err(NotStarted::Refused(refusal.to_string())),
         None => {}
     }
@@ -160,16 +160,16 @@ async fn plan_when_steady(
         let made = plan(settings, command, &view, &lister, request, folder).await;
         let is_refused = match &made {
             Ok((plan, ..)) => plan.blocking_checks().next().is_some(),
-            Err(why) => matches!(why, PlanError::Impossible(_)),
+            Err(error) => matches!(error, PlanError::Impossible(_)),
         };
-        let Condition::NotYet(why) = conditions::is_steady(&view) else { return made };
+        let Condition::NotYet(reason) = conditions::is_steady(&view) else { return made };
         if !is_refused || !matches!(timeout_at(until, views.changed()).await, Ok(Ok(()))) {
             return made;
         }
-        let reason = without_numbers(&why);
-        if reported != reason {
-            stderr_line!("etcdtop: waiting for up to {}: {why}", short_duration(STEADY_TIMEOUT));
-            reported = reason;
+        let words = without_numbers(&reason);
+        if reported != words {
+            stderr_line!("etcdtop: waiting for up to {}: {reason}", short_duration(STEADY_TIMEOUT));
+            reported = words;
         }
     }
 }

@@ -206,10 +206,10 @@ fn operation_step<'a>(i: usize, step: &'a Step, state: &'a StepState) -> StepJso
     };
     (json.state, json.reason) = match outcome {
         StepOutcome::Done => (ReportedState::Done, None),
-        StepOutcome::Failed(why) => (ReportedState::Failed, Some(why.as_str())),
-        StepOutcome::Unknown(why) => (ReportedState::Unknown, Some(why.as_str())),
-        StepOutcome::Skipped(why) => (ReportedState::Skipped, Some(why.as_str())),
-        StepOutcome::NotNeeded(why) => (ReportedState::Needless, Some(why.as_str())),
+        StepOutcome::Failed(reason) => (ReportedState::Failed, Some(reason.as_str())),
+        StepOutcome::Unknown(reason) => (ReportedState::Unknown, Some(reason.as_str())),
+        StepOutcome::Skipped(reason) => (ReportedState::Skipped, Some(reason.as_str())),
+        StepOutcome::NotNeeded(reason) => (ReportedState::Needless, Some(reason.as_str())),
     };
     json
 }

@@ -92,7 +92,7 @@ async fn check(options: &SessionOptions, is_right: bool) -> ScenarioResult {
     let started_at = Instant::now();
     let (mut etcd, mut score) = (options.version.clone().unwrap_or_default(), 0);
     let outcome = match ScenarioPlayer::start(options).await {
-        Err(why) => Err(why),
+        Err(reason) => Err(reason),
         Ok(mut player) => {
             player.session.version.clone_into(&mut etcd);
             let outcome = if is_right {
@@ -111,7 +111,7 @@ async fn check(options: &SessionOptions, is_right: bool) -> ScenarioResult {
         answer: if is_right { "right" } else { "wrong" },
         ok: outcome.is_ok(),
         seed: options.seed,
-        message: outcome.unwrap_or_else(|why| why),
+        message: outcome.unwrap_or_else(|reason| reason),
         score,
         seconds: started_at.elapsed().as_secs_f64(),
     }
@@ -160,7 +160,7 @@ impl ScenarioPlayer {
     /// Plays the right answer, which must solve the scenario.
     async fn play_right_answer(&mut self, scenario: &Scenario) -> Result<String, String> {
         for step in scenario.right {
-            self.play_step(*step, PLAN_TIMEOUT).await.map_err(|why| format!("{step:?}: {why}"))?;
+            self.play_step(*step, PLAN_TIMEOUT).await.map_err(|reason| format!("{step:?}: {reason}"))?;
         }
         let is_over = |c: &CoachView| matches!(c.state, ScenarioState::Solved | ScenarioState::Lost(_));
         let coach = self.wait_for_coach("it is solved", is_over).await?;
@@ -178,7 +178,7 @@ impl ScenarioPlayer {
         for (i, step) in scenario.wrong.iter().enumerate() {
             let refused = scenario.is_wrong_refused && i + 1 == scenario.wrong.len();
             match self.play_step(*step, if refused { REFUSAL_TIMEOUT } else { PLAN_TIMEOUT }).await {
-                Err(why) if !refused => return Err(format!("{step:?}: {why}")),
+                Err(reason) if !refused => return Err(format!("{step:?}: {reason}")),
                 Ok(()) if refused => return Err(format!("{step:?} was not refused")),
                 Ok(()) | Err(_) => {}
             }
@@ -314,7 +314,7 @@ fn describe_coach(coach: &CoachView) -> String {
         ScenarioState::Preparing(what) => format!("preparing: {what}"),
         ScenarioState::Running => format!("step {} of {}", coach.step, coach.step_count),
         ScenarioState::Solved => "solved".into(),
-        ScenarioState::Lost(why) => format!("lost: {why}"),
+        ScenarioState::Lost(reason) => format!("lost: {reason}"),
     };
     let recent: Vec<_> = coach.changed.iter().tail(8).map(|c| c.line.as_str()).collect();
     let mut parts = vec![state];

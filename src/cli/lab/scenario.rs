@@ -92,7 +92,7 @@ fn format_coach(coach: &CoachView) -> String {
     });
     match &coach.state {
         ScenarioState::Solved => format!("{}: solved{took}, {} points of 100", coach.scenario, coach.score),
-        ScenarioState::Lost(why) => format!("{}: lost{took}: {why}", coach.scenario),
+        ScenarioState::Lost(reason) => format!("{}: lost{took}: {reason}", coach.scenario),
         ScenarioState::Preparing(_) | ScenarioState::Running => format!("{}: not solved", coach.scenario),
     }
 }

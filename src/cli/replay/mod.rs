@@ -99,7 +99,7 @@ fn anonymise(recording: &Recording, to: &Path) -> Result<Exit> {
     } else {
         recorder.finish_incomplete()
     };
-    let written = written.map_err(|why| eyre!("{} cannot be written: {why}", to.display()))?;
+    let written = written.map_err(|reason| eyre!("{} cannot be written: {reason}", to.display()))?;
     stderr_line!("etcdtop: {}", written.describe(to));
     for notice in recording.notices() {
         stderr_line!("etcdtop: {}: {notice}", recording.path().display());

@@ -214,9 +214,9 @@ impl StepSummary {
             StepState::Ended(result, stats) => {
                 let outcome = match &result {
                     StepOutcome::Done => stats.note.as_ref().map_or("done".into(), |n| format!("done: {n}")),
-                    StepOutcome::Failed(why) => format!("failed: {why}"),
-                    StepOutcome::Unknown(why) => format!("outcome unknown: {why}"),
-                    StepOutcome::Skipped(why) | StepOutcome::NotNeeded(why) => why.clone(),
+                    StepOutcome::Failed(reason) => format!("failed: {reason}"),
+                    StepOutcome::Unknown(reason) => format!("outcome unknown: {reason}"),
+                    StepOutcome::Skipped(reason) | StepOutcome::NotNeeded(reason) => reason.clone(),
                 };
                 (Some(result), stats, outcome)
             }

@@ -78,7 +78,8 @@ impl<'a> SnapshotRow<'a> {
     }
 
     fn with_decision((saved, reason): &PruneDecision<'a>) -> Self {
-        let decision = reason.as_ref().map_or_else(|| "remove".to_owned(), |why| format!("keep: {why}"));
+        let decision =
+            reason.as_ref().map_or_else(|| "remove".to_owned(), |reason| format!("keep: {reason}"));
         Self { decision: Some(decision), ..Self::new(saved) }
     }
 

@@ -77,7 +77,7 @@ pub(super) fn run(args: &RestoreArgs, format: OutputFormat) -> Result<Exit> {
     };
     let metadata = SnapshotMetadata::read_valid(&args.file);
     let plan = restore_plan(&args.file.canonicalize()?, metadata.as_ref(), &options)
-        .map_err(|why| usage_error!("{why}"))?;
+        .map_err(|reason| usage_error!("{reason}"))?;
     print_result(format, &plan.to_string(), &plan)?;
     Ok(Exit::Done)
 }

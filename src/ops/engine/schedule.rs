@@ -97,9 +97,9 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
         let mut is_reported = false;
         loop {
             let view = self.poll_view(PollScope::StatusAndMetrics).await.map_err(WaitError::Stopped)?;
-            let Some(why) = snapshot_of(self.step(), &view) else { return Ok(None) };
+            let Some(reason) = snapshot_of(self.step(), &view) else { return Ok(None) };
             if !std::mem::replace(&mut is_reported, true) {
-                self.report_waiting(why.clone());
+                self.report_waiting(reason.clone());
             }
             if let Some(order) = self.defragment_another_first(&view).filter(|_| may_reorder) {
                 return Ok(Some(order));
@@ -107,7 +107,7 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
             self.check_stop()?;
             self.check_time()?;
             if self.cluster.clock() >= since + timeout {
-                return Err(WaitError::NotMet(format!("timed out after {}: {why}", age(timeout))));
+                return Err(WaitError::NotMet(format!("timed out after {}: {reason}", age(timeout))));
             }
             self.pause(PollScope::StatusAndMetrics).await;
         }
@@ -149,7 +149,8 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
             (&step.action, &plan.request, view.leader)
         {
             let name = view.name_of(leader);
-            let why = match self.pending().iter().find(|s| s.action.defragmented_member() == Some(leader)) {
+            let reason = match self.pending().iter().find(|s| s.action.defragmented_member() == Some(leader))
+            {
                 None => format!("{name} is now the leader and does not have to be moved"),
                 Some(of_leader) => match self.skip_by_rule(of_leader, view)? {
                     StepOutcome::NotNeeded(_) => {
@@ -158,7 +159,7 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
                     skipped => return Some(skipped),
                 },
             };
-            return Some(StepOutcome::NotNeeded(why));
+            return Some(StepOutcome::NotNeeded(reason));
         }
         let id = step.action.defragmented_member()?;
         let m = view.member(id)?;
@@ -174,14 +175,14 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
         let (rule, quota) = defrag_rule(plan)?;
         match rule.evaluate(m, quota) {
             RuleResult::True => None,
-            RuleResult::False(mut why) => {
+            RuleResult::False(mut reason) => {
                 let is_old = compacted.is_some_and(|then| !conditions::is_in_use_updated(then, m));
                 if is_old && depends_on_in_use(plan, m) {
-                    why += "; the size in use may be from before the compaction: run this again after a client has written";
+                    reason += "; the size in use may be from before the compaction: run this again after a client has written";
                 }
-                Some(StepOutcome::NotNeeded(why))
+                Some(StepOutcome::NotNeeded(reason))
             }
-            RuleResult::Unknown(why) => Some(StepOutcome::Skipped(format!("not done: {why}"))),
+            RuleResult::Unknown(reason) => Some(StepOutcome::Skipped(format!("not done: {reason}"))),
         }
     }
 

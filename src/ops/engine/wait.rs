@@ -61,16 +61,16 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
                         return Ok(view);
                     }
                 }
-                Condition::Failed(why) => return Err(WaitError::NotMet(why)),
-                Condition::NotYet(why) => {
+                Condition::Failed(reason) => return Err(WaitError::NotMet(reason)),
+                Condition::NotYet(reason) => {
                     good_polls = 0;
                     if self.cluster.clock() >= deadline {
-                        return Err(WaitError::NotMet(format!("timed out after {}: {why}", age(timeout))));
+                        return Err(WaitError::NotMet(format!("timed out after {}: {reason}", age(timeout))));
                     }
                     self.check_stop()?;
-                    if why != reported {
-                        self.report_waiting(why.clone());
-                        reported = why;
+                    if reason != reported {
+                        self.report_waiting(reason.clone());
+                        reported = reason;
                     }
                 }
             }

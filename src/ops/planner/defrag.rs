@@ -32,9 +32,9 @@ impl<'a> PlanBuilder<'a> {
             } else {
                 match rule.map_or(RuleResult::True, |r| r.evaluate(m, options.quota)) {
                     RuleResult::True => targets.push(m),
-                    RuleResult::False(why) => self.plan.skipped.push(format!("{}: {why}", m.label())),
+                    RuleResult::False(reason) => self.plan.skipped.push(format!("{}: {reason}", m.label())),
                     // To skip the member would be a guess, and a nightly job would repeat it while the file grows.
-                    RuleResult::Unknown(why) => self.block(format!("{}: {why}", m.label())),
+                    RuleResult::Unknown(reason) => self.block(format!("{}: {reason}", m.label())),
                 }
             }
         }
@@ -85,8 +85,8 @@ impl<'a> PlanBuilder<'a> {
         if revision > self.input.view.compact_revision.map_or(0, |r| r.0).max(0) {
             self.compact_step(Revision(revision));
         } else {
-            let why = format!("there are no more than {} revisions, which are kept", thousands(keep));
-            self.plan.skipped.push(format!("compaction: {why}"));
+            let reason = format!("there are no more than {} revisions, which are kept", thousands(keep));
+            self.plan.skipped.push(format!("compaction: {reason}"));
         }
     }
 

@@ -116,10 +116,10 @@ impl<'a> PlanBuilder<'a> {
             _ => ", or run without a snapshot",
         };
         match (self.input.snapshot_space, source.db_size()) {
-            (Some(Err(why)), _) => self.block(format!("{why}: set --snapshot-dir{without}")),
+            (Some(Err(reason)), _) => self.block(format!("{reason}: set --snapshot-dir{without}")),
             (Some(Ok(space)), Some(size)) => match space.check(folder, size, "the snapshot") {
                 Ok(()) => self.pass(format!("{} free in {}", space.free, folder.display())),
-                Err(why) => self.block(format!("{why}: free space there, set --snapshot-dir{without}")),
+                Err(reason) => self.block(format!("{reason}: free space there, set --snapshot-dir{without}")),
             },
             _ => {}
         }

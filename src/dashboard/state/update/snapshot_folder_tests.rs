@@ -31,7 +31,7 @@ fn press(s: &mut State, keys: &str) -> Vec<Effect> {
 fn removed(effects: &[Effect]) -> Option<usize> {
     effects.iter().find_map(|e| match e {
         Effect::Snapshots(SnapshotTask::Remove(decisions)) => {
-            Some(decisions.iter().filter(|(_, why)| why.is_none()).count())
+            Some(decisions.iter().filter(|(_, reason)| reason.is_none()).count())
         }
         _ => None,
     })
@@ -127,7 +127,7 @@ fn prune_touches_only_the_cluster_on_screen() {
     let Some(Effect::Snapshots(SnapshotTask::Remove(decisions))) = effects.last() else {
         panic!("{effects:?}")
     };
-    let named: Vec<_> = decisions.iter().map(|(s, why)| (&s.path, why.is_none())).collect();
+    let named: Vec<_> = decisions.iter().map(|(s, reason)| (&s.path, reason.is_none())).collect();
     let ours = listing().snapshots;
     assert_eq!(named, [(&ours[0].path, false), (&ours[1].path, true)]);
     // Without a snapshot of this cluster there is nothing to remove.
@@ -161,7 +161,8 @@ fn prune_removes_only_files_that_were_listed_when_the_dialog_opened() {
     let Some(Effect::Snapshots(SnapshotTask::Remove(decisions))) = effects.last() else {
         panic!("{effects:?}")
     };
-    let going: Vec<_> = decisions.iter().filter(|(_, why)| why.is_none()).map(|(s, _)| &s.path).collect();
+    let going: Vec<_> =
+        decisions.iter().filter(|(_, reason)| reason.is_none()).map(|(s, _)| &s.path).collect();
     assert_eq!(going, [&listing().snapshots[1].path]);
 }
 
@@ -180,7 +181,7 @@ fn snapshot_found_damaged_does_not_count_as_newest() {
     };
     let older = decisions.iter().find(|(s, _)| s.path == listing().snapshots[1].path).unwrap();
     assert_eq!(older.1.as_deref(), Some("newest verified, last"));
-    assert!(decisions.iter().any(|(s, why)| s.path == newest && why.is_none()));
+    assert!(decisions.iter().any(|(s, reason)| s.path == newest && reason.is_none()));
 }
 
 #[test]

@@ -280,7 +280,7 @@ fn replay_stops_at_the_end_and_play_restarts_it() {
 fn cluster_actions_are_disabled_in_a_replay() {
     let mut s = at(64);
     for action in ACTIONS {
-        let why = action.disabled_reason(&s).unwrap_or_default();
+        let reason = action.disabled_reason(&s).unwrap_or_default();
         let asks = [
             "compact",
             "defrag",
@@ -298,8 +298,8 @@ fn cluster_actions_are_disabled_in_a_replay() {
             "freeze",
             "record",
         ];
-        let is_refused = why.contains("replay") && !why.contains("--all-contexts");
-        assert_eq!(asks.contains(&action.name), is_refused, "{}: {why}", action.name);
+        let is_refused = reason.contains("replay") && !reason.contains("--all-contexts");
+        assert_eq!(asks.contains(&action.name), is_refused, "{}: {reason}", action.name);
     }
     press(&mut s, "D");
     assert!(s.overlay.is_none() && s.toast.as_ref().unwrap().is_error);
@@ -357,8 +357,8 @@ fn badge_shows_recording_and_its_error() {
     assert!(!text(&mut s, 80, 24).contains("REC"));
     update(&mut s, Message::Recording(RecordingEvent::Started("/var/lib/x.etcdtop".into())));
     assert!(text(&mut s, 80, 24).contains(" REC "), "{}", text(&mut s, 80, 24));
-    let why = "No space left on device".to_owned();
-    update(&mut s, Message::Recording(RecordingEvent::Failed("/var/lib/x.etcdtop".into(), why)));
+    let reason = "No space left on device".to_owned();
+    update(&mut s, Message::Recording(RecordingEvent::Failed("/var/lib/x.etcdtop".into(), reason)));
     s.toast = None;
     let shown = text(&mut s, 120, 40);
     assert!(!shown.contains(" REC ") && shown.contains("the recording ended"), "{shown}");
