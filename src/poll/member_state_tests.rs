@@ -164,3 +164,14 @@ fn responding_learner_is_not_a_quorum() {
         "{view:#?}"
     );
 }
+
+#[test]
+fn remedy_of_a_tls_error_is_kept_until_the_member_responds() {
+    let url = "http://10.0.0.1:2379";
+    let mut w = TestMembers::typed(&[url]);
+    w.report(url, ReportBody::Failed(EtcdError::tls("expired", Some("renew it"))));
+    assert_eq!(w.view().members[0].detail, Some("expired: renew it".into()));
+    assert_eq!(w.view().members[0].remedy, Some("renew it".into()));
+    w.responds(url, status(1, 1));
+    assert_eq!(w.view().members[0].remedy, None);
+}

@@ -374,17 +374,6 @@ fn voter_with_a_certificate_error_may_be_healthy() {
 }
 
 #[test]
-fn remedy_of_a_tls_error_is_kept_until_the_member_responds() {
-    let url = "http://10.0.0.1:2379";
-    let mut w = TestMembers::typed(&[url]);
-    w.report(url, ReportBody::Failed(EtcdError::tls("expired", Some("renew it"))));
-    assert_eq!(w.view().members[0].detail, Some("expired: renew it".into()));
-    assert_eq!(w.view().members[0].remedy, Some("renew it".into()));
-    w.responds(url, status(1, 1));
-    assert_eq!(w.view().members[0].remedy, None);
-}
-
-#[test]
 fn partitioned_member_does_not_change_the_term() {
     let mut w = TestMembers::typed(&["http://10.0.0.1:2379", "http://10.0.0.2:2379", "http://10.0.0.3:2379"]);
     w.responds("http://10.0.0.1:2379", status(1, 1)).lists("http://10.0.0.1:2379", three());
