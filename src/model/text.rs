@@ -92,7 +92,7 @@ fn replace_chars(text: &str, escapes: fn(char) -> bool, escape: fn(char) -> Stri
 pub fn wrap(text: &str, columns: impl Into<usize>) -> Vec<String> {
     // A flag such as `--dry-run` must stay on one line.
     let options = Options::new(columns.into()).break_words(false).word_splitter(WordSplitter::NoHyphenation);
-    let lines = textwrap::wrap(text.trim_start(), options);
+    let lines = textwrap::wrap(text.trim_start_matches(' '), options);
     lines.into_iter().filter(|line| !line.is_empty()).map(Cow::into_owned).collect()
 }
 

@@ -301,12 +301,12 @@ impl OperationHistory {
             past.end = Some(end);
             return Some(());
         }
-        let (index, state) = StepState::from_event(&event)?;
+        let (index, new_state) = StepState::from_event(&event)?;
         let step = past.step_at(index, named.action.as_ref())?;
-        step.end = state.outcome().cloned();
-        match state {
+        step.end = new_state.outcome().cloned();
+        match new_state {
             StepState::Running(_) => {
-                (step.title, step.action, step.is_started) = (named.title, named.action, true)
+                (step.title, step.action, step.is_started) = (named.title, named.action, true);
             }
             StepState::Ended(StepOutcome::Done, stats) => {
                 let cluster_name = past.cluster_name.clone();

@@ -22,14 +22,7 @@ impl LabController {
                 let deleted = self.run_etcdctl(&["del", "--prefix", "lab/reports/"]).await?;
                 Ok(format!("{} reports were deleted", deleted.trim()))
             }
-            LabAction::DisarmByHand => {
-                let alarms = self.run_etcdctl(&["alarm", "disarm"]).await?.lines().count();
-                Ok(match alarms {
-                    0 => "no alarm was raised".into(),
-                    1 => "etcdctl disarmed 1 alarm".into(),
-                    _ => format!("etcdctl disarmed {alarms} alarms"),
-                })
-            }
+            LabAction::DisarmByHand => self.disarm_alarms().await,
             LabAction::RaiseQuota => self.raise_quota().await,
             LabAction::Start(slot) => {
                 self.check_not_running(slot)?;
@@ -113,6 +106,14 @@ impl LabController {
                 Ok(format!("{} has a new certificate, valid for ten years", self.slots.name(slot)))
             }
         }
+    }
+
+    async fn disarm_alarms(&self) -> ActionResult<String> {
+        Ok(match self.run_etcdctl(&["alarm", "disarm"]).await?.lines().count() {
+            0 => "no alarm was raised".into(),
+            1 => "etcdctl disarmed 1 alarm".into(),
+            alarms => format!("etcdctl disarmed {alarms} alarms"),
+        })
     }
 
     async fn stop_member(&mut self, slot: MemberSlot) -> ActionResult<String> {
