@@ -128,7 +128,7 @@ const SCENARIOS: &[ScrapeCase] = &[
     scenario("churn", "the leader hands over to the next member every 40 s", ClusterFault::LeaderChanges),
     scenario(
         "restart",
-        "a follower is killed and started again 50 s later: its counters begin anew",
+        "a follower is killed and started again 50 s later: its counters start at 0 again",
         ClusterFault::Restart,
     ),
     scenario("no-quorum", "both followers are killed and stay away", ClusterFault::NoQuorum),

@@ -289,17 +289,18 @@ pub(crate) fn sample_recording() -> Vec<(Timestamp, RecordingEntry)> {
         ..RecordingMeta::default()
     };
     let listed = RecordingEntry::Listed(Ok(listing()), Ok(FolderSpace { free: Bytes(9 << 30) }));
-    let mut told = vec![(at(0), RecordingEntry::Meta(Box::new(meta))), (at(0), listed)];
+    let mut entries = vec![(at(0), RecordingEntry::Meta(Box::new(meta))), (at(0), listed)];
     for s in 0..180 {
         let view = sample_view_at(s);
         if s == 30 {
             let plan = defrag_plan(&view, &PlanRequest::Defragment(DefragOptions::default()));
-            told.push((at(s), RecordingEntry::Started(Box::new(Operation::new(plan, at(s))))));
-            told.push((at(s), RecordingEntry::Operation(OperationEvent::StepStarted { step: 0, at: at(s) })));
+            entries.push((at(s), RecordingEntry::Started(Box::new(Operation::new(plan, at(s))))));
+            entries
+                .push((at(s), RecordingEntry::Operation(OperationEvent::StepStarted { step: 0, at: at(s) })));
         }
         if s == 34 {
-            told.push((at(s), RecordingEntry::Progress(Progress::Verifying)));
-            told.push((at(s), RecordingEntry::UserAction(UserAction::Stop)));
+            entries.push((at(s), RecordingEntry::Progress(Progress::Verifying)));
+            entries.push((at(s), RecordingEntry::UserAction(UserAction::Stop)));
         }
         if s == 40 {
             let stats = StepStats {
@@ -308,7 +309,7 @@ pub(crate) fn sample_recording() -> Vec<(Timestamp, RecordingEntry)> {
                 took_ms: Some(9_800),
                 ..StepStats::default()
             };
-            told.push((
+            entries.push((
                 at(s),
                 RecordingEntry::Operation(OperationEvent::StepEnded {
                     step: 0,
@@ -316,18 +317,18 @@ pub(crate) fn sample_recording() -> Vec<(Timestamp, RecordingEntry)> {
                     stats,
                 }),
             ));
-            told.push((at(s), RecordingEntry::Operation(OperationEvent::Ended(OperationOutcome::Done))));
-            told.push((at(s), RecordingEntry::Journal(Box::default())));
+            entries.push((at(s), RecordingEntry::Operation(OperationEvent::Ended(OperationOutcome::Done))));
+            entries.push((at(s), RecordingEntry::Journal(Box::default())));
         }
         if s == 90 {
-            told.push((at(s), RecordingEntry::UserAction(UserAction::PollInterval(5_000))));
-            told.push((at(s), RecordingEntry::Refused("no quorum".into())));
+            entries.push((at(s), RecordingEntry::UserAction(UserAction::PollInterval(5_000))));
+            entries.push((at(s), RecordingEntry::Refused("no quorum".into())));
         }
-        told.extend(sample_answers(s, &view).into_iter().map(|entry| (at(s), entry)));
-        told.push((view.at, RecordingEntry::View(Arc::new(view))));
+        entries.extend(sample_answers(s, &view).into_iter().map(|entry| (at(s), entry)));
+        entries.push((view.at, RecordingEntry::View(Arc::new(view))));
     }
-    told.push((at(181), RecordingEntry::End));
-    told
+    entries.push((at(181), RecordingEntry::End));
+    entries
 }
 
 /// Entries that the user requested: two hash checks, two inspected snapshots, and a coach.

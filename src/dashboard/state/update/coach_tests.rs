@@ -140,7 +140,7 @@ fn each_scenario_step_is_in_the_timeline_once() {
     assert!(s.overlay.is_none() && s.screen == Screen::Overview, "it opens nothing by itself");
     assert!(s.toast.as_ref().is_some_and(|t| t.text.starts_with("lab: solved")));
     update(&mut s, Message::Recorded(RecordingEntry::Coach(Box::new(sample_coach_view()))));
-    assert!(s.timeline.back().unwrap().line.starts_with("lab: step 1"), "begun anew");
+    assert!(s.timeline.back().unwrap().line.starts_with("lab: step 1"), "it was restarted");
     let lost = CoachView { state: ScenarioState::Lost("m2's data is gone".into()), ..sample_coach_view() };
     update(&mut s, Message::Recorded(RecordingEntry::Coach(Box::new(lost))));
     assert_eq!(s.timeline.back().unwrap().line, "lab: lost: m2's data is gone");

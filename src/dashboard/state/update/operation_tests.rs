@@ -178,9 +178,9 @@ fn quit_during_an_operation_asks_and_interrupted_operation_is_shown() {
     // Another process holds the lock, so the operation still runs and cannot be resumed.
     let running = OperationHistory { lock_holder: Some("process 7".into()), ..s.operations.history.clone() };
     update(&mut s, Message::Recorded(RecordingEntry::Journal(Box::new(running))));
-    let told: Vec<_> =
+    let lines: Vec<_> =
         s.findings.iter().filter(|f| f.key.rule == "interrupted").map(|f| f.line.as_str()).collect();
-    assert_eq!(told, ["Rolling defragmentation of prod runs in another etcdtop (process 7)"]);
+    assert_eq!(lines, ["Rolling defragmentation of prod runs in another etcdtop (process 7)"]);
 }
 
 /// A healthy cluster `prod` with a rolling defragmentation that was just confirmed.
@@ -226,8 +226,8 @@ fn quit_right_after_confirmation_asks_first() {
 #[test]
 fn clock_change_is_an_event_and_does_not_lengthen_a_step() {
     let mut s = confirmed();
-    let began = crate::ops::OperationEvent::StepStarted { step: 0, at: s.data_time };
-    update(&mut s, Message::Recorded(RecordingEntry::Operation(began)));
+    let started = crate::ops::OperationEvent::StepStarted { step: 0, at: s.data_time };
+    update(&mut s, Message::Recorded(RecordingEntry::Operation(started)));
     let by = jiff::SignedDuration::from_hours(1);
     let now = s.data_time.checked_add(by).unwrap();
     update(&mut s, Message::Tick(now));

@@ -33,7 +33,7 @@ fn blank() -> State {
     s
 }
 
-fn tape() -> Recording {
+fn sample_file() -> Recording {
     Recording::from_bytes("story", Encoder::new(None).file(&sample_recording()).unwrap()).unwrap()
 }
 
@@ -72,14 +72,14 @@ fn screens(state: &mut State) -> Vec<ratatui::buffer::Buffer> {
 }
 
 /// A replay at its start.
-fn opened(tape: &Recording) -> State {
+fn opened(recording: &Recording) -> State {
     let mut s = blank();
-    replay::apply_settings(&mut s, tape.meta(), tape.notices());
+    replay::apply_settings(&mut s, recording.meta(), recording.notices());
     s.replay = Some(Box::new(Replay {
         name: "story".into(),
-        length: tape.length(),
+        length: recording.length(),
         player: Playback::default(),
-        clock: tape.start_time(),
+        clock: recording.start_time(),
         marks: Vec::new(),
         gaps: Vec::new(),
         read: Duration::ZERO,
@@ -91,12 +91,12 @@ fn opened(tape: &Recording) -> State {
 
 #[test]
 fn replay_draws_the_same_cells_as_the_live_dashboard() {
-    let tape = tape();
-    let (mut seen, mut replayed, mut cursor) = (blank(), opened(&tape), Cursor::default());
+    let recording = sample_file();
+    let (mut seen, mut replayed, mut cursor) = (blank(), opened(&recording), Cursor::default());
     for (i, (at, entry)) in sample_recording().into_iter().enumerate() {
         let seldom = !matches!(entry, RecordingEntry::View(_));
         live(&mut seen, at, entry);
-        let (record, entry) = cursor.next(&tape).unwrap();
+        let (record, entry) = cursor.next(&recording).unwrap();
         update(&mut replayed, Message::Replay(ReplayEvent::Entry(record.at, Box::new(entry))));
         // A recording has entries only for times at which something happened.
         update(&mut seen, Message::Tick(record.at));
@@ -116,10 +116,10 @@ fn replay_draws_the_same_cells_as_the_live_dashboard() {
 
 #[test]
 fn seek_shows_the_same_screen_as_playback() {
-    let tape = tape();
-    let mut reel = ReplaySeeker::new(&tape, blank);
+    let recording = sample_file();
+    let mut seeker = ReplaySeeker::new(&recording, blank);
     let mut marks = Vec::new();
-    while let Some(more) = reel.step(&tape) {
+    while let Some(more) = seeker.step(&recording) {
         marks.extend(more);
     }
     let lines: Vec<_> = marks.iter().map(|m| (m.at.as_secs(), m.line.as_str())).collect();
@@ -127,17 +127,17 @@ fn seek_shows_the_same_screen_as_playback() {
     assert!(lines.iter().any(|(at, line)| *at == 30 && line.ends_with("begins")), "{lines:?}");
     assert!(lines.iter().any(|(at, line)| *at == 100 && line.contains("m3 leads, term 8")), "{lines:?}");
     assert!(marks.is_sorted_by_key(|m| m.at));
-    let mut user = opened(&tape);
+    let mut user = opened(&recording);
     press(&mut user, "j");
     for at in [150, 3, 61, 179, 35, 0, 36, 100, 99] {
         let at = Duration::from_secs(at);
-        let (found, next) = reel.state_at(&tape, at, || true).unwrap();
-        let clock = tape.time_at(at);
+        let (found, next) = seeker.state_at(&recording, at, || true).unwrap();
+        let clock = recording.time_at(at);
         replay::finish_seek(&mut user, found, at, clock);
-        let mut straight = opened(&tape);
+        let mut straight = opened(&recording);
         press(&mut straight, "j");
         let mut cursor = Cursor::default();
-        while let Some((record, entry)) = cursor.next_before(&tape, next) {
+        while let Some((record, entry)) = cursor.next_before(&recording, next) {
             update(&mut straight, Message::Replay(ReplayEvent::Entry(record.at, Box::new(entry))));
         }
         update(&mut straight, Message::Replay(ReplayEvent::Time(at, clock)));
@@ -154,34 +154,34 @@ fn seek_shows_the_same_screen_as_playback() {
 
 #[test]
 fn seek_waits_for_unread_records_and_a_new_seek_replaces_it() {
-    let tape = tape();
-    let mut reel = ReplaySeeker::new(&tape, blank);
-    assert!(reel.state_at(&tape, Duration::from_secs(60), || true).is_none());
-    while reel.at() < tape.index_at(Duration::from_secs(60)) {
-        reel.step(&tape);
+    let recording = sample_file();
+    let mut seeker = ReplaySeeker::new(&recording, blank);
+    assert!(seeker.state_at(&recording, Duration::from_secs(60), || true).is_none());
+    while seeker.at() < recording.index_at(Duration::from_secs(60)) {
+        seeker.step(&recording);
     }
-    assert!(reel.state_at(&tape, Duration::from_secs(60), || true).is_some());
-    while reel.step(&tape).is_some() {}
+    assert!(seeker.state_at(&recording, Duration::from_secs(60), || true).is_some());
+    while seeker.step(&recording).is_some() {}
     assert!(
-        reel.state_at(&tape, Duration::from_secs(95), || false).is_none(),
-        "somebody wants something else"
+        seeker.state_at(&recording, Duration::from_secs(95), || false).is_none(),
+        "a newer seek cancels this one"
     );
-    assert!(reel.state_at(&tape, Duration::from_secs(95), || true).is_some());
+    assert!(seeker.state_at(&recording, Duration::from_secs(95), || true).is_some());
 }
 
 /// A replay that was read completely, at a position.
 pub(super) fn at(second: u64) -> State {
-    let tape = tape();
-    let mut reel = ReplaySeeker::new(&tape, blank);
+    let recording = sample_file();
+    let mut seeker = ReplaySeeker::new(&recording, blank);
     let mut marks = Vec::new();
-    while let Some(more) = reel.step(&tape) {
+    while let Some(more) = seeker.step(&recording) {
         marks.extend(more);
     }
-    let mut s = opened(&tape);
-    update(&mut s, Message::Replay(ReplayEvent::Read(tape.length(), marks)));
+    let mut s = opened(&recording);
+    update(&mut s, Message::Replay(ReplayEvent::Read(recording.length(), marks)));
     let at = Duration::from_secs(second);
-    let (seen, _) = reel.state_at(&tape, at, || true).unwrap();
-    replay::finish_seek(&mut s, seen, at, tape.time_at(at));
+    let (seen, _) = seeker.state_at(&recording, at, || true).unwrap();
+    replay::finish_seek(&mut s, seen, at, recording.time_at(at));
     s
 }
 
@@ -338,16 +338,16 @@ fn clock_change_does_not_lengthen_a_recording_and_is_an_event() {
             recorder.record_blocking(at, RecordingEntry::View(Arc::new(view)));
         }
         recorder.finish(at).unwrap();
-        let tape = Recording::open(&file).unwrap();
-        assert_eq!(tape.length(), Duration::from_secs(24), "{hours} h");
-        let (mut s, mut cursor) = (opened(&tape), Cursor::default());
-        while let Some((record, entry)) = cursor.next(&tape) {
+        let recording = Recording::open(&file).unwrap();
+        assert_eq!(recording.length(), Duration::from_secs(24), "{hours} h");
+        let (mut s, mut cursor) = (opened(&recording), Cursor::default());
+        while let Some((record, entry)) = cursor.next(&recording) {
             update(&mut s, Message::Replay(ReplayEvent::Entry(record.at, Box::new(entry))));
             update(&mut s, Message::Replay(ReplayEvent::Time(record.from_start, record.at)));
         }
         assert_eq!(s.data_time, at, "{hours} h");
-        let told = s.timeline.iter().filter(|e| e.line.contains(words)).count();
-        assert_eq!(told, 1, "{:?}", s.timeline);
+        let count = s.timeline.iter().filter(|e| e.line.contains(words)).count();
+        assert_eq!(count, 1, "{:?}", s.timeline);
     }
 }
 
