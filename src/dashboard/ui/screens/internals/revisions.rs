@@ -48,26 +48,26 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
 /// Draws 1, the compact revision and the current revision above the line. Numbers without space are left out.
 fn numbers(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, line: RevisionRange) {
     let theme = canvas.theme;
-    let head = format!("current {}{}", format_revision(line.current_revision), revision_rate(state));
+    let current = format!("current {}{}", format_revision(line.current_revision), revision_rate(state));
     let end = cell(line.current_position(), area.width) + 1;
-    let x = end.saturating_sub(width(&head));
-    canvas.text(area, x, &head, theme.strong);
+    let x = end.saturating_sub(width(&current));
+    canvas.text(area, x, &current, theme.strong);
     let room = Rect { width: x.saturating_sub(2), ..area };
-    let floor = match line.compact_revision {
+    let compact = match line.compact_revision {
         None => "compact revision unknown: no /metrics".to_owned(),
         Some(Revision(..=0)) => "nothing compacted yet".to_owned(),
-        Some(floor) => format!("compact {}", format_revision(floor)),
+        Some(compact) => format!("compact {}", format_revision(compact)),
     };
     let at = cell(line.compact_position(), area.width);
     let x = if at == 0 { canvas.text(room, 0, "1  ", theme.muted) } else { at };
     if x > 3 {
         canvas.text(room, 0, "1", theme.muted);
     }
-    if x + width(&floor) <= room.width {
+    if x + width(&compact) <= room.width {
         canvas.text(
             room,
             x,
-            &floor,
+            &compact,
             if line.compact_revision.is_some() { theme.strong } else { theme.warning },
         );
     }
@@ -75,14 +75,14 @@ fn numbers(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, line: Revis
 
 fn zones(canvas: &mut ThemedBuffer<'_>, area: Rect, line: RevisionRange) {
     let (theme, glyphs) = (canvas.theme, canvas.glyphs);
-    let (floor, head) =
+    let (compact, current) =
         (cell(line.compact_position(), area.width), cell(line.current_position(), area.width));
     for x in 0..area.width {
         let (glyph, style) = match x {
-            _ if x == head => (glyphs.in_use, theme.strong),
-            _ if x > head => (" ", theme.muted),
-            _ if x == floor && line.compacted_count() > 0 => (glyphs.side, theme.warning),
-            _ if x < floor => (glyphs.free, theme.muted),
+            _ if x == current => (glyphs.in_use, theme.strong),
+            _ if x > current => (" ", theme.muted),
+            _ if x == compact && line.compacted_count() > 0 => (glyphs.side, theme.warning),
+            _ if x < compact => (glyphs.free, theme.muted),
             _ => (glyphs.history, theme.accent),
         };
         canvas.text(area, x, glyph, style);
@@ -145,10 +145,10 @@ fn sentences(
 /// What the watcher of the lab does.
 fn of_the_lab(w: &WatcherView, line: RevisionRange) -> String {
     let next = Revision(w.next_revision);
-    if let Some(floor) = w.cancelled_at {
-        let floor = format_revision(Revision(floor));
+    if let Some(compact) = w.cancelled_at {
+        let compact = format_revision(Revision(compact));
         return format!(
-            "W, the watcher, asked for {}: cancelled, compact_revision {floor}",
+            "W, the watcher, asked for {}: cancelled, compact_revision {compact}",
             format_revision(next)
         );
     }
@@ -180,8 +180,8 @@ fn zones_in_words(state: &State, line: RevisionRange) -> String {
         Some(_) if line.compacted_count() == 0 => {
             format!("Nothing is compacted: all {readable} revisions can be read, and they use space")
         }
-        Some(floor) => {
-            let written = written(state, floor).map_or_else(String::new, |w| format!(" (written {w})"));
+        Some(compact) => {
+            let written = written(state, compact).map_or_else(String::new, |w| format!(" (written {w})"));
             format!(
                 "{} revisions compacted{written}, except the newest version of each key; {readable} revisions readable",
                 thousands(line.compacted_count())
