@@ -14,6 +14,7 @@ use crate::model::{
     Alarm, AlarmKind, Bytes, ClusterId, ClusterView, Endpoint, MemberId, MemberState, MemberStatus,
     MemberView, MetricsSample, RaftIndex, Revision, Role, Term,
 };
+use crate::ops::delete::{DeleteRequest, DeleteSize, DeleteTarget};
 use crate::ops::journal::{OperationOutcome, StepOutcome, StepStats};
 use crate::ops::operation::Operation;
 use crate::ops::plan::DefragOptions;
@@ -412,4 +413,17 @@ pub(crate) fn defrag_plan(view: &ClusterView, request: &PlanRequest) -> Plan {
     let space = Ok(FolderSpace { free: Bytes(9 << 30) });
     let input = PlanInput::new(view, "prod-eu1", "etcdtop/proof");
     planner::plan(request, PlanInput { snapshot_space: Some(&space), ..input }).unwrap()
+}
+
+/// 5,000 keys of 2 KiB at revision 9,000, with a snapshot.
+pub(crate) fn delete_request(prefix: &[u8]) -> DeleteRequest {
+    let size = DeleteSize {
+        revision: Revision(9_000),
+        keys: 5_000,
+        below_slash: 0,
+        sample_keys: 64,
+        sample_bytes: Bytes(128 << 10),
+    };
+    let target = DeleteTarget { key: prefix.into(), is_prefix: true };
+    DeleteRequest { target, size: Some(size), folder: Some("/backups".into()), is_resumed: false }
 }

@@ -11,6 +11,7 @@ use super::alarms::AlarmsCommand;
 use super::compact::CompactArgs;
 use super::config_cmd::ConfigCommand;
 use super::defrag::DefragArgs;
+use super::delete::DeleteArgs;
 use super::diagnose::DiagnoseArgs;
 use super::exit::PluginStatus;
 use super::global_args::{GlobalArgs, is_cluster_flag};
@@ -108,7 +109,7 @@ fn suggest(invalid: &str, arguments: &[String]) -> Option<String> {
         ["endpoint", "hashkv", ..] => "etcdtop diagnose --hashkv".into(),
         ["alarm", "disarm", ..] => "etcdtop alarms disarm".into(),
         ["compaction", ..] => "etcdtop compact --revision R".into(),
-        ["get" | "put" | "del" | "watch" | "txn" | "lease" | "user" | "role" | "auth" | "member", ..] => {
+        ["get" | "put" | "watch" | "txn" | "lease" | "user" | "role" | "auth" | "member", ..] => {
             "etcdctl, which reads and writes keys, users and members; etcdtop does not".into()
         }
         [endpoint, ..] if endpoint.contains(':') => {
@@ -156,6 +157,9 @@ pub enum Command {
         #[command(subcommand)]
         command: RecoverCommand,
     },
+    /// Delete a key or a prefix in small batches, after a snapshot
+    #[command(visible_alias = "del")]
+    Delete(DeleteArgs),
     /// Move the leader to another member, and wait until all members report it
     MoveLeader(MoveLeaderArgs),
     /// Record a cluster into a file, until Ctrl-C
@@ -185,6 +189,7 @@ impl Command {
         let (command, change) = match self {
             Self::Compact(args) => ("compact", &args.change),
             Self::Defrag(args) => ("defrag", &args.change),
+            Self::Delete(args) => ("delete", &args.change),
             Self::MoveLeader(args) => ("move-leader", &args.change),
             Self::Recover { command: RecoverCommand::Nospace(args) } => ("recover nospace", &args.change),
             Self::Alarms { command: Some(AlarmsCommand::Disarm(args)) } => ("alarms disarm", &args.change),

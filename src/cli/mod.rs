@@ -18,6 +18,7 @@ mod config_cmd;
 mod connect;
 mod dashboard;
 mod defrag;
+mod delete;
 mod diagnose;
 mod exit;
 mod fleet;
@@ -91,6 +92,7 @@ fn run_command(cli: &Cli) -> Result<Exit> {
         Command::Alarms { command } => alarms::run(global, command.as_ref()),
         Command::Compact(args) => compact::run(global, args),
         Command::Defrag(args) => defrag::run(global, args),
+        Command::Delete(args) => delete::run(global, args),
         Command::Recover { command } => recover::run(global, command),
         Command::MoveLeader(args) => move_leader::run(global, args),
         Command::Snapshot { command } => snapshot::run(global, command),

@@ -1,5 +1,6 @@
 //! `etcdtop recover`: recovers from an alarm with one plan.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Subcommand, ValueHint};
@@ -11,7 +12,7 @@ use super::global_args::GlobalArgs;
 use super::headless::args::{ChangeArgs, parse_share};
 use super::headless::{self, PlanCommand};
 use super::snapshot::missing_folder;
-use crate::config::{parse_positive_duration, snapshot_dir};
+use crate::config::{Settings, parse_positive_duration, snapshot_dir};
 use crate::ops::plan::PlanRequest;
 use crate::ops::run_options::{Permille, RunOptions};
 
@@ -48,15 +49,19 @@ pub(super) fn run(global: &GlobalArgs, command: &RecoverCommand) -> Result<Exit>
         ..args.change.options()
     };
     let command = PlanCommand { name: "recover nospace", args: &args.change, options };
+    let folder = if args.no_snapshot { None } else { Some(snapshot_folder(&settings)?) };
+    headless::run(&settings, &command, |_| Ok(PlanRequest::RecoverNoSpace { folder, keep: args.keep }))
+}
+
+/// The folder for the snapshot of a command that has `--no-snapshot`.
+pub(super) fn snapshot_folder(settings: &Settings) -> Result<PathBuf> {
     // The current folder may have been removed.
-    let folder =
-        if args.no_snapshot { None } else { Some(std::env::current_dir()?.join(snapshot_dir(&settings))) };
-    let missing = folder.as_deref().and_then(|f| missing_folder(f, true, settings.snapshot_dir.is_none()));
-    if let Some(missing) = missing {
+    let folder = std::env::current_dir()?.join(snapshot_dir(settings));
+    if let Some(missing) = missing_folder(&folder, true, settings.snapshot_dir.is_none()) {
         return Err(usage_error!(
             "the folder {} for the snapshot does not exist: create it first, or use --no-snapshot",
             missing.display()
         ));
     }
-    headless::run(&settings, &command, |_| Ok(PlanRequest::RecoverNoSpace { folder, keep: args.keep }))
+    Ok(folder)
 }

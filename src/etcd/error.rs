@@ -70,6 +70,9 @@ pub enum EtcdError {
     Abandoned { reason: String },
     #[error("{}", printable(.reason))]
     LocalFile { reason: String },
+    /// An action that consists of many calls ended early. The reason says how much was done.
+    #[error("{reason}")]
+    Incomplete { reason: String },
     /// Any other error of the server.
     #[error("etcd returned {code:?}: {}", printable(.message))]
     Rpc { code: Code, message: String },
@@ -115,6 +118,7 @@ impl EtcdError {
             | Self::LocalFile { .. }
             | Self::Cancelled { .. }
             | Self::Abandoned { .. }
+            | Self::Incomplete { .. }
             | Self::Rpc { .. } => MemberState::Failing,
         }
     }
@@ -152,6 +156,7 @@ impl EtcdError {
             | Self::WrongMember { .. }
             | Self::LocalFile { .. }
             | Self::Cancelled { .. }
+            | Self::Incomplete { .. }
             | Self::Auth { .. }
             | Self::PermissionDenied
             | Self::Learner

@@ -4,7 +4,8 @@
 use std::time::Duration;
 
 use etcd_client::{
-    AlarmAction, AlarmOptions, AlarmType, CompactionOptions, Compare, CompareOp, Txn, TxnOp, TxnOpResponse,
+    AlarmAction, AlarmOptions, AlarmType, CompactionOptions, Compare, CompareOp, DeleteOptions, GetOptions,
+    ResponseHeader, Txn, TxnOp, TxnOpResponse,
 };
 
 use super::connection::Connection;
@@ -17,6 +18,30 @@ use crate::model::{AlarmKind, Bytes, ClusterId, Endpoint, MemberId, Revision};
 const TEST_VALUE: &str = "etcdtop: proof that the cluster takes writes";
 
 const VERIFY_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// For each call of a deletion. Counting millions of keys takes seconds.
+const DELETE_TIMEOUT: Duration = Duration::from_secs(30);
+/// gRPC's default of 4 MiB is less than three large values.
+const MAX_PAGE_BYTES: usize = 256 << 20;
+
+/// It has no `Debug`, so that the name never reaches a log.
+pub(crate) struct StoredKey {
+    pub(crate) name: Vec<u8>,
+    pub(crate) created_at: Revision,
+    pub(crate) modified_at: Revision,
+}
+
+/// The first keys of a range.
+pub(crate) struct StoredKeys {
+    pub(crate) keys: Vec<StoredKey>,
+    /// Of the names and values in the response.
+    pub(crate) bytes: Bytes,
+    /// Of the whole range.
+    pub(crate) count: u64,
+    pub(crate) has_more: bool,
+    /// The current revision.
+    pub(crate) revision: Revision,
+}
 
 /// The arguments of `Maintenance.Alarm` for one alarm of one member.
 pub(super) fn alarm_arguments(member: MemberId, kind: AlarmKind) -> (AlarmType, AlarmOptions) {
@@ -111,6 +136,70 @@ impl Connection {
                 EtcdError::Rpc { code, message: format!("{message}; the key {key} is left behind") }
             }
             other => other,
+        })
+    }
+
+    /// A linearizable count of a range, and the current revision.
+    pub(crate) async fn count_to_delete(
+        &self,
+        start: &[u8],
+        end: &[u8],
+        at: Option<Revision>,
+    ) -> Result<(u64, Revision), EtcdError> {
+        let options =
+            GetOptions::new().with_range(end).with_count_only().with_revision(at.map_or(0, |at| at.0));
+        self.read_to_delete(start, options).await.map(|page| (page.count, page.revision))
+    }
+
+    /// A linearizable read of the current names, or of names and values at the revision `values_at`.
+    pub(crate) async fn list_to_delete(
+        &self,
+        start: &[u8],
+        end: &[u8],
+        max_keys: u64,
+        values_at: Option<Revision>,
+    ) -> Result<StoredKeys, EtcdError> {
+        let options = GetOptions::new().with_range(end).with_limit(max_keys.cast_signed());
+        let options = match values_at {
+            Some(at) => options.with_revision(at.0),
+            None => options.with_keys_only(),
+        };
+        self.read_to_delete(start, options).await
+    }
+
+    async fn read_to_delete(&self, start: &[u8], options: GetOptions) -> Result<StoredKeys, EtcdError> {
+        let mut kv = self.kv().max_decoding_message_size(MAX_PAGE_BYTES);
+        let reply = self.call(DELETE_TIMEOUT, Box::pin(kv.get(start, Some(options)))).await?;
+        let keys = reply.kvs().iter().map(|kv| StoredKey {
+            name: kv.key().to_vec(),
+            created_at: Revision(kv.create_revision()),
+            modified_at: Revision(kv.mod_revision()),
+        });
+        Ok(StoredKeys {
+            keys: keys.collect(),
+            bytes: Bytes(reply.kvs().iter().map(|kv| (kv.key().len() + kv.value().len()) as u64).sum()),
+            count: u64::try_from(reply.count()).unwrap_or_default(),
+            has_more: reply.more(),
+            revision: Revision(reply.header().map_or(0, ResponseHeader::revision)),
+        })
+    }
+
+    /// Deletes a range and returns the number of its keys. `None`: one of them was written after `since`, and all stay.
+    pub(crate) async fn delete_unchanged(
+        &self,
+        permit: &Permit,
+        start: &[u8],
+        end: &[u8],
+        since: Revision,
+    ) -> Result<Option<u64>, EtcdError> {
+        let range = Some(DeleteOptions::new().with_range(end));
+        let is_unchanged =
+            Compare::mod_revision(start, CompareOp::Less, since.0.saturating_add(1)).with_range(end);
+        let txn = Txn::new().when([is_unchanged]).and_then([TxnOp::delete(start, range)]);
+        let reply = self.call_with_permit(permit, DELETE_TIMEOUT, self.kv().txn(txn)).await?;
+        Ok(match reply.op_responses().pop() {
+            Some(TxnOpResponse::Delete(reply)) => Some(u64::try_from(reply.deleted()).unwrap_or_default()),
+            _ => None,
         })
     }
 

@@ -378,6 +378,14 @@ pub static GLOSSARY: &[GlossaryEntry] = &[
         topics: &[Topic::Step],
     },
     GlossaryEntry {
+        term: "step: delete",
+        meaning: "Deletes keys in small batches. Their values use space until a compaction and a defragmentation.",
+        source: "KV.Range, KV.Txn, KV.DeleteRange",
+        threshold: "",
+        etcdctl: "etcdctl del --prefix KEY",
+        topics: &[Topic::Step],
+    },
+    GlossaryEntry {
         term: "step: test write",
         meaning: "Puts a test key and deletes it. This proves that writes work.",
         source: "KV.Put, KV.DeleteRange",

@@ -1,12 +1,13 @@
 //! What must be true of the cluster before and after a step. The planner uses the same conditions as the engine, for its preflight
 //! checks. No I/O.
 
+use crate::model::revisions::format_revision;
 use crate::model::units::{percent, thousands};
 use crate::model::{
     AlarmKind, ClusterId, ClusterView, Conflict, MemberId, MemberState, MemberView, Revision,
 };
 
-use super::plan::StepAction;
+use super::plan::{Plan, PlanRequest, StepAction};
 use super::run_options::Permille;
 use crate::poll::SAME_MOMENT;
 
@@ -188,7 +189,20 @@ pub fn check_before(cluster: ClusterId, action: &StepAction, view: &ClusterView)
             _ => has_leader,
         },
         StepAction::TestWrite { .. } => has_leader,
+        StepAction::Delete { .. } => all([has_leader, no_corrupt(view)]),
     }
+}
+
+/// The snapshot before a deletion must contain the counted keys, so its member must have applied their revision.
+pub(super) fn has_keys_to_delete(plan: &Plan, action: &StepAction, view: &ClusterView) -> Condition {
+    let (PlanRequest::Delete(request), StepAction::Snapshot { member, .. }) = (&plan.request, action) else {
+        return Met;
+    };
+    let applied = view.member(*member).and_then(|m| Some(m.status.as_ref()?.revision));
+    request.size.filter(|size| applied < Some(size.revision)).map_or(Met, |size| {
+        let (name, revision) = (view.name_of(*member), format_revision(size.revision));
+        NotYet(format!("{name} has not reached revision {revision}, so its snapshot could lack the keys"))
+    })
 }
 
 /// A hash check needs no leader, only two voters. While a member is being defragmented it would make writes wait for two members at
@@ -216,7 +230,7 @@ pub(super) fn recovery_command(view: &ClusterView) -> Option<String> {
         // A recovery keeps 1,000 by default, and writes a few itself.
         kept if kept > 1_100 => "",
         11.. => " --keep 10",
-        2.. => " --keep 0",
+        1.. => " --keep 0",
         _ => return None,
     };
     Some(format!("etcdtop recover nospace{keep}"))
@@ -338,6 +352,7 @@ pub fn check_after(cluster: ClusterId, action: &StepAction, view: &ClusterView) 
         StepAction::Disarm { .. }
         | StepAction::Compact { .. }
         | StepAction::TestWrite { .. }
+        | StepAction::Delete { .. }
         | StepAction::Snapshot { .. }
         | StepAction::HashCheck => Met,
     }

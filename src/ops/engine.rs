@@ -120,6 +120,7 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
 
     /// Carries the plan out. `by` is the user who confirmed it.
     pub async fn run(mut self, by: &str) -> OperationOutcome {
+        self.cluster.follow_stop(self.stop.clone());
         let plan = &self.plan.clone();
         let record = if plan.needs_journal() { self.cluster.record_mark().await } else { None };
         let written = self.journal.write_plan(self.cluster.now(), plan, by, record).await;
@@ -205,7 +206,11 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
                 let checked = conditions::check_before(plan.cluster, &step.action, view);
                 // A snapshot can take much longer than the other conditions, so it has its own wait.
                 let is_saving = matches!(checked, Condition::NotYet(_)) && snapshot_of(&step, view).is_some();
-                if is_saving { Condition::Met } else { checked }
+                if is_saving || checked == Condition::Met {
+                    conditions::has_keys_to_delete(plan, &step.action, view)
+                } else {
+                    checked
+                }
             };
             let mut connected: Option<(C::Target, Arc<ClusterView>)> = None;
             // `/metrics` can be slow, so the `Status` that lets the step start is polled after them.
@@ -354,7 +359,7 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
             Err(error) if error.is_outcome_unknown() => {
                 took_ms = None;
                 let pending = PendingCall::new(&self.step().action, called.via, error, sent_at);
-                self.resolve_outcome(before, pending).await
+                self.resolve_outcome(before, pending, &mut output).await
             }
             Err(error) => StepOutcome::Failed(error.to_string()),
         };
@@ -385,7 +390,9 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
             hashes: output.hashes,
         };
         let end = self.end_step(end, stats).await;
-        if let Some(reason) = self.stop_reason().filter(|_| is_cancelled) {
+        let is_partial =
+            matches!((&self.step().action, &end), (StepAction::Delete { .. }, StepOutcome::Failed(_)));
+        if let Some(reason) = self.stop_reason().filter(|_| is_cancelled || is_partial) {
             return Err(WaitError::Ended(self.stopped(reason, "in")));
         }
         let stopped = match settled {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 use tokio::sync::watch;
 
-use super::event::Progress;
+use super::event::{Progress, StopRequest};
 use super::outcome::OperationOutcome;
 use super::plan::StepAction;
 use crate::etcd::{EtcdError, Permit};
@@ -53,6 +53,8 @@ pub trait ClusterApi: Send {
     fn record_mark(&mut self) -> impl Future<Output = Option<RecordMark>> + Send {
         std::future::ready(None)
     }
+    /// Lets an action that consists of many calls end between two of them.
+    fn follow_stop(&mut self, _: watch::Receiver<Option<StopRequest>>) {}
     /// Polls the members, and returns only what they reported after this call began.
     fn refresh_view(&mut self, scope: PollScope) -> impl Future<Output = Arc<ClusterView>> + Send;
     /// Makes sure, right before an action, that no other process changes the cluster. The error says which one does.

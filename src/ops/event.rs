@@ -10,7 +10,7 @@ use super::outcome::{OperationOutcome, StepOutcome, StepStats, StopReason};
 use super::plan::Step;
 use crate::model::Bytes;
 use crate::model::hashes::HashCheck;
-use crate::model::units::{age, percent};
+use crate::model::units::{age, percent, thousands};
 
 /// How far the running step is.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -28,6 +28,8 @@ pub enum Progress {
     /// All bytes of a snapshot are in the file. It is verified before it gets its final name.
     #[serde(rename = "verifies")]
     Verifying,
+    /// Deleted keys.
+    Keys { done: u64, of: u64 },
 }
 
 impl fmt::Display for Progress {
@@ -48,6 +50,7 @@ impl fmt::Display for Progress {
                 }
             }
             Self::Verifying => f.write_str("received, being verified"),
+            Self::Keys { done, of } => write!(f, "{} of {} keys", thousands(*done), thousands(*of)),
         }
     }
 }
@@ -132,7 +135,7 @@ impl Default for EngineTimeouts {
 /// How soon an operation stops. A later variant is sooner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum StopMode {
-    /// After the running step.
+    /// After the running step, or the running batch of a deletion.
     SafePoint,
     /// After the running step too, but a snapshot is cancelled and its partial file removed.
     AtOnce,

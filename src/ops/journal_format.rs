@@ -19,6 +19,7 @@ pub(super) struct JournalLine<T> {
     pub(super) content: T,
 }
 
+#[allow(clippy::large_enum_variant)] // only one line is in memory at a time
 pub(super) enum LineContent<P> {
     Plan(JournalPlan<P>),
     Event(OperationEvent, JournalStep),

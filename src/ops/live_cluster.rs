@@ -6,8 +6,9 @@ use std::time::Duration;
 use jiff::Timestamp;
 use tokio::sync::watch;
 
+use super::delete::Deletion;
 use super::engine_api::{CallOutput, CallResult, ClusterApi, PollScope};
-use super::event::Progress;
+use super::event::{Progress, StopRequest};
 use super::lock::{ClusterLock, boottime, reachable_voters};
 use super::outcome::OperationOutcome;
 use super::plan::StepAction;
@@ -30,12 +31,13 @@ pub struct LiveCluster {
     poll: PollHandle,
     save: SaveHandle,
     lock: Option<ClusterLock>,
+    stop: Option<watch::Receiver<Option<StopRequest>>>,
 }
 
 impl LiveCluster {
     /// `dialer` is that of the poller.
     pub fn new(dialer: Dialer, cluster: ClusterId, poll: PollHandle) -> Self {
-        Self { dialer, cluster, poll, save: SaveHandle::default(), lock: None }
+        Self { dialer, cluster, poll, save: SaveHandle::default(), lock: None, stop: None }
     }
 
     /// Holds the cluster lock until the operation has ended.
@@ -133,6 +135,11 @@ impl LiveCluster {
                 connection.test_write(permit, key, CALL_TIMEOUT).await?;
                 output.note = Some(format!("put and deleted {key}"));
             }
+            StepAction::Delete { target, size } => {
+                let deletion =
+                    Deletion { connection: &connection, permit, size, progress, stop: self.stop.as_ref() };
+                output.note = Some(Box::pin(deletion.run(target, &self.poll)).await?);
+            }
             StepAction::HashCheck => {
                 let checked = run_hash_check(&self.poll.view(), &self.poll, &self.dialer).await;
                 let hashes = checked.map_err(|reason| EtcdError::Unreachable { reason }.not_sent())?;
@@ -195,6 +202,10 @@ impl ClusterApi for LiveCluster {
 
     async fn record_mark(&mut self) -> Option<RecordMark> {
         SnapshotLister::new(self.poll.clone()).record().await.as_ref().map(RecordMark::new)
+    }
+
+    fn follow_stop(&mut self, stop: watch::Receiver<Option<StopRequest>>) {
+        self.stop = Some(stop);
     }
 
     async fn refresh_view(&mut self, scope: PollScope) -> Arc<ClusterView> {

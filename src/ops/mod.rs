@@ -3,6 +3,7 @@
 
 pub mod conditions;
 pub mod defrag_rule;
+pub mod delete;
 pub mod engine;
 pub mod engine_api;
 pub mod event;

@@ -153,6 +153,9 @@ impl Operation {
     /// When it would stop: `now`, or `after defragment m2`.
     pub fn safe_point(&self) -> String {
         match self.current() {
+            Some((_, step, _)) if matches!(step.action, StepAction::Delete { .. }) => {
+                "after this batch".into()
+            }
             Some((_, step, _)) if step.action.changes_cluster() => format!("after {}", step.title),
             Some((_, step, _)) if matches!(step.action, StepAction::Snapshot { .. }) => {
                 "now; its partial file is removed".into()

@@ -12,6 +12,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
+use super::delete::DeleteRequest;
 use super::event::OperationEvent;
 use super::journal::{lock_of, path_of, snapshot_lock_of};
 use super::journal_format::{JournalLine, JournalPlan, LineContent, decode, if_readable};
@@ -105,6 +106,10 @@ impl PastOperation {
         if let Some(PlanRequest::Defragment(_)) = &self.request {
             let done = self.defragmented_by(later);
             return self.undefragmented().all(|m| done.contains(&m)) && self.is_disarmed(later);
+        }
+        if let Some(PlanRequest::Delete(own)) = &self.request {
+            let mut done = self.same_cluster(later).filter(|later| later.end == Some(OperationOutcome::Done));
+            return done.any(|later| matches!(&later.request, Some(PlanRequest::Delete(other)) if other.target == own.target));
         }
         let kind = |p: &Self| p.request.as_ref().map(std::mem::discriminant);
         self.same_cluster(later)
@@ -232,6 +237,13 @@ impl PastOperation {
             PlanRequest::Snapshot { .. } if self.has_done(|a| matches!(a, StepAction::Snapshot { .. })) => {
                 Err("the snapshot was saved".into())
             }
+            PlanRequest::Delete(_) if self.has_done(|a| matches!(a, StepAction::Delete { .. })) => {
+                Err("the keys were deleted".into())
+            }
+            // The revision stays, so that newer keys do too. The snapshot is saved again: the first one may be gone.
+            PlanRequest::Delete(request) => {
+                Ok(PlanRequest::Delete(DeleteRequest { is_resumed: true, ..request }))
+            }
             other => Ok(other),
         }
     }
@@ -278,6 +290,19 @@ impl OperationHistory {
         let at = self.operations.iter().position(|p| p.plan == past.plan);
         let later = at.map_or(&[][..], |at| &self.operations[at + 1..]);
         past.remaining_request(view, &past.defragmented_by(later))
+    }
+
+    /// Whether keys were deleted within the last day, and no compaction has followed.
+    pub fn has_uncompacted_deletion(&self, view: &ClusterView) -> bool {
+        let is_recent =
+            |past: &&PastOperation| past.at.is_some_and(|at| view.at.duration_since(at).as_hours() < 24);
+        let mut steps = self.operations.iter().filter(is_recent).flat_map(|past| &past.steps);
+        steps.any(|step| match &step.action {
+            Some(StepAction::Delete { size, .. }) => {
+                step.is_started && view.compact_revision <= Some(size.revision)
+            }
+            _ => false,
+        })
     }
 
     /// The operation that another process runs now, and that process.

@@ -116,7 +116,7 @@ impl PendingCall {
                 Some(StepOutcome::Failed(self.error.to_string()))
             }
             // The engine sends it again.
-            StepAction::TestWrite { .. } => None,
+            StepAction::TestWrite { .. } | StepAction::Delete { .. } => None,
         }
     }
 

@@ -8,6 +8,7 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::defrag_rule::DefragRule;
+use super::delete::{DeleteRequest, DeleteSize, DeleteTarget};
 use super::run_options::{Permille, RunOptions};
 use crate::model::text::shell_quoted;
 use crate::model::{AlarmKind, Bytes, ClusterId, ClusterView, MemberId, Revision};
@@ -39,6 +40,7 @@ pub enum PlanRequest {
         /// Number of revisions.
         keep: u64,
     },
+    Delete(DeleteRequest),
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -131,6 +133,8 @@ pub enum StepAction {
         /// `etcdtop/proof`, or with another prefix by `--test-key-prefix`.
         key: String,
     },
+    /// `KV.DeleteRange` in batches, for the keys that no client has written since they were counted.
+    Delete { target: DeleteTarget, size: DeleteSize },
 }
 
 impl StepAction {
@@ -140,7 +144,7 @@ impl StepAction {
             Self::Defragment { member } | Self::Snapshot { member, .. } => Some(*member),
             Self::Disarm { member, .. } => *member,
             Self::MoveLeader { to, .. } => Some(*to),
-            Self::Compact { .. } | Self::HashCheck | Self::TestWrite { .. } => None,
+            Self::Compact { .. } | Self::HashCheck | Self::TestWrite { .. } | Self::Delete { .. } => None,
         }
     }
 
@@ -168,7 +172,7 @@ impl StepAction {
 
     /// Whether clients may have to wait for it. It only starts within the window of the plan.
     pub const fn blocks_clients(&self) -> bool {
-        self.is_rolling() || matches!(self, Self::Compact { .. } | Self::HashCheck)
+        self.is_rolling() || matches!(self, Self::Compact { .. } | Self::HashCheck | Self::Delete { .. })
     }
 
     /// Whether it goes through Raft, so that any voter can forward it.

@@ -20,6 +20,7 @@ use crate::model::{ClusterId, ClusterView, MemberId, MemberState, MemberView, Re
 use crate::snapshot::FolderSpace;
 
 mod defrag;
+mod delete;
 mod recovery;
 mod snapshot;
 
@@ -111,6 +112,7 @@ pub fn plan(request: &PlanRequest, input: PlanInput<'_>) -> Result<Plan, PlanErr
     let mut builder = PlanBuilder::new(input, cluster, request);
     match request {
         PlanRequest::Compact(keep) => builder.compact(*keep)?,
+        PlanRequest::Delete(request) => builder.delete(request)?,
         PlanRequest::Defragment(options) => builder.defragment(options),
         PlanRequest::MoveLeader { to } => builder.move_leader(*to),
         PlanRequest::Disarm => builder.disarm()?,

@@ -7,7 +7,9 @@ use serde_json::Value;
 
 use super::entry::{RecordingEntry, RecordingMeta};
 use super::frame::kind;
-use super::names::{TokenKind, hide_tokens, members_in_title, replace_words, without_holder};
+use super::names::{
+    HIDDEN_KEY, TokenKind, hide_tokens, members_in_title, replace_words, without_holder, without_keys,
+};
 use crate::model::{ClusterView, Conflict, MemberId};
 use crate::ops::outcome::CHECKSUM_PREFIX;
 
@@ -265,6 +267,8 @@ impl Anonymiser {
             Value::String(text) if FILES.contains(&field) => *text = self.path(text),
             Value::String(text) if SUMS.contains(&field) => *text = self.sum(text),
             Value::Number(_) if field == "hash" => *value = self.number("hash", value).into(),
+            // The bytes of a deleted key.
+            Value::Array(_) if field == "key" => *value = HIDDEN_KEY.as_bytes().into(),
             // Device, inode and modification time of a file.
             Value::Array(_) if field == "stamp" => {
                 *value = serde_json::json!([0, self.number("stamp", value), 0]);
@@ -299,7 +303,7 @@ impl Anonymiser {
     fn anonymise(&mut self, text: &str) -> String {
         let mut out = text.to_owned();
         if self.style == ReplacementStyle::Valid {
-            out = without_holder(&out);
+            out = without_holder(&without_keys(&out));
             for (key, replacement) in &self.keys {
                 out = replace_words(&out, key, replacement);
             }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use jiff::Timestamp;
 
 use super::encoder::Encoder;
+use super::frame::{RecordHeader, kind};
 use super::reader::INCOMPLETE;
 use super::tests::{open, read};
 use super::{Anonymiser, RecordingEntry, RecordingMeta};
@@ -16,7 +17,7 @@ use crate::ops::operation_history::{OperationHistory, PastOperation, PastStep};
 use crate::ops::plan::{Step, StepAction, VerifyLevel};
 use crate::ops::{OperationEvent, PlanRequest};
 use crate::snapshot::SnapshotStatus;
-use crate::testing::{sample_recording, test_time};
+use crate::testing::{defrag_plan, delete_request, sample_recording, test_time};
 
 #[test]
 fn anonymised_recording_has_no_names_and_the_same_views() {
@@ -280,4 +281,23 @@ fn members_are_found_in_titles_of_plans() {
         assert!(members.iter().all(|m| m.starts_with('m') && m.len() == 2), "{}: {members:?}", step.title);
     }
     assert_eq!(super::names::members_in_title("compare m1, m3, m2"), ["m1", "m3", "m2"]);
+}
+
+#[test]
+fn deletion_is_recorded_without_its_key_in_kinds_that_older_readers_skip() {
+    for key in [&b"acme/"[..], b"/a b/acme", b"key \"acme\" -- acme key ", b"\xff'acme\n", b"\0acme"] {
+        let plan = defrag_plan(&crate::testing::healthy(3), &PlanRequest::Delete(delete_request(key)));
+        let end = OperationOutcome::Failed(format!("{}: no leader", plan.steps[1].title));
+        let started = RecordingEntry::Started(Box::new(Operation::new(plan, test_time())));
+        let ended = RecordingEntry::Operation(OperationEvent::Ended(end));
+        let mut encoder = Encoder::new(None);
+        for (entry, kind) in [(started, kind::DELETION_STARTED), (ended, kind::DELETION)] {
+            let record = encoder.encode(test_time(), &entry).unwrap().unwrap();
+            assert_eq!(RecordHeader::read(&record).unwrap().kind, kind);
+            let (_, value) = Anonymiser::for_recording(Vec::new()).entry(&entry).unwrap().unwrap();
+            let text = value.to_string();
+            assert!(!text.contains("acme") && !text.contains("97,99,109,101"), "{text}");
+            assert!(RecordingEntry::from_json(kind, value).unwrap().is_some());
+        }
+    }
 }

@@ -15,6 +15,7 @@ use super::delta::{diff, pack};
 use super::entry::RecordingEntry;
 use super::frame::{self, kind};
 use crate::model::{ClusterView, MetricsSample};
+use crate::ops::PlanRequest;
 
 /// To seek, a reader starts at the last full view before the wanted time.
 pub const FULL_VIEW_INTERVAL: Duration = Duration::from_secs(60);
@@ -30,6 +31,8 @@ pub struct Encoder {
     anonymiser: Option<Anonymiser>,
     /// The last value of each of the [`STATE_KINDS`].
     states: BTreeMap<u8, Value>,
+    /// Whether the last operation is a deletion, whose records have their own kinds.
+    is_deletion: bool,
 }
 
 /// Kinds that describe a state and not an event. A record is only written when the state has changed.
@@ -46,11 +49,15 @@ impl Encoder {
             full_view_at: None,
             anonymiser,
             states: BTreeMap::new(),
+            is_deletion: false,
         }
     }
 
     /// Returns `None` if the entry is skipped: its state has not changed, it is too large, or it cannot be anonymised.
     pub fn encode(&mut self, at: Timestamp, entry: &RecordingEntry) -> Result<Option<Vec<u8>>, String> {
+        if let RecordingEntry::Started(operation) = entry {
+            self.is_deletion = matches!(operation.plan.request, PlanRequest::Delete(_));
+        }
         let mut unchanged = Vec::new();
         let json = match (&mut self.anonymiser, entry) {
             (Some(anonymiser), _) => anonymiser.entry(entry),
@@ -65,8 +72,13 @@ impl Encoder {
         if STATE_KINDS.contains(&kind) && self.states.insert(kind, value.clone()).as_ref() == Some(&value) {
             return Ok(None);
         }
-        let (kind, value) =
-            if kind == kind::FULL_VIEW { self.view_or_delta(at, value, unchanged) } else { (kind, value) };
+        let (kind, value) = match kind {
+            kind::FULL_VIEW => self.view_or_delta(at, value, unchanged),
+            kind::STARTED if self.is_deletion => (kind::DELETION_STARTED, value),
+            kind::OPERATION if self.is_deletion => (kind::DELETION, value),
+            kind::PROGRESS if self.is_deletion => (kind::DELETION_PROGRESS, value),
+            _ => (kind, value),
+        };
         let json = serde_json::to_vec(&value).map_err(|e| e.to_string())?;
         if frame::memory_of(&json) > frame::MAX_MEMORY {
             if matches!(kind, kind::FULL_VIEW | kind::DELTA) {

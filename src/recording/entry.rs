@@ -130,9 +130,9 @@ impl RecordingEntry {
         Ok(Some(match kind {
             kind::META => Self::Meta(from_value(value)?),
             kind::FULL_VIEW | kind::DELTA => Self::View(from_value(value)?),
-            kind::STARTED => Self::Started(from_value(value)?),
-            kind::OPERATION => Self::Operation(from_value(value)?),
-            kind::PROGRESS => Self::Progress(from_value(value)?),
+            kind::STARTED | kind::DELETION_STARTED => Self::Started(from_value(value)?),
+            kind::OPERATION | kind::DELETION => Self::Operation(from_value(value)?),
+            kind::PROGRESS | kind::DELETION_PROGRESS => Self::Progress(from_value(value)?),
             kind::REFUSED => Self::Refused(from_value(value)?),
             kind::JOURNAL => Self::Journal(from_value(value)?),
             kind::LISTED => from_value(value).map(|(listing, space)| Self::Listed(listing, space))?,

@@ -1,7 +1,7 @@
 //! The file format: a line with the version, then the records.
 //!
 //! ```text
-//! etcdtop-recording 1.1\n
+//! etcdtop-recording 1.2\n
 //! [u32 length of the payload][u8 kind][i64 time, ns since 1970][payload][u32 CRC-32C of all of that]
 //! ```
 //!
@@ -10,7 +10,7 @@
 use jiff::Timestamp;
 
 /// Major and minor version. A reader can open all files of its major version.
-pub const VERSION: (u16, u16) = (1, 1);
+pub const VERSION: (u16, u16) = (1, 2);
 pub const MAGIC: &str = "etcdtop-recording ";
 pub const MAX_FIRST_LINE: usize = 40;
 /// Bytes before the payload.
@@ -40,6 +40,11 @@ pub mod kind {
     pub const COACH: u8 = 12;
     pub const USER_ACTION: u8 = 13;
     pub const END: u8 = 14;
+    /// [`STARTED`], [`OPERATION`] and [`PROGRESS`] of a deletion. A reader of version 1.1 cannot read its plan, and would apply its
+    /// events to the operation before it.
+    pub const DELETION_STARTED: u8 = 15;
+    pub const DELETION: u8 = 16;
+    pub const DELETION_PROGRESS: u8 = 17;
 }
 
 pub fn first_line() -> Vec<u8> {

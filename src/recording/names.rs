@@ -43,6 +43,22 @@ pub(super) fn without_holder(text: &str) -> String {
     out
 }
 
+pub(super) const HIDDEN_KEY: &str = "hidden";
+
+/// Replaces the key of a deletion: in `key "a"`, in `prefix "a/"` and in the command for etcdctl.
+pub(super) fn without_keys(text: &str) -> String {
+    if let Some((command, _)) = text.split_once(" -- ").filter(|_| text.starts_with("etcdctl del ")) {
+        return format!("{command} -- {HIDDEN_KEY}");
+    }
+    let mut pieces: Vec<&str> = Vec::new();
+    for piece in text.split('"') {
+        let is_key =
+            pieces.last().is_some_and(|before| before.ends_with("key ") || before.ends_with("prefix "));
+        pieces.push(if is_key { HIDDEN_KEY } else { piece });
+    }
+    pieces.join("\"")
+}
+
 /// Replaces `name`, unless a letter, a digit or `_` is next to it.
 pub(super) fn replace_words(text: &str, name: &str, replacement: &str) -> String {
     let is_word = |c: char| c.is_alphanumeric() || c == '_';

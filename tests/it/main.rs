@@ -9,6 +9,7 @@ mod broken_clusters;
 mod cli;
 mod cluster_selection;
 mod dashboard;
+mod delete;
 mod diagnose;
 mod diagnosis;
 mod docs;

@@ -12,7 +12,7 @@ use crate::cli::output::{self, or_dash, table};
 use crate::model::AlarmKind;
 use crate::model::text::{printable_lines, shell_quoted, wrap};
 use crate::model::units::{age, bytes, latency};
-use crate::ops::plan::{CheckResult, Plan, Step, StepAction};
+use crate::ops::plan::{CheckResult, Plan, PlanRequest, Step, StepAction};
 
 /// The text that confirms the plan, from the flags or from the prompt. The error says why the plan is not confirmed.
 pub(super) async fn ask(plan: &Plan, args: &ChangeArgs, is_plan_shown: &mut bool) -> Result<String, String> {
@@ -34,6 +34,14 @@ pub(super) async fn ask(plan: &Plan, args: &ChangeArgs, is_plan_shown: &mut bool
             return Err(format!(
                 "--yes does not disarm CORRUPT: find the member with different data first (etcdtop diagnose \
                     --hashkv), then use --confirm {}",
+                shell_quoted(name)
+            ));
+        }
+        if matches!(plan.request, PlanRequest::Delete(_))
+            && plan.checks.iter().any(|c| c.result == CheckResult::Warn)
+        {
+            return Err(format!(
+                "--yes does not confirm a deletion with a warning: read it, then use --confirm {}",
                 shell_quoted(name)
             ));
         }

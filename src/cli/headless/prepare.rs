@@ -22,6 +22,7 @@ use crate::etcd::Dialer;
 use crate::model::ClusterView;
 use crate::model::units::short_duration;
 use crate::ops::conditions::{self, Condition};
+use crate::ops::delete::{DeleteRequest, measure};
 use crate::ops::guard::refusal;
 use crate::ops::launch::{self, PreparedOperation, access_mode};
 use crate::ops::operation_history::OperationHistory;
@@ -63,7 +64,10 @@ pub(super) async fn confirm_plan(
         });
         return Err(NotStarted::Unreachable(format!("no member responds: {}", reasons.join("; "))));
     }
-    let request = request(&view)?;
+    let mut request = request(&view)?;
+    if let PlanRequest::Delete(DeleteRequest { target, size, .. }) = &mut request {
+        *size = Some(measure(&dialer, &poll.handle(), target).await.map_err(NotStarted::Refused)?);
+    }
     let folder = state_folder()
         .ok_or_else(|| usage_error!("no folder for the journal: set XDG_STATE_HOME or HOME"))?;
     let (plan, history, old_snapshots) =
@@ -202,7 +206,9 @@ async fn plan(
         old_snapshots = OldSnapshots::find(settings, view, lister, folder, policy).await;
     }
     let mut space = match request {
-        PlanRequest::Snapshot { folder, .. } | PlanRequest::RecoverNoSpace { folder: Some(folder), .. } => {
+        PlanRequest::Snapshot { folder, .. }
+        | PlanRequest::RecoverNoSpace { folder: Some(folder), .. }
+        | PlanRequest::Delete(DeleteRequest { folder: Some(folder), .. }) => {
             let folder = folder.clone();
             let timed_out = format!("{} does not respond", folder.display());
             let checking = spawn_blocking(move || snapshot::check_folder(&folder));

@@ -21,6 +21,7 @@ use crate::dashboard::state::fleet::FleetAccess;
 use crate::dashboard::state::message::{LabRequest, Screen, SnapshotTask};
 use crate::dashboard::state::update::replay::back_to_live;
 use crate::dashboard::state::{Effect, Message, State, update};
+use crate::dashboard::tasks::delete_measurement::DeleteMeasurement;
 use crate::dashboard::tasks::endpoint_lookup::look_up;
 use crate::dashboard::tasks::host_clock::HostClock;
 use crate::dashboard::tasks::join;
@@ -148,6 +149,7 @@ struct ClusterSource<'a> {
     lookup_now: Arc<Notify>,
     poller: Option<ClusterPoller>,
     views: Option<watch::Receiver<Arc<ClusterView>>>,
+    deletion: DeleteMeasurement,
     operations: OperationRunner,
     snapshots: SnapshotTasks,
     recorder: SessionRecorder,
@@ -169,6 +171,7 @@ impl<'a> ClusterSource<'a> {
             lookup_now: Arc::default(),
             poller: None,
             views: None,
+            deletion: DeleteMeasurement::default(),
             operations: OperationRunner::new(settings, options.lab_folder),
             snapshots: SnapshotTasks::new(state.operations.snapshot_path.clone()),
             recorder: options.recorder,
@@ -227,6 +230,7 @@ impl<'a> ClusterSource<'a> {
                     }
                     return Ok(vec![Message::Recorded(entry)]);
                 }
+                message = self.deletion.next() => return Ok(Vec::from_iter(message)),
                 message = self.snapshots.next() => return Ok(vec![message]),
                 message = self.recorder.next(state) => return Ok(vec![message]),
                 progress = self.look_back.next() => return Ok(self.look_back.apply(progress, state)),
@@ -319,6 +323,9 @@ impl Source for ClusterSource<'_> {
                 }
             }
             Effect::StopOperation => self.operations.stop(StopReason::User, StopMode::AtOnce),
+            Effect::MeasureDeletion(target) => {
+                self.deletion.start(target, self.operations.connection.clone());
+            }
             Effect::ReadJournal => {
                 if let Some(id) = state.newest().cluster_id {
                     self.operations.read(id);

@@ -27,6 +27,7 @@ use crate::model::revisions::RevisionRange;
 use crate::model::units::age;
 use crate::model::{ClusterView, Event, Finding, MemberId, Revision, Severity, Verdict};
 use crate::ops::Plan;
+use crate::ops::delete::DeleteTarget;
 use crate::ops::operation::Operation;
 use crate::ops::operation_history::{OperationHistory, PastOperation};
 use crate::poll::history::{COARSE_SPAN, ClusterHistory, FINE_SPAN};
@@ -98,6 +99,8 @@ pub struct OperationsState {
     /// Quit as soon as the operation has finished.
     pub quit_when_done: bool,
     pub follow_up: OperationFollowUp,
+    /// Its dialog opens when the keys are measured.
+    pub pending_deletion: Option<DeleteTarget>,
 }
 
 /// Whether members or the cluster fail. Other critical findings, such as slow disks or failing requests, can be a consequence of

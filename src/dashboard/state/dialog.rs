@@ -12,6 +12,7 @@ use tui_input::{Input, InputRequest};
 use super::key::{Key, KeyCode};
 use crate::model::units::thousands;
 use crate::model::{ClusterView, MemberId, MemberView, Revision};
+use crate::ops::delete::DeleteRequest;
 use crate::ops::operation_history::PastOperation;
 use crate::ops::plan::{
     CheckResult, KeepRevisions, Plan, PlanRequest, PreflightCheck, StepAction, VerifyLevel,
@@ -117,7 +118,11 @@ impl PlanDialog {
             }
             _ => None,
         };
-        let snapshot_first = matches!(request, PlanRequest::RecoverNoSpace { folder: Some(_), .. });
+        let snapshot_first = matches!(
+            request,
+            PlanRequest::RecoverNoSpace { folder: Some(_), .. }
+                | PlanRequest::Delete(DeleteRequest { folder: Some(_), .. })
+        );
         let plan = make_plan(&request, &context, snapshot_first).map_err(|e| e.to_string())?;
         let mut dialog = Self {
             request,
@@ -149,7 +154,10 @@ impl PlanDialog {
         }
         if matches!(
             self.request,
-            PlanRequest::Defragment(_) | PlanRequest::Compact(_) | PlanRequest::RecoverNoSpace { .. }
+            PlanRequest::Defragment(_)
+                | PlanRequest::Compact(_)
+                | PlanRequest::RecoverNoSpace { .. }
+                | PlanRequest::Delete(_)
         ) {
             fields.push(PlanField::SnapshotFirst);
         }
@@ -314,7 +322,9 @@ impl PlanDialog {
             }
             (PlanField::SnapshotFirst, request) => {
                 self.snapshot_first = !self.snapshot_first;
-                if let PlanRequest::RecoverNoSpace { folder, .. } = request {
+                if let PlanRequest::RecoverNoSpace { folder, .. }
+                | PlanRequest::Delete(DeleteRequest { folder, .. }) = request
+                {
                     *folder = self.snapshot_first.then(|| self.context.snapshots.clone());
                 }
             }

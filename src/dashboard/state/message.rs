@@ -9,6 +9,7 @@ use super::key::Key;
 use crate::model::fleet::ContextRow;
 use crate::model::{Bytes, Severity};
 use crate::ops::Plan;
+use crate::ops::delete::{DeleteSize, DeleteTarget};
 use crate::recording::RecordingEntry;
 use crate::snapshot::{SavedSnapshot, SnapshotContents};
 
@@ -119,6 +120,7 @@ pub enum Message {
     NotVerified(String),
     /// The number of removed snapshots, and a line for each failure.
     Removed(usize, Vec<String>),
+    DeletionMeasured(DeleteTarget, Result<DeleteSize, String>),
     /// Events of the recording that is being written.
     Recording(RecordingEvent),
     /// Events of the recording on screen, or of the last hour of a live cluster.
@@ -172,6 +174,7 @@ pub enum Effect {
     /// Start a plan. The text is what the user typed to confirm it.
     Start(Box<Plan>, String),
     StopOperation,
+    MeasureDeletion(DeleteTarget),
     ReadJournal,
     Snapshots(SnapshotTask),
     Lab(LabRequest),

@@ -1,6 +1,7 @@
 //! Changes the state: `update(&mut State, Message) -> Vec<Effect>`.
 
 pub mod coach;
+pub mod delete;
 mod evidence;
 mod fleet;
 mod follow_up;
@@ -35,6 +36,7 @@ use crate::recording::RecordingEntry;
 
 /// Returns what the event loop must do.
 pub fn update(state: &mut State, msg: Message) -> Vec<Effect> {
+    delete::before_message(state, &msg);
     match msg {
         Message::Key(key) => on_key(state, key),
         Message::Paste(text) => overlay::on_paste(state, &text),
@@ -60,6 +62,7 @@ fn on_change(state: &mut State, msg: Message) {
             state.show_message(format!("not verified: {reason}"), true);
         }
         Message::Removed(count, failed) => snapshot_folder::on_removal(state, count, &failed),
+        Message::DeletionMeasured(target, size) => delete::on_size(state, &target, size),
         Message::Recording(event) => recording::on_event(state, event),
         Message::Fleet(rows) => fleet::on_rows(state, rows),
         Message::ClockSet(by) => view::on_clock_set(state, by),

@@ -4,6 +4,7 @@ use std::future::pending;
 
 use tokio::task::{JoinError, JoinHandle};
 
+pub(super) mod delete_measurement;
 pub(super) mod endpoint_lookup;
 pub(super) mod fleet_poller;
 pub mod host_clock;

@@ -11,7 +11,7 @@ use crate::etcd::EtcdError;
 use crate::model::ClusterView;
 use crate::model::units::age;
 use crate::ops::conditions::{self, Condition};
-use crate::ops::engine_api::{ClusterApi, PollScope};
+use crate::ops::engine_api::{CallOutput, ClusterApi, PollScope};
 use crate::ops::event::{OperationEvent, StopMode, StopRequest};
 use crate::ops::journal::JournalWriter;
 use crate::ops::outcome::{StepOutcome, StopReason};
@@ -130,11 +130,13 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
         self.cluster.sleep(self.timeouts.interval * factor).await;
     }
 
-    /// Finds out whether etcd carried out a call whose response was lost. It may still be doing so.
+    /// Finds out whether etcd carried out a call whose response was lost. It may still be doing so. `output` gets the response if the
+    /// call is sent again.
     pub(super) async fn resolve_outcome(
         &mut self,
         before: &ClusterView,
         mut pending: PendingCall,
+        output: &mut CallOutput,
     ) -> StepOutcome {
         let (action, timeout) = (self.step().action.clone(), self.timeouts.outcome_timeout);
         let deadline = self.cluster.clock() + timeout;
@@ -156,14 +158,20 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
             if let Some(end) = pending.resolve(&action, before, &view, at) {
                 return end;
             }
-            // These can be sent twice: the test key is our own, and etcd refuses to compact a revision again.
-            if matches!(action, StepAction::TestWrite { .. } | StepAction::Compact { .. })
-                && pending.has_expired(at)
+            // These can be sent twice: the test key is our own, etcd refuses to compact a revision again, and a deletion
+            // leaves newer keys.
+            if matches!(
+                action,
+                StepAction::TestWrite { .. } | StepAction::Compact { .. } | StepAction::Delete { .. }
+            ) && pending.has_expired(at)
                 && let Ok(target) = self.cluster.connect(&action).await
             {
                 let called = self.call(target).await;
                 match called.outcome {
-                    Ok(_) => return StepOutcome::Done,
+                    Ok(returned) => {
+                        *output = returned;
+                        return StepOutcome::Done;
+                    }
                     Err(error) if error.is_compacted() => return StepOutcome::Done,
                     Err(error) if error.is_outcome_unknown() => {
                         pending = PendingCall::new(&action, called.via, error, at);
@@ -185,6 +193,7 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
             };
             let left_behind = match &action {
                 StepAction::TestWrite { key } => format!("; the key {key} may still exist: delete it"),
+                StepAction::Delete { .. } => "; some of the keys may still exist: delete again".into(),
                 _ => String::new(),
             };
             return StepOutcome::Unknown(format!("{}; {cause}{left_behind}", pending.error));

@@ -277,7 +277,9 @@ mod tests {
         for (revisions, advice) in [
             (60, "run: etcdtop recover nospace --keep 10. If that frees too little, delete keys"),
             (8, "run: etcdtop recover nospace --keep 0. If that"),
-            (1, "Delete keys, or raise --quota-backend-bytes"),
+            // A single deletion since the last compaction.
+            (1, "run: etcdtop recover nospace --keep 0. If that"),
+            (0, "Delete keys, or raise --quota-backend-bytes"),
         ] {
             let refused = refusal(revisions, 1_000).unwrap();
             assert!(refused.contains(advice), "{revisions}: {refused}");

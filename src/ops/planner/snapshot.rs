@@ -112,7 +112,9 @@ impl<'a> PlanBuilder<'a> {
     fn space_check(&mut self, source: &MemberView, folder: &Path) {
         let without = match self.plan.request {
             PlanRequest::Snapshot { .. } => "",
-            PlanRequest::RecoverNoSpace { .. } => ", or run without a snapshot (--no-snapshot)",
+            PlanRequest::RecoverNoSpace { .. } | PlanRequest::Delete(_) => {
+                ", or run without a snapshot (--no-snapshot)"
+            }
             _ => ", or run without a snapshot",
         };
         match (self.input.snapshot_space, source.db_size()) {

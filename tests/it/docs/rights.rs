@@ -4,7 +4,8 @@
 use std::time::Duration;
 
 use etcd_client::{
-    AlarmAction, AlarmOptions, AlarmType, Client, CompactionOptions, ConnectOptions, Error, GetOptions,
+    AlarmAction, AlarmOptions, AlarmType, Client, CompactionOptions, Compare, CompareOp, ConnectOptions,
+    DeleteOptions, Error, GetOptions, Txn, TxnOp,
 };
 use etcdtop::lab::LabClusterOptions;
 
@@ -72,6 +73,11 @@ impl UserClient {
                 is_allowed(client.alarm(AlarmAction::Deactivate, AlarmType::Nospace, Some(options)).await)
             }
             "Put, Delete" => is_allowed(client.put("etcdtop/proof", "x", None).await),
+            "Txn, DeleteRange" => {
+                let is_old = Compare::mod_revision("etcdtop/", CompareOp::Less, revision).with_prefix();
+                let delete = TxnOp::delete("etcdtop/", Some(DeleteOptions::new().with_prefix()));
+                is_allowed(client.txn(Txn::new().when([is_old]).and_then([delete])).await)
+            }
             _ => panic!("{call} is not in this test"),
         }
     }

@@ -48,26 +48,38 @@ pub(super) fn open(state: &mut State, id: ActionId) {
             None => Err("there is no interrupted operation"),
         },
         (ActionId::Recover, _) => {
-            Ok(PlanRequest::RecoverNoSpace { folder: Some(folder), keep: revisions_to_keep(&view) })
+            Ok(PlanRequest::RecoverNoSpace { folder: Some(folder), keep: recovery_keep(state, &view) })
         }
         _ => return,
     };
-    let context = dialog_context(state, id, view);
-    match request.map_err(str::to_owned).and_then(|r| PlanDialog::open(r, context)) {
+    match request {
+        Ok(request) => open_request(state, Some(id), request),
+        Err(reason) => state.show_message(reason, true),
+    }
+}
+
+/// `id` is the action that made the request, if it did so directly.
+pub(super) fn open_request(state: &mut State, id: Option<ActionId>, request: PlanRequest) {
+    match PlanDialog::open(request, dialog_context(state, id, state.newest())) {
         Ok(dialog) => state.overlay = Some(Overlay::Plan(Box::new(dialog))),
         Err(reason) => state.show_message(reason, true),
     }
 }
 
+/// Only a compaction up to a deletion frees its space, and under NOSPACE the deletion has the newest revisions.
+fn recovery_keep(state: &State, view: &ClusterView) -> u64 {
+    if state.operations.history.has_uncompacted_deletion(view) { 0 } else { revisions_to_keep(view) }
+}
+
 /// What a recovery from NOSPACE would do now.
 pub(super) fn recovery_plan(state: &State) -> Option<Plan> {
     let (folder, view) = (Some(state.operations.snapshot_path.clone()), state.newest());
-    let request = PlanRequest::RecoverNoSpace { folder, keep: revisions_to_keep(&view) };
-    let context = dialog_context(state, ActionId::Recover, view);
+    let request = PlanRequest::RecoverNoSpace { folder, keep: recovery_keep(state, &view) };
+    let context = dialog_context(state, None, view);
     PlanDialog::open(request, context).ok().map(|dialog| dialog.plan)
 }
 
-fn dialog_context(state: &State, id: ActionId, view: Arc<ClusterView>) -> DialogContext {
+fn dialog_context(state: &State, id: Option<ActionId>, view: Arc<ClusterView>) -> DialogContext {
     let operations = &state.operations;
     let history = &operations.history;
     let (saved, cluster_id) = (state.snapshot_folder.saved(), state.view.cluster_id);
@@ -81,13 +93,13 @@ fn dialog_context(state: &State, id: ActionId, view: Arc<ClusterView>) -> Dialog
         different_data: different.chain(history.different_data.iter().copied()).collect(),
         running_operation: operations.running().map(|o| o.plan.title.clone()).or_else(|| {
             // A snapshot may run at the same time.
-            let (past, holder) = history.running_elsewhere().filter(|_| id != ActionId::Snapshot)?;
+            let (past, holder) = history.running_elsewhere().filter(|_| id != Some(ActionId::Snapshot))?;
             Some(format!("{}, in another etcdtop ({holder})", past.title))
         }),
         snapshots: operations.snapshot_path.clone(),
         snapshot_space: state.snapshot_folder.free_space.clone(),
         test_key: operations.proof_key.clone(),
-        continues: history.resumable_operation().filter(|_| id == ActionId::Resume).cloned(),
+        continues: history.resumable_operation().filter(|_| id == Some(ActionId::Resume)).cloned(),
     }
 }
 

@@ -9,6 +9,7 @@ use crate::dashboard::state::State;
 use crate::dashboard::state::dialog::{PlanDialog, PlanField};
 use crate::dashboard::ui::canvas::{StyledText, ThemedBuffer, below, row, to_u16, width, wrap};
 use crate::dashboard::ui::theme::{Glyphs, Theme};
+use crate::dashboard::ui::widgets::fields::wrap_all;
 use crate::model::Bytes;
 use crate::model::units::{age, time_between};
 use crate::ops::plan::{CheckResult, DefragOptions, Plan, PlanRequest, StepAction, VerifyLevel};
@@ -29,6 +30,7 @@ pub fn title(plan: &Plan) -> String {
         PlanRequest::Compact(_) => format!("Compact {cluster}"),
         PlanRequest::Snapshot { .. } => format!("Save a snapshot of {cluster}"),
         PlanRequest::RecoverNoSpace { .. } => format!("Recover {cluster} from NOSPACE"),
+        PlanRequest::Delete(_) => format!("Delete keys of {cluster}"),
         PlanRequest::HashCheck => format!("Compare the data of all members of {cluster}"),
         PlanRequest::Disarm => format!("Disarm the alarms of {cluster}"),
         PlanRequest::MoveLeader { .. } => plan.title.replacen("Moving", "Move", 1),
@@ -117,7 +119,7 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, dialog: &P
     let columns = inner.width;
     let text = canvas.theme.text;
     let effect: Vec<StyledText> =
-        wrap(&effect(&dialog.plan), columns).into_iter().map(|l| (l, text)).collect();
+        wrap_all(&effect(&dialog.plan), columns).into_iter().map(|l| (l, text)).collect();
     let mut steps = step_rows(dialog, canvas.theme, canvas.glyphs, columns);
 
     let has_options = dialog.fields().iter().any(|f| is_option(*f));

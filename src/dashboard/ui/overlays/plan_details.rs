@@ -73,5 +73,6 @@ const fn term(action: &StepAction) -> &'static str {
         StepAction::Snapshot { .. } => "step: snapshot",
         StepAction::HashCheck => "step: hash check",
         StepAction::TestWrite { .. } => "step: test write",
+        StepAction::Delete { .. } => "step: delete",
     }
 }

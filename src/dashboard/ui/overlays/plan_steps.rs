@@ -61,6 +61,8 @@ fn cells(dialog: &PlanDialog, step: &Step, glyphs: &Glyphs) -> [String; 5] {
         Some(m) if only_members => (m.label(), m.role.as_str()),
         Some(_) if is_leader => (format!("{} (leader)", step.title), ""),
         _ if removed.is_some() => ("compact".to_owned(), ""),
+        // The text above the steps names the key.
+        _ if matches!(step.action, StepAction::Delete { .. }) => ("delete".to_owned(), ""),
         _ => (step.title.clone(), ""),
     };
     let compacts = steps.iter().any(|s| matches!(s.action, StepAction::Compact { .. }));

@@ -13,7 +13,7 @@ use crate::ops::journal::{OperationOutcome, StepOutcome, StepStats};
 use crate::ops::operation::Operation;
 use crate::ops::plan::PlanRequest;
 use crate::recording::RecordingEntry;
-use crate::testing::{defrag_plan, healthy, running_defrag, test_time};
+use crate::testing::{defrag_plan, delete_request, healthy, running_defrag, test_time};
 
 const SIZES: [(u64, u64); 3] = [(438, 281), (657, 281), (1_311, 281)];
 /// When each member is defragmented, in milliseconds.
@@ -160,4 +160,15 @@ fn recovery_steps_have_the_same_numbers_on_overview_and_dialog() {
             assert!(shown.contains(step), "{keys}: no {step}: {shown}");
         }
     }
+}
+
+#[test]
+fn plan_of_a_deletion_shows_a_long_prefix_and_its_warnings() {
+    let mut s = state(&[healthy(3), no_space()]);
+    let request = delete_request(
+        b"/registry/aquasecurity.github.io/vulnerabilityreports/payments-production/replicaset-",
+    );
+    update::delete::request(&mut s, request.target.key.clone(), true);
+    update(&mut s, Message::DeletionMeasured(request.target, Ok(request.size.unwrap())));
+    insta::assert_snapshot!("deletion_80x24", text(&mut s, 80, 24));
 }

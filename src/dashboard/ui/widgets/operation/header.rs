@@ -9,6 +9,7 @@ use crate::dashboard::state::operation_progress::{OperationProgress, StepProgres
 use crate::dashboard::state::{ActionId, State};
 use crate::dashboard::ui::canvas::{ThemedBuffer, row, to_u16, width, wrap, wrap_to};
 use crate::dashboard::ui::theme::Theme;
+use crate::model::AlarmKind;
 use crate::model::units::{age, latency, short_duration};
 use crate::ops::Progress;
 use crate::ops::journal::OperationOutcome;
@@ -193,6 +194,18 @@ fn result(state: &State, end: &OperationOutcome, progress: &OperationProgress) -
     }];
     if progress.defragmentations().any(StepProgress::is_done) {
         parts.push(format!("{} reclaimed", progress.reclaimed()));
+    }
+    if progress.steps.iter().any(|s| s.is_done() && matches!(s.action, StepAction::Delete { .. })) {
+        let key = |id| state.keymap.first(id);
+        parts.push(if state.view.alarm_member_ids(AlarmKind::NoSpace).next().is_some() {
+            format!("to free the space: {} recover", key(ActionId::Recover))
+        } else {
+            format!(
+                "to free the space: {} compact (keep 0), {} defragment",
+                key(ActionId::Compact),
+                key(ActionId::RollingDefrag)
+            )
+        });
     }
     // After a recovery it matters more that writes work.
     let tests_writes = progress.steps.iter().any(|s| matches!(s.action, StepAction::TestWrite { .. }));

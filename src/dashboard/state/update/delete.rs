@@ -1,0 +1,106 @@
+//! From the request to delete keys to the dialog of its plan. The keys are measured in between.
+
+use super::plan_dialog::{self, CANCELLED};
+use crate::dashboard::state::keymap::action;
+use crate::dashboard::state::{ActionId, Effect, Message, State};
+use crate::ops::PlanRequest;
+use crate::ops::delete::{DeleteRequest, DeleteSize, DeleteTarget};
+
+const COUNTING: &str = "counting the keys for the plan: any key cancels";
+
+/// Measures in the background, and then opens the dialog. Says why if that is not possible.
+pub fn request(state: &mut State, key: Vec<u8>, is_prefix: bool) {
+    let target = DeleteTarget { key, is_prefix };
+    // A compaction has only the reasons that all changes have.
+    let disabled = action(ActionId::Compact).and_then(|a| a.disabled_reason(state));
+    if let Some(reason) = disabled.map(str::to_owned).or_else(|| target.check().err()) {
+        return state.show_message(reason, true);
+    }
+    state.show_message(COUNTING, false);
+    state.operations.pending_deletion = Some(target.clone());
+    state.effects.push(Effect::MeasureDeletion(target));
+}
+
+/// Input cancels the request and keeps its usual meaning. So the dialog never takes keys that the user types for something else.
+pub(super) fn before_message(state: &mut State, message: &Message) {
+    if state.operations.pending_deletion.is_none() {
+        return;
+    }
+    if matches!(message, Message::Key(_) | Message::Paste(_) | Message::Wheel(_) | Message::Click(..)) {
+        state.operations.pending_deletion = None;
+        state.show_message(CANCELLED, false);
+    } else if state.toast.as_ref().is_none_or(|toast| toast.text == COUNTING) {
+        state.show_message(COUNTING, false);
+    }
+}
+
+pub(super) fn on_size(state: &mut State, target: &DeleteTarget, size: Result<DeleteSize, String>) {
+    let Some(target) = state.operations.pending_deletion.take_if(|pending| pending == target) else { return };
+    state.toast.take_if(|toast| toast.text == COUNTING);
+    match size {
+        Err(reason) => state.show_message(reason, true),
+        Ok(_) if state.overlay.is_some() || state.lists.is_editing => state.show_message(CANCELLED, false),
+        Ok(size) => {
+            let folder = Some(state.operations.snapshot_path.clone());
+            let request = DeleteRequest { target, size: Some(size), folder, is_resumed: false };
+            plan_dialog::open_request(state, None, PlanRequest::Delete(request));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::dashboard::state::overlay::Overlay;
+    use crate::dashboard::state::update::tests::{press, state_with};
+    use crate::dashboard::state::update::update;
+    use crate::testing::{delete_request, healthy};
+
+    fn requested() -> State {
+        let mut s = state_with(healthy(3));
+        s.access.name = "eu".into();
+        request(&mut s, "jobs/".into(), true);
+        assert_eq!(
+            std::mem::take(&mut s.effects),
+            [Effect::MeasureDeletion(delete_request(b"jobs/").target)]
+        );
+        s
+    }
+
+    fn respond(s: &mut State, prefix: &[u8]) {
+        let request = delete_request(prefix);
+        update(s, Message::DeletionMeasured(request.target, Ok(request.size.unwrap())));
+    }
+
+    #[test]
+    fn dialog_opens_for_the_requested_keys_and_needs_the_name() {
+        let mut s = requested();
+        respond(&mut s, b"earlier/");
+        assert!(s.overlay.is_none());
+        respond(&mut s, b"jobs/");
+        assert_eq!(press(&mut s, "tab enter"), []);
+        let effects = press(&mut s, "e u tab enter");
+        let [Effect::Start(plan, _)] = &effects[..] else { panic!("{effects:?}") };
+        let steps: Vec<&str> = plan.steps.iter().map(|s| (&s.action).into()).collect();
+        assert_eq!(steps, ["snapshot", "delete"]);
+    }
+
+    #[test]
+    fn dialog_does_not_open_after_the_user_went_on() {
+        for keys in ["j", "esc", "?", "/ m"] {
+            let mut s = requested();
+            press(&mut s, keys);
+            respond(&mut s, b"jobs/");
+            assert!(!matches!(s.overlay, Some(Overlay::Plan(_))), "{keys}");
+            assert_eq!((s.overlay.is_some(), s.lists.is_editing), (keys == "?", keys == "/ m"));
+        }
+    }
+
+    #[test]
+    fn read_only_dashboard_measures_nothing() {
+        let mut s = state_with(healthy(3));
+        s.access.read_only = Some("--read-only".into());
+        request(&mut s, "jobs/".into(), true);
+        assert!(s.effects.is_empty() && s.toast.unwrap().text.starts_with("read-only"));
+    }
+}

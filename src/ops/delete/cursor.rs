@@ -1,0 +1,107 @@
+//! Lists a prefix page by page. etcd visits every key of a range, whatever the limit, and writes wait meanwhile. If each request went
+//! to the end of the prefix, a million keys would cost 500 million visits. So a request covers only a longer prefix: the window.
+
+use super::target::DeleteTarget;
+use crate::etcd::mutate::StoredKeys;
+
+/// A window with more pages is made narrower.
+const MAX_WINDOW_PAGES: u64 = 16;
+/// Each byte that is added to the window costs one request later.
+const MAX_ADDED_BYTES: usize = 256;
+
+/// The smallest key after this one.
+pub(super) fn successor(key: &[u8]) -> Vec<u8> {
+    [key, &[0]].concat()
+}
+
+pub(super) struct PageCursor {
+    /// `None` after the last page.
+    start: Option<Vec<u8>>,
+    window: DeleteTarget,
+    target: DeleteTarget,
+}
+
+impl PageCursor {
+    pub(super) fn new(target: &DeleteTarget) -> Self {
+        Self { start: Some(target.key.clone()), window: target.clone(), target: target.clone() }
+    }
+
+    /// `key` and `range_end` of the next request.
+    pub(super) fn range(&self) -> Option<(&[u8], Vec<u8>)> {
+        Some((self.start.as_deref()?, self.window.end()))
+    }
+
+    pub(super) fn advance(&mut self, page: &StoredKeys) {
+        if let Some((first, last)) = page.keys.first().zip(page.keys.last()).filter(|_| page.has_more) {
+            self.start = Some(successor(&last.name));
+            let common = first.name.iter().zip(&last.name).take_while(|(a, b)| a == b).count();
+            if page.count > MAX_WINDOW_PAGES * page.keys.len() as u64 {
+                self.window.key = last.name[..common.min(self.target.key.len() + MAX_ADDED_BYTES)].to_vec();
+            }
+            return;
+        }
+        let end = self.window.end();
+        self.start = (end != self.target.end()).then_some(end);
+        // Without a last byte of 0xff the window still has the same end.
+        while self.window.key.pop() == Some(0xff) {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::collection::{btree_set, vec};
+    use proptest::prelude::*;
+    use proptest::sample::select;
+
+    use super::*;
+    use crate::etcd::mutate::StoredKey;
+    use crate::model::{Bytes, Revision};
+
+    /// The listed keys, and how many keys the ranges covered together.
+    fn list(sorted: &[Vec<u8>], target: &DeleteTarget, limit: usize) -> (Vec<Vec<u8>>, usize) {
+        let (mut cursor, mut listed, mut visits) = (PageCursor::new(target), Vec::new(), 0);
+        while let Some((start, end)) = cursor.range() {
+            let from = sorted.partition_point(|key| key.as_slice() < start);
+            let range = &sorted[from..sorted.partition_point(|key| end == [0] || *key < end)];
+            let revision = Revision(1);
+            let stored = |name: &Vec<u8>| StoredKey {
+                name: name.clone(),
+                created_at: revision,
+                modified_at: revision,
+            };
+            let keys = range.iter().take(limit).map(stored).collect();
+            let (count, has_more) = (range.len() as u64, range.len() > limit);
+            cursor.advance(&StoredKeys { keys, count, has_more, bytes: Bytes(0), revision });
+            listed.extend(range.iter().take(limit).cloned());
+            visits += range.len();
+        }
+        (listed, visits)
+    }
+
+    proptest! {
+        #[test]
+        fn pages_have_each_key_of_the_target_once_and_no_other(
+            keys in btree_set(vec(select(&[0_u8, 1, 0xfe, 0xff][..]), 1..7), 0..400),
+            key in vec(select(&[0_u8, 1, 0xfe, 0xff][..]), 1..3),
+            is_prefix: bool,
+            limit in 1..4_usize,
+        ) {
+            let mut keys: Vec<_> = keys.into_iter().collect();
+            let target = DeleteTarget { key, is_prefix };
+            let (listed, _) = list(&keys, &target, limit);
+            keys.retain(|key| target.contains(key));
+            prop_assert_eq!(listed, keys);
+        }
+    }
+
+    /// Requests that go to the end of the prefix would cover each key 500 times.
+    #[test]
+    fn a_thousand_pages_cover_each_key_few_times() {
+        let name = |i: u32| format!("/events/default/pod.{:08x}", i.wrapping_mul(0x9e37_79b1)).into_bytes();
+        let mut keys: Vec<_> = (0..100_000).map(name).collect();
+        keys.sort();
+        let (listed, visits) = list(&keys, &DeleteTarget { key: "/events/".into(), is_prefix: true }, 100);
+        assert_eq!(listed.len(), keys.len());
+        assert!(visits < 25 * keys.len(), "{visits}");
+    }
+}

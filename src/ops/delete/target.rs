@@ -1,0 +1,144 @@
+//! What a deletion removes, and what it must never remove. Journals and recordings store these types.
+
+use std::fmt;
+use std::path::PathBuf;
+
+use itertools::Itertools;
+use serde::{Deserialize, Serialize};
+
+use crate::etcd::lease::KEY as LOCK_KEY;
+use crate::model::text::shell_quoted;
+use crate::model::{Bytes, Revision};
+
+/// The defaults of `--etcd-prefix` in Kubernetes and OpenShift.
+const KUBERNETES_ROOTS: [&[u8]; 3] = [b"/registry/", b"/kubernetes.io/", b"/openshift.io/"];
+
+/// etcd applies nothing else during a batch, and a watcher gets it as one message.
+const MAX_BATCH_KEYS: u64 = 1_000;
+const MIN_BATCH_KEYS: u64 = 16;
+/// Each member reads the values of a batch to compare their revisions.
+const MAX_BATCH_BYTES: u64 = 4 << 20;
+/// A longer key is shown without its middle, so that the warnings of a plan still fit into its dialog.
+const MAX_SHOWN_CHARS: usize = 160;
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeleteRequest {
+    pub target: DeleteTarget,
+    /// `None` until the keys are measured. A plan needs it.
+    pub size: Option<DeleteSize>,
+    /// For the snapshot. None: no snapshot.
+    pub folder: Option<PathBuf>,
+    /// Whether an interrupted operation may have deleted some of the keys.
+    pub is_resumed: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeleteTarget {
+    pub key: Vec<u8>,
+    pub is_prefix: bool,
+}
+
+/// The keys of a target at one revision.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeleteSize {
+    pub revision: Revision,
+    pub keys: u64,
+    /// For a prefix without a slash at its end: the keys that it would have with one.
+    pub below_slash: u64,
+    /// The sample consists of the first keys.
+    pub sample_keys: u64,
+    /// Names and values, without old revisions.
+    pub sample_bytes: Bytes,
+}
+
+impl DeleteSize {
+    pub fn average_bytes(&self) -> u64 {
+        self.sample_bytes.0 / self.sample_keys.max(1)
+    }
+
+    pub fn batch_keys(&self) -> u64 {
+        (MAX_BATCH_BYTES / self.average_bytes().max(1)).clamp(MIN_BATCH_KEYS, MAX_BATCH_KEYS)
+    }
+}
+
+impl DeleteTarget {
+    pub fn contains(&self, key: &[u8]) -> bool {
+        if self.is_prefix { key.starts_with(&self.key) } else { key == self.key }
+    }
+
+    /// The `range_end` for etcd, where a single zero byte means no end.
+    pub(super) fn end(&self) -> Vec<u8> {
+        if !self.is_prefix {
+            return [&self.key[..], &[0]].concat();
+        }
+        match self.key.iter().rposition(|byte| *byte < 0xff) {
+            Some(last) => [&self.key[..last], &[self.key[last] + 1]].concat(),
+            None => vec![0],
+        }
+    }
+
+    pub fn lacks_slash(&self) -> bool {
+        self.is_prefix && !self.key.ends_with(b"/")
+    }
+
+    /// The part after the root, such as `pods/default/`. `None` if these are not keys of Kubernetes.
+    pub fn kubernetes_path(&self) -> Option<&[u8]> {
+        KUBERNETES_ROOTS.iter().find_map(|root| self.key.strip_prefix(*root))
+    }
+
+    /// Refuses what is almost always a mistake, such as an empty variable in a script.
+    pub fn check(&self) -> Result<(), String> {
+        if self.key.is_empty() {
+            return Err("the key is empty: name a key or a prefix".into());
+        }
+        let lacks_resource =
+            self.is_prefix && self.kubernetes_path().is_some_and(|path| !path.contains(&b'/'));
+        let reason = if KUBERNETES_ROOTS.iter().any(|root| self.is_prefix && self.contains(root)) {
+            "can cover all data of a cluster: use a longer prefix"
+        } else if lacks_resource {
+            "can cover several resources of Kubernetes: write the whole resource, with a slash at its end"
+        } else if self.contains(LOCK_KEY.as_bytes()) {
+            "covers the cluster lock of etcdtop, which the deletion needs: name other keys"
+        } else {
+            return Ok(());
+        };
+        Err(format!("the {self} {reason}"))
+    }
+
+    pub fn etcdctl(&self) -> String {
+        // A shell would cut the key there, and etcdctl would delete a shorter prefix.
+        if self.key.contains(&0) {
+            return "# etcdctl cannot take a key with a zero byte".into();
+        }
+        let as_bytes = |_| format!("$'{}'", self.key.escape_ascii());
+        let key = std::str::from_utf8(&self.key).map_or_else(as_bytes, shell_quoted);
+        format!("etcdctl del {}-- {key}", if self.is_prefix { "--prefix " } else { "" })
+    }
+}
+
+/// `key "a"` or `prefix "a/"`, in ASCII and without a quote between the two. The anonymiser finds keys in texts by this form.
+impl fmt::Display for DeleteTarget {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut key = self.key.split(|byte| *byte == b'"').map(<[u8]>::escape_ascii).join("\\x22");
+        if key.len() > MAX_SHOWN_CHARS {
+            key.replace_range(MAX_SHOWN_CHARS / 2..key.len() - MAX_SHOWN_CHARS / 2, "...");
+        }
+        write!(f, "{} \"{key}\"", if self.is_prefix { "prefix" } else { "key" })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn binary_key_is_escaped_for_terminal_and_shell() {
+        let prefix = |key: &[u8]| DeleteTarget { key: key.into(), is_prefix: true };
+        let target = prefix(b"-\xff\x1b\"'$(id)");
+        assert_eq!(target.to_string(), r#"prefix "-\xff\x1b\x22\'$(id)""#);
+        let script = format!("etcdctl() {{ printf '%s|' \"$@\"; }}; {}", target.etcdctl());
+        let read = std::process::Command::new("bash").args(["-c", &script]).output().unwrap();
+        assert_eq!(read.stdout, b"del|--prefix|--|-\xff\x1b\"'$(id)|");
+        assert!(prefix(b"a\0b").etcdctl().starts_with('#'));
+    }
+}
