@@ -18,6 +18,7 @@ use super::permit::Permit;
 use super::stream::{Dialer, LastError, Protocol};
 use crate::model::endpoint::Address;
 use crate::model::member::PeerCertificate;
+use crate::model::stored_key::StoredKey;
 use crate::model::{
     Bytes, ClusterId, Endpoint, KeyRecord, MemberId, MemberStatus, MemberView, RaftIndex, Revision, Term,
     UntrustedText,
@@ -76,6 +77,9 @@ impl std::fmt::Debug for Connection {
 
 /// The HTTP/2 flow-control window.
 const WINDOW: u32 = 4 << 20;
+
+/// Bytes. tonic accepts 4 MiB by default, but `--max-request-bytes` can allow larger values.
+const MAX_VALUE_RESPONSE: usize = 256 << 20;
 
 impl Dialer {
     /// Connects to one member, and authenticates if a user is set.
@@ -250,6 +254,20 @@ impl Connection {
             }
         }
         Ok(None)
+    }
+
+    /// Reads from this member's own copy (serializable), so it works without a quorum.
+    pub async fn get_key(&self, key: &[u8], limit: Duration) -> Result<Option<StoredKey>, EtcdError> {
+        let mut client = self.kv().max_decoding_message_size(MAX_VALUE_RESPONSE);
+        let reply = self.call(limit, client.get(key, Some(GetOptions::new().with_serializable()))).await?;
+        Ok(reply.kvs().first().map(|kv| StoredKey {
+            key: kv.key().to_vec(),
+            value: kv.value().to_vec(),
+            create_revision: Revision(kv.create_revision()),
+            mod_revision: Revision(kv.mod_revision()),
+            version: kv.version(),
+            lease: kv.lease(),
+        }))
     }
 
     /// `Maintenance.HashKV` up to `revision` (0: the newest). The member reads all of its keys.

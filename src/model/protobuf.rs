@@ -1,0 +1,73 @@
+//! The wire format of protobuf, as far as etcd and Kubernetes use it.
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum WireValue<'a> {
+    Varint(u64),
+    /// A string, bytes, or a message.
+    Bytes(&'a [u8]),
+    /// A number of 4 or 8 bytes.
+    Fixed(&'a [u8]),
+}
+
+/// The number and the value of each field. If the message is damaged, the last item is `None`.
+pub fn fields(mut message: &[u8]) -> impl Iterator<Item = Option<(u64, WireValue<'_>)>> {
+    std::iter::from_fn(move || {
+        if message.is_empty() {
+            return None;
+        }
+        let field = read_field(&mut message);
+        if field.is_none() {
+            message = &[];
+        }
+        Some(field)
+    })
+}
+
+fn read_field<'a>(message: &mut &'a [u8]) -> Option<(u64, WireValue<'a>)> {
+    let tag = read_varint(message)?;
+    let value = match tag & 7 {
+        0 => WireValue::Varint(read_varint(message)?),
+        1 => WireValue::Fixed(message.split_off(..8)?),
+        2 => WireValue::Bytes(read_bytes(message)?),
+        5 => WireValue::Fixed(message.split_off(..4)?),
+        _ => return None,
+    };
+    (tag >> 3 > 0).then_some((tag >> 3, value))
+}
+
+pub fn read_varint(bytes: &mut &[u8]) -> Option<u64> {
+    let mut value = 0_u64;
+    for shift in (0..64).step_by(7) {
+        let (byte, rest) = bytes.split_first()?;
+        *bytes = rest;
+        value |= u64::from(byte & 0x7f).checked_shl(shift)?;
+        if byte & 0x80 == 0 {
+            return Some(value);
+        }
+    }
+    None
+}
+
+pub fn read_bytes<'a>(message: &mut &'a [u8]) -> Option<&'a [u8]> {
+    let length = usize::try_from(read_varint(message)?).ok()?;
+    message.split_off(..length)
+}
+
+pub fn varint_field(number: u64, value: u64) -> Vec<u8> {
+    [varint(number << 3), varint(value)].concat()
+}
+
+pub fn bytes_field(number: u64, value: impl AsRef<[u8]>) -> Vec<u8> {
+    let value = value.as_ref();
+    [&varint(number << 3 | 2), &varint(value.len() as u64), value].concat()
+}
+
+fn varint(mut value: u64) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    while value >= 0x80 {
+        bytes.push(value.to_le_bytes()[0] | 0x80);
+        value >>= 7;
+    }
+    bytes.push(value.to_le_bytes()[0]);
+    bytes
+}
