@@ -55,10 +55,11 @@ check: rust ## check formatting and lints, then run make test
 
 bench: build ## measure the whole program, compared with htop and btop
 	@scripts/fetch-tools demo
-	@export PROTOC="$$(scripts/fetch-tools --protoc-path)"; $(CARGO) build --release --locked --example bench --example defrag --example snapshot
+	@export PROTOC="$$(scripts/fetch-tools --protoc-path)"; $(CARGO) build --release --locked --example bench --example defrag --example snapshot --example keys
 	@$(TARGET)/release/examples/bench
 	@$(TARGET)/release/examples/defrag --overhead
 	@$(TARGET)/release/examples/snapshot
+	@$(TARGET)/release/examples/keys
 
 bench-fleet: build ## measure CPU, memory and output with a hundred simulated clusters
 	@export PROTOC="$$(scripts/fetch-tools --protoc-path)"; $(CARGO) build --release --locked --example fleet

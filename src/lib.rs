@@ -7,6 +7,7 @@ pub mod config;
 pub mod dashboard;
 pub mod diagnose;
 pub mod etcd;
+pub mod keys;
 pub mod lab;
 pub mod model;
 pub mod ops;

@@ -286,7 +286,11 @@ fn cluster(folder: &Path) -> Result<()> {
     s.save_overview(folder, "overview")?;
     // The picture of the internals comes from a scenario.
     s.save_screens(folder, "", &SCREENS[..6])?;
-    s.save_screens(folder, "", &[("8", "latency"), ("9", "healthy-internals")])?;
+    s.show("8")?;
+    pause(11);
+    s.keys("u")?;
+    s.wait("LARGEST KEYS", 60)?;
+    s.save_screens(folder, "", &[("8", "keys"), ("9", "healthy-internals")])?;
     s.show("6")?;
     s.keys("\r")?;
     s.wait("KEYS BY PREFIX", 10)?;

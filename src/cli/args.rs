@@ -15,6 +15,8 @@ use super::delete::DeleteArgs;
 use super::diagnose::DiagnoseArgs;
 use super::exit::PluginStatus;
 use super::global_args::{GlobalArgs, is_cluster_flag};
+use super::keys::KeysArgs;
+use super::keys::writers::WritersArgs;
 use super::lab::LabArgs;
 use super::move_leader::MoveLeaderArgs;
 use super::record::RecordArgs;
@@ -137,6 +139,10 @@ pub enum Command {
     Health,
     /// Show problems and their next steps, worst first (exit: 0 ok, 1 warning, 2 critical, 3 unknown)
     Diagnose(DiagnoseArgs),
+    /// Count keys by resource or namespace, show their sizes, or list them
+    Keys(KeysArgs),
+    /// Watch for some seconds, and show who writes which keys
+    Writers(WritersArgs),
     /// List or disarm alarms
     Alarms {
         /// Without a command: list the alarms.

@@ -8,6 +8,7 @@ use serde::{Serialize, Serializer};
 use crate::config::ConfigError;
 use crate::dashboard::state::KeymapError;
 use crate::etcd::discovery::DiscoveryError;
+use crate::keys::KeysError;
 use crate::recording::recorder::RecorderError;
 
 /// Exit codes, as documented in `docs/reference/exit-codes.md`.
@@ -50,7 +51,11 @@ impl Exit {
             (true, _) => Self::Plugin(PluginStatus::Unknown),
             (false, true) => Self::Usage,
             (false, false) if error.is::<DiscoveryError>() => Self::Unreachable,
-            (false, false) => Self::Failed,
+            (false, false) => match error.downcast_ref() {
+                Some(KeysError::NoMember) => Self::Unreachable,
+                Some(KeysError::NoFolder(_)) => Self::Refused,
+                _ => Self::Failed,
+            },
         }
     }
 

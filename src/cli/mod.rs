@@ -25,6 +25,7 @@ mod fleet;
 mod global_args;
 mod headless;
 mod health;
+mod keys;
 mod lab;
 mod logging;
 mod members;
@@ -96,6 +97,8 @@ fn run_command(cli: &Cli) -> Result<Exit> {
         Command::Recover { command } => recover::run(global, command),
         Command::MoveLeader(args) => move_leader::run(global, args),
         Command::Snapshot { command } => snapshot::run(global, command),
+        Command::Keys(args) => keys::run(global, args),
+        Command::Writers(args) => keys::writers::run(global, args),
         Command::Record(args) => record::run(global, args),
         Command::Replay(args) => replay::run(global, args),
         Command::Lab(args) => lab::run(global, args),

@@ -1,13 +1,16 @@
 //! `etcdtop record`: writes a recording without a screen. Also used for `--record` on the dashboard.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
 use color_eyre::Result;
 use color_eyre::eyre::eyre;
 use jiff::Timestamp;
-use tokio::time::{Instant, timeout};
+use tokio::sync::mpsc;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, timeout};
 
 use super::connect::{access, settings, warn};
 use super::exit::Exit;
@@ -17,7 +20,9 @@ use super::runtime::{run_async, wait_for_end};
 use crate::config::{Settings, parse_duration, snapshot_dir};
 use crate::dashboard::tasks::host_clock::HostClock;
 use crate::dashboard::terminal::Signals;
+use crate::keys::{KeyReader, REPORT_SPAN, WriteTally, WriteWatcher};
 use crate::model::Bytes;
+use crate::model::keys::KeyReport;
 use crate::model::verdict::assess_cluster;
 use crate::ops::save_snapshot::folder_of;
 use crate::poll::{ClusterPoller, PollOptions};
@@ -39,6 +44,12 @@ pub struct RecordArgs {
     /// Replace names, hosts, addresses, ids, paths, keys and checksums
     #[arg(long)]
     pub anonymise: bool,
+    /// Also record the writes by resource and writer. This keeps a watch open on a follower
+    #[arg(long)]
+    pub writers: bool,
+    /// Also record the names of the most written keys and namespaces
+    #[arg(long, requires = "writers")]
+    pub key_names: bool,
 }
 
 /// Names in the settings, each with its anonymous replacement.
@@ -74,6 +85,7 @@ pub(super) fn run(global: &GlobalArgs, args: &RecordArgs) -> Result<Exit> {
     let access = access(&settings)?;
     let anonymiser = args.anonymise.then(|| Anonymiser::for_recording(names(&settings)));
     let mut recorder = create(&args.file, anonymiser)?;
+    let mut writes = WriteTally::default();
     run_async(async {
         let mut signals = Signals::listen()?;
         // A blocked terminal delays neither signals nor the recording.
@@ -82,7 +94,7 @@ pub(super) fn run(global: &GlobalArgs, args: &RecordArgs) -> Result<Exit> {
             let options = PollOptions::discover(&settings, access).await?;
             recorder.record(Timestamp::now(), RecordingEntry::Meta(Box::new(headless_meta(&settings))));
             stderr_line!("etcdtop: recording to {}; press Ctrl-C to stop", args.file.display());
-            let recording = record_views(options, &mut recorder);
+            let recording = record_views(options, args, &mut recorder, &mut writes);
             match args.time {
                 Some(time) => timeout(time, recording).await.unwrap_or(Ok(())),
                 None => recording.await,
@@ -94,6 +106,7 @@ pub(super) fn run(global: &GlobalArgs, args: &RecordArgs) -> Result<Exit> {
             ended = recording => ended,
         }
     })?;
+    record_writes(&mut recorder, writes, args);
     let written = recorder.finish(Timestamp::now()).map_err(|reason| {
         eyre!("the recording ended: {} cannot be written: {reason}", args.file.display())
     })?;
@@ -102,8 +115,19 @@ pub(super) fn run(global: &GlobalArgs, args: &RecordArgs) -> Result<Exit> {
 }
 
 /// Records each view of the cluster, until the file cannot be written.
-async fn record_views(options: PollOptions, recorder: &mut Recorder) -> Result<()> {
+async fn record_views(
+    options: PollOptions,
+    args: &RecordArgs,
+    recorder: &mut Recorder,
+    writes: &mut WriteTally,
+) -> Result<()> {
+    let dialer = options.dialer.clone();
     let poll = ClusterPoller::start(options);
+    let (sender, mut seconds) = mpsc::channel(1);
+    let mut tasks = JoinSet::new();
+    if args.writers {
+        tasks.spawn(watch_writes(KeyReader { poll: poll.handle(), dialer }, sender));
+    }
     let mut views = poll.views();
     let mut status_printed_at = Instant::now();
     let mut clock = HostClock::default();
@@ -112,6 +136,13 @@ async fn record_views(options: PollOptions, recorder: &mut Recorder) -> Result<(
             biased;
             reason = recorder.failed() => {
                 return Err(eyre!("the recording ended: {} cannot be written: {reason}", recorder.path().display()));
+            }
+            Some(second) = seconds.recv() => {
+                writes.append(&second);
+                if writes.span >= REPORT_SPAN {
+                    record_writes(recorder, std::mem::take(writes), args);
+                }
+                continue;
             }
             changed = views.changed() => changed.map_err(|_| eyre!("polling stopped after an internal error"))?,
         }
@@ -125,6 +156,38 @@ async fn record_views(options: PollOptions, recorder: &mut Recorder) -> Result<(
             recorder.adjust_clock(by);
         }
         recorder.record(view.at, RecordingEntry::View(view));
+    }
+}
+
+fn record_writes(recorder: &mut Recorder, writes: WriteTally, args: &RecordArgs) {
+    if !writes.span.is_zero() {
+        let report = KeyReport::Writes(Arc::new(writes.into_report().shortened()));
+        recorder.record(
+            Timestamp::now(),
+            RecordingEntry::Keys(if args.key_names { report } else { report.by_resource() }),
+        );
+    }
+}
+
+async fn watch_writes(reader: KeyReader, seconds: mpsc::Sender<WriteTally>) {
+    let mut watcher = WriteWatcher::new(reader, b"");
+    let mut failures = 0_u64;
+    loop {
+        match watcher.next_second().await {
+            Ok(second) => {
+                // Without a receiver, the recording has ended.
+                let _ = seconds.send(second).await;
+                failures = 0;
+            }
+            Err(error) => {
+                failures += 1;
+                // One failure is normal before the first poll.
+                if failures == 2 {
+                    stderr_line!("etcdtop: warning: writes are not recorded now: {error}");
+                }
+                sleep(Duration::from_secs(1)).await;
+            }
+        }
     }
 }
 

@@ -213,6 +213,30 @@ impl HostFiles {
             .collect()
     }
 
+    /// The file systems with data of an etcd on this host. Only root can see those of another user's process, so the usual folders count too.
+    pub fn etcd_devices(&self) -> Vec<u64> {
+        let mut paths = [
+            "var/lib/etcd",
+            "var/lib/rancher/k3s/server/db",
+            "var/lib/rancher/rke2/server/db",
+            "var/lib/k0s/etcd",
+        ]
+        .map(|folder| self.path(folder))
+        .to_vec();
+        let entries =
+            |folder: PathBuf| fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path());
+        let is_etcd = |process: &PathBuf| {
+            fs::read_to_string(process.join("comm"))
+                .is_ok_and(|name| name == "etcd\n" || name.starts_with("k3s"))
+        };
+        let is_data =
+            |file: PathBuf| file.ends_with("snap/db") || file.extension().is_some_and(|e| e == "wal");
+        let open_files =
+            entries(self.path("proc")).filter(is_etcd).flat_map(|process| entries(process.join("fd")));
+        paths.extend(open_files.filter(|link| fs::read_link(link).is_ok_and(is_data)));
+        paths.iter().filter_map(|path| Some(fs::metadata(path).ok()?.dev())).unique().collect()
+    }
+
     fn add_flags(&self, what: &str, path: &Path, flags: &EtcdFlags, found: &mut HostSettings) {
         let Some(endpoint) = client_url(flags) else { return };
         let origin = Origin::Host { what: what.into(), path: path.to_owned() };

@@ -266,6 +266,7 @@ impl SettingsReader<'_> {
             notifications: self.value("notifications", "true", parse_switch)?,
             log_file: self.path("log_file")?,
             snapshot_dir: self.path("snapshot_dir")?,
+            temp_dir: self.path("temp_dir")?,
             on_hangup: self.value("on_hangup", "step", parse_choice)?,
             test_key_prefix: self.value("test_key_prefix", "etcdtop/", parse_text)?,
             output: self.optional("output", |text| {

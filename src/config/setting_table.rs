@@ -54,6 +54,7 @@ pub static SETTINGS: &[Setting] = &[
     setting("metrics_interval"),
     setting("read_only"),
     setting("snapshot_dir"),
+    setting("temp_dir"),
     setting("on_hangup"),
     setting("test_key_prefix"),
     setting("interval"),

@@ -164,6 +164,7 @@ pub struct Settings {
     /// `None`: a table.
     pub output: Option<Sourced<OutputFormat>>,
     pub snapshot_dir: Option<Sourced<PathBuf>>,
+    pub temp_dir: Option<Sourced<PathBuf>>,
     pub on_hangup: Sourced<OnHangup>,
     /// The prefix of the test key, which proves that writes work.
     pub test_key_prefix: Sourced<String>,

@@ -10,6 +10,7 @@ pub mod docs;
 mod flap_filter;
 pub mod forecast;
 mod hashes;
+mod keys;
 mod membership;
 mod metrics;
 mod network;
@@ -24,6 +25,7 @@ pub mod thresholds;
 mod versions;
 
 pub use flap_filter::FlapFilter;
+pub use keys::is_about_keys;
 pub use reclaimable::ReclaimablePeaks;
 pub use revisions::kept_revisions;
 
@@ -31,6 +33,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use crate::model::hashes::HashCheck;
+use crate::model::keys::{KeySizes, WriteReport};
 use crate::model::metrics::LatencySummary;
 use crate::model::units::{age, latency, thousands};
 use crate::model::{ClusterView, Finding, MemberId, MemberView, MetricsSample, Severity};
@@ -60,6 +63,8 @@ pub struct DiagnosisInput<'a> {
     pub backup_file: Option<&'a Path>,
     /// The last hash check, if there was one.
     pub hashes: Option<&'a HashCheck>,
+    pub key_sizes: Option<&'a KeySizes>,
+    pub writes: Option<&'a WriteReport>,
     /// The member that this program defragments now. It is expected not to respond.
     pub defragmented_by_us: Option<MemberId>,
     /// An older scrape does not count as current. Where the history has scrapes, their interval decides instead.
@@ -76,6 +81,8 @@ impl<'a> DiagnosisInput<'a> {
             backup: LatestSnapshot::Unknown,
             backup_file: None,
             hashes: None,
+            key_sizes: None,
+            writes: None,
             defragmented_by_us: None,
             max_scrape_age: MIN_SCRAPE_AGE,
             reclaimable_peaks: None,
@@ -156,6 +163,7 @@ pub static RULE_GROUPS: &[RuleGroup] = &[
     RuleGroup { title: "Requests", rules: requests::RULES },
     RuleGroup { title: "Process", rules: process::RULES },
     RuleGroup { title: "Revisions", rules: revisions::RULES },
+    RuleGroup { title: "Keys and writers", rules: keys::RULES },
     RuleGroup { title: "Versions", rules: versions::RULES },
     RuleGroup { title: "Backup", rules: backup::RULES },
     RuleGroup { title: "Metrics", rules: metrics::RULES },

@@ -14,6 +14,7 @@ pub mod metrics;
 pub mod mutate;
 pub mod permit;
 pub mod probe;
+pub mod ranges;
 mod stream;
 mod tls;
 

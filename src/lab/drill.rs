@@ -15,7 +15,9 @@ use crate::etcd::Connection;
 use crate::model::known_defects::minor_release;
 use crate::model::text::printable;
 use crate::model::{Bytes, Revision};
-use crate::snapshot::{KvDigest, Snapshot, SnapshotStatus, check_folder, compact_revision, kv_digest};
+use crate::snapshot::{
+    KvDigest, Snapshot, SnapshotStatus, check_folder, compact_revision, is_in_memory, kv_digest,
+};
 
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
 pub struct DrillReport {
@@ -156,7 +158,7 @@ fn find_binaries(storage: &str) -> Result<Binaries, LabError> {
 fn check_space(folder: &Path, size: Bytes) -> Result<(), LabError> {
     let no_space = |reason| LabError::Host(format!("{reason}: set TMPDIR to a folder with more free space"));
     let mut found = check_folder(folder).map_err(no_space)?;
-    if scratch::is_in_memory(folder) {
+    if is_in_memory(folder) {
         let meminfo = std::fs::read_to_string("/proc/meminfo").unwrap_or_default();
         found.free = found.free.min(available_memory(&meminfo).unwrap_or_default());
     }
@@ -189,7 +191,7 @@ mod tests {
         assert_eq!(available_memory("MemTotal:  9 kB\nMemAvailable:   2048 kB\n"), Some(Bytes(2 << 20)));
         assert_eq!(available_memory(""), None);
         let shared_memory = Path::new("/dev/shm");
-        assert!(scratch::is_in_memory(shared_memory) && !scratch::is_in_memory(Path::new("/proc")));
+        assert!(is_in_memory(shared_memory) && !is_in_memory(Path::new("/proc")));
         let meminfo = std::fs::read_to_string("/proc/meminfo").unwrap();
         assert!(check_space(shared_memory, available_memory(&meminfo).unwrap()).is_err());
     }

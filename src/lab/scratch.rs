@@ -15,6 +15,7 @@ use tempfile::TempDir;
 
 use super::CLEANUP_ARGUMENT;
 use super::process::clean_command;
+use crate::snapshot::is_in_memory;
 
 const PREFIX: &str = "etcdtop-lab-";
 const OWNER: &str = "owner";
@@ -27,12 +28,6 @@ pub fn temp_dir() -> PathBuf {
     let is_default = std::env::var_os("TMPDIR").is_none();
     let folder = std::env::temp_dir();
     if is_default && is_in_memory(&folder) && on_disk.is_dir() { on_disk.to_owned() } else { folder }
-}
-
-/// Whether the files of a folder are in the memory of the host.
-pub(super) fn is_in_memory(folder: &Path) -> bool {
-    const TMPFS_MAGIC: u64 = 0x0102_1994;
-    rustix::fs::statfs(folder).is_ok_and(|metadata| u64::try_from(metadata.f_type) == Ok(TMPFS_MAGIC))
 }
 
 #[derive(Debug)]

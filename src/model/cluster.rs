@@ -209,6 +209,14 @@ impl ClusterView {
         self.members.iter().find(|m| m.id == Some(id))
     }
 
+    /// A healthy follower, or else the best voter that responds. A learner refuses watches.
+    pub fn member_for_reads(&self) -> Option<&MemberView> {
+        self.responding().filter(|m| !m.learner && m.id.is_some()).min_by_key(|m| {
+            let is_corrupt = m.alarms.contains(&AlarmKind::Corrupt);
+            (!m.state.is_healthy(), is_corrupt, m.state.has_problem(), m.is_lagging(), m.id == self.leader)
+        })
+    }
+
     pub fn leader_view(&self) -> Option<&MemberView> {
         self.members.iter().find(|m| m.role == Role::Leader)
     }

@@ -7,7 +7,7 @@ pub enum Topic {
     Storage,
     Raft,
     Snapshots,
-    Latency,
+    Keys,
     Internals,
     Fleet,
     /// A step of a plan.
@@ -49,6 +49,42 @@ pub static GLOSSARY: &[GlossaryEntry] = &[
         threshold: "",
         etcdctl: "etcdctl member list -w table",
         topics: &[Topic::Cluster, Topic::Raft, Topic::Fleet],
+    },
+    GlossaryEntry {
+        term: "keys",
+        meaning: "The number of live keys. A follower counts them in small ranges, because its writes wait while it \
+            counts. The screen counts again after 10 s, or later if a count takes long. Press r to count now.",
+        source: "Range, serializable",
+        threshold: "",
+        etcdctl: "etcdctl get PREFIX --prefix --count-only -w fields",
+        topics: &[Topic::Keys],
+    },
+    GlossaryEntry {
+        term: "live, all",
+        meaning: "LIVE is the size of the newest values with their keys. ALL also has the old revisions, which a \
+            compaction removes. The db size is larger, because pages are not full and some are free.",
+        source: "a snapshot of a follower, in a temporary file without a name",
+        threshold: "",
+        etcdctl: "etcdtop keys --sizes",
+        topics: &[Topic::Keys],
+    },
+    GlossaryEntry {
+        term: "writer",
+        meaning: "etcd does not record its clients. For a Kubernetes object, the writer is the manager of the newest \
+            entry in managedFields. Deletes, encrypted values and other values have no writer.",
+        source: "a watch on a follower, which runs only while the Keys screen is open",
+        threshold: "",
+        etcdctl: "kubectl get KIND NAME --show-managed-fields -o yaml",
+        topics: &[Topic::Keys],
+    },
+    GlossaryEntry {
+        term: "OTHERS",
+        meaning: "The part of the total that is in no row: the smallest groups if there are too many, and the revisions \
+            that the watch has missed. The watch pauses above 16 MiB or 32,768 writes a second.",
+        source: "the total minus the rows",
+        threshold: "",
+        etcdctl: "etcdtop writers PREFIX",
+        topics: &[Topic::Keys],
     },
     GlossaryEntry {
         term: "fleet",
@@ -169,7 +205,7 @@ pub static GLOSSARY: &[GlossaryEntry] = &[
         source: "etcd_disk_wal_fsync_duration_seconds, over the last minute (table) and five (findings)",
         threshold: "good below 10 ms (etcd docs), warning above 500 ms, critical above 1 s (etcd's alerts)",
         etcdctl: "curl -s ENDPOINT/metrics | grep wal_fsync",
-        topics: &[Topic::Cluster, Topic::Member, Topic::Raft, Topic::Latency],
+        topics: &[Topic::Cluster, Topic::Member, Topic::Raft],
     },
     GlossaryEntry {
         term: "commit p99",
@@ -179,7 +215,7 @@ pub static GLOSSARY: &[GlossaryEntry] = &[
         source: "etcd_disk_backend_commit_duration_seconds, over the last minute (table) and five (findings)",
         threshold: "good below 25 ms (etcd docs), warning above 250 ms (etcd's alerts)",
         etcdctl: "curl -s ENDPOINT/metrics | grep backend_commit",
-        topics: &[Topic::Member, Topic::Raft, Topic::Latency],
+        topics: &[Topic::Member, Topic::Raft],
     },
     GlossaryEntry {
         term: "requests p99",
@@ -187,7 +223,7 @@ pub static GLOSSARY: &[GlossaryEntry] = &[
         source: "grpc_server_handling_seconds, unary methods, over five minutes",
         threshold: "critical above 150 ms, but for Defragment (etcd's alerts)",
         etcdctl: "curl -s ENDPOINT/metrics | grep grpc_server_handling",
-        topics: &[Topic::Member, Topic::Latency],
+        topics: &[Topic::Member, Topic::Raft],
     },
     GlossaryEntry {
         term: "charts",
@@ -198,7 +234,7 @@ pub static GLOSSARY: &[GlossaryEntry] = &[
         source: "the difference of two scrapes of /metrics, every 5 s",
         threshold: "",
         etcdctl: "etcdtop diagnose --watch",
-        topics: &[Topic::Member, Topic::Raft, Topic::Latency],
+        topics: &[Topic::Member, Topic::Raft],
     },
     GlossaryEntry {
         term: "round trips between peers",
@@ -207,7 +243,7 @@ pub static GLOSSARY: &[GlossaryEntry] = &[
         source: "etcd_network_peer_round_trip_time_seconds (observed every 30 s), over five minutes",
         threshold: "good below 10 ms (etcd docs), warning above 150 ms (etcd's alerts)",
         etcdctl: "curl -s ENDPOINT/metrics | grep peer_round_trip",
-        topics: &[Topic::Member, Topic::Raft, Topic::Latency],
+        topics: &[Topic::Member, Topic::Raft],
     },
     GlossaryEntry {
         term: "role: leader, follower, learner, unstarted",
@@ -401,8 +437,8 @@ mod tests {
 
     #[test]
     fn each_topic_has_entries_and_each_term_is_unique() {
-        use Topic::{Cluster, Internals, Latency, Member, Raft, Snapshots, Step, Storage};
-        for topic in [Cluster, Member, Storage, Raft, Snapshots, Latency, Internals, Step] {
+        use Topic::{Cluster, Internals, Keys, Member, Raft, Snapshots, Step, Storage};
+        for topic in [Cluster, Member, Storage, Raft, Snapshots, Keys, Internals, Step] {
             assert!(GLOSSARY.iter().any(|e| e.topics.contains(&topic)), "{topic:?}");
         }
         let mut terms: Vec<_> = GLOSSARY.iter().map(|e| e.term).collect();

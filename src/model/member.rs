@@ -256,6 +256,9 @@ pub struct MemberView {
     pub lag: Option<u64>,
 }
 
+/// In entries. etcd itself calls an apply gap of 5,000 slow; the lag of a healthy follower under load is a few hundred.
+pub const MAX_LAG: u64 = 1_000;
+
 /// Such as `m1, m3`. Empty if there is no member.
 pub fn join_labels<'a>(members: impl IntoIterator<Item = &'a MemberView>) -> String {
     members.into_iter().map(MemberView::label).join(", ")
@@ -349,6 +352,10 @@ impl MemberView {
     /// False for learners and for members that are not in the member list.
     pub const fn is_voter(&self) -> bool {
         self.listed && !self.learner
+    }
+
+    pub fn is_lagging(&self) -> bool {
+        self.lag.is_some_and(|lag| lag > MAX_LAG)
     }
 
     pub fn db_size(&self) -> Option<Bytes> {

@@ -9,6 +9,7 @@ pub mod fleet;
 pub mod glossary;
 pub mod hashes;
 pub mod ids;
+pub mod keys;
 pub mod known_defects;
 pub mod kubernetes;
 pub mod linear_fit;

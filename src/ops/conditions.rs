@@ -11,8 +11,7 @@ use super::plan::{Plan, PlanRequest, StepAction};
 use super::run_options::Permille;
 use crate::poll::SAME_MOMENT;
 
-/// In entries. etcd itself calls an apply gap of 5,000 slow; the lag of a healthy follower under load is a few hundred.
-pub const MAX_LAG: u64 = 1_000;
+pub use crate::model::member::MAX_LAG;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[must_use]

@@ -400,6 +400,16 @@ fn create_file(path: &Path, text: &[u8]) -> io::Result<()> {
     written.inspect_err(|_| drop(fs::remove_file(path)))
 }
 
+/// Writes a snapshot into an open file, and checks its checksum. `path` is only for messages.
+pub async fn download(
+    connection: &Connection,
+    file: fs::File,
+    path: PathBuf,
+    progress: &watch::Sender<Progress>,
+) -> Result<fs::File, EtcdError> {
+    Ok(copy(connection, SnapshotWriter::start(file, path, DiskLimits::default()), progress).await?.file)
+}
+
 /// Copies the stream, and waits until the file is on the disk.
 async fn copy(
     connection: &Connection,

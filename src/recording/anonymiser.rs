@@ -7,6 +7,7 @@ use serde_json::Value;
 
 use super::entry::{RecordingEntry, RecordingMeta};
 use super::frame::kind;
+use super::key_names::{hide_key_path, is_public_manager};
 use super::names::{
     HIDDEN_KEY, TokenKind, hide_tokens, members_in_title, replace_words, without_holder, without_keys,
 };
@@ -265,6 +266,14 @@ impl Anonymiser {
         match value {
             Value::String(text) if PEOPLE.contains(&field) => "anonymous".clone_into(text),
             Value::String(text) if FILES.contains(&field) => *text = self.path(text),
+            Value::String(text) if field == "key_path" => {
+                *text = hide_key_path(text, |part| self.number("key", &part.into()));
+            }
+            Value::String(text) if matches!(field, "manager" | "managers") => {
+                if !is_public_manager(text) {
+                    *text = format!("writer-{}", self.number("writer", &text.as_str().into()));
+                }
+            }
             Value::String(text) if SUMS.contains(&field) => *text = self.sum(text),
             Value::Number(_) if field == "hash" => *value = self.number("hash", value).into(),
             // The bytes of a deleted key.

@@ -12,6 +12,7 @@ use super::frame::kind;
 use crate::model::ClusterView;
 use crate::model::coach::CoachView;
 use crate::model::hashes::HashCheck;
+use crate::model::keys::KeyReport;
 use crate::ops::operation::Operation;
 use crate::ops::operation_history::OperationHistory;
 use crate::ops::{OperationEvent, Progress};
@@ -92,6 +93,7 @@ pub enum RecordingEntry {
     /// The result of a hash check.
     Compared(Result<HashCheck, String>),
     Coach(Box<CoachView>),
+    Keys(KeyReport),
     UserAction(UserAction),
     /// The last entry of a complete recording.
     End,
@@ -120,6 +122,7 @@ impl RecordingEntry {
             Self::Compared(result) => (kind::COMPARED, to_value(result)?),
             Self::Coach(view) => (kind::COACH, to_value(view)?),
             Self::UserAction(action) => (kind::USER_ACTION, to_value(action)?),
+            Self::Keys(report) => (kind::KEYS, to_value(report)?),
             Self::End => (kind::END, Value::Null),
         })
     }
@@ -140,6 +143,7 @@ impl RecordingEntry {
             kind::COMPARED => Self::Compared(from_value(value)?),
             kind::COACH => Self::Coach(from_value(value)?),
             kind::USER_ACTION => Self::UserAction(from_value(value)?),
+            kind::KEYS => Self::Keys(from_value(value)?),
             kind::END => Self::End,
             _ => return Ok(None),
         }))

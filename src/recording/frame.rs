@@ -45,6 +45,7 @@ pub mod kind {
     pub const DELETION_STARTED: u8 = 15;
     pub const DELETION: u8 = 16;
     pub const DELETION_PROGRESS: u8 = 17;
+    pub const KEYS: u8 = 18;
 }
 
 pub fn first_line() -> Vec<u8> {

@@ -6,6 +6,7 @@ pub mod delta;
 pub mod encoder;
 pub mod entry;
 pub mod frame;
+mod key_names;
 mod memory;
 mod names;
 pub mod playback;

@@ -44,12 +44,18 @@ impl Snapshot {
     /// As [`Self::open`]. After `is_cancelled` is set, each read returns an error.
     pub fn open_cancellable(path: &Path, is_cancelled: Arc<AtomicBool>) -> Result<Self, SnapshotError> {
         let io = |reason| SnapshotError::Io { path: path.to_owned(), reason };
-        let damaged = |damage| SnapshotError::Damaged { path: path.to_owned(), damage };
+
         // Opening a named pipe could block for ever.
         if !std::fs::metadata(path).map_err(io)?.is_file() {
             return Err(SnapshotError::NotAFile { path: path.to_owned() });
         }
-        let file = File::open(path).map_err(io)?;
+        Self::from_file(File::open(path).map_err(io)?, path, is_cancelled)
+    }
+
+    /// `path` is only for messages.
+    pub fn from_file(file: File, path: &Path, is_cancelled: Arc<AtomicBool>) -> Result<Self, SnapshotError> {
+        let io = |reason| SnapshotError::Io { path: path.to_owned(), reason };
+        let damaged = |damage| SnapshotError::Damaged { path: path.to_owned(), damage };
         let length = file.metadata().map_err(io)?.len();
         if length == 0 {
             return Err(damaged(Damage::new(IntegrityCheck::Size, "the file is empty")));

@@ -50,3 +50,9 @@ pub fn check_folder(folder: &Path) -> Result<FolderSpace, String> {
         .map_err(|e| format!("{} is not writable: {e}", existing.display()))?;
     rustix::fs::statvfs(existing).map(FolderSpace::from).map_err(|e| format!("{}: {e}", existing.display()))
 }
+
+/// Whether the files of a folder are in the memory of the host.
+pub fn is_in_memory(folder: &Path) -> bool {
+    const TMPFS_MAGIC: u64 = 0x0102_1994;
+    rustix::fs::statfs(folder).is_ok_and(|metadata| u64::try_from(metadata.f_type) == Ok(TMPFS_MAGIC))
+}

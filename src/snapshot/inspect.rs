@@ -14,6 +14,7 @@ use super::mvcc::{KeyValue, RevisionKey};
 use super::newest_changes::NewestChanges;
 use super::page_map::PageMap;
 use super::tree::{Leaf, LeafVisitor, PageSet, TreeWalker};
+use crate::model::keys::resource_name;
 use crate::model::text::printable;
 use crate::model::{Bytes, Revision};
 
@@ -52,6 +53,8 @@ pub struct SnapshotContents {
     pub most_revised: Vec<KeyStats>,
     #[serde(skip)]
     pub map: PageMap,
+    #[serde(skip)]
+    pub is_openshift: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
@@ -148,17 +151,13 @@ fn prefix_of(key: &[u8]) -> String {
         // Clients cannot write an empty key, but `etcdutl snapshot restore --bump-revision` does.
         return "(restore)".to_owned();
     }
+    if let Some(resource) = resource_name(key) {
+        return resource;
+    }
     let text = String::from_utf8_lossy(key);
     let mut parts = text.split('/').filter(|p| !p.is_empty());
     let first = parts.next().unwrap_or_default();
-    if first == "registry" && text.starts_with('/') {
-        return match (parts.next(), parts.next()) {
-            // The name of an API group has a dot, that of a resource has none.
-            (Some(group), Some(resource)) if group.contains('.') => format!("{resource}.{group}"),
-            (Some(resource), _) => resource.to_owned(),
-            (None, _) => "/registry".to_owned(),
-        };
-    }
+
     let slash = if text.starts_with('/') { "/" } else { "" };
     let more = if parts.next().is_some() { "/" } else { "" };
     format!("{slash}{first}{more}")
@@ -186,6 +185,7 @@ impl SnapshotContents {
     fn append(&mut self, part: &Self) {
         self.revision = self.revision.max(part.revision);
         self.live_keys += part.live_keys;
+        self.is_openshift |= part.is_openshift;
         self.changes += part.changes;
         self.tombstones += part.tombstones;
         for key in &part.largest {
@@ -275,6 +275,7 @@ impl<'a> BucketPart<'a> {
         let is_live = is_newest && newest.is_live();
         self.contents.revision = self.contents.revision.max(Revision(revision.main));
         self.contents.changes += 1;
+        self.contents.is_openshift |= kv.key.starts_with(b"/kubernetes.io/");
         self.contents.tombstones += u64::from(revision.tombstone);
         self.contents.live_keys += u64::from(is_live);
         let size = Bytes((key.len() + value.len()) as u64);
@@ -312,7 +313,9 @@ mod tests {
             ("/registry/pods/default/web-1", "pods"),
             ("/registry/leases/kube-node-lease/n1", "leases"),
             ("/registry/apiregistration.k8s.io/apiservices/v1.", "apiservices.apiregistration.k8s.io"),
-            ("/registry/health", "health"),
+            ("/kubernetes.io/pods/default/web-1", "pods"),
+            ("/openshift.io/routes/shop/web", "routes"),
+            ("/registry/health", "/registry/"),
             ("/app/config/a", "/app/"),
             ("config/a", "config/"),
             ("lonely", "lonely"),

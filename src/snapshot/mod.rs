@@ -11,6 +11,7 @@ mod free_space;
 mod hash;
 mod identity;
 mod inspect;
+mod key_groups;
 mod lookup;
 mod metadata;
 mod mvcc;
@@ -28,10 +29,11 @@ pub use file::{Snapshot, TRAILER_SIZE};
 pub use folder::{
     FileStamp, FolderListing, SavedSnapshot, list, newest, read_snapshot, warn_of_lower_revision,
 };
-pub use free_space::{FolderSpace, MIN_FREE_SPACE, check_folder};
+pub use free_space::{FolderSpace, MIN_FREE_SPACE, check_folder, is_in_memory};
 pub use hash::{KvDigest, kv_digest};
 pub use identity::{mark_other_clusters, mark_shared_ids};
 pub use inspect::{BucketStats, KeyStats, PageStats, PrefixStats, SnapshotContents, inspect};
+pub use key_groups::{KeyChanges, SnapshotGroups, diff, inspect_groups};
 pub use lookup::{compact_revision, storage_version};
 pub use metadata::{DRILL_FAILED, MetadataMember, SnapshotMetadata, check_trailer_and_metadata};
 pub use page_map::{PageMap, PageMapSlot};

@@ -1,5 +1,7 @@
 //! Entries of etcd's bucket `key`: the key is a revision, the value an `mvccpb.KeyValue`.
 
+use crate::model::protobuf::{read_bytes, read_varint};
+
 /// Bytes of `main u64 big-endian, '_', sub u64 big-endian`. A tombstone has a `t` after it.
 const REVISION_SIZE: usize = 17;
 
@@ -26,13 +28,16 @@ impl RevisionKey {
     }
 }
 
-/// The fields of `mvccpb.KeyValue` that etcdtop uses.
+/// etcd's `mvccpb.KeyValue`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct KeyValue<'a> {
     pub key: &'a [u8],
     /// 0 in a tombstone.
     pub mod_revision: u64,
     pub value: &'a [u8],
+    pub create_revision: u64,
+    pub version: u64,
+    pub lease: u64,
 }
 
 impl<'a> KeyValue<'a> {
@@ -41,37 +46,19 @@ impl<'a> KeyValue<'a> {
     pub fn read(mut message: &'a [u8]) -> Option<Self> {
         let mut kv = Self::default();
         while !message.is_empty() {
-            let tag = varint(&mut message)?;
+            let tag = read_varint(&mut message)?;
             match (tag >> 3, tag & 7) {
-                (1, 2) => kv.key = bytes(&mut message)?,
-                (5, 2) => kv.value = bytes(&mut message)?,
-                (3, 0) => kv.mod_revision = varint(&mut message)?,
-                (2 | 4 | 6, 0) => _ = varint(&mut message)?,
+                (1, 2) => kv.key = read_bytes(&mut message)?,
+                (5, 2) => kv.value = read_bytes(&mut message)?,
+                (3, 0) => kv.mod_revision = read_varint(&mut message)?,
+                (2, 0) => kv.create_revision = read_varint(&mut message)?,
+                (4, 0) => kv.version = read_varint(&mut message)?,
+                (6, 0) => kv.lease = read_varint(&mut message)?,
                 _ => return None,
             }
         }
         Some(kv)
     }
-}
-
-fn varint(bytes: &mut &[u8]) -> Option<u64> {
-    let mut value = 0_u64;
-    for shift in (0..64).step_by(7) {
-        let (byte, rest) = bytes.split_first()?;
-        *bytes = rest;
-        value |= u64::from(byte & 0x7f).checked_shl(shift)?;
-        if byte & 0x80 == 0 {
-            return Some(value);
-        }
-    }
-    None
-}
-
-fn bytes<'a>(message: &mut &'a [u8]) -> Option<&'a [u8]> {
-    let length = usize::try_from(varint(message)?).ok()?;
-    let (field, rest) = message.split_at_checked(length)?;
-    *message = rest;
-    Some(field)
 }
 
 #[cfg(test)]

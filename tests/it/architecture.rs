@@ -17,6 +17,7 @@ const MODULES: &[(&str, &[&str])] = &[
     ("diagnose", &["poll", "model"]),
     ("lab", &["etcd", "snapshot", "model"]),
     ("ops", &["config", "etcd", "poll", "snapshot", "model"]),
+    ("keys", &["config", "etcd", "ops", "poll", "snapshot", "model"]),
     ("recording", &["ops", "snapshot", "model"]),
     ("dashboard::state", &["config", "diagnose", "model", "ops", "poll", "recording", "snapshot"]),
     (
@@ -33,6 +34,7 @@ const MODULES: &[(&str, &[&str])] = &[
             "config",
             "diagnose",
             "etcd",
+            "keys",
             "lab",
             "model",
             "ops",
@@ -51,6 +53,7 @@ const MODULES: &[(&str, &[&str])] = &[
             "config",
             "diagnose",
             "etcd",
+            "keys",
             "lab",
             "model",
             "ops",
@@ -224,7 +227,7 @@ fn only_guard_and_lab_create_permits() {
         assert_eq!(users, files, "{constructor}");
     }
     // Each function that calls a changing method of etcd needs a permit.
-    for file in ["src/etcd/mutate.rs", "src/etcd/lease.rs", "src/etcd/lab_client.rs"] {
+    for file in ["src/etcd/mutate.rs", "src/etcd/lease.rs", "src/etcd/lab_client.rs", "src/etcd/ranges.rs"] {
         let text = fs::read_to_string(root().join(file)).unwrap();
         for call in [
             ".put(",
@@ -244,7 +247,9 @@ fn only_guard_and_lab_create_permits() {
         }
     }
     for file in sources(&root().join("src")).iter().filter(|f| {
-        !["mutate.rs", "lease.rs", "lab_client.rs"].iter().any(|n| f.ends_with(format!("etcd/{n}")))
+        !["mutate.rs", "lease.rs", "lab_client.rs", "ranges.rs"]
+            .iter()
+            .any(|n| f.ends_with(format!("etcd/{n}")))
     }) {
         let text = fs::read_to_string(file).unwrap();
         let uses = |call: &str| text.contains(call) && !file.ends_with("etcd/connection.rs");

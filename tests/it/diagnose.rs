@@ -179,11 +179,13 @@ async fn dashboard_shows_latencies_and_runs_a_hash_check() {
         let env = [("XDG_STATE_HOME", home.path().to_str().unwrap())];
         let mut p = Pty::with_env(120, 40, &["--endpoints", &endpoints], &env);
         p.wait("HEALTHY");
-        p.keys("8");
+        p.keys("4");
         p.wait_until("a latency", |s| {
             s.lines().any(|l| l.contains("fsync") && l.contains(" ms") && !l.contains("grep"))
         });
         p.keys("e");
+        p.wait("VALUES ON");
+        p.resize(120, 200);
         p.wait("wal_fsync_duration_seconds");
         p.keys("\u{1b}");
         p.wait("LATENCY P99");

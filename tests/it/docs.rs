@@ -21,7 +21,7 @@
 
 mod blocks;
 mod facts;
-mod fields;
+pub mod fields;
 mod host;
 mod index;
 mod outputs;

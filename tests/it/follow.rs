@@ -67,7 +67,7 @@ fn follower_continues_after_a_lab_restart() {
     lab.keys("A");
     lab.wait("restart the scenario");
     lab.keys("G\r");
-    follower.wait("the lab was restarted");
+    follower.wait("this is the new recording");
     let second = wait_for("the second recording", recording);
     assert!(first != second, "the restart did not start a new recording");
     // The follower continues on the same screen.

@@ -23,6 +23,7 @@ mod headless;
 mod hostile;
 mod included_recording;
 mod indirect_endpoints;
+mod keys;
 mod lab;
 mod lock;
 mod matrix;

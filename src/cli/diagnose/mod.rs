@@ -89,6 +89,7 @@ fn command_for(action: &str) -> Option<&'static str> {
         "alarms" => "etcdtop alarms disarm",
         "compact" => "etcdtop compact --keep N",
         "hash_check" => "etcdtop diagnose --hashkv",
+        "keys" => "etcdtop writers",
         "move_leader" => "etcdtop move-leader MEMBER",
         "recover" => "etcdtop recover nospace",
         "rolling_defrag" => "etcdtop defrag",

@@ -1,6 +1,7 @@
 //! Messages, tables and JSON on standard output and standard error.
 
 mod error_reports;
+pub(super) mod key_groups;
 mod table;
 mod threads;
 
@@ -8,7 +9,7 @@ use color_eyre::Result;
 use serde::Serialize;
 
 pub use self::error_reports::install_error_reports;
-pub(super) use self::table::{or_dash, table};
+pub(super) use self::table::{or_dash, section, table};
 pub(super) use self::threads::{
     OutputThread, flush, is_stderr_flushed, keep_signals, start, write_stderr, write_stderr_last,
     write_stdout,

@@ -36,6 +36,14 @@ pub(in crate::cli) fn table(
     out
 }
 
+/// An empty line and a table with numbers after its first column. Empty if there are no rows.
+pub(in crate::cli) fn section<const N: usize>(
+    head: [&str; N],
+    rows: impl ExactSizeIterator<Item = [String; N]>,
+) -> String {
+    if rows.len() == 0 { String::new() } else { format!("\n{}", table(&head, rows, &[1, 2, 3, 4])) }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -1,6 +1,7 @@
 //! `etcdtop replay`: shows a recording on the dashboard.
 
 mod summary;
+mod writes;
 
 use std::path::{Path, PathBuf};
 

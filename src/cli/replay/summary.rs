@@ -7,6 +7,7 @@ use itertools::Itertools;
 use jiff::Timestamp;
 use serde::Serialize;
 
+use super::writes::{RecordedWrites, WritesSummary};
 use crate::config::ThemeName;
 use crate::dashboard::state::Keymap;
 use crate::dashboard::state::dashboard_state::{DisplayStyle, SymbolSet};
@@ -38,6 +39,8 @@ pub(super) struct RecordingSummary {
     seconds_unknown: f64,
     events: Vec<EventSummary>,
     operations: Vec<OperationSummary>,
+    /// `None` if no watch ran.
+    writes: Option<WritesSummary>,
     findings_at_the_end: Vec<FindingSummary>,
     gaps: Vec<GapSummary>,
     notices: Vec<String>,
@@ -116,12 +119,14 @@ pub(super) fn summarise(recording: &Recording) -> RecordingSummary {
     let mut members: BTreeMap<MemberId, MemberSummary> = BTreeMap::new();
     let mut verdict_times: BTreeMap<VerdictKind, Duration> = BTreeMap::new();
     let mut operations: Vec<(Operation, Timestamp)> = Vec::new();
+    let mut writes = RecordedWrites::default();
     let mut last_view: Option<(Duration, VerdictKind)> = None;
     let (mut at, mut clock) = (Duration::ZERO, recording.start_time());
     loop {
         let mut is_view = false;
         let marks = seeker.step_with(recording, |record, entry| {
             is_view = matches!(entry, RecordingEntry::View(_));
+            writes.add(entry);
             (at, clock) = (record.from_start, record.at);
         });
         let Some(marks) = marks else { break };
@@ -184,6 +189,7 @@ pub(super) fn summarise(recording: &Recording) -> RecordingSummary {
         seconds_unknown: recording.length().saturating_sub(known_time).as_secs_f64(),
         events,
         operations: operations.into_iter().map(|(o, at)| OperationSummary::new(o, at)).collect(),
+        writes: writes.summarise(),
         findings_at_the_end: state.findings.iter().map(finding).collect(),
         gaps: gaps.iter().map(gap).collect(),
         notices: recording.notices(),
@@ -278,6 +284,7 @@ impl RecordingSummary {
                 out += &format!("| {title} | {outcome} | {before} | {after} | {took} |\n");
             }
         }
+        out.extend(self.writes.as_ref().map(WritesSummary::format_markdown));
         out += "\n## Findings at the end\n\n";
         if self.findings_at_the_end.is_empty() {
             out += "None.\n";

@@ -6,7 +6,7 @@ use color_eyre::Result;
 use color_eyre::eyre::eyre;
 
 use crate::cli::exit::Exit;
-use crate::cli::output::{format_revision, print_result, table};
+use crate::cli::output::{format_revision, print_result, section};
 use crate::config::OutputFormat;
 use crate::model::Bytes;
 use crate::model::units::{percent, thousands};
@@ -50,9 +50,4 @@ fn format_table(c: &SnapshotContents) -> String {
         [p.kind.to_owned(), thousands(p.pages), percent(p.used.share_of(Bytes(p.pages * c.page_size)))]
     });
     out + &section(["PAGES", "COUNT", "FILLED"], pages)
-}
-
-/// An empty line and a table with numbers after its first column. Empty if there are no rows.
-fn section<const N: usize>(head: [&str; N], rows: impl ExactSizeIterator<Item = [String; N]>) -> String {
-    if rows.len() == 0 { String::new() } else { format!("\n{}", table(&head, rows, &[1, 2, 3, 4])) }
 }

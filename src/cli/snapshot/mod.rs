@@ -1,5 +1,6 @@
 //! `etcdtop snapshot`: saves, verifies, inspects and removes snapshots.
 
+mod diff;
 mod drill;
 mod folder;
 mod inspect;
@@ -12,6 +13,7 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand, ValueHint};
 use color_eyre::Result;
 
+use self::diff::DiffArgs;
 use self::folder::PruneArgs;
 use self::restore_plan::RestoreArgs;
 pub use self::save::SaveArgs;
@@ -36,6 +38,8 @@ pub enum SnapshotCommand {
     RestorePlan(RestoreArgs),
     /// Restore drill: restore a snapshot into a temporary folder, start etcd from it, and compare the data
     Drill(SnapshotFile),
+    /// Show the keys that were added, removed and changed between two snapshots, by resource
+    Diff(DiffArgs),
     /// Print hash, revision, keys and size of a snapshot, as etcdutl does
     Status(SnapshotFile),
     /// Show the contents of a snapshot: keys, sizes by prefix, and reclaimable space
@@ -66,6 +70,7 @@ pub(super) fn run(global: &GlobalArgs, command: &SnapshotCommand) -> Result<Exit
     match command {
         SnapshotCommand::Save(args) => save::run(&settings, args),
         SnapshotCommand::List { folder } => folder::run_list(&settings, folder.as_deref()),
+        SnapshotCommand::Diff(args) => diff::run(args, format),
         SnapshotCommand::Prune(args) => folder::run_prune(&settings, args),
         SnapshotCommand::RestorePlan(args) => restore_plan::run(args, format),
         SnapshotCommand::Status(SnapshotFile { file }) => verify::run_status(file, format),

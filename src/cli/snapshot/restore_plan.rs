@@ -51,7 +51,7 @@ pub(super) fn run(args: &RestoreArgs, format: OutputFormat) -> Result<Exit> {
     let contents = inspect(&snapshot).map_err(|damage| eyre!("{file}: {damage}"))?;
     // The API server always stores keys with one of these prefixes.
     let has = |prefix| contents.prefixes.iter().any(|p| p.prefix == prefix);
-    let platform = if has("/kubernetes.io/") {
+    let platform = if contents.is_openshift {
         Platform::OpenShift
     } else if has("addons.k3s.cattle.io") {
         Platform::K3s

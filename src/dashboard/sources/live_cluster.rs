@@ -25,11 +25,13 @@ use crate::dashboard::tasks::delete_measurement::DeleteMeasurement;
 use crate::dashboard::tasks::endpoint_lookup::look_up;
 use crate::dashboard::tasks::host_clock::HostClock;
 use crate::dashboard::tasks::join;
+use crate::dashboard::tasks::key_tasks::KeyTasks;
 use crate::dashboard::tasks::look_back::LookBack;
 use crate::dashboard::tasks::operation_runner::OperationRunner;
 use crate::dashboard::tasks::session_recorder::SessionRecorder;
 use crate::dashboard::tasks::snapshot_tasks::SnapshotTasks;
 use crate::etcd::ConnectionOptions;
+use crate::keys::{KeyReader, TempFolders};
 use crate::lab::session::LabSession;
 use crate::lab::snapshot_folder;
 use crate::model::coach::CoachView;
@@ -152,6 +154,7 @@ struct ClusterSource<'a> {
     deletion: DeleteMeasurement,
     operations: OperationRunner,
     snapshots: SnapshotTasks,
+    keys: KeyTasks,
     recorder: SessionRecorder,
     look_back: LookBack,
     scenario: Option<&'a LabSession>,
@@ -165,6 +168,10 @@ struct ClusterSource<'a> {
 impl<'a> ClusterSource<'a> {
     fn new(options: ClusterOptions<'a>, state: &State) -> Self {
         let settings = options.settings;
+        let folders = match options.lab_folder {
+            Some(lab) if settings.temp_dir.is_none() => TempFolders::Named(lab.into()),
+            _ => TempFolders::from_settings(settings),
+        };
         let mut this = Self {
             discovery: None,
             lookup_failures: None,
@@ -174,6 +181,7 @@ impl<'a> ClusterSource<'a> {
             deletion: DeleteMeasurement::default(),
             operations: OperationRunner::new(settings, options.lab_folder),
             snapshots: SnapshotTasks::new(state.operations.snapshot_path.clone()),
+            keys: KeyTasks::new(folders),
             recorder: options.recorder,
             look_back: LookBack::default(),
             scenario: options.scenario,
@@ -201,6 +209,7 @@ impl<'a> ClusterSource<'a> {
     fn start_polling(&mut self, options: PollOptions) {
         let dialer = options.dialer.clone();
         let poller = ClusterPoller::start(options);
+        self.keys.reader = Some(KeyReader { poll: poller.handle(), dialer: dialer.clone() });
         self.operations.connection = Some((poller.handle(), dialer));
         let lister = Arc::new(SnapshotLister::new(poller.handle()));
         self.snapshots.cluster = Some(Arc::clone(&lister));
@@ -214,6 +223,7 @@ impl<'a> ClusterSource<'a> {
 
     async fn wait(&mut self, state: &mut State) -> Result<Vec<Message>> {
         self.look_back.close_unused(state);
+        self.keys.follow(state);
         loop {
             tokio::select! {
                 biased;
@@ -232,6 +242,7 @@ impl<'a> ClusterSource<'a> {
                 }
                 message = self.deletion.next() => return Ok(Vec::from_iter(message)),
                 message = self.snapshots.next() => return Ok(vec![message]),
+                Some(event) = self.keys.next() => return Ok(vec![Message::Keys(event)]),
                 message = self.recorder.next(state) => return Ok(vec![message]),
                 progress = self.look_back.next() => return Ok(self.look_back.apply(progress, state)),
                 Some(coach) = next_value(&mut self.coach) => {
@@ -274,6 +285,7 @@ impl<'a> ClusterSource<'a> {
     /// Brings the running step and the recording to their end, and prints the result. A terminal that was closed changes nothing
     /// about that.
     async fn finish(mut self, state: &State, terminal: &mut Terminal) {
+        drop(self.keys);
         let ended = state.operations.operation.as_ref().filter(|o| !o.is_running());
         if let Some(operation) = ended.filter(|_| state.operations.quit_when_done) {
             // The user left while it ran.
@@ -314,6 +326,8 @@ impl Source for ClusterSource<'_> {
                     poller.set_interval(interval);
                 }
             }
+            Effect::ReadSizes => self.keys.read_sizes(),
+            Effect::CancelSizes => self.keys.cancel_sizes(),
             Effect::Record => self.recorder.toggle(state),
             Effect::Start(plan, typed) => {
                 if let Err(reason) = self.operations.start(*plan, &typed) {
@@ -327,6 +341,8 @@ impl Source for ClusterSource<'_> {
                 self.deletion.start(target, self.operations.connection.clone());
             }
             Effect::ReadJournal => {
+                // After `r`, and after an operation, which may have deleted keys.
+                self.keys.refresh();
                 if let Some(id) = state.newest().cluster_id {
                     self.operations.read(id);
                 }

@@ -12,6 +12,7 @@ use super::bindings::Keymap;
 use super::evidence::Evidence;
 use super::fleet::{Fleet, FleetAccess};
 use super::frame::FrameLayout;
+use super::keys::KeysState;
 use super::list::Lists;
 use super::message::{Effect, Screen};
 use super::overlay::Overlay;
@@ -196,6 +197,7 @@ pub struct State {
     pub notifies: bool,
     pub operations: OperationsState,
     pub snapshot_folder: SnapshotFolder,
+    pub keys: KeysState,
     /// The position in a recording, or in the last hour of a live cluster. `None`: the screen shows the newest data.
     pub replay: Option<Box<Replay>>,
     /// The contexts on screen, instead of a cluster.
@@ -265,6 +267,7 @@ impl State {
             notifies: false,
             operations: OperationsState::default(),
             snapshot_folder: SnapshotFolder::default(),
+            keys: KeysState::default(),
             replay: None,
             fleet: None,
             fleet_access: FleetAccess::default(),

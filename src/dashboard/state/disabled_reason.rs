@@ -34,6 +34,26 @@ impl Action {
             ActionId::Prune if state.snapshot_folder.of_cluster(state.view.cluster_id).next().is_none() => {
                 Some("there is no snapshot of this cluster to remove")
             }
+            ActionId::ReadSizes | ActionId::Delete if state.screen != Screen::Keys => {
+                Some("open the Keys screen first")
+            }
+            ActionId::ReadSizes if state.keys.data.sizes_progress.is_some() => None,
+            // A defragmentation waits for each open snapshot.
+            ActionId::ReadSizes if state.running_now().is_some() => {
+                Some("an operation runs: wait until it has finished")
+            }
+            ActionId::ReadSizes => state.view.member_for_reads().is_none().then_some("no voter responds"),
+            ActionId::Open | ActionId::Sort | ActionId::Filter
+                if state.screen == Screen::Keys && state.opened_key().is_some() =>
+            {
+                Some("this is a single key")
+            }
+            ActionId::Open | ActionId::Copy | ActionId::Delete
+                if state.screen == Screen::Keys && state.selected_key_group().is_none() =>
+            {
+                Some("select a key or a prefix first")
+            }
+            ActionId::Copy if state.screen == Screen::Keys => None,
             ActionId::Open if state.screen == Screen::Operations => {
                 Some("the details of the selected operation are below the list")
             }
@@ -70,9 +90,9 @@ fn reason_at_current_time(id: ActionId) -> Option<&'static str> {
 
 /// Nothing is changed on the basis of old data. A running operation can still be stopped.
 fn reason_at_earlier_time(action: &Action) -> Option<&'static str> {
-    use ActionId::{Coach, Faster, Prune, Slower, Stop, Verify};
+    use ActionId::{Coach, Faster, Prune, ReadSizes, Slower, Stop, Verify};
     let is_change = matches!(action.group, Group::Change | Group::Lab) && !matches!(action.id, Stop | Coach)
-        || matches!(action.id, Prune | Verify | Faster | Slower);
+        || matches!(action.id, ReadSizes | Prune | Verify | Faster | Slower);
     is_change.then_some("the screen shows an earlier time: press space to return to the current time first")
 }
 
@@ -82,7 +102,7 @@ fn reason_in_replay(action: &Action, state: &State) -> Option<&'static str> {
         ActionId::Open if state.screen == Screen::Snapshots => {
             Some("a recording does not contain the snapshot files")
         }
-        ActionId::Record | ActionId::PollNow | ActionId::Verify | ActionId::Prune => {
+        ActionId::Record | ActionId::ReadSizes | ActionId::PollNow | ActionId::Verify | ActionId::Prune => {
             Some("not available in a replay")
         }
         _ => (action.group == Group::Change).then_some("not available in a replay"),

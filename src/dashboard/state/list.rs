@@ -9,6 +9,7 @@ use strum::Display;
 use tui_input::Input;
 
 use super::message::Screen;
+use crate::model::keys::KeyGroup;
 use crate::model::{Endpoint, MemberId};
 use crate::ops::plan::PlanId;
 
@@ -19,6 +20,7 @@ pub enum ListId {
     Snapshots,
     Events,
     Contexts,
+    Keys,
 }
 
 /// Identifies a row, so that the selection follows it when the list changes.
@@ -31,6 +33,8 @@ pub enum RowKey {
     Snapshot(PathBuf),
     Event(Timestamp, String),
     Context(String),
+    /// `None` is the row OTHERS.
+    Keys(Option<KeyGroup>),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Display)]
@@ -50,6 +54,12 @@ pub enum SortColumn {
     Fsync,
     Revision,
     Outcome,
+    Keys,
+    #[strum(to_string = "live size")]
+    Live,
+    Writes,
+    #[strum(to_string = "written bytes")]
+    WrittenBytes,
 }
 
 /// Texts sort from A to Z, numbers from the largest to the smallest. Unknown values come last.
@@ -73,24 +83,27 @@ impl Screen {
             Self::Operations => ListId::Operations,
             Self::Snapshots => ListId::Snapshots,
             Self::Timeline => ListId::Events,
+            Self::Keys => ListId::Keys,
             Self::Fleet => ListId::Contexts,
-            Self::Overview | Self::Member | Self::Storage | Self::Raft | Self::Latency | Self::Internals => {
-                ListId::Members
-            }
+            Self::Overview | Self::Member | Self::Storage | Self::Raft | Self::Internals => ListId::Members,
         }
     }
 
     /// In the order of `S`.
     pub const fn sort_columns(self) -> &'static [SortColumn] {
-        use SortColumn::{Fsync, InUse, Lag, Name, Outcome, Ping, Quota, Reclaimable, Revision, Size, State};
+        use SortColumn::{
+            Fsync, InUse, Keys, Lag, Live, Name, Outcome, Ping, Quota, Reclaimable, Revision, Size, State,
+            Writes, WrittenBytes,
+        };
         match self {
             Self::Overview => &[State, Ping, Size, Quota, Lag, Fsync, Name],
             Self::Storage => &[Size, InUse, Reclaimable, Quota, Name],
             Self::Raft => &[State, Lag],
             Self::Operations => &[Outcome, Name],
             Self::Snapshots => &[Revision, Size, Name],
+            Self::Keys => &[Writes, WrittenBytes, Keys, Live, Size, Name],
             Self::Fleet => &[Name, Quota, Size],
-            Self::Member | Self::Timeline | Self::Latency | Self::Internals => &[],
+            Self::Member | Self::Timeline | Self::Internals => &[],
         }
     }
 }

@@ -5,9 +5,12 @@ use std::time::Duration;
 use itertools::Itertools;
 
 use super::dashboard_state::State;
+use super::keys::{KeyRow, KeyTable};
 use super::list::{ListId, RowKey, SortColumn, SortValue};
+use super::message::Screen;
 use super::snapshot_folder::name_of;
 use crate::model::fleet::ContextRow;
+use crate::model::keys::KeyGroup;
 use crate::model::text::shell_quoted;
 use crate::model::{Bytes, Event, MemberStatus, MemberView};
 use crate::ops::journal::OperationOutcome;
@@ -96,11 +99,34 @@ impl State {
         ShownRows::new(self, ListId::Contexts, self.fleet.iter().flat_map(|fleet| fleet.rows()))
     }
 
+    pub fn key_rows(&self) -> ShownRows<'_, KeyRow> {
+        ShownRows::new(self, ListId::Keys, &self.keys.table.rows)
+    }
+
+    /// The opened key, or else the selected row of the Keys screen.
+    pub fn selected_key_group(&self) -> Option<&KeyGroup> {
+        self.opened_key().or_else(|| self.key_rows().selected()?.group.as_ref())
+    }
+
+    pub fn opened_key(&self) -> Option<&KeyGroup> {
+        self.keys.opened.last().filter(|group| !group.is_prefix)
+    }
+
+    pub(super) fn update_key_table(&mut self) {
+        let has_table = self.screen == Screen::Keys && self.opened_key().is_none();
+        self.keys.table = if has_table {
+            self.keys.data.table(&self.keys.location(), self.display_time)
+        } else {
+            KeyTable::default()
+        };
+    }
+
     pub fn list(&self, list: ListId) -> ShownRows<'_, dyn ListRow> {
         match list {
             ListId::Members => self.members().into_dyn(),
             ListId::Operations => self.past_operations().into_dyn(),
             ListId::Snapshots => self.snapshots().into_dyn(),
+            ListId::Keys => self.key_rows().into_dyn(),
             ListId::Events => self.events().into_dyn(),
             ListId::Contexts => self.contexts().into_dyn(),
         }
@@ -266,6 +292,31 @@ impl ListRow for ContextRow {
             SortColumn::Quota => quota_share(db, quota),
             SortColumn::Size => size(db),
             _ => SortValue::Text(self.context.clone()),
+        }
+    }
+}
+
+impl ListRow for KeyRow {
+    fn key(&self) -> Option<RowKey> {
+        Some(RowKey::Keys(self.group.clone()))
+    }
+
+    fn filter_text(&self, _: &State) -> String {
+        self.label.clone()
+    }
+
+    fn clipboard_text(&self) -> String {
+        self.group.as_ref().map(KeyGroup::shell_quoted).unwrap_or_default()
+    }
+
+    fn sort_value(&self, _: &State, column: SortColumn) -> SortValue {
+        match column {
+            SortColumn::Keys => SortValue::number(self.keys),
+            SortColumn::Live => size(self.sizes.map(|sizes| sizes.live)),
+            SortColumn::Size => size(self.sizes.map(|sizes| sizes.all())),
+            SortColumn::Writes => SortValue::number(self.write_count()),
+            SortColumn::WrittenBytes => size(self.writes.as_ref().map(|counts| counts.bytes)),
+            _ => SortValue::Text(self.label.clone()),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The types that all files of the state share: screens, actions, messages and effects. Uses only `key`.
+//! The types that all files of the state share: screens, actions, messages and effects. Uses only `key` and `keys`.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -6,6 +6,7 @@ use std::time::Duration;
 use jiff::{SignedDuration, Timestamp};
 
 use super::key::Key;
+use super::keys::KeysEvent;
 use crate::model::fleet::ContextRow;
 use crate::model::{Bytes, Severity};
 use crate::ops::Plan;
@@ -23,7 +24,7 @@ pub enum Screen {
     Operations,
     Snapshots,
     Timeline,
-    Latency,
+    Keys,
     Internals,
     Fleet,
 }
@@ -37,7 +38,7 @@ pub const SCREENS: [Screen; 9] = [
     Screen::Operations,
     Screen::Snapshots,
     Screen::Timeline,
-    Screen::Latency,
+    Screen::Keys,
     Screen::Internals,
 ];
 
@@ -59,6 +60,9 @@ pub enum ActionId {
     Filter,
     Sort,
     Zoom,
+    Latency,
+    ReadSizes,
+    Delete,
     Palette,
     Help,
     Explain,
@@ -126,6 +130,7 @@ pub enum Message {
     /// Events of the recording on screen, or of the last hour of a live cluster.
     Replay(ReplayEvent),
     Fleet(Vec<ContextRow>),
+    Keys(KeysEvent),
 }
 
 /// The contents, or why they cannot be read.
@@ -176,6 +181,8 @@ pub enum Effect {
     StopOperation,
     MeasureDeletion(DeleteTarget),
     ReadJournal,
+    ReadSizes,
+    CancelSizes,
     Snapshots(SnapshotTask),
     Lab(LabRequest),
     /// Start a recording, or stop the running one.

@@ -9,6 +9,7 @@ pub mod fleet;
 pub mod frame;
 pub mod key;
 pub mod keymap;
+pub mod keys;
 pub mod list;
 pub mod list_rows;
 pub mod message;

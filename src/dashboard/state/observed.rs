@@ -9,6 +9,7 @@ impl State {
     /// Takes everything from `other` that a poll, an event or the clock changes.
     pub fn observe(&mut self, mut other: Self) {
         self.swap_observed(&mut other);
+        self.update_key_table();
     }
 
     /// Changes the newest data, also while the screen shows an earlier time.
@@ -42,6 +43,7 @@ impl State {
         swap(&mut self.snapshot_folder.free_space, &mut other.snapshot_folder.free_space);
         swap(&mut self.snapshot_folder.verifying, &mut other.snapshot_folder.verifying);
         swap(&mut self.snapshot_folder.verify_results, &mut other.snapshot_folder.verify_results);
+        swap(&mut self.keys.data, &mut other.keys.data);
         swap(&mut self.coach, &mut other.coach);
         swap(&mut self.display_time, &mut other.display_time);
         swap(&mut self.data_time, &mut other.data_time);

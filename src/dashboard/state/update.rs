@@ -1,11 +1,12 @@
 //! Changes the state: `update(&mut State, Message) -> Vec<Effect>`.
 
 pub mod coach;
-pub mod delete;
+mod delete;
 mod evidence;
 mod fleet;
 mod follow_up;
 mod interrupted;
+mod keys;
 mod list;
 mod mouse;
 mod operation;
@@ -27,6 +28,7 @@ use super::fleet::FleetAccess;
 use super::frame::FrameLayout;
 use super::key::{Key, KeyCode};
 use super::keymap::action;
+use super::keys::KeysEvent;
 use super::list::ListId;
 use super::message::{ActionId, Effect, LabRequest, Message, SCREENS, Screen, SnapshotTask};
 use super::overlay::Overlay;
@@ -37,6 +39,7 @@ use crate::recording::RecordingEntry;
 /// Returns what the event loop must do.
 pub fn update(state: &mut State, msg: Message) -> Vec<Effect> {
     delete::before_message(state, &msg);
+    let is_input = matches!(msg, Message::Key(_) | Message::Wheel(_) | Message::Tick(_));
     match msg {
         Message::Key(key) => on_key(state, key),
         Message::Paste(text) => overlay::on_paste(state, &text),
@@ -48,6 +51,9 @@ pub fn update(state: &mut State, msg: Message) -> Vec<Effect> {
             state.with_newest(|state| on_change(state, msg));
             replay::extend_to_now(state);
         }
+    }
+    if !is_input || state.keys.table.parent != Some(state.keys.location()) {
+        state.update_key_table();
     }
     std::mem::take(&mut state.effects)
 }
@@ -64,6 +70,7 @@ fn on_change(state: &mut State, msg: Message) {
         Message::Removed(count, failed) => snapshot_folder::on_removal(state, count, &failed),
         Message::DeletionMeasured(target, size) => delete::on_size(state, &target, size),
         Message::Recording(event) => recording::on_event(state, event),
+        Message::Keys(event) => keys::on_event(state, event),
         Message::Fleet(rows) => fleet::on_rows(state, rows),
         Message::ClockSet(by) => view::on_clock_set(state, by),
         Message::Tick(now) => {
@@ -101,6 +108,7 @@ fn on_entry(state: &mut State, entry: RecordingEntry) {
         }
         RecordingEntry::Verified(path, damages) => snapshot_folder::on_verified(state, path, damages),
         RecordingEntry::Compared(outcome) => view::on_hash_check(state, outcome),
+        RecordingEntry::Keys(report) => keys::on_event(state, KeysEvent::Report(report)),
         RecordingEntry::Coach(view) => coach::on_event(state, view),
         RecordingEntry::UserAction(action) => replay::apply_action(state, action),
         RecordingEntry::Meta(_) | RecordingEntry::End => {}
@@ -189,9 +197,16 @@ fn perform(state: &mut State, id: ActionId) {
         ActionId::NextMember => next_member(state, 1),
         ActionId::PreviousMember => next_member(state, -1),
         ActionId::Open => open(state),
+        ActionId::Latency => {
+            show(state, Screen::Raft);
+            state.scroll = u16::MAX;
+        }
+        ActionId::ReadSizes => keys::toggle_sizes(state),
+        ActionId::Delete => keys::delete(state),
         ActionId::Verify => snapshot_folder::verify(state),
         ActionId::Prune => snapshot_folder::prune(state),
         ActionId::Back if snapshot_folder::close(state) => state.scroll = 0,
+        ActionId::Back if keys::close(state) => {}
         ActionId::Back if evidence::close(state) => {}
         ActionId::Back => back(state),
         ActionId::Filter => {
@@ -272,6 +287,7 @@ fn open(state: &mut State) {
     match state.screen.list() {
         ListId::Members => show(state, Screen::Member),
         ListId::Snapshots => snapshot_folder::open(state),
+        ListId::Keys => keys::open(state),
         ListId::Contexts => fleet::open(state),
         ListId::Events => {
             let selected = state.events().selected();
@@ -317,7 +333,8 @@ fn move_by(state: &mut State, rows: i16) {
     let scrolled = state.scroll.saturating_add_signed(rows);
     match state.screen {
         Screen::Internals => move_mark(state, rows),
-        Screen::Member | Screen::Latency => state.scroll = scrolled,
+        Screen::Member => state.scroll = scrolled,
+        Screen::Keys if state.opened_key().is_some() => state.scroll = scrolled,
         Screen::Snapshots if state.snapshot_folder.opened.is_some() => state.scroll = scrolled,
         Screen::Storage | Screen::Raft => select_or_scroll(state, rows),
         screen => _ = list::select_by(state, screen.list(), rows),

@@ -8,6 +8,7 @@ pub(super) mod delete_measurement;
 pub(super) mod endpoint_lookup;
 pub(super) mod fleet_poller;
 pub mod host_clock;
+pub(super) mod key_tasks;
 pub mod lab_follower;
 pub(super) mod look_back;
 pub(super) mod operation_runner;

@@ -10,10 +10,13 @@ use tokio::task::{JoinHandle, spawn_blocking};
 use super::join;
 use super::lab_follower::LAB_RECORDING;
 use crate::config::state_folder;
+use crate::dashboard::state::keys::KeysEvent;
 use crate::dashboard::state::message::RecordingEvent;
 use crate::dashboard::state::update::replay;
 use crate::dashboard::state::{Effect, Message, State};
+use crate::keys::REPORT_SPAN;
 use crate::model::Bytes;
+use crate::model::keys::KeyReport;
 use crate::recording::recorder::RecordedSize;
 use crate::recording::{RecentRecording, Recorder, RecordingEntry, RecordingMeta, file_name};
 use crate::snapshot::FolderSpace;
@@ -58,6 +61,8 @@ pub struct SessionRecorder {
     recent: RecentRecording,
     /// How far the clock of the host was set ahead since the start.
     clock_ahead: SignedDuration,
+    /// When writes were last recorded. Their reports overlap, so most of them are skipped.
+    writes_recorded_at: Option<Timestamp>,
     starting: Option<JoinHandle<Result<Recorder, String>>>,
     ending: Option<(PathBuf, JoinHandle<Result<RecordedSize, String>>)>,
 }
@@ -66,7 +71,15 @@ impl SessionRecorder {
     /// With a recording that was started already, or none.
     pub fn new(recorder: Option<Recorder>) -> Self {
         let (recent, clock_ahead) = (RecentRecording::default(), SignedDuration::ZERO);
-        Self { recorder, lab: None, recent, clock_ahead, starting: None, ending: None }
+        Self {
+            recorder,
+            lab: None,
+            recent,
+            clock_ahead,
+            writes_recorded_at: None,
+            starting: None,
+            ending: None,
+        }
     }
 
     /// Writes a second recording in the folder of a lab.
@@ -113,9 +126,28 @@ impl SessionRecorder {
             [&mut self.recorder, &mut self.lab].into_iter().flatten().for_each(|r| r.adjust_clock(*by));
             self.clock_ahead = self.clock_ahead.saturating_add(*by);
         }
-        if let Message::Recorded(entry) = msg {
-            self.write(state, entry);
+        match msg {
+            Message::Recorded(entry) => self.write(state, entry),
+            Message::Keys(KeysEvent::Report(report)) => self.record_keys(state, report),
+            _ => {}
         }
+    }
+
+    fn record_keys(&mut self, state: &State, report: &KeyReport) {
+        match report {
+            KeyReport::Counts(counts) if !counts.level.parent.path.is_empty() => return,
+            KeyReport::Writes(writes) => {
+                if self
+                    .writes_recorded_at
+                    .is_some_and(|at| writes.at.duration_since(at).unsigned_abs() < REPORT_SPAN)
+                {
+                    return;
+                }
+                self.writes_recorded_at = Some(writes.at);
+            }
+            _ => {}
+        }
+        self.write(state, &RecordingEntry::Keys(report.by_resource()));
     }
 
     pub(crate) fn record_action(&mut self, state: &State, effect: &Effect) {

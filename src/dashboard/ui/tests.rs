@@ -21,6 +21,7 @@ use crate::testing::{healthy, with_state};
 mod coach;
 mod fleet;
 mod internals;
+mod keys;
 mod latency;
 mod lists;
 mod operation;

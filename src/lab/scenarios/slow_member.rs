@@ -21,7 +21,7 @@ pub(super) static SCENARIO: Scenario = Scenario {
     check_symptom: |lab| lab.check_state(B, MemberState::Slow, "{B} is not slow yet"),
     steps: &[ScenarioStep {
         task: "Find the slow member and the reason, and repair it without a restart.",
-        where_to_look: "1 Overview: PING; 8 Latency: fsync, commit and round trips of each member; 4 Raft: lag",
+        where_to_look: "1 Overview: PING; 4 Raft: lag, fsync, commit and round trips of each member",
         hints: &[
             "Its fsync and commit are as fast as on the other members, so its disk is not the reason.",
             "Peers and clients both wait for it, so its network is slow.",

@@ -79,6 +79,11 @@ fn compare_fields(of: &str, real: &FieldPaths) {
     );
 }
 
+/// For a document in which every list has an entry.
+pub fn check_documented(table: &str, document: &Value) {
+    compare_fields(table, &paths(std::slice::from_ref(document)));
+}
+
 fn document(output: &RunOutput) -> Value {
     crate::cli::json(output)
 }

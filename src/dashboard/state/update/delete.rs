@@ -1,19 +1,17 @@
 //! From the request to delete keys to the dialog of its plan. The keys are measured in between.
 
 use super::plan_dialog::{self, CANCELLED};
-use crate::dashboard::state::keymap::action;
-use crate::dashboard::state::{ActionId, Effect, Message, State};
+
+use crate::dashboard::state::{Effect, Message, State};
 use crate::ops::PlanRequest;
 use crate::ops::delete::{DeleteRequest, DeleteSize, DeleteTarget};
 
 const COUNTING: &str = "counting the keys for the plan: any key cancels";
 
 /// Measures in the background, and then opens the dialog. Says why if that is not possible.
-pub fn request(state: &mut State, key: Vec<u8>, is_prefix: bool) {
+pub(super) fn request(state: &mut State, key: Vec<u8>, is_prefix: bool) {
     let target = DeleteTarget { key, is_prefix };
-    // A compaction has only the reasons that all changes have.
-    let disabled = action(ActionId::Compact).and_then(|a| a.disabled_reason(state));
-    if let Some(reason) = disabled.map(str::to_owned).or_else(|| target.check().err()) {
+    if let Err(reason) = target.check() {
         return state.show_message(reason, true);
     }
     state.show_message(COUNTING, false);
@@ -100,7 +98,7 @@ mod tests {
     fn read_only_dashboard_measures_nothing() {
         let mut s = state_with(healthy(3));
         s.access.read_only = Some("--read-only".into());
-        request(&mut s, "jobs/".into(), true);
-        assert!(s.effects.is_empty() && s.toast.unwrap().text.starts_with("read-only"));
+        s.keys.opened = vec![crate::model::keys::KeyGroup::key("job")];
+        assert!(press(&mut s, "8 X").is_empty() && s.toast.unwrap().text.starts_with("read-only"));
     }
 }

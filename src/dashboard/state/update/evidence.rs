@@ -7,6 +7,7 @@ use crate::dashboard::state::evidence::{
 };
 use crate::dashboard::state::list::{ListId, RowKey, SortColumn, SortValue};
 use crate::dashboard::state::list_rows::ListRow;
+use crate::dashboard::state::message::Screen;
 use crate::model::metrics::LatencySummary;
 use crate::model::{MemberId, MemberView};
 use crate::poll::scrapes::MIXIN_WINDOW;
@@ -37,7 +38,10 @@ pub(super) fn show(state: &mut State) {
         state.lists.filters.remove(&ListId::Members);
         state.lists.selected.insert(ListId::Members, RowKey::Member(id));
     }
-    if let Some(since) = since {
+    if screen == Screen::Keys {
+        // The watch shows only the current writes.
+        super::keys::close_all(state);
+    } else if let Some(since) = since {
         replay::show_time(state, state.recorded_time(since));
     }
     state.evidence = Some(Evidence { finding, screen, chart, origin });

@@ -3,6 +3,7 @@
 use crate::dashboard::state::list::{ListId, SortColumn};
 use crate::dashboard::state::list_rows::ListRow;
 use crate::dashboard::state::{Effect, State};
+use crate::model::keys::KeyGroup;
 
 /// Returns whether another row is selected now.
 pub(super) fn select_by(state: &mut State, list: ListId, rows: i16) -> bool {
@@ -46,6 +47,7 @@ pub(super) fn sort_by(state: &mut State, column: Option<SortColumn>) {
 pub(super) fn copy(state: &mut State) {
     let text = match state.screen.list() {
         ListId::Snapshots => state.selected_snapshot().map(ListRow::clipboard_text),
+        ListId::Keys => state.selected_key_group().map(KeyGroup::shell_quoted),
         list => state.list(list).selected().map(ListRow::clipboard_text),
     };
     let Some(text) = text else { return state.show_message("nothing is selected", true) };

@@ -89,6 +89,10 @@ pub(super) fn on_event(state: &mut State, event: OperationEvent) {
     let line = format!("{}: {end}", operation.plan.title);
     let (end, took) = (end.clone(), state.data_time.duration_since(operation.started_at()));
     let is_hash_check = operation.plan.request == PlanRequest::HashCheck;
+    if operation.plan.steps.iter().any(|step| step.action.changes_cluster()) {
+        // Keys or revisions may be gone.
+        state.keys.data.sizes = None;
+    }
     follow_up::on_end(state);
     if state.notifies && took > MIN_NOTIFIED {
         state.effects.push(Effect::Notify(line.clone()));

@@ -122,6 +122,8 @@ pub(super) fn on_key(state: &mut State, key: Key) {
             operations.operation = Some(Operation::new(plan.clone(), state.data_time));
             (operations.is_starting, operations.quit_when_done) = (true, false);
             operations.follow_up = OperationFollowUp::default();
+            // A defragmentation would wait for the open snapshot.
+            super::keys::cancel_sizes(state);
             state.effects.push(Effect::Start(Box::new(plan), typed));
         }
     }

@@ -14,6 +14,7 @@ use crate::dashboard::state::message::{ReplayEvent, ReplayMarker, SnapshotTask};
 use crate::dashboard::state::overlay::Overlay;
 use crate::dashboard::state::replay::Replay;
 use crate::dashboard::state::{ActionId, Effect, Key, KeyCode, Keymap, Message};
+use crate::model::keys::{KeyGroup, KeyReport};
 use crate::model::units::time_between;
 use crate::model::{ClusterView, Event, Finding, Severity};
 use crate::ops::operation_history::OperationHistory;
@@ -250,6 +251,9 @@ pub fn initial_entries(state: &State) -> Vec<RecordingEntry> {
     if state.operations.history != OperationHistory::default() {
         entries.push(RecordingEntry::Journal(Box::new(state.operations.history.clone())));
     }
+    let counts = state.keys.data.counts_of(&KeyGroup::prefix("")).cloned().map(KeyReport::Counts);
+    let reports = counts.into_iter().chain(state.keys.data.sizes.clone().map(KeyReport::Sizes));
+    entries.extend(reports.map(|report| RecordingEntry::Keys(report.by_resource())));
     entries.extend(state.coach.clone().map(RecordingEntry::Coach));
     entries.extend(state.operations.operation.clone().map(|o| RecordingEntry::Started(Box::new(o))));
     entries.extend(state.hashes.clone().map(|h| RecordingEntry::Compared(Ok(h))));

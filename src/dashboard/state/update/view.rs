@@ -34,6 +34,8 @@ pub(super) fn on_clock_set(state: &mut State, by: SignedDuration) {
     // Otherwise the message would stay until the old time is reached again.
     state.toast = None;
     state.history.set_clock(by);
+    // Their age is not known any more.
+    (state.keys.data.writes, state.keys.data.sizes) = (None, None);
     for since in state.findings_since.values_mut() {
         *since = since.checked_add(by).unwrap_or(*since);
     }
@@ -68,6 +70,8 @@ fn apply_view(state: &mut State, view: Arc<ClusterView>) {
     let case = DiagnosisInput {
         backup: state.snapshot_folder.backup(view.cluster_id, view.at),
         hashes: state.hashes.as_ref(),
+        key_sizes: state.keys.data.sizes.as_deref(),
+        writes: state.keys.data.writes.as_deref(),
         defragmented_by_us: state.operations.running().and_then(Operation::defragmented_member),
         ..DiagnosisInput::new(&view, &state.history)
     };

@@ -20,7 +20,7 @@ const fn topic(screen: Screen) -> Topic {
         Screen::Storage => Topic::Storage,
         Screen::Snapshots => Topic::Snapshots,
         Screen::Raft => Topic::Raft,
-        Screen::Latency => Topic::Latency,
+        Screen::Keys => Topic::Keys,
         Screen::Internals => Topic::Internals,
         Screen::Fleet => Topic::Fleet,
     }

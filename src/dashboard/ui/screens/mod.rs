@@ -2,7 +2,7 @@
 
 pub mod fleet;
 mod internals;
-mod latency;
+mod keys;
 mod member;
 mod operations;
 mod overview;
@@ -54,17 +54,15 @@ pub const TABLE: &[ScreenInfo] = &[
     screen!(Raft, "Raft", raft, [MoveLeader, HashCheck, Open]),
     screen!(Operations, "Ops", operations, [Resume, RollingDefrag, Snapshot]),
     screen!(Snapshots, "Snaps", snapshots, [Open, Snapshot, Verify, Prune]),
-    screen!(Timeline, "Time", timeline, [Open, Copy]),
-    screen!(Latency, "Latency", latency, [Zoom, MoveLeader]),
+    screen!(Timeline, "Events", timeline, [Open, Copy]),
+    screen!(Keys, "Keys", keys, [Open, ReadSizes, Sort, Filter, Delete]),
     screen!(Internals, "Internals", internals, [Compact]),
     screen!(Fleet, "Fleet", fleet, [Open, Sort, Copy]),
 ];
 
 pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
-    let needs_member = matches!(
-        state.screen,
-        Screen::Member | Screen::Storage | Screen::Raft | Screen::Latency | Screen::Internals
-    );
+    let needs_member =
+        matches!(state.screen, Screen::Member | Screen::Storage | Screen::Raft | Screen::Internals);
     if needs_member && state.members().rows.is_empty() {
         canvas.text(area, 1, nothing_shown(state, "no member yet"), canvas.theme.muted);
     } else if let Some(screen) = TABLE.iter().find(|s| s.id == state.screen) {

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use ratatui::layout::Rect;
 
-use super::latency;
 use crate::dashboard::state::State;
 use crate::dashboard::state::list::SortColumn;
 use crate::dashboard::ui::canvas::{StyledText, ThemedBuffer, below, row, to_u16, width};
+use crate::dashboard::ui::widgets::latency_chart::{LatencyChart, LatencyKind};
 use crate::dashboard::ui::widgets::members::{self, MemberRow};
 use crate::dashboard::ui::widgets::rate::per_second;
 use crate::dashboard::ui::widgets::table::{Column, sortable};
@@ -55,7 +55,7 @@ const SINCE_START: &[Column<MemberView>] = &[
 ];
 
 pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
-    let mut charts = latency::disks(state);
+    let mut charts = latency_charts(state);
     let table = members::preferred_height(state).min(area.height.saturating_sub(1)).max(2);
     let tables = 3 * (table + 1);
     let spare = area.height.saturating_sub(tables + latency_chart::height(&charts));
@@ -68,6 +68,22 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
         draw_round_trips(state, canvas, part(2));
         latency_chart::draw(state, canvas, below(area, tables), "LATENCY P99", &charts);
     });
+}
+
+/// The fsync of all members, then their commits, so that a slow disk stands out. Then the round trips.
+fn latency_charts(state: &State) -> Vec<LatencyChart<'_>> {
+    let members = state.members().rows;
+    let mut charts = Vec::new();
+    for (name, kind) in [("fsync", LatencyKind::Fsync), ("commit", LatencyKind::Commit)] {
+        charts.extend(members.iter().map(|m| LatencyChart::new(format!("{name} {}", m.label()), m, kind, 1)));
+    }
+    for m in members {
+        for peer in state.view.members.iter().filter(|peer| peer.listed && peer.id != m.id) {
+            let name = format!("RTT {} to {}", m.label(), peer.label());
+            charts.extend(peer.id.map(|id| LatencyChart::new(name, m, LatencyKind::RoundTrip(id), 1)));
+        }
+    }
+    charts
 }
 
 /// As wide as the longest title.

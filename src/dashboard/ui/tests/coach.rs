@@ -92,7 +92,7 @@ fn screens_next_to_the_coach_match_stored_screens() {
         ("raft", "4"),
         ("operations", "5"),
         ("timeline", "7"),
-        ("latency", "8"),
+        ("keys", "8"),
         ("internals", "9"),
     ] {
         for (width, height) in [(80, 24), (120, 40)] {

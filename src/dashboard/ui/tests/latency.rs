@@ -1,4 +1,4 @@
-//! Latencies on the Latency screen and on the Overview, and their explanation.
+//! Latencies on the Raft screen and on the Overview, and their explanation.
 
 use std::time::Duration;
 
@@ -68,7 +68,7 @@ fn latency_matches_stored_screens() {
     for (width, height) in [(80, 24), (120, 40), (200, 50)] {
         let overview = text(&mut s, width, height);
         insta::assert_snapshot!(format!("overview_slow_disk_{width}x{height}"), overview);
-        press(&mut s, "8");
+        press(&mut s, "4");
         insta::assert_snapshot!(format!("latency_{width}x{height}"), text(&mut s, width, height));
         press(&mut s, "e");
         insta::assert_snapshot!(format!("latency_explain_{width}x{height}"), text(&mut s, width, height));

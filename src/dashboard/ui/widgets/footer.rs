@@ -130,6 +130,7 @@ fn tabs(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     let to = match state.screen {
         Screen::Overview if state.fleet_access == FleetAccess::OpenedFromFleet => "fleet",
         Screen::Overview | Screen::Fleet => return,
+        Screen::Keys if !state.keys.opened.is_empty() => "up",
         _ if inside => "folder",
         _ => "overview",
     };

@@ -2,6 +2,7 @@
 
 use ratatui::layout::Rect;
 
+use crate::dashboard::state::message::Screen;
 use crate::dashboard::state::{ActionId, State};
 use crate::dashboard::ui::canvas::{ThemedBuffer, below, row, to_u16, wrap};
 use crate::dashboard::ui::widgets::rows::possible_key;
@@ -19,7 +20,7 @@ const MIN_BELOW: u16 = 3;
 pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) -> u16 {
     let Some(plan) = &state.operations.follow_up.recovery_plan else { return 0 };
     let steps = steps(&state.view, plan);
-    let height = to_u16(steps.len() + 1);
+    let mut height = to_u16(steps.len() + 1);
     if state.operations.running().is_some() || area.height < height + MIN_BELOW {
         return 0;
     }
@@ -35,7 +36,20 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) -> u16 {
         canvas.text(Rect { width: RESULT_COLUMN - 1, ..line }, 1, step, theme.text);
         canvas.text(line, RESULT_COLUMN, result, theme.muted);
     }
-    let room = Rect { height: area.height - height - MIN_BELOW, ..below(area, height) };
+
+    if let Some(key) = possible_key(state, ActionId::Show(Screen::Keys)) {
+        canvas.spans(
+            row(area, height),
+            1,
+            &[
+                ("If live keys fill the db, press ", theme.muted),
+                (&key, theme.key),
+                (" to find and delete them first.", theme.muted),
+            ],
+        );
+        height += 1;
+    }
+    let room = Rect { height: area.height.saturating_sub(height + MIN_BELOW), ..below(area, height) };
     height + draw_checks(canvas, room, plan)
 }
 

@@ -121,6 +121,8 @@ pub const fn sortable<R>(by: SortColumn, column: Column<R>) -> Column<R> {
 
 pub struct Table<'a, R: 'static> {
     pub columns: &'static [Column<R>],
+    /// Replaces the title of the first column.
+    pub title: Option<&'a str>,
     pub list: ShownRows<'a, R>,
     /// Whether the row at the position of the list is marked.
     pub has_selection: bool,
@@ -134,7 +136,15 @@ impl<'a, R> Table<'a, R> {
     /// A table without a filter and without a selection.
     pub fn new(columns: &'static [Column<R>], rows: &'a [R], if_empty: &'a str) -> Self {
         let list = ShownRows { rows: rows.iter().collect(), position: 0, total: rows.len() };
-        Self { columns, list, has_selection: false, if_empty, is_old: |_, _| false, key: |_| None }
+        Self {
+            columns,
+            title: None,
+            list,
+            has_selection: false,
+            if_empty,
+            is_old: |_, _| false,
+            key: |_| None,
+        }
     }
 
     pub fn from_list(columns: &'static [Column<R>], list: ShownRows<'a, R>, if_empty: &'a str) -> Self
@@ -150,6 +160,9 @@ impl<'a, R> Table<'a, R> {
         let columns = self.fitting_columns(state, area.width);
         let visible = visible_rows(state, canvas, list, area.height.saturating_sub(1));
         draw_heading(state, canvas, row(area, 0), &columns, &visible_note(&visible, list));
+        if let Some((title, (_, room))) = self.title.zip(columns.first()) {
+            canvas.text(area, LEAD, &glyphs.fit(title, *room), theme.strong);
+        }
         let mut rest = below(area, 1);
         if list.rows.is_empty() {
             canvas.text(rest, LEAD, if list.total == 0 { self.if_empty } else { NO_MATCH }, theme.muted);

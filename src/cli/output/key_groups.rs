@@ -1,0 +1,82 @@
+//! Tables and JSON with one row for each resource, namespace or key.
+
+use serde::Serialize;
+
+use super::table::table;
+use crate::config::OutputFormat;
+use crate::model::keys::{KeyGroup, KeyLevel, Summable};
+
+const DEFAULT_TABLE_ROWS: usize = 50;
+
+#[derive(Serialize)]
+pub(in crate::cli) struct GroupRows<T> {
+    #[serde(skip)]
+    title: &'static str,
+    groups: Vec<GroupJson<T>>,
+    /// The part of the total that is in no group.
+    others: T,
+    total: T,
+}
+
+#[derive(Serialize)]
+struct GroupJson<T> {
+    name: String,
+    path: String,
+    is_prefix: bool,
+    #[serde(flatten)]
+    values: T,
+}
+
+impl<T: Summable> GroupRows<T> {
+    pub(in crate::cli) fn new(
+        level: &KeyLevel,
+        groups: &[(KeyGroup, T)],
+        total: &T,
+        limit: Option<u32>,
+        format: OutputFormat,
+    ) -> Self {
+        let default_limit = if format == OutputFormat::Table { DEFAULT_TABLE_ROWS } else { usize::MAX };
+        let rows = level.rows(groups).take(limit.map_or(default_limit, |limit| limit as usize));
+        let json = |(group, values): &(KeyGroup, T)| GroupJson {
+            name: group.label_below(&level.parent.path),
+            path: group.to_string(),
+            is_prefix: group.is_prefix,
+            values: values.clone(),
+        };
+        Self {
+            title: level.title(rows.clone().map(|(group, _)| group)),
+            others: rows.clone().fold(total.clone(), |rest, (_, values)| rest.without(values)),
+            groups: rows.map(json).collect(),
+            total: total.clone(),
+        }
+    }
+
+    /// The last column has the path, which is the argument for the next command.
+    pub(in crate::cli) fn format_table<const N: usize>(
+        &self,
+        head: [&str; N],
+        cells: impl Fn(&T) -> [String; N],
+    ) -> String {
+        let has_paths = self.groups.iter().any(|group| group.name != group.path);
+        let groups =
+            self.groups.iter().map(|group| (group.name.as_str(), &group.values, group.path.as_str()));
+        let others = (self.others.weight() > 0).then_some(("OTHERS", &self.others, ""));
+        let rows = groups.chain(others).chain([("TOTAL", &self.total, "")]);
+        let rows = rows.map(|(name, values, path)| {
+            [&[name.to_owned()], &cells(values)[..], &[path.to_owned()]].concat()
+        });
+        let head: Vec<_> = [self.title].into_iter().chain(head).chain(has_paths.then_some("PATH")).collect();
+        table(&head, rows, &(1..=N).collect::<Vec<_>>())
+    }
+
+    pub(in crate::cli) fn map<U>(self, convert: impl Fn(T) -> U) -> GroupRows<U> {
+        let group = |GroupJson { name, path, is_prefix, values }| GroupJson {
+            name,
+            path,
+            is_prefix,
+            values: convert(values),
+        };
+        let groups = self.groups.into_iter().map(group).collect();
+        GroupRows { title: self.title, groups, others: convert(self.others), total: convert(self.total) }
+    }
+}

@@ -1,0 +1,182 @@
+//! The state of the Keys screen, and its rows: counts, sizes and writes side by side.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use itertools::Itertools;
+use jiff::Timestamp;
+use unicode_width::UnicodeWidthStr;
+
+use crate::model::keys::{
+    GroupSizes, KeyCounts, KeyGroup, KeyLevel, KeyReport, KeySizes, Summable, WriteCounts, WriteReport,
+};
+use crate::model::stored_key::KeyDetails;
+use crate::model::units::time_between;
+use crate::ops::Progress;
+
+#[derive(Clone, Debug, Default)]
+pub struct KeysState {
+    /// The rows that the user has opened, such as a resource, a namespace and a key.
+    pub opened: Vec<KeyGroup>,
+    pub data: KeyData,
+    /// The table on screen. It is computed from the other fields .
+    pub table: KeyTable,
+}
+
+/// Everything that comes from the cluster.
+#[derive(Clone, Debug, Default)]
+pub struct KeyData {
+    /// Of the top level, and of the opened prefixes.
+    pub counts: Vec<Arc<KeyCounts>>,
+    pub sizes: Option<Arc<KeySizes>>,
+    pub writes: Option<Arc<WriteReport>>,
+    /// The opened key, and `None` if it does not exist.
+    pub details: Option<(KeyGroup, Option<Box<KeyDetails>>)>,
+    /// `None` unless the sizes are being read.
+    pub sizes_progress: Option<Progress>,
+    pub errors: BTreeMap<KeyQuery, String>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, strum::Display)]
+#[strum(serialize_all = "lowercase")]
+pub enum KeyQuery {
+    /// The counts of a level, or a single key.
+    Keys,
+    Sizes,
+    Writes,
+}
+
+#[derive(Clone, Debug)]
+pub enum KeysEvent {
+    Report(KeyReport),
+    Details(KeyGroup, Option<Box<KeyDetails>>),
+    SizesProgress(Progress),
+    Failed(KeyQuery, String),
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct KeyTable {
+    pub parent: Option<KeyGroup>,
+    pub title: &'static str,
+    pub longest_label: usize,
+    pub rows: Vec<KeyRow>,
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct KeyRow {
+    /// `None` for the row OTHERS.
+    pub group: Option<KeyGroup>,
+    pub label: String,
+    pub keys: Option<u64>,
+    pub sizes: Option<GroupSizes>,
+    pub writes: Option<WriteCounts>,
+    /// Revisions that the watch has missed. Only OTHERS of the top level has them.
+    pub missed: u64,
+    /// The size of the largest row of the table, for bars.
+    pub largest: u64,
+}
+
+impl KeyRow {
+    pub fn write_count(&self) -> Option<u64> {
+        self.writes.as_ref().map(|counts| counts.writes().saturating_add(self.missed))
+    }
+}
+
+impl KeysState {
+    /// The prefix or the key on screen.
+    pub fn location(&self) -> KeyGroup {
+        self.opened.last().cloned().unwrap_or_else(|| KeyGroup::prefix(""))
+    }
+}
+
+impl KeyData {
+    pub fn counts_of(&self, parent: &KeyGroup) -> Option<&Arc<KeyCounts>> {
+        self.counts.iter().find(|counts| counts.level.parent == *parent)
+    }
+
+    pub fn current_writes(&self, now: Timestamp) -> Option<&WriteReport> {
+        self.writes.as_deref().filter(|writes| time_between(writes.at, now) <= WriteReport::MAX_AGE)
+    }
+
+    /// The rows below a prefix: the largest first, OTHERS last.
+    pub fn table(&self, parent: &KeyGroup, now: Timestamp) -> KeyTable {
+        let (counts, writes) = (self.counts_of(parent), self.current_writes(now));
+        let level = match (counts, writes) {
+            (Some(counts), _) => counts.level.clone(),
+            (None, Some(writes)) if parent.path.is_empty() => {
+                KeyLevel::from_sums(b"", &writes.groups, &writes.total)
+            }
+            (None, _) => KeyLevel::new(&parent.path),
+        };
+        let mut rows = BTreeMap::<Option<&KeyGroup>, KeyRow>::new();
+        if let Some(sizes) = &self.sizes {
+            for (group, sizes) in
+                with_others(&level, &sizes.groups, total_of(parent, &sizes.groups, &sizes.total))
+            {
+                let row = rows.entry(group).or_default();
+                (row.sizes, row.keys) = (Some(sizes), counts.is_none().then_some(sizes.keys));
+            }
+        }
+        if let Some(writes) = writes {
+            for (group, counts) in
+                with_others(&level, &writes.groups, total_of(parent, &writes.groups, &writes.total))
+            {
+                rows.entry(group).or_default().writes = Some(counts);
+            }
+            if writes.missed > 0 && parent.path.is_empty() {
+                let others = rows.entry(None).or_default();
+                others.writes.get_or_insert_default();
+                others.missed = writes.missed;
+            }
+        }
+        if let Some(counts) = counts {
+            for (group, keys) in with_others(&level, &counts.groups, Some(&counts.total)) {
+                rows.entry(group).or_default().keys = Some(keys);
+            }
+        }
+        // A recording has no groups below a resource.
+        if counts.is_none() && rows.keys().all(Option::is_none) {
+            rows.clear();
+        }
+        let largest =
+            rows.values().filter_map(|row| row.sizes).map(|sizes| sizes.weight()).max().unwrap_or_default();
+        // A missing value is 0 only if no limit can have hidden it.
+        let no_writes = writes.filter(|writes| writes.is_exact).map(|_| WriteCounts::default());
+        let no_keys =
+            counts.filter(|_| rows.get(&None).is_none_or(|others| others.keys.is_none())).map(|_| 0);
+        let title = level.title(rows.keys().flatten().copied());
+        let rows = rows.into_iter().map(|(group, row)| KeyRow {
+            group: group.cloned(),
+            label: group.map_or_else(|| "OTHERS".to_owned(), |group| group.label_below(&parent.path)),
+            // A group with writes may be newer than the count.
+            keys: row.keys.or(no_keys.filter(|_| row.writes.is_none())),
+            writes: row.writes.or_else(|| no_writes.clone()),
+            largest,
+            ..row
+        });
+        // Not by writes, because the rows would move every second.
+        let order = |row: &KeyRow| (row.group.is_some(), row.sizes.map(|sizes| sizes.all()), row.keys);
+        let rows = rows.sorted_by_key(|row| std::cmp::Reverse(order(row))).collect_vec();
+        let longest_label = rows.iter().map(|row| row.label.width()).max().unwrap_or_default();
+        KeyTable { parent: Some(parent.clone()), title, longest_label, rows }
+    }
+}
+
+fn total_of<'a, T>(parent: &KeyGroup, groups: &'a [(KeyGroup, T)], of_all_keys: &'a T) -> Option<&'a T> {
+    if parent.path.is_empty() {
+        return Some(of_all_keys);
+    }
+    groups.iter().find(|(group, _)| group == parent).map(|(_, total)| total)
+}
+
+/// The rows of a level, and the rest of the total without a group.
+fn with_others<'a, T: Summable>(
+    level: &KeyLevel,
+    groups: &'a [(KeyGroup, T)],
+    total: Option<&T>,
+) -> Vec<(Option<&'a KeyGroup>, T)> {
+    let rows = level.rows(groups);
+    let others = rows.clone().fold(total.cloned().unwrap_or_default(), |rest, (_, sum)| rest.without(sum));
+    let others = (others.weight() > 0).then_some((None, others));
+    rows.map(|(group, sum)| (Some(group), sum.clone())).chain(others).collect()
+}

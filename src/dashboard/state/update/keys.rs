@@ -1,0 +1,109 @@
+//! The Keys screen: results of its queries, and the way from a resource to a key and back.
+
+use super::list;
+use crate::dashboard::state::frame::FrameLayout;
+use crate::dashboard::state::keys::{KeyQuery, KeysEvent};
+use crate::dashboard::state::list::{ListId, RowKey};
+use crate::dashboard::state::list_rows::ListRow;
+use crate::dashboard::state::message::Screen;
+use crate::dashboard::state::{Effect, State};
+use crate::model::keys::KeyReport;
+use crate::ops::Progress;
+
+pub(super) fn on_event(state: &mut State, event: KeysEvent) {
+    // New numbers can change the order of the rows.
+    if state.keys.data.counts_of(&state.keys.location()).is_some()
+        && !state.lists.selected.contains_key(&ListId::Keys)
+    {
+        list::select_by(state, ListId::Keys, 0);
+    }
+    let data = &mut state.keys.data;
+    let (query, error) = match event {
+        KeysEvent::Report(KeyReport::Counts(counts)) => {
+            let parent = &counts.level.parent;
+            data.counts.retain(|above| {
+                above.level.parent != *parent && parent.path.starts_with(&above.level.parent.path)
+            });
+            data.counts.push(counts);
+            (KeyQuery::Keys, None)
+        }
+        KeysEvent::Report(KeyReport::Sizes(sizes)) => {
+            data.sizes = Some(sizes);
+            (KeyQuery::Sizes, None)
+        }
+        KeysEvent::Report(KeyReport::Writes(writes)) => {
+            data.writes = Some(writes);
+            (KeyQuery::Writes, None)
+        }
+        KeysEvent::Details(key, details) => {
+            data.details = Some((key, details));
+            (KeyQuery::Keys, None)
+        }
+        KeysEvent::SizesProgress(progress) => {
+            data.sizes_progress = data.sizes_progress.and(Some(progress));
+            return;
+        }
+        KeysEvent::Failed(query, reason) => (query, Some(reason)),
+    };
+    match query {
+        KeyQuery::Sizes => data.sizes_progress = None,
+        KeyQuery::Writes if error.is_some() => data.writes = None,
+        _ => {}
+    }
+    data.errors.remove(&query);
+    data.errors.extend(error.map(|reason| (query, reason)));
+}
+
+pub(super) fn toggle_sizes(state: &mut State) {
+    if !cancel_sizes(state) {
+        state.keys.data.errors.remove(&KeyQuery::Sizes);
+        state.keys.data.sizes_progress = Some(Progress::Unknown);
+        state.effects.push(Effect::ReadSizes);
+    }
+}
+
+/// Returns whether the sizes were being read.
+pub(super) fn cancel_sizes(state: &mut State) -> bool {
+    let was_reading = state.keys.data.sizes_progress.take().is_some();
+    state.effects.extend(was_reading.then_some(Effect::CancelSizes));
+    was_reading
+}
+
+pub(super) fn open(state: &mut State) {
+    if let Some(group) = state.selected_key_group().cloned() {
+        state.keys.opened.push(group);
+        reset_list(state);
+    }
+}
+
+pub(super) fn delete(state: &mut State) {
+    let selected = state.lists.selected.get(&ListId::Keys);
+    if selected.is_some_and(|key| !state.keys.table.rows.iter().any(|row| row.has_key(key))) {
+        list::pin_selection(state);
+        return state.show_message("the row that you selected is gone: check the new selection", true);
+    }
+    if let Some(group) = state.selected_key_group().cloned() {
+        super::delete::request(state, group.path, group.is_prefix);
+    }
+}
+
+/// Goes one level up. Returns false if there is none, or if the filter must be cleared first.
+pub(super) fn close(state: &mut State) -> bool {
+    let can_close = state.screen == Screen::Keys && state.filter().is_empty();
+    let Some(group) = state.keys.opened.pop_if(|_| can_close) else { return false };
+    reset_list(state);
+    state.lists.selected.insert(ListId::Keys, RowKey::Keys(Some(group)));
+    true
+}
+
+pub(super) fn close_all(state: &mut State) {
+    state.keys.opened.clear();
+    reset_list(state);
+}
+
+fn reset_list(state: &mut State) {
+    list::clear_filter(state);
+    state.lists.selected.remove(&ListId::Keys);
+    state.keys.data.details = None;
+    (state.scroll, state.frame) = (0, FrameLayout::default());
+}

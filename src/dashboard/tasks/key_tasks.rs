@@ -1,0 +1,178 @@
+//! The queries of the Keys screen. Counts and the watch run only while the screen is open.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use jiff::Timestamp;
+use tokio::sync::{mpsc, watch};
+use tokio::task::JoinSet;
+use tokio::time::{interval, sleep};
+
+use crate::dashboard::state::State;
+use crate::dashboard::state::keys::{KeyQuery, KeysEvent};
+use crate::dashboard::state::message::Screen;
+use crate::keys::{
+    KeyReader, KeysError, REPORT_SPAN, TempFolders, WriteTally, WriteWatcher, count_keys, read_sizes,
+};
+use crate::model::keys::{KeyCounts, KeyGroup, KeyReport};
+use crate::model::stored_key::KeyDetails;
+use crate::model::units::time_between;
+
+const MIN_COUNT_INTERVAL: Duration = Duration::from_secs(10);
+/// The pause after a count is so many times as long as the count, because writes wait while the member counts.
+const COUNT_PAUSE_FACTOR: u32 = 200;
+/// The member may have too many keys to count them in time.
+const FAILED_COUNT_INTERVAL: Duration = Duration::from_secs(300);
+const RETRY_INTERVAL: Duration = Duration::from_secs(2);
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
+
+type EventSender = mpsc::Sender<KeysEvent>;
+
+/// A task ends when its `JoinSet` is dropped.
+pub(crate) struct KeyTasks {
+    /// `None` until the cluster is polled.
+    pub(crate) reader: Option<KeyReader>,
+    folders: TempFolders,
+    location: Option<(KeyGroup, JoinSet<()>)>,
+    watch: Option<JoinSet<()>>,
+    sizes: JoinSet<()>,
+    /// Older counts are not used again.
+    refreshed_at: Timestamp,
+    sender: EventSender,
+    events: mpsc::Receiver<KeysEvent>,
+}
+
+impl KeyTasks {
+    pub(crate) fn new(folders: TempFolders) -> Self {
+        let (sender, events) = mpsc::channel(4);
+        Self {
+            reader: None,
+            folders,
+            location: None,
+            watch: None,
+            sizes: JoinSet::new(),
+            refreshed_at: Timestamp::MIN,
+            sender,
+            events,
+        }
+    }
+
+    /// Starts and stops tasks, so that they match the screen.
+    pub(crate) fn follow(&mut self, state: &State) {
+        let is_wanted = state.screen == Screen::Keys && state.live_state().view.has_ever_responded();
+        let Some(reader) = self.reader.as_ref().filter(|_| is_wanted) else {
+            (self.location, self.watch) = (None, None);
+            return;
+        };
+        self.watch
+            .get_or_insert_with(|| JoinSet::from_iter([watch_writes(reader.clone(), self.sender.clone())]));
+        let wanted = state.keys.location();
+        if self.location.as_ref().is_none_or(|(current, _)| *current != wanted) {
+            let known = state
+                .live_state()
+                .keys
+                .data
+                .counts_of(&wanted)
+                .filter(|counts| counts.at > self.refreshed_at);
+            let delay = known
+                .map(|counts| pause_after(counts).saturating_sub(time_between(counts.at, Timestamp::now())));
+            let task =
+                poll_location(reader.clone(), wanted.clone(), delay.unwrap_or_default(), self.sender.clone());
+            self.location = Some((wanted, JoinSet::from_iter([task])));
+        }
+    }
+
+    /// The next call of [`Self::follow`] counts again.
+    pub(crate) fn refresh(&mut self) {
+        (self.location, self.refreshed_at) = (None, Timestamp::now());
+    }
+
+    pub(crate) fn read_sizes(&mut self) {
+        if let Some(reader) = self.reader.clone() {
+            self.sizes = JoinSet::from_iter([send_sizes(reader, self.folders.clone(), self.sender.clone())]);
+        }
+    }
+
+    pub(crate) fn cancel_sizes(&mut self) {
+        self.sizes.abort_all();
+    }
+
+    pub(crate) async fn next(&mut self) -> Option<KeysEvent> {
+        self.events.recv().await
+    }
+}
+
+async fn send(events: &EventSender, query: KeyQuery, result: Result<KeysEvent, KeysError>) {
+    // Without a receiver, the task is being cancelled.
+    let _ = events.send(result.unwrap_or_else(|error| KeysEvent::Failed(query, error.to_string()))).await;
+}
+
+fn pause_after(counts: &KeyCounts) -> Duration {
+    (counts.duration * COUNT_PAUSE_FACTOR).max(MIN_COUNT_INTERVAL)
+}
+
+async fn poll_location(reader: KeyReader, location: KeyGroup, delay: Duration, events: EventSender) {
+    // The user may only pass through this screen or level.
+    sleep(delay.max(Duration::from_millis(150))).await;
+    loop {
+        let (result, pause) = match reader.connect().await {
+            Ok(member) if location.is_prefix => {
+                let counts = count_keys(&member, &location.path).await;
+                let pause = counts.as_ref().map_or(FAILED_COUNT_INTERVAL, pause_after);
+                (counts.map(|counts| KeysEvent::Report(KeyReport::Counts(Arc::new(counts)))), pause)
+            }
+            Ok(member) => {
+                let stored = member
+                    .connection
+                    .get_key(&location.path, member.timeout)
+                    .await
+                    .map_err(|e| member.error(e));
+                let details = stored.map(|stored| stored.map(|stored| Box::new(KeyDetails::new(&stored))));
+                (details.map(|details| KeysEvent::Details(location.clone(), details)), MIN_COUNT_INTERVAL)
+            }
+            Err(error) => (Err(error), RETRY_INTERVAL),
+        };
+        send(&events, KeyQuery::Keys, result).await;
+        sleep(pause).await;
+    }
+}
+
+async fn watch_writes(reader: KeyReader, events: EventSender) {
+    let mut watcher = WriteWatcher::new(reader, b"");
+    let mut seconds = VecDeque::new();
+    loop {
+        match watcher.next_second().await {
+            Ok(second) => seconds.push_back(second),
+            Err(error) => {
+                send(&events, KeyQuery::Writes, Err(error)).await;
+                sleep(RETRY_INTERVAL).await;
+                continue;
+            }
+        }
+        while seconds.iter().skip(1).map(|second| second.span).sum::<Duration>() >= REPORT_SPAN {
+            seconds.pop_front();
+        }
+        let mut sum = WriteTally::default();
+        for second in &seconds {
+            sum.append(second);
+        }
+        // The watch must not wait for the screen. The next report follows in a second.
+        let _ = events.try_send(KeysEvent::Report(KeyReport::Writes(Arc::new(sum.into_report()))));
+    }
+}
+
+async fn send_sizes(reader: KeyReader, folders: TempFolders, events: EventSender) {
+    let progress = watch::Sender::default();
+    let mut sizes =
+        std::pin::pin!(async { read_sizes(&reader.connect().await?, folders, Vec::new(), &progress).await });
+    let mut ticks = interval(PROGRESS_INTERVAL);
+    let sizes = loop {
+        tokio::select! {
+            sizes = &mut sizes => break sizes,
+            _ = ticks.tick() => drop(events.try_send(KeysEvent::SizesProgress(*progress.borrow()))),
+        }
+    };
+    send(&events, KeyQuery::Sizes, sizes.map(|sizes| KeysEvent::Report(KeyReport::Sizes(Arc::new(sizes)))))
+        .await;
+}

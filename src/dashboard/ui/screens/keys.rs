@@ -1,0 +1,263 @@
+//! Screen 8: the keys by resource, namespace and name, with their sizes and writes.
+
+mod top_lists;
+
+use ratatui::layout::Rect;
+
+use crate::dashboard::state::keys::{KeyQuery, KeyRow};
+use crate::dashboard::state::list::SortColumn;
+use crate::dashboard::state::{ActionId, State};
+use crate::dashboard::ui::canvas::{StyledText, ThemedBuffer, below, row, to_u16, width, wrap_to};
+use crate::dashboard::ui::widgets::bar;
+use crate::dashboard::ui::widgets::fields::{self, Field, FieldGroup};
+use crate::dashboard::ui::widgets::findings::explained_finding;
+use crate::dashboard::ui::widgets::rows::{possible_key, scroll_keys};
+use crate::dashboard::ui::widgets::table::{Column, Table, TableRow, sortable};
+use crate::diagnose::is_about_keys;
+use crate::model::keys::{KeyGroup, WriteCounts, WriteReport, share};
+use crate::model::units::{age, percent, thousands};
+use crate::model::{MemberView, UntrustedText};
+use crate::ops::Progress;
+
+const NAME: Column<KeyRow> = sortable(
+    SortColumn::Name,
+    Column::fitted("", name_width, 0, |r| {
+        let style = if r.row.group.is_some() { r.theme.strong } else { r.theme.muted };
+        (r.glyphs.fit_middle(&r.row.label, name_width(r.state)), style)
+    }),
+);
+const KEYS: Column<KeyRow> =
+    sortable(SortColumn::Keys, Column::right("KEYS", 9, 1, |r| r.value(r.row.keys.map(thousands))));
+const WRITES: Column<KeyRow> = sortable(
+    SortColumn::Writes,
+    Column::right("WRITES/S", 8, 1, |r| {
+        r.value(writes(r.state).zip(r.row.write_count()).map(|(w, n)| w.format_rate(n)))
+    }),
+);
+const BYTES: Column<KeyRow> = sortable(
+    SortColumn::WrittenBytes,
+    Column::right("BYTES/S", 8, 3, |r| {
+        let counts = r.row.writes.as_ref().filter(|_| r.row.missed == 0);
+        r.value(writes(r.state).zip(counts).map(|(w, counts)| w.byte_rate(counts)))
+    }),
+);
+const WRITER: Column<KeyRow> = Column::drawn(" MAIN WRITER", [14, 40], 5, |r, canvas, area| {
+    let name = r.row.writes.as_ref().and_then(WriteCounts::main_writer);
+    canvas.text(area, 1, &name.map(UntrustedText::printable).unwrap_or_default(), r.theme.text);
+});
+
+const WITHOUT_SIZES: &[Column<KeyRow>] = &[NAME, KEYS, WRITES, BYTES, WRITER];
+const WITH_SIZES: &[Column<KeyRow>] = &[
+    NAME,
+    KEYS,
+    sortable(SortColumn::Live, Column::right("LIVE", 8, 2, |r| r.value(r.row.sizes.map(|s| s.live)))),
+    sortable(SortColumn::Size, Column::right("ALL", 8, 1, |r| r.value(r.row.sizes.map(|s| s.all())))),
+    Column::drawn("", [7, 18], 4, draw_bar),
+    WRITES,
+    BYTES,
+    WRITER,
+];
+
+/// A heading and three rows.
+const MIN_LIST_ROWS: u16 = 4;
+
+pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
+    let location = state.keys.location();
+    let area = draw_status(state, canvas, area, &location);
+    if !location.is_prefix {
+        return draw_key(state, canvas, area, &location);
+    }
+    let (main, side) = fields::main_and_side(area);
+    let list = state.key_rows();
+    let notes = notes(state, canvas, list.selected());
+    let reserved =
+        to_u16(notes.len()) + if area.height < 12 { 0 } else { (area.height / 3).max(MIN_LIST_ROWS + 1) };
+    let height = (to_u16(list.rows.len()).max(1) + 1)
+        .min(area.height.saturating_sub(reserved).max(2))
+        .min(area.height);
+    for (y, note) in (height..).zip(&notes) {
+        canvas.styled(row(main, y), 1, note);
+    }
+    let rest = below(main, height + to_u16(notes.len()) + 1);
+    let columns = if state.keys.data.sizes.is_some() { WITH_SIZES } else { WITHOUT_SIZES };
+    if let Some(side) = side {
+        top_lists::draw(state, canvas, &[side], &location);
+        if let Some(selected) = state.selected_key_group().filter(|group| group.is_prefix) {
+            let parts = state.keys.data.table(selected, state.display_time);
+            let title = format!("IN {}", selected.label());
+            if !parts.rows.is_empty() && rest.height >= MIN_LIST_ROWS {
+                Table { title: Some(&title), ..Table::new(columns, &parts.rows, "") }
+                    .draw(state, canvas, rest);
+            }
+        }
+    } else {
+        top_lists::draw(state, canvas, &fields::columns(rest), &location);
+    }
+    // Drawn last, because the frame keeps the scroll position of the last table.
+    let table = Table::from_list(columns, list, empty_text(state, &location));
+    Table { title: Some(state.keys.table.title), ..table }.draw(state, canvas, Rect { height, ..main });
+}
+
+fn writes(state: &State) -> Option<&WriteReport> {
+    state.keys.data.current_writes(state.display_time)
+}
+
+fn name_width(state: &State) -> u16 {
+    let longest = to_u16(state.keys.table.longest_label);
+    // The other columns need the rest of the main part.
+    let others = if state.keys.data.sizes.is_some() { 56 } else { 46 };
+    let (main, _) = fields::main_and_side(Rect::new(0, 0, state.size.0, 1));
+    longest.min(main.width.saturating_sub(others)).max(20)
+}
+
+fn draw_bar(r: &TableRow<'_, KeyRow>, canvas: &mut ThemedBuffer<'_>, area: Rect) {
+    let Some(sizes) = r.row.sizes else { return };
+    let [live, all] =
+        [sizes.live, sizes.all()].map(|size| bar::cells(share(size.0, r.row.largest), area.width - 1));
+    canvas.styled(area, 1, &bar::segments(r.theme, r.glyphs, [live, all, all]));
+}
+
+fn empty_text(state: &State, location: &KeyGroup) -> &'static str {
+    if state.keys.data.counts_of(location).is_some() {
+        "no keys"
+    } else if state.replay.is_some() || state.is_paused() {
+        "not recorded at this time"
+    } else if state.keys.data.errors.contains_key(&KeyQuery::Keys) {
+        "unknown"
+    } else {
+        "reading"
+    }
+}
+
+/// The sources of the numbers, their errors, the findings, and the opened prefix. Returns the area below.
+fn draw_status(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, location: &KeyGroup) -> Rect {
+    let (theme, data) = (canvas.theme, &state.keys.data);
+    let counts = data.counts_of(location).map(|c| format!("keys: {} old", age(state.time_since(c.at))));
+    let watch =
+        writes(state).map(|w| format!("writes: last {} on {}", age(w.span), state.view.name_of(w.member)));
+    let sources: Vec<_> = [describe_sizes(state), watch, counts].into_iter().flatten().collect();
+    let mut x = 1;
+    for source in &sources {
+        if x == 1 || x + width(source) <= area.width {
+            x = canvas.text(area, x, source, theme.muted) + 3;
+        }
+    }
+    let warning = |text| (canvas.glyphs.warning, text, theme.warning);
+    let errors =
+        data.errors.iter().map(|(query, reason)| warning(format!("cannot read the {query}: {reason}")));
+    let missed = writes(state).filter(|w| w.missed > 0).map(|w| {
+        warning(format!(
+            "rates are too low: the watch missed {} revisions a second (limit or interruption)",
+            w.format_rate(w.missed)
+        ))
+    });
+    let inexact = data.sizes.iter().filter(|sizes| !sizes.is_exact);
+    let inexact = inexact
+        .map(|_| warning("there are too many prefixes: the sizes of small ones may be too low".into()));
+    let findings = state.findings.iter().filter(|f| is_about_keys(f) && Some(*f) != explained_finding(state));
+    let findings = findings
+        .map(|f| (canvas.glyphs.severity(f.severity), format!("{}. Next: {}", f.line, f.next), theme.text));
+    let messages: Vec<_> = errors.chain(missed).chain(findings).chain(inexact).collect();
+    let mut rest = below(area, 1);
+    for (glyph, text, style) in messages {
+        if rest.height <= area.height * 7 / 8 {
+            break;
+        }
+        canvas.text(rest, 1, glyph, style);
+        for line in wrap_to(&text, area.width.saturating_sub(4), 4) {
+            canvas.text(rest, 3, &line, style);
+            rest = below(rest, 1);
+        }
+    }
+    if location.is_prefix {
+        canvas.text(rest, 1, &location.to_string(), theme.accent);
+    }
+    below(rest, 1)
+}
+
+/// The cost is on screen before the user presses the key.
+fn describe_sizes(state: &State) -> Option<String> {
+    let data = &state.keys.data;
+    let key = possible_key(state, ActionId::ReadSizes);
+    let offer = key.as_ref().zip(state.view.member_for_reads().and_then(MemberView::db_size));
+    let time = |at| format!("{} old", age(state.time_since(at)));
+    Some(match (data.sizes_progress, &data.sizes, offer) {
+        (Some(progress), ..) => {
+            let step = match progress {
+                Progress::Bytes { done, of: Some(all), .. } => {
+                    format!("{} of {all}", percent(done.share_of(all).min(1.0)))
+                }
+                Progress::Verifying => "adding up".into(),
+                _ => "starting".into(),
+            };
+            format!("sizes: {step}{}", key.map(|key| format!(" ({key} cancels)")).unwrap_or_default())
+        }
+        (None, Some(sizes), Some((key, cost))) => {
+            format!("sizes: {} ({key} reads {cost})", time(sizes.at))
+        }
+        (None, Some(sizes), None) => format!("sizes: {}", time(sizes.at)),
+        (None, None, Some((key, cost))) => format!("sizes: press {key} (reads {cost})"),
+        (None, None, None) => return None,
+    })
+}
+
+/// The legend of the bars, and details of the selected row. Their number does not depend on the selection, so nothing moves.
+fn notes(state: &State, canvas: &ThemedBuffer<'_>, selected: Option<&KeyRow>) -> Vec<Vec<StyledText>> {
+    let (theme, glyphs) = (canvas.theme, canvas.glyphs);
+    let mut notes = Vec::new();
+    if state.keys.data.sizes.is_some() {
+        notes.push(vec![
+            (glyphs.in_use.to_owned(), theme.accent),
+            (" live values   ".to_owned(), theme.muted),
+            (glyphs.reclaimable.to_owned(), theme.reclaimable),
+            (" old revisions, which a compaction removes".to_owned(), theme.muted),
+        ]);
+        let cost = selected.and_then(|row| row.group.as_ref()?.resource().zip(row.sizes));
+        let cost = cost.map(|(name, sizes)| {
+            format!(
+                "Listing all {} costs the API server at least {}.",
+                glyphs.fit_middle(&name, 24),
+                sizes.live
+            )
+        });
+        notes.push(vec![(cost.unwrap_or_default(), theme.text)]);
+    }
+    if let Some(report) = writes(state) {
+        let rates = selected.and_then(|row| {
+            Some(format!(
+                "{}: {}",
+                glyphs.fit_middle(&row.label, 24),
+                describe_writes(report, row.writes.as_ref()?)
+            ))
+        });
+        notes.push(vec![(rates.unwrap_or_default(), theme.text)]);
+    }
+    notes
+}
+
+fn describe_writes(report: &WriteReport, counts: &WriteCounts) -> String {
+    let [creates, updates, deletes] =
+        [counts.creates, counts.updates, counts.deletes].map(|n| report.format_rate(n));
+    format!("{creates} creates/s, {updates} updates/s, {deletes} deletes/s")
+}
+
+fn draw_key(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, key: &KeyGroup) {
+    let theme = canvas.theme;
+    let mut values = match state.keys.data.details.as_ref().filter(|(read, _)| read == key) {
+        Some((_, Some(details))) => details.fields(),
+        Some((_, None)) => vec![("key", key.to_string()), ("state", "deleted".into())],
+        None => vec![("key", key.to_string()), ("state", empty_text(state, key).into())],
+    };
+    if let Some(report) = writes(state)
+        && let Some((_, counts)) = report.groups.iter().find(|(group, _)| group == key)
+    {
+        values.push(("writes", describe_writes(report, counts)));
+    }
+    let fields =
+        values.into_iter().map(|(label, value)| Field { label: label.into(), value, style: theme.text });
+    let note = "etcdtop get KEY --value prints the value".into();
+    let group = FieldGroup { note, ..FieldGroup::new("KEY", theme.muted, fields.collect()) };
+    canvas.page(area, group.height(area.width), state.scroll, &scroll_keys(state), |canvas, area| {
+        group.draw(canvas, area);
+    });
+}

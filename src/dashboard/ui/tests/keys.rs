@@ -1,0 +1,189 @@
+//! The Keys screen, and the findings from its numbers.
+
+use super::*;
+use crate::dashboard::state::Effect;
+use crate::dashboard::state::keys::KeysEvent;
+use crate::model::keys::{
+    GroupSizes, GroupSums, KeyCounts, KeyGroup, KeyLevel, KeyReport, KeySizes, WriteCounts, WriteReport,
+    WriterName,
+};
+
+/// Key, live MiB, old MiB, writes per second, writer.
+type SampleKey = (&'static str, u64, u64, u64, &'static str);
+
+const HOT_LOOP: [SampleKey; 5] = [
+    ("/registry/pods/shop/web-0", 150, 20, 9, "kubelet"),
+    ("/registry/pods/ci/build-17", 40, 2, 1, "kube-scheduler"),
+    ("/registry/cert-manager.io/certificaterequests/shop/tls", 1, 90, 180, "cert-manager"),
+    ("/registry/events/shop/web-0.17f", 9, 0, 8, "kubelet"),
+    ("/registry/leases/kube-node-lease/node-1", 1, 3, 11, "kubelet"),
+];
+
+fn with_keys(keys: &[SampleKey], missed: u64) -> State {
+    let mut s = state(&[healthy(3)]);
+    let (at, member) = (s.view.at, s.view.members[1].id.unwrap());
+    let (mut counts, mut sizes, mut writes) =
+        (GroupSums::new(99, 99), GroupSums::new(99, 99), GroupSums::new(99, 99));
+    let (level, mut names) = (KeyLevel::new(b""), Vec::new());
+    for (key, live, old, rate, manager) in keys.iter().copied() {
+        let (key, updates) = (key.as_bytes(), rate * 10);
+        counts.add(key, &1);
+        sizes.add(key, &GroupSizes { keys: 1, live: Bytes(live << 20), old: Bytes(old << 20) });
+        let managers = vec![(manager.into(), updates)];
+        let written =
+            WriteCounts { updates, bytes: Bytes(updates * 4_000), managers, ..WriteCounts::default() };
+        writes.add(key, &written);
+        names.push((WriterName { manager: manager.into(), resource: level.group_of(key) }, written));
+    }
+    names.sort_by_key(|(_, written)| std::cmp::Reverse(written.updates));
+    let counts = KeyCounts {
+        at,
+        member,
+        duration: Duration::ZERO,
+        level,
+        total: counts.total,
+        groups: counts.into_groups(),
+    };
+    let sizes = KeySizes {
+        at,
+        member,
+        revision: crate::model::Revision(9),
+        total: sizes.total,
+        groups: sizes.into_groups(),
+        is_exact: true,
+        largest: vec![(KeyGroup::key(keys[0].0), Bytes(900_000))],
+        most_revised: vec![(KeyGroup::key(keys[0].0), 4_000)],
+        leases_without_keys: 999,
+    };
+    let (span, total) = (Duration::from_secs(10), writes.total.clone());
+    let writes = WriteReport {
+        at,
+        span,
+        member,
+        total,
+        missed,
+        groups: writes.into_groups(),
+        is_exact: missed == 0,
+        writers: names,
+    };
+    press(&mut s, "8");
+    for report in
+        [KeyReport::Counts(counts.into()), KeyReport::Sizes(sizes.into()), KeyReport::Writes(writes.into())]
+    {
+        update(&mut s, Message::Keys(KeysEvent::Report(report)));
+    }
+    poll_after(&mut s, 1);
+    s
+}
+
+fn poll_after(s: &mut State, seconds: u64) {
+    let view = ClusterView { at: s.view.at + Duration::from_secs(seconds), ..healthy(3) };
+    update(s, Message::Recorded(RecordingEntry::View(Arc::new(view))));
+}
+
+fn findings(s: &State) -> Vec<&str> {
+    s.findings.iter().filter(|f| crate::diagnose::is_about_keys(f)).map(|f| f.line.as_str()).collect()
+}
+
+#[test]
+fn keys_match_stored_screens() {
+    let mut s = with_keys(&HOT_LOOP, 0);
+    for (width, height) in [(80, 24), (120, 40), (200, 50)] {
+        insta::assert_snapshot!(format!("keys_{width}x{height}"), text(&mut s, width, height));
+    }
+}
+
+#[test]
+fn each_level_is_drawn_at_each_size() {
+    let mut s = with_keys(&HOT_LOOP, 70);
+    for title in ["RESOURCE", "NAMESPACE", "KEY ", "prints the value"] {
+        for (width, height) in itertools::iproduct!([40, 41, 69, 70, 117, 118, 500], 12..26) {
+            assert!(text(&mut s, width, height).contains("sizes:"));
+        }
+        assert!(text(&mut s, 80, 24).contains(title), "{title}");
+        press(&mut s, "enter");
+    }
+}
+
+#[test]
+fn esc_clears_the_filter_and_then_returns_to_the_opened_row() {
+    let mut s = with_keys(&HOT_LOOP, 0);
+    press(&mut s, "/ e v e n enter enter");
+    assert_eq!(s.selected_key_group(), Some(&KeyGroup::prefix("/registry/events/shop/")));
+    press(&mut s, "/ x enter esc esc");
+    assert_eq!(s.selected_key_group(), Some(&KeyGroup::prefix("/registry/events/")));
+}
+
+#[test]
+fn missed_writes_are_in_others_which_cannot_be_deleted() {
+    let mut s = with_keys(&HOT_LOOP, 7_000);
+    press(&mut s, "G");
+    let screen = text(&mut s, 120, 40);
+    assert!(screen.lines().any(|l| l.starts_with("▸OTHERS") && l.contains(" 700 ")), "{screen}");
+    assert_eq!(update(&mut s, Message::Key(Key::parse("X").unwrap())), []);
+    assert_eq!(s.toast.unwrap().text, "select a key or a prefix first");
+}
+
+#[test]
+fn delete_does_not_move_to_another_row_when_the_selected_one_is_gone() {
+    let mut s = with_keys(&HOT_LOOP, 0);
+    press(&mut s, "G");
+    s.keys.data = with_keys(&HOT_LOOP[..2], 0).keys.data;
+    poll_after(&mut s, 1);
+    assert_eq!(update(&mut s, Message::Key(Key::parse("X").unwrap())), []);
+    assert!(s.toast.unwrap().text.contains("is gone"));
+}
+
+#[test]
+fn recorded_writes_have_only_the_first_part_of_a_key() {
+    let writes = with_keys(&[("/users/alice/token/data", 1, 1, 99, "x")], 0).keys.data.writes.unwrap();
+    let json = serde_json::to_string(&KeyReport::Writes(writes).by_resource()).unwrap();
+    assert!(json.contains("/users/") && !json.contains("alice"), "{json}");
+}
+
+#[test]
+fn second_u_cancels_the_sizes() {
+    let mut s = with_keys(&HOT_LOOP, 0);
+    for effect in [Effect::ReadSizes, Effect::CancelSizes] {
+        assert_eq!(update(&mut s, Message::Key(Key::parse("u").unwrap())), [effect]);
+    }
+}
+
+#[test]
+fn findings_name_the_writer_and_end_when_their_numbers_are_old() {
+    let mut s = with_keys(&HOT_LOOP, 0);
+    assert_eq!(
+        findings(&s)[0],
+        "cert-manager makes 86% of the writes (180/s), to certificaterequests.cert-manager.io"
+    );
+    poll_after(&mut s, 180);
+    assert_eq!(findings(&s), ["listing all pods costs the API server at least 190 MiB (3 min ago)"]);
+    poll_after(&mut s, 900);
+    assert!(findings(&s).is_empty());
+}
+
+#[test]
+fn many_events_are_a_finding_and_node_leases_are_not() {
+    let s = with_keys(
+        &[
+            ("/registry/leases/kube-node-lease/n", 1, 9, 55, "kubelet"),
+            ("/registry/events/a/b", 30, 0, 45, "x"),
+        ],
+        0,
+    );
+    assert_eq!(findings(&s), ["events are 45% of the writes (45/s) and 75% of the data: 30 MiB"]);
+}
+
+#[test]
+fn high_write_rate_leads_to_the_screen_without_a_watch() {
+    for (rate, is_found) in [(100, false), (400, true)] {
+        let views = (0..120).map(|second| {
+            let (mut view, revision) = (healthy(3), crate::model::Revision(2_000_000 + second * rate));
+            view.revision = Some(revision);
+            view.members.iter_mut().for_each(|m| m.status.as_mut().unwrap().revision = revision);
+            view
+        });
+        let screen = text(&mut state(&views.collect::<Vec<_>>()), 120, 40);
+        assert_eq!(screen.contains("press 8: see who writes"), is_found, "{screen}");
+    }
+}

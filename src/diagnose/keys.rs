@@ -1,0 +1,174 @@
+//! Rules about the keys of a cluster and their writers. They use a watch or a snapshot only if the user has started one.
+
+use std::time::Duration;
+
+use jiff::Timestamp;
+
+use super::FlapPolicy::{DelayShowAndHide, Immediate};
+use super::{DiagnosisInput, FindingCollector, Rule};
+use crate::model::keys::{KeyGroup, KeyLevel, KeySizes, WriteReport, share};
+use crate::model::units::{age, percent, thousands, time_between};
+use crate::model::{Bytes, Severity};
+
+const FROM_WATCH: &str = "the watch of the Keys screen or of etcdtop writers";
+const FROM_SIZES: &str = "the sizes on the Keys screen, or etcdtop keys --sizes";
+
+pub(super) const RULES: &[Rule] = &[
+    Rule {
+        name: "dominant_writer",
+        when: "one writer or resource makes more than half of the writes, and at least 20 a second; leases of kubelet do not count: note",
+        source: "",
+        from: FROM_WATCH,
+        meaning: "A controller in a hot loop writes the same objects again and again. etcd keeps each write until the next \
+            compaction, so the db grows quickly. The name of the writer is the manager of the newest entry in managedFields.",
+        flap_policy: Immediate,
+        find: dominant_writer,
+    },
+    Rule {
+        name: "many_events",
+        when: "Kubernetes events are more than 40% of the writes (at least 20 a second) or of the data (at least 10 MiB): note",
+        source: "",
+        from: "the Keys screen, etcdtop writers, or etcdtop keys --sizes",
+        meaning: "Many events mean that something fails again and again. The API server keeps them for an hour \
+            (--event-ttl). Large clusters store them in a separate etcd (--etcd-servers-overrides).",
+        flap_policy: Immediate,
+        find: many_events,
+    },
+    Rule {
+        name: "large_resource",
+        when: "the live objects of one Kubernetes resource have more than 100 MiB: note; more than 1 GiB: warning",
+        source: "",
+        from: FROM_SIZES,
+        meaning: "For a list without pages, etcd and the API server hold all objects in memory, several times. A few such \
+            lists at the same time can use all memory of a host. etcd cannot send a response above 2 GiB.",
+        flap_policy: Immediate,
+        find: large_resource,
+    },
+    Rule {
+        name: "leases_without_keys",
+        when: "at least 1,000 etcd leases have no key: note",
+        source: "",
+        from: FROM_SIZES,
+        meaning: "A client grants leases and does not revoke them. Each one needs memory, and a Raft proposal when it \
+            expires. These are not the Lease objects of Kubernetes.",
+        flap_policy: Immediate,
+        find: leases_without_keys,
+    },
+    Rule {
+        name: "many_writes",
+        when: "more than 150 writes a second for a minute, and no watch runs: note",
+        source: "",
+        from: "the revision in Status",
+        meaning: "A Kubernetes node renews its lease every 10 s, so this rate is normal with about a thousand nodes. In a \
+            smaller cluster, one client may be in a hot loop.",
+        flap_policy: DelayShowAndHide,
+        find: many_writes,
+    },
+];
+
+/// Writes per second. Below that, a large share does no harm.
+const MIN_RATE: f64 = 20.0;
+const MAX_EVENT_SHARE: f64 = 0.4;
+
+fn current_writes<'a>(input: &DiagnosisInput<'a>) -> Option<&'a WriteReport> {
+    input.writes.filter(|writes| time_between(writes.at, input.view.at) <= WriteReport::MAX_AGE)
+}
+
+fn current_sizes<'a>(input: &DiagnosisInput<'a>) -> Option<&'a KeySizes> {
+    input.key_sizes.filter(|sizes| time_between(sizes.at, input.view.at) <= Duration::from_secs(15 * 60))
+}
+
+/// Such as ` (3 min ago)`. The user may have deleted keys since then.
+fn measured(input: &DiagnosisInput<'_>, at: Timestamp) -> String {
+    let old = time_between(at, input.view.at);
+    if old < Duration::from_secs(60) { String::new() } else { format!(" ({} ago)", age(old)) }
+}
+
+fn is_resource(group: &KeyGroup, name: &str) -> bool {
+    group.resource().is_some_and(|resource| resource == name)
+}
+
+/// Such as `72% of the writes (310/s)`. `None` if the share or the rate is too low.
+fn describe_share(report: &WriteReport, writes: u64, min_share: f64) -> Option<String> {
+    let part = share(writes, report.total.writes());
+    let bound = if report.missed > 0 { "at least " } else { "" };
+    (part > min_share && report.rate(writes) >= MIN_RATE)
+        .then(|| format!("{} of the writes ({bound}{}/s)", percent(part), report.format_rate(writes)))
+}
+
+fn dominant_writer(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
+    let Some(report) = current_writes(input) else { return };
+    let level = KeyLevel::from_sums(b"", &report.groups, &report.total);
+    if let Some((writer, counts)) = report.writers.first()
+        && let Some(part) = describe_share(report, counts.writes(), 0.5)
+    {
+        if writer.manager.raw() != "kubelet" || !is_resource(&writer.resource, "leases") {
+            let line = format!("{} makes {part}, to {}", writer.manager, writer.resource.label());
+            found.add(Severity::Note, None, line, "read its log; stop it if it is in a loop");
+        }
+    } else if let Some((group, counts)) = level.rows(&report.groups).next()
+        && !is_resource(group, "events")
+        && !is_resource(group, "leases")
+        && let Some(part) = describe_share(report, counts.writes(), 0.5)
+    {
+        let line = format!("{part} go to {}", group.label());
+        found.add(Severity::Note, None, line, "find the client of the most written keys");
+    }
+}
+
+fn many_events(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
+    let of_writes = current_writes(input).and_then(|report| {
+        let (_, counts) = report.groups.iter().find(|(group, _)| is_resource(group, "events"))?;
+        describe_share(report, counts.writes(), MAX_EVENT_SHARE)
+    });
+    let of_data = current_sizes(input).and_then(|sizes| {
+        let size = sizes.groups.iter().find(|(group, _)| is_resource(group, "events"))?.1.all();
+        let part = size.share_of(sizes.total.all());
+        (part > MAX_EVENT_SHARE && size >= Bytes(10 << 20))
+            .then(|| format!("{} of the data: {size}{}", percent(part), measured(input, sizes.at)))
+    });
+    let parts: Vec<_> = of_writes.into_iter().chain(of_data).collect();
+    if !parts.is_empty() {
+        let line = format!("events are {}", parts.join(" and "));
+        found.add(Severity::Note, None, line, "find what fails: kubectl events -n NAMESPACE");
+    }
+}
+
+fn large_resource(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
+    let Some(sizes) = current_sizes(input) else { return };
+    let large = sizes.groups.iter().filter(|(_, size)| size.live > Bytes(100 << 20));
+    for (resource, size) in large.filter_map(|(group, size)| Some((group.resource()?, size.live))) {
+        let severity = if size > Bytes(1 << 30) { Severity::Warning } else { Severity::Note };
+        let line = format!(
+            "listing all {resource} costs the API server at least {size}{}",
+            measured(input, sizes.at)
+        );
+        found.add(severity, None, line, "list them by namespace; delete unused ones").key.subject =
+            Some(resource);
+    }
+}
+
+fn leases_without_keys(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
+    let Some(sizes) = current_sizes(input).filter(|sizes| sizes.leases_without_keys >= 1_000) else { return };
+    let line = format!(
+        "{} etcd leases have no key{}",
+        thousands(sizes.leases_without_keys),
+        measured(input, sizes.at)
+    );
+    found.add(Severity::Note, None, line, "fix the client that grants them; etcdctl lease list shows them");
+}
+
+fn many_writes(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
+    if current_writes(input).is_none()
+        && input.history.span() >= Duration::from_secs(60)
+        && let Some(rate) = input.history.revision_rate().filter(|rate| *rate > 150.0)
+    {
+        let line = format!("{:.0} writes a second", (rate / 10.0).round() * 10.0);
+        found.add(Severity::Note, None, line, "see who writes").action = Some("keys");
+    }
+}
+
+/// Whether a finding belongs to the Keys screen.
+pub fn is_about_keys(finding: &crate::model::Finding) -> bool {
+    RULES.iter().any(|rule| rule.name == finding.key.rule)
+}

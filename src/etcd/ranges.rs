@@ -1,0 +1,106 @@
+//! Counts, lists and watches keys. The member answers from its own copy, so no quorum is needed.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use etcd_client::{EventType, GetOptions, WatchOptions, WatchResponse, WatchStream};
+
+use super::connection::Connection;
+use super::error::EtcdError;
+use crate::model::Revision;
+
+/// Bytes. A single write can be as large as `--max-request-bytes`, for which etcd suggests at most 10 MiB.
+const MAX_MESSAGE: usize = 64 << 20;
+
+pub type KeyRange = Range<Vec<u8>>;
+
+#[derive(Debug)]
+pub struct KeyPage {
+    /// All keys in the range.
+    pub count: u64,
+    pub first_keys: Vec<Vec<u8>>,
+}
+
+impl Connection {
+    /// etcd visits every key of the range, whatever `max_keys` is, and writes wait meanwhile. Before 3.7 it also reads the
+    /// values of the keys that it returns.
+    pub async fn key_page(
+        &self,
+        range: KeyRange,
+        max_keys: u16,
+        limit: Duration,
+    ) -> Result<KeyPage, EtcdError> {
+        let options = GetOptions::new().with_range(range.end).with_serializable();
+        let options = match max_keys {
+            0 => options.with_count_only(),
+            _ => options.with_keys_only().with_limit(max_keys.into()),
+        };
+        let mut kv = self.kv().max_decoding_message_size(MAX_MESSAGE);
+        let reply = self.call(limit, kv.get(range.start, Some(options))).await?;
+        let first_keys = reply.kvs().iter().map(|kv| kv.key().to_vec()).collect();
+        Ok(KeyPage { count: u64::try_from(reply.count()).unwrap_or_default(), first_keys })
+    }
+
+    /// Watches all keys. Also returns the revision after which the watch starts.
+    pub async fn watch_writes(&self, limit: Duration) -> Result<(WriteStream, Revision), EtcdError> {
+        // Without fragments, the delete of a large prefix is one message with all its keys.
+        let options = WatchOptions::new().with_all_keys().with_fragment();
+        let mut client = self.watch().max_decoding_message_size(MAX_MESSAGE);
+        let stream = self.call(limit, client.watch([0_u8], Some(options))).await?;
+        let mut stream = WriteStream { stream, from: Box::new(self.clone()) };
+        let created = stream.next(limit).await?;
+        Ok((stream, Revision(created.0.header().map_or(0, etcd_client::ResponseHeader::revision))))
+    }
+}
+
+/// The member ends the watch when this is dropped.
+#[derive(Debug)]
+pub struct WriteStream {
+    stream: WatchStream,
+    from: Box<Connection>,
+}
+
+#[derive(Debug)]
+pub struct WriteBatch(WatchResponse);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum WriteKind {
+    Create,
+    Update,
+    Delete,
+}
+
+#[derive(Debug)]
+pub struct KeyWrite<'a> {
+    pub kind: WriteKind,
+    pub revision: Revision,
+    pub key: &'a [u8],
+    pub value: &'a [u8],
+}
+
+impl WriteStream {
+    /// The stream can still be used after [`EtcdError::Timeout`].
+    pub async fn next(&mut self, limit: Duration) -> Result<WriteBatch, EtcdError> {
+        match self.from.call(limit, self.stream.message()).await? {
+            Some(reply) if !reply.canceled() => Ok(WriteBatch(reply)),
+            Some(reply) if reply.cancel_reason().contains("permission denied") => {
+                Err(EtcdError::PermissionDenied)
+            }
+            _ => Err(EtcdError::ConnectionLost { reason: "the member ended the watch".into() }),
+        }
+    }
+}
+
+impl WriteBatch {
+    pub fn writes(&self) -> impl Iterator<Item = KeyWrite<'_>> {
+        self.0.events().iter().filter_map(|event| {
+            let kv = event.kv()?;
+            let kind = match event.event_type() {
+                EventType::Delete => WriteKind::Delete,
+                EventType::Put if kv.version() == 1 => WriteKind::Create,
+                EventType::Put => WriteKind::Update,
+            };
+            Some(KeyWrite { kind, revision: Revision(kv.mod_revision()), key: kv.key(), value: kv.value() })
+        })
+    }
+}

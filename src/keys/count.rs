@@ -1,0 +1,266 @@
+//! Counts keys by group without listing them.
+//!
+//! etcd visits every key of a range, even for a count or with a limit of 1, and writes wait meanwhile. To ask for "the next key
+//! after this group" would visit all later keys once for each group. So the key space is divided into ranges: first at the
+//! resources that are often large, then wherever a range has many keys of several groups. The ranges have no gaps and do not
+//! overlap, so their sum is the total.
+//!
+//! Each range is a request of its own. A transaction would be faster, but etcd checks the quota for it and can raise NOSPACE.
+
+use std::collections::BTreeMap;
+use std::time::Instant;
+
+use futures_util::{StreamExt, TryStreamExt, stream};
+use itertools::Itertools;
+use jiff::Timestamp;
+
+use super::reader::{KeysError, MemberReader};
+use crate::etcd::EtcdError;
+use crate::etcd::ranges::{KeyPage, KeyRange};
+use crate::model::keys::{KUBERNETES_ROOTS, KeyCounts, KeyGroup, KeyLevel, LARGE_RESOURCES, prefix_end};
+
+/// Keys of one response while counting. It saves requests for small groups.
+const COUNT_PAGE: u16 = 32;
+/// Keys of one response while listing, as in the pages of the API server.
+const LIST_PAGE: u16 = 500;
+/// To visit this many keys takes about as long as the requests for the parts of their range.
+const LARGE_RANGE: u64 = 10_000;
+/// After this many groups, the remaining keys only count for the total.
+const MAX_GROUPS: usize = 2_000;
+const MAX_PARALLEL_REQUESTS: usize = 4;
+/// A range is divided at no more than this many bytes of its first key.
+const MAX_CUTS: usize = 24;
+
+/// The groups below a prefix, at a useful depth.
+pub async fn count_keys(member: &MemberReader, parent: &[u8]) -> Result<KeyCounts, KeysError> {
+    let fetch = |range, max_keys| member.connection.key_page(range, max_keys, member.timeout);
+    let started_at = Instant::now();
+    let mut level = KeyLevel::new(parent);
+    let (mut groups, total) = count_level(&fetch, &level).await.map_err(|e| member.error(e))?;
+    while let Some((largest, keys)) = level.dominant_row(&groups, &total) {
+        let below = KeyLevel::new(&largest.path);
+        let (parts, _) = count_level(&fetch, &below).await.map_err(|e| member.error(e))?;
+        if !below.is_overview(&parts, keys) {
+            break;
+        }
+        groups.extend(parts);
+        level.expanded = largest;
+    }
+    Ok(KeyCounts {
+        at: Timestamp::now(),
+        duration: started_at.elapsed(),
+        member: member.id,
+        level,
+        total,
+        groups,
+    })
+}
+
+/// Returns the groups and the total.
+async fn count_level<F>(
+    fetch: &impl Fn(KeyRange, u16) -> F,
+    level: &KeyLevel,
+) -> Result<(Vec<(KeyGroup, u64)>, u64), EtcdError>
+where
+    F: Future<Output = Result<KeyPage, EtcdError>>,
+{
+    let is_one_group = |range: &KeyRange| level.group_of(&range.start).end() >= range.end;
+    let mut counts = BTreeMap::<KeyGroup, u64>::new();
+    // Ranges whose keys are counted, but not yet by group.
+    let mut mixed: Vec<(KeyRange, KeyPage)> = Vec::new();
+    let mut new_ranges = first_ranges(&level.parent.path);
+    loop {
+        let pages = stream::iter(std::mem::take(&mut new_ranges)).map(|range| {
+            let page = fetch(range.clone(), if is_one_group(&range) { 0 } else { COUNT_PAGE });
+            async { page.await.map(|page| (range, page)) }
+        });
+        let pages: Vec<_> = pages.buffer_unordered(MAX_PARALLEL_REQUESTS).try_collect().await?;
+        for (range, page) in pages.into_iter().filter(|(_, page)| page.count > 0) {
+            if is_one_group(&range) {
+                *counts.entry(level.group_of(&range.start)).or_default() += page.count;
+            } else {
+                mixed.push((range, page));
+            }
+        }
+        // The largest range comes first, so that the limit cannot hide a large group.
+        let largest = mixed.iter().position_max_by_key(|(_, page)| page.count);
+        let Some(largest) = largest.filter(|_| counts.len() < MAX_GROUPS) else { break };
+        let (range, page) = mixed.swap_remove(largest);
+        for key in &page.first_keys {
+            *counts.entry(level.group_of(key)).or_default() += 1;
+        }
+        let mut remaining = page.count.saturating_sub(page.first_keys.len() as u64);
+        let Some(last) = page.first_keys.last().filter(|_| remaining > 0) else { continue };
+        let group = level.group_of(last);
+        let end = group.end().min(range.end.clone());
+        if group.is_prefix {
+            let rest = fetch(KeyGroup::key(&last[..]).end()..end.clone(), 0).await?.count;
+            *counts.entry(group).or_default() += rest;
+            remaining = remaining.saturating_sub(rest);
+        }
+        // Near the limit, a smaller range can also hide the largest group.
+        let is_large = remaining > if counts.len() < MAX_GROUPS / 2 { LARGE_RANGE } else { LARGE_RANGE / 20 };
+        // Also if nothing seems to remain: the group may have grown since the first request.
+        new_ranges = divide_if(is_large, end..range.end);
+    }
+    let total = counts.values().chain(mixed.iter().map(|(_, page)| &page.count)).sum();
+    Ok((counts.into_iter().collect(), total))
+}
+
+/// All keys with a prefix: the resources that are often large, and the gaps between them.
+fn first_ranges(prefix: &[u8]) -> Vec<KeyRange> {
+    let resources = KUBERNETES_ROOTS.into_iter().cartesian_product(LARGE_RESOURCES);
+    let resources = resources.map(|(root, name)| format!("{root}{name}/").into_bytes());
+    // etcd refuses an empty key.
+    let start = if prefix.is_empty() { vec![0] } else { prefix.to_vec() };
+    cut(&(start..prefix_end(prefix)), resources.flat_map(|start| [prefix_end(&start), start]))
+}
+
+/// The keys of the range are not known, but they often begin like its start: after `team-17` come `team-1…`, `team-…` and `t…`.
+fn divide_if(is_large: bool, range: KeyRange) -> Vec<KeyRange> {
+    let KeyRange { start, end } = &range;
+    let mut cuts = Vec::new();
+    if is_large {
+        let ends = (1..start.len()).map(|length| (length, prefix_end(&start[..length])));
+        let mut inside = ends.filter(|(_, cut)| cut < end).take(MAX_CUTS).peekable();
+        // All keys of the range have the same bytes before this position. Their next byte is divided in half.
+        let position = inside.peek().map_or(start.len(), |(length, _)| *length) - 1;
+        let highest = if start[position].is_ascii_digit() {
+            b'9'
+        } else if start[position] <= b'z' {
+            b'z'
+        } else {
+            0xff
+        };
+        let limit = end.strip_prefix(&start[..position]).and_then(|rest| rest.first().copied());
+        let middle = start[position].midpoint(limit.map_or(highest, |limit| limit.min(highest)));
+        cuts.extend(inside.map(|(_, cut)| cut));
+        cuts.push([&start[..position], &[middle]].concat());
+    }
+    cut(&range, cuts)
+}
+
+/// Cuts outside of the range are ignored. An empty range has no parts.
+fn cut(range: &KeyRange, cuts: impl IntoIterator<Item = Vec<u8>>) -> Vec<KeyRange> {
+    let starts = cuts.into_iter().chain([range.start.clone()]).filter(|cut| range.contains(cut));
+    starts
+        .sorted()
+        .dedup()
+        .chain([range.end.clone()])
+        .tuple_windows()
+        .map(|(start, end)| start..end)
+        .collect()
+}
+
+/// Lists the keys with a prefix in their order.
+#[derive(Debug)]
+pub struct KeyLister {
+    /// The next range is the last one.
+    ranges: Vec<KeyRange>,
+}
+
+impl KeyLister {
+    pub fn new(prefix: &[u8]) -> Self {
+        Self { ranges: first_ranges(prefix).into_iter().rev().collect() }
+    }
+
+    /// At most `max_keys`, but at least one. Empty after the last key.
+    pub async fn next_page(
+        &mut self,
+        member: &MemberReader,
+        max_keys: u64,
+    ) -> Result<Vec<KeyGroup>, KeysError> {
+        let max_keys = u16::try_from(max_keys).unwrap_or(u16::MAX).clamp(1, LIST_PAGE);
+        while let Some(range) = self.ranges.pop() {
+            let page = member.connection.key_page(range.clone(), max_keys, member.timeout).await;
+            let page = page.map_err(|e| member.error(e))?;
+            let keys = page.first_keys.into_iter().map(KeyGroup::key).collect_vec();
+            let Some(last) = keys.last() else { continue };
+            if page.count > keys.len() as u64 {
+                self.ranges
+                    .extend(divide_if(page.count > LARGE_RANGE, last.end()..range.end).into_iter().rev());
+            }
+            return Ok(keys);
+        }
+        Ok(Vec::new())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use futures_util::FutureExt;
+    use proptest::prelude::*;
+
+    use super::*;
+
+    /// Returns the groups, and how often etcd would have visited each key on average.
+    fn count(keys: impl IntoIterator<Item: Into<Vec<u8>>>, parent: &str) -> (Vec<(KeyGroup, u64)>, usize) {
+        let keys: Vec<Vec<u8>> = keys.into_iter().map_into().sorted().dedup().collect();
+        let visits = Cell::new(0);
+        let fetch = |range: KeyRange, max_keys: u16| {
+            let [start, end] = [range.start, range.end].map(|bound| keys.partition_point(|key| *key < bound));
+            visits.set(visits.get() + end - start);
+            let first_keys = keys[start..end].iter().take(max_keys.into()).cloned().collect();
+            std::future::ready(Ok(KeyPage { count: (end - start) as u64, first_keys }))
+        };
+        let level = KeyLevel::new(parent.as_bytes());
+        let (groups, total) = count_level(&fetch, &level).now_or_never().unwrap().unwrap();
+        let expected =
+            keys.iter().filter(|key| key.starts_with(parent.as_bytes())).counts_by(|key| level.group_of(key));
+        assert_eq!(total, expected.values().sum::<usize>() as u64);
+        assert!(groups.len() >= expected.len().min(MAX_GROUPS));
+        for (group, count) in &groups {
+            assert_eq!(*count, expected[group] as u64, "{group}");
+        }
+        (groups, visits.get().div_ceil(keys.len().max(1)))
+    }
+
+    fn any_key() -> impl Strategy<Value = Vec<u8>> {
+        let parts: Vec<&[u8]> =
+            vec![b"/registry/", b"pods", b"services", b"a.b", b"/", b"/", b":", b"0", b"\0", b"\xff"];
+        prop::collection::vec(prop::sample::select(parts), 1..7).prop_map(|parts| parts.concat())
+    }
+
+    proptest! {
+        #[test]
+        fn counts_are_the_same_as_from_a_list(keys in prop::collection::vec(any_key(), 0..400)) {
+            for parent in ["", "/", "/registry/", "/registry/pods/", "pods"] {
+                count(keys.clone(), parent);
+            }
+        }
+
+        #[test]
+        fn parts_cover_their_range(start in any_key(), end in any_key()) {
+            let mut position = start.clone();
+            for part in divide_if(true, start.clone()..end.clone()) {
+                prop_assert!(part.start == position && part.start < part.end);
+                position = part.end;
+            }
+            prop_assert_eq!(position, end.max(start));
+        }
+    }
+
+    #[test]
+    fn known_resources_are_visited_once() {
+        let keys = (0..60_000).map(|i| format!("/registry/{}/ns/{i}", LARGE_RESOURCES[i % 12]));
+        assert_eq!(count(keys, "").1, 1);
+    }
+
+    /// To ask for the next key after each namespace would visit each key 150 times.
+    #[test]
+    fn many_namespaces_do_not_multiply_the_visits() {
+        let keys = (0..300_000).map(|i| format!("/registry/pods/team-{:03}/{i}", i % 300));
+        let (_, visits) = count(keys, "/registry/pods/");
+        assert!(visits <= 15, "{visits}");
+    }
+
+    #[test]
+    fn large_group_is_found_behind_more_single_keys_than_the_limit() {
+        let keys = (0..3_000).map(|i| format!("a{i}")).chain((0..6_000).map(|i| format!("z/{i}")));
+        let (groups, _) = count(keys, "");
+        assert!(groups.contains(&(KeyGroup::prefix("z/"), 6_000)));
+        assert!(groups.len() < 2_100, "{}", groups.len());
+    }
+}

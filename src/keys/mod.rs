@@ -1,0 +1,11 @@
+//! Finds out what is in a live cluster and who writes to it, at a limited cost for one follower. Changes nothing.
+
+mod count;
+mod reader;
+mod sizes;
+mod writes;
+
+pub use count::{KeyLister, count_keys};
+pub use reader::{KeyReader, KeysError, MemberReader};
+pub use sizes::{TempFolders, read_sizes};
+pub use writes::{REPORT_SPAN, WriteTally, WriteWatcher};

@@ -1,0 +1,59 @@
+//! Connects to the member that is best suited for reads.
+
+use std::time::Duration;
+
+use thiserror::Error;
+
+use crate::etcd::{Connection, Dialer, EtcdError};
+use crate::model::{Bytes, MemberId};
+use crate::poll::PollHandle;
+
+/// Safe to print.
+#[derive(Clone, Debug, Error)]
+pub enum KeysError {
+    #[error("no voter responds")]
+    NoMember,
+    #[error("{0}: {1}")]
+    Member(String, EtcdError),
+    #[error("no folder for the temporary snapshot: {0}")]
+    NoFolder(String),
+    #[error("the temporary snapshot cannot be read: {0}")]
+    Snapshot(String),
+}
+
+#[derive(Clone, Debug)]
+pub struct KeyReader {
+    pub poll: PollHandle,
+    pub dialer: Dialer,
+}
+
+#[derive(Clone, Debug)]
+pub struct MemberReader {
+    pub id: MemberId,
+    pub name: String,
+    pub db_size: Option<Bytes>,
+    pub connection: Box<Connection>,
+    /// For each call.
+    pub timeout: Duration,
+}
+
+impl KeyReader {
+    /// Opens a new connection, because large responses would delay the polls on theirs.
+    pub async fn connect(&self) -> Result<MemberReader, KeysError> {
+        let view = self.poll.view();
+        let member = view.member_for_reads().ok_or(KeysError::NoMember)?;
+        let (Some(cluster), Some(id), Some(endpoint)) = (view.cluster_id, member.id, &member.endpoint) else {
+            return Err(KeysError::NoMember);
+        };
+        let connection = Box::pin(self.dialer.connect_to(endpoint, cluster, id)).await.map(Box::new);
+        let connection = connection.map_err(|error| KeysError::Member(member.label(), error))?;
+        let timeout = self.dialer.options().command_timeout;
+        Ok(MemberReader { id, name: member.label(), db_size: member.db_size(), connection, timeout })
+    }
+}
+
+impl MemberReader {
+    pub fn error(&self, error: EtcdError) -> KeysError {
+        KeysError::Member(self.name.clone(), error)
+    }
+}

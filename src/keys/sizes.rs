@@ -1,0 +1,138 @@
+//! Reads the sizes of all keys from a temporary snapshot. etcd has no call for them, and only a snapshot has the old revisions.
+
+use std::fs::File;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use itertools::Itertools;
+use jiff::Timestamp;
+use tokio::sync::watch;
+use tokio::task::spawn_blocking;
+
+use super::reader::{KeysError, MemberReader};
+use crate::config::{HostFiles, Settings, snapshot_dir};
+use crate::model::Bytes;
+use crate::model::keys::{KeyGroup, KeySizes};
+use crate::model::text::printable;
+use crate::ops::Progress;
+use crate::ops::save_snapshot::download;
+use crate::snapshot::{Snapshot, check_folder, inspect_groups, is_in_memory};
+
+/// Where the snapshot may be written. It never goes into memory, which etcd on this host may need.
+#[derive(Clone, Debug)]
+pub enum TempFolders {
+    /// The choice of the user, or the folder of a lab. It may be on the disk of etcd.
+    Named(PathBuf),
+    /// The first suitable one is used.
+    Candidates(Vec<PathBuf>),
+}
+
+impl TempFolders {
+    pub fn from_settings(settings: &Settings) -> Self {
+        match &settings.temp_dir {
+            Some(folder) => Self::Named(folder.value.clone()),
+            None => Self::Candidates(vec![std::env::temp_dir(), "/var/tmp".into(), snapshot_dir(settings)]),
+        }
+    }
+
+    /// The file has no name, so no other user can open it, and it is gone even if etcdtop is killed.
+    pub fn create_file(&self, size: Bytes) -> Result<(PathBuf, File), String> {
+        let (folders, etcd_devices, advice) = match self {
+            Self::Named(folder) => (vec![folder], Vec::new(), "Use --temp-dir with another folder"),
+            Self::Candidates(folders) => (
+                folders.iter().filter(|folder| folder.is_dir()).unique().collect(),
+                HostFiles::this().etcd_devices(),
+                "Use --temp-dir DIR to choose a folder. On the disk of etcd, the snapshot can slow down writes",
+            ),
+        };
+        let mut reasons = Vec::new();
+        for folder in folders {
+            match create_in(folder, size, &etcd_devices) {
+                Ok(file) => return Ok((folder.clone(), file)),
+                Err(reason) => reasons.push(reason),
+            }
+        }
+        Err(format!("{}. {advice}", printable(&reasons.join("; "))))
+    }
+}
+
+fn create_in(folder: &Path, size: Bytes, etcd_devices: &[u64]) -> Result<File, String> {
+    let name = folder.display();
+    if is_in_memory(folder) {
+        return Err(format!("{name} is in memory"));
+    }
+    if folder.metadata().is_ok_and(|metadata| etcd_devices.contains(&metadata.dev())) {
+        return Err(format!("{name} is on the disk of etcd"));
+    }
+    check_folder(folder)?.check(folder, size, "the snapshot")?;
+    tempfile::tempfile_in(folder).map_err(|e| format!("{name}: {e}"))
+}
+
+/// Stops the threads that read the snapshot.
+#[derive(Default)]
+struct CancelOnDrop(Arc<AtomicBool>);
+
+impl Drop for CancelOnDrop {
+    fn drop(&mut self) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+}
+
+/// The sizes of the keys with this prefix. The member always sends its whole db.
+pub async fn read_sizes(
+    member: &MemberReader,
+    folders: TempFolders,
+    prefix: Vec<u8>,
+    progress: &watch::Sender<Progress>,
+) -> Result<KeySizes, KeysError> {
+    let (size, at, id) = (member.db_size.unwrap_or_default(), Timestamp::now(), member.id);
+    let created = spawn_blocking(move || folders.create_file(size)).await.map_err(unreadable)?;
+    let (folder, file) = created.map_err(KeysError::NoFolder)?;
+    let file =
+        download(&member.connection, file, folder.clone(), progress).await.map_err(|e| member.error(e))?;
+    progress.send_replace(Progress::Verifying);
+    let cancel = CancelOnDrop::default();
+    let is_cancelled = Arc::clone(&cancel.0);
+    let read = move || {
+        let snapshot = Snapshot::from_file(file, &folder, is_cancelled).map_err(unreadable)?;
+        let found = inspect_groups(&snapshot, &prefix).map_err(unreadable)?;
+        Ok(KeySizes {
+            at,
+            member: id,
+            revision: found.revision,
+            total: found.sums.total,
+            is_exact: found.sums.has_all_prefixes(),
+            groups: found.sums.into_groups(),
+            largest: found
+                .largest
+                .into_sorted()
+                .map(|(key, size)| (KeyGroup::key(key), Bytes(size)))
+                .collect(),
+            most_revised: found
+                .most_revised
+                .into_sorted()
+                .map(|(key, count)| (KeyGroup::key(key), count))
+                .collect(),
+            leases_without_keys: found.leases_without_keys,
+        })
+    };
+    spawn_blocking(read).await.map_err(unreadable)?
+}
+
+fn unreadable(error: impl std::fmt::Display) -> KeysError {
+    KeysError::Snapshot(printable(&error.to_string()).into_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn file_has_no_name_and_needs_free_space() {
+        let folders = TempFolders::Named("/var/tmp".into());
+        assert_eq!(folders.create_file(Bytes(1)).unwrap().1.metadata().unwrap().nlink(), 0);
+        assert!(folders.create_file(Bytes(1 << 60)).unwrap_err().contains("must stay free"));
+    }
+}

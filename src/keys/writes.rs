@@ -1,0 +1,168 @@
+//! Counts writes with a watch on all keys.
+//!
+//! A watcher that reads too slowly makes the member buffer events and read them from its disk again. So above its limit the watch
+//! is closed, and a new one starts later at the current revision. The revisions in between are counted as missed.
+
+use std::time::Duration;
+
+use jiff::Timestamp;
+use tokio::time::{Instant, sleep_until};
+
+use super::reader::{KeyReader, KeysError, MemberReader};
+use crate::etcd::EtcdError;
+use crate::etcd::ranges::{KeyWrite, WriteKind, WriteStream};
+use crate::model::keys::{GroupSums, KeyLevel, LargestSums, MAX_PATH, WriteCounts, WriteReport, WriterName};
+use crate::model::{Bytes, MemberId, Revision, UntrustedText, kubernetes};
+
+/// Rates on the dashboard and in recordings are the average of this time.
+pub const REPORT_SPAN: Duration = Duration::from_secs(10);
+
+const MAX_BYTES: u64 = 16 << 20;
+/// A smaller write counts with this size, which limits the watch to 32,768 writes a second.
+const MIN_WRITE_COST: u64 = 512;
+/// Of each kind: resources, longer prefixes, keys and writers.
+const MAX_NAMES: usize = 400;
+
+/// The writes of some time.
+#[derive(Clone, Debug)]
+pub struct WriteTally {
+    pub span: Duration,
+    member: MemberId,
+    missed: u64,
+    groups: GroupSums<WriteCounts>,
+    writers: LargestSums<WriterName, WriteCounts>,
+}
+
+impl Default for WriteTally {
+    fn default() -> Self {
+        let (groups, writers) = (GroupSums::new(MAX_NAMES, MAX_NAMES), LargestSums::new(MAX_NAMES));
+        Self { span: Duration::ZERO, member: MemberId(0), missed: 0, groups, writers }
+    }
+}
+
+impl WriteTally {
+    fn add(&mut self, write: &KeyWrite<'_>) {
+        let mut counts = WriteCounts {
+            creates: (write.kind == WriteKind::Create).into(),
+            updates: (write.kind == WriteKind::Update).into(),
+            deletes: (write.kind == WriteKind::Delete).into(),
+            bytes: Bytes((write.key.len() + write.value.len()) as u64),
+            managers: Vec::new(),
+        };
+        if let Some(manager) = kubernetes::manager(write.value).map(UntrustedText::new) {
+            let resource = KeyLevel::new(b"").group_of(write.key);
+            if resource.is_prefix && resource.path.len() <= MAX_PATH {
+                self.writers.add(&WriterName { manager: manager.clone(), resource }, &counts);
+            }
+            counts.managers = vec![(manager, 1)];
+        }
+        self.groups.add(write.key, &counts);
+    }
+
+    pub fn append(&mut self, later: &Self) {
+        self.span += later.span;
+        self.member = later.member;
+        self.missed = self.missed.saturating_add(later.missed);
+        self.groups.append(&later.groups);
+        self.writers.append(&later.writers);
+    }
+
+    pub fn into_report(self) -> WriteReport {
+        WriteReport {
+            at: Timestamp::now(),
+            span: self.span,
+            member: self.member,
+            total: self.groups.total.clone(),
+            missed: self.missed,
+            is_exact: self.missed == 0 && self.groups.has_all_prefixes() && self.groups.has_all_keys(),
+            groups: self.groups.into_groups(),
+            writers: self.writers.into_sorted().collect(),
+        }
+    }
+}
+
+/// The watch ends when this is dropped.
+#[derive(Debug)]
+pub struct WriteWatcher {
+    /// The limit for keys and values in each second.
+    pub max_bytes: u64,
+    reader: KeyReader,
+    /// Other keys are not counted. They are still watched, because only then does a gap in the revisions mean missed writes.
+    prefix: Vec<u8>,
+    watch: Option<(MemberReader, WriteStream)>,
+    /// The writes since the last result.
+    tally: WriteTally,
+    /// The start of `tally`, and the last revision that it accounts for. `None` before the first watch.
+    position: Option<(Instant, Revision)>,
+}
+
+impl WriteWatcher {
+    pub fn new(reader: KeyReader, prefix: &[u8]) -> Self {
+        Self {
+            max_bytes: MAX_BYTES,
+            reader,
+            prefix: prefix.to_vec(),
+            watch: None,
+            tally: WriteTally::default(),
+            position: None,
+        }
+    }
+
+    /// Watches for a second. After an error, the next result also covers the time of this call, and may come from another member.
+    pub async fn next_second(&mut self) -> Result<WriteTally, KeysError> {
+        let (member, mut stream) = match self.watch.take().filter(|(member, _)| self.is_suitable(member.id)) {
+            Some(watch) => watch,
+            None => self.start_watch(self.reader.connect().await?).await?,
+        };
+        let end = Instant::now() + Duration::from_secs(1);
+        let (mut cost, mut is_at_limit) = (0, false);
+        while !is_at_limit && Instant::now() < end {
+            let batch = match stream.next(end - Instant::now()).await {
+                Ok(batch) => batch,
+                Err(EtcdError::Timeout { .. }) => break,
+                Err(error) => return Err(member.error(error)),
+            };
+            for write in batch.writes() {
+                // Only between revisions: the delete of a prefix is one revision, and the number of its remaining keys is unknown.
+                is_at_limit =
+                    cost >= self.max_bytes && self.position.is_some_and(|(_, last)| last != write.revision);
+                if is_at_limit {
+                    break;
+                }
+                cost += ((write.key.len() + write.value.len()) as u64).max(MIN_WRITE_COST);
+                if write.key.starts_with(&self.prefix) {
+                    self.tally.add(&write);
+                }
+                self.position = self.position.map(|(since, _)| (since, write.revision));
+            }
+        }
+        self.tally.member = member.id;
+        self.watch = Some(if is_at_limit {
+            drop(stream);
+            sleep_until(end).await;
+            self.start_watch(member).await?
+        } else {
+            (member, stream)
+        });
+        if let Some((since, _)) = &mut self.position {
+            self.tally.span = std::mem::replace(since, Instant::now()).elapsed();
+        }
+        Ok(std::mem::take(&mut self.tally))
+    }
+
+    /// A watch on a member that is hung or cut off has no error. It would only show that nothing is written.
+    fn is_suitable(&self, id: MemberId) -> bool {
+        let view = self.reader.poll.view();
+        let is_best = view.member_for_reads().is_some_and(|best| best.id == Some(id));
+        is_best || view.member(id).is_some_and(|m| m.state.is_healthy() && !m.is_lagging())
+    }
+
+    async fn start_watch(&mut self, member: MemberReader) -> Result<(MemberReader, WriteStream), KeysError> {
+        let (stream, start) =
+            member.connection.watch_writes(member.timeout).await.map_err(|e| member.error(e))?;
+        let (since, last) = self.position.unwrap_or((Instant::now(), start));
+        self.tally.missed += u64::try_from(start.0.saturating_sub(last.0)).unwrap_or_default();
+        self.position = Some((since, start));
+        Ok((member, stream))
+    }
+}

@@ -1,0 +1,142 @@
+//! Divides keys into groups: Kubernetes keys by resource and namespace, other keys at each `/` and `:`.
+
+use std::fmt;
+
+use itertools::Itertools;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+use crate::model::text::{printable, shell_quoted};
+
+/// `--etcd-prefix` of the API server: the default, which k3s and RKE2 also use, and those of OpenShift.
+pub const KUBERNETES_ROOTS: [&str; 3] = ["/registry/", "/kubernetes.io/", "/openshift.io/"];
+
+/// Resources that often have many keys, with their names in etcd.
+pub const LARGE_RESOURCES: [&str; 12] = [
+    "configmaps",
+    "deployments",
+    "endpointslices",
+    "events",
+    "jobs",
+    "leases",
+    "minions",
+    "pods",
+    "replicasets",
+    "rolebindings",
+    "secrets",
+    "serviceaccounts",
+];
+
+/// Later parts of a key do not start a new group.
+const MAX_DEPTH: usize = 8;
+
+/// All keys with a prefix, or a single key. [`Display`](fmt::Display) is safe to print.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct KeyGroup {
+    #[serde(rename = "key_path", serialize_with = "to_text", deserialize_with = "from_text")]
+    pub path: Vec<u8>,
+    pub is_prefix: bool,
+}
+
+impl KeyGroup {
+    pub fn prefix(path: impl Into<Vec<u8>>) -> Self {
+        Self { path: path.into(), is_prefix: true }
+    }
+
+    pub fn key(path: impl Into<Vec<u8>>) -> Self {
+        Self { path: path.into(), is_prefix: false }
+    }
+
+    /// The first key after the group.
+    pub fn end(&self) -> Vec<u8> {
+        if self.is_prefix { prefix_end(&self.path) } else { [&self.path[..], &[0]].concat() }
+    }
+
+    pub fn shell_quoted(&self) -> String {
+        str::from_utf8(&self.path).map_or_else(|_| format!("$'{}'", self.path.escape_ascii()), shell_quoted)
+    }
+
+    /// The name in `kubectl get`, if the group is a whole Kubernetes resource.
+    pub fn resource(&self) -> Option<String> {
+        let is_whole = self.is_prefix && resource_length(&self.path) == Some(self.path.len());
+        is_whole.then(|| resource_name(&self.path)).flatten()
+    }
+
+    /// The resource, or the path without `/registry/`.
+    pub fn label(&self) -> String {
+        self.resource().unwrap_or_else(|| self.label_below(root_of(&self.path).unwrap_or_default()))
+    }
+
+    /// The resource, or the rest of the path after the last separator of `parent`.
+    pub fn label_below(&self, parent: &[u8]) -> String {
+        let folder = parent.iter().rposition(|b| b"/:".contains(b)).map_or(0, |at| at + 1);
+        let rest = self.path.strip_prefix(&parent[..folder]).filter(|rest| !rest.is_empty());
+        self.resource().unwrap_or_else(|| escape(rest.unwrap_or(&self.path)))
+    }
+}
+
+impl fmt::Display for KeyGroup {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(&escape(&self.path))
+    }
+}
+
+/// The prefixes of all groups that contain a key, the shortest first.
+pub(super) fn prefixes(key: &[u8]) -> impl Iterator<Item = &[u8]> {
+    let (start, separators): (_, &[u8]) = match root_of(key) {
+        // Names such as `system:node` contain colons.
+        Some(_) => (resource_length(key).map_or(key.len(), |length| length - 1), b"/"),
+        None => (1, b"/:"),
+    };
+    (start..key.len()).filter(move |at| separators.contains(&key[*at])).map(|at| &key[..=at]).take(MAX_DEPTH)
+}
+
+pub(super) fn root_of(key: &[u8]) -> Option<&'static [u8]> {
+    KUBERNETES_ROOTS.into_iter().map(str::as_bytes).find(|root| key.starts_with(root))
+}
+
+/// The length of `/registry/pods/` or `/registry/cilium.io/ciliumnodes/` at the start of a key.
+fn resource_length(key: &[u8]) -> Option<usize> {
+    let root = root_of(key)?.len();
+    let mut parts = key[root..].split_inclusive(|b| *b == b'/').filter(|part| part.ends_with(b"/"));
+    let first = parts.next()?;
+    // The name of an API group has a dot. Services and endpoints share a folder.
+    let has_two_parts = first.contains(&b'.') || first == b"services/";
+    Some(root + first.len() + if has_two_parts { parts.next()?.len() } else { 0 })
+}
+
+/// The Kubernetes resource of a key, as in `kubectl get`: `pods`, `ciliumnodes.cilium.io`. Safe to print.
+pub fn resource_name(key: &[u8]) -> Option<String> {
+    let path = escape(&key[root_of(key)?.len()..resource_length(key)? - 1]);
+    Some(match (path.as_str(), path.split_once('/')) {
+        ("minions", _) => "nodes".into(),
+        ("controllers", _) => "replicationcontrollers".into(),
+        ("services/specs", _) => "services".into(),
+        ("services/endpoints", _) => "endpoints".into(),
+        (_, Some((group, resource))) => format!("{resource}.{group}"),
+        (_, None) => path,
+    })
+}
+
+/// The first key after all keys with this prefix. No such key exists for an empty prefix, so a very high key stands for it.
+pub fn prefix_end(prefix: &[u8]) -> Vec<u8> {
+    match prefix.iter().rposition(|b| *b < 0xff) {
+        Some(at) => [&prefix[..at], &[prefix[at] + 1]].concat(),
+        None => vec![0xff; prefix.len() + 256],
+    }
+}
+
+/// Bytes that are not UTF-8 become `\xNN`.
+fn escape(key: &[u8]) -> String {
+    key.utf8_chunks()
+        .map(|chunk| format!("{}{}", printable(chunk.valid()), chunk.invalid().escape_ascii()))
+        .join("")
+}
+
+/// The escapes are not reversed when the text is read: a recorded key is only shown.
+fn to_text<S: Serializer>(path: &[u8], serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_str(&escape(path))
+}
+
+fn from_text<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<u8>, D::Error> {
+    String::deserialize(deserializer).map(String::into_bytes)
+}

@@ -1,0 +1,11 @@
+//! Counts, sizes and writes of keys, by resource, namespace and key.
+
+mod group;
+mod level;
+mod report;
+mod sums;
+
+pub use group::{KUBERNETES_ROOTS, KeyGroup, LARGE_RESOURCES, prefix_end, resource_name};
+pub use level::KeyLevel;
+pub use report::{GroupSizes, KeyCounts, KeyReport, KeySizes, WriteCounts, WriteReport, WriterName};
+pub use sums::{GroupSums, LargestSums, MAX_PATH, Summable, share};

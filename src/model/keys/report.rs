@@ -1,0 +1,240 @@
+//! The results of a count, of a snapshot and of a watch. Each has a total, so that groups that are missing can be shown as "others".
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+
+use super::group::{KeyGroup, prefixes};
+use super::level::KeyLevel;
+use super::sums::Summable;
+use crate::model::{Bytes, MemberId, Revision, UntrustedText};
+
+/// Rows of each kind in a recording.
+const RECORDED_ROWS: usize = 30;
+/// Writers that are counted for each group.
+const WRITERS_PER_GROUP: usize = 8;
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum KeyReport {
+    Counts(Arc<KeyCounts>),
+    Sizes(Arc<KeySizes>),
+    Writes(Arc<WriteReport>),
+}
+
+/// The keys of one level.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KeyCounts {
+    pub at: Timestamp,
+    pub member: MemberId,
+    pub duration: Duration,
+    pub level: KeyLevel,
+    pub total: u64,
+    pub groups: Vec<(KeyGroup, u64)>,
+}
+
+/// The sizes of all levels, from a snapshot.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KeySizes {
+    pub at: Timestamp,
+    pub member: MemberId,
+    pub revision: Revision,
+    pub total: GroupSizes,
+    /// Of single keys, only the largest ones.
+    pub groups: Vec<(KeyGroup, GroupSizes)>,
+    /// If false, there were too many prefixes: the smallest ones are missing, or their sums are too low.
+    pub is_exact: bool,
+    pub largest: Vec<(KeyGroup, Bytes)>,
+    pub most_revised: Vec<(KeyGroup, u64)>,
+    pub leases_without_keys: u64,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GroupSizes {
+    pub keys: u64,
+    pub live: Bytes,
+    /// Old revisions and tombstones, which a compaction removes.
+    pub old: Bytes,
+}
+
+/// The writes of all levels, from a watch.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WriteReport {
+    /// The end of `span`.
+    pub at: Timestamp,
+    pub span: Duration,
+    pub member: MemberId,
+    pub total: WriteCounts,
+    /// Revisions that the watch did not receive, because it was at its limit or not connected. Each has at least one write.
+    /// They are not in `total`.
+    pub missed: u64,
+    pub groups: Vec<(KeyGroup, WriteCounts)>,
+    /// If false, a group that is missing may still have writes.
+    pub is_exact: bool,
+    /// The most active first.
+    pub writers: Vec<(WriterName, WriteCounts)>,
+}
+
+/// A Kubernetes client and a resource that it writes.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct WriterName {
+    pub manager: UntrustedText,
+    pub resource: KeyGroup,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WriteCounts {
+    pub creates: u64,
+    pub updates: u64,
+    pub deletes: u64,
+    /// Keys and values.
+    pub bytes: Bytes,
+    /// The most active writers with their writes, the largest number first.
+    pub managers: Vec<(UntrustedText, u64)>,
+}
+
+impl GroupSizes {
+    pub fn all(&self) -> Bytes {
+        Bytes(self.weight())
+    }
+}
+
+impl Summable for GroupSizes {
+    fn without(self, part: &Self) -> Self {
+        let (live, old) = (self.live.saturating_sub(part.live), self.old.saturating_sub(part.old));
+        Self { keys: self.keys.saturating_sub(part.keys), live, old }
+    }
+
+    fn add(&mut self, other: &Self) {
+        self.keys.add(&other.keys);
+        self.live.0.add(&other.live.0);
+        self.old.0.add(&other.old.0);
+    }
+
+    fn weight(&self) -> u64 {
+        self.live.0.saturating_add(self.old.0)
+    }
+}
+
+impl WriteCounts {
+    pub const fn writes(&self) -> u64 {
+        self.creates.saturating_add(self.updates).saturating_add(self.deletes)
+    }
+
+    /// The most active writer. `None` if it makes less than a quarter of the puts: its name would mislead.
+    pub fn main_writer(&self) -> Option<&UntrustedText> {
+        let (name, puts) = self.managers.first()?;
+        (*puts >= self.creates.saturating_add(self.updates) / 4).then_some(name)
+    }
+}
+
+impl Summable for WriteCounts {
+    const GROWS_OVER_TIME: bool = true;
+
+    fn without(self, part: &Self) -> Self {
+        Self {
+            creates: self.creates.saturating_sub(part.creates),
+            updates: self.updates.saturating_sub(part.updates),
+            deletes: self.deletes.saturating_sub(part.deletes),
+            bytes: self.bytes.saturating_sub(part.bytes),
+            managers: Vec::new(),
+        }
+    }
+
+    fn add(&mut self, other: &Self) {
+        self.creates.add(&other.creates);
+        self.updates.add(&other.updates);
+        self.deletes.add(&other.deletes);
+        self.bytes.0.add(&other.bytes.0);
+        for (name, puts) in &other.managers {
+            if let Some((_, sum)) = self.managers.iter_mut().find(|(known, _)| known == name) {
+                sum.add(puts);
+            } else {
+                // The newest writer always gets a place, so that it can overtake the others.
+                self.managers.truncate(WRITERS_PER_GROUP - 1);
+                self.managers.push((name.clone(), *puts));
+            }
+            self.managers.sort_by_key(|(_, puts)| std::cmp::Reverse(*puts));
+        }
+    }
+
+    fn weight(&self) -> u64 {
+        self.writes()
+    }
+}
+
+impl WriteReport {
+    /// An older report does not show the current writes. A recording has one every 10 s.
+    pub const MAX_AGE: Duration = Duration::from_secs(15);
+
+    /// Only the most written resources, longer prefixes and keys.
+    #[must_use]
+    pub fn shortened(&self) -> Self {
+        let all = self.groups.iter();
+        let deeper = all
+            .clone()
+            .filter(|(group, _)| group.is_prefix && prefixes(&group.path).count() > 1)
+            .take(RECORDED_ROWS);
+        let keys = all.filter(|(group, _)| !group.is_prefix).take(RECORDED_ROWS);
+        self.with_groups(resources(&self.groups).into_iter().chain(deeper.chain(keys).cloned()).collect())
+    }
+
+    fn with_groups(&self, groups: Vec<(KeyGroup, WriteCounts)>) -> Self {
+        let writers = self.writers.iter().take(RECORDED_ROWS).cloned().collect();
+        Self { groups, writers, is_exact: false, total: self.total.clone(), ..*self }
+    }
+
+    /// Per second.
+    #[allow(clippy::cast_precision_loss)] // a rate for people
+    pub fn rate(&self, count: u64) -> f64 {
+        count as f64 / self.span.as_secs_f64().max(0.001)
+    }
+
+    /// Such as `0.8` or `1,204`.
+    #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss)] // a rate is not negative
+    pub fn format_rate(&self, count: u64) -> String {
+        match self.rate(count) {
+            _ if count == 0 => "0".into(),
+            ..0.05 => "<0.1".into(),
+            rate @ ..9.95 => format!("{rate:.1}"),
+            rate => crate::model::units::thousands(rate.round() as u64),
+        }
+    }
+
+    #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss)] // a rate is not negative
+    pub fn byte_rate(&self, counts: &WriteCounts) -> Bytes {
+        Bytes(self.rate(counts.bytes.0) as u64)
+    }
+}
+
+impl KeyReport {
+    /// Only the largest resources, or first parts of keys. Longer prefixes can contain private names.
+    #[must_use]
+    pub fn by_resource(&self) -> Self {
+        match self {
+            Self::Counts(all) => Self::Counts(Arc::new(KeyCounts {
+                groups: resources(&all.groups),
+                level: KeyLevel::new(b""),
+                ..**all
+            })),
+            Self::Sizes(all) => Self::Sizes(Arc::new(KeySizes {
+                groups: resources(&all.groups),
+                largest: Vec::new(),
+                most_revised: Vec::new(),
+                ..**all
+            })),
+            Self::Writes(all) => Self::Writes(Arc::new(all.with_groups(resources(&all.groups)))),
+        }
+    }
+}
+
+fn resources<T: Summable>(groups: &[(KeyGroup, T)]) -> Vec<(KeyGroup, T)> {
+    KeyLevel::new(b"")
+        .rows(groups)
+        .filter(|(group, _)| group.is_prefix)
+        .take(RECORDED_ROWS)
+        .cloned()
+        .collect()
+}

@@ -1,0 +1,81 @@
+//! The Keys screen in a terminal.
+
+use std::io::{Read, Write};
+use std::net::TcpStream;
+
+use etcdtop::lab::LabClusterOptions;
+use etcdtop::model::Bytes;
+
+use super::writers::{hot_loop, recorded_keys};
+use super::{TEMP_DIR, options};
+use crate::support::cluster::TestCluster;
+use crate::support::pty::Pty;
+use crate::support::wait_for;
+use crate::support::writes::client;
+
+pub(super) fn wait_for_watchers(cluster: &TestCluster, count: u32) {
+    wait_for(&format!("{count} watchers"), || {
+        let mut stream = TcpStream::connect(cluster.endpoints_text().trim_start_matches("http://")).ok()?;
+        stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").ok()?;
+        let mut text = String::new();
+        stream.read_to_string(&mut text).ok()?;
+        text.contains(&format!("\netcd_debugging_mvcc_watcher_total {count}\n")).then_some(())
+    });
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn screen_leads_to_the_hot_key_and_watches_only_while_it_is_open() {
+    let cluster = TestCluster::start(options("3.6", 1)).await;
+    let _load = hot_loop(client(&cluster).await);
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("recording").display().to_string();
+    let mut p = Pty::etcdtop(
+        80,
+        24,
+        &["--endpoints", &cluster.endpoints_text(), "--temp-dir", TEMP_DIR, "--record", &file],
+    );
+    p.wait("leader");
+    wait_for_watchers(&cluster, 0);
+    p.keys("8");
+    p.wait_words("widgets.acme.io 10 acme-operator");
+    wait_for_watchers(&cluster, 1);
+    p.wait("press u (reads");
+    p.keys("u");
+    p.wait("Listing all widgets.acme.io costs");
+    for text in ["NAMESPACE", "▸invoice-", "prints the value"] {
+        p.keys("\r");
+        p.wait(text);
+    }
+    p.wait("Pod");
+    p.keys("1");
+    wait_for_watchers(&cluster, 0);
+    p.keys("q");
+    assert!(p.exit().success());
+    let recorded = recorded_keys(&file);
+    assert!(recorded.contains("widgets") && !recorded.contains("payments"), "{recorded}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nospace_screen_leads_to_the_delete_of_one_resource() {
+    let cluster =
+        TestCluster::start(LabClusterOptions { quota: Some(Bytes(2 << 20)), ..options("3.7", 1) }).await;
+    let mut client = client(&cluster).await;
+    client.put("/registry/pods/shop/web", "", None).await.unwrap();
+    let mut events = 0;
+    while client.put(format!("/registry/events/shop/{events}"), vec![0; 50_000], None).await.is_ok() {
+        events += 1;
+    }
+    let (folder, endpoint) = (tempfile::tempdir().unwrap(), cluster.endpoints_text());
+    let env = ["XDG_STATE_HOME", "XDG_DATA_HOME"].map(|name| (name, folder.path().to_str().unwrap()));
+    let mut p = Pty::with_env(120, 40, &["--endpoints", &endpoint], &env);
+    p.wait("press 8 to find and delete them");
+    p.keys("8");
+    p.wait("▸events");
+    p.keys("X");
+    p.wait("f1 checks");
+    p.keys(&endpoint);
+    p.wait(&format!("confirm: {endpoint}"));
+    p.keys("\t\r");
+    p.wait(": done");
+    assert_eq!(cluster.etcdctl(&["get", "/", "--prefix", "--keys-only"]).trim(), "/registry/pods/shop/web");
+}
