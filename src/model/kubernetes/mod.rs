@@ -2,11 +2,19 @@
 //! Every client of etcd can write such a value, so nothing in it is trusted.
 
 mod envelope;
+mod limited_json;
+mod manifest;
 mod metadata;
+mod object;
 mod sample;
+mod schema;
+mod yaml;
 
+pub use manifest::remove_server_fields;
 pub use metadata::{DecodedValue, FieldManager, ObjectMetadata, decode, manager};
+pub use object::{DecodedObject, ObjectError, decode_object};
 pub use sample::sample_object;
+pub use yaml::to_yaml;
 
 #[cfg(test)]
 mod tests;

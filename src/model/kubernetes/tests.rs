@@ -2,6 +2,7 @@ use jiff::Timestamp;
 use serde_json::json;
 
 use super::*;
+use crate::model::protobuf::{bytes_field, varint_field};
 
 fn pod(manager: &str, size: usize) -> Vec<u8> {
     sample_object("Pod", "shop", "web-1", manager, Timestamp::UNIX_EPOCH, size)
@@ -53,4 +54,48 @@ fn cut_values_are_unknown() {
             assert_eq!(decode(&value[..length]), DecodedValue::Unknown, "{length}");
         }
     }
+}
+
+fn protobuf(kind: &str, object: &[u8]) -> Vec<u8> {
+    let type_meta = [bytes_field(1, "v1"), bytes_field(2, kind)].concat();
+    [b"k8s\0".to_vec(), bytes_field(1, type_meta), bytes_field(2, object)].concat()
+}
+
+#[test]
+fn unknown_fields_and_kinds_are_reported() {
+    let object = bytes_field(2, bytes_field(2, [bytes_field(1, "web"), varint_field(999, 0)].concat()));
+    let pod = decode_object(&protobuf("Pod", &object)).unwrap();
+    assert_eq!(pod.json["spec"], json!({"containers": [{"name": "web"}]}));
+    assert_eq!(Vec::from_iter(pod.unknown_fields), ["spec.containers.#999"]);
+    assert_eq!(decode_object(&protobuf("Route", &object)).err(), Some(ObjectError::UnknownKind));
+}
+
+#[test]
+fn nested_and_gigantic_values_are_unreadable() {
+    let with_spec = |spec: String| format!(r#"{{"apiVersion":"a/v1","spec":{spec}}}"#).into_bytes();
+    let nested = |depth, inner: &str| with_spec("[".repeat(depth) + inner + &"]".repeat(depth));
+    let copied = json!({"validation": "x".repeat(100_000), "versions": vec![json!({}); 10_000]});
+    let yaml = |value: &[u8]| to_yaml(&decode_object(value)?.json);
+    assert!(yaml(&nested(120, "1")).is_ok());
+    for value in [
+        nested(100_000, "1"),
+        nested(1, &("0,".repeat(300_000) + "0")),
+        nested(120, &json!("a\n".repeat(300_000)).to_string()),
+        json!({"apiVersion": "apiextensions.k8s.io/v1beta1", "spec": copied}).to_string().into_bytes(),
+        protobuf("Pod", &bytes_field(2, bytes_field(2, "").repeat(300_000))),
+        pod("kubelet", 17 << 20),
+    ] {
+        assert_eq!(yaml(&value).err(), Some(ObjectError::Unreadable));
+    }
+    assert_eq!(decode(&custom_resource(&vec![("a", 1); 10_001])), DecodedValue::Unknown);
+    assert_eq!(
+        decode(&protobuf("Pod", &bytes_field(1, bytes_field(17, "").repeat(10_001)))),
+        DecodedValue::Unknown
+    );
+}
+
+#[test]
+fn special_key_of_serde_json_is_an_ordinary_key() {
+    let object = json!({"apiVersion": "a/v1", "spec": {"$serde_json::private::RawValue": "[1]"}});
+    assert_eq!(decode_object(object.to_string().as_bytes()).unwrap().json, object);
 }

@@ -1,0 +1,44 @@
+//! The value of a key: its metadata, the whole object, and its YAML.
+#![no_main]
+
+use std::io::{BufRead, BufReader};
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use etcdtop::model::kubernetes::{decode_object, manager, remove_server_fields, to_yaml};
+use etcdtop::model::stored_key::{KeyDetails, StoredKey};
+use etcdtop::model::text::is_dangerous;
+use etcdtop_fuzz::write_seeds;
+use flate2::read::GzDecoder;
+use libfuzzer_sys::fuzz_target;
+
+const OBJECTS: &[u8] = include_bytes!("../../tests/data/kubernetes/objects.jsonl.gz");
+
+fn seeds() -> impl Iterator<Item = Vec<u8>> {
+    let real = BufReader::new(GzDecoder::new(OBJECTS)).lines().map(|line| {
+        let record: serde_json::Value = serde_json::from_str(&line.unwrap()).unwrap();
+        STANDARD.decode(record["value"].as_str().unwrap()).unwrap()
+    });
+    let nested = [120, 20_000].map(|depth| {
+        let (open, close) = ("[".repeat(depth), "]".repeat(depth));
+        format!(r#"{{"apiVersion":"a/v1","kind":"A","metadata":{{}},"spec":{open}"a\nb"{close}}}"#)
+            .into_bytes()
+    });
+    real.chain(nested)
+}
+
+fuzz_target!(init: write_seeds("value", seeds()), |value: &[u8]| {
+    if let Some(name) = manager(value) {
+        assert!(name.chars().count() <= 128 && !name.contains(is_dangerous));
+    }
+    let details = KeyDetails::new(&StoredKey { value: value.to_vec(), ..StoredKey::default() });
+    assert!(details.fields().iter().all(|(_, text)| !text.contains(is_dangerous)));
+    serde_json::to_string(&details).unwrap();
+    if let Ok(mut object) = decode_object(value) {
+        let yaml = to_yaml(&object.json).unwrap_or_default();
+        assert!(!yaml.contains(|c| c != '\n' && is_dangerous(c)));
+        // kubectl would read what follows as a second object.
+        assert!(!yaml.contains("\n---"));
+        remove_server_fields(&mut object.json);
+    }
+});

@@ -1,0 +1,84 @@
+//! The changes that a stored object needs before an API server accepts it again.
+
+use serde_json::{Map, Value};
+
+/// The API server sets these for each new object, and `kubectl apply --server-side` fails on some of them.
+const SERVER_METADATA: [&str; 8] = [
+    "creationTimestamp",
+    "deletionGracePeriodSeconds",
+    "deletionTimestamp",
+    "generation",
+    "managedFields",
+    "resourceVersion",
+    "selfLink",
+    "uid",
+];
+
+/// Keeps the status: a custom resource can have data there, and the API server ignores it for most other kinds.
+pub fn remove_server_fields(object: &mut Value) {
+    remove(object, "/metadata", &SERVER_METADATA);
+    // The API server makes the selector of a Job from its uid, and refuses that of another uid.
+    if object["apiVersion"] == "batch/v1"
+        && object["kind"] == "Job"
+        && object["spec"]["manualSelector"] != true
+    {
+        for labels in ["/metadata/labels", "/spec/template/metadata/labels", "/spec/selector/matchLabels"] {
+            remove(object, labels, &["controller-uid", "batch.kubernetes.io/controller-uid"]);
+        }
+    }
+}
+
+fn remove(object: &mut Value, pointer: &str, names: &[&str]) {
+    if let Some(Value::Object(fields)) = object.pointer_mut(pointer) {
+        fields.retain(|name, _| !names.contains(&name.as_str()));
+    }
+}
+
+/// The API server stores two kinds as `v1beta1`, which it has not accepted from clients since 1.22. `None` if the object
+/// is damaged, or if a part of it would be copied more than `max_copies` times.
+pub(super) fn upgrade(object: &mut Value, max_copies: usize) -> Option<()> {
+    match object["apiVersion"].as_str()? {
+        "apiregistration.k8s.io/v1beta1" => object["apiVersion"] = "apiregistration.k8s.io/v1".into(),
+        "apiextensions.k8s.io/v1beta1" => {
+            object["apiVersion"] = "apiextensions.k8s.io/v1".into();
+            upgrade_definition(object["spec"].as_object_mut()?, max_copies)?;
+        }
+        _ => {}
+    }
+    Some(())
+}
+
+/// Follows `pkg/apis/apiextensions/v1/conversion.go` of `k8s.io/apiextensions-apiserver`.
+fn upgrade_definition(spec: &mut Map<String, Value>, max_copies: usize) -> Option<()> {
+    spec.retain(|name, value| name != "version" && (name != "preserveUnknownFields" || *value == true));
+    rename(spec, "validation", "schema");
+    // `v1beta1` has these only once if they are the same in all versions.
+    let shared = ["schema", "subresources", "additionalPrinterColumns", "selectableFields"];
+    let shared: Vec<_> = shared.into_iter().filter_map(|name| spec.remove_entry(name)).collect();
+    let versions = spec.get_mut("versions")?.as_array_mut()?;
+    if versions.len() > max_copies {
+        return None;
+    }
+    for version in versions {
+        version.as_object_mut()?.extend(shared.clone());
+        if let Some(Value::Array(columns)) = version.get_mut("additionalPrinterColumns") {
+            for column in columns {
+                rename(column.as_object_mut()?, "JSONPath", "jsonPath");
+            }
+        }
+    }
+    if let Some(Value::Object(conversion)) = spec.get_mut("conversion")
+        && let Some(client) = conversion.remove("webhookClientConfig")
+    {
+        let mut webhook = Map::from_iter([("clientConfig".into(), client)]);
+        webhook.extend(conversion.remove_entry("conversionReviewVersions"));
+        conversion.insert("webhook".into(), webhook.into());
+    }
+    Some(())
+}
+
+fn rename(fields: &mut Map<String, Value>, old: &str, new: &str) {
+    if let Some(value) = fields.remove(old) {
+        fields.insert(new.into(), value);
+    }
+}
