@@ -6,6 +6,9 @@ use std::time::Duration;
 use crate::model::coach::ActionChoice;
 use crate::model::{Bytes, ClusterView, MemberId};
 
+/// The Kubernetes operators of [`InjectedFault::HotLoop`].
+const OPERATORS: [&str; 3] = ["backup-operator", "cert-operator", "dns-operator"];
+
 /// A member in the texts of a scenario. The lab assigns real members at random for each run, so that users do not learn
 /// the names by heart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,6 +47,11 @@ impl SlotAssignment {
 
     pub fn name(&self, slot: MemberSlot) -> String {
         format!("m{}", self.index(slot) + 1)
+    }
+
+    /// Operators get their slots in the same way as members.
+    pub fn operator(&self, slot: MemberSlot) -> &'static str {
+        OPERATORS[self.index(slot) % OPERATORS.len()]
     }
 
     pub fn id(&self, slot: MemberSlot, view: &ClusterView) -> Option<MemberId> {
@@ -87,6 +95,7 @@ pub enum LabAction {
     Restore,
     StartEmpty,
     Renew(MemberSlot),
+    StopOperator(MemberSlot),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -118,6 +127,8 @@ pub enum InjectedFault {
         free: Bytes,
     },
     Seed,
+    /// Start three Kubernetes operators. The one in this slot has written 8 MiB, and keeps updating one object.
+    HotLoop(MemberSlot),
     /// The watching client sleeps while hundreds of revisions are written.
     ConsumerSleeps,
     /// Raise CORRUPT for a member, as etcd does when it finds a problem.
@@ -158,6 +169,11 @@ impl LabAction {
                 "etcdutl snapshot restore FILE --name ... --initial-cluster ...   (on each)",
             ),
             Self::StartEmpty => ("start every member with an empty disk", "systemctl start etcd   (on each)"),
+            Self::StopOperator(slot) => {
+                let name = slots.operator(slot);
+                let command = format!("kubectl scale deployment {name} --replicas=0");
+                return ActionChoice { title: format!("stop {name}"), command };
+            }
             Self::Renew(_) => {
                 ("renew the certificate of {member}", "kubeadm certs renew etcd-server   (on {member})")
             }

@@ -2,7 +2,7 @@
 
 mod run_action;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -29,6 +29,7 @@ pub(super) struct LabController {
     pub(super) write_probes: Option<WriteProbes>,
     pub(super) consumer: Option<Consumer>,
     load: Load,
+    operators: BTreeMap<&'static str, Load>,
     network: Option<LabNetwork>,
     pub(super) cluster: LabCluster,
     slots: SlotAssignment,
@@ -90,6 +91,7 @@ impl LabController {
             write_probes,
             consumer,
             load: Load::default(),
+            operators: BTreeMap::new(),
             network,
             cluster,
             slots,
@@ -181,6 +183,14 @@ impl LabController {
             }
             InjectedFault::Fragment { live, free } => {
                 fill_data::fragment(&self.connect().await?, live.0, free.0).await?;
+            }
+            InjectedFault::HotLoop(hot) => {
+                fill_data::fill_as_operator(&self.connect().await?, self.slots.operator(hot)).await?;
+                for slot in [MemberSlot::A, MemberSlot::B, MemberSlot::C] {
+                    let name = self.slots.operator(slot);
+                    let load = Load::start(&self.cluster, LoadKind::Operator { name, is_hot: slot == hot });
+                    self.operators.insert(name, load);
+                }
             }
             InjectedFault::Seed => fill_data::seed(&self.connect().await?, 100).await?,
             InjectedFault::ConsumerSleeps => {

@@ -5,8 +5,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use super::error::ActionResult;
-use super::load::permit;
-
+use super::load::{operator_object, permit};
 use crate::etcd::{Connection, EtcdError};
 use crate::model::{AlarmKind, Revision};
 
@@ -96,6 +95,15 @@ pub(super) async fn fragment(connection: &Connection, live: u64, free: u64) -> A
         }
     };
     Ok(retry(compact).await?)
+}
+
+/// Writes 8 MiB of old revisions. Large values need few puts.
+pub(super) async fn fill_as_operator(connection: &Connection, name: &str) -> ActionResult {
+    let (key, value) = operator_object(name, LARGE_VALUE as u64);
+    for _ in 0..32 {
+        retry(|| async { connection.put(&permit(), &key, &value).await }).await?;
+    }
+    Ok(())
 }
 
 /// Writes a few small keys again and again.

@@ -2,12 +2,14 @@
 
 use std::time::Duration;
 
+use jiff::Timestamp;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 
 use super::cluster::LabCluster;
 use crate::etcd::lab_client::LIMIT;
 use crate::etcd::{Connection, Dialer, EtcdError, Permit};
+use crate::model::kubernetes::sample_object;
 use crate::model::{Bytes, Endpoint, Revision};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
@@ -23,6 +25,12 @@ pub enum LoadKind {
     Steady {
         size: Bytes,
         per_second: u32,
+    },
+    // A Kubernetes operator that updates its own object.
+    #[value(skip)]
+    Operator {
+        name: &'static str,
+        is_hot: bool,
     },
 }
 
@@ -42,8 +50,8 @@ impl Load {
     pub fn start(cluster: &LabCluster, kind: LoadKind) -> Self {
         let per_second = match kind {
             LoadKind::None => return Self::default(),
-            LoadKind::Light => 1,
-            LoadKind::Kubernetes => 30,
+            LoadKind::Light | LoadKind::Operator { is_hot: false, .. } => 1,
+            LoadKind::Kubernetes | LoadKind::Operator { is_hot: true, .. } => 30,
             LoadKind::Steady { per_second, .. } => per_second,
         };
         let task = write_keys(cluster.dialer().clone(), cluster.endpoints(), kind, per_second);
@@ -81,7 +89,20 @@ pub(super) const fn permit() -> Permit {
     Permit::for_lab()
 }
 
-/// Repeatable keys and values.
+/// The key and the value of a Kubernetes object that `manager` writes now.
+fn object(kind: &str, namespace: &str, name: &str, manager: &str, size: u64) -> (String, Vec<u8>) {
+    let size = usize::try_from(size).unwrap_or_default();
+    let key = format!("/registry/{}s/{namespace}/{name}", kind.to_lowercase());
+    (key, sample_object(kind, namespace, name, manager, Timestamp::now(), size))
+}
+
+/// The key does not name the operator, so the user has to look at the writer.
+pub(super) fn operator_object(operator: &str, size: u64) -> (String, Vec<u8>) {
+    let name = format!("state-{:08x}", crc32c::crc32c(operator.as_bytes()));
+    object("ConfigMap", "operators", &name, operator, size)
+}
+
+/// Repeatable keys and sizes.
 struct KeyGenerator {
     kind: LoadKind,
     random: u64,
@@ -99,27 +120,39 @@ impl KeyGenerator {
 
     async fn write(&mut self, connection: &Connection) -> Result<Revision, EtcdError> {
         self.step += 1;
-        let event = |step| format!("/registry/events/team-{}/event-{step:08}", step % 8);
+        let event = |step: u64| {
+            let manager = if step.is_multiple_of(3) { "kube-scheduler" } else { "kubelet" };
+            object("Event", &format!("team-{}", step % 8), &format!("event-{step:08}"), manager, 900)
+        };
         let is_kubernetes = self.kind == LoadKind::Kubernetes;
         let choice = if is_kubernetes { self.random(10) } else { 0 };
-        let (key, size) = match (self.kind, choice) {
-            (LoadKind::None | LoadKind::Light, _) => (format!("lab/{}", self.step % 100), 200),
-            (LoadKind::Steady { size, .. }, _) => (format!("lab/service/{}", self.step % 10), size.0),
-            (_, 0..4) => (format!("/registry/leases/kube-node-lease/node-{:02}", self.random(20)), 330),
-            (_, 4..7) => {
-                let (namespace, pod) = (self.random(8), self.random(40));
-                (format!("/registry/pods/team-{namespace}/app-{pod:03}"), 1_500 + self.random(5_000))
+        let (key, value) = match (self.kind, choice) {
+            (LoadKind::None | LoadKind::Light, _) => (format!("lab/{}", self.step % 100), self.value(200)),
+            (LoadKind::Steady { size, .. }, _) => {
+                (format!("lab/service/{}", self.step % 10), self.value(size.0))
             }
-            (_, 7..9) => (event(self.step), 900),
+            (LoadKind::Operator { name, is_hot }, _) => {
+                operator_object(name, if is_hot { 1_800 } else { 400 })
+            }
+            (_, 0..4) => {
+                object("Lease", "kube-node-lease", &format!("node-{:02}", self.random(20)), "kubelet", 330)
+            }
+            (_, 4..7) => {
+                let (namespace, name) =
+                    (format!("team-{}", self.random(8)), format!("app-{:03}", self.random(40)));
+                let manager = if choice == 4 { "kube-controller-manager" } else { "kubelet" };
+                object("Pod", &namespace, &name, manager, 1_500 + self.random(5_000))
+            }
+            (_, 7..9) => event(self.step),
             _ => {
-                let name = self.random(30);
-                (format!("/registry/configmaps/kube-system/config-{name:02}"), 300 + self.random(8_000))
+                let name = format!("config-{:02}", self.random(30));
+                object("ConfigMap", "kube-system", &name, "helm", 300 + self.random(8_000))
             }
         };
-        let revision = connection.put(&permit(), &key, &self.value(size)).await?;
+        let revision = connection.put(&permit(), &key, &value).await?;
         // Events are deleted after a while.
         if (7..9).contains(&choice) && self.step > 2_000 {
-            return connection.delete(&permit(), &event(self.step - 2_000)).await;
+            return connection.delete(&permit(), &event(self.step - 2_000).0).await;
         }
         Ok(revision)
     }

@@ -101,6 +101,7 @@ impl LabController {
                 self.start_all()?;
                 Ok("every member was started with an empty disk".into())
             }
+            LabAction::StopOperator(slot) => self.stop_operator(slot),
             LabAction::Renew(slot) => {
                 self.cluster.issue_cert(self.slots.index(slot), true)?;
                 Ok(format!("{} has a new certificate, valid for ten years", self.slots.name(slot)))
@@ -114,6 +115,12 @@ impl LabController {
             1 => "etcdctl disarmed 1 alarm".into(),
             alarms => format!("etcdctl disarmed {alarms} alarms"),
         })
+    }
+
+    fn stop_operator(&mut self, slot: MemberSlot) -> ActionResult<String> {
+        let name = self.slots.operator(slot);
+        self.operators.remove(name).ok_or_else(|| format!("{name} is not running"))?;
+        Ok(format!("{name} was stopped"))
     }
 
     async fn stop_member(&mut self, slot: MemberSlot) -> ActionResult<String> {

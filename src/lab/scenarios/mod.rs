@@ -4,6 +4,7 @@ mod certificate;
 mod corrupt;
 mod defrag_leader;
 mod fragmentation;
+mod hot_loop;
 mod leader_crash;
 mod leader_hung;
 mod learner;
@@ -29,12 +30,13 @@ mod prelude {
         check_no_space,
     };
     pub(super) use crate::lab::actions::InjectedFault::{
-        self, ConsumerSleeps, Crash, Expire, FillWithHistory, FillWithKeys, Fragment, Freeze, Isolate,
-        MakeLeader, RaiseCorrupt, Seed, Slow, Wipe, Write,
+        self, ConsumerSleeps, Crash, Expire, FillWithHistory, FillWithKeys, Fragment, Freeze, HotLoop,
+        Isolate, MakeLeader, RaiseCorrupt, Seed, Slow, Wipe, Write,
     };
     pub(super) use crate::lab::actions::LabAction::{
         AddLearner, AddVoter, DeleteReports, DestroyAllDisks, DisarmByHand, Promote, Put, RaiseQuota, Remove,
-        Renew, RepairNetwork, Restart, Restore, ShutDown, Start, StartEmpty, StartNew, WakeConsumer,
+        Renew, RepairNetwork, Restart, Restore, ShutDown, Start, StartEmpty, StartNew, StopOperator,
+        WakeConsumer,
     };
     pub(super) use crate::lab::actions::MemberSlot::{self, A, B, C, New};
     pub(super) use crate::lab::observations::{GoalContext, GoalResult, ObservedDefrag, require};
@@ -55,6 +57,7 @@ pub static TABLE: &[&Scenario] = &[
     &nospace_returns::SCENARIO,
     &nospace_full::SCENARIO,
     &fragmentation::SCENARIO,
+    &hot_loop::SCENARIO,
     &defrag_leader::SCENARIO,
     &leader_crash::SCENARIO,
     &leader_hung::SCENARIO,

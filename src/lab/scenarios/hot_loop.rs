@@ -1,0 +1,73 @@
+//! One of three Kubernetes controllers updates the same object again and again.
+
+use super::prelude::*;
+
+/// Half of what the controller has written when the scenario starts.
+const MAX_DB_SIZE: Bytes = Bytes(4 << 20);
+
+/// The members whose db is too large, or of unknown size.
+fn large_members(lab: &GoalContext<'_>) -> Vec<String> {
+    let is_large = |m: &&MemberView| m.db_size().is_none_or(|size| size >= MAX_DB_SIZE);
+    lab.now.members.iter().filter(is_large).map(MemberView::label).collect()
+}
+
+pub(super) static SCENARIO: Scenario = Scenario {
+    name: "hot-loop",
+    title: "A controller fills the cluster",
+    teaches: "how to find the client that writes most, and to reclaim the space after it",
+    symptom: "Three Kubernetes operators were upgraded this morning. Since then the db grows by megabytes per \
+        minute, but the number of keys stays the same.",
+    cluster: ScenarioCluster {
+        quota: Some(Bytes(128 << 20)),
+        write_probes: false,
+        ..ScenarioCluster::DEFAULT
+    },
+    faults: &[HotLoop(A)],
+    check_symptom: |lab| {
+        check_healthy(lab)?;
+        require(large_members(lab).len() == lab.now.members.len(), "the files have not grown yet")
+    },
+    steps: &[
+        ScenarioStep {
+            task: "Find the operator that writes most, and stop it. The other two must keep running.",
+            where_to_look: "8 Keys: the writes per second, and the name of the writer",
+            hints: &[
+                "Each write of a key adds a revision. Which key has the most writes?",
+                "8 names the writer of that key. A: stop the operator with that name.",
+            ],
+            goal: |lab| require(lab.has_done(|action| *action == StopOperator(A)), "the db still grows"),
+        },
+        ScenarioStep {
+            task: "Reclaim the space: every db below 4 MiB.",
+            where_to_look: "3 Storage: size and in use",
+            hints: &[
+                "The old revisions are still in the files, and they are recent: keep only a few.",
+                "c, keep 10; then D defragments all members.",
+            ],
+            goal: |lab| {
+                let names = large_members(lab).join(", ");
+                require(names.is_empty(), &format!("the db is not below 4 MiB: {names}"))?;
+                check_healthy(lab)
+            },
+        },
+    ],
+    offers: &[Each(StopOperator)],
+    mistakes: &[(
+        |lab| lab.has_done(|action| matches!(action, StopOperator(B | C))),
+        "an operator that worked correctly was stopped",
+    )],
+    debrief: &[
+        "etcd stores the whole value for each write, and keeps it until a compaction. So one small object can fill \
+            the quota. A typical cause is a controller that writes the current time into an object that it also \
+            watches: each write starts the next one.",
+        "etcd sees only one client, the API server. But the API server stores the name of each writer in the \
+            object, in metadata.managedFields. etcdtop watches the writes and reads the newest of these names.",
+        "Stop the writer first, or the space fills again. A real API server compacts every five minutes, so the \
+            file holds up to ten minutes of writes. Only a defragmentation makes it smaller.",
+    ],
+    expected_time: Duration::from_secs(90),
+    right: &[RunAction(StopOperator(A)), WaitForGoal, Compact(10), RollingDefrag { move_leader: false }],
+    wrong: &[RunAction(StopOperator(B))],
+    wrong_message: "an operator that worked correctly was stopped",
+    ..Scenario::DEFAULT
+};
