@@ -14,6 +14,7 @@ use super::defrag::DefragArgs;
 use super::delete::DeleteArgs;
 use super::diagnose::DiagnoseArgs;
 use super::exit::PluginStatus;
+use super::get::GetArgs;
 use super::global_args::{GlobalArgs, is_cluster_flag};
 use super::keys::KeysArgs;
 use super::keys::writers::WritersArgs;
@@ -111,8 +112,8 @@ fn suggest(invalid: &str, arguments: &[String]) -> Option<String> {
         ["endpoint", "hashkv", ..] => "etcdtop diagnose --hashkv".into(),
         ["alarm", "disarm", ..] => "etcdtop alarms disarm".into(),
         ["compaction", ..] => "etcdtop compact --revision R".into(),
-        ["get" | "put" | "watch" | "txn" | "lease" | "user" | "role" | "auth" | "member", ..] => {
-            "etcdctl, which reads and writes keys, users and members; etcdtop does not".into()
+        ["put" | "watch" | "txn" | "lease" | "user" | "role" | "auth" | "member", ..] => {
+            "etcdctl, which writes keys, users and members; etcdtop does not".into()
         }
         [endpoint, ..] if endpoint.contains(':') => {
             format!("etcdtop --endpoints {}", shell_quoted(endpoint))
@@ -168,6 +169,8 @@ pub enum Command {
     Delete(DeleteArgs),
     /// Move the leader to another member, and wait until all members report it
     MoveLeader(MoveLeaderArgs),
+    /// Show one key: its metadata, or with --value its value (exit: 1 if it does not exist)
+    Get(GetArgs),
     /// Record a cluster into a file, until Ctrl-C
     Record(RecordArgs),
     /// Show a recording on the dashboard, or print a summary

@@ -22,9 +22,11 @@ mod delete;
 mod diagnose;
 mod exit;
 mod fleet;
+mod get;
 mod global_args;
 mod headless;
 mod health;
+mod key_output;
 mod keys;
 mod lab;
 mod logging;
@@ -99,6 +101,7 @@ fn run_command(cli: &Cli) -> Result<Exit> {
         Command::Snapshot { command } => snapshot::run(global, command),
         Command::Keys(args) => keys::run(global, args),
         Command::Writers(args) => keys::writers::run(global, args),
+        Command::Get(args) => get::run(global, args),
         Command::Record(args) => record::run(global, args),
         Command::Replay(args) => replay::run(global, args),
         Command::Lab(args) => lab::run(global, args),

@@ -6,6 +6,7 @@ mod damage;
 mod defrag_estimate;
 pub mod direct_io;
 mod file;
+mod find_key;
 mod folder;
 mod free_space;
 mod hash;
@@ -26,6 +27,7 @@ mod verify;
 
 pub use damage::{Damage, IntegrityCheck, SnapshotError};
 pub use file::{Snapshot, TRAILER_SIZE};
+pub use find_key::{KeySearchResult, find_key};
 pub use folder::{
     FileStamp, FolderListing, SavedSnapshot, list, newest, read_snapshot, warn_of_lower_revision,
 };

@@ -50,7 +50,7 @@ fn in_path(program: &str) -> Option<PathBuf> {
 }
 
 /// A program from the cache of `scripts/fetch-tools`, or else from `PATH`.
-fn tool(program: &str) -> PathBuf {
+pub fn tool(program: &str) -> PathBuf {
     let fetched = cache_folder().join(program).join("bin").join(program);
     if fetched.is_file() {
         return fetched;
@@ -60,7 +60,7 @@ fn tool(program: &str) -> PathBuf {
 }
 
 /// A command that does not use the configuration of this machine.
-fn command(program: impl AsRef<Path>) -> Command {
+pub fn command(program: impl AsRef<Path>) -> Command {
     let mut command = Command::new(program.as_ref());
     for (name, value) in clean_environment() {
         match value {

@@ -105,7 +105,7 @@ fn spawn_threads() -> Option<OutputThreads> {
     let out = OutputThread::start(move |text| {
         // On a terminal, earlier messages on standard error must be above this text. Only wait for them once.
         in_order = in_order && error_output.wait_briefly();
-        if let Err(e) = write_out(text)
+        if let Err(e) = write_raw_stdout(text.as_bytes())
             && !std::mem::replace(&mut has_reported_error, true)
         {
             error_output.write(&format!("etcdtop: warning: standard output cannot be written: {e}\n"));
@@ -117,7 +117,7 @@ fn spawn_threads() -> Option<OutputThreads> {
 /// Writes to standard output. A closed pipe (`| head`) is not an error. After [`start`], errors are reported on standard
 /// error instead.
 pub(in crate::cli) fn write_stdout(text: &str) -> io::Result<()> {
-    let Some(threads) = OUTPUT.get() else { return write_out(text) };
+    let Some(threads) = OUTPUT.get() else { return write_raw_stdout(text.as_bytes()) };
     threads.out.write(text);
     Ok(())
 }
@@ -137,9 +137,10 @@ pub(in crate::cli) fn write_stderr_last(text: &str) {
     write_stderr(text);
 }
 
-fn write_out(text: &str) -> io::Result<()> {
+/// Escapes nothing, and does not wait for texts that the thread has not written yet.
+pub(in crate::cli) fn write_raw_stdout(bytes: &[u8]) -> io::Result<()> {
     let mut out = io::stdout().lock();
-    match out.write_all(text.as_bytes()).and_then(|()| out.flush()) {
+    match out.write_all(bytes).and_then(|()| out.flush()) {
         Err(e) if e.kind() == ErrorKind::BrokenPipe => Ok(()),
         other => other,
     }

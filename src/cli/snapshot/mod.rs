@@ -3,6 +3,7 @@
 mod diff;
 mod drill;
 mod folder;
+mod get;
 mod inspect;
 mod restore_plan;
 mod save;
@@ -15,6 +16,7 @@ use color_eyre::Result;
 
 use self::diff::DiffArgs;
 use self::folder::PruneArgs;
+use self::get::SnapshotGetArgs;
 use self::restore_plan::RestoreArgs;
 pub use self::save::SaveArgs;
 pub(super) use self::save::{is_folder, missing_folder};
@@ -36,6 +38,8 @@ pub enum SnapshotCommand {
     Prune(PruneArgs),
     /// Print the commands that restore a cluster from a snapshot
     RestorePlan(RestoreArgs),
+    /// Print one key of a snapshot, also a deleted one; by default as a manifest for kubectl
+    Get(SnapshotGetArgs),
     /// Restore drill: restore a snapshot into a temporary folder, start etcd from it, and compare the data
     Drill(SnapshotFile),
     /// Show the keys that were added, removed and changed between two snapshots, by resource
@@ -73,6 +77,7 @@ pub(super) fn run(global: &GlobalArgs, command: &SnapshotCommand) -> Result<Exit
         SnapshotCommand::Diff(args) => diff::run(args, format),
         SnapshotCommand::Prune(args) => folder::run_prune(&settings, args),
         SnapshotCommand::RestorePlan(args) => restore_plan::run(args, format),
+        SnapshotCommand::Get(args) => get::run(args, format),
         SnapshotCommand::Status(SnapshotFile { file }) => verify::run_status(file, format),
         SnapshotCommand::Drill(SnapshotFile { file }) => drill::run(file, Some(format), None),
         SnapshotCommand::Inspect(SnapshotFile { file }) => inspect::run(file, format),

@@ -9,6 +9,8 @@ use super::host::DocsHost;
 use super::page;
 use super::rules::check_alerts;
 use crate::cli::RunOutput;
+use crate::get::put;
+use crate::kubernetes_objects::real_object;
 use crate::support::cluster::TestCluster;
 use crate::support::operate::fill;
 
@@ -126,6 +128,9 @@ async fn json_fields_and_metrics_match_the_tables() {
     let folder = "/var/lib/prometheus/node-exporter";
     let prom = |name: &str| std::fs::read_to_string(host.folder().join("node-exporter").join(name)).unwrap();
     compare_fields("health", &paths(&[run(&["health"])]));
+    let pod = real_object("Pod");
+    put(&cluster, &pod.key, &pod.value).await;
+    compare_fields("get", &paths(&[run(&["get", &pod.key])]));
     let list = |saved: &[&str]| {
         let mut documents = run(saved).as_array().unwrap().clone();
         // The paths in the table start with `[]`, so the documents must be in a list.

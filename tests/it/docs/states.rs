@@ -6,6 +6,8 @@ use etcdtop::model::Bytes;
 use serde_json::Value;
 
 use super::host::DocsHost;
+use crate::get::put;
+use crate::kubernetes_objects::real_object;
 use crate::support::certs::TestCerts;
 use crate::support::cluster::TestCluster;
 use crate::support::operate::fill;
@@ -23,6 +25,8 @@ fn healthy_members(host: &DocsHost) -> u64 {
 async fn commands_run_on_healthy_and_failed_clusters() {
     let mut cluster = TestCluster::with_version("3.6").await;
     fill(&cluster, 4, 8, 100);
+    let service = real_object("Service");
+    put(&cluster, &service.key, &service.value).await;
     let mut host = DocsHost::new(&cluster);
     host.run_all("healthy");
     let folder = host.folder().join("backups");
@@ -34,6 +38,7 @@ async fn commands_run_on_healthy_and_failed_clusters() {
     };
     save(&["snapshot", "save", "/var/backups/etcd/older.db"]);
     cluster.etcdctl(&["put", "later", "x"]);
+    cluster.etcdctl(&["del", &service.key]);
     save(&["snapshot", "save", "/var/backups/etcd/prod.db"]);
     // A snapshot without a metadata file.
     std::fs::copy(folder.join("prod.db"), folder.join("foreign.db")).unwrap();

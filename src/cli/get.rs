@@ -1,0 +1,86 @@
+//! `etcdtop get`: prints one key of a live cluster.
+
+use std::cmp::Reverse;
+use std::ffi::OsString;
+
+use clap::Args;
+use color_eyre::Result;
+use color_eyre::eyre::{bail, eyre};
+use itertools::Itertools;
+
+use super::connect::{access, first_verdict, output_format, poll_cluster, settings, verdict_line, warn};
+use super::exit::Exit;
+use super::global_args::GlobalArgs;
+use super::key_output::{KeyForm, KeyOutputArgs};
+use super::runtime::run_async;
+use crate::etcd::{Dialer, EtcdError};
+use crate::model::ClusterView;
+use crate::model::stored_key::StoredKey;
+use crate::poll::PollOptions;
+
+#[derive(Args, Debug)]
+pub struct GetArgs {
+    /// The whole key, such as /registry/deployments/shop/web
+    // The id `key` belongs to the global flag `--key`.
+    #[arg(id = "KEY")]
+    key: OsString,
+    #[command(flatten)]
+    key_output: KeyOutputArgs,
+}
+
+pub(super) fn run(global: &GlobalArgs, args: &GetArgs) -> Result<Exit> {
+    let form = args.key_output.form(KeyForm::Metadata)?;
+    if args.key.is_empty() {
+        return Err(usage_error!(
+            "the key is empty: use a whole key, such as /registry/deployments/shop/web"
+        ));
+    }
+    let settings = settings(global)?;
+    warn(&settings);
+    let access = access(&settings)?;
+    run_async(async {
+        let options = PollOptions::discover(&settings, access).await?;
+        let dialer = options.dialer.clone();
+        let (_, view) = poll_cluster(&settings, options).await?;
+        if !view.members.iter().any(|m| m.state.is_responding()) {
+            stderr_line!("etcdtop: {}", verdict_line(&first_verdict(&view)));
+            return Ok(Exit::Unreachable);
+        }
+        let stored = read_key(&view, &dialer, args.key.as_encoded_bytes()).await?.ok_or_else(|| {
+            eyre!(
+                "there is no key {}; if it was deleted, use etcdtop snapshot get FILE KEY",
+                args.key.display()
+            )
+        })?;
+        args.key_output.print(form, output_format(&settings), &stored, None)
+    })
+}
+
+/// Asks the member with the newest data first, and the next one after an error.
+async fn read_key(view: &ClusterView, dialer: &Dialer, key: &[u8]) -> Result<Option<StoredKey>> {
+    let members = view.members.iter().filter(|m| m.state.is_responding());
+    let members =
+        members.sorted_by_key(|m| Reverse(m.status.as_ref().map(|s| (s.revision, m.id == view.leader))));
+    let mut errors = Vec::new();
+    for member in members {
+        let Some(endpoint) = &member.endpoint else { continue };
+        let read =
+            async { dialer.connect(endpoint).await?.get_key(key, dialer.options().command_timeout).await };
+        match read.await {
+            Ok(stored) => {
+                if !member.state.is_healthy() {
+                    stderr_line!(
+                        "etcdtop: warning: {}, so its data may be out of date",
+                        member.describe_state()
+                    );
+                }
+                return Ok(stored);
+            }
+            Err(EtcdError::PermissionDenied) => {
+                bail!("permission denied: use a user whose role may read this key")
+            }
+            Err(error) => errors.push(format!("{}: {error}", member.label())),
+        }
+    }
+    bail!("no member returned the key: {}", errors.join("; "))
+}

@@ -1,0 +1,66 @@
+//! `etcdtop snapshot get`: prints one key of a snapshot.
+
+use std::ffi::OsString;
+use std::path::PathBuf;
+
+use clap::{Args, ValueHint};
+use color_eyre::Result;
+use color_eyre::eyre::{bail, eyre};
+
+use super::verify::print_damages;
+use crate::cli::exit::Exit;
+use crate::cli::key_output::{KeyForm, KeyOutputArgs};
+use crate::cli::output::format_revision;
+use crate::config::OutputFormat;
+use crate::model::Revision;
+use crate::snapshot::{Snapshot, VerifyDepth, compact_revision, find_key, verify_file};
+
+#[derive(Args, Debug)]
+pub struct SnapshotGetArgs {
+    /// A snapshot, or a member's member/snap/db
+    #[arg(value_hint = ValueHint::FilePath)]
+    file: PathBuf,
+    /// The whole key, such as /registry/deployments/shop/web
+    // The id `key` belongs to the global flag `--key`.
+    #[arg(id = "KEY")]
+    key: OsString,
+    /// Ignore changes after this revision
+    #[arg(long, value_name = "R", value_parser = clap::value_parser!(i64).range(1..))]
+    revision: Option<i64>,
+    #[command(flatten)]
+    key_output: KeyOutputArgs,
+}
+
+pub(super) fn run(args: &SnapshotGetArgs, format: OutputFormat) -> Result<Exit> {
+    let form = args.key_output.form(KeyForm::Manifest)?;
+    let snapshot = Snapshot::open(&args.file)?;
+    // Only the checksum shows a changed byte in a value, and the value may go back into a cluster.
+    let damages = verify_file(&snapshot, VerifyDepth::Full)?.damages;
+    if !damages.is_empty() {
+        print_damages(&args.file, &damages);
+        return Ok(Exit::Failed);
+    }
+    let (file, key) = (args.file.display(), args.key.display());
+    let max_revision = Revision(args.revision.unwrap_or(i64::MAX));
+    let found = find_key(&snapshot, args.key.as_encoded_bytes(), max_revision)
+        .map_err(|damage| eyre!("{file}: {damage}"))?;
+    let Some(stored) = found.last_value else {
+        let limit = args.revision.map(|_| format!(" up to revision {}", format_revision(max_revision)));
+        let advice = match compact_revision(&snapshot) {
+            Revision(0) => "check the key".to_owned(),
+            revision => format!(
+                "check the key, or use an older snapshot: this one is compacted at revision {}",
+                format_revision(revision)
+            ),
+        };
+        bail!("{file} has no value of {key}{}; {advice}", limit.unwrap_or_default());
+    };
+    if let Some(revision) = found.delete_revision {
+        stderr_line!(
+            "etcdtop: {key} was deleted at revision {}; using its last value, of revision {}",
+            format_revision(revision),
+            format_revision(stored.mod_revision)
+        );
+    }
+    args.key_output.print(form, format, &stored, found.delete_revision)
+}
