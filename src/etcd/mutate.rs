@@ -25,7 +25,7 @@ const DELETE_TIMEOUT: Duration = Duration::from_secs(30);
 const MAX_PAGE_BYTES: usize = 256 << 20;
 
 /// It has no `Debug`, so that the name never reaches a log.
-pub(crate) struct StoredKey {
+pub(crate) struct ListedKey {
     pub(crate) name: Vec<u8>,
     pub(crate) created_at: Revision,
     pub(crate) modified_at: Revision,
@@ -33,7 +33,7 @@ pub(crate) struct StoredKey {
 
 /// The first keys of a range.
 pub(crate) struct StoredKeys {
-    pub(crate) keys: Vec<StoredKey>,
+    pub(crate) keys: Vec<ListedKey>,
     /// Of the names and values in the response.
     pub(crate) bytes: Bytes,
     /// Of the whole range.
@@ -170,7 +170,7 @@ impl Connection {
     async fn read_to_delete(&self, start: &[u8], options: GetOptions) -> Result<StoredKeys, EtcdError> {
         let mut kv = self.kv().max_decoding_message_size(MAX_PAGE_BYTES);
         let reply = self.call(DELETE_TIMEOUT, Box::pin(kv.get(start, Some(options)))).await?;
-        let keys = reply.kvs().iter().map(|kv| StoredKey {
+        let keys = reply.kvs().iter().map(|kv| ListedKey {
             name: kv.key().to_vec(),
             created_at: Revision(kv.create_revision()),
             modified_at: Revision(kv.mod_revision()),

@@ -15,7 +15,7 @@ use self::cursor::{PageCursor, successor};
 pub use self::target::{DeleteRequest, DeleteSize, DeleteTarget};
 use super::event::{Progress, StopRequest};
 use super::lock::reachable_voters;
-use crate::etcd::mutate::StoredKey;
+use crate::etcd::mutate::ListedKey;
 use crate::etcd::{Connection, Dialer, EtcdError, Permit};
 use crate::model::units::thousands;
 use crate::model::{AlarmKind, Bytes, ClusterView, Revision};
@@ -100,7 +100,7 @@ pub(super) struct Deletion<'a> {
 }
 
 #[derive(Default)]
-struct DeletionReport {
+struct KeptKeys {
     /// Keys that stay because a client created them after the plan was made.
     created: u64,
     /// Keys of the plan that stay because a client has changed them.
@@ -110,7 +110,7 @@ struct DeletionReport {
 impl Deletion<'_> {
     /// Returns the note of the step.
     pub(super) async fn run(&self, target: &DeleteTarget, poll: &PollHandle) -> Result<String, EtcdError> {
-        let mut report = DeletionReport::default();
+        let mut report = KeptKeys::default();
         let reason = match self.delete_pages(target, &mut report).await {
             Ok(revision) if report.changed == 0 => {
                 let created = match report.created {
@@ -121,9 +121,10 @@ impl Deletion<'_> {
                 let keys = format_keys(self.size.keys);
                 return Ok(format!("{keys} gone{created}. To free the space, run: {commands}"));
             }
-            Ok(_) => format!(
-                "kept {} that a client changed after the plan: stop that client, then delete again",
-                format_keys(report.changed)
+            Ok(revision) => format!(
+                "kept {} that a client changed after the plan: stop that client, then delete again. To free the space now, run: {}",
+                format_keys(report.changed),
+                reclaim_commands(&poll.view(), Some(revision))
             ),
             Err(error) if error.is_outcome_unknown() => return Err(error),
             // The engine takes `NoLeader` to mean that nothing was done, but earlier batches may have been.
@@ -155,7 +156,7 @@ impl Deletion<'_> {
     async fn delete_pages(
         &self,
         target: &DeleteTarget,
-        report: &mut DeletionReport,
+        report: &mut KeptKeys,
     ) -> Result<Revision, EtcdError> {
         let planned_at = self.size.revision;
         let mut cursor = PageCursor::new(target);
@@ -180,7 +181,7 @@ impl Deletion<'_> {
     }
 
     /// Returns the number of keys that a client has changed since they were listed.
-    async fn delete_page(&self, keys: &[StoredKey]) -> Result<u64, EtcdError> {
+    async fn delete_page(&self, keys: &[ListedKey]) -> Result<u64, EtcdError> {
         let planned_at = self.size.revision;
         let mut batches: Vec<_> = keys.rsplit(|key| key.modified_at > planned_at).collect();
         let mut changed = 0;

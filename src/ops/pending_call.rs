@@ -42,7 +42,9 @@ impl PendingCall {
         error: EtcdError,
         sent_at: Duration,
     ) -> Self {
-        let mut members: Vec<_> = via.into_iter().collect();
+        // A late batch of a deletion does no harm, so the engine need not wait for a member that is down.
+        let mut members: Vec<_> =
+            via.into_iter().filter(|_| !matches!(action, StepAction::Delete { .. })).collect();
         if let StepAction::MoveLeader { to, .. } = action {
             members.push(*to);
         }
@@ -185,6 +187,16 @@ mod tests {
             m.metrics_requested_at = Some(test_time());
         }
         view
+    }
+
+    #[test]
+    fn deletion_is_sent_again_while_its_member_stays_down() {
+        let view = crate::testing::with_state(healthy(3), 1, MemberState::Refused, "");
+        let request = crate::testing::delete_request(b"jobs/");
+        let action = StepAction::Delete { target: request.target, size: request.size.unwrap() };
+        let mut pending = PendingCall::new(&action, view.members[1].id, DEADLINE, s(0));
+        pending.observe(&view, s(1));
+        assert!(pending.has_expired(s(11)));
     }
 
     #[test]

@@ -21,9 +21,8 @@ use crate::lab::drill::{DrillReport, drill};
 use crate::model::units::thousands;
 use crate::snapshot::{DRILL_FAILED, SnapshotMetadata};
 
-/// Stores the result in the metadata file too, for `snapshot list` and the retention. `format` is `None` if nothing is
-/// printed. `time_left` is the rest of `--timeout`.
-pub(super) fn run(file: &Path, format: Option<OutputFormat>, time_left: Option<Duration>) -> Result<Exit> {
+/// The result goes to standard error, unless `format` is JSON. `time_left` is the rest of `--timeout`.
+pub(super) fn run(file: &Path, format: OutputFormat, time_left: Option<Duration>) -> Result<Exit> {
     let outcome = run_async(async {
         // A signal drops the cluster, which stops its processes and removes its folder.
         // The started etcd would go on running while this program is suspended.
@@ -46,14 +45,13 @@ pub(super) fn run(file: &Path, format: Option<OutputFormat>, time_left: Option<D
     }
     let report = report.map_err(|e| eyre!("{name}: {e}"))?;
     match format {
-        Some(OutputFormat::Table) => stderr_line!(
+        OutputFormat::Table => stderr_line!(
             "{name}: etcd {} started from it, with revision {}, {} keys and the same hash",
             report.version,
             format_revision(report.revision),
             thousands(report.keys)
         ),
-        Some(OutputFormat::Json | OutputFormat::Jsonl) => print_json(&report)?,
-        None => {}
+        OutputFormat::Json | OutputFormat::Jsonl => print_json(&report)?,
     }
     Ok(Exit::Done)
 }

@@ -79,7 +79,7 @@ pub(super) fn run(global: &GlobalArgs, command: &SnapshotCommand) -> Result<Exit
         SnapshotCommand::RestorePlan(args) => restore_plan::run(args, format),
         SnapshotCommand::Get(args) => get::run(args, format),
         SnapshotCommand::Status(SnapshotFile { file }) => verify::run_status(file, format),
-        SnapshotCommand::Drill(SnapshotFile { file }) => drill::run(file, Some(format), None),
+        SnapshotCommand::Drill(SnapshotFile { file }) => drill::run(file, format, None),
         SnapshotCommand::Inspect(SnapshotFile { file }) => inspect::run(file, format),
         SnapshotCommand::Verify { snapshot, raw } => verify::run_verify(&snapshot.file, *raw, format),
     }

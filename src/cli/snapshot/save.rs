@@ -92,7 +92,7 @@ pub(super) fn run(settings: &Settings, args: &SaveArgs) -> Result<Exit> {
             warn_if_unwritten(write_stdout(&format!("{}\n", file.display())).map_err(Into::into));
         }
         if args.verify == "drill" {
-            let drilled = drill::run(file, Some(format).filter(|f| *f == OutputFormat::Table), time_left());
+            let drilled = drill::run(file, OutputFormat::Table, time_left());
             let exit = drilled.unwrap_or_else(|e| {
                 stderr_line!("etcdtop: {e:#}");
                 Exit::Failed

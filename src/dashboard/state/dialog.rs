@@ -455,7 +455,12 @@ fn make_plan(
             ),
         ));
     }
-    if past.is_record_missing {
+    if past.is_record_missing && matches!(request, PlanRequest::Delete(_)) {
+        plan.checks.push(PreflightCheck::new(
+            CheckResult::Block,
+            "etcdtop cannot prove that this is the same cluster: delete the keys again with a new plan",
+        ));
+    } else if past.is_record_missing {
         plan.checks.push(PreflightCheck::new(
             CheckResult::Warn,
             "this cluster does not have the data of that time: resume only if it is not another cluster with the same id",

@@ -54,7 +54,7 @@ mod tests {
     use proptest::sample::select;
 
     use super::*;
-    use crate::etcd::mutate::StoredKey;
+    use crate::etcd::mutate::ListedKey;
     use crate::model::{Bytes, Revision};
 
     /// The listed keys, and how many keys the ranges covered together.
@@ -64,7 +64,7 @@ mod tests {
             let from = sorted.partition_point(|key| key.as_slice() < start);
             let range = &sorted[from..sorted.partition_point(|key| end == [0] || *key < end)];
             let revision = Revision(1);
-            let stored = |name: &Vec<u8>| StoredKey {
+            let stored = |name: &Vec<u8>| ListedKey {
                 name: name.clone(),
                 created_at: revision,
                 modified_at: revision,

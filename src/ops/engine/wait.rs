@@ -130,6 +130,13 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
         self.cluster.sleep(self.timeouts.interval * factor).await;
     }
 
+    /// A deletion goes on with new batches, so it needs the checks of a new step. The lock may have expired meanwhile.
+    async fn can_resend(&mut self, action: &StepAction, view: &ClusterView) -> bool {
+        !matches!(action, StepAction::Delete { .. })
+            || matches!(conditions::check_before(self.plan.cluster, action, view), Condition::Met)
+                && self.cluster.check_lock(action).await.is_ok()
+    }
+
     /// Finds out whether etcd carried out a call whose response was lost. It may still be doing so. `output` gets the response if the
     /// call is sent again.
     pub(super) async fn resolve_outcome(
@@ -164,6 +171,7 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
                 action,
                 StepAction::TestWrite { .. } | StepAction::Compact { .. } | StepAction::Delete { .. }
             ) && pending.has_expired(at)
+                && self.can_resend(&action, &view).await
                 && let Ok(target) = self.cluster.connect(&action).await
             {
                 let called = self.call(target).await;

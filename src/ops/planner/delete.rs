@@ -32,6 +32,9 @@ impl PlanBuilder<'_> {
         }
         self.plan.confirm_reason = Some("only a snapshot can bring deleted keys back".into());
         self.target_checks(target, &size);
+        if request.is_resumed && request.folder.is_some() {
+            self.warn("keep the snapshot of the first run: only it has the keys that are deleted already");
+        }
         if let Some(folder) = &request.folder {
             let source = self.snapshot_source().ok_or("no member responds, so no snapshot can be saved")?;
             self.snapshot_step(source, folder, None, VerifyLevel::Full);

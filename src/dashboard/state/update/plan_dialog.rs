@@ -9,6 +9,7 @@ use crate::dashboard::state::overlay::Overlay;
 use crate::dashboard::state::{ActionId, Effect, Key, State};
 use crate::model::hashes::HashCheck;
 use crate::model::{ClusterView, Role};
+use crate::ops::delete::DeleteRequest;
 use crate::ops::operation::Operation;
 use crate::ops::plan::{DefragOptions, KeepRevisions, PlanRequest, VerifyLevel};
 use crate::ops::{Plan, last_snapshot};
@@ -41,6 +42,11 @@ pub(super) fn open(state: &mut State, id: ActionId) {
         }
         (ActionId::MoveLeader, Some((_, to))) => Ok(PlanRequest::MoveLeader { to }),
         (ActionId::Resume, _) => match interrupted::remaining_request(history, &view) {
+            // The dashboard knows the free space only of its own folder.
+            Some(Ok(PlanRequest::Delete(rest))) => {
+                let folder = rest.folder.map(|_| state.operations.snapshot_path.clone());
+                Ok(PlanRequest::Delete(DeleteRequest { folder, ..rest }))
+            }
             Some(Ok(rest)) => Ok(rest),
             Some(Err(reason)) => {
                 return state.show_message(format!("nothing left to resume: {reason}"), false);
