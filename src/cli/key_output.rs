@@ -111,6 +111,9 @@ impl KeyOutputArgs {
             }
             Some(Value::String(text)) => {
                 if matches!(printable_lines(&text), Cow::Owned(_)) {
+                    if form == KeyForm::Manifest {
+                        bail!("{} has control characters; {RAW_HINT}, and --value escapes them", details.key);
+                    }
                     stderr_line!("etcdtop: warning: control characters in the value are escaped; {RAW_HINT}");
                 }
                 print(&format!("{}\n", text.strip_suffix('\n').unwrap_or(&text)))?;

@@ -93,7 +93,7 @@ fn object_fields(object: &ObjectMetadata) -> [(&'static str, String); 11] {
         ("name", object.name.to_string()),
         ("uid", list(&object.uid)),
         ("created", list(object.created_at)),
-        ("deletion time", list(object.deleted_at)),
+        ("deletion time", list(object.deletion_timestamp)),
         ("owners", list(&object.owners)),
         ("finalizers", list(&object.finalizers)),
         ("last writer", list(object.manager())),

@@ -2,18 +2,19 @@
 
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use clap::{Args, ValueHint};
 use color_eyre::Result;
 
+use super::verify::open_verified;
 use crate::cli::exit::Exit;
 use crate::cli::output::key_groups::GroupRows;
 use crate::cli::output::print_result;
 use crate::config::OutputFormat;
 use crate::model::keys::KeyLevel;
 use crate::model::units::{bytes, thousands};
-use crate::snapshot::{Snapshot, SnapshotError, VerifyDepth, diff, verify_file};
+use crate::snapshot::diff;
 
 #[derive(Args, Debug)]
 pub struct DiffArgs {
@@ -29,15 +30,6 @@ pub struct DiffArgs {
     /// Print at most this many rows [default: 50, all in JSON]
     #[arg(long, value_name = "N")]
     limit: Option<u32>,
-}
-
-/// A damaged value would look like a changed or removed key.
-fn open_verified(path: &Path) -> Result<Snapshot, SnapshotError> {
-    let snapshot = Snapshot::open(path)?;
-    match verify_file(&snapshot, VerifyDepth::Full)?.damages.into_iter().next() {
-        Some(damage) => Err(SnapshotError::Damaged { path: path.to_owned(), damage }),
-        None => Ok(snapshot),
-    }
 }
 
 pub(super) fn run(args: &DiffArgs, format: OutputFormat) -> Result<Exit> {

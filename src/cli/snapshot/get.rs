@@ -7,13 +7,13 @@ use clap::{Args, ValueHint};
 use color_eyre::Result;
 use color_eyre::eyre::{bail, eyre};
 
-use super::verify::print_damages;
+use super::verify::open_verified;
 use crate::cli::exit::Exit;
 use crate::cli::key_output::{KeyForm, KeyOutputArgs};
 use crate::cli::output::format_revision;
 use crate::config::OutputFormat;
 use crate::model::Revision;
-use crate::snapshot::{Snapshot, VerifyDepth, compact_revision, find_key, verify_file};
+use crate::snapshot::{compact_revision, find_key};
 
 #[derive(Args, Debug)]
 pub struct SnapshotGetArgs {
@@ -33,13 +33,7 @@ pub struct SnapshotGetArgs {
 
 pub(super) fn run(args: &SnapshotGetArgs, format: OutputFormat) -> Result<Exit> {
     let form = args.key_output.form(KeyForm::Manifest)?;
-    let snapshot = Snapshot::open(&args.file)?;
-    // Only the checksum shows a changed byte in a value, and the value may go back into a cluster.
-    let damages = verify_file(&snapshot, VerifyDepth::Full)?.damages;
-    if !damages.is_empty() {
-        print_damages(&args.file, &damages);
-        return Ok(Exit::Failed);
-    }
+    let snapshot = open_verified(&args.file)?;
     let (file, key) = (args.file.display(), args.key.display());
     let max_revision = Revision(args.revision.unwrap_or(i64::MAX));
     let found = find_key(&snapshot, args.key.as_encoded_bytes(), max_revision)

@@ -113,3 +113,18 @@ pub(super) fn print_damages(file: &Path, damages: &[Damage]) {
         stderr_line!("  and {} more", damages.len() - 20);
     }
 }
+
+/// For commands that read values. Only the checksum shows a changed byte in a value.
+pub(super) fn open_verified(file: &Path) -> Result<Snapshot> {
+    let snapshot = Snapshot::open(file)?;
+    if let Some(damage) = verify_file(&snapshot, VerifyDepth::Full)?.damages.first() {
+        color_eyre::eyre::bail!("{} is damaged: {damage}", file.display());
+    }
+    if snapshot.trailer().is_none() {
+        stderr_line!(
+            "etcdtop: warning: {} has no checksum, so its values cannot be verified",
+            file.display()
+        );
+    }
+    Ok(snapshot)
+}

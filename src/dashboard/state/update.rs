@@ -1,7 +1,7 @@
 //! Changes the state: `update(&mut State, Message) -> Vec<Effect>`.
 
 pub mod coach;
-mod delete;
+pub mod delete;
 mod evidence;
 mod fleet;
 mod follow_up;

@@ -17,6 +17,14 @@ const SERVER_METADATA: [&str; 8] = [
 /// Keeps the status: a custom resource can have data there, and the API server ignores it for most other kinds.
 pub fn remove_server_fields(object: &mut Value) {
     remove(object, "/metadata", &SERVER_METADATA);
+    // With the uid of a deleted claim the volume counts as released, and Kubernetes may delete its data.
+    if object["kind"] == "PersistentVolume" {
+        remove(object, "/spec/claimRef", &["uid", "resourceVersion"]);
+    }
+    // Only Kubernetes 1.24 to 1.27 have this field.
+    if object["apiVersion"] == "networking.k8s.io/v1" && object["kind"] == "NetworkPolicy" {
+        remove(object, "", &["status"]);
+    }
     // The API server makes the selector of a Job from its uid, and refuses that of another uid.
     if object["apiVersion"] == "batch/v1"
         && object["kind"] == "Job"
@@ -80,5 +88,17 @@ fn upgrade_definition(spec: &mut Map<String, Value>, max_copies: usize) -> Optio
 fn rename(fields: &mut Map<String, Value>, old: &str, new: &str) {
     if let Some(value) = fields.remove(old) {
         fields.insert(new.into(), value);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn volume_stays_reserved_for_its_claim_without_the_old_uid() {
+        let mut volume = serde_json::json!({"kind": "PersistentVolume", "spec": {"claimRef": {"name": "data", "uid": "1"}}});
+        remove_server_fields(&mut volume);
+        assert_eq!(volume["spec"]["claimRef"], serde_json::json!({"name": "data"}));
     }
 }

@@ -37,7 +37,7 @@ pub struct ObjectMetadata {
     pub uid: Option<UntrustedText>,
     pub created_at: Option<Timestamp>,
     /// Set while the object waits for its grace period or its finalizers.
-    pub deleted_at: Option<Timestamp>,
+    pub deletion_timestamp: Option<Timestamp>,
     /// Each is `Kind/name`.
     pub owners: Vec<UntrustedText>,
     pub finalizers: Vec<UntrustedText>,
@@ -97,7 +97,7 @@ fn from_protobuf(value: &[u8]) -> Option<ObjectMetadata> {
             3 => object.namespace = optional_text(bytes),
             5 => object.uid = optional_text(bytes),
             8 => object.created_at = read_time(bytes),
-            9 => object.deleted_at = read_time(bytes),
+            9 => object.deletion_timestamp = read_time(bytes),
             13 => {
                 let [kind, name] = select_fields(bytes, [1, 3])?;
                 object.owners.push(text([kind, name].join(&b'/')));
@@ -163,7 +163,7 @@ fn from_json(value: &[u8]) -> Option<ObjectMetadata> {
         name: text(metadata.name),
         uid: optional_text(metadata.uid),
         created_at: metadata.creation_timestamp,
-        deleted_at: metadata.deletion_timestamp,
+        deletion_timestamp: metadata.deletion_timestamp,
         owners: metadata.owner_references.iter().map(|o| text(format!("{}/{}", o.kind, o.name))).collect(),
         finalizers: metadata.finalizers.iter().map(text).collect(),
         managers: managers.map(|m| FieldManager { name: text(&m.manager), time: m.time }).collect(),

@@ -55,6 +55,9 @@ pub fn decode_object(value: &[u8]) -> Result<DecodedObject, ObjectError> {
     Ok(DecodedObject { json, unknown_fields: reader.unknown_fields })
 }
 
+/// Their paths can be long.
+const MAX_UNKNOWN_FIELDS: usize = 100;
+
 struct ObjectReader {
     values_left: usize,
     /// The names of the fields around the current message.
@@ -79,7 +82,9 @@ impl ObjectReader {
                 self.values_left = self.values_left.checked_sub(1)?;
                 let number = format!("#{number}");
                 let names = self.path.iter().copied().filter(|name| !name.is_empty());
-                self.unknown_fields.insert(names.chain([number.as_str()]).join("."));
+                if self.unknown_fields.len() < MAX_UNKNOWN_FIELDS {
+                    self.unknown_fields.insert(names.chain([number.as_str()]).join("."));
+                }
             }
         }
         Some(object)

@@ -9,7 +9,7 @@ use crate::ops::delete::{DeleteRequest, DeleteSize, DeleteTarget};
 const COUNTING: &str = "counting the keys for the plan: any key cancels";
 
 /// Measures in the background, and then opens the dialog. Says why if that is not possible.
-pub(super) fn request(state: &mut State, key: Vec<u8>, is_prefix: bool) {
+pub fn request(state: &mut State, key: Vec<u8>, is_prefix: bool) {
     let target = DeleteTarget { key, is_prefix };
     if let Err(reason) = target.check() {
         return state.show_message(reason, true);
