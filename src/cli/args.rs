@@ -113,7 +113,7 @@ fn suggest(invalid: &str, arguments: &[String]) -> Option<String> {
         ["alarm", "disarm", ..] => "etcdtop alarms disarm".into(),
         ["compaction", ..] => "etcdtop compact --revision R".into(),
         ["put" | "watch" | "txn" | "lease" | "user" | "role" | "auth" | "member", ..] => {
-            "etcdctl, which writes keys, users and members; etcdtop does not".into()
+            "etcdctl, which puts keys and changes users and members; etcdtop does not".into()
         }
         [endpoint, ..] if endpoint.contains(':') => {
             format!("etcdtop --endpoints {}", shell_quoted(endpoint))

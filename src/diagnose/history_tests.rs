@@ -485,7 +485,8 @@ fn each_rule_has_a_test() {
         include_str!("tests.rs"),
         include_str!("history_tests.rs"),
         include_str!("advice_tests.rs"),
-        include_str!("steady_tests.rs")
+        include_str!("steady_tests.rs"),
+        include_str!("../dashboard/ui/tests/keys.rs")
     );
     let mut names = BTreeSet::new();
     for rule in RULE_GROUPS.iter().flat_map(|f| f.rules) {

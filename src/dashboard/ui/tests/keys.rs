@@ -81,8 +81,12 @@ fn poll_after(s: &mut State, seconds: u64) {
     update(s, Message::Recorded(RecordingEntry::View(Arc::new(view))));
 }
 
-fn findings(s: &State) -> Vec<&str> {
-    s.findings.iter().filter(|f| crate::diagnose::is_about_keys(f)).map(|f| f.line.as_str()).collect()
+fn findings(s: &State) -> Vec<(&str, &str)> {
+    s.findings
+        .iter()
+        .filter(|f| crate::diagnose::is_about_keys(f))
+        .map(|f| (f.key.rule, f.line.as_str()))
+        .collect()
 }
 
 #[test]
@@ -154,10 +158,16 @@ fn findings_name_the_writer_and_end_when_their_numbers_are_old() {
     let mut s = with_keys(&HOT_LOOP, 0);
     assert_eq!(
         findings(&s)[0],
-        "cert-manager makes 86% of the writes (180/s), to certificaterequests.cert-manager.io"
+        (
+            "dominant_writer",
+            "cert-manager makes 86% of the writes (180/s), to certificaterequests.cert-manager.io"
+        )
     );
     poll_after(&mut s, 180);
-    assert_eq!(findings(&s), ["listing all pods costs the API server at least 190 MiB (3 min ago)"]);
+    assert_eq!(
+        findings(&s),
+        [("large_resource", "listing all pods costs the API server at least 190 MiB (3 min ago)")]
+    );
     poll_after(&mut s, 900);
     assert!(findings(&s).is_empty());
 }
@@ -171,7 +181,19 @@ fn many_events_are_a_finding_and_node_leases_are_not() {
         ],
         0,
     );
-    assert_eq!(findings(&s), ["events are 45% of the writes (45/s) and 75% of the data: 30 MiB"]);
+    assert_eq!(
+        findings(&s),
+        [("many_events", "events are 45% of the writes (45/s) and 75% of the data: 30 MiB")]
+    );
+}
+
+#[test]
+fn thousand_leases_without_keys_are_a_finding() {
+    let mut s = with_keys(&HOT_LOOP[4..], 0);
+    assert_eq!(findings(&s), []);
+    Arc::make_mut(s.keys.data.sizes.as_mut().unwrap()).leases_without_keys += 1;
+    poll_after(&mut s, 1);
+    assert_eq!(findings(&s), [("leases_without_keys", "1,000 etcd leases have no key")]);
 }
 
 #[test]
@@ -183,7 +205,9 @@ fn high_write_rate_leads_to_the_screen_without_a_watch() {
             view.members.iter_mut().for_each(|m| m.status.as_mut().unwrap().revision = revision);
             view
         });
-        let screen = text(&mut state(&views.collect::<Vec<_>>()), 120, 40);
+        let mut s = state(&views.collect::<Vec<_>>());
+        assert_eq!(findings(&s) == [("many_writes", "400 writes a second")], is_found);
+        let screen = text(&mut s, 120, 40);
         assert_eq!(screen.contains("press 8: see who writes"), is_found, "{screen}");
     }
 }

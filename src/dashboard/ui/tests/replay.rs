@@ -297,6 +297,8 @@ fn cluster_actions_are_disabled_in_a_replay() {
             "poll_now",
             "freeze",
             "record",
+            "delete",
+            "sizes",
         ];
         let is_refused = reason.contains("replay") && !reason.contains("--all-contexts");
         assert_eq!(asks.contains(&action.name), is_refused, "{}: {reason}", action.name);

@@ -121,7 +121,7 @@ pub const fn sortable<R>(by: SortColumn, column: Column<R>) -> Column<R> {
 
 pub struct Table<'a, R: 'static> {
     pub columns: &'static [Column<R>],
-    /// Replaces the title of the first column.
+    /// Replaces the title of the first column. The numbers of the visible rows then follow it, and cover no other title.
     pub title: Option<&'a str>,
     pub list: ShownRows<'a, R>,
     /// Whether the row at the position of the list is marked.
@@ -159,9 +159,11 @@ impl<'a, R> Table<'a, R> {
         let (theme, glyphs, list) = (canvas.theme, canvas.glyphs, &self.list);
         let columns = self.fitting_columns(state, area.width);
         let visible = visible_rows(state, canvas, list, area.height.saturating_sub(1));
-        draw_heading(state, canvas, row(area, 0), &columns, &visible_note(&visible, list));
+        let note = visible_note(&visible, list);
+        draw_heading(state, canvas, row(area, 0), &columns, if self.title.is_some() { "" } else { &note });
         if let Some((title, (_, room))) = self.title.zip(columns.first()) {
-            canvas.text(area, LEAD, &glyphs.fit(title, *room), theme.strong);
+            let title = glyphs.fit(title, room.saturating_sub(width(&note)).max(9));
+            canvas.spans(area, LEAD, &[(&title, theme.strong), (" ", theme.text), (&note, theme.accent)]);
         }
         let mut rest = below(area, 1);
         if list.rows.is_empty() {
