@@ -70,7 +70,7 @@ impl KeyDetails {
         let number = |n: i64| units::thousands(n.unsigned_abs());
         let mut fields = vec![
             ("key", self.key.to_string()),
-            ("size", units::bytes(self.value_size.0)),
+            ("value size", units::bytes(self.value_size.0)),
             ("create revision", number(self.create_revision.0)),
             ("mod revision", number(self.mod_revision.0)),
             ("version", number(self.version)),

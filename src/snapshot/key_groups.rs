@@ -17,7 +17,7 @@ use crate::model::{Bytes, Revision};
 /// Enough for 20 resources in each of 2,000 namespaces.
 const MAX_PREFIXES: usize = 40_000;
 const MAX_KEYS: usize = 4_000;
-const MAX_TOP_KEYS: usize = 200;
+const MAX_TOP_KEYS: usize = 2_000;
 
 #[derive(Debug)]
 pub struct SnapshotGroups {

@@ -171,6 +171,10 @@ async fn diff_leads_from_the_resource_to_the_removed_key() {
     let names = run(&host, &["snapshot", "diff", &before, &after, "/registry/pods/shop/"]).await;
     assert_eq!(column(&names, "removed"), json!({"removed": 1, "changed": 0}));
 
+    assert!(
+        host.expect_exit(0, &["snapshot", "diff", &after, &before]).await.err.contains("higher revision")
+    );
+
     let mut bytes = std::fs::read(&after).unwrap();
     let name = bytes.windows(8).rposition(|part| part == b"shop/new").unwrap();
     bytes[name] = b'S';

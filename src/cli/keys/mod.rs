@@ -135,6 +135,12 @@ fn with_reader(
 
 async fn print_counts(member: &MemberReader, args: &KeysArgs, format: OutputFormat) -> Result<()> {
     let counts = count_keys(member, args.prefix.as_bytes()).await?;
+    if counts.total == 0 && !args.prefix.is_empty() {
+        stderr_line!(
+            "etcdtop: no key starts with {}; without a prefix, etcdtop keys shows the whole paths",
+            args.prefix.display()
+        );
+    }
     let rows = GroupRows::new(&counts.level, &counts.groups, &counts.total, args.limit, format);
     let part = |keys| percent(share(keys, counts.total));
     let text = rows.format_table(["KEYS", "SHARE"], |keys| [thousands(*keys), part(*keys)]);
@@ -149,7 +155,7 @@ async fn print_sizes(
 ) -> Result<()> {
     let (prefix, format) = (args.prefix.as_bytes(), output_format(settings));
     let size = member.db_size.map_or_else(String::new, |size| format!(" ({size})"));
-    stderr_line!("etcdtop: reading a snapshot of {}{size}", member.name);
+    stderr_line!("etcdtop: the sizes need a snapshot of {}{size}", member.name);
     let folders = TempFolders::from_settings(settings);
     let sizes = read_sizes(member, folders, prefix.to_vec(), &watch::Sender::default()).await?;
     let level = KeyLevel::from_sums(prefix, &sizes.groups, &sizes.total);

@@ -14,7 +14,7 @@ use crate::cli::output::print_result;
 use crate::config::OutputFormat;
 use crate::model::keys::KeyLevel;
 use crate::model::units::{bytes, thousands};
-use crate::snapshot::diff;
+use crate::snapshot::{diff, verify_fast};
 
 #[derive(Args, Debug)]
 pub struct DiffArgs {
@@ -34,7 +34,13 @@ pub struct DiffArgs {
 
 pub(super) fn run(args: &DiffArgs, format: OutputFormat) -> Result<Exit> {
     let prefix = args.prefix.as_bytes();
-    let sums = diff(&open_verified(&args.before)?, &open_verified(&args.after)?, prefix)?;
+    let (before, after) = (open_verified(&args.before)?, open_verified(&args.after)?);
+    if verify_fast(&before).revision > verify_fast(&after).revision {
+        stderr_line!(
+            "etcdtop: warning: the first snapshot has the higher revision, so deleted keys appear as added"
+        );
+    }
+    let sums = diff(&before, &after, prefix)?;
     let (total, groups) = (sums.total, sums.into_groups());
     let rows =
         GroupRows::new(&KeyLevel::from_sums(prefix, &groups, &total), &groups, &total, args.limit, format);

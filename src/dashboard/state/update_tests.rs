@@ -209,7 +209,7 @@ fn new_and_resolved_findings_are_in_the_timeline() {
     at(&mut s, 13, 0);
     at(&mut s, 14, 6_000);
     assert_eq!(at(&mut s, 60, 0).len(), 1, "at the threshold");
-    assert_eq!(at(&mut s, 75, 0).last().unwrap(), "over: m2 has a lag of 6,000 entries");
+    assert_eq!(at(&mut s, 75, 0).last().unwrap(), "ended: m2 has a lag of 6,000 entries");
 }
 
 #[test]

@@ -12,7 +12,11 @@ impl PlanBuilder<'_> {
         target.check().map_err(PlanError::Impossible)?;
         let size = request.size.ok_or("the keys were not counted")?;
         if size.keys == 0 {
-            let reason = if target.is_prefix { "has no keys" } else { "does not exist" };
+            let reason = if target.is_prefix {
+                "has no keys"
+            } else {
+                "does not exist (for all keys that start with it, add --prefix)"
+            };
             return Err(PlanError::NothingToDo(format!("the {target} {reason}")));
         }
         // The cluster lock and notifications show the title, so it does not name the key.

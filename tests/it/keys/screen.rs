@@ -41,7 +41,7 @@ async fn screen_leads_to_the_hot_key_and_watches_only_while_it_is_open() {
     wait_for_watchers(&cluster, 1);
     p.wait("press u (reads");
     p.keys("u");
-    p.wait("Listing all widgets.acme.io costs");
+    p.wait("live values");
     for text in ["NAMESPACE", "▸invoice-", "prints the value"] {
         p.keys("\r");
         p.wait(text);

@@ -155,8 +155,11 @@ fn finding_events(state: &mut State, view: &ClusterView, findings: &[Finding]) -
             diagnose::rule(key.rule).is_some_and(|r| r.flap_policy == FlapPolicy::DelayShowAndHide);
         let min_absence = if is_delayed { Duration::ZERO } else { MIN_ABSENCE };
         let is_gone = view.at.duration_since(*seen).unsigned_abs() > min_absence;
-        if is_gone {
-            events.push(entry(Severity::Note, key.member, format!("over: {}", finding.line)));
+        // The finding about the alarm replaces that about the quota, whose problem has not ended.
+        let is_replaced =
+            key.rule == "quota_nearly_full" && findings.iter().any(|f| f.key.rule == "alarm_nospace");
+        if is_gone && !is_replaced {
+            events.push(entry(Severity::Note, key.member, format!("ended: {}", finding.line)));
         }
         !is_gone
     });

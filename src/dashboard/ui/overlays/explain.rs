@@ -29,10 +29,15 @@ const fn topic(screen: Screen) -> Topic {
 /// Wrapped to `columns`.
 fn lines(state: &State, theme: &Theme, columns: u16) -> Vec<StyledText> {
     let mut lines = Vec::new();
-    if !state.findings.is_empty() {
+    let findings: Vec<_> = state
+        .findings
+        .iter()
+        .filter(|f| state.screen != Screen::Keys || diagnose::is_about_keys(f))
+        .collect();
+    if !findings.is_empty() {
         lines.push(("FINDINGS".to_owned(), theme.strong));
     }
-    for f in &state.findings {
+    for f in findings {
         lines.extend(wrap(&f.line, columns).into_iter().map(|l| (l, theme.severity(f.severity))));
         indented(&mut lines, f.meaning, columns, theme.text);
         for evidence in &f.evidence {

@@ -275,6 +275,7 @@ fn buttons(state: &State, dialog: &PlanDialog, canvas: &mut ThemedBuffer<'_>, li
         None if since.as_secs() >= 60 => {
             (format!("planned {} ago: esc, and open it again", age(since)), theme.warning)
         }
+        None if dialog.focus == PlanField::Name => ("to start: tab, then enter".to_owned(), theme.accent),
         None if selected[1] => ("not started yet: enter starts it".to_owned(), theme.accent),
         None => return,
     };

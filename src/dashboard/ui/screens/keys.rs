@@ -16,7 +16,7 @@ use crate::dashboard::ui::widgets::table::{Column, Table, TableRow, sortable};
 use crate::diagnose::is_about_keys;
 use crate::model::keys::{KeyGroup, WriteCounts, WriteReport, share};
 use crate::model::units::{age, percent, thousands};
-use crate::model::{MemberView, UntrustedText};
+use crate::model::{Bytes, MemberView, UntrustedText};
 use crate::ops::Progress;
 
 const NAME: Column<KeyRow> = sortable(
@@ -83,10 +83,13 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     if let Some(side) = side {
         top_lists::draw(state, canvas, &[side], &location);
         if let Some(selected) = state.selected_key_group().filter(|group| group.is_prefix) {
-            let parts = state.keys.data.table(selected, state.display_time);
-            let title = format!("IN {}", selected.label());
+            let mut parts = state.keys.data.table(selected, state.display_time);
+            // These rows are not counted now, so the title names their source.
+            let title =
+                if state.keys.data.sizes.is_some() { "INSIDE (SNAPSHOT)" } else { "INSIDE (WRITTEN NOW)" };
+            parts.rows.truncate(rest.height.saturating_sub(1).into());
             if !parts.rows.is_empty() && rest.height >= MIN_LIST_ROWS {
-                Table { title: Some(&title), ..Table::new(columns, &parts.rows, "") }
+                Table { title: Some(title), ..Table::new(columns, &parts.rows, "") }
                     .draw(state, canvas, rest);
             }
         }
@@ -213,7 +216,7 @@ fn notes(state: &State, canvas: &ThemedBuffer<'_>, selected: Option<&KeyRow>) ->
             (" old revisions, which a compaction removes".to_owned(), theme.muted),
         ]);
         let cost = selected.and_then(|row| row.group.as_ref()?.resource().zip(row.sizes));
-        let cost = cost.map(|(name, sizes)| {
+        let cost = cost.filter(|(_, sizes)| sizes.live >= Bytes(1 << 20)).map(|(name, sizes)| {
             format!(
                 "Listing all {} costs the API server at least {}.",
                 glyphs.fit_middle(&name, 24),

@@ -54,7 +54,7 @@ pub const TABLE: &[ScreenInfo] = &[
     screen!(Raft, "Raft", raft, [MoveLeader, HashCheck, Open]),
     screen!(Operations, "Ops", operations, [Resume, RollingDefrag, Snapshot]),
     screen!(Snapshots, "Snaps", snapshots, [Open, Snapshot, Verify, Prune]),
-    screen!(Timeline, "Events", timeline, [Open, Copy]),
+    screen!(Timeline, "Log", timeline, [Open, Copy]),
     screen!(Keys, "Keys", keys, [Open, ReadSizes, Sort, Filter, Delete]),
     screen!(Internals, "Internals", internals, [Compact]),
     screen!(Fleet, "Fleet", fleet, [Open, Sort, Copy]),

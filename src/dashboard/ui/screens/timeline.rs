@@ -50,8 +50,8 @@ fn describe_start(state: &State) -> String {
     if state.replay.is_some() && !state.is_paused() {
         return format!("the recording starts at {at}");
     }
-    let logs = if state.access.lab { "" } else { "journalctl -u etcd, or " };
-    format!("etcdtop started {at}; earlier events: {logs}a recording")
+    let logs = if state.access.lab { "" } else { ": see journalctl -u etcd" };
+    format!("etcdtop started {at}; earlier events are unknown{logs}")
 }
 
 /// The newest events, for the Overview.
