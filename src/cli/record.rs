@@ -150,7 +150,7 @@ async fn record_views(
         if status_printed_at.elapsed() >= STATUS_INTERVAL {
             status_printed_at = Instant::now();
             let (written, verdict) = (recorder.written(), assess_cluster(&view, &[]));
-            stderr_line!("etcdtop: {} views, {}: {}", written.views, Bytes(written.bytes), verdict.headline);
+            stderr_line!("etcdtop: {} polls, {}: {}", written.views, Bytes(written.bytes), verdict.headline);
         }
         if let Some(by) = clock.was_set() {
             recorder.adjust_clock(by);

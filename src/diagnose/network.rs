@@ -114,7 +114,7 @@ fn rtt(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
                 notes.push((pair, spread));
                 continue;
             }
-            let line = format!("{pair} and back takes {} (p99)", latency(spread.p99));
+            let line = format!("round trip {pair} takes {} (p99)", latency(spread.p99));
             let f = found.add(severity, m.id, line, "check the network between them");
             f.key.subject = Some(format!("to {to}"));
             f.evidence = vec![describe_latency(&spread), RTT.describe()];
@@ -128,7 +128,7 @@ fn rtt(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
         1 => "; one other pair too".to_owned(),
         n => format!("; {n} other pairs too"),
     };
-    let line = format!("{pair} and back takes {} (p99){more}", latency(spread.p99));
+    let line = format!("round trip {pair} takes {} (p99){more}", latency(spread.p99));
     let f = found.add(Severity::Note, None, line, "watch it; check the network between them");
     f.evidence.extend(notes.iter().map(|(pair, spread)| format!("{pair}: {}", describe_latency(spread))));
     f.evidence.push(RTT.describe());

@@ -129,7 +129,7 @@ const HUNG: &str =
 const HUNG_AFTER_START: &str =
     "a member that just started looks the same until it has loaded its data: then wait";
 
-const RESTARTS: &str = "read its log: it says why etcd ends";
+const RESTARTS: &str = "read its log: it says why etcd exits";
 
 fn unreachable(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     use MemberState::{Failing, Hung, Refused, Restarting, Starting};
@@ -158,7 +158,7 @@ fn unreachable(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
             &[Refused, Hung, Starting, Restarting],
             "start the refused members: the others may wait for a quorum",
         ),
-        (&[Failing], "use the members' client URLs with --endpoints, mostly port 2379"),
+        (&[Failing], "use the members' client URLs with --endpoints, usually port 2379"),
     ];
     let next = match advice.iter().find(|(states, _)| failing().all(|m| states.contains(&m.state))) {
         Some((_, next)) => next,

@@ -18,7 +18,7 @@ pub(super) const RULES: &[Rule] = &[
     },
     Rule {
         name: "memory",
-        when: "resident memory above 1 GiB and above three times the file: warning",
+        when: "resident memory above 1 GiB and above three times the db size: warning",
         source: "runbooks",
         from: "process_resident_memory_bytes, Status.dbSize",
         meaning: "etcd maps its database file and has an index of all keys in memory, so a little more than the file \
@@ -56,7 +56,7 @@ fn memory(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
             let f = found.add(Severity::Warning, m.id, line, "look for slow watchers and large ranges");
             let watchers = metrics.watchers.zip(metrics.slow_watchers);
             f.evidence.extend(watchers.map(|(all, slow)| format!("{all} watchers, {slow} of them slow")));
-            f.evidence.push("warning above 1 GiB and three times the file".into());
+            f.evidence.push("warning above 1 GiB and three times the db size".into());
         }
     }
 }

@@ -48,7 +48,7 @@ pub(super) const RULES: &[Rule] = &[
     },
     Rule {
         name: "proposals_pending",
-        when: "more than 100 pending proposals, or to be applied: note",
+        when: "more than 100 proposals wait to be committed or applied: note",
         source: "etcd docs: a rising number means that the member cannot commit as fast as clients write",
         from: "etcd_server_proposals_pending",
         meaning: "Writes wait until a majority has them on disk and the member has applied them. Clients notice \

@@ -27,7 +27,7 @@ pub(super) const RULES: &[Rule] = &[
     },
     Rule {
         name: "requests_slow",
-        when: "p99 of 20 calls and more of a unary method but Defragment above 150 ms over 5 min: critical",
+        when: "p99 of a unary method is above 150 ms over 5 min (at least 20 calls; Defragment is ignored): critical",
         source: "etcd's alert etcdGRPCRequestsSlow",
         from: "grpc_server_handling_seconds (etcd --metrics=extensive only)",
         meaning: "How long clients wait for a response, without the network. Writes wait for disks and round trips, \

@@ -78,7 +78,7 @@ pub(super) const RULES: &[Rule] = &[
     },
     Rule {
         name: "fragmented",
-        when: "less than half of the file is in use, and more than 100 MiB are: warning; more than 200 MiB and a \
+        when: "less than half of the file is in use, and the size in use is above 100 MiB: warning; more than 200 MiB and a \
             quarter of the file are free, or only a learner is fragmented: note",
         source: "etcd's alert etcdDatabaseHighFragmentationRatio (OpenShift: 45% free and 100 MB)",
         from: "Status.dbSizeInUse, Status.dbSize: their largest difference within 15 min",
@@ -207,7 +207,7 @@ fn quota(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     let severity =
         if worst.share > to_share(QUOTA_CRITICAL) { Severity::Critical } else { Severity::Warning };
     let (next, action) = match input.view.outage() {
-        Some(_) => ("free space when the cluster has a leader again".into(), None),
+        Some(_) => ("wait for a leader, then reclaim space".into(), None),
         None => advise_on_space(input, worst),
     };
     let f = found.add(severity, None, line, &next);

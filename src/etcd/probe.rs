@@ -18,7 +18,7 @@ use crate::model::text::printable;
 
 /// The message for the port of `--listen-metrics-urls`.
 const METRICS_PORT: &str =
-    "this is etcd's metrics port, which does not serve clients: use the client URL, mostly port 2379";
+    "this is etcd's metrics port, which does not serve clients: use the client URL, usually port 2379";
 
 /// This comes on top of the failed attempt.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(800);
@@ -144,7 +144,7 @@ fn describe_server(reply: &str) -> String {
     match version {
         // The peer port and `--listen-client-http-urls` answer `/version` too.
         Some(version) if minor_release(&version) >= Some((3, 4)) => format!(
-            "this port of etcd {} does not serve clients (peer port?): use the client URL, mostly port 2379",
+            "this port of etcd {} does not serve clients (peer port?): use the client URL, usually port 2379",
             printable(&version)
         ),
         Some(version) => {

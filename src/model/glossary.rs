@@ -125,7 +125,7 @@ pub static GLOSSARY: &[GlossaryEntry] = &[
             the file: the size in use falls, and the file keeps its size. Only a defragmentation makes the file \
             smaller. Reclaimable is the space that it would free.",
         source: "Status.dbSize, Status.dbSizeInUse",
-        threshold: "warning when less than half is in use and more than 100 MiB are (etcd's alerts)",
+        threshold: "warning when less than half is in use and the size in use is above 100 MiB (etcd's alerts)",
         etcdctl: STATUS,
         topics: &[Topic::Cluster, Topic::Member, Topic::Storage, Topic::Internals],
     },
@@ -221,7 +221,7 @@ pub static GLOSSARY: &[GlossaryEntry] = &[
         term: "requests p99",
         meaning: "The time from a request to its response. Members report it only with --metrics=extensive.",
         source: "grpc_server_handling_seconds, unary methods, over five minutes",
-        threshold: "critical above 150 ms, but for Defragment (etcd's alerts)",
+        threshold: "critical above 150 ms, except for Defragment (etcd's alerts)",
         etcdctl: "curl -s ENDPOINT/metrics | grep grpc_server_handling",
         topics: &[Topic::Member, Topic::Raft],
     },
@@ -311,7 +311,7 @@ pub static GLOSSARY: &[GlossaryEntry] = &[
         meaning: "Memory and files of the etcd process. etcd maps its database file and keeps an index of all keys \
             in memory. Each client connection needs a file descriptor.",
         source: "process_resident_memory_bytes, process_open_fds, process_max_fds, process_start_time_seconds",
-        threshold: "warning above 80% of the files; above 1 GiB and three times the file (runbooks)",
+        threshold: "warning above 80% of the files; above 1 GiB and three times the db size (runbooks)",
         etcdctl: "curl -s ENDPOINT/metrics | grep ^process_",
         topics: &[Topic::Member],
     },

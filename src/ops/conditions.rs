@@ -235,7 +235,7 @@ pub(super) fn recovery_command(view: &ClusterView) -> Option<String> {
     Some(format!("etcdtop recover nospace{keep}"))
 }
 
-/// NOSPACE is disarmed only while every file is below the quota, because the next write would raise it again. Members that do not
+/// NOSPACE is disarmed only while every db is below the quota, because the next write would raise it again. Members that do not
 /// respond, and members without a known quota, are ignored: the plan warns of them.
 fn can_disarm(view: &ClusterView, member: Option<MemberId>, alarm: AlarmKind, below: Permille) -> Condition {
     // Another client may have disarmed it.

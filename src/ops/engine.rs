@@ -276,7 +276,7 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
                 self.reorder(order);
             } else if self.cluster.clock() >= deadline {
                 return Err(WaitError::NotMet(format!(
-                    "timed out after {}: each poll was too old when the call was to be sent; check whether this machine is overloaded or suspended",
+                    "timed out after {}: no poll was recent enough to start the step safely; check whether this machine is overloaded or suspended",
                     age(self.timeouts.condition_timeout * 2)
                 )));
             }

@@ -12,7 +12,7 @@ use crate::model::MemberId;
 
 /// What [`OperationEvent::Reordered`] means.
 pub const REORDERED: &str =
-    "new order: the leader comes last, and a member of which a snapshot is being saved comes later";
+    "new order: the leader comes last; a member that is sending a snapshot comes later";
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]

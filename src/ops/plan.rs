@@ -110,7 +110,7 @@ pub enum StepAction {
         /// after the plan was made must stay.
         member: Option<MemberId>,
         alarm: AlarmKind,
-        /// NOSPACE is only disarmed while every file is below this share of its quota.
+        /// NOSPACE is only disarmed while every db is below this share of its quota.
         #[serde(default)]
         below: Permille,
     },

@@ -20,7 +20,7 @@ pub struct RunOptions {
     /// No further member is defragmented if one was unavailable for longer.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_stall: Option<Duration>,
-    /// NOSPACE is only disarmed while every file is below this share of its quota.
+    /// NOSPACE is only disarmed while every db is below this share of its quota.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub disarm_below: Option<Permille>,
     /// Defragment the other members although one has failed.

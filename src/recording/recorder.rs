@@ -46,7 +46,7 @@ impl RecordedSize {
             return format!("the recording was empty: {} was removed", path.display());
         }
         let file = shell_quoted(&path.display().to_string());
-        format!("recorded {} views, {}: etcdtop replay {file}", self.views, Bytes(self.bytes))
+        format!("recorded {} polls, {}: etcdtop replay {file}", self.views, Bytes(self.bytes))
     }
 }
 

@@ -3,7 +3,7 @@
 //! etcd computes the cluster id and the member ids from the peer URLs and the cluster token. Clusters that start with the same
 //! ones also have the same names, Raft terms and revisions (seen with 3.4 to 3.7), and endpoints and certificates can change. Only
 //! the data identifies a cluster: etcd writes each revision once, and a compaction removes records but changes none. If two
-//! snapshots have different records of one revision, they are of two clusters, or a restore lies between them.
+//! snapshots have different records of one revision, they come from two clusters, or the cluster was restored in between.
 
 use std::collections::BTreeMap;
 
@@ -48,7 +48,7 @@ pub fn mark_shared_ids(saved: &mut [SavedSnapshot]) -> Vec<String> {
         if let Some(((_, older), (_, newer))) = mismatch {
             let path = |i: usize| printable(&saved[i].path.display().to_string()).into_owned();
             messages.push(format!(
-                "{} and {} have the same cluster id, {id}, but different data: they are of two clusters, a restore lies between \
+                "{} and {} have the same cluster id, {id}, but different data: they come from two clusters, a restore lies between \
                  them, or one is damaged or from a member with different data. No snapshot with this id will be removed: move the \
                  snapshots of one cluster to another folder",
                 path(*older),

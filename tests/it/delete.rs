@@ -133,7 +133,7 @@ async fn mistakes_delete_nothing_and_a_key_deletes_only_itself() {
     let test = DeleteTest::start("3.7", 10).await;
     for (exit, args, text) in [
         (3, &["", "--prefix"][..], "the key is empty"),
-        (3, &["jobs", "--prefix"], "10 keys below it and 2 keys beside it"),
+        (3, &["jobs", "--prefix"], "10 keys with a slash after the prefix and 2 keys without"),
         (3, &["jobs/", "--prefix", "--read-only"], "read-only"),
         (3, &["jobs/", "--prefix", "--no-snapshot"], "then use --confirm"),
         (3, &["jobs/", "--prefix", "--confirm", "staging"], "is not"),

@@ -18,7 +18,7 @@ pub struct RunArgs {
     /// Show the plan and its checks, and change nothing
     #[arg(long)]
     pub(in crate::cli) dry_run: bool,
-    /// Stop after this time: longer steps are not started, and a running call is reported as unknown (exit 5)
+    /// Stop after this time: a step starts only if enough time is left, and a running call is reported as unknown (exit 5)
     #[arg(long, value_name = "DURATION", value_parser = parse_positive_duration)]
     pub(in crate::cli) timeout: Option<Duration>,
     /// Write the result into this file, for the textfile collector of Prometheus' node exporter

@@ -165,7 +165,7 @@ async fn print_sizes(
         [thousands(size.keys), size.live.to_string(), size.old.to_string(), size.all().to_string()]
     });
     if !sizes.is_exact {
-        text += "There are too many prefixes, so small ones may be too low. Name a longer prefix for exact sizes.\n";
+        text += "There are too many prefixes, so the sizes of small ones may be too low. Use a longer prefix for exact sizes.\n";
     }
     let largest = sizes.largest.iter().take(TOP_ROWS);
     text += &section(
@@ -174,7 +174,7 @@ async fn print_sizes(
     );
     let revised = sizes.most_revised.iter().take(TOP_ROWS);
     text += &section(
-        ["MOST REVISED KEYS", "REVISIONS"],
+        ["MOST CHANGED KEYS", "REVISIONS"],
         revised.clone().map(|(key, n)| [key.to_string(), thousands(*n)]),
     );
     let history = ClusterHistory::default();

@@ -105,7 +105,7 @@ pub static ACTIONS: &[Action] = &[
         "show_chart",
         ["f"],
         Display,
-        "show the chart of the worst finding, when it began; again: of the next one",
+        "show the chart of the worst finding, when it began; press again for the next",
         "show the chart"
     ),
     action!(PollNow, "poll_now", ["r"], Display, "poll now"),

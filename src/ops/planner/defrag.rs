@@ -85,7 +85,7 @@ impl<'a> PlanBuilder<'a> {
         if revision > self.input.view.compact_revision.map_or(0, |r| r.0).max(0) {
             self.compact_step(Revision(revision));
         } else {
-            let reason = format!("there are no more than {} revisions, which are kept", thousands(keep));
+            let reason = format!("the plan keeps {} revisions, and there are no older ones", thousands(keep));
             self.plan.skipped.push(format!("compaction: {reason}"));
         }
     }

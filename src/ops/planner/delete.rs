@@ -72,7 +72,7 @@ impl PlanBuilder<'_> {
             self.warn("the prefix has no slash at its end: it covers every name that starts with it");
         } else if target.lacks_slash() && others > 0 {
             self.block(format!(
-                "the prefix has no slash at its end: it covers {} below it and {} beside it. Add the slash, and delete the others separately",
+                "the prefix has no slash at its end: it covers {} with a slash after the prefix and {} without. Add the slash, and delete the others separately",
                 format_keys(size.below_slash),
                 format_keys(others)
             ));

@@ -32,7 +32,7 @@ impl<'a> PlanBuilder<'a> {
         if is_corrupt && is_full {
             self.plan.skipped.push("NOSPACE: recover from it when CORRUPT is disarmed".into());
         } else if is_full {
-            self.add_consequence("NOSPACE: every member refuses puts until it is disarmed. It is raised again if the files grow to the quota.");
+            self.add_consequence("NOSPACE: every member refuses puts until it is disarmed. It is raised again if a db reaches the quota.");
         }
         Ok(())
     }
@@ -62,10 +62,10 @@ impl<'a> PlanBuilder<'a> {
         let (responding, down): (Vec<_>, Vec<_>) = started.partition(|m| m.state.is_responding());
         let unknown: Vec<_> = responding.into_iter().filter(|m| m.quota() == Quota::Unknown).collect();
         if !down.is_empty() {
-            self.warn(labels(&down) + ": no response, so its file is assumed to be below the quota; if it is full, it raises the alarm again when it is back: defragment it then");
+            self.warn(labels(&down) + ": no response, so its db is assumed to be below the quota; if it is full, it raises the alarm again when it is back: defragment it then");
         }
         if !unknown.is_empty() {
-            self.warn(labels(&unknown) + ": its quota is unknown (--metrics-url), so its file is assumed to be below it; if it is not, the next write raises the alarm again");
+            self.warn(labels(&unknown) + ": its quota is unknown (--metrics-url), so its db is assumed to be below it; if it is not, the next write raises the alarm again");
         }
     }
 
@@ -125,7 +125,7 @@ impl<'a> PlanBuilder<'a> {
         };
         self.plan.confirm_reason = Some(reason.into());
         let below = self.plan.options.disarm_below.unwrap_or_default().share();
-        self.add_consequence(format!("Removes old revisions, defragments one member at a time, disarms the alarm when every file is below {} of its quota, and tests it with a put and a delete of its own key.", percent(below)));
+        self.add_consequence(format!("Removes old revisions, defragments one member at a time, disarms the alarm when every db is below {} of its quota, and tests it with a put and a delete of its own key.", percent(below)));
         self.add_consequence("Afterwards find out what fills the database. If the data is needed, raise --quota-backend-bytes (etcd suggests at most 8 GiB).");
         self.health_checks();
         self.defect_checks(&targets);
@@ -152,11 +152,13 @@ impl<'a> PlanBuilder<'a> {
         }
         // The kept revisions may be old ones too.
         let advice = match conditions::recovery_command(self.input.view).filter(|_| keep > 0) {
-            Some(command) => format!("Keep fewer, run: {command}. If that frees too little, delete keys"),
+            Some(command) => {
+                format!("To keep fewer revisions, run: {command}. If that frees too little, delete keys")
+            }
             None => "Delete keys".to_owned(),
         };
         let advice = format!("{advice}, or raise --quota-backend-bytes");
-        let reason = format!("there are no more than the {} revisions that this plan keeps", thousands(keep));
+        let reason = format!("the plan keeps all revisions (up to {})", thousands(keep));
         if is_full {
             self.block(format!("{line}, and {reason}, so it would free nothing. {advice}"));
         } else {
@@ -303,7 +305,7 @@ mod tests {
         );
         let warned =
             |text| plan.checks.iter().any(|c| c.result == CheckResult::Warn && c.line.contains(text));
-        assert!(warned("m5: no response, so its file is assumed"));
+        assert!(warned("m5: no response, so its db is assumed"));
         assert!(warned("the connection to m5 is refused (4 of 5 voters healthy)"));
     }
 }

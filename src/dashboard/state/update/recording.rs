@@ -18,7 +18,7 @@ pub(super) fn on_event(state: &mut State, event: RecordingEvent) {
             let path = path.display();
             let text = match views {
                 0 => format!("the recording was empty: {path} was removed"),
-                _ => format!("recorded {views} views, {size}: {path}"),
+                _ => format!("recorded {views} polls, {size}: {path}"),
             };
             state.show_message(text, false);
         }

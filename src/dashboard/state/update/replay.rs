@@ -293,8 +293,11 @@ pub(super) fn perform(state: &mut State, id: ActionId) {
         ActionId::Faster | ActionId::Slower => {
             let changed = replay.player.change_speed(id == ActionId::Faster);
             let shown = replay.player.speed_label();
-            let text =
-                if changed { format!("plays at {shown}") } else { format!("{shown} is the last speed") };
+            let text = if changed {
+                format!("plays at {shown}")
+            } else {
+                format!("the speed is at its limit: {shown}")
+            };
             return state.show_message(text, !changed);
         }
         ActionId::Back10s => replay.target().saturating_sub(ten),

@@ -212,7 +212,7 @@ fn options(dialog: &PlanDialog, canvas: &mut ThemedBuffer<'_>, line: Rect) {
         let tick = |on: bool| if on { "[x]" } else { "[ ]" };
         let label = match (field, &dialog.request) {
             (PlanField::MoveLeader, PlanRequest::Defragment(DefragOptions { move_leader, .. })) => {
-                format!("{} move the leader before its turn", tick(*move_leader))
+                format!("{} move the leader first", tick(*move_leader))
             }
             (PlanField::Source, _) => {
                 let m = dialog.source();

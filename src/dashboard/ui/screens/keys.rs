@@ -150,7 +150,7 @@ fn draw_status(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, locatio
         data.errors.iter().map(|(query, reason)| warning(format!("cannot read the {query}: {reason}")));
     let missed = writes(state).filter(|w| w.missed > 0).map(|w| {
         warning(format!(
-            "rates are too low: the watch missed {} revisions a second (limit or interruption)",
+            "real rates are higher: the watch missed {} revisions a second (limit or interruption)",
             w.format_rate(w.missed)
         ))
     });

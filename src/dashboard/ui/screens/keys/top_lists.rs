@@ -59,7 +59,7 @@ fn lists(state: &State, parent: &KeyGroup) -> Vec<TopList> {
             TopList { title: "LARGEST KEYS", fit: Glyphs::fit_middle, unit: "live", rows },
         );
         let rows = keys_below(parent, &sizes.most_revised, |count| thousands(*count));
-        lists.push(TopList { title: "MOST REVISED KEYS", fit: Glyphs::fit_middle, unit: "revisions", rows });
+        lists.push(TopList { title: "MOST CHANGED KEYS", fit: Glyphs::fit_middle, unit: "revisions", rows });
     }
     lists.retain(|list| !list.rows.is_empty());
     lists
