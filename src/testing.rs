@@ -16,6 +16,7 @@ use crate::model::{
 };
 use crate::ops::delete::{DeleteRequest, DeleteSize, DeleteTarget};
 use crate::ops::journal::{OperationOutcome, StepOutcome, StepStats};
+use crate::ops::member_request::{MemberRequest, NewMember};
 use crate::ops::operation::Operation;
 use crate::ops::plan::DefragOptions;
 use crate::ops::planner::{self, PlanInput};
@@ -426,4 +427,13 @@ pub(crate) fn delete_request(prefix: &[u8]) -> DeleteRequest {
     };
     let target = DeleteTarget { key: prefix.into(), is_prefix: true };
     DeleteRequest { target, size: Some(size), folder: Some("/backups".into()), is_resumed: false }
+}
+
+/// The new member has the same name and peer URLs.
+pub(crate) fn replace_request(m: &MemberView) -> PlanRequest {
+    PlanRequest::Member(MemberRequest::Replace {
+        member: m.id.unwrap(),
+        name: m.label(),
+        new: NewMember::from_view(m),
+    })
 }

@@ -19,6 +19,7 @@ use super::global_args::{GlobalArgs, is_cluster_flag};
 use super::keys::KeysArgs;
 use super::keys::writers::WritersArgs;
 use super::lab::LabArgs;
+use super::member::MemberCommand;
 use super::move_leader::MoveLeaderArgs;
 use super::record::RecordArgs;
 use super::recover::RecoverCommand;
@@ -107,13 +108,13 @@ fn suggest(invalid: &str, arguments: &[String]) -> Option<String> {
     let words = arguments.iter().map(String::as_str).skip_while(|a| *a != invalid);
     let words: Vec<_> = words.filter(|a| !a.starts_with('-')).collect();
     Some(match words.as_slice() {
-        ["member", "list", ..] | ["endpoint", "status", ..] => "etcdtop status".into(),
+        ["endpoint", "status", ..] => "etcdtop status".into(),
         ["endpoint", "health", ..] => "etcdtop health".into(),
         ["endpoint", "hashkv", ..] => "etcdtop diagnose --hashkv".into(),
         ["alarm", "disarm", ..] => "etcdtop alarms disarm".into(),
         ["compaction", ..] => "etcdtop compact --revision R".into(),
-        ["put" | "watch" | "txn" | "lease" | "user" | "role" | "auth" | "member", ..] => {
-            "etcdctl, which puts keys and changes users and members; etcdtop does not".into()
+        ["put" | "watch" | "txn" | "lease" | "user" | "role" | "auth", ..] => {
+            "etcdctl, which puts keys and changes users; etcdtop does not".into()
         }
         [endpoint, ..] if endpoint.contains(':') => {
             format!("etcdtop --endpoints {}", shell_quoted(endpoint))
@@ -167,6 +168,11 @@ pub enum Command {
     /// Delete a key or a prefix in small batches, after a snapshot
     #[command(visible_alias = "del")]
     Delete(DeleteArgs),
+    /// List, add, promote, update, remove or replace members
+    Member {
+        #[command(subcommand)]
+        command: MemberCommand,
+    },
     /// Move the leader to another member, and wait until all members report it
     MoveLeader(MoveLeaderArgs),
     /// Show one key: its metadata, or with --value its value (exit: 1 if it does not exist)
@@ -199,6 +205,7 @@ impl Command {
             Self::Compact(args) => ("compact", &args.change),
             Self::Defrag(args) => ("defrag", &args.change),
             Self::Delete(args) => ("delete", &args.change),
+            Self::Member { command: MemberCommand::Change(command) } => command.name_and_args(),
             Self::MoveLeader(args) => ("move-leader", &args.change),
             Self::Recover { command: RecoverCommand::Nospace(args) } => ("recover nospace", &args.change),
             Self::Alarms { command: Some(AlarmsCommand::Disarm(args)) } => ("alarms disarm", &args.change),
@@ -229,7 +236,7 @@ mod tests {
             ("127.0.0.1:2379", "etcdtop --endpoints 127.0.0.1:2379"),
             ("https://a:2379 status", "etcdtop --endpoints https://a:2379"),
             ("defrag --yes m1", "etcdtop defrag --member m1"),
-            ("member list -w table", "etcdtop status"),
+            ("endpoint status -w table", "etcdtop status"),
             ("endpoint health --cluster", "etcdtop health"),
         ] {
             let arguments: Vec<_> = line.split(' ').map(str::to_owned).collect();

@@ -30,6 +30,7 @@ mod key_output;
 mod keys;
 mod lab;
 mod logging;
+mod member;
 mod members;
 mod move_leader;
 mod output;
@@ -97,6 +98,7 @@ fn run_command(cli: &Cli) -> Result<Exit> {
         Command::Defrag(args) => defrag::run(global, args),
         Command::Delete(args) => delete::run(global, args),
         Command::Recover { command } => recover::run(global, command),
+        Command::Member { command } => member::run(global, command),
         Command::MoveLeader(args) => move_leader::run(global, args),
         Command::Snapshot { command } => snapshot::run(global, command),
         Command::Keys(args) => keys::run(global, args),

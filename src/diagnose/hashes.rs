@@ -28,7 +28,7 @@ fn differ(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     let next = if members.is_empty() {
         "stop all writes, save a snapshot of each member, then find out which one is right"
     } else {
-        "save a snapshot of another member; then replace it: remove it, delete its data, add it again"
+        "save a snapshot of another member; then replace it: etcdtop member replace"
     };
     let member = members.first().copied().filter(|_| members.len() == 1);
     let f = found.add(Severity::Critical, member, check.describe(), next);

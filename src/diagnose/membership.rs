@@ -121,7 +121,7 @@ fn learners(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
         };
         let next = match input.view.outage() {
             Some(_) => "start the voters first: promoting it needs a quorum",
-            None => "promote it when it is in sync",
+            None => "promote it when it is in sync: etcdtop member promote",
         };
         found.add(Severity::Note, m.id, line, next);
     }

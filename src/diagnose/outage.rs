@@ -242,7 +242,9 @@ fn unhealthy_members(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
                 (Severity::Critical, "its disk may hang: check disk and log, then restart it")
             }
             MemberState::NoLeader => (Severity::Critical, "check its peer URLs and its log"),
-            MemberState::Unstarted if m.learner => (Severity::Note, "start it, or remove it"),
+            MemberState::Unstarted if m.learner => {
+                (Severity::Note, "start it, or remove it: etcdtop member remove")
+            }
             // Removing it needs a quorum too.
             MemberState::Unstarted if outage.is_some() => {
                 (Severity::Critical, "start it: the quorum needs its vote")

@@ -318,6 +318,10 @@ impl Connection {
         self.client.kv_client()
     }
 
+    pub(super) fn cluster_client(&self) -> etcd_client::ClusterClient {
+        self.client.cluster_client()
+    }
+
     pub(super) fn leases(&self) -> etcd_client::LeaseClient {
         self.client.lease_client()
     }

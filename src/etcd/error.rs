@@ -73,6 +73,9 @@ pub enum EtcdError {
     /// An action that consists of many calls ended early. The reason says how much was done.
     #[error("{reason}")]
     Incomplete { reason: String },
+    /// A change of members was not made, for a reason that usually passes within seconds.
+    #[error("{reason}")]
+    NotReady { reason: &'static str },
     /// Any other error of the server.
     #[error("etcd returned {code:?}: {}", printable(.message))]
     Rpc { code: Code, message: String },
@@ -119,6 +122,7 @@ impl EtcdError {
             | Self::Cancelled { .. }
             | Self::Abandoned { .. }
             | Self::Incomplete { .. }
+            | Self::NotReady { .. }
             | Self::Rpc { .. } => MemberState::Failing,
         }
     }
@@ -160,6 +164,7 @@ impl EtcdError {
             | Self::Auth { .. }
             | Self::PermissionDenied
             | Self::Learner
+            | Self::NotReady { .. }
             | Self::NoLeader => false,
             _ => true,
         }
@@ -168,11 +173,16 @@ impl EtcdError {
     /// Whether the call changed nothing and another member may accept it.
     pub fn can_retry_elsewhere(&self) -> bool {
         match self {
-            Self::NotSent(_) | Self::NoLeader => true,
+            Self::NotSent(_) | Self::NoLeader | Self::NotReady { .. } => true,
             // `MoveLeader` right after an election.
             Self::Rpc { code: Code::FailedPrecondition, message } => message.contains("not leader"),
             _ => false,
         }
+    }
+
+    /// Whether a call was refused because CORRUPT is raised.
+    pub const fn is_corrupt(&self) -> bool {
+        matches!(self, Self::Rpc { code: Code::DataLoss, .. })
     }
 
     pub const fn is_unavailable(&self) -> bool {
@@ -232,6 +242,13 @@ impl EtcdError {
             }
             (_, m) if m.contains("no leader") => Self::NoLeader,
             (_, m) if m.contains("not supported for learner") => Self::Learner,
+            // etcd checks these two before it proposes a change of members.
+            (_, "etcdserver: unhealthy cluster") => Self::NotReady {
+                reason: "etcd reports an unhealthy cluster until its voters have been connected for 5 s",
+            },
+            (_, m) if m.contains("learner member which is in sync") => {
+                Self::NotReady { reason: "etcd reports that the learner has not caught up" }
+            }
             (Code::Unimplemented, _) => {
                 Self::NotEtcd { reason: "the server speaks gRPC, but not etcd's API v3".into() }
             }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use etcd_client::{
     AlarmAction, AlarmOptions, AlarmType, CompactionOptions, Compare, CompareOp, DeleteOptions, GetOptions,
-    ResponseHeader, Txn, TxnOp, TxnOpResponse,
+    MemberAddOptions, ResponseHeader, Txn, TxnOp, TxnOpResponse,
 };
 
 use super::connection::Connection;
@@ -89,6 +89,52 @@ impl Connection {
     /// `Maintenance.MoveLeader`. This member must be the leader. etcd has no timeout of its own for it.
     pub async fn move_leader(&self, permit: &Permit, to: MemberId, limit: Duration) -> Result<(), EtcdError> {
         self.call_with_permit(permit, limit, self.maintenance().move_leader(to.0)).await.map(drop)
+    }
+
+    /// `Cluster.MemberAdd`. A learner does not count for the quorum, so a wrong URL can be taken back.
+    pub async fn add_learner(
+        &self,
+        permit: &Permit,
+        peer_urls: &[String],
+        limit: Duration,
+    ) -> Result<(), EtcdError> {
+        let options = MemberAddOptions::new().with_is_learner();
+        self.call_with_permit(permit, limit, self.cluster_client().member_add(peer_urls, Some(options)))
+            .await
+            .map(drop)
+    }
+
+    /// `Cluster.MemberPromote`. A follower forwards it to the leader.
+    pub async fn promote_learner(
+        &self,
+        permit: &Permit,
+        id: MemberId,
+        limit: Duration,
+    ) -> Result<(), EtcdError> {
+        self.call_with_permit(permit, limit, self.cluster_client().member_promote(id.0)).await.map(drop)
+    }
+
+    /// `Cluster.MemberUpdate`. etcd does not check whether the quorum survives it.
+    pub async fn update_member(
+        &self,
+        permit: &Permit,
+        id: MemberId,
+        peer_urls: &[String],
+        limit: Duration,
+    ) -> Result<(), EtcdError> {
+        self.call_with_permit(permit, limit, self.cluster_client().member_update(id.0, peer_urls))
+            .await
+            .map(drop)
+    }
+
+    /// `Cluster.MemberRemove`. etcd never accepts this id again.
+    pub async fn remove_member(
+        &self,
+        permit: &Permit,
+        id: MemberId,
+        limit: Duration,
+    ) -> Result<(), EtcdError> {
+        self.call_with_permit(permit, limit, self.cluster_client().member_remove(id.0)).await.map(drop)
     }
 
     /// `Maintenance.Alarm DEACTIVATE` for one alarm of one member. It needs a quorum.

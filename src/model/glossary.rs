@@ -422,6 +422,15 @@ pub static GLOSSARY: &[GlossaryEntry] = &[
         topics: &[Topic::Step],
     },
     GlossaryEntry {
+        term: "step: change members",
+        meaning: "Adds, promotes, updates or removes one member. A new member starts as a learner, which does not \
+            count for the quorum until it is promoted.",
+        source: "Cluster.MemberAdd, MemberPromote, MemberUpdate, MemberRemove",
+        threshold: "",
+        etcdctl: "etcdctl member",
+        topics: &[Topic::Step],
+    },
+    GlossaryEntry {
         term: "step: test write",
         meaning: "Puts a test key and deletes it. This proves that writes work.",
         source: "KV.Put, KV.DeleteRange",

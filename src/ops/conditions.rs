@@ -11,6 +11,8 @@ use super::plan::{Plan, PlanRequest, StepAction};
 use super::run_options::Permille;
 use crate::poll::SAME_MOMENT;
 
+pub mod membership;
+
 pub use crate::model::member::MAX_LAG;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -137,7 +139,7 @@ fn is_healthy(m: &MemberView) -> Condition {
 }
 
 /// Whether a member is healthy and has caught up.
-fn check_member(view: &ClusterView, m: &MemberView) -> Condition {
+pub(super) fn check_member(view: &ClusterView, m: &MemberView) -> Condition {
     let caught_up = match lag(view, m) {
         Some(lag) if lag > MAX_LAG => {
             NotYet(format!("the lag of {} is {} entries", m.label(), thousands(lag)))
@@ -188,6 +190,7 @@ pub fn check_before(cluster: ClusterId, action: &StepAction, view: &ClusterView)
             _ => has_leader,
         },
         StepAction::TestWrite { .. } => has_leader,
+        StepAction::Member { change } => all([has_leader, membership::check_before(change, view)]),
         StepAction::Delete { .. } => all([has_leader, no_corrupt(view)]),
     }
 }
@@ -345,6 +348,7 @@ pub fn check_after(cluster: ClusterId, action: &StepAction, view: &ClusterView) 
             }
             all([has_leader, NotYet("fewer members than a quorum report the new leader".into())])
         }
+        StepAction::Member { change } => all([has_leader, membership::check_after(change, view)]),
         StepAction::Disarm { member, alarm, .. } if is_raised(view, *member, *alarm) => {
             NotYet(format!("{alarm} is still raised"))
         }

@@ -18,6 +18,7 @@ use crate::etcd::{EtcdError, Permit};
 use crate::model::ClusterView;
 use crate::model::units::age;
 
+mod learner;
 mod schedule;
 mod wait;
 
@@ -293,6 +294,7 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
     async fn run_step(&mut self, rolling: &RollingState) -> StepResult {
         self.check_stop()?;
         self.schedule(rolling).await?;
+        self.wait_for_learner().await?;
         let prepared = self.prepare(false).await;
         self.check_stop()?;
         let prepared = prepared?;
@@ -334,6 +336,10 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
                     && matches!(&called.outcome, Err(error) if error.can_retry_elsewhere());
                 if !can_retry || self.cluster.clock() >= deadline {
                     return Ok((view, called));
+                }
+                if let Err(error @ EtcdError::NotReady { .. }) = &called.outcome {
+                    self.report_waiting(error.to_string());
+                    self.cluster.sleep(self.timeouts.interval * 10).await;
                 }
                 self.pause(PollScope::Status).await;
             }

@@ -20,8 +20,7 @@ pub(super) use sim_fault::SimFault;
 
 #[path = "sim_journal.rs"]
 mod sim_journal;
-use sim_journal::SimJournal;
-pub(super) use sim_journal::SimLog;
+pub(super) use sim_journal::{SimJournal, SimLog};
 
 #[derive(Default)]
 struct SimCluster {

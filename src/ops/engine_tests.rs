@@ -17,6 +17,9 @@ mod sim;
 #[path = "engine_schedule_tests.rs"]
 mod schedule_tests;
 
+#[path = "engine_member_tests.rs"]
+mod member_tests;
+
 fn fault() -> impl Strategy<Value = SimFault> {
     let i = 0_usize..9;
     prop_oneof![

@@ -116,7 +116,9 @@ pub async fn prepare(
         lock = Some(held);
         warning = warning.or(problem.map(|e| e.to_string()));
     }
-    let live_cluster = LiveCluster::new(dialer, cluster, poll).with_lock(lock);
+    let changes_members = confirmed.plan().steps.iter().any(|s| s.action.member_change().is_some());
+    let live_cluster =
+        LiveCluster::new(dialer, cluster, poll).with_lock(lock).with_member_changes(changes_members);
     Ok(PreparedOperation { confirmed, warning, live_cluster, journal })
 }
 

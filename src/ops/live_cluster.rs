@@ -6,18 +6,21 @@ use std::time::Duration;
 use jiff::Timestamp;
 use tokio::sync::watch;
 
+use super::conditions::membership::{is_applied, member_at};
 use super::delete::Deletion;
 use super::engine_api::{CallOutput, CallResult, ClusterApi, PollScope};
 use super::event::{Progress, StopRequest};
 use super::lock::{ClusterLock, boottime, reachable_voters};
+use super::member_request::MemberChange;
 use super::outcome::OperationOutcome;
 use super::plan::StepAction;
 use super::save_snapshot::{self, SaveHandle};
 use super::snapshots::SnapshotLister;
-use crate::etcd::{Connection, Dialer, EtcdError, Permit};
-use crate::model::{Alarm, ClusterId, ClusterView, MemberId, MemberState, MemberView, RecordMark};
+use crate::etcd::{Connection, Dialer, EtcdError, ListedMember, Permit};
+use crate::model::{Alarm, ClusterId, ClusterView, Endpoint, MemberId, MemberState, MemberView, RecordMark};
 use crate::poll::PollHandle;
 use crate::poll::hash_check::run_hash_check;
+use crate::poll::metrics_scraper::scrape_once;
 
 /// A member that has not responded to a poll after this time counts as hung.
 const POLL_TIMEOUT: Duration = Duration::from_secs(5);
@@ -31,19 +34,51 @@ pub struct LiveCluster {
     poll: PollHandle,
     save: SaveHandle,
     lock: Option<ClusterLock>,
+    changes_members: bool,
     stop: Option<watch::Receiver<Option<StopRequest>>>,
 }
 
 impl LiveCluster {
     /// `dialer` is that of the poller.
     pub fn new(dialer: Dialer, cluster: ClusterId, poll: PollHandle) -> Self {
-        Self { dialer, cluster, poll, save: SaveHandle::default(), lock: None, stop: None }
+        Self {
+            dialer,
+            cluster,
+            poll,
+            save: SaveHandle::default(),
+            lock: None,
+            changes_members: false,
+            stop: None,
+        }
     }
 
     /// Holds the cluster lock until the operation has ended.
     #[must_use]
     pub fn with_lock(self, lock: Option<ClusterLock>) -> Self {
         Self { lock, ..self }
+    }
+
+    /// Only a plan that changes members needs [`Self::scrape_learners`].
+    #[must_use]
+    pub(super) fn with_member_changes(self, changes_members: bool) -> Self {
+        Self { changes_members, ..self }
+    }
+
+    /// A learner refuses `Authenticate`, so with a password the poller gets no `Status` from it. Its `/metrics` need no password, and show
+    /// whether it is connected to the leader and what it has applied.
+    async fn scrape_learners(&self, view: &mut ClusterView) {
+        let Some((leader, committed)) = view.leader.zip(view.leader_index()) else { return };
+        for m in view.members.iter_mut().filter(|m| m.listed && m.learner && !m.state.is_responding()) {
+            let advertised = || m.client_urls.iter().find_map(|url| Endpoint::parse(url.raw()).ok());
+            if let Some(endpoint) = m.endpoint.clone().or_else(advertised)
+                && let Some(sample) = scrape_once(&self.dialer, &endpoint, POLL_TIMEOUT).await
+                && sample.server_id == m.id
+                && sample.active_peers.contains(&(leader, true))
+                && let Some(applied) = sample.proposals_applied
+            {
+                (m.state, m.lag) = (MemberState::Ok, Some(committed.0.saturating_sub(applied)));
+            }
+        }
     }
 
     pub async fn release_lock(&mut self) {
@@ -87,6 +122,12 @@ impl LiveCluster {
                 let error = || EtcdError::Unreachable { reason: "no voter responds".into() };
                 voters.find_map(|m| m.id).ok_or_else(error)
             }
+            // A member that is being removed may stop before it responds.
+            StepAction::Member { change } => {
+                let view = self.poll.view();
+                let voters = reachable_voters(&view).into_iter().filter_map(|m| m.id);
+                voters.min_by_key(|id| Some(*id) == change.member()).ok_or(EtcdError::NoLeader)
+            }
             // Any voter forwards the call to the leader.
             _ => reachable_voters(&self.poll.view()).first().and_then(|m| m.id).ok_or(EtcdError::NoLeader),
         }
@@ -113,6 +154,48 @@ impl LiveCluster {
         }
     }
 
+    /// The view, if its member list is the current one. The poller's list can be some seconds old, and the quorum is computed from it.
+    async fn verify_member_list(&self, connection: &Connection) -> Result<Arc<ClusterView>, EtcdError> {
+        // After a linearizable read the member has applied every committed change. Under CORRUPT etcd refuses the read after that wait.
+        if let Err(error) = connection.time_read(true, CALL_TIMEOUT).await
+            && !error.is_corrupt()
+        {
+            return Err(error);
+        }
+        let current = connection.members(CALL_TIMEOUT).await?;
+        let view = self.poll.view();
+        let mut known = view.members.iter().filter_map(ListedMember::from_view);
+        if view.member_count() == current.len() && known.all(|m| current.contains(&m)) {
+            return Ok(view);
+        }
+        Err(EtcdError::NotReady { reason: "the member list has just changed" })
+    }
+
+    async fn change_members(
+        &self,
+        permit: &Permit,
+        change: &MemberChange,
+        connection: &Connection,
+    ) -> Result<(), EtcdError> {
+        match change {
+            MemberChange::AddLearner { peer_urls } => {
+                connection.add_learner(permit, peer_urls, CALL_TIMEOUT).await
+            }
+            MemberChange::PromoteLearner { peer_urls } => {
+                let learner = member_at(&self.poll.view(), peer_urls).and_then(|m| m.id);
+                let learner =
+                    learner.ok_or(EtcdError::NotReady { reason: "the learner is not in the member list" })?;
+                connection.promote_learner(permit, learner, CALL_TIMEOUT).await
+            }
+            MemberChange::UpdateMember { member, peer_urls } => {
+                connection.update_member(permit, *member, peer_urls, CALL_TIMEOUT).await
+            }
+            MemberChange::RemoveMember { member } => {
+                connection.remove_member(permit, *member, CALL_TIMEOUT).await
+            }
+        }
+    }
+
     async fn send(
         &self,
         permit: &Permit,
@@ -130,6 +213,9 @@ impl LiveCluster {
                 for alarm in self.alarms_to_disarm(action) {
                     connection.disarm(permit, alarm.member, alarm.kind, CALL_TIMEOUT).await?;
                 }
+            }
+            StepAction::Member { change } => {
+                Box::pin(self.change_members(permit, change, &connection)).await?;
             }
             StepAction::TestWrite { key } => {
                 connection.test_write(permit, key, CALL_TIMEOUT).await?;
@@ -211,11 +297,16 @@ impl ClusterApi for LiveCluster {
     async fn refresh_view(&mut self, scope: PollScope) -> Arc<ClusterView> {
         let since = Timestamp::now();
         let is_complete = |view: &Arc<ClusterView>| is_poll_complete(view, since, scope);
-        match self.poll.refresh(scope == PollScope::StatusAndMetrics, POLL_TIMEOUT, is_complete).await {
-            Some(view) if scope == PollScope::Status => view,
-            Some(view) => Arc::new(without_old_data(&view, since)),
-            None => Arc::new(without_old_data(&self.poll.view(), since)),
+        let mut view =
+            match self.poll.refresh(scope == PollScope::StatusAndMetrics, POLL_TIMEOUT, is_complete).await {
+                Some(view) if scope == PollScope::Status => view,
+                Some(view) => Arc::new(without_old_data(&view, since)),
+                None => Arc::new(without_old_data(&self.poll.view(), since)),
+            };
+        if self.changes_members && self.dialer.options().user.is_some() {
+            Box::pin(self.scrape_learners(Arc::make_mut(&mut view))).await;
         }
+        view
     }
 
     async fn check_lock(&mut self, action: &StepAction) -> Result<(), String> {
@@ -233,6 +324,12 @@ impl ClusterApi for LiveCluster {
         let connection = Box::pin(self.connect_to(member, action)).await?;
         if let Some(lock) = self.lock.as_ref().filter(|_| action.changes_cluster()) {
             lock.check_connection(&connection).await?;
+        }
+        if let Some(change) = action.member_change() {
+            let view = Box::pin(self.verify_member_list(&connection)).await.map_err(EtcdError::not_sent)?;
+            if is_applied(change, &view) {
+                return Ok(CallTarget::NotNeeded("the member list already shows it"));
+            }
         }
         Ok(CallTarget::Member(member, Box::new(connection)))
     }

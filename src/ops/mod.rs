@@ -13,6 +13,7 @@ mod journal_format;
 pub mod launch;
 pub mod live_cluster;
 pub mod lock;
+pub mod member_request;
 pub mod operation;
 pub mod operation_history;
 pub mod outcome;

@@ -6,6 +6,7 @@ use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::event::{OperationEvent, Progress};
+use super::member_request::MemberChange;
 use super::outcome::{OperationOutcome, StepOutcome, StepStats, step_line};
 use super::plan::{Plan, Step, StepAction};
 use crate::model::MemberId;
@@ -142,6 +143,15 @@ impl Operation {
         let is_current = |state: &StepState| matches!(state, StepState::Running(_) | StepState::Settling(..));
         let mut current = self.steps.iter().filter(|(_, state)| is_current(state));
         current.find_map(|(step, _)| step.action.defragmented_member())
+    }
+
+    /// Whether the new member of the plan was added, and is not being promoted yet. The user must start it now.
+    pub fn has_new_learner(&self) -> bool {
+        let is_in_place = |(step, state): &(Step, StepState)| match step.action.member_change() {
+            Some(MemberChange::PromoteLearner { .. }) => *state == StepState::Pending,
+            _ => matches!(state, StepState::Ended(StepOutcome::Done, _)),
+        };
+        !self.plan.instructions.is_empty() && self.steps.iter().all(is_in_place)
     }
 
     /// The running step and its start, if it runs on this member.

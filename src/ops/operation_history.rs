@@ -12,10 +12,12 @@ use std::time::Duration;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
+use super::conditions::membership::finished_reason;
 use super::delete::DeleteRequest;
 use super::event::OperationEvent;
 use super::journal::{lock_of, path_of, snapshot_lock_of};
 use super::journal_format::{JournalLine, JournalPlan, LineContent, decode, if_readable};
+use super::member_request::MemberRequest;
 use super::operation::StepState;
 use super::outcome::{OperationOutcome, StepOutcome, StepStats};
 use super::plan::{DefragOptions, KeepRevisions, PlanId, PlanRequest, StepAction};
@@ -179,9 +181,17 @@ impl PastOperation {
     fn is_resumable(&self) -> bool {
         match &self.end {
             None => true,
+            Some(OperationOutcome::Done) => false,
+            // However it ended, the cluster may lack a voter now.
+            Some(_) if self.is_started_replacement() => true,
             Some(OperationOutcome::StoppedByUser(point)) => point.is_resumable(),
             Some(_) => false,
         }
+    }
+
+    fn is_started_replacement(&self) -> bool {
+        matches!(self.request, Some(PlanRequest::Member(MemberRequest::Replace { .. })))
+            && (self.continues.is_some() || self.steps.iter().any(|s| s.is_started))
     }
 
     /// Members that it should have defragmented and did not.
@@ -243,6 +253,9 @@ impl PastOperation {
             // The revision stays, so that newer keys do too. The snapshot is saved again: the first one may be gone.
             PlanRequest::Delete(request) => {
                 Ok(PlanRequest::Delete(DeleteRequest { is_resumed: true, ..request }))
+            }
+            PlanRequest::Member(request) => {
+                finished_reason(&request, view).map_or(Ok(PlanRequest::Member(request)), Err)
             }
             other => Ok(other),
         }

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use super::conditions::is_raised;
+use super::conditions::{is_raised, membership};
 use super::outcome::StepOutcome;
 use super::plan::StepAction;
 use crate::etcd::EtcdError;
@@ -18,6 +18,8 @@ use crate::model::{ClusterView, MemberId, MemberView, MetricsSample};
 const MIN_WAIT: Duration = Duration::from_secs(10);
 /// The longest time between two attempts of Linux to send the same bytes (`TCP_RTO_MAX`).
 const MAX_TCP_RETRY: Duration = Duration::from_secs(125);
+/// The poller requests the member list every 5 s.
+const MAX_LIST_AGE: Duration = Duration::from_secs(6);
 
 #[derive(Clone, Debug)]
 pub(super) struct PendingCall {
@@ -117,6 +119,10 @@ impl PendingCall {
             StepAction::Snapshot { .. } | StepAction::HashCheck => {
                 Some(StepOutcome::Failed(self.error.to_string()))
             }
+            StepAction::Member { change } if membership::is_applied(change, now) => Some(StepOutcome::Done),
+            StepAction::Member { .. } => self
+                .has_expired(at.saturating_sub(MAX_LIST_AGE))
+                .then(|| self.failed("the member list has not changed")),
             // The engine sends it again.
             StepAction::TestWrite { .. } | StepAction::Delete { .. } => None,
         }

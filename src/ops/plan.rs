@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::defrag_rule::DefragRule;
 use super::delete::{DeleteRequest, DeleteSize, DeleteTarget};
+use super::member_request::{MemberChange, MemberRequest};
 use super::run_options::{Permille, RunOptions};
 use crate::model::text::shell_quoted;
 use crate::model::{AlarmKind, Bytes, ClusterId, ClusterView, MemberId, Revision};
@@ -41,6 +42,7 @@ pub enum PlanRequest {
         keep: u64,
     },
     Delete(DeleteRequest),
+    Member(MemberRequest),
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -135,15 +137,30 @@ pub enum StepAction {
     },
     /// `KV.DeleteRange` in batches, for the keys that no client has written since they were counted.
     Delete { target: DeleteTarget, size: DeleteSize },
+    /// A change of the member list.
+    Member { change: MemberChange },
 }
 
 impl StepAction {
+    /// The value of `do` in JSON reports.
+    pub fn name(&self) -> &'static str {
+        self.member_change().map_or_else(|| self.into(), Into::into)
+    }
+
+    pub const fn member_change(&self) -> Option<&MemberChange> {
+        match self {
+            Self::Member { change } => Some(change),
+            _ => None,
+        }
+    }
+
     /// The member that the step is shown at.
     pub const fn member(&self) -> Option<MemberId> {
         match self {
             Self::Defragment { member } | Self::Snapshot { member, .. } => Some(*member),
             Self::Disarm { member, .. } => *member,
             Self::MoveLeader { to, .. } => Some(*to),
+            Self::Member { change } => change.member(),
             Self::Compact { .. } | Self::HashCheck | Self::TestWrite { .. } | Self::Delete { .. } => None,
         }
     }
@@ -278,6 +295,9 @@ pub struct Plan {
     /// What it does to the cluster, one sentence each.
     pub consequences: Vec<String>,
     pub steps: Vec<Step>,
+    /// How the user starts a new member after it was added, line by line.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub instructions: Vec<String>,
     /// What is not done, and why: `m4: a learner cannot be defragmented`.
     pub skipped: Vec<String>,
     /// Members that were asked for by name and are down. They are in `skipped`, too.

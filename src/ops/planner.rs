@@ -21,6 +21,7 @@ use crate::snapshot::FolderSpace;
 
 mod defrag;
 mod delete;
+mod member;
 mod recovery;
 mod snapshot;
 
@@ -115,6 +116,7 @@ pub fn plan(request: &PlanRequest, input: PlanInput<'_>) -> Result<Plan, PlanErr
         PlanRequest::Delete(request) => builder.delete(request)?,
         PlanRequest::Defragment(options) => builder.defragment(options),
         PlanRequest::MoveLeader { to } => builder.move_leader(*to),
+        PlanRequest::Member(request) => builder.change_members(request)?,
         PlanRequest::Disarm => builder.disarm()?,
         PlanRequest::HashCheck => builder.hash_check(),
         PlanRequest::Snapshot { member, folder, name, verify } => {
@@ -144,6 +146,7 @@ impl<'a> PlanBuilder<'a> {
             title: String::new(),
             consequences: Vec::new(),
             steps: Vec::new(),
+            instructions: Vec::new(),
             skipped: Vec::new(),
             missing: Vec::new(),
             checks: Vec::new(),

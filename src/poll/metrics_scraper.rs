@@ -102,6 +102,17 @@ async fn scrape(http: &mut HttpConnection, dialer: &Dialer, at: &Endpoint, limit
     }
 }
 
+/// The `/metrics` of the member at this client URL, on a new connection.
+pub(crate) async fn scrape_once(
+    dialer: &Dialer,
+    client_url: &Endpoint,
+    limit: Duration,
+) -> Option<Box<MetricsSample>> {
+    let metrics_url = dialer.options().metrics_url.as_deref();
+    let endpoint = metrics_url.map_or(Some(client_url.clone()), |url| on_host_of(client_url, url))?;
+    scrape(&mut HttpConnection::default(), dialer, &endpoint, limit).await.0.ok()
+}
+
 /// `url` with the host of the endpoint in the place of `*`.
 fn on_host_of(endpoint: &Endpoint, url: &str) -> Option<Endpoint> {
     let host = endpoint.host();

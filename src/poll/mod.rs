@@ -12,7 +12,7 @@ pub mod hash_check;
 pub mod history;
 pub mod known_members;
 pub mod merge;
-mod metrics_scraper;
+pub(crate) mod metrics_scraper;
 pub mod pages;
 pub mod phases;
 mod report;

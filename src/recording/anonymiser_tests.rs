@@ -12,6 +12,7 @@ use super::{Anonymiser, RecordingEntry, RecordingMeta};
 use crate::model::hashes::{HashCheck, MemberHash};
 use crate::model::{MemberId, Revision};
 use crate::ops::journal::{OperationOutcome, StepOutcome, StepStats};
+use crate::ops::member_request::{MemberRequest, NewMember};
 use crate::ops::operation::{Operation, StepState};
 use crate::ops::operation_history::{OperationHistory, PastOperation, PastStep};
 use crate::ops::plan::{Step, StepAction, VerifyLevel};
@@ -291,7 +292,7 @@ fn deletion_is_recorded_without_its_key_in_kinds_that_older_readers_skip() {
         let started = RecordingEntry::Started(Box::new(Operation::new(plan, test_time())));
         let ended = RecordingEntry::Operation(OperationEvent::Ended(end));
         let mut encoder = Encoder::new(None);
-        for (entry, kind) in [(started, kind::DELETION_STARTED), (ended, kind::DELETION)] {
+        for (entry, kind) in [(started, kind::STARTED_1_2), (ended, kind::OPERATION_1_2)] {
             let record = encoder.encode(test_time(), &entry).unwrap().unwrap();
             assert_eq!(RecordHeader::read(&record).unwrap().kind, kind);
             let (_, value) = Anonymiser::for_recording(Vec::new()).entry(&entry).unwrap().unwrap();
@@ -300,4 +301,21 @@ fn deletion_is_recorded_without_its_key_in_kinds_that_older_readers_skip() {
             assert!(RecordingEntry::from_json(kind, value).unwrap().is_some());
         }
     }
+}
+
+#[test]
+fn replacement_is_recorded_without_names_in_a_kind_that_older_readers_skip() {
+    let view = crate::testing::healthy(3);
+    let new = NewMember { name: "acme-new".into(), peer_urls: vec!["https://db.acme.example:2380".into()] };
+    // No view has the old member any more.
+    let request =
+        MemberRequest::Replace { member: MemberId(0xabcd_ef01_2345_6789), name: "acme-old".into(), new };
+    let plan = defrag_plan(&view, &PlanRequest::Member(request));
+    let entry = RecordingEntry::Started(Box::new(Operation::new(plan, test_time())));
+    let record = Encoder::new(None).encode(test_time(), &entry).unwrap().unwrap();
+    assert!(RecordHeader::read(&record).unwrap().kind > kind::END);
+    let mut anonymiser = Anonymiser::for_recording(Vec::new());
+    anonymiser.learn(&view);
+    let text = anonymiser.entry(&entry).unwrap().unwrap().1.to_string();
+    assert!(["acme", "abcdef", "10.0.0", "m2"].iter().all(|name| !text.contains(name)), "{text}");
 }

@@ -31,8 +31,8 @@ pub struct Encoder {
     anonymiser: Option<Anonymiser>,
     /// The last value of each of the [`STATE_KINDS`].
     states: BTreeMap<u8, Value>,
-    /// Whether the last operation is a deletion, whose records have their own kinds.
-    is_deletion: bool,
+    /// Whether the last operation is unknown to readers of version 1.1, so that its records have their own kinds.
+    needs_1_2: bool,
 }
 
 /// Kinds that describe a state and not an event. A record is only written when the state has changed.
@@ -49,14 +49,15 @@ impl Encoder {
             full_view_at: None,
             anonymiser,
             states: BTreeMap::new(),
-            is_deletion: false,
+            needs_1_2: false,
         }
     }
 
     /// Returns `None` if the entry is skipped: its state has not changed, it is too large, or it cannot be anonymised.
     pub fn encode(&mut self, at: Timestamp, entry: &RecordingEntry) -> Result<Option<Vec<u8>>, String> {
         if let RecordingEntry::Started(operation) = entry {
-            self.is_deletion = matches!(operation.plan.request, PlanRequest::Delete(_));
+            self.needs_1_2 =
+                matches!(operation.plan.request, PlanRequest::Delete(_) | PlanRequest::Member(_));
         }
         let mut unchanged = Vec::new();
         let json = match (&mut self.anonymiser, entry) {
@@ -74,9 +75,9 @@ impl Encoder {
         }
         let (kind, value) = match kind {
             kind::FULL_VIEW => self.view_or_delta(at, value, unchanged),
-            kind::STARTED if self.is_deletion => (kind::DELETION_STARTED, value),
-            kind::OPERATION if self.is_deletion => (kind::DELETION, value),
-            kind::PROGRESS if self.is_deletion => (kind::DELETION_PROGRESS, value),
+            kind::STARTED if self.needs_1_2 => (kind::STARTED_1_2, value),
+            kind::OPERATION if self.needs_1_2 => (kind::OPERATION_1_2, value),
+            kind::PROGRESS if self.needs_1_2 => (kind::PROGRESS_1_2, value),
             _ => (kind, value),
         };
         let json = serde_json::to_vec(&value).map_err(|e| e.to_string())?;

@@ -133,9 +133,9 @@ impl RecordingEntry {
         Ok(Some(match kind {
             kind::META => Self::Meta(from_value(value)?),
             kind::FULL_VIEW | kind::DELTA => Self::View(from_value(value)?),
-            kind::STARTED | kind::DELETION_STARTED => Self::Started(from_value(value)?),
-            kind::OPERATION | kind::DELETION => Self::Operation(from_value(value)?),
-            kind::PROGRESS | kind::DELETION_PROGRESS => Self::Progress(from_value(value)?),
+            kind::STARTED | kind::STARTED_1_2 => Self::Started(from_value(value)?),
+            kind::OPERATION | kind::OPERATION_1_2 => Self::Operation(from_value(value)?),
+            kind::PROGRESS | kind::PROGRESS_1_2 => Self::Progress(from_value(value)?),
             kind::REFUSED => Self::Refused(from_value(value)?),
             kind::JOURNAL => Self::Journal(from_value(value)?),
             kind::LISTED => from_value(value).map(|(listing, space)| Self::Listed(listing, space))?,

@@ -38,6 +38,7 @@ const SEARCHED: &[&str] = &[
     "danger",
     "etcdctl",
     "from",
+    "instructions",
     "key",
     "line",
     "log",

@@ -40,11 +40,11 @@ pub mod kind {
     pub const COACH: u8 = 12;
     pub const USER_ACTION: u8 = 13;
     pub const END: u8 = 14;
-    /// [`STARTED`], [`OPERATION`] and [`PROGRESS`] of a deletion. A reader of version 1.1 cannot read its plan, and would apply its
-    /// events to the operation before it.
-    pub const DELETION_STARTED: u8 = 15;
-    pub const DELETION: u8 = 16;
-    pub const DELETION_PROGRESS: u8 = 17;
+    /// [`STARTED`], [`OPERATION`] and [`PROGRESS`] of a deletion or a change of members. A reader of version 1.1
+    /// cannot read its plan, and would apply its events to the operation before it.
+    pub const STARTED_1_2: u8 = 15;
+    pub const OPERATION_1_2: u8 = 16;
+    pub const PROGRESS_1_2: u8 = 17;
     pub const KEYS: u8 = 18;
 }
 

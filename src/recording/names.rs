@@ -5,7 +5,16 @@ use std::net::{IpAddr, Ipv4Addr};
 /// Returns the members in the title of a plan or a step. For a member that was removed or renamed, no view has this name,
 /// and journals store it only in titles.
 pub(super) fn members_in_title(title: &str) -> Vec<&str> {
-    const PREFIXES: [&str; 8] = [
+    const PREFIXES: [&str; 17] = [
+        "add learner ",
+        "promote ",
+        "update member ",
+        "remove member ",
+        "Addition of member ",
+        "Promotion of member ",
+        "Update of member ",
+        "Removal of member ",
+        "Replacement of member ",
         "compare ",
         "defragment ",
         "Defragmentation of ",

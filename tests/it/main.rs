@@ -29,6 +29,7 @@ mod kubernetes_objects;
 mod lab;
 mod lock;
 mod matrix;
+mod member;
 mod misleading_states;
 mod mixin;
 mod nightly_snapshots;

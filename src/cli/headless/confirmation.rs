@@ -12,6 +12,7 @@ use crate::cli::output::{self, or_dash, table};
 use crate::model::AlarmKind;
 use crate::model::text::{printable_lines, shell_quoted, wrap};
 use crate::model::units::{age, bytes, latency};
+use crate::ops::member_request::MemberChange;
 use crate::ops::plan::{CheckResult, Plan, PlanRequest, Step, StepAction};
 
 /// The text that confirms the plan, from the flags or from the prompt. The error says why the plan is not confirmed.
@@ -42,6 +43,13 @@ pub(super) async fn ask(plan: &Plan, args: &ChangeArgs, is_plan_shown: &mut bool
         {
             return Err(format!(
                 "--yes does not confirm a deletion with a warning: read it, then use --confirm {}",
+                shell_quoted(name)
+            ));
+        }
+        let removes = |s: &Step| matches!(s.action.member_change(), Some(MemberChange::RemoveMember { .. }));
+        if plan.steps.iter().any(removes) && plan.checks.iter().any(|c| c.result == CheckResult::Warn) {
+            return Err(format!(
+                "--yes does not confirm a removal with a warning: read it, then use --confirm {}",
                 shell_quoted(name)
             ));
         }
@@ -83,6 +91,9 @@ fn format_plan(plan: &Plan) -> String {
     out.push_str(&format_steps(&planned_steps(plan), true));
     for line in &plan.skipped {
         out.push_str(&format!("skipped: {line}\n"));
+    }
+    if !plan.instructions.is_empty() && plan.blocking_checks().next().is_none() {
+        out.push_str(&format!("When the learner has been added:\n  {}\n", plan.instructions.join("\n  ")));
     }
     for check in &plan.checks {
         let mut result = match check.result {

@@ -44,6 +44,8 @@ pub(super) struct ProgressPrinter<'a> {
     pub(super) signals: Vec<(u8, Instant)>,
     is_terminal: bool,
     is_bar_shown: bool,
+    /// The instructions of the plan, until they are printed.
+    instructions: Vec<String>,
     progress_printed_at: Option<Instant>,
     /// The last reason for waiting that was printed, without its numbers.
     waiting_reason: String,
@@ -53,6 +55,7 @@ impl<'a> ProgressPrinter<'a> {
     pub(super) fn new(operation: Operation, settings: &'a Settings) -> Self {
         let is_dumb = std::env::var_os("TERM").is_some_and(|term| term == "dumb");
         Self {
+            instructions: operation.plan.instructions.clone(),
             operation,
             settings,
             step_started_at: Instant::now(),
@@ -178,6 +181,12 @@ impl<'a> ProgressPrinter<'a> {
             }
             OperationEvent::Reordered(_) => self.print_line(REORDERED),
             OperationEvent::StepAnswered { .. } | OperationEvent::Ended(_) => {}
+        }
+        if self.operation.has_new_learner() {
+            for line in std::mem::take(&mut self.instructions) {
+                self.clear_bar();
+                stderr_line!("{line}");
+            }
         }
         if can_draw {
             self.draw_bar();

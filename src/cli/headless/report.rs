@@ -161,7 +161,7 @@ fn planned_step(i: usize, step: &Step) -> StepJson<'_> {
     StepJson {
         step: i + 1,
         action: &step.action,
-        action_name: (&step.action).into(),
+        action_name: step.action.name(),
         title: &step.title,
         member_id: step.action.member(),
         state: ReportedState::Planned,

@@ -10,9 +10,11 @@ use jiff::Timestamp;
 use tui_input::{Input, InputRequest};
 
 use super::key::{Key, KeyCode};
+use crate::model::text::printable;
 use crate::model::units::thousands;
 use crate::model::{ClusterView, MemberId, MemberView, Revision};
 use crate::ops::delete::DeleteRequest;
+use crate::ops::member_request::MemberRequest;
 use crate::ops::operation_history::PastOperation;
 use crate::ops::plan::{
     CheckResult, KeepRevisions, Plan, PlanRequest, PreflightCheck, StepAction, VerifyLevel,
@@ -25,6 +27,8 @@ pub enum PlanField {
     /// Selected when the dialog opens, unless a name must be typed.
     Cancel,
     Keep,
+    NewName,
+    PeerUrls,
     /// The member that the snapshot is saved from.
     Source,
     Verify,
@@ -104,6 +108,8 @@ pub struct PlanDialog {
     pub typed: Input,
     /// The text in the field for the revisions to keep.
     pub keep: Option<Input>,
+    /// The fields for the name and the peer URLs of a new member.
+    pub new_member: Option<(Input, Input)>,
     pub snapshot_first: bool,
     enter_presses: EnterPresses,
     context: DialogContext,
@@ -124,12 +130,23 @@ impl PlanDialog {
                 | PlanRequest::Delete(DeleteRequest { folder: Some(_), .. })
         );
         let plan = make_plan(&request, &context, snapshot_first).map_err(|e| e.to_string())?;
+        let new_member = match &request {
+            PlanRequest::Member(request) if context.continues.is_none() => request.new_member(),
+            _ => None,
+        };
+        let new_member = new_member.map(|new| {
+            (
+                Input::new(printable(&new.name).into_owned()),
+                Input::new(printable(&new.peer_urls.join(",")).into_owned()),
+            )
+        });
         let mut dialog = Self {
             request,
             plan,
             focus: PlanField::Cancel,
             typed: Input::default(),
             keep,
+            new_member,
             snapshot_first,
             enter_presses: EnterPresses::default(),
             context,
@@ -137,12 +154,18 @@ impl PlanDialog {
         if dialog.required_name().is_some() {
             dialog.focus = PlanField::Name;
         }
+        if dialog.new_member.as_ref().is_some_and(|(name, _)| name.value().is_empty()) {
+            dialog.focus = PlanField::NewName;
+        }
         Ok(dialog)
     }
 
     /// The fields in the order of Tab.
     pub fn fields(&self) -> Vec<PlanField> {
         let mut fields = vec![PlanField::Cancel];
+        if self.new_member.is_some() {
+            fields.extend([PlanField::NewName, PlanField::PeerUrls]);
+        }
         if self.keep.is_some() {
             fields.push(PlanField::Keep);
         }
@@ -207,7 +230,7 @@ impl PlanDialog {
     }
 
     const fn is_text_field(&self) -> bool {
-        matches!(self.focus, PlanField::Name | PlanField::Keep)
+        matches!(self.focus, PlanField::Name | PlanField::Keep | PlanField::NewName | PlanField::PeerUrls)
     }
 
     /// Letters are for the name, also while a button or an option is selected.
@@ -244,6 +267,9 @@ impl PlanDialog {
             PlanField::Cancel => return DialogResult::Close,
             PlanField::Name | PlanField::Run if is_paste => {
                 return refused("this looks like pasted text: press enter again");
+            }
+            PlanField::NewName | PlanField::PeerUrls => {
+                self.focus = next_field(&self.fields(), self.focus, 1);
             }
             PlanField::Keep if self.required_name().is_some() => self.focus = PlanField::Name,
             PlanField::MoveLeader | PlanField::SnapshotFirst | PlanField::Source | PlanField::Verify => {
@@ -372,6 +398,23 @@ impl PlanDialog {
             PlanField::Name => {
                 self.typed.handle(request);
             }
+            PlanField::NewName | PlanField::PeerUrls => {
+                let Some((name, urls)) = &mut self.new_member else { return };
+                if self.focus == PlanField::NewName {
+                    name.handle(request)
+                } else {
+                    urls.handle(request)
+                };
+                if let PlanRequest::Member(
+                    MemberRequest::Add { new, .. } | MemberRequest::Replace { new, .. },
+                ) = &mut self.request
+                {
+                    name.value().trim().clone_into(&mut new.name);
+                    new.peer_urls = urls.value().split(',').map(|url| url.trim().to_owned()).collect();
+                }
+                self.typed = Input::default();
+                self.replan();
+            }
             PlanField::Keep => {
                 if matches!(request, InputRequest::InsertChar(c) if !c.is_ascii_digit()) {
                     return;
@@ -397,8 +440,10 @@ impl PlanDialog {
 
     /// Makes the plan again from the same view with other options.
     fn replan(&mut self) {
-        if let Ok(plan) = make_plan(&self.request, &self.context, self.snapshot_first) {
-            self.plan = plan;
+        match make_plan(&self.request, &self.context, self.snapshot_first) {
+            Ok(plan) => self.plan = plan,
+            // The earlier plan does not match the fields any more.
+            Err(error) => self.plan.checks = vec![PreflightCheck::new(CheckResult::Block, error.to_string())],
         }
     }
 }

@@ -257,6 +257,10 @@ fn perform(state: &mut State, id: ActionId) {
         | ActionId::Snapshot
         | ActionId::Disarm
         | ActionId::MoveLeader
+        | ActionId::AddMember
+        | ActionId::PromoteMember
+        | ActionId::RemoveMember
+        | ActionId::ReplaceMember
         | ActionId::Recover
         | ActionId::HashCheck
         | ActionId::Resume => plan_dialog::open(state, id),

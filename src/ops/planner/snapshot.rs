@@ -50,7 +50,7 @@ impl<'a> PlanBuilder<'a> {
     }
 
     /// Whether the last hash check of etcdtop, or of etcd (a CORRUPT alarm), found different data in a member.
-    fn has_different_data(&self, m: &MemberView) -> bool {
+    pub(super) fn has_different_data(&self, m: &MemberView) -> bool {
         let corrupt = self.input.view.alarm_member_ids(AlarmKind::Corrupt);
         self.input.different_data.iter().copied().chain(corrupt).any(|id| m.id == Some(id))
     }

@@ -9,7 +9,9 @@ use crate::dashboard::state::overlay::Overlay;
 use crate::dashboard::state::{ActionId, Effect, Key, State};
 use crate::model::hashes::HashCheck;
 use crate::model::{ClusterView, Role};
+use crate::ops::conditions::membership::listed;
 use crate::ops::delete::DeleteRequest;
+use crate::ops::member_request::{MemberRequest, NewMember};
 use crate::ops::operation::Operation;
 use crate::ops::plan::{DefragOptions, KeepRevisions, PlanRequest, VerifyLevel};
 use crate::ops::{Plan, last_snapshot};
@@ -23,7 +25,14 @@ pub(super) fn open(state: &mut State, id: ActionId) {
     let (history, folder) = (&operations.history, operations.snapshot_path.clone());
     let request = match (id, selected) {
         (ActionId::Compact, _) => Ok(PlanRequest::Compact(KeepRevisions::Last(revisions_to_keep(&view)))),
-        (ActionId::Defragment | ActionId::MoveLeader, None) => Err("no member is selected"),
+        (
+            ActionId::Defragment
+            | ActionId::MoveLeader
+            | ActionId::PromoteMember
+            | ActionId::RemoveMember
+            | ActionId::ReplaceMember,
+            None,
+        ) => Err("no member is selected"),
         (ActionId::Defragment, Some((Role::Learner, _))) => Err("etcd does not defragment learners"),
         (ActionId::Defragment, Some((_, member))) => {
             Ok(PlanRequest::Defragment(DefragOptions { members: vec![member], ..DefragOptions::default() }))
@@ -41,6 +50,19 @@ pub(super) fn open(state: &mut State, id: ActionId) {
             Err("a learner has no vote and cannot be the leader")
         }
         (ActionId::MoveLeader, Some((_, to))) => Ok(PlanRequest::MoveLeader { to }),
+        (ActionId::AddMember, _) => {
+            Ok(PlanRequest::Member(MemberRequest::Add { new: NewMember::default(), stays_learner: false }))
+        }
+        (ActionId::PromoteMember, Some((_, member))) => {
+            Ok(PlanRequest::Member(MemberRequest::Promote { member }))
+        }
+        (ActionId::RemoveMember, Some((_, member))) => {
+            Ok(PlanRequest::Member(MemberRequest::Remove { member }))
+        }
+        (ActionId::ReplaceMember, Some((_, member))) => listed(&view, member)
+            .map(|m| MemberRequest::Replace { member, name: m.label(), new: NewMember::from_view(m) })
+            .map(PlanRequest::Member)
+            .ok_or("it is not in the member list"),
         (ActionId::Resume, _) => match interrupted::remaining_request(history, &view) {
             // The dashboard knows the free space only of its own folder.
             Some(Ok(PlanRequest::Delete(rest))) => {

@@ -31,6 +31,7 @@ pub fn title(plan: &Plan) -> String {
         PlanRequest::Snapshot { .. } => format!("Save a snapshot of {cluster}"),
         PlanRequest::RecoverNoSpace { .. } => format!("Recover {cluster} from NOSPACE"),
         PlanRequest::Delete(_) => format!("Delete keys of {cluster}"),
+        PlanRequest::Member(_) => format!("{} ({cluster})", plan.title.trim_end()),
         PlanRequest::HashCheck => format!("Compare the data of all members of {cluster}"),
         PlanRequest::Disarm => format!("Disarm the alarms of {cluster}"),
         PlanRequest::MoveLeader { .. } => plan.title.replacen("Moving", "Move", 1),
@@ -194,8 +195,10 @@ fn draw_controls(
     buttons(state, dialog, canvas, rest);
     let keys =
         [("tab", "next field"), ("space", "change"), ("f1", "checks, etcdctl commands"), ("esc", "cancel")];
-    let keys: Vec<_> =
-        keys.into_iter().filter(|(key, _)| *key != "space" || is_option(dialog.focus)).collect();
+    let keys: Vec<_> = keys
+        .into_iter()
+        .filter(|(key, _)| *key != "space" || is_option(dialog.focus) && dialog.new_member.is_none())
+        .collect();
     draw_keys(canvas, below(rest, 1 + gaps[2]), &keys);
 }
 
@@ -205,6 +208,19 @@ const fn is_option(field: PlanField) -> bool {
 
 fn options(dialog: &PlanDialog, canvas: &mut ThemedBuffer<'_>, line: Rect) {
     let theme = canvas.theme;
+    if let Some((name, urls)) = &dialog.new_member {
+        let x = canvas.text(line, 0, "New name ", theme.text);
+        let x = input(canvas, line, x, name, dialog.focus == PlanField::NewName, 12);
+        let x = canvas.text(line, x, " peer URL ", theme.text);
+        input(
+            canvas,
+            line,
+            x,
+            urls,
+            dialog.focus == PlanField::PeerUrls,
+            line.width.saturating_sub(x).max(1),
+        );
+    }
     let mut x = 0;
     for field in dialog.fields() {
         let focused = dialog.focus == field;

@@ -43,10 +43,13 @@ pub fn lines(dialog: &PlanDialog, theme: &Theme, glyphs: &Glyphs, columns: u16) 
     for entry in GLOSSARY.iter().filter(|e| terms.contains(&e.term)) {
         indented(&mut meanings, &format!("{}: {}", entry.term, entry.meaning), columns, theme.text);
     }
+    let instructions = plan.instructions.iter().flat_map(|line| wrap_all(line, columns.saturating_sub(2)));
+    let instructions = instructions.map(|line| (format!("  {line}"), theme.text)).collect();
     let parts = [
         ("EFFECT", effects),
         ("CHECKS", checks),
         ("STEPS", steps),
+        ("WHEN THE LEARNER HAS BEEN ADDED", instructions),
         ("ETCDCTL COMMANDS", commands),
         ("WHAT THE STEPS DO", meanings),
     ];
@@ -71,6 +74,7 @@ const fn term(action: &StepAction) -> &'static str {
         StepAction::MoveLeader { .. } => "step: move leader",
         StepAction::Disarm { .. } => "step: disarm",
         StepAction::Snapshot { .. } => "step: snapshot",
+        StepAction::Member { .. } => "step: change members",
         StepAction::HashCheck => "step: hash check",
         StepAction::TestWrite { .. } => "step: test write",
         StepAction::Delete { .. } => "step: delete",

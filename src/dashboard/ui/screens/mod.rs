@@ -49,7 +49,12 @@ macro_rules! screen {
 /// Sorted by key.
 pub const TABLE: &[ScreenInfo] = &[
     screen!(Overview, "Overview", overview, [Open, Snapshot, Compact, RollingDefrag]),
-    screen!(Member, "Member", member, [NextMember, Defragment, MoveLeader, Snapshot]),
+    screen!(
+        Member,
+        "Member",
+        member,
+        [NextMember, Defragment, MoveLeader, Snapshot, ReplaceMember, RemoveMember, PromoteMember, AddMember]
+    ),
     screen!(Storage, "Storage", storage, [RollingDefrag, Compact, Snapshot, Zoom]),
     screen!(Raft, "Raft", raft, [MoveLeader, HashCheck, Open]),
     screen!(Operations, "Ops", operations, [Resume, RollingDefrag, Snapshot]),

@@ -13,7 +13,7 @@ use crate::ops::journal::{OperationOutcome, StepOutcome, StepStats};
 use crate::ops::operation::Operation;
 use crate::ops::plan::PlanRequest;
 use crate::recording::RecordingEntry;
-use crate::testing::{defrag_plan, delete_request, healthy, running_defrag, test_time};
+use crate::testing::{defrag_plan, delete_request, healthy, running_defrag, test_time, with_state};
 
 const SIZES: [(u64, u64); 3] = [(438, 281), (657, 281), (1_311, 281)];
 /// When each member is defragmented, in milliseconds.
@@ -171,4 +171,31 @@ fn plan_of_a_deletion_shows_a_long_prefix_and_its_warnings() {
     update::delete::request(&mut s, request.target.key.clone(), true);
     update(&mut s, Message::DeletionMeasured(request.target, Ok(request.size.unwrap())));
     insta::assert_snapshot!("deletion_80x24", text(&mut s, 80, 24));
+}
+
+#[test]
+fn replacement_shows_the_quorums_and_then_how_to_start_the_member() {
+    let mut s = state(&[with_state(healthy(3), 2, MemberState::Refused, "nothing listens")]);
+    press(&mut s, "G M");
+    insta::assert_snapshot!("replacement_plan_80x24", text(&mut s, 80, 24));
+    update(&mut s, Message::Paste("8e9e05c52164694f".into()));
+    press(&mut s, "tab enter");
+    s.operations.is_starting = false;
+    for step in 0..2 {
+        assert!(!text(&mut s, 80, 24).contains("--initial-cluster"));
+        let ended = OperationEvent::StepEnded { step, end: StepOutcome::Done, stats: StepStats::default() };
+        update(&mut s, Message::Recorded(RecordingEntry::Operation(ended)));
+    }
+    insta::assert_snapshot!("replacement_waiting_80x24", text(&mut s, 80, 24));
+}
+
+#[test]
+fn new_member_is_added_with_the_typed_name_and_url() {
+    let mut s = state(&[healthy(3)]);
+    press(&mut s, "I m 4 enter");
+    assert!(text(&mut s, 80, 24).contains("blocked: the peer URL is not valid"));
+    update(&mut s, Message::Paste("https://10.0.0.4:2380".into()));
+    press(&mut s, "tab enter");
+    let step = &s.operations.running().unwrap().plan.steps[0];
+    assert_eq!(step.etcdctl, "etcdctl member add m4 --learner --peer-urls=https://10.0.0.4:2380");
 }

@@ -9,7 +9,8 @@ use ratatui::layout::Rect;
 
 use crate::dashboard::state::State;
 use crate::dashboard::state::operation_progress::OperationProgress;
-use crate::dashboard::ui::canvas::{ThemedBuffer, below, to_u16};
+use crate::dashboard::ui::canvas::{ThemedBuffer, below, row, to_u16};
+use crate::dashboard::ui::widgets::fields::wrap_all;
 use crate::model::MemberView;
 use crate::model::units::{latency, time_between};
 use crate::ops::operation::Operation;
@@ -22,6 +23,7 @@ const MIN_LOG: u16 = 4;
 pub fn of_overview(state: &State) -> Option<&Operation> {
     state.operations.on_screen(state.screen).filter(|operation| {
         operation.steps.len() > 1
+            || operation.has_new_learner()
             || operation.steps.iter().any(|(s, _)| s.action.defragmented_member().is_some())
     })
 }
@@ -48,7 +50,27 @@ fn draw_steps(
     steps::draw(state, canvas, Rect { height, ..area }, progress);
     let rest = below(area, height);
     let used = steps::draw_condition(state, canvas, rest, operation);
-    below(rest, used + 1)
+    let rest = below(rest, used + 1);
+    if operation.is_running() && operation.has_new_learner() {
+        draw_instructions(canvas, rest, operation)
+    } else {
+        rest
+    }
+}
+
+/// Returns the area below, after an empty row.
+fn draw_instructions(canvas: &mut ThemedBuffer<'_>, area: Rect, operation: &Operation) -> Rect {
+    let rest = canvas.section(area, "START THE NEW MEMBER");
+    let texts = operation.plan.instructions.iter();
+    let mut lines: Vec<_> = texts.flat_map(|text| wrap_all(text, rest.width.saturating_sub(2))).collect();
+    if lines.len() > rest.height.into() {
+        lines.truncate(rest.height.saturating_sub(1).into());
+        lines.push("A larger window shows the rest.".into());
+    }
+    for (y, line) in (0..rest.height).zip(&lines) {
+        canvas.text(row(rest, y), 1, line, canvas.theme.text);
+    }
+    below(rest, to_u16(lines.len() + 1))
 }
 
 /// For screen 5: steps and log. Returns the area below.

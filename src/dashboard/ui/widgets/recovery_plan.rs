@@ -119,9 +119,10 @@ fn steps(view: &ClusterView, plan: &Plan) -> Vec<(String, String)> {
                 (step.title.clone(), format!("needs every db below {} of quota", percent(below.share())))
             }
             StepAction::TestWrite { .. } => (step.title.clone(), "puts and deletes a test key".into()),
-            StepAction::MoveLeader { .. } | StepAction::HashCheck | StepAction::Delete { .. } => {
-                (step.title.clone(), String::new())
-            }
+            StepAction::MoveLeader { .. }
+            | StepAction::HashCheck
+            | StepAction::Delete { .. }
+            | StepAction::Member { .. } => (step.title.clone(), String::new()),
         };
         rows.push((format!("{numbers:<3} {title}"), result));
     }

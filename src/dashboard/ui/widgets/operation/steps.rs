@@ -78,6 +78,11 @@ impl Cell<'_> {
 }
 
 fn member(r: &Cell<'_>) -> StyledText {
+    if let Some(change) = r.row.step.action.member_change()
+        && !r.member().is_some_and(|m| m.listed)
+    {
+        return (if change.member().is_some() { "old" } else { "new" }.into(), r.theme.text);
+    }
     match r.member() {
         Some(m) => (rows::name(r.state, m, rows::names_width(r.state, 6, 22), r.glyphs), r.theme.strong),
         None => ("all".into(), r.theme.text),
@@ -93,6 +98,7 @@ fn step(r: &Cell<'_>) -> StyledText {
         StepAction::MoveLeader { .. } => "make leader",
         StepAction::Disarm { .. } => "disarm",
         StepAction::Snapshot { .. } => "save snapshot",
+        StepAction::Member { change } => change.label(),
         StepAction::HashCheck => "hash check",
         StepAction::TestWrite { .. } => "test write",
         StepAction::Delete { .. } => "delete keys",

@@ -1,0 +1,250 @@
+//! Planner and engine on a cluster that accepts every change of members, as etcd does with `--strict-reconfig-check=false`.
+
+use jiff::Timestamp;
+use proptest::collection::vec;
+
+use super::sim::SimJournal;
+use super::*;
+use crate::model::{MemberId, MemberView};
+use crate::ops::member_request::{MemberChange, MemberRequest, NewMember};
+use crate::ops::planner::{self, PlanInput};
+use crate::ops::{AccessMode, confirm};
+use crate::testing::{defrag_plan, replace_request, test_time, with_state};
+
+const NEW_ID: MemberId = MemberId(7);
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum CallFault {
+    Nothing,
+    NotReady,
+    LostRequest,
+    LostResponse,
+}
+
+#[derive(Default)]
+struct MemberSim {
+    view: ClusterView,
+    clock: Duration,
+    polls: usize,
+    /// At this poll, the member with this index gets this state.
+    failures: Vec<(usize, usize, MemberState)>,
+    call_faults: Vec<CallFault>,
+    /// When the user starts the new member.
+    start_time: Duration,
+    changes: Vec<&'static str>,
+    waits: Vec<String>,
+}
+
+fn is_working_voter(m: &MemberView) -> bool {
+    !m.learner && m.state == MemberState::Ok && m.lag <= Some(1_000)
+}
+
+impl MemberSim {
+    fn has_quorum(&self) -> bool {
+        self.view.members.iter().filter(|m| is_working_voter(m)).count() * 2 > self.view.voter_count()
+    }
+
+    fn apply(&mut self, change: &MemberChange) {
+        assert!(self.has_quorum(), "{change:?} without a quorum");
+        let is_alone = self.view.voter_count() == 1;
+        let members = &mut self.view.members;
+        match change {
+            MemberChange::AddLearner { peer_urls } => members.push(MemberView {
+                id: Some(NEW_ID),
+                peer_urls: vec![peer_urls[0].as_str().into()],
+                listed: true,
+                learner: true,
+                state: MemberState::Unstarted,
+                lag: Some(12_000),
+                ..MemberView::default()
+            }),
+            MemberChange::PromoteLearner { peer_urls } => {
+                let m = members.iter_mut().find(|m| m.peer_urls[0].raw() == peer_urls[0]).unwrap();
+                m.learner = false;
+                assert!(is_working_voter(m), "promoted too early");
+            }
+            MemberChange::UpdateMember { member, peer_urls } => {
+                let m = members.iter_mut().find(|m| m.id == Some(*member)).unwrap();
+                assert!(!m.learner, "the update promotes the learner");
+                m.peer_urls = vec![peer_urls[0].as_str().into()];
+                if !is_alone {
+                    m.state = MemberState::NoLeader;
+                }
+            }
+            MemberChange::RemoveMember { member } => {
+                assert!(*member != NEW_ID && Some(*member) != self.view.leader);
+                members.retain(|m| m.id != Some(*member));
+            }
+        }
+        assert!(self.has_quorum(), "{change:?} lost the quorum");
+        self.changes.push(change.label());
+    }
+
+    /// None if the request is refused.
+    fn run(&mut self, request: &PlanRequest) -> Option<OperationOutcome> {
+        let plan = planner::plan(request, PlanInput::new(&self.view, "sim", "k")).ok()?;
+        let name = plan.confirm_name.clone();
+        let confirmed = confirm(plan, &AccessMode::ReadWrite, &name).ok()?;
+        let journal = SimJournal { log: Arc::default(), max_entries: None };
+        let mut waits = Vec::new();
+        let report = |event| {
+            if let OperationEvent::Waiting { reason, .. } = event {
+                waits.push(reason);
+            }
+        };
+        let (stop, progress) = (watch::channel(None).1, watch::Sender::default());
+        let timeouts = EngineTimeouts { interval: Duration::from_secs(2), ..EngineTimeouts::default() };
+        let engine = Engine::new(confirmed, &mut *self, journal, report, timeouts, stop, progress);
+        let end = tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(engine.run("test"));
+        self.waits = waits;
+        Some(end)
+    }
+}
+
+impl ClusterApi for &mut MemberSim {
+    type Target = ();
+
+    async fn refresh_view(&mut self, _: PollScope) -> Arc<ClusterView> {
+        self.polls += 1;
+        let members = &mut self.view.members;
+        for m in members.iter_mut().filter(|m| m.learner && self.clock >= self.start_time) {
+            (m.state, m.lag) = (MemberState::Ok, m.lag.map(|lag| lag.saturating_sub(1_000)));
+        }
+        let count = members.len();
+        for (_, index, state) in self.failures.iter().filter(|(poll, ..)| *poll == self.polls) {
+            members[index % count].state = *state;
+        }
+        // Members report a leader for some time after the quorum is lost.
+        let working = members.iter().filter(|m| is_working_voter(m));
+        self.view.leader = working.min_by_key(|m| m.id != self.view.leader).and_then(|m| m.id);
+        for status in members.iter_mut().filter_map(|m| m.status.as_mut()) {
+            status.leader = self.view.leader;
+        }
+        Arc::new(self.view.clone())
+    }
+
+    async fn connect(&mut self, _: &StepAction) -> Result<(), EtcdError> {
+        Ok(())
+    }
+
+    async fn execute(
+        &mut self,
+        (): (),
+        _: &Permit,
+        action: &StepAction,
+        after: Duration,
+        _: &watch::Sender<Progress>,
+    ) -> CallResult {
+        let fault = self.call_faults.pop().unwrap_or(CallFault::Nothing);
+        if matches!(fault, CallFault::Nothing | CallFault::LostResponse) {
+            match action.member_change() {
+                Some(change) => self.apply(change),
+                None => self.view.leader = action.member(),
+            }
+        }
+        CallResult::without_call(match fault {
+            CallFault::Nothing => Ok(CallOutput::default()),
+            CallFault::NotReady => Err(EtcdError::NotReady { reason: "unhealthy cluster" }),
+            CallFault::LostRequest | CallFault::LostResponse => Err(EtcdError::Timeout { after }),
+        })
+    }
+
+    async fn sleep(&mut self, time: Duration) {
+        self.clock += time;
+    }
+
+    fn now(&self) -> Timestamp {
+        test_time() + self.clock
+    }
+
+    fn clock(&self) -> Duration {
+        self.clock
+    }
+}
+
+/// Add, promote, update, remove and replace.
+fn requests(m: &MemberView) -> [PlanRequest; 5] {
+    let (member, peer_urls) = (m.id.unwrap(), vec!["https://new:2380".to_owned()]);
+    let new = NewMember { name: "new".into(), peer_urls: peer_urls.clone() };
+    [
+        PlanRequest::Member(MemberRequest::Add { new, stays_learner: false }),
+        PlanRequest::Member(MemberRequest::Promote { member }),
+        PlanRequest::Member(MemberRequest::Update { member, peer_urls }),
+        PlanRequest::Member(MemberRequest::Remove { member }),
+        replace_request(m),
+    ]
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(1_000))]
+
+    /// `MemberSim::apply` has the assertions about the quorum.
+    #[test]
+    fn no_member_plan_loses_the_quorum(
+        voters in 1..=7_usize,
+        has_learner in prop::bool::weighted(0.2),
+        (kind, target) in (0..5_usize, 0..8_usize),
+        failures in vec((prop_oneof![1..5_usize, 1..40_usize], 0..8_usize, prop::sample::select(vec![
+            MemberState::Ok, MemberState::Refused, MemberState::Hung, MemberState::OutOfReach,
+        ])), 0..6),
+        call_faults in vec(prop::sample::select(vec![
+            CallFault::Nothing, CallFault::NotReady, CallFault::LostRequest, CallFault::LostResponse,
+        ]), 0..5),
+    ) {
+        let mut view = healthy(voters + usize::from(has_learner));
+        view.members.last_mut().unwrap().learner = has_learner;
+        let request = &requests(&view.members[target % view.members.len()])[kind];
+        let mut sim = MemberSim { view, failures, call_faults, ..MemberSim::default() };
+        // The later runs resume the first, on the cluster that its failures left.
+        for _ in 0..3 {
+            sim.run(request);
+        }
+        prop_assert!(itertools::Itertools::all_unique(&mut sim.changes.iter()), "{:?}", sim.changes);
+    }
+}
+
+#[test]
+fn replacement_of_the_leader_survives_lost_responses_and_waits_for_hours() {
+    let mut sim = MemberSim {
+        view: healthy(3),
+        call_faults: [CallFault::LostResponse, CallFault::NotReady].repeat(4),
+        start_time: Duration::from_secs(3 * 3_600),
+        ..MemberSim::default()
+    };
+    let request = replace_request(&sim.view.members[0]);
+    assert_eq!(sim.run(&request), Some(OperationOutcome::Done));
+    assert_eq!(sim.changes, ["remove member", "add learner", "promote"]);
+    assert_eq!(sim.waits.iter().filter(|line| line.contains("never started")).count(), 1);
+    assert!(
+        sim.waits.iter().any(|line| line.ends_with("6,000 entries, 1,000/s, ~6 s left")),
+        "{:?}",
+        sim.waits
+    );
+    assert_eq!(sim.run(&request), None);
+}
+
+#[test]
+fn lost_request_fails_and_the_next_run_continues() {
+    let call_faults = vec![CallFault::LostRequest, CallFault::Nothing];
+    let mut sim = MemberSim { view: healthy(3), call_faults, ..MemberSim::default() };
+    let request = replace_request(&sim.view.members[2]);
+    assert!(matches!(sim.run(&request), Some(OperationOutcome::Failed(_))));
+    assert_eq!(sim.run(&request), Some(OperationOutcome::Done));
+    assert_eq!(sim.changes, ["remove member", "add learner", "promote"]);
+}
+
+#[test]
+fn replacement_removes_nothing_if_the_new_member_cannot_be_added() {
+    let view = with_state(with_state(healthy(5), 3, MemberState::Refused, ""), 4, MemberState::Refused, "");
+    let [.., remove, replace] = requests(&view.members[4]);
+    assert_eq!(defrag_plan(&view, &remove).blocking_checks().count(), 0);
+    assert!(defrag_plan(&view, &replace).blocking_checks().any(|line| line.contains("m4")));
+    for url in
+        ["https://10.0.0.2:2380", "10.0.0.9:2380", "https://h", "https://h:2380/", "https://0.0.0.0:2380"]
+    {
+        let new = NewMember { name: "m2".into(), peer_urls: vec![url.into()] };
+        let request = MemberRequest::Replace { member: view.members[2].id.unwrap(), name: "m3".into(), new };
+        let plan = defrag_plan(&healthy(3), &PlanRequest::Member(request));
+        assert!(plan.blocking_checks().any(|line| line.contains("peer URL")), "{url}");
+    }
+}

@@ -1,0 +1,176 @@
+//! `etcdtop member` on real clusters. New members start with the flags that etcdtop prints.
+
+use etcdtop::lab::LabClusterOptions;
+use rustix::process::Signal;
+use serde_json::Value;
+
+use crate::support::cluster::{TestCluster, stable_leader_args};
+use crate::support::job::JobHost;
+use crate::support::process::send;
+use crate::support::wait_for;
+
+async fn start(version: &str, members: usize) -> TestCluster {
+    let mut extra_args = stable_leader_args();
+    extra_args.push("--unsafe-no-fsync".into());
+    let spec = LabClusterOptions {
+        members,
+        version: Some(version.into()),
+        extra_args,
+        ..LabClusterOptions::default()
+    };
+    TestCluster::start(spec).await
+}
+
+/// The id of the member that has the peer URL of this one, and whether it is a learner.
+fn listed(cluster: &TestCluster, index: usize) -> Option<(String, bool)> {
+    let list = wait_for("the member list", || cluster.try_etcdctl(&["member", "list", "-w", "json"]).ok());
+    let list: Value = serde_json::from_str(&list).unwrap();
+    let m = list["members"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .find(|m| m["peerURLs"][0] == cluster.members()[index].peer_url)?;
+    Some((format!("{:x}", m["ID"].as_u64().unwrap()), m["isLearner"] == true))
+}
+
+fn follow_instructions(cluster: &mut TestCluster, index: usize, output: &str) {
+    cluster.kill(index);
+    cluster.delete_data(index).unwrap();
+    let flags: Vec<_> =
+        output.lines().filter(|l| l.starts_with("  --")).filter_map(|l| l.trim().split_once('=')).collect();
+    assert_eq!(flags.len(), 4, "{output}");
+    for (flag, value) in flags {
+        cluster.set_flag(index, flag, value);
+    }
+    cluster.set_flag(index, "--unsafe-no-fsync", "true");
+    cluster.restart(index).unwrap();
+}
+
+fn has_started(job: &JobHost, action: &str) -> bool {
+    job.journal().iter().any(|e| e["event"] == "step_begins" && e.to_string().contains(action))
+}
+
+async fn kill_when(job: &JobHost, args: &[&str], is_reached: impl Fn() -> bool) {
+    let mut running = job.start(args);
+    wait_for("the point to kill it", || {
+        (is_reached() || running.child.try_wait().unwrap().is_some()).then_some(())
+    });
+    let _ = running.child.start_kill();
+    let output = running.child.wait_with_output().await.unwrap();
+    assert!(matches!(output.status.code(), None | Some(0)), "{output:?}");
+}
+
+/// Presses Ctrl-C when the command waits for the user. Returns its messages.
+async fn run_until_waiting(job: &JobHost, args: &[&str]) -> String {
+    let mut running = job.start(args);
+    running
+        .wait_for_event("the wait for the learner", |e| {
+            e["event"] == "waiting" && e.to_string().contains("never started")
+        })
+        .await;
+    send(running.pid(), Signal::INT);
+    let (code, _, messages) = running.wait_for_exit().await;
+    assert_eq!(code, 130, "{messages}");
+    messages
+}
+
+async fn replace_dead_member(version: &str) {
+    let mut cluster = start(version, 3).await;
+    let job = JobHost::new(cluster.endpoints_text());
+    let dead = cluster.follower();
+    let [name, other] = [dead, (dead + 1) % 3].map(|i| cluster.members()[i].name.clone());
+    let old = listed(&cluster, dead);
+    cluster.kill(dead);
+    for args in [&["remove", &other][..], &["add", "m4", "--peer-urls=http://127.0.0.1:1"]] {
+        let refused = job.expect_exit(3, &[&["member"], args, &["--dry-run"]].concat()).await;
+        assert!(refused.err.contains("quorum"), "{}", refused.err);
+    }
+
+    let replace = ["member", "replace", &name, "--yes"];
+    kill_when(&job, &replace, || has_started(&job, "remove_member")).await;
+    kill_when(&job, &replace, || listed(&cluster, dead) != old).await;
+    kill_when(&job, &replace, || has_started(&job, "add_learner")).await;
+    kill_when(&job, &replace, || listed(&cluster, dead).is_some()).await;
+    let messages = run_until_waiting(&job, &replace).await;
+    let promoted = listed(&cluster, dead).map(|(id, _)| (id, false));
+    assert_ne!(promoted, old);
+    follow_instructions(&mut cluster, dead, &messages);
+    kill_when(&job, &replace, || has_started(&job, "promote_learner")).await;
+    kill_when(&job, &replace, || listed(&cluster, dead) == promoted).await;
+
+    // The name means the new member now, also on a host without the journal.
+    let again = job.run(&replace).await;
+    assert!(again.err.contains("was replaced by") || again.err.contains("--confirm"), "{}", again.all());
+    let elsewhere = JobHost::new(cluster.endpoints_text());
+    elsewhere.expect_exit(3, &["member", "replace", &name, "--confirm", &old.unwrap().0]).await;
+    assert!(elsewhere.expect_exit(3, &replace).await.err.contains("--yes does not confirm"));
+    assert_eq!(listed(&cluster, dead), promoted);
+}
+
+async fn move_to_another_host(version: &str) {
+    let mut cluster = start(version, 1).await;
+    let job = JobHost::new(cluster.endpoints_text());
+    cluster.etcdctl(&["put", "kept", "yes"]);
+    job.expect_exit(3, &["member", "remove", "m1", "--confirm=m1"]).await;
+    let new = cluster.add_member_slot().unwrap();
+    let url = cluster.members()[new].peer_url.clone();
+    let added = job.expect_exit(0, &["member", "add", "m2", "--peer-urls", &url, "--learner", "--yes"]).await;
+    assert!(job.expect_exit(0, &["member", "list"]).await.out.contains("never started"));
+    let (id, _) = listed(&cluster, new).unwrap();
+    let update = ["member", "update", &id, "--peer-urls=http://127.0.0.1:1", "--yes"];
+    assert!(job.expect_exit(3, &update).await.err.contains("promotes a learner"));
+    follow_instructions(&mut cluster, new, &added.err);
+    job.expect_exit(0, &["member", "promote", &id, "--yes"]).await;
+    job.expect_exit(0, &["member", "remove", "m1", "--confirm=m1"]).await;
+    cluster.kill(0);
+    assert_eq!((listed(&cluster, 0), listed(&cluster, new)), (None, Some((id.clone(), false))));
+    assert_eq!(cluster.etcdctl(&["get", "kept", "--print-value-only"]), "yes\n");
+    JobHost::new(cluster.endpoints_text()).expect_exit(0, &update).await;
+    assert!(cluster.etcdctl(&["member", "list"]).contains("http://127.0.0.1:1,"));
+}
+
+#[tokio::test]
+async fn replacement_resumes_after_a_kill_at_each_step() {
+    replace_dead_member("3.6").await;
+}
+
+#[tokio::test]
+async fn new_member_takes_over_from_the_leader_and_only_endpoint() {
+    move_to_another_host("3.6").await;
+}
+
+#[tokio::test]
+#[ignore = "a further etcd version"]
+async fn members_change_on_3_4() {
+    replace_dead_member("3.4").await;
+    move_to_another_host("3.4").await;
+}
+
+#[tokio::test]
+#[ignore = "a further etcd version"]
+async fn members_change_on_3_5() {
+    replace_dead_member("3.5").await;
+    move_to_another_host("3.5").await;
+}
+
+#[tokio::test]
+#[ignore = "a further etcd version"]
+async fn members_change_on_3_7() {
+    replace_dead_member("3.7").await;
+    move_to_another_host("3.7").await;
+}
+
+#[tokio::test]
+async fn learner_is_promoted_although_it_accepts_no_password() {
+    let mut cluster = start("3.6", 1).await;
+    let job = JobHost::new(cluster.endpoints_text());
+    cluster.etcdctl(&["user", "add", "root:secret"]);
+    cluster.etcdctl(&["auth", "enable"]);
+    let new = cluster.add_member_slot().unwrap();
+    let url = cluster.members()[new].peer_url.clone();
+    let add = ["member", "add", "m2", "--peer-urls", &url, "--yes", "--user=root:secret"];
+    let messages = run_until_waiting(&job, &add).await;
+    follow_instructions(&mut cluster, new, &messages);
+    let (code, report, messages) = job.start(&add).wait_for_exit().await;
+    assert_eq!((code, report["steps"][0]["do"].as_str()), (0, Some("promote_learner")), "{messages}");
+}
