@@ -25,6 +25,7 @@ use super::record::RecordArgs;
 use super::recover::RecoverCommand;
 use super::replay::ReplayArgs;
 use super::snapshot::SnapshotCommand;
+use super::upgrade_check::UpgradeCheckArgs;
 use crate::model::text::shell_quoted;
 
 #[derive(Debug, Parser)]
@@ -71,7 +72,7 @@ impl Cli {
     }
 
     /// Parses the arguments of the program. Exits with 0 after `--help` and `--version`, and with 2 on wrong usage.
-    /// `health` and `diagnose` exit with 3 instead, because monitoring systems read 2 as critical.
+    /// `health`, `diagnose` and `upgrade-check` exit with 3 instead, because monitoring systems read 2 as critical.
     pub fn read() -> Self {
         let grammar = || with_program_name(Self::grammar(), std::env::args_os().next().as_deref());
         let exit_with = |e: clap::Error| -> ! {
@@ -91,7 +92,8 @@ impl Cli {
             if let Some(command) = invalid.and_then(|invalid| suggest(invalid, &arguments)) {
                 stderr_line!("\n  did you mean: {command}");
             }
-            let is_plugin = arguments.iter().any(|a| a == "health" || a == "diagnose");
+            let is_plugin =
+                arguments.iter().any(|a| a == "health" || a == "diagnose" || a == "upgrade-check");
             std::process::exit(if is_plugin { PluginStatus::Unknown as i32 } else { e.exit_code() })
         };
         let mut matches = grammar().try_get_matches().unwrap_or_else(|e| exit_with(e));
@@ -141,6 +143,8 @@ pub enum Command {
     Health,
     /// Show problems and their next steps, worst first (exit: 0 ok, 1 warning, 2 critical, 3 unknown)
     Diagnose(DiagnoseArgs),
+    /// Look for problems before an upgrade of etcd (exit: 0 none found, 1 warning, 2 critical, 3 unknown)
+    UpgradeCheck(UpgradeCheckArgs),
     /// Count keys by resource or namespace, show their sizes, or list them
     Keys(KeysArgs),
     /// Watch for some seconds, and show who writes which keys

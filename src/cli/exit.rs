@@ -23,7 +23,7 @@ pub enum Exit {
     Unknown,
     Usage,
     Unreachable,
-    /// `health` and `diagnose` use the exit codes of monitoring plugins.
+    /// `health`, `diagnose` and `upgrade-check` use the exit codes of monitoring plugins.
     Plugin(PluginStatus),
     /// Ended by a signal: 128 and its number.
     Signal(u8),

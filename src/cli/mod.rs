@@ -42,6 +42,7 @@ mod screen;
 mod shell;
 mod snapshot;
 mod status;
+mod upgrade_check;
 
 pub use args::{Cli, Command};
 pub use exit::Exit;
@@ -62,7 +63,8 @@ pub fn run(cli: &Cli) -> Exit {
         } else {
             stderr_line!("{text}");
         }
-        let is_plugin = matches!(cli.command, Some(Command::Health | Command::Diagnose(_)));
+        let is_plugin =
+            matches!(cli.command, Some(Command::Health | Command::Diagnose(_) | Command::UpgradeCheck(_)));
         let exit = Exit::from_error(&error, is_plugin);
         if let Some((command, file)) = cli.command.as_ref().and_then(Command::metrics_file) {
             headless::metrics::write_failed_start(file, command, cli.global.context.as_deref(), exit);
@@ -93,6 +95,7 @@ fn run_command(cli: &Cli) -> Result<Exit> {
         Command::Status => status::run(global),
         Command::Health => health::run(global),
         Command::Diagnose(args) => diagnose::run(global, args),
+        Command::UpgradeCheck(args) => upgrade_check::run(global, args),
         Command::Alarms { command } => alarms::run(global, command.as_ref()),
         Command::Compact(args) => compact::run(global, args),
         Command::Defrag(args) => defrag::run(global, args),

@@ -207,7 +207,7 @@ fn versions(versions: [&str; 3]) -> ClusterView {
 #[test]
 fn mixed_versions_finding_names_upgrade_or_downgrade() {
     let mut view = versions(["3.6.17", "3.7.4", "3.7.4"]);
-    assert_eq!(found(&view, "versions_differ").next, "finish the upgrade");
+    assert!(found(&view, "versions_differ").next.starts_with("upgrade m1 next"));
     for m in &mut view.members {
         m.status.as_mut().unwrap().downgrade_target = Some("3.6.0".into());
     }

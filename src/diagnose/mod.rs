@@ -22,6 +22,7 @@ mod requests;
 mod revisions;
 mod space;
 pub mod thresholds;
+pub mod upgrade;
 mod versions;
 
 pub use flap_filter::FlapFilter;

@@ -4,8 +4,11 @@ use itertools::Itertools;
 
 use super::FlapPolicy::Immediate;
 use super::{DiagnosisInput, FindingCollector, Rule};
-use crate::model::Severity;
-use crate::model::known_defects::{DefectCondition, Release, UPGRADE_TO_3_6, defects_of, is_supported};
+use crate::model::known_defects::{
+    DefectCondition, Release, UPGRADE_TO_3_6, UPGRADE_TO_3_7, defects_of, is_supported,
+};
+use crate::model::upgrade::{MinorVersion, describe_order, members_below, release_of};
+use crate::model::{ClusterView, MemberView, Severity};
 
 pub(super) const RULES: &[Rule] = &[
     Rule {
@@ -14,7 +17,8 @@ pub(super) const RULES: &[Rule] = &[
         source: "etcd's upgrade guides",
         from: "Status.version",
         meaning: "Different versions are only for the time of a rolling upgrade or downgrade. The cluster uses the \
-            features of the oldest version.",
+            features of the oldest version. Upgrade one member at a time, the leader last, and only while all voters are \
+            healthy.",
         flap_policy: Immediate,
         find: versions_differ,
     },
@@ -41,6 +45,17 @@ pub(super) const RULES: &[Rule] = &[
         find: version_unsupported,
     },
     Rule {
+        name: "upgrade_at_risk",
+        when: "a member runs a release of 3.5 before 3.5.26: note",
+        source: "etcd#20967, etcd#19557, etcd#20793",
+        from: "Status.version",
+        meaning: "etcd 3.5 reads the member list from its v2 store, and 3.6 from the database. If the two differ, \
+            removed members return, voters become learners, or 3.6 does not start. The command upgrade-check compares \
+            them on each member.",
+        flap_policy: Immediate,
+        find: upgrade_at_risk,
+    },
+    Rule {
         name: "downgrade",
         when: "a downgrade is enabled: warning",
         source: "",
@@ -57,16 +72,38 @@ fn versions_differ(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     let versions = input.view.versions();
     if versions.len() > 1 {
         let line = format!("members run different versions: {}", versions.iter().join(", "));
-        let releases: Vec<_> = versions.iter().filter_map(|v| Release::parse(v.raw())).collect();
-        let is_too_early = |r: &Release| defects_of(*r).any(|d| d.condition == UPGRADE_TO_3_6);
-        let next = if downgrade_target(input).is_some() {
-            "finish or cancel the downgrade"
-        } else if releases.iter().any(is_too_early) && releases.iter().any(|r| *r >= Release(3, 6, 0)) {
-            "update the members of 3.5 to its newest patch release first, then finish the upgrade"
-        } else {
-            "finish the upgrade"
+        let next = match downgrade_target(input) {
+            Some(_) => "finish or cancel the downgrade".into(),
+            None => next_upgrade_step(input.view).unwrap_or_else(|| "finish the upgrade".into()),
         };
-        let f = found.add(Severity::Warning, None, line, next);
+        let f = found.add(Severity::Warning, None, line, &next);
+        f.evidence.extend(version_of_each(input));
+    }
+}
+
+/// `None` if the versions do not show which members are older.
+fn next_upgrade_step(view: &ClusterView) -> Option<String> {
+    let releases = || view.members.iter().filter_map(release_of);
+    let (oldest, newest) = (releases().min()?, releases().max()?);
+    let left = members_below(view, newest);
+    let (next, minor) = (left.first()?, MinorVersion::from(oldest));
+    let is_too_early = defects_of(oldest).any(|d| [UPGRADE_TO_3_6, UPGRADE_TO_3_7].contains(&d.condition));
+    let is_ready = |m: &MemberView| m.state.is_healthy() && !m.is_lagging();
+    let step = if let Some(m) = view.members.iter().find(|m| m.is_voter() && !is_ready(m)) {
+        format!("stop no member until {} is healthy and in sync", m.label())
+    } else if is_too_early && minor < newest.into() {
+        format!("update the members of {minor} to its newest patch release first")
+    } else {
+        format!("upgrade {} next", next.label())
+    };
+    Some(format!("{step}; left: {}", describe_order(view, &left)))
+}
+
+fn upgrade_at_risk(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
+    let releases = input.view.members.iter().filter_map(release_of);
+    if let Some(release) = releases.filter(|r| defects_of(*r).any(|d| d.condition == UPGRADE_TO_3_6)).min() {
+        let line = format!("an upgrade from {release} to 3.6 can bring back removed members");
+        let f = found.add(Severity::Note, None, line, "run etcdtop upgrade-check before you upgrade");
         f.evidence.extend(version_of_each(input));
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use thiserror::Error;
 
 use crate::etcd::{Connection, Dialer, EtcdError};
-use crate::model::{Bytes, MemberId};
+use crate::model::{Bytes, MemberId, MemberView};
 use crate::poll::PollHandle;
 
 /// Safe to print.
@@ -41,7 +41,11 @@ impl KeyReader {
     /// Opens a new connection, because large responses would delay the polls on theirs.
     pub async fn connect(&self) -> Result<MemberReader, KeysError> {
         let view = self.poll.view();
-        let member = view.member_for_reads().ok_or(KeysError::NoMember)?;
+        self.connect_to(view.member_for_reads().ok_or(KeysError::NoMember)?).await
+    }
+
+    pub async fn connect_to(&self, member: &MemberView) -> Result<MemberReader, KeysError> {
+        let view = self.poll.view();
         let (Some(cluster), Some(id), Some(endpoint)) = (view.cluster_id, member.id, &member.endpoint) else {
             return Err(KeysError::NoMember);
         };

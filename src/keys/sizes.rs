@@ -87,18 +87,9 @@ pub async fn read_sizes(
     prefix: Vec<u8>,
     progress: &watch::Sender<Progress>,
 ) -> Result<KeySizes, KeysError> {
-    let (size, at, id) = (member.db_size.unwrap_or_default(), Timestamp::now(), member.id);
-    let created = spawn_blocking(move || folders.create_file(size)).await.map_err(unreadable)?;
-    let (folder, file) = created.map_err(KeysError::NoFolder)?;
-    let file =
-        download(&member.connection, file, folder.clone(), progress).await.map_err(|e| member.error(e))?;
-    progress.send_replace(Progress::Verifying);
-    let cancel = CancelOnDrop::default();
-    let is_cancelled = Arc::clone(&cancel.0);
-    let read = move || {
-        let snapshot = Snapshot::from_file(file, &folder, is_cancelled).map_err(unreadable)?;
-        let found = inspect_groups(&snapshot, &prefix).map_err(unreadable)?;
-        Ok(KeySizes {
+    let (at, id) = (Timestamp::now(), member.id);
+    let read = move |snapshot: &Snapshot| {
+        inspect_groups(snapshot, &prefix).map(|found| KeySizes {
             at,
             member: id,
             revision: found.revision,
@@ -117,6 +108,28 @@ pub async fn read_sizes(
                 .collect(),
             leases_without_keys: found.leases_without_keys,
         })
+    };
+    read_temporary_snapshot(member, folders, progress, read).await
+}
+
+/// Downloads a snapshot, and runs `read` on a thread. The file is gone afterwards.
+pub async fn read_temporary_snapshot<T: Send + 'static, E: std::fmt::Display>(
+    member: &MemberReader,
+    folders: TempFolders,
+    progress: &watch::Sender<Progress>,
+    read: impl FnOnce(&Snapshot) -> Result<T, E> + Send + 'static,
+) -> Result<T, KeysError> {
+    let size = member.db_size.unwrap_or_default();
+    let created = spawn_blocking(move || folders.create_file(size)).await.map_err(unreadable)?;
+    let (folder, file) = created.map_err(KeysError::NoFolder)?;
+    let file =
+        download(&member.connection, file, folder.clone(), progress).await.map_err(|e| member.error(e))?;
+    progress.send_replace(Progress::Verifying);
+    let cancel = CancelOnDrop::default();
+    let is_cancelled = Arc::clone(&cancel.0);
+    let read = move || {
+        let snapshot = Snapshot::from_file(file, &folder, is_cancelled).map_err(unreadable)?;
+        read(&snapshot).map_err(unreadable)
     };
     spawn_blocking(read).await.map_err(unreadable)?
 }

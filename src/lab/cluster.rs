@@ -289,8 +289,12 @@ impl LabMember {
         Ok(Self { name, client, peer_url: peer_url.to_owned(), folder: folder.to_owned(), args, child: None })
     }
 
-    fn set_flag(&mut self, flag: &str, value: &str) {
+    fn remove_flag(&mut self, flag: &str) {
         self.args.retain(|arg| arg.split_once('=').is_none_or(|(name, _)| name != flag));
+    }
+
+    fn set_flag(&mut self, flag: &str, value: &str) {
+        self.remove_flag(flag);
         self.args.push(format!("{flag}={value}"));
     }
 

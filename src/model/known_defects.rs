@@ -245,13 +245,14 @@ pub const DEFECTS: &[Defect] = &[
         what: "the upgrade guide asks for a later 3.6",
         since: Release(3, 6, 0),
         fixed_in: &[Release(3, 6, 11)],
-        condition: DefectCondition::Action("when you upgrade to 3.7"),
+        condition: UPGRADE_TO_3_7,
         source: "etcd's upgrade guide",
     },
 ];
 
 /// The upgrade that early releases of 3.5 are not ready for.
 pub const UPGRADE_TO_3_6: DefectCondition = DefectCondition::Action("when you upgrade to 3.6");
+pub const UPGRADE_TO_3_7: DefectCondition = DefectCondition::Action("when you upgrade to 3.7");
 
 #[cfg(test)]
 mod tests {

@@ -23,6 +23,7 @@ pub mod status;
 pub mod stored_key;
 pub mod text;
 pub mod units;
+pub mod upgrade;
 pub mod verdict;
 
 pub use cluster::{ClusterView, Conflict, Outage};

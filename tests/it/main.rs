@@ -48,3 +48,4 @@ mod states;
 mod stored_formats;
 mod support;
 mod unhealthy_clusters;
+mod upgrade;

@@ -194,20 +194,28 @@ pub(super) async fn observe<'k>(
 
 /// The newest known snapshot of the cluster, and its file.
 #[derive(Default)]
-struct KnownSnapshot {
+pub(super) struct KnownSnapshot {
     latest: LatestSnapshot,
     file: Option<PathBuf>,
 }
 
 impl KnownSnapshot {
-    fn input<'a>(&'a self, view: &'a ClusterView, history: &'a ClusterHistory) -> DiagnosisInput<'a> {
+    pub(super) fn input<'a>(
+        &'a self,
+        view: &'a ClusterView,
+        history: &'a ClusterHistory,
+    ) -> DiagnosisInput<'a> {
         let backup_file = self.file.as_deref();
         DiagnosisInput { backup: self.latest, backup_file, ..DiagnosisInput::new(view, history) }
     }
 }
 
 /// Looks in the snapshot folder and in the journal, as the checks of a plan do.
-async fn latest_snapshot(settings: &Settings, view: &ClusterView, lister: &SnapshotLister) -> KnownSnapshot {
+pub(super) async fn latest_snapshot(
+    settings: &Settings,
+    view: &ClusterView,
+    lister: &SnapshotLister,
+) -> KnownSnapshot {
     let Some(cluster) = view.cluster_id else { return KnownSnapshot::default() };
     let search = async {
         let reading = spawn_blocking(move || {

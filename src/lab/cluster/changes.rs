@@ -56,6 +56,12 @@ impl LabCluster {
         }
     }
 
+    pub fn remove_flag(&mut self, index: usize, flag: &str) {
+        if let Some(member) = self.members.get_mut(index) {
+            member.remove_flag(flag);
+        }
+    }
+
     /// Reserves ports for one more member and returns its index. The member is not started.
     pub fn add_member_slot(&mut self) -> Result<usize, LabError> {
         let ports = free_ports(2).map_err(LabError::host("cannot find free ports"))?;

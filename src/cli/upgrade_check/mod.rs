@@ -1,0 +1,135 @@
+//! `etcdtop upgrade-check`: what was checked before an upgrade, what was found, and what cannot be seen from here.
+
+mod stores;
+
+use std::cmp::Reverse;
+
+use clap::Args;
+use color_eyre::Result;
+use itertools::Itertools;
+use jiff::Timestamp;
+use serde::Serialize;
+
+use super::connect::{access, output_format, poll_cluster, settings, warn};
+use super::diagnose::latest_snapshot;
+use super::exit::{Exit, PluginStatus};
+use super::global_args::GlobalArgs;
+use super::output::{print_result, table};
+use super::runtime::run_async;
+use crate::diagnose::upgrade::{UpgradeCheck, check_upgrade, default_target, members_to_read, not_visible};
+use crate::keys::{KeyReader, TempFolders};
+use crate::model::known_defects::Release;
+use crate::model::upgrade::{MinorVersion, members_below};
+use crate::model::{ClusterId, MemberView, Severity, UntrustedText};
+use crate::ops::SnapshotLister;
+use crate::poll::PollOptions;
+use crate::poll::history::ClusterHistory;
+
+#[derive(Args, Debug)]
+pub struct UpgradeCheckArgs {
+    /// The new minor version, such as 3.6 [default: the one after that of the oldest member]
+    #[arg(long, value_name = "VERSION")]
+    to: Option<MinorVersion>,
+    /// Do not read a temporary snapshot of each 3.5 member. The member list of 3.6 is then not checked
+    #[arg(long)]
+    no_snapshots: bool,
+}
+
+#[derive(Serialize)]
+struct UpgradeReport {
+    at: Timestamp,
+    cluster_id: Option<ClusterId>,
+    versions: Vec<UntrustedText>,
+    to: Option<String>,
+    severity: Option<Severity>,
+    complete: bool,
+    checks: Vec<UpgradeCheck>,
+    not_visible: Vec<&'static str>,
+    order: Vec<String>,
+}
+
+pub(super) fn run(global: &GlobalArgs, args: &UpgradeCheckArgs) -> Result<Exit> {
+    let settings = settings(global)?;
+    warn(&settings);
+    let access = access(&settings)?;
+    let report = run_async(async {
+        let options = PollOptions::discover(&settings, access).await?;
+        let dialer = options.dialer.clone();
+        let (poller, view) = poll_cluster(&settings, options).await?;
+        let target = args.to.or_else(|| default_target(&view));
+        let backup = latest_snapshot(&settings, &view, &SnapshotLister::new(poller.handle())).await;
+        let reader = KeyReader { poll: poller.handle(), dialer };
+        let folders = (!args.no_snapshots).then(|| TempFolders::from_settings(&settings));
+        let stores = stores::read_stores(&reader, &members_to_read(&view, target), folders.as_ref()).await;
+        let checks = check_upgrade(&backup.input(&view, &ClusterHistory::default()), target, &stores);
+        let left = target.into_iter().flat_map(|to| members_below(&view, Release(to.0, to.1, 0)));
+        Ok(UpgradeReport {
+            at: view.at,
+            cluster_id: view.cluster_id,
+            versions: view.versions(),
+            to: target.map(|to| to.to_string()),
+            severity: checks.iter().filter_map(UpgradeCheck::severity).max(),
+            complete: checks.iter().all(|check| check.not_checked.is_empty()),
+            checks,
+            not_visible: not_visible(&view, target),
+            order: left.map(MemberView::label).collect(),
+        })
+    })?;
+    print_result(output_format(&settings), &report.format_table(), &report)?;
+    Ok(Exit::Plugin(report.status()))
+}
+
+impl UpgradeReport {
+    const fn status(&self) -> PluginStatus {
+        match self.severity {
+            Some(Severity::Critical) => PluginStatus::Critical,
+            // A script that accepts warnings must not accept a check that could have been critical.
+            _ if !self.complete => PluginStatus::Unknown,
+            Some(Severity::Warning) => PluginStatus::Warning,
+            _ => PluginStatus::Ok,
+        }
+    }
+
+    fn format_table(&self) -> String {
+        let result = match self.status() {
+            PluginStatus::Critical => "do not upgrade yet",
+            PluginStatus::Unknown => "some checks are incomplete",
+            PluginStatus::Warning => "read the warnings first",
+            PluginStatus::Ok => "these checks found no problem",
+        };
+        let mut out = match self.to.as_ref().filter(|_| !self.versions.is_empty()) {
+            Some(to) => format!("from {} to {to}: {result}\n\n", self.versions.iter().join(", ")),
+            None => format!("{result}\n\n"),
+        };
+        let rows = self.checks.iter().map(|c| [c.name, describe_result(c), c.what].map(str::to_owned));
+        out += &table(&["CHECK", "RESULT", "WHAT"], rows, &[]);
+        for f in self.checks.iter().flat_map(|c| &c.findings).sorted_by_key(|f| Reverse(f.severity)) {
+            out += &format!("\n{:<8}  {}\n", f.severity.as_str(), f.line);
+            if !f.next.is_empty() {
+                out += &format!("          next: {}\n", f.next);
+            }
+        }
+        if !self.complete {
+            out += "\nNot checked:\n";
+        }
+        for check in &self.checks {
+            out.extend(
+                check.not_checked.iter().unique().map(|reason| format!("- {}: {reason}\n", check.name)),
+            );
+        }
+        out += "\nCannot be seen from here:\n";
+        out.extend(self.not_visible.iter().map(|what| format!("- {what}\n")));
+        if !self.order.is_empty() && matches!(self.status(), PluginStatus::Ok | PluginStatus::Warning) {
+            out += &format!("\nOrder, followers first: {}\n", self.order.join(", "));
+        }
+        out
+    }
+}
+
+fn describe_result(check: &UpgradeCheck) -> &'static str {
+    match check.severity() {
+        None | Some(Severity::Note) if !check.not_checked.is_empty() => "incomplete",
+        Some(severity) => severity.as_str(),
+        None => "nothing found",
+    }
+}

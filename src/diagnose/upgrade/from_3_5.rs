@@ -1,0 +1,123 @@
+//! Checks for the upgrade from 3.5 to 3.6, which stops using the v2 store.
+//!
+//! The member list in the database can be wrong for years without an effect. A restore with etcdctl 3.4 keeps the old members
+//! (etcd#20967). Up to 3.5.19, etcd does not store promotions (etcd#19557), and new members copy the mistake (etcd#20793).
+
+use std::collections::BTreeMap;
+
+use itertools::Itertools;
+
+use super::{MIN_3_5, UpgradeCheck, V3_6};
+use crate::model::upgrade::{MemberRecord, MinorVersion, release_of};
+use crate::model::{ClusterView, MemberView, Severity};
+
+/// The default of `--max-learners` in 3.6.
+const MAX_LEARNERS: usize = 1;
+
+/// What was read from one member, or why it could not be read. The texts are escaped.
+#[derive(Debug)]
+pub struct MemberStores {
+    pub label: String,
+    pub lists: Result<MemberLists, String>,
+    pub v2: Result<V2Store, String>,
+}
+
+#[derive(Debug)]
+pub struct MemberLists {
+    /// From `MemberList`.
+    pub current: Vec<MemberRecord>,
+    /// From a snapshot.
+    pub stored: Vec<MemberRecord>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum V2Store {
+    /// The store can still have data.
+    ApiOff,
+    /// The API shows no keys, or refuses to show them.
+    ApiOn,
+    HasKeys,
+}
+
+/// The members that run 3.5 or an unknown version, the leader last. Empty for other upgrades.
+pub fn members_to_read(view: &ClusterView, target: Option<MinorVersion>) -> Vec<&MemberView> {
+    let may_run_3_5 = |m: &MemberView| release_of(m).is_none_or(|r| MinorVersion::from(r).next() == V3_6);
+    let members = view.members.iter().filter(|m| target == Some(V3_6) && m.id.is_some() && may_run_3_5(m));
+    members.sorted_by_key(|m| m.id == view.leader).collect()
+}
+
+pub(super) fn check_member_lists(stores: &[MemberStores]) -> UpgradeCheck {
+    let mut check = UpgradeCheck::new("member_list", "the members and learners that 3.6 would start with");
+    let mut found: BTreeMap<_, Vec<&str>> = BTreeMap::new();
+    for MemberStores { label, lists, .. } in stores {
+        match lists {
+            Ok(lists) => {
+                for difference in differences(lists) {
+                    found.entry(difference).or_default().push(label);
+                }
+            }
+            Err(reason) => check.not_checked.push(reason.clone()),
+        }
+    }
+    // A member that starts sends its entry to all members, but only the updated ones store it. Hence the second restart.
+    let next = format!(
+        "update all 3.5 members to {MIN_3_5} or a later 3.5, then restart each once more, one at a time, and check again"
+    );
+    for ((name, line), labels) in found {
+        let line = format!("{line}; stored on {}", labels.iter().sorted().join(", "));
+        check.add(name, Severity::Critical, line, &next);
+    }
+    check
+}
+
+/// The name and the line of each finding.
+fn differences(MemberLists { current, stored }: &MemberLists) -> Vec<(&'static str, String)> {
+    let urls = |m: &MemberRecord| m.peer_urls.iter().sorted().join(",");
+    let mut found = Vec::new();
+    for m in stored {
+        let Some(now) = current.iter().find(|now| now.id == m.id) else {
+            found.push((
+                "member_returns",
+                format!("3.6 would bring back the removed member {m} at {}", urls(m)),
+            ));
+            continue;
+        };
+        if m.is_learner != now.is_learner {
+            let (role, stored_role) = if m.is_learner { ("voter", "learner") } else { ("learner", "voter") };
+            found.push(("role_changes", format!("3.6 would take the {role} {now} for a {stored_role}")));
+        }
+        if urls(m) != urls(now) {
+            let line = format!("3.6 would look for {now} at {}, not at {}", urls(m), urls(now));
+            found.push(("peer_url_changes", line));
+        }
+    }
+    let missing = current.iter().filter(|now| stored.iter().all(|m| m.id != now.id));
+    found.extend(missing.map(|m| ("member_missing", format!("3.6 would not know the member {m}"))));
+    let learners = stored.iter().filter(|m| m.is_learner).count();
+    if learners > MAX_LEARNERS {
+        found.push(("too_many_learners", format!("3.6 would refuse to start with {learners} learners")));
+    }
+    found
+}
+
+pub(super) fn check_v2(stores: &[MemberStores]) -> UpgradeCheck {
+    let mut check = UpgradeCheck::new("v2_api", "whether the v2 API is on, and has keys");
+    check.not_checked.extend(stores.iter().filter_map(|m| m.v2.clone().err()));
+    let labels = |states: &[V2Store]| {
+        let members = stores.iter().filter(|m| m.v2.as_ref().is_ok_and(|state| states.contains(state)));
+        Some(members.map(|m| &m.label).sorted().join(", ")).filter(|labels| !labels.is_empty())
+    };
+    if let Some(labels) = labels(&[V2Store::HasKeys]) {
+        let line = format!("3.6 would refuse to start with the v2 keys on {labels}");
+        let next =
+            "copy the keys that you need to v3, then delete all: ETCDCTL_API=2 etcdctl rm --recursive KEY";
+        check.add("v2_keys", Severity::Critical, line, next);
+    }
+    if let Some(labels) = labels(&[V2Store::HasKeys, V2Store::ApiOn]) {
+        let line = format!("the v2 API is on at {labels}; 3.6 does not have it");
+        let next = "when no v2 keys and clients are left, remove --enable-v2, and start each member once with \
+            --snapshot-count=1, so that 3.6 reads no v2 writes from the WAL";
+        check.add("v2_api_on", Severity::Critical, line, next);
+    }
+    check
+}

@@ -1,0 +1,83 @@
+use super::*;
+use crate::model::upgrade::MemberRecord;
+use crate::model::{MemberId, MemberState};
+use crate::poll::history::ClusterHistory;
+use crate::testing::{cluster_without_findings, with_state};
+
+/// The first member is the leader.
+fn cluster(versions: [&str; 3]) -> ClusterView {
+    let mut view = cluster_without_findings(3);
+    view.leader = view.members[0].id;
+    for (m, version) in view.members.iter_mut().zip(versions) {
+        m.status.as_mut().unwrap().version = version.into();
+    }
+    view
+}
+
+fn check(view: &ClusterView, target: &str, stores: &[MemberStores]) -> Vec<UpgradeCheck> {
+    check_upgrade(&DiagnosisInput::new(view, &ClusterHistory::default()), target.parse().ok(), stores)
+}
+
+fn summary(checks: &[UpgradeCheck]) -> String {
+    checks.iter().flat_map(|c| &c.findings).map(|f| format!("{} {}", f.severity.as_str(), f.name)).join(", ")
+}
+
+#[test]
+fn versions_must_follow_the_upgrade_guides() {
+    for (version, target, expected) in [
+        ("3.4.23", "3.5", ""),
+        ("3.4.23", "3.6", "critical version_skipped"),
+        ("3.5.25", "3.6", "critical patch_too_old"),
+        ("3.5.26", "3.6", "warning patch_too_old"),
+        ("3.5.32", "3.6", ""),
+        ("3.6.10", "3.6", ""),
+        ("3.6.10", "3.7", "critical patch_too_old"),
+        ("3.6.11", "3.7", ""),
+        ("3.7.0", "3.6", "critical version_too_new"),
+    ] {
+        assert_eq!(summary(&check(&cluster([version; 3]), target, &[])), expected, "{version} to {target}");
+    }
+    for (version, target) in [("3.7.4", "3.8"), ("junk", "3.7")] {
+        assert!(!check_versions(&cluster([version; 3]), target.parse().ok()).not_checked.is_empty());
+    }
+    let mut view = cluster(["3.6.17"; 3]);
+    view.members[0].status.as_mut().unwrap().downgrade_target = Some("3.5.0".into());
+    assert_eq!(summary(&check(&view, "3.7", &[])), "critical downgrade");
+}
+
+#[test]
+fn wrong_list_on_one_member_stops_a_running_upgrade() {
+    let member = |id, url: &str| MemberRecord {
+        id: MemberId(id),
+        name: "m".into(),
+        peer_urls: vec![url.into()],
+        is_learner: false,
+    };
+    let current = vec![member(1, "http://new"), member(2, "http://other")];
+    let stores = [("a", current.clone()), ("b", vec![member(1, "http://old")])].map(|(label, stored)| {
+        let lists = Ok(MemberLists { current: current.clone(), stored });
+        MemberStores { label: label.into(), lists, v2: Ok(V2Store::ApiOff) }
+    });
+    let checks = check(&cluster(["3.5.37", "3.5.37", "3.6.17"]), "3.6", &stores);
+    assert_eq!(
+        summary(&checks),
+        "warning versions_differ, critical member_missing, critical peer_url_changes"
+    );
+    assert!(checks[1].findings[0].next.starts_with("resolve the critical"));
+    assert_eq!(checks[3].findings[0].line, "3.6 would not know the member m (2); stored on b");
+}
+
+#[test]
+fn next_member_is_a_follower_and_needs_a_healthy_cluster() {
+    let next = |view: &ClusterView| {
+        let all = findings(&DiagnosisInput::new(view, &ClusterHistory::default()));
+        all.into_iter().find(|f| f.key.rule == "versions_differ").unwrap().next
+    };
+    let mut view = cluster(["3.6.9", "3.6.9", "3.6.17"]);
+    assert_eq!(next(&view), "upgrade m2 next; left: m2, m1 (leader)");
+    let wait = "stop no member until m3 is healthy and in sync; left: m2, m1 (leader)";
+    assert_eq!(next(&with_state(view.clone(), 2, MemberState::Refused, "")), wait);
+    view.members[2].lag = Some(5_000);
+    assert_eq!(next(&view), wait);
+    assert!(next(&cluster(["3.6.10", "3.6.10", "3.7.4"])).starts_with("update the members of 3.6"));
+}
