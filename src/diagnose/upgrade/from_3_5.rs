@@ -110,7 +110,7 @@ pub(super) fn check_v2(stores: &[MemberStores]) -> UpgradeCheck {
     if let Some(labels) = labels(&[V2Store::HasKeys]) {
         let line = format!("3.6 would refuse to start with the v2 keys on {labels}");
         let next =
-            "copy the keys that you need to v3, then delete all: ETCDCTL_API=2 etcdctl rm --recursive KEY";
+            "copy the keys that you need to v3, then delete each: ETCDCTL_API=2 etcdctl rm --recursive KEY";
         check.add("v2_keys", Severity::Critical, line, next);
     }
     if let Some(labels) = labels(&[V2Store::HasKeys, V2Store::ApiOn]) {
