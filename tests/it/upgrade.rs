@@ -150,6 +150,8 @@ async fn promoted_learners_are_named_until_they_are_repaired() {
 
     for index in [2, 1, 0] {
         restart(&mut cluster, index, PATCHED).await;
+        // After this, all members have applied the entry that it sent.
+        etcdctl(&cluster, &["endpoint", "health"]);
     }
     // The update alone is not enough: m1 still had the defect when the others started.
     expect(&host, &[], 2, "no_backup role_changes role_changes too_many_learners").await;
@@ -198,7 +200,7 @@ async fn v2_keys_are_named_until_they_are_deleted() {
 #[tokio::test(flavor = "multi_thread")]
 async fn unreachable_cluster_is_critical_and_wrong_usage_is_unknown() {
     let host = JobHost::new("http://127.0.0.1:1");
-    assert_eq!(expect(&host, &[], 2, "unreachable").await["complete"], false);
+    assert_eq!(expect(&host, &[], 2, "unreachable member_not_serving").await["complete"], false);
     host.expect_exit(3, &["upgrade-check", "--to", "latest"]).await;
     host.expect_exit(3, &["upgrade-check", "--context", "none"]).await;
 }
