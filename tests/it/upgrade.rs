@@ -49,6 +49,29 @@ async fn try_3_6(cluster: &mut TestCluster) {
     cluster.set_flag(0, "--data-dir", &data);
 }
 
+/// The members get new ids, and etcdctl 3.4 leaves the old ones in the database.
+async fn restore_with_3_4(cluster: &mut TestCluster) {
+    let file = cluster.folder().join("old.db").display().to_string();
+    let endpoint = cluster.members()[0].client.raw();
+    run(Command::new(&cluster.binaries().etcdctl).args([
+        "snapshot",
+        "save",
+        &file,
+        "--dial-timeout=60s",
+        "--endpoints",
+        endpoint,
+    ]));
+    for index in 0..cluster.members().len() {
+        cluster.kill(index);
+        cluster.delete_data(index).unwrap();
+        cluster.set_flag(index, "--initial-cluster-token", "restored");
+        let flags = cluster.members()[index].restore_flags();
+        run(Command::new(binaries("3.4").etcdctl).args(["snapshot", "restore", &file]).args(flags));
+    }
+    (0..cluster.members().len()).for_each(|index| cluster.restart(index).unwrap());
+    cluster.wait_ready(wait_timeout()).await.unwrap();
+}
+
 fn expect_crash(cluster: &TestCluster, reason: &str) {
     wait_for("the end of etcd", || (!cluster.is_running(0)).then_some(()));
     assert!(cluster.log_end(0).contains(reason), "{}", cluster.log_end(0));
@@ -89,14 +112,7 @@ async fn member_from_before_a_restore_is_named_until_it_is_repaired() {
     let (mut cluster, host) = start(1).await;
     expect(&host, &[], 2, "patch_too_old no_backup").await;
     let old_id = member_id(&cluster, 0);
-    let file = host.folder().join("old.db").display().to_string();
-    etcdctl(&cluster, &["snapshot", "save", &file]);
-    cluster.kill(0);
-    cluster.delete_data(0).unwrap();
-    cluster.set_flag(0, "--initial-cluster-token", "restored");
-    let flags = cluster.members()[0].restore_flags();
-    run(Command::new(binaries("3.4").etcdctl).args(["snapshot", "restore", &file]).args(flags));
-    restart(&mut cluster, 0, "3.5").await;
+    restore_with_3_4(&mut cluster).await;
     assert!(!etcdctl(&cluster, &["member", "list"]).contains(&old_id));
 
     check_documented("upgrade", &expect(&host, &[], 2, "patch_too_old no_backup member_returns").await);
@@ -118,6 +134,18 @@ async fn member_from_before_a_restore_is_named_until_it_is_repaired() {
     restart(&mut cluster, 0, "3.6").await;
     assert!(!etcdctl(&cluster, &["member", "list"]).contains(&old_id));
     assert_eq!(expect(&host, &[], 0, "").await["to"], "3.7");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn member_that_was_upgraded_before_the_repair_is_named() {
+    let (mut cluster, host) = start(2).await;
+    restore_with_3_4(&mut cluster).await;
+    restart(&mut cluster, 0, PATCHED).await;
+    restart(&mut cluster, 1, "3.6").await;
+    let deadline = std::time::Instant::now() + wait_timeout();
+    while !host.run(&CHECK).await.out.contains("critical  m2 runs 3.6 with another member list") {
+        assert!(std::time::Instant::now() < deadline, "{}", host.run(&CHECK).await.all());
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -7,8 +7,9 @@ use crate::diagnose::upgrade::{MemberLists, MemberStores, V2Store};
 use crate::etcd::http::HttpConnection;
 use crate::etcd::{Dialer, ListedMember};
 use crate::keys::{KeyReader, KeysError, MemberReader, TempFolders, read_temporary_snapshot};
+use crate::model::known_defects::Release;
 use crate::model::text::printable;
-use crate::model::upgrade::MemberRecord;
+use crate::model::upgrade::{MemberRecord, release_of};
 use crate::model::{Bytes, ClusterView, MemberView};
 use crate::snapshot::stored_members;
 
@@ -37,7 +38,19 @@ pub(super) async fn read_stores(
                 Err(format!("--no-snapshots leaves out the snapshot of {label}{size}"))
             }
         };
-        stores.push(MemberStores { label, lists, v2: read_v2(&reader.dialer, m).await });
+        stores.push(MemberStores { label, is_upgraded: false, lists, v2: read_v2(&reader.dialer, m).await });
+    }
+    let Some(current) = stores.iter().find_map(|m| Some(m.lists.as_ref().ok()?.current.clone())) else {
+        return stores;
+    };
+    // The rule `member_lists_differ` does not find a wrong list of an upgraded member in one poll.
+    let view = reader.poll.view();
+    let is_upgraded = |m: &&MemberView| release_of(m) >= Some(Release(3, 6, 0));
+    for m in view.responding().filter(is_upgraded) {
+        let own = async { current_list(&reader.connect_to(m).await?, &view).await }.await;
+        let lists =
+            own.map(|stored| MemberLists { current: current.clone(), stored }).map_err(|e| e.to_string());
+        stores.push(MemberStores { label: m.label(), is_upgraded: true, lists, v2: Ok(V2Store::ApiOff) });
     }
     stores
 }
@@ -71,7 +84,7 @@ async fn current_list(member: &MemberReader, view: &ClusterView) -> Result<Vec<M
         id: m.id,
         name: m.name,
         peer_urls: m.peer_urls,
-        is_learner: m.learner,
+        is_learner: m.learner || (is_learner && m.id == member.id),
     };
     Ok(list.into_iter().map(record).collect())
 }

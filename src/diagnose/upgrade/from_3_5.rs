@@ -18,15 +18,17 @@ const MAX_LEARNERS: usize = 1;
 #[derive(Debug)]
 pub struct MemberStores {
     pub label: String,
+    /// It runs 3.6 already.
+    pub is_upgraded: bool,
     pub lists: Result<MemberLists, String>,
     pub v2: Result<V2Store, String>,
 }
 
 #[derive(Debug)]
 pub struct MemberLists {
-    /// From `MemberList`.
+    /// From `MemberList` of a 3.5 member.
     pub current: Vec<MemberRecord>,
-    /// From a snapshot.
+    /// From a snapshot, or from `MemberList` of an upgraded member.
     pub stored: Vec<MemberRecord>,
 }
 
@@ -49,8 +51,15 @@ pub fn members_to_read(view: &ClusterView, target: Option<MinorVersion>) -> Vec<
 pub(super) fn check_member_lists(stores: &[MemberStores]) -> UpgradeCheck {
     let mut check = UpgradeCheck::new("member_list", "the members and learners that 3.6 would start with");
     let mut found: BTreeMap<_, Vec<&str>> = BTreeMap::new();
-    for MemberStores { label, lists, .. } in stores {
+    for MemberStores { label, is_upgraded, lists, .. } in stores {
         match lists {
+            Ok(lists) if *is_upgraded => {
+                if !differences(lists).is_empty() {
+                    let line = format!("{label} runs 3.6 with another member list than the 3.5 members");
+                    let next = "upgrade no other member; compare etcdctl member list of each endpoint, and read etcd#20967";
+                    check.add("upgraded_list_differs", Severity::Critical, line, next);
+                }
+            }
             Ok(lists) => {
                 for difference in differences(lists) {
                     found.entry(difference).or_default().push(label);

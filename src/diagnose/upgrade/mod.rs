@@ -61,7 +61,7 @@ pub fn default_target(view: &ClusterView) -> Option<MinorVersion> {
     view.members.iter().filter_map(release_of).min().map(|oldest| MinorVersion::from(oldest).next())
 }
 
-/// `stores` has one entry for each of [`members_to_read`].
+/// `stores` has one entry for each of [`members_to_read`], and for the upgraded members beside them.
 pub fn check_upgrade(
     input: &DiagnosisInput<'_>,
     target: Option<MinorVersion>,

@@ -56,7 +56,7 @@ fn wrong_list_on_one_member_stops_a_running_upgrade() {
     let current = vec![member(1, "http://new"), member(2, "http://other")];
     let stores = [("a", current.clone()), ("b", vec![member(1, "http://old")])].map(|(label, stored)| {
         let lists = Ok(MemberLists { current: current.clone(), stored });
-        MemberStores { label: label.into(), lists, v2: Ok(V2Store::ApiOff) }
+        MemberStores { label: label.into(), is_upgraded: false, lists, v2: Ok(V2Store::ApiOff) }
     });
     let checks = check(&cluster(["3.5.37", "3.5.37", "3.6.17"]), "3.6", &stores);
     assert_eq!(
