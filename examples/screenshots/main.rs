@@ -269,7 +269,7 @@ fn animated_defragmentation(folder: &Path) -> Result<()> {
 
 /// How long a cluster runs before its first picture. 900 fills the charts.
 fn history_seconds() -> u64 {
-    std::env::var("SCREENSHOT_SECONDS").ok().and_then(|t| t.parse().ok()).unwrap_or(200)
+    std::env::var("SCREENSHOT_SECONDS").ok().and_then(|t| t.parse().ok()).unwrap_or(900)
 }
 
 /// A healthy cluster. Then a member hangs, and then the quorum is lost.
@@ -334,7 +334,9 @@ fn no_space(folder: &Path) -> Result<()> {
     s.wait("f1 checks", 10)?;
     s.save_both_sizes(folder, "recovery-plan")?;
     s.confirm("lab")?;
-    s.wait("NOSPACE returned", 300)?;
+    // The alarm returns soon after the recovery, and sometimes before its last step.
+    s.wait("esc close", 120)?;
+    pause(20);
     s.wait("q quit", 10)?;
     s.save_overview(folder, "nospace-returned")?;
     s.quit()

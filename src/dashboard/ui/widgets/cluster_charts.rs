@@ -127,10 +127,10 @@ fn fsync(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, axis: &TimeAx
     .draw(canvas, area, axis);
 }
 
-/// Of the member with the largest db.
+/// Of the responding member with the largest db.
 fn in_use(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, axis: &TimeAxis) {
-    let size = |id| state.view.member(id).and_then(|m| m.status.as_ref()?.db_size);
-    let largest = state.view.members.iter().filter_map(|m| m.id).max_by_key(|id| size(*id));
+    let largest =
+        state.view.members.iter().max_by_key(|m| (m.state.is_responding(), m.db_size())).and_then(|m| m.id);
     let Some(id) = largest else { return };
     let values = sizes(state, axis, id, |s| s.in_use);
     let most = peak(&values).unwrap_or(1.0).max(1.0);
