@@ -246,7 +246,7 @@ async fn main() -> Result<()> {
         let etcdtop_run = run_etcdtop(&cluster, &poll, false).await?;
         let overhead = etcdtop_run.total.saturating_sub(etcdtop_run.calls.iter().sum());
         println!(
-            "| a rolling defragmentation of 3 members, beyond its calls | {:.1} s with them | {:.1} s | 3 s |",
+            "| a rolling defragmentation of 3 members, beyond its calls | {:.1} s with them | {:.1} s | 1 s |",
             etcdctl_run.total.as_secs_f64(),
             overhead.as_secs_f64()
         );

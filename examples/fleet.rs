@@ -19,9 +19,9 @@ use fake::{FakeEtcd, FakeReplies, header};
 use run::{COLUMNS, ROWS, Run, program, quantile_of};
 
 /// The largest allowed use of one CPU core.
-const CORE_PERCENT: f64 = 100.0;
+const CORE_PERCENT: f64 = 10.0;
 /// The largest allowed memory.
-const PEAK_MIB: f64 = 150.0;
+const PEAK_MIB: f64 = 64.0;
 const MEMBERS: u64 = 3;
 
 fn from_env(name: &str, default: u64) -> u64 {
@@ -121,7 +121,7 @@ fn main() -> Result<()> {
     println!("| memory at its peak (now) | {peak:.0} MiB ({memory:.0} MiB) | {PEAK_MIB:.0} MiB |");
     println!("| bytes to the terminal a second | {written:.0} | - |");
     println!(
-        "| key to repaint: p50, p99 | {:.1} ms, {:.1} ms | 16 ms |",
+        "| key to repaint: p50, p99 | {:.1} ms, {:.1} ms | 5 ms |",
         quantile_of(latencies.clone(), 0.5),
         quantile_of(latencies, 0.99)
     );

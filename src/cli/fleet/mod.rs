@@ -13,7 +13,7 @@ use super::connect::inputs;
 use super::exit::Exit;
 use super::global_args::GlobalArgs;
 use super::logging;
-use super::runtime::run_async;
+use super::runtime::run_with_workers;
 use super::screen;
 use super::snapshot::SnapshotCommand;
 use crate::config::{FleetContext, FleetContexts, Settings, load_contexts, reject_cluster_flags};
@@ -70,7 +70,8 @@ pub(super) fn run(cli: &Cli) -> Result<Exit> {
         }
         screen::require_terminal()?;
         let contexts = load_for_screen(global)?;
-        return run_async(screen::show(show_fleet(contexts, screen::print_last_line)));
+        // A second worker would only cost CPU for waking it.
+        return run_with_workers(1, screen::show(show_fleet(contexts, screen::print_last_line)));
     };
     match command {
         Command::Status => reports::status(load_fleet(global)?),
