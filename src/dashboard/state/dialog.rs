@@ -1,26 +1,24 @@
 //! The dialog of a plan, with its confirmation. Everything in it is fixed when it opens, because the row under the
 //! cursor may change.
 
-use std::collections::BTreeMap;
-use std::path::PathBuf;
-use std::sync::Arc;
+mod context;
+
 use std::time::Duration;
 
 use jiff::Timestamp;
 use tui_input::{Input, InputRequest};
 
+pub use self::context::DialogContext;
+use self::context::make_plan;
 use super::key::{Key, KeyCode};
 use crate::model::text::printable;
 use crate::model::units::thousands;
 use crate::model::{ClusterView, MemberId, MemberView, Revision};
 use crate::ops::delete::DeleteRequest;
 use crate::ops::member_request::MemberRequest;
-use crate::ops::operation_history::PastOperation;
 use crate::ops::plan::{
     CheckResult, KeepRevisions, Plan, PlanRequest, PreflightCheck, StepAction, VerifyLevel,
 };
-use crate::ops::planner::{self, PlanError, PlanInput};
-use crate::snapshot::FolderSpace;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PlanField {
@@ -53,26 +51,6 @@ pub enum DialogResult {
 pub(super) fn next_field<T: Copy + PartialEq>(fields: &[T], selected: T, by: isize) -> T {
     let at = fields.iter().position(|f| *f == selected).unwrap_or(0);
     fields[(at.cast_signed() + by).rem_euclid(fields.len().cast_signed()).unsigned_abs()]
-}
-
-/// The data at the time when the dialog opened.
-#[derive(Clone, Debug)]
-pub struct DialogContext {
-    pub view: Arc<ClusterView>,
-    pub cluster_name: String,
-    /// Defragmentation speed of each member, from earlier operations.
-    pub rates: BTreeMap<MemberId, f64>,
-    pub last_snapshot: Option<Timestamp>,
-    /// Members with different data in the last hash check.
-    pub different_data: Vec<MemberId>,
-    /// The snapshot folder, or why it cannot be used.
-    pub snapshot_space: Option<Result<FolderSpace, String>>,
-    pub running_operation: Option<String>,
-    pub snapshots: PathBuf,
-    /// The test key, which proves that writes work.
-    pub test_key: String,
-    /// The interrupted operation that this plan resumes.
-    pub continues: Option<PastOperation>,
 }
 
 /// A held Enter key repeats after 0.2 to 1 s, and then every 0.03 to 0.5 s: settings of the user's desktop.
@@ -400,11 +378,8 @@ impl PlanDialog {
             }
             PlanField::NewName | PlanField::PeerUrls => {
                 let Some((name, urls)) = &mut self.new_member else { return };
-                if self.focus == PlanField::NewName {
-                    name.handle(request)
-                } else {
-                    urls.handle(request)
-                };
+                let input = if self.focus == PlanField::NewName { &mut *name } else { &mut *urls };
+                input.handle(request);
                 if let PlanRequest::Member(
                     MemberRequest::Add { new, .. } | MemberRequest::Replace { new, .. },
                 ) = &mut self.request
@@ -465,51 +440,4 @@ pub fn revisions_to_keep(view: &ClusterView) -> u64 {
         keep /= 10;
     }
     keep
-}
-
-fn make_plan(
-    request: &PlanRequest,
-    context: &DialogContext,
-    snapshot_first: bool,
-) -> Result<Plan, PlanError> {
-    let plan = planner::plan(
-        request,
-        PlanInput {
-            view: &context.view,
-            cluster_name: &context.cluster_name,
-            rates: &context.rates,
-            last_snapshot: context.last_snapshot,
-            last_snapshot_file: None,
-            snapshot_first: snapshot_first.then_some(context.snapshots.as_path()),
-            different_data: &context.different_data,
-            snapshot_space: context.snapshot_space.as_ref(),
-            running_operation: context.running_operation.as_deref(),
-            test_key: &context.test_key,
-            options: context.continues.as_ref().map(|past| &past.options),
-        },
-    )?;
-    let Some(past) = &context.continues else { return Ok(plan) };
-    let mut plan = Plan { continues: Some(past.plan.clone()), ..plan };
-    plan.consequences.insert(0, "Resumes the interrupted operation with its remaining steps.".into());
-    if !past.cluster_name.is_empty() && past.cluster_name != context.cluster_name {
-        plan.checks.push(PreflightCheck::new(
-            CheckResult::Warn,
-            format!(
-                "it was started on {}, this is {}: resume only if both names mean the same cluster",
-                past.cluster_name, context.cluster_name
-            ),
-        ));
-    }
-    if past.is_record_missing && matches!(request, PlanRequest::Delete(_)) {
-        plan.checks.push(PreflightCheck::new(
-            CheckResult::Block,
-            "etcdtop cannot prove that this is the same cluster: delete the keys again with a new plan",
-        ));
-    } else if past.is_record_missing {
-        plan.checks.push(PreflightCheck::new(
-            CheckResult::Warn,
-            "this cluster does not have the data of that time: resume only if it is not another cluster with the same id",
-        ));
-    }
-    Ok(plan)
 }

@@ -1,0 +1,80 @@
+//! Makes the plan of a dialog.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use jiff::Timestamp;
+
+use crate::model::{ClusterView, MemberId};
+use crate::ops::operation_history::PastOperation;
+use crate::ops::plan::{CheckResult, Plan, PlanRequest, PreflightCheck};
+use crate::ops::planner::{self, PlanError, PlanInput};
+use crate::snapshot::FolderSpace;
+
+/// The data at the time when the dialog opened.
+#[derive(Clone, Debug)]
+pub struct DialogContext {
+    pub view: Arc<ClusterView>,
+    pub cluster_name: String,
+    /// Defragmentation speed of each member, from earlier operations.
+    pub rates: BTreeMap<MemberId, f64>,
+    pub last_snapshot: Option<Timestamp>,
+    /// Members with different data in the last hash check.
+    pub different_data: Vec<MemberId>,
+    /// The snapshot folder, or why it cannot be used.
+    pub snapshot_space: Option<Result<FolderSpace, String>>,
+    pub running_operation: Option<String>,
+    pub snapshots: PathBuf,
+    /// The test key, which proves that writes work.
+    pub test_key: String,
+    /// The interrupted operation that this plan resumes.
+    pub continues: Option<PastOperation>,
+}
+
+pub(super) fn make_plan(
+    request: &PlanRequest,
+    context: &DialogContext,
+    snapshot_first: bool,
+) -> Result<Plan, PlanError> {
+    let plan = planner::plan(
+        request,
+        PlanInput {
+            view: &context.view,
+            cluster_name: &context.cluster_name,
+            rates: &context.rates,
+            last_snapshot: context.last_snapshot,
+            last_snapshot_file: None,
+            snapshot_first: snapshot_first.then_some(context.snapshots.as_path()),
+            different_data: &context.different_data,
+            snapshot_space: context.snapshot_space.as_ref(),
+            running_operation: context.running_operation.as_deref(),
+            test_key: &context.test_key,
+            options: context.continues.as_ref().map(|past| &past.options),
+        },
+    )?;
+    let Some(past) = &context.continues else { return Ok(plan) };
+    let mut plan = Plan { continues: Some(past.plan.clone()), ..plan };
+    plan.consequences.insert(0, "Resumes the interrupted operation with its remaining steps.".into());
+    if !past.cluster_name.is_empty() && past.cluster_name != context.cluster_name {
+        plan.checks.push(PreflightCheck::new(
+            CheckResult::Warn,
+            format!(
+                "it was started on {}, this is {}: resume only if both names mean the same cluster",
+                past.cluster_name, context.cluster_name
+            ),
+        ));
+    }
+    if past.is_record_missing && matches!(request, PlanRequest::Delete(_)) {
+        plan.checks.push(PreflightCheck::new(
+            CheckResult::Block,
+            "etcdtop cannot prove that this is the same cluster: delete the keys again with a new plan",
+        ));
+    } else if past.is_record_missing {
+        plan.checks.push(PreflightCheck::new(
+            CheckResult::Warn,
+            "this cluster does not have the data of that time: resume only if it is not another cluster with the same id",
+        ));
+    }
+    Ok(plan)
+}
