@@ -143,7 +143,7 @@ async fn member_that_was_upgraded_before_the_repair_is_named() {
     restart(&mut cluster, 0, PATCHED).await;
     restart(&mut cluster, 1, "3.6").await;
     let deadline = std::time::Instant::now() + wait_timeout();
-    while !host.run(&CHECK).await.out.contains("critical  m2 runs 3.6 with another member list") {
+    while !host.run(&CHECK).await.out.contains("critical  m2 runs 3.6, and its member list differs") {
         assert!(std::time::Instant::now() < deadline, "{}", host.run(&CHECK).await.all());
     }
 }

@@ -55,7 +55,9 @@ pub(super) fn check_member_lists(stores: &[MemberStores]) -> UpgradeCheck {
         match lists {
             Ok(lists) if *is_upgraded => {
                 if !differences(lists).is_empty() {
-                    let line = format!("{label} runs 3.6 with another member list than the 3.5 members");
+                    let line =
+                        format!("{label} runs 3.6, and its member list differs from that of the 3.5 members");
+                    // `etcdtop member list` shows only the newest list.
                     let next = "upgrade no other member; compare etcdctl member list of each endpoint, and read etcd#20967";
                     check.add("upgraded_list_differs", Severity::Critical, line, next);
                 }
@@ -93,7 +95,7 @@ fn differences(MemberLists { current, stored }: &MemberLists) -> Vec<(&'static s
         };
         if m.is_learner != now.is_learner {
             let (role, stored_role) = if m.is_learner { ("voter", "learner") } else { ("learner", "voter") };
-            found.push(("role_changes", format!("3.6 would take the {role} {now} for a {stored_role}")));
+            found.push(("role_changes", format!("3.6 would treat the {role} {now} as a {stored_role}")));
         }
         if urls(m) != urls(now) {
             let line = format!("3.6 would look for {now} at {}, not at {}", urls(m), urls(now));
@@ -118,14 +120,13 @@ pub(super) fn check_v2(stores: &[MemberStores]) -> UpgradeCheck {
     };
     if let Some(labels) = labels(&[V2Store::HasKeys]) {
         let line = format!("3.6 would refuse to start with the v2 keys on {labels}");
-        let next =
-            "copy the keys that you need to v3, then delete each: ETCDCTL_API=2 etcdctl rm --recursive KEY";
+        let next = "copy the keys that you need to v3, because no snapshot has them; then delete each: ETCDCTL_API=2 etcdctl rm --recursive KEY";
         check.add("v2_keys", Severity::Critical, line, next);
     }
     if let Some(labels) = labels(&[V2Store::HasKeys, V2Store::ApiOn]) {
         let line = format!("the v2 API is on at {labels}; 3.6 does not have it");
         let next = "when no v2 keys and clients are left, remove --enable-v2, and start each member once with \
-            --snapshot-count=1, so that 3.6 reads no v2 writes from the WAL";
+            --snapshot-count=1, so that 3.6 reads no v2 writes from the WAL; then restart it with the old value";
         check.add("v2_api_on", Severity::Critical, line, next);
     }
     check

@@ -87,10 +87,15 @@ pub fn check_upgrade(
         checks.extend([from_3_5::check_member_lists(stores), from_3_5::check_v2(stores)]);
     }
     // The rule `versions_differ` knows nothing of the other checks, and may advise to go on.
-    if checks.iter().any(|check| check.severity() == Some(Severity::Critical)) {
-        for f in checks.iter_mut().flat_map(|c| &mut c.findings).filter(|f| f.name == "versions_differ") {
-            f.next = "resolve the critical findings before you upgrade another member".into();
-        }
+    let next = if checks.iter().any(|check| check.severity() == Some(Severity::Critical)) {
+        "resolve the critical findings before you upgrade another member"
+    } else if checks.iter().any(|check| !check.not_checked.is_empty()) {
+        "complete the checks before you upgrade another member"
+    } else {
+        return checks;
+    };
+    for f in checks.iter_mut().flat_map(|c| &mut c.findings).filter(|f| f.name == "versions_differ") {
+        f.next = next.into();
     }
     checks
 }

@@ -81,3 +81,11 @@ fn next_member_is_a_follower_and_needs_a_healthy_cluster() {
     assert_eq!(next(&view), wait);
     assert!(next(&cluster(["3.6.10", "3.6.10", "3.7.4"])).starts_with("update the members of 3.6"));
 }
+
+#[test]
+fn incomplete_check_names_no_next_member() {
+    let lists = Err("permission denied".into());
+    let stores = [MemberStores { label: "m2".into(), is_upgraded: false, lists, v2: Ok(V2Store::ApiOff) }];
+    let checks = check(&cluster(["3.5.37", "3.5.37", "3.6.17"]), "3.6", &stores);
+    assert!(checks[1].findings[0].next.starts_with("complete the checks"), "{checks:?}");
+}
