@@ -23,7 +23,7 @@ use crate::ops::plan::PlanRequest;
 
 #[derive(Debug, Subcommand)]
 pub enum MemberCommand {
-    /// Show the members with their ids and URLs, and how far each learner is
+    /// Show the members with their ids and URLs, and the progress of each learner
     List,
     #[command(flatten)]
     Change(MemberChangeCommand),
@@ -164,20 +164,26 @@ fn unfinished_replacement<'a>(
     text: &str,
 ) -> Option<&'a MemberRequest> {
     let found = find_member(view, text).ok().filter(|id| listed(view, *id).is_some());
-    let (past, request, old) = history.operations.iter().rev().find_map(|past| {
-        let Some(PlanRequest::Member(request @ MemberRequest::Replace { member, name, new })) = &past.request
-        else {
-            return None;
-        };
-        let is_meant = match found {
-            Some(id) => {
-                id.to_string() != text && member_at(view, &new.peer_urls).is_some_and(|m| m.id == found)
-            }
-            None => name == text || member.to_string() == text,
-        };
-        is_meant.then_some((past, request, *member))
-    })?;
-    (past.end != Some(OperationOutcome::Done) && listed(view, old).is_none()).then_some(request)
+    let (index, request, old, new) =
+        history.operations.iter().enumerate().rev().find_map(|(index, past)| {
+            let Some(PlanRequest::Member(request @ MemberRequest::Replace { member, name, new })) =
+                &past.request
+            else {
+                return None;
+            };
+            let is_meant = match found {
+                Some(id) => {
+                    id.to_string() != text && member_at(view, &new.peer_urls).is_some_and(|m| m.id == found)
+                }
+                None => name == text || member.to_string() == text,
+            };
+            is_meant.then_some((index, request, *member, new))
+        })?;
+    // `member add` and `member promote` can finish it too.
+    let is_done = history.operations[index..]
+        .iter()
+        .any(|past| past.end == Some(OperationOutcome::Done) && past.has_promoted(&new.peer_urls));
+    (!is_done && listed(view, old).is_none()).then_some(request)
 }
 
 fn list(settings: &Settings) -> Result<Exit> {

@@ -293,3 +293,12 @@ fn advice_for_a_hung_member_names_its_host_and_not_a_tunnel() {
         assert!(next.starts_with(start), "{advertised}, {endpoint}: {next}");
     }
 }
+
+#[test]
+fn endpoint_of_a_replaced_member_may_belong_to_the_new_one() {
+    let mut view = cluster_without_findings(4);
+    (view.members[3].listed, view.members[3].state) = (false, MemberState::Refused);
+    assert_eq!(found(&view, "stray_endpoint").next, "correct --endpoints");
+    (view.members[2].learner, view.members[2].state) = (true, MemberState::Unstarted);
+    assert!(found(&view, "stray_endpoint").next.starts_with("start the new member"));
+}

@@ -363,6 +363,13 @@ fn stray_endpoints(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
             continue;
         }
         let line = format!("{} belongs to no member, {}", m.label(), m.state_with_detail());
-        found.add(Severity::Warning, None, line, "correct --endpoints").key.subject = Some(m.label());
+        // A new member reports its client URLs at its first start.
+        let has_unstarted = input.view.members.iter().any(|m| m.state == MemberState::Unstarted);
+        let next = if has_unstarted {
+            "start the new member if this is its endpoint, or correct --endpoints"
+        } else {
+            "correct --endpoints"
+        };
+        found.add(Severity::Warning, None, line, next).key.subject = Some(m.label());
     }
 }

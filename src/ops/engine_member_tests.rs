@@ -7,6 +7,7 @@ use super::sim::SimJournal;
 use super::*;
 use crate::model::{MemberId, MemberView};
 use crate::ops::member_request::{MemberChange, MemberRequest, NewMember};
+use crate::ops::plan::CheckResult;
 use crate::ops::planner::{self, PlanInput};
 use crate::ops::{AccessMode, confirm};
 use crate::testing::{defrag_plan, replace_request, test_time, with_state};
@@ -31,6 +32,8 @@ struct MemberSim {
     call_faults: Vec<CallFault>,
     /// When the user starts the new member.
     start_time: Duration,
+    /// The learner does not catch up before this time.
+    stalled_until: Duration,
     changes: Vec<&'static str>,
     waits: Vec<String>,
 }
@@ -108,7 +111,8 @@ impl ClusterApi for &mut MemberSim {
         self.polls += 1;
         let members = &mut self.view.members;
         for m in members.iter_mut().filter(|m| m.learner && self.clock >= self.start_time) {
-            (m.state, m.lag) = (MemberState::Ok, m.lag.map(|lag| lag.saturating_sub(1_000)));
+            let applied = if self.clock < self.stalled_until { 0 } else { 1_000 };
+            (m.state, m.lag) = (MemberState::Ok, m.lag.map(|lag| lag.saturating_sub(applied)));
         }
         let count = members.len();
         for (_, index, state) in self.failures.iter().filter(|(poll, ..)| *poll == self.polls) {
@@ -216,7 +220,7 @@ fn replacement_of_the_leader_survives_lost_responses_and_waits_for_hours() {
     assert_eq!(sim.changes, ["remove member", "add learner", "promote"]);
     assert_eq!(sim.waits.iter().filter(|line| line.contains("never started")).count(), 1);
     assert!(
-        sim.waits.iter().any(|line| line.ends_with("6,000 entries, 1,000/s, ~6 s left")),
+        sim.waits.iter().any(|line| line.ends_with("4,000 entries, 1,000/s, ~4 s left")),
         "{:?}",
         sim.waits
     );
@@ -247,4 +251,58 @@ fn replacement_removes_nothing_if_the_new_member_cannot_be_added() {
         let plan = defrag_plan(&healthy(3), &PlanRequest::Member(request));
         assert!(plan.blocking_checks().any(|line| line.contains("peer URL")), "{url}");
     }
+}
+
+#[test]
+fn learner_with_a_constant_lag_is_reported_once() {
+    let mut sim =
+        MemberSim { view: healthy(3), stalled_until: Duration::from_secs(600), ..MemberSim::default() };
+    let request = replace_request(&sim.view.members[2]);
+    assert_eq!(sim.run(&request), Some(OperationOutcome::Done));
+    assert_eq!(sim.waits.iter().filter(|line| line.contains("does not shrink")).count(), 1);
+}
+
+/// `--yes` confirms only a removal without a warning.
+#[test]
+fn removal_has_a_warning_unless_the_voter_is_down_and_the_right_data_stays() {
+    use MemberState::{Hung, NoLeader, OutOfReach, Refused, Slow, Starting};
+    let has_warning = |state, different_data: &[MemberId]| {
+        let view = with_state(healthy(3), 2, state, "");
+        let input = PlanInput { different_data, ..PlanInput::new(&view, "sim", "k") };
+        let plan = planner::plan(&replace_request(&view.members[2]), input).unwrap();
+        plan.checks.iter().any(|c| c.result == CheckResult::Warn)
+    };
+    for state in [Slow, Hung, Starting, NoLeader, OutOfReach] {
+        assert!(has_warning(state, &[]), "{state:?}");
+    }
+    let [other, removed] = [1, 2].map(|i| healthy(3).members[i].id.unwrap());
+    assert!(!has_warning(Refused, &[]) && !has_warning(Refused, &[removed]));
+    assert!(has_warning(Refused, &[other]));
+}
+
+#[test]
+fn resumed_plan_does_not_ask_to_move_the_data_of_a_started_learner() {
+    let mut view = healthy(3);
+    let request = replace_request(&view.members[2]);
+    (view.members[2].id, view.members[2].learner) = (Some(NEW_ID), true);
+    assert!(defrag_plan(&view, &request).instructions.is_empty());
+    (view.members[2].name, view.members[2].state) = ("".into(), MemberState::Unstarted);
+    assert!(defrag_plan(&view, &request).instructions[0].contains("move its data"));
+}
+
+#[test]
+fn plan_names_a_release_that_does_not_store_promotions() {
+    for (version, is_named) in [("3.4.45", false), ("3.5.19", true), ("3.5.20", false)] {
+        let mut view = healthy(3);
+        view.members[1].status.as_mut().unwrap().version = version.into();
+        let plan = defrag_plan(&view, &replace_request(&view.members[2]));
+        assert_eq!(plan.consequences.concat().contains("upgrade-check"), is_named, "{version}");
+    }
+}
+
+#[test]
+fn promoted_member_gets_time_to_accept_the_password() {
+    let view = with_state(healthy(3), 2, MemberState::OutOfReach, "");
+    let change = MemberChange::PromoteLearner { peer_urls: NewMember::from_view(&view.members[2]).peer_urls };
+    assert!(matches!(conditions::membership::check_after(&change, &view), Condition::NotYet(_)));
 }

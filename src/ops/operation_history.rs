@@ -17,7 +17,7 @@ use super::delete::DeleteRequest;
 use super::event::OperationEvent;
 use super::journal::{lock_of, path_of, snapshot_lock_of};
 use super::journal_format::{JournalLine, JournalPlan, LineContent, decode, if_readable};
-use super::member_request::MemberRequest;
+use super::member_request::{MemberChange, MemberRequest};
 use super::operation::StepState;
 use super::outcome::{OperationOutcome, StepOutcome, StepStats};
 use super::plan::{DefragOptions, KeepRevisions, PlanId, PlanRequest, StepAction};
@@ -189,9 +189,20 @@ impl PastOperation {
         }
     }
 
+    /// Whether it has promoted the learner with these peer URLs.
+    pub fn has_promoted(&self, peer_urls: &[String]) -> bool {
+        let promotion = MemberChange::PromoteLearner { peer_urls: peer_urls.to_vec() };
+        self.has_done(|action| action.member_change() == Some(&promotion))
+    }
+
     fn is_started_replacement(&self) -> bool {
+        let may_have_changed_members = |s: &PastStep| {
+            s.is_started
+                && matches!(s.action, Some(StepAction::Member { .. }))
+                && !matches!(s.end, Some(StepOutcome::Failed(_) | StepOutcome::Skipped(_)))
+        };
         matches!(self.request, Some(PlanRequest::Member(MemberRequest::Replace { .. })))
-            && (self.continues.is_some() || self.steps.iter().any(|s| s.is_started))
+            && (self.continues.is_some() || self.steps.iter().any(may_have_changed_members))
     }
 
     /// Members that it should have defragmented and did not.

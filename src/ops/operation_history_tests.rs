@@ -1,7 +1,7 @@
 use super::*;
 use crate::model::Revision;
 use crate::ops::run_options::Permille;
-use crate::testing::healthy;
+use crate::testing::{healthy, replace_request};
 
 fn read_journal(view: &ClusterView, lines: &[String]) -> OperationHistory {
     let folder = tempfile::tempdir().unwrap();
@@ -271,4 +271,30 @@ fn last_snapshot_counts_only_while_its_file_exists() {
     assert!(read_journal(&view, &journal).last_snapshot.is_some());
     fs::remove_file(&file).unwrap();
     assert_eq!(read_journal(&view, &journal).last_snapshot, None);
+}
+
+#[test]
+fn failed_replacement_is_resumable_only_if_it_may_have_removed_the_member() {
+    let old = &healthy(3).members[0];
+    let member = old.id.unwrap();
+    let removal = StepAction::Member { change: MemberChange::RemoveMember { member } };
+    for (action, end, is_resumable) in [
+        (StepAction::MoveLeader { from: member, to: MemberId(2) }, StepOutcome::Done, false),
+        (removal.clone(), StepOutcome::Failed("permission denied".into()), false),
+        (removal.clone(), StepOutcome::Unknown("timed out".into()), true),
+        (removal, StepOutcome::Done, true),
+    ] {
+        let past = PastOperation {
+            request: Some(replace_request(old)),
+            steps: vec![PastStep {
+                action: Some(action),
+                is_started: true,
+                end: Some(end),
+                ..PastStep::default()
+            }],
+            end: Some(OperationOutcome::Failed(String::new())),
+            ..PastOperation::default()
+        };
+        assert_eq!(past.is_resumable(), is_resumable, "{:?}", past.steps);
+    }
 }

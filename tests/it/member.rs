@@ -9,16 +9,14 @@ use crate::support::job::JobHost;
 use crate::support::process::send;
 use crate::support::wait_for;
 
-async fn start(version: &str, members: usize) -> TestCluster {
+fn options(version: &str, members: usize) -> LabClusterOptions {
     let mut extra_args = stable_leader_args();
     extra_args.push("--unsafe-no-fsync".into());
-    let spec = LabClusterOptions {
-        members,
-        version: Some(version.into()),
-        extra_args,
-        ..LabClusterOptions::default()
-    };
-    TestCluster::start(spec).await
+    LabClusterOptions { members, version: Some(version.into()), extra_args, ..LabClusterOptions::default() }
+}
+
+async fn start(version: &str, members: usize) -> TestCluster {
+    TestCluster::start(options(version, members)).await
 }
 
 /// The id of the member that has the peer URL of this one, and whether it is a learner.
@@ -92,6 +90,7 @@ async fn replace_dead_member(version: &str) {
     kill_when(&job, &replace, || has_started(&job, "add_learner")).await;
     kill_when(&job, &replace, || listed(&cluster, dead).is_some()).await;
     let messages = run_until_waiting(&job, &replace).await;
+    assert!(!messages.contains("the dashboard can resume it"), "{messages}");
     let promoted = listed(&cluster, dead).map(|(id, _)| (id, false));
     assert_ne!(promoted, old);
     follow_instructions(&mut cluster, dead, &messages);
@@ -173,4 +172,28 @@ async fn learner_is_promoted_although_it_accepts_no_password() {
     follow_instructions(&mut cluster, new, &messages);
     let (code, report, messages) = job.start(&add).wait_for_exit().await;
     assert_eq!((code, report["steps"][0]["do"].as_str()), (0, Some("promote_learner")), "{messages}");
+}
+
+/// Clients and peers need certificates.
+#[tokio::test]
+async fn leader_is_replaced_over_tls_and_member_add_finishes_it() {
+    let mut cluster = TestCluster::start(LabClusterOptions { is_private: true, ..options("3.6", 3) }).await;
+    let job = JobHost::new(cluster.endpoints_text());
+    let files = &cluster.access().tls;
+    let flags = [("cacert", &files.cacert), ("cert", &files.cert), ("key", &files.key)]
+        .map(|(flag, file)| format!("--{flag}={}", file.as_ref().unwrap().display()));
+    let tls = flags.each_ref().map(String::as_str);
+    let leader = cluster.leader();
+    let (name, url) = (cluster.members()[leader].name.clone(), cluster.members()[leader].peer_url.clone());
+    let (old, _) = listed(&cluster, leader).unwrap();
+    let replace = [&["member", "replace", &name, "--confirm", &old][..], &tls].concat();
+    let messages = run_until_waiting(&job, &replace).await;
+    follow_instructions(&mut cluster, leader, &messages);
+    job.expect_exit(0, &[&["member", "add", &name, "--peer-urls", &url, "--yes"][..], &tls].concat()).await;
+    let (new, is_learner) = listed(&cluster, leader).unwrap();
+    assert!(new != old && !is_learner);
+
+    // The name means the new member now, so this is a second replacement.
+    let again = job.expect_exit(3, &replace).await;
+    assert!(again.err.contains(&format!("is not {new:?}")), "{}", again.all());
 }

@@ -73,7 +73,11 @@ pub(super) async fn confirm_plan(
     let (plan, history, old_snapshots) =
         plan_when_steady(settings, command, &poll, &request, &folder).await?;
     run.old_snapshots = old_snapshots;
-    if let Some(warning) = interruption_warning(&history) {
+    let is_resumed = matches!(request, PlanRequest::Member(_))
+        && history
+            .resumable_operation()
+            .is_some_and(|open| open.request.as_ref() == Some(&request) && !open.is_record_missing);
+    if let Some(warning) = interruption_warning(&history).filter(|_| !is_resumed) {
         stderr_line!("etcdtop: warning: {warning}");
     }
     if output_format(settings) == OutputFormat::Jsonl {

@@ -21,6 +21,11 @@ pub fn member_at<'a>(view: &'a ClusterView, peer_urls: &[String]) -> Option<&'a 
     view.members.iter().find(|m| m.listed && has_url(m))
 }
 
+/// A member gets its name in the member list at its first start.
+pub fn has_started(m: &MemberView) -> bool {
+    !m.name.is_empty() || m.state.is_responding()
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LearnerState {
     /// A member reports its name only after it has loaded the leader's snapshot. Until then it looks like one that never ran.
@@ -151,14 +156,13 @@ fn can_remove(view: &ClusterView, m: &MemberView) -> Condition {
         return Failed(format!("{name} is the only voter: add another member first"));
     }
     // The quorum that commits the removal of a dead voter is a quorum afterwards too.
-    let needed = if may_vote(m) { others } else { 0 };
+    let needed = if may_be_healthy_voter(m) { others } else { 0 };
     let advice =
         format!("without {name} the quorum could be lost: repair or remove the unhealthy member first");
     all([has_voters(view, m.id, needed, &advice), is_follower(view, m)])
 }
 
-/// False only if the member is known to be down, or is a learner.
-pub(in crate::ops) fn may_vote(m: &MemberView) -> bool {
+pub(in crate::ops) fn may_be_healthy_voter(m: &MemberView) -> bool {
     m.is_voter() && (m.state.is_healthy() || m.may_be_healthy() || m.state == MemberState::Defragmenting)
 }
 
@@ -173,7 +177,11 @@ pub(in crate::ops) fn check_after(change: &MemberChange, view: &ClusterView) -> 
     match change {
         _ if !is_applied(change, view) => NotYet("the member list does not show the change yet".into()),
         MemberChange::PromoteLearner { peer_urls } => {
-            member_at(view, peer_urls).map_or(Met, |m| check_member(view, m))
+            match member_at(view, peer_urls).map_or(Met, |m| check_member(view, m)) {
+                // A learner that has refused the password is out of reach until the poller connects again.
+                Failed(reason) => NotYet(reason),
+                other => other,
+            }
         }
         _ => Met,
     }

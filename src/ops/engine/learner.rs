@@ -29,13 +29,16 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
             let Condition::NotYet(reason) = check_learner(&view, &peer_urls) else { return Ok(()) };
             self.check_stop()?;
             let now = self.cluster.clock();
-            if reason != reported && last_sample.is_none_or(|(at, _)| now >= at + REPORT_INTERVAL) {
+            if last_sample.is_none_or(|(at, _)| now >= at + REPORT_INTERVAL) {
                 let lag =
                     member_at(&view, &peer_urls).filter(|m| m.state.is_healthy()).and_then(|m| lag(&view, m));
                 let rate = last_sample
                     .and_then(|(at, before)| Some(describe_rate(before?, lag?, now.saturating_sub(at))));
-                self.report_waiting(format!("{reason}{}", rate.unwrap_or_default()));
-                (reported, last_sample) = (reason, Some((now, lag)));
+                let line = format!("{reason}{}", rate.unwrap_or_default());
+                if line != reported {
+                    self.report_waiting(line.clone());
+                }
+                (reported, last_sample) = (line, Some((now, lag)));
             }
             self.cluster.sleep(POLL_INTERVAL).await;
         }

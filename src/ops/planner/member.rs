@@ -4,9 +4,13 @@
 use itertools::Itertools;
 
 use super::{PlanBuilder, PlanError, name_to_type};
+use crate::model::known_defects::Release;
 use crate::model::text::{printable, shell_quoted};
+use crate::model::upgrade::release_of;
 use crate::model::{AlarmKind, ClusterView, MemberId, MemberState, MemberView};
-use crate::ops::conditions::membership::{LearnerState, finished_reason, listed, may_vote, member_at};
+use crate::ops::conditions::membership::{
+    LearnerState, finished_reason, has_started, listed, may_be_healthy_voter, member_at,
+};
 use crate::ops::conditions::{self, Condition};
 use crate::ops::member_request::{MemberChange, MemberRequest, NewMember};
 use crate::ops::plan::{Step, StepAction};
@@ -67,6 +71,23 @@ impl PlanBuilder<'_> {
             );
         }
         Ok(())
+    }
+}
+
+/// None for a learner, and for a voter that is known to be down.
+fn removal_warning(m: &MemberView) -> Option<String> {
+    let name = m.label();
+    match m.state {
+        _ if m.learner => None,
+        MemberState::Ok | MemberState::Slow => {
+            Some(format!("{name} is healthy: its clients will need other endpoints"))
+        }
+        // A member looks hung while another client defragments it.
+        MemberState::Hung | MemberState::Starting | MemberState::NoLeader => {
+            Some(format!("{name} still runs ({}) and may recover: read its log first", m.state.label()))
+        }
+        _ => may_be_healthy_voter(m)
+            .then(|| format!("{name} does not respond to this host, but may be healthy")),
     }
 }
 
@@ -131,17 +152,26 @@ impl MemberPlanner<'_, '_> {
         let builder = &mut *self.builder;
         builder.plan.confirm_name = name_to_type(&name, &member.to_string());
         builder.plan.confirm_reason = Some("a removed member cannot come back with its data".into());
-        if may_vote(m) {
-            builder.warn(format!("{name} is not known to be down: its clients need other endpoints"));
+        if let Some(warning) = removal_warning(m) {
+            builder.warn(warning);
+        }
+        let different = builder.input.different_data;
+        if m.is_voter()
+            && !different.contains(&member)
+            && let Some(other) = different.iter().find_map(|id| listed(&self.expected, *id))
+        {
+            builder.warn(format!("the hash check found different data on {}, not on {name}", other.label()));
         }
         if m.is_voter() && self.expected.voter_count() == 1 {
             builder.warn("one voter is left, with the only copy of the data: save a snapshot first");
         }
-        let voters = self.expected.members.iter().filter(|m| m.is_voter());
-        let endpoints = voters.filter_map(|m| m.endpoint.as_ref()).join(",");
-        builder.add_consequence(format!(
-            "If {name} is your only endpoint, later commands need --endpoints {endpoints}"
-        ));
+        if m.state.is_responding() {
+            let voters = self.expected.members.iter().filter(|m| m.is_voter());
+            let endpoints = voters.filter_map(|m| m.endpoint.as_ref()).join(",");
+            builder.add_consequence(format!(
+                "If {name} is your only endpoint, later commands need --endpoints {endpoints}"
+            ));
+        }
     }
 
     fn update(&mut self, member: MemberId, m: &MemberView, peer_urls: &[String]) -> String {
@@ -252,8 +282,15 @@ impl MemberPlanner<'_, '_> {
         self.step(change, name, &format!("promote {id}"), |members| members[index].learner = false);
         let voters = self.expected.voter_count();
         if voters.is_multiple_of(2) {
-            self.builder
-                .add_consequence(format!("{voters} voters tolerate no more failures than {}.", voters - 1));
+            self.builder.add_consequence(format!(
+                "{voters} voters are an even number: the last one adds no failure tolerance."
+            ));
+        }
+        let mut releases = self.expected.members.iter().filter_map(release_of);
+        if let Some(release) = releases.find(|r| (Release(3, 5, 1)..Release(3, 5, 20)).contains(r)) {
+            self.builder.add_consequence(format!(
+                "etcd {release} does not store the promotion where 3.6 reads it (etcd#19557): run etcdtop upgrade-check before you upgrade."
+            ));
         }
     }
 
@@ -287,9 +324,11 @@ fn is_peer_url(url: &str) -> bool {
     })
 }
 
-/// How to start the new member, which `view` has as a learner.
+/// How to start the new member, which `view` has as a learner. Empty if it has started: it must keep its data then.
 fn instructions(view: &ClusterView, new: &NewMember) -> Vec<String> {
-    let Some(learner) = member_at(view, &new.peer_urls) else { return Vec::new() };
+    let Some(learner) = member_at(view, &new.peer_urls).filter(|m| !has_started(m)) else {
+        return Vec::new();
+    };
     // etcd matches the other members by their URLs. Their names only have to differ.
     let name_of = |m: &MemberView| match m.id {
         _ if m == learner => new.name.clone(),
@@ -312,15 +351,16 @@ fn instructions(view: &ClusterView, new: &NewMember) -> Vec<String> {
         .and_then(|m| m.status.as_ref())
         .map_or_else(String::new, |s| format!(" {}", s.version));
     let mut lines = vec![format!(
-        "On the host of {}: stop etcd, move its data folder aside, start etcd{version} with:",
+        "On the host of {}: stop etcd, move its data aside, start etcd{version} with:",
         printable(&new.name)
     )];
     lines.extend(flags.iter().map(|(flag, value)| format!("  --{flag}={value}")));
     lines.extend([
-        "Set listen URLs, client URLs, certificates and quota as on the other members, with the address of that host.",
-        "Static pod: move /etc/kubernetes/manifests/etcd.yaml out of its folder, set the flags under command, move it back.",
-        "kubeadm join --control-plane adds the member itself: for that, stop here and remove this learner.",
-        "systemd: set the flags in ExecStart, or else these lines in the EnvironmentFile (/etc/default/etcd); then systemctl daemon-reload; systemctl start etcd",
+        "Use the quota of the other members. Listen URLs, client URLs and certificates must have the address of that host.",
+        "Static pod: move /etc/kubernetes/manifests/etcd.yaml out of its folder to stop etcd. Set the flags under command, and move the file back.",
+        "kubeadm join adds its own member: to use it, stop this plan and remove the learner.",
+        "systemd: set the flags in ExecStart and run systemctl daemon-reload.",
+        "Or put these lines into its EnvironmentFile (/etc/default/etcd), without the flags:",
     ].map(String::from));
     lines.extend(
         flags.iter().map(|(flag, value)| format!("  ETCD_{}={value}", flag.to_uppercase().replace('-', "_"))),
