@@ -36,8 +36,6 @@ pub(super) struct LabController {
     /// The members, or the proxies in front of them.
     pub(super) endpoints: Vec<Endpoint>,
     suspended: BTreeSet<usize>,
-    /// The `ETCD_INITIAL_CLUSTER` of the member that was added.
-    initial_cluster: Option<String>,
 }
 
 impl LabController {
@@ -97,7 +95,6 @@ impl LabController {
             slots,
             endpoints,
             suspended: BTreeSet::new(),
-            initial_cluster: None,
         })
     }
 

@@ -1,6 +1,6 @@
 //! Generates the scenarios in `docs/guides/lab.md` from their table.
 
-use super::actions::SlotAssignment;
+use super::actions::{LabAction, SlotAssignment};
 use super::scenario::{AnswerStep, Scenario};
 use super::scenarios::TABLE;
 use crate::model::units::span;
@@ -26,6 +26,7 @@ pub fn scenarios() -> String {
 }
 
 fn describe_answer(steps: &[AnswerStep], slots: &SlotAssignment) -> String {
+    let start_new = LabAction::StartNew.choice(slots).title;
     let describe = |step: &AnswerStep| match *step {
         AnswerStep::Compact(keep) => Some(format!("`c`, keep {keep}")),
         AnswerStep::Defragment(slot) => Some(format!("`d` on {}", slots.name(slot))),
@@ -35,6 +36,8 @@ fn describe_answer(steps: &[AnswerStep], slots: &SlotAssignment) -> String {
         AnswerStep::MoveLeader(slot) => Some(format!("`L` on {}", slots.name(slot))),
         AnswerStep::Recover => Some("`R`".into()),
         AnswerStep::HashCheck => Some("`H`".into()),
+        AnswerStep::AddMember => Some(format!("`I`, then `A` {start_new}")),
+        AnswerStep::ReplaceMember(slot) => Some(format!("`M` on {}, then `A` {start_new}", slots.name(slot))),
         AnswerStep::RunAction(action) => Some(format!("`A` {}", action.choice(slots).title)),
         AnswerStep::WaitForGoal => None,
     };

@@ -55,6 +55,8 @@ pub struct ScenarioHistory {
     healthy_since: Option<Timestamp>,
     no_alarm_since: Option<Timestamp>,
     pub lost_quorum: bool,
+    /// The members that were learners in some view.
+    pub learners: BTreeSet<MemberId>,
     /// The most voters without a response in two consecutive views. One view is not enough, because of elections.
     pub max_members_down: usize,
     pub downtimes: Vec<ObservedDowntime>,
@@ -86,6 +88,7 @@ impl ScenarioHistory {
         self.healthy_since = is_healthy.then(|| self.healthy_since.unwrap_or(view.at));
         self.no_alarm_since = view.alarms.is_empty().then(|| self.no_alarm_since.unwrap_or(view.at));
         self.lost_quorum |= matches!(view.outage(), Some(Outage::QuorumLost { .. }));
+        self.learners.extend(listed().filter(|m| m.learner).filter_map(|m| m.id));
         // During an election members have no leader, but they respond.
         let is_down = |m: &&MemberView| !m.learner && !m.state.is_responding();
         let down: BTreeSet<_> = listed().filter(is_down).filter_map(|m| m.id).collect();

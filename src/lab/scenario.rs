@@ -72,6 +72,10 @@ pub enum AnswerStep {
     MoveLeader(MemberSlot),
     Recover,
     HashCheck,
+    /// Key `I`, and [`LabAction::StartNew`] while the plan waits.
+    AddMember,
+    /// Key `M`, and [`LabAction::StartNew`] while the plan waits.
+    ReplaceMember(MemberSlot),
     RunAction(LabAction),
     /// Wait until the goal of this step is reached.
     WaitForGoal,

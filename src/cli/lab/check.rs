@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use color_eyre::Result;
 use futures_util::StreamExt;
+use futures_util::future::try_join;
 use itertools::Itertools;
 use jiff::Timestamp;
 use serde::Serialize;
@@ -22,11 +23,12 @@ use crate::lab::actions::{LabAction, MemberSlot};
 use crate::lab::scenario::{AnswerStep, MYSTERY, Scenario};
 use crate::lab::scenarios::TABLE;
 use crate::lab::session::{LabSession, SessionOptions};
-use crate::lab::{snapshot_folder, state_folder};
+use crate::lab::{free_ports, snapshot_folder, state_folder};
 use crate::model::coach::{CoachView, ScenarioState};
 use crate::model::{ClusterView, MemberView};
 use crate::ops::journal::OperationOutcome;
 use crate::ops::launch::{launch, prepare};
+use crate::ops::member_request::{MemberRequest, NewMember};
 use crate::ops::plan::{CheckResult, DefragOptions, KeepRevisions, Plan, PlanRequest, VerifyLevel};
 use crate::ops::planner::{self, PlanInput};
 use crate::ops::{AccessMode, EngineTimeouts, confirm};
@@ -229,8 +231,35 @@ impl ScenarioPlayer {
             AnswerStep::Disarm => PlanRequest::Disarm,
             AnswerStep::MoveLeader(slot) => PlanRequest::MoveLeader { to: id(slot)? },
             AnswerStep::Recover => PlanRequest::RecoverNoSpace { folder: Some(folder), keep: 1_000 },
+            AnswerStep::AddMember => {
+                let port = free_ports(1).map_err(|e| e.to_string())?[0];
+                let new = NewMember {
+                    name: slots.name(MemberSlot::New),
+                    peer_urls: vec![format!("http://127.0.0.1:{port}")],
+                };
+                PlanRequest::Member(MemberRequest::Add { new, stays_learner: false })
+            }
+            AnswerStep::ReplaceMember(slot) => {
+                let member = id(slot)?;
+                let old = view.member(member).map(NewMember::from_view).unwrap_or_default();
+                let new = NewMember { name: slots.name(MemberSlot::New), peer_urls: old.peer_urls };
+                PlanRequest::Member(MemberRequest::Replace { member, name: old.name, new })
+            }
         };
-        self.run_plan(&request, plan_timeout).await
+        let plan = Box::pin(self.run_plan(&request, plan_timeout));
+        if !matches!(request, PlanRequest::Member(_)) {
+            return plan.await;
+        }
+        // The plan itself waits for the learner without a limit.
+        let both = timeout(STEP_TIMEOUT, try_join(plan, self.start_learner())).await;
+        both.map_err(|_| format!("timed out: {}", describe_coach(&self.coach.borrow())))?.map(drop)
+    }
+
+    /// Waits until the learner is in the member list.
+    async fn start_learner(&self) -> Result<(), String> {
+        let has_learner = |view: &Arc<ClusterView>| view.members.iter().any(|m| m.listed && m.learner);
+        self.poll.views().wait_for(has_learner).await.map_err(|_| "the lab has ended")?;
+        self.run_action(LabAction::StartNew).await
     }
 
     async fn run_action(&self, action: LabAction) -> Result<(), String> {
@@ -257,7 +286,7 @@ impl ScenarioPlayer {
     }
 
     /// The same as confirming the plan on the dashboard.
-    async fn run_plan(&mut self, request: &PlanRequest, plan_timeout: Duration) -> Result<(), String> {
+    async fn run_plan(&self, request: &PlanRequest, plan_timeout: Duration) -> Result<(), String> {
         let deadline = Instant::now() + plan_timeout;
         let plan = loop {
             match self.plan(request).await {

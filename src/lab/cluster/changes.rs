@@ -70,7 +70,15 @@ impl LabCluster {
         Ok(self.members.len() - 1)
     }
 
-    /// Starts a reserved member after `etcdctl member add`. `initial_cluster` is the `ETCD_INITIAL_CLUSTER` that it printed.
+    pub(in crate::lab) fn set_peer_url(&mut self, index: usize, url: &str) {
+        if let Some(member) = self.members.get_mut(index) {
+            url.clone_into(&mut member.peer_url);
+            member.set_flag("--listen-peer-urls", url);
+            member.set_flag("--initial-advertise-peer-urls", url);
+        }
+    }
+
+    /// Starts a member that was added to the member list.
     pub fn join(&mut self, index: usize, initial_cluster: &str) -> Result<(), LabError> {
         self.set_flag(index, "--initial-cluster", initial_cluster);
         self.set_flag(index, "--initial-cluster-state", "existing");

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use itertools::Itertools;
 use tokio::time::{Instant, sleep};
 
 use super::{LabController, WAIT_TIMEOUT, wait_until};
@@ -24,10 +25,7 @@ impl LabController {
             }
             LabAction::DisarmByHand => self.disarm_alarms().await,
             LabAction::RaiseQuota => self.raise_quota().await,
-            LabAction::Start(slot) => {
-                self.check_not_running(slot)?;
-                self.start_member(slot, "was started").await
-            }
+            LabAction::Start(slot) => self.start_or_join(slot).await,
             LabAction::ShutDown(slot) => self.stop_member(slot).await,
             LabAction::Restart(slot) => {
                 if self.cluster.is_running(self.slots.index(slot)) {
@@ -52,11 +50,10 @@ impl LabController {
             LabAction::AddVoter => self.add_member(false).await,
             LabAction::AddLearner => self.add_member(true).await,
             LabAction::StartNew => {
-                let initial_cluster = self.initial_cluster.clone().ok_or("no new member was added yet")?;
                 self.check_not_running(MemberSlot::New)?;
-                let index = self.slots.index(MemberSlot::New);
-                self.cluster.join(index, &initial_cluster)?;
-                self.check_started(MemberSlot::New, "was started").await
+                let (url, others) = self.find_unstarted().await.ok_or("no new member was added yet")?;
+                self.reserve_new_member()?;
+                self.join(MemberSlot::New, &url, &others).await
             }
             LabAction::Promote => {
                 let learner = self.slots.name(MemberSlot::New);
@@ -192,20 +189,65 @@ impl LabController {
         })
     }
 
-    async fn add_member(&mut self, as_learner: bool) -> ActionResult<String> {
+    /// Returns its index.
+    fn reserve_new_member(&mut self) -> ActionResult<usize> {
         let index = self.slots.index(MemberSlot::New);
         if index == self.cluster.members().len() {
             self.cluster.add_member_slot()?;
         }
+        Ok(index)
+    }
+
+    /// The peer URL of a member that was added and never started, and the entries of the other members for `--initial-cluster`.
+    async fn find_unstarted(&self) -> Option<(String, String)> {
+        for member in self.cluster.members().iter().filter(|m| m.pid().is_some()) {
+            let list =
+                async { self.cluster.dialer().connect(&member.client).await?.members(WAIT_TIMEOUT).await };
+            let list = list.await.unwrap_or_default();
+            if let Some(new) = list.iter().find(|m| m.unstarted()) {
+                let others = list.iter().filter(|m| m.id != new.id);
+                let mut entries =
+                    others.flat_map(|m| m.peer_urls.iter().map(|url| format!("{}={url}", m.id)));
+                return Some((new.peer_urls.iter().join(","), entries.join(",")));
+            }
+        }
+        None
+    }
+
+    async fn join(&mut self, slot: MemberSlot, url: &str, others: &str) -> ActionResult<String> {
+        // The user has typed the URL, and other hosts must not reach the lab.
+        if url.strip_prefix("http://127.0.0.1:").is_none_or(|port| port.parse::<u16>().is_err()) {
+            return Err(
+                "the peer URL must be http://127.0.0.1:PORT: remove the learner, and add it again".into()
+            );
+        }
+        let (index, name) = (self.slots.index(slot), self.slots.name(slot));
+        self.cluster.set_peer_url(index, url);
+        self.cluster.join(index, &format!("{others},{name}={url}"))?;
+        self.check_started(slot, "was started").await
+    }
+
+    /// A member without data joins as a new one if its peer URL was added again.
+    async fn start_or_join(&mut self, slot: MemberSlot) -> ActionResult<String> {
+        self.check_not_running(slot)?;
+        let member = &self.cluster.members()[self.slots.index(slot)];
+        if !self.cluster.folder().join(&member.name).exists()
+            && let Some((url, others)) = self.find_unstarted().await
+            && url == member.peer_url
+        {
+            return self.join(slot, &url, &others).await;
+        }
+        self.start_member(slot, "was started").await
+    }
+
+    async fn add_member(&mut self, as_learner: bool) -> ActionResult<String> {
+        let index = self.reserve_new_member()?;
         let member = &self.cluster.members()[index];
         let urls = format!("--peer-urls={}", member.peer_url);
         let mut args = vec!["member", "add", &member.name, &urls];
         args.extend(as_learner.then_some("--learner"));
-        let output = self.run_etcdctl(&args).await?;
-        // etcdctl prints the settings for the new member.
-        let initial = output.lines().find_map(|l| l.strip_prefix("ETCD_INITIAL_CLUSTER="));
+        self.run_etcdctl(&args).await?;
         let role = if as_learner { "learner" } else { "voter" };
-        self.initial_cluster = Some(initial.unwrap_or_default().trim_matches('"').to_owned());
         Ok(format!("{} was added as a {role}; it does not run yet", member.name))
     }
 

@@ -3,8 +3,13 @@
 use super::prelude::*;
 use crate::lab::error::ActionError;
 
+/// A plan can promote the learner before the coach has seen it run.
+fn was_learner(lab: &GoalContext<'_>, m: &MemberView) -> bool {
+    m.id.is_some_and(|id| lab.history.learners.contains(&id))
+}
+
 fn check_learner_runs(lab: &GoalContext<'_>) -> GoalResult {
-    let mut learners = lab.now.members.iter().filter(|m| m.listed && m.learner).peekable();
+    let mut learners = lab.now.members.iter().filter(|m| m.listed && was_learner(lab, m)).peekable();
     require(learners.peek().is_some(), "no learner is in the member list")?;
     require(learners.all(|m| m.state == MemberState::Ok), "the learner was never started")
 }
@@ -18,7 +23,8 @@ fn check_promoted(lab: &GoalContext<'_>) -> GoalResult {
 
 /// In the first step, a new voter is a mistake.
 fn has_joined_as_voter(lab: &GoalContext<'_>) -> bool {
-    lab.step_number == 1 && lab.now.voter_count() > lab.start.voter_count()
+    let voters = lab.now.members.iter().filter(|m| m.is_voter() && !was_learner(lab, m));
+    lab.step_number == 1 && voters.count() > lab.start.voter_count()
 }
 
 pub(super) static SCENARIO: Scenario = Scenario {
@@ -33,11 +39,11 @@ pub(super) static SCENARIO: Scenario = Scenario {
     check_symptom: |lab| lab.check_healthy_for(Duration::from_secs(6)),
     steps: &[
         ScenarioStep {
-            task: "Add {New} to the cluster as a learner, and start it.",
+            task: "Add {New} as a learner (I) at http://127.0.0.1:9380 or another free port, and start it (A).",
             where_to_look: "1 Overview: its row, first unstarted, then learner; 9 Internals: its log",
             hints: &[
                 "A voter counts for the quorum even if it does not run.",
-                "A: add {New} as a learner; A: start {New} for the first time.",
+                "I adds the learner and waits for it. Then A: start {New} for the first time.",
             ],
             goal: check_learner_runs,
         },
@@ -46,7 +52,7 @@ pub(super) static SCENARIO: Scenario = Scenario {
             where_to_look: "1 Overview: tolerates 0 failures, then 1",
             hints: &[
                 "etcd refuses this while the lag of the learner is too large.",
-                "Wait until its lag is small (4 Raft), then A: promote {New}.",
+                "The plan of I promotes it when it has caught up. If no plan runs, select {New} and press U.",
             ],
             goal: check_promoted,
         },
@@ -76,10 +82,10 @@ pub(super) static SCENARIO: Scenario = Scenario {
             serializable reads and, in newer releases, snapshots. It refuses other calls.",
         "A promotion also changes the member list. etcd refuses it while the learner has less than 90% of the \
             leader's index, because the quorum would depend on a member with a lag. At an index of ten million, 90% \
-            still means a million missing entries. So check the lag yourself.",
+            still means a million missing entries. So etcdtop waits until the lag is at most 1,000 entries.",
     ],
     expected_time: Duration::from_secs(90),
-    right: &[RunAction(AddLearner), RunAction(StartNew), WaitForGoal, RunAction(Promote)],
+    right: &[AnswerStep::AddMember],
     wrong: &[RunAction(AddVoter)],
     wrong_message: "was added as a voter before it ran",
     ..Scenario::DEFAULT

@@ -31,30 +31,33 @@ pub(super) static SCENARIO: Scenario = Scenario {
     },
     steps: &[
         ScenarioStep {
-            task: "Remove the dead member from the cluster.",
+            task: "Remove the dead member from the cluster. M plans the whole replacement.",
             where_to_look: "1 Overview: 2 of 3 members healthy, tolerates 0 failures",
             hints: &[
                 "A dead member counts for the quorum as long as it is in the member list. If you added another one \
                     first, the quorum would be three of four.",
-                "A: remove {C} from the cluster.",
+                "Select {C} and press M: one plan removes it, adds a learner and promotes it. Name the new member {New}.",
             ],
             goal: |lab| {
                 require(lab.is_removed(C), "{C} is still in the member list and counts for the quorum")
             },
         },
         ScenarioStep {
-            task: "Add {New} as a learner, and start it.",
+            task: "Add {New} as a learner, unless M did. Then start it (A).",
             where_to_look: "1 Overview: its row, its role, its state",
             hints: &[
                 "As in the scenario `learner`: it joins without a vote.",
-                "A: add {New} as a learner; A: start {New} for the first time.",
+                "M has added the learner; otherwise A: add {New} as a learner. Then A: start {New} for the first time.",
             ],
             goal: check_new_member,
         },
         ScenarioStep {
             task: "Make the cluster have three healthy voters again.",
             where_to_look: "1 Overview: tolerates 1 failure",
-            hints: &["A learner has no vote.", "A: promote {New}."],
+            hints: &[
+                "A learner has no vote.",
+                "The plan of M promotes it. If no plan runs, select {New} and press U.",
+            ],
             goal: check_three_voters,
         },
     ],
@@ -84,14 +87,7 @@ pub(super) static SCENARIO: Scenario = Scenario {
             and add it as a new member.",
     ],
     expected_time: Duration::from_secs(90),
-    right: &[
-        RunAction(Remove(C)),
-        WaitForGoal,
-        RunAction(AddLearner),
-        RunAction(StartNew),
-        WaitForGoal,
-        RunAction(Promote),
-    ],
+    right: &[AnswerStep::ReplaceMember(C)],
     wrong: &[RunAction(AddVoter)],
     is_wrong_refused: true,
     wrong_message: "before the dead one was removed: etcd refused",
