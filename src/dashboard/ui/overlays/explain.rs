@@ -9,6 +9,7 @@ use crate::dashboard::state::overlay::Overlay;
 use crate::dashboard::ui::canvas::{StyledText, ThemedBuffer, wrap};
 use crate::dashboard::ui::theme::Theme;
 use crate::dashboard::ui::widgets::findings::next_step;
+use crate::dashboard::ui::widgets::operation::instructions;
 use crate::dashboard::ui::widgets::rows::scroll_keys;
 use crate::diagnose;
 use crate::model::glossary::{GLOSSARY, GlossaryEntry, Topic};
@@ -29,6 +30,11 @@ const fn topic(screen: Screen) -> Topic {
 /// Wrapped to `columns`.
 fn lines(state: &State, theme: &Theme, columns: u16) -> Vec<StyledText> {
     let mut lines = Vec::new();
+    let instructions = instructions::paragraphs(state, columns).concat();
+    if !instructions.is_empty() {
+        lines.push((instructions::HEADING.to_owned(), theme.strong));
+        lines.extend(instructions.into_iter().chain([String::new()]).map(|line| (line, theme.text)));
+    }
     let findings: Vec<_> = state
         .findings
         .iter()

@@ -7,6 +7,7 @@ use crate::dashboard::state::dialog::PlanDialog;
 use crate::dashboard::ui::canvas::StyledText;
 use crate::dashboard::ui::theme::{Glyphs, Theme};
 use crate::dashboard::ui::widgets::fields::wrap_all;
+use crate::dashboard::ui::widgets::operation::instructions::wrap_instruction;
 use crate::model::glossary::GLOSSARY;
 use crate::ops::plan::{CheckResult, Step, StepAction};
 
@@ -43,7 +44,8 @@ pub fn lines(dialog: &PlanDialog, theme: &Theme, glyphs: &Glyphs, columns: u16) 
     for entry in GLOSSARY.iter().filter(|e| terms.contains(&e.term)) {
         indented(&mut meanings, &format!("{}: {}", entry.term, entry.meaning), columns, theme.text);
     }
-    let instructions = plan.instructions.iter().flat_map(|line| wrap_all(line, columns.saturating_sub(2)));
+    let instructions =
+        plan.instructions.iter().flat_map(|line| wrap_instruction(line, columns.saturating_sub(2)));
     let instructions = instructions.map(|line| (format!("  {line}"), theme.text)).collect();
     let parts = [
         ("EFFECT", effects),

@@ -187,6 +187,13 @@ fn replacement_shows_the_quorums_and_then_how_to_start_the_member() {
         update(&mut s, Message::Recorded(RecordingEntry::Operation(ended)));
     }
     insta::assert_snapshot!("replacement_waiting_80x24", text(&mut s, 80, 24));
+    press(&mut s, "e j j j j j j j j");
+    assert!(text(&mut s, 80, 24).contains("ETCD_INITIAL_CLUSTER_STATE=existing"));
+    press(&mut s, "esc");
+    let mut started = healthy(3);
+    started.members[2].learner = true;
+    s.view = started.into();
+    assert!(!text(&mut s, 80, 24).contains("move its data"));
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 mod chart;
 mod header;
+pub mod instructions;
 mod log;
 mod steps;
 
@@ -9,8 +10,7 @@ use ratatui::layout::Rect;
 
 use crate::dashboard::state::State;
 use crate::dashboard::state::operation_progress::OperationProgress;
-use crate::dashboard::ui::canvas::{ThemedBuffer, below, row, to_u16};
-use crate::dashboard::ui::widgets::fields::wrap_all;
+use crate::dashboard::ui::canvas::{ThemedBuffer, below, to_u16};
 use crate::model::MemberView;
 use crate::model::units::{latency, time_between};
 use crate::ops::operation::Operation;
@@ -31,6 +31,13 @@ pub fn of_overview(state: &State) -> Option<&Operation> {
 /// Steps, chart and log, as they fit.
 pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, operation: &Operation) {
     let progress = OperationProgress::new(state, operation);
+    let instruction_rows = instructions::paragraphs(state, area.width.saturating_sub(2)).concat().len();
+    // The other rows are two headings, the condition and an empty row.
+    if instruction_rows > 0 && instruction_rows + progress.steps.len() + 4 > area.height.into() {
+        let used = steps::draw_condition(state, canvas, area, operation);
+        instructions::draw(state, canvas, below(area, used));
+        return;
+    }
     let rest = draw_steps(state, canvas, area, operation, &progress);
     let room = Rect { height: rest.height.saturating_sub(MIN_LOG), ..rest };
     let used = chart::draw(state, canvas, room, &progress);
@@ -50,27 +57,7 @@ fn draw_steps(
     steps::draw(state, canvas, Rect { height, ..area }, progress);
     let rest = below(area, height);
     let used = steps::draw_condition(state, canvas, rest, operation);
-    let rest = below(rest, used + 1);
-    if operation.is_running() && operation.has_new_learner() {
-        draw_instructions(canvas, rest, operation)
-    } else {
-        rest
-    }
-}
-
-/// Returns the area below, after an empty row.
-fn draw_instructions(canvas: &mut ThemedBuffer<'_>, area: Rect, operation: &Operation) -> Rect {
-    let rest = canvas.section(area, "START THE NEW MEMBER");
-    let texts = operation.plan.instructions.iter();
-    let mut lines: Vec<_> = texts.flat_map(|text| wrap_all(text, rest.width.saturating_sub(2))).collect();
-    if lines.len() > rest.height.into() {
-        lines.truncate(rest.height.saturating_sub(1).into());
-        lines.push("A larger window shows the rest.".into());
-    }
-    for (y, line) in (0..rest.height).zip(&lines) {
-        canvas.text(row(rest, y), 1, line, canvas.theme.text);
-    }
-    below(rest, to_u16(lines.len() + 1))
+    instructions::draw(state, canvas, below(rest, used + 1))
 }
 
 /// For screen 5: steps and log. Returns the area below.

@@ -175,6 +175,9 @@ fn detail(state: &State, operation: &Operation, progress: &OperationProgress) ->
             };
             return format!("{}: {known}", step.title);
         }
+        _ if !super::instructions::pending(state).is_empty() => {
+            return format!("start the new member now: {} shows how", state.keymap.first(ActionId::Explain));
+        }
         (None, Some(reason)) => return format!("waiting: {reason}"),
         _ => {}
     }

@@ -1,0 +1,50 @@
+//! How the user starts the new member that the running operation waits for.
+
+use ratatui::layout::Rect;
+
+use crate::dashboard::state::{ActionId, State};
+use crate::dashboard::ui::canvas::{ThemedBuffer, below, row, to_u16};
+use crate::dashboard::ui::widgets::fields::wrap_all;
+use crate::ops::conditions::membership::has_started;
+
+pub const HEADING: &str = "START THE NEW MEMBER";
+
+/// Empty once the learner has started, because it must keep its data then.
+pub(super) fn pending(state: &State) -> &[String] {
+    let is_started = state.view.members.iter().any(|m| m.listed && m.learner && has_started(m));
+    let waiting = state.operations.running().filter(|operation| operation.has_new_learner() && !is_started);
+    waiting.map_or(&[], |operation| &operation.plan.instructions)
+}
+
+/// The rows of each instruction, with the flags or variables below it.
+pub fn paragraphs(state: &State, columns: u16) -> Vec<Vec<String>> {
+    let groups = pending(state).chunk_by(|_, next| next.starts_with(' '));
+    groups.map(|group| group.iter().flat_map(|text| wrap_instruction(text, columns)).collect()).collect()
+}
+
+/// A flag or a variable is indented, and breaks between its URLs.
+pub fn wrap_instruction(text: &str, columns: u16) -> Vec<String> {
+    let Some(setting) = text.strip_prefix("  ") else { return wrap_all(text, columns) };
+    let rows = wrap_all(&setting.replace(',', ", "), columns.saturating_sub(2));
+    rows.iter().map(|row| format!("  {}", row.replace(", ", ","))).collect()
+}
+
+/// Shows an instruction completely or not at all. Returns the area below, after an empty row.
+pub(super) fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) -> Rect {
+    let mut paragraphs = paragraphs(state, area.width.saturating_sub(2));
+    if paragraphs.is_empty() {
+        return area;
+    }
+    let rest = canvas.section(area, HEADING);
+    let mut more = None;
+    while paragraphs.concat().len() + more.iter().len() > rest.height.into() && paragraphs.pop().is_some() {
+        let key = state.keymap.first(ActionId::Explain);
+        more = Some((format!("{key} shows all instructions"), canvas.theme.accent));
+    }
+    let lines: Vec<_> =
+        paragraphs.into_iter().flatten().map(|line| (line, canvas.theme.text)).chain(more).collect();
+    for (y, (line, style)) in (0..rest.height).zip(&lines) {
+        canvas.text(row(rest, y), 1, line, *style);
+    }
+    below(rest, to_u16(lines.len() + 1))
+}
