@@ -356,7 +356,7 @@ fn env_file(text: &str) -> EtcdFlags {
 }
 
 /// Reads the `- --flag=value` lines of a static pod manifest.
-fn manifest_flags(text: &str) -> EtcdFlags {
+pub fn manifest_flags(text: &str) -> EtcdFlags {
     let items = text.lines().filter_map(|line| line.trim().strip_prefix("- "));
     parse_args(items.map(|item| item.trim_matches(['"', '\'']).to_owned()))
 }

@@ -21,7 +21,7 @@ mod variables;
 pub use contexts::{FleetContext, FleetContexts, load_contexts, reject_cluster_flags};
 pub use environment::{env, snapshot_dir, state_folder};
 pub use error::ConfigError;
-pub use host::HostFiles;
+pub use host::{HostFiles, manifest_flags};
 pub use layers::{Flags, Inputs};
 pub use load::{config_path, load, load_without_cluster};
 pub use setting_table::{SETTINGS, Setting};

@@ -32,7 +32,7 @@ pub struct DrillReport {
 /// How long the restored etcd may need to respond.
 const READY_TIMEOUT: Duration = Duration::from_secs(120);
 /// etcdutl and etcd each create a WAL segment of 64 MB.
-const WAL_SIZE: Bytes = Bytes(128 << 20);
+pub(crate) const WAL_SIZE: Bytes = Bytes(128 << 20);
 
 /// Restores a snapshot into a temporary folder, starts etcd on loopback, compares revision and keys with the file,
 /// and removes everything. Only this process can connect to that etcd. `launcher` is this program, see `process`.

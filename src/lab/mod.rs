@@ -15,7 +15,7 @@ mod fill_data;
 pub mod load;
 mod network;
 pub mod observations;
-mod process;
+pub(crate) mod process;
 pub mod scenario;
 pub mod scenarios;
 mod scratch;

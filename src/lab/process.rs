@@ -63,7 +63,7 @@ pub(super) fn clean_command(program: &Path) -> Command {
 }
 
 /// A command for a program that stops with etcdtop, started by `launcher`.
-pub(super) fn child_command(launcher: Option<&Path>, program: &Path) -> Command {
+pub fn child_command(launcher: Option<&Path>, program: &Path) -> Command {
     let Some(launcher) = launcher else { return clean_command(program) };
     let mut command = clean_command(launcher);
     command.arg(super::MEMBER_ARGUMENT).arg(std::process::id().to_string()).arg(program);
@@ -81,7 +81,7 @@ impl Drop for KillOnDrop {
 }
 
 /// Runs a program with little output. Returns its standard output, or the last line of standard error.
-pub(super) async fn run(mut command: Command) -> Result<String, String> {
+pub async fn run(mut command: Command) -> Result<String, String> {
     let program = command.get_program().display().to_string();
     let finished = async {
         // If a pipe is not read while the program runs, it fills up, and the program stops.

@@ -3,6 +3,7 @@
 
 mod bbolt;
 mod damage;
+pub mod data_folder;
 mod defrag_estimate;
 pub mod direct_io;
 mod file;
@@ -42,7 +43,9 @@ pub use members::stored_members;
 pub use metadata::{DRILL_FAILED, MetadataMember, SnapshotMetadata, check_trailer_and_metadata};
 pub use page_map::{PageMap, PageMapSlot};
 pub use partial_file::{MIN_PARTIAL_FILE_AGE, remove_partial_file};
-pub use restore::{Platform, RestoreCommand, RestoreOptions, RestorePlan, RestoreStep, restore_plan};
+pub use restore::{
+    Platform, RestoreCommand, RestoreOptions, RestorePlan, RestoreStep, restore_plan, restored_members,
+};
 pub use retention::{PruneDecision, PruneResult, RetentionPolicy, apply_retention, prune};
 pub use verify::{FastVerifyReport, SnapshotStatus, VerifyDepth, VerifyReport, verify_fast, verify_file};
 

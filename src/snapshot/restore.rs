@@ -82,10 +82,7 @@ pub fn restore_plan(
     metadata: Option<&SnapshotMetadata>,
     options: &RestoreOptions<'_>,
 ) -> Result<RestorePlan, String> {
-    let members = members(metadata, options);
-    if members.is_empty() {
-        return Err("the members are unknown, because the snapshot has no metadata file: use --initial-cluster m1=https://10.0.0.1:2380,...".into());
-    }
+    let members = restored_members(metadata, &options.members)?;
     let revision = if options.platform == Platform::Other {
         // The revision of an empty store is 1.
         options.revision.max(options.compact_revision).max(Revision(1))
@@ -261,6 +258,9 @@ fn notes(metadata: Option<&SnapshotMetadata>, options: &RestoreOptions<'_>, memb
         printable(options.data_dir)
     ));
     notes.push("If etcd runs with --wal-dir: before you start etcd, move the old *.wal files out of that folder, and those of member/wal into it.".into());
+    if matches!(options.platform, Platform::Other | Platform::Kubernetes) {
+        notes.push("Instead of these steps, you can run `etcdtop snapshot restore FILE` on each host. Use the same method on all hosts.".into());
+    }
     notes
 }
 
@@ -298,21 +298,27 @@ fn skipped_members(metadata: Option<&SnapshotMetadata>, options: &RestoreOptions
     listed.iter().filter_map(name).collect()
 }
 
-/// Names and peer URLs.
-fn members(metadata: Option<&SnapshotMetadata>, options: &RestoreOptions<'_>) -> Vec<(String, Vec<String>)> {
-    if options.members.is_empty() {
+/// Names and peer URLs. `named` is as [`RestoreOptions::members`].
+pub fn restored_members(
+    metadata: Option<&SnapshotMetadata>,
+    named: &[(String, String)],
+) -> Result<Vec<(String, Vec<String>)>, String> {
+    let mut members = Vec::new();
+    if named.is_empty() {
         let listed = metadata.map(|s| s.members.as_slice()).unwrap_or_default();
         let voters = listed.iter().filter(|m| !m.learner && !m.name.is_empty() && !m.peer_urls.is_empty());
-        return voters.map(|m| (m.name.clone(), m.peer_urls.clone())).collect();
+        members = voters.map(|m| (m.name.clone(), m.peer_urls.clone())).collect();
     }
-    let mut members: Vec<(String, Vec<String>)> = Vec::new();
-    for (name, url) in &options.members {
+    for (name, url) in named {
         match members.iter_mut().find(|(n, _)| n == name) {
             Some((_, urls)) => urls.push(url.clone()),
             None => members.push((name.clone(), vec![url.clone()])),
         }
     }
-    members
+    if members.is_empty() {
+        return Err("the members are unknown, because the snapshot has no metadata file: use --initial-cluster m1=https://10.0.0.1:2380,...".into());
+    }
+    Ok(members)
 }
 
 impl fmt::Display for RestorePlan {

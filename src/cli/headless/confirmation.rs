@@ -13,7 +13,7 @@ use crate::model::AlarmKind;
 use crate::model::text::{printable_lines, shell_quoted, wrap};
 use crate::model::units::{age, bytes, latency};
 use crate::ops::member_request::MemberChange;
-use crate::ops::plan::{CheckResult, Plan, PlanRequest, Step, StepAction};
+use crate::ops::plan::{CheckResult, Plan, PlanRequest, PreflightCheck, Step, StepAction};
 
 /// The text that confirms the plan, from the flags or from the prompt. The error says why the plan is not confirmed.
 pub(super) async fn ask(plan: &Plan, args: &ChangeArgs, is_plan_shown: &mut bool) -> Result<String, String> {
@@ -95,7 +95,19 @@ fn format_plan(plan: &Plan) -> String {
     if !plan.instructions.is_empty() && plan.blocking_checks().next().is_none() {
         out.push_str(&format!("When the learner has been added:\n  {}\n", plan.instructions.join("\n  ")));
     }
-    for check in &plan.checks {
+    out.push_str(&format_checks(&plan.checks, width));
+    if let Some(reason) = &plan.confirm_reason {
+        out.push_str(&format!("warning  {reason}\n"));
+    }
+    if let Some(estimate) = plan.estimate().filter(|e| e.as_secs() > 0) {
+        out.push_str(&format!("about {}\n", age(estimate)));
+    }
+    out
+}
+
+pub(in crate::cli) fn format_checks(checks: &[PreflightCheck], width: u16) -> String {
+    let mut out = String::new();
+    for check in checks {
         let mut result = match check.result {
             CheckResult::Pass => "ok",
             CheckResult::Warn => "warning",
@@ -105,12 +117,6 @@ fn format_plan(plan: &Plan) -> String {
             out.push_str(&format!("{result:>7}  {line}\n"));
             result = "";
         }
-    }
-    if let Some(reason) = &plan.confirm_reason {
-        out.push_str(&format!("warning  {reason}\n"));
-    }
-    if let Some(estimate) = plan.estimate().filter(|e| e.as_secs() > 0) {
-        out.push_str(&format!("about {}\n", age(estimate)));
     }
     out
 }

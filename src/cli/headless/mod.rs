@@ -16,6 +16,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout};
 
 use self::args::ChangeArgs;
+pub(super) use self::confirmation::format_checks;
 use self::old_snapshots::OldSnapshots;
 use self::prepare::ConfirmedRun;
 use self::progress::ProgressPrinter;

@@ -1,10 +1,11 @@
-//! `etcdtop snapshot`: saves, verifies, inspects and removes snapshots.
+//! `etcdtop snapshot`: saves, verifies, inspects, restores and removes snapshots.
 
 mod diff;
 mod drill;
 mod folder;
 mod get;
 mod inspect;
+mod restore;
 mod restore_plan;
 mod save;
 mod verify;
@@ -17,6 +18,7 @@ use color_eyre::Result;
 use self::diff::DiffArgs;
 use self::folder::PruneArgs;
 use self::get::SnapshotGetArgs;
+use self::restore::MemberRestoreArgs;
 use self::restore_plan::RestoreArgs;
 pub use self::save::SaveArgs;
 pub(super) use self::save::{is_folder, missing_folder};
@@ -36,6 +38,8 @@ pub enum SnapshotCommand {
     },
     /// Remove old snapshots; the newest verified one of each cluster always stays
     Prune(PruneArgs),
+    /// Restore the member of this host from a snapshot; its old data is kept
+    Restore(MemberRestoreArgs),
     /// Print the commands that restore a cluster from a snapshot
     RestorePlan(RestoreArgs),
     /// Print one key of a snapshot, also a deleted one; by default as a manifest for kubectl
@@ -76,6 +80,7 @@ pub(super) fn run(global: &GlobalArgs, command: &SnapshotCommand) -> Result<Exit
         SnapshotCommand::List { folder } => folder::run_list(&settings, folder.as_deref()),
         SnapshotCommand::Diff(args) => diff::run(args, format),
         SnapshotCommand::Prune(args) => folder::run_prune(&settings, args),
+        SnapshotCommand::Restore(args) => restore::run(&settings, args),
         SnapshotCommand::RestorePlan(args) => restore_plan::run(args, format),
         SnapshotCommand::Get(args) => get::run(args, format),
         SnapshotCommand::Status(SnapshotFile { file }) => verify::run_status(file, format),

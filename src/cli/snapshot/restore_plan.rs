@@ -11,8 +11,8 @@ use crate::cli::exit::Exit;
 use crate::cli::output::print_result;
 use crate::config::OutputFormat;
 use crate::snapshot::{
-    Platform, RestoreOptions, Snapshot, SnapshotMetadata, VerifyDepth, check_trailer_and_metadata,
-    compact_revision, inspect, restore_plan, storage_version, verify_file,
+    Platform, RestoreOptions, Snapshot, SnapshotContents, SnapshotMetadata, VerifyDepth,
+    check_trailer_and_metadata, compact_revision, inspect, restore_plan, storage_version, verify_file,
 };
 
 #[derive(Args, Clone, Debug)]
@@ -42,24 +42,7 @@ pub(super) fn run(args: &RestoreArgs, format: OutputFormat) -> Result<Exit> {
     if let Some(damage) = verified.as_ref().ok().and_then(|report| report.damages.first()) {
         stderr_line!("etcdtop: warning: {file}: {damage}. Restore another snapshot if you have one");
     }
-    let members = args.initial_cluster.iter().map(|m| {
-        let (name, url) = m
-            .split_once('=')
-            .ok_or_else(|| usage_error!("--initial-cluster {m:?}: the format is NAME=PEER_URL"))?;
-        Ok((name.to_owned(), url.to_owned()))
-    });
     let contents = inspect(&snapshot).map_err(|damage| eyre!("{file}: {damage}"))?;
-    // The API server always stores keys with one of these prefixes.
-    let has = |prefix| contents.prefixes.iter().any(|p| p.prefix == prefix);
-    let platform = if contents.is_openshift {
-        Platform::OpenShift
-    } else if has("addons.k3s.cattle.io") {
-        Platform::K3s
-    } else if has("namespaces") {
-        Platform::Kubernetes
-    } else {
-        Platform::Other
-    };
     let now = Timestamp::now();
     let suffix = now.strftime("%Y%m%dT%H%M%SZ").to_string();
     let token = args.initial_cluster_token.clone().unwrap_or_else(|| format!("restored-{suffix}"));
@@ -67,9 +50,9 @@ pub(super) fn run(args: &RestoreArgs, format: OutputFormat) -> Result<Exit> {
         data_dir: args.data_dir.trim_end_matches('/'),
         token: &token,
         folder_suffix: &suffix,
-        members: members.collect::<Result<_>>()?,
+        members: parse_members(&args.initial_cluster)?,
         raw: snapshot.trailer().is_none(),
-        platform,
+        platform: platform(&contents),
         revision: contents.revision,
         bump_revision: now.as_millisecond(),
         compact_revision: compact_revision(&snapshot),
@@ -80,4 +63,28 @@ pub(super) fn run(args: &RestoreArgs, format: OutputFormat) -> Result<Exit> {
         .map_err(|reason| usage_error!("{reason}"))?;
     print_result(format, &plan.to_string(), &plan)?;
     Ok(Exit::Done)
+}
+
+pub(super) fn parse_members(initial_cluster: &[String]) -> Result<Vec<(String, String)>> {
+    let members = initial_cluster.iter().map(|m| {
+        let (name, url) = m
+            .split_once('=')
+            .ok_or_else(|| usage_error!("--initial-cluster {m:?}: the format is NAME=PEER_URL"))?;
+        Ok((name.to_owned(), url.to_owned()))
+    });
+    members.collect()
+}
+
+pub(super) fn platform(contents: &SnapshotContents) -> Platform {
+    // The API server always stores keys with one of these prefixes.
+    let has = |prefix| contents.prefixes.iter().any(|p| p.prefix == prefix);
+    if contents.is_openshift {
+        Platform::OpenShift
+    } else if has("addons.k3s.cattle.io") {
+        Platform::K3s
+    } else if has("namespaces") {
+        Platform::Kubernetes
+    } else {
+        Platform::Other
+    }
 }

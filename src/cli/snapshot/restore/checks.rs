@@ -1,0 +1,230 @@
+//! The preflight checks of a restore.
+
+use std::os::unix::fs::MetadataExt;
+
+use itertools::Itertools;
+
+use super::etcdutl::Etcdutl;
+use super::static_pods::{API_SERVER, ETCD, MANIFESTS, PodManifest};
+use super::target::{MemberRestore, resolve};
+use crate::lab::drill::WAL_SIZE;
+use crate::model::Bytes;
+use crate::model::known_defects::{Release, minor_release};
+use crate::model::text::shell_quoted;
+use crate::ops::plan::CheckResult::{self, Block, Pass, Warn};
+use crate::ops::plan::PreflightCheck;
+use crate::snapshot::data_folder::{RestoreStage, entries};
+use crate::snapshot::{DRILL_FAILED, Platform, check_folder};
+
+pub(super) struct RestoreChecks {
+    pub(super) all: Vec<PreflightCheck>,
+    /// `None` if it is missing or no longer needed.
+    pub(super) etcdutl: Option<Etcdutl>,
+}
+
+impl RestoreChecks {
+    pub(super) fn new(restore: &MemberRestore<'_>) -> Self {
+        let mut checks = Self { all: Vec::new(), etcdutl: None };
+        checks.check_snapshot(restore);
+        checks.check_id(restore);
+        checks.check_static_pods(restore);
+        if restore.stage < RestoreStage::Replaced {
+            checks.check_etcd_is_stopped(restore);
+            checks.check_data_folder(restore);
+        }
+        if restore.stage == RestoreStage::NotPrepared {
+            let (folder, size) = (&restore.data.0, Bytes(restore.size.0.saturating_add(WAL_SIZE.0)));
+            match check_folder(folder).and_then(|space| space.check(folder, size, "the restore")) {
+                Ok(()) => checks.add(Pass, format!("the disk has space for {size}")),
+                Err(reason) => checks.add(Block, reason),
+            }
+            checks.find_etcdutl(restore);
+        }
+        checks
+    }
+
+    pub(super) fn add(&mut self, result: CheckResult, line: impl Into<String>) {
+        self.all.push(PreflightCheck::new(result, line));
+    }
+
+    pub(super) fn first(&self, result: CheckResult) -> Option<&str> {
+        self.all.iter().find(|check| check.result == result).map(|check| check.line.as_str())
+    }
+
+    fn check_snapshot(&mut self, restore: &MemberRestore<'_>) {
+        self.add(Pass, "the snapshot is verified");
+        if matches!(restore.platform, Platform::K3s | Platform::OpenShift) {
+            self.add(
+                Block,
+                "k3s, RKE2 and OpenShift have their own restore: see etcdtop snapshot restore-plan",
+            );
+        }
+        if restore.metadata.as_ref().is_some_and(|metadata| metadata.verified == DRILL_FAILED) {
+            self.add(Warn, "a restore drill of this snapshot has failed: use another one if you can");
+        }
+        if restore.file.starts_with(restore.data.member()) {
+            self.add(Block, "the file is part of the data that is replaced: restore a copy of it");
+        }
+        let former = restore.metadata.iter().flat_map(|metadata| &metadata.members).map(|m| &m.name);
+        let missing = former.filter(|name| !name.is_empty() && !restore.names.contains(name)).join(", ");
+        if !missing.is_empty() {
+            self.add(Warn, format!("not in the new cluster: {missing}. Stop etcd there, or clients can still use the old cluster"));
+        }
+    }
+
+    fn check_id(&mut self, restore: &MemberRestore<'_>) {
+        let MemberRestore { id, new_id, stage, data, .. } = restore;
+        let (first, has_id) = (&restore.names[0], restore.args.restore_id.is_some());
+        let again = format!("To restore again, use --restore-id={new_id} on all hosts");
+        let is_later =
+            |other: &String| *other > id.to_string() && data.stage(other) >= RestoreStage::Replaced;
+        if !has_id && restore.name != *first {
+            self.add(Block, format!("all members need the same --restore-id: restore {first} first, which prints the command for this host"));
+        } else if !has_id && *stage == RestoreStage::Finished {
+            self.add(
+                Block,
+                format!("this snapshot was already restored here, with --restore-id={id}. {again}"),
+            );
+        } else if *stage >= RestoreStage::Replaced && !data.database().exists() {
+            self.add(Block, format!("the restored data is lost: replace this member. {again}"));
+        } else if let Some(later) = data.restore_ids().find(is_later).filter(|_| has_id) {
+            self.add(Block, format!("the later restore {later} has replaced the data. {again}"));
+        }
+    }
+
+    fn check_etcd_is_stopped(&mut self, restore: &MemberRestore<'_>) {
+        match restore.data.is_in_use() {
+            Ok(false) => self.add(Pass, "no etcd uses the data folder"),
+            Ok(true) if restore.args.static_pods => {
+                self.add(Warn, "etcd runs on this data folder, and will be stopped. If only this member is broken, use etcdtop member replace instead");
+            }
+            Ok(true) => self.add(Block, "etcd runs on this data folder: stop it on every host, or use --static-pods on a kubeadm host"),
+            Err(e) => self.add(Block, format!("cannot check whether etcd uses {}: {e}", restore.data.0.display())),
+        }
+    }
+
+    fn check_data_folder(&mut self, restore: &MemberRestore<'_>) {
+        let (data, member) = (&restore.data.0, restore.data.member());
+        let folder = data.display();
+        let device = data.metadata().map(|stat| stat.dev()).ok();
+        for path in [member.clone(), member.join("wal"), member.join("snap")] {
+            if path.symlink_metadata().is_ok_and(|stat| !stat.is_dir() || Some(stat.dev()) != device) {
+                self.add(
+                    Block,
+                    format!(
+                        "{} is a link or a mount point, which a rename cannot replace: restore by hand",
+                        path.display()
+                    ),
+                );
+            }
+        }
+        if data.join("snap/db").exists() {
+            self.add(Block, format!("{folder} is inside a data folder: use its parent as --data-dir"));
+        } else if !data.parent().is_some_and(std::path::Path::exists) {
+            self.add(
+                Block,
+                format!(
+                    "the parent of {folder} does not exist: check the path, and that its disk is mounted"
+                ),
+            );
+        } else if !data.exists() {
+            self.add(Warn, format!("{folder} does not exist, and gets the owner of its parent: check the path. If etcd runs as another user, first create the folder for that user"));
+        } else if !member.exists() {
+            if let Some(other) = entries(data).find(|path| path.join("member").exists()) {
+                self.add(
+                    Warn,
+                    format!("{folder} has no data, but {} has: check --data-dir", other.display()),
+                );
+            }
+        } else if !member.join("wal").exists() {
+            self.add(Warn, "the old data has no WAL. If etcd runs with --wal-dir: before you start it, move the old *.wal files out of that folder, and those of member/wal into it");
+        }
+        if let Ok(owner) = restore.data.owner() {
+            let (uid, gid) = (owner.uid(), owner.gid());
+            if [0, uid].contains(&rustix::process::geteuid().as_raw()) {
+                self.add(Pass, format!("the new data will belong to user {uid} and group {gid}"));
+            } else {
+                self.add(Block, format!("the data must belong to user {uid}: run as that user or as root"));
+            }
+        }
+    }
+
+    fn check_static_pods(&mut self, restore: &MemberRestore<'_>) {
+        let (pods, moves_pods) = (&restore.pods, restore.args.static_pods);
+        let path = pods.running.join(ETCD);
+        let Some(manifest) = &restore.manifest else {
+            if moves_pods {
+                self.add(Block, format!("--static-pods needs {}, which does not exist", path.display()));
+            }
+            return;
+        };
+        if manifest.data_folder().is_none_or(|folder| resolve(&folder) != restore.data.0) {
+            let line = format!(
+                "etcd's static pod does not use {}: check its --data-dir and hostPath",
+                restore.data.0.display()
+            );
+            return self.add(if moves_pods { Block } else { Warn }, line);
+        }
+        if !moves_pods && (pods.has_stopped_pods() || restore.stage < RestoreStage::Replaced) {
+            self.add(Block, "etcd is a static pod, which must stop before the restore and start after it: use --static-pods");
+        }
+        for name in
+            MANIFESTS.iter().filter(|n| pods.running.join(n).exists() && pods.stopped.join(n).exists())
+        {
+            self.add(Block, format!("{name} is also in {}: move the older one away", pods.stopped.display()));
+        }
+        if manifest.flag("wal-dir").is_some() {
+            self.add(Block, "etcd runs with --wal-dir: restore by hand, with etcdtop snapshot restore-plan");
+        }
+        for (flag, value, result) in
+            [("name", &restore.name, Block), ("initial-advertise-peer-urls", &restore.peer_urls, Warn)]
+        {
+            if let Some(found) = manifest.flag(flag).filter(|found| found != value) {
+                self.add(result, format!("etcd's static pod has --{flag}={found}, not {value}: check --name and --initial-cluster"));
+            }
+        }
+        let tag = manifest.image().and_then(|image| image.split('@').next()?.rsplit(':').next());
+        let written_by = restore.metadata.as_ref().and_then(|m| minor_release(m.etcd_version.as_ref()?));
+        if let Some(found) = tag.and_then(|tag| minor_release(tag.trim_start_matches('v')))
+            && let Some(needed) = minor_release(&restore.status.version).or(written_by)
+            && found != needed
+        {
+            let line = format!(
+                "the snapshot is of etcd {}.{}, and the static pod runs {}.{}: change its image",
+                needed.0, needed.1, found.0, found.1
+            );
+            self.add(if found < needed { Block } else { Warn }, line);
+        }
+        if restore.platform == Platform::Other && matches!(pods.read(API_SERVER), Ok(Some(_))) {
+            self.add(Block, "the snapshot has no Kubernetes namespaces, so the kubelets would stop all pods: use another snapshot");
+        }
+    }
+
+    fn find_etcdutl(&mut self, restore: &MemberRestore<'_>) {
+        // Files of 3.4 and 3.5 have no storage version, and 3.4 has no etcdutl. 3.5.10 added --bump-revision.
+        let needed = match minor_release(&restore.status.version).unwrap_or((3, 5)) {
+            (3, 5) if restore.bump().is_some() => Release(3, 5, 10),
+            (major, minor) => Release(major, minor, 0),
+        };
+        match Etcdutl::find(restore.args.etcdutl.as_deref(), needed, &restore.data) {
+            Ok(found) => {
+                self.add(Pass, format!("etcdutl is {}", found.label));
+                self.etcdutl = Some(found);
+            }
+            Err(reasons) => {
+                let mut lines = vec![format!(
+                    "the snapshot needs etcdutl {needed} or a later patch release, and none was found"
+                )];
+                lines.extend(reasons);
+                lines.push("Take it from the release archive of etcd, and use --etcdutl".into());
+                lines.extend(restore.manifest.as_ref().and_then(PodManifest::image).map(|image| {
+                    format!(
+                        "The image may have it in usr/local/bin: ctr -n k8s.io images mount {} FOLDER",
+                        shell_quoted(image)
+                    )
+                }));
+                self.add(Block, lines.join(". "));
+            }
+        }
+    }
+}

@@ -1,0 +1,215 @@
+//! Replaces the data of one member. The names of the folders are the only state, so that a restore can be killed at any time.
+//!
+//! ```text
+//! member/               the data that etcd uses
+//! restore-ID/partial-1/ the output of etcdutl; each attempt has its own number
+//! restore-ID/new/       the same, complete and on the disk; empty when its `member` has been moved into place
+//! restore-ID/old-1/     the former `member`
+//! restore-ID/finished   the user has seen the result
+//! ```
+
+use std::fs::{self, DirBuilder, File, Metadata, Permissions};
+use std::io::{self, ErrorKind};
+use std::os::fd::AsRawFd;
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt, lchown};
+use std::path::{Path, PathBuf};
+
+use rustix::fs::{FlockOperation, Mode, OFlags, fcntl_lock, flock};
+use rustix::io::Errno;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum RestoreStage {
+    NotPrepared,
+    /// The new data is complete, and not yet in place.
+    Prepared,
+    Replaced,
+    Finished,
+}
+
+/// The `--data-dir` of a member, as an absolute path. It does not need to exist.
+#[derive(Clone, Debug)]
+pub struct DataFolder(pub PathBuf);
+
+impl DataFolder {
+    pub fn member(&self) -> PathBuf {
+        self.0.join("member")
+    }
+
+    pub fn database(&self) -> PathBuf {
+        self.0.join("member/snap/db")
+    }
+
+    pub fn restore_folder(&self, id: &str) -> PathBuf {
+        self.0.join(format!("restore-{id}"))
+    }
+
+    pub fn restore_ids(&self) -> impl Iterator<Item = String> {
+        entries(&self.0).filter_map(|p| Some(p.file_name()?.to_str()?.strip_prefix("restore-")?.to_owned()))
+    }
+
+    pub fn stage(&self, id: &str) -> RestoreStage {
+        let has = |name| self.restore_folder(id).join(name).exists();
+        match (has("new"), has("new/member"), has("finished")) {
+            (false, ..) => RestoreStage::NotPrepared,
+            (true, true, _) => RestoreStage::Prepared,
+            (true, false, false) => RestoreStage::Replaced,
+            (true, false, true) => RestoreStage::Finished,
+        }
+    }
+
+    /// The new data gets the owner of the old data, or of the nearest folder that exists.
+    pub fn owner(&self) -> io::Result<Metadata> {
+        self.member().ancestors().find_map(|p| p.metadata().ok()).ok_or(ErrorKind::NotFound.into())
+    }
+
+    /// bbolt locks the database while it is open. The lock is also visible outside a container.
+    pub fn is_database_open(&self) -> io::Result<bool> {
+        is_locked(&self.database(), flock)
+    }
+
+    pub fn is_in_use(&self) -> io::Result<bool> {
+        Ok(has_locks(&self.member())? || self.has_process())
+    }
+
+    /// Finds an etcd whose files were deleted while it ran. It would write its next files into the restored data.
+    fn has_process(&self) -> bool {
+        let own = self.0.metadata().ok();
+        entries(Path::new("/proc")).any(|process| {
+            let uses_folder = |file: PathBuf| {
+                let folder = file.to_str().and_then(|f| f.strip_suffix("/member/snap/db (deleted)"));
+                folder.is_some_and(|folder| match process.join(format!("root{folder}")).metadata() {
+                    Ok(theirs) if theirs.nlink() > 0 => {
+                        own.as_ref().is_some_and(|o| is_same_file(o, &theirs))
+                    }
+                    _ => Path::new(folder) == self.0,
+                })
+            };
+            fs::read_to_string(process.join("comm")).is_ok_and(|name| name == "etcd\n")
+                && entries(&process.join("fd")).any(|link| link.read_link().is_ok_and(uses_folder))
+        })
+    }
+
+    /// Creates the folders, and locks them against a second restore.
+    pub fn start_restore(&self, id: &str) -> io::Result<RestoreFolder<'_>> {
+        let open = |path: &Path| -> io::Result<File> {
+            DirBuilder::new().recursive(true).mode(0o700).create(path)?;
+            let flags = OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+            Ok(rustix::fs::open(path, flags, Mode::empty())?.into())
+        };
+        let (owner, is_new) = (self.owner()?, !self.0.exists());
+        let lock = open(&self.0)?;
+        if is_new {
+            lchown(&self.0, Some(owner.uid()), Some(owner.gid()))?;
+            sync_parent(&self.0)?;
+        }
+        flock(&lock, FlockOperation::NonBlockingLockExclusive)?;
+        let folder = open(&self.restore_folder(id))?;
+        let stat = folder.metadata()?;
+        if stat.uid() != rustix::process::geteuid().as_raw() || stat.mode() & 0o077 != 0 {
+            return Err(io::Error::other(format!("restore-{id} must belong to you and have the mode 700")));
+        }
+        lock.sync_all()?;
+        Ok(RestoreFolder { data: self, folder, _lock: lock })
+    }
+}
+
+#[derive(Debug)]
+pub struct RestoreFolder<'a> {
+    data: &'a DataFolder,
+    folder: File,
+    _lock: File,
+}
+
+impl RestoreFolder<'_> {
+    /// The user of etcd owns the data folder. With an ordinary path, it could replace this folder by a link while root works in it.
+    pub fn path(&self) -> PathBuf {
+        format!("/proc/self/fd/{}", self.folder.as_raw_fd()).into()
+    }
+
+    pub fn unused_name(&self, prefix: &str) -> String {
+        let mut names = (1..u32::MAX).map(|number| format!("{prefix}-{number}"));
+        names.find(|name| !self.path().join(name).exists()).unwrap_or_default()
+    }
+
+    /// Gives the output of etcdutl the owner and mode of the old data, and marks it as complete.
+    pub fn accept(&self, partial: &str) -> io::Result<()> {
+        let partial = self.path().join(partial);
+        if let Ok(old) = self.data.member().metadata() {
+            fs::set_permissions(partial.join("member"), Permissions::from_mode(old.mode()))?;
+        }
+        set_owner_and_sync(&partial, &self.data.owner()?)?;
+        move_durably(&partial, &self.path().join("new"))
+    }
+
+    pub fn replace_data(&self) -> io::Result<()> {
+        let (member, new) = (self.data.member(), self.path().join("new/member"));
+        let in_use = || io::Error::other("etcd has started on this data folder: stop it");
+        // Without the new data, the old data must stay.
+        new.metadata()?;
+        if self.data.is_in_use()? {
+            return Err(in_use());
+        }
+        if member.exists() {
+            let old = self.path().join(self.unused_name("old"));
+            // No sync between the two renames: an etcd that starts in this gap creates an empty database.
+            fs::rename(&member, &old)?;
+            if has_locks(&old).unwrap_or(true) {
+                move_durably(&old, &member)?;
+                return Err(in_use());
+            }
+        }
+        move_durably(&new, &member)?;
+        self.folder.sync_all()
+    }
+
+    pub fn finish(&self) -> io::Result<()> {
+        fs::write(self.path().join("finished"), "")?;
+        self.folder.sync_all()
+    }
+}
+
+/// Empty if the folder cannot be read.
+pub fn entries(folder: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+    fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path())
+}
+
+pub fn is_same_file(a: &Metadata, b: &Metadata) -> bool {
+    (a.dev(), a.ino()) == (b.dev(), b.ino())
+}
+
+/// Fails if `to` exists.
+pub fn move_durably(from: &Path, to: &Path) -> io::Result<()> {
+    if to.symlink_metadata().is_ok() {
+        return Err(io::Error::other(format!("{} already exists", to.display())));
+    }
+    fs::rename(from, to)?;
+    sync_parent(to)?;
+    sync_parent(from)
+}
+
+fn sync_parent(path: &Path) -> io::Result<()> {
+    File::open(path.parent().unwrap_or(path))?.sync_all()
+}
+
+fn set_owner_and_sync(path: &Path, owner: &Metadata) -> io::Result<()> {
+    if path.symlink_metadata()?.is_dir() {
+        fs::read_dir(path)?.try_for_each(|entry| set_owner_and_sync(&entry?.path(), owner))?;
+    }
+    lchown(path, Some(owner.uid()), Some(owner.gid()))?;
+    File::open(path)?.sync_all()
+}
+
+/// A defragmentation closes the database for a moment. The WAL stays locked.
+fn has_locks(member: &Path) -> io::Result<bool> {
+    let is_open = is_locked(&member.join("snap/db"), flock)?;
+    entries(&member.join("wal")).try_fold(is_open, |found, file| Ok(found || is_locked(&file, fcntl_lock)?))
+}
+
+fn is_locked(path: &Path, lock: fn(File, FlockOperation) -> rustix::io::Result<()>) -> io::Result<bool> {
+    let file = rustix::fs::open(path, OFlags::NONBLOCK | OFlags::CLOEXEC, Mode::empty());
+    match file.and_then(|file| lock(file.into(), FlockOperation::NonBlockingLockShared)) {
+        Ok(()) | Err(Errno::NOENT) => Ok(false),
+        Err(Errno::WOULDBLOCK) => Ok(true),
+        Err(e) => Err(e.into()),
+    }
+}
