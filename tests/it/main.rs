@@ -39,6 +39,7 @@ mod other_clients;
 mod packaging;
 mod replay;
 mod restore;
+mod restore_member;
 mod revision_limits;
 mod same_id;
 mod scrape;

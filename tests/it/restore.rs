@@ -47,7 +47,7 @@ impl Hosts {
         this
     }
 
-    fn save(&self, name: &str) -> String {
+    pub fn save(&self, name: &str) -> String {
         let file = self.folder.path().join(name).display().to_string();
         let state = [("XDG_STATE_HOME", self.folder.path().to_str().unwrap())];
         let endpoints = self.cluster.endpoints_text();

@@ -47,7 +47,7 @@ pub(super) fn run(settings: &Settings, args: &MemberRestoreArgs) -> Result<Exit>
     let mut report = RestoreReport::new(&restore, &steps, &checks.all);
     let end = |mut report: RestoreReport, text: &str, exit: Exit, reason: String| {
         stderr_line!("etcdtop: {}: {reason}", if exit == Exit::Refused { "refused" } else { "failed" });
-        (report.exit_code, report.reason) = (exit, Some(reason));
+        (report.exit, report.reason) = (exit, Some(reason));
         print_result(format, text, &report).map(|()| exit)
     };
     let plan = report.format_plan();

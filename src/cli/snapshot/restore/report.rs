@@ -60,7 +60,7 @@ pub(super) struct RestoreReport {
     steps: Vec<&'static str>,
     checks: Vec<PreflightCheck>,
     pub(super) steps_done: usize,
-    pub(super) exit_code: Exit,
+    pub(super) exit: Exit,
     pub(super) reason: Option<String>,
     /// This field and the next ones are empty until the restore is done, because the id of a dry run must not be used.
     restore_id: Option<String>,
@@ -103,7 +103,7 @@ impl RestoreReport {
             steps: steps.iter().map(|step| step.title()).collect(),
             checks: checks.iter().map(|c| PreflightCheck::new(c.result, printable(&c.line))).collect(),
             steps_done: 0,
-            exit_code: Exit::Done,
+            exit: Exit::Done,
             reason: None,
             restore_id: None,
             revision: None,

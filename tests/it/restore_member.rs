@@ -1,0 +1,332 @@
+//! `etcdtop snapshot restore`, with real etcdutl and etcd. The tests play the kubelet.
+
+use std::fs::{self, Permissions};
+use std::os::unix::fs::{MetadataExt, PermissionsExt, chown, symlink};
+use std::path::{Path, PathBuf};
+
+use etcd_client::{Client, WatchOptions};
+use etcdtop::lab::{Binaries, LabClusterOptions};
+use rustix::process::{Pid, Signal, geteuid, kill_process};
+use tempfile::TempDir;
+
+use crate::cli::{RunOutput, json, run_with};
+use crate::docs::fields::check_documented;
+use crate::restore::{Hosts, NAMESPACE};
+use crate::support::cluster::TestCluster;
+use crate::support::pty::Pty;
+use crate::support::{wait_for, wait_timeout};
+
+const POD: &str = include_str!("../data/etcd-pod.yaml");
+
+/// A folder with `prod.db`, `manifests` and `bin`, which is the only folder in `PATH`.
+struct RestoreHost(TempDir);
+
+impl RestoreHost {
+    fn new() -> Self {
+        let host = Self(tempfile::tempdir().unwrap());
+        for folder in ["", "manifests", "bin"] {
+            fs::create_dir_all(host.path(folder)).unwrap();
+            set_mode(host.path(folder), 0o755);
+        }
+        host
+    }
+
+    /// Also has old data in `data`, and an etcdutl.
+    fn without_cluster() -> Self {
+        let host = Self::new();
+        fs::write(host.path("prod.db"), include_bytes!("../data/snapshot-3.6.db")).unwrap();
+        fs::create_dir_all(host.path("data/member/wal")).unwrap();
+        fs::write(host.path("data/member/wal/old"), "").unwrap();
+        host.install_etcdutl("3.6", "");
+        host
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.0.path().join(name)
+    }
+
+    /// `after_restore` is a shell command.
+    fn install_etcdutl(&self, version: &str, after_restore: &str) {
+        let (real, mark) = (etcdutl(version), self.path("has-run"));
+        let script = format!(
+            "#!/bin/sh\n: > '{}'\n'{}' \"$@\" || exit\n[ $1 = version ] && exit\n{after_restore}\nexit 0\n",
+            mark.display(),
+            real.display()
+        );
+        fs::write(self.path("script"), script).unwrap();
+        install(&self.path("script"), &self.path("bin/etcdutl"));
+    }
+
+    /// `@` in `flags` is the folder of the host.
+    fn with_command<T>(&self, flags: &str, run: impl FnOnce(&[&str], &[(&str, &str)]) -> T) -> T {
+        let (folder, bin) = (self.0.path().to_str().unwrap(), self.path("bin"));
+        let line =
+            format!("snapshot restore @/prod.db --manifest-dir=@/manifests {flags}").replace('@', folder);
+        let args: Vec<_> = line.split_whitespace().collect();
+        run(&args, &[("PATH", bin.to_str().unwrap()), ("ETCDTOP_CACHE", folder)])
+    }
+
+    #[track_caller]
+    fn expect(&self, flags: &str, code: i32, text: &str) -> RunOutput {
+        let output = self.with_command(flags, run_with);
+        assert!(output.code == code && output.all().contains(text), "no {text:?} in {}", output.all());
+        output
+    }
+
+    fn start(&self, flags: &str) -> Pty {
+        self.with_command(flags, |args, env| Pty::with_env(200, 60, args, env))
+    }
+}
+
+fn etcdutl(version: &str) -> PathBuf {
+    Binaries::find(Some(version.max("3.5"))).unwrap().etcdutl.unwrap()
+}
+
+/// Another process writes the program. Otherwise the child of another test could inherit the open file, and it could not be run.
+fn install(from: &Path, to: &Path) {
+    assert!(std::process::Command::new("install").args([from, to]).status().unwrap().success());
+}
+
+fn set_mode(path: PathBuf, mode: u32) {
+    fs::set_permissions(path, Permissions::from_mode(mode)).unwrap();
+}
+
+fn restore_folders(data: &Path) -> Vec<PathBuf> {
+    fs::read_dir(data).unwrap().map(|e| e.unwrap().path()).filter(|p| !p.ends_with("member")).collect()
+}
+
+fn retry(cluster: &TestCluster, args: &[&str]) -> String {
+    wait_for(args[0], || cluster.try_etcdctl(args).ok())
+}
+
+async fn restore_three_lost_members(version: &str) {
+    let mut hosts = Hosts::start(version).await;
+    retry(&hosts.cluster, &["put", NAMESPACE, "a"]);
+    retry(&hosts.cluster, &["put", "/registry/pods/default/a", "b"]);
+    let keys = retry(&hosts.cluster, &["get", "--prefix", "/registry/"]);
+    let file = hosts.save("prod.db");
+    let connect = async |hosts: &Hosts, i: usize| {
+        Client::connect([hosts.cluster.members()[i].client.raw()], None).await.unwrap()
+    };
+    let lost = retry(&hosts.cluster, &["put", "/registry/pods/default/lost", "c", "-w", "json"]);
+    let seen =
+        serde_json::from_str::<serde_json::Value>(&lost).unwrap()["header"]["revision"].as_i64().unwrap();
+    let first = format!(
+        "etcdtop snapshot restore {file} --name=m1 --data-dir=/var/lib/etcd --manifest-dir=/nonexistent --etcdutl={} --confirm=m1 -o json",
+        etcdutl(version).display()
+    );
+    let expect_refusal = |hosts: &Hosts| {
+        let output = hosts.run(0, &first);
+        assert!(String::from_utf8_lossy(&output.stderr).contains("refused: etcd runs on"), "{output:?}");
+    };
+    expect_refusal(&hosts);
+    // An etcd whose files are deleted has no visible lock. It is suspended, so that it does not notice the loss and exit.
+    hosts.cluster.suspend(0).unwrap();
+    hosts.cluster.delete_data(0).unwrap();
+    expect_refusal(&hosts);
+    for host in 0..3 {
+        hosts.cluster.kill(host);
+        hosts.cluster.delete_data(host).unwrap();
+    }
+
+    let output = hosts.run(0, &first);
+    assert!(output.status.success(), "{output:?}");
+    let report = serde_json::from_slice(&output.stdout).unwrap();
+    check_documented("restore", &report);
+    fs::remove_file(format!("{file}.json")).unwrap();
+    for host in 1..3 {
+        let command = report["other_members"][host - 1]["command"].as_str().unwrap();
+        let command = command.replace(report["data_dir"].as_str().unwrap(), "/var/lib/etcd");
+        let output = hosts.run(host, &format!("{command} --confirm=m{}", host + 1));
+        assert!(output.status.success(), "{output:?}");
+    }
+    (0..3).for_each(|host| hosts.cluster.restart(host).unwrap());
+    hosts.cluster.wait_ready(wait_timeout()).await.unwrap();
+
+    assert_eq!(retry(&hosts.cluster, &["get", "--prefix", "/registry/"]), keys);
+    let revision = report["revision"].as_i64().unwrap();
+    retry(&hosts.cluster, &["put", NAMESPACE, "new"]);
+    for host in 0..3 {
+        let mut client = connect(&hosts, host).await;
+        let mut watch_after = async |revision: i64| {
+            let options = WatchOptions::new().with_start_revision(revision + 1);
+            let mut stream = client.watch(NAMESPACE, Some(options)).await.unwrap();
+            assert!(stream.message().await.unwrap().unwrap().created());
+            tokio::time::timeout(wait_timeout(), stream.message()).await.unwrap().unwrap().unwrap()
+        };
+        // A watcher from before the restore must list again. Then it gets the next change, with the same revision on each member.
+        assert_eq!(watch_after(seen).await.compact_revision(), revision);
+        assert_eq!(watch_after(revision).await.events()[0].kv().unwrap().mod_revision(), revision + 1);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn three_commands_restore_three_lost_members() {
+    restore_three_lost_members("3.6").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "further etcd versions"]
+async fn three_commands_restore_other_versions() {
+    for version in ["3.7", "3.5", "3.4"] {
+        restore_three_lost_members(version).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn static_pods_are_restored_despite_kills() {
+    let options =
+        LabClusterOptions { members: 1, version: Some("3.6".into()), ..LabClusterOptions::default() };
+    let mut cluster = TestCluster::start(options).await;
+    let (host, data) = (RestoreHost::new(), cluster.folder().join("m1"));
+    retry(&cluster, &["put", NAMESPACE, "saved"]);
+    retry(&cluster, &["snapshot", "save", host.path("prod.db").to_str().unwrap()]);
+    retry(&cluster, &["put", NAMESPACE, "later"]);
+    let [etcd, api_server] = ["manifests/etcd.yaml", "manifests/kube-apiserver.yaml"].map(|m| host.path(m));
+    fs::write(&etcd, POD.replace("HOST_PATH", data.to_str().unwrap())).unwrap();
+    fs::write(&api_server, "- --encryption-provider-config=/etc/keys.yaml").unwrap();
+    let members = format!("--initial-cluster=m1={}", cluster.members()[0].peer_url);
+    let flags = format!("{members} --static-pods --confirm=m1");
+    host.expect(&members, 3, "use --static-pods");
+    // etcdutl is only next to the running etcd.
+    let plan = host.expect(&format!("{flags} --dry-run"), 0, "/etc/keys.yaml");
+    assert!(
+        plan.out.contains(&format!("/proc/{}/root", cluster.members()[0].pid().unwrap())),
+        "{}",
+        plan.out
+    );
+    host.expect(&format!("{members} --static-pods --yes"), 3, "with a warning");
+    let kill = |mut program: Pty| {
+        kill_process(Pid::from_raw(program.pid()).unwrap(), Signal::KILL).unwrap();
+        program.exit();
+    };
+
+    let program = host.start(&flags);
+    program.wait("step 2 of 5");
+    wait_for("the manifest of etcd to move", || (!etcd.exists()).then_some(()));
+    host.expect(&flags, 3, "another restore");
+    kill(program);
+    assert!(!api_server.exists() && !restore_folders(&data)[0].join("old-1").exists());
+
+    let program = host.start(&flags);
+    program.wait("step 1 of 4");
+    cluster.kill(0);
+    wait_for("the manifest of etcd to return", || etcd.exists().then_some(()));
+    kill(program);
+    assert!(!api_server.exists());
+
+    let mut program = host.start(&flags);
+    program.wait("step 1 of 2");
+    cluster.restart(0).unwrap();
+    assert!(program.exit().success() && api_server.exists(), "{}", program.screen());
+    assert_eq!(retry(&cluster, &["get", NAMESPACE, "--print-value-only"]), "saved\n");
+    assert!(restore_folders(&data)[0].join("old-1/snap/db").exists());
+    host.expect(&flags, 3, "already restored");
+}
+
+const ALONE: &str = "--data-dir=@/data --initial-cluster=m1=http://127.0.0.1:1";
+
+#[test]
+fn refused_restore_changes_nothing() {
+    let host = RestoreHost::without_cluster();
+    for (flags, code, text) in [
+        ("--dry-run --read-only", 0, "move the old data aside"),
+        ("", 3, "not confirmed"),
+        ("--confirm=m2", 3, "not \"m1\""),
+        ("--yes --read-only", 3, "read-only"),
+        ("--yes --static-pods", 3, "etcd.yaml, which does not exist"),
+        ("--yes --name=m2", 2, "--name: m1"),
+        ("--yes --name=m2 --initial-cluster=m2=http://127.0.0.1:2", 3, "restore m1 first"),
+        ("--yes --restore-id=../x", 2, "copy the id"),
+    ] {
+        host.expect(&format!("{ALONE} {flags}"), code, text);
+    }
+    let (flags, manifest) = (format!("{ALONE} --confirm=m1"), host.path("manifests/etcd.yaml"));
+    for (from, to, text) in [
+        ("HOST_PATH", "/other", "does not use"),
+        ("3.6.5", "3.5.21", "change its image"),
+        ("--name=m1", "--wal-dir=/wal", "--wal-dir"),
+        ("--name=m1", "--name=m2", "--name=m2, not m1"),
+    ] {
+        fs::write(&manifest, POD.replace(from, to).replace("HOST_PATH", host.path("data").to_str().unwrap()))
+            .unwrap();
+        host.expect(&format!("{flags} --name=m1 --static-pods"), 3, text);
+    }
+    fs::remove_file(manifest).unwrap();
+    host.install_etcdutl("3.5", "");
+    host.expect(&flags, 3, "etcdutl is 3.5");
+    symlink(host.path("bin"), host.path("data/member/snap")).unwrap();
+    host.expect(&flags, 3, "is a link");
+    let mut bytes = fs::read(host.path("prod.db")).unwrap();
+    *bytes.last_mut().unwrap() ^= 1;
+    fs::write(host.path("prod.db"), bytes).unwrap();
+    host.expect(&flags, 1, "Nothing was changed");
+    assert!(restore_folders(&host.path("data")).is_empty() && host.path("data/member/wal/old").exists());
+}
+
+#[test]
+fn interrupted_restore_continues_and_keeps_old_data_owner_and_mode() {
+    let host = RestoreHost::without_cluster();
+    let (flags, member) = (format!("{ALONE} --yes"), host.path("data/member"));
+    let owner = if geteuid().is_root() { 4_321 } else { geteuid().as_raw() };
+    chown(&member, Some(owner), None).unwrap();
+    set_mode(member.clone(), 0o750);
+    host.install_etcdutl("3.6", "kill -9 $PPID");
+    host.expect(&flags, -1, "step 1 of 2");
+    assert!(member.join("wal/old").exists());
+
+    // An etcd starts after the checks.
+    host.install_etcdutl("3.6", "");
+    let mut program = host.start(ALONE);
+    program.wait("Type m1 and press Enter");
+    let wal = fs::File::create(member.join("wal/old")).unwrap();
+    rustix::fs::fcntl_lock(&wal, rustix::fs::FlockOperation::LockExclusive).unwrap();
+    program.keys("m1\r");
+    program.wait("etcd has started");
+    assert_eq!(program.exit().exit_code(), 1);
+    drop(wal);
+
+    // The state after a kill between the two renames, and a start of etcd without data.
+    let [folder] = &restore_folders(&host.path("data"))[..] else { panic!("a second restore has started") };
+    fs::rename(&member, folder.join("old-1")).unwrap();
+    fs::create_dir_all(member.join("wal")).unwrap();
+    let report = json(&host.expect(&format!("{flags} -o json"), 0, "step 1 of 1"));
+    assert!(folder.join("old-1/wal/old").exists() && folder.join("old-2/wal").exists());
+    assert_eq!(member.join("snap/db").metadata().unwrap().uid(), owner);
+    assert_eq!(member.metadata().unwrap().mode() & 0o777, 0o750);
+
+    let with_id = format!("{flags} --restore-id={}", report["restore_id"].as_str().unwrap());
+    host.expect(&with_id, 0, "nothing was changed");
+    host.expect(&with_id.replace("127.0.0.1:1", "127.0.0.1:2"), 2, "other members");
+    let refusal = host.expect(&flags, 3, "already restored").err;
+    let new_id = refusal.split(' ').rfind(|word| word.starts_with("--restore-id=")).unwrap();
+    host.expect(&format!("{flags} {new_id}"), 0, "m1 is restored");
+    host.expect(&with_id, 3, "the later restore");
+}
+
+#[test]
+fn etcdutl_that_another_user_can_choose_is_not_run() {
+    let host = RestoreHost::without_cluster();
+    let flags = format!("{ALONE} --dry-run");
+    for path in ["bin/etcdutl", "bin", ""] {
+        set_mode(host.path(path), 0o777);
+        host.expect(&flags, 3, "another user can change it");
+        set_mode(host.path(path), 0o755);
+    }
+    assert!(!host.path("has-run").exists());
+
+    // A process named etcd, with an etcdutl next to it. It counts only if it can write to the database.
+    fs::rename(host.path("bin"), host.path("pod")).unwrap();
+    install(Path::new("/bin/bash"), &host.path("pod/etcd"));
+    let database = host.path("data/member/snap/db");
+    fs::create_dir(database.parent().unwrap()).unwrap();
+    fs::write(&database, "").unwrap();
+    database.ancestors().take(4).for_each(|path| set_mode(path.to_owned(), 0o700));
+    for (redirection, code) in [("<", 3), ("<>", 0)] {
+        let script = format!("exec 3{redirection}{}; echo open; read line", database.display());
+        let pod = Pty::program(80, 24, host.path("pod/etcd").to_str().unwrap(), &["-c", &script], &[]);
+        pod.wait("open");
+        host.expect(&flags, code, "etcdutl");
+        assert_eq!(host.path("has-run").exists(), code == 0);
+    }
+}
