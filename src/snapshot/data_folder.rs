@@ -1,7 +1,7 @@
-//! Replaces the data of one member. The names of the folders are the only state, so that a restore can be killed at any time.
+//! Replaces the data of one member. These files are the only state, so that a restore can be killed at any time.
 //!
 //! ```text
-//! member/               the data that etcd uses
+//! member/               the data that etcd uses; if it was restored, its file `etcdtop-restore` has the id and the member name
 //! restore-ID/partial-1/ the output of etcdutl; each attempt has its own number
 //! restore-ID/new/       the same, complete and on the disk; empty when its `member` has been moved into place
 //! restore-ID/old-1/     the former `member`
@@ -17,6 +17,8 @@ use std::path::{Path, PathBuf};
 use rustix::fs::{FlockOperation, Mode, OFlags, fcntl_lock, flock};
 use rustix::io::Errno;
 
+const MARKER: &str = "member/etcdtop-restore";
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum RestoreStage {
     NotPrepared,
@@ -28,33 +30,43 @@ pub enum RestoreStage {
 
 /// The `--data-dir` of a member, as an absolute path. It does not need to exist.
 #[derive(Clone, Debug)]
-pub struct DataFolder(pub PathBuf);
+pub struct DataFolder {
+    pub path: PathBuf,
+}
 
 impl DataFolder {
     pub fn member(&self) -> PathBuf {
-        self.0.join("member")
+        self.path.join("member")
     }
 
     pub fn database(&self) -> PathBuf {
-        self.0.join("member/snap/db")
+        self.path.join("member/snap/db")
     }
 
     pub fn restore_folder(&self, id: &str) -> PathBuf {
-        self.0.join(format!("restore-{id}"))
+        self.path.join(format!("restore-{id}"))
     }
 
     pub fn restore_ids(&self) -> impl Iterator<Item = String> {
-        entries(&self.0).filter_map(|p| Some(p.file_name()?.to_str()?.strip_prefix("restore-")?.to_owned()))
+        entries(&self.path)
+            .filter_map(|p| Some(p.file_name()?.to_str()?.strip_prefix("restore-")?.to_owned()))
     }
 
     pub fn stage(&self, id: &str) -> RestoreStage {
         let has = |name| self.restore_folder(id).join(name).exists();
         match (has("new"), has("new/member"), has("finished")) {
+            // The user has deleted the old data.
+            (false, ..) if marked_name(&self.path, id).is_some() => RestoreStage::Finished,
             (false, ..) => RestoreStage::NotPrepared,
             (true, true, _) => RestoreStage::Prepared,
             (true, false, false) => RestoreStage::Replaced,
             (true, false, true) => RestoreStage::Finished,
         }
+    }
+
+    /// The member that the data of this restore was made for. `None` if the data is not where its stage says.
+    pub fn restored_name(&self, id: &str) -> Option<String> {
+        marked_name(&self.restore_folder(id).join("new"), id).or_else(|| marked_name(&self.path, id))
     }
 
     /// The new data gets the owner of the old data, or of the nearest folder that exists.
@@ -68,12 +80,12 @@ impl DataFolder {
     }
 
     pub fn is_in_use(&self) -> io::Result<bool> {
-        Ok(has_locks(&self.member())? || self.has_process())
+        Ok(has_locks(&self.member())? || self.has_etcd_with_deleted_database())
     }
 
-    /// Finds an etcd whose files were deleted while it ran. It would write its next files into the restored data.
-    fn has_process(&self) -> bool {
-        let own = self.0.metadata().ok();
+    /// Such an etcd has no visible lock, and would write its next files into the restored data.
+    fn has_etcd_with_deleted_database(&self) -> bool {
+        let own = self.path.metadata().ok();
         entries(Path::new("/proc")).any(|process| {
             let uses_folder = |file: PathBuf| {
                 let folder = file.to_str().and_then(|f| f.strip_suffix("/member/snap/db (deleted)"));
@@ -81,7 +93,7 @@ impl DataFolder {
                     Ok(theirs) if theirs.nlink() > 0 => {
                         own.as_ref().is_some_and(|o| is_same_file(o, &theirs))
                     }
-                    _ => Path::new(folder) == self.0,
+                    _ => Path::new(folder) == self.path,
                 })
             };
             fs::read_to_string(process.join("comm")).is_ok_and(|name| name == "etcd\n")
@@ -96,11 +108,11 @@ impl DataFolder {
             let flags = OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
             Ok(rustix::fs::open(path, flags, Mode::empty())?.into())
         };
-        let (owner, is_new) = (self.owner()?, !self.0.exists());
-        let lock = open(&self.0)?;
+        let (owner, is_new) = (self.owner()?, !self.path.exists());
+        let lock = open(&self.path)?;
         if is_new {
-            lchown(&self.0, Some(owner.uid()), Some(owner.gid()))?;
-            sync_parent(&self.0)?;
+            lchown(&self.path, Some(owner.uid()), Some(owner.gid()))?;
+            sync_parent(&self.path)?;
         }
         flock(&lock, FlockOperation::NonBlockingLockExclusive)?;
         let folder = open(&self.restore_folder(id))?;
@@ -132,8 +144,9 @@ impl RestoreFolder<'_> {
     }
 
     /// Gives the output of etcdutl the owner and mode of the old data, and marks it as complete.
-    pub fn accept(&self, partial: &str) -> io::Result<()> {
+    pub fn mark_prepared(&self, partial: &str, id: &str, name: &str) -> io::Result<()> {
         let partial = self.path().join(partial);
+        fs::write(partial.join(MARKER), format!("{id} {name}"))?;
         if let Ok(old) = self.data.member().metadata() {
             fs::set_permissions(partial.join("member"), Permissions::from_mode(old.mode()))?;
         }
@@ -166,6 +179,12 @@ impl RestoreFolder<'_> {
         fs::write(self.path().join("finished"), "")?;
         self.folder.sync_all()
     }
+}
+
+fn marked_name(folder: &Path, id: &str) -> Option<String> {
+    let text =
+        fs::read_to_string(folder.join(MARKER)).ok().filter(|_| folder.join("member/snap/db").exists())?;
+    Some(text.strip_prefix(id)?.strip_prefix(' ')?.to_owned())
 }
 
 /// Empty if the folder cannot be read.

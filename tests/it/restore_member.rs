@@ -6,13 +6,15 @@ use std::path::{Path, PathBuf};
 
 use etcd_client::{Client, WatchOptions};
 use etcdtop::lab::{Binaries, LabClusterOptions};
-use rustix::process::{Pid, Signal, geteuid, kill_process};
+use rustix::fs::{CWD, RenameFlags, renameat_with};
+use rustix::process::{Signal, geteuid};
 use tempfile::TempDir;
 
 use crate::cli::{RunOutput, json, run_with};
 use crate::docs::fields::check_documented;
 use crate::restore::{Hosts, NAMESPACE};
 use crate::support::cluster::TestCluster;
+use crate::support::process::send;
 use crate::support::pty::Pty;
 use crate::support::{wait_for, wait_timeout};
 
@@ -137,8 +139,11 @@ async fn restore_three_lost_members(version: &str) {
     for host in 1..3 {
         let command = report["other_members"][host - 1]["command"].as_str().unwrap();
         let command = command.replace(report["data_dir"].as_str().unwrap(), "/var/lib/etcd");
-        let output = hosts.run(host, &format!("{command} --confirm=m{}", host + 1));
+        let command = format!("{command} --confirm=m{} --etcdutl={}", host + 1, etcdutl(version).display());
+        let output = hosts.run(host, &command);
         assert!(output.status.success(), "{output:?}");
+        let wrong_host = hosts.run(0, &command);
+        assert!(String::from_utf8_lossy(&wrong_host.stderr).contains("restored as m1"), "{wrong_host:?}");
     }
     (0..3).for_each(|host| hosts.cluster.restart(host).unwrap());
     hosts.cluster.wait_ready(wait_timeout()).await.unwrap();
@@ -162,23 +167,32 @@ async fn restore_three_lost_members(version: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn three_commands_restore_three_lost_members() {
-    restore_three_lost_members("3.6").await;
+    Box::pin(restore_three_lost_members("3.6")).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "further etcd versions"]
 async fn three_commands_restore_other_versions() {
     for version in ["3.7", "3.5", "3.4"] {
-        restore_three_lost_members(version).await;
+        Box::pin(restore_three_lost_members(version)).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn static_pods_are_restored_despite_kills() {
-    let options =
-        LabClusterOptions { members: 1, version: Some("3.6".into()), ..LabClusterOptions::default() };
-    let mut cluster = TestCluster::start(options).await;
-    let (host, data) = (RestoreHost::new(), cluster.folder().join("m1"));
+    let (host, image) = (RestoreHost::new(), RestoreHost::new());
+    let cached = Binaries::find(Some("3.6")).unwrap();
+    install(&cached.etcd, &image.path("bin/etcd"));
+    image.install_etcdutl("3.6", "");
+    let binaries = Some(Binaries { etcd: image.path("bin/etcd"), ..cached });
+    let mut cluster =
+        TestCluster::start(LabClusterOptions { members: 1, binaries, ..LabClusterOptions::default() }).await;
+    let data = cluster.folder().join("m1");
+    let others =
+        ["scheduler", "controller-manager"].map(|pod| host.path(&format!("manifests/kube-{pod}.yaml")));
+    for manifest in &others {
+        fs::write(manifest, "").unwrap();
+    }
     retry(&cluster, &["put", NAMESPACE, "saved"]);
     retry(&cluster, &["snapshot", "save", host.path("prod.db").to_str().unwrap()]);
     retry(&cluster, &["put", NAMESPACE, "later"]);
@@ -187,7 +201,10 @@ async fn static_pods_are_restored_despite_kills() {
     fs::write(&api_server, "- --encryption-provider-config=/etc/keys.yaml").unwrap();
     let members = format!("--initial-cluster=m1={}", cluster.members()[0].peer_url);
     let flags = format!("{members} --static-pods --confirm=m1");
-    host.expect(&members, 3, "use --static-pods");
+    host.expect(&members, 3, "etcd is a static pod");
+    fs::copy(&etcd, host.path("manifests/backup")).unwrap();
+    host.expect(&flags, 3, "the kubelet also reads");
+    fs::rename(host.path("manifests/backup"), host.path("manifests/.backup")).unwrap();
     // etcdutl is only next to the running etcd.
     let plan = host.expect(&format!("{flags} --dry-run"), 0, "/etc/keys.yaml");
     assert!(
@@ -197,7 +214,7 @@ async fn static_pods_are_restored_despite_kills() {
     );
     host.expect(&format!("{members} --static-pods --yes"), 3, "with a warning");
     let kill = |mut program: Pty| {
-        kill_process(Pid::from_raw(program.pid()).unwrap(), Signal::KILL).unwrap();
+        send(program.pid(), Signal::KILL);
         program.exit();
     };
 
@@ -212,8 +229,23 @@ async fn static_pods_are_restored_despite_kills() {
     program.wait("step 1 of 4");
     cluster.kill(0);
     wait_for("the manifest of etcd to return", || etcd.exists().then_some(()));
+    host.expect(&flags, 3, "another restore");
     kill(program);
-    assert!(!api_server.exists());
+    assert!(!api_server.exists() && !others.iter().any(|manifest| manifest.exists()));
+    // Other data takes the place of the restored data.
+    let swap = || {
+        renameat_with(
+            CWD,
+            data.join("member"),
+            CWD,
+            restore_folders(&data)[0].join("old-1"),
+            RenameFlags::EXCHANGE,
+        )
+        .unwrap();
+    };
+    swap();
+    host.expect(&flags, 3, "no longer in place");
+    swap();
 
     let mut program = host.start(&flags);
     program.wait("step 1 of 2");
@@ -222,6 +254,13 @@ async fn static_pods_are_restored_despite_kills() {
     assert_eq!(retry(&cluster, &["get", NAMESPACE, "--print-value-only"]), "saved\n");
     assert!(restore_folders(&data)[0].join("old-1/snap/db").exists());
     host.expect(&flags, 3, "already restored");
+    assert!(others.iter().all(|manifest| manifest.exists()));
+
+    // The same id must not take a running member back, also after the user has deleted the old data.
+    let folder = restore_folders(&data).remove(0);
+    fs::remove_dir_all(&folder).unwrap();
+    let id = folder.to_str().unwrap().rsplit("restore-").next().unwrap();
+    host.expect(&format!("{flags} --restore-id={id}"), 0, "nothing was changed");
 }
 
 const ALONE: &str = "--data-dir=@/data --initial-cluster=m1=http://127.0.0.1:1";
@@ -260,17 +299,19 @@ fn refused_restore_changes_nothing() {
     let mut bytes = fs::read(host.path("prod.db")).unwrap();
     *bytes.last_mut().unwrap() ^= 1;
     fs::write(host.path("prod.db"), bytes).unwrap();
-    host.expect(&flags, 1, "Nothing was changed");
+    host.expect(&flags, 3, "the snapshot is not valid");
     assert!(restore_folders(&host.path("data")).is_empty() && host.path("data/member/wal/old").exists());
 }
 
 #[test]
 fn interrupted_restore_continues_and_keeps_old_data_owner_and_mode() {
     let host = RestoreHost::without_cluster();
-    let (flags, member) = (format!("{ALONE} --yes"), host.path("data/member"));
+    let (flags, member) = (format!("{ALONE} --confirm=m1"), host.path("data/member"));
     let owner = if geteuid().is_root() { 4_321 } else { geteuid().as_raw() };
     chown(&member, Some(owner), None).unwrap();
     set_mode(member.clone(), 0o750);
+    host.install_etcdutl("3.6", ": > partial-1/member/snap/db");
+    host.expect(&flags, 1, "the file is empty");
     host.install_etcdutl("3.6", "kill -9 $PPID");
     host.expect(&flags, -1, "step 1 of 2");
     assert!(member.join("wal/old").exists());
@@ -300,8 +341,17 @@ fn interrupted_restore_continues_and_keeps_old_data_owner_and_mode() {
     host.expect(&with_id.replace("127.0.0.1:1", "127.0.0.1:2"), 2, "other members");
     let refusal = host.expect(&flags, 3, "already restored").err;
     let new_id = refusal.split(' ').rfind(|word| word.starts_with("--restore-id=")).unwrap();
-    host.expect(&format!("{flags} {new_id}"), 0, "m1 is restored");
+    host.expect(&format!("{flags} {new_id}"), 0, "may be of another cluster");
     host.expect(&with_id, 3, "the later restore");
+}
+
+#[test]
+fn database_file_is_restored_only_with_raw() {
+    let host = RestoreHost::without_cluster();
+    let bytes = fs::read(host.path("prod.db")).unwrap();
+    fs::write(host.path("prod.db"), &bytes[..bytes.len() - 32]).unwrap();
+    host.expect(&format!("{ALONE} --confirm=m1"), 3, "use --raw");
+    host.expect(&format!("{ALONE} --confirm=m1 --raw"), 0, "m1 is restored");
 }
 
 #[test]
@@ -312,6 +362,12 @@ fn etcdutl_that_another_user_can_choose_is_not_run() {
         set_mode(host.path(path), 0o777);
         host.expect(&flags, 3, "another user can change it");
         set_mode(host.path(path), 0o755);
+    }
+    // Only root can give a file to another user.
+    if geteuid().is_root() {
+        chown(host.path("bin/etcdutl"), Some(4_321), None).unwrap();
+        host.expect(&flags, 3, "another user can change it");
+        chown(host.path("bin/etcdutl"), Some(0), None).unwrap();
     }
     assert!(!host.path("has-run").exists());
 

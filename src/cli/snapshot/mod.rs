@@ -19,7 +19,7 @@ use self::diff::DiffArgs;
 use self::folder::PruneArgs;
 use self::get::SnapshotGetArgs;
 use self::restore::MemberRestoreArgs;
-use self::restore_plan::RestoreArgs;
+use self::restore_plan::RestorePlanArgs;
 pub use self::save::SaveArgs;
 pub(super) use self::save::{is_folder, missing_folder};
 use super::connect::{output_format, settings, settings_without_cluster};
@@ -41,7 +41,7 @@ pub enum SnapshotCommand {
     /// Restore the member of this host from a snapshot; its old data is kept
     Restore(MemberRestoreArgs),
     /// Print the commands that restore a cluster from a snapshot
-    RestorePlan(RestoreArgs),
+    RestorePlan(RestorePlanArgs),
     /// Print one key of a snapshot, also a deleted one; by default as a manifest for kubectl
     Get(SnapshotGetArgs),
     /// Restore drill: restore a snapshot into a temporary folder, start etcd from it, and compare the data

@@ -16,7 +16,7 @@ use crate::snapshot::{
 };
 
 #[derive(Args, Clone, Debug)]
-pub struct RestoreArgs {
+pub struct RestorePlanArgs {
     /// The snapshot file to restore
     #[arg(value_hint = ValueHint::FilePath)]
     file: PathBuf,
@@ -31,7 +31,7 @@ pub struct RestoreArgs {
     initial_cluster_token: Option<String>,
 }
 
-pub(super) fn run(args: &RestoreArgs, format: OutputFormat) -> Result<Exit> {
+pub(super) fn run(args: &RestorePlanArgs, format: OutputFormat) -> Result<Exit> {
     let file = args.file.display();
     let snapshot = Snapshot::open(&args.file)?;
     // A plan with the revision and members of another file would be dangerous.

@@ -13,8 +13,8 @@ use crate::model::known_defects::{Release, minor_release};
 use crate::model::text::shell_quoted;
 use crate::ops::plan::CheckResult::{self, Block, Pass, Warn};
 use crate::ops::plan::PreflightCheck;
-use crate::snapshot::data_folder::{RestoreStage, entries};
-use crate::snapshot::{DRILL_FAILED, Platform, check_folder};
+use crate::snapshot::data_folder::RestoreStage;
+use crate::snapshot::{DRILL_FAILED, Platform, Snapshot, check_folder, stored_members};
 
 pub(super) struct RestoreChecks {
     pub(super) all: Vec<PreflightCheck>,
@@ -31,11 +31,20 @@ impl RestoreChecks {
         if restore.stage < RestoreStage::Replaced {
             checks.check_etcd_is_stopped(restore);
             checks.check_data_folder(restore);
+            checks.check_same_cluster(restore);
         }
         if restore.stage == RestoreStage::NotPrepared {
-            let (folder, size) = (&restore.data.0, Bytes(restore.size.0.saturating_add(WAL_SIZE.0)));
+            let (folder, size) = (&restore.data.path, Bytes(restore.size.0.saturating_add(WAL_SIZE.0)));
             match check_folder(folder).and_then(|space| space.check(folder, size, "the restore")) {
                 Ok(()) => checks.add(Pass, format!("the disk has space for {size}")),
+                Err(reason) if restore.data.restore_ids().next().is_some() => {
+                    checks.add(
+                        Block,
+                        format!(
+                            "{reason}. You can delete restore-*/partial-* there, which interrupted runs leave"
+                        ),
+                    );
+                }
                 Err(reason) => checks.add(Block, reason),
             }
             checks.find_etcdutl(restore);
@@ -52,7 +61,10 @@ impl RestoreChecks {
     }
 
     fn check_snapshot(&mut self, restore: &MemberRestore<'_>) {
-        self.add(Pass, "the snapshot is verified");
+        match &restore.damage {
+            None => self.add(Pass, "the snapshot is verified"),
+            Some(damage) => self.add(Block, format!("the snapshot is not valid: {damage}")),
+        }
         if matches!(restore.platform, Platform::K3s | Platform::OpenShift) {
             self.add(
                 Block,
@@ -65,17 +77,27 @@ impl RestoreChecks {
         if restore.file.starts_with(restore.data.member()) {
             self.add(Block, "the file is part of the data that is replaced: restore a copy of it");
         }
-        let former = restore.metadata.iter().flat_map(|metadata| &metadata.members).map(|m| &m.name);
+        let former = restore.former_members.iter().map(|member| member.name.raw().to_owned());
         let missing = former.filter(|name| !name.is_empty() && !restore.names.contains(name)).join(", ");
         if !missing.is_empty() {
             self.add(Warn, format!("not in the new cluster: {missing}. Stop etcd there, or clients can still use the old cluster"));
         }
     }
 
+    /// Member ids change with each restore, so this compares peer URLs.
+    fn check_same_cluster(&mut self, restore: &MemberRestore<'_>) {
+        let old = Snapshot::open(&restore.data.database()).ok().and_then(|old| stored_members(&old).ok());
+        let urls = old.iter().flatten().flat_map(|member| &member.peer_urls).collect_vec();
+        let mut saved = restore.former_members.iter().flat_map(|member| &member.peer_urls);
+        if !urls.is_empty() && !saved.any(|url| urls.contains(&url)) {
+            self.add(Warn, "the snapshot may be of another cluster: it shares no peer URL with the old data");
+        }
+    }
+
     fn check_id(&mut self, restore: &MemberRestore<'_>) {
         let MemberRestore { id, new_id, stage, data, .. } = restore;
         let (first, has_id) = (&restore.names[0], restore.args.restore_id.is_some());
-        let again = format!("To restore again, use --restore-id={new_id} on all hosts");
+        let again = format!("To restore the whole cluster again, use --restore-id={new_id} on all hosts");
         let is_later =
             |other: &String| *other > id.to_string() && data.stage(other) >= RestoreStage::Replaced;
         if !has_id && restore.name != *first {
@@ -85,10 +107,14 @@ impl RestoreChecks {
                 Block,
                 format!("this snapshot was already restored here, with --restore-id={id}. {again}"),
             );
-        } else if *stage >= RestoreStage::Replaced && !data.database().exists() {
-            self.add(Block, format!("the restored data is lost: replace this member. {again}"));
         } else if let Some(later) = data.restore_ids().find(is_later).filter(|_| has_id) {
             self.add(Block, format!("the later restore {later} has replaced the data. {again}"));
+        } else if *stage >= RestoreStage::Prepared {
+            match data.restored_name(&id.to_string()) {
+                Some(name) if name == restore.name => {}
+                Some(name) => self.add(Block, format!("this host was restored as {name}, not as {}. {again}", restore.name)),
+                None => self.add(Block, format!("the restored data is no longer in place. If the restored cluster works, replace this member. {again}")),
+            }
         }
     }
 
@@ -99,12 +125,12 @@ impl RestoreChecks {
                 self.add(Warn, "etcd runs on this data folder, and will be stopped. If only this member is broken, use etcdtop member replace instead");
             }
             Ok(true) => self.add(Block, "etcd runs on this data folder: stop it on every host, or use --static-pods on a kubeadm host"),
-            Err(e) => self.add(Block, format!("cannot check whether etcd uses {}: {e}", restore.data.0.display())),
+            Err(e) => self.add(Block, format!("cannot check whether etcd uses {}: {e}", restore.data.path.display())),
         }
     }
 
     fn check_data_folder(&mut self, restore: &MemberRestore<'_>) {
-        let (data, member) = (&restore.data.0, restore.data.member());
+        let (data, member) = (&restore.data.path, restore.data.member());
         let folder = data.display();
         let device = data.metadata().map(|stat| stat.dev()).ok();
         for path in [member.clone(), member.join("wal"), member.join("snap")] {
@@ -130,11 +156,8 @@ impl RestoreChecks {
         } else if !data.exists() {
             self.add(Warn, format!("{folder} does not exist, and gets the owner of its parent: check the path. If etcd runs as another user, first create the folder for that user"));
         } else if !member.exists() {
-            if let Some(other) = entries(data).find(|path| path.join("member").exists()) {
-                self.add(
-                    Warn,
-                    format!("{folder} has no data, but {} has: check --data-dir", other.display()),
-                );
+            if restore.stage == RestoreStage::NotPrepared {
+                self.add(Warn, format!("{folder} has no data of etcd: check that it is etcd's --data-dir"));
             }
         } else if !member.join("wal").exists() {
             self.add(Warn, "the old data has no WAL. If etcd runs with --wal-dir: before you start it, move the old *.wal files out of that folder, and those of member/wal into it");
@@ -158,10 +181,10 @@ impl RestoreChecks {
             }
             return;
         };
-        if manifest.data_folder().is_none_or(|folder| resolve(&folder) != restore.data.0) {
+        if manifest.data_folder().is_none_or(|folder| resolve(&folder) != restore.data.path) {
             let line = format!(
                 "etcd's static pod does not use {}: check its --data-dir and hostPath",
-                restore.data.0.display()
+                restore.data.path.display()
             );
             return self.add(if moves_pods { Block } else { Warn }, line);
         }
@@ -172,6 +195,15 @@ impl RestoreChecks {
             MANIFESTS.iter().filter(|n| pods.running.join(n).exists() && pods.stopped.join(n).exists())
         {
             self.add(Block, format!("{name} is also in {}: move the older one away", pods.stopped.display()));
+        }
+        for copy in pods.copies() {
+            self.add(
+                Block,
+                format!(
+                    "the kubelet also reads {}, so its pod would not stop: move it out of that folder",
+                    copy.display()
+                ),
+            );
         }
         if manifest.flag("wal-dir").is_some() {
             self.add(Block, "etcd runs with --wal-dir: restore by hand, with etcdtop snapshot restore-plan");

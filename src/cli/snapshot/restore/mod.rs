@@ -68,7 +68,7 @@ pub(super) fn run(settings: &Settings, args: &MemberRestoreArgs) -> Result<Exit>
         Err(e) if e.kind() == ErrorKind::WouldBlock => {
             return end(report, "", Exit::Refused, "another restore uses this data folder".into());
         }
-        Err(e) => return end(report, "", Exit::Failed, format!("{}: {e}", restore.data.0.display())),
+        Err(e) => return end(report, "", Exit::Failed, format!("{}: {e}", restore.data.path.display())),
     };
     for step in &steps {
         stderr_line!("step {} of {}: {}", report.steps_done + 1, steps.len(), step.title());
@@ -126,7 +126,11 @@ fn run_step(
             // An API server must never start on an empty etcd. The revision cannot be read before other hosts complete the quorum.
             wait_for_kubelet("etcd has not opened the restored data", || restore.data.is_database_open())
         }
-        RestoreAction::StartOtherPods => Ok(restore.pods.start(&MANIFESTS)?),
+        RestoreAction::StartOtherPods => {
+            let name = restore.data.restored_name(&restore.id.to_string());
+            ensure!(name.is_some(), "etcd runs without the restored data, so no API server was started");
+            Ok(restore.pods.start(&MANIFESTS)?)
+        }
     }
 }
 
@@ -139,9 +143,9 @@ fn prepare(restore: &MemberRestore<'_>, folder: &RestoreFolder<'_>, etcdutl: &Et
     let database = Snapshot::open(&folder.path().join(&partial).join("member/snap/db"))?;
     let report = verify_file(&database, VerifyDepth::Full)?;
     ensure!(report.damages.is_empty(), "the restored database is damaged: {}", report.damages[0]);
-    let (found, expected) = (report.status.revision.0, restore.revision().0);
+    let (found, expected) = (report.status.revision.0, restore.newest_revision().0);
     ensure!(found == expected, "the restored database has revision {found}, not {expected}");
-    Ok(folder.accept(&partial)?)
+    Ok(folder.mark_prepared(&partial, &restore.id.to_string(), &restore.name)?)
 }
 
 fn wait_for_kubelet(problem: &str, is_done: impl Fn() -> io::Result<bool>) -> Result<()> {

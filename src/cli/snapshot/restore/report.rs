@@ -1,5 +1,6 @@
 //! The steps of a restore, and its plan and result as text and JSON.
 
+use itertools::Itertools;
 use serde::Serialize;
 
 use super::static_pods::API_SERVER;
@@ -8,7 +9,7 @@ use crate::cli::exit::Exit;
 use crate::cli::headless::format_checks;
 use crate::cli::output::format_revision;
 use crate::model::Revision;
-use crate::model::text::{printable, wrap};
+use crate::model::text::{printable, shell_quoted, wrap};
 use crate::model::units::thousands;
 use crate::ops::plan::PreflightCheck;
 use crate::snapshot::data_folder::RestoreStage;
@@ -80,14 +81,17 @@ impl RestoreReport {
         let taken = restore.metadata.as_ref().map(|m| m.taken_at.strftime(", taken %F %T UTC").to_string());
         let mut notes = vec![
             format!(
-                "The file holds revision {revision} with {keys} keys{}. Later changes are lost.",
+                "{} holds revision {revision} with {keys} keys{}. Later changes are lost.",
+                restore.file.display(),
                 taken.unwrap_or_default()
             ),
             format!(
-                "This makes a new cluster: {}. Restore each of its members. A member that keeps its old data is a separate cluster.",
+                "This makes a new cluster: {}. Restore each of its members. A member that keeps its old data is a separate cluster, and can accept writes until you stop it.",
                 restore.initial_cluster
             ),
         ];
+        let flags = restore.etcdutl_flags().iter().map(|flag| shell_quoted(flag)).join(" ");
+        notes.push(format!("etcdutl snapshot restore gets these flags: {flags}"));
         if restore.platform == Platform::Kubernetes {
             let manifest = restore.pods.read(API_SERVER).ok().flatten();
             let config = manifest.and_then(|manifest| manifest.flag("encryption-provider-config"));
@@ -98,7 +102,7 @@ impl RestoreReport {
         }
         Self {
             member: restore.name.clone(),
-            data_dir: restore.data.0.display().to_string(),
+            data_dir: restore.data.path.display().to_string(),
             notes,
             steps: steps.iter().map(|step| step.title()).collect(),
             checks: checks.iter().map(|c| PreflightCheck::new(c.result, printable(&c.line))).collect(),
@@ -161,7 +165,10 @@ impl RestoreReport {
         let mut out = format!("{} {state}.\n", printable(&self.member));
         for other in &self.other_members {
             let name = printable(other.member.as_deref().unwrap_or_default());
-            out += &format!("On {name}, with a copy of the file, unless it is done:\n  {}\n", other.command);
+            out += &format!(
+                "If {name} is not restored yet, copy the snapshot there and run:\n  {}\n",
+                other.command
+            );
         }
         self.next.iter().fold(out, |out, line| out + &printable(line) + "\n")
     }

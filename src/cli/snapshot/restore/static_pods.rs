@@ -5,7 +5,7 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
 use crate::config::manifest_flags;
-use crate::snapshot::data_folder::move_durably;
+use crate::snapshot::data_folder::{entries, move_durably};
 
 pub(super) const ETCD: &str = "etcd.yaml";
 pub(super) const API_SERVER: &str = "kube-apiserver.yaml";
@@ -38,6 +38,21 @@ impl StaticPods {
 
     pub(super) fn has_stopped_pods(&self) -> bool {
         MANIFESTS.iter().any(|name| self.stopped.join(name).exists())
+    }
+
+    /// Other manifests of the same pods, such as `etcd.yaml.bak`. The kubelet ignores only names that start with a dot.
+    pub(super) fn copies(&self) -> impl Iterator<Item = PathBuf> {
+        let names_pod = |line: &str| {
+            field(line, "name").is_some_and(|pod| {
+                line.starts_with("  name:") && MANIFESTS.contains(&format!("{pod}.yaml").as_str())
+            })
+        };
+        entries(&self.running).filter(move |path| {
+            let name = path.file_name().unwrap_or_default().to_string_lossy();
+            !name.starts_with('.')
+                && !MANIFESTS.contains(&&*name)
+                && fs::read_to_string(path).is_ok_and(|text| text.lines().any(names_pod))
+        })
     }
 
     pub(super) fn stop(&self) -> io::Result<()> {

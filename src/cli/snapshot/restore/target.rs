@@ -5,7 +5,6 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueHint};
 use color_eyre::Result;
-use color_eyre::eyre::{bail, eyre};
 use itertools::Itertools;
 use jiff::Timestamp;
 use ring::digest::{SHA256, digest};
@@ -13,11 +12,12 @@ use ring::digest::{SHA256, digest};
 use super::static_pods::{ETCD, PodManifest, StaticPods};
 use crate::cli::snapshot::restore_plan::{parse_members, platform};
 use crate::model::text::shell_quoted;
+use crate::model::upgrade::MemberRecord;
 use crate::model::{Bytes, Revision};
 use crate::snapshot::data_folder::{DataFolder, RestoreStage};
 use crate::snapshot::{
-    Platform, Snapshot, SnapshotMetadata, SnapshotStatus, VerifyDepth, check_trailer_and_metadata, hex,
-    inspect, restored_members, verify_file,
+    Platform, Snapshot, SnapshotMetadata, SnapshotStatus, VerifyDepth, check_trailer_and_metadata,
+    compact_revision, hex, inspect, restored_members, stored_members, verify_file,
 };
 
 const MANIFEST_FOLDER: &str = "/etc/kubernetes/manifests";
@@ -106,6 +106,10 @@ pub(super) struct MemberRestore<'a> {
     pub(super) status: SnapshotStatus,
     pub(super) metadata: Option<SnapshotMetadata>,
     pub(super) platform: Platform,
+    pub(super) damage: Option<String>,
+    compact_revision: Revision,
+    /// The members in the snapshot.
+    pub(super) former_members: Vec<MemberRecord>,
     /// Sorted, and not empty.
     pub(super) names: Vec<String>,
     pub(super) initial_cluster: String,
@@ -127,15 +131,14 @@ impl<'a> MemberRestore<'a> {
         let data = args.data_dir.clone().or_else(|| manifest.as_ref()?.data_folder());
         let data =
             data.ok_or_else(|| usage_error!("the data folder is unknown: use --data-dir, as etcd does"))?;
-        let data = DataFolder(resolve(&data));
+        let data = DataFolder { path: resolve(&data) };
 
-        let (snapshot, file) = (Snapshot::open(&args.file)?, args.file.display());
+        let snapshot = Snapshot::open(&args.file)?;
         let report = verify_file(&snapshot, VerifyDepth::Full)?;
-        if let Some(damage) =
-            check_trailer_and_metadata(&snapshot, args.raw).first().or(report.damages.first())
-        {
-            bail!("{file}: {damage}. Nothing was changed");
-        }
+        let platform = inspect(&snapshot).map(|contents| platform(&contents));
+        let damages = check_trailer_and_metadata(&snapshot, args.raw);
+        let damage =
+            damages.first().or(report.damages.first()).or(platform.as_ref().err()).map(ToString::to_string);
         let metadata = SnapshotMetadata::read_valid(&args.file);
         let members = restored_members(metadata.as_ref(), &parse_members(&args.initial_cluster)?);
         let members = members.map_err(|reason| usage_error!("{reason}"))?;
@@ -154,7 +157,7 @@ impl<'a> MemberRestore<'a> {
         let last_id = data.restore_ids().filter_map(|id| RestoreId::parse(&id).ok()).max();
         let id = args.restore_id.clone().or(last_id.filter(|id| id.is_for(&contents)));
         let id = id.unwrap_or_else(|| new_id.clone());
-        if !id.is_for(&contents) {
+        if damage.is_none() && !id.is_for(&contents) {
             return Err(usage_error!(
                 "--restore-id {id} is mistyped, or is for another snapshot or other members: use the same file and --initial-cluster on all hosts"
             ));
@@ -165,7 +168,10 @@ impl<'a> MemberRestore<'a> {
             size: snapshot.size(),
             status: report.status,
             metadata,
-            platform: platform(&inspect(&snapshot).map_err(|damage| eyre!("{file}: {damage}"))?),
+            platform: platform.unwrap_or(Platform::Other),
+            damage,
+            compact_revision: compact_revision(&snapshot),
+            former_members: stored_members(&snapshot).unwrap_or_default(),
             names,
             initial_cluster,
             name: name.clone(),
@@ -184,8 +190,13 @@ impl<'a> MemberRestore<'a> {
     }
 
     /// The newest revision in the restored database.
-    pub(super) fn revision(&self) -> Revision {
+    pub(super) fn newest_revision(&self) -> Revision {
         Revision(self.status.revision.0.saturating_add(self.bump().unwrap_or(0)))
+    }
+
+    /// The revision that etcd starts with.
+    pub(super) fn revision(&self) -> Revision {
+        self.newest_revision().max(self.compact_revision).max(Revision(1))
     }
 
     /// Without `--data-dir`.
@@ -203,7 +214,8 @@ impl<'a> MemberRestore<'a> {
         flags
     }
 
-    /// It names all members, so that the other host needs no metadata file.
+    /// It names all members, so that the other host needs no metadata file. It has no `--etcdutl`: on the other host, that path
+    /// could belong to any user.
     pub(super) fn command_for(&self, member: &str) -> String {
         let quoted = |path: &Path| shell_quoted(&path.display().to_string());
         let mut words = vec![
@@ -212,8 +224,7 @@ impl<'a> MemberRestore<'a> {
             format!("--restore-id={}", self.id),
             format!("--initial-cluster={}", shell_quoted(&self.initial_cluster)),
         ];
-        words.extend(self.args.data_dir.as_ref().map(|_| format!("--data-dir={}", quoted(&self.data.0))));
-        words.extend(self.args.etcdutl.as_ref().map(|path| format!("--etcdutl={}", quoted(path))));
+        words.extend(self.args.data_dir.as_ref().map(|_| format!("--data-dir={}", quoted(&self.data.path))));
         if self.pods.running != Path::new(MANIFEST_FOLDER) {
             words.push(format!("--manifest-dir={}", quoted(&self.pods.running)));
         }
