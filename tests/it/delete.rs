@@ -38,7 +38,7 @@ impl DeleteTest {
             members: 1,
             version: Some(version.into()),
             quota: Some(Bytes(16 << 20)),
-            extra_args: stable_leader_args(),
+            extra_args: [stable_leader_args(), vec!["--unsafe-no-fsync".into()]].concat(),
             ..LabClusterOptions::default()
         };
         let cluster = TestCluster::start(spec).await;

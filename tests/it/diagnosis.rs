@@ -318,8 +318,9 @@ async fn slow_disk_is_found_before_its_member_fails() {
     let slow = diagnosis_watch.wait_for_finding("fsync_slow", |f| f.severity >= Severity::Warning).await;
     assert!(slow.line.contains(&format!("{leader}, the leader")), "{slow:?}");
     assert_eq!(slow.action, Some("move_leader"), "{slow:?}");
-    let requests = diagnosis_watch.wait_for_finding("requests_slow", |_| true).await;
-    assert!(requests.severity == Severity::Critical && requests.line.contains("KV/Put"), "{requests:?}");
+    // It is a note until there are enough samples.
+    let is_expected = |f: &Finding| f.severity == Severity::Critical && f.line.contains("KV/Put");
+    diagnosis_watch.wait_for_finding("requests_slow", is_expected).await;
     drop(stop);
     disk_thread.join().unwrap();
 }
