@@ -223,7 +223,7 @@ async fn fragmented_and_skipped_members_are_found() {
     puts(&client, 260, 110, 1 << 20).await;
     let mut kv = client.kv_client();
     let revision = kv.put("last", "x", None).await.unwrap().header().unwrap().revision();
-    cluster.etcdctl(&["compact", "--physical", &revision.to_string()]);
+    cluster.etcdctl(&["compact", "--physical", "--command-timeout=10m", &revision.to_string()]);
     // etcd counts free pages as in use until the next writes.
     let _writer = BackgroundPuts::start(&client, 1);
     let fragmented = diagnosis_watch.wait_for_finding("fragmented", |f| f.line.contains("too")).await;

@@ -138,7 +138,7 @@ async fn compare_table(version: &'static str) -> usize {
             let output = crate::cli::run_blocking(&[
                 "diagnose",
                 "--for",
-                "4s",
+                "12s",
                 "-o",
                 "json",
                 "--user",
