@@ -62,6 +62,7 @@ fn only_panic_of_drawing_thread_restores_terminal() {
     if std::env::var_os(CHILD).is_some() {
         etcdtop::cli::install_error_reports();
         let _guard = TerminalGuard::acquire().unwrap();
+        std::io::stdin().read_exact(&mut [0]).unwrap();
         std::thread::spawn(|| panic!("background panic")).join().unwrap_err();
         println!("still drawing");
         std::io::stdin().read_exact(&mut [0]).unwrap();
@@ -70,6 +71,9 @@ fn only_panic_of_drawing_thread_restores_terminal() {
     let program = std::env::current_exe().unwrap();
     let args = ["--exact", "--nocapture", "dashboard::only_panic_of_drawing_thread_restores_terminal"];
     let mut p = Pty::program(80, 24, program.to_str().unwrap(), &args, &[(CHILD, "1")]);
+    // Another thread switches to the alternate screen, which hides earlier output.
+    wait_for("the alternate screen", || p.is_acquired().then_some(()));
+    p.keys("x");
     let screen = p.wait("still drawing");
     assert!(p.is_acquired() && !screen.contains("background panic"), "{screen}");
     p.keys("x");

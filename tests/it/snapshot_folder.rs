@@ -144,8 +144,10 @@ async fn save_removes_only_old_snapshots_of_its_own_cluster() {
     assert!(old.exists(), "a dry run removes nothing");
     let saved = run(own, &keep);
     assert_eq!(saved.code, 0, "{}", saved.all());
+    // Within the same second, the new snapshot gets the name of the removed one.
+    let is_old_removed = !old.exists() || old == Path::new(saved.out.trim());
     assert!(
-        newest.exists() && other_snapshots.iter().all(|file| file.exists()) && !old.exists(),
+        newest.exists() && other_snapshots.iter().all(|file| file.exists()) && is_old_removed,
         "{}",
         saved.all()
     );
