@@ -102,7 +102,7 @@ fn failed(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
             let verb = if !over {
                 "fail"
             } else if is_alarm_over {
-                "failed, none since the NOSPACE alarm"
+                "failed, none since NOSPACE ended"
             } else {
                 "failed, none in the last 30 s"
             };

@@ -21,7 +21,7 @@ pub struct SpaceEvent {
 }
 
 /// A compaction or defragmentation with the members that did it.
-struct MemberChange {
+struct SpaceChange {
     at: Timestamp,
     change: PageChange,
     is_reported: bool,
@@ -31,7 +31,7 @@ struct MemberChange {
 }
 
 pub fn newest_first(state: &State) -> Vec<SpaceEvent> {
-    let mut changes: Vec<MemberChange> = Vec::new();
+    let mut changes: Vec<SpaceChange> = Vec::new();
     for (id, name) in state.view.members.iter().filter_map(|m| Some((m.id?, m.label()))) {
         for event in pages::member_events(&state.history, id) {
             let freed = match event.change {
@@ -40,7 +40,7 @@ pub fn newest_first(state: &State) -> Vec<SpaceEvent> {
                 PageChange::Filled | PageChange::Grew => continue,
             };
             let freed = u64::try_from(freed).unwrap_or_default();
-            let is_same = |known: &&mut MemberChange| {
+            let is_same = |known: &&mut SpaceChange| {
                 event.change == PageChange::Freed
                     && known.change == PageChange::Freed
                     && known.at.duration_since(event.to).unsigned_abs() < SAME_COMPACTION
@@ -50,7 +50,7 @@ pub fn newest_first(state: &State) -> Vec<SpaceEvent> {
                 known.is_reported |= event.is_reported;
                 known.members.push(name.clone());
             } else {
-                changes.push(MemberChange {
+                changes.push(SpaceChange {
                     at: event.to,
                     change: event.change,
                     is_reported: event.is_reported,
@@ -68,7 +68,7 @@ pub fn newest_first(state: &State) -> Vec<SpaceEvent> {
     events
 }
 
-impl MemberChange {
+impl SpaceChange {
     fn describe(&self) -> String {
         let (members, freed) = (self.members.join(", "), bytes(self.freed));
         match (self.change, self.is_reported) {
