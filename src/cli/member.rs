@@ -157,7 +157,7 @@ fn replacement(
 }
 
 /// The last replacement that `text` can mean, if it has removed the old member and is not done. The name and the endpoint of the old
-/// member may lead to the new one by now. Only its own id means the new member.
+/// member may now belong to the new member. To select the new member, the user must give its id.
 fn unfinished_replacement<'a>(
     history: &'a OperationHistory,
     view: &ClusterView,

@@ -28,7 +28,7 @@ pub enum Progress {
     /// All bytes of a snapshot are in the file. It is verified before it gets its final name.
     #[serde(rename = "verifies")]
     Verifying,
-    /// Deleted keys.
+    /// How many keys of a deletion are gone.
     Keys { done: u64, of: u64 },
 }
 

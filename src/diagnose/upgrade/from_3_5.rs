@@ -14,7 +14,7 @@ use crate::model::{ClusterView, MemberView, Severity};
 /// The default of `--max-learners` in 3.6.
 const MAX_LEARNERS: usize = 1;
 
-/// What was read from one member, or why it could not be read. The texts are escaped.
+/// The data of one member, or why it could not be read. The texts are escaped.
 #[derive(Debug)]
 pub struct MemberStores {
     pub label: String,

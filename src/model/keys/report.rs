@@ -186,7 +186,7 @@ impl WriteReport {
         Self { groups, writers, is_exact: false, total: self.total.clone(), ..*self }
     }
 
-    /// Per second.
+    /// Divides a count of this report by its seconds.
     #[allow(clippy::cast_precision_loss)] // a rate for people
     pub fn rate(&self, count: u64) -> f64 {
         count as f64 / self.span.as_secs_f64().max(0.001)

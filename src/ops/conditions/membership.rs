@@ -28,7 +28,7 @@ pub fn has_started(m: &MemberView) -> bool {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LearnerState {
-    /// A member reports its name only after it has loaded the leader's snapshot. Until then it looks like one that never ran.
+    /// A member reports its name only after it has loaded the leader's snapshot. Until then it seems to have never started.
     NeverStarted,
     Unhealthy(MemberState),
     /// In entries. None if it is unknown.

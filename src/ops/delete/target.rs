@@ -7,11 +7,9 @@ use itertools::Itertools;
 use serde::{Deserialize, Serialize};
 
 use crate::etcd::lease::KEY as LOCK_KEY;
+use crate::model::keys::KUBERNETES_ROOTS;
 use crate::model::text::shell_quoted;
 use crate::model::{Bytes, Revision};
-
-/// The defaults of `--etcd-prefix` in Kubernetes and OpenShift.
-const KUBERNETES_ROOTS: [&[u8]; 3] = [b"/registry/", b"/kubernetes.io/", b"/openshift.io/"];
 
 /// etcd applies nothing else during a batch, and a watcher gets it as one message.
 const MAX_BATCH_KEYS: u64 = 1_000;
@@ -83,7 +81,7 @@ impl DeleteTarget {
 
     /// The part after the root, such as `pods/default/`. `None` if these are not keys of Kubernetes.
     pub fn kubernetes_path(&self) -> Option<&[u8]> {
-        KUBERNETES_ROOTS.iter().find_map(|root| self.key.strip_prefix(*root))
+        KUBERNETES_ROOTS.iter().find_map(|root| self.key.strip_prefix(root.as_bytes()))
     }
 
     /// Refuses what is almost always a mistake, such as an empty variable in a script.
@@ -93,7 +91,7 @@ impl DeleteTarget {
         }
         let lacks_resource =
             self.is_prefix && self.kubernetes_path().is_some_and(|path| !path.contains(&b'/'));
-        let reason = if KUBERNETES_ROOTS.iter().any(|root| self.is_prefix && self.contains(root)) {
+        let reason = if KUBERNETES_ROOTS.iter().any(|root| self.is_prefix && self.contains(root.as_bytes())) {
             "can cover all data of a cluster: use a longer prefix"
         } else if lacks_resource {
             "can cover several resources of Kubernetes: write the whole resource, with a slash at its end"

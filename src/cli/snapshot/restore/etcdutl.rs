@@ -17,7 +17,7 @@ use crate::snapshot::data_folder::{DataFolder, entries, is_same_file};
 
 pub(super) struct Etcdutl {
     pub(super) path: PathBuf,
-    /// For messages.
+    /// The path and the version as messages show them.
     pub(super) label: String,
     /// The open folder of a process that `path` leads through. Unlike a process id, it cannot pass to another process.
     _process: Option<File>,

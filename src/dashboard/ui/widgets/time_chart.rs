@@ -15,7 +15,7 @@ use crate::poll::phases::MemberPhase;
 
 /// A cell has two values, as a braille pattern has two columns of dots.
 const PER_CELL: u16 = 2;
-/// In seconds.
+/// A column covers at least this many seconds.
 const MIN_CELL: u64 = 5;
 
 /// The value of each half cell, oldest first. `None` is unknown.
