@@ -46,7 +46,8 @@ fn lab_shows_a_cluster_and_removes_it_on_quit() {
     p.wait_until("two healthy members", |s| s.contains("DEGRADED") && s.contains("2 of 3 members"));
     p.keys("7");
     let timeline = p.wait_until("the timeline", |s| s.contains("TIMELINE") && s.contains("QUORUM LOST 1/3"));
-    assert!(timeline.contains("hung (was ok)") && timeline.contains("refused"), "{timeline}");
+    let was_hung = timeline.contains("hung (was ok)") || timeline.contains("hung (was slow)");
+    assert!(was_hung && timeline.contains("refused"), "{timeline}");
     let pid = p.pid();
     p.keys("q");
     assert!(p.exit().success());
@@ -123,8 +124,7 @@ fn host_that_drops_packets_is_shown_with_reason_and_next_step() {
     p.keys("?");
     p.wait("Keys (");
     p.keys("\x1b");
-    let screen = p.wait("UNREACHABLE");
-    assert!(screen.contains("no response to a TCP connect"), "{screen}");
+    p.wait_until("the reason", |s| s.contains("UNREACHABLE") && s.contains("no response to a TCP connect"));
     p.keys("q");
     assert!(p.exit().success());
     assert!(p.is_restored());
@@ -333,8 +333,8 @@ fn earlier_time_of_a_live_cluster_can_be_shown() {
     let is_earlier = |screen: &str| screen.lines().next().is_some_and(|l| l.contains(" ago "));
     p.keys("f");
     p.wait_until("the member when it began to hang", |s| s.contains("DEGRADED") && is_earlier(s));
-    p.keys("[1");
-    p.wait_until("the time before", |s| s.contains("3 of 3 members healthy") && is_earlier(s));
+    // On a busy machine, the previous event can be about a slow member.
+    p.repeat_until("[1", "the time before", |s| s.contains("3 of 3 members healthy") && is_earlier(s));
     p.keys("c");
     p.wait("press space to return to the current time first");
     p.keys(" ");

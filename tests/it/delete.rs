@@ -82,9 +82,8 @@ impl DeleteTest {
         let env = [("XDG_STATE_HOME", state.as_str()), ("XDG_DATA_HOME", data.as_str())];
         let mut pty = Pty::with_env(120, 40, &["--endpoints", &self.proxy.address], &env);
         pty.wait(finding);
-        pty.keys(key);
-        pty.wait(plan_text);
-        let screen = pty.wait(" to confirm:");
+        pty.open_plan(key, " to confirm:");
+        let screen = pty.wait(plan_text);
         pty.keys(screen.split_once("Type ").unwrap().1.split(' ').next().unwrap());
         pty.keys("\t");
         pty.wait("enter starts it");

@@ -171,7 +171,8 @@ async fn bundle_has_the_evidence_and_can_be_anonymised() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn dashboard_shows_latencies_and_runs_a_hash_check() {
-    let cluster = TestCluster::with_version("3.7").await;
+    let spec = LabClusterOptions { version: Some("3.7".into()), ..LabClusterOptions::default() };
+    let cluster = TestCluster::start_with_fsync(spec).await;
     let _load = etcdtop::lab::Load::start(&cluster, etcdtop::lab::LoadKind::Kubernetes);
     let endpoints = cluster.endpoints_text();
     tokio::task::spawn_blocking(move || {
@@ -189,11 +190,11 @@ async fn dashboard_shows_latencies_and_runs_a_hash_check() {
         p.wait("wal_fsync_duration_seconds");
         p.keys("\u{1b}");
         p.wait("LATENCY P99");
-        p.keys("H");
-        p.wait("f1 checks");
+        p.open_plan("H", " passed");
         p.keys("\t\r");
         p.wait("3 members have the same data at revision");
         p.keys("7");
+        p.wait("TIMELINE");
         p.wait("3 members have the same data at revision");
         p.wait(": done");
         p.keys("q");

@@ -20,7 +20,7 @@ use crate::support::diagnosis_watch::DiagnosisWatch;
 use crate::support::learner::Learner;
 use crate::support::operate::dialer;
 use crate::support::proxy::{ProxyFault, free_port, peer_proxies};
-use crate::support::writes::{BackgroundPuts, client, puts};
+use crate::support::writes::{BackgroundPuts, client, put_unless_full, puts};
 
 fn diagnosis_watch(cluster: &LabCluster) -> DiagnosisWatch {
     DiagnosisWatch::start(cluster.access(), &cluster.endpoints())
@@ -110,7 +110,8 @@ async fn full_quota_and_failed_requests_are_found() {
     diagnosis_watch.wait_for_finding("quota_nearly_full", |f| f.severity >= Severity::Warning).await;
     let _writer = BackgroundPuts::start(&client, 8);
     let mut kv = client.kv_client();
-    while kv.put("more", vec![b'x'; 100 << 10], None).await.is_ok() {}
+    let value = vec![b'x'; 100 << 10];
+    while put_unless_full(&mut kv, "more", &value).await.is_some() {}
     let alarm = diagnosis_watch.wait_for_finding("alarm_nospace", |_| true).await;
     assert_eq!((alarm.severity, alarm.action), (Severity::Critical, Some("recover")));
     let failed =
@@ -215,14 +216,14 @@ async fn member_with_different_data_is_found_by_majority() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn fragmented_and_skipped_members_are_found() {
-    let cluster = TestCluster::with_version("3.7").await;
+    let cluster = TestCluster::with_stable_leader("3.7").await;
     let mut diagnosis_watch = diagnosis_watch(&cluster);
     diagnosis_watch.wait_healthy().await;
     let client = client(&cluster).await;
     // 110 MiB are current values, and 150 MiB are old revisions.
     puts(&client, 260, 110, 1 << 20).await;
     let mut kv = client.kv_client();
-    let revision = kv.put("last", "x", None).await.unwrap().header().unwrap().revision();
+    let revision = put_unless_full(&mut kv, "last", b"x").await.unwrap();
     cluster.etcdctl(&["compact", "--physical", "--command-timeout=10m", &revision.to_string()]);
     // etcd counts free pages as in use until the next writes.
     let _writer = BackgroundPuts::start(&client, 1);
@@ -230,7 +231,7 @@ async fn fragmented_and_skipped_members_are_found() {
     assert_eq!((fragmented.severity, fragmented.action), (Severity::Warning, Some("rolling_defrag")));
     let endpoint = cluster.endpoints()[0].raw().to_owned();
     let done = std::process::Command::new(&cluster.binaries().etcdctl)
-        .args(["--endpoints", &endpoint, "--command-timeout=60s", "defrag"])
+        .args(["--endpoints", &endpoint, "--dial-timeout=60s", "--command-timeout=10m", "defrag"])
         .output()
         .unwrap();
     assert!(done.status.success(), "{done:?}");
@@ -239,7 +240,7 @@ async fn fragmented_and_skipped_members_are_found() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn frequent_leader_changes_are_found() {
-    let cluster = TestCluster::with_version("3.5").await;
+    let cluster = TestCluster::with_stable_leader("3.5").await;
     let mut diagnosis_watch = diagnosis_watch(&cluster);
     let mut view = diagnosis_watch.wait_healthy().await;
     for _ in 0..4 {
@@ -247,6 +248,7 @@ async fn frequent_leader_changes_are_found() {
         let other = view.members.iter().find(|m| m.id != leader.id).unwrap();
         let done = std::process::Command::new(&cluster.binaries().etcdctl)
             .args(["--endpoints", leader.endpoint.as_ref().unwrap().raw(), "move-leader"])
+            .args(["--dial-timeout=60s", "--command-timeout=60s"])
             .arg(other.id.unwrap().to_string())
             .output()
             .unwrap();
@@ -292,7 +294,7 @@ async fn slow_disk_is_found_before_its_member_fails() {
             .to_vec(),
         ..LabClusterOptions::default()
     };
-    let cluster = Arc::new(TestCluster::start(spec).await);
+    let cluster = Arc::new(TestCluster::start_with_fsync(spec).await);
     let mut diagnosis_watch = diagnosis_watch(&cluster);
     let view = diagnosis_watch.wait_healthy().await;
     let client = client(&cluster).await;
@@ -315,8 +317,11 @@ async fn slow_disk_is_found_before_its_member_fails() {
             }
         })
     };
-    let slow = diagnosis_watch.wait_for_finding("fsync_slow", |f| f.severity >= Severity::Warning).await;
-    assert!(slow.line.contains(&format!("{leader}, the leader")), "{slow:?}");
+    // The real disk may be slow for the followers, too.
+    let words = format!("{leader}, the leader");
+    let is_about_leader =
+        |f: &Finding| f.severity >= Severity::Warning && f.line.contains(&words) && f.action.is_some();
+    let slow = diagnosis_watch.wait_for_finding("fsync_slow", is_about_leader).await;
     assert_eq!(slow.action, Some("move_leader"), "{slow:?}");
     // It is a note until there are enough samples.
     let is_expected = |f: &Finding| f.severity == Severity::Critical && f.line.contains("KV/Put");
@@ -338,17 +343,25 @@ async fn slow_and_cut_peer_connections_are_found() {
     diagnosis_watch.wait_healthy().await;
     // The proxy delays requests and responses.
     proxies[2].set(ProxyFault::Delay(Duration::from_millis(100)));
-    let slow = diagnosis_watch.wait_for_finding("rtt_slow", |f| f.severity == Severity::Warning).await;
-    assert!(slow.line.contains("m3"), "{slow:?}");
-    // The load of this machine may cause a note.
-    let slow = |f: &&Finding| f.key.rule == "rtt_slow" && f.severity >= Severity::Warning;
-    let pairs: Vec<_> = diagnosis_watch.findings.iter().filter(slow).map(|f| &f.line).collect();
-    assert!(!pairs.iter().any(|l| l.contains("m1 to m2") || l.contains("m2 to m1")), "{pairs:?}");
+    let is_about_m3 = |f: &Finding| f.severity == Severity::Warning && f.line.contains("m3");
+    diagnosis_watch.wait_for_finding("rtt_slow", is_about_m3).await;
+    // The other pairs have no warning, unless etcd really measured a slow round trip on this busy machine.
+    let view = diagnosis_watch.wait_healthy().await;
+    for pair in [["m1", "m2"], ["m2", "m1"]] {
+        let is_warning = |f: &&Finding| f.key.rule == "rtt_slow" && f.severity >= Severity::Warning;
+        let words = pair.join(" to ");
+        for warning in diagnosis_watch.findings.iter().filter(is_warning).filter(|f| f.line.contains(&words))
+        {
+            let [from, to] = pair.map(|name| view.members.iter().find(|m| m.label() == name).unwrap());
+            let buckets = &from.metrics.as_ref().unwrap().rtt_to(to.id.unwrap()).unwrap().buckets;
+            let fast = buckets.iter().find(|bucket| bucket.0 >= 0.1).unwrap().1;
+            assert!(fast < buckets.last().unwrap().1, "{warning:?}: {buckets:?}");
+        }
+    }
 
     // No peer can reach m3, but its clients can.
     proxies[2].set(ProxyFault::Cut);
-    let cut = diagnosis_watch.wait_for_finding("peer_cut", |_| true).await;
-    assert!(cut.severity == Severity::Warning && cut.line.contains("m3"), "{cut:?}");
+    diagnosis_watch.wait_for_finding("peer_cut", is_about_m3).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

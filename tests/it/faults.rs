@@ -81,8 +81,9 @@ impl ProxiedCluster {
             clients.push(FaultProxy::without_target().await);
         }
         let advertised = clients.iter().map(|p| format!("http://{}", p.address)).collect();
-        let cluster =
-            TestCluster::start(LabClusterOptions { peers: peer_addresses, advertised, ..spec }).await;
+        let spec = LabClusterOptions { peers: peer_addresses, advertised, ..spec };
+        // With fsync, a step takes long enough to cause a fault during it.
+        let cluster = TestCluster::start_with_fsync(spec).await;
         for (proxy, member) in clients.iter().zip(cluster.members()) {
             proxy.set_target(member.client.raw().trim_start_matches("http://").to_owned());
         }

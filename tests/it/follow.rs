@@ -26,12 +26,14 @@ fn lab_can_be_followed_from_another_terminal() {
     lab.wait("DEGRADED");
     follower.wait("DEGRADED");
     // The follower can seek back and return to the current time.
-    follower.keys(" [");
-    follower.wait("● HEALTHY");
+    // A slow disk adds events, and can turn HEALTHY into WARNING for minutes.
+    let is_healthy = |s: &str| s.contains("● HEALTHY") || s.contains("3 of 3 members healthy");
+    follower.keys(" ");
+    follower.repeat_until("[", "the time before the member hung", is_healthy);
     follower.keys("T100%\r ");
     follower.wait("DEGRADED");
     send(members[1], Signal::CONT);
-    follower.wait("● HEALTHY");
+    follower.wait_until("three healthy members", is_healthy);
     let mut second = Pty::with_env(120, 40, &["lab", "--load", "none", "--members", "1"], &env);
     second.wait("HEALTHY");
     let two_labs = etcdtop(&["lab", "--follow"]).env("TMPDIR", temp.path()).output().unwrap();

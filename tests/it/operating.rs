@@ -9,7 +9,7 @@ use rustix::process::Signal;
 use tempfile::TempDir;
 
 use crate::support::capacity::reserve_blocking;
-use crate::support::cluster::TestCluster;
+use crate::support::cluster::{TestCluster, stable_leader_args};
 use crate::support::operate::fill;
 use crate::support::process::{children, is_alive, send};
 use crate::support::proxy::{FaultProxy, ProxyFault};
@@ -36,6 +36,12 @@ impl OperationTest {
 
     pub fn with(version: &str) -> Self {
         Self::new(LabClusterOptions { version: Some(version.into()), ..LabClusterOptions::default() })
+    }
+
+    /// The steps of a plan, and whether it needs a typed name, depend on the leader.
+    fn with_stable_leader(version: &str) -> Self {
+        let (version, extra_args) = (Some(version.into()), stable_leader_args());
+        Self::new(LabClusterOptions { version, extra_args, ..LabClusterOptions::default() })
     }
 
     /// Starts one member behind a proxy.
@@ -94,8 +100,7 @@ impl OperationTest {
     /// Opens the plan of a rolling defragmentation and types the name. After that, Tab and Enter start the operation.
     fn open_defragmentation(&self, p: &mut Pty) {
         p.wait_until("three healthy members", |s| s.contains("3 of 3 members healthy"));
-        p.keys("D");
-        p.wait("f1 checks");
+        p.open_plan("D", " to confirm:");
         self.type_name(p);
     }
 
@@ -160,12 +165,11 @@ fn plan_is_not_confirmed_by_accident() {
     let home = state.path().display().to_string();
     // The journal of a lab is in its temporary folder.
     let env = [("TMPDIR", home.as_str())];
-    let mut p = Pty::with_env(120, 40, &["lab", "--load", "light"], &env);
-    p.wait("HEALTHY");
+    // Each wait for a slow member adds a line to the log, which must fit on the screen.
+    let mut p = Pty::with_env(120, 80, &["lab", "--load", "light"], &env);
     p.wait_until("three healthy members", |s| s.contains("3 of 3 members healthy"));
-    p.keys("D");
-    let shown = p.wait("Defragment all members of lab");
-    assert!(shown.contains("checks passed") && shown.contains("type lab first"), "{shown}");
+    let shown = p.open_plan("D", "type lab first");
+    assert!(shown.contains("checks passed") && shown.contains("Defragment all members of lab"), "{shown}");
     p.keys("\x1bOP");
     let shown = p.wait("Details of the plan");
     assert!(
@@ -189,8 +193,7 @@ fn plan_is_not_confirmed_by_accident() {
     p.keys("\x1b");
     p.wait("cancelled: nothing was changed");
     // A paste that the terminal does not mark is recognised by its speed.
-    p.keys("D");
-    p.wait("f1 checks");
+    p.open_plan("D", "type lab first");
     p.keys("lab\t\r\r\r");
     p.wait_until("the message about pasted text", |s| {
         s.lines().last().is_some_and(|l| l.contains("this looks like pasted text"))
@@ -243,19 +246,20 @@ fn read_only_mode_refuses_changes_and_names_the_setting() {
 /// etcdtop finishes the running step, writes it to the journal, and exits.
 #[test]
 fn closed_terminal_ends_operation_after_the_step() {
-    let test = OperationTest::with("3.6");
+    let test = OperationTest::with_stable_leader("3.6");
     let env = test.env();
     let env = env.each_ref().map(|(name, value)| (*name, value.as_str()));
     let mut p = Pty::behind_script(120, 40, &["--endpoints", &test.endpoints], &env);
     test.open_defragmentation(&mut p);
     // A suspended member keeps the operation waiting before the first step, so it is still running when the terminal is closed.
-    test.cluster.suspend(2).unwrap();
+    let follower = test.cluster.follower();
+    test.cluster.suspend(follower).unwrap();
     p.keys("\t\r");
     p.wait("waiting: ");
     let etcdtop = children(p.pid())[0];
     send(p.pid(), Signal::KILL);
     wait_for("etcdtop to exit", || (!is_alive(etcdtop)).then_some(()));
-    test.cluster.resume(2).unwrap();
+    test.cluster.resume(follower).unwrap();
     let journal = test.journal();
     assert_eq!(
         journal.matches("\"step_ended\"").count(),
@@ -272,8 +276,7 @@ fn quit_right_after_confirmation_does_not_drop_the_plan() {
     let mut p = test.etcdtop();
     let open = |p: &mut Pty| {
         p.wait("1 of 1 members healthy");
-        p.keys("D");
-        p.wait("f1 checks");
+        p.open_plan("D", " to confirm:");
         test.type_name(p);
         test.set_fault(ProxyFault::Delay(Duration::from_millis(300)));
     };
@@ -301,16 +304,17 @@ fn quit_right_after_confirmation_does_not_drop_the_plan() {
 /// etcdtop cannot write to the terminal, but a signal still ends the operation before the first step.
 #[test]
 fn blocked_terminal_does_not_keep_operation_from_ending() {
-    let test = OperationTest::with("3.6");
+    let test = OperationTest::with_stable_leader("3.6");
     let mut p = test.etcdtop();
     test.open_defragmentation(&mut p);
-    test.cluster.suspend(2).unwrap();
+    let follower = test.cluster.follower();
+    test.cluster.suspend(follower).unwrap();
     p.keys("\t\r");
     p.wait("waiting: ");
     p.block_output();
     send(p.pid(), Signal::TERM);
     assert_eq!(p.exit().exit_code(), 143);
-    test.cluster.resume(2).unwrap();
+    test.cluster.resume(follower).unwrap();
     let journal = test.journal();
     assert!(
         journal.lines().last().unwrap().contains("cancelled") && !journal.contains("step_begins"),
@@ -321,7 +325,7 @@ fn blocked_terminal_does_not_keep_operation_from_ending() {
 /// The running step finishes and is written to the journal. No other step starts.
 #[test]
 fn signal_during_a_step_ends_operation_after_it() {
-    let test = OperationTest::with("3.6");
+    let test = OperationTest::with_stable_leader("3.6");
     fill(&test.cluster, 192, 1, 512);
     for signal in [Signal::TERM, Signal::HUP] {
         let mut p = test.etcdtop();
@@ -342,7 +346,7 @@ fn signal_during_a_step_ends_operation_after_it() {
 /// The plan is in the journal, so the user can resume it.
 #[test]
 fn signal_right_after_confirmation_keeps_the_plan() {
-    let test = OperationTest::with("3.6");
+    let test = OperationTest::with_stable_leader("3.6");
     let mut p = test.etcdtop();
     test.open_defragmentation(&mut p);
     p.keys("\t\r");
@@ -357,7 +361,7 @@ fn signal_right_after_confirmation_keeps_the_plan() {
 /// etcdtop is killed before the first step. At its next start it reports that, and a new operation can run.
 #[test]
 fn killed_operation_is_shown_and_does_not_block_the_next() {
-    let test = OperationTest::with("3.7");
+    let test = OperationTest::with_stable_leader("3.7");
     let follower = test.cluster.follower();
     let mut p = test.etcdtop();
     test.open_defragmentation(&mut p);
@@ -384,7 +388,7 @@ fn killed_operation_is_shown_and_does_not_block_the_next() {
 /// The member finishes its defragmentation. After the next start, the user resumes the operation with the other members.
 #[test]
 fn operation_killed_during_a_step_is_resumed() {
-    let test = OperationTest::with("3.7");
+    let test = OperationTest::with_stable_leader("3.7");
     fill(&test.cluster, 192, 1, 512);
     let mut p = test.etcdtop();
     test.open_defragmentation(&mut p);
@@ -393,11 +397,10 @@ fn operation_killed_during_a_step_is_resumed() {
     send(p.pid(), Signal::KILL);
     p.exit();
     let mut next = test.etcdtop();
-    let shown = next.wait_words("was interrupted in step");
-    assert!(shown.contains("resume it"), "{shown}");
+    next.wait_words("was interrupted in step");
+    next.wait("resume it");
     next.wait_until("three healthy members", |s| s.contains("3 of 3 members healthy"));
-    next.keys("o");
-    next.wait("f1 checks");
+    next.open_plan("o", " to confirm:");
     test.type_name(&mut next);
     next.keys("\t\r");
     next.wait_until("the end of the operation", |s| s.contains("+2: done"));
@@ -416,8 +419,7 @@ fn snapshot_survives_suspension_and_is_resumed_after_kill() {
     p.wait("1 of 1 members healthy");
     test.set_fault(ProxyFault::Delay(Duration::from_millis(20)));
     let start = |p: &mut Pty, key: &str| {
-        p.keys(key);
-        p.wait("f1 checks");
+        p.open_plan(key, " passed");
         p.keys("\x1b[Z\r");
         test.wait_for_partial_file(1 << 20);
     };
@@ -435,8 +437,7 @@ fn snapshot_survives_suspension_and_is_resumed_after_kill() {
     next.wait_words("was interrupted in step 1 of 1, save a snapshot");
     wait_for("the removal of the partial file", || (!test.has_partial_file()).then_some(()));
     test.set_fault(ProxyFault::Pass);
-    next.keys("o");
-    next.wait("f1 checks");
+    next.open_plan("o", " passed");
     next.keys("\x1b[Z\r");
     next.wait_until("the end of the operation", |s| s.lines().last().is_some_and(|l| l.contains(": done")));
     assert_eq!(test.snapshot_files().len(), 4, "{:?}", test.snapshot_files());
@@ -454,8 +455,7 @@ fn full_disk_fails_the_snapshot_and_leaves_no_file() {
     let mut p = test.etcdtop_on_a_small_disk(&test.snapshots(), "400m", fill_disk);
     p.wait("1 of 1 members healthy");
     test.set_fault(ProxyFault::Delay(Duration::from_millis(20)));
-    p.keys("s");
-    p.wait("f1 checks");
+    p.open_plan("s", " passed");
     p.keys("\x1b[Z\r");
     p.wait_words("256 MiB must stay free");
     let folder = PathBuf::from(format!("/proc/{}/root{}", p.pid(), test.snapshots().display()));
@@ -463,13 +463,14 @@ fn full_disk_fails_the_snapshot_and_leaves_no_file() {
     assert_eq!(left, ["junk"], "a file of the snapshot is left");
     assert!(test.journal().lines().last().unwrap().contains("failed"), "{}", test.journal());
     test.set_fault(ProxyFault::Pass);
-    p.keys("q");
+    // The operation may still write its outcome. Then `q` asks first, and `w` waits for the end.
+    p.keys("qw");
     assert!(p.exit().success());
 }
 
 #[test]
 fn no_step_starts_while_the_disk_of_the_journal_is_full() {
-    let test = OperationTest::with("3.6");
+    let test = OperationTest::with_stable_leader("3.6");
     let journals = test.home.path().join("etcdtop");
     let mut p =
         test.etcdtop_on_a_small_disk(&journals, "64k", "head -c 1m /dev/zero > junk 2>/dev/null; true");
@@ -488,15 +489,17 @@ fn no_step_starts_while_the_disk_of_the_journal_is_full() {
 /// The host with the full disk can be the host of the leader, so this operation must work without a journal.
 #[test]
 fn leader_can_be_moved_while_the_disk_of_the_journal_is_full() {
-    let test = OperationTest::with("3.6");
+    let test = OperationTest::with_stable_leader("3.6");
     let journals = test.home.path().join("etcdtop");
     let mut p =
         test.etcdtop_on_a_small_disk(&journals, "64k", "head -c 1m /dev/zero > junk 2>/dev/null; true");
     p.wait_until("three healthy members", |s| s.contains("3 of 3 members healthy"));
     let leader = test.cluster.leader();
     // The row of the first member is selected.
-    p.keys(if leader == 0 { "jL" } else { "L" });
-    p.wait("f1 checks");
+    if leader == 0 {
+        p.keys("j");
+    }
+    p.open_plan("L", "3 checks passed");
     p.keys("\x1b[Z\r");
     p.wait_until("the end of the operation", |s| s.lines().last().is_some_and(|l| l.contains(": done")));
     assert_ne!(test.cluster.leader(), leader);

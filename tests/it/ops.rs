@@ -25,7 +25,7 @@ fn size_of(view: &ClusterView, name: &str) -> Bytes {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn compaction_and_rolling_defragmentation_shrink_every_file() {
-    let cluster = TestCluster::with_version("3.6").await;
+    let cluster = TestCluster::with_stable_leader("3.6").await;
     let watch = PollWatch::start(cluster.access(), &cluster.endpoints());
     watch.wait_for_verdict(VerdictKind::Healthy).await;
     fill(&cluster, 4, 12, 512);

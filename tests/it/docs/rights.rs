@@ -1,8 +1,6 @@
 //! Checks the table in `docs/guides/permissions.md`: makes each call without a user, with a user without a role, and as root,
 //! on every version.
 
-use std::time::Duration;
-
 use etcd_client::{
     AlarmAction, AlarmOptions, AlarmType, Client, CompactionOptions, Compare, CompareOp, ConnectOptions,
     DeleteOptions, Error, GetOptions, Txn, TxnOp,
@@ -11,6 +9,7 @@ use etcdtop::lab::LabClusterOptions;
 
 use super::page;
 use crate::support::cluster::TestCluster;
+use crate::support::wait_timeout;
 
 const VERSIONS: [&str; 4] = ["3.4", "3.5", "3.6", "3.7"];
 
@@ -39,7 +38,7 @@ struct UserClient {
 
 impl UserClient {
     async fn connect(endpoint: &str, user: Option<(&str, &str)>, member: u64) -> Self {
-        let mut options = ConnectOptions::new().with_timeout(Duration::from_secs(10));
+        let mut options = ConnectOptions::new().with_timeout(wait_timeout());
         if let Some((name, password)) = user {
             options = options.with_user(name, password);
         }

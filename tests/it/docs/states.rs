@@ -12,6 +12,7 @@ use crate::support::certs::TestCerts;
 use crate::support::cluster::TestCluster;
 use crate::support::operate::fill;
 use crate::support::proxy::FaultProxy;
+use crate::support::writes::put_unless_full;
 use crate::support::{wait_for, wait_timeout};
 
 /// The number of healthy members in the output of `status`.
@@ -72,13 +73,12 @@ async fn fill_up(cluster: &TestCluster, prefix: &str, keys: usize, bytes: usize)
         let first = next;
         next += 8;
         let puts = (first..next).map(|i| {
-            let (mut client, key) = (client.clone(), format!("{prefix}{}", i % keys));
+            let (mut kv, key) = (client.kv_client(), format!("{prefix}{}", i % keys));
             let value = value.clone();
-            tokio::spawn(async move { client.put(key, value, None).await })
+            tokio::spawn(async move { put_unless_full(&mut kv, &key, &value).await })
         });
         for put in puts.collect::<Vec<_>>() {
-            if let Err(e) = put.await.unwrap() {
-                assert!(e.to_string().contains("database space exceeded"), "{e}");
+            if put.await.unwrap().is_none() {
                 return;
             }
         }
@@ -129,7 +129,7 @@ fn write_password(host: &DocsHost, name: &str, password: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn commands_run_on_a_cluster_with_authentication() {
-    let cluster = TestCluster::with_version("3.6").await;
+    let cluster = TestCluster::with_stable_leader("3.6").await;
     fill(&cluster, 4, 4, 100);
     for args in
         [&["user", "add", "root:s3cret"][..], &["user", "grant-role", "root", "root"], &["auth", "enable"]]

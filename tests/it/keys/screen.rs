@@ -71,8 +71,7 @@ async fn nospace_screen_leads_to_the_delete_of_one_resource() {
     p.wait("press 8 to find and delete them");
     p.keys("8");
     p.wait("▸events");
-    p.keys("X");
-    p.wait("f1 checks");
+    p.open_plan("X", " to confirm:");
     p.keys(&endpoint);
     p.wait(&format!("confirm: {endpoint}"));
     p.keys("\t\r");

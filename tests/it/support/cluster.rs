@@ -19,6 +19,10 @@ pub fn stable_leader_args() -> Vec<String> {
     ["--heartbeat-interval=500", "--election-timeout=5000"].map(String::from).to_vec()
 }
 
+/// etcd flags for all test clusters. Without fsync, a stalled disk causes far fewer timeouts and elections, and a killed
+/// member still keeps its data. With the cheapest password hash, a login does not time out on a busy machine.
+pub const DEFAULT_ARGS: [&str; 2] = ["--unsafe-no-fsync=true", "--bcrypt-cost=4"];
+
 /// A running cluster. Its members are reserved, see `capacity`.
 pub struct TestCluster {
     cluster: LabCluster,
@@ -38,6 +42,12 @@ impl TestCluster {
     pub async fn start(spec: LabClusterOptions) -> Self {
         let reservation = reserve(members(&spec)).await;
         Self::start_with(spec, Some(Arc::new(reservation))).await
+    }
+
+    /// Like [`Self::start`], for tests that need the members to call fsync.
+    pub async fn start_with_fsync(mut spec: LabClusterOptions) -> Self {
+        spec.extra_args.push("--unsafe-no-fsync=false".into());
+        Self::start(spec).await
     }
 
     /// Starts two clusters for one test.
@@ -101,6 +111,8 @@ impl TestCluster {
 
     async fn start_with(mut spec: LabClusterOptions, reservation: Option<Arc<Reservation>>) -> Self {
         spec.launcher = Some(program());
+        // etcd uses the last value of a flag, so a test can override these.
+        spec.extra_args = DEFAULT_ARGS.into_iter().map(String::from).chain(spec.extra_args).collect();
         let cluster = Box::pin(LabCluster::start(&spec)).await;
         let cluster = cluster
             .unwrap_or_else(|e| panic!("{e}\n(`make fetch` installs the etcd versions that the tests need)"));
@@ -157,8 +169,9 @@ impl TestCluster {
             // Newer versions have only this API and print a warning if the variable is set.
             command.env("ETCDCTL_API", "3");
         }
-        // The default of five seconds is too short on a busy machine.
-        command.arg("--command-timeout=60s").arg(format!("--endpoints={}", self.endpoints_text()));
+        // The default timeouts are too short on a busy machine.
+        command.args(["--dial-timeout=10s", "--command-timeout=60s"]);
+        command.arg(format!("--endpoints={}", self.endpoints_text()));
         command
     }
 

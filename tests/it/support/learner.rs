@@ -4,7 +4,7 @@ use std::process::{Child, Command, Stdio};
 
 use tempfile::TempDir;
 
-use super::cluster::TestCluster;
+use super::cluster::{DEFAULT_ARGS, TestCluster};
 use super::proxy::free_port;
 
 /// A learner with the name `m4`. Its etcd process is killed when this is dropped.
@@ -34,6 +34,7 @@ impl Learner {
         let url = format!("http://127.0.0.1:{client}");
         let child = Command::new(&cluster.binaries().etcd)
             .args(["--name=m4", "--initial-cluster-state=existing", "--log-level=error"])
+            .args(DEFAULT_ARGS)
             .args(flags)
             .arg(format!("--initial-cluster={}", initial.trim_matches('"')))
             .arg(format!("--data-dir={}", folder.path().join("data").display()))

@@ -16,6 +16,7 @@ use tokio::sync::watch;
 
 use super::cluster::TestCluster;
 use super::watch::PollWatch;
+use super::writes::put_unless_full;
 
 pub fn dialer(cluster: &TestCluster) -> Dialer {
     Dialer::new(cluster.access().clone(), &cluster.endpoints()).unwrap()
@@ -96,12 +97,12 @@ pub async fn run_with_events(
 pub fn fill(cluster: &TestCluster, keys: usize, rounds: usize, kib: usize) {
     let endpoints: Vec<_> = cluster.endpoints().iter().map(|e| e.raw().to_owned()).collect();
     let puts = async move {
-        let mut client = etcd_client::Client::connect(endpoints, None).await.unwrap();
+        let mut kv = etcd_client::Client::connect(endpoints, None).await.unwrap().kv_client();
+        let value = vec![b'x'; kib << 10];
         for put in 0..keys * rounds {
             let key = format!("/fill/{}", put % keys);
-            match client.put(key, vec![b'x'; kib << 10], None).await {
-                Err(e) if e.to_string().contains("database space exceeded") => return,
-                other => drop(other.unwrap()),
+            if put_unless_full(&mut kv, &key, &value).await.is_none() {
+                return;
             }
         }
     };

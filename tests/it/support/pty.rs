@@ -98,7 +98,8 @@ impl Pty {
 
     /// Types keys, as bytes that a terminal sends for them.
     pub fn keys(&mut self, keys: &str) {
-        self.process.write(keys).unwrap();
+        // If a busy program reads Esc together with the next key, it takes both for Alt and that key. This code has no other meaning.
+        self.process.write(if keys == "\x1b" { "\x1b[27u" } else { keys }).unwrap();
     }
 
     pub fn screen(&self) -> String {
@@ -133,6 +134,37 @@ impl Pty {
             }
             assert!(Instant::now() < deadline, "timed out waiting for {what:?} on the screen:\n{screen}");
             std::thread::sleep(Duration::from_millis(10));
+        }
+    }
+
+    /// Opens a plan with `key` until its dialog has `text`. Returns the screen. A dialog keeps the state of the cluster from when
+    /// it opened, so a member that is slow for a moment blocks the plan or adds a warning.
+    pub fn open_plan(&mut self, key: &str, text: &str) -> String {
+        let deadline = Instant::now() + wait_timeout();
+        loop {
+            self.keys(key);
+            let screen = self.wait("f1 checks");
+            if screen.contains(text) {
+                return screen;
+            }
+            assert!(Instant::now() < deadline, "timed out waiting for a plan with {text:?}:\n{screen}");
+            self.keys("\x1b");
+            self.wait_until("the closed dialog", |s| !s.contains("f1 checks"));
+            std::thread::sleep(Duration::from_millis(500));
+        }
+    }
+
+    /// Types `keys` until `check` returns true for the screen. The long pause lets a busy program answer first.
+    pub fn repeat_until(&mut self, keys: &str, what: &str, check: impl Fn(&str) -> bool) {
+        let deadline = Instant::now() + wait_timeout();
+        loop {
+            self.keys(keys);
+            let again_at = Instant::now() + Duration::from_secs(10);
+            let screen = self.wait_until(what, |s| check(s) || Instant::now() >= again_at);
+            if check(&screen) {
+                return;
+            }
+            assert!(Instant::now() < deadline, "timed out waiting for {what:?} on the screen:\n{screen}");
         }
     }
 

@@ -2,14 +2,28 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use etcd_client::Client;
+use etcd_client::{Client, KvClient};
 use etcdtop::lab::LabCluster;
 
 pub async fn client(cluster: &LabCluster) -> Client {
     let endpoints: Vec<_> = cluster.endpoints().iter().map(|e| e.raw().to_owned()).collect();
     Client::connect(endpoints, None).await.unwrap()
+}
+
+/// Writes a key and returns its revision, or `None` if the quota is reached. After other errors it repeats the put,
+/// because on a busy machine a put can time out or fail during an election.
+pub async fn put_unless_full(kv: &mut KvClient, key: &str, value: &[u8]) -> Option<i64> {
+    let started_at = Instant::now();
+    loop {
+        match kv.put(key, value, None).await {
+            Ok(response) => return Some(response.header().unwrap().revision()),
+            Err(e) if e.to_string().contains("database space exceeded") => return None,
+            Err(e) => assert!(started_at.elapsed() < super::wait_timeout(), "{e}"),
+        }
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
 }
 
 /// Writes `count` values of `bytes` bytes to `keys` different keys, with several requests at a time.
@@ -21,13 +35,8 @@ pub async fn puts(client: &Client, count: usize, keys: usize, bytes: usize) {
         tasks.spawn(async move {
             let value = vec![b'x'; bytes];
             for i in (task..count).step_by(TASKS) {
-                // On a busy machine, a put can time out or fail during an election.
-                let mut tries = 0;
-                while let Err(e) = kv.put(format!("fill/{}", i % keys), value.clone(), None).await {
-                    tries += 1;
-                    assert!(tries < 20 && !e.to_string().contains("space exceeded"), "{e}");
-                    tokio::time::sleep(Duration::from_millis(100)).await;
-                }
+                let revision = put_unless_full(&mut kv, &format!("fill/{}", i % keys), &value).await;
+                assert!(revision.is_some(), "the quota is reached");
             }
         });
     }
