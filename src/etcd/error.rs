@@ -208,6 +208,11 @@ impl EtcdError {
         matches!(self, Self::Rpc { code: Code::OutOfRange, message } if message.contains("future revision"))
     }
 
+    /// Whether a write was refused because of the quota.
+    pub fn is_no_space(&self) -> bool {
+        matches!(self, Self::Rpc { message, .. } if message.contains("space exceeded"))
+    }
+
     /// Whether a compaction was refused because the revision is already compacted.
     pub fn is_compacted(&self) -> bool {
         matches!(self, Self::Rpc { code: Code::OutOfRange, message } if message.contains("has been compacted"))

@@ -161,7 +161,15 @@ impl Connection {
             .when([absent])
             .and_then([TxnOp::put(key, TEST_VALUE, None)])
             .or_else([TxnOp::get(key, None)]);
-        let reply = self.call_with_permit(permit, limit, self.kv().txn(put)).await?;
+        let reply =
+            self.call_with_permit(permit, limit, self.kv().txn(put)).await.map_err(|error| match error {
+                EtcdError::Rpc { code, .. } if error.is_no_space() => {
+                    let message =
+                        "database space exceeded. NOSPACE is back: delete keys, or raise the quota".into();
+                    EtcdError::Rpc { code, message }
+                }
+                other => other,
+            })?;
         let ours = |r: &TxnOpResponse| match r {
             TxnOpResponse::Get(got) => got.kvs().iter().any(|kv| kv.value() == TEST_VALUE.as_bytes()),
             _ => false,

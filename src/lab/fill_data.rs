@@ -47,9 +47,9 @@ async fn fill(connection: &Connection, key: impl Fn(usize) -> String) -> ActionR
     for i in 0..MAX_PUTS {
         match put(connection, &key(i), size).await {
             Ok(_) => {}
-            Err(error) if is_no_space(&error) && size <= SMALL_VALUE => return Ok(()),
+            Err(error) if error.is_no_space() && size <= SMALL_VALUE => return Ok(()),
             // While the alarm is raised, etcd refuses every put and does not check the size.
-            Err(error) if is_no_space(&error) => match disarm(connection).await {
+            Err(error) if error.is_no_space() => match disarm(connection).await {
                 Ok(()) => size /= 8,
                 Err(_) => sleep(Duration::from_millis(300)).await,
             },
@@ -64,10 +64,6 @@ async fn disarm(connection: &Connection) -> Result<(), EtcdError> {
         connection.disarm(&permit(), alarm.member, alarm.kind, WAIT_TIMEOUT).await?;
     }
     Ok(())
-}
-
-fn is_no_space(error: &EtcdError) -> bool {
-    matches!(error, EtcdError::Rpc { message, .. } if message.contains("space exceeded"))
 }
 
 /// Writes `live` bytes that stay and `free` bytes that are deleted, so that the db file has free pages.
@@ -127,7 +123,7 @@ where
     let started_at = Instant::now();
     loop {
         match call().await {
-            Err(error) if !is_no_space(&error) && started_at.elapsed() < WAIT_TIMEOUT => {
+            Err(error) if !error.is_no_space() && started_at.elapsed() < WAIT_TIMEOUT => {
                 sleep(Duration::from_millis(300)).await;
             }
             result => return result,

@@ -132,7 +132,7 @@ impl Deletion<'_> {
                 return Err(EtcdError::Rpc { code: tonic::Code::Unavailable, message: "no leader".into() });
             }
             Err(EtcdError::PermissionDenied) => NO_PERMISSION.into(),
-            Err(EtcdError::Rpc { message, .. }) if message.contains("space exceeded") => OLD_RELEASE.into(),
+            Err(error) if error.is_no_space() => OLD_RELEASE.into(),
             Err(error) => error.to_string(),
         };
         let (done, of) = (thousands(self.deleted()), format_keys(self.size.keys));
