@@ -8,6 +8,11 @@ use crate::model::{Bytes, ClusterView, MemberId};
 
 /// The Kubernetes operators of [`InjectedFault::HotLoop`].
 const OPERATORS: [&str; 3] = ["backup-operator", "cert-operator", "dns-operator"];
+/// The address of [`InjectedFault::AddMistypedLearner`]. It is on loopback, so the members call no other host.
+pub(super) const MISTYPED_ADDRESS: &str = "127.0.0.11";
+/// The versions of a scenario with [`LabAction::Upgrade`].
+pub const UPGRADE_FROM: &str = "3.6";
+pub const UPGRADE_TO: &str = "3.7";
 
 /// A member in the texts of a scenario. The lab assigns real members at random for each run, so that users do not learn
 /// the names by heart.
@@ -91,9 +96,11 @@ pub enum LabAction {
     WakeConsumer,
     /// Kill all members and delete their data.
     DestroyAllDisks,
-    /// Restore all members from the newest snapshot of the lab, and start them.
-    Restore,
-    StartEmpty,
+    /// Restore the member with this index from the newest snapshot. The order of a restore depends on names, so this is no slot.
+    Restore(usize),
+    StartAll,
+    UpgradeCheck,
+    Upgrade(MemberSlot),
     Renew(MemberSlot),
     StopOperator(MemberSlot),
 }
@@ -127,6 +134,7 @@ pub enum InjectedFault {
         free: Bytes,
     },
     Seed,
+    AddMistypedLearner,
     /// Start three Kubernetes operators. The one in this slot has written 8 MiB, and keeps updating one object.
     HotLoop(MemberSlot),
     /// The watching client sleeps while hundreds of revisions are written.
@@ -164,11 +172,17 @@ impl LabAction {
             Self::DestroyAllDisks => {
                 ("disaster: all members stop, and all disks are lost", "rm -rf /var/lib/etcd   (on each)")
             }
-            Self::Restore => (
-                "restore every member from the newest snapshot, and start them",
-                "etcdutl snapshot restore FILE --name ... --initial-cluster ...   (on each)",
-            ),
-            Self::StartEmpty => ("start every member with an empty disk", "systemctl start etcd   (on each)"),
+            Self::Restore(index) => {
+                let (name, id) =
+                    (format!("m{}", index + 1), if index == 0 { "" } else { " --restore-id ID" });
+                let command = format!("etcdtop snapshot restore FILE --name {name} --data-dir DIR{id}");
+                return ActionChoice { title: format!("restore {name} from the newest snapshot"), command };
+            }
+            Self::StartAll => ("start every member", "systemctl start etcd   (on each)"),
+            Self::UpgradeCheck => ("run upgrade-check", "etcdtop upgrade-check"),
+            Self::Upgrade(_) => {
+                ("upgrade {member}", "install the new etcd; systemctl restart etcd   (on {member})")
+            }
             Self::StopOperator(slot) => {
                 let name = slots.operator(slot);
                 let command = format!("kubectl scale deployment {name} --replicas=0");
@@ -184,6 +198,7 @@ impl LabAction {
             | Self::Restart(slot)
             | Self::RepairNetwork(slot)
             | Self::Remove(slot)
+            | Self::Upgrade(slot)
             | Self::Renew(slot) => slot,
             _ => MemberSlot::New,
         });

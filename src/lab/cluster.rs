@@ -53,6 +53,8 @@ pub struct LabMember {
     folder: PathBuf,
     args: Vec<String>,
     child: Option<Child>,
+    /// Set if the member runs another etcd than the cluster was started with.
+    etcd: Option<PathBuf>,
 }
 
 /// Dropping it kills all members and removes the folder.
@@ -167,6 +169,10 @@ impl LabCluster {
         command
     }
 
+    pub(super) fn launcher(&self) -> Option<&Path> {
+        self.launcher.as_deref()
+    }
+
     pub const fn binaries(&self) -> &Binaries {
         &self.binaries
     }
@@ -224,7 +230,10 @@ impl LabCluster {
         let Some(member) = self.members.get_mut(index) else { return Ok(()) };
         let log = File::options().create(true).append(true).open(member.log_path());
         let log = log.map_err(LabError::host("cannot open a member's log"))?;
-        let mut command = process::child_command(self.launcher.as_deref(), &self.binaries.etcd);
+        let mut command = process::child_command(
+            self.launcher.as_deref(),
+            member.etcd.as_ref().unwrap_or(&self.binaries.etcd),
+        );
         // In its own process group, so that Ctrl-C in the terminal does not reach the members.
         std::os::unix::process::CommandExt::process_group(&mut command, 0);
         let errors = log.try_clone().map_err(LabError::host("cannot open a member's log"))?;
@@ -263,12 +272,12 @@ impl LabCluster {
         self.spawn(index)
     }
 
-    /// Starts a member with its data and another etcd, as in an upgrade.
+    /// Starts a member with its data and another etcd, as in an upgrade. Later starts use it too.
     pub fn restart_as(&mut self, index: usize, binaries: Binaries) -> Result<(), LabError> {
-        let others = std::mem::replace(&mut self.binaries, binaries);
-        let started = self.restart(index);
-        self.binaries = others;
-        started
+        if let Some(member) = self.members.get_mut(index) {
+            member.etcd = Some(binaries.etcd);
+        }
+        self.restart(index)
     }
 }
 
@@ -286,7 +295,15 @@ impl LabMember {
             "--initial-cluster-token=etcdtop-lab".to_owned(),
         ];
         let client = parse_endpoint(client)?;
-        Ok(Self { name, client, peer_url: peer_url.to_owned(), folder: folder.to_owned(), args, child: None })
+        Ok(Self {
+            name,
+            client,
+            peer_url: peer_url.to_owned(),
+            folder: folder.to_owned(),
+            args,
+            child: None,
+            etcd: None,
+        })
     }
 
     fn remove_flag(&mut self, flag: &str) {

@@ -1,5 +1,6 @@
 //! Injects faults into the lab and runs the actions of the user. Where etcdctl has a command, that command is used.
 
+mod own_commands;
 mod run_action;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -9,7 +10,8 @@ use std::time::Duration;
 use itertools::Itertools;
 use tokio::time::{Instant, sleep};
 
-use super::actions::{InjectedFault, MemberSlot, SlotAssignment};
+use super::actions::{InjectedFault, MISTYPED_ADDRESS, MemberSlot, SlotAssignment, UPGRADE_FROM, UPGRADE_TO};
+use super::binaries::Binaries;
 use super::cluster::{LabCluster, LabClusterOptions, free_ports, parse_endpoint};
 use super::consumer::Consumer;
 use super::error::{ActionResult, LabError};
@@ -36,6 +38,8 @@ pub(super) struct LabController {
     /// The members, or the proxies in front of them.
     pub(super) endpoints: Vec<Endpoint>,
     suspended: BTreeSet<usize>,
+    /// From the restore of the first member, for the other members.
+    restore_id: Option<String>,
 }
 
 impl LabController {
@@ -53,6 +57,11 @@ impl LabController {
             has_member_certs: scenario.tls,
             ..LabClusterOptions::default()
         };
+        if scenario.is_upgraded {
+            // A missing version must be reported before the user starts.
+            Binaries::find(Some(UPGRADE_TO))?;
+            options.version = Some(UPGRADE_FROM.into());
+        }
         let mut network = None;
         if scenario.proxies != ProxyMode::Direct {
             let with_clients = scenario.proxies == ProxyMode::PeersAndClients;
@@ -95,6 +104,7 @@ impl LabController {
             slots,
             endpoints,
             suspended: BTreeSet::new(),
+            restore_id: None,
         })
     }
 
@@ -190,6 +200,7 @@ impl LabController {
                 }
             }
             InjectedFault::Seed => fill_data::seed(&self.connect().await?, 100).await?,
+            InjectedFault::AddMistypedLearner => self.add_mistyped_learner().await?,
             InjectedFault::ConsumerSleeps => {
                 let consumer = self.consumer.as_ref().ok_or("no client watches")?;
                 fill_data::seed(&self.connect().await?, 50).await?;
@@ -205,6 +216,19 @@ impl LabController {
                 retry(|| async { connection.raise_alarm(&permit(), id, AlarmKind::Corrupt).await }).await?;
             }
             InjectedFault::Disarm => drop(self.run_etcdctl(&["alarm", "disarm"]).await?),
+        }
+        Ok(())
+    }
+
+    async fn add_mistyped_learner(&self) -> ActionResult {
+        let urls = format!("--peer-urls=http://{MISTYPED_ADDRESS}:{}", free_ports(1)?[0]);
+        let (name, deadline) = (self.slots.name(MemberSlot::New), Instant::now() + WAIT_TIMEOUT);
+        // etcd refuses until all members have been connected for 5 s. A call that timed out may have added the learner.
+        while self.find_unstarted().await.is_none() {
+            match self.run_etcdctl(&["member", "add", &name, "--learner", &urls]).await {
+                Err(error) if Instant::now() > deadline => return Err(error),
+                _ => sleep(Duration::from_millis(500)).await,
+            }
         }
         Ok(())
     }

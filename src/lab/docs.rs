@@ -38,6 +38,7 @@ fn describe_answer(steps: &[AnswerStep], slots: &SlotAssignment) -> String {
         AnswerStep::HashCheck => Some("`H`".into()),
         AnswerStep::AddMember => Some(format!("`I`, then `A` {start_new}")),
         AnswerStep::ReplaceMember(slot) => Some(format!("`M` on {}, then `A` {start_new}", slots.name(slot))),
+        AnswerStep::RemoveLearner => Some("`E` on the learner".into()),
         AnswerStep::RunAction(action) => Some(format!("`A` {}", action.choice(slots).title)),
         AnswerStep::WaitForGoal => None,
     };

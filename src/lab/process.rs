@@ -80,8 +80,25 @@ impl Drop for KillOnDrop {
     }
 }
 
+pub(super) struct ProcessOutput {
+    pub(super) is_success: bool,
+    pub(super) stdout: String,
+    stderr: String,
+}
+
+impl ProcessOutput {
+    pub(super) fn last_error(&self) -> String {
+        self.stderr.lines().rfind(|line| !line.trim().is_empty()).unwrap_or("no reason given").to_owned()
+    }
+}
+
 /// Runs a program with little output. Returns its standard output, or the last line of standard error.
-pub async fn run(mut command: Command) -> Result<String, String> {
+pub async fn run(command: Command) -> Result<String, String> {
+    let output = output(command).await?;
+    if output.is_success { Ok(output.stdout) } else { Err(output.last_error()) }
+}
+
+pub(super) async fn output(mut command: Command) -> Result<ProcessOutput, String> {
     let program = command.get_program().display().to_string();
     let finished = async {
         // If a pipe is not read while the program runs, it fills up, and the program stops.
@@ -95,16 +112,10 @@ pub async fn run(mut command: Command) -> Result<String, String> {
             }
             tokio::time::sleep(Duration::from_millis(20)).await;
         };
-        read_written(if status.success() { &mut output } else { &mut errors })
-            .map(|text| (status.success(), text))
+        let (stdout, stderr) = (read_written(&mut output)?, read_written(&mut errors)?);
+        Ok(ProcessOutput { is_success: status.success(), stdout, stderr })
     };
-    match finished.await.map_err(|e: io::Error| format!("{program} does not run: {e}"))? {
-        (true, output) => Ok(output),
-        (false, errors) => {
-            let last = errors.lines().rev().find(|l| !l.trim().is_empty());
-            Err(last.unwrap_or("no reason given").to_owned())
-        }
-    }
+    finished.await.map_err(|e: io::Error| format!("{program} does not run: {e}"))
 }
 
 fn read_written(file: &mut std::fs::File) -> io::Result<String> {

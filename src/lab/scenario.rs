@@ -16,6 +16,7 @@ pub enum ProxyMode {
 }
 
 #[derive(Clone, Copy, Debug)]
+#[allow(clippy::struct_excessive_bools)] // independent options
 pub struct ScenarioCluster {
     pub members: usize,
     pub quota: Option<Bytes>,
@@ -25,6 +26,8 @@ pub struct ScenarioCluster {
     /// Clients write through every member several times per second, and the result is visible.
     pub write_probes: bool,
     pub consumer: bool,
+    /// The scenario needs both versions of [`LabAction::Upgrade`], and ignores the version that the user chose.
+    pub is_upgraded: bool,
 }
 
 impl ScenarioCluster {
@@ -36,6 +39,7 @@ impl ScenarioCluster {
         proxies: ProxyMode::Direct,
         write_probes: true,
         consumer: false,
+        is_upgraded: false,
     };
 }
 
@@ -76,6 +80,8 @@ pub enum AnswerStep {
     AddMember,
     /// Key `M`, and [`LabAction::StartNew`] while the plan waits.
     ReplaceMember(MemberSlot),
+    /// Key `E` on the only learner.
+    RemoveLearner,
     RunAction(LabAction),
     /// Wait until the goal of this step is reached.
     WaitForGoal,

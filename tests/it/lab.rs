@@ -44,6 +44,8 @@ fn check_all_answers(version: &str) {
             let result =
                 results.iter().find(|c| c["scenario"] == scenario.name && c["answer"] == answer).unwrap();
             assert_eq!(result["ok"], true, "{version}: {result}\n{errors}");
+            let version =
+                if scenario.cluster.is_upgraded { etcdtop::lab::actions::UPGRADE_FROM } else { version };
             assert!(result["etcd"].as_str().unwrap().starts_with(version), "{result}");
         }
     }
@@ -201,7 +203,8 @@ fn scenario_can_be_solved_in_the_dashboard() {
     p.wait("Actions on the lab");
     p.wait("start m1");
     p.keys("\r");
-    p.wait("m1 was started");
+    // The next change can replace this line before it is drawn.
+    p.wait_until("the start of m1", |s| s.contains("m1 was started") || s.contains("SOLVED"));
     p.wait("SOLVED");
     p.keys("C");
     p.wait_words("The leader sends a heartbeat every 100 ms");

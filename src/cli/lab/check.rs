@@ -239,6 +239,10 @@ impl ScenarioPlayer {
                 };
                 PlanRequest::Member(MemberRequest::Add { new, stays_learner: false })
             }
+            AnswerStep::RemoveLearner => {
+                let learner = view.members.iter().find(|m| m.listed && m.learner).and_then(|m| m.id);
+                PlanRequest::Member(MemberRequest::Remove { member: learner.ok_or("there is no learner")? })
+            }
             AnswerStep::ReplaceMember(slot) => {
                 let member = id(slot)?;
                 let old = view.member(member).map(NewMember::from_view).unwrap_or_default();
@@ -247,7 +251,7 @@ impl ScenarioPlayer {
             }
         };
         let plan = Box::pin(self.run_plan(&request, plan_timeout));
-        if !matches!(request, PlanRequest::Member(_)) {
+        if !matches!(step, AnswerStep::AddMember | AnswerStep::ReplaceMember(_)) {
             return plan.await;
         }
         // The plan itself waits for the learner without a limit.

@@ -6,10 +6,9 @@ use itertools::Itertools;
 use tokio::time::{Instant, sleep};
 
 use super::{LabController, WAIT_TIMEOUT, wait_until};
-use crate::lab::actions::{LabAction, MemberSlot};
+use crate::lab::actions::{LabAction, MemberSlot, UPGRADE_TO};
+use crate::lab::binaries::Binaries;
 use crate::lab::error::{ActionError, ActionResult, LabError};
-use crate::lab::scratch::snapshot_folder;
-use crate::snapshot;
 
 impl LabController {
     /// Returns the result as text for the user.
@@ -81,22 +80,18 @@ impl LabController {
                     self.cluster.kill(index);
                     self.cluster.delete_data(index)?;
                 }
+                self.restore_id = None;
                 Ok("all members were stopped, and all data was deleted".into())
             }
-            LabAction::Restore => {
-                self.check_all_stopped()?;
-                let listing = snapshot::list(&snapshot_folder(self.cluster.folder()))?;
-                let newest = listing.snapshots.first().ok_or("there is no snapshot to restore")?;
-                for index in 0..self.cluster.members().len() {
-                    self.cluster.restore(index, &newest.path).await?;
-                }
-                self.start_all()?;
-                Ok("every member was restored and started".into())
-            }
-            LabAction::StartEmpty => {
-                self.check_all_stopped()?;
-                self.start_all()?;
-                Ok("every member was started with an empty disk".into())
+            LabAction::Restore(index) => self.restore_member(index).await,
+            LabAction::StartAll => self.start_all(),
+            LabAction::UpgradeCheck => self.check_upgrade().await,
+            LabAction::Upgrade(slot) => {
+                let (index, binaries) = (self.slots.index(slot), Binaries::find(Some(UPGRADE_TO))?);
+                let result = format!("was started with etcd {}", binaries.version);
+                self.cluster.shut_down(index).await;
+                self.cluster.restart_as(index, binaries)?;
+                self.check_started(slot, &result).await
             }
             LabAction::StopOperator(slot) => self.stop_operator(slot),
             LabAction::Renew(slot) => {
@@ -199,7 +194,7 @@ impl LabController {
     }
 
     /// The peer URL of a member that was added and never started, and the entries of the other members for `--initial-cluster`.
-    async fn find_unstarted(&self) -> Option<(String, String)> {
+    pub(super) async fn find_unstarted(&self) -> Option<(String, String)> {
         for member in self.cluster.members().iter().filter(|m| m.pid().is_some()) {
             let list =
                 async { self.cluster.dialer().connect(&member.client).await?.members(WAIT_TIMEOUT).await };
@@ -251,15 +246,12 @@ impl LabController {
         Ok(format!("{} was added as a {role}; it does not run yet", member.name))
     }
 
-    fn check_all_stopped(&self) -> ActionResult {
-        let mut members = self.cluster.members().iter().enumerate();
-        match members.find(|(index, _)| self.cluster.is_running(*index)) {
-            Some((_, member)) => Err(format!("{} is running and has its data", member.name).into()),
-            None => Ok(()),
+    fn start_all(&mut self) -> ActionResult<String> {
+        let mut all = 0..self.cluster.members().len();
+        if let Some(index) = all.clone().find(|index| self.cluster.is_running(*index)) {
+            return Err(format!("{} is already running", self.cluster.members()[index].name).into());
         }
-    }
-
-    fn start_all(&mut self) -> ActionResult {
-        Ok((0..self.cluster.members().len()).try_for_each(|index| self.cluster.restart(index))?)
+        all.try_for_each(|index| self.cluster.restart(index))?;
+        Ok("every member was started".into())
     }
 }

@@ -14,7 +14,7 @@ fn check_learner_runs(lab: &GoalContext<'_>) -> GoalResult {
     require(learners.all(|m| m.state == MemberState::Ok), "the learner was never started")
 }
 
-fn check_promoted(lab: &GoalContext<'_>) -> GoalResult {
+pub(super) fn check_promoted(lab: &GoalContext<'_>) -> GoalResult {
     let voters = lab.now.voter_count();
     require(voters >= 3, &format!("{voters} voters: {{New}} has no vote yet"))?;
     require(lab.member(New).is_some_and(|m| m.role != Role::Learner), "{New} has no vote yet")?;

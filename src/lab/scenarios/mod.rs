@@ -16,7 +16,9 @@ mod quorum_lost;
 mod replace;
 mod restore;
 mod slow_member;
+mod stuck_learner;
 mod tour;
+mod upgrade;
 mod watcher;
 
 use prelude::*;
@@ -35,7 +37,7 @@ mod prelude {
     };
     pub(super) use crate::lab::actions::LabAction::{
         AddLearner, AddVoter, DeleteReports, DestroyAllDisks, DisarmByHand, Promote, Put, RaiseQuota, Remove,
-        Renew, RepairNetwork, Restart, Restore, ShutDown, Start, StartEmpty, StartNew, StopOperator,
+        Renew, RepairNetwork, Restart, Restore, ShutDown, Start, StartAll, StartNew, StopOperator,
         WakeConsumer,
     };
     pub(super) use crate::lab::actions::MemberSlot::{self, A, B, C, New};
@@ -65,7 +67,9 @@ pub static TABLE: &[&Scenario] = &[
     &slow_member::SCENARIO,
     &partition::SCENARIO,
     &learner::SCENARIO,
+    &stuck_learner::SCENARIO,
     &replace::SCENARIO,
+    &upgrade::SCENARIO,
     &watcher::SCENARIO,
     &corrupt::SCENARIO,
     &restore::SCENARIO,

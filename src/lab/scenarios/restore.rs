@@ -16,10 +16,11 @@ fn lost_reason(lab: &GoalContext<'_>) -> Option<String> {
     if lab.history.snapshot_at_loss.is_none() {
         return Some("all disks were lost, and there was no snapshot".into());
     }
-    lab.has_done(|action| *action == StartEmpty).then(|| {
-        "the members were started with empty disks: a cluster without a key, and clients may delete what they do \
-            not find"
-            .into()
+    let done = lab.history.actions.iter().filter(|(_, error, _)| error.is_none()).map(|(action, ..)| *action);
+    let since_loss: Vec<_> = done.rev().take_while(|action| *action != DestroyAllDisks).collect();
+    let empty = (0..SCENARIO.cluster.members).find(|index| !since_loss.contains(&Restore(*index)))?;
+    since_loss.contains(&StartAll).then(|| {
+        format!("m{} was started with an empty disk: it belongs to a cluster without a key", empty + 1)
     })
 }
 
@@ -53,12 +54,19 @@ pub(super) static SCENARIO: Scenario = Scenario {
             hints: &[
                 "Restore every member from the same file, each with its own name and URLs, before you start any of \
                     them.",
-                "A: restore every member from the newest snapshot, and start it.",
+                "A: restore m1, which prints the id of the restore. Then restore m2 and m3, and start every member.",
             ],
             goal: check_restored,
         },
     ],
-    offers: &[One(DestroyAllDisks), One(Restore), One(StartEmpty), One(Put)],
+    offers: &[
+        One(DestroyAllDisks),
+        One(Restore(0)),
+        One(Restore(1)),
+        One(Restore(2)),
+        One(StartAll),
+        One(Put),
+    ],
     lost: lost_reason,
     debrief: &[
         "A snapshot is the database of one member. A restore writes it into an empty data folder, with a new log \
@@ -69,12 +77,22 @@ pub(super) static SCENARIO: Scenario = Scenario {
             revisions. So a restored Kubernetes cluster needs --bump-revision and --mark-compacted (etcdutl 3.5.10 \
             and later): they cancel the old watches, and the clients read all keys again.",
         "Members with empty disks also form a cluster, without an error message. Controllers then delete everything \
-            that they do not find there. `etcdtop snapshot restore-plan` prints all commands of a restore in the \
-            right order.",
+            that they do not find there.",
+        "`etcdtop snapshot restore` verifies the file, runs etcdutl with these flags, and keeps any old data. The id \
+            from the first member gives all members the same token and revision.",
     ],
     expected_time: Duration::from_secs(90),
-    right: &[Snapshot, WaitForGoal, RunAction(DestroyAllDisks), WaitForGoal, RunAction(Restore)],
-    wrong: &[Snapshot, WaitForGoal, RunAction(DestroyAllDisks), WaitForGoal, RunAction(StartEmpty)],
+    right: &[
+        Snapshot,
+        WaitForGoal,
+        RunAction(DestroyAllDisks),
+        WaitForGoal,
+        RunAction(Restore(0)),
+        RunAction(Restore(1)),
+        RunAction(Restore(2)),
+        RunAction(StartAll),
+    ],
+    wrong: &[Snapshot, WaitForGoal, RunAction(DestroyAllDisks), WaitForGoal, RunAction(StartAll)],
     wrong_message: "a cluster without a key",
     ..Scenario::DEFAULT
 };

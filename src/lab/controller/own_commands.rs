@@ -1,0 +1,67 @@
+//! Actions that run a command of etcdtop itself, as the user would in a second terminal.
+
+use std::process::Command;
+
+use itertools::Itertools;
+
+use super::LabController;
+use crate::lab::binaries::Binaries;
+use crate::lab::error::ActionResult;
+use crate::lab::process;
+use crate::lab::scratch::{snapshot_folder, state_folder};
+use crate::snapshot;
+
+impl LabController {
+    /// The command reads neither the configuration nor the journal of the user, which belong to real clusters.
+    fn etcdtop(&self) -> ActionResult<Command> {
+        let mut command =
+            self.cluster.command(self.cluster.launcher().ok_or("the path of etcdtop is unknown")?);
+        let folder = self.cluster.folder();
+        command.arg("--config=/dev/null").env("XDG_STATE_HOME", state_folder(folder));
+        command.env("ETCDTOP_SNAPSHOT_DIR", snapshot_folder(folder));
+        command.env("ETCDTOP_ENDPOINTS", self.endpoints.iter().join(","));
+        Ok(command)
+    }
+
+    pub(super) async fn restore_member(&mut self, index: usize) -> ActionResult<String> {
+        let (folder, name) = (self.cluster.folder(), self.cluster.members()[index].name.clone());
+        let listing = snapshot::list(&snapshot_folder(folder))?;
+        let newest = listing.snapshots.first().ok_or("there is no snapshot to restore")?;
+        let mut command = self.etcdtop()?;
+        command
+            .args(["snapshot", "restore", "-o", "json", "--name", &name, "--confirm", &name])
+            .arg(&newest.path);
+        // The host of the lab can be a control-plane host, so the default folder of manifests must not be read.
+        command.arg("--data-dir").arg(folder.join(&name)).arg("--manifest-dir").arg(folder.join("manifests"));
+        // 3.4 has no etcdutl.
+        let etcdutl = match &self.cluster.binaries().etcdutl {
+            Some(path) => Some(path.clone()),
+            None => Binaries::find(Some("3.5"))?.etcdutl,
+        };
+        command.args(etcdutl.map(|path| format!("--etcdutl={}", path.display())));
+        command.args(self.restore_id.iter().map(|id| format!("--restore-id={id}")));
+        let report = process::run(command).await.map_err(|line| line.replace("etcdtop: refused: ", ""))?;
+        let report: serde_json::Value = serde_json::from_str(&report)?;
+        let id = report["restore_id"].as_str().ok_or("the restore printed no id")?;
+        self.restore_id = Some(id.to_owned());
+        Ok(format!("{name} is restored, with --restore-id={id}"))
+    }
+
+    /// Returns the result and the worst finding.
+    pub(super) async fn check_upgrade(&self) -> ActionResult<String> {
+        let mut command = self.etcdtop()?;
+        command.args(["upgrade-check", "-o", "json"]);
+        // A finding is also a result, but its exit code is not 0.
+        let output = process::output(command).await?;
+        let report: serde_json::Value =
+            serde_json::from_str(&output.stdout).map_err(|_| output.last_error())?;
+        let checks = report["checks"].as_array().into_iter().flatten();
+        let mut findings = checks.flat_map(|check| check["findings"].as_array().into_iter().flatten());
+        let worst = findings.find(|finding| finding["severity"] == report["severity"]);
+        Ok(match worst.and_then(|f| f["severity"].as_str().zip(f["line"].as_str())) {
+            Some((severity, line)) => format!("upgrade-check, {severity}: {line}"),
+            None if output.is_success => "upgrade-check found no problem".into(),
+            None => "upgrade-check is incomplete: run it again".into(),
+        })
+    }
+}

@@ -1,0 +1,60 @@
+//! A learner with a wrong peer URL keeps the right one from joining.
+
+use super::learner::check_promoted;
+use super::prelude::*;
+use crate::lab::actions::MISTYPED_ADDRESS;
+
+fn has_stuck_learner(lab: &GoalContext<'_>) -> bool {
+    let mut urls = lab.now.members.iter().filter(|m| m.listed).flat_map(|m| &m.peer_urls);
+    urls.any(|url| url.raw().contains(MISTYPED_ADDRESS))
+}
+
+pub(super) static SCENARIO: Scenario = Scenario {
+    name: "stuck-learner",
+    title: "A learner that never starts",
+    teaches: "why a failed join blocks the next one, and why removing a learner is harmless",
+    symptom: "Yesterday a colleague added {New}, whose address is 127.0.0.1. It has never joined.",
+    cluster: ScenarioCluster { members: 2, ..ScenarioCluster::DEFAULT },
+    faults: &[Seed, MakeLeader(A), InjectedFault::AddMistypedLearner],
+    check_symptom: |lab| require(has_stuck_learner(lab), "the learner is not in the member list yet"),
+    steps: &[
+        ScenarioStep {
+            task: "Find out why {New} cannot join at 127.0.0.1, and remove the cause.",
+            where_to_look: "2 Member: the peer URL of the learner",
+            hints: &[
+                "A new member must have exactly the peer URL that is in the member list.",
+                "Select the learner and press E to remove it. It has no vote and no data.",
+            ],
+            goal: |lab| require(!has_stuck_learner(lab), "the learner in the member list cannot start"),
+        },
+        ScenarioStep {
+            task: "Add {New} (I) at http://127.0.0.1:9380 or another free port, and start it (A).",
+            where_to_look: "1 Overview: tolerates 0 failures, then 1",
+            hints: &[
+                "I adds a learner, waits for it, and promotes it.",
+                "While the plan of I waits, A: start {New} for the first time.",
+            ],
+            goal: check_promoted,
+        },
+    ],
+    offers: &[One(AddLearner), One(StartNew)],
+    mistakes: &[(
+        // `etcdserver: too many learner members in cluster`
+        |lab| has_stuck_learner(lab) && lab.failed_actions().any(|(action, _)| action == AddLearner),
+        "a second learner was added before the first one was removed: etcd refused",
+    )],
+    debrief: &[
+        "`member add` only writes a peer URL into the member list. etcd does not check that a host has this address. \
+            A new member compares its --initial-cluster with that list, and exits if they differ.",
+        "By default etcd allows one learner. So a failed join blocks all later ones with `too many learner members in \
+            cluster`. This often happens after a failed `kubeadm join`.",
+        "A learner does not count for the quorum, so the cluster worked all the time, and the removal was harmless. \
+            A voter with the same mistake would count as failed.",
+    ],
+    expected_time: Duration::from_secs(120),
+    right: &[AnswerStep::RemoveLearner, WaitForGoal, AnswerStep::AddMember],
+    wrong: &[RunAction(AddLearner)],
+    is_wrong_refused: true,
+    wrong_message: "before the first one was removed: etcd refused",
+    ..Scenario::DEFAULT
+};

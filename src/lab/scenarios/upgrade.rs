@@ -1,0 +1,75 @@
+//! A rolling upgrade to the next minor version.
+
+use super::prelude::*;
+use crate::lab::actions::LabAction::{Upgrade, UpgradeCheck};
+use crate::lab::actions::UPGRADE_TO;
+
+fn check_prepared(lab: &GoalContext<'_>) -> GoalResult {
+    lab.check_snapshot("there is no snapshot")?;
+    require(lab.has_done(|action| *action == UpgradeCheck), "upgrade-check has not run")
+}
+
+fn check_upgraded(lab: &GoalContext<'_>) -> GoalResult {
+    let is_old = |m: &&MemberView| m.status.as_ref().is_none_or(|s| !s.version.raw().starts_with(UPGRADE_TO));
+    let old: Vec<_> = lab.now.members.iter().filter(is_old).map(MemberView::label).collect();
+    require(old.is_empty(), &format!("not upgraded: {}", old.join(", ")))?;
+    check_healthy_and_writable(lab)
+}
+
+fn lost_reason(lab: &GoalContext<'_>) -> Option<String> {
+    let missing = check_prepared(lab).err()?;
+    lab.has_done(|action| matches!(action, Upgrade(_)))
+        .then(|| format!("the upgrade has started, and {missing}"))
+}
+
+pub(super) static SCENARIO: Scenario = Scenario {
+    name: "upgrade",
+    title: "Upgrade from 3.6 to 3.7",
+    teaches: "what to do before an upgrade, and how to restart all members without an outage",
+    symptom: "The cluster is healthy and runs etcd 3.6. Clients must be able to write during the upgrade.",
+    cluster: ScenarioCluster { is_upgraded: true, ..ScenarioCluster::DEFAULT },
+    faults: &[Seed, MakeLeader(A)],
+    check_symptom: check_healthy,
+    steps: &[
+        ScenarioStep {
+            task: "Save a snapshot (s). Then run upgrade-check (A).",
+            where_to_look: "6 Snapshots",
+            hints: &[
+                "etcd 3.6 cannot start from a snapshot of 3.7. So you need one from before the upgrade.",
+                "Press s, and confirm. Then A: run upgrade-check.",
+            ],
+            goal: check_prepared,
+        },
+        ScenarioStep {
+            task: "Plan a rolling restart (KEY) to 3.7. Upgrade each member (A) when the plan names it.",
+            where_to_look: "1 Overview: the next member",
+            hints: &[
+                "The plan names one member at a time, the leader last, and waits until it has caught up.",
+                "Press KEY, enter the version 3.7, and confirm. Then A: upgrade the member that the plan names.",
+            ],
+            goal: check_upgraded,
+        },
+    ],
+    offers: &[One(UpgradeCheck), Each(Upgrade), Each(Restart)],
+    lost: lost_reason,
+    debrief: &[
+        "Members of two neighbouring minor versions can work together. The cluster uses the features of the oldest \
+            member, and raises its cluster version when the last member is upgraded. Never skip a minor version.",
+        "Until then you can start the old program again on any member. Afterwards the way back is etcd's downgrade \
+            procedure, or a restore of the snapshot from before the upgrade.",
+        "While one of three members restarts, the cluster tolerates no failure. So the next member waits until the \
+            last one has caught up. The leader comes last, so that the leader changes only once.",
+    ],
+    expected_time: Duration::from_secs(150),
+    right: &[
+        Snapshot,
+        RunAction(UpgradeCheck),
+        WaitForGoal,
+        RunAction(Upgrade(B)),
+        RunAction(Upgrade(C)),
+        RunAction(Upgrade(A)),
+    ],
+    wrong: &[RunAction(Upgrade(A))],
+    wrong_message: "the upgrade has started, and there is no snapshot",
+    ..Scenario::DEFAULT
+};
