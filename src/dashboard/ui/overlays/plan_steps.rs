@@ -68,9 +68,8 @@ fn cells(dialog: &PlanDialog, step: &Step, glyphs: &Glyphs) -> [String; 5] {
     let compacts = steps.iter().any(|s| matches!(s.action, StepAction::Compact { .. }));
     let sizes = match (step.before, step.after) {
         // The compaction frees an unknown amount.
-        (Some(before), Some(after)) if compacts => format!("{before:>8} {} max {after}", glyphs.arrow),
-        (Some(before), Some(after)) => format!("{before:>8} {} {after}", glyphs.arrow),
-        (Some(before), None) => format!("{before:>8}"),
+        (Some(before), Some(after)) if !compacts => format!("{before:>8} {} {after}", glyphs.arrow),
+        (Some(before), _) => format!("{before:>8}"),
         _ => String::new(),
     };
     let effect = match removed {
