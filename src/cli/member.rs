@@ -1,8 +1,9 @@
-//! `etcdtop member`: lists, adds, promotes, updates, removes and replaces members.
+//! `etcdtop member`: lists, adds, promotes, updates, removes, replaces and restarts members.
 
 use clap::{Args, Subcommand, ValueHint};
 use color_eyre::Result;
 use itertools::Itertools;
+use unicode_width::UnicodeWidthStr;
 
 use super::connect::{access, output_format, settings, verdict_line, warn};
 use super::exit::Exit;
@@ -10,16 +11,18 @@ use super::global_args::GlobalArgs;
 use super::headless::args::ChangeArgs;
 use super::headless::{self, PlanCommand};
 use super::members::find_member;
-use super::output::{or_dash, print_result, table};
+use super::output::{or_dash, print_result, table, terminal_width, wrap_note};
 use super::runtime::{FOLDER_TIMEOUT, run_async};
 use super::status;
-use crate::config::{Settings, state_folder};
-use crate::model::{ClusterView, MemberView};
+use crate::config::{Settings, parse_size, state_folder};
+use crate::model::units::{age, time_between};
+use crate::model::{Bytes, ClusterView, MemberView};
 use crate::ops::conditions::membership::{LearnerState, listed, member_at};
 use crate::ops::member_request::{MemberRequest, NewMember};
 use crate::ops::operation_history::{self, OperationHistory, call_with_timeout};
 use crate::ops::outcome::OperationOutcome;
 use crate::ops::plan::PlanRequest;
+use crate::ops::restart::{RestartGoal, RestartRequest, VersionGoal};
 
 #[derive(Debug, Subcommand)]
 pub enum MemberCommand {
@@ -42,6 +45,9 @@ pub enum MemberChangeCommand {
         /// Only add the learner: do not wait, and do not promote it
         #[arg(long)]
         learner: bool,
+        /// Add it as a voter, which counts for the quorum before it runs; do not wait
+        #[arg(long, conflicts_with = "learner")]
+        voter: bool,
         #[command(flatten)]
         change: ChangeArgs,
     },
@@ -68,6 +74,44 @@ pub enum MemberChangeCommand {
         #[command(flatten)]
         target: MemberArgs,
     },
+    /// Guide a rolling restart: you restart each member when etcdtop says so; run it again to resume
+    Restart(RestartArgs),
+}
+
+#[derive(Args, Debug)]
+pub struct RestartArgs {
+    /// The members, by name, id or endpoint [default: all]
+    #[arg(value_name = "MEMBER", value_hint = ValueHint::Other)]
+    members: Vec<String>,
+    /// Each member must come back with this version of etcd, such as 3.6 or 3.5.32
+    #[arg(long, value_name = "VERSION", value_hint = ValueHint::Other)]
+    to_version: Option<VersionGoal>,
+    /// Each member must come back with this quota, such as 8GiB
+    #[arg(long, value_name = "SIZE", value_hint = ValueHint::Other, value_parser = parse_size)]
+    quota: Option<Bytes>,
+    /// Do not resume an unfinished rolling restart
+    #[arg(long)]
+    start_over: bool,
+    #[command(flatten)]
+    change: ChangeArgs,
+}
+
+impl RestartArgs {
+    fn request(&self, view: &ClusterView, cluster_name: &str) -> Result<RestartRequest> {
+        let members: Vec<_> = self.members.iter().map(|text| find_member(view, text)).try_collect()?;
+        if let Some(id) = members.iter().find(|id| listed(view, **id).is_none()) {
+            return Err(usage_error!("{} is not in the member list", view.name_of(*id)));
+        }
+        let wanted =
+            RestartRequest::new(view, &members, RestartGoal { version: self.to_version, quota: self.quota });
+        let unfinished = read_history(view)?.unfinished_restart(&wanted, view, cluster_name);
+        let Some((at, rest)) = unfinished.filter(|_| !self.start_over) else { return Ok(wanted) };
+        stderr_line!(
+            "etcdtop: this resumes the restart of {} ago; --start-over does not",
+            age(time_between(at, view.at))
+        );
+        Ok(rest)
+    }
 }
 
 #[derive(Args, Debug)]
@@ -87,12 +131,17 @@ impl MemberChangeCommand {
             Self::Update { target, .. } => ("member update", &target.change),
             Self::Remove(target) => ("member remove", &target.change),
             Self::Replace { target, .. } => ("member replace", &target.change),
+            Self::Restart(args) => ("member restart", &args.change),
         }
     }
 
-    fn request(&self, view: &ClusterView) -> Result<MemberRequest> {
+    fn request(&self, view: &ClusterView, cluster_name: &str) -> Result<PlanRequest> {
         let find = |target: &MemberArgs| find_member(view, &target.member);
-        Ok(match self {
+        Ok(PlanRequest::Member(match self {
+            Self::Restart(args) => return args.request(view, cluster_name).map(PlanRequest::Restart),
+            Self::Add { name, peer_urls, voter: true, .. } => MemberRequest::AddVoter {
+                new: NewMember { name: name.clone(), peer_urls: peer_urls.clone() },
+            },
             Self::Add { name, peer_urls, learner, .. } => MemberRequest::Add {
                 new: NewMember { name: name.clone(), peer_urls: peer_urls.clone() },
                 stays_learner: *learner,
@@ -101,11 +150,11 @@ impl MemberChangeCommand {
             Self::Update { target, peer_urls } => {
                 MemberRequest::Update { member: find(target)?, peer_urls: peer_urls.clone() }
             }
-            Self::Remove(target) => MemberRequest::Remove { member: find(target)? },
+            Self::Remove(target) => removal(view, &target.member)?,
             Self::Replace { target, new_name, peer_urls } => {
                 replacement(view, &target.member, new_name.as_deref(), peer_urls)?
             }
-        })
+        }))
     }
 }
 
@@ -120,8 +169,31 @@ pub(super) fn run(global: &GlobalArgs, command: &MemberCommand) -> Result<Exit> 
         ));
     }
     headless::run(&settings, &PlanCommand { name, args, options }, |view| {
-        command.request(view).map(PlanRequest::Member)
+        command.request(view, &settings.cluster_name())
     })
+}
+
+fn read_history(view: &ClusterView) -> Result<OperationHistory> {
+    let journal = state_folder().zip(view.cluster_id);
+    let read = move || journal.map(|(folder, id)| operation_history::read(&folder, id)).unwrap_or_default();
+    call_with_timeout(FOLDER_TIMEOUT, read).ok_or_else(|| {
+        color_eyre::eyre::eyre!("the disk of the journal does not respond: nothing was changed")
+    })
+}
+
+/// If an earlier run has removed the member, only the journal knows its name.
+fn removal(view: &ClusterView, text: &str) -> Result<MemberRequest> {
+    let error = match find_member(view, text) {
+        Ok(member) => return Ok(MemberRequest::Remove { member, name: view.name_of(member) }),
+        Err(error) => error,
+    };
+    let is_ambiguous = view.members.iter().any(|m| m.name.raw() == text);
+    let earlier = read_history(view)?.operations.into_iter().find_map(|past| {
+        let PlanRequest::Member(MemberRequest::Remove { member, name }) = past.request? else { return None };
+        let is_meant = (name == text || member.to_string() == text) && listed(view, member).is_none();
+        is_meant.then_some(MemberRequest::Remove { member, name })
+    });
+    earlier.filter(|_| !is_ambiguous).ok_or(error)
 }
 
 fn replacement(
@@ -134,11 +206,7 @@ fn replacement(
         name: new_name.map_or(new.name, str::to_owned),
         peer_urls: if peer_urls.is_empty() { new.peer_urls } else { peer_urls.to_vec() },
     };
-    let journal = state_folder().zip(view.cluster_id);
-    let read = move || journal.map(|(folder, id)| operation_history::read(&folder, id)).unwrap_or_default();
-    let history = call_with_timeout(FOLDER_TIMEOUT, read).ok_or_else(|| {
-        color_eyre::eyre::eyre!("the disk of the journal does not respond: nothing was changed")
-    })?;
+    let history = read_history(view)?;
     if let Some(MemberRequest::Replace { member, name, new }) =
         unfinished_replacement(&history, view, text).cloned()
     {
@@ -191,7 +259,7 @@ fn list(settings: &Settings) -> Result<Exit> {
     let report = run_async(status::fetch(settings, access(settings)?))?;
     let status::StatusReport { view, verdict } = &report;
     let row = |m: &MemberView| {
-        vec![
+        [
             or_dash(m.id),
             or_dash(Some(&m.name).filter(|name| !name.is_empty())),
             if m.learner {
@@ -208,8 +276,53 @@ fn list(settings: &Settings) -> Result<Exit> {
         ]
     };
     let rows: Vec<_> = view.members.iter().filter(|m| m.listed).map(row).collect();
-    let members = table(&["ID", "NAME", "ROLE", "PEER URLS", "CLIENT URLS", "STATE"], &rows, &[]);
-    let text = format!("{members}{}\n", verdict_line(verdict));
+    let width = terminal_width(std::io::stdout());
+    let text = format!(
+        "{}{}\n",
+        format_members(&rows, width),
+        verdict_line(verdict).lines().flat_map(|line| wrap_note(line, width)).join("\n")
+    );
     print_result(output_format(settings), &text, &status::json(view, verdict))?;
     Ok(report.exit())
+}
+
+/// On a terminal that is too narrow, the URLs get lines of their own.
+fn format_members(rows: &[[String; 6]], width: Option<u16>) -> String {
+    let wide = table(&["ID", "NAME", "ROLE", "PEER URLS", "CLIENT URLS", "STATE"], rows, &[]);
+    if width.is_none_or(|width| wide.lines().all(|line| line.width() <= width.into())) {
+        return wide;
+    }
+    let short = rows.iter().map(|[id, name, role, .., state]| [id, name, role, state].map(String::clone));
+    let short = table(&["ID", "NAME", "ROLE", "STATE"], short, &[]);
+    let mut lines: Vec<_> = short.lines().map(|line| wrap_note(line, width)).collect();
+    for (lines, [.., peer, client, _]) in lines[1..].iter_mut().zip(rows) {
+        for (label, urls) in [("peer", peer), ("client", client)] {
+            lines.extend(urls.split_terminator(',').map(|url| format!("  {label:<6}  {url}")));
+        }
+    }
+    lines.concat().join("\n") + "\n"
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn list_keeps_urls_whole_on_a_narrow_terminal() {
+        let rows = [[
+            "8e9e05c52164694d",
+            "control-plane-1",
+            "leader",
+            "https://10.0.0.1:2380",
+            "https://10.0.0.1:2379",
+            "ok",
+        ]
+        .map(String::from)];
+        let narrow = format_members(&rows, Some(80));
+        assert!(
+            narrow.lines().all(|line| line.len() <= 80) && rows[0].iter().all(|cell| narrow.contains(cell)),
+            "{narrow}"
+        );
+        assert_eq!(format_members(&rows, None).lines().count(), 2);
+    }
 }

@@ -104,6 +104,18 @@ impl Connection {
             .map(drop)
     }
 
+    /// `Cluster.MemberAdd`. The member counts for the quorum before it has started.
+    pub async fn add_voter(
+        &self,
+        permit: &Permit,
+        peer_urls: &[String],
+        limit: Duration,
+    ) -> Result<(), EtcdError> {
+        self.call_with_permit(permit, limit, self.cluster_client().member_add(peer_urls, None))
+            .await
+            .map(drop)
+    }
+
     /// `Cluster.MemberPromote`. A follower forwards it to the leader.
     pub async fn promote_learner(
         &self,

@@ -431,6 +431,15 @@ pub static GLOSSARY: &[GlossaryEntry] = &[
         topics: &[Topic::Step],
     },
     GlossaryEntry {
+        term: "step: restart",
+        meaning: "You restart the member on its host. etcdtop checks the quorum meanwhile, and waits until the new \
+            process has caught up.",
+        source: "Status, process_start_time_seconds",
+        threshold: "",
+        etcdctl: "etcdctl endpoint status --cluster",
+        topics: &[Topic::Step],
+    },
+    GlossaryEntry {
         term: "step: test write",
         meaning: "Puts a test key and deletes it. This proves that writes work.",
         source: "KV.Put, KV.DeleteRange",

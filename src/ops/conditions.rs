@@ -12,6 +12,7 @@ use super::run_options::Permille;
 use crate::poll::SAME_MOMENT;
 
 pub mod membership;
+pub(super) mod restart;
 
 pub use crate::model::member::MAX_LAG;
 
@@ -190,6 +191,9 @@ pub fn check_before(cluster: ClusterId, action: &StepAction, view: &ClusterView)
             _ => has_leader,
         },
         StepAction::TestWrite { .. } => has_leader,
+        StepAction::Restart { member, has_downtime } => {
+            restart::can_stop(cluster, view, *member, *has_downtime)
+        }
         StepAction::Member { change } => all([has_leader, membership::check_before(change, view)]),
         StepAction::Delete { .. } => all([has_leader, no_corrupt(view)]),
     }
@@ -337,7 +341,7 @@ pub fn check_in_use(
 pub fn check_after(cluster: ClusterId, action: &StepAction, view: &ClusterView) -> Condition {
     let has_leader = has_leader(view, cluster);
     match action {
-        StepAction::Defragment { member } => {
+        StepAction::Defragment { member } | StepAction::Restart { member, .. } => {
             all([has_leader, view.member(*member).map_or(Met, |m| check_member(view, m))])
         }
         StepAction::MoveLeader { to, .. } => {

@@ -19,6 +19,7 @@ use crate::model::ClusterView;
 use crate::model::units::age;
 
 mod learner;
+mod restart;
 mod schedule;
 mod wait;
 
@@ -48,6 +49,7 @@ pub struct Engine<C, J, F> {
     started_at: Duration,
     /// The members when the plan's compaction had ended.
     after_compaction: Option<Arc<ClusterView>>,
+    restart_turn: restart::RestartTurn,
 }
 
 /// Why the engine does not wait any longer before or after a step.
@@ -116,6 +118,7 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
             progress,
             started_at,
             after_compaction: None,
+            restart_turn: restart::RestartTurn::default(),
         }
     }
 
@@ -293,19 +296,15 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
 
     async fn run_step(&mut self, rolling: &RollingState) -> StepResult {
         self.check_stop()?;
+        if let Some(end) = self.guide_restart().await? {
+            return Ok((end, Duration::ZERO));
+        }
         self.schedule(rolling).await?;
         self.wait_for_learner().await?;
         let prepared = self.prepare(false).await;
         self.check_stop()?;
         let prepared = prepared?;
-        let started = OperationEvent::StepStarted { step: self.current, at: self.cluster.now() };
-        if let Err(e) = self.write(&started).await
-            && self.plan.needs_journal()
-        {
-            return Err(WaitError::Ended(OperationOutcome::CheckFailed(e.to_string())));
-        }
-        (self.report)(started);
-        self.progress.send_replace(Progress::default());
+        self.start_step().await?;
         match self.send(prepared).await {
             Ok((before, called)) => self.conclude(&before, called).await,
             Err(error) => {
@@ -315,6 +314,18 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
                 Err(error)
             }
         }
+    }
+
+    async fn start_step(&mut self) -> Result<(), WaitError> {
+        let started = OperationEvent::StepStarted { step: self.current, at: self.cluster.now() };
+        if let Err(e) = self.write(&started).await
+            && self.plan.needs_journal()
+        {
+            return Err(WaitError::Ended(OperationOutcome::CheckFailed(e.to_string())));
+        }
+        (self.report)(started);
+        self.progress.send_replace(Progress::default());
+        Ok(())
     }
 
     /// Sends the call of a started step. Returns the members before it, too.

@@ -52,15 +52,17 @@ impl MemberSim {
         let is_alone = self.view.voter_count() == 1;
         let members = &mut self.view.members;
         match change {
-            MemberChange::AddLearner { peer_urls } => members.push(MemberView {
-                id: Some(NEW_ID),
-                peer_urls: vec![peer_urls[0].as_str().into()],
-                listed: true,
-                learner: true,
-                state: MemberState::Unstarted,
-                lag: Some(12_000),
-                ..MemberView::default()
-            }),
+            MemberChange::AddLearner { peer_urls } | MemberChange::AddVoter { peer_urls } => {
+                members.push(MemberView {
+                    id: Some(NEW_ID),
+                    peer_urls: vec![peer_urls[0].as_str().into()],
+                    listed: true,
+                    learner: matches!(change, MemberChange::AddLearner { .. }),
+                    state: MemberState::Unstarted,
+                    lag: Some(12_000),
+                    ..MemberView::default()
+                });
+            }
             MemberChange::PromoteLearner { peer_urls } => {
                 let m = members.iter_mut().find(|m| m.peer_urls[0].raw() == peer_urls[0]).unwrap();
                 m.learner = false;
@@ -142,6 +144,10 @@ impl ClusterApi for &mut MemberSim {
         let fault = self.call_faults.pop().unwrap_or(CallFault::Nothing);
         if matches!(fault, CallFault::Nothing | CallFault::LostResponse) {
             match action.member_change() {
+                // As in `LiveCluster::connect`.
+                Some(change)
+                    if conditions::membership::is_applied(change, &self.view)
+                        && matches!(change, MemberChange::AddVoter { .. }) => {}
                 Some(change) => self.apply(change),
                 None => self.view.leader = action.member(),
             }
@@ -167,14 +173,15 @@ impl ClusterApi for &mut MemberSim {
 }
 
 /// Add, promote, update, remove and replace.
-fn requests(m: &MemberView) -> [PlanRequest; 5] {
+fn requests(m: &MemberView) -> [PlanRequest; 6] {
     let (member, peer_urls) = (m.id.unwrap(), vec!["https://new:2380".to_owned()]);
     let new = NewMember { name: "new".into(), peer_urls: peer_urls.clone() };
     [
+        PlanRequest::Member(MemberRequest::AddVoter { new: new.clone() }),
         PlanRequest::Member(MemberRequest::Add { new, stays_learner: false }),
         PlanRequest::Member(MemberRequest::Promote { member }),
         PlanRequest::Member(MemberRequest::Update { member, peer_urls }),
-        PlanRequest::Member(MemberRequest::Remove { member }),
+        PlanRequest::Member(MemberRequest::Remove { member, name: m.label() }),
         replace_request(m),
     ]
 }
@@ -187,7 +194,7 @@ proptest! {
     fn no_member_plan_loses_the_quorum(
         voters in 1..=7_usize,
         has_learner in prop::bool::weighted(0.2),
-        (kind, target) in (0..5_usize, 0..8_usize),
+        (kind, target) in (0..6_usize, 0..8_usize),
         failures in vec((prop_oneof![1..5_usize, 1..40_usize], 0..8_usize, prop::sample::select(vec![
             MemberState::Ok, MemberState::Refused, MemberState::Hung, MemberState::OutOfReach,
         ])), 0..6),

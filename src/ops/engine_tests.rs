@@ -20,6 +20,9 @@ mod schedule_tests;
 #[path = "engine_member_tests.rs"]
 mod member_tests;
 
+#[path = "engine_restart_tests.rs"]
+mod restart_tests;
+
 fn fault() -> impl Strategy<Value = SimFault> {
     let i = 0_usize..9;
     prop_oneof![

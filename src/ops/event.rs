@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::outcome::{OperationOutcome, StepOutcome, StepStats, StopReason};
 use super::plan::Step;
+use super::restart::Instruction;
 use crate::model::Bytes;
 use crate::model::hashes::HashCheck;
 use crate::model::units::{age, percent, thousands};
@@ -64,6 +65,11 @@ pub enum OperationEvent {
         step: usize,
         #[serde(rename = "why")]
         reason: String,
+    },
+    /// Only a rolling restart has it.
+    Instructed {
+        step: usize,
+        instruction: Instruction,
     },
     #[serde(rename = "began")]
     StepStarted {

@@ -88,7 +88,9 @@ pub(super) fn encode_event(
     event: &OperationEvent,
 ) -> Option<serde_json::Result<String>> {
     let content = match event.clone() {
-        OperationEvent::Waiting { .. } | OperationEvent::Reordered(_) => return None,
+        OperationEvent::Waiting { .. } | OperationEvent::Instructed { .. } | OperationEvent::Reordered(_) => {
+            return None;
+        }
         OperationEvent::StepStarted { step, .. } => {
             StoredContent::StepStarted { step: step + 1, body: &steps[step] }
         }

@@ -181,6 +181,9 @@ impl LiveCluster {
             MemberChange::AddLearner { peer_urls } => {
                 connection.add_learner(permit, peer_urls, CALL_TIMEOUT).await
             }
+            MemberChange::AddVoter { peer_urls } => {
+                connection.add_voter(permit, peer_urls, CALL_TIMEOUT).await
+            }
             MemberChange::PromoteLearner { peer_urls } => {
                 let learner = member_at(&self.poll.view(), peer_urls).and_then(|m| m.id);
                 let learner =
@@ -217,6 +220,8 @@ impl LiveCluster {
             StepAction::Member { change } => {
                 Box::pin(self.change_members(permit, change, &connection)).await?;
             }
+            // The engine sends no call for it.
+            StepAction::Restart { .. } => {}
             StepAction::TestWrite { key } => {
                 connection.test_write(permit, key, CALL_TIMEOUT).await?;
                 output.note = Some(format!("put and deleted {key}"));

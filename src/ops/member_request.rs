@@ -13,6 +13,10 @@ pub enum MemberRequest {
         new: NewMember,
         stays_learner: bool,
     },
+    /// Without a learner first.
+    AddVoter {
+        new: NewMember,
+    },
     Promote {
         member: MemberId,
     },
@@ -22,6 +26,9 @@ pub enum MemberRequest {
     },
     Remove {
         member: MemberId,
+        /// A repeated command finds the removed member by it.
+        #[serde(default)]
+        name: String,
     },
     Replace {
         /// Only the id tells the old member from the new one, which can have the same name and URLs.
@@ -65,6 +72,9 @@ pub enum MemberChange {
     AddLearner {
         peer_urls: Vec<String>,
     },
+    AddVoter {
+        peer_urls: Vec<String>,
+    },
     /// etcd chooses the id when it adds the learner, so a plan knows only its peer URLs.
     PromoteLearner {
         peer_urls: Vec<String>,
@@ -82,13 +92,14 @@ impl MemberChange {
     pub const fn member(&self) -> Option<MemberId> {
         match self {
             Self::UpdateMember { member, .. } | Self::RemoveMember { member } => Some(*member),
-            Self::AddLearner { .. } | Self::PromoteLearner { .. } => None,
+            Self::AddLearner { .. } | Self::AddVoter { .. } | Self::PromoteLearner { .. } => None,
         }
     }
 
     pub const fn label(&self) -> &'static str {
         match self {
             Self::AddLearner { .. } => "add learner",
+            Self::AddVoter { .. } => "add voter",
             Self::PromoteLearner { .. } => "promote",
             Self::UpdateMember { .. } => "update member",
             Self::RemoveMember { .. } => "remove member",

@@ -20,6 +20,7 @@ pub mod outcome;
 mod pending_call;
 pub mod plan;
 pub mod planner;
+pub mod restart;
 pub mod run_options;
 pub mod save_snapshot;
 mod snapshot_writer;

@@ -8,12 +8,9 @@ use serde::{Deserialize, Serialize};
 use super::event::{OperationEvent, Progress};
 use super::member_request::MemberChange;
 use super::outcome::{OperationOutcome, StepOutcome, StepStats, step_line};
-use super::plan::{Plan, Step, StepAction};
+use super::plan::{Plan, PlanRequest, Step, StepAction};
+use super::restart::Instruction;
 use crate::model::MemberId;
-
-/// What [`OperationEvent::Reordered`] means.
-pub const REORDERED: &str =
-    "new order: the leader comes last; a member that is sending a snapshot comes later";
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -40,7 +37,10 @@ impl StepState {
             OperationEvent::StepEnded { step, end, stats } => {
                 Some((*step, Self::Ended(end.clone(), stats.clone())))
             }
-            OperationEvent::Waiting { .. } | OperationEvent::Reordered(_) | OperationEvent::Ended(_) => None,
+            OperationEvent::Waiting { .. }
+            | OperationEvent::Instructed { .. }
+            | OperationEvent::Reordered(_)
+            | OperationEvent::Ended(_) => None,
         }
     }
 
@@ -68,6 +68,8 @@ pub struct Operation {
     pub steps: Vec<(Step, StepState)>,
     /// What the engine waits for.
     pub waiting: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub instruction: Option<Instruction>,
     pub progress: Progress,
     pub log: Vec<(Timestamp, String)>,
     /// Of the steps that were started.
@@ -87,6 +89,7 @@ impl Operation {
             plan,
             steps,
             waiting: None,
+            instruction: None,
             progress: Progress::default(),
             log,
             times: Vec::new(),
@@ -151,7 +154,9 @@ impl Operation {
             Some(MemberChange::PromoteLearner { .. }) => *state == StepState::Pending,
             _ => matches!(state, StepState::Ended(StepOutcome::Done, _)),
         };
-        !self.plan.instructions.is_empty() && self.steps.iter().all(is_in_place)
+        matches!(self.plan.request, PlanRequest::Member(_))
+            && !self.plan.instructions.is_empty()
+            && self.steps.iter().all(is_in_place)
     }
 
     /// The running step and its start, if it runs on this member.
@@ -166,7 +171,11 @@ impl Operation {
             Some((_, step, _)) if matches!(step.action, StepAction::Delete { .. }) => {
                 "after this batch".into()
             }
-            Some((_, step, _)) if step.action.changes_cluster() => format!("after {}", step.title),
+            Some((_, step, _))
+                if step.action.changes_cluster() && step.action.restarted_member().is_none() =>
+            {
+                format!("after {}", step.title)
+            }
             Some((_, step, _)) if matches!(step.action, StepAction::Snapshot { .. }) => {
                 "now; its partial file is removed".into()
             }
@@ -176,6 +185,16 @@ impl Operation {
                 None => "now".into(),
             },
         }
+    }
+
+    /// What the last [`OperationEvent::Reordered`] means.
+    pub fn describe_order(&self) -> String {
+        if !self.plan.request.is_member_operation() {
+            return "new order: the leader comes last; a member that is sending a snapshot comes later"
+                .into();
+        }
+        let left = self.steps.iter().filter(|(_, state)| state.outcome().is_none());
+        format!("new order: {}", itertools::join(left.map(|(step, _)| &step.title), ", "))
     }
 
     pub fn apply(&mut self, event: OperationEvent, at: Timestamp) {
@@ -190,6 +209,10 @@ impl Operation {
                 self.log.push((at, format!("waiting: {reason}")));
                 self.waiting = Some(reason);
             }
+            OperationEvent::Instructed { instruction, .. } => {
+                self.log.push((at, instruction.line.clone()));
+                self.instruction = Some(instruction);
+            }
             OperationEvent::StepStarted { step, at } => {
                 self.progress = Progress::default();
                 if let Some((s, _)) = self.steps.get(step) {
@@ -199,14 +222,20 @@ impl Operation {
             }
             OperationEvent::StepAnswered { step, took_ms, .. } => self.finish_call(step, took_ms, at),
             OperationEvent::Reordered(steps) => {
-                // Steps that were started keep their place.
-                self.steps.retain(|(_, state)| *state != StepState::Pending);
+                // Steps that were started keep their place. Only a restart can start again, after a move of the leader.
+                let is_kept = |((old, state), new): &(&(Step, StepState), &Step)| {
+                    *state != StepState::Pending && old.action == new.action
+                };
+                let kept = self.steps.iter().zip(&steps).take_while(is_kept).count();
+                self.steps.truncate(kept);
+                self.times.retain(|time| time.step < kept);
                 let pending = steps.into_iter().skip(self.steps.len());
                 self.steps.extend(pending.map(|step| (step, StepState::Pending)));
-                self.log.push((at, REORDERED.into()));
+                self.log.push((at, self.describe_order()));
             }
             OperationEvent::StepEnded { step, end, stats } => {
                 self.finish_call(step, stats.took_ms, at);
+                self.instruction = None;
                 if let Some((s, _)) = self.steps.get(step) {
                     self.log.push((at, step_line(s, &end, &stats)));
                 }

@@ -17,7 +17,6 @@ use super::delete::DeleteRequest;
 use super::event::OperationEvent;
 use super::journal::{lock_of, path_of, snapshot_lock_of};
 use super::journal_format::{JournalLine, JournalPlan, LineContent, decode, if_readable};
-use super::member_request::{MemberChange, MemberRequest};
 use super::operation::StepState;
 use super::outcome::{OperationOutcome, StepOutcome, StepStats};
 use super::plan::{DefragOptions, KeepRevisions, PlanId, PlanRequest, StepAction};
@@ -25,6 +24,8 @@ use super::run_options::RunOptions;
 use crate::model::revisions::format_revision;
 use crate::model::text::printable;
 use crate::model::{AlarmKind, ClusterId, ClusterView, MemberId, RecordMark};
+
+mod members;
 
 /// For the disk of the last snapshot, which can be on a server that does not respond.
 pub(super) const FILE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -113,6 +114,9 @@ impl PastOperation {
             let mut done = self.same_cluster(later).filter(|later| later.end == Some(OperationOutcome::Done));
             return done.any(|later| matches!(&later.request, Some(PlanRequest::Delete(other)) if other.target == own.target));
         }
+        if let Some(is_superseded) = self.is_member_operation_superseded(later) {
+            return is_superseded;
+        }
         let kind = |p: &Self| p.request.as_ref().map(std::mem::discriminant);
         self.same_cluster(later)
             .any(|later| later.end == Some(OperationOutcome::Done) && kind(later) == kind(self))
@@ -184,25 +188,11 @@ impl PastOperation {
             Some(OperationOutcome::Done) => false,
             // However it ended, the cluster may lack a voter now.
             Some(_) if self.is_started_replacement() => true,
+            // The members may have different versions or flags now.
+            Some(_) if self.has_done(|action| action.restarted_member().is_some()) => true,
             Some(OperationOutcome::StoppedByUser(point)) => point.is_resumable(),
             Some(_) => false,
         }
-    }
-
-    /// Whether it has promoted the learner with these peer URLs.
-    pub fn has_promoted(&self, peer_urls: &[String]) -> bool {
-        let promotion = MemberChange::PromoteLearner { peer_urls: peer_urls.to_vec() };
-        self.has_done(|action| action.member_change() == Some(&promotion))
-    }
-
-    fn is_started_replacement(&self) -> bool {
-        let may_have_changed_members = |s: &PastStep| {
-            s.is_started
-                && matches!(s.action, Some(StepAction::Member { .. }))
-                && !matches!(s.end, Some(StepOutcome::Failed(_) | StepOutcome::Skipped(_)))
-        };
-        matches!(self.request, Some(PlanRequest::Member(MemberRequest::Replace { .. })))
-            && (self.continues.is_some() || self.steps.iter().any(may_have_changed_members))
     }
 
     /// Members that it should have defragmented and did not.
@@ -268,6 +258,7 @@ impl PastOperation {
             PlanRequest::Member(request) => {
                 finished_reason(&request, view).map_or(Ok(PlanRequest::Member(request)), Err)
             }
+            PlanRequest::Restart(request) => self.remaining_restart(&request, view),
             other => Ok(other),
         }
     }

@@ -1,5 +1,6 @@
 use super::*;
 use crate::model::Revision;
+use crate::ops::member_request::{MemberChange, MemberRequest, NewMember};
 use crate::ops::run_options::Permille;
 use crate::testing::{healthy, replace_request};
 
@@ -296,5 +297,32 @@ fn failed_replacement_is_resumable_only_if_it_may_have_removed_the_member() {
             ..PastOperation::default()
         };
         assert_eq!(past.is_resumable(), is_resumable, "{:?}", past.steps);
+    }
+}
+
+#[test]
+fn interrupted_replacement_is_offered_until_its_new_member_is_promoted() {
+    let view = healthy(3);
+    let (old, other) = (&view.members[2], &view.members[1]);
+    let interrupted = PastOperation { request: Some(replace_request(old)), ..PastOperation::default() };
+    let promote = PlanRequest::Member(MemberRequest::Promote { member: MemberId(7) });
+    for (request, promoted, is_offered) in
+        [(replace_request(other), other, true), (promote.clone(), other, true), (promote, old, false)]
+    {
+        let change = MemberChange::PromoteLearner { peer_urls: NewMember::from_view(promoted).peer_urls };
+        let step = PastStep {
+            action: Some(StepAction::Member { change }),
+            end: Some(StepOutcome::Done),
+            ..PastStep::default()
+        };
+        let later = PastOperation {
+            request: Some(request),
+            steps: vec![step],
+            end: Some(OperationOutcome::Done),
+            ..PastOperation::default()
+        };
+        let history =
+            OperationHistory { operations: vec![interrupted.clone(), later], ..OperationHistory::default() };
+        assert_eq!(history.resumable_operation().is_some(), is_offered);
     }
 }

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::defrag_rule::DefragRule;
 use super::delete::{DeleteRequest, DeleteSize, DeleteTarget};
 use super::member_request::{MemberChange, MemberRequest};
+use super::restart::RestartRequest;
 use super::run_options::{Permille, RunOptions};
 use crate::model::text::shell_quoted;
 use crate::model::{AlarmKind, Bytes, ClusterId, ClusterView, MemberId, Revision};
@@ -43,6 +44,14 @@ pub enum PlanRequest {
     },
     Delete(DeleteRequest),
     Member(MemberRequest),
+    Restart(RestartRequest),
+}
+
+impl PlanRequest {
+    /// Whether it belongs to `etcdtop member`. Such a plan has no sizes and no estimates.
+    pub const fn is_member_operation(&self) -> bool {
+        matches!(self, Self::Member(_) | Self::Restart(_))
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -139,6 +148,12 @@ pub enum StepAction {
     Delete { target: DeleteTarget, size: DeleteSize },
     /// A change of the member list.
     Member { change: MemberChange },
+    /// No call: the user restarts the member.
+    Restart {
+        member: MemberId,
+        /// The user has confirmed that the other voters are too few for a quorum.
+        has_downtime: bool,
+    },
 }
 
 impl StepAction {
@@ -157,7 +172,9 @@ impl StepAction {
     /// The member that the step is shown at.
     pub const fn member(&self) -> Option<MemberId> {
         match self {
-            Self::Defragment { member } | Self::Snapshot { member, .. } => Some(*member),
+            Self::Defragment { member } | Self::Snapshot { member, .. } | Self::Restart { member, .. } => {
+                Some(*member)
+            }
             Self::Disarm { member, .. } => *member,
             Self::MoveLeader { to, .. } => Some(*to),
             Self::Member { change } => change.member(),
@@ -168,6 +185,13 @@ impl StepAction {
     pub const fn defragmented_member(&self) -> Option<MemberId> {
         match self {
             Self::Defragment { member } => Some(*member),
+            _ => None,
+        }
+    }
+
+    pub const fn restarted_member(&self) -> Option<MemberId> {
+        match self {
+            Self::Restart { member, .. } => Some(*member),
             _ => None,
         }
     }
@@ -194,7 +218,10 @@ impl StepAction {
 
     /// Whether it goes through Raft, so that any voter can forward it.
     pub const fn runs_on_any_voter(&self) -> bool {
-        !matches!(self, Self::Defragment { .. } | Self::Snapshot { .. } | Self::HashCheck)
+        !matches!(
+            self,
+            Self::Defragment { .. } | Self::Restart { .. } | Self::Snapshot { .. } | Self::HashCheck
+        )
     }
 }
 
@@ -214,6 +241,9 @@ pub struct Step {
     pub can_be_leader: bool,
     /// The same as a shell command.
     pub etcdctl: String,
+    /// Shown beside the title, such as the quorum after the step.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub note: Option<String>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -244,7 +274,16 @@ impl PreflightCheck {
 
 impl Step {
     pub(super) fn new(action: StepAction, title: String, etcdctl: String) -> Self {
-        Self { action, title, estimate: None, before: None, after: None, can_be_leader: false, etcdctl }
+        Self {
+            action,
+            title,
+            estimate: None,
+            before: None,
+            after: None,
+            can_be_leader: false,
+            etcdctl,
+            note: None,
+        }
     }
 
     /// A move of the leader from one member to another.
@@ -295,7 +334,7 @@ pub struct Plan {
     /// What it does to the cluster, one sentence each.
     pub consequences: Vec<String>,
     pub steps: Vec<Step>,
-    /// How the user starts a new member after it was added, line by line.
+    /// How the user starts a new member after it was added, or restarts a member, line by line.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub instructions: Vec<String>,
     /// What is not done, and why: `m4: a learner cannot be defragmented`.
@@ -315,6 +354,13 @@ pub struct Plan {
 }
 
 impl Plan {
+    pub const fn instructions_heading(&self) -> &'static str {
+        match self.request {
+            PlanRequest::Restart(_) => "When etcdtop names a member",
+            _ => "When the member has been added",
+        }
+    }
+
     /// The lines of the checks that block the plan.
     pub fn blocking_checks(&self) -> impl Iterator<Item = &str> {
         self.checks.iter().filter(|c| c.result == CheckResult::Block).map(|c| c.line.as_str())

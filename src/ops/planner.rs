@@ -23,6 +23,7 @@ mod defrag;
 mod delete;
 mod member;
 mod recovery;
+mod restart;
 mod snapshot;
 
 pub use snapshot::is_generated_name;
@@ -117,6 +118,7 @@ pub fn plan(request: &PlanRequest, input: PlanInput<'_>) -> Result<Plan, PlanErr
         PlanRequest::Defragment(options) => builder.defragment(options),
         PlanRequest::MoveLeader { to } => builder.move_leader(*to),
         PlanRequest::Member(request) => builder.change_members(request)?,
+        PlanRequest::Restart(request) => builder.restart(request)?,
         PlanRequest::Disarm => builder.disarm()?,
         PlanRequest::HashCheck => builder.hash_check(),
         PlanRequest::Snapshot { member, folder, name, verify } => {

@@ -55,7 +55,9 @@ impl JournalWriter for SimJournal {
         event: &OperationEvent,
     ) -> Result<(), JournalError> {
         self.append(match event {
-            OperationEvent::Waiting { .. } | OperationEvent::Reordered(_) => return Ok(()),
+            OperationEvent::Waiting { .. }
+            | OperationEvent::Instructed { .. }
+            | OperationEvent::Reordered(_) => return Ok(()),
             OperationEvent::StepStarted { step, .. } => format!("begins {step}"),
             OperationEvent::StepAnswered { step, end, .. } => format!("answered {step} {end:?}"),
             OperationEvent::StepEnded { step, end, .. } => {

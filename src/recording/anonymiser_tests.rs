@@ -88,6 +88,7 @@ fn test_write(key: &str) -> Step {
         estimate: None,
         before: None,
         after: None,
+        note: None,
         can_be_leader: false,
         etcdctl: format!("etcdctl put {key} etcdtop && etcdctl del {key}"),
     }

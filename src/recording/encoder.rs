@@ -56,8 +56,10 @@ impl Encoder {
     /// Returns `None` if the entry is skipped: its state has not changed, it is too large, or it cannot be anonymised.
     pub fn encode(&mut self, at: Timestamp, entry: &RecordingEntry) -> Result<Option<Vec<u8>>, String> {
         if let RecordingEntry::Started(operation) = entry {
-            self.needs_1_2 =
-                matches!(operation.plan.request, PlanRequest::Delete(_) | PlanRequest::Member(_));
+            self.needs_1_2 = matches!(
+                operation.plan.request,
+                PlanRequest::Delete(_) | PlanRequest::Member(_) | PlanRequest::Restart(_)
+            );
         }
         let mut unchanged = Vec::new();
         let json = match (&mut self.anonymiser, entry) {

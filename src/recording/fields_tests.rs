@@ -32,6 +32,7 @@ const SEARCHED: &[&str] = &[
     "server_id",
     "subject",
     // Operations and the journal.
+    "announced",
     "cluster",
     "cluster_name",
     "consequences",

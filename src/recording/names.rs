@@ -5,8 +5,10 @@ use std::net::{IpAddr, Ipv4Addr};
 /// Returns the members in the title of a plan or a step. For a member that was removed or renamed, no view has this name,
 /// and journals store it only in titles.
 pub(super) fn members_in_title(title: &str) -> Vec<&str> {
-    const PREFIXES: [&str; 17] = [
+    const PREFIXES: [&str; 19] = [
         "add learner ",
+        "add voter ",
+        "restart ",
         "promote ",
         "update member ",
         "remove member ",

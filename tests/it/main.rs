@@ -38,6 +38,7 @@ mod ops;
 mod other_clients;
 mod packaging;
 mod replay;
+mod restart;
 mod restore;
 mod restore_member;
 mod revision_limits;

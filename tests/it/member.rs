@@ -7,20 +7,20 @@ use serde_json::Value;
 use crate::support::cluster::{TestCluster, stable_leader_args};
 use crate::support::job::JobHost;
 use crate::support::process::send;
-use crate::support::wait_for;
+use crate::support::{wait_for, wait_timeout};
 
-fn options(version: &str, members: usize) -> LabClusterOptions {
+pub fn options(version: &str, members: usize) -> LabClusterOptions {
     let mut extra_args = stable_leader_args();
     extra_args.push("--unsafe-no-fsync".into());
     LabClusterOptions { members, version: Some(version.into()), extra_args, ..LabClusterOptions::default() }
 }
 
-async fn start(version: &str, members: usize) -> TestCluster {
+pub async fn start(version: &str, members: usize) -> TestCluster {
     TestCluster::start(options(version, members)).await
 }
 
 /// The id of the member that has the peer URL of this one, and whether it is a learner.
-fn listed(cluster: &TestCluster, index: usize) -> Option<(String, bool)> {
+pub fn listed(cluster: &TestCluster, index: usize) -> Option<(String, bool)> {
     let list = wait_for("the member list", || cluster.try_etcdctl(&["member", "list", "-w", "json"]).ok());
     let list: Value = serde_json::from_str(&list).unwrap();
     let m = list["members"]
@@ -49,13 +49,30 @@ fn has_started(job: &JobHost, action: &str) -> bool {
 }
 
 async fn kill_when(job: &JobHost, args: &[&str], is_reached: impl Fn() -> bool) {
+    interrupt_when(job, args, Signal::KILL, is_reached).await;
+}
+
+async fn interrupt_when(job: &JobHost, args: &[&str], signal: Signal, is_reached: impl Fn() -> bool) {
     let mut running = job.start(args);
     wait_for("the point to kill it", || {
         (is_reached() || running.child.try_wait().unwrap().is_some()).then_some(())
     });
-    let _ = running.child.start_kill();
+    if running.child.id().is_some() {
+        send(running.pid(), signal);
+    }
     let output = running.child.wait_with_output().await.unwrap();
-    assert!(matches!(output.status.code(), None | Some(0)), "{output:?}");
+    assert!(matches!(output.status.code(), None | Some(0 | 129)), "{output:?}");
+}
+
+/// The command loses its terminal when its plan is in the journal, is killed in the step `action`, and then runs to its end.
+/// Returns the messages of the last run.
+async fn run_with_interruptions(job: &JobHost, args: &[&str], action: &str) -> String {
+    let known = job.journal().len();
+    interrupt_when(job, args, Signal::HUP, || job.journal().len() > known).await;
+    kill_when(job, args, || has_started(job, action)).await;
+    let messages = job.expect_exit(0, args).await.err;
+    assert!(!messages.contains("was interrupted"), "{messages}");
+    messages
 }
 
 /// Presses Ctrl-C when the command waits for the user. Returns its messages.
@@ -86,7 +103,7 @@ async fn replace_dead_member(version: &str) {
 
     let replace = ["member", "replace", &name, "--yes"];
     kill_when(&job, &replace, || has_started(&job, "remove_member")).await;
-    kill_when(&job, &replace, || listed(&cluster, dead) != old).await;
+    interrupt_when(&job, &replace, Signal::HUP, || listed(&cluster, dead) != old).await;
     kill_when(&job, &replace, || has_started(&job, "add_learner")).await;
     kill_when(&job, &replace, || listed(&cluster, dead).is_some()).await;
     let messages = run_until_waiting(&job, &replace).await;
@@ -106,6 +123,21 @@ async fn replace_dead_member(version: &str) {
     assert_eq!(listed(&cluster, dead), promoted);
 }
 
+async fn add_and_remove_voter(cluster: &mut TestCluster, job: &JobHost) {
+    let new = cluster.add_member_slot().unwrap();
+    let url = cluster.members()[new].peer_url.clone();
+    let add = ["member", "add", "m3", "--peer-urls", &url, "--voter", "--yes"];
+    let added = run_with_interruptions(job, &add, "add_voter").await;
+    assert!(added.contains("one failure loses the quorum"), "{added}");
+    follow_instructions(cluster, new, &added);
+    cluster.wait_ready(wait_timeout()).await.unwrap();
+    assert!(!listed(cluster, new).unwrap().1);
+    // The member is gone before its removal.
+    cluster.shut_down(new).await;
+    run_with_interruptions(job, &["member", "remove", "m3", "--confirm=m3"], "remove_member").await;
+    wait_for("the removal", || listed(cluster, new).is_none().then_some(()));
+}
+
 async fn move_to_another_host(version: &str) {
     let mut cluster = start(version, 1).await;
     let job = JobHost::new(cluster.endpoints_text());
@@ -113,18 +145,21 @@ async fn move_to_another_host(version: &str) {
     job.expect_exit(3, &["member", "remove", "m1", "--confirm=m1"]).await;
     let new = cluster.add_member_slot().unwrap();
     let url = cluster.members()[new].peer_url.clone();
-    let added = job.expect_exit(0, &["member", "add", "m2", "--peer-urls", &url, "--learner", "--yes"]).await;
+    let add = |role| ["member", "add", "m2", "--peer-urls", &url, role, "--yes"];
+    assert!(job.expect_exit(3, &add("--voter")).await.err.contains("the quorum would be lost"));
+    let added = run_with_interruptions(&job, &add("--learner"), "add_learner").await;
     assert!(job.expect_exit(0, &["member", "list"]).await.out.contains("never started"));
     let (id, _) = listed(&cluster, new).unwrap();
     let update = ["member", "update", &id, "--peer-urls=http://127.0.0.1:1", "--yes"];
     assert!(job.expect_exit(3, &update).await.err.contains("promotes a learner"));
-    follow_instructions(&mut cluster, new, &added.err);
-    job.expect_exit(0, &["member", "promote", &id, "--yes"]).await;
+    follow_instructions(&mut cluster, new, &added);
+    run_with_interruptions(&job, &["member", "promote", &id, "--yes"], "promote_learner").await;
+    add_and_remove_voter(&mut cluster, &job).await;
     job.expect_exit(0, &["member", "remove", "m1", "--confirm=m1"]).await;
     cluster.kill(0);
     assert_eq!((listed(&cluster, 0), listed(&cluster, new)), (None, Some((id.clone(), false))));
     assert_eq!(cluster.etcdctl(&["get", "kept", "--print-value-only"]), "yes\n");
-    JobHost::new(cluster.endpoints_text()).expect_exit(0, &update).await;
+    run_with_interruptions(&JobHost::new(cluster.endpoints_text()), &update, "update_member").await;
     assert!(cluster.etcdctl(&["member", "list"]).contains("http://127.0.0.1:1,"));
 }
 

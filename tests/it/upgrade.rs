@@ -24,7 +24,7 @@ async fn start(members: usize) -> (TestCluster, JobHost) {
     (cluster, host)
 }
 
-fn binaries(version: &str) -> Binaries {
+pub fn binaries(version: &str) -> Binaries {
     Binaries::find(Some(version)).unwrap()
 }
 

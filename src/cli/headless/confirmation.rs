@@ -88,16 +88,25 @@ fn format_plan(plan: &Plan) -> String {
     for line in plan.consequences.iter().flat_map(|text| wrap(text, width - 2)) {
         out.push_str(&format!("  {line}\n"));
     }
-    out.push_str(&format_steps(&planned_steps(plan), true));
+    if plan.request.is_member_operation() && !plan.steps.is_empty() {
+        let row =
+            |(i, s): (usize, &Step)| [i.to_string(), s.title.clone(), s.note.clone().unwrap_or_default()];
+        out.push_str(&table(&["STEP", "WHAT", ""], (1..).zip(&plan.steps).map(row), &[0]));
+    } else {
+        out.push_str(&format_steps(&planned_steps(plan), true));
+    }
     for line in &plan.skipped {
         out.push_str(&format!("skipped: {line}\n"));
     }
     if !plan.instructions.is_empty() && plan.blocking_checks().next().is_none() {
-        out.push_str(&format!("When the learner has been added:\n  {}\n", plan.instructions.join("\n  ")));
+        out.push_str(&format!("{}:\n", plan.instructions_heading()));
+        for line in plan.instructions.iter().flat_map(|text| output::wrap_note(text, Some(width - 2))) {
+            out.push_str(&format!("  {line}\n"));
+        }
     }
     out.push_str(&format_checks(&plan.checks, width));
     if let Some(reason) = &plan.confirm_reason {
-        out.push_str(&format!("warning  {reason}\n"));
+        out.push_str(&format_checks(&[PreflightCheck::new(CheckResult::Warn, reason)], width));
     }
     if let Some(estimate) = plan.estimate().filter(|e| e.as_secs() > 0) {
         out.push_str(&format!("about {}\n", age(estimate)));
@@ -153,6 +162,11 @@ pub(super) fn format_result(run: &CommandRun, report: &RunReport<'_>) -> String 
         // cron sends no mail.
         let is_quiet = report.result == RunResult::NothingToDo || run.is_plan_shown;
         return if is_quiet { String::new() } else { format_plan(plan) + &run.old_snapshots.describe() };
+    }
+    if run.plan.as_ref().is_some_and(|plan| plan.request.is_member_operation()) {
+        let row =
+            |s: &StepJson<'_>| [s.step.to_string(), s.title.to_owned(), s.state.as_ref().replace('_', " ")];
+        return table(&["STEP", "WHAT", "RESULT"], report.steps.iter().map(row), &[0]);
     }
     let mut out = format_steps(&report.steps, false);
     if report.reclaimed_bytes > 0 {

@@ -181,7 +181,11 @@ impl CommandRun {
     /// Prints why the run was not successful, if it was not. This must be the last output, because a user reads it first.
     pub(super) fn print_last_line(&self) {
         if let Some(line) = &self.last_line {
-            output::write_stderr_last(&format!("etcdtop: {}\n", printable(line)));
+            let lines = output::wrap_note(
+                &format!("etcdtop: {}", printable(line)),
+                self.plan.as_ref().and_then(note_width),
+            );
+            output::write_stderr_last(&(lines.join("\n") + "\n"));
         }
     }
 
@@ -195,6 +199,17 @@ impl CommandRun {
                 print_json(&EventJson { at: report.finished_at, event: RunEvent::Ended(&report) })
             }
         });
+    }
+}
+
+/// The width of messages on standard error. Those of other plans have commands and paths, which a line feed would break.
+fn note_width(plan: &Plan) -> Option<u16> {
+    output::terminal_width(std::io::stderr()).filter(|_| plan.request.is_member_operation())
+}
+
+fn print_note(plan: &Plan, text: &str) {
+    for line in output::wrap_note(text, note_width(plan)) {
+        stderr_line!("{line}");
     }
 }
 

@@ -13,7 +13,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use super::old_snapshots::OldSnapshots;
 use super::report::{self, EventJson, RunEvent};
-use super::{CommandRun, NotStarted, PlanCommand, confirmation};
+use super::{CommandRun, NotStarted, PlanCommand, confirmation, print_note};
 use crate::cli::connect::{access, output_format, poll_cluster};
 use crate::cli::output::{print_json, warn_if_unwritten};
 use crate::cli::runtime::FOLDER_TIMEOUT;
@@ -73,12 +73,14 @@ pub(super) async fn confirm_plan(
     let (plan, history, old_snapshots) =
         plan_when_steady(settings, command, &poll, &request, &folder).await?;
     run.old_snapshots = old_snapshots;
-    let is_resumed = matches!(request, PlanRequest::Member(_))
-        && history
-            .resumable_operation()
-            .is_some_and(|open| open.request.as_ref() == Some(&request) && !open.is_record_missing);
-    if let Some(warning) = interruption_warning(&history).filter(|_| !is_resumed) {
-        stderr_line!("etcdtop: warning: {warning}");
+    // A member operation needs no warning if this command resumes it, or if nothing is left of it.
+    let is_settled = history.resumable_operation().is_some_and(|open| {
+        open.request.as_ref().is_some_and(PlanRequest::is_member_operation)
+            && !open.is_record_missing
+            && history.remaining_request(open, &view).ok().is_none_or(|rest| rest == request)
+    });
+    if let Some(warning) = interruption_warning(&history).filter(|_| !is_settled) {
+        print_note(&plan, &format!("etcdtop: warning: {warning}"));
     }
     if output_format(settings) == OutputFormat::Jsonl {
         warn_if_unwritten(print_plan(&plan));
@@ -91,7 +93,7 @@ pub(super) async fn confirm_plan(
         None => {}
     }
     for check in plan.checks.iter().filter(|c| c.result == CheckResult::Warn) {
-        stderr_line!("etcdtop: warning: {}", check.line);
+        print_note(&plan, &format!("etcdtop: warning: {}", check.line));
     }
     if command.args.run.dry_run {
         return Err(NotStarted::DryRun);
@@ -110,7 +112,7 @@ pub(super) async fn take_locks(run: ConfirmedRun) -> Result<(PreparedOperation, 
     let prepared = launch::prepare(confirmed, folder, dialer, poll.handle(), SNAPSHOT_TIMEOUT, on_wait);
     let prepared = Box::pin(prepared).await?;
     if let Some(warning) = &prepared.warning {
-        stderr_line!("etcdtop: warning: {warning}");
+        print_note(prepared.confirmed.plan(), &format!("etcdtop: warning: {warning}"));
     }
     // This process holds the lock, so partial files of interrupted snapshots are not in use.
     let removing = spawn_blocking(move || save_snapshot::remove_stale_parts(&history));

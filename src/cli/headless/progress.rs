@@ -9,6 +9,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until};
 
 use super::prepare::without_numbers;
+use super::print_note;
 use super::report::{EventJson, RunEvent};
 use crate::cli::connect::output_format;
 use crate::cli::output::{self, print_json, warn_if_unwritten};
@@ -19,8 +20,9 @@ use crate::dashboard::ui::fit_columns;
 use crate::model::text::printable;
 use crate::model::units::age;
 use crate::ops::launch::RunningOperation;
-use crate::ops::operation::{Operation, REORDERED, StepState};
+use crate::ops::operation::{Operation, StepState};
 use crate::ops::outcome::step_line;
+use crate::ops::restart::{Instruction, InstructionKind};
 use crate::ops::{OperationEvent, Progress, StopMode, StopReason, StopRequest};
 
 /// The numbers of SIGHUP and SIGINT.
@@ -170,8 +172,13 @@ impl<'a> ProgressPrinter<'a> {
             OperationEvent::StepStarted { step, .. } => {
                 self.waiting_reason.clear();
                 self.step_started_at = Instant::now();
-                if let Some(title) = self.operation.steps.get(step).map(|(s, _)| s.title.clone()) {
-                    self.print_line(&title);
+                match self.operation.steps.get(step).map(|(s, _)| s.clone()) {
+                    // Its title would read like the instruction, which needs one more check.
+                    Some(step) if step.action.restarted_member().is_some() => {
+                        self.instructions.clone_from(&self.operation.plan.instructions);
+                    }
+                    Some(step) => self.print_line(&step.title),
+                    None => {}
                 }
             }
             OperationEvent::StepEnded { step, end, stats } => {
@@ -179,17 +186,30 @@ impl<'a> ProgressPrinter<'a> {
                     self.print_line(&step_line(step, &end, &stats));
                 }
             }
-            OperationEvent::Reordered(_) => self.print_line(REORDERED),
+            OperationEvent::Reordered(_) => self.print_line(&self.operation.describe_order()),
+            OperationEvent::Instructed { instruction, .. } => self.print_instruction(&instruction),
             OperationEvent::StepAnswered { .. } | OperationEvent::Ended(_) => {}
         }
         if self.operation.has_new_learner() {
             for line in std::mem::take(&mut self.instructions) {
                 self.clear_bar();
-                stderr_line!("{line}");
+                print_note(&self.operation.plan, &line);
             }
         }
         if can_draw {
             self.draw_bar();
+        }
+    }
+
+    fn print_instruction(&mut self, instruction: &Instruction) {
+        self.print_line(&instruction.line);
+        if instruction.kind.needs_user() {
+            for line in std::mem::take(&mut self.instructions) {
+                print_note(&self.operation.plan, &line);
+            }
+        } else if instruction.kind == InstructionKind::DoNotRestart && self.is_terminal {
+            // The bell, because the user works in another window now.
+            output::write_stderr("\x07");
         }
     }
 
@@ -204,7 +224,7 @@ impl<'a> ProgressPrinter<'a> {
 
     fn print_line(&mut self, text: &str) {
         self.clear_bar();
-        stderr_line!("{} {text}", Timestamp::now().strftime("%H:%M:%SZ"));
+        print_note(&self.operation.plan, &format!("{} {text}", Timestamp::now().strftime("%H:%M:%SZ")));
     }
 
     fn clear_bar(&mut self) {
@@ -272,6 +292,7 @@ fn format_bar(operation: &Operation, step_time: Duration, ascii: bool) -> String
     };
     #[allow(clippy::cast_precision_loss, clippy::cast_possible_truncation, clippy::cast_sign_loss)]
     let full = (((ended as f64 + share) / total as f64 * BAR_WIDTH as f64) as usize).min(BAR_WIDTH);
+    let text = operation.instruction.as_ref().map_or(&text, |instruction| &instruction.line);
     let (done, pending) = if ascii { ("#", ".") } else { ("█", "·") };
     format!("[{}{}] {ended}/{total}  {text}", done.repeat(full), pending.repeat(BAR_WIDTH - full))
 }

@@ -10,6 +10,7 @@ use crate::ops::OperationEvent;
 use crate::ops::operation::{Operation, StepState};
 use crate::ops::outcome::StepOutcome;
 use crate::ops::plan::{Plan, PlanId, PreflightCheck, Step, StepAction};
+use crate::ops::restart::InstructionKind;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
@@ -132,6 +133,13 @@ pub(super) enum RunEvent<'a> {
         step: usize,
         reason: &'a str,
     },
+    Instruction {
+        step: usize,
+        member_id: MemberId,
+        #[serde(rename = "do")]
+        kind: InstructionKind,
+        reason: &'a str,
+    },
     StepBegins {
         step: usize,
         title: &'a str,
@@ -229,6 +237,12 @@ impl<'a> RunEvent<'a> {
                 let (started, _) = operation.steps.get(*step)?;
                 Self::StepBegins { step: step + 1, title: &started.title, member_id: started.action.member() }
             }
+            OperationEvent::Instructed { step, instruction } => Self::Instruction {
+                step: step + 1,
+                member_id: instruction.member,
+                kind: instruction.kind,
+                reason: &instruction.line,
+            },
             OperationEvent::Reordered(_) => {
                 Self::Reordered { steps: operation.steps.iter().map(|(s, _)| s.title.as_str()).collect() }
             }

@@ -241,7 +241,10 @@ impl ScenarioPlayer {
             }
             AnswerStep::RemoveLearner => {
                 let learner = view.members.iter().find(|m| m.listed && m.learner).and_then(|m| m.id);
-                PlanRequest::Member(MemberRequest::Remove { member: learner.ok_or("there is no learner")? })
+                PlanRequest::Member(MemberRequest::Remove {
+                    member: learner.ok_or("there is no learner")?,
+                    name: String::new(),
+                })
             }
             AnswerStep::ReplaceMember(slot) => {
                 let member = id(slot)?;

@@ -16,7 +16,7 @@ pub(super) use self::threads::{
 };
 use crate::config::OutputFormat;
 pub(super) use crate::model::revisions::format_revision;
-use crate::model::text::{printable, printable_json, printable_lines};
+use crate::model::text::{printable, printable_json, printable_lines, wrap};
 use crate::snapshot::PruneResult;
 
 /// Prints lines on standard output, with control characters escaped. A closed pipe (`| head`) is not an error.
@@ -36,6 +36,18 @@ pub(super) fn print_result(format: OutputFormat, text: &str, json: &impl Seriali
 /// Prints one escaped line on standard error. Used by `stderr_line!`.
 pub(super) fn write_stderr_line(text: std::fmt::Arguments<'_>) {
     write_stderr(&format!("{}\n", printable(&text.to_string())));
+}
+
+/// None unless the stream is a terminal that knows its size.
+pub(super) fn terminal_width(stream: impl std::os::fd::AsFd) -> Option<u16> {
+    rustix::termios::tcgetwinsize(stream).ok().map(|size| size.ws_col).filter(|width| *width > 0)
+}
+
+/// Breaks a line between its words. An indented line is a command or a flag, and stays whole so that it can be copied.
+pub(super) fn wrap_note(text: &str, width: Option<u16>) -> Vec<String> {
+    width
+        .filter(|_| !text.starts_with(' '))
+        .map_or_else(|| vec![text.to_owned()], |width| wrap(&printable(text), width))
 }
 
 /// Prints a warning if a report could not be written. The exit code stays the same: the operation has ended.

@@ -121,6 +121,11 @@ impl UpgradeReport {
         out.extend(self.not_visible.iter().map(|what| format!("- {what}\n")));
         if !self.order.is_empty() && matches!(self.status(), PluginStatus::Ok | PluginStatus::Warning) {
             out += &format!("\nOrder, followers first: {}\n", self.order.join(", "));
+            out.extend(
+                self.to
+                    .iter()
+                    .map(|to| format!("To be guided through it: etcdtop member restart --to-version {to}\n")),
+            );
         }
         out
     }

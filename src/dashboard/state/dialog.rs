@@ -19,6 +19,7 @@ use crate::ops::member_request::MemberRequest;
 use crate::ops::plan::{
     CheckResult, KeepRevisions, Plan, PlanRequest, PreflightCheck, StepAction, VerifyLevel,
 };
+use crate::ops::restart::RestartGoal;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PlanField {
@@ -27,6 +28,8 @@ pub enum PlanField {
     Keep,
     NewName,
     PeerUrls,
+    Version,
+    Quota,
     /// The member that the snapshot is saved from.
     Source,
     Verify,
@@ -88,6 +91,8 @@ pub struct PlanDialog {
     pub keep: Option<Input>,
     /// The fields for the name and the peer URLs of a new member.
     pub new_member: Option<(Input, Input)>,
+    /// The fields for the version and the quota after a rolling restart.
+    pub goal: Option<(Input, Input)>,
     pub snapshot_first: bool,
     enter_presses: EnterPresses,
     context: DialogContext,
@@ -118,6 +123,8 @@ impl PlanDialog {
                 Input::new(printable(&new.peer_urls.join(",")).into_owned()),
             )
         });
+        let goal = (matches!(request, PlanRequest::Restart(_)) && context.continues.is_none())
+            .then(Default::default);
         let mut dialog = Self {
             request,
             plan,
@@ -125,6 +132,7 @@ impl PlanDialog {
             typed: Input::default(),
             keep,
             new_member,
+            goal,
             snapshot_first,
             enter_presses: EnterPresses::default(),
             context,
@@ -143,6 +151,9 @@ impl PlanDialog {
         let mut fields = vec![PlanField::Cancel];
         if self.new_member.is_some() {
             fields.extend([PlanField::NewName, PlanField::PeerUrls]);
+        }
+        if self.goal.is_some() {
+            fields.extend([PlanField::Version, PlanField::Quota]);
         }
         if self.keep.is_some() {
             fields.push(PlanField::Keep);
@@ -208,7 +219,15 @@ impl PlanDialog {
     }
 
     const fn is_text_field(&self) -> bool {
-        matches!(self.focus, PlanField::Name | PlanField::Keep | PlanField::NewName | PlanField::PeerUrls)
+        matches!(
+            self.focus,
+            PlanField::Name
+                | PlanField::Keep
+                | PlanField::NewName
+                | PlanField::PeerUrls
+                | PlanField::Version
+                | PlanField::Quota
+        )
     }
 
     /// Letters are for the name, also while a button or an option is selected.
@@ -246,7 +265,7 @@ impl PlanDialog {
             PlanField::Name | PlanField::Run if is_paste => {
                 return refused("this looks like pasted text: press enter again");
             }
-            PlanField::NewName | PlanField::PeerUrls => {
+            PlanField::NewName | PlanField::PeerUrls | PlanField::Version | PlanField::Quota => {
                 self.focus = next_field(&self.fields(), self.focus, 1);
             }
             PlanField::Keep if self.required_name().is_some() => self.focus = PlanField::Name,
@@ -389,6 +408,23 @@ impl PlanDialog {
                 }
                 self.typed = Input::default();
                 self.replan();
+            }
+            PlanField::Version | PlanField::Quota => {
+                let (Some((version, quota)), PlanRequest::Restart(restart)) =
+                    (&mut self.goal, &mut self.request)
+                else {
+                    return;
+                };
+                let input = if self.focus == PlanField::Version { &mut *version } else { &mut *quota };
+                input.handle(request);
+                self.typed = Input::default();
+                match RestartGoal::parse(version.value(), quota.value()) {
+                    Ok(goal) => {
+                        restart.goal = goal;
+                        self.replan();
+                    }
+                    Err(reason) => self.plan.checks = vec![PreflightCheck::new(CheckResult::Block, reason)],
+                }
             }
             PlanField::Keep => {
                 if matches!(request, InputRequest::InsertChar(c) if !c.is_ascii_digit()) {

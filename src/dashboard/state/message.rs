@@ -85,6 +85,7 @@ pub enum ActionId {
     PromoteMember,
     RemoveMember,
     ReplaceMember,
+    RollingRestart,
     Recover,
     Resume,
     Stop,

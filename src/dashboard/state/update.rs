@@ -261,6 +261,7 @@ fn perform(state: &mut State, id: ActionId) {
         | ActionId::PromoteMember
         | ActionId::RemoveMember
         | ActionId::ReplaceMember
+        | ActionId::RollingRestart
         | ActionId::Recover
         | ActionId::HashCheck
         | ActionId::Resume => plan_dialog::open(state, id),

@@ -66,7 +66,7 @@ impl fmt::Display for LearnerState {
 pub(in crate::ops) fn is_applied(change: &MemberChange, view: &ClusterView) -> bool {
     match change {
         MemberChange::AddLearner { peer_urls } => member_at(view, peer_urls).is_some_and(|m| m.learner),
-        MemberChange::PromoteLearner { peer_urls } => {
+        MemberChange::AddVoter { peer_urls } | MemberChange::PromoteLearner { peer_urls } => {
             member_at(view, peer_urls).is_some_and(MemberView::is_voter)
         }
         MemberChange::UpdateMember { member, peer_urls } => listed(view, *member).is_some_and(|m| {
@@ -95,7 +95,14 @@ pub(in crate::ops) fn check_before(change: &MemberChange, view: &ClusterView) ->
     }
     let Some(quorum) = view.quorum() else { return NotYet("the member list is unknown".into()) };
     let own = match change {
-        MemberChange::AddLearner { peer_urls } => can_add(view, peer_urls),
+        MemberChange::AddVoter { .. } if view.voter_count() == 1 => Failed(
+            "the quorum would be lost until the second voter runs: add it as a learner, without --voter"
+                .into(),
+        ),
+        // Two or more healthy voters are still a quorum with one more.
+        MemberChange::AddLearner { peer_urls } | MemberChange::AddVoter { peer_urls } => {
+            can_add(view, peer_urls)
+        }
         MemberChange::PromoteLearner { peer_urls } => check_learner(view, peer_urls),
         MemberChange::UpdateMember { member, peer_urls } => can_update(view, *member, peer_urls, quorum),
         MemberChange::RemoveMember { member } => listed(view, *member).map_or(Met, |m| can_remove(view, m)),
@@ -194,15 +201,17 @@ pub(in crate::ops) fn finished_reason(request: &MemberRequest, view: &ClusterVie
         member_at(view, &new.peer_urls).filter(|m| m.name.raw() == new.name && m.state.is_healthy())
     };
     match request {
-        MemberRequest::Add { new, .. } => voter(joined(new)?),
+        MemberRequest::Add { new, .. } | MemberRequest::AddVoter { new } => voter(joined(new)?),
         MemberRequest::Promote { member } => voter(listed(view, *member)?),
         MemberRequest::Update { member, peer_urls } => {
             let change = MemberChange::UpdateMember { member: *member, peer_urls: peer_urls.clone() };
             is_applied(&change, view)
                 .then(|| format!("{} already has these peer URLs", view.name_of(*member)))
         }
-        MemberRequest::Remove { member } => is_applied(&MemberChange::RemoveMember { member: *member }, view)
-            .then(|| format!("member {member} was removed")),
+        MemberRequest::Remove { member, .. } => {
+            is_applied(&MemberChange::RemoveMember { member: *member }, view)
+                .then(|| format!("member {member} was removed"))
+        }
         MemberRequest::Replace { member, new, .. } => {
             let id = joined(new).filter(|m| m.is_voter() && listed(view, *member).is_none())?.id?;
             Some(format!("member {member} was replaced by {id}; to replace that one too, name it by its id"))

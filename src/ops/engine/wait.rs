@@ -94,10 +94,12 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
         }
         let good_polls = if action.changes_cluster() { self.timeouts.good_polls } else { 1 };
         let condition = |plan: &Plan, view: &ClusterView| match (&plan.request, &action, view.leader) {
-            // An election may have chosen another member since. That is as good for a rolling defragmentation.
-            (PlanRequest::Defragment(_), StepAction::MoveLeader { from, .. }, Some(to)) => {
-                conditions::check_after(plan.cluster, &StepAction::MoveLeader { from: *from, to }, view)
-            }
+            // An election may have chosen another member since. That is as good for a rolling defragmentation or restart.
+            (
+                PlanRequest::Defragment(_) | PlanRequest::Restart(_),
+                StepAction::MoveLeader { from, .. },
+                Some(to),
+            ) => conditions::check_after(plan.cluster, &StepAction::MoveLeader { from: *from, to }, view),
             _ => conditions::check_after(plan.cluster, &action, view),
         };
         self.wait_for(condition, PollScope::Status, self.timeouts.condition_timeout, good_polls).await

@@ -19,8 +19,6 @@ struct MemberPlanner<'a, 'b> {
     builder: &'b mut PlanBuilder<'a>,
     /// The cluster after the steps so far.
     expected: ClusterView,
-    /// Now, and after each step.
-    quorums: Vec<String>,
 }
 
 impl PlanBuilder<'_> {
@@ -31,12 +29,12 @@ impl PlanBuilder<'_> {
         }
         let find =
             |id| listed(view, id).ok_or_else(|| PlanError::Impossible(format!("member {id} was removed")));
-        let quorums = vec![format!("now {}", describe_quorum(view))];
-        let mut planner = MemberPlanner { builder: self, expected: view.clone(), quorums };
+        let mut planner = MemberPlanner { builder: self, expected: view.clone() };
         let (title, name, effect) = match request {
             MemberRequest::Add { new, stays_learner } => {
                 ("Addition", new.name.clone(), planner.add(new, *stays_learner))
             }
+            MemberRequest::AddVoter { new } => ("Addition", new.name.clone(), planner.add_voter(new)),
             MemberRequest::Promote { member } => {
                 let m = find(*member)?;
                 planner.promote(&m.label(), &NewMember::from_view(m).peer_urls);
@@ -50,7 +48,7 @@ impl PlanBuilder<'_> {
             MemberRequest::Update { member, peer_urls } => {
                 ("Update", view.name_of(*member), planner.update(*member, find(*member)?, peer_urls))
             }
-            MemberRequest::Remove { member } => {
+            MemberRequest::Remove { member, .. } => {
                 planner.remove(*member, find(*member)?);
                 (
                     "Removal",
@@ -62,9 +60,9 @@ impl PlanBuilder<'_> {
                 ("Replacement", name.clone(), planner.replace(*member, new)?)
             }
         };
-        let quorums = format!("Healthy voters: {}.", planner.quorums.join(", "));
+        let quorum = format!("Now {}.", describe_quorum(view));
         self.plan.title = format!("{title} of member {}", printable(&name));
-        self.plan.consequences.splice(..0, [effect, quorums]);
+        self.plan.consequences.splice(..0, [effect, quorum]);
         if view.alarm_member_ids(AlarmKind::Corrupt).next().is_some() {
             self.warn(
                 "CORRUPT is raised: make sure with a hash check that the members with the right data stay",
@@ -93,7 +91,7 @@ fn removal_warning(m: &MemberView) -> Option<String> {
 
 fn describe_quorum(view: &ClusterView) -> String {
     format!(
-        "{} of {} (quorum {})",
+        "{} of {} voters healthy, {} needed",
         view.healthy_voter_count(),
         view.voter_count(),
         view.quorum().unwrap_or(1)
@@ -119,11 +117,9 @@ impl MemberPlanner<'_, '_> {
         }
         self.builder.step(action, title, format!("etcdctl member {arguments}"));
         apply(&mut self.expected.members);
-        self.quorums.push(format!(
-            "after step {}: {}",
-            self.builder.plan.steps.len(),
-            describe_quorum(&self.expected)
-        ));
+        if let Some(step) = self.builder.plan.steps.last_mut() {
+            step.note = Some(format!("then {}", describe_quorum(&self.expected)));
+        }
     }
 
     /// Without this step the cluster would have no leader until the election timeout.
@@ -219,32 +215,47 @@ impl MemberPlanner<'_, '_> {
         Ok(format!("{first} {}", self.add(new, false)))
     }
 
-    fn add(&mut self, new: &NewMember, stays_learner: bool) -> String {
+    /// If the member is already added, a plan that `is_only_step` keeps the step: it sends nothing, and prints the instructions again.
+    fn ensure_added(&mut self, new: &NewMember, is_learner: bool, is_only_step: bool) {
         let NewMember { name, peer_urls } = new;
         if !is_plain_name(name) {
             self.builder.block("the new member needs a name: use letters, digits, dots, - and _");
         }
         self.url_checks(peer_urls);
-        let is_meant = |m: &&MemberView| m.learner && (m.name.is_empty() || m.name.raw() == name);
+        let is_meant = |m: &&MemberView| {
+            m.learner == is_learner && (m.name.is_empty() || is_learner && m.name.raw() == name)
+        };
         let existing = member_at(&self.expected, peer_urls);
-        if let Some(learner) = existing.filter(is_meant) {
-            self.builder.plan.skipped.push(format!("{} was already added", learner.label()));
+        if let Some(added) = existing.filter(is_meant).filter(|m| !is_only_step || has_started(m)) {
+            self.builder.plan.skipped.push(format!("{} was already added", added.label()));
         } else {
-            if let Some(other) = existing {
+            if let Some(other) = existing.filter(|m| !is_meant(m)) {
                 self.builder.block(format!("{} has this peer URL: choose another", other.label()));
             }
-            self.add_learner(new);
+            self.add_step(new, is_learner);
         }
         self.builder.plan.instructions = instructions(&self.expected, new);
+    }
+
+    fn add_voter(&mut self, new: &NewMember) -> String {
+        self.ensure_added(new, false, true);
+        if self.expected.quorum() == Some(self.expected.healthy_voter_count()) {
+            self.builder.warn("until the new voter runs, one failure loses the quorum: a learner is safer");
+        }
+        "The new member counts for the quorum at once, before you have started it.".into()
+    }
+
+    fn add(&mut self, new: &NewMember, stays_learner: bool) -> String {
+        self.ensure_added(new, true, stays_learner);
         if stays_learner {
             return "The new member is a learner, without a vote, until you promote it.".into();
         }
-        self.promote(name, peer_urls);
+        self.promote(&new.name, &new.peer_urls);
         "Waits until you have started the new member as a learner, and promotes it when it has caught up."
             .into()
     }
 
-    fn add_learner(&mut self, NewMember { name, peer_urls }: &NewMember) {
+    fn add_step(&mut self, NewMember { name, peer_urls }: &NewMember, is_learner: bool) {
         if is_plain_name(name) && self.expected.members.iter().any(|m| m.listed && m.name.raw() == name) {
             self.builder.block(format!("another member has the name {name}: choose another"));
         }
@@ -255,20 +266,20 @@ impl MemberPlanner<'_, '_> {
                 "the leader {leader} has different data, which a new member would copy: move the leader first"
             ));
         }
-        let learner = MemberView {
+        let added = member_at(&self.expected, peer_urls).is_none().then(|| MemberView {
             peer_urls: peer_urls.iter().map(|url| url.as_str().into()).collect(),
-            learner: true,
+            learner: is_learner,
             listed: true,
             ..MemberView::default()
-        };
-        let arguments = format!(
-            "add {} --learner --peer-urls={}",
-            shell_quoted(name),
-            shell_quoted(&peer_urls.join(","))
-        );
-        self.step(MemberChange::AddLearner { peer_urls: peer_urls.clone() }, name, &arguments, |members| {
-            members.push(learner);
         });
+        let (change, flag) = if is_learner {
+            (MemberChange::AddLearner { peer_urls: peer_urls.clone() }, " --learner")
+        } else {
+            (MemberChange::AddVoter { peer_urls: peer_urls.clone() }, "")
+        };
+        let arguments =
+            format!("add {}{flag} --peer-urls={}", shell_quoted(name), shell_quoted(&peer_urls.join(",")));
+        self.step(change, name, &arguments, |members| members.extend(added));
     }
 
     fn promote(&mut self, name: &str, peer_urls: &[String]) {
@@ -324,7 +335,7 @@ fn is_peer_url(url: &str) -> bool {
     })
 }
 
-/// How to start the new member, which `view` has as a learner. Empty if it has started: it must keep its data then.
+/// How to start the new member, which `view` already lists. Empty if it has started: it must keep its data then.
 fn instructions(view: &ClusterView, new: &NewMember) -> Vec<String> {
     let Some(learner) = member_at(view, &new.peer_urls).filter(|m| !has_started(m)) else {
         return Vec::new();
@@ -358,7 +369,7 @@ fn instructions(view: &ClusterView, new: &NewMember) -> Vec<String> {
     lines.extend([
         "Use the quota of the other members. Listen URLs, client URLs and certificates must have the address of that host.",
         "Static pod: move /etc/kubernetes/manifests/etcd.yaml out of its folder to stop etcd. Set the flags under command, and move the file back.",
-        "kubeadm join adds its own member: to use it, stop this plan and remove the learner.",
+        "kubeadm join adds its own member: to use it, stop this plan and remove this member.",
         "systemd: set the flags in ExecStart and run systemctl daemon-reload.",
         "Or put these lines into its EnvironmentFile (/etc/default/etcd), without the flags:",
     ].map(String::from));

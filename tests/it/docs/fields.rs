@@ -237,8 +237,8 @@ fn compare_events(defrag: &[Value], saving: &[Value]) {
         ended.as_object().unwrap().keys().filter(|k| *k != "at" && *k != "event").cloned().collect();
     assert_eq!(of("steps[]."), fields);
     let printed: BTreeSet<_> = defrag.iter().chain(saving).filter_map(|e| e["event"].as_str()).collect();
-    // The other events need a slow cluster or a new leader.
+    // The other events need a slow cluster, a new leader or a rolling restart.
     let not_printed: Vec<_> =
         documented_events.keys().filter(|name| !printed.contains(name.as_str())).collect();
-    assert_eq!(not_printed, ["reordered", "waiting"]);
+    assert_eq!(not_printed, ["instruction", "reordered", "waiting"]);
 }

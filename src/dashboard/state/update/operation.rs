@@ -13,6 +13,7 @@ use crate::ops::OperationEvent;
 use crate::ops::journal::OperationOutcome;
 use crate::ops::operation::Operation;
 use crate::ops::plan::PlanRequest;
+use crate::ops::restart::InstructionKind;
 
 /// The user may have gone on with something else after this time.
 const MIN_NOTIFIED: SignedDuration = SignedDuration::from_secs(10);
@@ -78,6 +79,17 @@ pub(super) fn on_quit_key(state: &mut State, key: Key) {
 }
 
 pub(super) fn on_event(state: &mut State, event: OperationEvent) {
+    if let OperationEvent::Instructed { instruction, .. } = &event {
+        // The user works in another window now.
+        if state.notifies
+            && matches!(instruction.kind, InstructionKind::Restart | InstructionKind::DoNotRestart)
+        {
+            state.effects.push(Effect::Notify(instruction.line.clone()));
+        }
+        if instruction.kind == InstructionKind::DoNotRestart {
+            state.add_event(Severity::Warning, EventKind::Operation, instruction.line.clone());
+        }
+    }
     let hashes = event.hashes().cloned();
     let has_ended = matches!(event, OperationEvent::Ended(_));
     let Some(operation) = &mut state.operations.operation else { return };

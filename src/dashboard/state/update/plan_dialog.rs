@@ -14,6 +14,7 @@ use crate::ops::delete::DeleteRequest;
 use crate::ops::member_request::{MemberRequest, NewMember};
 use crate::ops::operation::Operation;
 use crate::ops::plan::{DefragOptions, KeepRevisions, PlanRequest, VerifyLevel};
+use crate::ops::restart::{RestartGoal, RestartRequest};
 use crate::ops::{Plan, last_snapshot};
 
 pub(super) fn open(state: &mut State, id: ActionId) {
@@ -41,6 +42,9 @@ pub(super) fn open(state: &mut State, id: ActionId) {
         (ActionId::Snapshot, _) => {
             Ok(PlanRequest::Snapshot { member: None, folder, name: None, verify: VerifyLevel::Full })
         }
+        (ActionId::RollingRestart, _) => {
+            Ok(PlanRequest::Restart(RestartRequest::new(&view, &[], RestartGoal::default())))
+        }
         (ActionId::Disarm, _) => Ok(PlanRequest::Disarm),
         (ActionId::HashCheck, _) => Ok(PlanRequest::HashCheck),
         (ActionId::MoveLeader, Some((Role::Leader, _))) => {
@@ -57,7 +61,7 @@ pub(super) fn open(state: &mut State, id: ActionId) {
             Ok(PlanRequest::Member(MemberRequest::Promote { member }))
         }
         (ActionId::RemoveMember, Some((_, member))) => {
-            Ok(PlanRequest::Member(MemberRequest::Remove { member }))
+            Ok(PlanRequest::Member(MemberRequest::Remove { member, name: view.name_of(member) }))
         }
         (ActionId::ReplaceMember, Some((_, member))) => listed(&view, member)
             .map(|m| MemberRequest::Replace { member, name: m.label(), new: NewMember::from_view(m) })

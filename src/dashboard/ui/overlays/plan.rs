@@ -32,6 +32,7 @@ pub fn title(plan: &Plan) -> String {
         PlanRequest::RecoverNoSpace { .. } => format!("Recover {cluster} from NOSPACE"),
         PlanRequest::Delete(_) => format!("Delete keys of {cluster}"),
         PlanRequest::Member(_) => format!("{} ({cluster})", plan.title.trim_end()),
+        PlanRequest::Restart(_) => plan.title.clone(),
         PlanRequest::HashCheck => format!("Compare the data of all members of {cluster}"),
         PlanRequest::Disarm => format!("Disarm the alarms of {cluster}"),
         PlanRequest::MoveLeader { .. } => plan.title.replacen("Moving", "Move", 1),
@@ -197,7 +198,9 @@ fn draw_controls(
         [("tab", "next field"), ("space", "change"), ("f1", "checks, etcdctl commands"), ("esc", "cancel")];
     let keys: Vec<_> = keys
         .into_iter()
-        .filter(|(key, _)| *key != "space" || is_option(dialog.focus) && dialog.new_member.is_none())
+        .filter(|(key, _)| {
+            *key != "space" || is_option(dialog.focus) && dialog.new_member.is_none() && dialog.goal.is_none()
+        })
         .collect();
     draw_keys(canvas, below(rest, 1 + gaps[2]), &keys);
 }
@@ -220,6 +223,12 @@ fn options(dialog: &PlanDialog, canvas: &mut ThemedBuffer<'_>, line: Rect) {
             dialog.focus == PlanField::PeerUrls,
             line.width.saturating_sub(x).max(1),
         );
+    }
+    if let Some((version, quota)) = &dialog.goal {
+        let x = canvas.text(line, 0, "Optional: new version ", theme.text);
+        let x = input(canvas, line, x, version, dialog.focus == PlanField::Version, 9);
+        let x = canvas.text(line, x, " new quota ", theme.text);
+        input(canvas, line, x, quota, dialog.focus == PlanField::Quota, 12);
     }
     let mut x = 0;
     for field in dialog.fields() {

@@ -47,11 +47,12 @@ pub fn lines(dialog: &PlanDialog, theme: &Theme, glyphs: &Glyphs, columns: u16) 
     let instructions =
         plan.instructions.iter().flat_map(|line| wrap_instruction(line, columns.saturating_sub(2)));
     let instructions = instructions.map(|line| (format!("  {line}"), theme.text)).collect();
+    let heading = plan.instructions_heading().to_uppercase();
     let parts = [
         ("EFFECT", effects),
         ("CHECKS", checks),
         ("STEPS", steps),
-        ("WHEN THE LEARNER HAS BEEN ADDED", instructions),
+        (heading.as_str(), instructions),
         ("ETCDCTL COMMANDS", commands),
         ("WHAT THE STEPS DO", meanings),
     ];
@@ -62,7 +63,7 @@ fn describe(step: &Step, glyphs: &Glyphs) -> String {
     let sizes = match (step.before, step.after) {
         (Some(before), Some(after)) => format!(", {before} {} {after}", glyphs.arrow),
         (Some(before), None) => format!(", {before}"),
-        _ => String::new(),
+        _ => step.note.as_ref().map_or_else(String::new, |note| format!(", {note}")),
     };
     let estimate = step.estimate.map_or_else(String::new, |d| format!(", {}", about(d)));
     format!("{}{sizes}{estimate}", step.title)
@@ -72,6 +73,7 @@ fn describe(step: &Step, glyphs: &Glyphs) -> String {
 const fn term(action: &StepAction) -> &'static str {
     match action {
         StepAction::Compact { .. } => "step: compact",
+        StepAction::Restart { .. } => "step: restart",
         StepAction::Defragment { .. } => "step: defragment",
         StepAction::MoveLeader { .. } => "step: move leader",
         StepAction::Disarm { .. } => "step: disarm",

@@ -70,7 +70,7 @@ fn cells(dialog: &PlanDialog, step: &Step, glyphs: &Glyphs) -> [String; 5] {
         // The compaction frees an unknown amount.
         (Some(before), Some(after)) if !compacts => format!("{before:>8} {} {after}", glyphs.arrow),
         (Some(before), _) => format!("{before:>8}"),
-        _ => String::new(),
+        _ => step.note.clone().unwrap_or_default(),
     };
     let effect = match removed {
         Some(n) => format!("removes {} revisions", thousands(n)),

@@ -206,3 +206,29 @@ fn new_member_is_added_with_the_typed_name_and_url() {
     let step = &s.operations.running().unwrap().plan.steps[0];
     assert_eq!(step.etcdctl, "etcdctl member add m4 --learner --peer-urls=https://10.0.0.4:2380");
 }
+
+#[test]
+fn restart_takes_a_goal_and_a_paused_display_shows_the_withdrawn_instruction() {
+    use crate::ops::restart::{Instruction, InstructionKind};
+    let mut s = state(&[healthy(3)]);
+    press(&mut s, "B shift-tab 4 G i");
+    assert!(text(&mut s, 80, 24).contains("blocked: unknown unit"));
+    press(&mut s, "B");
+    insta::assert_snapshot!("restart_plan_80x24", text(&mut s, 80, 24));
+    press(&mut s, "tab enter");
+    s.operations.is_starting = false;
+    let member = s.view.members[1].id.unwrap();
+    for (kind, line) in
+        [(InstructionKind::Restart, "restart m2 now"), (InstructionKind::DoNotRestart, "DO NOT RESTART m2")]
+    {
+        let event = OperationEvent::Instructed {
+            step: 0,
+            instruction: Instruction { member, kind, line: line.into() },
+        };
+        update(&mut s, Message::Recorded(RecordingEntry::Operation(event)));
+        let screen = text(&mut s, 80, 24);
+        assert!(screen.contains(line), "{screen}");
+        assert_eq!(screen.contains("--quota-backend-bytes=4294967296"), kind.needs_user(), "{screen}");
+        press(&mut s, "p");
+    }
+}

@@ -292,6 +292,7 @@ fn cluster_actions_are_disabled_in_a_replay() {
             "promote_member",
             "remove_member",
             "replace_member",
+            "rolling_restart",
             "recover",
             "resume",
             "stop",

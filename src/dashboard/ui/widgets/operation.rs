@@ -14,6 +14,7 @@ use crate::dashboard::ui::canvas::{ThemedBuffer, below, to_u16};
 use crate::model::MemberView;
 use crate::model::units::{latency, time_between};
 use crate::ops::operation::Operation;
+use crate::ops::plan::PlanRequest;
 pub use header::{draw as draw_header, height as header_height, without_cluster};
 
 /// The log keeps a heading and its newest lines.
@@ -24,6 +25,7 @@ pub fn of_overview(state: &State) -> Option<&Operation> {
     state.operations.on_screen(state.screen).filter(|operation| {
         operation.steps.len() > 1
             || operation.has_new_learner()
+            || matches!(operation.plan.request, PlanRequest::Restart(_))
             || operation.steps.iter().any(|(s, _)| s.action.defragmented_member().is_some())
     })
 }
@@ -80,6 +82,7 @@ pub fn draw_with_log(
 /// What a step does to this member now, such as `defragment m2: 1.9 s`.
 pub fn note(state: &State, m: &MemberView) -> Option<String> {
     let operation = state.operations.running()?;
-    let (step, started_at) = operation.step_on_member(m.id?)?;
+    let (step, started_at) =
+        operation.step_on_member(m.id?).filter(|(step, _)| step.action.restarted_member().is_none())?;
     Some(format!("{}: {}", step.title, latency(time_between(started_at, state.data_time))))
 }

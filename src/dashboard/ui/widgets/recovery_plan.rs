@@ -122,7 +122,8 @@ fn steps(view: &ClusterView, plan: &Plan) -> Vec<(String, String)> {
             StepAction::MoveLeader { .. }
             | StepAction::HashCheck
             | StepAction::Delete { .. }
-            | StepAction::Member { .. } => (step.title.clone(), String::new()),
+            | StepAction::Member { .. }
+            | StepAction::Restart { .. } => (step.title.clone(), String::new()),
         };
         rows.push((format!("{numbers:<3} {title}"), result));
     }

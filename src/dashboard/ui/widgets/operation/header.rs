@@ -5,6 +5,7 @@ use std::time::Duration;
 use ratatui::layout::Rect;
 use ratatui::style::Style;
 
+use super::instructions;
 use crate::dashboard::state::operation_progress::{OperationProgress, StepProgress};
 use crate::dashboard::state::{ActionId, State};
 use crate::dashboard::ui::canvas::{ThemedBuffer, row, to_u16, width, wrap, wrap_to};
@@ -43,13 +44,14 @@ pub fn draw_summary(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, op
     let theme = canvas.theme;
     let text = OperationText::new(state, operation, area.width);
     let style = text_style(operation, theme);
+    let detail_style = instructions::current(state).map_or(theme.text, |i| instructions::style(i, theme));
     let x = canvas.text(area, 1, &text.name, theme.strong) + 2;
     for (y, line) in (0..).zip(&text.lines) {
         canvas.text(
             row(area, y),
             x,
             line,
-            if y == 0 || operation.end.is_some() { style } else { theme.text },
+            if y == 0 || operation.end.is_some() { style } else { detail_style },
         );
     }
     let right = Rect { width: area.width.saturating_sub(1), ..area };
@@ -163,9 +165,15 @@ fn round_up(left: Duration) -> Duration {
 
 /// The progress of the running step, what the operation waits for, or the size that it has reclaimed.
 fn detail(state: &State, operation: &Operation, progress: &OperationProgress) -> String {
+    if let Some(instruction) = instructions::current(state) {
+        return instruction.line.clone();
+    }
     let current =
         operation.steps.iter().find(|(_, s)| matches!(s, StepState::Running(_) | StepState::Settling(..)));
     match (current, &operation.waiting) {
+        (Some((step, _)), _) if step.action.restarted_member().is_some() => {
+            return "checking the quorum".into();
+        }
         (Some((step, StepState::Running(_))), _) if !step.action.is_rolling() => {
             let since = operation.current().map_or(Duration::ZERO, |(_, _, at)| state.time_since(at));
             let known = if operation.progress == Progress::Unknown {
@@ -175,7 +183,7 @@ fn detail(state: &State, operation: &Operation, progress: &OperationProgress) ->
             };
             return format!("{}: {known}", step.title);
         }
-        _ if !super::instructions::pending(state).is_empty() => {
+        _ if !instructions::pending(state).is_empty() => {
             return format!("start the new member now: {} shows how", state.keymap.first(ActionId::Explain));
         }
         (None, Some(reason)) => return format!("waiting: {reason}"),

@@ -1,16 +1,40 @@
-//! How the user starts the new member that the running operation waits for.
+//! How the user starts or restarts the member that the running operation waits for.
 
 use ratatui::layout::Rect;
+use ratatui::style::Style;
 
 use crate::dashboard::state::{ActionId, State};
 use crate::dashboard::ui::canvas::{ThemedBuffer, below, row, to_u16};
+use crate::dashboard::ui::theme::Theme;
 use crate::dashboard::ui::widgets::fields::wrap_all;
 use crate::ops::conditions::membership::has_started;
+use crate::ops::restart::{Instruction, InstructionKind};
 
-pub const HEADING: &str = "START THE NEW MEMBER";
+/// Always the newest one: a paused display must not show an instruction that was withdrawn.
+pub(super) fn current(state: &State) -> Option<&Instruction> {
+    state.live_state().operations.running()?.instruction.as_ref()
+}
+
+pub(super) const fn style(instruction: &Instruction, theme: &Theme) -> Style {
+    match instruction.kind {
+        InstructionKind::DoNotRestart => theme.critical,
+        InstructionKind::Restart | InstructionKind::Start => theme.accent,
+        InstructionKind::Wait => theme.text,
+    }
+}
+
+pub fn heading(state: &State) -> String {
+    current(state).map_or_else(
+        || "START THE NEW MEMBER".into(),
+        |i| format!("ON THE HOST OF {}", state.view.name_of(i.member)),
+    )
+}
 
 /// Empty once the learner has started, because it must keep its data then.
 pub(super) fn pending(state: &State) -> &[String] {
+    if current(state).is_some_and(|instruction| instruction.kind.needs_user()) {
+        return state.live_state().operations.running().map_or(&[], |operation| &operation.plan.instructions);
+    }
     let is_started = state.view.members.iter().any(|m| m.listed && m.learner && has_started(m));
     let waiting = state.operations.running().filter(|operation| operation.has_new_learner() && !is_started);
     waiting.map_or(&[], |operation| &operation.plan.instructions)
@@ -35,7 +59,7 @@ pub(super) fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) -> 
     if paragraphs.is_empty() {
         return area;
     }
-    let rest = canvas.section(area, HEADING);
+    let rest = canvas.section(area, &heading(state));
     let mut more = None;
     while paragraphs.concat().len() + more.iter().len() > rest.height.into() && paragraphs.pop().is_some() {
         let key = state.keymap.first(ActionId::Explain);

@@ -2,12 +2,14 @@
 
 use ratatui::layout::Rect;
 
+use super::instructions;
 use crate::dashboard::state::State;
 use crate::dashboard::state::operation_progress::{OperationProgress, StepProgress};
-use crate::dashboard::ui::canvas::{StyledText, ThemedBuffer, width};
+use crate::dashboard::ui::canvas::{StyledText, ThemedBuffer, row, to_u16, width, wrap};
 use crate::dashboard::ui::widgets::table::{Column, Table, TableRow};
 use crate::dashboard::ui::widgets::{bar, rows};
 use crate::model::units::{age, latency, short_duration, thousands};
+use crate::model::upgrade::release_of;
 use crate::model::{Bytes, MemberView, Role};
 use crate::ops::EngineTimeouts;
 use crate::ops::conditions::MAX_LAG;
@@ -28,14 +30,32 @@ struct StepRow {
 
 type Cell<'a> = TableRow<'a, StepRow>;
 
+const MEMBER: Column<StepRow> = Column::fitted("MEMBER", |state| rows::names_width(state, 6, 22), 0, member);
+const ROLE: Column<StepRow> = Column::left("ROLE NOW", 10, 2, |r| match r.member().map(|m| m.role) {
+    Some(Role::Leader) => (format!("{} leader", r.glyphs.leader), r.theme.accent),
+    Some(other) => (format!("  {}", other.as_str()), r.theme.text),
+    None => (format!("  {}", r.glyphs.dash), r.theme.muted),
+});
+const STEP: Column<StepRow> = Column::left("STEP", 15, 0, step);
+const LAG: Column<StepRow> = Column::right("LAG", 6, 4, |r| {
+    let lag = r.member().filter(|m| m.state.is_responding()).and_then(|m| m.lag);
+    r.value_or_warning(lag.map(thousands), lag.is_some_and(|lag| lag > MAX_LAG))
+});
+
+/// For changes of the member list and restarts, which change no size.
+const MEMBER_COLUMNS: &[Column<StepRow>] = &[
+    MEMBER,
+    ROLE,
+    STEP,
+    Column::left("STATE", 13, 1, |r| r.value(r.member().map(|m| m.state.label()))),
+    Column::left("VERSION", 8, 3, |r| r.value(r.member().and_then(release_of))),
+    LAG,
+];
+
 const COLUMNS: &[Column<StepRow>] = &[
-    Column::fitted("MEMBER", |state| rows::names_width(state, 6, 22), 0, member),
-    Column::left("ROLE NOW", 10, 2, |r| match r.member().map(|m| m.role) {
-        Some(Role::Leader) => (format!("{} leader", r.glyphs.leader), r.theme.accent),
-        Some(other) => (format!("  {}", other.as_str()), r.theme.text),
-        None => (format!("  {}", r.glyphs.dash), r.theme.muted),
-    }),
-    Column::left("STEP", 15, 0, step),
+    MEMBER,
+    ROLE,
+    STEP,
     Column::right("BEFORE", 8, 1, |r| r.value(r.row.step.before)),
     Column::right("AFTER", 9, 1, |r| {
         let sign = if r.row.step.is_ended() { "" } else { "~" };
@@ -51,10 +71,7 @@ const COLUMNS: &[Column<StepRow>] = &[
     }),
     Column::right("NO RESPONSE", 14, 1, silence),
     Column::right("PING OF OTHERS", 15, 5, |r| r.value(r.row.step.slowest_other.map(latency))),
-    Column::right("LAG", 6, 4, |r| {
-        let lag = r.member().filter(|m| m.state.is_responding()).and_then(|m| m.lag);
-        r.value_or_warning(lag.map(thousands), lag.is_some_and(|lag| lag > MAX_LAG))
-    }),
+    LAG,
 ];
 
 pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, progress: &OperationProgress) {
@@ -66,7 +83,9 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, progress: 
     let at = steps.iter().position(is_current).or(next).unwrap_or(steps.len().saturating_sub(1));
     let row = |i: usize| StepRow { step: steps[i].clone(), is_rolling, is_next: next == Some(i), largest };
     let rows: Vec<_> = (0..steps.len()).map(row).collect();
-    let mut table = Table::new(COLUMNS, &rows, "");
+    let is_of_members =
+        steps.iter().any(|s| matches!(s.action, StepAction::Member { .. } | StepAction::Restart { .. }));
+    let mut table = Table::new(if is_of_members { MEMBER_COLUMNS } else { COLUMNS }, &rows, "");
     (table.list.position, table.has_selection) = (at, steps.iter().any(is_current));
     table.draw(state, canvas, area);
 }
@@ -99,6 +118,7 @@ fn step(r: &Cell<'_>) -> StyledText {
         StepAction::Disarm { .. } => "disarm",
         StepAction::Snapshot { .. } => "save snapshot",
         StepAction::Member { change } => change.label(),
+        StepAction::Restart { .. } => "restart",
         StepAction::HashCheck => "hash check",
         StepAction::TestWrite { .. } => "test write",
         StepAction::Delete { .. } => "delete keys",
@@ -151,6 +171,13 @@ pub fn draw_condition(
 ) -> u16 {
     if !operation.is_running() {
         return 0;
+    }
+    if let Some(instruction) = instructions::current(state) {
+        let lines = wrap(&instruction.line, area.width.saturating_sub(2));
+        for (y, line) in (0..area.height).zip(&lines) {
+            canvas.text(row(area, y), 1, line, instructions::style(instruction, canvas.theme));
+        }
+        return to_u16(lines.len());
     }
     if let Some(reason) = &operation.waiting {
         canvas.text(area, 1, &format!("waiting: {reason}"), canvas.theme.warning);
