@@ -79,6 +79,7 @@ async fn restart_with_interruptions(from: &str, to: &str) {
 
     // The terminal is lost while the member is stopped.
     cluster.shut_down(second).await;
+    instruction(&mut running, "start", "").await;
     assert!(interrupt(running, Signal::HUP).await.contains("no longer checks the quorum"));
     let mut running = job.start(args);
     assert_eq!(instruction(&mut running, "start", "").await, ids[second]);

@@ -215,7 +215,8 @@ impl MemberPlanner<'_, '_> {
         Ok(format!("{first} {}", self.add(new, false)))
     }
 
-    /// If the member is already added, a plan that `is_only_step` keeps the step: it sends nothing, and prints the instructions again.
+    /// If the addition `is_only_step`, a resumed plan keeps it until the member has started. It then sends nothing, and the user
+    /// gets the instructions again.
     fn ensure_added(&mut self, new: &NewMember, is_learner: bool, is_only_step: bool) {
         let NewMember { name, peer_urls } = new;
         if !is_plain_name(name) {

@@ -41,8 +41,12 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, operation:
 /// The state of the step that the line is about.
 fn sign(canvas: &ThemedBuffer<'_>, operation: &Operation, line: &str) -> StyledText {
     let (theme, glyphs) = (canvas.theme, canvas.glyphs);
-    let about =
-        operation.steps.iter().find_map(|(step, state)| Some((line.strip_prefix(&step.title)?, state)));
+    // An instruction can start with the title too: `restart m2 now`.
+    let about = operation
+        .steps
+        .iter()
+        .filter_map(|(step, state)| Some((line.strip_prefix(&step.title)?, state)))
+        .find(|(rest, _)| rest.is_empty() || rest.starts_with(':'));
     let (sign, style) = match (about, &operation.end) {
         (Some(("", _)), _) => (glyphs.cursor, theme.accent),
         (Some((_, StepState::Ended(StepOutcome::Done | StepOutcome::NotNeeded(_), _))), _) => {
