@@ -8,6 +8,7 @@ use clap::{Arg, CommandFactory, FromArgMatches, Parser, Subcommand, ValueHint};
 use clap_complete::Shell;
 
 use super::alarms::AlarmsCommand;
+use super::check::CheckCommand;
 use super::compact::CompactArgs;
 use super::config_cmd::ConfigCommand;
 use super::defrag::DefragArgs;
@@ -179,6 +180,11 @@ pub enum Command {
     },
     /// Move the leader to another member, and wait until all members report it
     MoveLeader(MoveLeaderArgs),
+    /// Measure how fast the cluster writes
+    Check {
+        #[command(subcommand)]
+        command: CheckCommand,
+    },
     /// Show one key: its metadata, or with --value its value (exit: 1 if it does not exist)
     Get(GetArgs),
     /// Record a cluster into a file, until Ctrl-C
@@ -206,6 +212,7 @@ impl Command {
     /// The value of `--metrics-file`, if the command has this flag, and the name of the command in that file.
     pub(super) fn metrics_file(&self) -> Option<(&'static str, &Path)> {
         let (command, change) = match self {
+            Self::Check { command: CheckCommand::Perf(args) } => ("check perf", &args.change),
             Self::Compact(args) => ("compact", &args.change),
             Self::Defrag(args) => ("defrag", &args.change),
             Self::Delete(args) => ("delete", &args.change),

@@ -13,6 +13,7 @@ macro_rules! usage_error {
 
 mod alarms;
 mod args;
+mod check;
 mod compact;
 mod config_cmd;
 mod connect;
@@ -97,6 +98,7 @@ fn run_command(cli: &Cli) -> Result<Exit> {
         Command::Diagnose(args) => diagnose::run(global, args),
         Command::UpgradeCheck(args) => upgrade_check::run(global, args),
         Command::Alarms { command } => alarms::run(global, command.as_ref()),
+        Command::Check { command: check::CheckCommand::Perf(args) } => check::run(global, args),
         Command::Compact(args) => compact::run(global, args),
         Command::Defrag(args) => defrag::run(global, args),
         Command::Delete(args) => delete::run(global, args),

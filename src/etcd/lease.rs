@@ -1,5 +1,6 @@
-//! The calls for the cluster lock: a key with a lease, so that the lock expires when its holder dies.
+//! The calls for keys with a lease, which expire when etcdtop dies: the cluster lock, and the keys of a performance check.
 
+use std::fmt;
 use std::time::Duration;
 
 use etcd_client::{Compare, CompareOp, Error, GetOptions, PutOptions, Txn, TxnOp, TxnOpResponse};
@@ -14,9 +15,17 @@ pub const KEY: &str = "etcdtop/lock";
 
 /// An operation runs without a lock that cannot be written within this time.
 pub const LOCK_TIMEOUT: Duration = Duration::from_secs(5);
+/// Longer than etcd's own timeout of 7 s, whose error says more.
+const PUT_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LeaseId(i64);
+
+impl fmt::Display for LeaseId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:016x}", self.0)
+    }
+}
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LockResult {
@@ -27,6 +36,23 @@ pub enum LockResult {
 }
 
 impl Connection {
+    pub(crate) async fn grant_lease(&self, permit: &Permit, ttl: Duration) -> Result<LeaseId, EtcdError> {
+        let seconds = i64::try_from(ttl.as_secs()).unwrap_or(i64::MAX);
+        let granted = self.call_with_permit(permit, LOCK_TIMEOUT, self.leases().grant(seconds, None)).await?;
+        Ok(LeaseId(granted.id()))
+    }
+
+    pub(crate) async fn put_with_lease(
+        &self,
+        permit: &Permit,
+        key: Vec<u8>,
+        value: &[u8],
+        lease: LeaseId,
+    ) -> Result<(), EtcdError> {
+        let options = PutOptions::new().with_lease(lease.0);
+        self.call_with_permit(permit, PUT_TIMEOUT, self.kv().put(key, value, Some(options))).await.map(drop)
+    }
+
     /// Puts the key with a new lease, if the key does not exist or if `may_replace` accepts its value.
     /// After an error, the put may have succeeded all the same. Then the key expires with its lease.
     pub async fn acquire_lock(
@@ -36,9 +62,7 @@ impl Connection {
         ttl: Duration,
         may_replace: impl Fn(&str) -> bool,
     ) -> Result<LockResult, EtcdError> {
-        let seconds = i64::try_from(ttl.as_secs()).unwrap_or(i64::MAX);
-        let granted = self.call_with_permit(permit, LOCK_TIMEOUT, self.leases().grant(seconds, None)).await?;
-        let lease = LeaseId(granted.id());
+        let lease = self.grant_lease(permit, ttl).await?;
         let mut condition = Compare::create_revision(KEY, CompareOp::Equal, 0);
         loop {
             let put = Txn::new()
@@ -53,7 +77,7 @@ impl Connection {
                 Ok(reply) => reply,
                 Err(error) => {
                     // If this fails, the lease expires later.
-                    let _ = self.release_lock(permit, lease).await;
+                    let _ = self.revoke_lease(permit, lease).await;
                     return Err(error);
                 }
             };
@@ -67,7 +91,7 @@ impl Connection {
                 Some(value) => {
                     let theirs = String::from_utf8_lossy(&value).into_owned();
                     if !may_replace(&theirs) {
-                        let _ = self.release_lock(permit, lease).await;
+                        let _ = self.revoke_lease(permit, lease).await;
                         return Ok(LockResult::Theirs(theirs));
                     }
                     Compare::value(KEY, CompareOp::Equal, value)
@@ -117,9 +141,11 @@ impl Connection {
         self.call_with_permit(permit, LOCK_TIMEOUT, renewed).await
     }
 
-    /// Revokes the lease, which deletes the key.
-    /// If that fails, the key expires later.
-    pub async fn release_lock(&self, permit: &Permit, lease: LeaseId) -> Result<(), EtcdError> {
-        self.call_with_permit(permit, LOCK_TIMEOUT, self.leases().revoke(lease.0)).await.map(drop)
+    /// Deletes the keys of the lease. A lease that is gone already is no error.
+    pub async fn revoke_lease(&self, permit: &Permit, lease: LeaseId) -> Result<(), EtcdError> {
+        match self.call_with_permit(permit, LOCK_TIMEOUT, self.leases().revoke(lease.0)).await {
+            Ok(_) | Err(EtcdError::Rpc { code: tonic::Code::NotFound, .. }) => Ok(()),
+            Err(error) => Err(error),
+        }
     }
 }

@@ -194,7 +194,7 @@ impl Connection {
     }
 
     /// A linearizable count of a range, and the current revision.
-    pub(crate) async fn count_to_delete(
+    pub(crate) async fn count_range(
         &self,
         start: &[u8],
         end: &[u8],

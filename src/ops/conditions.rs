@@ -1,10 +1,11 @@
 //! What must be true of the cluster before and after a step. The planner uses the same conditions as the engine, for its preflight
 //! checks. No I/O.
 
+use crate::model::member::Quota;
 use crate::model::revisions::format_revision;
 use crate::model::units::{percent, thousands};
 use crate::model::{
-    AlarmKind, ClusterId, ClusterView, Conflict, MemberId, MemberState, MemberView, Revision,
+    AlarmKind, Bytes, ClusterId, ClusterView, Conflict, MemberId, MemberState, MemberView, Revision,
 };
 
 use super::plan::{Plan, PlanRequest, StepAction};
@@ -14,6 +15,10 @@ use crate::poll::SAME_MOMENT;
 pub mod membership;
 
 pub use crate::model::member::MAX_LAG;
+
+pub(super) const DEFAULT_QUOTA: Bytes = Bytes(2 << 30);
+/// The rest of the quota is for other clients, and for the removal of the test keys.
+pub(super) const MAX_PERF_QUOTA_SHARE: f64 = 0.8;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[must_use]
@@ -192,7 +197,36 @@ pub fn check_before(cluster: ClusterId, action: &StepAction, view: &ClusterView)
         StepAction::TestWrite { .. } => has_leader,
         StepAction::Member { change } => all([has_leader, membership::check_before(change, view)]),
         StepAction::Delete { .. } => all([has_leader, no_corrupt(view)]),
+        StepAction::CheckPerf { options } => {
+            all([can_keep_writing(view, cluster), is_steady(view), can_grow(view, options.max_growth())])
+        }
     }
+}
+
+/// Whether a performance check may continue. A lag is normal under its load.
+pub(super) fn can_keep_writing(view: &ClusterView, cluster: ClusterId) -> Condition {
+    let no_alarm =
+        view.alarms.first().map_or(Met, |a| Failed(format!("{} is raised: run etcdtop diagnose", a.kind)));
+    let voters = all(view.members.iter().filter(|m| m.is_voter()).map(is_healthy));
+    all([no_alarm, voters, has_leader(view, cluster), can_grow(view, Bytes(0))])
+}
+
+/// Learners count too, because they also raise NOSPACE.
+fn can_grow(view: &ClusterView, growth: Bytes) -> Condition {
+    all(view.members.iter().filter(|m| m.listed && m.quota() != Quota::Unlimited).filter_map(|m| {
+        let size = Bytes(m.db_size()?.0.saturating_add(growth.0));
+        let quota = m.quota().bytes().unwrap_or(DEFAULT_QUOTA);
+        let (verb, advice) = match growth.0 {
+            0 => ("is", "compact and defragment"),
+            _ => ("could reach", "use a smaller --load or --duration"),
+        };
+        let (name, limit) = (m.label(), percent(MAX_PERF_QUOTA_SHARE));
+        (size.share_of(quota) > MAX_PERF_QUOTA_SHARE).then(|| {
+            Failed(format!(
+                "the db size of {name} {verb} {size}, above {limit} of its quota {quota}: {advice}"
+            ))
+        })
+    }))
 }
 
 /// The snapshot before a deletion must contain the counted keys, so its member must have applied their revision.
@@ -356,6 +390,7 @@ pub fn check_after(cluster: ClusterId, action: &StepAction, view: &ClusterView) 
         | StepAction::Compact { .. }
         | StepAction::TestWrite { .. }
         | StepAction::Delete { .. }
+        | StepAction::CheckPerf { .. }
         | StepAction::Snapshot { .. }
         | StepAction::HashCheck => Met,
     }

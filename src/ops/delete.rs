@@ -27,9 +27,10 @@ const MAX_SAMPLE_PAGES: usize = 16;
 const MAX_SAMPLE_BYTES: u64 = 16 << 20;
 /// The sample ends when etcd has visited this many keys of its index for it.
 const MAX_SAMPLE_VISITS: u64 = 2_000_000;
-const MAX_PAUSE: Duration = Duration::from_secs(1);
+pub(super) const MAX_PAUSE: Duration = Duration::from_secs(1);
 
-const NO_PERMISSION: &str = "permission denied: use a user whose role may read and write these keys";
+pub(super) const NO_PERMISSION: &str =
+    "permission denied: use a user whose role may read and write these keys";
 /// See etcd#13435. A delete without the transaction could remove keys that the snapshot lacks.
 const OLD_RELEASE: &str = "above its quota, etcd before 3.4.20 and 3.5.7 refuses the transaction that protects newer keys: use etcdctl del";
 
@@ -68,11 +69,11 @@ pub async fn measure(
 }
 
 async fn measure_on(connection: &Connection, target: &DeleteTarget) -> Result<DeleteSize, EtcdError> {
-    let (keys, revision) = connection.count_to_delete(&target.key, &target.end(), None).await?;
+    let (keys, revision) = connection.count_range(&target.key, &target.end(), None).await?;
     let mut size = DeleteSize { revision, keys, below_slash: 0, sample_keys: 0, sample_bytes: Bytes(0) };
     if target.lacks_slash() {
         let below = DeleteTarget { key: [&target.key[..], b"/"].concat(), is_prefix: true };
-        size.below_slash = connection.count_to_delete(&below.key, &below.end(), Some(revision)).await?.0;
+        size.below_slash = connection.count_range(&below.key, &below.end(), Some(revision)).await?.0;
     }
     let (mut cursor, mut visits) = (PageCursor::new(target), 0);
     for _ in 0..MAX_SAMPLE_PAGES {
@@ -177,7 +178,7 @@ impl Deletion<'_> {
             report.changed += self.delete_page(&page.keys).await?;
             cursor.advance(&page);
         }
-        Ok(self.connection.count_to_delete(&target.key, &successor(&target.key), None).await?.1)
+        Ok(self.connection.count_range(&target.key, &successor(&target.key), None).await?.1)
     }
 
     /// Returns the number of keys that a client has changed since they were listed.

@@ -357,7 +357,11 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
         let end = match called.outcome {
             Ok(returned) => {
                 output = returned;
-                StepOutcome::Done
+                output
+                    .perf
+                    .as_ref()
+                    .and_then(|perf| perf.failure())
+                    .map_or(StepOutcome::Done, StepOutcome::Failed)
             }
             Err(error) if error.is_compacted() => {
                 StepOutcome::NotNeeded("another client has already compacted this revision".into())
@@ -394,10 +398,13 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
             note: output.note.or(journal_error.map(|e| e.to_string())),
             file: output.file,
             hashes: output.hashes,
+            perf: output.perf,
         };
         let end = self.end_step(end, stats).await;
-        let is_partial =
-            matches!((&self.step().action, &end), (StepAction::Delete { .. }, StepOutcome::Failed(_)));
+        let is_partial = matches!(
+            (&self.step().action, &end),
+            (StepAction::Delete { .. } | StepAction::CheckPerf { .. }, StepOutcome::Failed(_))
+        );
         if let Some(reason) = self.stop_reason().filter(|_| is_cancelled || is_partial) {
             return Err(WaitError::Ended(self.stopped(reason, "in")));
         }

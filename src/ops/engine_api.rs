@@ -9,6 +9,7 @@ use tokio::sync::watch;
 
 use super::event::{Progress, StopRequest};
 use super::outcome::OperationOutcome;
+use super::perf::PerfReport;
 use super::plan::StepAction;
 use crate::etcd::{EtcdError, Permit};
 use crate::model::hashes::HashCheck;
@@ -43,6 +44,7 @@ pub struct CallOutput {
     /// A saved snapshot.
     pub file: Option<PathBuf>,
     pub hashes: Option<HashCheck>,
+    pub perf: Option<Box<PerfReport>>,
 }
 
 /// The cluster that a plan is carried out on.

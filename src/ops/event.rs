@@ -28,8 +28,10 @@ pub enum Progress {
     /// All bytes of a snapshot are in the file. It is verified before it gets its final name.
     #[serde(rename = "verifies")]
     Verifying,
-    /// How many keys of a deletion are gone.
+    /// How many keys of a deletion are gone, or how many a performance check has written.
     Keys { done: u64, of: u64 },
+    /// A performance check has ended its writes.
+    RemovingKeys,
 }
 
 impl fmt::Display for Progress {
@@ -49,6 +51,7 @@ impl fmt::Display for Progress {
                     left => write!(f, ", ~{} left", age(Duration::from_secs(left))),
                 }
             }
+            Self::RemovingKeys => f.write_str("removing the keys"),
             Self::Verifying => f.write_str("received, being verified"),
             Self::Keys { done, of } => write!(f, "{} of {} keys", thousands(*done), thousands(*of)),
         }

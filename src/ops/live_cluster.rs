@@ -13,6 +13,7 @@ use super::event::{Progress, StopRequest};
 use super::lock::{ClusterLock, boottime, reachable_voters};
 use super::member_request::MemberChange;
 use super::outcome::OperationOutcome;
+use super::perf::PerfCheck;
 use super::plan::StepAction;
 use super::save_snapshot::{self, SaveHandle};
 use super::snapshots::SnapshotLister;
@@ -225,6 +226,19 @@ impl LiveCluster {
                 let deletion =
                     Deletion { connection: &connection, permit, size, progress, stop: self.stop.as_ref() };
                 output.note = Some(Box::pin(deletion.run(target, &self.poll)).await?);
+            }
+            StepAction::CheckPerf { options } => {
+                let Self { cluster, dialer, poll, stop, .. } = self;
+                let check = PerfCheck {
+                    options,
+                    cluster: *cluster,
+                    dialer,
+                    poll,
+                    permit,
+                    progress,
+                    stop: stop.as_ref(),
+                };
+                return Box::pin(check.run(connection)).await;
             }
             StepAction::HashCheck => {
                 let checked = run_hash_check(&self.poll.view(), &self.poll, &self.dialer).await;

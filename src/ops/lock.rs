@@ -173,7 +173,7 @@ impl ClusterLock {
         let lease = self.holder.lease.lock().await.take();
         self.renewal.abort_all();
         let Some(lease) = lease else { return };
-        let call = async { self.holder.connect().await?.release_lock(&self.holder.permit, lease.id).await };
+        let call = async { self.holder.connect().await?.revoke_lease(&self.holder.permit, lease.id).await };
         if let Err(error) = with_timeout(call).await {
             tracing::warn!("the cluster lock cannot be removed and will expire: {error}");
         }
@@ -236,7 +236,7 @@ impl LockState {
                 self.revision.get_or_init(|| revision);
                 if let Some(old) = lease.replace(LockLease { id, ttl, renewed_at }) {
                     // The key does not belong to the old lease any more.
-                    let _ = Box::pin(connection.release_lock(&self.permit, old.id)).await;
+                    let _ = Box::pin(connection.revoke_lease(&self.permit, old.id)).await;
                 }
                 Ok(())
             }

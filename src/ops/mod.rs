@@ -18,6 +18,7 @@ pub mod operation;
 pub mod operation_history;
 pub mod outcome;
 mod pending_call;
+pub mod perf;
 pub mod plan;
 pub mod planner;
 pub mod run_options;

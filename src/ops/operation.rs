@@ -166,6 +166,9 @@ impl Operation {
             Some((_, step, _)) if matches!(step.action, StepAction::Delete { .. }) => {
                 "after this batch".into()
             }
+            Some((_, step, _)) if matches!(step.action, StepAction::CheckPerf { .. }) => {
+                "after the test keys are removed".into()
+            }
             Some((_, step, _)) if step.action.changes_cluster() => format!("after {}", step.title),
             Some((_, step, _)) if matches!(step.action, StepAction::Snapshot { .. }) => {
                 "now; its partial file is removed".into()

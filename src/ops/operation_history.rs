@@ -105,6 +105,9 @@ impl PastOperation {
 
     /// Whether later operations did the rest of this one.
     fn is_superseded(&self, later: &[Self]) -> bool {
+        if self.is_perf_check() {
+            return self.same_cluster(later).any(|later| !later.is_snapshot());
+        }
         if let Some(PlanRequest::Defragment(_)) = &self.request {
             let done = self.defragmented_by(later);
             return self.undefragmented().all(|m| done.contains(&m)) && self.is_disarmed(later);
@@ -136,6 +139,11 @@ impl PastOperation {
     /// A snapshot changes nothing in the cluster and may be saved beside another operation.
     const fn is_snapshot(&self) -> bool {
         matches!(self.request, Some(PlanRequest::Snapshot { .. }))
+    }
+
+    /// An interrupted one is reported until the next operation, and is never resumed.
+    pub const fn is_perf_check(&self) -> bool {
+        matches!(self.request, Some(PlanRequest::CheckPerf { .. }))
     }
 
     /// The last step that was started and has no outcome, and its number from 1.
@@ -268,6 +276,7 @@ impl PastOperation {
             PlanRequest::Member(request) => {
                 finished_reason(&request, view).map_or(Ok(PlanRequest::Member(request)), Err)
             }
+            PlanRequest::CheckPerf { .. } => Err("its keys expire by themselves".into()),
             other => Ok(other),
         }
     }
@@ -301,12 +310,14 @@ pub struct OperationHistory {
 impl OperationHistory {
     /// The last operation that was interrupted, unless later ones did the rest, or a user resumed and then stopped it.
     pub fn resumable_operation(&self) -> Option<&PastOperation> {
-        let mut operations = self.operations.iter().enumerate().rev();
+        let operations = self.operations.iter().enumerate().rev();
         let can_resume = |at: usize, past: &PastOperation| {
             let later = &self.operations[at + 1..];
             past.is_resumable() && !past.is_abandoned(later) && !past.is_superseded(later)
         };
-        operations.find(|(at, past)| can_resume(*at, past)).map(|(_, past)| past)
+        let open = operations.filter(|(at, past)| can_resume(*at, past)).map(|(_, past)| past);
+        // A performance check must not hide an operation that has steps left.
+        open.min_by_key(|past| past.is_perf_check())
     }
 
     /// What is left to do of an interrupted operation. The error says why nothing is left.

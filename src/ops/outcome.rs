@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use super::perf::PerfReport;
 use super::plan::{Step, StepAction};
 use crate::model::Bytes;
 use crate::model::hashes::HashCheck;
@@ -63,7 +64,8 @@ pub fn step_line(step: &Step, end: &StepOutcome, stats: &StepStats) -> String {
         }
         StepOutcome::Failed(reason) => {
             let duration = duration.map_or_else(String::new, |duration| format!(" after {duration}"));
-            format!("{}: failed{duration}: {reason}", step.title)
+            let note = stats.note.as_ref().map_or_else(String::new, |note| format!("; {note}"));
+            format!("{}: failed{duration}: {reason}{note}", step.title)
         }
         StepOutcome::Unknown(reason) => format!("{}: outcome unknown: {reason}", step.title),
         StepOutcome::Skipped(reason) | StepOutcome::NotNeeded(reason) => format!("{}: {reason}", step.title),
@@ -88,6 +90,8 @@ pub struct StepStats {
     pub file: Option<PathBuf>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hashes: Option<HashCheck>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub perf: Option<Box<PerfReport>>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

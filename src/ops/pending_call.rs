@@ -116,7 +116,7 @@ impl PendingCall {
                 let reason = format!("the compact revision is still {}", format_revision(compacted));
                 has_expired.then(|| self.failed(&reason))
             }
-            StepAction::Snapshot { .. } | StepAction::HashCheck => {
+            StepAction::Snapshot { .. } | StepAction::HashCheck | StepAction::CheckPerf { .. } => {
                 Some(StepOutcome::Failed(self.error.to_string()))
             }
             StepAction::Member { change } if membership::is_applied(change, now) => Some(StepOutcome::Done),

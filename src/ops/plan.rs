@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::defrag_rule::DefragRule;
 use super::delete::{DeleteRequest, DeleteSize, DeleteTarget};
 use super::member_request::{MemberChange, MemberRequest};
+use super::perf::{ClusterUsage, PerfOptions};
 use super::run_options::{Permille, RunOptions};
 use crate::model::text::shell_quoted;
 use crate::model::{AlarmKind, Bytes, ClusterId, ClusterView, MemberId, Revision};
@@ -43,6 +44,11 @@ pub enum PlanRequest {
     },
     Delete(DeleteRequest),
     Member(MemberRequest),
+    CheckPerf {
+        options: PerfOptions,
+        /// `None` until the cluster is observed. A plan needs it.
+        usage: Option<ClusterUsage>,
+    },
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -139,6 +145,8 @@ pub enum StepAction {
     Delete { target: DeleteTarget, size: DeleteSize },
     /// A change of the member list.
     Member { change: MemberChange },
+    /// `KV.Put` at a fixed rate, and the removal of these keys.
+    CheckPerf { options: PerfOptions },
 }
 
 impl StepAction {
@@ -161,7 +169,11 @@ impl StepAction {
             Self::Disarm { member, .. } => *member,
             Self::MoveLeader { to, .. } => Some(*to),
             Self::Member { change } => change.member(),
-            Self::Compact { .. } | Self::HashCheck | Self::TestWrite { .. } | Self::Delete { .. } => None,
+            Self::Compact { .. }
+            | Self::HashCheck
+            | Self::TestWrite { .. }
+            | Self::Delete { .. }
+            | Self::CheckPerf { .. } => None,
         }
     }
 
@@ -189,7 +201,11 @@ impl StepAction {
 
     /// Whether clients may have to wait for it. It only starts within the window of the plan.
     pub const fn blocks_clients(&self) -> bool {
-        self.is_rolling() || matches!(self, Self::Compact { .. } | Self::HashCheck | Self::Delete { .. })
+        self.is_rolling()
+            || matches!(
+                self,
+                Self::Compact { .. } | Self::HashCheck | Self::Delete { .. } | Self::CheckPerf { .. }
+            )
     }
 
     /// Whether it goes through Raft, so that any voter can forward it.

@@ -22,6 +22,7 @@ use crate::snapshot::FolderSpace;
 mod defrag;
 mod delete;
 mod member;
+mod perf;
 mod recovery;
 mod snapshot;
 
@@ -117,6 +118,9 @@ pub fn plan(request: &PlanRequest, input: PlanInput<'_>) -> Result<Plan, PlanErr
         PlanRequest::Defragment(options) => builder.defragment(options),
         PlanRequest::MoveLeader { to } => builder.move_leader(*to),
         PlanRequest::Member(request) => builder.change_members(request)?,
+        PlanRequest::CheckPerf { options, usage } => {
+            builder.check_perf(options, usage.ok_or("the cluster was not observed")?);
+        }
         PlanRequest::Disarm => builder.disarm()?,
         PlanRequest::HashCheck => builder.hash_check(),
         PlanRequest::Snapshot { member, folder, name, verify } => {

@@ -330,7 +330,7 @@ fn finalize(
         &metadata.sha256[..12],
         metadata.verified
     );
-    Ok(CallOutput { note: Some(note), file: Some(file.clone()), hashes: None })
+    Ok(CallOutput { note: Some(note), file: Some(file.clone()), ..CallOutput::default() })
 }
 
 type RenameFn = fn(&Path, &Path) -> io::Result<()>;

@@ -25,7 +25,7 @@ pub mod fields;
 mod host;
 mod index;
 mod outputs;
-mod rights;
+pub mod rights;
 mod rules;
 mod states;
 mod tls;

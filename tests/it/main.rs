@@ -37,6 +37,7 @@ mod operating;
 mod ops;
 mod other_clients;
 mod packaging;
+mod perf;
 mod replay;
 mod restore;
 mod restore_member;

@@ -40,7 +40,7 @@ pub struct ChangeArgs {
     /// Confirm the plan; without --yes and without a terminal nothing is changed (exit 3)
     #[arg(short, long)]
     pub(super) yes: bool,
-    /// The name that confirms a dangerous plan; needed to disarm CORRUPT, and for a deletion or removal with a warning
+    /// The name that confirms a dangerous plan; needed to disarm CORRUPT, and for a deletion, removal or check with a warning
     #[arg(long, value_name = "NAME", value_hint = ValueHint::Other)]
     pub(super) confirm: Option<String>,
     /// No effect: etcdtop always takes the cluster lock

@@ -7,6 +7,7 @@ use tokio::task::spawn_blocking;
 
 use super::CommandRun;
 use super::args::ChangeArgs;
+use super::latencies::format_perf;
 use super::report::{RunReport, RunResult, StepJson, planned_steps};
 use crate::cli::output::{self, or_dash, table};
 use crate::model::AlarmKind;
@@ -38,18 +39,17 @@ pub(super) async fn ask(plan: &Plan, args: &ChangeArgs, is_plan_shown: &mut bool
                 shell_quoted(name)
             ));
         }
-        if matches!(plan.request, PlanRequest::Delete(_))
+        let removes = |s: &Step| matches!(s.action.member_change(), Some(MemberChange::RemoveMember { .. }));
+        let risky_change = match plan.request {
+            PlanRequest::Delete(_) => Some("a deletion"),
+            PlanRequest::CheckPerf { .. } => Some("a performance check"),
+            _ => plan.steps.iter().any(removes).then_some("a removal"),
+        };
+        if let Some(change) = risky_change
             && plan.checks.iter().any(|c| c.result == CheckResult::Warn)
         {
             return Err(format!(
-                "--yes does not confirm a deletion with a warning: read it, then use --confirm {}",
-                shell_quoted(name)
-            ));
-        }
-        let removes = |s: &Step| matches!(s.action.member_change(), Some(MemberChange::RemoveMember { .. }));
-        if plan.steps.iter().any(removes) && plan.checks.iter().any(|c| c.result == CheckResult::Warn) {
-            return Err(format!(
-                "--yes does not confirm a removal with a warning: read it, then use --confirm {}",
+                "--yes does not confirm {change} with a warning: read it, then use --confirm {}",
                 shell_quoted(name)
             ));
         }
@@ -153,6 +153,9 @@ pub(super) fn format_result(run: &CommandRun, report: &RunReport<'_>) -> String 
         // cron sends no mail.
         let is_quiet = report.result == RunResult::NothingToDo || run.is_plan_shown;
         return if is_quiet { String::new() } else { format_plan(plan) + &run.old_snapshots.describe() };
+    }
+    if let Some(perf) = report.perf {
+        return format_perf(perf);
     }
     let mut out = format_steps(&report.steps, false);
     if report.reclaimed_bytes > 0 {

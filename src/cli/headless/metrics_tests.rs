@@ -23,6 +23,7 @@ fn report(result: RunResult, exit: u8, finished_at: Timestamp) -> RunReport<'sta
         skipped: &[],
         removes: Vec::new(),
         checks: &[],
+        perf: None,
     }
 }
 

@@ -2,6 +2,7 @@
 
 pub(super) mod args;
 mod confirmation;
+mod latencies;
 pub(super) mod metrics;
 mod old_snapshots;
 pub(super) mod prepare;
@@ -175,6 +176,7 @@ impl CommandRun {
             skipped: plan.map_or(&[], |p| p.skipped.as_slice()),
             removes: self.old_snapshots.files(),
             checks: plan.map_or(&[], |p| p.checks.as_slice()),
+            perf: self.operation.as_ref().and_then(report::perf_report),
         }
     }
 

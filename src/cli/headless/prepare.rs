@@ -28,7 +28,9 @@ use crate::ops::launch::{self, PreparedOperation, access_mode};
 use crate::ops::operation_history::OperationHistory;
 use crate::ops::plan::{CheckResult, Plan, PlanRequest};
 use crate::ops::planner::{self, PlanError, PlanInput};
-use crate::ops::{ConfirmError, ConfirmedPlan, SnapshotLister, confirm, operation_history, save_snapshot};
+use crate::ops::{
+    ConfirmError, ConfirmedPlan, SnapshotLister, confirm, operation_history, perf, save_snapshot,
+};
 use crate::poll::{ClusterPoller, PollOptions};
 use crate::snapshot;
 
@@ -67,6 +69,9 @@ pub(super) async fn confirm_plan(
     let mut request = request(&view)?;
     if let PlanRequest::Delete(DeleteRequest { target, size, .. }) = &mut request {
         *size = Some(measure(&dialer, &poll.handle(), target).await.map_err(NotStarted::Refused)?);
+    }
+    if let PlanRequest::CheckPerf { options, usage } = &mut request {
+        *usage = Some(perf::observe(&dialer, &view, options).await.map_err(NotStarted::Refused)?);
     }
     let folder = state_folder()
         .ok_or_else(|| usage_error!("no folder for the journal: set XDG_STATE_HOME or HOME"))?;
@@ -129,11 +134,12 @@ fn interruption_warning(history: &OperationHistory) -> Option<String> {
     } else {
         ";"
     };
-    Some(format!(
-        "{} was interrupted {}{place} the dashboard can resume it (o)",
-        open.title,
-        open.describe_position()
-    ))
+    let next = if open.is_perf_check() {
+        "its keys expire by themselves"
+    } else {
+        "the dashboard can resume it (o)"
+    };
+    Some(format!("{} was interrupted {}{place} {next}", open.title, open.describe_position()))
 }
 
 /// Prints the first line of a jsonl stream: the planned steps.

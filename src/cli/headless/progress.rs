@@ -255,7 +255,7 @@ fn format_bar(operation: &Operation, step_time: Duration, ascii: bool) -> String
             share = match operation.progress {
                 Progress::Bytes { done, of: Some(of), .. } if of.0 > 0 => done.share_of(of).min(1.0),
                 Progress::Keys { done, of } => crate::model::keys::share(done, of).min(1.0),
-                Progress::Verifying => 1.0,
+                Progress::Verifying | Progress::RemovingKeys => 1.0,
                 // The bar is full only after the last step.
                 _ => estimate.map_or(0.0, |e| (step_time.as_secs_f64() / e.as_secs_f64()).min(0.95)),
             };

@@ -9,6 +9,7 @@ use crate::model::{Bytes, ClusterId, MemberId};
 use crate::ops::OperationEvent;
 use crate::ops::operation::{Operation, StepState};
 use crate::ops::outcome::StepOutcome;
+use crate::ops::perf::PerfReport;
 use crate::ops::plan::{Plan, PlanId, PreflightCheck, Step, StepAction};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -57,6 +58,8 @@ pub(in crate::cli) struct RunReport<'a> {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(in crate::cli) removes: Vec<&'a Path>,
     pub(in crate::cli) checks: &'a [PreflightCheck],
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(in crate::cli) perf: Option<&'a PerfReport>,
 }
 
 /// The state of a step, with the names that JSON and metrics files have.
@@ -212,6 +215,13 @@ fn operation_step<'a>(i: usize, step: &'a Step, state: &'a StepState) -> StepJso
         StepOutcome::NotNeeded(reason) => (ReportedState::Needless, Some(reason.as_str())),
     };
     json
+}
+
+pub(super) fn perf_report(operation: &Operation) -> Option<&PerfReport> {
+    operation.steps.iter().find_map(|(_, state)| match state {
+        StepState::Ended(_, measured) => measured.perf.as_deref(),
+        _ => None,
+    })
 }
 
 /// Bytes that finished defragmentations reclaimed.

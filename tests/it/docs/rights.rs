@@ -94,7 +94,7 @@ fn table() -> Vec<(String, Vec<String>)> {
     .collect()
 }
 
-async fn start_with_authentication(version: &str) -> TestCluster {
+pub async fn start_with_authentication(version: &str) -> TestCluster {
     let spec =
         LabClusterOptions { members: 1, version: Some(version.into()), ..LabClusterOptions::default() };
     let cluster = TestCluster::start(spec).await;

@@ -32,6 +32,7 @@ pub fn title(plan: &Plan) -> String {
         PlanRequest::RecoverNoSpace { .. } => format!("Recover {cluster} from NOSPACE"),
         PlanRequest::Delete(_) => format!("Delete keys of {cluster}"),
         PlanRequest::Member(_) => format!("{} ({cluster})", plan.title.trim_end()),
+        PlanRequest::CheckPerf { .. } => plan.title.clone(),
         PlanRequest::HashCheck => format!("Compare the data of all members of {cluster}"),
         PlanRequest::Disarm => format!("Disarm the alarms of {cluster}"),
         PlanRequest::MoveLeader { .. } => plan.title.replacen("Moving", "Move", 1),

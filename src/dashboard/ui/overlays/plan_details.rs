@@ -78,7 +78,7 @@ const fn term(action: &StepAction) -> &'static str {
         StepAction::Snapshot { .. } => "step: snapshot",
         StepAction::Member { .. } => "step: change members",
         StepAction::HashCheck => "step: hash check",
-        StepAction::TestWrite { .. } => "step: test write",
+        StepAction::TestWrite { .. } | StepAction::CheckPerf { .. } => "step: test write",
         StepAction::Delete { .. } => "step: delete",
     }
 }

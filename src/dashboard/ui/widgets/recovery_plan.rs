@@ -121,6 +121,7 @@ fn steps(view: &ClusterView, plan: &Plan) -> Vec<(String, String)> {
             StepAction::TestWrite { .. } => (step.title.clone(), "puts and deletes a test key".into()),
             StepAction::MoveLeader { .. }
             | StepAction::HashCheck
+            | StepAction::CheckPerf { .. }
             | StepAction::Delete { .. }
             | StepAction::Member { .. } => (step.title.clone(), String::new()),
         };

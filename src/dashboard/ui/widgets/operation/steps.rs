@@ -100,7 +100,7 @@ fn step(r: &Cell<'_>) -> StyledText {
         StepAction::Snapshot { .. } => "save snapshot",
         StepAction::Member { change } => change.label(),
         StepAction::HashCheck => "hash check",
-        StepAction::TestWrite { .. } => "test write",
+        StepAction::TestWrite { .. } | StepAction::CheckPerf { .. } => "test write",
         StepAction::Delete { .. } => "delete keys",
     };
     let or_word = |of_rolling: &str| if r.row.is_rolling { of_rolling.to_owned() } else { word.to_owned() };

@@ -1,0 +1,62 @@
+//! `etcdtop check perf`: measures how fast the cluster writes.
+
+use clap::{Args, Subcommand, ValueHint};
+use color_eyre::Result;
+
+use super::connect::settings;
+use super::exit::Exit;
+use super::global_args::GlobalArgs;
+use super::headless::args::ChangeArgs;
+use super::headless::{self, PlanCommand};
+use crate::config::parse_positive_duration;
+use crate::ops::delete::DeleteTarget;
+use crate::ops::perf::{PerfLoad, PerfOptions};
+use crate::ops::plan::PlanRequest;
+
+#[derive(Debug, Subcommand)]
+pub enum CheckCommand {
+    /// Write test keys at a fixed rate, show the latencies, and remove the keys (exit: 1 if too slow)
+    Perf(PerfArgs),
+}
+
+#[derive(Args, Debug)]
+pub struct PerfArgs {
+    /// Writes a second: s 150, m 1,000, l 8,000, xl 15,000
+    #[arg(long, value_name = "SIZE", value_hint = ValueHint::Other, default_value = "s", value_parser = parse_load)]
+    load: PerfLoad,
+    /// How long to write, from 1s to 5m
+    #[arg(long = "duration", value_name = "DURATION", default_value = "60s", value_parser = parse_seconds)]
+    seconds: u16,
+    /// The start of the test keys; no key may have it yet [default: etcdtop/check-perf/]
+    #[arg(long, value_hint = ValueHint::Other)]
+    prefix: Option<String>,
+    // Flags of etcdctl. The error names the commands that replace them.
+    #[arg(long, alias = "auto-defrag", hide = true)]
+    auto_compact: bool,
+    #[command(flatten)]
+    pub(super) change: ChangeArgs,
+}
+
+pub(super) fn run(global: &GlobalArgs, args: &PerfArgs) -> Result<Exit> {
+    if args.auto_compact {
+        return Err(usage_error!(
+            "--auto-compact and --auto-defrag affect all clients, so they are separate plans: after the check, run etcdtop compact --keep 0 && etcdtop defrag"
+        ));
+    }
+    let settings = settings(global)?;
+    let prefix =
+        args.prefix.clone().unwrap_or_else(|| format!("{}check-perf/", settings.test_key_prefix.value));
+    let prefix = DeleteTarget { key: prefix.into(), is_prefix: true };
+    let options = PerfOptions { prefix, load: args.load, seconds: args.seconds };
+    let command = PlanCommand { name: "check perf", args: &args.change, options: args.change.options() };
+    headless::run(&settings, &command, |_| Ok(PlanRequest::CheckPerf { options, usage: None }))
+}
+
+fn parse_load(text: &str) -> Result<PerfLoad, &'static str> {
+    text.parse().map_err(|_| "use s, m, l or xl")
+}
+
+fn parse_seconds(text: &str) -> Result<u16, String> {
+    let seconds = u16::try_from(parse_positive_duration(text)?.as_secs()).ok();
+    seconds.filter(|seconds| (1..=300).contains(seconds)).ok_or_else(|| "must be between 1s and 5m".into())
+}
