@@ -17,7 +17,9 @@ use jiff::Timestamp;
 use super::reader::{KeysError, MemberReader};
 use crate::etcd::EtcdError;
 use crate::etcd::ranges::{KeyPage, KeyRange};
-use crate::model::keys::{KUBERNETES_ROOTS, KeyCounts, KeyGroup, KeyLevel, LARGE_RESOURCES, prefix_end};
+use crate::model::keys::{
+    KUBERNETES_ROOTS, KeyCounts, KeyGroup, KeyLevel, LARGE_RESOURCES, prefix_end, successor,
+};
 
 /// Keys of one response while counting. It saves requests for small groups.
 const COUNT_PAGE: u16 = 32;
@@ -94,7 +96,7 @@ where
         let group = level.group_of(last);
         let end = group.end().min(range.end.clone());
         if group.is_prefix {
-            let rest = fetch(KeyGroup::key(&last[..]).end()..end.clone(), 0).await?.count;
+            let rest = fetch(successor(last)..end.clone(), 0).await?.count;
             *counts.entry(group).or_default() += rest;
             remaining = remaining.saturating_sub(rest);
         }

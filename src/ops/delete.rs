@@ -11,12 +11,13 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
-use self::cursor::{PageCursor, successor};
+use self::cursor::PageCursor;
 pub use self::target::{DeleteRequest, DeleteSize, DeleteTarget};
 use super::event::{Progress, StopRequest};
 use super::lock::reachable_voters;
 use crate::etcd::mutate::ListedKey;
 use crate::etcd::{Connection, Dialer, EtcdError, Permit};
+use crate::model::keys::successor;
 use crate::model::units::thousands;
 use crate::model::{AlarmKind, Bytes, ClusterView, Revision};
 use crate::poll::PollHandle;

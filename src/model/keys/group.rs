@@ -48,7 +48,7 @@ impl KeyGroup {
 
     /// The first key after the group.
     pub fn end(&self) -> Vec<u8> {
-        if self.is_prefix { prefix_end(&self.path) } else { [&self.path[..], &[0]].concat() }
+        if self.is_prefix { prefix_end(&self.path) } else { successor(&self.path) }
     }
 
     pub fn shell_quoted(&self) -> String {
@@ -117,12 +117,20 @@ pub fn resource_name(key: &[u8]) -> Option<String> {
     })
 }
 
-/// The first key after all keys with this prefix. No such key exists for an empty prefix, so a very high key stands for it.
+/// The smallest key after this one.
+pub fn successor(key: &[u8]) -> Vec<u8> {
+    [key, &[0]].concat()
+}
+
+/// The first key after all keys with this prefix. `None` if the prefix is empty or has only bytes of 0xff.
+pub fn key_after_prefix(prefix: &[u8]) -> Option<Vec<u8>> {
+    let at = prefix.iter().rposition(|b| *b < 0xff)?;
+    Some([&prefix[..at], &[prefix[at] + 1]].concat())
+}
+
+/// As [`key_after_prefix`], with a very high key for `None`, so that ends can be compared.
 pub fn prefix_end(prefix: &[u8]) -> Vec<u8> {
-    match prefix.iter().rposition(|b| *b < 0xff) {
-        Some(at) => [&prefix[..at], &[prefix[at] + 1]].concat(),
-        None => vec![0xff; prefix.len() + 256],
-    }
+    key_after_prefix(prefix).unwrap_or_else(|| vec![0xff; prefix.len() + 256])
 }
 
 /// Bytes that are not UTF-8 become `\xNN`.

@@ -5,7 +5,9 @@ mod level;
 mod report;
 mod sums;
 
-pub use group::{KUBERNETES_ROOTS, KeyGroup, LARGE_RESOURCES, prefix_end, resource_name};
+pub use group::{
+    KUBERNETES_ROOTS, KeyGroup, LARGE_RESOURCES, key_after_prefix, prefix_end, resource_name, successor,
+};
 pub use level::KeyLevel;
 pub use report::{GroupSizes, KeyCounts, KeyReport, KeySizes, WriteCounts, WriteReport, WriterName};
 pub use sums::{GroupSums, LargestSums, MAX_PATH, Summable, share};

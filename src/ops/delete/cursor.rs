@@ -3,16 +3,12 @@
 
 use super::target::DeleteTarget;
 use crate::etcd::mutate::StoredKeys;
+use crate::model::keys::successor;
 
 /// A window with more pages is made narrower.
 const MAX_WINDOW_PAGES: u64 = 16;
 /// Each byte that is added to the window costs one request later.
 const MAX_ADDED_BYTES: usize = 256;
-
-/// The smallest key after this one.
-pub(super) fn successor(key: &[u8]) -> Vec<u8> {
-    [key, &[0]].concat()
-}
 
 pub(super) struct PageCursor {
     /// `None` after the last page.

@@ -7,8 +7,7 @@ use itertools::Itertools;
 use serde::{Deserialize, Serialize};
 
 use crate::etcd::lease::KEY as LOCK_KEY;
-use crate::model::keys::KUBERNETES_ROOTS;
-use crate::model::text::shell_quoted;
+use crate::model::keys::{KUBERNETES_ROOTS, KeyGroup, key_after_prefix, successor};
 use crate::model::{Bytes, Revision};
 
 /// etcd applies nothing else during a batch, and a watcher gets it as one message.
@@ -66,12 +65,10 @@ impl DeleteTarget {
 
     /// The `range_end` for etcd, where a single zero byte means no end.
     pub(super) fn end(&self) -> Vec<u8> {
-        if !self.is_prefix {
-            return [&self.key[..], &[0]].concat();
-        }
-        match self.key.iter().rposition(|byte| *byte < 0xff) {
-            Some(last) => [&self.key[..last], &[self.key[last] + 1]].concat(),
-            None => vec![0],
+        if self.is_prefix {
+            key_after_prefix(&self.key).unwrap_or_else(|| vec![0])
+        } else {
+            successor(&self.key)
         }
     }
 
@@ -108,8 +105,7 @@ impl DeleteTarget {
         if self.key.contains(&0) {
             return "# etcdctl cannot take a key with a zero byte".into();
         }
-        let as_bytes = |_| format!("$'{}'", self.key.escape_ascii());
-        let key = std::str::from_utf8(&self.key).map_or_else(as_bytes, shell_quoted);
+        let key = KeyGroup::key(&self.key[..]).shell_quoted();
         format!("etcdctl del {}-- {key}", if self.is_prefix { "--prefix " } else { "" })
     }
 }
