@@ -20,7 +20,7 @@ use crate::support::wait_timeout;
 
 const DELETE_JOBS: [&str; 4] = ["delete", "jobs/", "--prefix", "--yes"];
 
-/// One member, which etcdtop reaches through a proxy.
+/// etcdtop reaches the leader through a proxy.
 struct DeleteTest {
     job: JobHost,
     client: Client,
@@ -34,15 +34,19 @@ fn job_key(number: usize) -> String {
 
 impl DeleteTest {
     async fn start(version: &str, jobs: usize) -> Self {
+        Self::with_members(1, version, jobs).await
+    }
+
+    async fn with_members(members: usize, version: &str, jobs: usize) -> Self {
         let spec = LabClusterOptions {
-            members: 1,
+            members,
             version: Some(version.into()),
             quota: Some(Bytes(16 << 20)),
             extra_args: [stable_leader_args(), vec!["--unsafe-no-fsync".into()]].concat(),
             ..LabClusterOptions::default()
         };
         let cluster = TestCluster::start(spec).await;
-        let endpoint = cluster.endpoints_text();
+        let endpoint = cluster.endpoints()[cluster.leader()].raw().to_owned();
         let proxy = FaultProxy::to(endpoint.trim_start_matches("http://").into()).await;
         let mut client = Client::connect([endpoint], None).await.unwrap();
         // The first two are right before and after the prefix.
@@ -156,9 +160,10 @@ async fn mistakes_delete_nothing_and_a_key_deletes_only_itself() {
     assert_eq!(test.count("").await - test.count("etcdtop/").await, 12);
 }
 
+/// Followers count the keys and send the snapshot, and the leader deletes.
 #[tokio::test(flavor = "multi_thread")]
 async fn writes_during_the_deletion_are_never_lost() {
-    let test = DeleteTest::start("3.5", 201).await;
+    let test = DeleteTest::with_members(3, "3.5", 201).await;
     test.proxy.set(ProxyFault::Delay(Duration::from_millis(10)));
     let mut running = test.job.start(&DELETE_JOBS);
     running.wait_for_event("the deletion", |e| e["event"] == "step_begins" && e["step"] == 2).await;
