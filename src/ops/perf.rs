@@ -11,6 +11,7 @@ use std::time::Duration;
 use futures_util::future::try_join_all;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use tokio::sync::watch;
+use tokio::task::coop::{consume_budget, unconstrained};
 use tokio::time::{Instant, sleep, sleep_until};
 
 pub use self::report::{PerfReport, format_micros};
@@ -185,7 +186,9 @@ impl PerfCheck<'_> {
             })
         });
         let mut puts = stream::iter(puts).buffer_unordered(parallel.into());
-        while let Some(latency) = puts.try_next().await? {
+        // With tokio's budget inside of the puts, a busy task polls some of them last again and again, which counts as latency.
+        while let Some(latency) = unconstrained(puts.try_next()).await? {
+            consume_budget().await;
             micros.push(u64::try_from(latency.as_micros()).unwrap_or(u64::MAX));
             if micros.len().is_multiple_of(parallel.into()) {
                 self.progress
