@@ -171,6 +171,9 @@ impl Operation {
             Some((_, step, _)) if matches!(step.action, StepAction::Delete { .. }) => {
                 "after this batch".into()
             }
+            Some((_, step, _)) if matches!(step.action, StepAction::CheckPerf { .. }) => {
+                "after the test keys are removed".into()
+            }
             Some((_, step, _))
                 if step.action.changes_cluster() && step.action.restarted_member().is_none() =>
             {

@@ -120,7 +120,7 @@ fn step(r: &Cell<'_>) -> StyledText {
         StepAction::Member { change } => change.label(),
         StepAction::Restart { .. } => "restart",
         StepAction::HashCheck => "hash check",
-        StepAction::TestWrite { .. } => "test write",
+        StepAction::TestWrite { .. } | StepAction::CheckPerf { .. } => "test write",
         StepAction::Delete { .. } => "delete keys",
     };
     let or_word = |of_rolling: &str| if r.row.is_rolling { of_rolling.to_owned() } else { word.to_owned() };
