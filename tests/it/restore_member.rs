@@ -1,5 +1,7 @@
 //! `etcdtop snapshot restore`, with real etcdutl and etcd. The tests play the kubelet.
 
+mod interrupted;
+
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{MetadataExt, PermissionsExt, chown, symlink};
 use std::path::{Path, PathBuf};
@@ -12,8 +14,9 @@ use tempfile::TempDir;
 
 use crate::cli::{RunOutput, json, run_with};
 use crate::docs::fields::check_documented;
+use crate::packaging::command;
 use crate::restore::{Hosts, NAMESPACE};
-use crate::support::cluster::TestCluster;
+use crate::support::cluster::{TestCluster, program};
 use crate::support::process::send;
 use crate::support::pty::Pty;
 use crate::support::{wait_for, wait_timeout};
@@ -85,7 +88,7 @@ fn etcdutl(version: &str) -> PathBuf {
 }
 
 /// Another process writes the program. Otherwise the child of another test could inherit the open file, and it could not be run.
-fn install(from: &Path, to: &Path) {
+pub fn install(from: &Path, to: &Path) {
     assert!(std::process::Command::new("install").args([from, to]).status().unwrap().success());
 }
 
@@ -319,6 +322,7 @@ fn interrupted_restore_continues_and_keeps_old_data_owner_and_mode() {
     // An etcd starts after the checks.
     host.install_etcdutl("3.6", "");
     let mut program = host.start(ALONE);
+    program.wait("an earlier run has not finished: it has not changed the old data");
     program.wait("Type m1 and press Enter");
     let wal = fs::File::create(member.join("wal/old")).unwrap();
     rustix::fs::fcntl_lock(&wal, rustix::fs::FlockOperation::LockExclusive).unwrap();
@@ -384,5 +388,57 @@ fn etcdutl_that_another_user_can_choose_is_not_run() {
         pod.wait("open");
         host.expect(&flags, code, "etcdutl");
         assert_eq!(host.path("has-run").exists(), code == 0);
+    }
+}
+
+/// A script plays containerd's ctr.
+#[test]
+fn etcdutl_is_taken_from_the_image_that_the_manifest_names() {
+    let host = RestoreHost::without_cluster();
+    fs::rename(host.path("bin/etcdutl"), host.path("in-image")).unwrap();
+    let script = r#"#!/bin/sh
+        PATH=/usr/bin:/bin; cd "${0%/bin/ctr}"; umask 022
+        case "$1 $2 $3 $4" in
+        "--namespace=k8s.io images mount example.org/etcd@sha256:ab")
+            mkdir -p "$5/usr/local/bin" && cp -P in-image "$5/usr/local/bin/etcdutl" && printf %s "$5" > mounted;;
+        "--namespace=k8s.io images unmount --rm") rm -r "${5:?}/usr";;
+        *) exit 1;;
+        esac"#;
+    fs::write(host.path("script"), script).unwrap();
+    install(&host.path("script"), &host.path("bin/ctr"));
+    fs::write(host.path("manifests/etcd.yaml"), POD.replace("3.6.5-0", "3.6.5-0@sha256:ab")).unwrap();
+    let flags = format!("{ALONE} --confirm=m1");
+    for path in ["manifests/etcd.yaml", "bin/ctr"] {
+        set_mode(host.path(path), 0o777);
+        host.expect(&flags, 3, "another user can change");
+        set_mode(host.path(path), 0o755);
+    }
+    assert!(!host.path("mounted").exists());
+    // A link in an image leads to a file of the host.
+    fs::rename(host.path("in-image"), host.path("on-host")).unwrap();
+    symlink(host.path("on-host"), host.path("in-image")).unwrap();
+    host.expect(&flags, 3, "has no /usr/local/bin/etcdutl");
+    assert!(!host.path("has-run").exists());
+    fs::rename(host.path("on-host"), host.path("in-image")).unwrap();
+    host.expect(&flags, 0, "etcdutl of example.org/etcd@sha256:ab");
+    assert!(!Path::new(&fs::read_to_string(host.path("mounted")).unwrap()).exists());
+}
+
+/// The restore needs the size of the file and 128 MiB, and 256 MiB must stay free.
+#[test]
+fn restore_is_refused_without_enough_space() {
+    let host = RestoreHost::without_cluster();
+    let flags = format!("{ALONE} --confirm=m1 --etcdutl=@/bin/etcdutl");
+    let namespaces = if geteuid().is_root() { "-m" } else { "-Urm" };
+    for (size, says, end) in
+        [("384m", "256 MiB must stay free", "exit 3\n0\n"), ("390m", "has space", "exit 0\n2\n")]
+    {
+        let script =
+            format!(r#"mount -t tmpfs -o size={size} disk "$0" && "$@"; echo exit $?; ls "$0" | wc -l"#);
+        let mut shell = command("/usr/bin/unshare");
+        shell.args([namespaces, "sh", "-c", &script]).arg(host.path("data")).arg(program());
+        let output = host.with_command(&flags, |args, _| shell.args(args).output().unwrap());
+        assert!(String::from_utf8_lossy(&output.stderr).contains(says), "{output:?}");
+        assert!(output.stdout.ends_with(end.as_bytes()), "{output:?}");
     }
 }

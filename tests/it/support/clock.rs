@@ -1,10 +1,11 @@
 //! Changes the time of day for etcdtop only. etcd is not affected, because it does not get the time from the C library.
 
 use std::path::PathBuf;
-use std::process::Command;
 
 use jiff::Timestamp;
 use tempfile::TempDir;
+
+use super::process::compile_library;
 
 /// A library that etcdtop loads with `LD_PRELOAD`, and that replaces `clock_gettime`.
 pub struct MovedClock {
@@ -12,13 +13,9 @@ pub struct MovedClock {
 }
 
 impl MovedClock {
-    /// Compiles the library with the C compiler that Rust links with.
     pub fn new() -> Self {
         let this = Self { folder: tempfile::tempdir().unwrap() };
-        let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/support/clock.c");
-        let compiled =
-            Command::new("cc").args(["-shared", "-fPIC", source, "-o"]).arg(this.library()).status();
-        assert!(compiled.is_ok_and(|status| status.success()), "cc is needed to compile {source}");
+        compile_library("clock.c", &this.library());
         this
     }
 

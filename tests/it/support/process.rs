@@ -1,5 +1,8 @@
 //! Sends signals to processes and reads their state from /proc.
 
+use std::path::Path;
+use std::process::Command;
+
 use rustix::process::{Pid, Signal, kill_process};
 
 pub fn send(pid: i32, signal: Signal) {
@@ -25,4 +28,11 @@ pub fn members(pid: i32) -> Vec<i32> {
 
 pub fn is_alive(pid: i32) -> bool {
     std::fs::read_to_string(format!("/proc/{pid}/stat")).is_ok_and(|s| !s.contains(") Z "))
+}
+
+/// Compiles a file of this folder for `LD_PRELOAD`, with the C compiler that Rust links with.
+pub fn compile_library(name: &str, library: &Path) {
+    let source = format!("{}/tests/it/support/{name}", env!("CARGO_MANIFEST_DIR"));
+    let compiled = Command::new("cc").args(["-shared", "-fPIC", &source, "-o"]).arg(library).status();
+    assert!(compiled.is_ok_and(|status| status.success()), "cc is needed to compile {source}");
 }

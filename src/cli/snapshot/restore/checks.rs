@@ -5,12 +5,11 @@ use std::os::unix::fs::MetadataExt;
 use itertools::Itertools;
 
 use super::etcdutl::Etcdutl;
-use super::static_pods::{API_SERVER, ETCD, MANIFESTS, PodManifest};
+use super::static_pods::{API_SERVER, ETCD, MANIFESTS};
 use super::target::{MemberRestore, resolve};
 use crate::lab::drill::WAL_SIZE;
 use crate::model::Bytes;
 use crate::model::known_defects::{Release, minor_release};
-use crate::model::text::shell_quoted;
 use crate::ops::plan::CheckResult::{self, Block, Pass, Warn};
 use crate::ops::plan::PreflightCheck;
 use crate::snapshot::data_folder::RestoreStage;
@@ -238,7 +237,8 @@ impl RestoreChecks {
             (3, 5) if restore.bump().is_some() => Release(3, 5, 10),
             (major, minor) => Release(major, minor, 0),
         };
-        match Etcdutl::find(restore.args.etcdutl.as_deref(), needed, &restore.data) {
+        match Etcdutl::find(restore.args.etcdutl.as_deref(), needed, &restore.data, restore.manifest.as_ref())
+        {
             Ok(found) => {
                 self.add(Pass, format!("etcdutl is {}", found.label));
                 self.etcdutl = Some(found);
@@ -249,12 +249,6 @@ impl RestoreChecks {
                 )];
                 lines.extend(reasons);
                 lines.push("Take it from the release archive of etcd, and use --etcdutl".into());
-                lines.extend(restore.manifest.as_ref().and_then(PodManifest::image).map(|image| {
-                    format!(
-                        "The image may have it in usr/local/bin: ctr -n k8s.io images mount {} FOLDER",
-                        shell_quoted(image)
-                    )
-                }));
                 self.add(Block, lines.join(". "));
             }
         }

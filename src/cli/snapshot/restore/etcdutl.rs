@@ -1,26 +1,34 @@
 //! Finds an etcdutl that root can run safely.
 //!
 //! The unpacked images of containerd are not searched: each user who can start a pod can put a file named etcdutl there, and root
-//! owns it.
+//! owns it. Instead, containerd is asked for the one image that the manifest of etcd names.
 
 use std::fs::{self, File};
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
+use color_eyre::eyre::{OptionExt, ensure, eyre};
+use rustix::fs::{MemfdFlags, memfd_create};
 use rustix::process::geteuid;
+use tokio::time::timeout;
 
+use super::static_pods::PodManifest;
+use crate::cli::runtime::run_async;
 use crate::lab::binaries::cache_folder;
-use crate::lab::process::child_command;
+use crate::lab::process::{self, child_command};
 use crate::model::known_defects::Release;
 use crate::snapshot::data_folder::{DataFolder, entries, is_same_file};
+
+const CONTAINERD_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(super) struct Etcdutl {
     pub(super) path: PathBuf,
     /// The path and the version as messages show them.
     pub(super) label: String,
-    /// The open folder of a process that `path` leads through. Unlike a process id, it cannot pass to another process.
-    _process: Option<File>,
+    /// What `path` leads through: a copy in memory, or the folder of a process. Unlike a process id, that cannot pass to another process.
+    _handle: Option<File>,
 }
 
 impl Etcdutl {
@@ -29,24 +37,21 @@ impl Etcdutl {
         named: Option<&Path>,
         needed: Release,
         data: &DataFolder,
+        manifest: Option<&PodManifest>,
     ) -> Result<Self, Vec<String>> {
         if let Some(path) = named {
             let path = path.canonicalize().map_err(|e| vec![format!("{}: {e}", path.display())])?;
             return Self::from_path(path).check_release(needed).map_err(|reason| vec![reason]);
         }
-        let path = std::env::var_os("PATH").unwrap_or_default();
         let cache = cache_folder().join(format!("etcd/{}.{}", needed.0, needed.1));
-        let folders = std::env::split_paths(&path).chain([cache]).filter(|folder| folder.is_absolute());
-        let installed = folders.filter_map(|folder| folder.join("etcdutl").canonicalize().ok()).map(|path| {
-            if is_protected(Path::new("/"), &path) {
-                Ok(Self::from_path(path))
-            } else {
-                Err(format!("{} was not run, because another user can change it", path.display()))
-            }
+        let installed = find_installed("etcdutl", Some(cache)).map(|path| path.map(Self::from_path));
+        let in_image = manifest.into_iter().map(|manifest| {
+            Self::from_image(manifest)
+                .map_err(|e| format!("The image of etcd's static pod was not used: {e}"))
         });
         let running = entries(Path::new("/proc")).filter_map(|process| Self::from_process(&process, data));
         let mut reasons = Vec::new();
-        for candidate in installed.chain(running.map(Ok)) {
+        for candidate in installed.chain(running.map(Ok)).chain(in_image) {
             match candidate.and_then(|found| found.check_release(needed)) {
                 Ok(found) => return Ok(found),
                 Err(reason) => reasons.push(reason),
@@ -56,7 +61,7 @@ impl Etcdutl {
     }
 
     fn from_path(path: PathBuf) -> Self {
-        Self { label: path.display().to_string(), path, _process: None }
+        Self { label: path.display().to_string(), path, _handle: None }
     }
 
     /// The etcdutl next to the etcd of this member, also in a container. Any process can have the name etcd. So the process must run
@@ -79,7 +84,41 @@ impl Etcdutl {
         let root = process.join("root");
         let path = root.join(program.strip_prefix("/").ok()?);
         let label = format!("{}/root{}", folder.display(), program.display());
-        is_protected(&root, &path).then_some(Self { path, label, _process: Some(handle) })
+        is_protected(&root, &path).then_some(Self { path, label, _handle: Some(handle) })
+    }
+
+    /// The kubelet runs this image as root on the same data. The program is copied, so that the image is mounted only for a moment.
+    fn from_image(manifest: &PodManifest) -> color_eyre::Result<Self> {
+        let is_trusted = is_protected(Path::new("/"), &manifest.path.canonicalize()?);
+        ensure!(is_trusted, "another user can change {}", manifest.path.display());
+        let image = stored_name(manifest.image().ok_or_eyre("the manifest names none")?);
+        let ctr = find_installed("ctr", None).next().ok_or_eyre("containerd's ctr is not in PATH")?;
+        let ctr = ctr.map_err(|reason| eyre!(reason))?;
+        let mut copy = File::from(memfd_create("etcdutl", MemfdFlags::CLOEXEC)?);
+        let root = tempfile::Builder::new().prefix("etcdtop-image-").tempdir()?.keep();
+        let run_ctr = |args: [&str; 2]| {
+            let mut command = child_command(None, &ctr);
+            command.args(["--namespace=k8s.io", "images"]).args(args).arg(&root);
+            run_async(async {
+                let output = timeout(CONTAINERD_TIMEOUT, process::run(command)).await;
+                output.map_err(|_| eyre!("containerd does not respond"))?.map_err(|reason| eyre!(reason))
+            })
+        };
+        let copied = run_ctr(["mount", &image]).and_then(|_| {
+            let program = root.join("usr/local/bin/etcdutl");
+            let copied =
+                is_protected(&root, &program).then(|| std::io::copy(&mut File::open(program)?, &mut copy));
+            if let Err(e) = run_ctr(["unmount", "--rm"]) {
+                stderr_line!("etcdtop: warning: {} may still be mounted: {e}", root.display());
+            }
+            Ok(copied
+                .ok_or_else(|| eyre!("{image} has no /usr/local/bin/etcdutl that belongs to root"))??)
+        });
+        // Not with its contents, because the image may still be mounted.
+        let _ = fs::remove_dir(&root);
+        copied?;
+        let path = format!("/proc/{}/fd/{}", std::process::id(), copy.as_raw_fd()).into();
+        Ok(Self { path, label: format!("/usr/local/bin/etcdutl of {image}"), _handle: Some(copy) })
     }
 
     fn check_release(mut self, needed: Release) -> Result<Self, String> {
@@ -95,6 +134,26 @@ impl Etcdutl {
         self.label = format!("{label} ({release})");
         Ok(self)
     }
+}
+
+/// containerd stores `name:tag@digest` without the tag.
+fn stored_name(image: &str) -> String {
+    let Some((name, digest)) = image.split_once('@') else { return image.to_owned() };
+    let name = name.rsplit_once(':').filter(|(_, tag)| !tag.contains('/')).map_or(name, |(name, _)| name);
+    format!("{name}@{digest}")
+}
+
+/// The programs with this name in `PATH`, then in `cache`.
+fn find_installed(name: &str, cache: Option<PathBuf>) -> impl Iterator<Item = Result<PathBuf, String>> {
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    let folders: Vec<_> = std::env::split_paths(&path).chain(cache).filter(|f| f.is_absolute()).collect();
+    folders.into_iter().filter_map(move |folder| folder.join(name).canonicalize().ok()).map(|path| {
+        if is_protected(Path::new("/"), &path) {
+            Ok(path)
+        } else {
+            Err(format!("{} was not run, because another user can change it", path.display()))
+        }
+    })
 }
 
 /// Whether only root and this user can change the file and its folders below `root`. A symbolic link is not accepted.

@@ -39,6 +39,9 @@ const KUBELET_INTERVAL: Duration = Duration::from_millis(250);
 pub(super) fn run(settings: &Settings, args: &MemberRestoreArgs) -> Result<Exit> {
     let format = output_format(settings);
     let restore = MemberRestore::from_args(args)?;
+    if let Some(progress) = restore.earlier_progress() {
+        stderr_line!("etcdtop: an earlier run has not finished: {progress}");
+    }
     let mut checks = RestoreChecks::new(&restore);
     if settings.read_only.value && !args.dry_run {
         checks.add(CheckResult::Block, format!("read-only ({})", settings.read_only.origin));

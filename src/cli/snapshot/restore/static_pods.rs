@@ -28,7 +28,7 @@ impl StaticPods {
     pub(super) fn read(&self, name: &str) -> io::Result<Option<PodManifest>> {
         for path in [self.running.join(name), self.stopped.join(name)] {
             match fs::read_to_string(&path) {
-                Ok(text) => return Ok(Some(PodManifest(text))),
+                Ok(text) => return Ok(Some(PodManifest { path, text })),
                 Err(e) if e.kind() == ErrorKind::NotFound => {}
                 Err(e) => return Err(io::Error::other(format!("{}: {e}", path.display()))),
             }
@@ -71,21 +71,24 @@ fn move_existing(names: &[&str], from: &Path, to: &Path) -> io::Result<()> {
 }
 
 /// YAML in the block style that kubeadm writes.
-pub(super) struct PodManifest(String);
+pub(super) struct PodManifest {
+    pub(super) path: PathBuf,
+    text: String,
+}
 
 impl PodManifest {
     pub(super) fn flag(&self, name: &str) -> Option<String> {
-        manifest_flags(&self.0).remove(name)
+        manifest_flags(&self.text).remove(name)
     }
 
     pub(super) fn image(&self) -> Option<&str> {
-        field(&self.0, "image")
+        field(&self.text, "image")
     }
 
     /// The folder of the host that the pod has at its `--data-dir`.
     pub(super) fn data_folder(&self) -> Option<PathBuf> {
         let inside = PathBuf::from(self.flag("data-dir")?);
-        let lines: Vec<_> = self.0.lines().collect();
+        let lines: Vec<_> = self.text.lines().collect();
         let items = lines.chunk_by(|_, next| !next.trim_start().starts_with("- "));
         let items: Vec<_> = items.map(|lines| lines.join("\n")).collect();
         let mounts =
@@ -119,7 +122,7 @@ mod tests {
             ("hostPath", "nfs", None),
         ] {
             assert_eq!(
-                PodManifest(text.replace(from, to)).data_folder(),
+                PodManifest { path: PathBuf::new(), text: text.replace(from, to) }.data_folder(),
                 expected.map(PathBuf::from),
                 "{to}"
             );

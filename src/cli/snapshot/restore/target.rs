@@ -46,7 +46,7 @@ pub struct MemberRestoreArgs {
     /// The folder with the manifests of the static pods
     #[arg(long, value_name = "DIR", default_value = MANIFEST_FOLDER, value_hint = ValueHint::DirPath)]
     manifest_dir: PathBuf,
-    /// The etcdutl to run [default: from PATH, the cache, or the running etcd of this member]
+    /// The etcdutl to run [default: from PATH, the cache, the running etcd of this member, or its image]
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
     pub(super) etcdutl: Option<PathBuf>,
     /// The file is a copy of a member's db file, which has no checksum
@@ -127,6 +127,13 @@ pub(super) struct MemberRestore<'a> {
 impl<'a> MemberRestore<'a> {
     pub(super) fn from_args(args: &'a MemberRestoreArgs) -> Result<Self> {
         let pods = StaticPods::new(&args.manifest_dir)?;
+        // First, so that the user also reads this if the snapshot is gone or a flag is wrong.
+        if pods.has_stopped_pods() {
+            stderr_line!(
+                "etcdtop: a restore has stopped static pods, and starts them when it finishes. Their manifests are in {}",
+                pods.stopped.display()
+            );
+        }
         let manifest = pods.read(ETCD)?;
         let data = args.data_dir.clone().or_else(|| manifest.as_ref()?.data_folder());
         let data =
@@ -183,6 +190,22 @@ impl<'a> MemberRestore<'a> {
             id,
             new_id,
         })
+    }
+
+    /// How far an earlier run of this restore got, if it has not finished.
+    pub(super) fn earlier_progress(&self) -> Option<&'static str> {
+        let has_started = self.data.restore_folder(&self.id.to_string()).exists();
+        match self.stage {
+            RestoreStage::NotPrepared => has_started.then_some("it has not changed the old data"),
+            RestoreStage::Prepared if self.data.member().exists() => {
+                Some("the new data is ready, but not in place")
+            }
+            RestoreStage::Prepared => {
+                Some("the new data is ready, and no data is in place. Do not start etcd")
+            }
+            RestoreStage::Replaced => Some("it has moved the new data into place"),
+            RestoreStage::Finished => None,
+        }
     }
 
     pub(super) fn bump(&self) -> Option<i64> {
