@@ -176,6 +176,7 @@ pub(crate) fn listing() -> FolderListing {
             file: name.to_owned(),
             sha256: "5f2b8c0e9d".repeat(7)[..64].to_owned(),
             file_sha256: None,
+            last_drill_at: None,
             size: Bytes(294_912_000),
             cluster_id: Some(ClusterId(cluster)),
             taken_from: MemberId(0x8e9e_05c5_2164_694d),

@@ -5,22 +5,36 @@ use std::time::Duration;
 use super::FlapPolicy::Immediate;
 use super::{DiagnosisInput, FindingCollector, LatestSnapshot, Rule};
 use crate::model::Severity;
-use crate::model::text::printable;
+use crate::model::text::{printable, shell_quoted};
 use crate::model::units::age;
 
-pub(super) const RULES: &[Rule] = &[Rule {
-    name: "no_backup",
-    when: "the newest known snapshot of this cluster is older than 24 h, was never verified, or there is none: note",
-    source: "backup practice: every 1 to 24 h",
-    from: "the snapshot folder (--snapshot-dir) and the journal of etcdtop on this host",
-    meaning: "You need a snapshot if all members lose their data, or if a client overwrites or deletes data by mistake. \
+pub(super) const RULES: &[Rule] = &[
+    Rule {
+        name: "no_backup",
+        when: "the newest known snapshot of this cluster is older than 24 h, was never verified, or there is none: note",
+        source: "backup practice: every 1 to 24 h",
+        from: "the snapshot folder (--snapshot-dir) and the journal of etcdtop on this host",
+        meaning: "You need a snapshot if all members lose their data, or if a client overwrites or deletes data by mistake. \
         A restore loses all writes after the snapshot. A snapshot that was never verified may be damaged. etcdtop looks \
         in the snapshot folder. It also finds the last snapshot that it saved from this host into another folder.",
-    flap_policy: Immediate,
-    find: no_backup,
-}];
+        flap_policy: Immediate,
+        find: no_backup,
+    },
+    Rule {
+        name: "never_restored",
+        when: "the cluster has a current snapshot, but none has passed a restore drill in the last 30 days: note",
+        source: "backup practice: a weekly drill, of which a few may be missed",
+        from: "the metadata files of the snapshots on this host",
+        meaning: "Only a restore proves that etcd starts from a snapshot. `etcdtop snapshot drill` restores the newest one into a \
+        temporary folder, starts etcd from it, and compares the data. It does not touch the cluster. The timer \
+        etcdtop-drill does that every week. etcdtop does not know of drills on other hosts.",
+        flap_policy: Immediate,
+        find: never_restored,
+    },
+];
 
 const MAX_SNAPSHOT_AGE: Duration = Duration::from_secs(24 * 3600);
+const MAX_DRILL_AGE: Duration = Duration::from_secs(30 * 24 * 3600);
 
 fn no_backup(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     let place = input
@@ -39,4 +53,19 @@ fn no_backup(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
         LatestSnapshot::Unknown | LatestSnapshot::Taken { .. } => return,
     };
     found.add(Severity::Note, None, line, next).action = Some(action);
+}
+
+fn never_restored(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
+    // While `no_backup` has a finding, the user needs a snapshot first.
+    let drill_age = match input.backup {
+        LatestSnapshot::Taken { age, verified: true, drill_age } if age <= MAX_SNAPSHOT_AGE => drill_age,
+        _ => return,
+    };
+    let line = match drill_age {
+        None => "the snapshots were never restored".to_owned(),
+        Some(old) if old > MAX_DRILL_AGE => format!("the last restore drill passed {} ago", age(old)),
+        Some(_) => return,
+    };
+    let file = input.backup_file.map(|file| format!(" {}", shell_quoted(&file.display().to_string())));
+    found.add(Severity::Note, None, line, &format!("run etcdtop snapshot drill{}", file.unwrap_or_default()));
 }

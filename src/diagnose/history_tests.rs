@@ -367,15 +367,26 @@ fn slow_applies_are_a_note() {
 }
 
 #[test]
+fn current_snapshot_without_a_recent_drill_is_a_finding() {
+    let (view, history) = history_of(0, 1, |_, _| {});
+    let days = |n: u64| Duration::from_secs(n * 86_400);
+    for (age, drill_age, count) in [(0, None, 1), (0, Some(31), 1), (0, Some(29), 0), (2, None, 0)] {
+        let backup = LatestSnapshot::Taken { age: days(age), verified: true, drill_age: drill_age.map(days) };
+        let found = findings(&DiagnosisInput { backup, ..DiagnosisInput::new(&view, &history) });
+        assert_eq!(severities(&found, "never_restored").len(), count, "{backup:?}");
+    }
+}
+
+#[test]
 fn old_unverified_and_missing_snapshots_are_findings() {
     let (view, history) = history_of(0, 1, |_, _| {});
     let hours = |n: u64| Duration::from_secs(n * 3_600);
     for (backup, words) in [
         (LatestSnapshot::Unknown, None),
         (LatestSnapshot::None, Some("no known snapshot")),
-        (LatestSnapshot::Taken { age: hours(23), verified: true }, None),
-        (LatestSnapshot::Taken { age: hours(25), verified: true }, Some("1 d 1 h old")),
-        (LatestSnapshot::Taken { age: hours(1), verified: false }, Some("is not verified")),
+        (LatestSnapshot::Taken { age: hours(23), verified: true, drill_age: None }, None),
+        (LatestSnapshot::Taken { age: hours(25), verified: true, drill_age: None }, Some("1 d 1 h old")),
+        (LatestSnapshot::Taken { age: hours(1), verified: false, drill_age: None }, Some("is not verified")),
     ] {
         let found = findings(&DiagnosisInput { backup, ..DiagnosisInput::new(&view, &history) });
         assert_eq!(severities(&found, "no_backup").len(), usize::from(words.is_some()), "{backup:?}");

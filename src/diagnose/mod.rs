@@ -51,6 +51,8 @@ pub enum LatestSnapshot {
     Taken {
         age: Duration,
         verified: bool,
+        /// The time since any snapshot of the cluster passed a restore drill.
+        drill_age: Option<Duration>,
     },
 }
 

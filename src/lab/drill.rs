@@ -141,7 +141,9 @@ fn find_binaries(storage: &str) -> Result<Binaries, LabError> {
     let version = TESTED_VERSIONS.into_iter().find(|known| minor_release(known) == Some(needed));
     let found = match version.map(|version| Binaries::find(Some(version))) {
         Some(Ok(found)) => found,
-        _ => Binaries::find(None)?,
+        _ => Binaries::find(None).map_err(|e| {
+            LabError::Host(format!("{e}. The drill needs etcd and etcdutl from a release archive of etcd, for example in /usr/local/bin"))
+        })?,
     };
     if minor_release(&found.version).is_some_and(|found| found < needed) {
         let needed = format!("{}.{}", needed.0, needed.1);

@@ -2,6 +2,7 @@
 //! in the background, step by step. The dashboard and the commands use the same code.
 
 pub mod conditions;
+pub mod copy_snapshot;
 pub mod defrag_rule;
 pub mod delete;
 pub mod engine;

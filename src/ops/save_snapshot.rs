@@ -45,8 +45,8 @@ fn file_id(metadata: &fs::Metadata) -> FileId {
 
 /// The partial file. It is removed on drop, unless it was renamed or replaced by another file.
 #[derive(Debug)]
-struct PartFile {
-    path: PathBuf,
+pub(super) struct PartFile {
+    pub(super) path: PathBuf,
     id: FileId,
 }
 
@@ -163,6 +163,7 @@ pub async fn save(
         revision: Revision(0),
         status: None,
         verified: String::new(),
+        last_drill_at: None,
     };
     let is_cancelled = Arc::clone(&handle.is_cancelled);
     let mut completed = Arc::clone(&handle.output).lock_owned().await;
@@ -202,7 +203,7 @@ fn check_absent(file: &Path) -> Result<(), EtcdError> {
 }
 
 /// Checks the folder and creates the partial file.
-fn open(file: &Path, size: Option<Bytes>) -> Result<(PartFile, fs::File), EtcdError> {
+pub(super) fn open(file: &Path, size: Option<Bytes>) -> Result<(PartFile, fs::File), EtcdError> {
     let folder = folder_of(file);
     fs::create_dir_all(folder).map_err(|e| disk_error("cannot create", folder, &e))?;
     check_absent(file)?;
@@ -336,13 +337,13 @@ fn finalize(
 type RenameFn = fn(&Path, &Path) -> io::Result<()>;
 
 /// These never replace an existing file. NFS and old kernels only support the second one, s3fs and some other FUSE file systems none.
-const SAFE_RENAMES: [RenameFn; 2] = [
+pub(super) const SAFE_RENAMES: [RenameFn; 2] = [
     |part, file| Ok(rustix::fs::renameat_with(CWD, part, CWD, file, RenameFlags::NOREPLACE)?),
     |part, file| fs::hard_link(part, file),
 ];
 
 /// Renames a partial file. Fails if the final name exists.
-fn rename_part(part: &Path, file: &Path, safe_renames: &[RenameFn]) -> io::Result<()> {
+pub(super) fn rename_part(part: &Path, file: &Path, safe_renames: &[RenameFn]) -> io::Result<()> {
     for rename in safe_renames {
         match rename(part, file) {
             Err(e) if e.kind() != io::ErrorKind::AlreadyExists => {}

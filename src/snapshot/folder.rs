@@ -182,6 +182,12 @@ pub fn newest(saved: &[SavedSnapshot], cluster: ClusterId) -> Option<&SavedSnaps
     saved.iter().find(|s| has_id(s) && !s.is_of_other_cluster && !s.is_damaged)
 }
 
+/// When a snapshot of the cluster last passed a restore drill.
+pub fn last_drill(saved: &[SavedSnapshot], cluster: ClusterId) -> Option<Timestamp> {
+    let metadata = saved.iter().filter(|s| !s.is_of_other_cluster).filter_map(|s| s.metadata.as_ref());
+    metadata.filter(|m| m.cluster_id == Some(cluster)).filter_map(SnapshotMetadata::drill_time).max()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -1,9 +1,11 @@
 //! The metadata file next to a snapshot: what a restore needs to know, and how the snapshot was verified.
 
 use std::io::Write;
+use std::os::unix::fs::{MetadataExt, fchown};
 use std::path::{Path, PathBuf};
 
 use jiff::Timestamp;
+use rustix::process::geteuid;
 use serde::{Deserialize, Serialize};
 
 use super::damage::{Damage, IntegrityCheck};
@@ -42,6 +44,9 @@ pub struct SnapshotMetadata {
     pub status: Option<SnapshotStatus>,
     /// `fast`, `full`, `drill`, `drill failed` or `damaged`.
     pub verified: String,
+    /// When this snapshot passed a restore drill. Retention also moves the time of a removed snapshot to the newest one of its cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_drill_at: Option<Timestamp>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -80,10 +85,24 @@ impl SnapshotMetadata {
     /// Writes the metadata file again, with another value of `verified`. The old file is kept if that fails.
     pub fn store_verified(mut self, snapshot: &Path, how: &str) -> std::io::Result<()> {
         how.clone_into(&mut self.verified);
+        self.store(snapshot)
+    }
+
+    /// Files of earlier releases have no time of their drill. It was not before the snapshot.
+    pub fn drill_time(&self) -> Option<Timestamp> {
+        self.last_drill_at.or((self.verified == "drill").then_some(self.taken_at))
+    }
+
+    /// Creates or replaces the metadata file in one step.
+    pub fn store(&self, snapshot: &Path) -> std::io::Result<()> {
         let path = Self::path_of(snapshot);
         let folder = path.parent().filter(|p| !p.as_os_str().is_empty()).unwrap_or(Path::new("."));
         let mut new = tempfile::NamedTempFile::new_in(folder)?;
-        new.write_all(printable_json(&serde_json::to_string_pretty(&self)?).as_bytes())?;
+        new.write_all(printable_json(&serde_json::to_string_pretty(self)?).as_bytes())?;
+        if let Some(old) = path.symlink_metadata().ok().filter(|old| old.uid() != geteuid().as_raw()) {
+            // After a run of root, the user of the backup job must still be able to read the file.
+            let _ = fchown(&new, Some(old.uid()), Some(old.gid()));
+        }
         new.as_file().sync_all()?;
         new.persist(path)?;
         Ok(())

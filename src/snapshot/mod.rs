@@ -31,7 +31,7 @@ pub use damage::{Damage, IntegrityCheck, SnapshotError};
 pub use file::{Snapshot, TRAILER_SIZE};
 pub use find_key::{KeySearchResult, find_key};
 pub use folder::{
-    FileStamp, FolderListing, SavedSnapshot, list, newest, read_snapshot, warn_of_lower_revision,
+    FileStamp, FolderListing, SavedSnapshot, last_drill, list, newest, read_snapshot, warn_of_lower_revision,
 };
 pub use free_space::{FolderSpace, MIN_FREE_SPACE, check_folder, is_in_memory};
 pub use hash::{KvDigest, kv_digest};

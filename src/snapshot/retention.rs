@@ -1,7 +1,7 @@
 //! Decides which snapshots of a folder to keep, and removes the others.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use clap::Args;
@@ -117,7 +117,7 @@ pub fn prune(decisions: &[PruneDecision<'_>], partial_files: &[PathBuf]) -> Prun
         let Some(metadata) = &snapshot.metadata else { continue };
         let cluster = metadata.cluster_id;
         let check = checked_clusters.entry(cluster).or_insert_with(|| check_newest(decisions, cluster));
-        match check.clone().and_then(|()| remove(snapshot)) {
+        match check.clone().and_then(|newest| remove(snapshot, newest)) {
             Ok(true) => result.removed.push(snapshot.path.clone()),
             Ok(false) => {}
             Err(reason) => result.kept.push(format!("{} was not removed: {reason}", snapshot.path.display())),
@@ -135,8 +135,8 @@ pub fn prune(decisions: &[PruneDecision<'_>], partial_files: &[PathBuf]) -> Prun
     result
 }
 
-/// Reads the whole newest verified snapshot of a cluster.
-fn check_newest(decisions: &[PruneDecision<'_>], cluster: Option<ClusterId>) -> Result<(), String> {
+/// Reads the whole newest verified snapshot of a cluster, and returns its path.
+fn check_newest<'a>(decisions: &[PruneDecision<'a>], cluster: Option<ClusterId>) -> Result<&'a Path, String> {
     let is_kept = |(s, reason): &&PruneDecision<'_>| {
         reason.is_some() && s.is_verified() && s.metadata.as_ref().is_some_and(|m| m.cluster_id == cluster)
     };
@@ -150,7 +150,8 @@ fn check_newest(decisions: &[PruneDecision<'_>], cluster: Option<ClusterId>) -> 
         Ok(report) => report.damages.first().map(|damage| format!("is damaged: {damage}")),
         Err(e) => Some(format!("cannot be verified again: {e}")),
     };
-    problem.map_or(Ok(()), |problem| Err(format!("the newest verified snapshot, {name}, {problem}")))
+    problem
+        .map_or(Ok(&newest.path), |problem| Err(format!("the newest verified snapshot, {name}, {problem}")))
 }
 
 /// The metadata file may have changed: another process can verify the snapshot at the same time.
@@ -179,7 +180,8 @@ fn check_damage(snapshot: &SavedSnapshot) -> Result<(), String> {
 }
 
 /// Removes a snapshot with its metadata file. Returns false if another process has removed it already.
-fn remove(snapshot: &SavedSnapshot) -> Result<bool, String> {
+/// `newest` takes over the time of its restore drill.
+fn remove(snapshot: &SavedSnapshot, newest: &Path) -> Result<bool, String> {
     if !snapshot.path.exists() {
         return Ok(false);
     }
@@ -189,9 +191,13 @@ fn remove(snapshot: &SavedSnapshot) -> Result<bool, String> {
     if snapshot.is_damaged {
         check_damage(snapshot)?;
     }
-    let has_metadata = SnapshotMetadata::read_valid(&snapshot.path).is_some();
+    let metadata = SnapshotMetadata::read_valid(&snapshot.path);
     fs::remove_file(&snapshot.path).map_err(|e| e.to_string())?;
-    if has_metadata {
+    if let Some(last_drill_at) = metadata.map(|m| m.drill_time()) {
+        if let Some(kept) = SnapshotMetadata::read_valid(newest).filter(|m| m.drill_time() < last_drill_at) {
+            // After the removal, so that a full disk has space. If this fails, a finding asks for a drill too early.
+            let _ = SnapshotMetadata { last_drill_at, ..kept }.store(newest);
+        }
         // Without its snapshot the metadata file is useless, but also harmless.
         let _ = fs::remove_file(SnapshotMetadata::path_of(&snapshot.path));
     }
@@ -217,6 +223,7 @@ mod tests {
             file: String::new(),
             sha256: String::new(),
             file_sha256: None,
+            last_drill_at: None,
             size: Bytes(0),
             cluster_id: Some(ClusterId(cluster)),
             taken_from: MemberId(1),

@@ -4,6 +4,7 @@
 #![allow(clippy::unwrap_used)] // the panic of `unwrap` names the line of the test
 
 mod architecture;
+mod backups;
 mod blocked_output;
 mod broken_clusters;
 mod cli;

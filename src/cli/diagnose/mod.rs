@@ -4,6 +4,7 @@ mod bundle;
 mod hash_check;
 mod watch;
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,10 +31,12 @@ use crate::etcd::ConnectionOptions;
 use crate::model::hashes::HashCheck;
 use crate::model::units::{age, time_between};
 use crate::model::{ClusterId, ClusterView, Finding, MemberId, Severity, Verdict, VerdictKind};
+use crate::ops::save_snapshot::folder_of;
 use crate::ops::{SnapshotLister, operation_history};
 use crate::poll::PollOptions;
 use crate::poll::hash_check::run_hash_check;
 use crate::poll::history::ClusterHistory;
+use crate::snapshot::last_drill;
 
 // The comments of fields are the help texts of flags.
 #[allow(clippy::doc_markdown)]
@@ -222,19 +225,23 @@ pub(super) async fn latest_snapshot(
             state_folder().map(|journals| operation_history::read(&journals, cluster))
         });
         let history = reading.await.ok().flatten().unwrap_or_default();
-        lister.newest(snapshot_dir(settings), &history).await
+        let folder = snapshot_dir(settings);
+        let Some(newest) = lister.newest(folder.clone(), &history).await.ok()? else {
+            return Some(KnownSnapshot { latest: LatestSnapshot::None, file: None });
+        };
+        let mut drilled_at = None;
+        for folder in BTreeSet::from([folder, folder_of(&newest.path).to_owned()]) {
+            let saved = lister.list(folder).await.unwrap_or_default().snapshots;
+            drilled_at = drilled_at.max(last_drill(&saved, cluster));
+        }
+        let latest = LatestSnapshot::Taken {
+            age: time_between(newest.taken_at, view.at),
+            verified: newest.is_verified(),
+            drill_age: drilled_at.map(|at| time_between(at, view.at)),
+        };
+        Some(KnownSnapshot { latest, file: Some(newest.path) })
     };
-    match timeout(FOLDER_TIMEOUT, search).await {
-        Ok(Ok(Some(newest))) => KnownSnapshot {
-            latest: LatestSnapshot::Taken {
-                age: time_between(newest.taken_at, view.at),
-                verified: newest.is_verified(),
-            },
-            file: Some(newest.path),
-        },
-        Ok(Ok(None)) => KnownSnapshot { latest: LatestSnapshot::None, file: None },
-        Ok(Err(_)) | Err(_) => KnownSnapshot::default(),
-    }
+    timeout(FOLDER_TIMEOUT, search).await.ok().flatten().unwrap_or_default()
 }
 
 impl Diagnosis<'_> {

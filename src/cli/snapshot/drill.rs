@@ -1,11 +1,13 @@
 //! `etcdtop snapshot drill`: restores a snapshot and starts etcd from it.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use clap::{Args, ValueHint};
 use color_eyre::Result;
 use color_eyre::eyre::{bail, eyre};
+use jiff::Timestamp;
 use tokio::task::spawn_blocking;
 
 use super::verify::{print_damages, verify_and_store};
@@ -14,12 +16,35 @@ use crate::cli::output::{format_revision, print_json};
 use crate::cli::runtime::{
     Interruption, deadline_after, run_async, unless_interrupted, wait_for_end_without_suspend,
 };
-use crate::config::OutputFormat;
+use crate::config::{OutputFormat, Settings, parse_positive_duration, snapshot_dir};
 use crate::dashboard::terminal::Signals;
 use crate::lab::LabError;
 use crate::lab::drill::{DrillReport, drill};
 use crate::model::units::thousands;
-use crate::snapshot::{DRILL_FAILED, SnapshotMetadata};
+use crate::snapshot::{DRILL_FAILED, SnapshotMetadata, list};
+
+#[derive(Args, Debug)]
+pub struct DrillArgs {
+    /// A snapshot, or a folder for its newest snapshot [default: --snapshot-dir]
+    #[arg(value_hint = ValueHint::AnyPath)]
+    path: Option<PathBuf>,
+    /// Fail after this time
+    #[arg(long, value_name = "DURATION", value_parser = parse_positive_duration)]
+    pub(super) timeout: Option<Duration>,
+}
+
+impl DrillArgs {
+    /// Also if the newest snapshot is damaged: the drill of an older one would hide that.
+    pub(super) fn file(&self, settings: &Settings) -> Result<PathBuf> {
+        let folder = match &self.path {
+            Some(file) if !file.is_dir() => return Ok(file.clone()),
+            folder => folder.clone().unwrap_or_else(|| snapshot_dir(settings)),
+        };
+        let missing = format!("no snapshot in {}", folder.display());
+        let newest = list(&folder).map_err(|e| eyre!("{missing}: {e}"))?.snapshots.into_iter().next();
+        Ok(newest.ok_or_else(|| eyre!("{missing}: save one, or name another folder"))?.path)
+    }
+}
 
 /// The result goes to standard error, unless `format` is JSON. `time_left` is the rest of `--timeout`.
 pub(super) fn run(file: &Path, format: OutputFormat, time_left: Option<Duration>) -> Result<Exit> {
@@ -68,7 +93,11 @@ async fn verify_and_drill(file: &Path) -> Result<Option<Result<DrillReport, LabE
 }
 
 fn store_result(file: &Path, result: &str) {
-    if let Some(Err(e)) = SnapshotMetadata::read_valid(file).map(|m| m.store_verified(file, result)) {
+    let Some(mut metadata) = SnapshotMetadata::read_valid(file) else { return };
+    if result != DRILL_FAILED {
+        metadata.last_drill_at = Some(Timestamp::now());
+    }
+    if let Err(e) = metadata.store_verified(file, result) {
         stderr_line!("etcdtop: {}: {e}", SnapshotMetadata::path_of(file).display());
     }
 }

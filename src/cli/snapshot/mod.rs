@@ -1,10 +1,12 @@
 //! `etcdtop snapshot`: saves, verifies, inspects, restores and removes snapshots.
 
+mod copy;
 mod diff;
 mod drill;
 mod folder;
 mod get;
 mod inspect;
+mod rclone;
 mod restore;
 mod restore_plan;
 mod save;
@@ -15,7 +17,9 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand, ValueHint};
 use color_eyre::Result;
 
+use self::copy::CopyArgs;
 use self::diff::DiffArgs;
+use self::drill::DrillArgs;
 use self::folder::PruneArgs;
 use self::get::SnapshotGetArgs;
 use self::restore::MemberRestoreArgs;
@@ -30,6 +34,8 @@ use super::global_args::GlobalArgs;
 pub enum SnapshotCommand {
     /// Save a snapshot of a member and verify it. It gets its final name only when it is valid
     Save(SaveArgs),
+    /// Copy a snapshot to a second folder or through rclone, read the copy back, and compare it
+    Copy(CopyArgs),
     /// List the snapshots of a folder
     List {
         /// The folder [default: --snapshot-dir, and the last snapshots that were saved elsewhere]
@@ -45,7 +51,7 @@ pub enum SnapshotCommand {
     /// Print one key of a snapshot, also a deleted one; by default as a manifest for kubectl
     Get(SnapshotGetArgs),
     /// Restore drill: restore a snapshot into a temporary folder, start etcd from it, and compare the data
-    Drill(SnapshotFile),
+    Drill(DrillArgs),
     /// Show the keys that were added, removed and changed between two snapshots, by resource
     Diff(DiffArgs),
     /// Print hash, revision, keys and size of a snapshot, as etcdutl does
@@ -84,7 +90,8 @@ pub(super) fn run(global: &GlobalArgs, command: &SnapshotCommand) -> Result<Exit
         SnapshotCommand::RestorePlan(args) => restore_plan::run(args, format),
         SnapshotCommand::Get(args) => get::run(args, format),
         SnapshotCommand::Status(SnapshotFile { file }) => verify::run_status(file, format),
-        SnapshotCommand::Drill(SnapshotFile { file }) => drill::run(file, format, None),
+        SnapshotCommand::Drill(args) => drill::run(&args.file(&settings)?, format, args.timeout),
+        SnapshotCommand::Copy(args) => copy::run(args, format),
         SnapshotCommand::Inspect(SnapshotFile { file }) => inspect::run(file, format),
         SnapshotCommand::Verify { snapshot, raw } => verify::run_verify(&snapshot.file, *raw, format),
     }

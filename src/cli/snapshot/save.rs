@@ -6,13 +6,14 @@ use clap::{Args, ValueHint};
 use color_eyre::Result;
 use tokio::time::Instant;
 
+use super::copy::{self, CopyArgs, CopyTarget};
 use super::drill;
 use crate::cli::connect::{output_format, warn};
 use crate::cli::exit::Exit;
 use crate::cli::headless::args::{ChangeArgs, RunArgs};
 use crate::cli::headless::metrics::{self, NewestSnapshot};
 use crate::cli::headless::report::RunResult;
-use crate::cli::headless::{PlanCommand, run_plan};
+use crate::cli::headless::{CommandRun, PlanCommand, run_plan};
 use crate::cli::members::find_member;
 use crate::cli::output::{print_json, warn_if_unwritten, write_stdout};
 use crate::cli::runtime::{FOLDER_TIMEOUT, run_async};
@@ -40,6 +41,9 @@ pub struct SaveArgs {
     /// restores it
     #[arg(long, value_name = "HOW", default_value = "full", value_parser = ["fast", "full", "drill"])]
     pub(in crate::cli) verify: String,
+    /// Then make a verified copy in an existing folder, or in rclone:REMOTE:FOLDER; nothing is removed there
+    #[arg(long, value_name = "TARGET", value_parser = CopyTarget::parse, value_hint = ValueHint::DirPath)]
+    pub(in crate::cli) copy_to: Option<CopyTarget>,
     #[command(flatten)]
     pub(in crate::cli) keep: RetentionPolicy,
     #[command(flatten)]
@@ -92,15 +96,12 @@ pub(super) fn run(settings: &Settings, args: &SaveArgs) -> Result<Exit> {
             warn_if_unwritten(write_stdout(&format!("{}\n", file.display())).map_err(Into::into));
         }
         if args.verify == "drill" {
-            let drilled = drill::run(file, OutputFormat::Table, time_left());
-            let exit = drilled.unwrap_or_else(|e| {
-                stderr_line!("etcdtop: {e:#}");
-                Exit::Failed
-            });
-            if exit != Exit::Done {
-                let reason = "the snapshot was saved and verified, but the restore drill failed";
-                run.set_result(exit, RunResult::Failed, reason);
-            }
+            add_outcome(&mut run, "the restore drill", drill::run(file, OutputFormat::Table, time_left()));
+        }
+        // Also after a failed drill: a host without etcdutl still needs its backup.
+        if let Some(target) = args.copy_to.clone().filter(|_| !matches!(run.exit, Exit::Signal(_))) {
+            let args = CopyArgs { file: file.clone(), target, timeout: time_left() };
+            add_outcome(&mut run, "the copy", copy::run(&args, OutputFormat::Table));
         }
     }
     if run.exit == Exit::Done && !run.is_pruned {
@@ -123,6 +124,20 @@ pub(super) fn run(settings: &Settings, args: &SaveArgs) -> Result<Exit> {
         metrics::write(metrics_file, &run.report(), &newest.unwrap_or(NewestSnapshot::Unknown));
     }
     Ok(run.exit)
+}
+
+fn add_outcome(run: &mut CommandRun, step: &str, outcome: Result<Exit>) {
+    let exit = outcome.unwrap_or_else(|e| {
+        stderr_line!("etcdtop: {e:#}");
+        Exit::Failed
+    });
+    if exit != Exit::Done {
+        run.set_result(
+            exit,
+            RunResult::Failed,
+            format!("the snapshot was saved and verified, but {step} failed"),
+        );
+    }
 }
 
 /// A cluster that lost its data and started empty can have the same id as before.

@@ -63,7 +63,7 @@ pub(super) fn evidence_of(finding: &Finding) -> Option<(Screen, EvidenceChart)> 
         "sizes_differ" | "sizes_contradict" | "revisions_pile_up" => sizes(SizeThreshold::None),
         "quotas_differ" | "quota_large" => (Screen::Storage, EvidenceChart::None),
         _ if diagnose::is_about_keys(finding) => (Screen::Keys, EvidenceChart::None),
-        "no_backup" => (Screen::Snapshots, EvidenceChart::None),
+        "no_backup" | "never_restored" => (Screen::Snapshots, EvidenceChart::None),
         "fsync_slow" => (Screen::Raft, EvidenceChart::Fsync),
         "commit_slow" => (Screen::Raft, EvidenceChart::Commit),
         "rtt_slow" => (Screen::Raft, EvidenceChart::RoundTrip),

@@ -8,8 +8,9 @@ use jiff::Timestamp;
 
 use super::message::ContentsResult;
 use crate::diagnose::LatestSnapshot;
+use crate::model::units::time_between;
 use crate::model::{Bytes, ClusterId};
-use crate::snapshot::{FileStamp, FolderListing, FolderSpace, SavedSnapshot, newest};
+use crate::snapshot::{FileStamp, FolderListing, FolderSpace, SavedSnapshot, last_drill, newest};
 
 /// A snapshot that was verified in this session.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -71,6 +72,7 @@ impl SnapshotFolder {
         self.newest(cluster).map_or(LatestSnapshot::None, |newest| LatestSnapshot::Taken {
             age: Duration::try_from(now.duration_since(newest.taken_at)).unwrap_or_default(),
             verified: self.is_verified(newest),
+            drill_age: last_drill(self.saved(), cluster).map(|at| time_between(at, now)),
         })
     }
 

@@ -82,18 +82,16 @@ async fn interrupt_each_step(version: &str, signal: Signal) {
     assert!(fs::read(folder.join("old-1/snap/db")).unwrap() == old_database);
 }
 
-/// A lost terminal sends SIGHUP.
 #[tokio::test(flavor = "multi_thread")]
-async fn restore_continues_after_a_kill_or_hangup_at_each_step() {
-    for signal in [Signal::KILL, Signal::HUP] {
-        Box::pin(interrupt_each_step("3.6", signal)).await;
-    }
+async fn restore_continues_after_a_kill_at_each_step() {
+    Box::pin(interrupt_each_step("3.6", Signal::KILL)).await;
 }
 
+/// A lost terminal sends SIGHUP.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "further etcd versions"]
-async fn restore_of_other_versions_continues_at_each_step() {
-    for version in ["3.7", "3.5", "3.4"] {
+async fn restore_of_each_version_continues_after_a_kill_or_hangup() {
+    for version in ["3.7", "3.6", "3.5", "3.4"] {
         for signal in [Signal::KILL, Signal::HUP] {
             Box::pin(interrupt_each_step(version, signal)).await;
         }

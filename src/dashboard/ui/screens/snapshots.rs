@@ -135,8 +135,8 @@ fn details(state: &State, canvas: &ThemedBuffer<'_>, saved: &SavedSnapshot) -> F
             let version = metadata.etcd_version.as_ref().map_or_else(String::new, |v| format!(", etcd {v}"));
             lines.push(("taken", format!("{time} from {from}{version}"), theme.text));
             let how = match metadata.verified.as_str() {
-                "fast" => "fast, when it was saved",
-                "full" => "full, when it was saved: every byte",
+                "fast" => "fast, when it was saved; next: etcdtop snapshot drill",
+                "full" => "full, when it was saved: every byte; next: etcdtop snapshot drill",
                 "drill" => "restore drill: a real etcd started from it",
                 other => other,
             };

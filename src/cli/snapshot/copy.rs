@@ -1,0 +1,137 @@
+//! `etcdtop snapshot copy`, and `--copy-to` of `snapshot save`.
+
+use std::fmt;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use clap::{Args, ValueHint};
+use color_eyre::Result;
+use color_eyre::eyre::{OptionExt, WrapErr, bail, ensure};
+use tokio::runtime::Handle;
+use tokio::sync::oneshot;
+use tokio::task::spawn_blocking;
+use tokio::time::timeout;
+
+use super::rclone;
+use super::verify::verify_and_store;
+use crate::cli::exit::Exit;
+use crate::cli::output::print_json;
+use crate::cli::runtime::{
+    FOLDER_TIMEOUT, Interruption, deadline_after, run_async, unless_interrupted, wait_for_end,
+};
+use crate::config::{OutputFormat, parse_positive_duration};
+use crate::dashboard::terminal::Signals;
+use crate::ops::copy_snapshot::copy_snapshot;
+use crate::snapshot::check_trailer_and_metadata;
+use crate::snapshot::data_folder::is_same_file;
+
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(3_600);
+
+#[derive(Args, Debug)]
+pub struct CopyArgs {
+    /// The snapshot to copy
+    #[arg(value_hint = ValueHint::FilePath)]
+    pub(super) file: PathBuf,
+    /// An existing folder, or rclone:REMOTE:FOLDER
+    #[arg(value_parser = CopyTarget::parse, value_hint = ValueHint::DirPath)]
+    pub(super) target: CopyTarget,
+    /// Fail after this time [default: 1h]
+    #[arg(long, value_name = "DURATION", value_parser = parse_positive_duration)]
+    pub(super) timeout: Option<Duration>,
+}
+
+#[derive(Clone, Debug)]
+pub enum CopyTarget {
+    Folder(PathBuf),
+    /// Ends with `:` or `/`, so that a file name can follow.
+    Rclone(String),
+}
+
+impl CopyTarget {
+    pub(super) fn parse(text: &str) -> Result<Self, &'static str> {
+        match text.strip_prefix("rclone:") {
+            None => Ok(Self::Folder(text.into())),
+            // rclone would take it for a local folder.
+            Some(remote) if !remote.contains(':') => Err("use rclone:REMOTE:FOLDER"),
+            Some(remote) if remote.ends_with([':', '/']) => Ok(Self::Rclone(remote.into())),
+            Some(remote) => Ok(Self::Rclone(format!("{remote}/"))),
+        }
+    }
+}
+
+impl fmt::Display for CopyTarget {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Folder(folder) => folder.display().fmt(f),
+            Self::Rclone(remote) => write!(f, "rclone:{remote}"),
+        }
+    }
+}
+
+/// The result goes to standard error, unless `format` is JSON.
+pub(super) fn run(args: &CopyArgs, format: OutputFormat) -> Result<Exit> {
+    let (file, target) = (args.file.clone(), args.target.clone());
+    let outcome = run_async(async {
+        let mut signals = Signals::listen()?;
+        let (cancel, cancelled) = oneshot::channel::<()>();
+        // On a thread of its own, so that the timeout also ends the wait for a disk that hangs.
+        let mut copying = spawn_blocking(move || {
+            Handle::current().block_on(async {
+                tokio::select! {
+                    biased;
+                    _ = cancelled => bail!("cancelled"),
+                    copy = verify_and_copy(&file, &target) => copy,
+                }
+            })
+        });
+        let deadline = deadline_after(args.timeout.or(Some(DEFAULT_TIMEOUT)));
+        let outcome = unless_interrupted(wait_for_end(&mut signals), deadline, &mut copying).await;
+        if outcome.is_err() {
+            // The thread removes its partial file, or kills rclone.
+            drop(cancel);
+            let _ = timeout(FOLDER_TIMEOUT, copying).await;
+        }
+        Ok(outcome)
+    })?;
+    let failure = format!("{} was not copied to {}", args.file.display(), args.target);
+    let copy = match outcome {
+        Ok(copy) => copy?.wrap_err(failure)?,
+        Err(Interruption::Signal(number)) => return Ok(Exit::Signal(number)),
+        Err(Interruption::Timeout(_)) => bail!("{failure}: the copy exceeded --timeout"),
+    };
+    match format {
+        OutputFormat::Table => stderr_line!("{copy}: the copy was read back, and equals the original"),
+        OutputFormat::Json | OutputFormat::Jsonl => print_json(&serde_json::json!({ "copy": copy }))?,
+    }
+    Ok(Exit::Done)
+}
+
+/// Returns the path of the copy.
+async fn verify_and_copy(file: &Path, target: &CopyTarget) -> Result<String> {
+    // The name and the metadata file are those of the snapshot, not of a link to it.
+    let file = file.canonicalize()?;
+    let path = file.clone();
+    let (snapshot, report) = spawn_blocking(move || verify_and_store(&path)).await??;
+    ensure!(snapshot.trailer().is_some(), "it has no checksum, so it is not a complete snapshot");
+    if let Some(damage) = report.damages.iter().chain(&check_trailer_and_metadata(&snapshot, false)).next() {
+        bail!("it is damaged: {damage}");
+    }
+    let name = file.file_name().and_then(|name| name.to_str()).ok_or_eyre("its name is not UTF-8")?;
+    match target {
+        CopyTarget::Folder(folder) => {
+            ensure!(
+                folder.is_dir(),
+                "there is no such folder: mount or create it, or use rclone:REMOTE:FOLDER"
+            );
+            let (copy, original) = (folder.join(name), file.metadata()?);
+            let is_original = copy.metadata().is_ok_and(|found| is_same_file(&found, &original));
+            ensure!(!is_original, "the file there is the snapshot itself: use another folder");
+            copy_snapshot(&file, &copy).await?;
+            Ok(copy.display().to_string())
+        }
+        CopyTarget::Rclone(remote) => {
+            Box::pin(rclone::copy(&file, remote, name)).await?;
+            Ok(format!("{target}{name}"))
+        }
+    }
+}

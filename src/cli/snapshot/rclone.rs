@@ -1,0 +1,113 @@
+//! Copies a snapshot through rclone. Each `folder` is a remote of rclone that a file name can follow.
+
+use std::fs::File;
+use std::io::{self, Seek};
+use std::path::Path;
+use std::process::Stdio;
+
+use color_eyre::Result;
+use color_eyre::eyre::{OptionExt, bail, ensure};
+use jiff::Timestamp;
+use rustix::fs::{MemfdFlags, memfd_create};
+use rustix::process::{Pid, Signal, kill_process_group};
+use tokio::io::AsyncReadExt;
+use tokio::process::{Child, ChildStdout, Command};
+
+use crate::lab::process::child_command;
+use crate::ops::copy_snapshot::{COPY_DIFFERS, NAME_IS_TAKEN, checksum, file_checksum};
+use crate::snapshot::SnapshotMetadata;
+
+const EXIT_FOLDER_NOT_FOUND: i32 = 3;
+/// For the list of a folder, and for a metadata file.
+const MAX_TEXT_SIZE: u64 = 64 << 20;
+
+/// An existing copy is only compared, and gets its metadata file if that is missing.
+pub(super) async fn copy(file: &Path, folder: &str, name: &str) -> Result<()> {
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    ensure!(
+        std::env::split_paths(&path).any(|p| p.join("rclone").is_file()),
+        "rclone is not in PATH: install it"
+    );
+    let (names, metadata_name) = (list(folder).await?, format!("{name}.json"));
+    let (metadata, has_metadata) = (SnapshotMetadata::read_valid(file), names.contains(&metadata_name));
+    if has_metadata {
+        let text = run(&["cat", "--", &format!("{folder}{metadata_name}")], read_text).await?;
+        // A later drill changes the metadata file, so only the checksums must agree.
+        let found = serde_json::from_str::<SnapshotMetadata>(&text).ok();
+        let is_same = found.zip(metadata.as_ref()).is_some_and(|(found, own)| found.sha256 == own.sha256);
+        ensure!(is_same, "{metadata_name}: {NAME_IS_TAKEN}");
+    }
+    if names.iter().any(|found| found == name) {
+        ensure!(is_equal(file, &format!("{folder}{name}")).await?, NAME_IS_TAKEN);
+    } else {
+        upload(file, folder, name).await?;
+    }
+    if metadata.is_some() && !has_metadata {
+        upload(&SnapshotMetadata::path_of(file), folder, &metadata_name).await?;
+    }
+    Ok(())
+}
+
+async fn upload(file: &Path, folder: &str, name: &str) -> Result<()> {
+    let part_name = format!("{name}.{}.part", Timestamp::now().as_nanosecond());
+    let part = format!("{folder}{part_name}");
+    let uploading = async {
+        run(&["copyto", "--", &file.to_string_lossy(), &part], read_text).await?;
+        ensure!(is_equal(file, &part).await?, COPY_DIFFERS);
+        run(&["moveto", "--ignore-existing", "--", &part, &format!("{folder}{name}")], read_text).await?;
+        // rclone also reports success if it has not moved the file.
+        let names = list(folder).await?;
+        ensure!(names.iter().any(|found| found == name), "rclone does not list {name} after the upload");
+        ensure!(!names.contains(&part_name), NAME_IS_TAKEN);
+        Ok(())
+    };
+    let outcome = uploading.await;
+    if outcome.is_err() {
+        // The first error is the one to report.
+        let _ = run(&["deletefile", "--", &part], read_text).await;
+    }
+    outcome
+}
+
+async fn is_equal(file: &Path, copy: &str) -> Result<bool> {
+    Ok(run(&["cat", "--", copy], checksum).await? == file_checksum(file).await?)
+}
+
+async fn list(folder: &str) -> Result<Vec<String>> {
+    Ok(run(&["lsf", "--dir-slash=false", "--", folder], read_text).await?.lines().map(Into::into).collect())
+}
+
+async fn read_text(output: ChildStdout) -> io::Result<String> {
+    let mut bytes = Vec::new();
+    output.take(MAX_TEXT_SIZE).read_to_end(&mut bytes).await?;
+    Ok(String::from_utf8_lossy(&bytes).into_owned())
+}
+
+/// Kills rclone and its children, such as ssh, if the copy is cancelled.
+struct RcloneProcess(Child);
+
+impl Drop for RcloneProcess {
+    fn drop(&mut self) {
+        if let Some(group) = self.0.id().and_then(|id| Pid::from_raw(id.try_into().ok()?)) {
+            let _ = kill_process_group(group, Signal::KILL);
+        }
+    }
+}
+
+/// rclone gets no input and no credentials of etcd, and dies with etcdtop.
+async fn run(args: &[&str], read: impl AsyncFnOnce(ChildStdout) -> io::Result<String>) -> Result<String> {
+    // In memory, because a container may have no writable /tmp.
+    let mut errors = File::from(memfd_create("rclone", MemfdFlags::CLOEXEC)?);
+    let mut command = Command::from(child_command(Some(Path::new("/proc/self/exe")), Path::new("rclone")));
+    command.args(args).env("RCLONE_ASK_PASSWORD", "false").env_remove("RCLONE_PROGRESS").process_group(0);
+    command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(errors.try_clone()?);
+    let mut process = RcloneProcess(command.spawn()?);
+    let output = read(process.0.stdout.take().ok_or_eyre("rclone has no output")?).await?;
+    let status = process.0.wait().await?;
+    if status.success() || (args[0] == "lsf" && status.code() == Some(EXIT_FOLDER_NOT_FOUND)) {
+        return Ok(output);
+    }
+    errors.rewind()?;
+    let text = io::read_to_string(errors).unwrap_or_default();
+    bail!("rclone {} failed: {}", args[0], text.trim().lines().last().unwrap_or(&status.to_string()))
+}

@@ -1,0 +1,173 @@
+//! Copies of snapshots, in a folder and through a real rclone, and the record of restore drills.
+
+use std::fs;
+use std::os::unix::fs::MetadataExt;
+use std::path::PathBuf;
+
+use etcdtop::snapshot::{SnapshotMetadata, read_snapshot};
+use jiff::{SignedDuration, Timestamp};
+use rustix::process::Signal;
+use tempfile::TempDir;
+
+use crate::cli::{RunOutput, json, run_with};
+use crate::packaging::tool;
+use crate::restore_member::install;
+use crate::support::cluster::TestCluster;
+use crate::support::process::{is_alive, send};
+use crate::support::pty::Pty;
+use crate::support::wait_for;
+
+const REMOTE: &str = "rclone::local:@/second";
+
+/// A folder with the folders `first` and `second`, and an rclone. `@` in commands is its path.
+struct BackupHost {
+    folder: TempDir,
+    endpoints: String,
+}
+
+impl BackupHost {
+    /// Has the snapshot `first/a.db`.
+    async fn new() -> Self {
+        let endpoints = TestCluster::shared_single().await.endpoints_text();
+        let host = Self { folder: tempfile::tempdir().unwrap(), endpoints };
+        for folder in ["first", "second"] {
+            fs::create_dir(host.path(folder)).unwrap();
+        }
+        host.before_rclone("");
+        host.expect("snapshot save @/first/a.db", 0, "");
+        host
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.folder.path().join(name)
+    }
+
+    fn expand(&self, text: &str) -> String {
+        text.replace('@', self.folder.path().to_str().unwrap())
+    }
+
+    /// Each call of rclone runs this shell command first.
+    fn before_rclone(&self, command: &str) {
+        let script =
+            format!("#!/bin/sh\n{}\nexec '{}' \"$@\"\n", self.expand(command), tool("rclone").display());
+        fs::write(self.path("script"), script).unwrap();
+        install(&self.path("script"), &self.path("rclone"));
+    }
+
+    fn with_command<T>(&self, line: &str, run: impl FnOnce(&[&str], &[(&str, &str)]) -> T) -> T {
+        let [line, home, path] = [line, "@", "@:/usr/bin:/bin"].map(|text| self.expand(text));
+        let env = [
+            ("XDG_STATE_HOME", &*home),
+            ("XDG_DATA_HOME", &home),
+            ("PATH", &path),
+            ("ETCDCTL_ENDPOINTS", &self.endpoints),
+        ];
+        run(&line.split(' ').collect::<Vec<_>>(), &env)
+    }
+
+    #[track_caller]
+    fn expect(&self, line: &str, code: i32, text: &str) -> RunOutput {
+        let output = self.with_command(line, run_with);
+        assert!(output.code == code && output.all().contains(text), "no {text:?} in {}", output.all());
+        output
+    }
+
+    fn copied_files(&self) -> usize {
+        fs::read_dir(self.path("second")).unwrap().count()
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn copy_has_its_metadata_and_overwrites_nothing() {
+    for target in ["@/second", REMOTE] {
+        let host = BackupHost::new().await;
+        if target == REMOTE {
+            fs::remove_dir(host.path("second")).unwrap();
+        }
+        host.expect(&format!("snapshot save @/first/b.db --copy-to={target}"), 0, "equals the original");
+        let saved = read_snapshot(host.path("second/b.db")).unwrap();
+        assert_eq!((saved.warning(), host.copied_files()), (None, 2));
+        assert!(target == REMOTE || saved.path.metadata().unwrap().mode() & 0o777 == 0o600);
+
+        // The state after a kill between the two files.
+        fs::remove_file(host.path("second/b.db.json")).unwrap();
+        let again = format!("snapshot copy @/first/b.db {target} -o json");
+        assert_eq!(json(&host.expect(&again, 0, ""))["copy"], host.expand(&format!("{target}/b.db")));
+        for name in ["b.db", "b.db.json"] {
+            let (copy, original) =
+                (host.path("second").join(name), fs::read(host.path("first").join(name)).unwrap());
+            assert!(fs::read(&copy).unwrap() == original, "{name}");
+            let other = vec![b'x'; original.len()];
+            fs::write(&copy, &other).unwrap();
+            host.expect(&again, 1, "never overwrites");
+            assert!(fs::read(&copy).unwrap() == other, "{name}");
+            fs::write(&copy, original).unwrap();
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn failed_copy_fails_the_job_and_keeps_the_snapshots() {
+    let host = BackupHost::new().await;
+    let save = "snapshot save @/first/b.db --keep-last=1 --copy-to=@/unmounted --metrics-file=@/m.prom";
+    host.expect(save, 1, "saved and verified, but the copy failed");
+    let metrics = fs::read_to_string(host.path("m.prom")).unwrap();
+    assert!(metrics.lines().any(|l| l.starts_with("etcdtop_run_success") && l.ends_with(" 0")), "{metrics}");
+    assert!(host.path("first/a.db").exists() && !host.path("unmounted").exists());
+    host.expect("snapshot copy @/first/b.db @/first", 1, "the snapshot itself");
+    host.expect("snapshot copy @/first/b.db rclone:unknown:x", 1, "rclone lsf failed");
+    host.expect("snapshot copy @/first/b.db rclone:bucket", 2, "REMOTE:FOLDER");
+
+    let mut bytes = fs::read(host.path("first/a.db")).unwrap();
+    bytes[10_000] ^= 1;
+    fs::write(host.path("first/a.db"), bytes).unwrap();
+    host.expect(&format!("snapshot copy @/first/a.db {REMOTE}"), 1, "damaged");
+    let copy = format!("snapshot copy @/first/b.db {REMOTE}");
+    host.before_rclone("[ $1 = cat ] && cp @/first/a.db @/second/*.part");
+    host.expect(&copy, 1, "differs from the original");
+    assert_eq!(host.copied_files(), 0);
+    // Another host takes the name during the upload.
+    host.before_rclone("[ $1 = moveto ] && echo other > @/second/b.db");
+    host.expect(&copy, 1, "never overwrites");
+    assert_eq!((fs::read(host.path("second/b.db")).unwrap(), host.copied_files()), (b"other\n".into(), 1));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rclone_gets_no_credentials_and_cannot_hang_the_job() {
+    let host = BackupHost::new().await;
+    let copy = format!("snapshot copy @/first/a.db {REMOTE}");
+    host.before_rclone("env > @/env; sleep 9999 & echo $! > @/pid; wait");
+    let secrets = [("ETCDCTL_USER", "root:hunter2"), ("RCLONE_CONFIG_PASS", "for rclone")];
+    let mut program =
+        host.with_command(&copy, |args, env| Pty::with_env(80, 24, args, &[env, &secrets].concat()));
+    let child = wait_for("rclone", || fs::read_to_string(host.path("pid")).ok()?.trim().parse().ok());
+    send(program.pid(), Signal::TERM);
+    assert_eq!(program.exit().exit_code(), 143);
+    wait_for("the end of rclone's child", || (!is_alive(child)).then_some(()));
+    let env = fs::read_to_string(host.path("env")).unwrap();
+    assert!(env.contains("for rclone") && !env.contains("hunter2"));
+    host.expect(&format!("{copy} --timeout=1s"), 1, "exceeded --timeout");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn passed_drill_is_remembered_after_its_snapshot_is_removed() {
+    let host = BackupHost::new().await;
+    let wait_for_finding = |text: &str| {
+        wait_for(text, || host.with_command("diagnose --for=0s", run_with).out.contains(text).then_some(()));
+    };
+    host.expect("snapshot save @/first/b.db", 0, "");
+    wait_for_finding("never restored");
+    host.expect("snapshot drill @/second", 1, "no snapshot in");
+    host.expect("snapshot drill @/first", 0, "b.db: etcd");
+    let drilled = SnapshotMetadata::read_valid(&host.path("first/b.db")).unwrap();
+    assert!(drilled.last_drill_at > Some(drilled.taken_at));
+    let last_drill_at = Some(Timestamp::now() - SignedDuration::from_hours(40 * 24));
+    SnapshotMetadata { last_drill_at, ..drilled }.store(&host.path("first/b.db")).unwrap();
+    for name in ["c", "d"] {
+        host.expect(&format!("snapshot save @/first/{name}.db"), 0, "");
+        wait_for_finding("the last restore drill passed 40 d");
+        host.expect("snapshot prune @/first --keep-last=1 --yes", 0, "removed");
+    }
+    let kept = SnapshotMetadata::read_valid(&host.path("first/d.db")).unwrap();
+    assert_eq!((kept.last_drill_at, kept.verified.as_str()), (last_drill_at, "full"));
+}
