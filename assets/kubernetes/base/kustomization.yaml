@@ -7,8 +7,12 @@ resources:
   - defrag.yaml
   - snapshot.yaml
   - diagnose.yaml
+  - drill.yaml
 # Set newName to the name of the image in your registry.
 images:
   - name: etcdtop
     newName: etcdtop
+    newTag: 0.1.0
+  - name: etcdtop-drill
+    newName: etcdtop-drill
     newTag: 0.1.0

@@ -1,4 +1,4 @@
-# The volume for journal and snapshots. With ReadWriteMany, the three jobs can run on different nodes at the same time. With
+# The volume for journal and snapshots. With ReadWriteMany, the jobs can run on different nodes at the same time. With
 # ReadWriteOnce, a job on another node waits.
 apiVersion: v1
 kind: PersistentVolumeClaim

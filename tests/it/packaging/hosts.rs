@@ -3,11 +3,12 @@
 
 use std::collections::BTreeMap;
 
-use etcdtop::lab::LabClusterOptions;
+use etcdtop::lab::{Binaries, LabClusterOptions};
 use serde_json::Value;
 
 use super::{manifests, read, units};
 use crate::cli::{RunOutput, json};
+use crate::restore_member::install;
 use crate::support::certs::TestCerts;
 use crate::support::cluster::{TestCluster, stable_leader_args};
 use crate::support::host::{HostCommand, TestHost};
@@ -135,6 +136,36 @@ async fn backup_jobs_run_on_a_control_plane() {
         "cron must get the error, to send it as a mail: {}",
         failed_output.all()
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn drill_jobs_run_with_only_etcd_and_etcdutl() {
+    let endpoints = TestCluster::shared_single().await.endpoints_text();
+    let host = TestHost::new();
+    let snapshot = include_bytes!("../../data/snapshot-3.6.db");
+    host.write_file("/var/lib/etcdtop/snapshots/a.db", snapshot, 0o600, 0);
+    let missing = service(&host, "etcdtop-drill.service", &[]);
+    assert!(missing.code == 1 && missing.err.contains("/usr/local/bin"), "{}", missing.all());
+    let binaries = Binaries::find(Some("3.7")).unwrap();
+    std::fs::create_dir_all(host.path("/usr/local/bin")).unwrap();
+    for program in [binaries.etcd, binaries.etcdutl.unwrap()] {
+        install(&program, &host.path("/usr/local/bin"));
+    }
+    let timer = service(&host, "etcdtop-drill.service", &[]);
+    assert!(timer.code == 0 && timer.err.contains("started from it"), "{}", timer.all());
+
+    // A pod has the environment of its image, and cannot use /tmp.
+    std::fs::remove_dir(host.path("/tmp")).unwrap();
+    let image = read("Dockerfile") + &read("packaging/drill.Dockerfile");
+    let words = image.lines().filter_map(|l| l.strip_prefix("ENV ")).flat_map(str::split_whitespace);
+    let env = environment(&words.filter_map(|word| word.split_once('=')).collect::<Vec<_>>());
+    let start = HostCommand { etcdtop: "/usr/bin/etcdtop", capabilities: Some(&[]), env };
+    let containers = manifests::containers_of("base");
+    let args = manifests::args(containers.iter().find(|c| c["name"] == "drill").unwrap());
+    let mut line = vec![start.etcdtop, "--endpoints", &endpoints];
+    line.extend(args.iter().map(String::as_str));
+    let job = host.run(&start, &line);
+    assert!(job.code == 0 && json(&job)["verified"] == "drill", "{}", job.all());
 }
 
 /// For each distribution: the folder with the certificates, the names of CA, certificate and key, and the user id of their owner.

@@ -61,6 +61,7 @@ fn image_matches_the_manifests() {
     }
     let version = env!("CARGO_PKG_VERSION");
     assert!(last_stage("LABEL").contains(&format!("image.version=\"{version}\"")));
+    assert!(read("packaging/drill.Dockerfile").contains(&format!("FROM etcdtop:{version}\n")));
     for base in ["defrag", "snapshot", "diagnose"] {
         assert!(
             read(format!("assets/kubernetes/base/{base}.yaml"))

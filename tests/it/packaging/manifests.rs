@@ -72,7 +72,7 @@ fn manifests_of(distribution: &str) -> Vec<Value> {
 
 fn cronjobs(objects: &[Value]) -> Vec<&Value> {
     let found: Vec<_> = objects.iter().filter(|o| o["kind"] == "CronJob").collect();
-    assert_eq!(found.len(), 3, "{objects:?}");
+    assert_eq!(found.len(), 4, "{objects:?}");
     found
 }
 
@@ -117,7 +117,7 @@ pub fn mounts(container: &Value, node: &str) -> Vec<(String, String)> {
     container["volumeMounts"].as_array().unwrap().iter().map(paths).collect()
 }
 
-fn args(container: &Value) -> Vec<String> {
+pub fn args(container: &Value) -> Vec<String> {
     container["args"].as_array().unwrap().iter().map(|a| a.as_str().unwrap().to_owned()).collect()
 }
 
@@ -130,9 +130,9 @@ fn manifests_match_the_kubernetes_schemas() {
     let mut all = files("assets/kubernetes/base");
     all.push(root().join("assets/kubernetes/secret/state.yaml"));
     assert!(objects(&all).len() >= 6);
-    assert_eq!((base().len(), secret().len()), (4, 6));
+    assert_eq!((base().len(), secret().len()), (5, 7));
     for distribution in ["kubespray", "rke2", "k3s"] {
-        assert_eq!(manifests_of(distribution).len(), 4, "{distribution}");
+        assert_eq!(manifests_of(distribution).len(), 5, "{distribution}");
     }
 }
 
@@ -170,7 +170,7 @@ fn arguments_of_the_manifests_parse() {
             }
         }
     }
-    assert_eq!(lines.len(), 6);
+    assert_eq!(lines.len(), 8);
     all_understood(&lines);
 }
 
@@ -314,7 +314,7 @@ fn secret_variant_uses_nothing_of_the_host() {
     }
 }
 
-/// One changed line in the kustomization changes the image of all containers.
+/// One changed line in the kustomization changes an image in all containers.
 #[test]
 fn image_is_named_once() {
     let copy = tempfile::tempdir().unwrap();
@@ -325,10 +325,11 @@ fn image_is_named_once() {
         fs::write(copy.path().join(super::name(&file)), text).unwrap();
     }
     for cronjob in cronjobs(&kustomize(copy.path())) {
+        let image = if label(cronjob) == "etcdtop-drill" { "etcdtop-drill" } else { "etcdtop" };
         for container in containers(cronjob) {
             assert_eq!(
                 container["image"],
-                format!("mirror.example/tools/etcdtop:{}", env!("CARGO_PKG_VERSION"))
+                format!("mirror.example/tools/{image}:{}", env!("CARGO_PKG_VERSION"))
             );
         }
     }

@@ -273,8 +273,12 @@ fn each_service_has_a_timer() {
     assert_eq!(names(&services, ".service"), names(&timers, ".timer"));
     for timer in timers {
         assert_eq!(timer.value("Install", "WantedBy"), "timers.target", "{}", timer.name);
-        // A missed defragmentation does not run later, because it would stall members during the day.
-        let is_persistent = if timer.name.starts_with("etcdtop-defrag") { "no" } else { "yes" };
+        // A missed defragmentation or drill does not run later, because it would slow down members during the day.
+        let is_persistent = if ["etcdtop-defrag.timer", "etcdtop-drill.timer"].contains(&&*timer.name) {
+            "no"
+        } else {
+            "yes"
+        };
         assert_eq!(timer.value("Timer", "Persistent"), is_persistent, "{}", timer.name);
         assert!(seconds(timer.value("Timer", "RandomizedDelaySec")) >= 60, "{}", timer.name);
         assert!(!timer.value("Timer", "OnCalendar").is_empty());
