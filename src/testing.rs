@@ -9,6 +9,7 @@ use crate::diagnose::{DiagnosisInput, findings};
 use crate::model::coach::{ActionChoice, CoachEvent, CoachView, ScenarioState, WatcherView};
 use crate::model::fleet::{ClusterSummary, ContextRow};
 use crate::model::hashes::{HashCheck, MemberHash};
+use crate::model::host::{DataDisk, HostMemory, MemberHost, StorageFlags};
 use crate::model::metrics::Histogram;
 use crate::model::{
     Alarm, AlarmKind, Bytes, ClusterId, ClusterView, Endpoint, MemberId, MemberState, MemberStatus,
@@ -436,4 +437,39 @@ pub(crate) fn replace_request(m: &MemberView) -> PlanRequest {
         name: m.label(),
         new: NewMember::from_view(m),
     })
+}
+
+/// Puts a member on this host, which has no problem before `change`.
+pub(crate) fn with_host(
+    mut view: ClusterView,
+    index: usize,
+    change: impl FnOnce(&mut MemberHost),
+) -> ClusterView {
+    let mut host = MemberHost {
+        pid: 812,
+        disk: Ok(DataDisk {
+            folder: "/var/lib/etcd".into(),
+            free: Bytes(20 << 30),
+            size: Bytes(50 << 30),
+            file_system: Some("ext4".into()),
+            kind: Ok("SSD"),
+            busy: Ok(0.12),
+        }),
+        memory: Ok(HostMemory {
+            total: Bytes(8 << 30),
+            available: Bytes(5 << 30),
+            anonymous: Bytes(100 << 20),
+        }),
+        memory_limit: Ok(None),
+        flags: Ok(StorageFlags::default()),
+        api_server_interval: Ok("5m".into()),
+        log_warnings: Ok(Vec::new()),
+    };
+    change(&mut host);
+    view.members[index].host = Some(std::sync::Arc::new(Ok(host)));
+    view
+}
+
+pub(crate) fn free_disk(mib: u64) -> impl Fn(&mut MemberHost) {
+    move |host| host.disk.iter_mut().for_each(|disk| disk.free = Bytes(mib << 20))
 }

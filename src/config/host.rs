@@ -308,8 +308,12 @@ impl HostFiles {
 /// Whether root, this user or a system account owns the process. Any user can start a program named `etcd`, and
 /// etcdtop would send its certificates to the URL of that program.
 fn is_trusted(process: &Path) -> bool {
+    process.metadata().is_ok_and(|m| is_trusted_user(m.uid()))
+}
+
+pub(crate) fn is_trusted_user(uid: u32) -> bool {
     const FIRST_USER: u32 = 1_000;
-    process.metadata().is_ok_and(|m| m.uid() < FIRST_USER || m.uid() == rustix::process::geteuid().as_raw())
+    uid < FIRST_USER || uid == rustix::process::geteuid().as_raw()
 }
 
 fn check_access(path: &Path) -> FileAccess {
@@ -328,16 +332,17 @@ fn unusable(what: &str, path: &Path, reason: &str) -> String {
 }
 
 /// etcd's flags without the dashes.
-type EtcdFlags = BTreeMap<String, String>;
+pub(crate) type EtcdFlags = BTreeMap<String, String>;
 
-fn parse_args(args: impl Iterator<Item = String>) -> EtcdFlags {
+pub(crate) fn parse_args(args: impl Iterator<Item = String>) -> EtcdFlags {
     let mut flags = EtcdFlags::new();
     let mut args = args.peekable();
     while let Some(arg) = args.next() {
         let Some(name) = arg.strip_prefix("--").or_else(|| arg.strip_prefix('-')) else { continue };
         if let Some((name, value)) = name.split_once('=') {
             flags.insert(name.into(), value.into());
-        } else if let Some(value) = args.next_if(|next| !next.starts_with('-')) {
+        } else if let Some(value) = args.next_if(|next| !next.starts_with('-') || next.parse::<i64>().is_ok())
+        {
             flags.insert(name.into(), value);
         }
     }
@@ -345,7 +350,7 @@ fn parse_args(args: impl Iterator<Item = String>) -> EtcdFlags {
 }
 
 /// Reads lines such as `ETCD_LISTEN_CLIENT_URLS="..."`. The variable name becomes the flag name.
-fn env_file(text: &str) -> EtcdFlags {
+pub(crate) fn env_file(text: &str) -> EtcdFlags {
     text.lines()
         .filter_map(|line| {
             let (name, value) = line.trim().split_once('=')?;
@@ -362,11 +367,12 @@ pub fn manifest_flags(text: &str) -> EtcdFlags {
 }
 
 /// Reads `name: value` lines of etcd's config file. Nested settings (TLS) have their inner name.
-fn yaml_pairs(text: &str) -> EtcdFlags {
+pub(crate) fn yaml_pairs(text: &str) -> EtcdFlags {
     let mut section = String::new();
     let mut pairs = EtcdFlags::new();
     for line in text.lines().filter(|l| !l.trim_start().starts_with('#')) {
         let Some((name, value)) = line.split_once(':') else { continue };
+        let value = value.split_once(" #").map_or(value, |(value, _comment)| value);
         let indented = name.starts_with(' ');
         let (name, value) = (name.trim().to_owned(), value.trim().trim_matches(['"', '\'']).to_owned());
         if !indented {

@@ -21,6 +21,7 @@ mod variables;
 pub use contexts::{FleetContext, FleetContexts, load_contexts, reject_cluster_flags};
 pub use environment::{env, snapshot_dir, state_folder};
 pub use error::ConfigError;
+pub(crate) use host::{EtcdFlags, env_file, is_trusted_user, parse_args, yaml_pairs};
 pub use host::{HostFiles, manifest_flags};
 pub use layers::{Flags, Inputs};
 pub use load::{config_path, load, load_without_cluster};

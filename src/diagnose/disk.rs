@@ -6,7 +6,7 @@ use super::FlapPolicy::DelayShowAndHide;
 use super::thresholds::{COMMIT, FSYNC, LatencyThresholds};
 use super::{DiagnosisInput, FindingCollector, Rule, describe_latency, others};
 use crate::model::metrics::{Histogram, LatencySummary, MetricsSample};
-use crate::model::units::latency;
+use crate::model::units::{latency, percent};
 use crate::model::{MemberView, Role, Severity};
 use crate::poll::scrapes::MIXIN_WINDOW;
 
@@ -68,6 +68,8 @@ fn disk(
         let f = found.add(severity, m.id, line, &next);
         f.action = faster.map(|_| "move_leader");
         f.evidence = vec![describe_latency(&spread), slow.describe()];
+        let busy = m.data_disk().and_then(|disk| disk.busy.ok());
+        f.evidence.extend(busy.map(|share| format!("its data disk is busy {} of the time", percent(share))));
     }
     // Notes of several members become one finding, because their disks are mostly of the same kind.
     notes.sort_by_key(|(_, spread)| std::cmp::Reverse(spread.p99));

@@ -10,6 +10,7 @@ pub mod docs;
 mod flap_filter;
 pub mod forecast;
 mod hashes;
+mod host;
 mod keys;
 mod membership;
 mod metrics;
@@ -163,6 +164,7 @@ pub static RULE_GROUPS: &[RuleGroup] = &[
     RuleGroup { title: "Network and clocks", rules: network::RULES },
     RuleGroup { title: "Requests", rules: requests::RULES },
     RuleGroup { title: "Process", rules: process::RULES },
+    RuleGroup { title: "Members on this host", rules: host::RULES },
     RuleGroup { title: "Revisions", rules: revisions::RULES },
     RuleGroup { title: "Keys and writers", rules: keys::RULES },
     RuleGroup { title: "Versions", rules: versions::RULES },

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::{DiagnosisInput, findings};
+use crate::model::host::MemberHost;
 use crate::model::member::{ClockOffset, PeerCertificate};
 use crate::model::verdict::assess_cluster;
 use crate::model::{
@@ -10,7 +11,7 @@ use crate::model::{
     Revision, Role, Severity, Term, VerdictKind,
 };
 use crate::poll::history::ClusterHistory;
-use crate::testing::{healthy, test_time, with_state};
+use crate::testing::{free_disk, healthy, test_time, with_host, with_state};
 
 fn diagnosed(view: &ClusterView) -> Vec<crate::model::Finding> {
     findings(&DiagnosisInput::new(view, &ClusterHistory::default()))
@@ -401,5 +402,29 @@ fn each_action_of_a_finding_has_a_key() {
     let offered: Vec<_> = found.iter().filter_map(|f| f.action).collect();
     for action in ["snapshot", "compact", "rolling_defrag", "alarms"] {
         assert!(offered.contains(&action), "{action}: {offered:?}");
+    }
+}
+
+#[test]
+fn host_rules_find_full_disk_memory_limit_and_missing_compaction() {
+    let found = |change: &dyn Fn(&mut MemberHost)| {
+        let view = with_host(changed(|view| size(view, 0, 300 << 20, 300 << 20)), 0, change);
+        diagnosed(&view).iter().map(|f| (f.key.rule, f.severity)).collect::<Vec<_>>()
+    };
+    assert_eq!(found(&free_disk(364)), []);
+    assert_eq!(found(&free_disk(363)), [("disk_nearly_full", Severity::Warning)]);
+    assert_eq!(found(&free_disk(63)), [("disk_nearly_full", Severity::Critical)]);
+    assert_eq!(found(&|host| host.disk = Err("it hangs")), []);
+    assert_eq!(found(&|host| host.memory_limit = Ok(Some(Bytes(130 << 20)))), []);
+    assert_eq!(
+        found(&|host| host.memory_limit = Ok(Some(Bytes(120 << 20)))),
+        [("memory_near_limit", Severity::Warning)]
+    );
+    for (retention, expected) in [("0", &[("compaction_off", Severity::Note)][..]), ("10m", &[])] {
+        let flags = |host: &mut MemberHost| {
+            host.api_server_interval = Ok("0m0s".into());
+            host.flags.as_mut().unwrap().compaction_retention = Some(retention.into());
+        };
+        assert_eq!(found(&flags), expected);
     }
 }

@@ -316,6 +316,42 @@ pub static GLOSSARY: &[GlossaryEntry] = &[
         topics: &[Topic::Member],
     },
     GlossaryEntry {
+        term: "disk free, kind, load",
+        meaning: "The disk with the database file, if the member runs on this host. The load is the share of the \
+            time in which the device had a request of any program. An SSD can do more even at 100%.",
+        source: "the open database file of the process, /sys/dev/block",
+        threshold: "warning below 256 MiB, or below what a defragmentation needs; critical below 64 MiB",
+        etcdctl: "df -hT FOLDER; iostat -x 5",
+        topics: &[Topic::Member],
+    },
+    GlossaryEntry {
+        term: "memory free, memory limit",
+        meaning: "The memory that this host can still give to programs, and the smallest limit of etcd's cgroup \
+            and those above it.",
+        source: "MemAvailable in /proc/meminfo, /sys/fs/cgroup",
+        threshold: "warning if etcd uses more than 80% of the limit, without its mapped database file",
+        etcdctl: "free -h; systemctl show etcd -p MemoryMax",
+        topics: &[Topic::Member],
+    },
+    GlossaryEntry {
+        term: "quota flag, auto-compaction, API server",
+        meaning: "The flags of a member on this host, and --etcd-compaction-interval of an API server on this host \
+            that is connected to it. On Kubernetes the API server compacts, so auto-compaction is usually off.",
+        source: "command line and environment, or the config file, which may have changed since etcd started",
+        threshold: "",
+        etcdctl: "ps -ww -o args -C etcd,kube-apiserver",
+        topics: &[Topic::Member],
+    },
+    GlossaryEntry {
+        term: "last warnings in the log",
+        meaning: "The newest warning or error of up to five kinds, from the last 256 KiB of the log (journald: 1,000 \
+            lines). etcdtop reads the log only while this screen is open, and does not record it.",
+        source: "the log file of a member on this host, the log of its pod, or journald",
+        threshold: "",
+        etcdctl: "journalctl -u etcd; crictl logs CONTAINER",
+        topics: &[Topic::Member],
+    },
+    GlossaryEntry {
         term: "revisions: compact, current, selected",
         meaning: "All revisions from 1 to the current one. A compaction removes the revisions below the compact \
             revision; only the newest version of each key is left. From the compact revision on, every version can be \

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use strum::IntoStaticStr;
 
 use super::endpoint::Endpoint;
+use super::host::{HostValue, MemberHost};
 use super::ids::{Bytes, MemberId};
 use super::metrics::MetricsSample;
 use super::status::{AlarmKind, MemberStatus};
@@ -254,6 +255,9 @@ pub struct MemberView {
     pub alarms: Vec<AlarmKind>,
     /// Entries between its applied index and the leader's commit index. `None` if one of them is unknown or too old.
     pub lag: Option<u64>,
+    /// `None` for a member on another host, and until a caller has read the host. It has paths and key names, so it is not recorded.
+    #[serde(skip)]
+    pub host: Option<Arc<HostValue<MemberHost>>>,
 }
 
 /// In entries. etcd itself calls an apply gap of 5,000 slow; the lag of a healthy follower under load is a few hundred.

@@ -8,6 +8,7 @@ pub mod finding;
 pub mod fleet;
 pub mod glossary;
 pub mod hashes;
+pub mod host;
 pub mod ids;
 pub mod keys;
 pub mod known_defects;

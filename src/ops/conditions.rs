@@ -96,6 +96,15 @@ pub(super) fn running_snapshot(view: &ClusterView, member: MemberId) -> Option<S
     (m.metrics.as_ref()?.open_snapshots() > 0).then(|| format!("a snapshot of {} is being saved", m.label()))
 }
 
+/// Why the disk does not allow this action. A member exits if the copy of its database leaves no space for its log.
+pub(super) fn find_full_disk(action: &StepAction, view: &ClusterView) -> Option<String> {
+    Some(advise_disk_space(&view.member(action.defragmented_member()?)?.disk_shortage()?))
+}
+
+pub(super) fn advise_disk_space(shortage: &str) -> String {
+    format!("{shortage}: free space on that disk, or delete keys and compact, so that less is in use")
+}
+
 /// Whether there is a leader and every voter is healthy. If this is [`NotYet`], a plan that is blocked now may be possible soon.
 pub fn is_steady(view: &ClusterView) -> Condition {
     let voters = view.members.iter().filter(|m| m.is_voter() && m.state != MemberState::Unstarted);

@@ -240,6 +240,10 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
                     if let Some(end) = skipped {
                         return Err(WaitError::Skipped(end));
                     }
+                    // `connect` has read the disk.
+                    if let Some(reason) = conditions::find_full_disk(&step.action, &view) {
+                        return Err(WaitError::NotMet(reason));
+                    }
                     let until = polled_at + max_view_age(&before);
                     if self.cluster.clock() <= until {
                         // The wait may have lasted until after the window or the timeout.

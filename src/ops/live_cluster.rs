@@ -321,6 +321,9 @@ impl ClusterApi for LiveCluster {
             return Ok(CallTarget::NotNeeded(reason));
         }
         let member = self.target_member(action)?;
+        if action.defragmented_member().is_some() {
+            self.poll.read_host(self.poll.view(), false).await;
+        }
         let connection = Box::pin(self.connect_to(member, action)).await?;
         if let Some(lock) = self.lock.as_ref().filter(|_| action.changes_cluster()) {
             lock.check_connection(&connection).await?;

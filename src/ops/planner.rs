@@ -21,6 +21,7 @@ use crate::snapshot::FolderSpace;
 
 mod defrag;
 mod delete;
+mod disk_space;
 mod member;
 mod recovery;
 mod snapshot;

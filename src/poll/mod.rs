@@ -10,6 +10,7 @@ mod endpoint_task;
 mod former_leader;
 pub mod hash_check;
 pub mod history;
+mod host;
 pub mod known_members;
 pub mod merge;
 pub(crate) mod metrics_scraper;
@@ -33,9 +34,10 @@ pub use aggregate::SAME_MOMENT;
 
 use crate::config::{ConfigError, Origin, Settings};
 use crate::etcd::{Connection, ConnectionOptions, Dialer, ListedMember, discovery};
-use crate::model::{ClusterView, Endpoint};
+use crate::model::{ClusterView, Endpoint, MemberState};
 use endpoint_task::EndpointTask;
 use former_leader::FormerLeaderDetector;
+use host::HostPoller;
 use merge::Merger;
 use report::{EndpointId, EndpointReport, PollMode, PollTriggers, ReportSender};
 use restart::RestartDetector;
@@ -127,6 +129,7 @@ pub struct PollHandle {
     views: watch::Receiver<Arc<ClusterView>>,
     commands: mpsc::UnboundedSender<PollCommand>,
     open: OpenConnections,
+    host: HostPoller,
 }
 
 impl PollHandle {
@@ -134,7 +137,12 @@ impl PollHandle {
     #[cfg(test)]
     pub(crate) fn still(view: ClusterView) -> Self {
         let (commands, _) = mpsc::unbounded_channel();
-        Self { views: watch::channel(Arc::new(view)).1, commands, open: OpenConnections::default() }
+        Self {
+            views: watch::channel(Arc::new(view)).1,
+            commands,
+            open: OpenConnections::default(),
+            host: HostPoller::default(),
+        }
     }
 
     pub fn view(&self) -> Arc<ClusterView> {
@@ -155,11 +163,45 @@ impl PollHandle {
         seen.ok()?.ok().map(|view| Arc::clone(&view))
     }
 
+    /// Reads the values of the members that run on this host, and adds them to `view`. All later views have them too.
+    pub async fn read_host(&self, mut view: Arc<ClusterView>, with_log: bool) -> Arc<ClusterView> {
+        self.host.read(&view, with_log).await;
+        self.host.attach(Arc::make_mut(&mut view));
+        view
+    }
+
+    /// Reads the host until the returned task is dropped.
+    pub fn follow_host(&self, demand: HostDemand) -> JoinSet<()> {
+        let mut poll = self.clone();
+        JoinSet::from_iter([async move {
+            let interval = Duration::from_secs(if demand == HostDemand::Findings { 30 } else { 5 });
+            let is_polled =
+                |view: &Arc<ClusterView>| view.members.iter().any(|m| m.state != MemberState::Connecting);
+            drop(poll.views.wait_for(is_polled).await);
+            // The load of a disk needs a second reading, and the first view may lack members.
+            let mut pause = Duration::from_secs(1);
+            loop {
+                poll.host.read(&poll.view(), demand == HostDemand::Log).await;
+                tokio::time::sleep(pause).await;
+                pause = interval.min(pause * 4);
+            }
+        }])
+    }
+
     /// The open connection to the member. With authentication on it has a token, and without a quorum etcd issues no
     /// new one.
     pub fn connection(&self, endpoint: &Endpoint) -> Option<Connection> {
         self.open.get(endpoint)
     }
+}
+
+/// What the values of this host are needed for. It decides how often they are read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum HostDemand {
+    Findings,
+    Plan,
+    /// The values and the log are on screen.
+    Log,
 }
 
 enum PollCommand {
@@ -178,7 +220,12 @@ impl ClusterPoller {
         let views = watch::Sender::new(Arc::new(merger.view(Timestamp::now())));
         let complete = watch::Sender::new(false);
         let (commands, commands_rx) = mpsc::unbounded_channel();
-        let handle = PollHandle { views: views.subscribe(), commands, open: OpenConnections::default() };
+        let handle = PollHandle {
+            views: views.subscribe(),
+            commands,
+            open: OpenConnections::default(),
+            host: HostPoller::default(),
+        };
         let (reports_tx, reports) = mpsc::channel(256);
         let complete_rx = complete.subscribe();
         let supervisor = Supervisor {
@@ -188,6 +235,7 @@ impl ClusterPoller {
             tick: watch::Sender::new(0),
             scrape: watch::Sender::new(0),
             open: handle.open.clone(),
+            host: handle.host.clone(),
             reports_tx,
             reports,
             views,
@@ -241,6 +289,7 @@ struct Supervisor {
     tick: watch::Sender<u64>,
     scrape: watch::Sender<u64>,
     open: OpenConnections,
+    host: HostPoller,
     reports_tx: mpsc::Sender<EndpointReport>,
     reports: mpsc::Receiver<EndpointReport>,
     views: watch::Sender<Arc<ClusterView>>,
@@ -309,7 +358,8 @@ impl Supervisor {
     fn publish(&mut self) {
         self.publish_at = None;
         self.compare_clusters();
-        let view = self.former_leaders.correct(self.merger.view(Timestamp::now()));
+        let mut view = self.former_leaders.correct(self.merger.view(Timestamp::now()));
+        self.host.attach(&mut view);
         let is_undecided = self.former_leaders.is_undecided(view.at);
         self.views.send_replace(Arc::new(view));
         let complete = !is_undecided

@@ -48,5 +48,6 @@ mod snapshot_folder;
 mod states;
 mod stored_formats;
 mod support;
+mod this_host;
 mod unhealthy_clusters;
 mod upgrade;

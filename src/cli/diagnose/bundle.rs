@@ -48,7 +48,7 @@ pub(super) fn write(
     settings: &Settings,
     anonymise: bool,
 ) -> Result<()> {
-    let mut bundle = bundle_json(diagnosis, settings)?;
+    let mut bundle = bundle_json(diagnosis, settings, anonymise)?;
     if anonymise {
         hide_settings(&mut bundle);
         Anonymiser::for_report(&diagnosis.view, record::names(settings)).hide(&mut bundle);
@@ -62,7 +62,13 @@ pub(super) fn write(
     })
 }
 
-fn bundle_json(diagnosis: &Diagnosis<'_>, settings: &Settings) -> Result<Value> {
+fn bundle_json(diagnosis: &Diagnosis<'_>, settings: &Settings, anonymise: bool) -> Result<Value> {
+    let mut report = diagnosis.json();
+    for host in &mut report.hosts {
+        // etcd logs parts of requests.
+        host.log_warnings = None;
+        host.data_folder.take_if(|_| anonymise);
+    }
     let view = &diagnosis.view;
     let metrics = view.members.iter().map(|m| {
         json!({
@@ -77,7 +83,7 @@ fn bundle_json(diagnosis: &Diagnosis<'_>, settings: &Settings) -> Result<Value> 
     Ok(json!({
         "etcdtop": env!("CARGO_PKG_VERSION"),
         "at": view.at,
-        "diagnosis": serde_json::to_value(diagnosis.json())?,
+        "diagnosis": serde_json::to_value(report)?,
         "status": serde_json::to_value(status::json(view, &diagnosis.verdict))?,
         "metrics": metrics.collect::<Value>(),
         "settings": settings.rows,

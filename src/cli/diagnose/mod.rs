@@ -2,6 +2,7 @@
 
 mod bundle;
 mod hash_check;
+mod hosts;
 mod watch;
 
 use std::path::PathBuf;
@@ -34,6 +35,7 @@ use crate::ops::{SnapshotLister, operation_history};
 use crate::poll::PollOptions;
 use crate::poll::hash_check::run_hash_check;
 use crate::poll::history::ClusterHistory;
+use hosts::HostJson;
 
 // The comments of fields are the help texts of flags.
 #[allow(clippy::doc_markdown)]
@@ -49,7 +51,7 @@ pub struct DiagnoseArgs {
     /// Run a hash check too (writes through a member wait while it computes the hash)
     #[arg(long, conflicts_with = "watch")]
     pub hashkv: bool,
-    /// Print the evidence and the meaning of each finding
+    /// Print the evidence and the meaning of each finding, and disk, flags and log of members on this host
     #[arg(long)]
     pub explain: bool,
     /// Write status, values, findings and settings (without secrets) into this file, for a ticket
@@ -113,6 +115,7 @@ pub(super) struct DiagnosisJson<'a> {
     findings: Vec<FindingJson<'a>>,
     hashes: Option<&'a HashCheck>,
     hashes_problem: Option<&'a str>,
+    hosts: Vec<HostJson<'a>>,
 }
 
 pub(super) struct Diagnosis<'k> {
@@ -137,7 +140,7 @@ pub(super) fn run(global: &GlobalArgs, args: &DiagnoseArgs) -> Result<Exit> {
     if args.watch {
         return run_async(watch::watch(&settings, access, &keys));
     }
-    let diagnosis = run_async(observe(&settings, access, args, &keys))?;
+    let diagnosis = run_async(observe(&settings, access, args, &keys, true))?;
     let text = diagnosis.format_table(args.explain);
     print_result(output_format(&settings), &text, &diagnosis.json())?;
     if let Some(file) = &args.bundle {
@@ -153,6 +156,7 @@ pub(super) async fn observe<'k>(
     access: ConnectionOptions,
     args: &DiagnoseArgs,
     keys: &'k Keymap,
+    reads_host: bool,
 ) -> Result<Diagnosis<'k>> {
     let mut options = PollOptions::discover(settings, access).await?;
     // Rates need two scrapes within this time.
@@ -164,12 +168,19 @@ pub(super) async fn observe<'k>(
     let mut history = ClusterHistory::default();
     history.push(&view);
     let mut views = poll.views();
+    if reads_host {
+        // The load of a disk needs two readings.
+        poll.handle().read_host(Arc::clone(&view), false).await;
+    }
     let end = Instant::now() + args.duration;
     while let Ok(Ok(())) = timeout_at(end, views.changed()).await {
         view = Arc::clone(&views.borrow_and_update());
         history.push(&view);
     }
     require_one_cluster(&view)?;
+    if reads_host {
+        view = poll.handle().read_host(view, args.explain).await;
+    }
     let hashes = match (args.hashkv, hash_check::refusal(settings, &view)) {
         (false, _) => None,
         (true, Some(reason)) => Some(Err(reason)),
@@ -250,6 +261,7 @@ impl Diagnosis<'_> {
             findings: self.findings.iter().map(|f| FindingJson::new(&self.view, f, self.keys)).collect(),
             hashes: self.hashes.as_ref().and_then(|h| h.as_ref().ok()),
             hashes_problem: self.hashes.as_ref().and_then(|h| h.as_ref().err()).map(String::as_str),
+            hosts: self.view.members.iter().filter_map(HostJson::from_member).collect(),
         }
     }
 
@@ -311,6 +323,9 @@ impl Diagnosis<'_> {
                 }
                 out.push_str(&format!("          name: {}\n", f.key.rule));
             }
+        }
+        if explain {
+            out += &hosts::format_table(&self.view);
         }
         out
     }

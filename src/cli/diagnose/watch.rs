@@ -20,7 +20,7 @@ use crate::etcd::ConnectionOptions;
 use crate::model::{Finding, VerdictKind};
 use crate::ops::SnapshotLister;
 use crate::poll::history::ClusterHistory;
-use crate::poll::{ClusterPoller, PollOptions};
+use crate::poll::{ClusterPoller, HostDemand, PollOptions};
 
 /// How often the snapshot folder is read.
 const SNAPSHOT_INTERVAL: Duration = Duration::from_secs(30);
@@ -50,6 +50,7 @@ pub(super) async fn watch(settings: &Settings, access: ConnectionOptions, keys: 
     let poll = ClusterPoller::start(options);
     let mut views = poll.views();
     poll.wait_complete(limit).await;
+    let _host_task = poll.handle().follow_host(HostDemand::Findings);
     let (mut history, mut filter) = (ClusterHistory::default(), FlapFilter::default());
     let mut shown: Vec<Finding> = Vec::new();
     let mut shown_verdict: Option<VerdictKind> = None;

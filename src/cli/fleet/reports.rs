@@ -111,7 +111,7 @@ pub(super) fn diagnose(contexts: FleetContexts, args: &DiagnoseArgs) -> Result<E
     // The duration of a hash check depends on the size of the keys, so there is no timeout for it here.
     let limit = |s: &Settings| (!args.hashkv).then(|| context_timeout(s) + args.duration);
     run_for_all(contexts, &format, limit, &async |settings: &Settings, access| {
-        let diagnosis = diagnose::observe(settings, access, args, &keys).await?;
+        let diagnosis = diagnose::observe(settings, access, args, &keys, false).await?;
         let worst = diagnosis.findings.first();
         let cells = vec![or_dash(worst.map(|f| f.severity.as_str())), diagnosis.findings.len().to_string()];
         let reason = worst.map_or_else(|| diagnosis.verdict.reason.clone(), |f| f.line.clone());

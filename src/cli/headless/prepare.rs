@@ -164,7 +164,10 @@ async fn plan_when_steady(
     let until = Instant::now() + if command.args.run.dry_run { Duration::ZERO } else { STEADY_TIMEOUT };
     let mut reported = String::new();
     loop {
-        let view = Arc::clone(&views.borrow_and_update());
+        let mut view = Arc::clone(&views.borrow_and_update());
+        if matches!(request, PlanRequest::Defragment(_) | PlanRequest::RecoverNoSpace { .. }) {
+            view = poll.handle().read_host(view, false).await;
+        }
         let made = plan(settings, command, &view, &lister, request, folder).await;
         let is_refused = match &made {
             Ok((plan, ..)) => plan.blocking_checks().next().is_some(),

@@ -9,7 +9,7 @@ use color_eyre::Result;
 use color_eyre::eyre::eyre;
 use jiff::Timestamp;
 use tokio::sync::{Notify, watch};
-use tokio::task::{JoinHandle, spawn_blocking};
+use tokio::task::{JoinHandle, JoinSet, spawn_blocking};
 use tokio::time::{Instant, timeout};
 
 use crate::config::{ConfigError, FleetContexts, Settings, snapshot_dir};
@@ -19,6 +19,7 @@ use crate::dashboard::event_loop::{self, ExitReason, Source};
 use crate::dashboard::state::dashboard_state::SessionInfo;
 use crate::dashboard::state::fleet::FleetAccess;
 use crate::dashboard::state::message::{LabRequest, Screen, SnapshotTask};
+use crate::dashboard::state::overlay::Overlay;
 use crate::dashboard::state::update::replay::back_to_live;
 use crate::dashboard::state::{Effect, Message, State, update};
 use crate::dashboard::tasks::delete_measurement::DeleteMeasurement;
@@ -38,7 +39,7 @@ use crate::model::coach::CoachView;
 use crate::model::text::printable;
 use crate::model::{ClusterId, ClusterView};
 use crate::ops::{SnapshotLister, StopMode, StopReason};
-use crate::poll::{ClusterPoller, PollOptions, known_members, merge};
+use crate::poll::{ClusterPoller, HostDemand, PollOptions, known_members, merge};
 use crate::recording::RecordingEntry;
 
 /// How often the journal is checked for changes by another etcdtop.
@@ -151,6 +152,7 @@ struct ClusterSource<'a> {
     lookup_now: Arc<Notify>,
     poller: Option<ClusterPoller>,
     views: Option<watch::Receiver<Arc<ClusterView>>>,
+    host_task: Option<(HostDemand, JoinSet<()>)>,
     deletion: DeleteMeasurement,
     operations: OperationRunner,
     snapshots: SnapshotTasks,
@@ -178,6 +180,7 @@ impl<'a> ClusterSource<'a> {
             lookup_now: Arc::default(),
             poller: None,
             views: None,
+            host_task: None,
             deletion: DeleteMeasurement::default(),
             operations: OperationRunner::new(settings, options.lab_folder),
             snapshots: SnapshotTasks::new(state.operations.snapshot_path.clone()),
@@ -221,9 +224,23 @@ impl<'a> ClusterSource<'a> {
         self.poller = Some(poller);
     }
 
+    fn follow_host(&mut self, state: &State) {
+        let demand = if state.screen == Screen::Member {
+            HostDemand::Log
+        } else if self.operations.is_busy() || matches!(state.overlay, Some(Overlay::Plan(_))) {
+            HostDemand::Plan
+        } else {
+            HostDemand::Findings
+        };
+        if self.host_task.as_ref().is_none_or(|(current, _)| *current != demand) {
+            self.host_task = self.poller.as_ref().map(|poller| (demand, poller.handle().follow_host(demand)));
+        }
+    }
+
     async fn wait(&mut self, state: &mut State) -> Result<Vec<Message>> {
         self.look_back.close_unused(state);
         self.keys.follow(state);
+        self.follow_host(state);
         loop {
             tokio::select! {
                 biased;

@@ -63,6 +63,8 @@ pub(super) fn evidence_of(finding: &Finding) -> Option<(Screen, EvidenceChart)> 
         "sizes_differ" | "sizes_contradict" | "revisions_pile_up" => sizes(SizeThreshold::None),
         "quotas_differ" | "quota_large" => (Screen::Storage, EvidenceChart::None),
         _ if diagnose::is_about_keys(finding) => (Screen::Keys, EvidenceChart::None),
+        // The values of the host are not recorded, so an earlier time does not have them.
+        "disk_nearly_full" | "memory_near_limit" | "compaction_off" => return None,
         "no_backup" => (Screen::Snapshots, EvidenceChart::None),
         "fsync_slow" => (Screen::Raft, EvidenceChart::Fsync),
         "commit_slow" => (Screen::Raft, EvidenceChart::Commit),

@@ -76,13 +76,21 @@ impl<'a> PlanBuilder<'a> {
         }
         self.defragment_consequences(options, targets.len());
         self.health_checks();
+        self.disk_checks(&targets);
         self.defragment_warnings(options, &targets);
     }
 
     /// Compacts all but the newest `keep` revisions.
     pub(super) fn compact_first(&mut self, keep: u64) {
         let revision = self.input.view.revision.map_or(0, |r| r.0).saturating_sub_unsigned(keep);
-        if revision > self.input.view.compact_revision.map_or(0, |r| r.0).max(0) {
+        let compacted = self.input.view.compact_revision.map_or(0, |r| r.0).max(0);
+        if revision > compacted {
+            // etcd updates the size in use only with later commits. Under NOSPACE no put causes one, but a compaction does.
+            let is_short = |m: &MemberView| m.disk_shortage().is_some() || self.can_snapshot_fill_disk(m);
+            if revision - 1 > compacted && self.input.view.members.iter().any(is_short) {
+                self.compact_step(Revision(revision - 1));
+                self.add_consequence("The second compaction makes etcd report what the first one has freed. The check of the disk space needs that value.");
+            }
             self.compact_step(Revision(revision));
         } else {
             let reason = format!("the plan keeps {} revisions, and there are no older ones", thousands(keep));

@@ -128,6 +128,7 @@ impl<'a> PlanBuilder<'a> {
         self.add_consequence(format!("Removes old revisions, defragments one member at a time, disarms the alarm when every db is below {} of its quota, and tests it with a put and a delete of its own key.", percent(below)));
         self.add_consequence("Afterwards find out what fills the database. If the data is needed, raise --quota-backend-bytes (etcd suggests at most 8 GiB).");
         self.health_checks();
+        self.disk_checks(&targets);
         self.defect_checks(&targets);
         self.small_quota_check();
         self.learner_check(below);

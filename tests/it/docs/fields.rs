@@ -150,7 +150,7 @@ async fn json_fields_and_metrics_match_the_tables() {
     );
     compare_fields("verify", &paths(&[valid, verify_damaged(&host)]));
 
-    let healthy = run(&["diagnose", "--for", "1s", "--hashkv"]);
+    let healthy = run(&["diagnose", "--for", "1s", "--hashkv", "--explain"]);
     let defrag = ["defrag", "--yes", "--metrics-file", &format!("{folder}/d.prom")];
     let ran = run(&defrag);
     let events = lines(&host.etcdtop(&["defrag", "--yes", "-o", "jsonl"]));

@@ -53,22 +53,27 @@ fn cells(dialog: &PlanDialog, step: &Step, glyphs: &Glyphs) -> [String; 5] {
     let only_members = steps.iter().all(|s| s.action.defragmented_member().is_some());
     let member = step.action.defragmented_member().and_then(|id| dialog.member(id));
     let is_leader = member.is_some_and(|m| m.role == Role::Leader);
+    let compaction = steps.iter().find(|s| matches!(s.action, StepAction::Compact { .. }));
     let removed = match step.action {
-        StepAction::Compact { revision } => dialog.removed_revisions(revision),
+        StepAction::Compact { revision } if compaction == Some(step) => dialog.removed_revisions(revision),
         _ => None,
     };
     let (title, role) = match member {
         Some(m) if only_members => (m.label(), m.role.as_str()),
         Some(_) if is_leader => (format!("{} (leader)", step.title), ""),
         _ if removed.is_some() => ("compact".to_owned(), ""),
+        _ if matches!(step.action, StepAction::Compact { .. }) && compaction != Some(step) => {
+            ("compact again".to_owned(), "")
+        }
         // The text above the steps names the key.
         _ if matches!(step.action, StepAction::Delete { .. }) => ("delete".to_owned(), ""),
         _ => (step.title.clone(), ""),
     };
-    let compacts = steps.iter().any(|s| matches!(s.action, StepAction::Compact { .. }));
     let sizes = match (step.before, step.after) {
         // The compaction frees an unknown amount.
-        (Some(before), Some(after)) if !compacts => format!("{before:>8} {} {after}", glyphs.arrow),
+        (Some(before), Some(after)) if compaction.is_none() => {
+            format!("{before:>8} {} {after}", glyphs.arrow)
+        }
         (Some(before), _) => format!("{before:>8}"),
         _ => String::new(),
     };

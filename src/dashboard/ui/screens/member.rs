@@ -7,6 +7,7 @@ use crate::dashboard::state::{ActionId, State};
 use crate::dashboard::ui::canvas::{ThemedBuffer, below, to_u16};
 use crate::dashboard::ui::theme::{Glyphs, Theme};
 use crate::dashboard::ui::widgets::fields::{self, Field, FieldGroup};
+use crate::dashboard::ui::widgets::host::HostPanel;
 use crate::dashboard::ui::widgets::latency_chart::{self, LatencyChart, LatencyKind};
 use crate::dashboard::ui::widgets::rows::scroll_keys;
 use crate::dashboard::ui::widgets::{operation, requests, rows};
@@ -26,21 +27,24 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     let requests = requests::of_member(state, m);
     let requests_height = to_u16(requests.len().max(1) + 1);
 
-    let top = fields::height(area, &groups);
+    let host = HostPanel::new(m, canvas.theme, area);
+    let top = fields::height(area, &groups) + host.values_height(area);
     let lower = if side.is_none() { fields::height(area, &rest) + 2 + requests_height } else { 0 };
     let mut charts = charts(state, m);
     let needed = |charts: &[LatencyChart<'_>]| {
         top + 1 + latency_chart::height(charts).max(if side.is_some() { requests_height } else { 0 }) + 1
     };
-    let spare = area.height.saturating_sub(needed(&charts) + MIN_EVENT_ROWS);
+    let spare = area.height.saturating_sub(needed(&charts) + MIN_EVENT_ROWS + host.log_height());
     latency_chart::enlarge(&mut charts, spare, |kind| match kind {
         LatencyKind::Fsync | LatencyKind::Commit => 5,
         _ => 3,
     });
-    let events = area.height.saturating_sub(needed(&charts) + lower).max(MIN_EVENT_ROWS);
+    let events = area.height.saturating_sub(needed(&charts) + lower + host.log_height()).max(MIN_EVENT_ROWS);
     let page = needed(&charts) + events + lower;
-    canvas.page(area, page, state.scroll, &scroll_keys(state), |canvas, area| {
+    canvas.page(area, page + host.log_height(), state.scroll, &scroll_keys(state), |canvas, area| {
         fields::draw(canvas, area, &groups);
+        host.draw_values(canvas, below(area, fields::height(area, &groups) + 1));
+        host.draw_log(canvas, below(area, page));
         let at = below(area, top + 1);
         latency_chart::draw(state, canvas, Rect { width: main.width, ..at }, "", &charts);
         if let Some(side) = side {

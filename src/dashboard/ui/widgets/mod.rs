@@ -8,6 +8,7 @@ pub mod fields;
 pub mod findings;
 pub mod footer;
 pub mod header;
+pub mod host;
 pub mod inspected;
 pub mod latency_chart;
 pub mod members;

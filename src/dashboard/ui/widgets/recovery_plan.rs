@@ -88,6 +88,10 @@ fn steps(view: &ClusterView, plan: &Plan) -> Vec<(String, String)> {
             StepAction::Snapshot { .. } => {
                 (step.title.clone(), step.before.map_or_else(String::new, |size| size.to_string()))
             }
+            StepAction::Compact { .. } if compaction.is_some() => {
+                compaction = Some(number);
+                (step.title.clone(), "updates the size in use".into())
+            }
             StepAction::Compact { revision } => {
                 compaction = Some(number);
                 (step.title.clone(), removed(view, *revision))

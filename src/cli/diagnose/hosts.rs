@@ -1,0 +1,77 @@
+//! The members on this host, in the output of `diagnose`.
+
+use serde::Serialize;
+
+use crate::model::host::HostValue;
+use crate::model::{Bytes, ClusterView, MemberId, MemberView, UntrustedText};
+
+#[derive(Default, Serialize)]
+pub(super) struct HostJson<'a> {
+    member_id: Option<MemberId>,
+    member: String,
+    pid: Option<u32>,
+    pub(super) data_folder: Option<&'a UntrustedText>,
+    disk_free: Option<Bytes>,
+    disk_size: Option<Bytes>,
+    file_system: Option<&'a UntrustedText>,
+    disk_kind: Option<&'a str>,
+    disk_busy: Option<f64>,
+    memory_total: Option<Bytes>,
+    memory_available: Option<Bytes>,
+    memory_limit: Option<Bytes>,
+    quota_backend_bytes: Option<&'a UntrustedText>,
+    auto_compaction_mode: Option<&'a UntrustedText>,
+    auto_compaction_retention: Option<&'a UntrustedText>,
+    api_server_compaction_interval: Option<&'a UntrustedText>,
+    pub(super) log_warnings: Option<&'a Vec<UntrustedText>>,
+    unknown: Vec<String>,
+}
+
+impl<'a> HostJson<'a> {
+    pub(super) fn from_member(m: &'a MemberView) -> Option<Self> {
+        let mut json = Self { member_id: m.id, member: m.label(), ..Self::default() };
+        let Some(host) = json.known("process", m.host.as_deref()?) else { return Some(json) };
+        json.pid = Some(host.pid);
+        if let Some(disk) = json.known("disk", &host.disk) {
+            (json.disk_free, json.disk_size) = (Some(disk.free), Some(disk.size));
+            (json.data_folder, json.file_system) = (Some(&disk.folder), disk.file_system.as_ref());
+            json.disk_kind = json.known("disk_kind", &disk.kind).copied();
+            json.disk_busy = json.known("disk_busy", &disk.busy).map(|share| (share * 100.0).round() / 100.0);
+        }
+        if let Some(memory) = json.known("memory", &host.memory) {
+            (json.memory_total, json.memory_available) = (Some(memory.total), Some(memory.available));
+        }
+        json.memory_limit = json.known("memory_limit", &host.memory_limit).copied().flatten();
+        if let Some(flags) = json.known("flags", &host.flags) {
+            json.quota_backend_bytes = flags.quota.as_ref();
+            json.auto_compaction_mode = flags.compaction_mode.as_ref();
+            json.auto_compaction_retention = flags.compaction_retention.as_ref();
+        }
+        json.api_server_compaction_interval = json.known("api_server", &host.api_server_interval);
+        json.log_warnings = json.known("log_warnings", &host.log_warnings);
+        Some(json)
+    }
+
+    /// Notes the reason if the value is unknown.
+    fn known<T>(&mut self, name: &str, value: &'a HostValue<T>) -> Option<&'a T> {
+        value.as_ref().inspect_err(|reason| self.unknown.push(format!("{name}: {reason}"))).ok()
+    }
+}
+
+pub(super) fn format_table(view: &ClusterView) -> String {
+    let mut out = String::new();
+    for m in &view.members {
+        match m.host.as_deref() {
+            None => {}
+            Some(Err(reason)) => out.push_str(&format!("\nthe host of {} is unknown: {reason}\n", m.label())),
+            Some(Ok(host)) => {
+                out.push_str(&format!("\n{} runs on this host as process {}\n", m.label(), host.pid));
+                let log = host.log_lines().into_iter().map(|line| ("log", line));
+                for (label, value) in host.disk_rows().into_iter().chain(host.setting_rows()).chain(log) {
+                    out.push_str(&format!("  {label:<15}  {value}\n"));
+                }
+            }
+        }
+    }
+    out
+}

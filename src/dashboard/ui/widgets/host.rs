@@ -1,0 +1,72 @@
+//! Disk, memory, flags and log of a member that runs on this host.
+
+use ratatui::layout::Rect;
+
+use super::fields::{self, Field, FieldGroup, wrap_all};
+use crate::dashboard::ui::canvas::{ThemedBuffer, below, to_u16};
+use crate::dashboard::ui::theme::Theme;
+use crate::model::MemberView;
+
+/// Empty for a member on another host.
+#[derive(Default)]
+pub struct HostPanel {
+    groups: Vec<FieldGroup>,
+    log: Vec<String>,
+}
+
+impl HostPanel {
+    pub fn new(m: &MemberView, theme: &Theme, area: Rect) -> Self {
+        let group = |title: &str, rows: Vec<(&str, String)>| {
+            let fields = rows.into_iter().map(|(label, value)| Field {
+                label: label.into(),
+                value,
+                style: theme.text,
+            });
+            FieldGroup::new(title, theme.muted, fields.collect())
+        };
+        match m.host.as_deref() {
+            None => Self::default(),
+            Some(Err(reason)) => Self {
+                groups: vec![group("THIS HOST", vec![("unknown", (*reason).into())])],
+                log: Vec::new(),
+            },
+            Some(Ok(host)) => Self {
+                groups: vec![
+                    group("THIS HOST", host.disk_rows()),
+                    group(&format!("PROCESS {}", host.pid), host.setting_rows()),
+                ],
+                log: host.log_lines().iter().flat_map(|line| hanging_indent(line, area.width)).collect(),
+            },
+        }
+    }
+
+    /// Includes an empty row below.
+    pub fn values_height(&self, area: Rect) -> u16 {
+        if self.groups.is_empty() { 0 } else { fields::height(area, &self.groups) + 1 }
+    }
+
+    pub fn draw_values(&self, canvas: &mut ThemedBuffer<'_>, area: Rect) {
+        fields::draw(canvas, area, &self.groups);
+    }
+
+    /// Includes an empty row above.
+    pub fn log_height(&self) -> u16 {
+        if self.log.is_empty() { 0 } else { to_u16(self.log.len() + 2) }
+    }
+
+    pub fn draw_log(&self, canvas: &mut ThemedBuffer<'_>, area: Rect) {
+        if self.log.is_empty() {
+            return;
+        }
+        let rows = canvas.section(below(area, 1), "LAST WARNINGS IN THE LOG");
+        for (i, line) in self.log.iter().enumerate() {
+            canvas.text(below(rows, to_u16(i)), 1, line, canvas.theme.text);
+        }
+    }
+}
+
+fn hanging_indent(text: &str, columns: u16) -> Vec<String> {
+    let mut lines = wrap_all(text, columns.saturating_sub(4));
+    lines.iter_mut().skip(1).for_each(|line| line.insert_str(0, "  "));
+    lines
+}

@@ -1,0 +1,89 @@
+//! Rules about members that run on the host of etcdtop.
+
+use super::FlapPolicy::{DelayShowAndHide, Immediate};
+use super::{DiagnosisInput, FindingCollector, Rule};
+use crate::model::host::{WAL_SEGMENT, is_zero};
+use crate::model::{Bytes, Severity};
+
+pub(super) const RULES: &[Rule] = &[
+    Rule {
+        name: "disk_nearly_full",
+        when: "the data disk has less than 256 MiB free, or too little for a defragmentation: warning; less than \
+            64 MiB: critical",
+        source: "",
+        from: "the file system of the database file, Status.dbSizeInUse",
+        meaning: "The quota does not protect the disk. etcd needs 64 MB for each new segment of its log, and exits \
+            when it cannot write. A defragmentation first copies what is in use into a second file.",
+        flap_policy: Immediate,
+        find: disk_space,
+    },
+    Rule {
+        name: "memory_near_limit",
+        when: "etcd uses more than 80% of its memory limit or of the memory of the host, without its mapped \
+            database file: warning",
+        source: "",
+        from: "RssAnon in /proc/PID/status, the cgroup of the process, /proc/meminfo",
+        meaning: "Near the limit the kernel drops the database file from memory, so reads wait for the disk. At the \
+            limit it kills etcd. One large range can be enough.",
+        flap_policy: DelayShowAndHide,
+        find: memory,
+    },
+    Rule {
+        name: "compaction_off",
+        when: "the API server has a compaction interval of 0, and the member has no auto-compaction: note",
+        source: "",
+        from: "the flags of both processes",
+        meaning: "Without compactions the db grows with every write until it reaches the quota. An API server on \
+            another host or a job may still compact.",
+        flap_policy: Immediate,
+        find: compaction_off,
+    },
+];
+
+const LOW_SPACE: Bytes = Bytes(4 * WAL_SEGMENT.0);
+
+fn disk_space(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
+    for m in &input.view.members {
+        let Some(disk) = m.data_disk() else { continue };
+        // During a defragmentation the member does not respond, and the copy already takes its space.
+        let shortage = m.disk_shortage().filter(|_| m.state.is_responding());
+        let low =
+            (disk.free < LOW_SPACE).then(|| format!("the disk of {} has only {} free", m.label(), disk.free));
+        let Some(line) = shortage.or(low) else { continue };
+        let severity = if disk.free < WAL_SEGMENT { Severity::Critical } else { Severity::Warning };
+        let next = "free space on that disk, or enlarge it; delete nothing in etcd's data folder";
+        found
+            .add(severity, m.id, line, next)
+            .evidence
+            .push(format!("{} of {} are free", disk.free, disk.size));
+    }
+}
+
+fn memory(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
+    for m in &input.view.members {
+        let Some(host) = m.known_host() else { continue };
+        let Ok(memory) = host.memory else { continue };
+        let limit = host.memory_limit.ok().flatten().map_or(memory.total, |limit| limit.min(memory.total));
+        if memory.anonymous.share_of(limit) > 0.8 {
+            let line =
+                format!("{} uses {} of memory, and can get at most {limit}", m.label(), memory.anonymous);
+            let next = "give it more memory, and look for slow watchers and large ranges";
+            let f = found.add(Severity::Warning, m.id, line, next);
+            f.evidence.push(format!("the host has {} of {} available", memory.available, memory.total));
+        }
+    }
+}
+
+fn compaction_off(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
+    for m in &input.view.members {
+        if let Some(host) = m.known_host()
+            && host.api_server_interval.as_ref().is_ok_and(is_zero)
+            && host.flags.as_ref().is_ok_and(|flags| !flags.has_auto_compaction())
+        {
+            let line = format!("neither {} nor the API server on its host compacts", m.label());
+            let next =
+                "remove --etcd-compaction-interval=0 from the API server, or set --auto-compaction-retention";
+            found.add(Severity::Note, m.id, line, next);
+        }
+    }
+}

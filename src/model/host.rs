@@ -1,0 +1,154 @@
+//! What only the host of a member knows. Each error is the reason why a value is unknown, and contains no path.
+
+use super::ids::Bytes;
+use super::member::MemberView;
+use super::text::UntrustedText;
+use super::units::percent;
+
+/// etcd allocates a file of about this size for each segment of its write-ahead log.
+pub const WAL_SEGMENT: Bytes = Bytes(64 << 20);
+
+pub type HostValue<T> = Result<T, &'static str>;
+
+/// A member that runs on the host of etcdtop.
+#[derive(Clone, Debug, PartialEq)]
+pub struct MemberHost {
+    pub pid: u32,
+    pub disk: HostValue<DataDisk>,
+    pub memory: HostValue<HostMemory>,
+    pub memory_limit: HostValue<Option<Bytes>>,
+    pub flags: HostValue<StorageFlags>,
+    /// `--etcd-compaction-interval` of an API server on this host that is connected to the member.
+    pub api_server_interval: HostValue<UntrustedText>,
+    /// The newest first. They can contain the names of keys.
+    pub log_warnings: HostValue<Vec<UntrustedText>>,
+}
+
+/// The file system with the database file.
+#[derive(Clone, Debug, PartialEq)]
+pub struct DataDisk {
+    /// As etcd sees it, which differs in a container.
+    pub folder: UntrustedText,
+    pub free: Bytes,
+    pub size: Bytes,
+    pub file_system: Option<UntrustedText>,
+    pub kind: HostValue<&'static str>,
+    /// The share of the time since the last reading in which the device had a request of any program.
+    pub busy: HostValue<f64>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct HostMemory {
+    pub total: Bytes,
+    pub available: Bytes,
+    /// Of etcd, without the mapped database file, whose pages the kernel can drop.
+    pub anonymous: Bytes,
+}
+
+/// `None`: the flag is not set.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct StorageFlags {
+    pub quota: Option<UntrustedText>,
+    pub compaction_mode: Option<UntrustedText>,
+    pub compaction_retention: Option<UntrustedText>,
+}
+
+/// Whether a count or a duration of Go is zero, such as `0` or `0m0s`.
+pub fn is_zero(value: &UntrustedText) -> bool {
+    !value.raw().contains(|c| matches!(c, '1'..='9'))
+}
+
+impl StorageFlags {
+    pub fn has_auto_compaction(&self) -> bool {
+        !self.compaction_retention.as_ref().is_none_or(is_zero)
+    }
+
+    fn describe_quota(&self) -> String {
+        let Some(text) = &self.quota else { return "not set (2 GiB)".into() };
+        match text.raw().parse::<i64>() {
+            Ok(0) => "0 (2 GiB)".into(),
+            Ok(..0) => format!("{text} (no quota)"),
+            Ok(bytes) => Bytes(bytes.unsigned_abs()).to_string(),
+            Err(_) => text.to_string(),
+        }
+    }
+
+    fn describe_compaction(&self) -> String {
+        let Some(kept) = self.compaction_retention.as_ref().filter(|kept| !is_zero(kept)) else {
+            return "off".into();
+        };
+        if self.compaction_mode.as_ref().is_some_and(|mode| mode.raw() == "revision") {
+            format!("keeps {kept} revisions")
+        } else {
+            // A number without a unit means hours.
+            format!("keeps {kept}{}", if kept.raw().parse::<u64>().is_ok() { "h" } else { "" })
+        }
+    }
+}
+
+fn describe<T>(value: &HostValue<T>, text: impl FnOnce(&T) -> String) -> String {
+    value.as_ref().map_or_else(|reason| format!("unknown: {reason}"), text)
+}
+
+impl MemberHost {
+    /// Labels and values for people.
+    pub fn disk_rows(&self) -> Vec<(&'static str, String)> {
+        let mut rows = vec![("disk free", describe(&self.disk, |d| format!("{} of {}", d.free, d.size)))];
+        if let Ok(disk) = &self.disk {
+            let file_system = disk.file_system.as_ref().map_or_else(String::new, |name| format!("{name}, "));
+            rows.extend([
+                ("disk kind", file_system + &describe(&disk.kind, ToString::to_string)),
+                ("disk load", describe(&disk.busy, |share| format!("{} busy", percent(*share)))),
+                ("data folder", disk.folder.to_string()),
+            ]);
+        }
+        rows.push(("memory free", describe(&self.memory, |m| format!("{} of {}", m.available, m.total))));
+        rows
+    }
+
+    pub fn setting_rows(&self) -> Vec<(&'static str, String)> {
+        let limit = |limit: &Option<Bytes>| limit.map_or_else(|| "none".into(), |bytes| bytes.to_string());
+        let interval = |interval: &UntrustedText| {
+            if is_zero(interval) { "does not compact".into() } else { format!("compacts every {interval}") }
+        };
+        vec![
+            ("memory limit", describe(&self.memory_limit, limit)),
+            ("quota flag", describe(&self.flags, StorageFlags::describe_quota)),
+            ("auto-compaction", describe(&self.flags, StorageFlags::describe_compaction)),
+            ("API server", describe(&self.api_server_interval, interval)),
+        ]
+    }
+
+    /// At least one line.
+    pub fn log_lines(&self) -> Vec<String> {
+        match &self.log_warnings {
+            Ok(warnings) if !warnings.is_empty() => warnings.iter().map(ToString::to_string).collect(),
+            other => vec![describe(other, |_| "no warning at the end of the log".into())],
+        }
+    }
+}
+
+impl MemberView {
+    pub fn known_host(&self) -> Option<&MemberHost> {
+        self.host.as_deref()?.as_ref().ok()
+    }
+
+    pub fn data_disk(&self) -> Option<&DataDisk> {
+        self.known_host()?.disk.as_ref().ok()
+    }
+
+    /// The disk space for a defragmentation: a copy of what is in use, and a reserve for the next segment of the log. A small
+    /// copy needs a smaller reserve, because it takes only a moment and may be the way to free a full disk.
+    pub fn space_to_defragment(&self) -> Option<Bytes> {
+        let in_use = self.status.as_ref()?.db_size_in_use?;
+        Some(Bytes(in_use.0.saturating_add(in_use.min(WAL_SEGMENT).0)))
+    }
+
+    /// The problem in words, if the disk is known to be too full for a defragmentation.
+    pub fn disk_shortage(&self) -> Option<String> {
+        let (free, needed) = (self.data_disk()?.free, self.space_to_defragment()?);
+        (free < needed).then(|| {
+            format!("the disk of {} has {free} free, and a defragmentation needs {needed}", self.label())
+        })
+    }
+}

@@ -1,0 +1,147 @@
+//! Reads disk, memory, flags and log of the members that run on this host. Nothing is read until a caller asks for it.
+
+mod log;
+mod process;
+mod search;
+mod values;
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use tokio::task::spawn_blocking;
+use tokio::time::timeout;
+
+use crate::model::host::{HostValue, MemberHost};
+use crate::model::{ClusterView, Endpoint, MemberId};
+use process::HostProcess;
+use search::{SoughtMember, find_processes};
+use values::ValueReader;
+
+const READ_TIMEOUT: Duration = Duration::from_secs(10);
+const TIMED_OUT: &str = "the read timed out; a disk may hang";
+
+type Readings = HashMap<(Endpoint, Option<MemberId>), Arc<HostValue<MemberHost>>>;
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct HostPoller {
+    members: BlockingState<LocalMembers>,
+    /// A log that hangs must not hide the other values.
+    log_reader: BlockingState<()>,
+    readings: Arc<Mutex<Readings>>,
+}
+
+impl HostPoller {
+    fn readings(&self) -> MutexGuard<'_, Readings> {
+        self.readings.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Adds the last readings to a view.
+    pub(super) fn attach(&self, view: &mut ClusterView) {
+        let readings = self.readings();
+        for m in &mut view.members {
+            let mut own =
+                readings.iter().filter(|((at, id), _)| Some(at) == m.endpoint.as_ref() && *id == m.id);
+            m.host = own.next().map(|(_, reading)| Arc::clone(reading));
+        }
+    }
+
+    pub(super) async fn read(&self, view: &ClusterView, with_log: bool) {
+        let sought: Vec<_> = view.members.iter().filter_map(SoughtMember::from_view).collect();
+        let read = self.members.run(READ_TIMEOUT, |members| members.read(sought)).await;
+        let Some((readings, processes)) = read else {
+            self.update(|host| host.disk = Err(TIMED_OUT));
+            return;
+        };
+        self.replace(readings, with_log);
+        if with_log && !processes.is_empty() {
+            let read_logs = move |(): &mut ()| processes.iter().map(|p| (p.pid, log::warnings(p))).collect();
+            let logs: HashMap<_, _> = self.log_reader.run(READ_TIMEOUT, read_logs).await.unwrap_or_default();
+            self.update(|host| host.log_warnings = logs.get(&host.pid).cloned().unwrap_or(Err(TIMED_OUT)));
+        }
+    }
+
+    /// With `keeps_log`, the warnings stay on screen while the log is read again.
+    fn replace(&self, mut new: Readings, keeps_log: bool) {
+        let mut readings = self.readings();
+        for (key, new) in new.iter_mut().filter(|_| keeps_log) {
+            if let (Some(Ok(old)), Ok(new)) = (readings.get(key).map(Arc::as_ref), Arc::make_mut(new)) {
+                new.log_warnings.clone_from(&old.log_warnings);
+            }
+        }
+        *readings = new;
+    }
+
+    fn update(&self, change: impl FnMut(&mut MemberHost)) {
+        self.readings()
+            .values_mut()
+            .filter_map(|reading| Arc::make_mut(reading).as_mut().ok())
+            .for_each(change);
+    }
+}
+
+/// The state of work that may never return. Such work holds one thread, however often it is requested.
+#[derive(Debug, Default)]
+struct BlockingState<S>(Arc<tokio::sync::Mutex<S>>);
+
+impl<S> Clone for BlockingState<S> {
+    fn clone(&self) -> Self {
+        Self(Arc::clone(&self.0))
+    }
+}
+
+impl<S: Send + 'static> BlockingState<S> {
+    async fn run<T: Send + 'static>(
+        &self,
+        limit: Duration,
+        work: impl FnOnce(&mut S) -> T + Send + 'static,
+    ) -> Option<T> {
+        let finished = async {
+            let mut state = Arc::clone(&self.0).lock_owned().await;
+            spawn_blocking(move || work(&mut state)).await.ok()
+        };
+        timeout(limit, finished).await.ok()?
+    }
+}
+
+#[derive(Debug, Default)]
+struct LocalMembers {
+    sought: Vec<SoughtMember>,
+    /// In the order of `sought`. `None` for a member on another host.
+    found: Vec<Option<HostValue<ValueReader>>>,
+}
+
+impl LocalMembers {
+    /// The search reads all of `/proc`, so it is repeated only after a member has changed or its process has ended.
+    fn read(&mut self, sought: Vec<SoughtMember>) -> (Readings, Vec<HostProcess>) {
+        if sought != self.sought || !self.processes().all(HostProcess::is_running) {
+            self.found =
+                find_processes(&sought).into_iter().map(|p| Some(p?.map(ValueReader::new))).collect();
+            self.sought = sought;
+        }
+        let readings = self.sought.iter().zip(&mut self.found).filter_map(|(member, found)| {
+            let reading = found.as_mut()?.as_mut().map(ValueReader::read).map_err(|reason| *reason);
+            Some(((member.endpoint.clone(), member.id), Arc::new(reading)))
+        });
+        (readings.collect(), self.processes().cloned().collect())
+    }
+
+    fn processes(&self) -> impl Iterator<Item = &HostProcess> {
+        self.found.iter().flatten().flatten().map(|reader| &reader.process)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn hung_read_times_out_and_no_second_one_starts() {
+        let (calls, short) = (BlockingState::<u32>::default(), Duration::from_millis(5));
+        let (release, hang) = std::sync::mpsc::channel::<()>();
+        assert_eq!(calls.run(short, move |_| hang.recv()).await, None);
+        assert_eq!(calls.run(short, |calls| *calls += 1).await, None);
+        drop(release);
+        assert_eq!(calls.run(Duration::from_secs(600), |calls| *calls).await, Some(0));
+    }
+}

@@ -1,0 +1,155 @@
+//! Finds the process of a member. URLs in flags prove nothing: a tunnel can have the port, and a process can claim any URL.
+
+use std::collections::HashSet;
+use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
+
+use itertools::Itertools;
+use jiff::Timestamp;
+
+use super::process::{HostProcess, number_after, read_text};
+use super::values::etcd_flags;
+use crate::model::endpoint::Address;
+use crate::model::host::HostValue;
+use crate::model::{Endpoint, MemberId, MemberView, UntrustedText};
+
+const PROTECTED: &str = "an etcd runs on this host, but only root with CAP_SYS_PTRACE may inspect it";
+
+/// Any change of these fields starts a new search.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct SoughtMember {
+    pub(super) endpoint: Endpoint,
+    pub(super) id: Option<MemberId>,
+    name: UntrustedText,
+    started_at: Option<Timestamp>,
+    is_responding: bool,
+}
+
+impl SoughtMember {
+    pub(super) fn from_view(m: &MemberView) -> Option<Self> {
+        Some(Self {
+            endpoint: m.endpoint.clone()?,
+            id: m.id,
+            name: m.name.clone(),
+            started_at: m.metrics.as_ref().and_then(|metrics| metrics.started_at),
+            is_responding: m.state.is_responding(),
+        })
+    }
+
+    /// For each address of the endpoint at which this host serves, the inodes of the sockets. `localhost` has two addresses, and a
+    /// tunnel can have one of them.
+    fn server_sockets(&self, sockets: &[TcpSocket]) -> Vec<HashSet<u64>> {
+        let Address::Tcp { host, port } = self.endpoint.address() else { return Vec::new() };
+        let addresses = (host.as_str(), *port).to_socket_addrs().into_iter().flatten();
+        // With `IP_FREEBIND` any user can listen on the address of another host, but gets no connection there.
+        let serving = sockets.iter().filter(|s| !s.is_listening || s.local.ip().is_loopback());
+        let inodes = |address| serving.clone().filter(|s| s.local == address).map(|s| s.inode).collect();
+        addresses.map(inodes).filter(|inodes: &HashSet<u64>| !inodes.is_empty()).collect()
+    }
+
+    /// Whether the process has the name of the member, and the start time that the member reports, to a hundredth of a second.
+    fn has_started_as(&self, process: &HostProcess, boot_time: i64) -> bool {
+        let started_ms = boot_time * 1_000 + process.start_ticks * 10;
+        self.started_at.is_some_and(|at| at.as_millisecond().abs_diff(started_ms) < 5)
+            && process.is_trusted()
+            && etcd_flags(process)
+                .is_ok_and(|flags| flags.get("name").map_or("default", String::as_str) == self.name.raw())
+    }
+}
+
+/// The process of each member: the one that serves its endpoint. Behind a proxy or the published port of a container, the start time
+/// decides.
+pub(super) fn find_processes(members: &[SoughtMember]) -> Vec<Option<HostValue<HostProcess>>> {
+    let processes = HostProcess::find(|name| name == "etcd" || name.starts_with("k3s"));
+    if processes.is_empty() {
+        return vec![None; members.len()];
+    }
+    let sockets = tcp_sockets("self");
+    let boot_time = number_after(&read_text("/proc/stat"), "btime").unwrap_or_default();
+    // `etcd gateway` and `etcd grpc-proxy` have no write-ahead log.
+    let servers = processes.iter().filter(|p| {
+        p.open_files().any(|file| file.target.rsplit_once('.').is_some_and(|(_, ending)| ending == "wal"))
+    });
+    let servers: Vec<_> = servers.map(|p| (p, p.sockets())).collect();
+    let find = |member: &SoughtMember| {
+        let served = member.server_sockets(&sockets);
+        let owns_all = |own: &HashSet<u64>| !served.is_empty() && served.iter().all(|s| !s.is_disjoint(own));
+        let by_socket = servers.iter().filter(|(_, own)| owns_all(own)).exactly_one().ok();
+        let by_time =
+            || servers.iter().filter(|(p, _)| member.has_started_as(p, boot_time)).exactly_one().ok();
+        match by_socket.or_else(by_time) {
+            Some((process, _)) => Some(Ok(HostProcess::clone(process))),
+            None if served.is_empty() => None,
+            None => processes.iter().any(HostProcess::is_protected).then_some(Err(PROTECTED)),
+        }
+    };
+    members.iter().map(find).collect()
+}
+
+/// An API server that has the other end of one of etcd's connections.
+pub(super) fn find_api_server(etcd: &HostProcess) -> Option<HostProcess> {
+    let candidates = HostProcess::find(|name| name == "kube-apiserver");
+    candidates.into_iter().filter(HostProcess::is_trusted).find(|candidate| {
+        let (sockets, of_etcd, own) =
+            (tcp_sockets(&etcd.pid.to_string()), etcd.sockets(), candidate.sockets());
+        let accepted: HashSet<_> =
+            sockets.iter().filter(|s| of_etcd.contains(&s.inode)).map(|s| (s.local, s.remote)).collect();
+        sockets.iter().any(|s| own.contains(&s.inode) && accepted.contains(&(s.remote, s.local)))
+    })
+}
+
+struct TcpSocket {
+    local: SocketAddr,
+    remote: SocketAddr,
+    /// Otherwise it is connected.
+    is_listening: bool,
+    inode: u64,
+}
+
+/// The sockets in the network namespace of a process.
+fn tcp_sockets(process: &str) -> Vec<TcpSocket> {
+    let tables = ["tcp", "tcp6"].map(|table| read_text(format!("/proc/{process}/net/{table}")));
+    tables.iter().flat_map(|table| table.lines()).filter_map(parse_socket).collect()
+}
+
+fn parse_socket(line: &str) -> Option<TcpSocket> {
+    let mut fields = line.split_ascii_whitespace();
+    let (_, local, remote, state) = fields.next_tuple()?;
+    let is_listening = match state {
+        "0A" => true,
+        "01" => false,
+        _ => return None,
+    };
+    let inode = fields.nth(5)?.parse().ok()?;
+    Some(TcpSocket { local: parse_address(local)?, remote: parse_address(remote)?, is_listening, inode })
+}
+
+/// The kernel prints an address as words of 32 bits in the byte order of the machine.
+fn parse_address(text: &str) -> Option<SocketAddr> {
+    let (words, port) = text.split_once(':')?;
+    let word = |at| Some(u32::from_str_radix(words.get(at..at + 8)?, 16).ok()?.to_ne_bytes());
+    let ip = if words.len() == 8 {
+        IpAddr::from(word(0)?)
+    } else {
+        IpAddr::from(<[u8; 16]>::try_from([word(0)?, word(8)?, word(16)?, word(24)?].concat()).ok()?)
+    };
+    Some(SocketAddr::new(ip.to_canonical(), u16::from_str_radix(port, 16).ok()?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_connection_proves_an_address_outside_loopback() {
+        let table = [
+            "0: 0100000A:094B 00000000:0000 0A 0:0 0:0 0 1000 0 11",
+            "1: 00000000:094B 00000000:0000 0A 0:0 0:0 0 0 0 12",
+            "2: 0200000A:8000 0100000A:094B 01 0:0 0:0 0 0 0 13",
+            "0: 0000000000000000FFFF00000200000A:094B 0000000000000000FFFF00000200000A:8001 01 0:0 0:0 0 0 0 14",
+        ];
+        let sockets = table.map(|line| parse_socket(line).unwrap());
+        let view = crate::testing::healthy(2);
+        let served = |i: usize| SoughtMember::from_view(&view.members[i]).unwrap().server_sockets(&sockets);
+        assert_eq!((served(0), served(1)), (vec![], vec![HashSet::from([14])]));
+    }
+}

@@ -1,0 +1,203 @@
+//! Disk, memory and flags of an etcd process.
+
+use std::fs;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use itertools::Itertools;
+use rustix::fs::{major, minor, statvfs};
+
+use super::process::{HostProcess, number_after, read_text};
+use super::search::find_api_server;
+use crate::config::{EtcdFlags, env_file, parse_args, yaml_pairs};
+use crate::model::host::{DataDisk, HostMemory, HostValue, MemberHost, StorageFlags};
+use crate::model::{Bytes, UntrustedText};
+
+const DB_FILE: &str = "/member/snap/db";
+const NO_DEVICE: &str = "no block device";
+/// While no API server is known. The search reads all of `/proc`.
+const API_SERVER_INTERVAL: Duration = Duration::from_secs(300);
+const MIN_LOAD_INTERVAL: Duration = Duration::from_millis(900);
+
+#[derive(Debug)]
+pub(super) struct ValueReader {
+    pub(super) process: HostProcess,
+    flags: HostValue<StorageFlags>,
+    api_server: Option<HostProcess>,
+    searched_at: Instant,
+    file_system: Option<UntrustedText>,
+    /// How long the device had been busy since the boot, and when that was read.
+    busy_time: Option<(Duration, Instant)>,
+    busy: HostValue<f64>,
+}
+
+impl ValueReader {
+    pub(super) fn new(process: HostProcess) -> Self {
+        let flags = etcd_flags(&process).map(|flags| {
+            let flag = |name| flags.get(name).filter(|value| !value.is_empty()).map(|value| short(value));
+            StorageFlags {
+                quota: flag("quota-backend-bytes"),
+                compaction_mode: flag("auto-compaction-mode"),
+                compaction_retention: flag("auto-compaction-retention"),
+            }
+        });
+        Self {
+            flags,
+            api_server: find_api_server(&process),
+            searched_at: Instant::now(),
+            process,
+            file_system: None,
+            busy_time: None,
+            busy: Err("needs two readings"),
+        }
+    }
+
+    pub(super) fn read(&mut self) -> MemberHost {
+        MemberHost {
+            pid: self.process.pid,
+            disk: self.disk(),
+            memory: memory(&self.process).ok_or("/proc does not show it"),
+            memory_limit: memory_limit(&self.process.read("cgroup"), Path::new("/sys/fs/cgroup")),
+            flags: self.flags.clone(),
+            api_server_interval: self.api_server_interval(),
+            log_warnings: Err("the log was not read"),
+        }
+    }
+
+    fn disk(&mut self) -> HostValue<DataDisk> {
+        let db = self.process.open_files().find(|file| file.target.ends_with(DB_FILE));
+        let db = db.ok_or("etcd has no open database file")?;
+        let space = statvfs(&db.link).ok().filter(|space| space.f_blocks > 0);
+        let (space, file) =
+            space.zip(fs::metadata(&db.link).ok()).ok_or("the file system reports no size")?;
+        let number = format!("{}:{}", major(file.dev()), minor(file.dev()));
+        if self.file_system.is_none() {
+            let mounts = self.process.read("mountinfo");
+            let mount = mounts.lines().find(|line| line.split(' ').nth(2) == Some(&number));
+            self.file_system = mount.and_then(|line| line.split_once(" - ")?.1.split(' ').next()).map(short);
+        }
+        let device = Path::new("/sys/dev/block").join(number);
+        Ok(DataDisk {
+            folder: db.target.trim_end_matches(DB_FILE).into(),
+            free: Bytes(space.f_bavail.saturating_mul(space.f_frsize)),
+            size: Bytes(space.f_blocks.saturating_mul(space.f_frsize)),
+            file_system: self.file_system.clone(),
+            kind: match self.file_system.as_ref().map(UntrustedText::raw) {
+                Some("tmpfs") => Ok("memory"),
+                Some("nfs" | "nfs4" | "cifs" | "ceph") => Ok("network"),
+                _ => device_kind(&device),
+            },
+            busy: self.busy(&device),
+        })
+    }
+
+    /// The same as `%util` of iostat.
+    fn busy(&mut self, device: &Path) -> HostValue<f64> {
+        if self.busy_time.is_none_or(|(_, at)| at.elapsed() >= MIN_LOAD_INTERVAL) {
+            let io_ticks =
+                read_text(device.join("stat")).split_whitespace().nth(9).and_then(|ms| ms.parse().ok());
+            let time = Duration::from_millis(io_ticks.ok_or(NO_DEVICE)?);
+            if let Some((before, at)) = self.busy_time.replace((time, Instant::now())) {
+                self.busy = Ok(time.saturating_sub(before).div_duration_f64(at.elapsed()).min(1.0));
+            }
+        }
+        self.busy
+    }
+
+    fn api_server_interval(&mut self) -> HostValue<UntrustedText> {
+        let is_due = self.searched_at.elapsed() >= API_SERVER_INTERVAL;
+        if self.api_server.as_ref().map_or(is_due, |server| !server.is_running()) {
+            (self.api_server, self.searched_at) = (find_api_server(&self.process), Instant::now());
+        }
+        let flags = command_line(self.api_server.as_ref().ok_or("not found")?);
+        Ok(short(flags.get("etcd-compaction-interval").map_or("5m", String::as_str)))
+    }
+}
+
+fn short(value: &str) -> UntrustedText {
+    UntrustedText::new(value.chars().take(32).collect::<String>())
+}
+
+fn device_kind(device: &Path) -> HostValue<&'static str> {
+    // A partition has the queue of its disk.
+    let disk = if device.join("partition").exists() { device.join("..") } else { device.into() };
+    match read_text(disk.join("queue/rotational")).trim() {
+        "0" => Ok("SSD"),
+        // Most virtual disks claim to rotate.
+        "1" => Ok("HDD or virtual"),
+        _ => Err(NO_DEVICE),
+    }
+}
+
+fn memory(process: &HostProcess) -> Option<HostMemory> {
+    let size = |text: &str, label| number_after(text, label).map(|kib: u64| Bytes(kib << 10));
+    let host = read_text("/proc/meminfo");
+    Some(HostMemory {
+        total: size(&host, "MemTotal:")?,
+        available: size(&host, "MemAvailable:")?,
+        anonymous: size(&process.read("status"), "RssAnon:")?,
+    })
+}
+
+/// The smallest limit of a cgroup and those above it. `cgroups` is the text of `/proc/PID/cgroup`.
+fn memory_limit(cgroups: &str, root: &Path) -> HostValue<Option<Bytes>> {
+    /// Version 1 shows a number near 2^63 for no limit.
+    const UNLIMITED: u64 = 1 << 62;
+    let path_of = |controller| {
+        let mut lines = cgroups.lines().filter_map(|line| line.splitn(3, ':').next_tuple());
+        lines.find_map(|(_, name, path)| path.strip_prefix('/').filter(|_| name == controller))
+    };
+    let v1 = path_of("memory").map(|path| (root.join("memory"), path, "memory.limit_in_bytes"));
+    let (root, path, file) = v1
+        .or_else(|| Some((root.into(), path_of("")?, "memory.max")))
+        .filter(|(root, path, _)| !path.starts_with("..") && root.join(path).join("cgroup.procs").exists())
+        .ok_or("its cgroup is not visible")?;
+    let limit = |group| read_text(root.join(group).join(file)).trim().parse().ok();
+    Ok(Path::new(path).ancestors().filter_map(limit).filter(|bytes| *bytes < UNLIMITED).min().map(Bytes))
+}
+
+fn command_line(process: &HostProcess) -> EtcdFlags {
+    parse_args(process.read("cmdline").split('\0').map(str::to_owned))
+}
+
+/// With a config file, etcd ignores its other flags and its environment.
+pub(super) fn etcd_flags(process: &HostProcess) -> HostValue<EtcdFlags> {
+    if process.name != "etcd" {
+        return Err("k3s sets it");
+    }
+    let mut flags = env_file(&process.read("environ").replace('\0', "\n"));
+    flags.extend(command_line(process));
+    let Some(file) = flags.get("config-file").filter(|file| !file.is_empty()) else { return Ok(flags) };
+    let folder = if file.starts_with('/') { "root" } else { "cwd" };
+    let text = process.read_chosen_file(&process.path(&format!("{folder}/{file}")));
+    let text = text.filter(|text| !text.trim_start().starts_with('{'));
+    text.map(|text| yaml_pairs(&text)).ok_or("etcdtop cannot read the config file")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn memory_limit_is_the_smallest_one_above_the_process() {
+        let root = tempfile::tempdir().unwrap();
+        for (group, file, limit) in [
+            ("pods", "memory.max", "9000\n"),
+            ("pods/etcd", "memory.max", "2000\n"),
+            ("pods/etcd/container", "memory.max", "max\n"),
+            ("memory", "memory.limit_in_bytes", "9223372036854771712\n"),
+            ("memory/etcd", "memory.limit_in_bytes", "3000\n"),
+        ] {
+            let group = root.path().join(group);
+            fs::create_dir(&group).unwrap();
+            fs::write(group.join("cgroup.procs"), "").unwrap();
+            fs::write(group.join(file), limit).unwrap();
+        }
+        let limit = |cgroups| memory_limit(cgroups, root.path());
+        assert_eq!(limit("0::/pods/etcd/container\n"), Ok(Some(Bytes(2000))));
+        assert_eq!(limit("4:memory:/etcd\n0::/pods\n"), Ok(Some(Bytes(3000))));
+        assert_eq!(limit("4:memory:/\n"), Ok(None));
+        assert!(limit("0::/../other\n").is_err());
+    }
+}
