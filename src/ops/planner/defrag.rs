@@ -85,11 +85,14 @@ impl<'a> PlanBuilder<'a> {
         let revision = self.input.view.revision.map_or(0, |r| r.0).saturating_sub_unsigned(keep);
         let compacted = self.input.view.compact_revision.map_or(0, |r| r.0).max(0);
         if revision > compacted {
-            // etcd updates the size in use only with later commits. Under NOSPACE no put causes one, but a compaction does.
+            // etcd updates the size in use only with later commits. Under NOSPACE no put causes one, but each compaction causes
+            // two. A busy member can need more than two.
             let is_short = |m: &MemberView| m.disk_shortage().is_some() || self.can_snapshot_fill_disk(m);
             if revision - 1 > compacted && self.input.view.members.iter().any(is_short) {
-                self.compact_step(Revision(revision - 1));
-                self.add_consequence("The second compaction makes etcd report what the first one has freed. The check of the disk space needs that value.");
+                for earlier in (revision - 2).max(compacted + 1)..revision {
+                    self.compact_step(Revision(earlier));
+                }
+                self.add_consequence("The compaction is split, so that etcd reports what its first step has freed. The check of the disk space needs that value.");
             }
             self.compact_step(Revision(revision));
         } else {
