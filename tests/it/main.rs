@@ -51,5 +51,6 @@ mod snapshot_folder;
 mod states;
 mod stored_formats;
 mod support;
+mod this_host;
 mod unhealthy_clusters;
 mod upgrade;

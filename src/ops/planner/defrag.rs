@@ -76,13 +76,24 @@ impl<'a> PlanBuilder<'a> {
         }
         self.defragment_consequences(options, targets.len());
         self.health_checks();
+        self.disk_checks(&targets);
         self.defragment_warnings(options, &targets);
     }
 
     /// Compacts all but the newest `keep` revisions.
     pub(super) fn compact_first(&mut self, keep: u64) {
         let revision = self.input.view.revision.map_or(0, |r| r.0).saturating_sub_unsigned(keep);
-        if revision > self.input.view.compact_revision.map_or(0, |r| r.0).max(0) {
+        let compacted = self.input.view.compact_revision.map_or(0, |r| r.0).max(0);
+        if revision > compacted {
+            // etcd updates the size in use only with later commits. Under NOSPACE no put causes one, but each compaction causes
+            // two. A busy member can need more than two.
+            let is_short = |m: &MemberView| m.disk_shortage().is_some() || self.can_snapshot_fill_disk(m);
+            if revision - 1 > compacted && self.input.view.members.iter().any(is_short) {
+                for earlier in (revision - 2).max(compacted + 1)..revision {
+                    self.compact_step(Revision(earlier));
+                }
+                self.add_consequence("The compaction is split, so that etcd reports what its first step has freed. The check of the disk space needs that value.");
+            }
             self.compact_step(Revision(revision));
         } else {
             let reason = format!("the plan keeps {} revisions, and there are no older ones", thousands(keep));
