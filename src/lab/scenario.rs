@@ -82,6 +82,8 @@ pub enum AnswerStep {
     ReplaceMember(MemberSlot),
     /// Key `E` on the only learner.
     RemoveLearner,
+    /// Key `B`, and [`LabAction::Upgrade`] for each member that the plan names.
+    RollingUpgrade,
     RunAction(LabAction),
     /// Wait until the goal of this step is reached.
     WaitForGoal,

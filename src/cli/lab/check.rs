@@ -19,7 +19,7 @@ use crate::cli::exit::Exit;
 use crate::cli::output::{print_result, table};
 use crate::config::OutputFormat;
 use crate::etcd::Dialer;
-use crate::lab::actions::{LabAction, MemberSlot};
+use crate::lab::actions::{LabAction, MemberSlot, UPGRADE_TO};
 use crate::lab::scenario::{AnswerStep, MYSTERY, Scenario};
 use crate::lab::scenarios::TABLE;
 use crate::lab::session::{LabSession, SessionOptions};
@@ -31,7 +31,8 @@ use crate::ops::launch::{launch, prepare};
 use crate::ops::member_request::{MemberRequest, NewMember};
 use crate::ops::plan::{CheckResult, DefragOptions, KeepRevisions, Plan, PlanRequest, VerifyLevel};
 use crate::ops::planner::{self, PlanInput};
-use crate::ops::{AccessMode, EngineTimeouts, confirm};
+use crate::ops::restart::{InstructionKind, RestartGoal, RestartRequest};
+use crate::ops::{AccessMode, EngineTimeouts, OperationEvent, confirm};
 use crate::poll::ClusterPoller;
 use crate::snapshot;
 
@@ -239,6 +240,9 @@ impl ScenarioPlayer {
                 };
                 PlanRequest::Member(MemberRequest::Add { new, stays_learner: false })
             }
+            AnswerStep::RollingUpgrade => {
+                PlanRequest::Restart(RestartRequest::new(&view, &[], RestartGoal::parse(UPGRADE_TO, "")?))
+            }
             AnswerStep::RemoveLearner => {
                 let learner = view.members.iter().find(|m| m.listed && m.learner).and_then(|m| m.id);
                 PlanRequest::Member(MemberRequest::Remove {
@@ -309,13 +313,26 @@ impl ScenarioPlayer {
         let running = launch(Box::pin(running).await?, EngineTimeouts::default());
         // If the sender of stop requests were dropped, the operation would stop.
         let (mut events, _progress, _stop) = (running.events, running.progress, running.stop);
-        let ended = running.task.await;
-        while let Ok(event) = events.try_recv() {
+        let mut old_members = vec![MemberSlot::A, MemberSlot::B, MemberSlot::C];
+        while let Some(event) =
+            timeout(STEP_TIMEOUT, events.recv()).await.map_err(|_| "the operation makes no progress")?
+        {
             if let Some(comparison) = event.hashes() {
                 self.session.add_hash_check(comparison.clone());
             }
+            if let OperationEvent::Instructed { instruction, .. } = event
+                && instruction.kind == InstructionKind::Restart
+            {
+                let view = self.poll.handle().view();
+                let is_named =
+                    |slot: &MemberSlot| self.session.slots.id(*slot, &view) == Some(instruction.member);
+                // An instruction is repeated after it was withdrawn.
+                if let Some(index) = old_members.iter().position(is_named) {
+                    self.run_action(LabAction::Upgrade(old_members.remove(index))).await?;
+                }
+            }
         }
-        match ended {
+        match running.task.await {
             Ok(OperationOutcome::Done) => Ok(()),
             Ok(end) => Err(end.to_string()),
             Err(e) => Err(format!("internal error: {e}")),

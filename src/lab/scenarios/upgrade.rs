@@ -41,11 +41,11 @@ pub(super) static SCENARIO: Scenario = Scenario {
             goal: check_prepared,
         },
         ScenarioStep {
-            task: "Plan a rolling restart (KEY) to 3.7. Upgrade each member (A) when the plan names it.",
+            task: "Plan a rolling restart (B) to 3.7. Upgrade each member (A) when the plan names it.",
             where_to_look: "1 Overview: the next member",
             hints: &[
                 "The plan names one member at a time, the leader last, and waits until it has caught up.",
-                "Press KEY, enter the version 3.7, and confirm. Then A: upgrade the member that the plan names.",
+                "Press B, enter the version 3.7, and confirm. Then A: upgrade the member that the plan names.",
             ],
             goal: check_upgraded,
         },
@@ -61,14 +61,7 @@ pub(super) static SCENARIO: Scenario = Scenario {
             last one has caught up. The leader comes last, so that the leader changes only once.",
     ],
     expected_time: Duration::from_secs(150),
-    right: &[
-        Snapshot,
-        RunAction(UpgradeCheck),
-        WaitForGoal,
-        RunAction(Upgrade(B)),
-        RunAction(Upgrade(C)),
-        RunAction(Upgrade(A)),
-    ],
+    right: &[Snapshot, RunAction(UpgradeCheck), WaitForGoal, AnswerStep::RollingUpgrade],
     wrong: &[RunAction(Upgrade(A))],
     wrong_message: "the upgrade has started, and there is no snapshot",
     ..Scenario::DEFAULT
