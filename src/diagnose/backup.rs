@@ -62,7 +62,7 @@ fn never_restored(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
         _ => return,
     };
     let line = match drill_age {
-        None => "the snapshots were never restored".to_owned(),
+        None => "snapshots never restored in a drill here".to_owned(),
         Some(old) if old > MAX_DRILL_AGE => format!("the last restore drill passed {} ago", age(old)),
         Some(_) => return,
     };

@@ -153,7 +153,7 @@ fn find_problem(path: &Path, size: u64, metadata: &SnapshotMetadata) -> Option<(
     Some((true, damage.to_owned()))
 }
 
-fn is_in_future(at: Timestamp) -> bool {
+pub(super) fn is_in_future(at: Timestamp) -> bool {
     Timestamp::now().checked_add(MAX_CLOCK_SKEW).is_ok_and(|latest| at > latest)
 }
 

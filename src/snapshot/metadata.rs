@@ -90,7 +90,9 @@ impl SnapshotMetadata {
 
     /// Files of earlier releases have no time of their drill. It was not before the snapshot.
     pub fn drill_time(&self) -> Option<Timestamp> {
-        self.last_drill_at.or((self.verified == "drill").then_some(self.taken_at))
+        let at = self.last_drill_at.or((self.verified == "drill").then_some(self.taken_at));
+        // A time from a wrong clock would hide missing drills for years.
+        at.filter(|at| !super::folder::is_in_future(*at))
     }
 
     /// Creates or replaces the metadata file in one step.

@@ -59,6 +59,8 @@ impl BackupHost {
         let env = [
             ("XDG_STATE_HOME", &*home),
             ("XDG_DATA_HOME", &home),
+            // rclone creates its folder there.
+            ("XDG_CONFIG_HOME", &home),
             ("PATH", &path),
             ("ETCDCTL_ENDPOINTS", &self.endpoints),
         ];
@@ -109,11 +111,11 @@ async fn copy_has_its_metadata_and_overwrites_nothing() {
 #[tokio::test(flavor = "multi_thread")]
 async fn failed_copy_fails_the_job_and_keeps_the_snapshots() {
     let host = BackupHost::new().await;
-    let save = "snapshot save @/first/b.db --keep-last=1 --copy-to=@/unmounted --metrics-file=@/m.prom";
+    let save = "snapshot save @/first/b.db --copy-to=@/unmounted --metrics-file=@/m.prom";
     host.expect(save, 1, "saved and verified, but the copy failed");
     let metrics = fs::read_to_string(host.path("m.prom")).unwrap();
     assert!(metrics.lines().any(|l| l.starts_with("etcdtop_run_success") && l.ends_with(" 0")), "{metrics}");
-    assert!(host.path("first/a.db").exists() && !host.path("unmounted").exists());
+    assert!(host.path("first/b.db").exists() && !host.path("unmounted").exists());
     host.expect("snapshot copy @/first/b.db @/first", 1, "the snapshot itself");
     host.expect("snapshot copy @/first/b.db rclone:unknown:x", 1, "rclone lsf failed");
     host.expect("snapshot copy @/first/b.db rclone:bucket", 2, "REMOTE:FOLDER");

@@ -22,8 +22,8 @@ use crate::cli::runtime::{
 use crate::config::{OutputFormat, parse_positive_duration};
 use crate::dashboard::terminal::Signals;
 use crate::ops::copy_snapshot::copy_snapshot;
-use crate::snapshot::check_trailer_and_metadata;
 use crate::snapshot::data_folder::is_same_file;
+use crate::snapshot::{DRILL_FAILED, SnapshotMetadata, check_trailer_and_metadata};
 
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(3_600);
 
@@ -115,6 +115,9 @@ async fn verify_and_copy(file: &Path, target: &CopyTarget) -> Result<String> {
     ensure!(snapshot.trailer().is_some(), "it has no checksum, so it is not a complete snapshot");
     if let Some(damage) = report.damages.iter().chain(&check_trailer_and_metadata(&snapshot, false)).next() {
         bail!("it is damaged: {damage}");
+    }
+    if SnapshotMetadata::read_valid(&file).is_some_and(|metadata| metadata.verified == DRILL_FAILED) {
+        stderr_line!("etcdtop: warning: a restore drill of this snapshot has failed: save a new one");
     }
     let name = file.file_name().and_then(|name| name.to_str()).ok_or_eyre("its name is not UTF-8")?;
     match target {

@@ -95,13 +95,13 @@ pub(super) fn run(settings: &Settings, args: &SaveArgs) -> Result<Exit> {
             // Not escaped, because scripts read this path. It contains only what the user typed, and safe characters.
             warn_if_unwritten(write_stdout(&format!("{}\n", file.display())).map_err(Into::into));
         }
-        if args.verify == "drill" {
-            add_outcome(&mut run, "the restore drill", drill::run(file, OutputFormat::Table, time_left()));
-        }
-        // Also after a failed drill: a host without etcdutl still needs its backup.
-        if let Some(target) = args.copy_to.clone().filter(|_| !matches!(run.exit, Exit::Signal(_))) {
+        // The copy comes first, because a slow drill can use up the timeout.
+        if let Some(target) = args.copy_to.clone() {
             let args = CopyArgs { file: file.clone(), target, timeout: time_left() };
             add_outcome(&mut run, "the copy", copy::run(&args, OutputFormat::Table));
+        }
+        if args.verify == "drill" && !matches!(run.exit, Exit::Signal(_)) {
+            add_outcome(&mut run, "the restore drill", drill::run(file, OutputFormat::Table, time_left()));
         }
     }
     if run.exit == Exit::Done && !run.is_pruned {
