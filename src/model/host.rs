@@ -10,6 +10,8 @@ pub const WAL_SEGMENT: Bytes = Bytes(64 << 20);
 
 pub type HostValue<T> = Result<T, &'static str>;
 
+pub const TIMED_OUT: &str = "the read timed out; a disk may hang";
+
 /// A member that runs on the host of etcdtop.
 #[derive(Clone, Debug, PartialEq)]
 pub struct MemberHost {

@@ -1,6 +1,7 @@
 //! What must be true of the cluster before and after a step. The planner uses the same conditions as the engine, for its preflight
 //! checks. No I/O.
 
+use crate::model::host::TIMED_OUT;
 use crate::model::member::Quota;
 use crate::model::revisions::format_revision;
 use crate::model::units::{percent, thousands};
@@ -104,7 +105,11 @@ pub(super) fn running_snapshot(view: &ClusterView, member: MemberId) -> Option<S
 
 /// Why the disk does not allow this action. A member exits if the copy of its database leaves no space for its log.
 pub(super) fn find_full_disk(action: &StepAction, view: &ClusterView) -> Option<String> {
-    Some(advise_disk_space(&view.member(action.defragmented_member()?)?.disk_shortage()?))
+    let m = view.member(action.defragmented_member()?)?;
+    if m.known_host().is_some_and(|host| host.disk == Err(TIMED_OUT)) {
+        return Some(format!("the free disk space of {} is unknown: {TIMED_OUT}", m.label()));
+    }
+    Some(advise_disk_space(&m.disk_shortage()?))
 }
 
 pub(super) fn advise_disk_space(shortage: &str) -> String {

@@ -170,7 +170,7 @@ async fn process_that_only_claims_the_endpoint_is_not_the_member() {
     let folder = tempfile::tempdir().unwrap();
     symlink("/bin/sh", folder.path().join("etcd")).unwrap();
     let _impostor = tokio::process::Command::new(folder.path().join("etcd"))
-        .args(["-c", "read line", "--name=m1", "--log-outputs=/etc/shadow"])
+        .args(["-c", "read line", "--name=m1"])
         .arg(format!("--listen-client-urls=http://{}", tunnel.address))
         .stdin(Stdio::piped())
         .stdout(fs::File::create(folder.path().join("0.wal")).unwrap())
@@ -205,4 +205,10 @@ async fn member_behind_a_proxy_is_found_by_its_start_time() {
     view.members[0].endpoint = Endpoint::parse(&proxy.address).ok();
     let view = watch.poll().handle().read_host(view.into(), false).await;
     assert_eq!(view.members[0].known_host().map(|host| host.pid), cluster.members()[0].pid());
+
+    // A tunnel to a member of another cluster that has the same name.
+    let mut other = ClusterView::clone(&view);
+    let metrics = std::sync::Arc::make_mut(other.members[0].metrics.as_mut().unwrap());
+    metrics.started_at = metrics.started_at.map(|at| at + std::time::Duration::from_secs(5));
+    assert!(watch.poll().handle().read_host(other.into(), false).await.members[0].known_host().is_none());
 }

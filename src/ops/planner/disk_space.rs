@@ -3,25 +3,31 @@
 use super::PlanBuilder;
 use crate::model::MemberView;
 use crate::ops::conditions::{self, Condition};
-use crate::ops::plan::StepAction;
+use crate::ops::plan::{OnStepFailure, StepAction};
 
 impl PlanBuilder<'_> {
     /// The engine checks again before each defragmentation. So a plan whose other steps help is not blocked.
     pub(super) fn disk_checks(&mut self, targets: &[&MemberView]) {
         let disarm = self.plan.steps.iter().find(|s| matches!(s.action, StepAction::Disarm { .. }));
+        let continues = self.plan.after_failure == OnStepFailure::Continue;
         let helps_against_alarm = disarm.is_some_and(|step| {
-            targets.iter().any(|m| m.disk_shortage().is_none())
+            continues && targets.iter().any(|m| m.disk_shortage().is_none())
                 || conditions::check_before(self.plan.cluster, &step.action, self.input.view)
                     == Condition::Met
         });
         for m in targets {
             let name = m.label();
+            let effect = if continues {
+                format!("{name} is skipped")
+            } else {
+                format!("the operation stops at {name}")
+            };
             match m.disk_shortage() {
                 Some(shortage) if self.compacts() => {
-                    self.warn(format!("{shortage}: {name} is skipped unless the compaction frees enough"));
+                    self.warn(format!("{shortage}: {effect} unless the compaction frees enough"));
                 }
                 Some(shortage) if helps_against_alarm => {
-                    self.warn(format!("{shortage}: {name} is skipped unless you free space on that disk"));
+                    self.warn(format!("{shortage}: {effect} unless you free space on that disk"));
                 }
                 Some(shortage) => self.block(conditions::advise_disk_space(&shortage)),
                 None => self.describe_disk(m),
@@ -75,6 +81,13 @@ mod tests {
         let others =
             DefragOptions { excluded: Vec::from_iter(full.members[0].id), ..DefragOptions::default() };
         assert_eq!(disk_check(&full, &PlanRequest::Defragment(others)), None);
+    }
+
+    #[test]
+    fn disk_that_cannot_be_read_in_time_stops_the_step() {
+        let view = with_host(healthy(1), 0, |host| host.disk = Err(crate::model::host::TIMED_OUT));
+        let plan = defrag_plan(&view, &PlanRequest::Defragment(DefragOptions::default()));
+        assert!(super::conditions::find_full_disk(&plan.steps[0].action, &view).is_some());
     }
 
     #[test]

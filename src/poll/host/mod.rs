@@ -12,6 +12,7 @@ use std::time::Duration;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
+use crate::model::host::TIMED_OUT;
 use crate::model::host::{HostValue, MemberHost};
 use crate::model::{ClusterView, Endpoint, MemberId};
 use process::HostProcess;
@@ -19,7 +20,6 @@ use search::{SoughtMember, find_processes};
 use values::ValueReader;
 
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
-const TIMED_OUT: &str = "the read timed out; a disk may hang";
 
 type Readings = HashMap<(Endpoint, Option<MemberId>), Arc<HostValue<MemberHost>>>;
 

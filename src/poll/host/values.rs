@@ -27,6 +27,8 @@ pub(super) struct ValueReader {
     api_server: Option<HostProcess>,
     searched_at: Instant,
     file_system: Option<UntrustedText>,
+    /// Whether etcd can use the blocks that ext4 reserves for root, which df does not show as free.
+    has_reserve: bool,
     /// How long the device had been busy since the boot, and when that was read.
     busy_time: Option<(Duration, Instant)>,
     busy: HostValue<f64>,
@@ -48,6 +50,7 @@ impl ValueReader {
             searched_at: Instant::now(),
             process,
             file_system: None,
+            has_reserve: false,
             busy_time: None,
             busy: Err("needs two readings"),
         }
@@ -75,12 +78,17 @@ impl ValueReader {
         if self.file_system.is_none() {
             let mounts = self.process.read("mountinfo");
             let mount = mounts.lines().find(|line| line.split(' ').nth(2) == Some(&number));
+            self.has_reserve = self.process.uid == 0
+                && mount.is_some_and(|line| line.contains(" - ext4 ") && !line.contains("resuid="));
             self.file_system = mount.and_then(|line| line.split_once(" - ")?.1.split(' ').next()).map(short);
         }
         let device = Path::new("/sys/dev/block").join(number);
+        // ext4 keeps up to 4,096 blocks even from root.
+        let blocks =
+            space.f_bavail.max(if self.has_reserve { space.f_bfree.saturating_sub(4096) } else { 0 });
         Ok(DataDisk {
             folder: db.target.trim_end_matches(DB_FILE).into(),
-            free: Bytes(space.f_bavail.saturating_mul(space.f_frsize)),
+            free: Bytes(blocks.saturating_mul(space.f_frsize)),
             size: Bytes(space.f_blocks.saturating_mul(space.f_frsize)),
             file_system: self.file_system.clone(),
             kind: match self.file_system.as_ref().map(UntrustedText::raw) {
@@ -110,7 +118,7 @@ impl ValueReader {
         if self.api_server.as_ref().map_or(is_due, |server| !server.is_running()) {
             (self.api_server, self.searched_at) = (find_api_server(&self.process), Instant::now());
         }
-        let flags = command_line(self.api_server.as_ref().ok_or("not found")?);
+        let flags = command_line(self.api_server.as_ref().ok_or("none on this host")?);
         Ok(short(flags.get("etcd-compaction-interval").map_or("5m", String::as_str)))
     }
 }
