@@ -43,6 +43,11 @@ pub(super) fn run(global: &GlobalArgs, args: &PerfArgs) -> Result<Exit> {
             "--auto-compact and --auto-defrag affect all clients, so they are separate plans: after the check, run etcdtop compact --keep 0 && etcdtop defrag"
         ));
     }
+    if args.change.run.timeout.is_some_and(|timeout| timeout.as_secs() <= args.seconds.into()) {
+        return Err(usage_error!(
+            "--timeout leaves no time to remove the test keys: make it longer than --duration"
+        ));
+    }
     let settings = settings(global)?;
     let prefix =
         args.prefix.clone().unwrap_or_else(|| format!("{}check-perf/", settings.test_key_prefix.value));

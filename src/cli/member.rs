@@ -187,7 +187,8 @@ fn removal(view: &ClusterView, text: &str) -> Result<MemberRequest> {
         Ok(member) => return Ok(MemberRequest::Remove { member, name: view.name_of(member) }),
         Err(error) => error,
     };
-    let is_ambiguous = view.members.iter().any(|m| m.name.raw() == text);
+    // A member that was never started has no name, so the user can mean that one.
+    let is_ambiguous = view.members.iter().any(|m| m.name.raw() == text || m.listed && m.name.is_empty());
     let earlier = read_history(view)?.operations.into_iter().find_map(|past| {
         let PlanRequest::Member(MemberRequest::Remove { member, name }) = past.request? else { return None };
         let is_meant = (name == text || member.to_string() == text) && listed(view, member).is_none();

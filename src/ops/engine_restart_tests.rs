@@ -244,6 +244,14 @@ fn goal_that_would_harm_the_cluster_is_blocked() {
 }
 
 #[test]
+fn update_to_a_later_patch_than_the_goal_can_be_resumed() {
+    let mut view = with_state(healthy(3), 2, MemberState::Refused, "");
+    view.members[2].status = None;
+    let plan = defrag_plan(&view, &request(&view, "3.7.1", ""));
+    assert_eq!(plan.blocking_checks().count(), 0, "{:?}", plan.checks);
+}
+
+#[test]
 fn stopped_member_comes_first_and_blocks_a_plan_without_it() {
     let view = with_state(healthy(3), 2, MemberState::Refused, "");
     let all = defrag_plan(&view, &request(&view, "", ""));

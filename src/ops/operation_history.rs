@@ -198,7 +198,7 @@ impl PastOperation {
             Some(_) if self.is_started_replacement() => true,
             // The members may have different versions or flags now.
             Some(_) if self.has_done(|action| action.restarted_member().is_some()) => true,
-            Some(OperationOutcome::StoppedByUser(point)) => point.is_resumable(),
+            Some(OperationOutcome::StoppedByUser(point)) => point.is_resumable() && !self.is_perf_check(),
             Some(_) => false,
         }
     }
@@ -222,7 +222,10 @@ impl PastOperation {
                     .filter(|id| view.member(*id).is_some() && !done_since.contains(id))
                     .collect();
                 if !members.is_empty() {
-                    let has_compacted = self.has_done(|a| matches!(a, StepAction::Compact { .. }));
+                    // On a full disk a plan has several compactions.
+                    let last =
+                        self.steps.iter().rfind(|s| matches!(s.action, Some(StepAction::Compact { .. })));
+                    let has_compacted = last.is_some_and(PastStep::is_done);
                     let compact = options.compact.filter(|_| !has_compacted);
                     return Ok(PlanRequest::Defragment(DefragOptions { members, compact, ..options }));
                 }

@@ -11,6 +11,7 @@ use super::outcome::StepOutcome;
 use super::plan::StepAction;
 use crate::etcd::EtcdError;
 use crate::model::revisions::format_revision;
+use crate::model::units::span;
 use crate::model::{ClusterView, MemberId, MemberView, MetricsSample};
 
 /// etcd gives up a move of the leader after an election timeout, and a proposal after 7 s (with the default
@@ -116,10 +117,12 @@ impl PendingCall {
                 let reason = format!("the compact revision is still {}", format_revision(compacted));
                 has_expired.then(|| self.failed(&reason))
             }
-            StepAction::Snapshot { .. }
-            | StepAction::HashCheck
-            | StepAction::Restart { .. }
-            | StepAction::CheckPerf { .. } => Some(StepOutcome::Failed(self.error.to_string())),
+            StepAction::Snapshot { .. } | StepAction::HashCheck | StepAction::Restart { .. } => {
+                Some(StepOutcome::Failed(self.error.to_string()))
+            }
+            StepAction::CheckPerf { options } => {
+                Some(self.failed(&format!("its keys expire within {}", span(options.max_ttl()))))
+            }
             StepAction::Member { change } if membership::is_applied(change, now) => Some(StepOutcome::Done),
             StepAction::Member { .. } => self
                 .has_expired(at.saturating_sub(MAX_LIST_AGE))

@@ -104,6 +104,9 @@ impl PerfCheck<'_> {
             reason = self.wait_for_stop_reason() => Err(reason),
             written = writing => written.map_err(|error| format!("a write failed: {}", describe(&error))),
         };
+        // After an early stop most leases have no keys. They expire, so the exit does not wait for them.
+        let max_sent = micros.len() as u64 + u64::from(self.options.load.max_parallel_writes());
+        leases.truncate(usize::try_from(max_sent / KEYS_PER_LEASE + 1).unwrap_or(usize::MAX));
         let removed = Box::pin(self.remove_keys(&leases)).await;
         let (Ok(note) | Err(note)) = &removed;
         let writes = thousands(micros.len() as u64);

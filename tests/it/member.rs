@@ -136,6 +136,10 @@ async fn add_and_remove_voter(cluster: &mut TestCluster, job: &JobHost) {
     cluster.shut_down(new).await;
     run_with_interruptions(job, &["member", "remove", "m3", "--confirm=m3"], "remove_member").await;
     wait_for("the removal", || listed(cluster, new).is_none().then_some(()));
+    // A new m3 has no name before its start. The journal of the old m3 must not make its removal look done.
+    job.expect_exit(0, &["member", "add", "m3", "--peer-urls", &url, "--learner", "--yes"]).await;
+    job.expect_exit(2, &["member", "remove", "m3", "--dry-run"]).await;
+    cluster.etcdctl(&["member", "remove", &wait_for("the learner", || listed(cluster, new)).0]);
 }
 
 async fn move_to_another_host(version: &str) {

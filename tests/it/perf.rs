@@ -97,6 +97,10 @@ async fn complete_then_lose_a_member(version: &str, member: fn(&TestCluster) -> 
     let mut test = PerfTest::start(version, 3).await;
     let report = test.complete(&["--yes"]).await;
     check_documented("perf", &report["perf"]);
+    let value = |name: &str| report["perf"][name].as_u64().unwrap();
+    let is_fast =
+        value("writes_per_second") > 135 && value("slowest_us") <= 500_000 && value("stddev_us") <= 100_000;
+    assert_eq!(report["exit"], u8::from(!is_fast), "{report}");
     let revision = test.read(&["get", "x"])["header"]["revision"].as_u64().unwrap();
     assert!((1..revision.min(151)).contains(&report["perf"]["writes"].as_u64().unwrap()), "{report}");
     assert_eq!(test.key_count(), 0, "{version}");
@@ -134,6 +138,7 @@ async fn mistakes_write_nothing() {
         (3, &["--confirm", &test.name, "--prefix", "/registry/jobs/"], "overlaps"),
         (3, &["--confirm", &test.name, "--prefix", ""], "overlaps"),
         (3, &["--confirm", &test.name, "--read-only"], "read-only"),
+        (2, &["--timeout", "60s"], "longer than --duration"),
         (2, &["--auto-compact", "--auto-defrag"], "etcdtop defrag"),
     ] {
         let output = test.job.expect_exit(exit, &[&["check", "perf"], args].concat()).await;
@@ -160,6 +165,8 @@ async fn signal_removes_only_the_own_keys_and_a_kill_is_reported() {
             assert!(attempt < ATTEMPTS, "{exit}: {errors}");
         }
     }
+    let next = test.job.run(&["check", "perf", "--dry-run"]).await.err;
+    assert!(!next.contains("interrupted"), "{next}");
     test.kill_check("5m").await;
     let next = test.job.run(&["check", "perf", "--dry-run"]).await.err;
     assert!(next.contains("was interrupted in step 1") && next.contains("expire by themselves"), "{next}");

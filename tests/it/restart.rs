@@ -100,6 +100,21 @@ async fn restart_with_interruptions(from: &str, to: &str) {
 }
 
 #[tokio::test]
+async fn restart_that_was_finished_by_hand_does_not_count_for_the_next() {
+    let mut cluster = start("3.6", 3).await;
+    let (job, index) = (JobHost::new(cluster.endpoints_text()), cluster.follower());
+    let name = cluster.members()[index].name.clone();
+    let args = ["member", "restart", &name, "--yes"];
+    let mut running = job.start(&args);
+    instruction(&mut running, "restart", "").await;
+    interrupt(running, Signal::INT).await;
+    cluster.restart(index).unwrap();
+    cluster.wait_ready(wait_timeout()).await.unwrap();
+    let again = job.run(&[&args[..], &["--dry-run", "--command-timeout=60s"]].concat()).await.all();
+    assert!(again.contains("one member at a time") && !again.contains("resumes"), "{again}");
+}
+
+#[tokio::test]
 async fn restart_resumes_after_an_interruption_at_each_step() {
     restart_with_interruptions("3.6", "3.6").await;
 }

@@ -88,7 +88,9 @@ fn format_plan(plan: &Plan) -> String {
     for line in plan.consequences.iter().flat_map(|text| wrap(text, width - 2)) {
         out.push_str(&format!("  {line}\n"));
     }
-    if plan.request.is_member_operation() && !plan.steps.is_empty() {
+    let has_no_sizes =
+        plan.request.is_member_operation() || matches!(plan.request, PlanRequest::CheckPerf { .. });
+    if has_no_sizes && !plan.steps.is_empty() {
         let row =
             |(i, s): (usize, &Step)| [i.to_string(), s.title.clone(), s.note.clone().unwrap_or_default()];
         out.push_str(&table(&["STEP", "WHAT", ""], (1..).zip(&plan.steps).map(row), &[0]));

@@ -213,6 +213,12 @@ impl RestartTurn {
         let has_quota = m.status.as_ref().is_some_and(|s| s.db_quota.is_some());
         let needs_metrics =
             goal.quota.is_some() && !has_quota || goal.is_empty() && !has_no_proof(request, m);
+        if needs_metrics && m.metrics_error.is_some() {
+            return Waiting(
+                Wait,
+                format!("cannot read the /metrics of {name}: if they have moved, resume with --metrics-url"),
+            );
+        }
         if needs_metrics && m.metrics_requested_at.is_none() {
             return Waiting(
                 Wait,

@@ -106,6 +106,15 @@ impl OperationHistory {
         let mut rest = past.resumed_restart(request);
         rest.targets.retain(|t| listed(view, t.member).is_some());
         let is_same = rest.goal == wanted.goal && rest.has_members_of(wanted) && wanted.has_members_of(&rest);
-        (is_same && past.end != Some(OperationOutcome::Done)).then_some((at, rest))
+        let is_over = match &past.end {
+            Some(OperationOutcome::Done) => true,
+            // The user stopped it, and restarted the rest by hand. Those restarts must not count for a new change.
+            Some(OperationOutcome::StoppedByUser(point)) if !point.is_resumable() => rest
+                .targets
+                .iter()
+                .all(|t| t.is_done || listed(view, t.member).is_some_and(|m| t.restarted_at(m).is_some())),
+            _ => false,
+        };
+        (is_same && !is_over).then_some((at, rest))
     }
 }

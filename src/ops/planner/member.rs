@@ -39,22 +39,20 @@ impl PlanBuilder<'_> {
                 let m = find(*member)?;
                 planner.promote(&m.label(), &NewMember::from_view(m).peer_urls);
                 let state = LearnerState::new(view, m);
-                (
-                    "Promotion",
-                    m.label(),
-                    format!("The learner gets a vote when it has caught up. Now: {state}."),
-                )
+                ("Promotion", m.label(), format!("The learner gets a vote when it has caught up ({state})."))
             }
             MemberRequest::Update { member, peer_urls } => {
                 ("Update", view.name_of(*member), planner.update(*member, find(*member)?, peer_urls))
             }
             MemberRequest::Remove { member, .. } => {
-                planner.remove(*member, find(*member)?);
-                (
-                    "Removal",
-                    view.name_of(*member),
-                    "The member leaves the cluster, and its process stops.".into(),
-                )
+                let m = find(*member)?;
+                planner.remove(*member, m);
+                let effect = if has_started(m) {
+                    "The member leaves the cluster, and its process stops."
+                } else {
+                    "The member has never joined. It is removed from the member list."
+                };
+                ("Removal", view.name_of(*member), effect.into())
             }
             MemberRequest::Replace { member, name, new } => {
                 ("Replacement", name.clone(), planner.replace(*member, new)?)
@@ -194,8 +192,7 @@ impl MemberPlanner<'_, '_> {
         let first = match (listed(view, member), member_at(view, &new.peer_urls)) {
             // It may be the new member of a replacement that another host has started.
             (Some(m), _) if m.learner => {
-                let reason =
-                    format!("{} is a learner: promote it to finish a replacement, or remove it", m.label());
+                let reason = format!("{} is a learner: promote it, or remove it", m.label());
                 return Err(PlanError::Impossible(reason));
             }
             (Some(m), _) => {
@@ -370,7 +367,7 @@ fn instructions(view: &ClusterView, new: &NewMember) -> Vec<String> {
     lines.extend([
         "Use the quota of the other members. Listen URLs, client URLs and certificates must have the address of that host.",
         "Static pod: move /etc/kubernetes/manifests/etcd.yaml out of its folder to stop etcd. Set the flags under command, and move the file back.",
-        "kubeadm join adds its own member: to use it, stop this plan and remove this member.",
+        "kubeadm join adds its own member: to use it, stop any running plan and remove this member.",
         "systemd: set the flags in ExecStart and run systemctl daemon-reload.",
         "Or put these lines into its EnvironmentFile (/etc/default/etcd), without the flags:",
     ].map(String::from));

@@ -67,7 +67,7 @@ impl PlanBuilder<'_> {
         match usage.writes {
             0 => self.pass(format!("no client wrote within {time}")),
             writes => self.warn(format!(
-                "other clients are writing ({} within {time}): the check slows them down, and they change its result",
+                "other clients are writing (writes in {time}: {}): the check slows them down, and they change its result",
                 thousands(writes)
             )),
         }

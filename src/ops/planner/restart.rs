@@ -29,7 +29,7 @@ impl PlanBuilder<'_> {
             }
         }
         if let Some(version) = goal.version {
-            self.version_checks(version);
+            self.version_checks(version, request.announced.is_some());
         }
         if members.is_empty() && self.plan.blocking_checks().next().is_none() {
             return Err(PlanError::NothingToDo(self.plan.skipped.join("; ")));
@@ -92,16 +92,20 @@ impl PlanBuilder<'_> {
     }
 
     /// Checks all members, also those that the plan does not restart: they must work with the new version.
-    fn version_checks(&mut self, goal: VersionGoal) {
+    fn version_checks(&mut self, goal: VersionGoal, is_resumed: bool) {
         let members = || self.input.view.members.iter().filter(|m| m.listed);
         let releases = || members().filter_map(release_of);
         let Some((oldest, newest)) = releases().min().zip(releases().max()) else {
             return self.block("the versions of the members are unknown");
         };
         let (from, to) = (MinorVersion::from(oldest), goal.minor());
+        // During an update, the members may have got a later patch release than the goal.
+        let is_older_patch = goal.patch.is_some()
+            && !is_resumed
+            && members().all(|m| release_of(m).is_some_and(|r| r > goal.min_release()));
         if members().any(|m| m.status.as_ref().is_some_and(|s| s.downgrade_target.is_some())) {
             self.block("a downgrade is running: finish or cancel it, then run etcdtop upgrade-check");
-        } else if MinorVersion::from(newest) > to || goal.patch.is_some() && oldest > goal.min_release() {
+        } else if MinorVersion::from(newest) > to || is_older_patch {
             self.block(format!(
                 "{newest} to {goal} is a downgrade: follow etcd's downgrade guide, or see etcdtop upgrade-check for the next version"
             ));
