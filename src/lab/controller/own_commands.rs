@@ -44,7 +44,7 @@ impl LabController {
         let report: serde_json::Value = serde_json::from_str(&report)?;
         let id = report["restore_id"].as_str().ok_or("the restore printed no id")?;
         self.restore_id = Some(id.to_owned());
-        Ok(format!("{name} is restored, with --restore-id={id}"))
+        Ok(format!("{name} is restored (id {id})"))
     }
 
     /// Returns the result and the worst finding.
@@ -61,7 +61,7 @@ impl LabController {
         Ok(match worst.and_then(|f| f["severity"].as_str().zip(f["line"].as_str())) {
             Some((severity, line)) => format!("upgrade-check, {severity}: {line}"),
             None if output.is_success => "upgrade-check found no problem".into(),
-            None => "upgrade-check is incomplete: run it again".into(),
+            None => return Err("upgrade-check is incomplete: run it again".into()),
         })
     }
 }

@@ -28,7 +28,7 @@ pub(super) static SCENARIO: Scenario = Scenario {
     name: "restore",
     title: "Restore a cluster from a snapshot",
     teaches: "a complete restore, and which data it cannot bring back",
-    symptom: "This afternoon the cluster will lose all its disks. This time you know it before.",
+    symptom: "Today the cluster will lose all its disks. Prepare for it.",
     cluster: ScenarioCluster { write_probes: false, ..ScenarioCluster::DEFAULT },
     faults: &[Seed, MakeLeader(A)],
     check_symptom: check_healthy,
@@ -50,7 +50,7 @@ pub(super) static SCENARIO: Scenario = Scenario {
         },
         ScenarioStep {
             task: "Restore the cluster with all keys of the snapshot.",
-            where_to_look: "1 Overview: the revision",
+            where_to_look: "3 Storage: the revision",
             hints: &[
                 "Restore every member from the same file, each with its own name and URLs, before you start any of \
                     them.",

@@ -13,13 +13,13 @@ pub(super) static SCENARIO: Scenario = Scenario {
     name: "stuck-learner",
     title: "A learner that never starts",
     teaches: "why a failed join blocks the next one, and why removing a learner is harmless",
-    symptom: "Yesterday a colleague added {New}, whose address is 127.0.0.1. It has never joined.",
+    symptom: "A colleague added {New} (127.0.0.1) yesterday. It has never joined.",
     cluster: ScenarioCluster { members: 2, ..ScenarioCluster::DEFAULT },
     faults: &[Seed, MakeLeader(A), InjectedFault::AddMistypedLearner],
     check_symptom: |lab| require(has_stuck_learner(lab), "the learner is not in the member list yet"),
     steps: &[
         ScenarioStep {
-            task: "Find out why {New} cannot join at 127.0.0.1, and remove the cause.",
+            task: "Find out why {New} cannot join at 127.0.0.1, and remove the cause (E).",
             where_to_look: "2 Member: the peer URL of the learner",
             hints: &[
                 "A new member must have exactly the peer URL that is in the member list.",
@@ -28,7 +28,7 @@ pub(super) static SCENARIO: Scenario = Scenario {
             goal: |lab| require(!has_stuck_learner(lab), "the learner in the member list cannot start"),
         },
         ScenarioStep {
-            task: "Add {New} (I) at http://127.0.0.1:9380 or another free port, and start it (A).",
+            task: "Make {New} a voter: add it (I) at http://127.0.0.1:9380 or another free port, and start it (A).",
             where_to_look: "1 Overview: tolerates 0 failures, then 1",
             hints: &[
                 "I adds a learner, waits for it, and promotes it.",
@@ -37,7 +37,7 @@ pub(super) static SCENARIO: Scenario = Scenario {
             goal: check_promoted,
         },
     ],
-    offers: &[One(AddLearner), One(StartNew)],
+    offers: &[One(AddLearner), One(StartNew), One(Promote)],
     mistakes: &[(
         // `etcdserver: too many learner members in cluster`
         |lab| has_stuck_learner(lab) && lab.failed_actions().any(|(action, _)| action == AddLearner),

@@ -26,7 +26,7 @@ pub(super) static SCENARIO: Scenario = Scenario {
     name: "upgrade",
     title: "Upgrade from 3.6 to 3.7",
     teaches: "what to do before an upgrade, and how to restart all members without an outage",
-    symptom: "The cluster is healthy and runs etcd 3.6. Clients must be able to write during the upgrade.",
+    symptom: "The cluster runs etcd 3.6. Writes must work during the upgrade.",
     cluster: ScenarioCluster { is_upgraded: true, ..ScenarioCluster::DEFAULT },
     faults: &[Seed, MakeLeader(A)],
     check_symptom: check_healthy,
@@ -50,7 +50,7 @@ pub(super) static SCENARIO: Scenario = Scenario {
             goal: check_upgraded,
         },
     ],
-    offers: &[One(UpgradeCheck), Each(Upgrade), Each(Restart)],
+    offers: &[One(UpgradeCheck), Each(Upgrade)],
     lost: lost_reason,
     debrief: &[
         "Members of two neighbouring minor versions can work together. The cluster uses the features of the oldest \

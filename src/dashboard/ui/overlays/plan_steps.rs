@@ -30,7 +30,8 @@ pub fn step_rows(dialog: &PlanDialog, theme: &Theme, glyphs: &Glyphs, columns: u
     let row = |(i, cells): (usize, &[String; 5])| {
         let mut row = vec![(format!("{:<3}", i + 1), theme.muted)];
         for (i, text) in cells.iter().enumerate().filter(|(i, _)| widths[*i] > 0) {
-            let text = glyphs.pad(&glyphs.fit_middle(text, widths[i]), widths[i] + GAP, false);
+            let gap = if widths[i + 1..].iter().any(|w| *w > 0) { GAP } else { 0 };
+            let text = glyphs.pad(&glyphs.fit_middle(text, widths[i]), widths[i] + gap, false);
             row.push((text, styles[i]));
         }
         row

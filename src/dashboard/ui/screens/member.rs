@@ -12,7 +12,7 @@ use crate::dashboard::ui::widgets::latency_chart::{self, LatencyChart, LatencyKi
 use crate::dashboard::ui::widgets::rows::scroll_keys;
 use crate::dashboard::ui::widgets::{operation, requests, rows};
 use crate::model::units::{age, latency, percent, thousands};
-use crate::model::{Event, MemberStatus, MemberView, Quota, Role};
+use crate::model::{Event, MemberState, MemberStatus, MemberView, Quota, Role};
 
 /// Events that are always visible, with their heading.
 const MIN_EVENT_ROWS: u16 = 4;
@@ -108,13 +108,20 @@ impl MemberFields<'_> {
         let (state, m) = (self.state, self.m);
         let (status, metrics) = (m.status.as_ref(), m.metrics.as_ref());
         let style = self.theme.state(m.state);
-        let since = age(state.time_since(m.since));
-        let value = format!("{} {} for {since}", self.glyphs.state(m.state), m.state.label());
+        // etcd does not store when a member was added.
+        let is_unstarted = m.state == MemberState::Unstarted;
+        let since =
+            if is_unstarted { String::new() } else { format!(" for {}", age(state.time_since(m.since))) };
+        let value = format!("{} {}{since}", self.glyphs.state(m.state), m.state.label());
         let mut fields = vec![Field { label: "state".into(), value, style }];
         // An operation on the member explains its state better.
         let reason = operation::note(state, m).or_else(|| m.detail.as_ref().map(ToString::to_string));
         fields.extend(reason.map(|value| Field { label: "reason".into(), value, style }));
-        if !m.state.is_responding() {
+        if is_unstarted {
+            // A wrong peer URL is a common cause.
+            fields.push(self.field("added as", Some(if m.learner { "learner" } else { "voter" })));
+            fields.push(self.field("peer URL", Some(join(&m.peer_urls))));
+        } else if !m.state.is_responding() {
             let old = m.status_age(state.display_time).map(|a| format!("{} old", age(a)));
             fields.push(self.field("values", old));
         }

@@ -90,14 +90,13 @@ fn pieces(coach: &CoachView, theme: &Theme, glyphs: &Glyphs) -> Vec<(u8, String,
         add(0, text, style);
     }
     let runs = coach.state == ScenarioState::Running;
-    if !coach.symptom.is_empty() && (!runs || coach.step <= 1) {
+    if !coach.symptom.is_empty() && !is_over(coach) && coach.step <= 1 {
         add(if runs { 5 } else { 4 }, coach.symptom.clone(), theme.text);
     }
     if runs {
         add(0, coach.task.clone(), theme.strong);
-        match &coach.missing {
-            Some(missing) => add(1, format!("not solved yet: {missing}"), theme.warning),
-            None => add(1, format!("{} solved", glyphs.done), theme.ok),
+        if let Some(missing) = &coach.missing {
+            add(1, format!("not solved yet: {missing}"), theme.warning);
         }
         if !coach.where_to_look.is_empty() {
             add(6, format!("look at {}", coach.where_to_look), theme.muted);
