@@ -89,8 +89,9 @@ pub struct PlanDialog {
     pub typed: Input,
     /// The text in the field for the revisions to keep.
     pub keep: Option<Input>,
-    /// The fields for the name and the peer URLs of a new member.
-    pub new_member: Option<(Input, Input)>,
+    pub new_name: Option<Input>,
+    /// Of a new member, or of the member that is updated.
+    pub peer_urls: Option<Input>,
     /// The fields for the version and the quota after a rolling restart.
     pub goal: Option<(Input, Input)>,
     pub snapshot_first: bool,
@@ -117,12 +118,15 @@ impl PlanDialog {
             PlanRequest::Member(request) if context.continues.is_none() => request.new_member(),
             _ => None,
         };
-        let new_member = new_member.map(|new| {
-            (
-                Input::new(printable(&new.name).into_owned()),
-                Input::new(printable(&new.peer_urls.join(",")).into_owned()),
-            )
-        });
+        let input = |text: &str| Input::new(printable(text).into_owned());
+        let new_name = new_member.map(|new| input(&new.name));
+        let peer_urls = match &request {
+            PlanRequest::Member(MemberRequest::Update { peer_urls, .. }) if context.continues.is_none() => {
+                Some(peer_urls)
+            }
+            _ => new_member.map(|new| &new.peer_urls),
+        };
+        let peer_urls = peer_urls.map(|urls| input(&urls.join(",")));
         let goal = (matches!(request, PlanRequest::Restart(_)) && context.continues.is_none())
             .then(Default::default);
         let mut dialog = Self {
@@ -131,7 +135,8 @@ impl PlanDialog {
             focus: PlanField::Cancel,
             typed: Input::default(),
             keep,
-            new_member,
+            new_name,
+            peer_urls,
             goal,
             snapshot_first,
             enter_presses: EnterPresses::default(),
@@ -140,8 +145,11 @@ impl PlanDialog {
         if dialog.required_name().is_some() {
             dialog.focus = PlanField::Name;
         }
-        if dialog.new_member.as_ref().is_some_and(|(name, _)| name.value().is_empty()) {
+        let is_empty = |field: Option<&Input>| field.is_some_and(|input| input.value().is_empty());
+        if is_empty(dialog.new_name.as_ref()) {
             dialog.focus = PlanField::NewName;
+        } else if is_empty(dialog.peer_urls.as_ref()) {
+            dialog.focus = PlanField::PeerUrls;
         }
         Ok(dialog)
     }
@@ -149,9 +157,8 @@ impl PlanDialog {
     /// The fields in the order of Tab.
     pub fn fields(&self) -> Vec<PlanField> {
         let mut fields = vec![PlanField::Cancel];
-        if self.new_member.is_some() {
-            fields.extend([PlanField::NewName, PlanField::PeerUrls]);
-        }
+        fields.extend(self.new_name.is_some().then_some(PlanField::NewName));
+        fields.extend(self.peer_urls.is_some().then_some(PlanField::PeerUrls));
         if self.goal.is_some() {
             fields.extend([PlanField::Version, PlanField::Quota]);
         }
@@ -396,15 +403,20 @@ impl PlanDialog {
                 self.typed.handle(request);
             }
             PlanField::NewName | PlanField::PeerUrls => {
-                let Some((name, urls)) = &mut self.new_member else { return };
-                let input = if self.focus == PlanField::NewName { &mut *name } else { &mut *urls };
+                let is_name = self.focus == PlanField::NewName;
+                let input = if is_name { &mut self.new_name } else { &mut self.peer_urls };
+                let (Some(input), PlanRequest::Member(change)) = (input, &mut self.request) else { return };
                 input.handle(request);
-                if let PlanRequest::Member(
-                    MemberRequest::Add { new, .. } | MemberRequest::Replace { new, .. },
-                ) = &mut self.request
-                {
-                    name.value().trim().clone_into(&mut new.name);
-                    new.peer_urls = urls.value().split(',').map(|url| url.trim().to_owned()).collect();
+                let urls = input.value().split(',').map(|url| url.trim().to_owned()).collect();
+                match change {
+                    MemberRequest::Add { new, .. } | MemberRequest::Replace { new, .. } if is_name => {
+                        input.value().trim().clone_into(&mut new.name);
+                    }
+                    MemberRequest::Add { new, .. } | MemberRequest::Replace { new, .. } => {
+                        new.peer_urls = urls;
+                    }
+                    MemberRequest::Update { peer_urls, .. } => *peer_urls = urls,
+                    _ => {}
                 }
                 self.typed = Input::default();
                 self.replan();

@@ -89,6 +89,7 @@ pub static ACTIONS: &[Action] = &[
     action!(MoveLeader, "move_leader", ["L"], Change, "make the selected member the leader", "move leader"),
     action!(AddMember, "add_member", ["I"], Change, "add a member, as a learner first", "add"),
     action!(PromoteMember, "promote_member", ["U"], Change, "promote the selected learner", "promote"),
+    action!(UpdateMember, "update_member", ["O"], Change, "change the member's peer URL", "peer URL"),
     action!(RemoveMember, "remove_member", ["E"], Change, "remove the selected member", "remove"),
     action!(ReplaceMember, "replace_member", ["M"], Change, "replace the selected member", "replace"),
     action!(RollingRestart, "rolling_restart", ["B"], Change, "guide a rolling restart or upgrade"),

@@ -83,6 +83,7 @@ pub enum ActionId {
     MoveLeader,
     AddMember,
     PromoteMember,
+    UpdateMember,
     RemoveMember,
     ReplaceMember,
     RollingRestart,

@@ -259,6 +259,7 @@ fn perform(state: &mut State, id: ActionId) {
         | ActionId::MoveLeader
         | ActionId::AddMember
         | ActionId::PromoteMember
+        | ActionId::UpdateMember
         | ActionId::RemoveMember
         | ActionId::ReplaceMember
         | ActionId::RollingRestart

@@ -183,7 +183,7 @@ impl MemberPlanner<'_, '_> {
         self.builder.plan.confirm_reason =
             Some(format!("{name} can be cut off until it listens at the new URL"));
         format!(
-            "The other members connect to {urls}. Afterwards restart {name} with the new --listen-peer-urls and --initial-advertise-peer-urls."
+            "The other members will connect to the new URL. Afterwards restart {name} with the new --listen-peer-urls and --initial-advertise-peer-urls."
         )
     }
 

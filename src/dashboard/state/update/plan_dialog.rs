@@ -30,6 +30,7 @@ pub(super) fn open(state: &mut State, id: ActionId) {
             ActionId::Defragment
             | ActionId::MoveLeader
             | ActionId::PromoteMember
+            | ActionId::UpdateMember
             | ActionId::RemoveMember
             | ActionId::ReplaceMember,
             None,
@@ -59,6 +60,9 @@ pub(super) fn open(state: &mut State, id: ActionId) {
         }
         (ActionId::PromoteMember, Some((_, member))) => {
             Ok(PlanRequest::Member(MemberRequest::Promote { member }))
+        }
+        (ActionId::UpdateMember, Some((_, member))) => {
+            Ok(PlanRequest::Member(MemberRequest::Update { member, peer_urls: Vec::new() }))
         }
         (ActionId::RemoveMember, Some((_, member))) => {
             Ok(PlanRequest::Member(MemberRequest::Remove { member, name: view.name_of(member) }))

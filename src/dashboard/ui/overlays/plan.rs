@@ -199,7 +199,7 @@ fn draw_controls(
     let keys: Vec<_> = keys
         .into_iter()
         .filter(|(key, _)| {
-            *key != "space" || is_option(dialog.focus) && dialog.new_member.is_none() && dialog.goal.is_none()
+            *key != "space" || is_option(dialog.focus) && dialog.peer_urls.is_none() && dialog.goal.is_none()
         })
         .collect();
     draw_keys(canvas, below(rest, 1 + gaps[2]), &keys);
@@ -211,9 +211,12 @@ const fn is_option(field: PlanField) -> bool {
 
 fn options(dialog: &PlanDialog, canvas: &mut ThemedBuffer<'_>, line: Rect) {
     let theme = canvas.theme;
-    if let Some((name, urls)) = &dialog.new_member {
-        let x = canvas.text(line, 0, "New name ", theme.text);
-        let x = input(canvas, line, x, name, dialog.focus == PlanField::NewName, 12);
+    if let Some(urls) = &dialog.peer_urls {
+        let mut x = canvas.text(line, 0, "New", theme.text);
+        if let Some(name) = &dialog.new_name {
+            x = canvas.text(line, x, " name ", theme.text);
+            x = input(canvas, line, x, name, dialog.focus == PlanField::NewName, 12);
+        }
         let x = canvas.text(line, x, " peer URL ", theme.text);
         input(
             canvas,

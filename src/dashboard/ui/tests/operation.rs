@@ -208,6 +208,17 @@ fn new_member_is_added_with_the_typed_name_and_url() {
 }
 
 #[test]
+fn selected_member_gets_the_typed_peer_url() {
+    let mut s = state(&[healthy(3)]);
+    press(&mut s, "n O");
+    assert!(text(&mut s, 80, 24).contains("blocked: the peer URL is not valid"));
+    update(&mut s, Message::Paste("https://10.0.0.4:2380".into()));
+    press(&mut s, "tab m 2 tab enter");
+    let (step, id) = (&s.operations.running().unwrap().plan.steps[0], s.view.members[1].id.unwrap());
+    assert_eq!(step.etcdctl, format!("etcdctl member update {id} --peer-urls=https://10.0.0.4:2380"));
+}
+
+#[test]
 fn restart_takes_a_goal_and_a_paused_display_shows_the_withdrawn_instruction() {
     use crate::ops::restart::{Instruction, InstructionKind};
     let mut s = state(&[healthy(3)]);
