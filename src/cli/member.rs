@@ -191,10 +191,11 @@ fn removal(view: &ClusterView, text: &str) -> Result<MemberRequest> {
     let is_ambiguous = view.members.iter().any(|m| m.name.raw() == text || m.listed && m.name.is_empty());
     let earlier = read_history(view)?.operations.into_iter().find_map(|past| {
         let PlanRequest::Member(MemberRequest::Remove { member, name }) = past.request? else { return None };
-        let is_meant = (name == text || member.to_string() == text) && listed(view, member).is_none();
+        let is_meant =
+            (name == text && !is_ambiguous || member.to_string() == text) && listed(view, member).is_none();
         is_meant.then_some(MemberRequest::Remove { member, name })
     });
-    earlier.filter(|_| !is_ambiguous).ok_or(error)
+    earlier.ok_or(error)
 }
 
 fn replacement(

@@ -138,6 +138,11 @@ async fn add_and_remove_voter(cluster: &mut TestCluster, job: &JobHost) {
     wait_for("the removal", || listed(cluster, new).is_none().then_some(()));
     // A new m3 has no name before its start. The journal of the old m3 must not make its removal look done.
     job.expect_exit(0, &["member", "add", "m3", "--peer-urls", &url, "--learner", "--yes"]).await;
+    // After a linearizable read, each member has applied the addition.
+    for member in &cluster.members()[..new] {
+        let mut client = etcd_client::Client::connect([member.client.raw()], None).await.unwrap();
+        client.get("kept", None).await.unwrap();
+    }
     job.expect_exit(2, &["member", "remove", "m3", "--dry-run"]).await;
     cluster.etcdctl(&["member", "remove", &wait_for("the learner", || listed(cluster, new)).0]);
 }
@@ -157,6 +162,15 @@ async fn move_to_another_host(version: &str) {
     let update = ["member", "update", &id, "--peer-urls=http://127.0.0.1:1", "--yes"];
     assert!(job.expect_exit(3, &update).await.err.contains("promotes a learner"));
     follow_instructions(&mut cluster, new, &added);
+    // The learner is gone before its promotion, which would now cost the quorum.
+    cluster.wait_ready(wait_timeout()).await.unwrap();
+    cluster.shut_down(new).await;
+    let mut running = job.start(&["member", "promote", &id, "--yes"]);
+    running.wait_for_event("the wait for the learner", |e| e["event"] == "waiting").await;
+    send(running.pid(), Signal::HUP);
+    running.wait_for_exit().await;
+    assert!(!has_started(&job, "promote_learner"));
+    cluster.restart(new).unwrap();
     run_with_interruptions(&job, &["member", "promote", &id, "--yes"], "promote_learner").await;
     add_and_remove_voter(&mut cluster, &job).await;
     job.expect_exit(0, &["member", "remove", "m1", "--confirm=m1"]).await;
