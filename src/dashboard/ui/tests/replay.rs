@@ -290,6 +290,7 @@ fn cluster_actions_are_disabled_in_a_replay() {
             "move_leader",
             "add_member",
             "promote_member",
+            "update_member",
             "remove_member",
             "replace_member",
             "rolling_restart",
