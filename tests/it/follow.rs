@@ -69,9 +69,14 @@ fn follower_continues_after_a_lab_restart() {
     lab.keys("A");
     lab.wait("restart the scenario");
     lab.keys("G\r");
-    follower.wait("this is the new recording");
-    let second = wait_for("the second recording", recording);
-    assert!(first != second, "the restart did not start a new recording");
+    let second = wait_for("the second recording", || recording().filter(|path| *path != first));
+    // The message about the new recording is not reliable here: the next message replaces it.
+    wait_for("the follower to change the file", || {
+        let open = std::fs::read_dir(format!("/proc/{}/fd", follower.pid())).unwrap().flatten();
+        let open: Vec<_> = open.filter_map(|fd| fd.path().read_link().ok()).collect();
+        (open.contains(&second) && !open.iter().any(|path| path.starts_with(first.parent().unwrap())))
+            .then_some(())
+    });
     // The follower continues on the same screen.
     lab.wait("step 1 of");
     let screen = follower.wait_until("the new lab", |s| s.contains("step 1 of") && s.contains(" REPLAY "));

@@ -42,7 +42,7 @@ pub fn etcdtop(args: &[&str]) -> Command {
     command
 }
 
-fn views(recording: &Recording) -> Vec<Arc<ClusterView>> {
+pub fn views(recording: &Recording) -> Vec<Arc<ClusterView>> {
     let mut cursor = Cursor::default();
     let entries = std::iter::from_fn(|| cursor.next(recording));
     entries.filter_map(|(_, e)| if let RecordingEntry::View(view) = e { Some(view) } else { None }).collect()
@@ -146,7 +146,7 @@ fn anonymised_recording_has_no_names() {
     }
 }
 
-const STORED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/recordings/v1.0.etcdtop");
+pub const STORED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/recordings/v1.0.etcdtop");
 
 #[test]
 fn replay_seeks_and_plays_in_a_terminal() {
@@ -169,9 +169,10 @@ fn replay_seeks_and_plays_in_a_terminal() {
     p.wait("▲ DEGRADED  ");
     p.keys("d");
     p.wait("not available in a replay");
-    p.keys("5T1:57\r");
-    p.wait("the recording has no 1:57");
-    // Send escape alone: together with a letter, the terminal reads another key.
+    p.keys("5T");
+    p.wait("Go to");
+    p.keys("1:57");
+    p.repeat_until("\r", "the error", |s| s.contains("the recording has no 1:57"));
     p.keys("\x1b");
     p.wait_until("the closed dialog", |s| !s.contains("Go to"));
     p.keys("T50%\r");
@@ -500,24 +501,4 @@ async fn replay_draws_the_same_screens_as_the_live_dashboard() {
         recording.length(),
         screens.len()
     );
-}
-
-#[test]
-fn python_reader_in_the_documentation_reads_a_recording() {
-    let docs =
-        std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/reference/recording-format.md"))
-            .unwrap();
-    let code = docs.split("```python\n").nth(1).unwrap().split("```").next().unwrap();
-    let output = Command::new("python3").args(["-c", code, STORED]).output();
-    let Ok(output) = output else {
-        println!("python3 is not installed: skipped the reader in docs/reference/recording-format.md");
-        return;
-    };
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    let printed = String::from_utf8(output.stdout).unwrap();
-    let recording = Recording::open(STORED.as_ref()).unwrap();
-    let lines: Vec<_> = printed.lines().collect();
-    assert_eq!(lines.len(), views(&recording).len(), "one line for each view:\n{printed}");
-    let last = views(&recording).last().unwrap().revision.unwrap();
-    assert!(lines.last().unwrap().contains(&format!("revision {}", last.0)), "{printed}");
 }

@@ -2,10 +2,14 @@
 //! `src/recording/tests.rs` does the same with a recording.
 
 use std::path::Path;
+use std::process::Command;
 
 use etcdtop::ops::operation_history;
+use etcdtop::recording::Recording;
 use etcdtop::snapshot::list;
 use serde_json::Value;
+
+use crate::replay::{STORED, views};
 
 const FOLDER: &str = "tests/data/first-version";
 
@@ -32,4 +36,24 @@ fn metadata_of_the_first_version_is_read_and_written_unchanged() {
         serde_json::to_value(saved.metadata).unwrap(),
         serde_json::from_slice::<Value>(&stored).unwrap()
     );
+}
+
+#[test]
+fn python_reader_in_the_documentation_reads_a_recording() {
+    let docs =
+        std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/reference/recording-format.md"))
+            .unwrap();
+    let code = docs.split("```python\n").nth(1).unwrap().split("```").next().unwrap();
+    let output = Command::new("python3").args(["-c", code, STORED]).output();
+    let Ok(output) = output else {
+        println!("python3 is not installed: skipped the reader in docs/reference/recording-format.md");
+        return;
+    };
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let printed = String::from_utf8(output.stdout).unwrap();
+    let recording = Recording::open(STORED.as_ref()).unwrap();
+    let lines: Vec<_> = printed.lines().collect();
+    assert_eq!(lines.len(), views(&recording).len(), "one line for each view:\n{printed}");
+    let last = views(&recording).last().unwrap().revision.unwrap();
+    assert!(lines.last().unwrap().contains(&format!("revision {}", last.0)), "{printed}");
 }
