@@ -1,4 +1,4 @@
-//! Copies a snapshot through rclone. Each `folder` is a remote of rclone that a file name can follow.
+//! Copies a snapshot through rclone. The path of a remote file is `folder` plus its name, without a further separator.
 
 use std::fs::File;
 use std::io::{self, Seek};

@@ -56,8 +56,8 @@ impl SoughtMember {
     }
 }
 
-/// The process of each member: the one that serves its endpoint. Behind a proxy or the published port of a container, the start time
-/// decides.
+/// Finds the process that serves the endpoint of each member. Behind a proxy or the published port of a container, it compares
+/// the start times of process and member instead.
 pub(super) fn find_processes(members: &[SoughtMember]) -> Vec<Option<HostValue<HostProcess>>> {
     let processes = HostProcess::find(|name| name == "etcd" || name.starts_with("k3s"));
     if processes.is_empty() {
