@@ -123,7 +123,8 @@ pub static GLOSSARY: &[GlossaryEntry] = &[
         term: "db size, in use, reclaimable",
         meaning: "db size is what the file has allocated. A compaction removes old revisions and frees pages inside \
             the file: the size in use falls, and the file keeps its size. Only a defragmentation makes the file \
-            smaller. Reclaimable is the space that it would free.",
+            smaller. Reclaimable is the space that it would free. The bars are scaled to the largest db. If a db \
+            uses more than half of its quota, they are scaled to the quota, which gets a mark.",
         source: "Status.dbSize, Status.dbSizeInUse",
         threshold: "warning when less than half is in use and the size in use is above 100 MiB (etcd's alerts)",
         etcdctl: STATUS,
@@ -189,7 +190,7 @@ pub static GLOSSARY: &[GlossaryEntry] = &[
         topics: &[Topic::Raft, Topic::Member],
     },
     GlossaryEntry {
-        term: "committed, applied, lag",
+        term: "raft index (committed), applied, lag",
         meaning: "An entry is committed when a majority has it on disk, and applied when a member has written it to \
             its store. Lag is the number of entries between the leader's commit index and the member's applied index \
             at the same time.",

@@ -39,7 +39,7 @@ fn lab_shows_a_cluster_and_removes_it_on_quit() {
     p.wait("SINCE START");
     // A click on the first tab.
     p.keys("m\x1b[<0;5;39M\x1b[<0;5;39m");
-    p.wait("OF QUOTA");
+    p.wait("ALARMS   none");
     send(members[2], Signal::KILL);
     p.wait("QUORUM LOST 1/3");
     send(members[1], Signal::CONT);

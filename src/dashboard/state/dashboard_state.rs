@@ -146,7 +146,14 @@ impl OperationsState {
 }
 
 /// The spans of the time axis, in the order of `z`.
-pub(super) const CHART_SPANS: [Duration; 3] = [FINE_SPAN, Duration::from_secs(2 * 3_600), COARSE_SPAN];
+pub(super) const CHART_SPANS: [Duration; 6] = [
+    Duration::from_secs(60),
+    Duration::from_secs(120),
+    Duration::from_secs(300),
+    FINE_SPAN,
+    Duration::from_secs(2 * 3_600),
+    COARSE_SPAN,
+];
 const MESSAGE_TIME: Duration = Duration::from_secs(4);
 /// The poll intervals for `+` and `-`, in milliseconds.
 const INTERVALS: [u64; 8] = [250, 500, 1_000, 2_000, 5_000, 10_000, 30_000, 60_000];
@@ -396,9 +403,12 @@ impl State {
         })
     }
 
-    /// Until the user zooms, the Storage screen shows the whole history, because sizes change slowly.
+    /// Until the user zooms, the time axis grows with the history up to 15 minutes. On the Storage screen it grows
+    /// further, because sizes change slowly.
     pub fn chart_span(&self) -> Duration {
-        let wanted = if self.screen == Screen::Storage { self.history.span() } else { FINE_SPAN };
+        // While the user looks back, the axis still ends now.
+        let known = if self.replay.is_some() { self.live_state() } else { self }.history.span();
+        let wanted = if self.screen == Screen::Storage { known } else { known.min(FINE_SPAN) };
         self.zoom.or(CHART_SPANS.into_iter().find(|span| wanted <= *span)).unwrap_or(COARSE_SPAN)
     }
 

@@ -52,7 +52,7 @@ macro_rules! action {
 pub static ACTIONS: &[Action] = &[
     action!(Help, "help", ["?", "f1"], Display, "every key", "help"),
     action!(Show(Fleet), "fleet", ["0"], Screens, "all contexts, worst first"),
-    action!(Show(Overview), "overview", ["1"], Screens, "all members, findings, charts"),
+    action!(Show(Overview), "overview", ["1"], Screens, "members, storage, alarms, charts"),
     action!(Show(Member), "member", ["2"], Screens, "details of the selected member"),
     action!(Show(Storage), "storage", ["3"], Screens, "sizes, quota, growth, revisions"),
     action!(Show(Raft), "raft", ["4"], Screens, "term, index, lag, round trips"),
@@ -85,7 +85,7 @@ pub static ACTIONS: &[Action] = &[
         "defrag all"
     ),
     action!(Snapshot, "snapshot", ["s"], Change, "save a snapshot", "snapshot"),
-    action!(Disarm, "alarms", ["a"], Change, "disarm alarms", "alarms"),
+    action!(Disarm, "alarms", ["a"], Change, "disarm alarms", "disarm"),
     action!(MoveLeader, "move_leader", ["L"], Change, "make the selected member the leader", "move leader"),
     action!(AddMember, "add_member", ["I"], Change, "add a member, as a learner first", "add"),
     action!(PromoteMember, "promote_member", ["U"], Change, "promote the selected learner", "promote"),
@@ -103,7 +103,7 @@ pub static ACTIONS: &[Action] = &[
     action!(Filter, "filter", ["/"], Display, "show rows with a text; !text hides them", "filter"),
     action!(Sort, "sort", ["S"], Display, "sort by the next column", "sort"),
     action!(ReadSizes, "sizes", ["u"], Display, "read the sizes of keys from a snapshot", "sizes"),
-    action!(Zoom, "zoom", ["z"], Display, "time axis: 15 min, 2 h, 24 h", "zoom"),
+    action!(Zoom, "zoom", ["z"], Display, "time axis: from 1 min to 24 h", "zoom"),
     action!(Explain, "explain", ["e"], Display, "explain the values on this screen", "explain"),
     action!(Freeze, "freeze", ["p"], Display, "pause the display; polling continues", "pause"),
     action!(
@@ -112,7 +112,7 @@ pub static ACTIONS: &[Action] = &[
         ["f"],
         Display,
         "show the chart of the worst finding, when it began; press again for the next",
-        "show the chart"
+        "chart"
     ),
     action!(PollNow, "poll_now", ["r"], Display, "poll now"),
     action!(Faster, "faster", ["+", "="], Display, "poll more often; in a replay: faster"),

@@ -96,8 +96,8 @@ impl Screen {
             Writes, WrittenBytes,
         };
         match self {
-            Self::Overview => &[State, Ping, Size, Quota, Lag, Fsync, Name],
-            Self::Storage => &[Size, InUse, Reclaimable, Quota, Name],
+            Self::Overview => &[State, Ping, Lag, Fsync, InUse, Size, Quota, Name],
+            Self::Storage => &[InUse, Size, Reclaimable, Quota, Name],
             Self::Raft => &[State, Lag],
             Self::Operations => &[Outcome, Name],
             Self::Snapshots => &[Revision, Size, Name],

@@ -12,13 +12,15 @@ use super::snapshot_folder::name_of;
 use crate::model::fleet::ContextRow;
 use crate::model::keys::KeyGroup;
 use crate::model::text::shell_quoted;
-use crate::model::{Bytes, Event, MemberStatus, MemberView};
+use crate::model::{Bytes, Event, MemberStatus, MemberView, Role};
 use crate::ops::journal::OperationOutcome;
 use crate::ops::operation_history::PastOperation;
 use crate::snapshot::SavedSnapshot;
 
 /// Tables show the p99 of this time.
 pub const LATENCY_WINDOW: Duration = Duration::from_secs(60);
+/// The Overview has a row for this many members at 80x24. With more, the leader and members with a problem come first.
+const ALWAYS_VISIBLE_MEMBERS: usize = 5;
 
 pub trait ListRow {
     fn key(&self) -> Option<RowKey>;
@@ -72,7 +74,11 @@ impl<'a, R: ListRow + 'static> ShownRows<'a, R> {
 
 impl State {
     pub fn members(&self) -> ShownRows<'_, MemberView> {
-        ShownRows::new(self, ListId::Members, &self.view.members)
+        let mut members = Vec::from_iter(&self.view.members);
+        if self.screen == Screen::Overview && members.len() > ALWAYS_VISIBLE_MEMBERS {
+            members.sort_by_key(|m| (m.role != Role::Leader, !m.state.has_problem()));
+        }
+        ShownRows::new(self, ListId::Members, members)
     }
 
     pub fn past_operations(&self) -> ShownRows<'_, PastOperation> {

@@ -328,7 +328,7 @@ fn click_on_a_chart_shows_that_time_with_a_cursor_and_the_later_values() {
 fn zoom_shows_an_incident_that_is_older_than_15_minutes() {
     let mut d = after_incident();
     d.poll(1_500, &healthy(3));
-    for (title, is_visible) in [("LAST 2 H", true), ("LAST 24 H", true), ("LAST 15 MIN", false)] {
+    for (title, is_visible) in [("LAST 2 H", true), ("LAST 24 H", true), ("LAST 1 MIN", false)] {
         d.press("z");
         assert!(d.row_with(title).is_some(), "{title}");
         assert_eq!(d.row_with("█─").is_some(), is_visible, "{title}");

@@ -182,6 +182,11 @@ impl<'a> ThemedBuffer<'a> {
     }
 }
 
+/// The first rows of `area`, as far as they exist.
+pub fn top(area: Rect, rows: u16) -> Rect {
+    Rect { height: rows.min(area.height), ..area }
+}
+
 /// `area` without its first rows.
 pub fn below(area: Rect, rows: u16) -> Rect {
     let rows = rows.min(area.height);
@@ -211,6 +216,19 @@ impl Glyphs {
         } else {
             fit_columns(text.chars(), usize::from(columns) - 1) + self.ellipsis
         }
+    }
+
+    /// Shortens a summary to the clauses that fit. If the first clause is too long, the text is cut.
+    pub fn fit_clauses(&self, text: &str, columns: u16) -> String {
+        let ends = [": ", "; ", ", ", ". "].into_iter().flat_map(|end| text.match_indices(end));
+        // A single word is only a label, as in `m1: 79% is reclaimable`.
+        let is_whole = |start: &&str| {
+            start.rsplit(": ").next().is_some_and(|last| last.contains(' '))
+                && start.matches('(').count() == start.matches(')').count()
+        };
+        let starts = ends.map(|(at, _)| &text[..at]).filter(is_whole).chain([text]);
+        let longest = starts.filter(|start| width(start) <= columns).max_by_key(|start| start.len());
+        self.fit(longest.unwrap_or(text), columns)
     }
 
     /// Cuts the middle of a text. Long names often differ only at their ends.

@@ -25,6 +25,7 @@ mod keys;
 mod latency;
 mod lists;
 mod operation;
+mod overview;
 mod replay;
 mod sizes;
 mod snapshot_folder;

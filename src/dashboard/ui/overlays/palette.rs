@@ -41,7 +41,7 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, input: &In
         canvas.text(line, 0, &canvas.glyphs.fit_middle(&entry.name(state), 15), name);
         canvas.text(line, 16, &canvas.glyphs.pad(&keys, 12, false), theme.key);
         let text = reason.map_or_else(|| text.to_owned(), |reason| format!("not now: {reason}"));
-        canvas.text(line, 29, &text, help);
+        canvas.text(line, 29, &canvas.glyphs.fit_clauses(&text, line.width.saturating_sub(29)), help);
         if i == chosen {
             canvas.shade(line, theme.selected);
         }

@@ -21,9 +21,10 @@ fn line(prune: &PruneDialog, i: usize, canvas: &ThemedBuffer<'_>, columns: u16) 
     let (mark, style) =
         if reason.is_some() { (glyphs.done, theme.text) } else { (glyphs.critical, theme.warning) };
     let decision = reason.map_or_else(|| "remove".to_owned(), |reason| format!("keep: {reason}"));
-    let decision = glyphs.pad(&decision, if columns < 90 { 26 } else { 38 }, false);
+    let room = if columns < 90 { 22 } else { 38 };
+    let decision = glyphs.pad(&glyphs.fit_clauses(&decision, room), room, false);
     let (old, size) = (glyphs.pad(&age(old), 10, false), saved.size.to_string());
-    let before = format!("{mark} {decision} {old} {size:>9}  ");
+    let before = format!("{mark} {decision}  {old} {size:>9}  ");
     let name = glyphs.fit_middle(&name_of(&saved.path), columns.saturating_sub(width(&before)));
     Some((before + &name, style))
 }

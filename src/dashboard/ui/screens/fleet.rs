@@ -31,13 +31,13 @@ const COLUMNS: &[Column<ContextRow>] = &[
         }),
     ),
     // Healthy members of all members.
-    Column::right("OK", 4, 1, |r| {
+    Column::right("OK", 3, 1, |r| {
         let is_whole = r.summary().is_some_and(|t| t.members.is_none_or(|n| t.healthy_count == n));
         let healthy = r.summary().and_then(|t| Some(format!("{}/{}", t.healthy_count, t.members?)));
         r.value_or_warning(healthy, !is_whole)
     }),
-    Column::drawn("REASON", [28, 80], 2, |r, canvas, area| {
-        canvas.text(area, 0, &reason(r.state, r.row), r.style());
+    Column::drawn("REASON", [26, 80], 2, |r, canvas, area| {
+        canvas.text(area, 0, &r.glyphs.fit_clauses(&reason(r.state, r.row), area.width), r.style());
     }),
     sortable(
         SortColumn::Quota,
@@ -83,11 +83,14 @@ pub fn header(state: &State, fleet: &Fleet, canvas: &mut ThemedBuffer<'_>, area:
     }
     let (every, dot) = (state.format_interval(), canvas.glyphs.dot);
     let facts = format!(
-        "{} {dot} every {every} {dot} from Status alone, no /metrics {dot} contexts of {}",
+        "{} {dot} every {every} {dot} from Status alone, no /metrics",
         state.sort_column().map_or_else(|| "worst first".to_owned(), |column| format!("by {column}")),
-        fleet.file
     );
-    canvas.text(row(area, 1), 1, &facts, theme.muted);
+    let x = canvas.text(row(area, 1), 1, &facts, theme.muted);
+    let file = format!(" {dot} contexts of {}", fleet.file);
+    if width(&file) <= area.width.saturating_sub(x) {
+        canvas.text(row(area, 1), x, &file, theme.muted);
+    }
 }
 
 pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
@@ -132,7 +135,7 @@ fn reason(state: &State, r: &ContextRow) -> String {
 }
 
 fn name_width(state: &State) -> u16 {
-    widest(state, |r| width(&r.context), 7, if state.size.0 < 100 { 20 } else { MAX_NAME_WIDTH })
+    widest(state, |r| width(&r.context), 7, if state.size.0 < 100 { 17 } else { MAX_NAME_WIDTH })
 }
 
 fn widest(state: &State, text: fn(&ContextRow) -> u16, min: u16, max: u16) -> u16 {

@@ -41,9 +41,9 @@ const BYTES: Column<KeyRow> = sortable(
         r.value(writes(r.state).zip(counts).map(|(w, counts)| w.byte_rate(counts)))
     }),
 );
-const WRITER: Column<KeyRow> = Column::drawn(" MAIN WRITER", [14, 40], 5, |r, canvas, area| {
+const WRITER: Column<KeyRow> = Column::drawn("MAIN WRITER", [14, 40], 5, |r, canvas, area| {
     let name = r.row.writes.as_ref().and_then(WriteCounts::main_writer);
-    canvas.text(area, 1, &name.map(UntrustedText::printable).unwrap_or_default(), r.theme.text);
+    canvas.text(area, 0, &name.map(UntrustedText::printable).unwrap_or_default(), r.theme.text);
 });
 
 const WITHOUT_SIZES: &[Column<KeyRow>] = &[NAME, KEYS, WRITES, BYTES, WRITER];
@@ -52,7 +52,7 @@ const WITH_SIZES: &[Column<KeyRow>] = &[
     KEYS,
     sortable(SortColumn::Live, Column::right("LIVE", 8, 2, |r| r.value(r.row.sizes.map(|s| s.live)))),
     sortable(SortColumn::Size, Column::right("ALL", 8, 1, |r| r.value(r.row.sizes.map(|s| s.all())))),
-    Column::drawn("", [7, 18], 4, draw_bar),
+    Column::drawn("", [6, 18], 4, draw_bar),
     WRITES,
     BYTES,
     WRITER,
@@ -108,7 +108,7 @@ fn writes(state: &State) -> Option<&WriteReport> {
 fn name_width(state: &State) -> u16 {
     let longest = to_u16(state.keys.table.longest_label);
     // The other columns need the rest of the main part.
-    let others = if state.keys.data.sizes.is_some() { 56 } else { 46 };
+    let others = if state.keys.data.sizes.is_some() { 60 } else { 48 };
     let (main, _) = fields::main_and_side(Rect::new(0, 0, state.size.0, 1));
     longest.min(main.width.saturating_sub(others)).max(20)
 }
@@ -116,8 +116,8 @@ fn name_width(state: &State) -> u16 {
 fn draw_bar(r: &TableRow<'_, KeyRow>, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     let Some(sizes) = r.row.sizes else { return };
     let [live, all] =
-        [sizes.live, sizes.all()].map(|size| bar::cells(share(size.0, r.row.largest), area.width - 1));
-    canvas.styled(area, 1, &bar::segments(r.theme, r.glyphs, [live, all, all]));
+        [sizes.live, sizes.all()].map(|size| bar::cells(share(size.0, r.row.largest), area.width));
+    canvas.styled(area, 0, &bar::segments(r.theme, r.glyphs, [live, all, all]));
 }
 
 fn empty_text(state: &State, location: &KeyGroup) -> &'static str {

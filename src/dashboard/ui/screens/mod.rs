@@ -48,14 +48,14 @@ macro_rules! screen {
 
 /// Sorted by key.
 pub const TABLE: &[ScreenInfo] = &[
-    screen!(Overview, "Overview", overview, [Open, Snapshot, Compact, RollingDefrag]),
+    screen!(Overview, "Overview", overview, [Compact, Defragment, RollingDefrag, Snapshot]),
     screen!(
         Member,
         "Member",
         member,
         [NextMember, Defragment, MoveLeader, Snapshot, ReplaceMember, RemoveMember, PromoteMember, AddMember]
     ),
-    screen!(Storage, "Storage", storage, [RollingDefrag, Compact, Snapshot, Zoom]),
+    screen!(Storage, "Storage", storage, [Compact, Defragment, RollingDefrag, Snapshot, Zoom]),
     screen!(Raft, "Raft", raft, [MoveLeader, HashCheck, Open]),
     screen!(Operations, "Ops", operations, [Resume, RollingDefrag, Snapshot]),
     screen!(Snapshots, "Snap", snapshots, [Open, Snapshot, Verify, Prune]),

@@ -1,38 +1,107 @@
-//! Screen 1: members, findings, charts on one time axis, and the latest events.
+//! Screen 1: the panes for members, storage and alarms. An operation, or findings, charts and events, get the rest.
 
 use ratatui::layout::Rect;
 
 use crate::dashboard::state::State;
-use crate::dashboard::ui::canvas::{ThemedBuffer, below};
+use crate::dashboard::state::list::SortColumn;
+use crate::dashboard::ui::canvas::{StyledText, ThemedBuffer, below, columns_of, top};
 use crate::dashboard::ui::screens::timeline;
-use crate::dashboard::ui::widgets::{cluster_charts, findings, members, operation, recovery_plan};
+use crate::dashboard::ui::widgets::members::{self, MemberRow};
+use crate::dashboard::ui::widgets::operation::{self, instructions};
+use crate::dashboard::ui::widgets::table::{Column, sortable};
+use crate::dashboard::ui::widgets::{alarms, cluster_charts, findings, recovery_plan, rows, sizes};
+use crate::model::{MemberView, Role};
 
+/// From this width on, the storage pane has the reclaimable size as a number.
+const MEDIUM: u16 = 100;
 /// From this width on, the events stand beside the charts.
 const WIDE: u16 = 170;
+/// The heading and the newest event.
+const MIN_EVENT_ROWS: u16 = 2;
+
+const STORAGE: &[Column<MemberView>] = &[sizes::NAME, sizes::IN_USE, sizes::DB_SIZE, sizes::BAR];
+const WIDE_STORAGE: &[Column<MemberView>] =
+    &[sizes::NAME, sizes::IN_USE, sizes::DB_SIZE, sizes::RECLAIMABLE, sizes::BAR];
+/// Members and storage share one table if there are too few rows for two.
+const COMBINED: &[Column<MemberView>] = &[
+    sortable(
+        SortColumn::Name,
+        Column::fitted("MEMBER", |state| short_name_width(state) + 2, 0, name_with_leader_mark),
+    ),
+    Column::fitted(
+        "ROLE",
+        |state| members::role_width(state) - 2,
+        3,
+        |r| r.value((r.row.role != Role::Unknown).then(|| r.row.role.as_str())),
+    ),
+    members::STATE,
+    members::RAFT_INDEX,
+    members::LAG.with_rank(4),
+    sizes::IN_USE,
+    sizes::DB_SIZE,
+    sizes::BAR,
+];
 
 pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     if let Some(operation) = operation::of_overview(state) {
-        return operation::draw(state, canvas, area, operation);
+        let rest = draw_panes(state, canvas, area, operation::preferred_height(state, area.width, operation));
+        return operation::draw(state, canvas, rest, operation);
     }
-    // Findings keep up to three rows, and the table scrolls if necessary.
     let found = findings::preferred_height(state, area.width);
-    let table = members::preferred_height(state).min(area.height.saturating_sub(found.min(3)).max(2));
-    members::draw(state, canvas, Rect { height: table, ..area });
-    let rest = below(area, table + 1);
-    let used = recovery_plan::draw(state, canvas, rest);
-    let rest = if used > 0 { below(rest, used + 1) } else { rest };
-    let found = found.min(if rest.height > 12 { rest.height - 6 } else { rest.height });
-    findings::draw(state, canvas, Rect { height: found, ..rest });
-    let rest = if found > 0 { below(rest, found + 1) } else { rest };
+    let plan = recovery_plan::min_height(state);
+    let problems = findings::min_height(state, area.width).min(found);
+    let rest = draw_panes(state, canvas, area, plan + problems + cluster_charts::MIN_HEIGHT);
+    let gap = u16::from(rest.height > plan + found + cluster_charts::MIN_HEIGHT + MIN_EVENT_ROWS);
+    let after = |area: Rect, used: u16| if used > 0 { below(area, used + gap) } else { area };
+
+    // The findings keep their heading, which counts them.
+    let rest =
+        after(rest, recovery_plan::draw(state, canvas, top(rest, rest.height.saturating_sub(found.min(1)))));
+    let beside_charts = rest.height.saturating_sub(cluster_charts::MIN_HEIGHT + gap);
+    let rest = after(rest, findings::draw(state, canvas, top(rest, beside_charts.max(problems))));
     if rest.width >= WIDE {
-        let left = Rect { width: 120, ..rest };
-        cluster_charts::draw(state, canvas, left);
-        timeline::latest(state, canvas, Rect { x: rest.x + 122, width: rest.width - 122, ..rest });
-        return;
+        cluster_charts::draw(state, canvas, columns_of(rest, 0, 120));
+        return timeline::latest(state, canvas, columns_of(rest, 122, rest.width - 122));
     }
-    // The events keep a heading and the newest ones, and an empty row above.
-    let events = if area.height < 25 { 4 } else { 6 };
-    let charts = Rect { height: rest.height.saturating_sub(events), ..rest };
-    let used = cluster_charts::draw(state, canvas, charts);
-    timeline::latest(state, canvas, if used > 0 { below(rest, used + 1) } else { rest });
+    let events = gap + (rest.height / 5).max(MIN_EVENT_ROWS);
+    let charts = rest.height.checked_sub(events).filter(|rows| *rows >= cluster_charts::MIN_HEIGHT);
+    let rest = after(rest, cluster_charts::draw(state, canvas, top(rest, charts.unwrap_or(rest.height))));
+    timeline::latest(state, canvas, rest);
+}
+
+/// Draws members, storage and alarms, and returns the area below. Empty rows separate them if `rows_below` still fit.
+fn draw_panes(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, rows_below: u16) -> Rect {
+    let (table, alarms) = (members::preferred_height(state), alarms::height(state));
+    let room = area.height.saturating_sub(alarms);
+    // The user cannot continue an operation without its instruction.
+    let has_two_tables = room.saturating_sub(instructions::min_height(state, area.width)) / 2 >= table;
+    let tables = if has_two_tables { 2 } else { 1 };
+    let table = table.min(room.max(2));
+    let gap = u16::from(room.saturating_sub(rows_below) > tables * (table + 1));
+    if has_two_tables {
+        members::draw(state, canvas, top(area, table));
+        let columns = if area.width < MEDIUM { STORAGE } else { WIDE_STORAGE };
+        members::draw_columns(state, canvas, top(below(area, table + gap), table), columns);
+    } else {
+        members::draw_columns(state, canvas, top(area, table), COMBINED);
+    }
+    let rest = below(area, tables * (table + gap));
+    alarms::draw(state, canvas, rest);
+    below(rest, alarms + gap)
+}
+
+/// The width that the values of the combined table leave for the names.
+fn short_name_width(state: &State) -> u16 {
+    // The sizes, the shortest bar, the two marks, and the gaps between the columns.
+    let others = 45 + members::state_width(state) + members::index_width(state);
+    let columns = if state.coach.is_some() { state.size.0.min(80) } else { state.size.0 };
+    rows::names_width(state, 4, columns.saturating_sub(others).clamp(6, 22))
+}
+
+fn name_with_leader_mark(r: &MemberRow<'_>) -> StyledText {
+    let name = rows::name(r.state, r.row, short_name_width(r.state), r.glyphs);
+    match r.row.role {
+        Role::Leader => (format!("{name} {}", r.glyphs.leader), r.theme.key),
+        _ => (name, members::name(r).1),
+    }
 }

@@ -27,13 +27,20 @@ const RAFT: &[Column<MemberView>] = &[
             (format!("{} {}{old}", r.glyphs.state(state), state.label()), r.theme.state(state))
         }),
     ),
-    Column::left("LEADER", 8, 3, |r| {
-        r.value(r.status().map(|s| s.leader.map_or_else(|| "none".into(), |id| r.state.view.name_of(id))))
+    Column::fitted("LEADER", leader_width, 3, |r| {
+        let name = |id| r.glyphs.fit_middle(&r.state.view.name_of(id), leader_width(r.state));
+        r.value(r.status().map(|s| s.leader.map_or_else(|| "none".into(), name)))
     }),
     Column::right("TERM", 5, 2, |r| r.value(r.status().map(|s| s.raft_term.0))),
-    Column::right("COMMITTED", 11, 4, |r| r.value(r.status().map(|s| thousands(s.raft_index.0)))),
-    Column::right("APPLIED", 11, 5, |r| r.value(r.status().map(|s| thousands(s.raft_applied_index.0)))),
-    sortable(SortColumn::Lag, Column::right("LAG", 6, 1, members::lag)),
+    Column::fitted("COMMITTED", members::index_width, 4, |r: &MemberRow<'_>| {
+        r.value(r.status().map(|s| thousands(s.raft_index.0)))
+    })
+    .align_right(),
+    Column::fitted("APPLIED", members::index_width, 5, |r: &MemberRow<'_>| {
+        r.value(r.status().map(|s| thousands(s.raft_applied_index.0)))
+    })
+    .align_right(),
+    members::LAG.with_rank(1),
     Column::right("ENTRIES/S", 9, 6, |r| {
         let ring = r.row.id.and_then(|id| r.state.history.ring(id)).filter(|_| !r.is_old);
         let rate = ring.and_then(|ring| ring.rate(RATE, |s| s.raft_index.map(|i| i128::from(i.0))));
@@ -91,6 +98,10 @@ fn name_width(state: &State) -> u16 {
     members::name_width(state).max(11)
 }
 
+fn leader_width(state: &State) -> u16 {
+    rows::names_width(state, 6, 16)
+}
+
 fn state_width(state: &State) -> u16 {
     // Such as `, values 12 min old`. The width does not change within the first hour.
     let age_width = |m: &MemberView| {
@@ -127,8 +138,8 @@ fn draw_round_trips(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     let names = name_width(state);
     let shown = state.members().rows;
     let count = to_u16(shown.len()).max(1);
-    let width = ((area.width.saturating_sub(names + 2) / count).saturating_sub(1)).clamp(6, 16);
-    let column = |i: u16| names + 2 + i * (width + 1);
+    let width = ((area.width.saturating_sub(names + 2) / count).saturating_sub(2)).clamp(6, 16);
+    let column = |i: u16| names + 3 + i * (width + 2);
     for (i, m) in (0..).zip(&shown) {
         let title = format!("to {}", rows::name(state, m, width.saturating_sub(3), glyphs));
         canvas.text(row(area, 0), column(i), &glyphs.pad(&title, width, true), theme.muted);

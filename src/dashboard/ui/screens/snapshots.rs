@@ -33,7 +33,7 @@ const COLUMNS: &[Column<SavedSnapshot>] = &[
     }),
     sortable(
         SortColumn::Name,
-        Column::drawn("FILE", [18, 200], 4, |r, canvas, area| {
+        Column::drawn("FILE", [22, 200], 2, |r, canvas, area| {
             let is_other = r.state.is_of_other_cluster(r.row);
             let end = if is_other { canvas.right(area, "  other cluster", r.style()) } else { area.width };
             // The end of a file name contains the revision.

@@ -5,40 +5,25 @@ use std::time::Duration;
 use ratatui::layout::Rect;
 
 use crate::dashboard::state::evidence::SizeThreshold;
-use crate::dashboard::state::list::SortColumn;
 use crate::dashboard::state::message::Screen;
 use crate::dashboard::state::{ActionId, State};
 use crate::dashboard::ui::canvas::{ThemedBuffer, below, row, to_u16};
-use crate::dashboard::ui::widgets::bar::{self, DbSizeBar};
 use crate::dashboard::ui::widgets::fields::{self, Field, FieldGroup};
-use crate::dashboard::ui::widgets::members::{self, MemberRow};
 use crate::dashboard::ui::widgets::rate::per_second;
-use crate::dashboard::ui::widgets::rows::{possible_key, scroll_keys};
-use crate::dashboard::ui::widgets::table::{Column, sortable};
-use crate::dashboard::ui::widgets::{evidence, size_chart, space_events, verification};
+use crate::dashboard::ui::widgets::rows::{self, possible_key, scroll_keys};
+use crate::dashboard::ui::widgets::table::Column;
+use crate::dashboard::ui::widgets::{bar, evidence, members, size_chart, sizes, space_events, verification};
 use crate::diagnose::forecast::{Confidence, ForecastResult, forecast};
 use crate::diagnose::{DiagnosisInput, kept_revisions};
 use crate::model::revisions::format_revision;
 use crate::model::units::{age, bytes, thousands};
-use crate::model::{Bytes, MemberStatus, MemberView, Quota, Revision};
+use crate::model::{Bytes, MemberView, Quota, Revision};
 use crate::poll::history::{FINE_SPAN, MemberHistory, Sample};
 
-const COLUMNS: &[Column<MemberView>] = &[
-    members::NAME,
-    sortable(
-        SortColumn::Size,
-        Column::right("DB SIZE", 8, 1, |r| r.value(r.status().and_then(|s| s.db_size))),
-    ),
-    sortable(
-        SortColumn::InUse,
-        Column::right("IN USE", 8, 3, |r| r.value(r.status().and_then(|s| s.db_size_in_use))),
-    ),
-    sortable(
-        SortColumn::Reclaimable,
-        Column::right("RECLAIMABLE", 11, 4, |r| r.value(r.status().and_then(MemberStatus::reclaimable))),
-    ),
-    sortable(SortColumn::Quota, Column::drawn("OF QUOTA", [16, 70], 2, draw_quota_bar)),
-];
+const COLUMNS: &[Column<MemberView>] =
+    &[members::NAME, sizes::IN_USE, sizes::DB_SIZE, sizes::RECLAIMABLE, BAR];
+/// The legend has a row of its own here.
+const BAR: Column<MemberView> = sizes::BAR.with_title(|state, _, _| bar::describe_quota(&state.view.members));
 
 /// The heading and the smallest chart.
 const MIN_CHART_ROWS: u16 = 6;
@@ -99,41 +84,24 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     });
 }
 
-/// The bar, the share of the quota, and the age of old values.
-fn draw_quota_bar(r: &MemberRow<'_>, canvas: &mut ThemedBuffer<'_>, area: Rect) {
-    let members = &r.state.view.members;
-    let Some(parts) = DbSizeBar::new(r.row, bar::common_whole(members)) else { return };
-    // All bars have the same length.
-    let age_width = if members.iter().any(|m| !m.state.is_responding()) { 16 } else { 0 };
-    let room = Rect { width: area.width.saturating_sub(age_width), ..area };
-    bar::draw_with_share(canvas, room, parts, &members::quota_share(r));
-    if let Some(old) = r.row.status_age(r.state.display_time).filter(|_| r.is_old) {
-        canvas.text(area, room.width + 1, &format!("{} old", age(old)), r.theme.muted);
-    }
-}
-
+/// The parts of the bars, and the age of the oldest values.
 fn draw_legend(state: &State, canvas: &mut ThemedBuffer<'_>, line: Rect) {
-    let (theme, glyphs) = (canvas.theme, canvas.glyphs);
-    let quotas: Vec<_> = state.view.members.iter().map(MemberView::quota).collect();
-    let limits: Vec<_> = quotas.iter().filter_map(|quota| quota.bytes()).collect();
-    let quota = match limits.as_slice() {
-        [] if quotas.contains(&Quota::Unlimited) => "no quota".to_owned(),
-        [] => "quota unknown: no /metrics".to_owned(),
-        [first, others @ ..] if others.iter().all(|other| other == first) => {
-            format!("left until the quota, {first}")
-        }
-        _ => "left until the largest quota".to_owned(),
-    };
-    let texts = [
-        (glyphs.in_use, theme.accent),
-        (" in use   ", theme.muted),
-        (glyphs.reclaimable, theme.reclaimable),
-        (" reclaimable   ", theme.muted),
-        (glyphs.free, theme.muted),
-        (" ", theme.muted),
-        (&quota, theme.muted),
-    ];
-    canvas.spans(line, 1, &texts);
+    let (members, scale) = (&state.view.members, bar::scale(state));
+    let mut parts = vec![bar::legend(canvas.glyphs)];
+    if members.iter().filter_map(|m| m.quota().bytes()).any(|quota| quota <= scale) {
+        parts.push(format!("{} quota", canvas.glyphs.side));
+    }
+    let silent = members.iter().filter(|m| !m.state.is_responding());
+    let ages: Vec<_> = silent.filter_map(|m| Some((m.status_age(state.display_time)?, m))).collect();
+    if let Some(oldest) = ages.iter().map(|(old, _)| *old).max() {
+        parts.push(match ages[..] {
+            [(_, m)] => format!(" {}: values {} old", rows::name(state, m, 18, canvas.glyphs), age(oldest)),
+            _ => format!(" {} members: values up to {} old", ages.len(), age(oldest)),
+        });
+    } else if members.iter().all(|m| m.quota() == Quota::Unknown) {
+        parts.push(" quota unknown: no /metrics".into());
+    }
+    canvas.text(line, 1, &parts.join("  "), canvas.theme.muted);
 }
 
 fn field(canvas: &ThemedBuffer<'_>, label: &str, value: Option<impl ToString>) -> Field {

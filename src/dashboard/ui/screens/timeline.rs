@@ -16,9 +16,14 @@ const TEXT_COLUMN: u16 = 23;
 pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     let events = state.events();
     let mut rest = canvas.section(area, "TIMELINE, NEWEST FIRST");
-    // The selected event is shown completely.
-    let lines = events.selected().map_or(1, |e| wrap(&e.line, area.width.saturating_sub(TEXT_COLUMN)).len());
-    let visible = visible_rows(state, canvas, &events, rest.height.saturating_sub(to_u16(lines)) + 1);
+    // Long events are wrapped, so fewer events fit than there are rows.
+    let height_of = |event: &&Event| wrap(&event.line, area.width.saturating_sub(TEXT_COLUMN)).len();
+    let mut visible = visible_rows(state, canvas, &events, rest.height);
+    let mut rows: usize = events.rows[visible.clone()].iter().map(height_of).sum();
+    while rows > rest.height.into() && visible.len() > 1 {
+        let dropped = if visible.end - 1 > events.position { visible.next_back() } else { visible.next() };
+        rows -= dropped.map_or(0, |i| height_of(&events.rows[i]));
+    }
     canvas.right(area, &format!("{} ", visible_note(&visible, &events)), canvas.theme.accent);
     if events.rows.is_empty() {
         canvas.text(rest, 1, nothing_shown(state, "no events yet"), canvas.theme.muted);
@@ -26,7 +31,7 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     }
     for i in visible {
         let (event, is_selected) = (events.rows[i], i == events.position);
-        let used = draw_event(state, canvas, rest, event, "%Y-%m-%d %H:%M:%S", is_selected);
+        let used = draw_event(state, canvas, rest, event, "%Y-%m-%d %H:%M:%S");
         let rows = Rect { height: used.min(rest.height), ..rest };
         if is_selected {
             canvas.text(rows, 0, canvas.glyphs.cursor, canvas.theme.key);
@@ -62,7 +67,7 @@ pub fn latest(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     }
 }
 
-/// As many events as fit, each in one row.
+/// Draws a heading and as many events as fit.
 pub fn draw_latest<'a>(
     state: &State,
     canvas: &mut ThemedBuffer<'_>,
@@ -70,25 +75,18 @@ pub fn draw_latest<'a>(
     title: &str,
     events: impl Iterator<Item = &'a Event>,
 ) {
-    let inner = canvas.section(area, title);
+    let mut rest = canvas.section(area, title);
     let mut events = events.peekable();
     if events.peek().is_none() {
-        canvas.text(inner, 1, "no events yet", canvas.theme.muted);
+        canvas.text(rest, 1, "no events yet", canvas.theme.muted);
     }
-    for (y, event) in (0..inner.height).zip(events) {
-        draw_event(state, canvas, row(inner, y), event, "%H:%M:%S", false);
+    while let Some(event) = events.next().filter(|_| rest.height > 0) {
+        rest = below(rest, draw_event(state, canvas, rest, event, "%H:%M:%S"));
     }
 }
 
-/// `whole`: wrap a long event. Returns the number of rows.
-fn draw_event(
-    state: &State,
-    canvas: &mut ThemedBuffer<'_>,
-    area: Rect,
-    event: &Event,
-    format: &str,
-    whole: bool,
-) -> u16 {
+/// Wraps a long event, or shortens it if `area` has too few rows. Returns the number of used rows.
+fn draw_event(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, event: &Event, format: &str) -> u16 {
     let (theme, glyphs) = (canvas.theme, canvas.glyphs);
     let time = state.format_time(event.at, format);
     let style = theme.severity(event.severity);
@@ -97,9 +95,10 @@ fn draw_event(
         1,
         &[(&time, theme.muted), (" ", theme.text), (glyphs.severity(event.severity), style), (" ", style)],
     );
-    let lines = wrap_to(&event.line, area.width.saturating_sub(x), if whole { usize::MAX } else { 1 });
+    let columns = area.width.saturating_sub(x);
+    let lines = wrap_to(&event.line, columns, area.height.max(1).into());
     for (y, line) in (0..).zip(&lines) {
-        canvas.text(row(area, y), x, line, theme.text);
+        canvas.text(row(area, y), x, &glyphs.fit_clauses(line, columns), theme.text);
     }
     to_u16(lines.len()).max(1)
 }

@@ -151,7 +151,7 @@ fn task_and_missing_condition_are_always_visible() {
             let shown = text(&mut s, width, height);
             // The lines of the coach are broken at other places on each size.
             let words = |text: &str| text.split_whitespace().collect::<Vec<_>>().join(" ");
-            let lines = shown.lines().map(|l| l.split_once('│').map_or(l, |(_, coach)| coach));
+            let lines = shown.lines().map(|l| l.rsplit_once('│').map_or(l, |(_, coach)| coach));
             let all = words(&lines.collect::<Vec<_>>().join(" "));
             let hint = coach.hints.last().cloned().unwrap_or_default();
             for text in [&coach.task, &hint] {

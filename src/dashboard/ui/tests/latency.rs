@@ -136,8 +136,7 @@ fn chart_of_a_finding_has_its_threshold_on_a_small_terminal() {
 fn narrow_overview_has_no_cut_value_and_no_empty_events() {
     let mut s = slow_disk();
     let screens: Vec<_> = (16..60).map(|rows| text(&mut s, 80, rows)).collect();
-    let notes: Vec<_> =
-        screens.iter().flat_map(|s| s.lines()).filter(|l| l.starts_with(" fsync p99")).collect();
+    let notes: Vec<_> = screens.iter().flat_map(|s| s.lines()).filter(|l| l.starts_with(" fsync ")).collect();
     assert!(!notes.is_empty() && notes.iter().all(|l| !l.ends_with('…')), "{notes:#?}");
     assert_eq!(screens.iter().find(|s| s.contains("EVENTS\n 1 Overview")), None);
 }

@@ -47,18 +47,18 @@ fn each_list_keeps_its_own_filter_and_exclamation_mark_excludes() {
 #[test]
 fn sorting_keeps_the_selected_member_and_puts_unknown_values_last() {
     let mut s = different_sizes();
-    press(&mut s, "3 S");
+    press(&mut s, "3 S S");
     assert_eq!(names(&s), ["m3", "m2", "m1"]);
     assert_eq!(selected(&s), "m1");
     assert!(text(&mut s, 80, 24).contains("DB SIZE▼"));
-    press(&mut s, "S S S S S");
+    press(&mut s, "S S S S");
     assert_eq!(names(&s), ["m1", "m2", "m3"]);
 }
 
 #[test]
 fn enter_opens_the_marked_member_when_the_filter_hides_the_earlier_one() {
     let mut s = different_sizes();
-    press(&mut s, "3 S / ! m 1 enter");
+    press(&mut s, "3 S S / ! m 1 enter");
     assert_eq!(selected(&s), "m3");
     press(&mut s, "enter esc");
     assert_eq!((s.screen, selected(&s).as_str()), (Screen::Member, "m3"));
@@ -78,8 +78,8 @@ fn chart_of_a_full_quota_shows_the_fullest_member() {
 #[test]
 fn sort_key_marks_each_column_in_turn() {
     for (key, headings) in [
-        ("1", "STATE,PING,DB SIZE,OF QUOTA,LAG,FSYNC,MEMBER"),
-        ("3", "DB SIZE,IN USE,RECLAIMABLE,OF QUOTA,MEMBER"),
+        ("1", "STATE,PING,LAG,FSYNC,IN USE,DB SIZE,quota 2.00 GiB,MEMBER"),
+        ("3", "IN USE,DB SIZE,RECLAIMABLE,quota 2.00 GiB,MEMBER"),
         ("4", "STATE,LAG"),
         ("5", "OUTCOME,OPERATION"),
         ("6", "REVISION,SIZE,FILE"),

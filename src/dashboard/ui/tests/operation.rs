@@ -48,7 +48,7 @@ fn view(ms: i64) -> ClusterView {
 }
 
 /// A rolling defragmentation after `end` milliseconds.
-fn rolling(end: i64) -> State {
+pub(super) fn rolling(end: i64) -> State {
     let mut s = state(&[]);
     for second in -30..0 {
         send(&mut s, RecordingEntry::View(Arc::new(view(second * 1_000))));

@@ -1,26 +1,86 @@
-//! A bar for the db size: in use, reclaimable, and free until the quota.
+//! Bars for the db size: in use, reclaimable, and free until the quota if that is near.
 
+use itertools::Itertools;
 use ratatui::layout::Rect;
+use ratatui::style::{Modifier, Style};
 
+use crate::dashboard::state::State;
 use crate::dashboard::ui::canvas::{StyledText, ThemedBuffer};
 use crate::dashboard::ui::theme::{Glyphs, Theme};
-use crate::model::{Bytes, MemberView};
+use crate::model::{Bytes, MemberView, Quota};
+use crate::ops::operation::StepState;
 
 #[derive(Clone, Copy, Debug)]
 pub struct DbSizeBar {
     pub in_use: Option<Bytes>,
     pub size: Bytes,
-    pub whole: Bytes,
+    pub quota: Option<Bytes>,
+    /// The member does not respond, so these are its last known sizes.
+    pub is_old: bool,
 }
 
 impl DbSizeBar {
-    /// `whole` is the full length of the bar. If the db is larger, its size is used.
-    pub fn new(m: &MemberView, whole: Bytes) -> Option<Self> {
+    /// Returns `None` if the member has never reported its db size.
+    pub fn new(m: &MemberView) -> Option<Self> {
         let status = m.status.as_ref()?;
-        let size = status.db_size?;
-        // More in use than allocated is absurd, and must not be drawn outside the bar.
-        let in_use = status.db_size_in_use.map(|b| b.min(size));
-        Some(Self { in_use, size, whole: whole.max(size) })
+        Some(Self {
+            in_use: status.db_size_in_use,
+            size: status.db_size?,
+            quota: m.quota().bytes(),
+            is_old: !m.state.is_responding(),
+        })
+    }
+
+    /// Draws the bar so that `scale` bytes fill `area`. The quota gets a mark if the scale includes it.
+    pub fn draw(self, canvas: &mut ThemedBuffer<'_>, area: Rect, scale: Bytes) {
+        let theme = canvas.theme;
+        // The last column is for the mark.
+        let length = |size: Bytes| cells(size.share_of(scale), area.width.saturating_sub(1));
+        let mark = self.quota.filter(|quota| *quota <= scale).map(length);
+        // If the size in use is unknown, nothing may look reclaimable.
+        let ends = [length(self.in_use.unwrap_or(self.size)), length(self.size), mark.unwrap_or(0)];
+        let parts = segments(theme, canvas.glyphs, ends)
+            .map(|(text, style)| (text, if self.is_old { style.patch(theme.muted) } else { style }));
+        canvas.styled(area, 0, &parts);
+        if let Some(x) = mark {
+            canvas.text(area, x, canvas.glyphs.side, theme.warning);
+        }
+    }
+}
+
+/// The size that fills a whole bar: the largest db, or a quota of which more than half is used.
+///
+/// While an operation is on screen, the sizes before its steps count too. Otherwise all bars would grow back to their
+/// full length after the last defragmentation.
+pub fn scale(state: &State) -> Bytes {
+    let steps = state.operations.on_screen(state.screen).map_or(&[][..], |operation| &operation.steps);
+    let of_member = |m: &MemberView| {
+        let own_steps =
+            steps.iter().filter(|(step, _)| m.id.is_some() && step.action.defragmented_member() == m.id);
+        let before = own_steps.filter_map(|(step, state)| match state {
+            StepState::Ended(_, stats) => stats.before.max(step.before),
+            _ => step.before,
+        });
+        let size = before.chain(m.db_size()).max()?;
+        let near_quota = m.quota().bytes().filter(|quota| size.0 > quota.0 / 2);
+        near_quota.max(Some(size))
+    };
+    state.view.members.iter().filter_map(of_member).max().unwrap_or_default()
+}
+
+/// Explains the parts of a bar.
+pub fn legend(glyphs: &Glyphs) -> String {
+    format!("{} in use  {} reclaimable", glyphs.in_use, glyphs.reclaimable)
+}
+
+/// The quota of all members, such as `quota 2.00 GiB`.
+pub fn describe_quota(members: &[MemberView]) -> String {
+    let known = members.iter().map(MemberView::quota).filter(|quota| *quota != Quota::Unknown);
+    match known.map(Quota::bytes).all_equal_value() {
+        Ok(Some(quota)) => format!("quota {quota}"),
+        Ok(None) => "no quota".into(),
+        Err(Some(_)) => "quotas differ".into(),
+        Err(None) => "quota unknown".into(),
     }
 }
 
@@ -43,32 +103,13 @@ pub fn cell(share: f64, columns: u16) -> u16 {
 /// The texts of a bar: `used` cells in use, up to `allocated` reclaimable, and up to `columns` free.
 pub fn segments(theme: &Theme, glyphs: &Glyphs, [used, allocated, columns]: [u16; 3]) -> [StyledText; 3] {
     let used = used.min(allocated);
-    let text = |glyph: &str, n: u16| glyph.repeat(usize::from(n));
+    // A selected row can be reversed. A reversed low block looks like a high one, so bars keep their colours.
+    let part = |glyph: &str, n: u16, style: Style| {
+        (glyph.repeat(n.into()), style.remove_modifier(Modifier::REVERSED))
+    };
     [
-        (text(glyphs.in_use, used), theme.accent),
-        (text(glyphs.reclaimable, allocated - used), theme.reclaimable),
-        (text(glyphs.free, columns.saturating_sub(allocated)), theme.muted),
+        part(glyphs.in_use, used, theme.accent),
+        part(glyphs.reclaimable, allocated - used, theme.reclaimable),
+        part(glyphs.free, columns.saturating_sub(allocated), theme.muted),
     ]
-}
-
-pub fn draw(canvas: &mut ThemedBuffer<'_>, area: Rect, parts: DbSizeBar) {
-    // If the size in use is unknown, nothing may look reclaimable.
-    let [used, allocated] =
-        [parts.in_use.unwrap_or(parts.size), parts.size].map(|b| cells(b.share_of(parts.whole), area.width));
-    let segments = segments(canvas.theme, canvas.glyphs, [used, allocated, area.width]);
-    canvas.styled(area, 0, &segments);
-}
-
-/// The common length of all bars: the largest quota, or the largest db size if no quota is known.
-pub fn common_whole(members: &[MemberView]) -> Bytes {
-    let quotas = members.iter().filter_map(|m| m.quota().bytes()).max();
-    let sizes = members.iter().filter_map(|m| m.status.as_ref()?.db_size).max();
-    quotas.or(sizes).unwrap_or_default()
-}
-
-/// A bar with the share of its whole length, such as `███▒▒···  14%`.
-pub fn draw_with_share(canvas: &mut ThemedBuffer<'_>, area: Rect, parts: DbSizeBar, share: &StyledText) {
-    const SHARE: u16 = 5;
-    draw(canvas, Rect { width: area.width.saturating_sub(SHARE), ..area }, parts);
-    canvas.right(area, &share.0, share.1);
 }

@@ -1,4 +1,4 @@
-//! The charts of the whole cluster: the state of each member, writes, fsync and the data in use.
+//! The charts of the whole cluster: the state of each member, writes, fsync and the db size.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use ratatui::layout::Rect;
 
 use super::latency_chart::LatencyKind;
 use super::rate::per_second;
-use super::time_chart::{TimeAxis, TimeChart, Values, members_with_phases, peak, round_scale};
+use super::time_chart::{TimeAxis, TimeChart, Values, draw_layers, members_with_phases, peak, round_scale};
 use crate::dashboard::state::State;
 use crate::dashboard::ui::canvas::{ThemedBuffer, below, row, to_u16};
 use crate::model::units::latency;
@@ -18,39 +18,34 @@ use crate::poll::history::{ClusterHistory, Sample};
 /// Rows of a chart. More rows do not make it clearer.
 const MAX_CHART_ROWS: u16 = 5;
 
+/// The heading, two rows for the writes and one for fsync.
+pub const MIN_HEIGHT: u16 = 4;
+
 /// Draws as many charts as fit. Returns the number of used rows.
 pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) -> u16 {
-    let axis = TimeAxis::new(state, area.width);
-    let members = members_with_phases(state, &axis, usize::from(area.height / 2));
-    let lines = 1 + to_u16(members.len());
-    if area.width < 50
-        || members.is_empty()
-        || area.height < lines
-        || state.history.span() < Duration::from_secs(1)
-    {
+    if area.width < 50 || area.height < 3 || state.history.rings().next().is_none() {
         return 0;
     }
+    let axis = TimeAxis::new(state, area.width);
     axis.draw_heading(state, canvas, area);
-    for (y, member) in (1..).zip(members) {
-        axis.draw_phases(state, canvas, row(area, y), member);
+    let mut members = members_with_phases(state, &axis, (area.height - 3).min(area.height / 2).into());
+    if area.height < MIN_HEIGHT + to_u16(state.view.members.len().min(5)) {
+        members.retain(|id| axis.has_problem(*id));
     }
-    let charts = [writes, fsync, in_use];
-    let rest = below(area, lines);
-    // Every chart has at least two rows. An empty row separates larger ones.
-    let count = usize::from(rest.height / 2).min(if rest.height >= 9 { 3 } else { 2 });
-    if count == 0 {
-        return lines;
+    let mut rest = below(area, 1);
+    for member in members {
+        axis.draw_phases(state, canvas, row(rest, 0), member);
+        rest = below(rest, 1);
     }
-    let each = rest.height / to_u16(count);
-    let gap = u16::from(each > 3);
-    let height = (each - gap).min(MAX_CHART_ROWS);
-    let mut used = lines;
-    for chart in charts.iter().take(count) {
-        used += gap;
-        chart(state, canvas, Rect { height, ..below(area, used) }, &axis);
-        used += height;
+    let count = if rest.height >= 6 { 3 } else { 2 };
+    // An empty row separates larger charts.
+    let gap = u16::from(rest.height / count >= 3);
+    for (chart, left) in [writes, fsync, db_size].into_iter().zip((1..=count).rev()) {
+        let height = (rest.height.div_ceil(left) - gap).min(MAX_CHART_ROWS);
+        chart(state, canvas, Rect { height, ..below(rest, gap) }, &axis);
+        rest = below(rest, gap + height);
     }
-    used
+    area.height - rest.height
 }
 
 /// The revision of the cluster over time. All members have the same revisions, some a little later.
@@ -118,7 +113,7 @@ fn fsync(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, axis: &TimeAx
     let now = state.view.members.iter().filter_map(|m| kind.current(state, m)).max();
     let notes = [text(now, axis.now_label()), text(peak(&values).map(Duration::from_secs_f64), "highest")];
     TimeChart {
-        name: "fsync p99",
+        name: if area.width < 100 { "fsync" } else { "fsync p99" },
         values,
         height: &|value| kind.height(Duration::from_secs_f64(value)),
         style: &|height| kind.style(theme, kind.at_height(height)),
@@ -127,28 +122,28 @@ fn fsync(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, axis: &TimeAx
     .draw(canvas, area, axis);
 }
 
-/// Of the responding member with the largest db.
-fn in_use(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, axis: &TimeAxis) {
-    let largest =
-        state.view.members.iter().max_by_key(|m| (m.state.is_responding(), m.db_size())).and_then(|m| m.id);
-    let Some(id) = largest else { return };
-    let values = sizes(state, axis, id, |s| s.in_use);
-    let most = peak(&values).unwrap_or(1.0).max(1.0);
-    let (top, is_quota) = size_scale(most, state.view.fullest_db().map(|(_, quota)| quota));
-    let member = state.view.member(id).filter(|m| m.state.is_responding());
-    let now = member.and_then(|m| m.status.as_ref()?.db_size_in_use);
+/// The db size, and in front of it the size in use, of the responding member with the largest db.
+fn db_size(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, axis: &TimeAxis) {
+    let largest = state.view.members.iter().max_by_key(|m| (m.state.is_responding(), m.db_size()));
+    let Some((member, id)) = largest.and_then(|m| Some((m, m.id?))) else { return };
+    let (size, in_use) = (sizes(state, axis, id, |s| s.db_size), sizes(state, axis, id, |s| s.in_use));
+    let (top, is_quota) = size_scale(peak(&size).unwrap_or(1.0).max(1.0), member.quota().bytes());
+    let now = member.db_size().filter(|_| member.state.is_responding());
     let theme = canvas.theme;
-    TimeChart {
-        name: "db in use",
-        values,
-        height: &|value| value / top.as_f64(),
-        style: &|_| theme.accent,
-        notes: [
-            now.map_or_else(String::new, |now| format!("{now} {}", axis.now_label())),
-            format!("{} {top}", if is_quota { "quota" } else { "scale" }),
-        ],
-    }
-    .draw(canvas, area, axis);
+    let height = |value: f64| value / top.as_f64();
+    draw_layers(
+        canvas,
+        axis.plot(area),
+        [&in_use, &size],
+        &height,
+        [&|_| theme.accent, &|_| theme.reclaimable],
+    );
+    let notes = [
+        now.map_or_else(String::new, |now| format!("{now} {}", axis.now_label())),
+        format!("{} {top}", if is_quota { "quota" } else { "scale" }),
+    ];
+    axis.draw_labels(canvas, area, "db size", &notes);
+    canvas.text(row(area, area.height.max(2) - 1), 1, "in use", theme.accent);
 }
 
 pub fn sizes(state: &State, axis: &TimeAxis, member: MemberId, size: fn(&Sample) -> Option<Bytes>) -> Values {

@@ -231,7 +231,7 @@ fn strip(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, coach: &Coach
     order.sort_by_key(|(_, (rank, ..))| *rank);
     let (mut chosen, mut used) = (Vec::new(), 0);
     for (i, (rank, text, _)) in order {
-        // Other texts are cut to a row. The window of the coach shows them completely.
+        // Other texts are shortened to a row. The window of the coach shows them completely.
         let rows = if *rank <= ESSENTIAL { room - used } else { 1 };
         if used < room {
             let lines = wrap_to(text, columns, rows);
@@ -243,6 +243,11 @@ fn strip(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, coach: &Coach
     let lines = chosen.iter().flat_map(|(i, lines)| lines.iter().map(|l| (l, pieces[*i].2)));
     for (y, (text, style)) in (0..inner.height).zip(lines) {
         let at = row(inner, y);
-        canvas.text(Rect { width: at.width.saturating_sub(1), ..at }, 1, text, style);
+        canvas.text(
+            Rect { width: at.width.saturating_sub(1), ..at },
+            1,
+            &canvas.glyphs.fit_clauses(text, columns),
+            style,
+        );
     }
 }

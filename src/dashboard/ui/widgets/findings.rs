@@ -3,9 +3,9 @@
 use ratatui::layout::Rect;
 use ratatui::style::Style;
 
-use crate::dashboard::state::State;
 use crate::dashboard::state::dashboard_state::is_outage;
 use crate::dashboard::state::keymap::ACTIONS;
+use crate::dashboard::state::{ActionId, State};
 use crate::dashboard::ui::canvas::{ThemedBuffer, below, row, to_u16, width, wrap};
 use crate::model::{Finding, Severity, VerdictKind};
 
@@ -36,12 +36,21 @@ fn others(state: &State) -> Vec<&Finding> {
     state.findings.iter().filter(|f| !explained.is_some_and(|e| std::ptr::eq(e, *f))).collect()
 }
 
-/// Includes the heading. 0 without findings.
-pub fn preferred_height(state: &State, columns: u16) -> u16 {
+fn wrapped(state: &State, columns: u16) -> Vec<FindingRows<'_>> {
     let beside = beside_columns(state, columns);
-    let height = |f: &Finding| FindingRows::new(state, f, columns, beside).preferred_height();
-    let rows: usize = others(state).into_iter().map(height).sum();
+    others(state).into_iter().map(|f| FindingRows::new(state, f, columns, beside)).collect()
+}
+
+/// The rows of the heading and of all findings with their next steps. It is 0 without findings.
+pub fn preferred_height(state: &State, columns: u16) -> u16 {
+    let rows: usize = wrapped(state, columns).iter().map(FindingRows::preferred_height).sum();
     to_u16(if rows == 0 { 0 } else { rows + 1 })
+}
+
+/// The rows that matter more than the charts: the heading, and all findings except notes.
+pub fn min_height(state: &State, columns: u16) -> u16 {
+    let problems = wrapped(state, columns).into_iter().filter(|rows| rows.finding.severity > Severity::Note);
+    to_u16(1 + problems.map(|rows| rows.preferred_height()).sum::<usize>())
 }
 
 /// With the key, if the action is possible now. Such as `press s: save a snapshot`.
@@ -78,7 +87,7 @@ impl<'a> FindingRows<'a> {
         } else {
             fits.then(|| columns - width(&next) - 1)
         };
-        let line_room = next_column.unwrap_or(columns).saturating_sub(INDENT + 1);
+        let line_room = next_column.unwrap_or(columns + 1).saturating_sub(INDENT + 2);
         let next_room = columns.saturating_sub(next_column.unwrap_or(INDENT + 2) + 1);
         Self { finding, lines: wrap(&finding.line, line_room), next: wrap(&next, next_room), next_column }
     }
@@ -87,82 +96,68 @@ impl<'a> FindingRows<'a> {
         let (lines, next) = (self.lines.len(), self.next.len());
         if self.next_column.is_some() { lines.max(next) } else { lines + next }
     }
-
-    /// How many rows the finding and its next step get.
-    fn split(&self, rows: usize) -> (usize, usize) {
-        let lines = rows.min(self.lines.len());
-        (lines, if self.next_column.is_some() { rows } else { rows - lines }.min(self.next.len()))
-    }
 }
 
-/// The rows for each finding, worst first.
+/// Divides `height` among the findings, worst first. Each has its rows without and with the next step in `wanted`.
 ///
-/// The first finding is shown completely, because it needs an action first. Then each finding gets one row before any
-/// gets a second one. If some do not fit, the last row says so.
-fn share(wanted: &[usize], height: usize) -> Vec<usize> {
-    let Some(first) = wanted.first() else { return Vec::new() };
-    let mut rows = vec![*first.min(&height)];
-    let left = height - rows[0];
-    let others = wanted.len() - 1;
-    let fit = if others <= left { others } else { left.saturating_sub(1) };
-    rows.extend(std::iter::repeat_n(1, fit));
-    let mut spare = if fit < others { 0 } else { left - fit };
-    for (rows, wanted) in rows.iter_mut().zip(wanted).skip(1) {
-        let more = wanted.saturating_sub(*rows).min(spare);
-        *rows += more;
-        spare -= more;
+/// No text is cut. The first finding gets its next step, because it needs an action first. The others get theirs only
+/// after each finding that fits has a place.
+fn share(wanted: &[[usize; 2]], height: usize) -> Vec<usize> {
+    let (mut rows, mut spare) = (Vec::new(), height);
+    for &[short, full] in wanted {
+        let needed = if rows.is_empty() && full <= spare { full } else { short };
+        let Some(left) = spare.checked_sub(needed) else { break };
+        rows.push(needed);
+        spare = left;
+    }
+    for (rows, &[_, full]) in rows.iter_mut().zip(wanted) {
+        if let Some(left) = spare.checked_sub(full - *rows) {
+            (*rows, spare) = (full, left);
+        }
     }
     rows
 }
 
-pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
+/// Draws the findings that fit, and returns the number of used rows.
+pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) -> u16 {
     let theme = canvas.theme;
-    let found = others(state);
-    if found.is_empty() {
-        return;
+    let blocks = wrapped(state, area.width);
+    if blocks.is_empty() {
+        return 0;
     }
-    let title = if found.len() < state.findings.len() { "OTHER FINDINGS" } else { "FINDINGS" };
-    let inner = canvas.section(area, title);
-    let beside = beside_columns(state, inner.width);
-    let blocks: Vec<_> = found.iter().map(|f| FindingRows::new(state, f, inner.width, beside)).collect();
-    let wanted: Vec<_> = blocks.iter().map(FindingRows::preferred_height).collect();
-    let rows = share(&wanted, usize::from(inner.height));
-    let mut rest = inner;
-    for (block, rows) in blocks.iter().zip(&rows) {
-        let style = theme.severity(block.finding.severity);
-        let glyph = canvas.glyphs.severity(block.finding.severity);
-        canvas.text(rest, 1, glyph, style);
-        let (lines, next) = block.split(*rows);
-        if let Some(column) = block.next_column {
-            draw_lines(canvas, Rect { width: column - 1, ..rest }, INDENT, &block.lines, lines, theme.text);
-            draw_lines(canvas, rest, column, &block.next, next, theme.accent);
-        } else {
-            draw_lines(canvas, rest, INDENT, &block.lines, lines, theme.text);
-            if next > 0 {
-                let at = below(rest, to_u16(lines));
+    let title = if blocks.len() < state.findings.len() { "OTHER FINDINGS" } else { "FINDINGS" };
+    let mut rest = canvas.section(area, title);
+    let wanted: Vec<_> = blocks.iter().map(|block| [block.lines.len(), block.preferred_height()]).collect();
+    let rows = share(&wanted, rest.height.into());
+    if !rows.iter().eq(wanted.iter().map(|[_, full]| full)) {
+        let key = state.keymap.first(ActionId::Explain);
+        let note = match blocks.len() - rows.len() {
+            0 => format!("{key} shows all next steps "),
+            hidden => format!("{key} shows {hidden} more "),
+        };
+        canvas.right(area, &note, theme.accent);
+    }
+    for (block, rows) in blocks.iter().zip(rows) {
+        let severity = block.finding.severity;
+        canvas.text(rest, 1, canvas.glyphs.severity(severity), theme.severity(severity));
+        draw_lines(canvas, rest, INDENT, &block.lines, theme.text);
+        match block.next_column {
+            _ if rows < block.preferred_height() || block.next.is_empty() => {}
+            Some(column) => draw_lines(canvas, rest, column, &block.next, theme.accent),
+            None => {
+                let at = below(rest, to_u16(block.lines.len()));
                 canvas.text(at, INDENT, canvas.glyphs.branch, theme.muted);
-                draw_lines(canvas, at, INDENT + 2, &block.next, next, theme.accent);
+                draw_lines(canvas, at, INDENT + 2, &block.next, theme.accent);
             }
         }
-        rest = below(rest, to_u16(*rows));
+        rest = below(rest, to_u16(rows));
     }
-    if rows.len() < blocks.len() {
-        canvas.text(rest, INDENT, &format!("and {} more", blocks.len() - rows.len()), theme.muted);
-    }
+    area.height - rest.height
 }
 
-/// The last row contains the rest of the text and may be cut.
-fn draw_lines(
-    canvas: &mut ThemedBuffer<'_>,
-    area: Rect,
-    x: u16,
-    lines: &[String],
-    rows: usize,
-    style: Style,
-) {
-    for (y, i) in (0_u16..).zip(0..rows) {
-        let line = if i + 1 == rows { lines[i..].join(" ") } else { lines[i].clone() };
-        canvas.text(row(area, y), x, &line, style);
+fn draw_lines(canvas: &mut ThemedBuffer<'_>, area: Rect, x: u16, lines: &[String], style: Style) {
+    for (y, line) in (0..area.height).zip(lines) {
+        canvas.text(row(area, y), x, line, style);
     }
 }
 
@@ -171,16 +166,16 @@ mod tests {
     use super::share;
 
     #[test]
-    fn worst_finding_is_complete_and_each_other_one_has_a_row() {
+    fn worst_finding_is_complete_and_no_text_is_cut() {
         for (wanted, height, rows) in [
             (&[][..], 5, &[][..]),
-            (&[2, 2, 2], 6, &[2, 2, 2]),
-            (&[2, 2, 2], 5, &[2, 2, 1]),
-            (&[2, 2, 2], 4, &[2, 1, 1]),
-            (&[2, 2, 2], 3, &[2]), // and "2 more"
-            (&[3, 1, 1, 1], 5, &[3, 1]),
-            (&[3, 1], 2, &[2]),
-            (&[3, 1], 0, &[0]),
+            (&[[1, 2]; 3], 6, &[2, 2, 2]),
+            (&[[1, 2]; 3], 5, &[2, 2, 1]),
+            (&[[1, 2]; 3], 4, &[2, 1, 1]),
+            (&[[1, 2]; 3], 3, &[2, 1]),
+            (&[[1, 3], [1, 3]], 5, &[3, 1]),
+            (&[[1, 3], [1, 1]], 2, &[1, 1]),
+            (&[[2, 3], [1, 1]], 1, &[]),
         ] {
             assert_eq!(share(wanted, height), rows, "{wanted:?} in {height}");
         }

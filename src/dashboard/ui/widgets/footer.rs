@@ -10,10 +10,14 @@ use crate::dashboard::state::{ActionId, State};
 use crate::dashboard::ui::canvas::{ThemedBuffer, columns_of, row, width};
 use crate::dashboard::ui::screens;
 use crate::dashboard::ui::widgets::{findings, operation};
+use crate::model::MemberView;
+use crate::ops::operation::Operation;
 
 pub const HEIGHT: u16 = 2;
 /// With the key for help. More keys would hide the important ones.
 const MAX_KEYS: usize = 8;
+/// This many keys of a screen fit into 80 columns beside the next step of a finding.
+const MAIN_KEYS: usize = 4;
 
 pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     tabs(state, canvas, row(area, 0));
@@ -59,16 +63,19 @@ fn filter(state: &State, canvas: &mut ThemedBuffer<'_>, line: Rect, has_message:
 fn helpful_actions(state: &State) -> Vec<&'static Action> {
     let finding = findings::explained_finding(state);
     let next_step = finding.and_then(|f| f.action);
-    let of_finding = ACTIONS
-        .iter()
-        .filter(|a| Some(a.name) == next_step || a.id == ActionId::ShowChart && finding.is_some());
+    let of_finding = ACTIONS.iter().filter(|a| Some(a.name) == next_step);
     let of_replay = ACTIONS.iter().filter(|a| a.group == Group::Replay && state.replay.is_some());
     let screen = screens::TABLE.iter().find(|s| s.id == state.screen);
-    let of_screen = screen.into_iter().flat_map(|s| s.keys).chain(COMMON_KEYS).filter_map(|id| action(*id));
+    let keys = screen.map_or(&[][..], |s| s.keys);
+    let (main_keys, other_keys) = keys.split_at(keys.len().min(MAIN_KEYS));
+    let chart = finding.map(|_| &ActionId::ShowChart);
+    let of_screen =
+        main_keys.iter().chain(chart).chain(other_keys).chain(COMMON_KEYS).filter_map(|id| action(*id));
     let mut actions: Vec<&Action> = Vec::new();
     let all = [ActionId::Help, ActionId::Stop].into_iter().filter_map(action);
     // The Overview shows a part of the log.
-    let has_steps = state.screen == Screen::Overview && operation::of_overview(state).is_some();
+    let has_steps =
+        state.screen == Screen::Overview && operation::of_overview(state).is_some_and(Operation::is_running);
     let of_operation = action(ActionId::Show(Screen::Operations)).filter(|_| has_steps);
     for a in all.chain(of_operation).chain(of_finding).chain(of_replay).chain(of_screen) {
         if a.disabled_reason(state).is_none() && !actions.iter().any(|known| known.id == a.id) {
@@ -79,7 +86,7 @@ fn helpful_actions(state: &State) -> Vec<&'static Action> {
 }
 
 /// On every screen, after its own keys.
-const COMMON_KEYS: &[ActionId] = &[ActionId::Back10s, ActionId::Explain, ActionId::Palette, ActionId::Filter];
+const COMMON_KEYS: &[ActionId] = &[ActionId::Explain, ActionId::Back10s, ActionId::Palette, ActionId::Filter];
 
 fn keys(state: &State, canvas: &mut ThemedBuffer<'_>, line: Rect) {
     let theme = canvas.theme;
@@ -89,17 +96,42 @@ fn keys(state: &State, canvas: &mut ThemedBuffer<'_>, line: Rect) {
     canvas.spans(line, end, &[(&quit, theme.key), (" quit", theme.muted)]);
     canvas.add_click_target(columns_of(line, end, line.width - end), ClickTarget::Action(ActionId::Quit));
     let mut x = 1;
-    for action in helpful_actions(state).into_iter().filter(|a| a.footer.is_some()).take(MAX_KEYS) {
-        let (Some(word), Some(key)) = (action.footer, state.keymap.keys(action.id).first()) else { continue };
-        let word = if action.id == ActionId::PlayPause && state.is_paused() { "back to now" } else { word };
-        let key = key.to_string();
-        if x + width(&key) + width(word) + 3 > end {
+    for (id, key, word) in labels(state, end) {
+        if x + label_width(&key, &word) > end {
             break;
         }
-        let after = canvas.spans(line, x, &[(&key, theme.key), (" ", theme.muted), (word, theme.muted)]);
-        canvas.add_click_target(columns_of(line, x, after - x), ClickTarget::Action(action.id));
+        let after = canvas.spans(line, x, &[(&key, theme.key), (" ", theme.muted), (&word, theme.muted)]);
+        canvas.add_click_target(columns_of(line, x, after - x), ClickTarget::Action(id));
         x = after + 2;
     }
+}
+
+/// The helpful actions, each with its key and its text.
+fn labels(state: &State, columns: u16) -> Vec<(ActionId, String, String)> {
+    let label = |action: &Action| {
+        let word = if action.id == ActionId::PlayPause && state.is_paused() {
+            "back to now"
+        } else {
+            action.footer?
+        };
+        Some((action.id, state.keymap.keys(action.id).first()?.to_string(), word.to_owned()))
+    };
+    let mut labels: Vec<_> = helpful_actions(state).into_iter().filter_map(label).take(MAX_KEYS).collect();
+    // The name of the selected member must not push out the keys for the daily work.
+    let is_daily = |id| matches!(id, ActionId::Defragment | ActionId::RollingDefrag | ActionId::Snapshot);
+    let kept = labels.iter().rev().skip_while(|(id, ..)| !is_daily(*id));
+    let room = columns.saturating_sub(1 + kept.map(|(_, key, word)| label_width(key, word)).sum::<u16>());
+    if let Some(name) = state.members().selected().map(MemberView::label).filter(|name| width(name) < room)
+        && let Some((.., word)) = labels.iter_mut().find(|(id, ..)| *id == ActionId::Defragment)
+    {
+        *word = format!("{word} {name}");
+    }
+    labels
+}
+
+/// The width includes the gap to the next key.
+fn label_width(key: &str, word: &str) -> u16 {
+    width(key) + width(word) + 3
 }
 
 /// The screens with their keys.

@@ -102,7 +102,7 @@ fn map(canvas: &ThemedBuffer<'_>, columns: u16, i: &SnapshotContents) -> Vec<Con
     }
     let [few, some, most] = glyphs.shades;
     let mut legend = vec![
-        (glyphs.in_use.to_owned(), theme.accent),
+        (glyphs.block.to_owned(), theme.accent),
         (" in use  ".to_owned(), theme.muted),
         (format!("{most}{some}{few}"), theme.accent),
         (" partly  ".to_owned(), theme.muted),
@@ -128,7 +128,7 @@ fn cell<'a>(slot: &PageMapSlot, theme: &Theme, glyphs: &'a Glyphs) -> (&'a str, 
     } else if slot.branch * 2 >= pages {
         ("B", theme.key)
     } else if used == pages {
-        (glyphs.in_use, theme.accent)
+        (glyphs.block, theme.accent)
     } else {
         let third = usize::try_from(used * 3 / pages).unwrap_or_default().min(2);
         (glyphs.shades[third], theme.accent)
@@ -150,7 +150,7 @@ fn prefixes(canvas: &ThemedBuffer<'_>, columns: u16, prefixes: &[PrefixStats]) -
         let live = cells(p.live_bytes.share_of(most), room).min(all);
         lines.push(vec![
             (glyphs.pad(&printable(&p.prefix), name, false), theme.text),
-            (" ".to_owned(), theme.text),
+            ("  ".to_owned(), theme.text),
             (glyphs.in_use.repeat(usize::from(live)), theme.accent),
             (glyphs.reclaimable.repeat(usize::from(all - live)), theme.reclaimable),
             (" ".repeat(usize::from(room - all)), theme.text),

@@ -93,7 +93,8 @@ impl LatencyKind {
         let valid_for = if matches!(self, Self::RoundTrip(_)) { RTT_MAX_AGE } else { STEP };
         let points = scrapes.points().iter();
         let points = points.filter_map(|p| Some((p.at, self.latency_of(p)?.as_secs_f64())));
-        axis.highest(points, valid_for.max(scrapes.interval()))
+        // A scrape that comes one poll later than usual leaves no gap.
+        axis.highest(points, valid_for.max(scrapes.interval()) + state.interval * 2)
     }
 
     /// Between 0 and 1: from a tenth of the good value to the warning, on a logarithmic scale.

@@ -2,7 +2,6 @@
 
 use ratatui::layout::Rect;
 
-use super::bar::{self, DbSizeBar};
 use super::latency_chart::{self, LatencyKind};
 use super::rows;
 use super::table::{Column, Table, TableRow, sortable};
@@ -21,36 +20,33 @@ pub type MemberRow<'a> = TableRow<'a, MemberView>;
 pub const NAME: Column<MemberView> =
     sortable(SortColumn::Name, Column::fitted("MEMBER", name_width, 0, name));
 
+pub const STATE: Column<MemberView> = sortable(
+    SortColumn::State,
+    Column::fitted("STATE", state_width, 0, |r| {
+        let state = r.row.state;
+        (format!("{} {}", r.glyphs.state(state), state.label()), r.theme.state(state))
+    }),
+);
+pub const RAFT_INDEX: Column<MemberView> =
+    Column::fitted("RAFT INDEX", index_width, 2, |r: &MemberRow<'_>| {
+        r.value(r.status().map(|s| thousands(s.raft_index.0)))
+    })
+    .align_right();
+pub const LAG: Column<MemberView> =
+    sortable(SortColumn::Lag, Column::fitted("LAG", lag_width, 3, lag).align_right());
+
 const COLUMNS: &[Column<MemberView>] = &[
     NAME,
-    Column::left("ROLE", 10, 1, role),
-    sortable(
-        SortColumn::State,
-        Column::fitted("STATE", state_width, 0, |r| {
-            let state = r.row.state;
-            (format!("{} {}", r.glyphs.state(state), state.label()), r.theme.state(state))
-        }),
-    ),
+    Column::fitted("ROLE", role_width, 1, role),
+    STATE,
     sortable(
         SortColumn::Ping,
         Column::right("PING", 7, 4, |r| {
             r.value_or_warning(r.state.ping(r.row).map(latency), r.row.state == MemberState::Slow)
         }),
     ),
-    sortable(
-        SortColumn::Size,
-        Column::right("DB SIZE", 8, 1, |r| r.value(r.status().and_then(|s| s.db_size))),
-    ),
-    sortable(
-        SortColumn::Quota,
-        Column::drawn("OF QUOTA", [13, 20], 2, |r, canvas, area| {
-            if let Some(parts) = DbSizeBar::new(r.row, bar::common_whole(&r.state.view.members)) {
-                bar::draw_with_share(canvas, area, parts, &quota_share(r));
-            }
-        }),
-    ),
-    sortable(SortColumn::Lag, Column::right("LAG", 6, 3, lag)),
-    Column::right("RAFT INDEX", 11, 7, |r| r.value(r.status().map(|s| thousands(s.raft_index.0)))),
+    RAFT_INDEX,
+    LAG,
     sortable(SortColumn::Fsync, Column::right("FSYNC", 7, 5, |r| r.latency(Some(LatencyKind::Fsync)))),
     Column::right("COMMIT", 7, 8, |r| r.latency(Some(LatencyKind::Commit))),
     // To the slowest peer.
@@ -58,7 +54,7 @@ const COLUMNS: &[Column<MemberView>] = &[
     Column::left("ETCD", 7, 6, |r| r.value(r.status().map(|s| &s.version))),
     Column::fitted("ENDPOINT", endpoint_width, 10, |r| (r.value(r.row.endpoint.as_ref()).0, r.theme.muted)),
     Column::left("ID", 16, 11, |r| (r.value(r.row.id).0, r.theme.muted)),
-    Column::right("REVISION", 12, 12, |r| r.value(r.status().map(|s| format_revision(s.revision)))),
+    Column::right("REVISION", 14, 12, |r| r.value(r.status().map(|s| format_revision(s.revision)))),
 ];
 
 /// The heading and a row for each member.
@@ -83,12 +79,31 @@ pub fn draw_columns(
 /// Names get more space if an address is the only other information.
 pub fn name_width(state: &State) -> u16 {
     let named = state.view.members.iter().any(|m| !m.name.is_empty());
-    rows::names_width(state, 6, if named { 22 } else { 34 })
+    rows::names_width(state, 7, if named { 22 } else { 34 })
 }
 
-fn state_width(state: &State) -> u16 {
+pub fn state_width(state: &State) -> u16 {
     let widest = state.view.members.iter().map(|m| width(m.state.label()) + 2).max();
-    widest.unwrap_or(0).max(5)
+    // The expected states fit without moving the other columns.
+    let is_defragmenting = state.operations.running().is_some_and(|operation| {
+        operation.steps.iter().any(|(step, _)| step.action.defragmented_member().is_some())
+    });
+    let expected = if is_defragmenting { MemberState::Defragmenting } else { MemberState::Refused };
+    widest.unwrap_or(0).max(width(expected.label()) + 2)
+}
+
+pub fn role_width(state: &State) -> u16 {
+    state.view.members.iter().map(|m| width(m.role.as_str()) + 2).max().unwrap_or(0).max(10)
+}
+
+pub fn index_width(state: &State) -> u16 {
+    let highest = state.view.members.iter().filter_map(|m| Some(m.status.as_ref()?.raft_index.0)).max();
+    width(&thousands(highest.unwrap_or(0))).clamp(10, 15)
+}
+
+pub fn lag_width(state: &State) -> u16 {
+    let highest = state.view.members.iter().filter_map(|m| m.lag).max();
+    width(&thousands(highest.unwrap_or(0))).clamp(5, 15)
 }
 
 fn endpoint_width(state: &State) -> u16 {
@@ -119,7 +134,7 @@ pub fn name(r: &MemberRow<'_>) -> StyledText {
     (rows::name(r.state, r.row, name_width(r.state), r.glyphs), style)
 }
 
-pub fn lag(r: &MemberRow<'_>) -> StyledText {
+fn lag(r: &MemberRow<'_>) -> StyledText {
     r.value_or_warning(r.row.lag.map(thousands), r.row.lag.is_some_and(|lag| lag > MAX_LAG))
 }
 
@@ -128,9 +143,4 @@ fn role(r: &MemberRow<'_>) -> StyledText {
         Role::Leader => (format!("{} leader", r.glyphs.leader), r.theme.accent),
         other => (format!("  {}", other.as_str()), r.style()),
     }
-}
-
-/// The share that the bar shows.
-pub fn quota_share(r: &MemberRow<'_>) -> StyledText {
-    r.quota_share(r.status().and_then(|s| Some(s.db_size?.share_of(r.row.quota().bytes()?))))
 }

@@ -1,5 +1,6 @@
 //! Parts of screens.
 
+pub mod alarms;
 pub mod bar;
 pub mod cluster_charts;
 pub mod coach;
@@ -19,6 +20,7 @@ pub mod replay;
 pub mod requests;
 pub mod rows;
 pub mod size_chart;
+pub mod sizes;
 pub mod space_events;
 pub mod table;
 pub mod time_chart;

@@ -9,8 +9,9 @@ mod steps;
 use ratatui::layout::Rect;
 
 use crate::dashboard::state::State;
+use crate::dashboard::state::message::Screen;
 use crate::dashboard::state::operation_progress::OperationProgress;
-use crate::dashboard::ui::canvas::{ThemedBuffer, below, to_u16};
+use crate::dashboard::ui::canvas::{ThemedBuffer, below, to_u16, top};
 use crate::model::MemberView;
 use crate::model::units::{latency, time_between};
 use crate::ops::operation::Operation;
@@ -20,7 +21,7 @@ pub use header::{draw as draw_header, height as header_height, without_cluster};
 /// The log keeps a heading and its newest lines.
 const MIN_LOG: u16 = 4;
 
-/// The operation that replaces the usual Overview, because members stop responding or because it has several steps.
+/// The operation that replaces the charts of the Overview, because members stop responding or because it has several steps.
 pub fn of_overview(state: &State) -> Option<&Operation> {
     state.operations.on_screen(state.screen).filter(|operation| {
         operation.steps.len() > 1
@@ -28,6 +29,12 @@ pub fn of_overview(state: &State) -> Option<&Operation> {
             || matches!(operation.plan.request, PlanRequest::Restart(_))
             || operation.steps.iter().any(|(s, _)| s.action.defragmented_member().is_some())
     })
+}
+
+/// The rows for the steps, their condition and instructions, and the smallest log.
+pub fn preferred_height(state: &State, columns: u16, operation: &Operation) -> u16 {
+    let instructions = instructions::paragraphs(state, columns.saturating_sub(2)).concat();
+    to_u16(operation.steps.len() + instructions.len() + 2).saturating_add(MIN_LOG)
 }
 
 /// Steps, chart and log, as they fit.
@@ -41,13 +48,16 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, operation:
         return;
     }
     let rest = draw_steps(state, canvas, area, operation, &progress);
-    let room = Rect { height: rest.height.saturating_sub(MIN_LOG), ..rest };
-    let used = chart::draw(state, canvas, room, &progress);
+    // On a small terminal the chart replaces the log, which the Operations screen has too.
+    let rows = rest.height.saturating_sub(MIN_LOG).max(chart::min_height(&progress));
+    let used = chart::draw(state, canvas, top(rest, rows), &progress);
     let rest = if used > 0 { below(rest, used + 1) } else { rest };
-    log::draw(state, canvas, rest, operation);
+    if rest.height > 1 {
+        log::draw(state, canvas, rest, operation);
+    }
 }
 
-/// The table of steps and what the next one waits for. Returns the area below, after an empty row.
+/// The table of steps and what the next one waits for. Returns the area below.
 fn draw_steps(
     state: &State,
     canvas: &mut ThemedBuffer<'_>,
@@ -55,11 +65,13 @@ fn draw_steps(
     operation: &Operation,
     progress: &OperationProgress,
 ) -> Rect {
-    let height = to_u16(progress.steps.len() + 1).min(area.height.saturating_sub(MIN_LOG + 2).max(2));
-    steps::draw(state, canvas, Rect { height, ..area }, progress);
+    let rows_below = if state.screen == Screen::Overview { 1 } else { MIN_LOG + 2 };
+    let height = to_u16(progress.steps.len() + 1).min(area.height.saturating_sub(rows_below).max(2));
+    steps::draw(state, canvas, top(area, height), progress);
     let rest = below(area, height);
     let used = steps::draw_condition(state, canvas, rest, operation);
-    instructions::draw(state, canvas, below(rest, used + 1))
+    let gap = u16::from(rest.height > used + MIN_LOG + 1);
+    instructions::draw(state, canvas, below(rest, used + gap))
 }
 
 /// For screen 5: steps and log. Returns the area below.

@@ -4,7 +4,7 @@ use ratatui::layout::Rect;
 
 use crate::dashboard::state::message::Screen;
 use crate::dashboard::state::{ActionId, State};
-use crate::dashboard::ui::canvas::{ThemedBuffer, below, row, to_u16, wrap};
+use crate::dashboard::ui::canvas::{ThemedBuffer, below, row, to_u16, width, wrap};
 use crate::dashboard::ui::widgets::rows::possible_key;
 use crate::model::units::{percent, thousands};
 use crate::model::{Bytes, ClusterView, Revision};
@@ -13,15 +13,24 @@ use crate::ops::plan::{CheckResult, StepAction};
 
 /// The column of the expected result.
 const RESULT_COLUMN: u16 = 46;
-/// Rows below the plan, for the events.
-const MIN_BELOW: u16 = 3;
+/// A longer list of members would reach that column.
+const MAX_NAMES_WIDTH: u16 = 28;
+
+fn shown_plan(state: &State) -> Option<&Plan> {
+    state.operations.follow_up.recovery_plan.as_deref().filter(|_| state.operations.running().is_none())
+}
+
+/// The rows of the heading, the steps and the hint below them. It is 0 without a plan.
+pub fn min_height(state: &State) -> u16 {
+    shown_plan(state).map_or(0, |plan| to_u16(steps(&state.view, plan).len() + 2))
+}
 
 /// Returns the number of used rows: 0 without a plan, or if it does not fit.
 pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) -> u16 {
-    let Some(plan) = &state.operations.follow_up.recovery_plan else { return 0 };
+    let Some(plan) = shown_plan(state) else { return 0 };
     let steps = steps(&state.view, plan);
     let mut height = to_u16(steps.len() + 1);
-    if state.operations.running().is_some() || area.height < height + MIN_BELOW {
+    if area.height < height {
         return 0;
     }
     let theme = canvas.theme;
@@ -33,7 +42,7 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) -> u16 {
     }
     for (y, (step, result)) in (0..).zip(&steps) {
         let line = row(inner, y);
-        canvas.text(Rect { width: RESULT_COLUMN - 1, ..line }, 1, step, theme.text);
+        canvas.text(Rect { width: RESULT_COLUMN - 2, ..line }, 1, step, theme.text);
         canvas.text(line, RESULT_COLUMN, result, theme.muted);
     }
 
@@ -49,8 +58,7 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) -> u16 {
         );
         height += 1;
     }
-    let room = Rect { height: area.height.saturating_sub(height + MIN_BELOW), ..below(area, height) };
-    height + draw_checks(canvas, room, plan)
+    height.min(area.height) + draw_checks(canvas, below(area, height), plan)
 }
 
 /// Checks that block the plan, and warnings, as far as they fit completely.
@@ -86,7 +94,7 @@ fn steps(view: &ClusterView, plan: &Plan) -> Vec<(String, String)> {
         let mut numbers = number.to_string();
         let (title, result) = match &step.action {
             StepAction::Snapshot { .. } => {
-                (step.title.clone(), step.before.map_or_else(String::new, |size| size.to_string()))
+                ("save a snapshot".into(), step.before.map_or_else(String::new, |size| size.to_string()))
             }
             StepAction::Compact { .. } if compaction.is_some() => {
                 compaction = Some(number);
@@ -117,10 +125,12 @@ fn steps(view: &ClusterView, plan: &Plan) -> Vec<(String, String)> {
                     (None, Some(size)) => format!("reclaims about {}", Bytes(size)),
                     (None, None) => String::new(),
                 };
-                (format!("defragment {}", names.join(", ")), result)
+                let listed = names.join(", ");
+                let members = if width(&listed) <= MAX_NAMES_WIDTH { listed } else { "each member".into() };
+                (format!("defragment {members}"), result)
             }
             StepAction::Disarm { below, .. } => {
-                (step.title.clone(), format!("needs every db below {} of quota", percent(below.share())))
+                ("disarm NOSPACE".into(), format!("needs every db below {} of quota", percent(below.share())))
             }
             StepAction::TestWrite { .. } => (step.title.clone(), "puts and deletes a test key".into()),
             StepAction::MoveLeader { .. }

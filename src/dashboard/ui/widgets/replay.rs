@@ -47,10 +47,11 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
             ("  ", theme.text),
         ],
     );
-    let text = describe_position(replay);
     let room = area.width.saturating_sub(x + 1);
     // The text gets what a bar of a third of the width leaves.
-    let words = width(&text).min(room.saturating_sub((room / 3).max(MIN_WIDTH) + 2));
+    let most = room.saturating_sub((room / 3).max(MIN_WIDTH) + 2);
+    let text = describe_position(replay, most);
+    let words = width(&text).min(most);
     let line = if words >= MIN_WIDTH { room - words - 2 } else { room };
     if line >= 4 {
         let bar = Rect { x: area.x + x, width: line, ..area };
@@ -68,7 +69,7 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
 }
 
 /// How much is loaded, a gap in the data, or the next event.
-fn describe_position(replay: &Replay) -> String {
+fn describe_position(replay: &Replay, columns: u16) -> String {
     if let Some(to) = replay.seeking.filter(|to| *to > replay.read) {
         return format!("loading: {} of {}", format_position(replay.read), format_position(to));
     }
@@ -76,7 +77,8 @@ fn describe_position(replay: &Replay) -> String {
         return format!("no data for {}", age(gap));
     }
     match replay.next_event() {
-        Some(mark) => format!("next: {}", mark.line),
+        Some(mark) if width(&mark.line) <= columns.saturating_sub(6) => format!("next: {}", mark.line),
+        Some(mark) => format!("next event {}", format_position(mark.at)),
         None if replay.follows && replay.at_end() => "newest data".into(),
         None => String::new(),
     }

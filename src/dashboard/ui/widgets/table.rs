@@ -15,6 +15,8 @@ use crate::model::units::percent;
 
 /// The selection mark.
 const LEAD: u16 = 1;
+/// With one space between two columns, their titles would read as one.
+const GAP: u16 = 2;
 pub const NO_MATCH: &str = "nothing matches the filter: esc clears it";
 
 pub struct TableRow<'a, R> {
@@ -58,6 +60,8 @@ enum Content<R> {
 
 pub struct Column<R> {
     title: &'static str,
+    /// Computes a title that depends on the cluster, for a column of the given width.
+    make_title: Option<fn(&State, &Glyphs, u16) -> String>,
     width: u16,
     /// Computes the width from the contents.
     measure: Option<fn(&State) -> u16>,
@@ -75,7 +79,16 @@ impl<R> Column<R> {
         rank: u8,
         cell: fn(&TableRow<'_, R>) -> StyledText,
     ) -> Self {
-        Self { title, width, measure: None, is_right: false, rank, sort: None, content: Content::Text(cell) }
+        Self {
+            title,
+            make_title: None,
+            width,
+            measure: None,
+            is_right: false,
+            rank,
+            sort: None,
+            content: Content::Text(cell),
+        }
     }
 
     pub const fn right(
@@ -105,6 +118,7 @@ impl<R> Column<R> {
     ) -> Self {
         Self {
             title,
+            make_title: None,
             width: min,
             measure: None,
             is_right: false,
@@ -112,6 +126,18 @@ impl<R> Column<R> {
             sort: None,
             content: Content::Drawn(draw, max),
         }
+    }
+
+    pub const fn align_right(self) -> Self {
+        Self { is_right: true, ..self }
+    }
+
+    pub const fn with_rank(self, rank: u8) -> Self {
+        Self { rank, ..self }
+    }
+
+    pub const fn with_title(self, make_title: fn(&State, &Glyphs, u16) -> String) -> Self {
+        Self { make_title: Some(make_title), ..self }
     }
 }
 
@@ -173,11 +199,11 @@ impl<'a, R> Table<'a, R> {
         for i in visible {
             let (line, item) = (row(rest, 0), list.rows[i]);
             let cells = TableRow { state, theme, glyphs, row: item, is_old: (self.is_old)(state, item) };
-            draw_row(canvas, line, &columns, &cells);
             if self.has_selection && i == list.position {
                 canvas.text(line, 0, glyphs.cursor, theme.key);
                 canvas.shade(line, theme.selected);
             }
+            draw_row(canvas, line, &columns, &cells);
             if let Some(key) = (self.key)(item) {
                 canvas.add_click_target(line, ClickTarget::Row(key));
             }
@@ -189,12 +215,13 @@ impl<'a, R> Table<'a, R> {
     fn fitting_columns(&self, state: &State, room: u16) -> Vec<(&Column<R>, u16)> {
         let mut chosen: Vec<_> =
             self.columns.iter().map(|c| (c, c.measure.map_or(c.width, |measure| measure(state)))).collect();
-        let needed = |chosen: &[(&Column<R>, u16)]| LEAD + chosen.iter().map(|(_, w)| w + 1).sum::<u16>();
-        while needed(&chosen) > room + 1 && chosen.len() > 2 {
+        let needed =
+            |chosen: &[(&Column<R>, u16)]| LEAD + chosen.iter().map(|(_, w)| w + GAP).sum::<u16>() - GAP;
+        while needed(&chosen) > room && chosen.len() > 2 {
             let worst = chosen.iter().enumerate().max_by_key(|(_, (c, _))| c.rank).map_or(0, |(i, _)| i);
             chosen.remove(worst);
         }
-        let mut left = (room + 1).saturating_sub(needed(&chosen));
+        let mut left = room.saturating_sub(needed(&chosen) + 1);
         for (column, width) in &mut chosen {
             if let Content::Drawn(_, max) = column.content {
                 let more = max.saturating_sub(*width).min(left);
@@ -213,11 +240,18 @@ fn draw_heading<R>(
     note: &str,
 ) {
     let mut x = LEAD;
+    let note_start =
+        if note.is_empty() { u16::MAX } else { line.width.saturating_sub(width(note) + 1 + GAP) };
     for (column, room) in columns {
         let is_sorted = column.sort.is_some() && column.sort == state.sort_column();
         let style = if x == LEAD || is_sorted { canvas.theme.strong } else { canvas.theme.muted };
-        let indent = if column.is_right { room.saturating_sub(width(column.title)) } else { 0 };
-        let end = canvas.text(line, x + indent, &canvas.glyphs.fit(column.title, *room), style);
+        let title =
+            column.make_title.map_or_else(|| column.title.into(), |make| make(state, canvas.glyphs, *room));
+        let indent = if column.is_right { room.saturating_sub(width(&title)) } else { 0 };
+        if x + indent + width(&title) > note_start {
+            break;
+        }
+        let end = canvas.text(line, x + indent, &canvas.glyphs.fit(&title, *room), style);
         if is_sorted {
             let at = if end < line.width { end } else { x + indent - 1 };
             canvas.text(line, at, canvas.glyphs.sorted, canvas.theme.key);
@@ -225,7 +259,7 @@ fn draw_heading<R>(
         if let Some(sort) = column.sort {
             canvas.add_click_target(columns_of(line, x, *room), ClickTarget::Heading(sort));
         }
-        x += room + 1;
+        x += room + GAP;
     }
     if !note.is_empty() {
         canvas.right(line, &format!(" {note} "), canvas.theme.accent);
@@ -248,7 +282,7 @@ fn draw_row<R>(
             }
             Content::Drawn(draw, _) => draw(row, canvas, columns_of(line, x, *width)),
         }
-        x += width + 1;
+        x += width + GAP;
     }
 }
 

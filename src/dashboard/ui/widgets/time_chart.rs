@@ -15,8 +15,10 @@ use crate::poll::phases::MemberPhase;
 
 /// A cell has two values, as a braille pattern has two columns of dots.
 const PER_CELL: u16 = 2;
-/// A column covers at least this many seconds.
-const MIN_CELL: u64 = 5;
+/// On a long axis, a cell covers a multiple of the usual scrape interval, in milliseconds.
+const SCRAPE_MS: u64 = 5_000;
+/// Members report the same revision at slightly different times, so a rate over a shorter time would be wrong.
+const MIN_RATE_SECONDS: f64 = 0.5;
 
 /// The value of each half cell, oldest first. `None` is unknown.
 pub type Values = Vec<Option<f64>>;
@@ -63,14 +65,21 @@ impl<'a> TimeAxis<'a> {
 
     fn with_span(state: &'a State, columns: u16, margins: [u16; 2], span: Duration) -> Self {
         let columns = columns.saturating_sub(margins[0] + margins[1]).max(1);
-        // Cells contain whole scrapes.
-        let cell = span.as_secs().div_ceil(columns.into()).next_multiple_of(MIN_CELL);
+        let span_ms = span.as_secs() * 1_000;
+        let cell =
+            span_ms.div_ceil(columns.into()).next_multiple_of(if span < FINE_SPAN { 1 } else { SCRAPE_MS });
         let step = i64::try_from(cell).unwrap_or(1);
-        let end = (state.display_time.as_second().div_euclid(step) + 1) * step;
-        let end = Timestamp::from_second(end).unwrap_or(state.display_time);
-        let needed = span.as_secs().div_ceil(cell);
-        let columns = columns.min(u16::try_from(needed).unwrap_or(u16::MAX));
-        Self { history: &state.history, cursor: None, end, cell: Duration::from_secs(cell), columns, margins }
+        let end = (state.display_time.as_millisecond().div_euclid(step) + 1) * step;
+        let end = Timestamp::from_millisecond(end).unwrap_or(state.display_time);
+        let columns = columns.min(u16::try_from(span_ms.div_ceil(cell)).unwrap_or(u16::MAX));
+        Self {
+            history: &state.history,
+            cursor: None,
+            end,
+            cell: Duration::from_millis(cell),
+            columns,
+            margins,
+        }
     }
 
     /// From the start of an operation on. It does not move.
@@ -186,12 +195,13 @@ impl<'a> TimeAxis<'a> {
             }
             ends.push((here, at, value));
         }
+        ends.dedup_by(|later, earlier| later.1.duration_since(earlier.1).as_secs_f64() < MIN_RATE_SECONDS);
         for pair in ends.windows(2) {
             let [(from, earlier, before), (to, later, after)] = pair else { continue };
             let seconds = later.duration_since(*earlier).as_secs_f64();
             for i in from + 1..=*to {
                 if let Some(slot) = usize::try_from(i).ok().and_then(|i| values.get_mut(i)) {
-                    *slot = (seconds > 0.0).then(|| (after - before).max(0.0) / seconds);
+                    *slot = Some((after - before).max(0.0) / seconds);
                 }
             }
         }
@@ -206,9 +216,7 @@ impl<'a> TimeAxis<'a> {
 
     /// A heading with times. Such as `LAST 15 MIN      13:52      13:57      14:02`.
     pub fn draw_heading(&self, state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
-        let title =
-            if self.margins[0] < 12 { self.span_title() } else { format!("LAST {}", self.span_title()) };
-        self.draw_titled_heading(state, canvas, area, &title);
+        self.draw_titled_heading(state, canvas, area, &format!("LAST {}", self.span_title()));
     }
 
     /// Such as `15 MIN`.
@@ -220,13 +228,38 @@ impl<'a> TimeAxis<'a> {
 
     pub fn draw_titled_heading(&self, state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, title: &str) {
         canvas.section(row(area, 0), title);
+        let format = if self.span() < FINE_SPAN { "%H:%M:%S" } else { "%H:%M" };
+        let mut free_from = width(title) + 3;
         for third in 1..=3_u16 {
             // The label ends at its time.
             let column = self.columns * third / 3;
-            let label = state.format_time(self.time_at(column), "%H:%M");
+            let label = state.format_time(self.time_at(column), format);
             let x = self.margins[0] + column.saturating_sub(width(&label));
-            canvas.text(area, x, &label, canvas.theme.muted);
+            if x >= free_from {
+                free_from = canvas.text(area, x, &label, canvas.theme.muted) + 2;
+            }
         }
+    }
+
+    /// Draws the name of a chart on its left, the notes on its right, and the cursor over its values.
+    pub fn draw_labels(&self, canvas: &mut ThemedBuffer<'_>, area: Rect, name: &str, notes: &[String; 2]) {
+        canvas.text(area, 1, name, canvas.theme.text);
+        self.draw_cursor(canvas, area);
+        let x = self.notes_column();
+        // A narrow terminal has space for the current value only.
+        let shown = if self.margins[1] < 12 { 1 } else { 2 };
+        for (y, note) in (0..).zip(&notes[..shown]) {
+            // The word after the value is left out and not cut.
+            let is_cut = x + width(note) > area.width;
+            let short = [" now", " then", " last"].iter().find_map(|word| note.strip_suffix(word));
+            let note = short.filter(|_| is_cut).unwrap_or(note);
+            canvas.text(row(area, y), x, note, if y == 0 { canvas.theme.text } else { canvas.theme.muted });
+        }
+    }
+
+    /// Whether the member had a problem at any time on the axis.
+    pub fn has_problem(&self, member: MemberId) -> bool {
+        self.history.phases().worst(member, self.time_at(0), self.end) == Some(MemberPhase::Problem)
     }
 
     /// The name of a member, with a mark if it is the leader.
@@ -271,19 +304,8 @@ pub struct TimeChart<'a> {
 
 impl TimeChart<'_> {
     pub fn draw(&self, canvas: &mut ThemedBuffer<'_>, area: Rect, axis: &TimeAxis) {
-        canvas.text(area, 1, self.name, canvas.theme.text);
         draw_values(canvas, axis.plot(area), &self.values, self.height, self.style);
-        axis.draw_cursor(canvas, area);
-        let x = axis.notes_column();
-        // A narrow terminal has space for the current value only.
-        let shown = if axis.margins[1] < 12 { 1 } else { 2 };
-        for (y, note) in (0..).zip(&self.notes[..shown]) {
-            // The word after the value is left out and not cut.
-            let is_cut = x + width(note) > area.width;
-            let short = [" now", " then", " last"].iter().find_map(|word| note.strip_suffix(word));
-            let note = short.filter(|_| is_cut).unwrap_or(note);
-            canvas.text(row(area, y), x, note, if y == 0 { canvas.theme.text } else { canvas.theme.muted });
-        }
+        axis.draw_labels(canvas, area, self.name, &self.notes);
     }
 }
 
@@ -328,7 +350,7 @@ pub fn draw_layers(
                 char::from_u32(0x2800 + (braille(front) | braille(back) & FEWER_DOTS)).unwrap_or(' ')
             } else {
                 let level = canvas.glyphs.levels[usize::from(front[0].max(front[1]))];
-                let text = if front == [0, 0] { canvas.glyphs.reclaimable } else { level };
+                let text = if front == [0, 0] { canvas.glyphs.shades[0] } else { level };
                 text.chars().next().unwrap_or(' ')
             };
             let style = style(f64::from(area.height - 1 - y) / f64::from(area.height.max(2) - 1));
@@ -374,9 +396,8 @@ pub fn round_scale(most: f64) -> f64 {
 pub fn members_with_phases(state: &State, axis: &TimeAxis, max: usize) -> Vec<MemberId> {
     let mut ids: Vec<_> = state.view.members.iter().filter_map(|m| m.id).collect();
     if ids.len() > max.min(5) {
-        let phase = |id: &MemberId| axis.history.phases().worst(*id, axis.time_at(0), axis.end);
-        ids.retain(|id| state.view.leader == Some(*id) || phase(id) == Some(MemberPhase::Problem));
-        ids.sort_by_key(|id| std::cmp::Reverse(phase(id)));
+        ids.retain(|id| state.view.leader == Some(*id) || axis.has_problem(*id));
+        ids.sort_by_key(|id| !axis.has_problem(*id));
         ids.truncate(max);
     }
     ids
@@ -417,5 +438,12 @@ mod tests {
         let ten = Some(10.0);
         assert_eq!(values[..5], [None, ten, ten, ten, Some(0.0)]);
         assert!(values[5..].iter().all(Option::is_none));
+    }
+
+    #[test]
+    fn responses_of_one_poll_in_two_cells_give_no_peak() {
+        let at = |ms| test_time().checked_sub(Duration::from_millis(ms)).unwrap();
+        let values = axis().rate([(at(4_001), 0.0), (at(2_001), 20.0), (at(1_999), 21.0)].into_iter());
+        assert_eq!(peak(&values), Some(10.0));
     }
 }

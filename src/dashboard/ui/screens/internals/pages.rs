@@ -1,4 +1,4 @@
-//! The pages of each member's db file against the quota, and their last changes.
+//! The pages of each member's db file, and their last changes.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use crate::dashboard::state::State;
 use crate::dashboard::ui::canvas::{ThemedBuffer, row, to_u16, width};
 use crate::dashboard::ui::theme::Theme;
 use crate::dashboard::ui::widgets::bar::{self, DbSizeBar};
-use crate::model::{Bytes, MemberStatus, MemberView, Quota};
+use crate::model::{MemberStatus, MemberView};
 use crate::poll::pages::{self, PageChange, PageEvent};
 
 /// The most event rows below a bar.
@@ -33,11 +33,9 @@ pub fn draw(
     each: u16,
     note: &str,
 ) {
-    let g = canvas.glyphs;
-    let (whole, up_to) = scale(&state.view.members);
     let inner = canvas.section(area, "PAGES");
     let lead = lead(state);
-    let legend = format!("{} in use  {} reclaimable  {} {up_to}", g.in_use, g.reclaimable, g.free);
+    let legend = format!("{}   {}", bar::legend(canvas.glyphs), bar::describe_quota(&state.view.members));
     canvas.text(row(area, 0), lead, &legend, canvas.theme.muted);
     if !note.is_empty() {
         canvas.right(row(area, 0), &format!(" {note} "), canvas.theme.accent);
@@ -54,8 +52,8 @@ pub fn draw(
         let line = row(inner, y);
         member(state, canvas, line, m);
         // Free pages are known only with the size in use.
-        if let Some(parts) = DbSizeBar::new(m, whole).filter(|p| p.in_use.is_some()) {
-            bar::draw(canvas, Rect { x: line.x + lead, width: bar_width, ..line }, parts);
+        if let Some(parts) = DbSizeBar::new(m).filter(|p| p.in_use.is_some()) {
+            parts.draw(canvas, Rect { x: line.x + lead, width: bar_width, ..line }, bar::scale(state));
         }
         let style = if m.state.is_responding() { canvas.theme.text } else { canvas.theme.muted };
         canvas.text(line, lead + bar_width + 2, &values(m), style);
@@ -65,7 +63,7 @@ pub fn draw(
             let room = line.width.saturating_sub(x + 1);
             if let Some((texts, style)) = most_important(state, m, &events) {
                 // The longest text that fits.
-                let text = texts.iter().find(|t| width(t) <= room).or(texts.last());
+                let text = texts.iter().find(|t| width(t) <= room);
                 canvas.text(line, x, text.map_or("", String::as_str), style(canvas.theme));
             }
             continue;
@@ -97,27 +95,6 @@ fn values(m: &MemberView) -> String {
 
 /// The theme is not known where the rows are counted.
 type StyleOf = fn(&Theme) -> Style;
-
-/// The full length of all bars, and its name: the quota, or a part of it if the files are very small.
-fn scale(members: &[MemberView]) -> (Bytes, String) {
-    let largest = members.iter().filter_map(|m| m.status.as_ref()?.db_size).max().unwrap_or_default();
-    let quota = members.iter().filter_map(|m| m.quota().bytes()).max();
-    // Powers of two change rarely.
-    let part = Bytes(
-        (largest.0.max(1 << 19).saturating_add(largest.0 / 8))
-            .checked_next_power_of_two()
-            .unwrap_or(u64::MAX),
-    );
-    match quota {
-        None if largest.0 == 0 => (part, "not used".into()),
-        None if members.iter().any(|m| m.quota() == Quota::Unlimited) => {
-            (part, format!("up to {part} (no quota)"))
-        }
-        None => (part, format!("up to {part} (quota unknown: no /metrics)")),
-        Some(quota) if part.0 > quota.0 / 2 => (quota, format!("up to the quota, {quota}")),
-        Some(quota) => (part, format!("up to {part} (quota {quota})")),
-    }
-}
 
 /// In a single row, a compaction or defragmentation stays visible for this long, although puts go on.
 const MIN_VISIBLE_TIME: Duration = Duration::from_secs(30);
@@ -154,37 +131,7 @@ fn describe_events(state: &State, m: &MemberView, events: &[PageEvent]) -> Vec<(
     if lines.is_empty() {
         let least = m.status.as_ref().and_then(|s| s.db_size).map(pages::min_change);
         let above = least.map_or_else(String::new, |least| format!(" above {least}"));
-        lines.push((vec![format!("no change{above} yet"), format!("nothing{above} yet")], |theme| {
-            theme.muted
-        }));
+        lines.push((vec![format!("no change{above} yet"), "no change yet".into()], |theme| theme.muted));
     }
     lines
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::testing::healthy;
-
-    #[test]
-    fn bar_scale_is_the_file_size_for_small_files_and_the_quota_for_large_ones() {
-        let mut view = healthy(3);
-        let mut set = |size: u64, quota: Option<u64>| {
-            for m in &mut view.members {
-                let status = m.status.as_mut().unwrap();
-                (status.db_size, status.db_quota) = (Some(Bytes(size)), quota.map(Bytes));
-            }
-            scale(&view.members)
-        };
-        let words = |(_, words): (Bytes, String)| words;
-        assert_eq!(words(set(20 << 20, Some(2 << 30))), "up to 32 MiB (quota 2.00 GiB)");
-        assert_eq!(words(set(1 << 30, Some(2 << 30))), "up to the quota, 2.00 GiB");
-        assert_eq!(
-            set(3 << 30, Some(2 << 30)).0,
-            Bytes(2 << 30),
-            "a file above its quota: the bars are full at the quota"
-        );
-        assert_eq!(words(set(20 << 20, None)), "up to 32 MiB (quota unknown: no /metrics)");
-        assert_eq!(set(u64::MAX, None).0, Bytes(u64::MAX));
-    }
 }

@@ -79,7 +79,7 @@ fn zones(canvas: &mut ThemedBuffer<'_>, area: Rect, line: RevisionRange) {
         (cell(line.compact_position(), area.width), cell(line.current_position(), area.width));
     for x in 0..area.width {
         let (glyph, style) = match x {
-            _ if x == current => (glyphs.in_use, theme.strong),
+            _ if x == current => (glyphs.block, theme.strong),
             _ if x > current => (" ", theme.muted),
             _ if x == compact && line.compacted_count() > 0 => (glyphs.side, theme.warning),
             _ if x < compact => (glyphs.free, theme.muted),

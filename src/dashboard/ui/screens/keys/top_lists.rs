@@ -5,7 +5,6 @@ use ratatui::layout::Rect;
 use super::{MIN_LIST_ROWS, writes};
 use crate::dashboard::state::State;
 use crate::dashboard::ui::canvas::{ThemedBuffer, below, row, to_u16, width};
-use crate::dashboard::ui::theme::Glyphs;
 use crate::model::keys::KeyGroup;
 use crate::model::units::thousands;
 
@@ -14,8 +13,6 @@ const MAX_ROWS: usize = 12;
 struct TopList {
     title: &'static str,
     unit: &'static str,
-    /// Keys differ at their ends, writers at their start.
-    fit: fn(&Glyphs, &str, u16) -> String,
     rows: Vec<(String, String)>,
 }
 
@@ -47,19 +44,16 @@ fn lists(state: &State, parent: &KeyGroup) -> Vec<TopList> {
                 report.groups.iter().filter(|(group, _)| group == parent).flat_map(|(_, c)| &c.managers);
             managers.map(|(name, puts)| (name.to_string(), report.format_rate(*puts))).collect()
         };
-        lists.push(TopList { title: "WRITERS", fit: Glyphs::fit, unit: "writes/s", rows });
+        lists.push(TopList { title: "WRITERS", unit: "writes/s", rows });
         let rows = keys_below(parent, &report.groups, |counts| report.format_rate(counts.writes()));
-        lists.push(TopList { title: "MOST WRITTEN KEYS", fit: Glyphs::fit_middle, unit: "writes/s", rows });
+        lists.push(TopList { title: "MOST WRITTEN KEYS", unit: "writes/s", rows });
     }
     if let Some(sizes) = &state.keys.data.sizes {
         // The user has asked for the sizes, so this list also gets a place on a small terminal.
         let rows = keys_below(parent, &sizes.largest, ToString::to_string);
-        lists.insert(
-            lists.len().min(1),
-            TopList { title: "LARGEST KEYS", fit: Glyphs::fit_middle, unit: "live", rows },
-        );
+        lists.insert(lists.len().min(1), TopList { title: "LARGEST KEYS", unit: "live", rows });
         let rows = keys_below(parent, &sizes.most_revised, |count| thousands(*count));
-        lists.push(TopList { title: "MOST CHANGED KEYS", fit: Glyphs::fit_middle, unit: "revisions", rows });
+        lists.push(TopList { title: "MOST CHANGED KEYS", unit: "revisions", rows });
     }
     lists.retain(|list| !list.rows.is_empty());
     lists
@@ -81,7 +75,7 @@ impl TopList {
         let rows = canvas.section(area, self.title);
         canvas.right(area, &format!("{} ", self.unit), canvas.theme.muted);
         for (y, (name, value)) in (0..rows.height).zip(&self.rows) {
-            let name = (self.fit)(canvas.glyphs, name, area.width.saturating_sub(width(value).max(3) + 3));
+            let name = canvas.glyphs.fit_middle(name, area.width.saturating_sub(width(value).max(3) + 4));
             canvas.text(row(rows, y), 1, &name, canvas.theme.text);
             canvas.right(row(rows, y), &format!("{value} "), canvas.theme.text);
         }

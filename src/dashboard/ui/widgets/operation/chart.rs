@@ -25,11 +25,16 @@ const SAMPLE_TIME: Duration = Duration::from_secs(3);
 const TIME_BEFORE: Duration = Duration::from_secs(60);
 const MAX_WRITE_ROWS: u16 = 4;
 
+/// The heading and one row for each member.
+pub fn min_height(progress: &OperationProgress) -> u16 {
+    to_u16(1 + progress.defragmentations().count())
+}
+
 /// Returns the number of used rows.
 pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, progress: &OperationProgress) -> u16 {
     let members: Vec<_> = progress.defragmentations().collect();
     let count = to_u16(members.len());
-    if count == 0 || area.width < 50 || area.height < count + 1 {
+    if count == 0 || area.width < 50 || area.height < min_height(progress) {
         return 0;
     }
     let (span, label_step) = axis_span(progress);
@@ -164,13 +169,7 @@ fn writes(
     axis: &TimeAxis,
     [start, now]: [Timestamp; 2],
 ) {
-    // Members report the same revision at different times, so points that are close together give wrong rates.
-    let mut points: Vec<(Timestamp, f64)> = Vec::new();
-    for (at, revision) in revisions(&state.history, start.checked_sub(TIME_BEFORE).unwrap_or(start)) {
-        if points.last().is_none_or(|(last, _)| at.duration_since(*last).as_secs_f64() >= 0.9) {
-            points.push((at, revision));
-        }
-    }
+    let points = revisions(&state.history, start.checked_sub(TIME_BEFORE).unwrap_or(start));
     let before: Vec<_> = points
         .iter()
         .filter(|(at, _)| *at <= start && start.duration_since(*at).unsigned_abs() <= TIME_BEFORE)

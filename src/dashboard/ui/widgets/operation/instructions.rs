@@ -46,6 +46,11 @@ pub fn paragraphs(state: &State, columns: u16) -> Vec<Vec<String>> {
     groups.map(|group| group.iter().flat_map(|text| wrap_instruction(text, columns)).collect()).collect()
 }
 
+/// The rows of the heading, the first instruction and the key that shows the others. It is 0 without instructions.
+pub fn min_height(state: &State, columns: u16) -> u16 {
+    paragraphs(state, columns.saturating_sub(2)).first().map_or(0, |first| to_u16(first.len() + 2))
+}
+
 /// A flag or a variable is indented, and breaks between its URLs.
 pub fn wrap_instruction(text: &str, columns: u16) -> Vec<String> {
     let Some(setting) = text.strip_prefix("  ") else { return wrap_all(text, columns) };

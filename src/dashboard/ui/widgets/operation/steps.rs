@@ -4,10 +4,12 @@ use ratatui::layout::Rect;
 
 use super::instructions;
 use crate::dashboard::state::State;
+use crate::dashboard::state::message::Screen;
 use crate::dashboard::state::operation_progress::{OperationProgress, StepProgress};
-use crate::dashboard::ui::canvas::{StyledText, ThemedBuffer, row, to_u16, width, wrap};
+use crate::dashboard::ui::canvas::{StyledText, ThemedBuffer, row, to_u16, width, wrap_to};
+use crate::dashboard::ui::widgets::bar::DbSizeBar;
 use crate::dashboard::ui::widgets::table::{Column, Table, TableRow};
-use crate::dashboard::ui::widgets::{bar, rows};
+use crate::dashboard::ui::widgets::{members, rows};
 use crate::model::units::{age, latency, short_duration, thousands};
 use crate::model::upgrade::release_of;
 use crate::model::{Bytes, MemberView, Role};
@@ -30,17 +32,19 @@ struct StepRow {
 
 type Cell<'a> = TableRow<'a, StepRow>;
 
-const MEMBER: Column<StepRow> = Column::fitted("MEMBER", |state| rows::names_width(state, 6, 22), 0, member);
-const ROLE: Column<StepRow> = Column::left("ROLE NOW", 10, 2, |r| match r.member().map(|m| m.role) {
-    Some(Role::Leader) => (format!("{} leader", r.glyphs.leader), r.theme.accent),
-    Some(other) => (format!("  {}", other.as_str()), r.theme.text),
-    None => (format!("  {}", r.glyphs.dash), r.theme.muted),
-});
+const MEMBER: Column<StepRow> = Column::fitted("MEMBER", members::name_width, 0, member);
+const ROLE: Column<StepRow> =
+    Column::fitted("ROLE NOW", members::role_width, 3, |r| match r.member().map(|m| m.role) {
+        Some(Role::Leader) => (format!("{} leader", r.glyphs.leader), r.theme.accent),
+        Some(other) => (format!("  {}", other.as_str()), r.theme.text),
+        None => (format!("  {}", r.glyphs.dash), r.theme.muted),
+    });
 const STEP: Column<StepRow> = Column::left("STEP", 15, 0, step);
-const LAG: Column<StepRow> = Column::right("LAG", 6, 4, |r| {
+const LAG: Column<StepRow> = Column::fitted("LAG", members::lag_width, 4, |r: &Cell<'_>| {
     let lag = r.member().filter(|m| m.state.is_responding()).and_then(|m| m.lag);
     r.value_or_warning(lag.map(thousands), lag.is_some_and(|lag| lag > MAX_LAG))
-});
+})
+.align_right();
 
 /// For changes of the member list and restarts, which change no size.
 const MEMBER_COLUMNS: &[Column<StepRow>] = &[
@@ -52,27 +56,24 @@ const MEMBER_COLUMNS: &[Column<StepRow>] = &[
     LAG,
 ];
 
-const COLUMNS: &[Column<StepRow>] = &[
-    MEMBER,
-    ROLE,
-    STEP,
-    Column::right("BEFORE", 8, 1, |r| r.value(r.row.step.before)),
-    Column::right("AFTER", 9, 1, |r| {
-        let sign = if r.row.step.is_ended() { "" } else { "~" };
-        r.value(r.row.step.after.map(|size| format!("{sign}{size}")))
-    }),
-    Column::drawn("DB SIZE", [9, 26], 3, |r, canvas, area| {
-        let step = &r.row.step;
-        let Some(size) = step.before else { return };
-        // If the size after the step is unknown, nothing may look reclaimable.
-        let [used, allocated] = [step.after.unwrap_or(size), size]
-            .map(|size| bar::cells(size.share_of(r.row.largest), area.width));
-        canvas.styled(area, 0, &bar::segments(r.theme, r.glyphs, [used, allocated, allocated]));
-    }),
-    Column::right("NO RESPONSE", 14, 1, silence),
-    Column::right("PING OF OTHERS", 15, 5, |r| r.value(r.row.step.slowest_other.map(latency))),
-    LAG,
-];
+const BEFORE: Column<StepRow> = Column::right("BEFORE", 9, 1, |r| r.value(r.row.step.before));
+const AFTER: Column<StepRow> = Column::right("AFTER", 9, 1, |r| {
+    let sign = if r.row.step.is_ended() { "" } else { "~" };
+    r.value(r.row.step.after.map(|size| format!("{sign}{size}")))
+});
+const BAR: Column<StepRow> = Column::drawn("DB SIZE", [9, 26], 2, |r, canvas, area| {
+    let step = &r.row.step;
+    if let Some(size) = step.after.filter(|_| step.is_ended()).or(step.before) {
+        DbSizeBar { in_use: step.after, size, quota: None, is_old: false }.draw(canvas, area, r.row.largest);
+    }
+});
+const SILENCE: Column<StepRow> = Column::right("NO RESPONSE", 17, 1, silence);
+const OTHERS: Column<StepRow> =
+    Column::right("PING OF OTHERS", 14, 5, |r| r.value(r.row.step.slowest_other.map(latency)));
+
+const COLUMNS: &[Column<StepRow>] = &[MEMBER, ROLE, STEP, BEFORE, AFTER, BAR, SILENCE, OTHERS, LAG];
+/// The panes of the Overview already show roles, bars and lag.
+const OVERVIEW_COLUMNS: &[Column<StepRow>] = &[MEMBER, STEP, BEFORE, AFTER, SILENCE, OTHERS];
 
 pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, progress: &OperationProgress) {
     let steps = &progress.steps;
@@ -85,7 +86,12 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, progress: 
     let rows: Vec<_> = (0..steps.len()).map(row).collect();
     let is_of_members =
         steps.iter().any(|s| matches!(s.action, StepAction::Member { .. } | StepAction::Restart { .. }));
-    let mut table = Table::new(if is_of_members { MEMBER_COLUMNS } else { COLUMNS }, &rows, "");
+    let columns = match state.screen {
+        _ if is_of_members => MEMBER_COLUMNS,
+        Screen::Overview => OVERVIEW_COLUMNS,
+        _ => COLUMNS,
+    };
+    let mut table = Table::new(columns, &rows, "");
     (table.list.position, table.has_selection) = (at, steps.iter().any(is_current));
     table.draw(state, canvas, area);
 }
@@ -103,7 +109,7 @@ fn member(r: &Cell<'_>) -> StyledText {
         return (if change.member().is_some() { "old" } else { "new" }.into(), r.theme.text);
     }
     match r.member() {
-        Some(m) => (rows::name(r.state, m, rows::names_width(r.state, 6, 22), r.glyphs), r.theme.strong),
+        Some(m) => (rows::name(r.state, m, members::name_width(r.state), r.glyphs), r.theme.strong),
         None => ("all".into(), r.theme.text),
     }
 }
@@ -172,16 +178,16 @@ pub fn draw_condition(
     if !operation.is_running() {
         return 0;
     }
-    if let Some(instruction) = instructions::current(state) {
-        let lines = wrap(&instruction.line, area.width.saturating_sub(2));
+    let instruction =
+        instructions::current(state).map(|i| (i.line.clone(), instructions::style(i, canvas.theme)));
+    let waiting =
+        operation.waiting.as_ref().map(|reason| (format!("waiting: {reason}"), canvas.theme.warning));
+    if let Some((text, style)) = instruction.or(waiting) {
+        let lines = wrap_to(&text, area.width.saturating_sub(2), area.height.max(1).into());
         for (y, line) in (0..area.height).zip(&lines) {
-            canvas.text(row(area, y), 1, line, instructions::style(instruction, canvas.theme));
+            canvas.text(row(area, y), 1, line, style);
         }
         return to_u16(lines.len());
-    }
-    if let Some(reason) = &operation.waiting {
-        canvas.text(area, 1, &format!("waiting: {reason}"), canvas.theme.warning);
-        return 1;
     }
     let name = |action: &StepAction| action.member().map(|id| state.view.name_of(id));
     let mut pending = operation.steps.iter().filter(|(_, s)| *s == StepState::Pending);
@@ -197,7 +203,7 @@ pub fn draw_condition(
         None => "at the end".into(),
     };
     let text = format!("{before}: wait until {now} responds, one leader, lag below {}", thousands(MAX_LAG));
-    let x = canvas.text(area, 1, &text, canvas.theme.muted);
+    let x = canvas.text(area, 1, &canvas.glyphs.fit_clauses(&text, area.width - 1), canvas.theme.muted);
     let limit = format!("stops if that takes more than {}", age(EngineTimeouts::default().condition_timeout));
     if x + width(&limit) + 3 < area.width {
         canvas.right(Rect { width: area.width - 1, ..area }, &limit, canvas.theme.muted);

@@ -1,0 +1,169 @@
+//! What the Overview shows in every state: members, storage, alarms, and the keys that act on them.
+
+use itertools::{Itertools, iproduct};
+use ratatui::style::Modifier;
+
+use super::*;
+use crate::model::RaftIndex;
+use crate::ops::operation::Operation;
+use crate::testing::{running_defrag, sample_coach_view};
+
+/// A cluster with a quota of 2 GiB. Each member has its size in use and its db size, in MiB.
+fn sized(sizes: &[(u64, u64)]) -> ClusterView {
+    let mut view = healthy(sizes.len());
+    for (m, (in_use, size)) in view.members.iter_mut().zip(sizes) {
+        let status = m.status.as_mut().unwrap();
+        (status.db_size_in_use, status.db_size) = (Some(Bytes(in_use << 20)), Some(Bytes(size << 20)));
+    }
+    view
+}
+
+/// The cells in use and the reclaimable cells of each bar.
+fn bars(shown: &str) -> Vec<(usize, usize)> {
+    let rows = shown
+        .lines()
+        .filter(|line| line.contains('▆') && line.contains(" MiB") && !line.contains("▆ in use"));
+    rows.map(|line| (line.matches('▆').count(), line.matches('▂').count())).collect()
+}
+
+fn with_alarms(mut view: ClusterView) -> ClusterView {
+    let alarms = iproduct!(&view.members, [AlarmKind::NoSpace, AlarmKind::Corrupt]);
+    view.alarms = alarms.map(|(m, kind)| Alarm { member: m.id.unwrap(), kind }).collect();
+    view
+}
+
+fn with_last_hung(view: ClusterView) -> ClusterView {
+    let last = view.members.len() - 1;
+    with_state(view, last, MemberState::Hung, "accepts TCP, no response for 4 s")
+}
+
+#[test]
+fn members_storage_and_alarms_are_visible_at_80x24_in_every_state() {
+    let faults: [fn(ClusterView) -> ClusterView; 4] =
+        [|view| view, with_last_hung, with_alarms, |view| with_last_hung(with_alarms(view))];
+    let names = ["m", "ip-10-20-130-14.eu-central-1.compute-"];
+    for (count, fault, name, activity) in iproduct!([1, 3, 5], faults, names, ["none", "operation", "coach"])
+    {
+        let mut view = sized(&vec![(45, 150); count]);
+        for (i, m) in view.members.iter_mut().enumerate() {
+            m.name = format!("{name}{i}").into();
+            m.status.as_mut().unwrap().raft_index = RaftIndex(4_000_000_000);
+        }
+        let mut s = state(&[view.clone(), fault(view)]);
+        match activity {
+            "operation" => s.operations.operation = Some(Operation::new(running_defrag().plan, s.data_time)),
+            "coach" => s.coach = Some(Box::new(sample_coach_view())),
+            _ => {}
+        }
+        let shown = text(&mut s, 80, 24);
+        let members = shown.lines().filter(|line| line.contains("  4,000,000,000")).collect_vec();
+        assert_eq!(members.len(), count, "{shown}");
+        for (line, m) in members.iter().zip(&s.view.members) {
+            assert!(line.contains(m.state.label()), "{shown}");
+            assert_eq!(line.contains('★'), m.role == Role::Leader, "{shown}");
+        }
+        assert_eq!(shown.matches("45 MiB   150 MiB  ▆").count(), count, "{shown}");
+        let (_, alarms) = shown.split_once("\n ALARMS").unwrap_or_else(|| panic!("{shown}"));
+        assert!(s.view.alarms.iter().all(|alarm| alarms.contains(&format!("✖ {}  ", alarm.kind))), "{shown}");
+        for key in ["c compact", "d defrag", "D defrag all", "s snapshot"] {
+            assert_eq!(
+                shown.lines().last().unwrap().contains(key),
+                activity != "operation",
+                "{key}:\n{shown}"
+            );
+        }
+    }
+}
+
+#[test]
+fn leader_and_hung_member_of_a_large_cluster_are_visible() {
+    let shown = text(&mut state(&[with_last_hung(healthy(9))]), 80, 14);
+    assert!(shown.contains("m1 ★") && shown.contains("✖ hung") && shown.contains("ALARMS"), "{shown}");
+}
+
+#[test]
+fn alarms_pane_says_none_only_with_evidence() {
+    for (views, expected) in [
+        (vec![healthy(3)], "none"),
+        (vec![quorum_lost()], "none reported by the responding members"),
+        (vec![healthy(1), with_last_hung(healthy(1))], "unknown: no member responds"),
+        (vec![healthy(3), no_space(), no_space(), no_space()], "✖ NOSPACE m2 seen for 2 s R recover"),
+        (vec![with_last_hung(with_alarms(healthy(1)))], "✖ CORRUPT m1 last known state H hash check"),
+    ] {
+        let shown = text(&mut state(&views), 80, 24);
+        let pane = shown.lines().find_map(|line| line.strip_prefix(" ALARMS")).unwrap();
+        assert_eq!(pane.split_whitespace().join(" "), expected);
+    }
+}
+
+#[test]
+fn bars_are_scaled_to_the_largest_db_or_to_a_near_quota() {
+    for (sizes, expected, has_mark) in [
+        ([(43, 43), (10, 20)], [(43, 0), (10, 10)], false),
+        ([(45, 1_485), (45, 45)], [(1, 30), (1, 0)], true),
+        // The mark covers one cell of a db that is larger than its quota.
+        ([(1_000, 4_300), (1_000, 1_000)], [(10, 32), (10, 0)], true),
+    ] {
+        let shown = text(&mut state(&[sized(&sizes)]), 80, 24);
+        assert_eq!(bars(&shown), expected, "{shown}");
+        assert_eq!(shown.contains('│'), has_mark, "{shown}");
+        assert!(shown.contains("quota 2.00 GiB\n"), "{shown}");
+    }
+}
+
+#[test]
+fn defragmented_members_have_short_bars_and_the_scale_stays() {
+    for screen in ["1", "5"] {
+        let [before, during, after] = [100, 4_800, 9_000].map(|ms| {
+            let mut s = operation::rolling(ms);
+            press(&mut s, screen);
+            bars(&text(&mut s, 80, 24)).into_iter().sorted().collect_vec()
+        });
+        let short = (before[0].0, 0);
+        assert!(!before.contains(&short), "{screen}: {before:?}");
+        assert_eq!(during, [short, before[1], before[2]], "{screen}");
+        assert_eq!(after, [short; 3], "{screen}");
+    }
+}
+
+#[test]
+fn bar_of_a_reversed_row_is_not_reversed() {
+    let mut s = state(&[healthy(3)]);
+    s.style.theme = ThemeName::Mono;
+    let buffer = buffer(&s, 80, 24);
+    let is_reversed = |symbol| {
+        buffer.content.iter().any(|c| c.symbol() == symbol && c.modifier.contains(Modifier::REVERSED))
+    };
+    assert_eq!(["▸", "▆", "▂"].map(is_reversed), [true, false, false]);
+}
+
+#[test]
+fn time_axis_grows_with_the_history() {
+    for (seconds, title, min_columns) in
+        [(30, "1 MIN", 28), (90, "2 MIN", 43), (150, "5 MIN", 28), (450, "15 MIN", 28), (1_000, "15 MIN", 55)]
+    {
+        let shown = text(&mut state(&vec![sized(&[(45, 45)]); seconds]), 80, 24);
+        assert!(shown.contains(&format!("LAST {title}")), "{shown}");
+        assert!(shown.lines().any(|line| line.matches('⣀').count() >= min_columns), "{shown}");
+    }
+}
+
+#[test]
+fn footer_names_the_member_that_d_defragments() {
+    let mut s = state(&[healthy(3)]);
+    press(&mut s, "j");
+    assert!(text(&mut s, 80, 24).contains("  d defrag m2  "));
+}
+
+#[test]
+fn no_sentence_is_cut_at_80_columns() {
+    let cut_at_end = |line: &str| line.ends_with('…') || line.contains("… ");
+    for ((name, views), keys) in
+        iproduct!(FIXTURES, ["1", "2", "3", "4", "5", "6", "7", "8", "9", "c", "d", "D", "s", "R", "?", ":"])
+    {
+        let mut s = state(&views());
+        press(&mut s, keys);
+        let shown = text(&mut s, 80, 24);
+        assert!(*name == "hostile" || !shown.lines().any(cut_at_end), "{name}, {keys}:\n{shown}");
+    }
+}

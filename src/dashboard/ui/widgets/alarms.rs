@@ -1,0 +1,61 @@
+//! The alarms pane of the Overview: one row for each kind of alarm that is raised.
+
+use ratatui::layout::Rect;
+
+use super::rows::possible_key;
+use crate::dashboard::state::State;
+use crate::dashboard::state::keymap::ACTIONS;
+use crate::dashboard::ui::canvas::{ThemedBuffer, row, to_u16, width};
+use crate::model::AlarmKind;
+use crate::model::units::age;
+
+const TEXT_COLUMN: u16 = 10;
+
+/// The raised alarms, the worst first, each with the rule that reports it.
+fn raised(state: &State) -> impl Iterator<Item = (AlarmKind, &'static str)> {
+    [(AlarmKind::Corrupt, "alarm_corrupt"), (AlarmKind::NoSpace, "alarm_nospace")]
+        .into_iter()
+        .filter(|(kind, _)| state.view.alarm_member_ids(*kind).next().is_some())
+}
+
+pub fn height(state: &State) -> u16 {
+    to_u16(raised(state).count().max(1))
+}
+
+pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
+    let (theme, view) = (canvas.theme, &state.view);
+    let is_current = view.responding().next().is_some();
+    canvas.section(area, "ALARMS");
+    if view.alarms.is_empty() {
+        let (text, style) = if !is_current {
+            ("unknown: no member responds", theme.muted)
+        } else if view.outage().is_some() {
+            ("none reported by the responding members", theme.muted)
+        } else {
+            ("none", theme.ok)
+        };
+        canvas.text(area, TEXT_COLUMN, text, style);
+    }
+    for (y, (kind, rule)) in (0..).zip(raised(state)) {
+        let line = row(area, y);
+        canvas.shade(line, theme.band);
+        let finding = state.findings.iter().find(|f| f.key.rule == rule);
+        let action = finding.and_then(|f| ACTIONS.iter().find(|a| Some(a.name) == f.action));
+        let key = action.and_then(|a| Some(format!("  {} {} ", possible_key(state, a.id)?, a.footer?)));
+        let line = Rect { width: canvas.right(line, &key.unwrap_or_default(), theme.accent), ..line };
+        // etcd does not store when an alarm was raised.
+        let when = match finding.and_then(|f| state.findings_since.get(&f.key)) {
+            _ if !is_current => "  last known state".to_owned(),
+            Some(since) => format!("  seen for {}", age(state.time_since(*since))),
+            None => String::new(),
+        };
+        let x =
+            canvas.text(line, TEXT_COLUMN, &format!("{} {kind}", canvas.glyphs.critical), theme.critical) + 2;
+        let (names, room) = (view.alarm_members(kind), line.width.saturating_sub(x + width(&when)));
+        let members = match view.alarm_member_ids(kind).count() {
+            count @ 2.. if width(&names) > room => format!("{count} members"),
+            _ => canvas.glyphs.fit_middle(&names, room),
+        };
+        canvas.spans(line, x, &[(&members, theme.text), (&when, theme.muted)]);
+    }
+}
