@@ -18,7 +18,7 @@ mod run;
 mod session;
 mod svg;
 use run::program;
-use session::{SCREENS, Session};
+use session::Session;
 
 /// The process ids of the members of a lab.
 fn members_of(lab: u32) -> Vec<i32> {
@@ -75,20 +75,14 @@ fn incident(file: &str) -> Result<()> {
     s.quit()
 }
 
-/// Screenshots of a scenario, of the internals, and of a replay.
+/// Screenshots of the internals during a scenario, and of a replay.
 fn lab(folder: &Path) -> Result<()> {
     let mut s = Session::start(120, 40, &["lab", "watcher", "--seed", "1"])?;
     s.wait("3 hints left", 60)?;
     s.keys("9")?;
     s.wait("REVISIONS", 5)?;
     pause(3);
-    s.save_both_sizes(folder, "internals")?;
-    s.quit()?;
-    let mut s = Session::start(80, 24, &["lab", "leader-crash", "--seed", "1"])?;
-    s.wait("3 hints left", 60)?;
-    s.keys("i")?;
-    pause(2);
-    s.save_both_sizes(folder, "coach")?;
+    s.save_screenshot(folder, "internals")?;
     s.quit()?;
     let mut s = Session::start(120, 40, &["replay"])?;
     s.wait("REPLAY", 10)?;
@@ -98,7 +92,7 @@ fn lab(folder: &Path) -> Result<()> {
     }
     s.keys(" ")?;
     pause(1);
-    s.save_both_sizes(folder, "replay")?;
+    s.save_screenshot(folder, "replay")?;
     s.quit()
 }
 
@@ -164,7 +158,7 @@ fn fleet(folder: &Path) -> Result<()> {
     signal(member, Signal::STOP)?;
     s.wait("hung", 20)?;
     pause(5);
-    s.save_both_sizes(folder, "fleet")?;
+    s.save_screenshot(folder, "fleet")?;
     s.keys("q")?;
     s.run.wait_for_exit()
 }
@@ -173,7 +167,7 @@ fn fleet(folder: &Path) -> Result<()> {
 fn hung_member(folder: &Path) -> Result<()> {
     let mut s = Session::start(120, 34, &["lab", "--members", "3", "--load", "kubernetes", "--seed", "1"])?;
     s.wait("HEALTHY", 60)?;
-    pause(history_seconds());
+    pause(HISTORY_SECONDS - 30);
     let from = Instant::now();
     pause(2);
     let member = *members_of(s.run.pid()).get(1).ok_or_eyre("the process of the member was not found")?;
@@ -188,8 +182,7 @@ fn hung_member(folder: &Path) -> Result<()> {
     s.keys(",,,")?;
     s.wait("back to now", 10)?;
     pause(1);
-    s.save_screenshot(folder, "look-back-120x34")?;
-    s.save_both_sizes(folder, "look-back")?;
+    s.save_screenshot(folder, "look-back")?;
     s.keys("q")?;
     s.run.wait_for_exit()
 }
@@ -213,45 +206,16 @@ fn fragmented_lab() -> Result<Lab> {
     Ok(lab)
 }
 
-/// Opens the plan of a rolling defragmentation, and returns the name that confirms it.
-fn open_plan(s: &mut Session, lab: &Lab) -> Result<String> {
-    s.keys("D")?;
-    s.wait("f1 checks", 10)?;
-    Ok(format!("{} +2", lab.endpoints.split(',').next().unwrap_or_default()))
-}
-
 /// Before, during and after a rolling defragmentation.
 fn rolling_defragmentation(folder: &Path) -> Result<()> {
     let lab = fragmented_lab()?;
-    let mut s = Session::start(120, 40, &["--endpoints", &lab.endpoints])?;
-    s.wait("reclaimable", 60)?;
-    pause(10);
-    s.show("3")?;
-    s.save_both_sizes(folder, "fragmented-storage")?;
-    s.show("1")?;
-    let name = open_plan(&mut s, &lab)?;
-    s.save_both_sizes(folder, "plan")?;
-    s.confirm(&name)?;
-    s.wait("member 2 of 3", 120)?;
-    s.save_overview(folder, "defragmenting")?;
-    s.save_screens(folder, "defragmenting-", &SCREENS)?;
-    if s.text().contains("esc close") {
-        eprintln!("warning: the defragmentation finished before its last picture");
-    }
-    s.wait("esc close", 120)?;
-    pause(5);
-    s.save_overview(folder, "defragmentation")?;
-    s.quit()
-}
-
-/// It needs a run of its own, because the size of the terminal must not change.
-fn animated_defragmentation(folder: &Path) -> Result<()> {
-    let lab = fragmented_lab()?;
     let mut s = Session::start(120, 34, &["--endpoints", &lab.endpoints])?;
-    s.wait("reclaimable", 60)?;
+    s.wait("is reclaimable", 60)?;
     pause(10);
-    let name = open_plan(&mut s, &lab)?;
-    s.save_screenshot(folder, "plan-120x34")?;
+    let name = s.text().split_whitespace().nth(1).ok_or_eyre("the screen has no name")?.to_owned();
+    s.keys("D")?;
+    s.wait("f1 checks", 10)?;
+    s.save_screenshot(folder, "plan")?;
     s.keys(&name)?;
     pause(1);
     let from = Instant::now();
@@ -260,98 +224,69 @@ fn animated_defragmentation(folder: &Path) -> Result<()> {
     s.wait("esc close", 120)?;
     pause(1);
     s.save_animation(folder, "defragmentation-animated", from)?;
-    s.save_screenshot(folder, "defragmentation-120x34")?;
-    s.keys("\x1b")?;
-    pause(1);
-    s.keys("q")?;
-    s.run.wait_for_exit()
+    s.save_screenshot(folder, "defragmentation")?;
+    s.quit()
 }
 
-/// How long a cluster runs before its first picture. 900 fills the charts.
-fn history_seconds() -> u64 {
-    std::env::var("SCREENSHOT_SECONDS").ok().and_then(|t| t.parse().ok()).unwrap_or(900)
-}
+/// The time until the first picture, which fills most of the charts.
+const HISTORY_SECONDS: u64 = 110;
 
-/// A healthy cluster. Then a member hangs, and then the quorum is lost.
+/// The cluster of `make demo`.
 fn cluster(folder: &Path) -> Result<()> {
-    let mut s = Session::start(120, 40, &["lab", "--members", "3", "--load", "kubernetes"])?;
+    let mut s = Session::start(120, 40, &["lab", "--members", "3", "--load", "kubernetes", "--fragmented"])?;
     s.wait("HEALTHY", 60)?;
-    pause(history_seconds());
+    pause(HISTORY_SECONDS - 40);
     s.keys("s")?;
     s.wait("f1 checks", 5)?;
     s.keys("\x1b[Z\r")?;
     s.wait("esc close", 60)?;
-    s.escape()?;
-    s.wait("q quit", 10)?;
-    s.save_overview(folder, "overview")?;
-    // The picture of the internals comes from a scenario.
-    s.save_screens(folder, "", &SCREENS[..6])?;
+    s.keys("\x1b")?;
+    pause(10);
+    s.keys("d")?;
+    s.wait("f1 checks", 5)?;
+    // The leader needs its name, and a follower does not.
+    if s.text().contains("to confirm") { s.confirm("m1") } else { s.keys("\x1b[Z\r") }?;
+    s.wait("esc close", 60)?;
+    s.keys("\x1b")?;
+    pause(25);
+    s.save_screens(
+        folder,
+        &[("1", "overview"), ("2", "member"), ("3", "storage"), ("4", "raft"), ("7", "timeline")],
+    )?;
     s.show("8")?;
     pause(11);
     s.keys("u")?;
     s.wait("LARGEST KEYS", 60)?;
-    s.save_screens(folder, "", &[("8", "keys"), ("9", "healthy-internals")])?;
+    s.save_screenshot(folder, "keys")?;
     s.show("6")?;
     s.keys("\r")?;
     s.wait("KEYS BY PREFIX", 10)?;
-    s.save_both_sizes(folder, "snapshot")?;
-    s.escape()?;
-    s.keys("1?")?;
-    s.wait("SELECT AND SCROLL", 5)?;
-    s.save_both_sizes(folder, "help")?;
-    s.escape()?;
-
-    let pids = members_of(s.run.pid());
-    let hung = *pids.get(1).ok_or_eyre("the process of the member was not found")?;
-    signal(hung, Signal::STOP)?;
-    s.wait("DEGRADED", 10)?;
-    s.wait("hung", 10)?;
-    pause(20);
-    s.save_overview(folder, "hung")?;
-    s.keys("j")?;
-    s.save_screens(folder, "hung-", &SCREENS)?;
-    signal(*pids.get(2).ok_or_eyre("the process of the third member was not found")?, Signal::KILL)?;
-    s.wait("QUORUM LOST 1/3", 20)?;
-    s.save_overview(folder, "quorum-lost")?;
-    signal(hung, Signal::CONT)?;
+    s.save_screenshot(folder, "snapshot")?;
     s.quit()
 }
 
-/// A full cluster and its recovery. The load fills it again.
 fn no_space(folder: &Path) -> Result<()> {
     let mut s =
-        Session::start(120, 40, &["lab", "--members", "3", "--load", "kubernetes", "--quota", "4MiB"])?;
+        Session::start(80, 24, &["lab", "--members", "3", "--load", "kubernetes", "--quota", "4MiB"])?;
     s.wait("RECOVERY PLAN", 600)?;
     pause(15);
-    s.save_overview(folder, "nospace")?;
-    s.save_screens(folder, "nospace-", &SCREENS)?;
+    s.save_screenshot(folder, "nospace")?;
     s.keys("f")?;
     s.wait("back to now", 10)?;
     pause(1);
-    s.save_both_sizes(folder, "finding-chart")?;
-    s.escape()?;
-    s.keys("R")?;
-    s.wait("f1 checks", 10)?;
-    s.save_both_sizes(folder, "recovery-plan")?;
-    s.confirm("lab")?;
-    // The alarm returns soon after the recovery, and sometimes before its last step.
-    s.wait("esc close", 120)?;
-    pause(20);
-    s.wait("q quit", 10)?;
-    s.save_overview(folder, "nospace-returned")?;
+    s.save_screenshot(folder, "finding-chart")?;
     s.quit()
 }
 
 type Part = fn(&Path) -> Result<()>;
 
 /// `screenshots FOLDER NAME` runs only one of them.
-const PARTS: [(&str, Part); 7] = [
+const PARTS: [(&str, Part); 6] = [
     ("cluster", cluster),
     ("nospace", no_space),
     ("lab", lab),
     ("hung", hung_member),
     ("defragmentation", rolling_defragmentation),
-    ("defragmentation-animated", animated_defragmentation),
     ("fleet", fleet),
 ];
 

@@ -9,16 +9,6 @@ use color_eyre::eyre::bail;
 use crate::run::{Run, program};
 use crate::svg;
 
-/// The keys and names of the screens after the Overview.
-pub const SCREENS: [(&str, &str); 7] = [
-    ("2", "member"),
-    ("3", "storage"),
-    ("4", "raft"),
-    ("5", "operations"),
-    ("6", "snapshots"),
-    ("7", "timeline"),
-    ("9", "internals"),
-];
 /// etcdtop writes each frame inside a synchronized update.
 const END_OF_FRAME: &[u8] = b"\x1b[?2026l";
 
@@ -27,22 +17,22 @@ pub struct Session {
     pub run: Run,
     columns: u16,
     rows: u16,
-    /// The number of bytes that were written for earlier sizes of the terminal.
-    skipped: usize,
 }
 
 impl Session {
     pub fn start(columns: u16, rows: u16, args: &[&str]) -> Result<Self> {
-        Ok(Self { run: Run::start_with_size(&program()?, args, columns, rows)?, columns, rows, skipped: 0 })
+        Ok(Self { run: Run::start_with_size(&program()?, args, columns, rows)?, columns, rows })
     }
 
     pub fn keys(&mut self, keys: &str) -> Result<()> {
+        // Keys without a pause between them are a paste.
+        std::thread::sleep(Duration::from_millis(50));
         self.run.write(keys)
     }
 
     fn screen(&self) -> vt100::Parser {
         let mut parser = vt100::Parser::new(self.rows, self.columns, 0);
-        let output = &self.run.output()[self.skipped..];
+        let output = self.run.output();
         let end = output.windows(END_OF_FRAME.len()).rposition(|bytes| bytes == END_OF_FRAME);
         parser.process(&output[..end.unwrap_or(0)]);
         parser
@@ -84,62 +74,22 @@ impl Session {
         })
     }
 
-    /// Together with the next key, the terminal would read another key.
-    pub fn escape(&mut self) -> Result<()> {
-        self.keys("\x1b")?;
-        crate::pause(1);
-        Ok(())
-    }
-
-    /// Starts the open plan. Keys that arrive together count as a paste, which confirms nothing.
+    /// Starts the open plan.
     pub fn confirm(&mut self, name: &str) -> Result<()> {
-        for keys in [name, "\t", "\r"] {
-            std::thread::sleep(Duration::from_millis(400));
-            self.keys(keys)?;
-        }
-        Ok(())
+        [name, "\t", "\r"].into_iter().try_for_each(|keys| self.keys(keys))
     }
 
-    fn resize(&mut self, columns: u16, rows: u16) -> Result<()> {
-        if (columns, rows) == (self.columns, self.rows) {
-            return Ok(());
-        }
-        (self.columns, self.rows, self.skipped) = (columns, rows, self.run.bytes());
-        self.run.resize(columns, rows)?;
-        // Only a frame that is drawn completely has the name of the program.
-        self.wait_until("the new size", 10, |screen| {
-            screen.contents().starts_with(" etcdtop") && !self.tabs(screen).is_empty()
-        })
-    }
-
-    fn save_sizes(&mut self, folder: &Path, name: &str, sizes: &[(u16, u16)]) -> Result<()> {
-        let before = (self.columns, self.rows);
-        for &(columns, rows) in sizes {
-            self.resize(columns, rows)?;
-            self.save_screenshot(folder, &format!("{name}-{columns}x{rows}"))?;
-        }
-        self.resize(before.0, before.1)
-    }
-
-    pub fn save_both_sizes(&mut self, folder: &Path, name: &str) -> Result<()> {
-        self.save_sizes(folder, name, &[(120, 40), (80, 24)])
-    }
-
-    pub fn save_overview(&mut self, folder: &Path, name: &str) -> Result<()> {
-        self.save_sizes(folder, name, &[(120, 40), (80, 24), (200, 50)])
-    }
-
-    /// Returns to the Overview afterwards.
-    pub fn save_screens(&mut self, folder: &Path, prefix: &str, screens: &[(&str, &str)]) -> Result<()> {
+    /// Saves each screen by its key and name, and returns to the Overview.
+    pub fn save_screens(&mut self, folder: &Path, screens: &[(&str, &str)]) -> Result<()> {
         for (key, name) in screens {
             self.show(key)?;
-            self.save_both_sizes(folder, &format!("{prefix}{name}"))?;
+            self.save_screenshot(folder, name)?;
         }
         self.show("1")
     }
 
     pub fn save_screenshot(&self, folder: &Path, name: &str) -> Result<()> {
-        let path = folder.join(format!("{name}.svg"));
+        let path = folder.join(format!("{name}-{}x{}.svg", self.columns, self.rows));
         std::fs::write(&path, svg::picture(self.screen().screen()))?;
         eprintln!("{}", path.display());
         Ok(())
@@ -168,8 +118,7 @@ impl Session {
     }
 
     pub fn quit(mut self) -> Result<()> {
-        self.keys("\x1b\x1b")?;
-        self.keys("q")?;
+        ["\x1b", "\x1b", "q"].into_iter().try_for_each(|key| self.keys(key))?;
         self.run.wait_for_exit()
     }
 }

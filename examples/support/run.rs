@@ -104,11 +104,6 @@ impl Run {
         Ok(())
     }
 
-    #[allow(dead_code)] // for screenshots
-    pub fn resize(&self, columns: u16, rows: u16) -> Result<()> {
-        self.process.master.resize(size(columns, rows)).map_err(|e| eyre!("{e}"))
-    }
-
     /// Types a key. Returns the time until the program writes output.
     pub fn key(&mut self, key: &str) -> Result<Duration> {
         let before = self.chunks();

@@ -73,3 +73,12 @@ fn links_have_existing_targets() {
     assert!(checked > 30, "only {checked} links");
     assert_eq!(anchor("The members' data differs"), "the-members-data-differs");
 }
+
+#[test]
+fn each_screenshot_is_on_a_page() {
+    let all: String = pages().into_iter().map(|(_, text)| text).chain([page("../README.md")]).collect();
+    for file in std::fs::read_dir(folder().join("../screenshots")).unwrap() {
+        let name = file.unwrap().file_name().into_string().unwrap();
+        assert!(all.contains(&format!("screenshots/{name})")), "no page shows screenshots/{name}: remove it");
+    }
+}
