@@ -96,6 +96,9 @@ pub(crate) fn with_state(
     if !state.is_responding() {
         m.latency = None;
         m.lag = None;
+        if m.role == Role::Follower && state != MemberState::Defragmenting {
+            m.role = Role::Unknown;
+        }
     }
     view
 }
@@ -146,7 +149,7 @@ pub(crate) fn contexts() -> Vec<ContextRow> {
         (status.db_quota, status.storage_version) = (None, None);
         status.version = if i == 0 { "3.5.16".into() } else { "3.5.17".into() };
     }
-    let password = "user root (context payments-eu2, line 31 of the config file) has no password: set password_file \
+    let password = "user root has no password: it is from context payments-eu2, line 31 of the config file; set password_file \
         in the context (etcdtop does not ask with --all-contexts)";
     let hung = with_state(healthy(3), 1, MemberState::Hung, "accepts TCP, no response for 4 s");
     vec![

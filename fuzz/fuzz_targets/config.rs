@@ -31,7 +31,7 @@ fuzz_target!(init: write_seeds("config", seeds()), |data: &[u8]| {
     let contexts = all.iter().flat_map(|all| &all.each).filter_map(|context| context.settings.as_ref().ok());
     let (one, none) = (load(&inputs), load_without_cluster(&inputs));
     for settings in contexts.chain(&one).chain(&none) {
-        let _ = (settings.cluster_name(), settings.access_line());
+        let _ = (settings.selector(), settings.access_line());
         let _ = Keymap::with(settings.keys.iter().map(|k| (k.action.as_str(), k.keys.as_slice(), k.line)));
     }
     for error in one.err().into_iter().chain(none.err()).chain(all.err()) {

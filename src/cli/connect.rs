@@ -74,7 +74,7 @@ pub(super) fn access(settings: &Settings) -> Result<ConnectionOptions> {
                 user.origin
             ));
         }
-        let (user, cluster) = (printable(&user.value), settings.cluster_name());
+        let (user, cluster) = (printable(&user.value), settings.selector());
         Ok(rpassword::prompt_password(format!("password of {user} for {}: ", printable(&cluster)))?)
     })
 }

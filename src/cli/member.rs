@@ -97,14 +97,14 @@ pub struct RestartArgs {
 }
 
 impl RestartArgs {
-    fn request(&self, view: &ClusterView, cluster_name: &str) -> Result<RestartRequest> {
+    fn request(&self, view: &ClusterView, selector: &str) -> Result<RestartRequest> {
         let members: Vec<_> = self.members.iter().map(|text| find_member(view, text)).try_collect()?;
         if let Some(id) = members.iter().find(|id| listed(view, **id).is_none()) {
             return Err(usage_error!("{} is not in the member list", view.name_of(*id)));
         }
         let wanted =
             RestartRequest::new(view, &members, RestartGoal { version: self.to_version, quota: self.quota });
-        let unfinished = read_history(view)?.unfinished_restart(&wanted, view, cluster_name);
+        let unfinished = read_history(view)?.unfinished_restart(&wanted, view, selector);
         let Some((at, rest)) = unfinished.filter(|_| !self.start_over) else { return Ok(wanted) };
         stderr_line!(
             "etcdtop: this resumes the restart of {} ago; --start-over does not",
@@ -135,10 +135,10 @@ impl MemberChangeCommand {
         }
     }
 
-    fn request(&self, view: &ClusterView, cluster_name: &str) -> Result<PlanRequest> {
+    fn request(&self, view: &ClusterView, selector: &str) -> Result<PlanRequest> {
         let find = |target: &MemberArgs| find_member(view, &target.member);
         Ok(PlanRequest::Member(match self {
-            Self::Restart(args) => return args.request(view, cluster_name).map(PlanRequest::Restart),
+            Self::Restart(args) => return args.request(view, selector).map(PlanRequest::Restart),
             Self::Add { name, peer_urls, voter: true, .. } => MemberRequest::AddVoter {
                 new: NewMember { name: name.clone(), peer_urls: peer_urls.clone() },
             },
@@ -169,7 +169,7 @@ pub(super) fn run(global: &GlobalArgs, command: &MemberCommand) -> Result<Exit> 
         ));
     }
     headless::run(&settings, &PlanCommand { name, args, options }, |view| {
-        command.request(view, &settings.cluster_name())
+        command.request(view, &settings.selector())
     })
 }
 

@@ -56,7 +56,7 @@ pub struct RecordArgs {
 pub(super) fn names(settings: &Settings) -> Vec<(String, String)> {
     let mut names = Vec::new();
     let mut add = |name: String, replacement: &str| names.push((name, replacement.to_owned()));
-    add(settings.cluster_name(), "cluster-name");
+    add(settings.selector(), "cluster-name");
     add(settings.context.as_ref().map(|c| c.value.clone()).unwrap_or_default(), "context");
     add(settings.user.as_ref().map(|u| u.value.clone()).unwrap_or_default(), "user");
     let hosts =
@@ -194,7 +194,8 @@ async fn watch_writes(reader: KeyReader, seconds: mpsc::Sender<WriteTally>) {
 fn headless_meta(settings: &Settings) -> RecordingMeta {
     RecordingMeta {
         etcdtop: env!("CARGO_PKG_VERSION").into(),
-        name: settings.cluster_name(),
+        name: settings.context_name().unwrap_or_default().to_owned(),
+        endpoints: settings.given_endpoints(),
         origin: settings.access_line(),
         read_only: settings.read_only.value.then(|| settings.read_only.origin.to_string()),
         interval_ms: u64::try_from(settings.interval.value.as_millis()).unwrap_or(u64::MAX),

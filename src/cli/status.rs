@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use color_eyre::Result;
+use itertools::Itertools;
 use serde::Serialize;
 
 use super::connect::{access, first_verdict, output_format, poll_cluster, settings, verdict_line, warn};
@@ -12,6 +13,7 @@ use super::output::{or_dash, print_result, table};
 use super::runtime::run_async;
 use crate::config::Settings;
 use crate::etcd::ConnectionOptions;
+use crate::model::text::printable;
 use crate::model::units::{latency, percent, thousands};
 use crate::model::verdict::tolerated_failures_text;
 use crate::model::{
@@ -71,7 +73,8 @@ pub(super) fn run(global: &GlobalArgs) -> Result<Exit> {
     let access = access(&settings)?;
     let report = run_async(fetch(&settings, access))?;
     let StatusReport { view, verdict } = &report;
-    print_result(output_format(&settings), &format_table(view, verdict), &json(view, verdict))?;
+    let table = format_table(&settings.cluster_name(view.cluster_id), view, verdict);
+    print_result(output_format(&settings), &table, &json(view, verdict))?;
     Ok(report.exit())
 }
 
@@ -146,7 +149,14 @@ const COLUMNS: [&str; 13] = [
     "LAG",
 ];
 
-fn format_table(view: &ClusterView, verdict: &Verdict) -> String {
+/// Such as `NOSPACE (m1, m2)`.
+fn describe_alarms(view: &ClusterView) -> String {
+    let kinds = view.alarms.iter().map(|alarm| alarm.kind).sorted().dedup();
+    let raised = kinds.map(|kind| format!("{kind} ({})", view.alarm_members(kind))).join(", ");
+    if raised.is_empty() { view.describe_no_alarms().into() } else { raised }
+}
+
+fn format_table(name: &str, view: &ClusterView, verdict: &Verdict) -> String {
     let row = |m: &MemberView| {
         let s = m.status.as_ref();
         let quota = m.quota().bytes();
@@ -154,12 +164,12 @@ fn format_table(view: &ClusterView, verdict: &Verdict) -> String {
             m.label(),
             or_dash(m.id),
             or_dash(m.endpoint.as_ref()),
-            m.role.as_str().into(),
+            or_dash(m.role.label()),
             m.state.as_str().into(),
             or_dash(m.latency.map(latency)),
             or_dash(s.map(|s| &s.version)),
             or_dash(s.and_then(|s| s.db_size)),
-            or_dash(s.and_then(|s| Some(percent(s.db_size_in_use?.share_of(s.db_size?))))),
+            or_dash(s.and_then(|s| s.db_size_in_use)),
             or_dash(s.and_then(|s| Some(percent(s.db_size?.share_of(quota?))))),
             or_dash(s.map(|s| thousands(s.raft_term.0))),
             or_dash(s.map(|s| thousands(s.raft_index.0))),
@@ -167,10 +177,37 @@ fn format_table(view: &ClusterView, verdict: &Verdict) -> String {
         ]
     };
     let mut out = table(&COLUMNS, view.members.iter().map(row), &[5, 7, 8, 9, 10, 11, 12]);
-    out.push_str(&format!("\n{}\n", verdict_line(verdict)));
+    out.push('\n');
+    if let Some(id) = view.cluster_id {
+        out.push_str(&format!("cluster: {} (id {id})\n", printable(name)));
+    }
+    out.push_str(&format!("alarms: {}\n{}\n", describe_alarms(view), verdict_line(verdict)));
     if let (Some(n), VerdictKind::Healthy) = (view.tolerated_failures(), verdict.kind) {
         let (healthy, total) = (view.healthy_count(), view.member_count());
         out.push_str(&format!("{healthy} of {total} members healthy, {}\n", tolerated_failures_text(n)));
     }
     out
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::Alarm;
+    use crate::testing::{healthy, with_state};
+
+    #[test]
+    fn table_has_the_name_the_size_in_use_and_the_alarms() {
+        let format = |view: &ClusterView| format_table("prod", view, &first_verdict(view));
+        let mut view = healthy(3);
+        let table = format(&view);
+        assert!(table.contains("1.28 GiB  281 MiB") && table.contains("\ncluster: prod (id "), "{table}");
+        assert!(table.contains("\nalarms: none\n"), "{table}");
+        view.alarms = view.members[..2]
+            .iter()
+            .map(|m| Alarm { member: m.id.unwrap(), kind: AlarmKind::NoSpace })
+            .collect();
+        assert!(format(&view).contains("\nalarms: NOSPACE (m1, m2)\n"));
+        let dead = with_state(healthy(1), 0, MemberState::Refused, "nothing listens");
+        assert!(format(&dead).contains("\nalarms: unknown"));
+    }
 }

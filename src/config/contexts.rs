@@ -101,7 +101,7 @@ mod tests {
         let a = found.each[0].settings.as_ref().unwrap_err().to_string();
         assert!(a.contains("/no/such") && a.contains("context a, line"), "{a}");
         let b = found.each[1].settings.as_ref().unwrap();
-        assert_eq!((b.cluster_name().as_str(), b.command_timeout.value.as_secs()), ("b", 9));
+        assert_eq!((b.selector().as_str(), b.command_timeout.value.as_secs()), ("b", 9));
         assert_eq!((b.dial_timeout.value.as_secs(), b.keepalive_timeout.value.as_secs()), (7, 3));
         // The theme of one context does not apply to all.
         assert_eq!(found.common.theme.value, crate::config::ThemeName::Light);

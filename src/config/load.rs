@@ -27,7 +27,7 @@ pub fn load(inputs: &Inputs<'_>) -> Result<Settings, ConfigError> {
     if !contexts.is_empty() && settings.context.is_none() && !is_chosen {
         settings.warnings.push(format!(
             "no context is selected, so this is the cluster at {}; --context NAME selects one of {contexts}",
-            settings.cluster_name()
+            settings.selector()
         ));
     }
     Ok(settings)

@@ -366,18 +366,18 @@ fn discovery_overrides_endpoints_of_the_same_or_a_weaker_layer() {
     let load = |case: ConfigCase| case.load().unwrap();
     let s = load(ConfigCase::new().flag("discovery_srv", "example.com").env("ETCDCTL_ENDPOINTS", "a:1"));
     assert!(s.endpoints.value.is_empty(), "the flag is stronger");
-    assert_eq!((s.access_line(), s.cluster_name()), ("from --discovery-srv".into(), "example.com".into()));
+    assert_eq!((s.access_line(), s.selector()), ("from --discovery-srv".into(), "example.com".into()));
     let s = load(ConfigCase::new().env("ETCDCTL_DISCOVERY_SRV", "example.com").flag("endpoints", "a:1"));
     assert_eq!(s.endpoints.value.len(), 1, "the flag is stronger");
-    assert_eq!((s.access_line(), s.cluster_name()), ("from --endpoints".into(), "a:1".into()));
+    assert_eq!((s.access_line(), s.selector()), ("from --endpoints".into(), "a:1".into()));
 }
 
 #[test]
 fn cluster_is_named_after_the_context_only_if_the_context_selects_it() {
     let file = "current_context = \"prod\"\n[contexts.prod]\nendpoints = \"p:1\"\n";
-    assert_eq!(ConfigCase::new().file(file).load().unwrap().cluster_name(), "prod");
+    assert_eq!(ConfigCase::new().file(file).load().unwrap().selector(), "prod");
     let elsewhere = ConfigCase::new().file(file).flag("endpoints", "lab:1,lab:2").load().unwrap();
-    assert_eq!(elsewhere.cluster_name(), "lab:1 +1");
+    assert_eq!(elsewhere.selector(), "lab:1 +1");
 }
 
 #[test]

@@ -7,7 +7,8 @@ use std::time::Duration;
 use clap::ValueEnum;
 use serde::{Serialize, Serializer};
 
-use crate::model::Endpoint;
+use crate::model::ids::cluster_name;
+use crate::model::{ClusterId, Endpoint};
 
 /// Where a value comes from. `File` is the config file outside its contexts, and lines start at 1. `Host` names a distribution
 /// such as `kubeadm`, or a process.
@@ -217,14 +218,24 @@ impl Settings {
         if let Origin::Context { name, .. } = self.target_origin() { Some(name) } else { None }
     }
 
-    /// The context name if the context names the endpoints. Otherwise the endpoints as typed.
-    pub fn cluster_name(&self) -> String {
-        match (self.target_origin(), self.endpoints.value.as_slice(), &self.discovery_srv) {
-            (Origin::Context { name, .. }, ..) => name.clone(),
-            (_, [], Some(domain)) => domain.value.clone(),
-            (_, [], None) => String::new(),
-            (_, [one], _) => one.to_string(),
-            (_, [first, rest @ ..], _) => format!("{first} +{}", rest.len()),
+    /// See [`cluster_name`].
+    pub fn cluster_name(&self, id: Option<ClusterId>) -> String {
+        cluster_name(self.context_name().unwrap_or_default(), id, &self.given_endpoints())
+    }
+
+    /// How the user has selected the cluster: the name of the context, or else [`Self::given_endpoints`].
+    pub fn selector(&self) -> String {
+        self.context_name().map_or_else(|| self.given_endpoints(), str::to_owned)
+    }
+
+    /// The endpoints in short, such as `https://10.0.0.1:2379 +2`, or the domain that lists them. It is empty if a context selects
+    /// the cluster.
+    pub fn given_endpoints(&self) -> String {
+        match self.endpoints.value.as_slice() {
+            _ if self.context_name().is_some() => String::new(),
+            [] => self.discovery_srv.as_ref().map(|domain| domain.value.clone()).unwrap_or_default(),
+            [one] => one.to_string(),
+            [first, rest @ ..] => format!("{first} +{}", rest.len()),
         }
     }
 

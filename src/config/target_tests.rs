@@ -63,7 +63,7 @@ fn environment_that_agrees_with_a_named_context_is_accepted() {
         .env("ETCDCTL_INSECURE_SKIP_TLS_VERIFY", "false")
         .env("ETCDCTL_DIAL_TIMEOUT", "7s");
     let settings = case.load().unwrap();
-    assert_eq!((settings.cluster_name().as_str(), settings.endpoints.value.len()), ("staging", 2));
+    assert_eq!((settings.selector().as_str(), settings.endpoints.value.len()), ("staging", 2));
     assert_eq!(settings.dial_timeout.value.as_secs(), 7);
     // With a user in the context, only etcdtop's own variable can set the password.
     let settings = two_clusters("").context("open").env("ETCDTOP_PASSWORD", "s3cret").load().unwrap();

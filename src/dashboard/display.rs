@@ -5,13 +5,10 @@ use std::time::Duration;
 use color_eyre::Result;
 use tokio::time::Instant;
 
+use super::state::State;
 use super::state::operation_progress::operation_share;
-use super::state::{Message, State};
 use super::terminal::{Painter, Signals, TerminalGuard, TerminalInput, output, progress};
 use super::{PrintLine, ui};
-
-/// A user does not type more keys between two turns of the loop: more are a paste that the terminal did not mark.
-const MAX_TYPED_KEYS: usize = 3;
 
 /// The terminal with its keys, and the signals of the process.
 pub(super) struct Terminal {
@@ -93,13 +90,4 @@ impl<'a> Display<'a> {
         self.redraw_all(state);
         Ok(())
     }
-}
-
-/// Reads everything that was typed so far, so that one frame follows: a held key must not queue up frames. True: it came as fast
-/// as a paste.
-pub(super) fn read_ready(first: Message, input: &mut TerminalInput) -> (Vec<Message>, bool) {
-    let mut ready = vec![first];
-    ready.extend(std::iter::from_fn(|| input.ready()));
-    let is_paste = ready.iter().filter(|m| matches!(m, Message::Key(_))).count() > MAX_TYPED_KEYS;
-    (ready, is_paste)
 }

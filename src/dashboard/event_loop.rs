@@ -10,7 +10,8 @@ use color_eyre::Result;
 use jiff::Timestamp;
 use tokio::time::{Instant, sleep_until};
 
-use super::display::{Display, Terminal, read_ready};
+use super::display::{Display, Terminal};
+use super::state::burst::{InputBatch, KeyBurst};
 use super::state::update::next_deadline;
 use super::state::{Effect, Message, State, update};
 use super::terminal::{Signal, clipboard, progress, signals};
@@ -64,6 +65,7 @@ struct EventLoop<'a, S> {
     state: &'a mut State,
     source: &'a mut S,
     display: Display<'a>,
+    burst: KeyBurst,
 }
 
 /// Shows a source until the user leaves it.
@@ -74,13 +76,14 @@ pub(super) async fn run<S: Source>(
 ) -> Result<ExitReason> {
     let Terminal { guard, signals, input, .. } = terminal;
     let display = Display::new(guard, S::FRAME_INTERVAL, state);
-    let mut this = EventLoop { state, source, display };
+    let mut this = EventLoop { state, source, display, burst: KeyBurst::default() };
     // The first frame is drawn before anything is connected.
     this.advance()?;
     this.display.draw(this.state)?;
     loop {
         let changes_at = this.next_change();
         let deadline = [this.display.due, changes_at].into_iter().flatten().min();
+        let burst_ends_at = this.burst.ends_at().map(Instant::from_std);
         tokio::select! {
             biased;
             signal = signals.next() => match signal {
@@ -88,16 +91,27 @@ pub(super) async fn run<S: Source>(
                 Signal::Suspend => this.suspend()?,
                 Signal::Continue => this.reacquire()?,
             },
-            message = input.next() => {
+            messages = input.next() => {
                 // The terminal was closed.
-                let Some(first) = message else { return Ok(ExitReason::Signal(1)) };
-                let (messages, is_paste) = read_ready(first, input);
-                this.advance()?;
-                this.state.is_paste = is_paste;
-                if let Some(reason) = this.handle_all(messages)? {
+                let Some(messages) = messages else { return Ok(ExitReason::Signal(1)) };
+                let now = Instant::now();
+                if burst_ends_at.is_some_and(|at| at <= now)
+                    && let Some(reason) = this.finish_burst()?
+                {
                     return Ok(reason);
                 }
-                this.display.draw(this.state)?;
+                let batch = this.burst.push(this.state, messages, now.into_std());
+                if this.burst.is_paste() {
+                    input.discard_unread();
+                }
+                if let Some(reason) = this.handle_input(batch)? {
+                    return Ok(reason);
+                }
+            }
+            () = sleep_until(burst_ends_at.unwrap_or_else(Instant::now)), if burst_ends_at.is_some() => {
+                if let Some(reason) = this.finish_burst()? {
+                    return Ok(reason);
+                }
             }
             messages = this.source.next(this.state) => {
                 if let Some(reason) = this.handle_all(messages?)? {
@@ -133,7 +147,26 @@ impl<S: Source> EventLoop<'_, S> {
         Ok(())
     }
 
-    /// Some: the dashboard is left.
+    fn finish_burst(&mut self) -> Result<Option<ExitReason>> {
+        let batch = self.burst.finish(self.state);
+        self.handle_input(batch)
+    }
+
+    /// Handles all keys before it draws, because a held key must not queue up frames.
+    fn handle_input(&mut self, batch: InputBatch) -> Result<Option<ExitReason>> {
+        if batch.messages.is_empty() {
+            return Ok(None);
+        }
+        self.advance()?;
+        self.state.is_paste = batch.is_paste;
+        let reason = self.handle_all(batch.messages)?;
+        if reason.is_none() {
+            self.display.draw(self.state)?;
+        }
+        Ok(reason)
+    }
+
+    /// Returns a reason if the user leaves the dashboard.
     fn handle_all(&mut self, messages: Vec<Message>) -> Result<Option<ExitReason>> {
         for message in messages {
             if let Some(reason) = self.handle(message)? {

@@ -72,7 +72,7 @@ impl ConnectionOptions {
         // With several clusters, a prompt would not say which password is meant.
         Self::with_prompt(settings, |user| {
             Err(ConfigError(format!(
-                "user {} ({}) has no password: set password_file in the context (etcdtop does not ask with \
+                "user {} has no password: it is from {}; set password_file in the context (etcdtop does not ask with \
                  --all-contexts)",
                 user.value, user.origin
             )))

@@ -10,7 +10,8 @@ use super::error::EtcdError;
 use super::permit::Permit;
 use crate::model::Revision;
 
-/// All versions of etcdtop must use the same key. `--test-key-prefix` does not change it.
+/// All versions of etcdtop must use the same key. `--test-key-prefix` does not change it. The first line of its value names the holder,
+/// and an optional second line names the running step.
 pub const KEY: &str = "etcdtop/lock";
 
 /// An operation runs without a lock that cannot be written within this time.
@@ -31,8 +32,12 @@ impl fmt::Display for LeaseId {
 pub enum LockResult {
     /// The caller holds the lock while it renews the lease. The key was written at this revision.
     Ours(LeaseId, Revision),
-    /// Another process holds the lock. The text is the value of the key.
+    /// Another process holds the lock. The text names it.
     Theirs(String),
+}
+
+fn holder_of(value: &str) -> String {
+    value.lines().next().unwrap_or_default().to_owned()
 }
 
 impl Connection {
@@ -89,7 +94,7 @@ impl Connection {
                 // The key expired after the comparison.
                 None => Compare::create_revision(KEY, CompareOp::Equal, 0),
                 Some(value) => {
-                    let theirs = String::from_utf8_lossy(&value).into_owned();
+                    let theirs = holder_of(&String::from_utf8_lossy(&value));
                     if !may_replace(&theirs) {
                         let _ = self.revoke_lease(permit, lease).await;
                         return Ok(LockResult::Theirs(theirs));
@@ -100,7 +105,24 @@ impl Connection {
         }
     }
 
+    /// Adds the running step to the lock. Does nothing if the key is not on this lease any more.
+    pub async fn announce_step(
+        &self,
+        permit: &Permit,
+        lease: LeaseId,
+        holder: &str,
+        step: &str,
+    ) -> Result<(), EtcdError> {
+        let put = TxnOp::put(KEY, format!("{holder}\n{step}"), Some(PutOptions::new().with_lease(lease.0)));
+        let txn = Txn::new().when([Compare::lease(KEY, CompareOp::Equal, lease.0)]).and_then([put]);
+        self.call_with_permit(permit, LOCK_TIMEOUT, self.kv().txn(txn)).await.map(drop)
+    }
+
     pub async fn lock_holder(&self) -> Result<Option<String>, EtcdError> {
+        Ok(self.lock_value().await?.as_deref().map(holder_of))
+    }
+
+    pub async fn lock_value(&self) -> Result<Option<String>, EtcdError> {
         let reply = self.call(LOCK_TIMEOUT, self.kv().get(KEY, None)).await?;
         Ok(reply.kvs().first().map(|kv| String::from_utf8_lossy(kv.value()).into_owned()))
     }

@@ -248,6 +248,17 @@ impl ClusterView {
         self.alarm_member_ids(kind).map(|id| self.name_of(id)).sorted().join(", ")
     }
 
+    /// What an empty list of alarms means. Without a quorum, a member may not know the newest alarms.
+    pub fn describe_no_alarms(&self) -> &'static str {
+        if self.responding().next().is_none() {
+            "unknown: no member responds"
+        } else if self.outage().is_some() {
+            "none reported by the responding members"
+        } else {
+            "none"
+        }
+    }
+
     /// Unhealthy members, grouped by state, because members in the same state often have the same cause.
     pub fn problem_groups(&self) -> Vec<Vec<&MemberView>> {
         let mut groups: Vec<Vec<&MemberView>> = Vec::new();

@@ -55,6 +55,23 @@ hex_id!(
     ClusterId
 );
 
+impl ClusterId {
+    /// The name of a cluster without a context, such as `etcd-d90b`. It is the same on each host. Two clusters can have the same
+    /// name, so it must not be used to tell them apart.
+    pub fn short_name(self) -> String {
+        format!("etcd-{:.4}", self.to_string())
+    }
+}
+
+/// The name of the context, or else the short name of the cluster. While its id is unknown, the endpoints are the name.
+pub fn cluster_name(context: &str, id: Option<ClusterId>, endpoints: &str) -> String {
+    match id {
+        _ if !context.is_empty() => context.to_owned(),
+        Some(id) => id.short_name(),
+        None => endpoints.to_owned(),
+    }
+}
+
 /// The cluster-wide counter of changes to the store.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Revision(pub i64);

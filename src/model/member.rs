@@ -27,12 +27,17 @@ pub enum Role {
     Learner,
     /// In the member list, but never started. It has no name yet.
     Unstarted,
-    /// The member has never responded.
+    /// The member does not respond, or was removed.
     #[default]
     Unknown,
 }
 
 impl Role {
+    /// The word for the screen. It is `None` for a member without a role.
+    pub fn label(self) -> Option<&'static str> {
+        (self != Self::Unknown).then(|| self.as_str())
+    }
+
     pub const fn as_str(self) -> &'static str {
         self.into_str()
     }

@@ -258,6 +258,11 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
                 }
                 // Both take as long as a connection, so they come before the last poll.
                 self.cluster.check_lock(&step.action).await.map_err(WaitError::NotMet)?;
+                if (self.steps.len() > 1 || step.action.defragmented_member().is_some())
+                    && last_error.is_none()
+                {
+                    self.cluster.announce_step(&step.title).await;
+                }
                 match self.cluster.connect(&step.action).await {
                     Ok(target) => connected = Some((target, view)),
                     Err(error) => {

@@ -63,6 +63,10 @@ pub trait ClusterApi: Send {
     fn check_lock(&mut self, _: &StepAction) -> impl Future<Output = Result<(), String>> + Send {
         std::future::ready(Ok(()))
     }
+    /// Shows the title of the next step to other processes.
+    fn announce_step(&mut self, _: &str) -> impl Future<Output = ()> + Send {
+        std::future::ready(())
+    }
     /// Connects to the member that is to carry an action out. The action itself is not sent yet.
     fn connect(
         &mut self,

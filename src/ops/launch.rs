@@ -4,7 +4,6 @@ use std::path::{Path, PathBuf};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use jiff::Timestamp;
 use tokio::sync::{mpsc, watch};
 use tokio::task::{JoinHandle, spawn_blocking};
 
@@ -12,6 +11,7 @@ use super::journal::{self, Journal, JournalError, OperationOutcome};
 use super::live_cluster::LiveCluster;
 use super::lock::{self, ClusterLock};
 use super::operation_history;
+use super::other_operation::describe_owner;
 use super::{AccessMode, ConfirmedPlan, Engine, EngineTimeouts, OperationEvent, Progress, StopRequest};
 use crate::config::{Settings, env};
 use crate::etcd::Dialer;
@@ -94,23 +94,15 @@ pub async fn prepare(
             opened => opened?,
         };
         // No other process of this host writes it now: all its operations have ended. Other hosts may share the folder.
-        let here = journal::host_id();
-        let of_host =
-            operation_history::read(&folder, cluster).operations.into_iter().filter(|past| past.host == here);
+        let history = operation_history::read(&folder, cluster);
+        let of_host = history.operations.into_iter().filter(|past| past.host == history.this_host);
         Ok((journal, of_host.map(|past| past.plan).collect(), None))
     });
     let opened = opened.await.map_err(|e| format!("internal error while the journal was opened: {e}"))?;
     let (journal, ended, mut warning) = opened.map_err(|e: JournalError| e.to_string())?;
     let mut lock = None;
     if is_exclusive {
-        let owner = format!(
-            "{} on {}, process {}, {} since {}",
-            journal::current_user(&env),
-            journal::host_name(),
-            std::process::id(),
-            confirmed.plan().title,
-            Timestamp::now().strftime("%Y-%m-%dT%H:%M:%SZ")
-        );
+        let owner = describe_owner(&confirmed.plan().title);
         let taken = ClusterLock::acquire(dialer.clone(), poll.clone(), &confirmed, &owner, ended, lock::TTL);
         let (held, problem) = Box::pin(taken).await.map_err(|e| e.to_string())?;
         lock = Some(held);

@@ -335,6 +335,12 @@ impl ClusterApi for LiveCluster {
         lock.check(is_leader_defrag).await.map_err(|e| e.to_string())
     }
 
+    async fn announce_step(&mut self, title: &str) {
+        if let Some(lock) = &self.lock {
+            lock.announce(title).await;
+        }
+    }
+
     async fn connect(&mut self, action: &StepAction) -> Result<CallTarget, EtcdError> {
         if let Some(reason) = self.already_done(action) {
             return Ok(CallTarget::NotNeeded(reason));

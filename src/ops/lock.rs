@@ -25,18 +25,26 @@ pub const TTL: Duration = Duration::from_secs(120);
 /// It is as long as the engine waits, see `EngineTimeouts::call_timeout` and `EngineTimeouts::outcome_timeout`.
 const LEADER_DEFRAG_TTL: Duration = Duration::from_secs(600 + 1_800);
 
+/// A step does not wait longer for a write that only informs other processes.
+const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(1);
+
 /// Time since boot, including the time for which the machine was suspended: leases expire then, too.
 pub(super) fn boottime() -> Duration {
     let now = rustix::time::clock_gettime(rustix::time::ClockId::Boottime);
     Duration::try_from(now).unwrap_or_default()
 }
 
+pub(super) fn removal_advice() -> String {
+    format!("If that process is gone, its lock expires, or remove it: etcdctl del {KEY}")
+}
+
 #[derive(Debug, Error)]
 pub enum LockError {
-    /// Another process holds the lock. This is the value of its key.
+    /// Another process holds the lock. The text names it.
     #[error(
-        "another etcdtop is changing this cluster: {}. Wait until it has finished. If that process is gone, its lock expires, or remove it: etcdctl del {KEY}",
-        printable(.0)
+        "another etcdtop is changing this cluster: {}. Wait until it has finished. {}",
+        printable(.0),
+        removal_advice()
     )]
     Held(String),
     /// The cluster is read-only or has no quorum, or the user has no permission.
@@ -147,6 +155,19 @@ impl ClusterLock {
                 Ok(())
             }
             checked => checked,
+        }
+    }
+
+    /// Tells other processes which step runs next. A failure is only logged, because the operation does not depend on it.
+    pub async fn announce(&self, step: &str) {
+        let holder = &self.holder;
+        let call = async {
+            let Some(lease) = holder.lease.lock().await.as_ref().map(|held| held.id) else { return Ok(()) };
+            let connection = holder.connect().await?;
+            connection.announce_step(&holder.permit, lease, &holder.value, &printable(step)).await
+        };
+        if !matches!(timeout(ANNOUNCE_TIMEOUT, Box::pin(call)).await, Ok(Ok(()))) {
+            tracing::warn!("the cluster lock does not name the step: {}", printable(step));
         }
     }
 

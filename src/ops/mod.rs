@@ -17,6 +17,7 @@ pub mod lock;
 pub mod member_request;
 pub mod operation;
 pub mod operation_history;
+pub mod other_operation;
 pub mod outcome;
 mod pending_call;
 pub mod perf;

@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use super::conditions::membership::finished_reason;
 use super::delete::DeleteRequest;
 use super::event::OperationEvent;
-use super::journal::{lock_of, path_of, snapshot_lock_of};
+use super::journal::{host_id, lock_of, path_of, snapshot_lock_of};
 use super::journal_format::{JournalLine, JournalPlan, LineContent, decode, if_readable};
 use super::operation::StepState;
 use super::outcome::{OperationOutcome, StepOutcome, StepStats};
@@ -38,8 +38,10 @@ pub struct PastOperation {
     /// When it was confirmed.
     pub at: Option<Timestamp>,
     pub title: String,
-    /// Clusters with the same id share a journal: the name tells them apart.
     pub cluster_name: String,
+    /// See [`Plan::endpoints`](super::Plan::endpoints).
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub endpoints: String,
     /// A record of the cluster from the time of the confirmation.
     #[serde(skip)]
     pub record: Option<RecordMark>,
@@ -47,7 +49,7 @@ pub struct PastOperation {
     pub is_record_missing: bool,
     /// The user who confirmed it.
     pub by: String,
-    /// The id of the host, see [`super::journal::host_id`].
+    /// The id of the host, see [`host_id`].
     pub host: String,
     /// None if a later version wrote it in another way.
     #[serde(deserialize_with = "if_readable")]
@@ -84,6 +86,12 @@ impl PastStep {
 }
 
 impl PastOperation {
+    /// How the user selected the cluster: by its context or by its endpoints. Clusters with the same id share a journal and a short
+    /// name, and this tells them apart.
+    pub fn selector(&self) -> &str {
+        if self.endpoints.is_empty() { &self.cluster_name } else { &self.endpoints }
+    }
+
     /// Whether it has no outcome: it still runs, its process was killed, or the host went down.
     pub const fn is_interrupted(&self) -> bool {
         self.end.is_none()
@@ -290,12 +298,15 @@ pub struct OperationHistory {
     /// Members with other data than the majority, from the newest hash check that could tell.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub different_data: Vec<MemberId>,
-    /// The same by the name of the cluster. A check of another cluster with the same id must not clear them.
+    /// The same by [`PastOperation::selector`]. A check of another cluster with the same id must not clear them.
     #[serde(skip)]
-    pub different_data_by_name: BTreeMap<String, Vec<MemberId>>,
+    pub different_data_by_selector: BTreeMap<String, Vec<MemberId>>,
     /// The process that holds the lock now. It runs the last operation.
     #[serde(rename = "held_by")]
     pub lock_holder: Option<String>,
+    /// The id of the host that has read the journal, see [`host_id`].
+    #[serde(skip)]
+    pub this_host: String,
     /// Partial files of interrupted snapshots that were removed when the journal was read.
     #[serde(rename = "swept")]
     pub removed_parts: Vec<String>,
@@ -340,6 +351,10 @@ impl OperationHistory {
         Some((self.operations.iter().rfind(|p| !p.is_snapshot()).filter(|p| p.is_interrupted())?, holder))
     }
 
+    pub(super) fn is_of_this_host(&self, plan: &PlanId) -> bool {
+        self.operations.iter().any(|past| past.plan == *plan && past.host == self.this_host)
+    }
+
     /// Adds a line of the journal. None if it belongs to no known operation or step.
     fn apply(&mut self, line: JournalLine<LineContent<PastOperation>>) -> Option<()> {
         let JournalLine { at, plan, content } = line;
@@ -363,8 +378,8 @@ impl OperationHistory {
                 (step.title, step.action, step.is_started) = (named.title, named.action, true);
             }
             StepState::Ended(StepOutcome::Done, stats) => {
-                let cluster_name = past.cluster_name.clone();
-                self.learn(cluster_name, at, &named.action?, stats);
+                let selector = past.selector().to_owned();
+                self.learn(selector, at, &named.action?, stats);
             }
             _ => {}
         }
@@ -372,7 +387,7 @@ impl OperationHistory {
     }
 
     /// Keeps what later plans need of a step: how fast the member defragments, the last snapshot, and members with different data.
-    fn learn(&mut self, cluster_name: String, at: Option<Timestamp>, action: &StepAction, stats: StepStats) {
+    fn learn(&mut self, selector: String, at: Option<Timestamp>, action: &StepAction, stats: StepStats) {
         match action {
             StepAction::Snapshot { .. } if at.is_some() => {
                 (self.last_snapshot, self.last_snapshot_file) = (at, stats.file);
@@ -389,8 +404,9 @@ impl OperationHistory {
                 let different = check.different_members();
                 // A check without all members, or without a majority, does not prove that a member is right again.
                 if check.all_same() || !different.is_empty() {
-                    self.different_data_by_name.insert(cluster_name, different);
-                    self.different_data = self.different_data_by_name.values().flatten().copied().collect();
+                    self.different_data_by_selector.insert(selector, different);
+                    self.different_data =
+                        self.different_data_by_selector.values().flatten().copied().collect();
                 }
             }
             _ => {}
@@ -427,7 +443,7 @@ pub fn read_all(folder: &Path) -> Vec<(ClusterId, OperationHistory)> {
 
 /// Reads a cluster's journal. Lines that cannot be read are ignored: they are incomplete, or of a later version.
 pub fn read(folder: &Path, cluster: ClusterId) -> OperationHistory {
-    let mut history = OperationHistory::default();
+    let mut history = OperationHistory { this_host: host_id(), ..OperationHistory::default() };
     let Ok(file) = File::open(path_of(folder, cluster)) else { return history };
     history.lock_holder = lock_holder(&lock_of(folder, cluster));
     let is_saving = lock_holder(&snapshot_lock_of(folder, cluster)).is_some();

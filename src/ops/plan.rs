@@ -345,6 +345,9 @@ pub struct Plan {
     pub made_at: Timestamp,
     pub cluster: ClusterId,
     pub cluster_name: String,
+    /// The endpoints that the user gave, in short. It is empty if a context names the cluster.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub endpoints: String,
     /// `Rolling defragmentation of prod-eu1`.
     pub title: String,
     /// What it does to the cluster, one sentence each.

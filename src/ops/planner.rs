@@ -36,6 +36,8 @@ pub struct PlanInput<'a> {
     pub view: &'a ClusterView,
     /// The name that must be typed to confirm a dangerous plan.
     pub cluster_name: &'a str,
+    /// See [`Plan::endpoints`].
+    pub endpoints: &'a str,
     /// Bytes a second that each member wrote in its last defragmentation.
     pub rates: &'a BTreeMap<MemberId, f64>,
     /// The last snapshot of this cluster that is known on this host.
@@ -49,6 +51,8 @@ pub struct PlanInput<'a> {
     pub snapshot_space: Option<&'a Result<FolderSpace, String>>,
     /// The title of the running operation.
     pub running_operation: Option<&'a str>,
+    /// Whether the cluster lock was read. Without it, operations of other hosts are unknown.
+    pub is_lock_read: bool,
     /// The key for the test write.
     pub test_key: &'a str,
     pub options: Option<&'a RunOptions>,
@@ -62,6 +66,7 @@ impl<'a> PlanInput<'a> {
         Self {
             view,
             cluster_name,
+            endpoints: "",
             rates: NO_RATES,
             last_snapshot: None,
             last_snapshot_file: None,
@@ -69,6 +74,7 @@ impl<'a> PlanInput<'a> {
             different_data: &[],
             snapshot_space: None,
             running_operation: None,
+            is_lock_read: false,
             test_key,
             options: None,
         }
@@ -150,6 +156,7 @@ impl<'a> PlanBuilder<'a> {
             made_at: at,
             cluster,
             cluster_name: input.cluster_name.to_owned(),
+            endpoints: input.endpoints.to_owned(),
             title: String::new(),
             consequences: Vec::new(),
             steps: Vec::new(),
@@ -158,7 +165,7 @@ impl<'a> PlanBuilder<'a> {
             missing: Vec::new(),
             checks: Vec::new(),
             confirm_reason: None,
-            confirm_name: name_to_type(input.cluster_name, &cluster.to_string()),
+            confirm_name: name_to_type(input.cluster_name, &cluster.short_name()),
             after_failure: OnStepFailure::Stop,
             options: input.options.cloned().unwrap_or_default(),
         };
@@ -175,9 +182,13 @@ impl<'a> PlanBuilder<'a> {
                 self.block(format!("it is {}, outside the window {window}", now.strftime("%H:%M %Z")));
             }
         }
+        // Under an alarm, other hosts cannot write the lock.
+        let knows_all_hosts = self.input.is_lock_read && self.input.view.alarms.is_empty();
         match self.input.running_operation {
             Some(title) => self.block(format!("another operation is running: {title}")),
-            None => self.pass("no other operation is running"),
+            None if matches!(self.plan.request, PlanRequest::Snapshot { .. }) => {}
+            None if knows_all_hosts => self.pass("no other operation is running"),
+            None => self.pass("no other operation is running on this host"),
         }
         self.plan
     }

@@ -97,7 +97,8 @@ fn set_distinct_names(members: &mut [MemberView]) {
     }
 }
 
-/// A member that does not respond is shown as follower only while another member is known to lead.
+/// A voter that does not respond has no role, unless the others report it as their leader.
+/// A follower stays one while it is defragmented.
 fn role(m: &MemberView, leader: Option<MemberId>) -> Role {
     if m.state == MemberState::Unstarted {
         Role::Unstarted
@@ -107,9 +108,31 @@ fn role(m: &MemberView, leader: Option<MemberId>) -> Role {
         Role::Leader
     } else if m.learner {
         Role::Learner
-    } else if m.id.is_some() && m.status.is_some() && (m.state.is_responding() || leader.is_some()) {
+    } else if m.id.is_some()
+        && (m.state.is_responding() || m.state == MemberState::Defragmenting && leader.is_some())
+    {
         Role::Follower
     } else {
         Role::Unknown
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::healthy;
+
+    #[test]
+    fn member_that_does_not_respond_has_no_role() {
+        for (state, expected) in [
+            (MemberState::Slow, Role::Follower),
+            (MemberState::Defragmenting, Role::Follower),
+            (MemberState::Hung, Role::Unknown),
+            (MemberState::Refused, Role::Unknown),
+        ] {
+            let view = healthy(3);
+            let member = MemberView { state, ..view.members[1].clone() };
+            assert_eq!(role(&member, view.leader), expected, "{state:?}");
+        }
     }
 }

@@ -11,7 +11,7 @@ use super::key_names::{hide_key_path, is_public_manager};
 use super::names::{
     HIDDEN_KEY, TokenKind, hide_tokens, members_in_title, replace_words, without_holder, without_keys,
 };
-use crate::model::{ClusterView, Conflict, MemberId};
+use crate::model::{ClusterId, ClusterView, Conflict, MemberId};
 use crate::ops::outcome::CHECKSUM_PREFIX;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -154,6 +154,7 @@ impl Anonymiser {
         }
         let cluster = if self.style == ReplacementStyle::Words { "cluster" } else { "c1" };
         self.add_name(&view.cluster_id.map(|id| id.to_string()).unwrap_or_default(), cluster, true);
+        self.add_name(&view.cluster_id.map(ClusterId::short_name).unwrap_or_default(), "cluster-name", true);
         for conflict in &view.conflicts {
             if let Conflict::OtherCluster { endpoint, .. } = conflict {
                 self.add_name(&host_of(endpoint.raw()), "host-elsewhere", true);
@@ -188,6 +189,7 @@ impl Anonymiser {
                 }
                 let text = |field: &str| map.get(field).and_then(Value::as_str).unwrap_or_default();
                 self.add_name(text("cluster_name"), "cluster-name", false);
+                self.add_name(text("endpoints"), "cluster-name", false);
                 for name in members_in_title(text("title")) {
                     self.add_name_elsewhere(name, "member");
                 }

@@ -26,8 +26,11 @@ const MAX_JOURNAL_OPERATIONS: usize = 200;
 pub struct RecordingMeta {
     /// The version of etcdtop.
     pub etcdtop: String,
-    /// The display name of the cluster.
+    /// The name of the context. Without one it is empty, and the name of the cluster comes from its id.
     pub name: String,
+    /// The endpoints that the user gave, in short. It is empty if a context selects the cluster.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub endpoints: String,
     /// The source of the endpoints: flag, environment, context or file.
     pub origin: String,
     /// The reason, if the dashboard was read-only.

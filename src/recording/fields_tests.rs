@@ -37,6 +37,7 @@ const SEARCHED: &[&str] = &[
     "cluster_name",
     "consequences",
     "danger",
+    "endpoints",
     "etcdctl",
     "from",
     "instructions",

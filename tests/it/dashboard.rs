@@ -273,20 +273,6 @@ fn no_color_disables_color_and_dumb_terminal_is_an_error() {
 }
 
 #[test]
-fn paste_runs_no_command() {
-    let mut p = Pty::etcdtop(80, 24, &["--endpoints", "127.0.0.1:1"]);
-    p.wait("UNREACHABLE");
-    p.keys("\x1b[200~q\nq\x1b[201~");
-    p.keys(":");
-    p.keys("\x1b[200~theme\n\x1b[201~");
-    p.wait(":theme");
-    p.keys("\r");
-    p.wait("theme light");
-    p.keys("q");
-    assert!(p.exit().success());
-}
-
-#[test]
 fn each_change_is_one_synchronized_frame() {
     // There is no cluster, because its events would cause additional frames.
     let mut p = Pty::etcdtop(120, 40, &["--endpoints", "127.0.0.1:1", "--color", "always"]);

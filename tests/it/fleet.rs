@@ -244,7 +244,6 @@ async fn fleet_does_not_open_during_an_operation() {
     let refusal = "an operation runs: wait until it has finished";
     p.wait(refusal);
     p.wait_until("the message to disappear", |s| !s.contains(refusal));
-    // Send escape alone: together with a letter, the terminal reads Alt and that letter.
     p.keys("\x1b");
     p.wait(refusal);
     p.keys("x");

@@ -4,7 +4,7 @@
 use std::time::{Duration, Instant};
 
 use etcdtop::lab::LabClusterOptions;
-use etcdtop::model::{Bytes, Endpoint};
+use etcdtop::model::Bytes;
 use rustix::process::Signal;
 use serde_json::Value;
 
@@ -467,12 +467,12 @@ async fn terminal_run_asks_for_confirmation_and_shows_progress() {
     let cluster = TestCluster::with_version("3.7").await;
     fill(&cluster, 4, 12, 100);
     let endpoints = cluster.endpoints_text();
+    let name = cluster.short_name();
     tokio::task::spawn_blocking(move || {
         let folder = tempfile::tempdir().unwrap();
         let state = folder.path().display().to_string();
         let env = [("XDG_STATE_HOME", state.as_str())];
         let args = ["defrag", "--endpoints", &endpoints, "--wait", "1s"];
-        let name = Endpoint::parse_list(&endpoints).unwrap()[0].to_string();
         let mut refused = Pty::with_env(100, 40, &args, &env);
         refused.wait("Type the cluster name (");
         refused.keys("no\r");
@@ -480,7 +480,7 @@ async fn terminal_run_asks_for_confirmation_and_shows_progress() {
         assert_eq!(refused.exit().exit_code(), 3);
         let mut confirmed = Pty::with_env(100, 40, &args, &env);
         confirmed.wait("and press Enter:");
-        confirmed.keys(&format!("{name} +2\r"));
+        confirmed.keys(&format!("{name}\r"));
         confirmed.wait("] 1/3");
         confirmed.wait("reclaimed");
         assert_eq!(confirmed.exit().exit_code(), 0);

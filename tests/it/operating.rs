@@ -89,14 +89,6 @@ impl OperationTest {
         Pty::program(120, 40, "unshare", &["-Urm", "sh", "-c", &script], &env)
     }
 
-    /// The name that the user must type to confirm a plan.
-    fn confirm_name(&self) -> String {
-        let mut endpoints = self.endpoints.split(',');
-        let first = endpoints.next().unwrap().to_owned();
-        let others = endpoints.count();
-        if others == 0 { first } else { format!("{first} +{others}") }
-    }
-
     /// Opens the plan of a rolling defragmentation and types the name. After that, Tab and Enter start the operation.
     fn open_defragmentation(&self, p: &mut Pty) {
         p.wait_until("three healthy members", |s| s.contains("3 of 3 members healthy"));
@@ -105,7 +97,7 @@ impl OperationTest {
     }
 
     fn type_name(&self, p: &mut Pty) {
-        let name = self.confirm_name();
+        let name = self.cluster.short_name();
         p.keys(&name);
         p.wait_until("the accepted name", |s| {
             !s.contains(&format!("type {name} first")) && !s.contains(&format!("the name is not {name}"))
@@ -184,7 +176,7 @@ fn plan_is_not_confirmed_by_accident() {
         s.lines().last().is_some_and(|l| l.contains("type lab first"))
     });
     // A paste is text, and so is the key that opened the dialog. Enter does not accept another name.
-    p.keys("\x1b[200~yes\n\x1b[201~");
+    p.send("\x1b[200~yes\n\x1b[201~");
     p.keys("D");
     p.keys("\r");
     p.wait_until("the message about the wrong name", |s| {
@@ -194,7 +186,7 @@ fn plan_is_not_confirmed_by_accident() {
     p.wait("cancelled: nothing was changed");
     // A paste that the terminal does not mark is recognised by its speed.
     p.open_plan("D", "type lab first");
-    p.keys("lab\t\r\r\r");
+    p.send("lab\t\r\r\r");
     p.wait_until("the message about pasted text", |s| {
         s.lines().last().is_some_and(|l| l.contains("this looks like pasted text"))
     });
@@ -377,9 +369,7 @@ fn killed_operation_is_shown_and_does_not_block_the_next() {
     next.wait("was interrupted after");
     test.open_defragmentation(&mut next);
     next.keys("\t\r");
-    next.wait_until("the end of the operation", |s| {
-        s.contains("Rolling defragmentation of") && s.contains("+2: done")
-    });
+    next.wait_until("the end of the operation", |s| s.contains("Rolling defragmentation  done in"));
     next.wait_until("no finding about the interrupted operation", |s| !s.contains("was interrupted"));
     next.keys("q");
     assert!(next.exit().success());
@@ -403,7 +393,9 @@ fn operation_killed_during_a_step_is_resumed() {
     next.open_plan("o", " to confirm:");
     test.type_name(&mut next);
     next.keys("\t\r");
-    next.wait_until("the end of the operation", |s| s.contains("+2: done"));
+    next.wait_until("the end of the operation", |s| {
+        s.contains("  done in") && s.to_lowercase().contains("defragmentation")
+    });
     next.wait_until("no finding about the interrupted operation", |s| !s.contains("was interrupted"));
     assert!(test.journal().contains("\"continues\":\"2"), "{}", test.journal());
     next.keys("q");

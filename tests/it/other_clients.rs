@@ -25,7 +25,7 @@ async fn defragmentation_continues_after_an_overtaken_compaction() {
     terminal.wait("and press Enter:");
     // The current revision is 49, so the plan compacts less than this.
     cluster.etcdctl(&["compact", "--physical", "48"]);
-    terminal.keys(&format!("{} +2\r", cluster.endpoints()[0]));
+    terminal.keys(&format!("{}\r", cluster.short_name()));
     assert_eq!(terminal.exit().exit_code(), 0, "{}", terminal.screen());
     let journal = job.journal();
     let outcomes: Vec<_> =

@@ -316,13 +316,7 @@ fn full_disk_ends_only_the_recording() {
 }
 
 fn empty_state(at: Timestamp) -> State {
-    let access = SessionInfo {
-        name: "test".into(),
-        origin: "--endpoints".into(),
-        read_only: None,
-        lab: false,
-        follower: false,
-    };
+    let access = SessionInfo { name: "test".into(), origin: "--endpoints".into(), ..SessionInfo::default() };
     let look = DisplayStyle::default();
     let view = Arc::new(ClusterView::empty(at));
     let mut state = State::new(view, access, look, Keymap::default(), Duration::from_secs(1));

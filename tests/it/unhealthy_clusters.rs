@@ -116,7 +116,7 @@ async fn corrupt_is_disarmed_before_recovery_from_nospace() {
         let job = JobHost::new(cluster.endpoints_text());
         let refused = job.run(&["defrag", "--yes", "--auto-disarm"]).await;
         assert!(refused.code == 3 && refused.err.contains("then disarm CORRUPT"), "{}", refused.all());
-        let name = cluster.endpoints()[0].to_string();
+        let name = cluster.short_name();
         job.expect_exit(0, &["alarms", "disarm", "--confirm", &name]).await;
         let left = job.expect_exit(0, &["alarms", "list"]).await;
         assert!(left.out.contains("NOSPACE") && !left.out.contains("CORRUPT"), "{version}: {}", left.all());
@@ -139,7 +139,7 @@ async fn corrupt_alarm_of_the_whole_cluster_is_shown_and_disarmed() {
     assert!(job.expect_exit(2, &["health"]).await.out.starts_with("CORRUPT: "));
     let defrag = job.expect_exit(3, &["defrag", "--yes"]).await;
     assert!(defrag.err.contains("CORRUPT raised by the whole cluster"), "{}", defrag.all());
-    let name = cluster.endpoints()[0].to_string();
+    let name = cluster.short_name();
     job.expect_exit(0, &["alarms", "disarm", "--confirm", &name]).await;
     cluster.etcdctl(&["put", "k", "v"]);
 }

@@ -26,19 +26,21 @@ pub(super) fn refusal(settings: &Settings, view: &ClusterView) -> Option<String>
 }
 
 /// Writes only a result that differs from the stored one: a monitoring system can run the check every few minutes.
-pub(super) async fn store(cluster_name: &str, view: &ClusterView, check: &HashCheck) -> Result<()> {
+pub(super) async fn store(settings: &Settings, view: &ClusterView, check: &HashCheck) -> Result<()> {
     let different = check.different_members();
     let is_decided = check.all_same() || !different.is_empty();
     let Some(cluster) = view.cluster_id.filter(|_| is_decided) else { return Ok(()) };
     let folder = state_folder().ok_or_eyre("no folder for the journal: set XDG_STATE_HOME or HOME")?;
-    let name = cluster_name.to_owned();
+    let selector = settings.selector();
     let opening = spawn_blocking(move || {
-        let stored = operation_history::read(&folder, cluster).different_data_by_name.remove(&name);
+        let stored = operation_history::read(&folder, cluster).different_data_by_selector.remove(&selector);
         let is_new = stored.unwrap_or_default() != different;
         is_new.then(|| Journal::open(&folder, cluster)).transpose()
     });
     let Some(mut journal) = timeout(FOLDER_TIMEOUT, opening).await??? else { return Ok(()) };
-    let plan = planner::plan(&PlanRequest::HashCheck, PlanInput::new(view, cluster_name, ""))?;
+    let (name, endpoints) = (settings.cluster_name(view.cluster_id), settings.given_endpoints());
+    let input = PlanInput { endpoints: &endpoints, ..PlanInput::new(view, &name, "") };
+    let plan = planner::plan(&PlanRequest::HashCheck, input)?;
     let stats = StepStats { hashes: Some(check.clone()), ..StepStats::default() };
     let by = current_user(&env);
     timeout(FOLDER_TIMEOUT, journal.write_plan(check.at, &plan, &by, None)).await??;

@@ -191,7 +191,7 @@ pub(super) async fn observe<'k>(
     };
     let compared = hashes.as_ref().and_then(|h| h.as_ref().ok());
     if let Some(check) = compared
-        && let Err(e) = hash_check::store(&settings.cluster_name(), &view, check).await
+        && let Err(e) = hash_check::store(settings, &view, check).await
     {
         stderr_line!(
             "etcdtop: warning: later snapshots will not know the result of the hash check, so run it again: {e}"

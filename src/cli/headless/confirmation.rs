@@ -84,7 +84,10 @@ const MAX_WIDTH: u16 = 100;
 fn format_plan(plan: &Plan) -> String {
     let width = rustix::termios::tcgetwinsize(std::io::stderr()).map_or(MAX_WIDTH, |size| size.ws_col);
     let width = width.clamp(40, MAX_WIDTH);
-    let mut out = format!("{}\n", plan.title);
+    let mut out = match plan.endpoints.as_str() {
+        "" => format!("{}\n", plan.title),
+        endpoints => format!("{} ({endpoints})\n", plan.title),
+    };
     for line in plan.consequences.iter().flat_map(|text| wrap(text, width - 2)) {
         out.push_str(&format!("  {line}\n"));
     }

@@ -246,7 +246,7 @@ pub(super) async fn run_plan(
 ) -> Result<CommandRun> {
     let mut run = CommandRun {
         command: command.name,
-        cluster: settings.cluster_name(),
+        cluster: settings.cluster_name(None),
         context: settings.context_name().map(str::to_owned),
         cluster_id: None,
         started_at: Timestamp::now(),

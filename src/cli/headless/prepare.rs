@@ -26,12 +26,13 @@ use crate::ops::delete::{DeleteRequest, measure};
 use crate::ops::guard::refusal;
 use crate::ops::launch::{self, PreparedOperation, access_mode};
 use crate::ops::operation_history::OperationHistory;
+use crate::ops::other_operation::{LockStatus, OtherOperation, read_lock};
 use crate::ops::plan::{CheckResult, Plan, PlanRequest};
 use crate::ops::planner::{self, PlanError, PlanInput};
 use crate::ops::{
     ConfirmError, ConfirmedPlan, SnapshotLister, confirm, operation_history, perf, save_snapshot,
 };
-use crate::poll::{ClusterPoller, PollOptions};
+use crate::poll::{ClusterPoller, PollHandle, PollOptions};
 use crate::snapshot;
 
 /// How long to plan again if an election or a restart blocks the plan.
@@ -58,7 +59,7 @@ pub(super) async fn confirm_plan(
     let options = PollOptions::discover(settings, access(settings)?).await?;
     let dialer = options.dialer.clone();
     let (poll, view) = poll_cluster(settings, options).await?;
-    run.cluster_id = view.cluster_id;
+    (run.cluster_id, run.cluster) = (view.cluster_id, settings.cluster_name(view.cluster_id));
     if !view.members.iter().any(|m| m.state.is_responding()) {
         let mut reasons = view.members.iter().map(|m| {
             let detail = m.detail.as_ref().map_or_else(String::new, |d| format!(": {d}"));
@@ -176,7 +177,7 @@ async fn plan_when_steady(
         if matches!(request, PlanRequest::Defragment(_) | PlanRequest::RecoverNoSpace { .. }) {
             view = poll.handle().read_host(view, false).await;
         }
-        let made = plan(settings, command, &view, &lister, request, folder).await;
+        let made = plan(settings, command, &view, &poll.handle(), &lister, request, folder).await;
         let is_refused = match &made {
             Ok((plan, ..)) => plan.blocking_checks().next().is_some(),
             Err(error) => matches!(error, PlanError::Impossible(_)),
@@ -202,11 +203,12 @@ async fn plan(
     settings: &Settings,
     command: &PlanCommand<'_>,
     view: &ClusterView,
+    poll: &PollHandle,
     lister: &SnapshotLister,
     request: &PlanRequest,
     folder: &Path,
 ) -> Result<(Plan, OperationHistory, OldSnapshots), PlanError> {
-    let name = settings.cluster_name();
+    let (name, endpoints) = (settings.cluster_name(view.cluster_id), settings.given_endpoints());
     let mut history = match view.cluster_id {
         Some(cluster) => {
             let folder = folder.to_owned();
@@ -235,14 +237,19 @@ async fn plan(
         space.free.0 = space.free.0.saturating_add(old_snapshots.size().0);
     }
     // Saving a snapshot does not need the lock.
-    let holder = history.lock_holder.as_ref().filter(|_| !matches!(request, PlanRequest::Snapshot { .. }));
-    let running = holder.map(|holder| format!("another etcdtop on this host ({holder})"));
+    let needs_lock = !matches!(request, PlanRequest::Snapshot { .. });
+    let lock = if needs_lock { read_lock(poll).await.unwrap_or_default() } else { LockStatus::Unknown };
+    let on_host =
+        history.lock_holder.as_ref().map(|holder| format!("another etcdtop on this host ({holder})"));
+    let running = OtherOperation::find(&history, &lock).map(|other| other.describe_with_advice());
+    let running = running.or(on_host).filter(|_| needs_lock);
     // Only a warning needs this folder, so a hung one must not block the plan.
     let newest = timeout(FOLDER_TIMEOUT, lister.newest(snapshot_dir(settings), &history)).await;
     let newest = newest.ok().and_then(Result::ok).flatten();
     let input = PlanInput {
         view,
         cluster_name: &name,
+        endpoints: &endpoints,
         rates: &history.rates,
         last_snapshot: newest.as_ref().map(|s| s.taken_at),
         last_snapshot_file: newest.as_ref().map(|s| s.path.as_path()),
@@ -250,6 +257,7 @@ async fn plan(
         different_data: &history.different_data,
         snapshot_space: space.as_ref(),
         running_operation: running.as_deref(),
+        is_lock_read: lock != LockStatus::Unknown,
         test_key: &test_key,
         options: Some(&command.options),
     };

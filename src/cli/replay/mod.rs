@@ -77,7 +77,8 @@ pub(super) fn show(
 }
 
 fn anonymise(recording: &Recording, to: &Path) -> Result<Exit> {
-    let names = vec![(recording.meta().name.clone(), "cluster-name".to_owned())];
+    let meta = recording.meta();
+    let names = [&meta.name, &meta.endpoints].map(|name| (name.clone(), "cluster-name".to_owned())).to_vec();
     let mut anonymiser = Anonymiser::for_recording(names);
     // All names must be known before the first entry is written: the paths of journal and snapshots come before the
     // first view.

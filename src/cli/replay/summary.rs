@@ -175,7 +175,7 @@ pub(super) fn summarise(recording: &Recording) -> RecordingSummary {
         seconds: length.as_secs_f64(),
     };
     RecordingSummary {
-        name: meta.name.clone(),
+        name: state.access.cluster_name(state.view.cluster_id),
         cluster_id: state.view.cluster_id,
         lab: meta.lab,
         anonymised: meta.anonymised,
@@ -322,7 +322,7 @@ mod tests {
             match entry {
                 RecordingEntry::Meta(meta) => {
                     meta.lost = vec![format!("lost {EVIL}")];
-                    for text in [&mut meta.name, &mut meta.etcdtop, &mut meta.origin] {
+                    for text in [&mut meta.name, &mut meta.endpoints, &mut meta.etcdtop, &mut meta.origin] {
                         text.push_str(EVIL);
                     }
                     meta.notices = vec![format!("notice {EVIL}")];

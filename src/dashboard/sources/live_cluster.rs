@@ -27,6 +27,7 @@ use crate::dashboard::tasks::endpoint_lookup::look_up;
 use crate::dashboard::tasks::host_clock::HostClock;
 use crate::dashboard::tasks::join;
 use crate::dashboard::tasks::key_tasks::KeyTasks;
+use crate::dashboard::tasks::lock_reader::follow_lock;
 use crate::dashboard::tasks::look_back::LookBack;
 use crate::dashboard::tasks::operation_runner::OperationRunner;
 use crate::dashboard::tasks::session_recorder::SessionRecorder;
@@ -38,6 +39,7 @@ use crate::lab::snapshot_folder;
 use crate::model::coach::CoachView;
 use crate::model::text::printable;
 use crate::model::{ClusterId, ClusterView};
+use crate::ops::other_operation::LockStatus;
 use crate::ops::{SnapshotLister, StopMode, StopReason};
 use crate::poll::{ClusterPoller, HostDemand, PollOptions, known_members, merge};
 use crate::recording::RecordingEntry;
@@ -80,7 +82,10 @@ impl<'a> ClusterOptions<'a> {
         } else {
             PollTarget::Ready(PollOptions::from_settings(settings, access, endpoints)?)
         };
-        Ok(Self::with_target(settings, target, settings.cluster_name(), settings.access_line()))
+        let name = settings.context_name().unwrap_or_default().to_owned();
+        let mut options = Self::with_target(settings, target, name, settings.access_line());
+        options.session.endpoints = settings.given_endpoints();
+        Ok(options)
     }
 
     /// The cluster of a lab in this folder.
@@ -153,6 +158,8 @@ struct ClusterSource<'a> {
     poller: Option<ClusterPoller>,
     views: Option<watch::Receiver<Arc<ClusterView>>>,
     host_task: Option<(HostDemand, JoinSet<()>)>,
+    lock: Option<watch::Receiver<LockStatus>>,
+    lock_task: JoinSet<()>,
     deletion: DeleteMeasurement,
     operations: OperationRunner,
     snapshots: SnapshotTasks,
@@ -181,6 +188,8 @@ impl<'a> ClusterSource<'a> {
             poller: None,
             views: None,
             host_task: None,
+            lock: None,
+            lock_task: JoinSet::new(),
             deletion: DeleteMeasurement::default(),
             operations: OperationRunner::new(settings, options.lab_folder),
             snapshots: SnapshotTasks::new(state.operations.snapshot_path.clone()),
@@ -218,6 +227,8 @@ impl<'a> ClusterSource<'a> {
         self.snapshots.cluster = Some(Arc::clone(&lister));
         self.operations.cluster = Some(lister);
         self.views = Some(poller.views());
+        let (lock, task) = follow_lock(&poller);
+        (self.lock, self.lock_task) = (Some(lock), task);
         if let Some(scenario) = self.scenario {
             scenario.follow(poller.views());
         }
@@ -257,6 +268,7 @@ impl<'a> ClusterSource<'a> {
                     }
                     return Ok(vec![Message::Recorded(entry)]);
                 }
+                Some(lock) = next_value(&mut self.lock) => return Ok(vec![Message::Lock(lock)]),
                 message = self.deletion.next() => return Ok(Vec::from_iter(message)),
                 message = self.snapshots.next() => return Ok(vec![message]),
                 Some(event) = self.keys.next() => return Ok(vec![Message::Keys(event)]),

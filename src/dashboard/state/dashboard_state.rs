@@ -18,29 +18,23 @@ use super::message::{Effect, Screen};
 use super::overlay::Overlay;
 use super::replay::Replay;
 use super::snapshot_folder::SnapshotFolder;
+use super::toast::{Toast, ToastQueue};
 use crate::config::ThemeName;
 use crate::diagnose::FlapFilter;
 use crate::model::coach::CoachView;
 use crate::model::event::EventKind;
 use crate::model::finding::FindingKey;
 use crate::model::hashes::HashCheck;
+use crate::model::ids::cluster_name;
 use crate::model::revisions::RevisionRange;
 use crate::model::units::age;
-use crate::model::{ClusterView, Event, Finding, MemberId, Revision, Severity, Verdict};
+use crate::model::{ClusterId, ClusterView, Event, Finding, MemberId, Revision, Severity, Verdict};
 use crate::ops::Plan;
 use crate::ops::delete::DeleteTarget;
 use crate::ops::operation::Operation;
 use crate::ops::operation_history::{OperationHistory, PastOperation};
+use crate::ops::other_operation::{LockStatus, OtherOperation};
 use crate::poll::history::{COARSE_SPAN, ClusterHistory, FINE_SPAN};
-
-/// A message at the bottom that disappears by itself.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Toast {
-    /// Safe to print.
-    pub text: String,
-    pub is_error: bool,
-    pub until: Timestamp,
-}
 
 /// The colours of the terminal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -76,8 +70,10 @@ impl Default for DisplayStyle {
 /// Texts of the header that do not change during the session.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SessionInfo {
-    /// The name of the context or cluster. If empty, the endpoints are shown.
+    /// The name of the context. It is empty without one.
     pub name: String,
+    /// The endpoints that the user gave, in short. It is empty if a context selects the cluster.
+    pub endpoints: String,
     /// Where endpoints and certificates come from, such as `--endpoints` or `kubeadm, /etc/kubernetes/pki/etcd`.
     pub origin: String,
     /// Why changes are not possible, such as `--read-only`.
@@ -87,6 +83,13 @@ pub struct SessionInfo {
     pub follower: bool,
 }
 
+impl SessionInfo {
+    /// See [`cluster_name`].
+    pub fn cluster_name(&self, id: Option<ClusterId>) -> String {
+        cluster_name(&self.name, id, &self.endpoints)
+    }
+}
+
 #[derive(Clone, Debug, Default)]
 pub struct OperationsState {
     /// The running operation, or the last one of this session. It runs from the moment of its confirmation.
@@ -94,6 +97,8 @@ pub struct OperationsState {
     /// The operation is confirmed, but its journal is not open yet. It can still be refused.
     pub is_starting: bool,
     pub history: OperationHistory,
+    /// Recordings do not contain it.
+    pub lock: LockStatus,
     pub snapshot_path: PathBuf,
     /// The test key, which proves that writes work.
     pub proof_key: String,
@@ -132,6 +137,14 @@ impl OperationsState {
         self.operation.as_ref().filter(|o| o.is_running())
     }
 
+    /// The operation that another process runs on this cluster.
+    pub fn elsewhere(&self) -> Option<OtherOperation> {
+        // The lock and the journal are read with a delay, so they can still show the operation of this dashboard.
+        let own = self.operation.as_ref().map(|o| &o.plan.id);
+        OtherOperation::find(&self.history, &self.lock)
+            .filter(|other| own.is_none() || other.plan.as_ref() != own)
+    }
+
     /// Whether an operation of the journal still runs, here or in another etcdtop.
     pub fn is_running(&self, past: &PastOperation) -> bool {
         self.running().is_some_and(|o| o.plan.id == past.plan)
@@ -154,7 +167,6 @@ pub(super) const CHART_SPANS: [Duration; 6] = [
     Duration::from_secs(2 * 3_600),
     COARSE_SPAN,
 ];
-const MESSAGE_TIME: Duration = Duration::from_secs(4);
 /// The poll intervals for `+` and `-`, in milliseconds.
 const INTERVALS: [u64; 8] = [250, 500, 1_000, 2_000, 5_000, 10_000, 30_000, 60_000];
 
@@ -198,6 +210,7 @@ pub struct State {
     pub coach: Option<Box<CoachView>>,
     pub overlay: Option<Overlay>,
     pub toast: Option<Toast>,
+    pub(super) toasts: ToastQueue,
     pub interval: Duration,
     pub mouse: bool,
     /// Whether the terminal shows the progress of an operation and a notification at its end.
@@ -269,6 +282,7 @@ impl State {
             coach: None,
             overlay: None,
             toast: None,
+            toasts: ToastQueue::default(),
             interval,
             mouse: false,
             notifies: false,
@@ -286,12 +300,6 @@ impl State {
             size: (80, 24),
             effects: Vec::new(),
         }
-    }
-
-    /// Shows a message at the bottom for a few seconds.
-    pub fn show_message(&mut self, text: impl Into<String>, is_error: bool) {
-        let until = self.wall_time.checked_add(MESSAGE_TIME).unwrap_or(self.wall_time);
-        self.toast = Some(Toast { text: text.into(), is_error, until });
     }
 
     /// Adds an event of etcdtop itself to the timeline.
@@ -328,13 +336,6 @@ impl State {
 
     pub fn format_time(&self, at: Timestamp, format: &str) -> String {
         at.to_zoned(self.zone.clone()).strftime(format).to_string()
-    }
-
-    pub(super) fn at_wall(&mut self, now: Timestamp) {
-        self.wall_time = now;
-        if self.toast.as_ref().is_some_and(|t| t.until <= now) {
-            self.toast = None;
-        }
     }
 
     pub fn add_notice(&mut self, line: &str) {
@@ -406,10 +407,14 @@ impl State {
     /// Until the user zooms, the time axis grows with the history up to 15 minutes. On the Storage screen it grows
     /// further, because sizes change slowly.
     pub fn chart_span(&self) -> Duration {
+        self.zoom.unwrap_or_else(|| self.growing_span())
+    }
+
+    pub(super) fn growing_span(&self) -> Duration {
         // While the user looks back, the axis still ends now.
         let known = if self.replay.is_some() { self.live_state() } else { self }.history.span();
         let wanted = if self.screen == Screen::Storage { known } else { known.min(FINE_SPAN) };
-        self.zoom.or(CHART_SPANS.into_iter().find(|span| wanted <= *span)).unwrap_or(COARSE_SPAN)
+        CHART_SPANS.into_iter().find(|span| wanted <= *span).unwrap_or(COARSE_SPAN)
     }
 
     /// Also limits the scroll position, so that one step back always has an effect.

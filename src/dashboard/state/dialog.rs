@@ -1,7 +1,7 @@
-//! The dialog of a plan, with its confirmation. Everything in it is fixed when it opens, because the row under the
-//! cursor may change.
+//! The dialog of a plan, with its confirmation. Its target is fixed when it opens, because the row under the cursor may change.
 
 mod context;
+mod replan;
 
 use std::time::Duration;
 
@@ -19,7 +19,6 @@ use crate::ops::member_request::MemberRequest;
 use crate::ops::plan::{
     CheckResult, KeepRevisions, Plan, PlanRequest, PreflightCheck, StepAction, VerifyLevel,
 };
-use crate::ops::restart::RestartGoal;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PlanField {
@@ -142,16 +141,22 @@ impl PlanDialog {
             enter_presses: EnterPresses::default(),
             context,
         };
-        if dialog.required_name().is_some() {
-            dialog.focus = PlanField::Name;
-        }
-        let is_empty = |field: Option<&Input>| field.is_some_and(|input| input.value().is_empty());
-        if is_empty(dialog.new_name.as_ref()) {
-            dialog.focus = PlanField::NewName;
-        } else if is_empty(dialog.peer_urls.as_ref()) {
-            dialog.focus = PlanField::PeerUrls;
-        }
+        dialog.focus = dialog.first_field();
         Ok(dialog)
+    }
+
+    /// The first field that the user must fill in, or else "Cancel".
+    fn first_field(&self) -> PlanField {
+        let is_empty = |field: Option<&Input>| field.is_some_and(|input| input.value().is_empty());
+        if is_empty(self.new_name.as_ref()) {
+            PlanField::NewName
+        } else if is_empty(self.peer_urls.as_ref()) {
+            PlanField::PeerUrls
+        } else if self.required_name().is_some() {
+            PlanField::Name
+        } else {
+            PlanField::Cancel
+        }
     }
 
     /// The fields in the order of Tab.
@@ -191,7 +196,7 @@ impl PlanDialog {
         self.context.view.at
     }
 
-    /// A member when the dialog opened.
+    /// A member at the time of the plan.
     pub fn member(&self, id: MemberId) -> Option<&MemberView> {
         self.context.view.member(id)
     }
@@ -225,7 +230,7 @@ impl PlanDialog {
         DialogResult::Open
     }
 
-    const fn is_text_field(&self) -> bool {
+    pub const fn is_text_field(&self) -> bool {
         matches!(
             self.focus,
             PlanField::Name
@@ -235,6 +240,11 @@ impl PlanDialog {
                 | PlanField::Version
                 | PlanField::Quota
         )
+    }
+
+    /// Whether a typed letter goes into a field now.
+    pub fn takes_text(&self) -> bool {
+        self.is_text_field() || self.required_name().is_some()
     }
 
     /// Letters are for the name, also while a button or an option is selected.
@@ -422,21 +432,11 @@ impl PlanDialog {
                 self.replan();
             }
             PlanField::Version | PlanField::Quota => {
-                let (Some((version, quota)), PlanRequest::Restart(restart)) =
-                    (&mut self.goal, &mut self.request)
-                else {
-                    return;
-                };
-                let input = if self.focus == PlanField::Version { &mut *version } else { &mut *quota };
+                let Some((version, quota)) = &mut self.goal else { return };
+                let input = if self.focus == PlanField::Version { version } else { quota };
                 input.handle(request);
                 self.typed = Input::default();
-                match RestartGoal::parse(version.value(), quota.value()) {
-                    Ok(goal) => {
-                        restart.goal = goal;
-                        self.replan();
-                    }
-                    Err(reason) => self.plan.checks = vec![PreflightCheck::new(CheckResult::Block, reason)],
-                }
+                self.replan();
             }
             PlanField::Keep => {
                 if matches!(request, InputRequest::InsertChar(c) if !c.is_ascii_digit()) {
@@ -458,15 +458,6 @@ impl PlanDialog {
                 }
             }
             _ => {}
-        }
-    }
-
-    /// Makes the plan again from the same view with other options.
-    fn replan(&mut self) {
-        match make_plan(&self.request, &self.context, self.snapshot_first) {
-            Ok(plan) => self.plan = plan,
-            // The earlier plan does not match the fields any more.
-            Err(error) => self.plan.checks = vec![PreflightCheck::new(CheckResult::Block, error.to_string())],
         }
     }
 }

@@ -61,8 +61,11 @@ impl Action {
                 state.list(state.screen.list()).rows.is_empty().then_some("nothing is selected")
             }
             ActionId::Show(Screen::Member) if state.view.members.is_empty() => Some("no member yet"),
-            ActionId::Stop if state.running_now().is_none() => Some("no operation runs"),
-            ActionId::Stop => None,
+            ActionId::Stop if state.running_now().is_some() => None,
+            ActionId::Stop if state.live_state().operations.elsewhere().is_some() => {
+                Some("the operation runs in another etcdtop: stop it there")
+            }
+            ActionId::Stop => Some("no operation runs"),
             ActionId::Sort if state.screen.sort_columns().is_empty() => {
                 Some("this screen has no table to sort")
             }

@@ -20,7 +20,7 @@ use crate::snapshot::SavedSnapshot;
 /// Tables show the p99 of this time.
 pub const LATENCY_WINDOW: Duration = Duration::from_secs(60);
 /// The Overview has a row for this many members at 80x24. With more, the leader and members with a problem come first.
-const ALWAYS_VISIBLE_MEMBERS: usize = 5;
+pub const ALWAYS_VISIBLE_MEMBERS: usize = 5;
 
 pub trait ListRow {
     fn key(&self) -> Option<RowKey>;
@@ -43,13 +43,15 @@ pub struct ShownRows<'a, R: ?Sized> {
     pub rows: Vec<&'a R>,
     /// An index into `rows`. It is 0 if the selected row is gone or hidden.
     pub position: usize,
+    /// False while the selected member is not in the cluster. No other member takes its place, because keys would act on that one.
+    pub has_selection: bool,
     /// Includes the rows that the filter hides.
     pub total: usize,
 }
 
 impl<'a, R: ?Sized> ShownRows<'a, R> {
     pub fn selected(&self) -> Option<&'a R> {
-        self.rows.get(self.position).copied()
+        self.rows.get(self.position).copied().filter(|_| self.has_selection)
     }
 }
 
@@ -57,18 +59,21 @@ impl<'a, R: ListRow + 'static> ShownRows<'a, R> {
     fn new(state: &State, list: ListId, all: impl IntoIterator<Item = &'a R>) -> Self {
         let mut rows = Vec::from_iter(all);
         let total = rows.len();
+        let selected = state.lists.selected.get(&list);
+        let is_gone =
+            |key: &RowKey| matches!(key, RowKey::Member(_)) && !rows.iter().any(|row| row.has_key(key));
+        let has_selection = !selected.is_some_and(is_gone);
         rows.retain(|row| state.lists.matches(list, || row.filter_text(state)));
         if let Some(column) = state.sort_column().filter(|_| state.screen.list() == list) {
             rows.sort_by_cached_key(|row| row.sort_value(state, column));
         }
-        let selected = state.lists.selected.get(&list);
         let position = selected.and_then(|key| rows.iter().position(|row| row.has_key(key)));
-        Self { rows, position: position.unwrap_or(0), total }
+        Self { rows, position: position.unwrap_or(0), has_selection, total }
     }
 
     fn into_dyn(self) -> ShownRows<'a, dyn ListRow> {
         let rows = self.rows.into_iter().map(|row| row as &dyn ListRow).collect();
-        ShownRows { rows, position: self.position, total: self.total }
+        ShownRows { rows, position: self.position, has_selection: self.has_selection, total: self.total }
     }
 }
 

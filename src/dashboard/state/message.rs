@@ -11,6 +11,7 @@ use crate::model::fleet::ContextRow;
 use crate::model::{Bytes, Severity};
 use crate::ops::Plan;
 use crate::ops::delete::{DeleteSize, DeleteTarget};
+use crate::ops::other_operation::LockStatus;
 use crate::recording::RecordingEntry;
 use crate::snapshot::{SavedSnapshot, SnapshotContents};
 
@@ -135,6 +136,8 @@ pub enum Message {
     Recording(RecordingEvent),
     /// Events of the recording on screen, or of the last hour of a live cluster.
     Replay(ReplayEvent),
+    /// The cluster lock has changed.
+    Lock(LockStatus),
     Fleet(Vec<ContextRow>),
     Keys(KeysEvent),
 }

@@ -1,6 +1,7 @@
 //! The state of the dashboard, and how messages change it. No I/O and no widgets.
 
 mod bindings;
+pub mod burst;
 pub mod dashboard_state;
 pub mod dialog;
 mod disabled_reason;
@@ -21,6 +22,7 @@ pub mod prune;
 pub mod replay;
 pub mod replay_seeker;
 pub mod snapshot_folder;
+mod toast;
 pub mod update;
 
 pub use bindings::{Keymap, KeymapError};

@@ -38,6 +38,7 @@ impl State {
         swap(&mut self.interval, &mut other.interval);
         swap(&mut self.operations.operation, &mut other.operations.operation);
         swap(&mut self.operations.history, &mut other.operations.history);
+        swap(&mut self.operations.lock, &mut other.operations.lock);
         swap(&mut self.operations.follow_up, &mut other.operations.follow_up);
         swap(&mut self.snapshot_folder.listing, &mut other.snapshot_folder.listing);
         swap(&mut self.snapshot_folder.free_space, &mut other.snapshot_folder.free_space);

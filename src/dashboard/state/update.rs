@@ -38,6 +38,7 @@ use crate::recording::RecordingEntry;
 
 /// Returns what the event loop must do.
 pub fn update(state: &mut State, msg: Message) -> Vec<Effect> {
+    state.toasts.is_replying = matches!(msg, Message::Key(_) | Message::Paste(_) | Message::Click(..));
     delete::before_message(state, &msg);
     let is_input = matches!(msg, Message::Key(_) | Message::Wheel(_) | Message::Tick(_));
     match msg {
@@ -48,13 +49,18 @@ pub fn update(state: &mut State, msg: Message) -> Vec<Effect> {
         Message::Resize(width, height) => state.size = (width, height),
         Message::Replay(event) => replay::on_event(state, event),
         msg => {
+            let is_news = matches!(msg, Message::Recorded(_) | Message::Lock(_));
             state.with_newest(|state| on_change(state, msg));
+            if is_news {
+                plan_dialog::plan_again(state);
+            }
             replay::extend_to_now(state);
         }
     }
     if !is_input || state.keys.table.parent != Some(state.keys.location()) {
         state.update_key_table();
     }
+    state.toasts.is_replying = false;
     std::mem::take(&mut state.effects)
 }
 
@@ -71,6 +77,7 @@ fn on_change(state: &mut State, msg: Message) {
         Message::DeletionMeasured(target, size) => delete::on_size(state, &target, size),
         Message::Recording(event) => recording::on_event(state, event),
         Message::Keys(event) => keys::on_event(state, event),
+        Message::Lock(lock) => state.operations.lock = lock,
         Message::Fleet(rows) => fleet::on_rows(state, rows),
         Message::ClockSet(by) => view::on_clock_set(state, by),
         Message::Tick(now) => {
@@ -117,7 +124,7 @@ fn on_entry(state: &mut State, entry: RecordingEntry) {
 
 /// The next time at which the screen changes without a message. `None` if it does not.
 pub fn next_deadline(state: &State) -> Option<Timestamp> {
-    let toast = state.toast.as_ref().map(|t| t.until);
+    let toast = state.toast_deadline();
     if state.replay.is_some() || state.is_paused() {
         return toast;
     }
@@ -214,7 +221,11 @@ fn perform(state: &mut State, id: ActionId) {
             state.lists.is_editing = true;
         }
         ActionId::Sort => list::sort_by_next_column(state),
-        ActionId::Zoom => state.zoom = Some(next_field(&CHART_SPANS, state.chart_span(), 1)),
+        ActionId::Zoom => {
+            // After a full round, the axis grows again.
+            let next = next_field(&CHART_SPANS, state.chart_span(), 1);
+            state.zoom = (next != state.growing_span()).then_some(next);
+        }
         ActionId::Palette => {
             state.overlay = Some(Overlay::Palette { input: Input::default(), chosen: 0 });
         }

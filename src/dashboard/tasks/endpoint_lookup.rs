@@ -26,7 +26,7 @@ pub(crate) async fn look_up(
     views: watch::Sender<Arc<ClusterView>>,
     now: Arc<Notify>,
 ) -> Result<PollOptions> {
-    let domain = settings.cluster_name();
+    let domain = settings.selector();
     let options = || PollOptions::discover(&settings, access.clone());
     let show = |error: &Report| drop(views.send_replace(Arc::new(failure_view(&domain, error))));
     repeat(options, show, now).await

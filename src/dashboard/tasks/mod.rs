@@ -10,6 +10,7 @@ pub(super) mod fleet_poller;
 pub mod host_clock;
 pub(super) mod key_tasks;
 pub mod lab_follower;
+pub(super) mod lock_reader;
 pub(super) mod look_back;
 pub(super) mod operation_runner;
 pub(super) mod replay_thread;

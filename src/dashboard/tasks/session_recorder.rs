@@ -162,7 +162,8 @@ impl SessionRecorder {
             let at = state.live_state().data_time;
             self.ending = Some((recorder.path().to_owned(), spawn_blocking(move || recorder.finish(at))));
         } else if !self.is_busy() {
-            let name = file_name(&state.access.name, state.live_state().data_time, &state.zone);
+            let cluster = state.access.cluster_name(state.newest().cluster_id);
+            let name = file_name(&cluster, state.live_state().data_time, &state.zone);
             self.starting = Some(spawn_blocking(move || {
                 Recorder::create(&folder()?.join(name), None).map_err(|e| e.to_string())
             }));
@@ -228,6 +229,7 @@ fn meta(state: &State) -> RecordingMeta {
     RecordingMeta {
         etcdtop: env!("CARGO_PKG_VERSION").into(),
         name: state.access.name.clone(),
+        endpoints: state.access.endpoints.clone(),
         origin: state.access.origin.clone(),
         read_only: state.access.read_only.clone(),
         lab: state.access.lab,

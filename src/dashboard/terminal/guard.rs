@@ -13,7 +13,7 @@ use crossterm::terminal::{
     EnterAlternateScreen, LeaveAlternateScreen, disable_raw_mode, enable_raw_mode, size,
 };
 
-use super::{output, progress};
+use super::{input, output, progress};
 
 /// Whether etcdtop has changed the terminal. The panic hook and the drop must not both restore it.
 static HELD: AtomicBool = AtomicBool::new(false);
@@ -108,6 +108,7 @@ fn restore() {
     if !HELD.swap(false, Ordering::SeqCst) {
         return;
     }
+    input::discard_pending();
     // A frame may have been cut off, so the synchronized update is closed first.
     let mut text = b"\x1b[?2026l\x1b[0m".to_vec();
     text.extend_from_slice(progress::removal().as_bytes());

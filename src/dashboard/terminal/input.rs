@@ -1,13 +1,24 @@
 //! Turns keys, pastes, the mouse and size changes into messages.
 
+use std::time::{Duration, Instant};
+
 use crossterm::event::{
     Event, EventStream, KeyCode as CrosstermCode, KeyEvent, KeyEventKind, KeyModifiers, MouseButton,
     MouseEventKind,
 };
 use futures_util::FutureExt;
 use futures_util::stream::{SelectAll, StreamExt, select_all};
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::termios::{QueueSelector, tcflush};
 
 use crate::dashboard::state::{Key, KeyCode, Message};
+
+/// Input that never pauses must not keep the event loop from handling signals.
+const MAX_MESSAGES: usize = 4_096;
+/// After this time without input, no more of it is on the way.
+const DISCARD_PAUSE: Timespec = Timespec { tv_sec: 0, tv_nsec: 30_000_000 };
+/// A held key never pauses.
+const DISCARD_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// `SelectAll` polls the stream only after the stream has woken it. Each other poll would spin on a lock of crossterm and
 /// yield the CPU seven times, which delays a frame by tens of milliseconds on a busy host.
@@ -21,18 +32,56 @@ impl Default for TerminalInput {
 }
 
 impl TerminalInput {
-    /// `None` if the terminal was closed.
-    pub async fn next(&mut self) -> Option<Message> {
+    /// Waits for input, and returns all messages that have arrived together. Returns `None` if the terminal was closed.
+    pub async fn next(&mut self) -> Option<Vec<Message>> {
+        let mut messages = vec![self.next_message().await?];
+        let ready = std::iter::from_fn(|| self.next_message().now_or_never().flatten());
+        for message in ready.take(MAX_MESSAGES) {
+            messages.push(message);
+            join_arrow_key(&mut messages);
+        }
+        Some(messages)
+    }
+
+    /// crossterm reads 1 KiB each time that new input arrives. So the rest of a longer paste would come with the next key.
+    pub fn discard_unread(&self) {
+        // A closed terminal has no input.
+        let _ = tcflush(rustix::stdio::stdin(), QueueSelector::IFlush);
+    }
+
+    async fn next_message(&mut self) -> Option<Message> {
         loop {
             if let Some(msg) = message(self.0.next().await?.ok()?) {
                 return Some(msg);
             }
         }
     }
+}
 
-    /// Returns only a message that is already there.
-    pub fn ready(&mut self) -> Option<Message> {
-        self.next().now_or_never().flatten()
+/// crossterm reads Esc and a following arrow key (`1b 1b 5b 42`) as Esc, `[` and `B`.
+fn join_arrow_key(messages: &mut Vec<Message>) {
+    let [.., Message::Key(first), Message::Key(second), Message::Key(last)] = messages[..] else { return };
+    let code = match (first.code, second.code, last.code) {
+        (KeyCode::Esc, KeyCode::Char('['), KeyCode::Char('A')) => KeyCode::Up,
+        (KeyCode::Esc, KeyCode::Char('['), KeyCode::Char('B')) => KeyCode::Down,
+        (KeyCode::Esc, KeyCode::Char('['), KeyCode::Char('C')) => KeyCode::Right,
+        (KeyCode::Esc, KeyCode::Char('['), KeyCode::Char('D')) => KeyCode::Left,
+        _ => return,
+    };
+    messages.truncate(messages.len() - 2);
+    messages.push(Message::Key(Key::plain(code)));
+}
+
+/// Discards input until the terminal pauses. Otherwise the shell would run the rest of a pasted text.
+pub(super) fn discard_pending() {
+    let stdin = rustix::stdio::stdin();
+    let until = Instant::now() + DISCARD_TIMEOUT;
+    // The flush fails when the terminal is closed.
+    while tcflush(stdin, QueueSelector::IFlush).is_ok() && Instant::now() < until {
+        if !poll(&mut [PollFd::new(&stdin, PollFlags::IN)], Some(&DISCARD_PAUSE)).is_ok_and(|ready| ready > 0)
+        {
+            return;
+        }
     }
 }
 

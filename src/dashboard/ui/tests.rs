@@ -24,6 +24,7 @@ mod internals;
 mod keys;
 mod latency;
 mod lists;
+mod live_changes;
 mod operation;
 mod overview;
 mod replay;

@@ -98,9 +98,9 @@ impl OperationHistory {
         &self,
         wanted: &RestartRequest,
         view: &ClusterView,
-        cluster_name: &str,
+        selector: &str,
     ) -> Option<(Timestamp, RestartRequest)> {
-        let mut of_cluster = self.operations.iter().rev().filter(|past| past.cluster_name == cluster_name);
+        let mut of_cluster = self.operations.iter().rev().filter(|past| past.selector() == selector);
         let (past, request) = of_cluster.find_map(|past| Some((past, past.restart_request()?)))?;
         let at = past.at.filter(|at| view.at.duration_since(*at).as_hours() < 24)?;
         let mut rest = past.resumed_restart(request);

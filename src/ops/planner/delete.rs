@@ -69,7 +69,7 @@ impl PlanBuilder<'_> {
         }
         let others = size.keys.saturating_sub(size.below_slash);
         if target.lacks_slash() && size.below_slash == 0 {
-            self.warn("the prefix has no slash at its end: it covers every name that starts with it");
+            self.warn("the prefix has no final slash: it also covers longer names");
         } else if target.lacks_slash() && others > 0 {
             self.block(format!(
                 "the prefix has no slash at its end: it covers {} with a slash after the prefix and {} without. Add the slash, and delete the others separately",

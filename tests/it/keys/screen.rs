@@ -72,8 +72,9 @@ async fn nospace_screen_leads_to_the_delete_of_one_resource() {
     p.keys("8");
     p.wait("▸events");
     p.open_plan("X", " to confirm:");
-    p.keys(&endpoint);
-    p.wait(&format!("confirm: {endpoint}"));
+    let name = cluster.short_name();
+    p.keys(&name);
+    p.wait(&format!("confirm: {name}"));
     p.keys("\t\r");
     p.wait(": done");
     assert_eq!(cluster.etcdctl(&["get", "/", "--prefix", "--keys-only"]).trim(), "/registry/pods/shop/web");

@@ -134,6 +134,13 @@ impl TestCluster {
         Self::start(LabClusterOptions { version: Some(version.into()), ..LabClusterOptions::default() }).await
     }
 
+    /// The name that etcdtop shows without a context: `etcd-` and the first four digits of the cluster id.
+    pub fn short_name(&self) -> String {
+        let list: serde_json::Value =
+            serde_json::from_str(&self.etcdctl(&["member", "list", "-w", "json"])).unwrap();
+        format!("etcd-{}", &format!("{:x}", list["header"]["cluster_id"].as_u64().unwrap())[..4])
+    }
+
     pub fn endpoints_text(&self) -> String {
         self.endpoints().iter().map(|e| e.raw().to_owned()).collect::<Vec<_>>().join(",")
     }

@@ -5,10 +5,24 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use portable_pty::{CommandBuilder, ExitStatus};
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::fs::{Mode, OFlags};
 
 use super::cluster::program;
 use super::pty_process::{PtyProcess, size};
 use super::{wait_for, wait_timeout};
+
+/// The time between two keys of a very fast typist. Keys with less than 10 ms between them are a paste.
+const KEY_PAUSE: Duration = Duration::from_millis(15);
+
+/// The number of bytes of the first key: a character, or an escape sequence.
+fn key_length(keys: &str) -> usize {
+    match keys.as_bytes() {
+        [0x1b, b'[', rest @ ..] => 3 + rest.iter().position(|b| (b'@'..=b'~').contains(b)).unwrap(),
+        [0x1b, b'O', ..] => 3,
+        _ => keys.chars().next().map_or(0, char::len_utf8),
+    }
+}
 
 pub struct Pty {
     output: Arc<Mutex<PtyOutput>>,
@@ -96,10 +110,43 @@ impl Pty {
         Self { output, process: process.unwrap(), is_reader_paused }
     }
 
-    /// Types keys, as bytes that a terminal sends for them.
+    /// Types keys like a user: each one after the program has read the one before. `keys` has the bytes that a terminal sends.
     pub fn keys(&mut self, keys: &str) {
-        // If a busy program reads Esc together with the next key, it takes both for Alt and that key. This code has no other meaning.
-        self.process.write(if keys == "\x1b" { "\x1b[27u" } else { keys }).unwrap();
+        let mut rest = keys;
+        while !rest.is_empty() {
+            let (key, after) = rest.split_at(key_length(rest));
+            self.send(key);
+            rest = after;
+        }
+    }
+
+    /// Writes all bytes at once, like a paste or a link that has stalled.
+    pub fn send(&mut self, bytes: &str) {
+        self.process.write(bytes).unwrap();
+        // A program that is stopped or busy with something else does not read.
+        let deadline = Instant::now() + Duration::from_secs(5);
+        while (self.has_unread_input() || self.is_handling_input()) && Instant::now() < deadline {
+            std::thread::sleep(Duration::from_millis(1));
+        }
+        std::thread::sleep(KEY_PAUSE);
+    }
+
+    fn has_unread_input(&self) -> bool {
+        let flags = OFlags::RDONLY | OFlags::NOCTTY | OFlags::NONBLOCK | OFlags::CLOEXEC;
+        let Ok(device) = rustix::fs::open(self.device(), flags, Mode::empty()) else { return false };
+        let mut polled = [PollFd::new(&device, PollFlags::IN)];
+        poll(&mut polled, Some(&Timespec::default())).is_ok() && polled[0].revents() == PollFlags::IN
+    }
+
+    /// Whether the event loop or the thread that reads the terminal runs or waits for a CPU. Other threads have other names.
+    fn is_handling_input(&self) -> bool {
+        let Some(pid) = self.process.master.process_group_leader() else { return false };
+        let threads: Vec<_> =
+            std::fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten().collect();
+        // The reader wakes the main thread before it sleeps, so the main thread is checked last.
+        threads.iter().rev().any(|thread| {
+            std::fs::read_to_string(thread.path().join("stat")).is_ok_and(|stat| stat.contains("(etcdtop) R"))
+        })
     }
 
     pub fn screen(&self) -> String {
@@ -137,21 +184,10 @@ impl Pty {
         }
     }
 
-    /// Opens a plan with `key` until its dialog has `text`. Returns the screen. A dialog keeps the state of the cluster from when
-    /// it opened, so a member that is slow for a moment blocks the plan or adds a warning.
+    /// Opens a plan with `key`, and waits until its dialog has `text`. Returns the screen.
     pub fn open_plan(&mut self, key: &str, text: &str) -> String {
-        let deadline = Instant::now() + wait_timeout();
-        loop {
-            self.keys(key);
-            let screen = self.wait("f1 checks");
-            if screen.contains(text) {
-                return screen;
-            }
-            assert!(Instant::now() < deadline, "timed out waiting for a plan with {text:?}:\n{screen}");
-            self.keys("\x1b");
-            self.wait_until("the closed dialog", |s| !s.contains("f1 checks"));
-            std::thread::sleep(Duration::from_millis(500));
-        }
+        self.keys(key);
+        self.wait_until(text, |screen| screen.contains("f1 checks") && screen.contains(text))
     }
 
     /// Types `keys` until `check` returns true for the screen. The long pause lets a busy program answer first.

@@ -12,11 +12,13 @@ use crate::ops::plan::{CheckResult, Plan, PlanRequest, PreflightCheck};
 use crate::ops::planner::{self, PlanError, PlanInput};
 use crate::snapshot::FolderSpace;
 
-/// The data at the time when the dialog opened.
+/// The data that the plan on screen was made from.
 #[derive(Clone, Debug)]
 pub struct DialogContext {
     pub view: Arc<ClusterView>,
     pub cluster_name: String,
+    /// See [`Plan::endpoints`].
+    pub endpoints: String,
     /// Defragmentation speed of each member, from earlier operations.
     pub rates: BTreeMap<MemberId, f64>,
     pub last_snapshot: Option<Timestamp>,
@@ -25,6 +27,7 @@ pub struct DialogContext {
     /// The snapshot folder, or why it cannot be used.
     pub snapshot_space: Option<Result<FolderSpace, String>>,
     pub running_operation: Option<String>,
+    pub is_lock_read: bool,
     pub snapshots: PathBuf,
     /// The test key, which proves that writes work.
     pub test_key: String,
@@ -42,6 +45,7 @@ pub(super) fn make_plan(
         PlanInput {
             view: &context.view,
             cluster_name: &context.cluster_name,
+            endpoints: &context.endpoints,
             rates: &context.rates,
             last_snapshot: context.last_snapshot,
             last_snapshot_file: None,
@@ -49,6 +53,7 @@ pub(super) fn make_plan(
             different_data: &context.different_data,
             snapshot_space: context.snapshot_space.as_ref(),
             running_operation: context.running_operation.as_deref(),
+            is_lock_read: context.is_lock_read,
             test_key: &context.test_key,
             options: context.continues.as_ref().map(|past| &past.options),
         },
@@ -56,12 +61,13 @@ pub(super) fn make_plan(
     let Some(past) = &context.continues else { return Ok(plan) };
     let mut plan = Plan { continues: Some(past.plan.clone()), ..plan };
     plan.consequences.insert(0, "Resumes the interrupted operation with its remaining steps.".into());
-    if !past.cluster_name.is_empty() && past.cluster_name != context.cluster_name {
+    let selector = if context.endpoints.is_empty() { &context.cluster_name } else { &context.endpoints };
+    if !past.selector().is_empty() && past.selector() != selector {
         plan.checks.push(PreflightCheck::new(
             CheckResult::Warn,
             format!(
-                "it was started on {}, this is {}: resume only if both names mean the same cluster",
-                past.cluster_name, context.cluster_name
+                "it was started on {}, this is {selector}: resume only if both names mean the same cluster",
+                past.selector()
             ),
         ));
     }

@@ -138,13 +138,23 @@ fn each_scenario_step_is_in_the_timeline_once() {
         ]
     );
     assert!(s.overlay.is_none() && s.screen == Screen::Overview, "it opens nothing by itself");
-    assert!(s.toast.as_ref().is_some_and(|t| t.text.starts_with("lab: solved")));
+    assert!(last_message(&mut s).0.starts_with("lab: solved"));
     update(&mut s, Message::Recorded(RecordingEntry::Coach(Box::new(sample_coach_view()))));
     assert!(s.timeline.back().unwrap().line.starts_with("lab: step 1"), "it was restarted");
     let lost = CoachView { state: ScenarioState::Lost("m2's data is gone".into()), ..sample_coach_view() };
     update(&mut s, Message::Recorded(RecordingEntry::Coach(Box::new(lost))));
     assert_eq!(s.timeline.back().unwrap().line, "lab: lost: m2's data is gone");
-    assert!(s.toast.as_ref().is_some_and(|t| t.is_error));
+    assert!(last_message(&mut s).1);
+}
+
+/// Lets all messages pass. Returns the text of the last one, and whether it is an error.
+fn last_message(s: &mut State) -> (String, bool) {
+    let next = || {
+        let (toast, until) = s.toast.clone().zip(s.toast_deadline())?;
+        update(s, Message::Tick(until));
+        Some((toast.text, toast.is_error))
+    };
+    std::iter::from_fn(next).last().unwrap()
 }
 
 #[test]

@@ -26,6 +26,7 @@ pub(super) fn before_message(state: &mut State, message: &Message) {
     }
     if matches!(message, Message::Key(_) | Message::Paste(_) | Message::Wheel(_) | Message::Click(..)) {
         state.operations.pending_deletion = None;
+        state.toast.take_if(|toast| toast.text == COUNTING);
         state.show_message(CANCELLED, false);
     } else if state.toast.as_ref().is_none_or(|toast| toast.text == COUNTING) {
         state.show_message(COUNTING, false);

@@ -37,16 +37,9 @@ pub(super) fn update_finding(state: &mut State) {
 
 /// `None` if there is no interrupted operation.
 fn finding(state: &State) -> Option<Finding> {
-    if state.operations.running().is_some() {
-        return None;
-    }
     let history = &state.operations.history;
-    if let Some((last, holder)) = history.running_elsewhere() {
-        let line = format!("{} runs in another etcdtop ({holder})", last.title);
-        let meaning = "Only one operation at a time may change a cluster, and this process holds the lock. If its \
-            terminal was closed, it finishes the running step and exits.";
-        let next = format!("wait for it; {} reads the journal again", state.keymap.first(ActionId::PollNow));
-        return Some(Finding::new(RULE, None, Severity::Note, line, &next, meaning));
+    if state.operations.running().is_some() || history.running_elsewhere().is_some() {
+        return None;
     }
     let open = history.resumable_operation()?;
     let key = state.keymap.first(ActionId::Resume);

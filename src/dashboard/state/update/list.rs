@@ -1,19 +1,47 @@
 //! Selects, sorts and copies the rows of a list.
 
-use crate::dashboard::state::list::{ListId, SortColumn};
+use crate::dashboard::state::list::{ListId, RowKey, SortColumn};
 use crate::dashboard::state::list_rows::ListRow;
-use crate::dashboard::state::{Effect, State};
+use crate::dashboard::state::{ActionId, Effect, State};
+use crate::model::MemberId;
 use crate::model::keys::KeyGroup;
 
 /// Returns whether another row is selected now.
 pub(super) fn select_by(state: &mut State, list: ListId, rows: i16) -> bool {
     let shown = state.list(list);
-    let from = shown.position;
+    if !shown.has_selection && rows == 0 {
+        return false;
+    }
+    // Without a selection, one step down selects the first row.
+    let rows = if shown.has_selection { rows } else { rows.saturating_sub(1) };
+    let (from, had_selection) = (shown.position, shown.has_selection);
     let to = from.saturating_add_signed(rows.into()).min(shown.rows.len().saturating_sub(1));
     if let Some(key) = shown.rows.get(to).and_then(|row| row.key()) {
         state.lists.selected.insert(list, key);
     }
-    to != from
+    to != from || !had_selection
+}
+
+/// Keeps the selection on the member that was selected before a new view, and says so if that member is gone.
+pub(super) fn follow_member(state: &mut State, id: MemberId, name: &str) {
+    let is_other_selected = |state: &State| state.members().selected().is_some_and(|m| m.id != Some(id));
+    let is_gone = state.view.member(id).is_none();
+    if is_gone || is_other_selected(state) {
+        state.lists.selected.insert(ListId::Members, RowKey::Member(id));
+    }
+    if is_gone {
+        let key = state.keymap.first(ActionId::NextMember);
+        state.show_message(
+            format!("{name} has left the cluster, so no member is selected: {key} selects one"),
+            true,
+        );
+    } else if is_other_selected(state) && !state.lists.is_editing {
+        state.lists.filters.remove(&ListId::Members);
+        state.show_message(
+            format!("{name} does not match the filter any more, so the filter was cleared"),
+            true,
+        );
+    }
 }
 
 /// Keeps the selection on its row when the order of the rows changes.

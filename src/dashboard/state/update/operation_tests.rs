@@ -178,9 +178,8 @@ fn quit_during_an_operation_asks_and_interrupted_operation_is_shown() {
     // Another process holds the lock, so the operation still runs and cannot be resumed.
     let running = OperationHistory { lock_holder: Some("process 7".into()), ..s.operations.history.clone() };
     update(&mut s, Message::Recorded(RecordingEntry::Journal(Box::new(running))));
-    let lines: Vec<_> =
-        s.findings.iter().filter(|f| f.key.rule == "interrupted").map(|f| f.line.as_str()).collect();
-    assert_eq!(lines, ["Rolling defragmentation of prod runs in another etcdtop (process 7)"]);
+    assert!(s.findings.iter().all(|f| f.key.rule != "interrupted"), "{:?}", s.findings);
+    assert_eq!(s.operations.elsewhere().unwrap().title, "Rolling defragmentation of prod");
 }
 
 /// A healthy cluster `prod` with a rolling defragmentation that was just confirmed.

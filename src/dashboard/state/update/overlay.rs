@@ -9,6 +9,8 @@ use crate::dashboard::state::overlay::Overlay;
 use crate::dashboard::state::palette::{self, PaletteEntry};
 use crate::dashboard::state::{ActionId, Key, KeyCode, State, keymap};
 
+const PASTE_IGNORED: &str = "this looks like pasted text and is ignored: press keys one at a time";
+
 /// Explains the screen, or the plan in an open dialog.
 pub(super) fn explain(state: &mut State) {
     let under = state.overlay.take().map(Box::new);
@@ -87,6 +89,9 @@ fn run(state: &mut State, entry: &PaletteEntry) {
     let reason = keymap::action(entry.action()).and_then(|a| a.disabled_reason(state));
     match (entry, reason) {
         (_, Some(reason)) => state.show_message(reason, true),
+        _ if state.is_paste && matches!(entry.action(), ActionId::Quit | ActionId::Stop) => {
+            state.show_message(PASTE_IGNORED, true);
+        }
         (PaletteEntry::Action(action), None) => perform(state, action.id),
         (PaletteEntry::Member(index), None) => {
             // A filter may hide the member.
@@ -106,9 +111,9 @@ fn run(state: &mut State, entry: &PaletteEntry) {
 pub(super) fn on_paste(state: &mut State, text: &str) {
     let input = match &mut state.overlay {
         Some(Overlay::Palette { input, .. } | Overlay::GoToTime { input }) => input,
-        Some(Overlay::Plan(dialog)) => return dialog.paste(text),
+        Some(Overlay::Plan(dialog)) if dialog.is_text_field() => return dialog.paste(text),
         None if state.lists.is_editing => state.lists.filters.entry(state.screen.list()).or_default(),
-        _ => return,
+        _ => return state.show_message(PASTE_IGNORED, true),
     };
     for c in text.chars().filter(|c| !c.is_control()).take(200) {
         input.handle(InputRequest::InsertChar(c));

@@ -13,6 +13,7 @@ use crate::ops::conditions::membership::listed;
 use crate::ops::delete::DeleteRequest;
 use crate::ops::member_request::{MemberRequest, NewMember};
 use crate::ops::operation::Operation;
+use crate::ops::other_operation::LockStatus;
 use crate::ops::plan::{DefragOptions, KeepRevisions, PlanRequest, VerifyLevel};
 use crate::ops::restart::{RestartGoal, RestartRequest};
 use crate::ops::{Plan, last_snapshot};
@@ -34,7 +35,7 @@ pub(super) fn open(state: &mut State, id: ActionId) {
             | ActionId::RemoveMember
             | ActionId::ReplaceMember,
             None,
-        ) => Err("no member is selected"),
+        ) => Err("no member is selected: select one first"),
         (ActionId::Defragment, Some((Role::Learner, _))) => Err("etcd does not defragment learners"),
         (ActionId::Defragment, Some((_, member))) => {
             Ok(PlanRequest::Defragment(DefragOptions { members: vec![member], ..DefragOptions::default() }))
@@ -102,6 +103,25 @@ pub(super) fn open_request(state: &mut State, id: Option<ActionId>, request: Pla
     }
 }
 
+/// Lets an open dialog follow the cluster until its checks have cleared.
+pub(super) fn plan_again(state: &mut State) {
+    let Some(Overlay::Plan(dialog)) = &state.overlay else { return };
+    if !dialog.is_waiting_for_checks() {
+        return;
+    }
+    let id = match dialog.request {
+        _ if dialog.is_resume() => Some(ActionId::Resume),
+        PlanRequest::Snapshot { .. } => Some(ActionId::Snapshot),
+        _ => None,
+    };
+    let context = dialog_context(state, id, state.newest());
+    if let Some(Overlay::Plan(dialog)) = &mut state.overlay
+        && dialog.update_checks(context)
+    {
+        state.show_message("a check passes now: the plan was updated", false);
+    }
+}
+
 /// Only a compaction up to a deletion frees its space, and under NOSPACE the deletion has the newest revisions.
 fn recovery_keep(state: &State, view: &ClusterView) -> u64 {
     if state.operations.history.has_uncompacted_deletion(view) { 0 } else { revisions_to_keep(view) }
@@ -123,15 +143,17 @@ fn dialog_context(state: &State, id: Option<ActionId>, view: Arc<ClusterView>) -
     let different = state.hashes.iter().flat_map(HashCheck::different_members);
     DialogContext {
         view,
-        cluster_name: state.access.name.clone(),
+        cluster_name: state.access.cluster_name(cluster_id),
+        endpoints: state.access.endpoints.clone(),
         rates: history.rates.clone(),
         last_snapshot: last_snapshot(history, &operations.snapshot_path, saved, cluster_id),
         different_data: different.chain(history.different_data.iter().copied()).collect(),
         running_operation: operations.running().map(|o| o.plan.title.clone()).or_else(|| {
             // A snapshot may run at the same time.
-            let (past, holder) = history.running_elsewhere().filter(|_| id != Some(ActionId::Snapshot))?;
-            Some(format!("{}, in another etcdtop ({holder})", past.title))
+            let other = operations.elsewhere().filter(|_| id != Some(ActionId::Snapshot))?;
+            Some(other.describe_with_advice())
         }),
+        is_lock_read: operations.lock != LockStatus::Unknown,
         snapshots: operations.snapshot_path.clone(),
         snapshot_space: state.snapshot_folder.free_space.clone(),
         test_key: operations.proof_key.clone(),

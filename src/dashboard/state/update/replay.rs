@@ -34,6 +34,7 @@ pub fn new_state(
 ) -> State {
     let session = SessionInfo {
         name: meta.name.clone(),
+        endpoints: meta.endpoints.clone(),
         origin: meta.origin.clone(),
         read_only: meta.read_only.clone(),
         lab: meta.lab,

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use jiff::SignedDuration;
 
-use super::{follow_up, interrupted};
+use super::{follow_up, interrupted, list};
 use crate::dashboard::state::State;
 use crate::diagnose::{self, DiagnosisInput, FlapPolicy};
 use crate::model::event::{EventKind, diff_views};
@@ -13,7 +13,7 @@ use crate::model::finding::FindingKey;
 use crate::model::hashes::{HashCheck, HashCheckResult};
 use crate::model::units::age;
 use crate::model::verdict::assess_cluster;
-use crate::model::{ClusterView, Event, Finding, MemberState, MemberView, Severity};
+use crate::model::{ClusterView, Event, Finding, MemberState, MemberView, Role, Severity};
 use crate::ops::operation::Operation;
 use crate::ops::plan::StepAction;
 use crate::poll::history::MemberHistory;
@@ -56,8 +56,12 @@ fn with_own_defragmentation(state: &State, mut view: Arc<ClusterView>) -> Arc<Cl
     let is_silent =
         |m: &MemberView| m.id == Some(member) && matches!(m.state, MemberState::Hung | MemberState::Slow);
     if let Some(i) = view.members.iter().position(is_silent) {
+        let has_leader = view.leader.is_some();
         let m = &mut Arc::make_mut(&mut view).members[i];
         (m.state, m.since) = (MemberState::Defragmenting, since);
+        if m.role == Role::Unknown && has_leader {
+            m.role = Role::Follower;
+        }
         m.detail = Some("being defragmented; responds again when that ends".into());
     }
     view
@@ -95,7 +99,11 @@ fn apply_view(state: &mut State, view: Arc<ClusterView>) {
             *shown = if has_moved(*shown, ping) { ping } else { *shown };
         }
     }
+    let selected = state.members().selected().and_then(|m| Some((m.id?, m.label())));
     state.view = view;
+    if let Some((id, name)) = selected {
+        list::follow_member(state, id, &name);
+    }
     // Notes come after all other findings.
     state.findings = findings;
     state.findings.extend(state.notices.iter().cloned());

@@ -244,7 +244,9 @@ fn options(dialog: &PlanDialog, canvas: &mut ThemedBuffer<'_>, line: Rect) {
             }
             (PlanField::Source, _) => {
                 let m = dialog.source();
-                let of = m.map_or_else(String::new, |m| format!("{} ({})", m.label(), m.role.as_str()));
+                let of = m.map_or_else(String::new, |m| {
+                    format!("{} ({})", m.label(), m.role.label().unwrap_or(m.state.label()))
+                });
                 format!("{} from {}", canvas.glyphs.cursor, canvas.glyphs.fit_middle(&of, 30))
             }
             (PlanField::Verify, PlanRequest::Snapshot { verify, .. }) => format!(

@@ -60,7 +60,7 @@ fn cells(dialog: &PlanDialog, step: &Step, glyphs: &Glyphs) -> [String; 5] {
         _ => None,
     };
     let (title, role) = match member {
-        Some(m) if only_members => (m.label(), m.role.as_str()),
+        Some(m) if only_members => (m.label(), m.role.label().unwrap_or_default()),
         Some(_) if is_leader => (format!("{} (leader)", step.title), ""),
         _ if removed.is_some() => ("compact".to_owned(), ""),
         _ if matches!(step.action, StepAction::Compact { .. }) && compaction != Some(step) => {

@@ -18,7 +18,14 @@ use crate::model::{Event, MemberState, MemberStatus, MemberView, Quota, Role};
 const MIN_EVENT_ROWS: u16 = 4;
 
 pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
-    let Some(m) = state.members().selected() else { return };
+    let Some(m) = state.members().selected() else {
+        let text = format!(
+            "the selected member has left the cluster: {} selects another",
+            state.keymap.first(ActionId::NextMember)
+        );
+        canvas.text(area, 1, &text, canvas.theme.muted);
+        return;
+    };
     let values = MemberFields { state, theme: canvas.theme, glyphs: canvas.glyphs, m };
     let (main, side) = fields::main_and_side(area);
     let mut groups = vec![values.health(), values.raft(), values.identity()];
@@ -157,19 +164,20 @@ impl MemberFields<'_> {
     fn raft(&self) -> FieldGroup {
         let (state, m) = (self.state, self.m);
         let (status, metrics) = (m.status.as_ref(), m.metrics.as_ref());
-        let role = status.map(|s| {
+        // The leader and the term that a dead member reported last are out of date.
+        let role = m.role.label().zip(status.filter(|_| m.state.is_responding())).map(|(role, s)| {
             let leader = match (m.role, s.leader) {
                 (Role::Leader, _) => String::new(),
                 (_, Some(id)) => format!(" of {}", state.view.name_of(id)),
                 (_, None) => ", no leader".to_owned(),
             };
-            format!("{}{leader}, term {}", m.role.as_str(), s.raft_term.0)
+            format!("{role}{leader}, term {}", s.raft_term.0)
         });
         let lag = m.lag.map_or_else(|| self.glyphs.dash.to_owned(), thousands);
         let proposals = metrics.and_then(|x| Some((x.proposals_pending?, x.proposals_failed?)));
         let watchers = metrics.and_then(|x| Some((x.watchers?, x.slow_watchers)));
         let fields = vec![
-            self.field("role", role.or_else(|| Some(m.role.as_str().to_owned()))),
+            self.field("role", role.or_else(|| m.role.label().map(str::to_owned))),
             self.field("committed", status.map(|s| thousands(s.raft_index.0))),
             self.field(
                 "applied",

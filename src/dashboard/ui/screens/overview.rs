@@ -28,12 +28,7 @@ const COMBINED: &[Column<MemberView>] = &[
         SortColumn::Name,
         Column::fitted("MEMBER", |state| short_name_width(state) + 2, 0, name_with_leader_mark),
     ),
-    Column::fitted(
-        "ROLE",
-        |state| members::role_width(state) - 2,
-        3,
-        |r| r.value((r.row.role != Role::Unknown).then(|| r.row.role.as_str())),
-    ),
+    Column::fitted("ROLE", |state| members::role_width(state) - 2, 3, |r| r.value(r.row.role.label())),
     members::STATE,
     members::RAFT_INDEX,
     members::LAG.with_rank(4),
@@ -47,18 +42,19 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
         let rest = draw_panes(state, canvas, area, operation::preferred_height(state, area.width, operation));
         return operation::draw(state, canvas, rest, operation);
     }
-    let found = findings::preferred_height(state, area.width);
-    let plan = recovery_plan::min_height(state);
-    let problems = findings::min_height(state, area.width).min(found);
-    let rest = draw_panes(state, canvas, area, plan + problems + cluster_charts::MIN_HEIGHT);
-    let gap = u16::from(rest.height > plan + found + cluster_charts::MIN_HEIGHT + MIN_EVENT_ROWS);
+    let max_finding_rows = findings::preferred_height(state, area.width);
+    // A heading needs at least one finding below it.
+    let min_finding_rows = findings::min_height(state, area.width).max(2).min(max_finding_rows);
+    let other_rows = recovery_plan::min_height(state) + cluster_charts::MIN_HEIGHT;
+    let rest = draw_panes(state, canvas, area, other_rows + min_finding_rows);
+    let gap = u16::from(rest.height > other_rows + max_finding_rows + MIN_EVENT_ROWS);
     let after = |area: Rect, used: u16| if used > 0 { below(area, used + gap) } else { area };
 
     // The findings keep their heading, which counts them.
-    let rest =
-        after(rest, recovery_plan::draw(state, canvas, top(rest, rest.height.saturating_sub(found.min(1)))));
-    let beside_charts = rest.height.saturating_sub(cluster_charts::MIN_HEIGHT + gap);
-    let rest = after(rest, findings::draw(state, canvas, top(rest, beside_charts.max(problems))));
+    let plan_area = top(rest, rest.height.saturating_sub(max_finding_rows.min(1)));
+    let rest = after(rest, recovery_plan::draw(state, canvas, plan_area));
+    let finding_rows = rest.height.saturating_sub(cluster_charts::MIN_HEIGHT + gap).max(min_finding_rows);
+    let rest = after(rest, findings::draw(state, canvas, top(rest, finding_rows)));
     if rest.width >= WIDE {
         cluster_charts::draw(state, canvas, columns_of(rest, 0, 120));
         return timeline::latest(state, canvas, columns_of(rest, 122, rest.width - 122));
@@ -92,8 +88,10 @@ fn draw_panes(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, rows_bel
 
 /// The width that the values of the combined table leave for the names.
 fn short_name_width(state: &State) -> u16 {
-    // The sizes, the shortest bar, the two marks, and the gaps between the columns.
-    let others = 45 + members::state_width(state) + members::index_width(state);
+    // The shortest bar, the two marks, and the gaps between the columns.
+    const FIXED: u16 = 29;
+    let others =
+        FIXED + 2 * sizes::size_width(state) + members::state_width(state) + members::index_width(state);
     let columns = if state.coach.is_some() { state.size.0.min(80) } else { state.size.0 };
     rows::names_width(state, 4, columns.saturating_sub(others).clamp(6, 22))
 }

@@ -149,6 +149,28 @@ fn time_axis_grows_with_the_history() {
 }
 
 #[test]
+fn time_axis_stays_where_z_chose_and_grows_again_after_a_full_round() {
+    for (keys, title) in [("z z", "LAST 5 MIN"), ("z z z z z z", "LAST 2 MIN")] {
+        let mut s = state(&[healthy(3)]);
+        press(&mut s, keys);
+        s.history = state(&vec![healthy(3); 90]).history;
+        assert!(text(&mut s, 120, 40).contains(title), "{keys}");
+    }
+}
+
+#[test]
+fn bars_keep_a_legend_and_the_quota_with_a_filter_and_with_long_names() {
+    let mut long = healthy(3);
+    long.members[0].name = "k8s-control-plane-1".into();
+    for (view, keys) in [(healthy(3), "/ m 1 enter"), (long, "")] {
+        let mut s = state(&[view]);
+        press(&mut s, keys);
+        let shown = text(&mut s, 80, 24);
+        assert!(shown.contains("▂ reclaimable") && shown.contains("quota 2.00 GiB"), "{shown}");
+    }
+}
+
+#[test]
 fn footer_names_the_member_that_d_defragments() {
     let mut s = state(&[healthy(3)]);
     press(&mut s, "j");

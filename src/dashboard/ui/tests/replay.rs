@@ -19,13 +19,8 @@ use crate::recording::{Cursor, Playback, Recorder, Recording, RecordingEntry, Us
 use crate::testing::{sample_recording, test_time};
 
 fn blank() -> State {
-    let access = SessionInfo {
-        name: "prod-eu1".into(),
-        origin: "context prod-eu1".into(),
-        read_only: None,
-        lab: false,
-        follower: false,
-    };
+    let access =
+        SessionInfo { name: "prod-eu1".into(), origin: "context prod-eu1".into(), ..SessionInfo::default() };
     let look = DisplayStyle::default();
     let first = Arc::new(ClusterView::empty(test_time()));
     let mut s = State::new(first, access, look, Keymap::default(), Duration::from_secs(1));

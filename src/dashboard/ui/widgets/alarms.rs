@@ -27,14 +27,8 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     let is_current = view.responding().next().is_some();
     canvas.section(area, "ALARMS");
     if view.alarms.is_empty() {
-        let (text, style) = if !is_current {
-            ("unknown: no member responds", theme.muted)
-        } else if view.outage().is_some() {
-            ("none reported by the responding members", theme.muted)
-        } else {
-            ("none", theme.ok)
-        };
-        canvas.text(area, TEXT_COLUMN, text, style);
+        let style = if is_current && view.outage().is_none() { theme.ok } else { theme.muted };
+        canvas.text(area, TEXT_COLUMN, view.describe_no_alarms(), style);
     }
     for (y, (kind, rule)) in (0..).zip(raised(state)) {
         let line = row(area, y);

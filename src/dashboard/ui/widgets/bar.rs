@@ -1,4 +1,4 @@
-//! Bars for the db size: in use, reclaimable, and free until the quota if that is near.
+//! Bars for the db size. Each shows the size in use and the reclaimable size. A db above half of its quota also shows the rest of the quota.
 
 use itertools::Itertools;
 use ratatui::layout::Rect;
@@ -58,7 +58,7 @@ pub fn scale(state: &State) -> Bytes {
         let own_steps =
             steps.iter().filter(|(step, _)| m.id.is_some() && step.action.defragmented_member() == m.id);
         let before = own_steps.filter_map(|(step, state)| match state {
-            StepState::Ended(_, stats) => stats.before.max(step.before),
+            StepState::Ended(_, measured) => measured.before.max(step.before),
             _ => step.before,
         });
         let size = before.chain(m.db_size()).max()?;

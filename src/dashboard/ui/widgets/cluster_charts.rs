@@ -10,6 +10,7 @@ use super::latency_chart::LatencyKind;
 use super::rate::per_second;
 use super::time_chart::{TimeAxis, TimeChart, Values, draw_layers, members_with_phases, peak, round_scale};
 use crate::dashboard::state::State;
+use crate::dashboard::state::list_rows::ALWAYS_VISIBLE_MEMBERS;
 use crate::dashboard::ui::canvas::{ThemedBuffer, below, row, to_u16};
 use crate::model::units::latency;
 use crate::model::{Bytes, MemberId};
@@ -29,7 +30,7 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) -> u16 {
     let axis = TimeAxis::new(state, area.width);
     axis.draw_heading(state, canvas, area);
     let mut members = members_with_phases(state, &axis, (area.height - 3).min(area.height / 2).into());
-    if area.height < MIN_HEIGHT + to_u16(state.view.members.len().min(5)) {
+    if area.height < MIN_HEIGHT + to_u16(state.view.members.len().min(ALWAYS_VISIBLE_MEMBERS)) {
         members.retain(|id| axis.has_problem(*id));
     }
     let mut rest = below(area, 1);

@@ -7,7 +7,7 @@ use crate::dashboard::state::frame::ClickTarget;
 use crate::dashboard::state::keymap::{ACTIONS, Action, Group, action};
 use crate::dashboard::state::message::Screen;
 use crate::dashboard::state::{ActionId, State};
-use crate::dashboard::ui::canvas::{ThemedBuffer, columns_of, row, width};
+use crate::dashboard::ui::canvas::{ThemedBuffer, columns_of, row, width, wrap_to};
 use crate::dashboard::ui::screens;
 use crate::dashboard::ui::widgets::{findings, operation};
 use crate::model::MemberView;
@@ -20,12 +20,20 @@ const MAX_KEYS: usize = 8;
 const MAIN_KEYS: usize = 4;
 
 pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
-    tabs(state, canvas, row(area, 0));
     let line = row(area, 1);
     let theme = canvas.theme;
     let toast =
         state.toast.as_ref().map(|t| (&t.text, if t.is_error { theme.warning } else { theme.accent }));
-    if state.lists.is_editing || !state.filter().is_empty() {
+    let has_filter = state.lists.is_editing || !state.filter().is_empty();
+    // A long message covers the tabs, so that it is not cut.
+    if let Some((text, style)) = toast.filter(|(text, _)| !has_filter && width(text) >= area.width) {
+        for (y, part) in (0..).zip(wrap_to(text, area.width - 1, HEIGHT.into())) {
+            canvas.text(row(area, y), 1, &part, style);
+        }
+        return;
+    }
+    tabs(state, canvas, row(area, 0));
+    if has_filter {
         let x = filter(state, canvas, line, toast.is_some());
         if let Some((text, style)) = toast {
             canvas.text(line, x + 3, text, style);

@@ -21,8 +21,10 @@ const MAX_LINES: usize = 2;
 /// The column of the cause and of the next step.
 const INDENT: u16 = 3;
 const NEXT: &str = "next  ";
+/// An endpoint that is cut to fewer columns says nothing.
+const MIN_ENDPOINT_WIDTH: u16 = 15;
 
-/// The verdict, the rows below it, and an empty one.
+/// The verdict, the rows below it, and a row that is empty except for the endpoints.
 pub fn height(state: &State, columns: u16) -> u16 {
     2 + operation::header_height(state, columns) + to_u16(lines(state, columns).len())
 }
@@ -33,10 +35,27 @@ enum HeaderLine {
     NextStep(String),
     /// The values of the whole cluster.
     Facts,
+    /// The operation of another process, and its step.
+    OtherOperation(String),
+    /// The user and the process that run that operation.
+    OtherProcess(String),
+}
+
+/// The cause and the next step stay in the first three rows. An operation of another process follows them.
+fn lines(state: &State, columns: u16) -> Vec<HeaderLine> {
+    let mut lines = verdict_lines(state, columns);
+    let Some(other) = state.operations.elsewhere() else { return lines };
+    lines.retain(|line| !matches!(line, HeaderLine::Facts));
+    let title = operation::without_cluster(&other.title, &state.access.cluster_name(state.view.cluster_id));
+    let step = other.step.map(|step| format!(": {step}")).unwrap_or_default();
+    let since = other.since.map(|at| state.format_time(at, "since %H:%M:%S, ")).unwrap_or_default();
+    lines.push(HeaderLine::OtherOperation(format!("{title} runs in another etcdtop{step}")));
+    lines.push(HeaderLine::OtherProcess(format!("{since}by {}", other.by)));
+    lines
 }
 
 /// The cause and the next step, or the values of a healthy cluster.
-fn lines(state: &State, columns: u16) -> Vec<HeaderLine> {
+fn verdict_lines(state: &State, columns: u16) -> Vec<HeaderLine> {
     let room = columns.saturating_sub(INDENT + 1);
     let cause = |text: &str| wrap_to(text, room, MAX_LINES).into_iter().map(HeaderLine::Cause);
     if let Some(finding) = explained_finding(state) {
@@ -96,7 +115,7 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     let room = right_end(state, canvas, first);
 
     let x = canvas.text(room, 0, " etcdtop ", theme.muted);
-    let name = canvas.glyphs.fit(&state.access.name, room.width / 3);
+    let name = canvas.glyphs.fit(&state.access.cluster_name(state.view.cluster_id), room.width / 3);
     let x = canvas.text(room, x, &name, theme.strong);
     let verdict = format!(" {} {} ", canvas.glyphs.verdict(v.kind), v.headline);
     let x = canvas.text(room, x + 2, &verdict, theme.verdict_badge(v.kind));
@@ -110,9 +129,16 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
         Some(f) => (canvas.glyphs.severity(f.severity), theme.severity(f.severity)),
         None => (canvas.glyphs.verdict(v.kind), theme.verdict(v.kind)),
     };
+    let last = row(area, area.height.saturating_sub(1));
+    let mut x = 0;
     if is_reason_hidden(state) {
         // It uses the empty row, so that nothing moves during the operation.
-        canvas.spans(row(area, first_line), 1, &[(glyph, style), (" ", style), (&v.reason, style)]);
+        x = canvas.spans(last, 1, &[(glyph, style), (" ", style), (&v.reason, style)]);
+    }
+    let endpoints = &state.access.endpoints;
+    if *endpoints != name && x + 3 + MIN_ENDPOINT_WIDTH <= last.width {
+        let text = canvas.glyphs.fit_middle(endpoints, last.width - x - 3);
+        canvas.right(Rect { width: last.width - 1, ..last }, &text, theme.muted);
     }
     let mut is_first_step = true;
     for (y, line) in (first_line..).zip(lines(state, area.width)) {
@@ -130,6 +156,12 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
                 canvas.text(at, INDENT + width(NEXT), &text, theme.accent);
             }
             HeaderLine::Facts => facts(state, canvas, at),
+            HeaderLine::OtherOperation(text) => {
+                canvas.text(at, 1, canvas.glyphs.cursor, theme.accent);
+                // Its end names the member.
+                canvas.text(at, INDENT, &canvas.glyphs.fit_middle(&text, at.width - INDENT), theme.accent);
+            }
+            HeaderLine::OtherProcess(text) => _ = canvas.text(at, INDENT, &text, theme.text),
         }
     }
 }

@@ -141,6 +141,6 @@ fn lag(r: &MemberRow<'_>) -> StyledText {
 fn role(r: &MemberRow<'_>) -> StyledText {
     match r.row.role {
         Role::Leader => (format!("{} leader", r.glyphs.leader), r.theme.accent),
-        other => (format!("  {}", other.as_str()), r.style()),
+        other => (format!("  {}", other.label().unwrap_or(r.glyphs.dash)), r.style()),
     }
 }

@@ -36,15 +36,17 @@ pub const BAR: Column<MemberView> = sortable(
 /// The columns of a share, such as ` 112%`.
 const SHARE_WIDTH: u16 = 5;
 
-fn size_width(state: &State) -> u16 {
+pub fn size_width(state: &State) -> u16 {
     let largest = state.view.members.iter().filter_map(MemberView::db_size).max();
     width(&largest.unwrap_or_default().to_string()).max(8)
 }
 
 fn bar_title(state: &State, glyphs: &Glyphs, columns: u16) -> String {
-    let (legend, quota) = (bar::legend(glyphs), bar::describe_quota(&state.view.members));
+    let quota = bar::describe_quota(&state.view.members);
     let room = columns.saturating_sub(width(&quota));
-    if room >= width(&legend) + 2 { glyphs.pad(&legend, room, false) + &quota } else { quota }
+    let legends = [bar::legend(glyphs), format!("{} reclaimable", glyphs.reclaimable)];
+    let legend = legends.iter().find(|legend| room >= width(legend) + 2);
+    legend.map_or_else(String::new, |legend| glyphs.pad(legend, room, false)) + &quota
 }
 
 fn draw_bar(r: &MemberRow<'_>, canvas: &mut ThemedBuffer<'_>, area: Rect) {

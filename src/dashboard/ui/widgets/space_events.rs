@@ -1,7 +1,9 @@
 //! The last compactions and defragmentations: those that the sizes of the members show, and those of the journal.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
+use itertools::Itertools;
 use jiff::Timestamp;
 use ratatui::layout::Rect;
 
@@ -25,9 +27,8 @@ struct SpaceChange {
     at: Timestamp,
     change: PageChange,
     is_reported: bool,
-    /// The most freed bytes of a member.
-    freed: u64,
-    members: Vec<String>,
+    /// The freed bytes by member. A long compaction frees them over several polls.
+    freed: BTreeMap<String, u64>,
 }
 
 pub fn newest_first(state: &State) -> Vec<SpaceEvent> {
@@ -46,16 +47,15 @@ pub fn newest_first(state: &State) -> Vec<SpaceEvent> {
                     && known.at.duration_since(event.to).unsigned_abs() < SAME_COMPACTION
             };
             if let Some(known) = changes.iter_mut().find(is_same) {
-                known.freed = known.freed.max(freed);
+                let sum = known.freed.entry(name.clone()).or_default();
+                *sum = sum.saturating_add(freed);
                 known.is_reported |= event.is_reported;
-                known.members.push(name.clone());
             } else {
                 changes.push(SpaceChange {
                     at: event.to,
                     change: event.change,
                     is_reported: event.is_reported,
-                    freed,
-                    members: vec![name.clone()],
+                    freed: [(name.clone(), freed)].into(),
                 });
             }
         }
@@ -70,7 +70,8 @@ pub fn newest_first(state: &State) -> Vec<SpaceEvent> {
 
 impl SpaceChange {
     fn describe(&self) -> String {
-        let (members, freed) = (self.members.join(", "), bytes(self.freed));
+        let members = self.freed.keys().join(", ");
+        let freed = bytes(self.freed.values().copied().max().unwrap_or_default());
         match (self.change, self.is_reported) {
             (PageChange::Rewritten, true) => format!("{members} defragmented: db size {freed} smaller"),
             (PageChange::Rewritten, false) => format!("{members}: db replaced, {freed} smaller"),

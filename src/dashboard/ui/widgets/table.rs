@@ -150,8 +150,6 @@ pub struct Table<'a, R: 'static> {
     /// Replaces the title of the first column. The numbers of the visible rows then follow it, and cover no other title.
     pub title: Option<&'a str>,
     pub list: ShownRows<'a, R>,
-    /// Whether the row at the position of the list is marked.
-    pub has_selection: bool,
     /// The text of a table without rows.
     pub if_empty: &'a str,
     pub is_old: fn(&State, &R) -> bool,
@@ -161,23 +159,16 @@ pub struct Table<'a, R: 'static> {
 impl<'a, R> Table<'a, R> {
     /// A table without a filter and without a selection.
     pub fn new(columns: &'static [Column<R>], rows: &'a [R], if_empty: &'a str) -> Self {
-        let list = ShownRows { rows: rows.iter().collect(), position: 0, total: rows.len() };
-        Self {
-            columns,
-            title: None,
-            list,
-            has_selection: false,
-            if_empty,
-            is_old: |_, _| false,
-            key: |_| None,
-        }
+        let list =
+            ShownRows { rows: rows.iter().collect(), position: 0, has_selection: false, total: rows.len() };
+        Self { columns, title: None, list, if_empty, is_old: |_, _| false, key: |_| None }
     }
 
     pub fn from_list(columns: &'static [Column<R>], list: ShownRows<'a, R>, if_empty: &'a str) -> Self
     where
         R: ListRow,
     {
-        Self { list, has_selection: true, key: R::key, ..Self::new(columns, &[], if_empty) }
+        Self { list, key: R::key, ..Self::new(columns, &[], if_empty) }
     }
 
     /// Draws the heading and the rows that fit. Returns the area below them.
@@ -199,7 +190,7 @@ impl<'a, R> Table<'a, R> {
         for i in visible {
             let (line, item) = (row(rest, 0), list.rows[i]);
             let cells = TableRow { state, theme, glyphs, row: item, is_old: (self.is_old)(state, item) };
-            if self.has_selection && i == list.position {
+            if list.has_selection && i == list.position {
                 canvas.text(line, 0, glyphs.cursor, theme.key);
                 canvas.shade(line, theme.selected);
             }
@@ -245,9 +236,10 @@ fn draw_heading<R>(
     for (column, room) in columns {
         let is_sorted = column.sort.is_some() && column.sort == state.sort_column();
         let style = if x == LEAD || is_sorted { canvas.theme.strong } else { canvas.theme.muted };
+        let space = if column.make_title.is_some() { note_start.saturating_sub(x).min(*room) } else { *room };
         let title =
-            column.make_title.map_or_else(|| column.title.into(), |make| make(state, canvas.glyphs, *room));
-        let indent = if column.is_right { room.saturating_sub(width(&title)) } else { 0 };
+            column.make_title.map_or_else(|| column.title.into(), |make| make(state, canvas.glyphs, space));
+        let indent = if column.is_right { space.saturating_sub(width(&title)) } else { 0 };
         if x + indent + width(&title) > note_start {
             break;
         }

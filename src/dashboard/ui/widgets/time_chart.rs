@@ -8,6 +8,7 @@ use ratatui::style::Style;
 
 use crate::dashboard::state::State;
 use crate::dashboard::state::frame::ClickTarget;
+use crate::dashboard::state::list_rows::ALWAYS_VISIBLE_MEMBERS;
 use crate::dashboard::ui::canvas::{ThemedBuffer, columns_of, row, width};
 use crate::model::MemberId;
 use crate::poll::history::{ClusterHistory, FINE_SPAN, Sample};
@@ -395,7 +396,7 @@ pub fn round_scale(most: f64) -> f64 {
 /// not enough, those with a problem come first.
 pub fn members_with_phases(state: &State, axis: &TimeAxis, max: usize) -> Vec<MemberId> {
     let mut ids: Vec<_> = state.view.members.iter().filter_map(|m| m.id).collect();
-    if ids.len() > max.min(5) {
+    if ids.len() > max.min(ALWAYS_VISIBLE_MEMBERS) {
         ids.retain(|id| state.view.leader == Some(*id) || axis.has_problem(*id));
         ids.sort_by_key(|id| !axis.has_problem(*id));
         ids.truncate(max);

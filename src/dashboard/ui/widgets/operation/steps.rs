@@ -36,7 +36,7 @@ const MEMBER: Column<StepRow> = Column::fitted("MEMBER", members::name_width, 0,
 const ROLE: Column<StepRow> =
     Column::fitted("ROLE NOW", members::role_width, 3, |r| match r.member().map(|m| m.role) {
         Some(Role::Leader) => (format!("{} leader", r.glyphs.leader), r.theme.accent),
-        Some(other) => (format!("  {}", other.as_str()), r.theme.text),
+        Some(other) => (format!("  {}", other.label().unwrap_or(r.glyphs.dash)), r.theme.text),
         None => (format!("  {}", r.glyphs.dash), r.theme.muted),
     });
 const STEP: Column<StepRow> = Column::left("STEP", 15, 0, step);
@@ -92,7 +92,7 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, progress: 
         _ => COLUMNS,
     };
     let mut table = Table::new(columns, &rows, "");
-    (table.list.position, table.has_selection) = (at, steps.iter().any(is_current));
+    (table.list.position, table.list.has_selection) = (at, steps.iter().any(is_current));
     table.draw(state, canvas, area);
 }
 

@@ -1,0 +1,62 @@
+//! Follows the cluster lock, which shows the operations of other processes.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep};
+
+use crate::etcd::EtcdError;
+use crate::model::ClusterView;
+use crate::ops::other_operation::{LockStatus, read_lock};
+use crate::poll::{ClusterPoller, PollHandle};
+
+/// The shortest time between two reads. It is below the default poll interval, so that no poll is skipped.
+const MIN_INTERVAL: Duration = Duration::from_millis(500);
+/// The last status stays for this time while the lock cannot be read, for example during an election.
+const MAX_AGE: Duration = Duration::from_secs(10);
+/// etcd logs and counts each refused call, so the reader pauses after one.
+const ERROR_PAUSE: Duration = Duration::from_secs(3);
+const DENIED_PAUSE: Duration = Duration::from_secs(300);
+
+/// Reads the lock after each poll until the returned task is dropped. The receiver gets each change.
+pub(crate) fn follow_lock(poller: &ClusterPoller) -> (watch::Receiver<LockStatus>, JoinSet<()>) {
+    let (status, changes) = watch::channel(LockStatus::Unknown);
+    (changes, JoinSet::from_iter([read_after_each_poll(poller.handle(), poller.views(), status)]))
+}
+
+async fn read_after_each_poll(
+    poll: PollHandle,
+    mut views: watch::Receiver<Arc<ClusterView>>,
+    status: watch::Sender<LockStatus>,
+) {
+    let (mut read_at, mut free_at_revision) = (Instant::now(), None);
+    while views.changed().await.is_ok() {
+        let (revision, has_leader) = {
+            let view = views.borrow_and_update();
+            (view.revision, view.leader.is_some())
+        };
+        // Taking the lock raises the revision, so an idle cluster needs no call.
+        if has_leader && revision.is_some() && revision == free_at_revision {
+            read_at = Instant::now();
+            continue;
+        }
+        let result = read_lock(&poll).await;
+        free_at_revision = revision.filter(|_| result == Ok(LockStatus::Free));
+        let pause = match &result {
+            Ok(_) | Err(EtcdError::NoLeader) => MIN_INTERVAL,
+            Err(EtcdError::PermissionDenied) => DENIED_PAUSE,
+            Err(_) => ERROR_PAUSE,
+        };
+        if result.is_ok() {
+            read_at = Instant::now();
+        }
+        if let Some(new) =
+            result.ok().or_else(|| (read_at.elapsed() > MAX_AGE).then_some(LockStatus::Unknown))
+        {
+            status.send_if_modified(|old| std::mem::replace(old, new.clone()) != new);
+        }
+        sleep(pause).await;
+    }
+}

@@ -1,0 +1,170 @@
+//! The screen follows the cluster: open plans, the selection, the name, and operations of other processes.
+
+use super::*;
+use crate::dashboard::state::Effect;
+use crate::dashboard::state::dialog::PlanField;
+use crate::dashboard::state::overlay::Overlay;
+use crate::model::{ClusterId, MemberId};
+use crate::ops::other_operation::{LockStatus, OtherOperation};
+
+fn feed(s: &mut State, mut view: ClusterView) {
+    view.at = s.view.at + Duration::from_secs(1);
+    for m in view.members.iter_mut().filter(|m| m.state.is_responding()) {
+        (m.status_requested_at, m.status_at) = (Some(view.at), Some(view.at));
+    }
+    update(s, Message::Recorded(RecordingEntry::View(Arc::new(view))));
+}
+
+fn with_hung(index: usize) -> ClusterView {
+    with_state(healthy(3), index, MemberState::Hung, "accepts TCP, no response for 4 s")
+}
+
+fn assert_shows(s: &mut State, expected: &str) {
+    let shown = text(s, 80, 24);
+    assert!(shown.contains(expected), "{expected}:\n{shown}");
+}
+
+fn effects_of(s: &mut State, key: &str) -> Vec<Effect> {
+    update(s, Message::Key(Key::parse(key).unwrap()))
+}
+
+fn held_lock() -> Message {
+    let value = "alice on cp2, process 7, Rolling defragmentation of prod-eu1 since 2027-01-15T07:59:00Z, plan p\ndefragment m2";
+    Message::Lock(LockStatus::Held(Box::new(OtherOperation::parse(value))))
+}
+
+#[test]
+fn blocked_plan_is_made_again_for_the_same_member_and_needs_a_new_confirmation() {
+    let mut s = state(&[with_hung(2)]);
+    press(&mut s, "j d shift-tab");
+    assert_shows(&mut s, "blocked: m3 is hung");
+    feed(&mut s, with_hung(1));
+    assert_shows(&mut s, "m2 is hung");
+    feed(&mut s, healthy(3));
+    for expected in ["Defragment m2", "checks passed", "the plan was updated"] {
+        assert_shows(&mut s, expected);
+    }
+    assert_eq!(effects_of(&mut s, "enter"), [], "Start was selected for the old plan");
+    press(&mut s, "m 2 tab");
+    assert!(matches!(effects_of(&mut s, "enter")[..], [Effect::Start(..)]));
+}
+
+#[test]
+fn warning_disappears_unless_the_user_has_begun_to_confirm() {
+    for (keys, has_warning) in [("c", false), ("c p r", true)] {
+        let mut s = state(&[with_hung(2)]);
+        press(&mut s, keys);
+        feed(&mut s, healthy(3));
+        assert_eq!(text(&mut s, 80, 24).contains("no response from m3"), has_warning, "{keys}");
+    }
+}
+
+#[test]
+fn blocked_plan_stays_blocked_on_another_cluster_and_with_a_wrong_field() {
+    let mut s = state(&[with_hung(2)]);
+    press(&mut s, "D");
+    feed(&mut s, ClusterView { cluster_id: Some(ClusterId(1)), ..healthy(3) });
+    assert_shows(&mut s, "blocked: m3 is hung");
+
+    let mut s = state(&[healthy(3)]);
+    press(&mut s, "B");
+    let Some(Overlay::Plan(dialog)) = &mut s.overlay else { panic!("{:?}", s.toast) };
+    dialog.focus = PlanField::Version;
+    press(&mut s, "x");
+    feed(&mut s, healthy(3));
+    assert_shows(&mut s, "blocked: ");
+}
+
+#[test]
+fn no_other_member_is_selected_when_the_selected_one_is_replaced() {
+    // The first row is selected without any key.
+    for (keys, index) in [("", 0), ("j", 1)] {
+        let mut s = state(&[healthy(3)]);
+        press(&mut s, keys);
+        let mut replaced = healthy(3);
+        replaced.members[index].id = Some(MemberId(0x99));
+        feed(&mut s, replaced);
+        assert_shows(&mut s, &format!("m{} has left the cluster", index + 1));
+        assert!(!text(&mut s, 80, 24).contains('▸'));
+        for keys in ["E", "d", "2 M", "3 L"] {
+            press(&mut s, keys);
+            assert_shows(&mut s, "no member is selected: select one first");
+        }
+        press(&mut s, "1 j");
+        assert_shows(&mut s, "▸m1");
+    }
+}
+
+#[test]
+fn selection_stays_when_its_member_stops_matching_the_filter() {
+    let mut s = state(&[healthy(3)]);
+    press(&mut s, "/ f o l l o w e r enter j");
+    feed(&mut s, with_hung(2));
+    assert_shows(&mut s, "▸m3");
+    assert_shows(&mut s, "m3 does not match the filter any more");
+}
+
+#[test]
+fn selection_stays_when_a_new_member_takes_the_first_row() {
+    let mut two = healthy(3);
+    two.members.remove(0);
+    let mut s = state(&[two, healthy(3)]);
+    assert_shows(&mut s, "▸m2");
+}
+
+#[test]
+fn operation_of_another_process_is_shown_and_blocks_plans_until_it_ends() {
+    let mut s = state(&[healthy(3)]);
+    update(&mut s, held_lock());
+    assert_shows(&mut s, "▸ Rolling defragmentation runs in another etcdtop: defragment m2\n");
+    assert_shows(&mut s, "since 07:59:00, by alice on cp2, process 7\n");
+    press(&mut s, "x");
+    assert_shows(&mut s, "the operation runs in another etcdtop: stop it there");
+    press(&mut s, "s");
+    assert!(!text(&mut s, 80, 24).contains("blocked"), "a snapshot needs no lock");
+    press(&mut s, "esc c");
+    assert_shows(&mut s, "blocked: another operation is running");
+    update(&mut s, Message::Lock(LockStatus::Free));
+    assert_shows(&mut s, "checks passed");
+}
+
+#[test]
+fn cause_of_an_outage_comes_before_the_operation_of_another_process() {
+    let mut s = state(&[with_state(healthy(5), 4, MemberState::Hung, "accepts TCP, no response for 4 s")]);
+    update(&mut s, held_lock());
+    let shown = text(&mut s, 80, 24);
+    assert!(shown.lines().nth(1).unwrap().contains("m5 hung"), "{shown}");
+    assert!(shown.contains("another etcdtop") && shown.contains("ALARMS"), "{shown}");
+}
+
+#[test]
+fn cluster_without_a_context_has_a_short_name_and_shows_its_endpoint() {
+    for view in [healthy(3), with_hung(2), no_space()] {
+        let mut s = state(&[ClusterView { cluster_id: Some(ClusterId(0xd90b_0000_0000_0001)), ..view }]);
+        (s.access.name, s.access.endpoints) = (String::new(), "https://127.0.0.1:2379".into());
+        assert_shows(&mut s, " etcdtop etcd-d90b ");
+        press(&mut s, "c");
+        assert_shows(&mut s, "Compact etcd-d90b");
+        assert_shows(&mut s, "https://127.0.0.1:2379\n");
+    }
+}
+
+#[test]
+fn long_message_is_not_cut() {
+    let mut s = state(&[healthy(3)]);
+    s.show_message(format!("{}end", "word ".repeat(25)), true);
+    assert!(text(&mut s, 80, 24).trim_end().ends_with("word end"));
+}
+
+#[test]
+fn compaction_over_several_polls_names_each_member_once() {
+    let with_use = |mib: u64| {
+        let mut view = healthy(1);
+        view.members[0].status.as_mut().unwrap().db_size_in_use = Some(Bytes(mib << 20));
+        view
+    };
+    let mut s = state(&[90, 60, 60, 70, 70, 40, 40].map(with_use));
+    press(&mut s, "3");
+    let shown = text(&mut s, 120, 40);
+    assert!(shown.contains("60 MiB less in use (m1)"), "{shown}");
+}

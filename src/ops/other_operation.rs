@@ -1,0 +1,189 @@
+//! An operation that another process runs. The cluster lock shows it on every host. The journal shows it on its own host, also
+//! when the lock cannot be written.
+
+use std::time::Duration;
+
+use futures_util::future::select_ok;
+use jiff::Timestamp;
+use tokio::time::{sleep, timeout};
+
+use super::journal;
+use super::lock::{reachable_voters, removal_advice};
+use super::operation_history::OperationHistory;
+use super::plan::PlanId;
+use crate::config::env;
+use crate::etcd::EtcdError;
+use crate::model::AlarmKind;
+use crate::model::text::printable;
+use crate::poll::PollHandle;
+
+/// A plan is made without the lock after this time. The engine checks the lock again before its first step.
+const READ_TIMEOUT: Duration = Duration::from_secs(2);
+/// The next voter is asked after this time, because a member does not respond while it is defragmented.
+const NEXT_VOTER_DELAY: Duration = Duration::from_millis(200);
+/// Any client can write the key, so the rest of a longer value is ignored.
+const MAX_VALUE_CHARS: usize = 500;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum LockStatus {
+    /// No member has returned the lock: there is no quorum, or the user has no permission.
+    #[default]
+    Unknown,
+    Free,
+    Held(Box<OtherOperation>),
+}
+
+/// All texts are safe to print.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OtherOperation {
+    /// Such as `Rolling defragmentation of prod`.
+    pub title: String,
+    /// The step that was started last, such as `defragment m2`.
+    pub step: Option<String>,
+    /// Such as `alice on cp1, process 7`.
+    pub by: String,
+    pub since: Option<Timestamp>,
+    pub plan: Option<PlanId>,
+    /// False if only the journal shows it.
+    has_lock: bool,
+}
+
+/// This process and its operation, as the value of the cluster lock begins. [`OtherOperation::parse`] reads it.
+pub(super) fn describe_owner(title: &str) -> String {
+    let (user, host, process) = (journal::current_user(&env), journal::host_name(), std::process::id());
+    let now = Timestamp::now().strftime("%Y-%m-%dT%H:%M:%SZ");
+    format!("{user} on {host}, process {process}, {title} since {now}")
+}
+
+impl OtherOperation {
+    /// Reads the value of the cluster lock: `USER on HOST, process N, TITLE since TIME, plan ID`, and the step in a second line.
+    /// Any other value is shown as it is.
+    pub fn parse(value: &str) -> Self {
+        let value: String = value.chars().take(MAX_VALUE_CHARS).collect();
+        let mut lines = value.lines().map(|line| printable(line).into_owned());
+        let (holder, step) = (lines.next().unwrap_or_default(), lines.next());
+        let plan = holder.rsplit_once(", plan ").map(|(_, plan)| PlanId(plan.to_owned()));
+        let parts = || {
+            let (rest, since) = holder.rsplit_once(", plan ")?.0.rsplit_once(" since ")?;
+            let (user, rest) = rest.split_once(", process ")?;
+            let (process, title) = rest.split_once(", ")?;
+            Some((title.to_owned(), format!("{user}, process {process}"), since.parse().ok()))
+        };
+        let (title, by, since) = parts().unwrap_or_else(|| ("An operation".into(), holder.clone(), None));
+        Self { title, step, by, since, plan, has_lock: true }
+    }
+
+    /// The operation that runs now. A killed process leaves its lock, so a lock is ignored if the journal of this host shows that its
+    /// process has ended.
+    pub fn find(history: &OperationHistory, lock: &LockStatus) -> Option<Self> {
+        let here = history.running_elsewhere();
+        if let LockStatus::Held(held) = lock {
+            let has_ended = |plan: &PlanId| {
+                history.is_of_this_host(plan) && here.is_none_or(|(running, _)| running.plan != *plan)
+            };
+            if !held.plan.as_ref().is_some_and(has_ended) {
+                return Some(Self::clone(held));
+            }
+        }
+        let (past, process) = here?;
+        let text = |text: &str| printable(text).into_owned();
+        Some(Self {
+            title: text(&past.title),
+            step: past.interrupted_step().map(|(_, step)| text(&step.title)),
+            // Another cluster with the same id shares the journal.
+            by: format!("{}, {process}, for {}", text(&past.by), text(past.selector())),
+            since: past.at,
+            plan: Some(past.plan.clone()),
+            has_lock: false,
+        })
+    }
+
+    /// The text for the check that blocks a plan.
+    pub fn describe_with_advice(&self) -> String {
+        let since = self.since.map(|at| at.strftime(", since %H:%M:%S UTC").to_string()).unwrap_or_default();
+        let text = format!("{} by {}{since}. Wait until it has finished", self.title, self.by);
+        if self.has_lock { format!("{text}. {}", removal_advice()) } else { text }
+    }
+}
+
+/// Reads the cluster lock on the open connections of the poller.
+///
+/// # Errors
+/// Fails if no healthy voter returns the key within two seconds.
+pub async fn read_lock(poll: &PollHandle) -> Result<LockStatus, EtcdError> {
+    let view = poll.view();
+    let is_corrupt = view.alarm_member_ids(AlarmKind::Corrupt).next().is_some();
+    let connections =
+        reachable_voters(&view).into_iter().filter_map(|m| poll.connection(m.endpoint.as_ref()?));
+    let reads = (0..).zip(connections).map(|(i, connection)| {
+        Box::pin(async move {
+            if i > 0 {
+                sleep(NEXT_VOTER_DELAY * i).await;
+            }
+            let Some(value) = connection.lock_value().await? else { return Ok(LockStatus::Free) };
+            // Under CORRUPT etcd does not remove expired leases, so the key of an ended process stays.
+            if is_corrupt && connection.is_lock_expired().await? {
+                return Ok(LockStatus::Free);
+            }
+            Ok(LockStatus::Held(Box::new(OtherOperation::parse(&value))))
+        })
+    });
+    let reads: Vec<_> = reads.collect();
+    if reads.is_empty() {
+        return Err(EtcdError::NoLeader);
+    }
+    let first = timeout(READ_TIMEOUT, select_ok(reads)).await;
+    first.unwrap_or(Err(EtcdError::Timeout { after: READ_TIMEOUT })).map(|(status, _)| status)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ops::operation_history::PastOperation;
+
+    fn lock(plan: &str) -> LockStatus {
+        let value = format!("{}, plan {plan}\ndefragment m2", describe_owner("Roll, since noon"));
+        LockStatus::Held(Box::new(OtherOperation::parse(&value)))
+    }
+
+    #[test]
+    fn value_of_the_lock_is_read_back() {
+        let other = OtherOperation::find(&OperationHistory::default(), &lock("p1")).unwrap();
+        assert_eq!(
+            (other.title.as_str(), other.step.as_deref()),
+            ("Roll, since noon", Some("defragment m2"))
+        );
+        assert!(other.by.ends_with(&format!(", process {}", std::process::id())), "{}", other.by);
+        assert_eq!((other.since.is_some(), other.plan), (true, Some(PlanId("p1".into()))));
+    }
+
+    #[test]
+    fn foreign_value_is_shortened_and_cannot_control_the_terminal() {
+        let other = OtherOperation::parse(&format!("\x1b[2J\n\x1b[H{}", "x".repeat(100_000)));
+        let text = format!("{} {}", other.describe_with_advice(), other.step.unwrap());
+        assert!(!text.contains('\x1b') && text.len() < 1_000, "{text}");
+    }
+
+    #[test]
+    fn lock_of_a_killed_process_of_this_host_is_ignored() {
+        for (host, holder, lock, has_lock) in [
+            ("here", None, lock("p1"), None),
+            ("here", None, lock("p2"), Some(true)),
+            ("there", None, lock("p1"), Some(true)),
+            ("here", Some("process 7"), lock("p1"), Some(true)),
+            // Under NOSPACE the lock cannot be written.
+            ("here", Some("process 7"), LockStatus::Free, Some(false)),
+        ] {
+            let past =
+                PastOperation { plan: PlanId("p1".into()), host: host.into(), ..PastOperation::default() };
+            let history = OperationHistory {
+                operations: vec![past],
+                this_host: "here".into(),
+                lock_holder: holder.map(str::to_owned),
+                ..OperationHistory::default()
+            };
+            let found = OtherOperation::find(&history, &lock).map(|other| other.has_lock);
+            assert_eq!(found, has_lock, "{host}, {holder:?}, {lock:?}");
+        }
+    }
+}
