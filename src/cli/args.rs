@@ -25,6 +25,7 @@ use super::move_leader::MoveLeaderArgs;
 use super::record::RecordArgs;
 use super::recover::RecoverCommand;
 use super::replay::ReplayArgs;
+use super::short_help::with_short_help;
 use super::snapshot::SnapshotCommand;
 use super::upgrade_check::UpgradeCheckArgs;
 use crate::model::text::shell_quoted;
@@ -75,7 +76,10 @@ impl Cli {
     /// Parses the arguments of the program. Exits with 0 after `--help` and `--version`, and with 2 on wrong usage.
     /// `health`, `diagnose` and `upgrade-check` exit with 3 instead, because monitoring systems read 2 as critical.
     pub fn read() -> Self {
-        let grammar = || with_program_name(Self::grammar(), std::env::args_os().next().as_deref());
+        let grammar = || {
+            let grammar = with_program_name(Self::grammar(), std::env::args_os().next().as_deref());
+            if std::env::args_os().any(|a| a == "-h") { with_short_help(grammar) } else { grammar }
+        };
         let exit_with = |e: clap::Error| -> ! {
             if !e.use_stderr() {
                 e.exit();

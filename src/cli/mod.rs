@@ -41,6 +41,7 @@ mod replay;
 mod runtime;
 mod screen;
 mod shell;
+mod short_help;
 mod snapshot;
 mod status;
 mod upgrade_check;
