@@ -13,10 +13,10 @@ TARGET := $(or $(CARGO_TARGET_DIR),target)
 help: ## list all targets
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | column -t -s "$$(printf '\t')"
 
-demo: rust ## start a real cluster of 3 members with Kubernetes-like load on this machine, and open the dashboard
+demo: rust ## start a real, fragmented cluster of 3 members with Kubernetes-like load on this machine, and open the dashboard
 	@scripts/fetch-tools demo
 	@export PROTOC="$$(scripts/fetch-tools --protoc-path)"; $(CARGO) build --release --locked
-	@$(TARGET)/release/etcdtop lab --members 3 --load kubernetes
+	@$(TARGET)/release/etcdtop lab --members 3 --load kubernetes --fragmented
 
 run: build ## open the dashboard; set its flags with ARGS="--endpoints ..."
 	@$(TARGET)/release/etcdtop $(ARGS)
@@ -82,11 +82,10 @@ incident: build ## record assets/incident.etcdtop again; `etcdtop replay` shows 
 	@rm -f assets/incident.etcdtop; $(TARGET)/release/etcdtop replay $(TARGET)/incident.etcdtop --anonymise assets/incident.etcdtop
 	@chmod 644 assets/incident.etcdtop
 
-screenshots: build ## create the files in screenshots/ again (SVG, and PNG if rsvg-convert is installed)
+screenshots: build ## create the files in screenshots/ again, from real runs
 	@scripts/fetch-tools demo
 	@export PROTOC="$$(scripts/fetch-tools --protoc-path)"; $(CARGO) build --release --locked --example screenshots
 	@$(TARGET)/release/examples/screenshots screenshots
-	@if command -v rsvg-convert >/dev/null; then for f in screenshots/*.svg; do rsvg-convert "$$f" -o "$${f%.svg}.png"; done; fi
 
 fuzz: ## fuzz all parsers, 10 minutes each; for a shorter run: MINUTES=1 TARGETS="config text"
 	@scripts/fuzz $(or $(MINUTES),10) $(TARGETS)

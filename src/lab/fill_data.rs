@@ -2,10 +2,12 @@
 
 use std::time::Duration;
 
+use futures_util::{StreamExt, TryStreamExt, stream};
 use tokio::time::{Instant, sleep};
 
+use super::cluster::LabCluster;
 use super::error::ActionResult;
-use super::load::{operator_object, permit};
+use super::load::{object, operator_object, permit};
 use crate::etcd::{Connection, EtcdError};
 use crate::model::{AlarmKind, Revision};
 
@@ -83,6 +85,10 @@ pub(super) async fn fragment(connection: &Connection, live: u64, free: u64) -> A
         let key = format!("lab/gone/{i:04}");
         revision = retry(|| async { connection.delete(&permit(), &key).await }).await?;
     }
+    Ok(compact(connection, revision).await?)
+}
+
+async fn compact(connection: &Connection, revision: Revision) -> Result<(), EtcdError> {
     let compact = || async {
         match connection.compact(&permit(), revision, WAIT_TIMEOUT).await {
             // An earlier try has worked after its timeout.
@@ -90,7 +96,29 @@ pub(super) async fn fragment(connection: &Connection, live: u64, free: u64) -> A
             result => result,
         }
     };
-    Ok(retry(compact).await?)
+    retry(compact).await
+}
+
+/// Gives each maintenance action a visible effect. Each member gets a db of about 90 MiB: 40 MiB are free pages for a
+/// defragmentation, and 40 MiB are old revisions for a compaction.
+///
+/// # Errors
+/// Fails if the data does not fit into the quota, or if the cluster does not accept writes for two minutes.
+pub async fn fill_for_maintenance(cluster: &LabCluster) -> ActionResult {
+    let endpoints = cluster.endpoints();
+    let connection = &cluster.dialer().connect(endpoints.first().ok_or("the lab has no member")?).await?;
+    let put_object = |(key, value): (String, Vec<u8>)| async move {
+        retry(|| async { connection.put(&permit(), &key, &value).await }).await
+    };
+    let dashboard = |i: usize| {
+        object("ConfigMap", "monitoring", &format!("dashboard-{:02}", i % 20), "helm", LARGE_VALUE as u64)
+    };
+    let lease = |i: usize| object("Lease", "kube-node-lease", &format!("node-{:02}", i % 20), "kubelet", 330);
+    // Parallel puts share their fsync.
+    let revisions: Vec<Revision> =
+        stream::iter((0..340).map(dashboard)).map(put_object).buffered(4).try_collect().await?;
+    stream::iter((0..SMALL_PUTS).map(lease)).map(put_object).buffered(32).try_collect::<Vec<_>>().await?;
+    Ok(compact(connection, revisions[180]).await?)
 }
 
 /// Writes 8 MiB of old revisions. Large values need few puts.

@@ -48,18 +48,34 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 impl Load {
     /// Goes on when members stop or the quorum is lost.
     pub fn start(cluster: &LabCluster, kind: LoadKind) -> Self {
+        Self::with_compact_interval(cluster, kind, COMPACT_INTERVAL)
+    }
+
+    /// The same, but a Kubernetes load compacts as rarely as the real API server. This leaves the old revisions to the user.
+    pub fn with_rare_compactions(cluster: &LabCluster, kind: LoadKind) -> Self {
+        Self::with_compact_interval(cluster, kind, Duration::from_secs(300))
+    }
+
+    fn with_compact_interval(cluster: &LabCluster, kind: LoadKind, compact_interval: Duration) -> Self {
         let per_second = match kind {
             LoadKind::None => return Self::default(),
             LoadKind::Light | LoadKind::Operator { is_hot: false, .. } => 1,
             LoadKind::Kubernetes | LoadKind::Operator { is_hot: true, .. } => 30,
             LoadKind::Steady { per_second, .. } => per_second,
         };
-        let task = write_keys(cluster.dialer().clone(), cluster.endpoints(), kind, per_second);
+        let task =
+            write_keys(cluster.dialer().clone(), cluster.endpoints(), kind, per_second, compact_interval);
         Self { _task: JoinSet::from_iter([task]) }
     }
 }
 
-async fn write_keys(dialer: Dialer, endpoints: Vec<Endpoint>, kind: LoadKind, per_second: u32) {
+async fn write_keys(
+    dialer: Dialer,
+    endpoints: Vec<Endpoint>,
+    kind: LoadKind,
+    per_second: u32,
+    compact_interval: Duration,
+) {
     let mut keys = KeyGenerator { kind, random: 0x9e37_79b9_7f4a_7c15, step: 0 };
     let (mut compacted_at, mut last_round) = (Instant::now(), None);
     let mut ticks = interval(Duration::from_secs(1) / per_second);
@@ -70,7 +86,7 @@ async fn write_keys(dialer: Dialer, endpoints: Vec<Endpoint>, kind: LoadKind, pe
             loop {
                 ticks.tick().await;
                 let Ok(revision) = keys.write(&connection).await else { break };
-                if kind == LoadKind::Kubernetes && compacted_at.elapsed() > COMPACT_INTERVAL {
+                if kind == LoadKind::Kubernetes && compacted_at.elapsed() > compact_interval {
                     compacted_at = Instant::now();
                     // Compact to the revision of the last round, as the API server does. The next round repairs a failure.
                     if let Some(revision) = last_round.replace(revision) {
@@ -90,7 +106,7 @@ pub(super) const fn permit() -> Permit {
 }
 
 /// The key and the value of a Kubernetes object that `manager` writes now.
-fn object(kind: &str, namespace: &str, name: &str, manager: &str, size: u64) -> (String, Vec<u8>) {
+pub(super) fn object(kind: &str, namespace: &str, name: &str, manager: &str, size: u64) -> (String, Vec<u8>) {
     let size = usize::try_from(size).unwrap_or_default();
     let key = format!("/registry/{}s/{namespace}/{name}", kind.to_lowercase());
     (key, sample_object(kind, namespace, name, manager, Timestamp::now(), size))

@@ -26,6 +26,7 @@ pub use binaries::Binaries;
 pub use certs::LabTls;
 pub use cluster::{LabCluster, LabClusterOptions, LabMember, free_ports};
 pub use error::LabError;
+pub use fill_data::fill_for_maintenance;
 pub use load::{Load, LoadKind};
 pub use process::member_main;
 pub use scratch::{LabProcess, cleanup_main, running, snapshot_folder, state_folder, temp_dir};

@@ -11,6 +11,7 @@ mod cli;
 mod cluster_selection;
 mod dashboard;
 mod delete;
+mod demo;
 mod diagnose;
 mod diagnosis;
 mod docs;

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use clap::Args;
 use color_eyre::Result;
-use color_eyre::eyre::Context;
+use color_eyre::eyre::{Context, eyre};
 use jiff::Timestamp;
 
 use super::connect::{output_format, settings_without_cluster};
@@ -25,7 +25,7 @@ use crate::etcd::{ConnectionOptions, Dialer};
 use crate::lab::scenario::{MYSTERY, Scenario};
 use crate::lab::scenarios::{TABLE, find, mystery};
 use crate::lab::session::SessionOptions;
-use crate::lab::{LabCluster, LabClusterOptions, Load, LoadKind};
+use crate::lab::{LabCluster, LabClusterOptions, Load, LoadKind, fill_for_maintenance};
 use crate::model::{Bytes, Endpoint};
 use crate::poll::{HUNG_TIMEOUT, PollOptions};
 
@@ -33,13 +33,13 @@ use crate::poll::{HUNG_TIMEOUT, PollOptions};
 #[allow(clippy::struct_excessive_bools)] // flags of a command line
 pub struct LabArgs {
     /// A scenario, or `mystery` [default: a healthy cluster]
-    #[arg(conflicts_with_all = ["members", "quota", "load", "keep", "no_dashboard", "follow"])]
+    #[arg(conflicts_with_all = ["members", "quota", "load", "fragmented", "keep", "no_dashboard", "follow"])]
     scenario: Option<String>,
     /// List all scenarios
     #[arg(long, exclusive = true)]
     list: bool,
     /// Test the scenario, or all of them, with a right and a wrong answer
-    #[arg(long, conflicts_with_all = ["members", "quota", "load", "keep", "no_dashboard", "follow"])]
+    #[arg(long, conflicts_with_all = ["members", "quota", "load", "fragmented", "keep", "no_dashboard", "follow"])]
     check: bool,
     /// With --check: number of parallel scenarios
     #[arg(long, default_value_t = 2, value_name = "N", requires = "check")]
@@ -59,11 +59,14 @@ pub struct LabArgs {
     /// Write load on the cluster
     #[arg(long, value_enum, default_value_t = LoadKind::Light)]
     load: LoadKind,
+    /// Start with 90 MiB of old revisions and free pages, for a compaction and a defragmentation
+    #[arg(long, conflicts_with = "quota")]
+    fragmented: bool,
     /// Keep the temporary folder
     #[arg(long)]
     keep: bool,
     /// Follow a lab that runs in another terminal
-    #[arg(long, conflicts_with_all = ["members", "etcd_version", "quota", "load", "keep", "no_dashboard"])]
+    #[arg(long, conflicts_with_all = ["members", "etcd_version", "quota", "load", "fragmented", "keep", "no_dashboard"])]
     follow: bool,
     /// Print the endpoints and wait for Ctrl-C instead of opening the dashboard
     #[arg(long, conflicts_with = "record")]
@@ -133,7 +136,16 @@ async fn run_cluster(
         cluster = LabCluster::start(&options) => cluster?,
         number = wait_for_end(&mut signals) => return Ok(Exit::Signal(number)),
     };
-    let load = Load::start(&cluster, args.load);
+    let load = if args.fragmented {
+        stderr_line!("etcdtop: writing old revisions ...");
+        tokio::select! {
+            filled = fill_for_maintenance(&cluster) => filled.map_err(|e| eyre!("the lab cannot be filled: {e}"))?,
+            number = wait_for_end(&mut signals) => return Ok(Exit::Signal(number)),
+        }
+        Load::with_rare_compactions(&cluster, args.load)
+    } else {
+        Load::start(&cluster, args.load)
+    };
     let kept_folder = args.keep.then(|| cluster.keep_folder());
     let exit = if args.no_dashboard {
         print_endpoints(&cluster);

@@ -1,0 +1,47 @@
+//! `make demo`: each key that README.md names has a visible effect.
+
+use crate::support::capacity::reserve_blocking;
+use crate::support::pty::Pty;
+
+/// The size in use and the db size of each member on the Overview, in MiB.
+fn sizes(screen: &str) -> Vec<(f64, f64)> {
+    let rows = screen.lines().skip_while(|line| !line.starts_with(" STORAGE")).skip(1).take(3);
+    let of_row = |line: &str| match line.split_whitespace().collect::<Vec<_>>()[..] {
+        [_, in_use, "MiB", size, "MiB", ..] => Some((in_use.parse().ok()?, size.parse().ok()?)),
+        _ => None,
+    };
+    rows.filter_map(of_row).collect()
+}
+
+fn wait_for_sizes(p: &Pty, what: &str, is_expected: impl Fn(usize, f64, f64) -> bool) {
+    p.wait_until(what, |screen| {
+        let sizes = sizes(screen);
+        sizes.len() == 3 && sizes.iter().enumerate().all(|(i, (in_use, size))| is_expected(i, *in_use, *size))
+    });
+}
+
+fn run_plan(p: &mut Pty, key: &str, name: &str, title: &str) {
+    p.open_plan(key, &format!("Type {name} to confirm"));
+    p.keys(&format!("{name}\t\r"));
+    p.wait(&format!("{title}  done in"));
+}
+
+#[test]
+fn compaction_defragmentation_and_snapshot_each_have_an_effect() {
+    let _reservation = reserve_blocking(3);
+    let (_, command) = include_str!("../../Makefile").split_once("/release/etcdtop lab ").unwrap();
+    let args: Vec<_> = ["lab"].into_iter().chain(command.lines().next().unwrap().split(' ')).collect();
+    let mut p = Pty::etcdtop(80, 24, &args);
+    wait_for_sizes(&p, "history and free pages", |_, in_use, size| in_use > 40.0 && size > in_use + 30.0);
+    run_plan(&mut p, "c", "lab", "Compaction");
+    wait_for_sizes(&p, "less in use", |_, in_use, size| in_use < 30.0 && size > 80.0);
+    run_plan(&mut p, "d", "m1", "Defragmentation of m1");
+    wait_for_sizes(&p, "a smaller db of m1", |i, _, size| (size < 40.0) == (i == 0));
+    run_plan(&mut p, "D", "lab", "Rolling defragmentation");
+    wait_for_sizes(&p, "smaller dbs", |_, _, size| size < 40.0);
+    p.open_plan("s", " passed");
+    p.keys("\x1b[Z\r");
+    p.wait("Snapshot  done in");
+    p.keys("q");
+    assert!(p.exit().success());
+}
