@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use thiserror::Error;
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, watch};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
@@ -35,7 +35,7 @@ pub(super) fn boottime() -> Duration {
 }
 
 pub(super) fn removal_advice() -> String {
-    format!("If that process is gone, its lock expires, or remove it: etcdctl del {KEY}")
+    format!("If that process is gone, wait until the lock expires, or run: etcdctl del {KEY}")
 }
 
 #[derive(Debug, Error)]
@@ -87,6 +87,8 @@ struct LockState {
     lease: Mutex<Option<LockLease>>,
     /// The revision that wrote the key for the first time.
     revision: OnceLock<Revision>,
+    /// The title of the current step, until the key has it.
+    unwritten_step: watch::Sender<Option<String>>,
 }
 
 #[derive(Debug)]
@@ -120,6 +122,7 @@ impl ClusterLock {
             ttl,
             lease: Mutex::new(None),
             revision: OnceLock::new(),
+            unwritten_step: watch::Sender::new(None),
         });
         let warning = match holder.write_key(&mut *holder.lease.lock().await, ttl).await {
             Err(held @ LockError::Held(_)) => return Err(held),
@@ -131,6 +134,7 @@ impl ClusterLock {
             loop {
                 sleep(renewed.ttl / 12).await;
                 renewed.renew().await;
+                renewed.write_step().await;
             }
         });
         Ok((Self { holder, renewal }, warning))
@@ -158,17 +162,11 @@ impl ClusterLock {
         }
     }
 
-    /// Tells other processes which step runs next. A failure is only logged, because the operation does not depend on it.
+    /// Tells other processes which step runs next. The operation does not depend on it, so after a failure the next renewal of the
+    /// lock tries again.
     pub async fn announce(&self, step: &str) {
-        let holder = &self.holder;
-        let call = async {
-            let Some(lease) = holder.lease.lock().await.as_ref().map(|held| held.id) else { return Ok(()) };
-            let connection = holder.connect().await?;
-            connection.announce_step(&holder.permit, lease, &holder.value, &printable(step)).await
-        };
-        if !matches!(timeout(ANNOUNCE_TIMEOUT, Box::pin(call)).await, Ok(Ok(()))) {
-            tracing::warn!("the cluster lock does not name the step: {}", printable(step));
-        }
+        self.holder.unwritten_step.send_replace(Some(printable(step).into_owned()));
+        let _ = timeout(ANNOUNCE_TIMEOUT, Box::pin(self.holder.write_step())).await;
     }
 
     /// Makes sure that a connection leads to the cluster with our lock, because another cluster can have the same id. If the member
@@ -265,6 +263,19 @@ impl LockState {
                 *lease = None;
                 Err(LockError::Held(value))
             }
+        }
+    }
+
+    async fn write_step(&self) {
+        // The lease stays locked until the response, so that an older step cannot replace a newer one.
+        let lease = self.lease.lock().await;
+        let step = self.unwritten_step.borrow().clone();
+        let Some((lease, step)) = lease.as_ref().zip(step) else { return };
+        let call =
+            async { self.connect().await?.announce_step(&self.permit, lease.id, &self.value, &step).await };
+        match with_timeout(call).await {
+            Ok(()) => self.unwritten_step.send_modify(|newest| _ = newest.take_if(|newest| *newest == step)),
+            Err(error) => tracing::warn!("the cluster lock does not name the step yet: {error}"),
         }
     }
 

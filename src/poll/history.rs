@@ -320,6 +320,15 @@ impl ClusterHistory {
 
     /// Changes per second over the last minute, from the responding member with the highest revision.
     pub fn revision_rate(&self) -> Option<f64> {
+        self.revision_rate_over(Duration::from_secs(60))
+    }
+
+    /// The same for the Overview. In the first 20 s it is the rate of the last seconds, which is too unsteady for a finding.
+    pub fn early_revision_rate(&self) -> Option<f64> {
+        self.revision_rate().or_else(|| self.revision_rate_over(Duration::from_secs(15)))
+    }
+
+    fn revision_rate_over(&self, window: Duration) -> Option<f64> {
         let latest = self.latest?;
         let answers =
             |r: &&MemberHistory| r.fine.back().is_some_and(|s| time_between(s.at, latest) <= MAX_SAMPLE_AGE);
@@ -327,7 +336,7 @@ impl ClusterHistory {
             .values()
             .filter(answers)
             .max_by_key(|r| r.fine.back().and_then(|s| s.revision))
-            .and_then(|r| r.rate(Duration::from_secs(60), |s| s.revision.map(|r| i128::from(r.0))))
+            .and_then(|r| r.rate(window, |s| s.revision.map(|r| i128::from(r.0))))
     }
 
     /// The number of leader changes within [`LEADERS_SPAN`].

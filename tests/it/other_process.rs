@@ -24,8 +24,8 @@ async fn operation_of_another_host_is_visible_and_blocks_plans_until_it_ends() {
     // The operation waits after its first member.
     let mut run = there.start(&["defrag", "--confirm", &name, "--wait", "10m"]);
     let planned = run.wait_for_event("the plan", |e| e["event"] == "planned").await;
-    let first = planned["steps"][0]["title"].as_str().unwrap();
-    p.wait(&format!("Rolling defragmentation runs in another etcdtop: {first}"));
+    let second = planned["steps"][1]["title"].as_str().unwrap();
+    p.wait(&format!("Rolling defragmentation runs in another etcdtop: waiting to {second}"));
     p.wait(&format!(", process {}", run.pid()));
     p.keys("x");
     p.wait("stop it there");

@@ -52,8 +52,10 @@ async fn restart_with_interruptions(from: &str, to: &str) {
     let args = &["member", "restart", "--yes", "--to-version", to][..if from == to { 3 } else { 5 }];
     let mut running = job.start(args);
     let first = next_member(&mut running, &ids).await;
-    let lock = cluster.etcdctl(&["get", "etcdtop/lock", "--print-value-only"]);
-    assert!(lock.contains(&format!("\nrestart {}", cluster.members()[first].name)), "{lock}");
+    let step = format!("\nrestart {}", cluster.members()[first].name);
+    wait_for("the step in the lock", || {
+        cluster.etcdctl(&["get", "etcdtop/lock"]).contains(&step).then_some(())
+    });
 
     // Another member is gone.
     let leader = cluster.leader();

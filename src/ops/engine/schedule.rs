@@ -73,6 +73,8 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
         if let Some(wait) = self.plan.options.wait.filter(|_| is_between_members) {
             self.report_waiting(format!("{} between two members, as requested", short_duration(wait)));
             let until = self.cluster.clock() + wait;
+            let next = format!("waiting to {}", self.step().title);
+            self.cluster.announce_step(&next).await;
             while self.cluster.clock() < until {
                 self.check_stop()?;
                 let left = until.saturating_sub(self.cluster.clock());

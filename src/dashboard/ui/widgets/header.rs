@@ -36,7 +36,10 @@ enum HeaderLine {
     /// The values of the whole cluster.
     Facts,
     /// The operation of another process, and its step.
-    OtherOperation(String),
+    OtherOperation {
+        text: String,
+        is_first: bool,
+    },
     /// The user and the process that run that operation.
     OtherProcess(String),
 }
@@ -49,7 +52,9 @@ fn lines(state: &State, columns: u16) -> Vec<HeaderLine> {
     let title = operation::without_cluster(&other.title, &state.access.cluster_name(state.view.cluster_id));
     let step = other.step.map(|step| format!(": {step}")).unwrap_or_default();
     let since = other.since.map(|at| state.format_time(at, "since %H:%M:%S, ")).unwrap_or_default();
-    lines.push(HeaderLine::OtherOperation(format!("{title} runs in another etcdtop{step}")));
+    let text = format!("{title} runs in another etcdtop{step}");
+    let wrapped = wrap_to(&text, columns.saturating_sub(INDENT), MAX_LINES).into_iter().enumerate();
+    lines.extend(wrapped.map(|(i, text)| HeaderLine::OtherOperation { text, is_first: i == 0 }));
     lines.push(HeaderLine::OtherProcess(format!("{since}by {}", other.by)));
     lines
 }
@@ -156,10 +161,9 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
                 canvas.text(at, INDENT + width(NEXT), &text, theme.accent);
             }
             HeaderLine::Facts => facts(state, canvas, at),
-            HeaderLine::OtherOperation(text) => {
-                canvas.text(at, 1, canvas.glyphs.cursor, theme.accent);
-                // Its end names the member.
-                canvas.text(at, INDENT, &canvas.glyphs.fit_middle(&text, at.width - INDENT), theme.accent);
+            HeaderLine::OtherOperation { text, is_first } => {
+                canvas.text(at, 1, if is_first { canvas.glyphs.cursor } else { "" }, theme.accent);
+                canvas.text(at, INDENT, &text, theme.accent);
             }
             HeaderLine::OtherProcess(text) => _ = canvas.text(at, INDENT, &text, theme.text),
         }
@@ -217,7 +221,7 @@ fn facts(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
         let since = view.term.map_or_else(String::new, |t| format!(", term {}", t.0));
         facts.push(format!("leader {}{since}", view.name_of(leader)));
     }
-    facts.extend(state.history.revision_rate().map(|rate| format!("{} writes/s", per_second(rate))));
+    facts.extend(state.history.early_revision_rate().map(|rate| format!("{} writes/s", per_second(rate))));
     if let Some((size, quota)) = view.fullest_db() {
         let full = state.time_to_quota.map_or_else(String::new, |left| format!(", full in ~{}", age(left)));
         facts.push(format!("db {size} of {quota} ({}){full}", percent(size.share_of(quota))));
