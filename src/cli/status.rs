@@ -5,11 +5,12 @@ use std::sync::Arc;
 use color_eyre::Result;
 use itertools::Itertools;
 use serde::Serialize;
+use unicode_width::UnicodeWidthStr;
 
 use super::connect::{access, first_verdict, output_format, poll_cluster, settings, verdict_line, warn};
 use super::exit::Exit;
 use super::global_args::GlobalArgs;
-use super::output::{or_dash, print_result, table};
+use super::output::{or_dash, print_result, table, terminal_width};
 use super::runtime::run_async;
 use crate::config::Settings;
 use crate::etcd::ConnectionOptions;
@@ -73,7 +74,12 @@ pub(super) fn run(global: &GlobalArgs) -> Result<Exit> {
     let access = access(&settings)?;
     let report = run_async(fetch(&settings, access))?;
     let StatusReport { view, verdict } = &report;
-    let table = format_table(&settings.cluster_name(view.cluster_id), view, verdict);
+    let table = format_table(
+        &settings.cluster_name(view.cluster_id),
+        view,
+        verdict,
+        terminal_width(std::io::stdout()),
+    );
     print_result(output_format(&settings), &table, &json(view, verdict))?;
     Ok(report.exit())
 }
@@ -149,6 +155,10 @@ const COLUMNS: [&str; 13] = [
     "LAG",
 ];
 
+const LEFT_COLUMNS: [&str; 6] = ["NAME", "ID", "ENDPOINT", "ROLE", "STATE", "VERSION"];
+/// A narrow terminal loses these columns, in this order. A pipe gets all of them.
+const OPTIONAL_COLUMNS: [&str; 6] = ["TERM", "ID", "ENDPOINT", "PING", "VERSION", "OF QUOTA"];
+
 /// Such as `NOSPACE (m1, m2)`.
 fn describe_alarms(view: &ClusterView) -> String {
     let kinds = view.alarms.iter().map(|alarm| alarm.kind).sorted().dedup();
@@ -156,7 +166,7 @@ fn describe_alarms(view: &ClusterView) -> String {
     if raised.is_empty() { view.describe_no_alarms().into() } else { raised }
 }
 
-fn format_table(name: &str, view: &ClusterView, verdict: &Verdict) -> String {
+fn format_table(name: &str, view: &ClusterView, verdict: &Verdict, width: Option<u16>) -> String {
     let row = |m: &MemberView| {
         let s = m.status.as_ref();
         let quota = m.quota().bytes();
@@ -176,7 +186,17 @@ fn format_table(name: &str, view: &ClusterView, verdict: &Verdict) -> String {
             or_dash(m.lag.map(thousands)),
         ]
     };
-    let mut out = table(&COLUMNS, view.members.iter().map(row), &[5, 7, 8, 9, 10, 11, 12]);
+    let rows: Vec<_> = view.members.iter().map(row).collect();
+    let without = |hidden: &[&str]| {
+        let shown = (0..COLUMNS.len()).filter(|i| !hidden.contains(&COLUMNS[*i])).collect_vec();
+        let head = shown.iter().map(|i| COLUMNS[*i]).collect_vec();
+        let right = head.iter().positions(|title| !LEFT_COLUMNS.contains(title)).collect_vec();
+        table(&head, rows.iter().map(|row| shown.iter().map(|i| row[*i].clone()).collect_vec()), &right)
+    };
+    let fits =
+        |table: &String| width.is_none_or(|width| table.lines().all(|line| line.width() <= width.into()));
+    let mut tables = (0..OPTIONAL_COLUMNS.len()).map(|count| without(&OPTIONAL_COLUMNS[..count]));
+    let mut out = tables.find(fits).unwrap_or_else(|| without(&OPTIONAL_COLUMNS));
     out.push('\n');
     if let Some(id) = view.cluster_id {
         out.push_str(&format!("cluster: {} (id {id})\n", printable(name)));
@@ -196,8 +216,15 @@ mod tests {
     use crate::testing::{healthy, with_state};
 
     #[test]
+    fn table_fits_a_narrow_terminal() {
+        let view = healthy(3);
+        let table = format_table("prod", &view, &first_verdict(&view), Some(80));
+        assert!(table.lines().all(|line| line.width() <= 80) && table.contains("RAFT INDEX"), "{table}");
+    }
+
+    #[test]
     fn table_has_the_name_the_size_in_use_and_the_alarms() {
-        let format = |view: &ClusterView| format_table("prod", view, &first_verdict(view));
+        let format = |view: &ClusterView| format_table("prod", view, &first_verdict(view), None);
         let mut view = healthy(3);
         let table = format(&view);
         assert!(table.contains("1.28 GiB  281 MiB") && table.contains("\ncluster: prod (id "), "{table}");
