@@ -41,7 +41,7 @@ fn compaction_defragmentation_and_snapshot_each_have_an_effect() {
     wait_for_sizes(&p, "smaller dbs", |_, _, size| size < 40.0);
     p.open_plan("s", " passed");
     p.keys("\x1b[Z\r");
-    p.wait("Snapshot  done in");
+    p.wait("saved and verified: lab-2");
     p.keys("q");
     assert!(p.exit().success());
 }

@@ -252,7 +252,7 @@ impl PlanDialog {
         if self.required_name().is_none() {
             let reason = self.blocked_reason();
             return DialogResult::Refused(
-                reason.unwrap_or_else(|| "no name is needed: tab selects Start".into()),
+                reason.unwrap_or_else(|| "no name is needed: select Start, or press esc to cancel".into()),
             );
         }
         self.focus = PlanField::Name;

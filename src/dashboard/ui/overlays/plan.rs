@@ -59,6 +59,7 @@ fn effect(plan: &Plan) -> String {
         PlanRequest::Defragment(_) if !defragmented.is_empty() => {
             let member = if defragmented.len() > 1 { "One member at a time" } else { "The member" };
             let reclaimed = defragmented.iter().filter_map(|s| Some(s.before?.saturating_sub(s.after?).0));
+            let longest = if longest.is_empty() { " for a while" } else { &longest };
             format!("Reclaims about {}. {member} stops responding{longest}.", Bytes(reclaimed.sum()))
         }
         _ => consequences.take(2).collect::<Vec<_>>().join(" "),
@@ -307,6 +308,7 @@ fn buttons(state: &State, dialog: &PlanDialog, canvas: &mut ThemedBuffer<'_>, li
         }
         None if dialog.focus == PlanField::Name => ("to start: tab, then enter".to_owned(), theme.accent),
         None if selected[1] => ("not started yet: enter starts it".to_owned(), theme.accent),
+        None if selected[0] => ("to start: right arrow, then enter".to_owned(), theme.accent),
         None => return,
     };
     canvas.text(line, x, &hint, style);

@@ -171,6 +171,12 @@ fn bars_keep_a_legend_and_the_quota_with_a_filter_and_with_long_names() {
 }
 
 #[test]
+fn writes_have_a_value_after_a_few_seconds() {
+    let shown = text(&mut state(&vec![sized(&[(45, 45)]); 7]), 80, 24);
+    assert!(shown.contains("0 writes/s") && shown.contains("0 now"), "{shown}");
+}
+
+#[test]
 fn footer_names_the_member_that_d_defragments() {
     let mut s = state(&[healthy(3)]);
     press(&mut s, "j");

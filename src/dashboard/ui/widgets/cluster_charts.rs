@@ -63,7 +63,7 @@ pub fn revisions(history: &ClusterHistory, from: Timestamp) -> Vec<(Timestamp, f
 
 fn writes(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, axis: &TimeAxis) {
     let values = axis.rate(revisions(axis.history, axis.time_at(0)).into_iter());
-    let now = state.history.revision_rate().filter(|_| state.verdict.kind.is_writable());
+    let now = state.history.early_revision_rate().filter(|_| state.verdict.kind.is_writable());
     let highest = peak(&values);
     draw_writes(canvas, area, axis, values, [(now, axis.now_label()), (highest, "highest")]);
 }

@@ -1,5 +1,6 @@
 //! Rows 2 and 3 of every screen while an operation runs, and on the Overview until its result was read.
 
+use std::path::Path;
 use std::time::Duration;
 
 use ratatui::layout::Rect;
@@ -11,6 +12,7 @@ use crate::dashboard::state::{ActionId, State};
 use crate::dashboard::ui::canvas::{ThemedBuffer, row, to_u16, width, wrap, wrap_to};
 use crate::dashboard::ui::theme::Theme;
 use crate::model::AlarmKind;
+use crate::model::text::printable;
 use crate::model::units::{age, latency, short_duration};
 use crate::ops::Progress;
 use crate::ops::journal::OperationOutcome;
@@ -217,6 +219,11 @@ fn result(state: &State, end: &OperationOutcome, progress: &OperationProgress) -
                 key(ActionId::RollingDefrag)
             )
         });
+    }
+    if let [StepProgress { state: StepState::Ended(_, measured), .. }] = &progress.steps[..]
+        && let Some(name) = measured.file.as_deref().and_then(Path::file_name)
+    {
+        parts.push(format!("saved and verified: {}", printable(&name.to_string_lossy())));
     }
     // After a recovery it matters more that writes work.
     let tests_writes = progress.steps.iter().any(|s| matches!(s.action, StepAction::TestWrite { .. }));
