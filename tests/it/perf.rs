@@ -25,8 +25,8 @@ struct PerfTest {
     cluster: TestCluster,
 }
 
-async fn name_to_confirm(job: &JobHost) -> String {
-    let plan = json(&job.run(&["defrag", "--dry-run", "-o", "json"]).await);
+async fn name_to_confirm(job: &JobHost, flags: &[&str]) -> String {
+    let plan = json(&job.run(&[&["defrag", "--dry-run", "-o", "json"], flags].concat()).await);
     plan["cluster"].as_str().unwrap().to_owned()
 }
 
@@ -41,7 +41,7 @@ impl PerfTest {
         };
         let cluster = TestCluster::start(spec).await;
         let job = JobHost::new(cluster.endpoints_text());
-        Self { name: name_to_confirm(&job).await, job, cluster }
+        Self { name: name_to_confirm(&job, &[]).await, job, cluster }
     }
 
     fn read(&self, args: &[&str]) -> Value {
@@ -201,7 +201,7 @@ async fn role_for_the_prefix_is_enough_on_every_version() {
     for version in ["3.4", "3.5", "3.6", "3.7"] {
         let cluster = crate::docs::rights::start_with_authentication(version).await;
         let job = JobHost::new(cluster.endpoints_text());
-        let test = PerfTest { name: name_to_confirm(&job).await, job, cluster };
+        let test = PerfTest { name: name_to_confirm(&job, &["--user=root:s3cret"]).await, job, cluster };
         for (user, text) in [("guest:guest", "permission denied"), ("writer:writes", "may not read all keys")]
         {
             let output = test.job.expect_exit(3, &["check", "perf", "--yes", "--user", user]).await;

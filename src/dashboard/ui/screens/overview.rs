@@ -46,7 +46,7 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     // A heading needs at least one finding below it.
     let min_finding_rows = findings::min_height(state, area.width).max(2).min(max_finding_rows);
     let other_rows = recovery_plan::min_height(state) + cluster_charts::MIN_HEIGHT;
-    let rest = draw_panes(state, canvas, area, other_rows + min_finding_rows);
+    let rest = draw_panes(state, canvas, area, other_rows + max_finding_rows);
     let gap = u16::from(rest.height > other_rows + max_finding_rows + MIN_EVENT_ROWS);
     let after = |area: Rect, used: u16| if used > 0 { below(area, used + gap) } else { area };
 
