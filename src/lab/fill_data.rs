@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use tokio::time::{Instant, sleep};
 
@@ -32,9 +33,9 @@ pub(super) async fn fill_with_history(connection: &Connection) -> ActionResult {
     for i in 0..44 {
         put(connection, &format!("lab/state/{}", i % 4), LARGE_VALUE).await?;
     }
-    for i in 0..SMALL_PUTS {
-        put(connection, &format!("lab/counter/{}", i % 10), 40).await?;
-    }
+    // One at a time, these puts take minutes on a slow disk. Parallel puts share their fsync.
+    let count = |i: usize| async move { put(connection, &format!("lab/counter/{}", i % 10), 40).await };
+    stream::iter(0..SMALL_PUTS).map(count).buffered(32).try_collect::<Vec<_>>().await?;
     fill(connection, |i| format!("lab/state/{}", i % 4)).await
 }
 
@@ -45,10 +46,15 @@ pub(super) async fn fill_with_keys(connection: &Connection) -> ActionResult {
 /// Writes until even a small put does not fit, and leaves NOSPACE raised. etcd refuses a put that does not fit, so a
 /// file may refuse a large value and still accept small ones.
 async fn fill(connection: &Connection, key: impl Fn(usize) -> String) -> ActionResult {
-    let mut size = LARGE_VALUE;
-    for i in 0..MAX_PUTS {
-        match put(connection, &key(i), size).await {
-            Ok(_) => {}
+    let (mut size, mut count) = (LARGE_VALUE, 0);
+    while count < MAX_PUTS {
+        // The last free pages take hundreds of small values.
+        let parallel = if size <= 8 * SMALL_VALUE { 16 } else { 1 };
+        let keys: Vec<_> = (count..count + parallel).map(&key).collect();
+        count += parallel;
+        let results = join_all(keys.iter().map(|key| put(connection, key, size))).await;
+        match results.into_iter().try_for_each(|result| result.map(drop)) {
+            Ok(()) => {}
             Err(error) if error.is_no_space() && size <= SMALL_VALUE => return Ok(()),
             // While the alarm is raised, etcd refuses every put and does not check the size.
             Err(error) if error.is_no_space() => match disarm(connection).await {
