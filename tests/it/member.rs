@@ -117,7 +117,7 @@ async fn replace_dead_member(version: &str) {
     // The name means the new member now, also on a host without the journal.
     let again = job.run(&replace).await;
     assert!(again.err.contains("was replaced by") || again.err.contains("--confirm"), "{}", again.all());
-    // The lock of the killed run would block each plan of another host, for another reason than the one that is tested.
+    // The killed run may have left its lock. Another host would refuse because of the lock, and not check the confirmation.
     cluster.etcdctl(&["del", "etcdtop/lock"]);
     let elsewhere = JobHost::new(cluster.endpoints_text());
     elsewhere.expect_exit(3, &["member", "replace", &name, "--confirm", &old.unwrap().0]).await;
