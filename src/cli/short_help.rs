@@ -11,7 +11,7 @@ const GROUPS: [(&str, &[&str]); 5] = [
     ("Set up", &["config", "completions", "man"]),
 ];
 
-/// Each text is the flags and what they do.
+/// Each pair has the flags and their description.
 const CONNECTION: [(&str, &str); 5] = [
     ("--endpoints LIST", "client URLs; one is enough"),
     ("--cacert, --cert, --key FILE", "TLS certificates"),

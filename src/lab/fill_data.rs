@@ -48,7 +48,7 @@ pub(super) async fn fill_with_keys(connection: &Connection) -> ActionResult {
 async fn fill(connection: &Connection, key: impl Fn(usize) -> String) -> ActionResult {
     let (mut size, mut count) = (LARGE_VALUE, 0);
     while count < MAX_PUTS {
-        // The last free pages take hundreds of small values.
+        // The last free pages can take many small values.
         let parallel = if size <= 8 * SMALL_VALUE { 16 } else { 1 };
         let keys: Vec<_> = (count..count + parallel).map(&key).collect();
         count += parallel;

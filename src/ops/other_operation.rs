@@ -48,7 +48,7 @@ pub struct OtherOperation {
     has_lock: bool,
 }
 
-/// This process and its operation, as the value of the cluster lock begins. [`OtherOperation::parse`] reads it.
+/// Describes this process and its operation for the value of the cluster lock. [`OtherOperation::parse`] reads the text.
 pub(super) fn describe_owner(title: &str) -> String {
     let (user, host, process) = (journal::current_user(&env), journal::host_name(), std::process::id());
     let now = Timestamp::now().strftime("%Y-%m-%dT%H:%M:%SZ");
@@ -90,7 +90,7 @@ impl OtherOperation {
         Some(Self {
             title: text(&past.title),
             step: past.interrupted_step().map(|(_, step)| text(&step.title)),
-            // Another cluster with the same id shares the journal.
+            // The text names the cluster, because another cluster with the same id shares the journal.
             by: format!("{}, {process}, for {}", text(&past.by), text(past.selector())),
             since: past.at,
             plan: Some(past.plan.clone()),

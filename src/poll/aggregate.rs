@@ -98,7 +98,7 @@ fn set_distinct_names(members: &mut [MemberView]) {
 }
 
 /// A voter that does not respond has no role, unless the others report it as their leader.
-/// A follower stays one while it is defragmented.
+/// A follower keeps its role while it is defragmented.
 fn role(m: &MemberView, leader: Option<MemberId>) -> Role {
     if m.state == MemberState::Unstarted {
         Role::Unstarted

@@ -67,7 +67,7 @@ impl KeyBurst {
                         }
                     }
                 }
-                // Its meaning can depend on the keys before it.
+                // Earlier keys come first, because they may open the field for this input.
                 Message::Paste(_) | Message::Click(..) | Message::Wheel(_) => {
                     batch.append(self.finish(state));
                     batch.messages.push(message);
@@ -158,7 +158,7 @@ fn can_act_at_once(state: &State, key: Key) -> bool {
 
 fn is_typed(state: &State, keys: &[Key]) -> bool {
     let text = keys.iter().copied().filter(|key| is_text(*key)).collect_vec();
-    // One key, which the user may hold.
+    // The user pressed one key, or holds it.
     if text.iter().all_equal() && keys.len() < MAX_KEYS {
         return true;
     }

@@ -97,7 +97,7 @@ pub struct OperationsState {
     /// The operation is confirmed, but its journal is not open yet. It can still be refused.
     pub is_starting: bool,
     pub history: OperationHistory,
-    /// Recordings do not contain it.
+    /// The cluster lock as it was read last. Recordings do not contain it.
     pub lock: LockStatus,
     pub snapshot_path: PathBuf,
     /// The test key, which proves that writes work.

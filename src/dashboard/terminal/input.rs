@@ -17,7 +17,7 @@ use crate::dashboard::state::{Key, KeyCode, Message};
 const MAX_MESSAGES: usize = 4_096;
 /// After this time without input, no more of it is on the way.
 const DISCARD_PAUSE: Timespec = Timespec { tv_sec: 0, tv_nsec: 30_000_000 };
-/// A held key never pauses.
+/// The exit waits no longer than this, because the input of a held key never pauses.
 const DISCARD_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// `SelectAll` polls the stream only after the stream has woken it. Each other poll would spin on a lock of crossterm and
