@@ -17,6 +17,7 @@ use crate::model::text::printable;
 use crate::model::{Bytes, Revision};
 use crate::snapshot::{
     KvDigest, Snapshot, SnapshotStatus, check_folder, compact_revision, is_in_memory, kv_digest,
+    needed_release,
 };
 
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
@@ -41,7 +42,7 @@ pub async fn drill(
     status: &SnapshotStatus,
     launcher: Option<PathBuf>,
 ) -> Result<DrillReport, LabError> {
-    let binaries = find_binaries(&status.version)?;
+    let binaries = find_binaries(needed_release(&snapshot))?;
     let version = binaries.version.clone();
     let etcdutl = binaries.etcdutl.clone().ok_or_else(|| {
         let etcd = binaries.etcd.display();
@@ -134,10 +135,10 @@ impl ExpectedContents {
     }
 }
 
-/// Finds an etcd with the storage version of the file, or a newer one. The version becomes part of a path, so only
+/// Finds an etcd of the release that the file needs, or a newer one. The version becomes part of a path, so only
 /// known versions are accepted.
-fn find_binaries(storage: &str) -> Result<Binaries, LabError> {
-    let needed = minor_release(storage).unwrap_or((3, 5));
+fn find_binaries(release: Option<(u32, u32)>) -> Result<Binaries, LabError> {
+    let needed = release.unwrap_or((3, 5));
     let version = TESTED_VERSIONS.into_iter().find(|known| minor_release(known) == Some(needed));
     let found = match version.map(|version| Binaries::find(Some(version))) {
         Some(Ok(found)) => found,

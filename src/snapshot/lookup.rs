@@ -6,6 +6,7 @@ use super::file::Snapshot;
 use super::mvcc::RevisionKey;
 use super::reader::PageReader;
 use crate::model::Revision;
+use crate::model::known_defects::minor_release;
 
 type KeyAndValue = (Vec<u8>, Vec<u8>);
 
@@ -57,9 +58,18 @@ fn last_in_leaf(page: &[u8], max_key: &[u8]) -> Option<KeyAndValue> {
 }
 
 /// The release that etcd 3.6 and later write into the file; empty for older releases and if it cannot be read.
-pub fn storage_version(snapshot: &Snapshot) -> String {
+pub(super) fn storage_version(snapshot: &Snapshot) -> String {
     let version = value(snapshot, b"meta", b"storageVersion").ok().flatten().unwrap_or_default();
     String::from_utf8_lossy(&version).into_owned()
+}
+
+/// The minor release that a restore of the file needs, such as `(3, 6)`. `None`: etcd 3.5 or older.
+///
+/// A new or upgraded cluster writes its storage version some seconds after its cluster version. So the higher one counts.
+pub fn needed_release(snapshot: &Snapshot) -> Option<(u32, u32)> {
+    let cluster = value(snapshot, b"cluster", b"clusterVersion").ok().flatten().unwrap_or_default();
+    let cluster = minor_release(&String::from_utf8_lossy(&cluster)).filter(|release| *release >= (3, 6));
+    cluster.max(minor_release(&storage_version(snapshot)))
 }
 
 /// 0 if nothing was compacted. A compaction counts as soon as it is scheduled: a member completes it when it starts.

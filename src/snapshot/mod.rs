@@ -38,7 +38,7 @@ pub use hash::{KvDigest, kv_digest};
 pub use identity::{mark_other_clusters, mark_shared_ids};
 pub use inspect::{BucketStats, KeyStats, PageStats, PrefixStats, SnapshotContents, inspect};
 pub use key_groups::{KeyChanges, SnapshotGroups, diff, inspect_groups};
-pub use lookup::{compact_revision, storage_version};
+pub use lookup::{compact_revision, needed_release};
 pub use members::stored_members;
 pub use metadata::{DRILL_FAILED, MetadataMember, SnapshotMetadata, check_trailer_and_metadata};
 pub use page_map::{PageMap, PageMapSlot};

@@ -49,8 +49,8 @@ pub struct RestoreOptions<'a> {
     pub bump_revision: i64,
     /// It can be above `revision`: a compaction also removes tombstones.
     pub compact_revision: Revision,
-    /// Empty before etcd 3.6.
-    pub storage_version: &'a str,
+    /// The minor release that the file needs. `None`: 3.5 or older.
+    pub release: Option<(u32, u32)>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -267,7 +267,7 @@ fn notes(metadata: Option<&SnapshotMetadata>, options: &RestoreOptions<'_>, memb
 /// Names the releases that can restore the file. etcd 3.6 and later refuse the data of a newer release, and etcdutl does not check it.
 fn release_note(metadata: Option<&SnapshotMetadata>, options: &RestoreOptions<'_>) -> String {
     let written_by = metadata.and_then(|s| s.etcd_version.as_deref()).unwrap_or_default();
-    let release = minor_release(options.storage_version).or_else(|| minor_release(written_by));
+    let release = options.release.or_else(|| minor_release(written_by));
     let mut note = match release {
         Some((3, minor @ ..5)) => format!(
             "The file was written with etcd 3.{minor}, which has no etcdutl. Use etcdutl 3.5 and etcd 3.{minor}."
@@ -281,7 +281,7 @@ fn release_note(metadata: Option<&SnapshotMetadata>, options: &RestoreOptions<'_
     if options.platform == Platform::Kubernetes {
         note += " kubeadm does not install etcdutl: take it from the release archive of etcd.";
     }
-    if options.platform != Platform::Other && options.storage_version.is_empty() {
+    if options.platform != Platform::Other && options.release.is_none() {
         note += " --bump-revision and --mark-compacted need etcdutl 3.5.10 or later.";
     }
     note
@@ -357,7 +357,7 @@ mod tests {
             revision: Revision(5_123),
             bump_revision: 1_000_000_000,
             compact_revision: Revision(5_000),
-            storage_version: "3.7.0",
+            release: Some((3, 7)),
         }
     }
 
@@ -439,22 +439,19 @@ mod tests {
     }
 
     #[test]
-    fn storage_version_is_preferred_to_member_version() {
+    fn release_of_the_file_is_preferred_to_member_version() {
         let mut metadata = metadata();
-        let text = |metadata: &SnapshotMetadata, storage_version| {
-            release_note(
-                Some(metadata),
-                &RestoreOptions { storage_version, ..options_for(Platform::Kubernetes) },
-            )
+        let text = |metadata: &SnapshotMetadata, release| {
+            release_note(Some(metadata), &RestoreOptions { release, ..options_for(Platform::Kubernetes) })
         };
-        assert!(text(&metadata, "3.7.0").starts_with("Use etcdutl 3.7 and etcd 3.7"));
+        assert!(text(&metadata, Some((3, 7))).starts_with("Use etcdutl 3.7 and etcd 3.7"));
         metadata.etcd_version = Some("3.5.30".into());
-        let old = text(&metadata, "");
+        let old = text(&metadata, None);
         assert!(old.starts_with("Use etcdutl 3.5 and") && old.ends_with("3.5.10 or later."), "{old}");
         metadata.etcd_version = Some("3.4.45".into());
-        let older = text(&metadata, "");
+        let older = text(&metadata, None);
         assert!(older.contains("Use etcdutl 3.5 and etcd 3.4."), "{older}");
         metadata.etcd_version = Some("3.$(id)".into());
-        assert!(text(&metadata, "../x.").starts_with("The file is of etcd 3.5 or older"));
+        assert!(text(&metadata, None).starts_with("The file is of etcd 3.5 or older"));
     }
 }

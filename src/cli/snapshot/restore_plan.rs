@@ -12,7 +12,7 @@ use crate::cli::output::print_result;
 use crate::config::OutputFormat;
 use crate::snapshot::{
     Platform, RestoreOptions, Snapshot, SnapshotContents, SnapshotMetadata, VerifyDepth,
-    check_trailer_and_metadata, compact_revision, inspect, restore_plan, storage_version, verify_file,
+    check_trailer_and_metadata, compact_revision, inspect, needed_release, restore_plan, verify_file,
 };
 
 #[derive(Args, Clone, Debug)]
@@ -56,7 +56,7 @@ pub(super) fn run(args: &RestorePlanArgs, format: OutputFormat) -> Result<Exit> 
         revision: contents.revision,
         bump_revision: now.as_millisecond(),
         compact_revision: compact_revision(&snapshot),
-        storage_version: &storage_version(&snapshot),
+        release: needed_release(&snapshot),
     };
     let metadata = SnapshotMetadata::read_valid(&args.file);
     let plan = restore_plan(&args.file.canonicalize()?, metadata.as_ref(), &options)

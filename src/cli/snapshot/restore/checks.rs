@@ -217,7 +217,7 @@ impl RestoreChecks {
         let tag = manifest.image().and_then(|image| image.split('@').next()?.rsplit(':').next());
         let written_by = restore.metadata.as_ref().and_then(|m| minor_release(m.etcd_version.as_ref()?));
         if let Some(found) = tag.and_then(|tag| minor_release(tag.trim_start_matches('v')))
-            && let Some(needed) = minor_release(&restore.status.version).or(written_by)
+            && let Some(needed) = restore.release.or(written_by)
             && found != needed
         {
             let line = format!(
@@ -233,7 +233,7 @@ impl RestoreChecks {
 
     fn find_etcdutl(&mut self, restore: &MemberRestore<'_>) {
         // Files of 3.4 and 3.5 have no storage version, and 3.4 has no etcdutl. 3.5.10 added --bump-revision.
-        let needed = match minor_release(&restore.status.version).unwrap_or((3, 5)) {
+        let needed = match restore.release.unwrap_or((3, 5)) {
             (3, 5) if restore.bump().is_some() => Release(3, 5, 10),
             (major, minor) => Release(major, minor, 0),
         };

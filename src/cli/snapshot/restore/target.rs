@@ -17,7 +17,7 @@ use crate::model::{Bytes, Revision};
 use crate::snapshot::data_folder::{DataFolder, RestoreStage};
 use crate::snapshot::{
     Platform, Snapshot, SnapshotMetadata, SnapshotStatus, VerifyDepth, check_trailer_and_metadata,
-    compact_revision, hex, inspect, restored_members, stored_members, verify_file,
+    compact_revision, hex, inspect, needed_release, restored_members, stored_members, verify_file,
 };
 
 const MANIFEST_FOLDER: &str = "/etc/kubernetes/manifests";
@@ -104,6 +104,8 @@ pub(super) struct MemberRestore<'a> {
     pub(super) file: PathBuf,
     pub(super) size: Bytes,
     pub(super) status: SnapshotStatus,
+    /// The minor release that the file needs. `None`: 3.5 or older.
+    pub(super) release: Option<(u32, u32)>,
     pub(super) metadata: Option<SnapshotMetadata>,
     pub(super) platform: Platform,
     pub(super) damage: Option<String>,
@@ -173,6 +175,7 @@ impl<'a> MemberRestore<'a> {
             args,
             file: args.file.canonicalize()?,
             size: snapshot.size(),
+            release: needed_release(&snapshot),
             status: report.status,
             metadata,
             platform: platform.unwrap_or(Platform::Other),
