@@ -1,0 +1,97 @@
+//! Three hosts with the newest etcd, set up like Debian's package, with TLS for clients and peers.
+
+use etcdtop::lab::Binaries;
+use itertools::Itertools;
+use rcgen::{BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair};
+
+use crate::host::{Host, HostBuilder, Network, repository_file};
+use crate::wait_for;
+
+pub struct EtcdHosts {
+    /// The hosts and their members have the names m1, m2 and m3.
+    pub hosts: [Host; 3],
+    _network: Network,
+}
+
+impl EtcdHosts {
+    /// Returns when all members are healthy.
+    pub fn start() -> Self {
+        let network = Network::start();
+        let binaries = Binaries::find(Some("3.7")).unwrap_or_else(|e| panic!("{e}"));
+        let hosts = [1, 2, 3].map(|number| {
+            HostBuilder::new("m", number)
+                .program(&binaries.etcd)
+                .program(&binaries.etcdctl)
+                .service("etcd", repository_file("tests/hosts/etcd_hosts/etcd.sh"))
+                .start(&network)
+        });
+        let authority = Authority::new();
+        let initial_cluster =
+            hosts.iter().map(|h| format!("{}=https://{}:2380", h.name, h.address)).join(",");
+        for host in &hosts {
+            install_etcd(host, &authority, &initial_cluster);
+        }
+        for host in &hosts {
+            host.run("systemctl start etcd");
+        }
+        wait_until_healthy(&hosts);
+        Self { hosts, _network: network }
+    }
+}
+
+/// Returns the command line of etcdctl for the member of this host.
+pub fn etcdctl(host: &Host, arguments: &str) -> String {
+    let tls = "--cacert /etc/etcd/ca.crt --cert /etc/etcd/server.crt --key /etc/etcd/server.key";
+    format!("etcdctl --endpoints https://{}:2379 {tls} {arguments}", host.address)
+}
+
+/// Waits with etcdctl, so that a test can then check the first answer of etcdtop.
+pub fn wait_until_healthy(hosts: &[Host]) {
+    for host in hosts {
+        wait_for("a healthy member", || host.try_run(&etcdctl(host, "endpoint health")).into_result());
+    }
+}
+
+fn install_etcd(host: &Host, authority: &Authority, initial_cluster: &str) {
+    let settings = include_str!("etcd.env")
+        .replace("{name}", &host.name)
+        .replace("{address}", &host.address)
+        .replace("{initial_cluster}", initial_cluster);
+    host.write("/etc/default/etcd", settings);
+    host.write("/etc/etcd/ca.crt", &authority.pem);
+    authority.issue(host, "/etc/etcd/server");
+    authority.issue(host, "/etc/etcd/peer");
+    host.run(
+        "echo etcd:x:110:110::/var/lib/etcd:/usr/sbin/nologin >>/etc/passwd
+         echo etcd:x:110: >>/etc/group
+         install -d -m 700 -o etcd -g etcd /var/lib/etcd
+         chown etcd: /etc/etcd/*.key
+         chmod 600 /etc/etcd/*.key",
+    );
+}
+
+struct Authority {
+    pem: String,
+    issuer: Issuer<'static, KeyPair>,
+}
+
+impl Authority {
+    fn new() -> Self {
+        let key = KeyPair::generate().unwrap();
+        let mut params = CertificateParams::default();
+        params.distinguished_name.push(DnType::CommonName, "etcd-ca");
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        Self { pem: params.self_signed(&key).unwrap().pem(), issuer: Issuer::new(params, key) }
+    }
+
+    /// Writes `STEM.crt` and `STEM.key`. The certificate is valid only for the name and the address of this host.
+    fn issue(&self, host: &Host, stem: &str) {
+        let key = KeyPair::generate().unwrap();
+        let mut params = CertificateParams::new([host.name.clone(), host.address.clone()]).unwrap();
+        params.distinguished_name.push(DnType::CommonName, &host.name);
+        params.extended_key_usages =
+            vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
+        host.write(&format!("{stem}.crt"), params.signed_by(&key, &self.issuer).unwrap().pem());
+        host.write(&format!("{stem}.key"), key.serialize_pem());
+    }
+}

@@ -1,0 +1,225 @@
+//! etcdtop on a kubeadm control plane. `make test-kubernetes` runs these tests.
+
+use serde_json::Value;
+
+use crate::host::Host;
+use crate::kubeadm::{ControlPlane, kubectl, wait_until_ready};
+use crate::{column, wait_for};
+
+const MIB: u64 = 1 << 20;
+
+#[test]
+#[ignore = "needs Kubernetes: make test-kubernetes"]
+fn one_node_is_detected_and_has_only_notes_at_rest() {
+    check_detection_at_rest(&ControlPlane::start(1).nodes);
+}
+
+#[test]
+#[ignore = "needs Kubernetes: make test-kubernetes"]
+fn three_nodes_are_detected_and_have_only_notes_at_rest() {
+    check_detection_at_rest(&ControlPlane::start(3).nodes);
+}
+
+#[test]
+#[ignore = "needs Kubernetes: make test-kubernetes"]
+fn cron_jobs_do_their_work_on_one_node() {
+    check_cron_jobs(&ControlPlane::start(1).nodes);
+}
+
+#[test]
+#[ignore = "needs Kubernetes: make test-kubernetes"]
+fn cron_jobs_do_their_work_on_three_nodes() {
+    check_cron_jobs(&ControlPlane::start(3).nodes);
+}
+
+#[test]
+#[ignore = "needs Kubernetes: make test-kubernetes"]
+fn restore_of_one_node_brings_back_the_old_objects() {
+    check_restore(&ControlPlane::start(1).nodes);
+}
+
+#[test]
+#[ignore = "needs Kubernetes: make test-kubernetes"]
+fn restore_of_three_nodes_brings_back_the_old_objects() {
+    check_restore(&ControlPlane::start(3).nodes);
+}
+
+/// Follows the comment in `assets/kubernetes/secret/kustomization.yaml`.
+#[test]
+#[ignore = "needs Kubernetes: make test-kubernetes"]
+fn cron_job_without_root_saves_a_snapshot_in_its_volume() {
+    let control_plane = ControlPlane::start(1);
+    let node = &control_plane.nodes[0];
+    // These pods are meant for a worker, and the cluster has none.
+    node.run("kubectl taint node cp1 node-role.kubernetes.io/control-plane-");
+    node.run("mkdir /var/lib/volume; kubectl apply -f /opt/kubeadm/local-volume.yaml");
+    node.run(&format!(
+        "cp -r assets/kubernetes edited
+         sed -i 's|ETCDTOP_ENDPOINTS=.*|ETCDTOP_ENDPOINTS=https://{}:2379|' edited/secret/kustomization.yaml
+         kubectl apply -k edited/secret
+         cd /etc/kubernetes/pki/etcd
+         kubectl -n etcdtop create secret generic etcdtop-certificates --from-file=ca.crt \
+           --from-file=client.crt=healthcheck-client.crt --from-file=client.key=healthcheck-client.key",
+        node.address
+    ));
+
+    let saved = run_cron_job(&control_plane.nodes, "snapshot").last_json();
+    let file = format!("/var/lib/volume/snapshots/{}", saved["file"].as_str().unwrap());
+    node.run(&format!("etcdtop snapshot verify {file}"));
+    assert_eq!(node.run(&format!("stat -c %u {file}")), "65532");
+}
+
+fn check_detection_at_rest(nodes: &[Host]) {
+    let names: Vec<_> = nodes.iter().map(|node| node.name.as_str()).collect();
+    for node in nodes {
+        let status = node.try_run("etcdtop status -o json").expect_code(0).json();
+        assert_eq!(column(&status["members"], "name"), names);
+        assert_eq!(status["members_ok"], nodes.len(), "{status:#}");
+
+        // Exit code 0 means that no finding is above a note. Some rules need 10 s before they report.
+        let report = node.try_run("etcdtop diagnose --for 15s --explain -o json").expect_code(0).json();
+        assert_eq!(report["verdict"], "healthy", "{report:#}");
+        assert_eq!(report["measured"], true, "{report:#}");
+        assert!(!column(&report["findings"], "name").contains(&"metrics_missing"), "{report:#}");
+        assert_eq!(column(&report["hosts"], "member"), [&node.name], "{report:#}");
+        assert_eq!(report["hosts"][0]["data_folder"], "/var/lib/etcd");
+        assert!(report["hosts"][0]["log_warnings"].is_array(), "the pod log was not found: {report:#}");
+    }
+}
+
+fn check_cron_jobs(nodes: &[Host]) {
+    let first = &nodes[0];
+    first.run("kubectl apply -k assets/kubernetes/base");
+
+    let diagnose = run_cron_job(nodes, "diagnose");
+    assert!(diagnose.log.contains("HEALTHY"), "{}", diagnose.log);
+
+    for (name, verified) in [("snapshot", "full"), ("drill", "drill")] {
+        let job = run_cron_job(nodes, name);
+        let saved = job.last_json();
+        assert_eq!(saved["verified"], verified, "{saved:#}");
+        // The snapshot is on the node of the job, and contains the objects of this cluster.
+        let file = format!("/var/lib/etcdtop/snapshots/{}", saved["file"].as_str().unwrap());
+        job.node.run(&format!("etcdtop snapshot verify {file}"));
+        job.node.run(&format!("etcdtop snapshot get {file} /registry/namespaces/etcdtop"));
+    }
+
+    // The rule of the job asks for 200 MiB that can be reclaimed.
+    fragment(first);
+    let defrag = run_cron_job(nodes, "defrag");
+    assert_eq!(defrag.last_json()["result"], "done", "{}", defrag.log);
+    defrag.node.run("test -s /var/lib/etcdtop/defrag.prom");
+    for node in nodes {
+        let size: u64 = node.run("stat -c %s /var/lib/etcd/member/snap/db").parse().unwrap();
+        assert!(size < 50 * MIB, "{} still has {size} bytes: {}", node.name, defrag.log);
+    }
+}
+
+/// Follows `docs/runbooks/restore.md`, and the commands that etcdtop prints.
+fn check_restore(nodes: &[Host]) {
+    let (first, others) = nodes.split_first().unwrap();
+    first.run(
+        "kubectl create namespace shop
+         kubectl -n shop create configmap changed --from-literal state=old
+         kubectl -n shop create secret generic deleted --from-literal password=old",
+    );
+    // The snapshot can come from any member, so each one must have applied these writes.
+    for node in nodes {
+        node.run(&kubectl(node, "-n shop get secret deleted"));
+    }
+    let saved = first.try_run("etcdtop snapshot save /var/backups/etcd/ -o json").expect_code(0).json();
+    let file = format!("/var/backups/etcd/{}", saved["file"].as_str().unwrap());
+    first.run(
+        r#"kubectl -n shop patch configmap changed --patch '{"data": {"state": "new"}}'
+           kubectl -n shop delete secret deleted
+           kubectl -n shop create configmap added"#,
+    );
+
+    // A user types the name of the member. Without a terminal, --confirm does that.
+    let printed =
+        first.run(&format!("etcdtop snapshot restore {file} --static-pods --confirm {}", first.name));
+    for node in others {
+        first.copy_to(node, &file);
+        let command = text_after(&printed, &format!("If {} is not restored yet", node.name)).lines().nth(1);
+        node.run(&format!("{} --confirm {}", command.unwrap(), node.name));
+    }
+    for node in nodes {
+        wait_until_ready(node);
+    }
+    let revision = text_after(&printed, "etcdtop status must show revision ").split(' ').next().unwrap();
+    let revision: u64 = revision.replace(',', "").parse().unwrap();
+    let status = first.try_run("etcdtop status -o json").json();
+    assert_eq!(status["members_ok"], nodes.len(), "{status:#}");
+    assert_ne!(status["cluster_id"], saved["cluster_id"]);
+    assert!((revision..revision + 10_000).contains(&status["revision"].as_u64().unwrap()), "{status:#}");
+    assert!(printed.contains("restart every kubelet"), "{printed}");
+    for node in nodes {
+        node.run("systemctl restart kubelet");
+    }
+
+    for node in nodes {
+        let get = |arguments: &str| node.run(&kubectl(node, &format!("-n shop get {arguments}")));
+        assert_eq!(get("configmap changed -o jsonpath={.data.state}"), "old");
+        assert_eq!(get("secret deleted -o jsonpath={.data.password} | base64 -d"), "old");
+        assert_eq!(get("configmap added --ignore-not-found"), "");
+    }
+    // A new job needs controller-manager, scheduler and kubelet, so they all work with the restored data.
+    first.run("kubectl apply -k assets/kubernetes/base");
+    assert_eq!(run_cron_job(nodes, "snapshot").last_json()["cluster_id"], status["cluster_id"]);
+}
+
+#[track_caller]
+fn text_after<'a>(text: &'a str, start: &str) -> &'a str {
+    text.split_once(start).unwrap_or_else(|| panic!("{start:?} is not in:\n{text}")).1
+}
+
+/// Makes 220 MiB of the database of each member reclaimable.
+fn fragment(node: &Host) {
+    node.run(&format!("/opt/kubeadm/fragment.sh 220 {MIB}"));
+    // etcd counts the free pages only after later commits, which the API server causes.
+    wait_for("reclaimable space on each member", || {
+        let status = node.try_run("etcdtop status -o json").json();
+        let is_fragmented = |member: &Value| {
+            let sizes = member["db_size"].as_u64().zip(member["db_size_in_use"].as_u64());
+            sizes.is_some_and(|(size, in_use)| size > in_use + 210 * MIB)
+        };
+        status["members"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .all(is_fragmented)
+            .then_some(())
+            .ok_or(status.to_string())
+    });
+}
+
+struct FinishedJob<'a> {
+    node: &'a Host,
+    log: String,
+}
+
+impl FinishedJob<'_> {
+    /// The log mixes standard output and standard error. The result is its last line of JSON.
+    fn last_json(&self) -> Value {
+        let mut documents = self.log.lines().filter_map(|line| serde_json::from_str(line).ok());
+        documents.next_back().unwrap_or_else(|| panic!("the log has no JSON:\n{}", self.log))
+    }
+}
+
+/// Runs the job of a `CronJob` once, as `docs/start/kubernetes.md` says. The job must succeed.
+fn run_cron_job<'a>(nodes: &'a [Host], name: &str) -> FinishedJob<'a> {
+    let first = &nodes[0];
+    first.run(&format!("kubectl -n etcdtop create job --from=cronjob/etcdtop-{name} {name}"));
+    let pod = wait_for(&format!("the end of the job {name}"), || {
+        let pods = first.try_run(&format!("kubectl -n etcdtop get pods -l job-name={name} -o json"));
+        let pods: Value = serde_json::from_str(&pods.into_result()?).unwrap();
+        let pod = &pods["items"][0];
+        match pod["status"]["phase"].as_str() {
+            Some("Succeeded" | "Failed") => Ok(pod.clone()),
+            _ => Err(format!("the status of its pod is {:#}", pod["status"])),
+        }
+    });
+    let log = first.run(&format!("kubectl -n etcdtop logs job/{name}"));
+    assert_eq!(pod["status"]["phase"], "Succeeded", "{log}\n{:#}", pod["status"]);
+    FinishedJob { node: nodes.iter().find(|node| pod["spec"]["nodeName"] == node.name).unwrap(), log }
+}

@@ -1,0 +1,78 @@
+//! etcdtop on hosts where a supervisor runs etcd.
+
+use serde_json::Value;
+
+use crate::etcd_hosts::{EtcdHosts, etcdctl, wait_until_healthy};
+use crate::host::Host;
+use crate::{column, wait_for};
+
+/// Returns the only member that etcdtop finds on this host, with its process and its data directory.
+fn local_member(host: &Host) -> Value {
+    let report = host.try_run("etcdtop diagnose --for 0s --explain -o json").json();
+    assert_eq!(column(&report["hosts"], "member"), [&host.name], "{report:#}");
+    report["hosts"][0].clone()
+}
+
+fn wait_for_exits(host: &Host, count: usize) {
+    wait_for(&format!("{count} exits of etcd"), || match host.exit_count("etcd") {
+        exits if exits >= count => Ok(()),
+        exits => Err(format!("it has exited {exits} times")),
+    });
+}
+
+#[test]
+fn each_host_finds_three_healthy_members_without_flags() {
+    let cluster = EtcdHosts::start();
+    for host in &cluster.hosts {
+        let status = host.try_run("etcdtop status -o json").expect_code(0).json();
+        assert_eq!(status["verdict"], "healthy", "{status:#}");
+        assert_eq!(column(&status["members"], "name"), ["m1", "m2", "m3"]);
+        assert_eq!(column(&status["members"], "state"), ["ok"; 3], "{status:#}");
+
+        let member = local_member(host);
+        assert_eq!(member["pid"].to_string(), host.run("cat /run/etcd.pid"));
+        assert_eq!(member["data_folder"], "/var/lib/etcd");
+        assert!(member["log_warnings"].is_array(), "the log was not found: {member:#}");
+    }
+}
+
+#[test]
+fn killed_member_returns_with_its_data_and_a_new_process() {
+    let cluster = EtcdHosts::start();
+    let [m1, m2, _] = &cluster.hosts;
+    m1.run(&etcdctl(m1, "put colour blue"));
+    let old_pid = local_member(m2)["pid"].clone();
+
+    m2.run(&format!("kill -KILL {old_pid}"));
+    wait_for_exits(m2, 1);
+    wait_until_healthy(&cluster.hosts);
+
+    let status = m2.try_run("etcdtop status -o json").json();
+    assert_eq!(column(&status["members"], "state"), ["ok"; 3], "{status:#}");
+    assert_ne!(local_member(m2)["pid"], old_pid);
+    assert_eq!(m2.run("etcdtop get colour --raw"), "blue");
+    assert_eq!(m2.exit_count("etcd"), 1);
+}
+
+#[test]
+fn member_in_a_crash_loop_is_critical_on_its_own_host_and_on_another() {
+    let cluster = EtcdHosts::start();
+    let [m1, _, m3] = &cluster.hosts;
+    m3.run("systemctl stop etcd");
+    // The first two pages are the meta pages. Without them, etcd cannot open the database.
+    m3.run("dd if=/dev/zero of=/var/lib/etcd/member/snap/db bs=$(getconf PAGESIZE) count=2 conv=notrunc");
+    m3.run("systemctl start etcd");
+    wait_for_exits(m3, 3);
+    m3.run("grep 'invalid database' /var/log/etcd.log");
+    wait_until_healthy(&cluster.hosts[..2]);
+
+    let report = m1.try_run("etcdtop diagnose --for 0s -o json").expect_code(2).json();
+    assert_eq!(report["verdict"], "degraded", "{report:#}");
+    let finding = &report["findings"][0];
+    assert_eq!([&finding["name"], &finding["member"]], ["member_not_serving", "m3"], "{report:#}");
+
+    // etcd listens for a moment in each start. So the reason differs: the connection is refused, or it is closed.
+    let output = m3.try_run("etcdtop diagnose --for 0s -o json").expect_code(2);
+    assert!(output.err.contains("found https://10.77.0.3:2379 on this host"), "{output}");
+    assert_eq!(output.json()["verdict"], "unreachable", "{output}");
+}
