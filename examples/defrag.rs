@@ -225,8 +225,10 @@ fn ms(d: Duration) -> String {
 
 #[tokio::main]
 async fn main() -> Result<()> {
-    let spec =
-        LabClusterOptions { launcher: Some("target/release/etcdtop".into()), ..LabClusterOptions::default() };
+    let spec = LabClusterOptions {
+        launcher: Some(std::env::current_exe()?.with_file_name("../etcdtop")),
+        ..LabClusterOptions::default()
+    };
     let cluster = LabCluster::start(&spec).await?;
     let options = PollOptions {
         dialer: Dialer::new(cluster.access().clone(), &cluster.endpoints())?,

@@ -3,7 +3,7 @@
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
@@ -128,7 +128,7 @@ async fn fsync_time(endpoint: &str, save: impl FnOnce() -> Result<()>) -> Result
 
 #[tokio::main]
 async fn main() -> Result<()> {
-    let program = PathBuf::from("target/release/etcdtop");
+    let program = std::env::current_exe()?.with_file_name("../etcdtop");
     let quota = Some(etcdtop::model::Bytes(8 << 30));
     let launcher = Some(program.clone());
     let cluster =

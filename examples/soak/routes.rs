@@ -11,16 +11,13 @@ use tokio::process::{Child, Command};
 use tokio::time::{sleep, timeout};
 
 use crate::rounds::Route;
-use proxy::FaultProxy;
 
-#[allow(dead_code, clippy::unwrap_used)] // this file belongs to the tests, and the example uses a part of it
-#[path = "../../tests/it/support/proxy.rs"]
-mod proxy;
+use tokio::task::JoinSet;
 
 /// The endpoints for etcdtop. Dropping this stops the proxies.
 pub struct Entrance {
     pub endpoints: Vec<Endpoint>,
-    _balancer: Option<FaultProxy>,
+    _balancer: Option<JoinSet<()>>,
     _grpc_proxy: Option<Child>,
 }
 
@@ -31,8 +28,8 @@ impl Entrance {
         match route {
             Route::Members => Ok(Self { endpoints: members, _balancer: None, _grpc_proxy: None }),
             Route::Balancer => {
-                let balancer = FaultProxy::load_balancer(addresses().collect()).await;
-                let endpoints = vec![Endpoint::parse(&balancer.address)?];
+                let (address, balancer) = start_balancer(addresses().collect()).await?;
+                let endpoints = vec![Endpoint::parse(&address)?];
                 Ok(Self { endpoints, _balancer: Some(balancer), _grpc_proxy: None })
             }
             Route::GrpcProxy => {
@@ -51,6 +48,23 @@ impl Entrance {
             }
         }
     }
+}
+
+/// Forwards each new connection to the next member, until the tasks are dropped. Returns its address.
+async fn start_balancer(members: Vec<String>) -> std::io::Result<(String, JoinSet<()>)> {
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
+    let address = listener.local_addr()?.to_string();
+    let mut tasks = JoinSet::new();
+    tasks.spawn(async move {
+        for member in members.into_iter().cycle() {
+            let Ok((mut client, _)) = listener.accept().await else { return };
+            tokio::spawn(async move {
+                let mut server = tokio::net::TcpStream::connect(member).await?;
+                tokio::io::copy_bidirectional(&mut client, &mut server).await
+            });
+        }
+    });
+    Ok((address, tasks))
 }
 
 /// This program starts the proxy like a member of the lab, so that the proxy stops when this program exits or is killed.

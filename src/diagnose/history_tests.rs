@@ -491,19 +491,24 @@ fn another_failed_member_does_not_change_existing_findings() {
 
 /// A rule that no test triggers may never trigger.
 #[test]
-fn each_rule_has_a_test() {
-    let tests = concat!(
-        include_str!("tests.rs"),
-        include_str!("history_tests.rs"),
-        include_str!("advice_tests.rs"),
-        include_str!("steady_tests.rs"),
-        include_str!("../dashboard/ui/tests/keys.rs")
-    );
+fn each_rule_is_triggered_by_a_test() {
+    let other_tests = std::process::Command::new(std::env::current_exe().unwrap())
+        .args([
+            "diagnose::",
+            "ui::tests::keys::",
+            "--skip",
+            "each_rule_is_triggered_by_a_test",
+            "--show-output",
+        ])
+        .output()
+        .unwrap();
+    assert!(other_tests.status.success(), "another test of the rules has failed");
+    let output = String::from_utf8_lossy(&other_tests.stdout);
     let mut names = BTreeSet::new();
     for rule in RULE_GROUPS.iter().flat_map(|f| f.rules) {
         assert!(names.insert(rule.name), "two rules have the name {}", rule.name);
         assert!(
-            tests.contains(&format!("\"{}\"", rule.name)),
+            output.contains(&format!("triggered {};", rule.name)),
             "no test triggers {}: add one to src/diagnose/tests.rs",
             rule.name
         );

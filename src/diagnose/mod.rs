@@ -143,6 +143,9 @@ struct FindingCollector {
 impl FindingCollector {
     /// Returns the new finding, so that the rule can add more to it.
     fn add(&mut self, severity: Severity, id: Option<MemberId>, line: String, next: &str) -> &mut Finding {
+        // `each_rule_is_triggered_by_a_test` reads this line.
+        #[cfg(test)]
+        println!("triggered {};", self.rule.name);
         self.list.push(Finding::new(self.rule.name, id, severity, line, next, self.rule.meaning));
         let last = self.list.len() - 1;
         &mut self.list[last]
@@ -218,6 +221,8 @@ fn others<T>(over: &[T], label: impl Fn(&T) -> String) -> String {
 mod advice_tests;
 #[cfg(test)]
 mod history_tests;
+#[cfg(test)]
+mod mixin_tests;
 #[cfg(test)]
 mod steady_tests;
 #[cfg(test)]

@@ -9,7 +9,7 @@ spec:
     - etcd
     - --data-dir=/var/lib/etcd
     - --name=m1
-    image: example.org/etcd:3.6.5-0
+    image: example.org/etcd:3.7.3-0
     livenessProbe:
       httpGet:
         path: /livez

@@ -11,15 +11,15 @@ use tempfile::TempDir;
 
 use crate::cli::{RunOutput, json, run_with};
 use crate::packaging::tool;
-use crate::restore_member::install;
 use crate::support::cluster::TestCluster;
+use crate::support::process::install;
 use crate::support::process::{is_alive, send};
 use crate::support::pty::Pty;
 use crate::support::wait_for;
 
 const REMOTE: &str = "rclone::local:@/second";
 
-/// A folder with the folders `first` and `second`, and an rclone. `@` in commands is its path.
+/// A folder with the folders `first` and `second`. `@` in commands is its path.
 struct BackupHost {
     folder: TempDir,
     endpoints: String,
@@ -33,8 +33,13 @@ impl BackupHost {
         for folder in ["first", "second"] {
             fs::create_dir(host.path(folder)).unwrap();
         }
-        host.before_rclone("");
         host.expect("snapshot save @/first/a.db", 0, "");
+        host
+    }
+
+    async fn with_rclone() -> Self {
+        let host = Self::new().await;
+        host.before_rclone("");
         host
     }
 
@@ -80,9 +85,10 @@ impl BackupHost {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-rest: rclone"]
 async fn copy_has_its_metadata_and_overwrites_nothing() {
     for target in ["@/second", REMOTE] {
-        let host = BackupHost::new().await;
+        let host = BackupHost::with_rclone().await;
         if target == REMOTE {
             fs::remove_dir(host.path("second")).unwrap();
         }
@@ -109,8 +115,9 @@ async fn copy_has_its_metadata_and_overwrites_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-rest: rclone"]
 async fn failed_copy_fails_the_job_and_keeps_the_snapshots() {
-    let host = BackupHost::new().await;
+    let host = BackupHost::with_rclone().await;
     let save = "snapshot save @/first/b.db --copy-to=@/unmounted --metrics-file=@/m.prom";
     host.expect(save, 1, "saved and verified, but the copy failed");
     let metrics = fs::read_to_string(host.path("m.prom")).unwrap();
@@ -135,6 +142,7 @@ async fn failed_copy_fails_the_job_and_keeps_the_snapshots() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-rest: rclone"]
 async fn rclone_gets_no_credentials_and_cannot_hang_the_job() {
     let host = BackupHost::new().await;
     let copy = format!("snapshot copy @/first/a.db {REMOTE}");
@@ -154,11 +162,12 @@ async fn rclone_gets_no_credentials_and_cannot_hang_the_job() {
 #[tokio::test(flavor = "multi_thread")]
 async fn passed_drill_is_remembered_after_its_snapshot_is_removed() {
     let host = BackupHost::new().await;
-    let wait_for_finding = |text: &str| {
-        wait_for(text, || host.with_command("diagnose --for=0s", run_with).out.contains(text).then_some(()));
+    let expect_finding = |text: &str| {
+        let output = host.with_command("diagnose --for=0s", run_with);
+        assert!(output.out.contains(text), "no {text:?} in {}", output.all());
     };
     host.expect("snapshot save @/first/b.db", 0, "");
-    wait_for_finding("never restored");
+    expect_finding("never restored");
     host.expect("snapshot drill @/second", 1, "no snapshot in");
     host.expect("snapshot drill @/first", 0, "b.db: etcd");
     let drilled = SnapshotMetadata::read_valid(&host.path("first/b.db")).unwrap();
@@ -167,7 +176,7 @@ async fn passed_drill_is_remembered_after_its_snapshot_is_removed() {
     SnapshotMetadata { last_drill_at, ..drilled }.store(&host.path("first/b.db")).unwrap();
     for name in ["c", "d"] {
         host.expect(&format!("snapshot save @/first/{name}.db"), 0, "");
-        wait_for_finding("the last restore drill passed 40 d");
+        expect_finding("the last restore drill passed 40 d");
         host.expect("snapshot prune @/first --keep-last=1 --yes", 0, "removed");
     }
     let kept = SnapshotMetadata::read_valid(&host.path("first/d.db")).unwrap();

@@ -17,7 +17,7 @@ use crate::support::{wait_for_async, wait_timeout};
 /// The operation continues, and its exit code is correct.
 #[tokio::test(flavor = "multi_thread")]
 async fn closed_or_full_output_does_not_stop_an_operation() {
-    let cluster = TestCluster::with_version("3.6").await;
+    let cluster = TestCluster::new().await;
     fill(&cluster, 4, 12, 100);
     let job = JobHost::new(cluster.endpoints_text());
     for format in ["table", "json", "jsonl"] {
@@ -39,7 +39,7 @@ async fn exit_code(child: &mut Child) -> Option<i32> {
 /// For example with `| less`: the operation continues, and the reader gets the output later.
 #[tokio::test(flavor = "multi_thread")]
 async fn paused_reader_gets_the_whole_output() {
-    let cluster = TestCluster::with_version("3.7").await;
+    let cluster = TestCluster::new().await;
     fill(&cluster, 4, 12, 100);
     let job = JobHost::new(cluster.endpoints_text());
     let UnreadProgram { mut child, mut reader, filled } =
@@ -61,8 +61,9 @@ async fn paused_reader_gets_the_whole_output() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-rest: slow"]
 async fn blocked_output_delays_neither_timeout_nor_signal() {
-    let cluster = TestCluster::with_version("3.6").await;
+    let cluster = TestCluster::new().await;
     fill(&cluster, 4, 12, 100);
     let job = JobHost::new(cluster.endpoints_text());
     let started_at = Instant::now();

@@ -8,7 +8,7 @@ use etcdtop::model::verdict::assess_cluster;
 use etcdtop::model::{AlarmKind, Bytes, Endpoint, MemberState, Role, VerdictKind};
 
 use crate::cli::{json, run, run_blocking};
-use crate::support::cluster::TestCluster;
+use crate::support::cluster::{TestCluster, test_each_version};
 use crate::support::learner::Learner;
 use crate::support::operate::fill;
 use crate::support::proxy::{FaultProxy, ProxyFault, free_port};
@@ -16,7 +16,7 @@ use crate::support::watch::PollWatch;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn suspended_member_is_hung_until_it_is_resumed() {
-    let cluster = TestCluster::with_version("3.6").await;
+    let cluster = TestCluster::new().await;
     let watch = PollWatch::start(cluster.access(), &cluster.endpoints());
     watch.wait_for_verdict(VerdictKind::Healthy).await;
     cluster.suspend(1).unwrap();
@@ -34,7 +34,7 @@ async fn suspended_member_is_hung_until_it_is_resumed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn quorum_is_lost_with_two_dead_members_and_returns() {
-    let mut cluster = TestCluster::with_version("3.5").await;
+    let mut cluster = TestCluster::new().await;
     // etcdtop gets only one endpoint, and finds the others in the member list.
     let typed = [cluster.endpoints()[0].clone()];
     let watch = PollWatch::start(cluster.access(), &typed);
@@ -57,7 +57,7 @@ async fn quorum_is_lost_with_two_dead_members_and_returns() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn killed_leader_is_replaced_in_a_higher_term() {
-    let mut cluster = TestCluster::with_version("3.7").await;
+    let mut cluster = TestCluster::new().await;
     let watch = PollWatch::start(cluster.access(), &cluster.endpoints());
     let view = watch.wait_for_verdict(VerdictKind::Healthy).await;
     let leader = view.leader_view().unwrap().label();
@@ -106,15 +106,7 @@ async fn check_nospace(version: &str) {
     assert_eq!(run(&["health", "--endpoints", &cluster.endpoints_text()]).code, 2);
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn nospace_is_shown_on_3_5() {
-    check_nospace("3.5").await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn nospace_is_shown_on_3_7() {
-    check_nospace("3.7").await;
-}
+test_each_version!(nospace_is_shown, check_nospace);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn typed_endpoints_are_used_through_a_tunnel() {
@@ -192,7 +184,7 @@ async fn very_slow_connection_does_not_make_a_member_hung() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn learner_and_unstarted_member_are_shown_as_such() {
-    let cluster = TestCluster::with_version("3.6").await;
+    let cluster = TestCluster::new().await;
     let watch = PollWatch::start(cluster.access(), &cluster.endpoints());
     watch.wait_for_verdict(VerdictKind::Healthy).await;
     // etcd accepts a new member only when its members have been connected for some time.
@@ -207,7 +199,7 @@ async fn learner_and_unstarted_member_are_shown_as_such() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn endpoints_of_two_clusters_are_an_error() {
-    let spec = LabClusterOptions { members: 1, version: Some("3.6".into()), ..LabClusterOptions::default() };
+    let spec = LabClusterOptions { members: 1, ..LabClusterOptions::default() };
     let (a, b) = TestCluster::start_two(spec.clone(), spec).await;
     let both = format!("{},{}", a.endpoints_text(), b.endpoints_text());
     let output = run(&["status", "--endpoints", &both]);
@@ -251,7 +243,7 @@ async fn partitioned_cluster_is_not_shown_as_unreachable() {
         peers.push((port, proxy.address.clone()));
         proxies.push(proxy);
     }
-    let spec = LabClusterOptions { version: Some("3.6".into()), peers, ..LabClusterOptions::default() };
+    let spec = LabClusterOptions { peers, ..LabClusterOptions::default() };
     let cluster = TestCluster::start(spec).await;
     let watch = PollWatch::start(cluster.access(), &cluster.endpoints());
     watch.wait_for_verdict(VerdictKind::Healthy).await;
@@ -270,7 +262,7 @@ async fn partitioned_cluster_is_not_shown_as_unreachable() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn login_without_a_quorum_is_not_reported_as_wrong_password() {
-    let mut cluster = TestCluster::with_version("3.7").await;
+    let mut cluster = TestCluster::new().await;
     for args in
         [&["user", "add", "root:s3cret"][..], &["user", "grant-role", "root", "root"], &["auth", "enable"]]
     {
@@ -289,7 +281,7 @@ async fn login_without_a_quorum_is_not_reported_as_wrong_password() {
 /// A learner keeps reporting the last leader, because it takes part in no election.
 #[tokio::test(flavor = "multi_thread")]
 async fn responding_learner_does_not_hide_a_lost_quorum() {
-    let mut cluster = TestCluster::with_version("3.6").await;
+    let mut cluster = TestCluster::new().await;
     let learner = Learner::join(&cluster);
     let watch = PollWatch::start(cluster.access(), &cluster.endpoints());
     let view = watch.wait_for_state("m4", MemberState::Ok).await;

@@ -209,7 +209,7 @@ fn closed_pipe_is_not_an_error() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn health_has_exit_codes_of_monitoring_plugins() {
-    let mut cluster = TestCluster::with_version("3.6").await;
+    let mut cluster = TestCluster::new().await;
     let endpoints = cluster.endpoints_text();
     let output = run(&["health", "--endpoints", &endpoints, "-o", "json"]);
     assert_eq!(output.code, 0, "{}", output.all());

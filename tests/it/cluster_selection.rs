@@ -25,7 +25,7 @@ fn config(text: &str) -> (TempDir, String) {
 }
 
 async fn one_member(spec: LabClusterOptions) -> TestCluster {
-    TestCluster::start(LabClusterOptions { members: 1, version: Some("3.6".into()), ..spec }).await
+    TestCluster::start(LabClusterOptions { members: 1, ..spec }).await
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -8,6 +8,7 @@ use rustix::process::Signal;
 
 use crate::support::capacity::reserve_blocking;
 use crate::support::cluster::TestCluster;
+use crate::support::lab::StableEtcd;
 use crate::support::process::{is_alive, members, send};
 use crate::support::pty::Pty;
 use crate::support::wait_for;
@@ -22,7 +23,8 @@ fn lab_folders(pid: i32) -> usize {
 #[test]
 fn lab_shows_a_cluster_and_removes_it_on_quit() {
     let _reservation = reserve_blocking(3);
-    let mut p = Pty::etcdtop(120, 40, &["lab", "--load", "light"]);
+    let etcd = StableEtcd::new();
+    let mut p = etcd.pty(120, 40, &["lab", "--load", "light"], &[]);
     let screen = p.wait("HEALTHY");
     assert!(
         screen.contains("LAB") && screen.contains("3 of 3 members healthy, tolerates 1 failure"),
@@ -307,9 +309,9 @@ fn failed_discovery_does_not_end_the_dashboard() {
 #[test]
 fn earlier_time_of_a_live_cluster_can_be_shown() {
     let runtime = tokio::runtime::Runtime::new().unwrap();
-    let cluster = runtime.block_on(TestCluster::with_stable_leader("3.6"));
+    let cluster = runtime.block_on(TestCluster::new());
     let mut p = Pty::etcdtop(120, 40, &["--endpoints", &cluster.endpoints_text()]);
-    p.wait("3 of 3 members healthy");
+    p.wait("HEALTHY");
     let hung = cluster.follower();
     cluster.suspend(hung).unwrap();
     // A finding that has just begun is on screen already.
@@ -320,7 +322,7 @@ fn earlier_time_of_a_live_cluster_can_be_shown() {
     p.keys("f");
     p.wait_until("the member when it began to hang", |s| s.contains("DEGRADED") && is_earlier(s));
     // On a busy machine, the previous event can be about a slow member.
-    p.repeat_until("[1", "the time before", |s| s.contains("3 of 3 members healthy") && is_earlier(s));
+    p.repeat_until("[1", "the time before", |s| s.contains("HEALTHY") && is_earlier(s));
     p.keys("c");
     p.wait("press space to return to the current time first");
     p.keys(" ");

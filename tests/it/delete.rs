@@ -10,7 +10,8 @@ use rustix::process::Signal;
 use serde_json::Value;
 
 use crate::cli::json;
-use crate::support::cluster::{TestCluster, stable_leader_args};
+use crate::support::cluster::{NEWEST, TestCluster, test_each_version};
+use crate::support::held_call::HeldCall;
 use crate::support::job::{JobHost, RunningProgram};
 use crate::support::operate::fill;
 use crate::support::process::send;
@@ -42,7 +43,6 @@ impl DeleteTest {
             members,
             version: Some(version.into()),
             quota: Some(Bytes(16 << 20)),
-            extra_args: [stable_leader_args(), vec!["--unsafe-no-fsync".into()]].concat(),
             ..LabClusterOptions::default()
         };
         let cluster = TestCluster::start(spec).await;
@@ -100,28 +100,26 @@ fn note(report: &Value) -> &str {
     report["steps"][1]["note"].as_str().unwrap()
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn deletion_and_the_advised_command_end_nospace() {
-    for version in ["3.4", "3.5", "3.6", "3.7"] {
-        let test = DeleteTest::start(version, 10).await;
-        fill(&test.cluster, 1_000, 1, 512);
-        let keys = test.count("/fill/").await;
-        let report =
-            json(&test.job.expect_exit(0, &["del", "/fill/", "--prefix", "--yes", "-o", "json"]).await);
-        assert_eq!((test.count("/fill/").await, test.count("jobs").await), (0, 12), "{version}");
-        let saved = report["steps"][0]["note"].as_str().unwrap();
-        assert!(saved.contains(&format!(" {} keys", keys + 12)), "{version}: {saved}");
-        let advice = note(&report).split_once("run: etcdtop ").unwrap().1;
-        let args = advice.split(' ').chain(["--yes", "-o", "json"]).collect_vec();
-        let recovery = json(&test.job.expect_exit(0, &args).await);
-        assert!(recovery["steps"][2]["after"].as_u64().unwrap() < 256 << 10, "{version}: {recovery}");
-        test.put("after").await;
-    }
+async fn delete_and_follow_the_advice(version: &str) {
+    let test = DeleteTest::start(version, 10).await;
+    fill(&test.cluster, 1_000, 1, 512);
+    let keys = test.count("/fill/").await;
+    let report = json(&test.job.expect_exit(0, &["del", "/fill/", "--prefix", "--yes", "-o", "json"]).await);
+    assert_eq!((test.count("/fill/").await, test.count("jobs").await), (0, 12), "{version}");
+    let saved = report["steps"][0]["note"].as_str().unwrap();
+    assert!(saved.contains(&format!(" {} keys", keys + 12)), "{version}: {saved}");
+    let advice = note(&report).split_once("run: etcdtop ").unwrap().1;
+    let args = advice.split(' ').chain(["--yes", "-o", "json"]).collect_vec();
+    let recovery = json(&test.job.expect_exit(0, &args).await);
+    assert!(recovery["steps"][2]["after"].as_u64().unwrap() < 256 << 10, "{version}: {recovery}");
+    test.put("after").await;
 }
+
+test_each_version!(deletion_and_the_advised_command_end_nospace, delete_and_follow_the_advice);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn recovery_on_the_dashboard_frees_the_deleted_keys() {
-    let test = DeleteTest::start("3.6", 0).await;
+    let test = DeleteTest::start(NEWEST, 0).await;
     fill(&test.cluster, 1_000, 1, 512);
     let report = json(&test.job.expect_exit(0, &["del", "/fill/", "--prefix", "--yes", "-o", "json"]).await);
     let status: Value = serde_json::from_str(&test.cluster.etcdctl(&["get", "x", "-w", "json"])).unwrap();
@@ -133,7 +131,7 @@ async fn recovery_on_the_dashboard_frees_the_deleted_keys() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn mistakes_delete_nothing_and_a_key_deletes_only_itself() {
-    let test = DeleteTest::start("3.7", 10).await;
+    let test = DeleteTest::start(NEWEST, 10).await;
     for (exit, args, text) in [
         (3, &["", "--prefix"][..], "the key is empty"),
         (3, &["jobs", "--prefix"], "10 keys with a slash after the prefix and 2 keys without"),
@@ -163,24 +161,26 @@ async fn mistakes_delete_nothing_and_a_key_deletes_only_itself() {
 /// Followers count the keys and send the snapshot, and the leader deletes.
 #[tokio::test(flavor = "multi_thread")]
 async fn writes_during_the_deletion_are_never_lost() {
-    let test = DeleteTest::with_members(3, "3.5", 201).await;
-    test.proxy.set(ProxyFault::Delay(Duration::from_millis(10)));
-    let mut running = test.job.start(&DELETE_JOBS);
-    running.wait_for_event("the deletion", |e| e["event"] == "step_begins" && e["step"] == 2).await;
-    for number in 0..200 {
+    let test = DeleteTest::with_members(3, NEWEST, 201).await;
+    let mut deletion = HeldCall::with_text(std::slice::from_ref(&test.proxy), "Txn", "jobs/");
+    let running = test.job.start(&DELETE_JOBS);
+    deletion.wait().await;
+    for number in (0..200).step_by(10) {
         test.put(job_key(number)).await;
     }
+    drop(deletion);
     let (exit, _, errors) = running.wait_for_exit().await;
+    assert!(
+        exit == 1 && errors.contains("kept 20 keys that a client changed after the plan: stop that client"),
+        "{exit}: {errors}"
+    );
     let left = test.client.kv_client().get("jobs/", Some(GetOptions::new().with_prefix())).await.unwrap();
-    assert_eq!(left.count(), 200, "{errors}");
-    // On a busy machine all puts can come after the deletion.
-    let is_kept = left.kvs().iter().any(|kv| kv.version() > 1);
-    assert_eq!((exit, errors.contains("stop that client")), (i32::from(is_kept), is_kept), "{errors}");
+    let left = left.kvs().iter().map(|kv| kv.key_str().unwrap()).collect_vec();
+    assert_eq!(left, (0..200).step_by(10).map(job_key).collect_vec());
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn deletion_continues_after_a_broken_connection() {
-    let test = DeleteTest::start("3.4", 20_000).await;
+async fn cut_connection_during_deletion(version: &str) {
+    let test = DeleteTest::start(version, 20_000).await;
     let mut running = test.start_deleting().await;
     test.proxy.set(ProxyFault::Cut);
     running.wait_for_event("the lost response", |e| e.to_string().contains("for the outcome")).await;
@@ -191,9 +191,11 @@ async fn deletion_continues_after_a_broken_connection() {
     assert!(note(&report).starts_with("20,000 keys gone, kept 1 key created"), "{errors}");
 }
 
+test_each_version!(deletion_continues_after_a_broken_connection, cut_connection_during_deletion);
+
 #[tokio::test(flavor = "multi_thread")]
 async fn signal_stops_between_batches_and_the_resume_keeps_newer_keys() {
-    let test = DeleteTest::start("3.6", 20_000).await;
+    let test = DeleteTest::start(NEWEST, 20_000).await;
     let running = test.start_deleting().await;
     send(running.pid(), Signal::TERM);
     let (exit, _, errors) = running.wait_for_exit().await;

@@ -1,6 +1,7 @@
 //! `make demo`: each key that README.md names has a visible effect.
 
 use crate::support::capacity::reserve_blocking;
+use crate::support::lab::StableEtcd;
 use crate::support::pty::Pty;
 
 /// The size in use and the db size of each member on the Overview, in MiB.
@@ -29,9 +30,10 @@ fn run_plan(p: &mut Pty, key: &str, name: &str, title: &str) {
 #[test]
 fn compaction_defragmentation_and_snapshot_each_have_an_effect() {
     let _reservation = reserve_blocking(3);
-    let (_, command) = include_str!("../../Makefile").split_once("/release/etcdtop lab ").unwrap();
+    let (_, command) = include_str!("../../Makefile").split_once("/debug/etcdtop lab ").unwrap();
     let args: Vec<_> = ["lab"].into_iter().chain(command.lines().next().unwrap().split(' ')).collect();
-    let mut p = Pty::etcdtop(80, 24, &args);
+    let etcd = StableEtcd::new();
+    let mut p = etcd.pty(80, 24, &args, &[]);
     wait_for_sizes(&p, "history and free pages", |_, in_use, size| in_use > 40.0 && size > in_use + 30.0);
     run_plan(&mut p, "c", "lab", "Compaction");
     wait_for_sizes(&p, "less in use", |_, in_use, size| in_use < 30.0 && size > 80.0);

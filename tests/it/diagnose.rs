@@ -14,6 +14,7 @@ use crate::support::cluster::{TestCluster, program};
 use crate::support::pty::Pty;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-rest: older etcd"]
 async fn diagnose_prints_table_and_json() {
     let cluster = TestCluster::start(LabClusterOptions {
         members: 1,
@@ -74,7 +75,7 @@ impl Drop for KillOnDropChild {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn watch_prints_new_and_resolved_findings() {
-    let cluster = TestCluster::with_version("3.6").await;
+    let cluster = TestCluster::new().await;
     let mut command = Command::new(program());
     for (name, value) in clean_environment() {
         match value {
@@ -117,7 +118,7 @@ async fn watch_prints_new_and_resolved_findings() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn bundle_has_the_evidence_and_can_be_anonymised() {
-    let cluster = TestCluster::with_version("3.7").await;
+    let cluster = TestCluster::new().await;
     cluster.etcdctl(&["user", "add", "root:s3cr3t-word"]);
     cluster.etcdctl(&["user", "grant-role", "root", "root"]);
     cluster.etcdctl(&["auth", "enable"]);
@@ -171,7 +172,7 @@ async fn bundle_has_the_evidence_and_can_be_anonymised() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn dashboard_shows_latencies_and_runs_a_hash_check() {
-    let spec = LabClusterOptions { version: Some("3.7".into()), ..LabClusterOptions::default() };
+    let spec = LabClusterOptions::default();
     let cluster = TestCluster::start_with_fsync(spec).await;
     let _load = etcdtop::lab::Load::start(&cluster, etcdtop::lab::LoadKind::Kubernetes);
     let endpoints = cluster.endpoints_text();

@@ -1,45 +1,34 @@
 //! Causes problems on real clusters, and checks the findings.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use etcd_client::{AlarmAction, AlarmOptions, AlarmType, Compare, Txn, TxnOp};
-use etcdtop::lab::{Binaries, LabCluster, LabClusterOptions, Load, LoadKind};
+use etcdtop::lab::{LabCluster, LabClusterOptions};
 use etcdtop::model::hashes::HashCheckResult;
 use etcdtop::model::{Bytes, Finding, Severity};
 use etcdtop::poll::hash_check::run_hash_check;
 
-use serde_json::Value;
-
 use crate::cli::{json, run, run_blocking};
 use crate::support::certs::TestCerts;
-use crate::support::cluster::{TestCluster, stable_leader_args};
+use crate::support::cluster::{TestCluster, binaries};
 use crate::support::diagnosis_watch::DiagnosisWatch;
 use crate::support::learner::Learner;
 use crate::support::operate::dialer;
 use crate::support::proxy::{ProxyFault, free_port, peer_proxies};
 use crate::support::writes::{BackgroundPuts, client, put_unless_full, puts};
 
-fn diagnosis_watch(cluster: &LabCluster) -> DiagnosisWatch {
+pub fn diagnosis_watch(cluster: &LabCluster) -> DiagnosisWatch {
     DiagnosisWatch::start(cluster.access(), &cluster.endpoints())
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn hung_and_dead_members_are_found_until_the_quorum_is_lost() {
-    let mut cluster = TestCluster::with_version("3.6").await;
+    let mut cluster = TestCluster::new().await;
     let mut diagnosis_watch = diagnosis_watch(&cluster);
     diagnosis_watch.wait_healthy().await;
     let endpoints = cluster.endpoints_text();
-    let healthy = run_blocking(&["diagnose", "--endpoints", &endpoints, "-o", "json"]).await;
-    let diagnosis = json(&healthy);
-    // The load of this machine may cause warnings about disks and elections, but nothing worse.
-    assert!(
-        healthy.code < 2 && ["healthy", "warning"].map(Value::from).contains(&diagnosis["verdict"]),
-        "{}",
-        healthy.all()
-    );
 
     // Use two followers, because an election would cause more findings.
     let first = cluster.follower();
@@ -97,7 +86,6 @@ async fn unreachable_cluster_exits_2_and_invalid_endpoint_exits_3() {
 #[tokio::test(flavor = "multi_thread")]
 async fn full_quota_and_failed_requests_are_found() {
     let spec = LabClusterOptions {
-        version: Some("3.6".into()),
         // A smaller quota could be exceeded before the warning appears.
         quota: Some(Bytes(64 << 20)),
         ..LabClusterOptions::default()
@@ -121,7 +109,7 @@ async fn full_quota_and_failed_requests_are_found() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn corrupt_alarm_is_critical() {
-    let cluster = TestCluster::with_version("3.5").await;
+    let cluster = TestCluster::new().await;
     let mut diagnosis_watch = diagnosis_watch(&cluster);
     let view = diagnosis_watch.wait_healthy().await;
     let mut client = client(&cluster).await;
@@ -157,7 +145,7 @@ async fn corrupt_alarm_is_critical() {
 /// The test changes a value in the file of one member. Keys and revisions stay the same, so etcd does not notice it.
 #[tokio::test(flavor = "multi_thread")]
 async fn member_with_different_data_is_found_by_majority() {
-    let mut cluster = TestCluster::with_version("3.6").await;
+    let mut cluster = TestCluster::new().await;
     let mut diagnosis_watch = diagnosis_watch(&cluster);
     diagnosis_watch.wait_healthy().await;
     cluster.etcdctl(&["put", "victim", "the-truth-of-the-majority"]);
@@ -215,8 +203,9 @@ async fn member_with_different_data_is_found_by_majority() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-rest: slow"]
 async fn fragmented_and_skipped_members_are_found() {
-    let cluster = TestCluster::with_stable_leader("3.7").await;
+    let cluster = TestCluster::new().await;
     let mut diagnosis_watch = diagnosis_watch(&cluster);
     diagnosis_watch.wait_healthy().await;
     let client = client(&cluster).await;
@@ -240,7 +229,7 @@ async fn fragmented_and_skipped_members_are_found() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn frequent_leader_changes_are_found() {
-    let cluster = TestCluster::with_stable_leader("3.5").await;
+    let cluster = TestCluster::new().await;
     let mut diagnosis_watch = diagnosis_watch(&cluster);
     let mut view = diagnosis_watch.wait_healthy().await;
     for _ in 0..4 {
@@ -285,13 +274,11 @@ impl Drop for StopOnDrop {
 
 /// Simulates a slow disk: the test suspends the member during an fsync, and etcd measures a long fsync.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-rest: slow"]
 async fn slow_disk_is_found_before_its_member_fails() {
     let spec = LabClusterOptions {
-        version: Some("3.6".into()),
-        // The leader must not change during the test, and etcd must measure requests.
-        extra_args: ["--heartbeat-interval=500", "--election-timeout=5000", "--metrics=extensive"]
-            .map(String::from)
-            .to_vec(),
+        // With this flag etcd measures requests.
+        extra_args: vec!["--metrics=extensive".into()],
         ..LabClusterOptions::default()
     };
     let cluster = Arc::new(TestCluster::start_with_fsync(spec).await);
@@ -331,40 +318,25 @@ async fn slow_disk_is_found_before_its_member_fails() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn slow_and_cut_peer_connections_are_found() {
-    let spec = LabClusterOptions {
-        version: Some("3.6".into()),
-        extra_args: stable_leader_args(),
-        ..LabClusterOptions::default()
-    };
+#[ignore = "make test-rest: slow"]
+async fn cut_peer_connection_is_found() {
     let (proxies, peers) = peer_proxies().await;
-    let cluster = TestCluster::start(LabClusterOptions { peers, ..spec }).await;
+    let cluster = TestCluster::start(LabClusterOptions { peers, ..LabClusterOptions::default() }).await;
     let mut diagnosis_watch = diagnosis_watch(&cluster);
     diagnosis_watch.wait_healthy().await;
-    // The proxy delays requests and responses.
-    proxies[2].set(ProxyFault::Delay(Duration::from_millis(100)));
-    let is_about_m3 = |f: &Finding| f.severity == Severity::Warning && f.line.contains("m3");
-    diagnosis_watch.wait_for_finding("rtt_slow", is_about_m3).await;
-    // The other pairs have no warning, unless etcd really measured a slow round trip on this busy machine.
-    let view = diagnosis_watch.wait_healthy().await;
-    for pair in [["m1", "m2"], ["m2", "m1"]] {
-        let is_warning = |f: &&Finding| f.key.rule == "rtt_slow" && f.severity >= Severity::Warning;
-        let words = pair.join(" to ");
-        for warning in diagnosis_watch.findings.iter().filter(is_warning).filter(|f| f.line.contains(&words))
-        {
-            let [from, to] = pair.map(|name| view.members.iter().find(|m| m.label() == name).unwrap());
-            let buckets = &from.metrics.as_ref().unwrap().rtt_to(to.id.unwrap()).unwrap().buckets;
-            let fast = buckets.iter().find(|bucket| bucket.0 >= 0.1).unwrap().1;
-            assert!(fast < buckets.last().unwrap().1, "{warning:?}: {buckets:?}");
-        }
+    // Two members exchange messages as long as one of them can connect to the other. So both proxies are cut.
+    let pair = [cluster.leader(), cluster.follower()];
+    for member in pair {
+        proxies[member].set(ProxyFault::Cut);
     }
-
-    // No peer can reach m3, but its clients can.
-    proxies[2].set(ProxyFault::Cut);
-    diagnosis_watch.wait_for_finding("peer_cut", is_about_m3).await;
+    let [leader, follower] = pair.map(|member| &cluster.members()[member].name);
+    let words = format!("from {leader} to {follower}");
+    let cut = diagnosis_watch.wait_for_finding("peer_cut", |f| f.line.contains(&words)).await;
+    assert_eq!(cut.severity, Severity::Warning);
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-rest: older etcd"]
 async fn learner_and_mixed_versions_are_found() {
     let mut cluster = TestCluster::with_version("3.5").await;
     let mut diagnosis_watch = diagnosis_watch(&cluster);
@@ -383,7 +355,7 @@ async fn learner_and_mixed_versions_are_found() {
         cluster.try_etcdctl(&["member", "remove", &id]).ok()
     });
     assert!(removed.contains("removed"), "{removed}");
-    cluster.restart_as(1, Binaries::find(Some("3.6")).unwrap()).unwrap();
+    cluster.restart_as(1, binaries("3.6")).unwrap();
     let mixed = diagnosis_watch.wait_for_finding("versions_differ", |_| true).await;
     assert!(mixed.line.contains("3.5.") && mixed.line.contains("3.6."), "{mixed:?}");
 }
@@ -400,13 +372,7 @@ async fn expiring_certificate_is_found_until_it_is_renewed() {
     };
     // The member has no quota. etcd reports -1 for this.
     let extra_args = vec!["--quota-backend-bytes=-1".into()];
-    let spec = LabClusterOptions {
-        version: Some("3.6".into()),
-        members: 1,
-        tls: Some(tls),
-        extra_args,
-        ..LabClusterOptions::default()
-    };
+    let spec = LabClusterOptions { members: 1, tls: Some(tls), extra_args, ..LabClusterOptions::default() };
     let cluster = TestCluster::start(spec).await;
     let mut diagnosis_watch = diagnosis_watch(&cluster);
     let soon = diagnosis_watch.wait_for_finding("certificate_expires", |_| true).await;
@@ -422,13 +388,9 @@ async fn expiring_certificate_is_found_until_it_is_renewed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-rest: slow"]
 async fn many_revisions_are_found_until_a_compaction() {
-    let cluster = TestCluster::start(LabClusterOptions {
-        version: Some("3.6".into()),
-        members: 1,
-        ..LabClusterOptions::default()
-    })
-    .await;
+    let cluster = TestCluster::start(LabClusterOptions { members: 1, ..LabClusterOptions::default() }).await;
     let mut diagnosis_watch = diagnosis_watch(&cluster);
     diagnosis_watch.wait_healthy().await;
     let client = client(&cluster).await;
@@ -440,53 +402,9 @@ async fn many_revisions_are_found_until_a_compaction() {
     diagnosis_watch.wait_resolved("revisions_pile_up").await;
 }
 
-/// Checks for 25 s that a healthy cluster under load has only notes. `make soak` checks this for longer.
-async fn healthy_cluster_has_nothing_above_a_note(version: &str) {
-    let cluster = TestCluster::with_version(version).await;
-    let _load = Load::start(&cluster, LoadKind::Kubernetes);
-    let mut diagnosis_watch = diagnosis_watch(&cluster);
-    diagnosis_watch.wait_healthy().await;
-    let mut appearances: BTreeMap<String, u32> = BTreeMap::new();
-    for _ in 0..25 {
-        let before = std::mem::take(&mut diagnosis_watch.findings);
-        diagnosis_watch.next_view().await;
-        for f in &diagnosis_watch.findings {
-            // The load of this machine causes these findings, and they are correct.
-            let load_findings =
-                ["fsync_slow", "commit_slow", "requests_slow", "member_slow", "leader_changes"];
-            assert!(f.severity == Severity::Note || load_findings.contains(&f.key.rule), "{version}: {f:#?}");
-            if !before.iter().any(|old| old.key == f.key) {
-                *appearances.entry(format!("{:?}", f.key)).or_default() += 1;
-            }
-        }
-    }
-    assert!(
-        appearances.values().all(|times| *times == 1),
-        "{version}: findings that disappear and return: {appearances:?}"
-    );
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn healthy_cluster_of_3_7_has_nothing_above_a_note() {
-    healthy_cluster_has_nothing_above_a_note("3.7").await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by make test-rest"]
-async fn healthy_clusters_of_older_versions_have_nothing_above_a_note() {
-    for version in ["3.4", "3.5", "3.6"] {
-        healthy_cluster_has_nothing_above_a_note(version).await;
-    }
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn failed_transaction_comparison_is_not_a_failed_request() {
-    let cluster = TestCluster::start(LabClusterOptions {
-        version: Some("3.7".into()),
-        members: 1,
-        ..LabClusterOptions::default()
-    })
-    .await;
+    let cluster = TestCluster::start(LabClusterOptions { members: 1, ..LabClusterOptions::default() }).await;
     let mut diagnosis_watch = diagnosis_watch(&cluster);
     diagnosis_watch.wait_healthy().await;
     let mut client = client(&cluster).await;

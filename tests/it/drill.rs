@@ -4,13 +4,12 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
 use etcdtop::etcd::Dialer;
-use etcdtop::lab::Binaries;
 use etcdtop::lab::drill::ExpectedContents;
 use etcdtop::snapshot::{Snapshot, SnapshotMetadata, verify_fast};
 use rustix::process::Signal;
 
 use crate::cli::{RunOutput, run, run_with};
-use crate::support::cluster::{TestCluster, program};
+use crate::support::cluster::{TestCluster, binaries, program};
 use crate::support::process::{children, send};
 use crate::support::{wait_for, wait_for_async};
 
@@ -30,7 +29,7 @@ fn saved_path(output: &RunOutput) -> PathBuf {
 /// A restore with `--bump-revision` writes a revision without a key. Snapshots of the restored cluster must still be valid.
 #[tokio::test(flavor = "multi_thread")]
 async fn restored_kubernetes_cluster_is_saved_drilled_and_pruned() {
-    let cluster = TestCluster::restored("3.7", FILE).await;
+    let cluster = TestCluster::restored(FILE).await;
     let home = tempfile::tempdir().unwrap();
     let first = saved_path(&save(&cluster, home.path(), "drill", &[]));
     let verified = run(&["snapshot", "verify", first.to_str().unwrap()]);
@@ -75,10 +74,11 @@ async fn drill_that_finds_damage_marks_the_snapshot() {
 }
 
 #[test]
+#[ignore = "make test-rest: older etcd"]
 fn drill_error_names_old_etcd_and_full_disk() {
     let cache = tempfile::tempdir().unwrap();
     std::fs::create_dir(cache.path().join("etcd")).unwrap();
-    let old = Binaries::find(Some("3.5")).unwrap();
+    let old = binaries("3.5");
     std::os::unix::fs::symlink(old.etcd.parent().unwrap(), cache.path().join("etcd/3.5")).unwrap();
     let env = [("ETCDTOP_CACHE", cache.path().to_str().unwrap()), ("PATH", "/usr/bin:/bin")];
     let too_old = run_with(&["snapshot", "drill", FILE], &env);

@@ -9,7 +9,7 @@ use etcdtop::lab::{LabClusterOptions, Load, LoadKind};
 use serde_json::Value;
 
 use crate::support::certs::{CertPair, TestCerts};
-use crate::support::cluster::{TestCluster, stable_leader_args};
+use crate::support::cluster::TestCluster;
 use crate::support::job::JobHost;
 
 /// The defragmentations and compactions of a run, from the logs of the members.
@@ -35,12 +35,7 @@ impl ComparedCluster {
     async fn start() -> Self {
         let certs = TestCerts::new();
         let (tls, server) = certs.mutual_tls();
-        let spec = LabClusterOptions {
-            version: Some("3.5".into()),
-            tls: Some(tls),
-            extra_args: stable_leader_args(),
-            ..LabClusterOptions::default()
-        };
+        let spec = LabClusterOptions { tls: Some(tls), ..LabClusterOptions::default() };
         let cluster = TestCluster::start(spec).await;
         let load = Load::start(&cluster, LoadKind::Light);
         let this = Self { cluster, certs, client: server, read: vec![0; 3], _load: load };
@@ -185,6 +180,7 @@ const EXAMPLES: &[(&str, &str, ExpectedMembers)] = &[
 ];
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-rest: slow"]
 async fn examples_of_etcd_defrag_have_the_documented_effect() {
     let mut test = ComparedCluster::start().await;
     let job = JobHost::new("");

@@ -1,6 +1,7 @@
 //! Members that are killed, suspended, restarted or cut off during an operation on a real cluster. The reported outcome
 //! must be correct, and no file or lock may be left behind.
 
+use std::any::Any;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -8,16 +9,17 @@ use etcdtop::etcd::Dialer;
 use etcdtop::etcd::http::HttpConnection;
 use etcdtop::lab::LabClusterOptions;
 use etcdtop::model::{Bytes, ClusterView, Endpoint, MemberId, MemberState, Revision};
+use etcdtop::ops::EngineTimeouts;
 use etcdtop::ops::journal::{Journal, OperationOutcome, StepOutcome};
 use etcdtop::ops::plan::{DefragOptions, KeepRevisions, Plan, PlanRequest, StepAction, VerifyLevel};
-use etcdtop::ops::{EngineTimeouts, OperationEvent};
-use tokio::sync::watch;
 
-use crate::support::cluster::TestCluster;
+use crate::support::cluster::{TestCluster, fast_election_args};
+use crate::support::held_call::HeldCall;
 use crate::support::operate::{OperationResult, fill, plan, run_with_events};
-use crate::support::proxy::{FaultProxy, ProxyFault, free_port};
-use crate::support::wait_timeout;
+use crate::support::proxy::{FaultProxy, ProxyFault, behind_proxies, peer_proxies};
+use crate::support::stalled_defragmentation::StalledDefragmentation;
 use crate::support::watch::PollWatch;
+use crate::support::{wait_for_async, wait_timeout};
 
 /// How long a fault lasts.
 const OUTAGE: Duration = Duration::from_secs(4);
@@ -47,10 +49,10 @@ const ALL_FAULTS: [MemberFault; 5] = [
 
 /// When the fault starts.
 enum FaultTime {
-    /// When this step starts. The first step is 0.
-    StepStarted(usize),
-    /// When a member writes the new file of a defragmentation. The path is the folder of the file.
-    Defragmenting(PathBuf),
+    /// When etcdtop has sent this call, and etcd has not received it yet.
+    Calling(HeldCall),
+    /// When the member has created the new file of a defragmentation.
+    Defragmenting,
     /// When the member at this endpoint removes the revisions up to this one.
     Compacting(Endpoint, Revision),
     /// When a snapshot is being saved to this folder.
@@ -67,26 +69,11 @@ struct ProxiedCluster {
 }
 
 impl ProxiedCluster {
-    async fn with_version(version: &str) -> Self {
-        Self::start(LabClusterOptions { version: Some(version.into()), ..LabClusterOptions::default() }).await
-    }
-
-    async fn start(spec: LabClusterOptions) -> Self {
-        let (mut clients, mut peers, mut peer_addresses) = (Vec::new(), Vec::new(), Vec::new());
-        for _ in 0..3 {
-            let port = free_port();
-            let proxy = FaultProxy::to(format!("127.0.0.1:{port}")).await;
-            peer_addresses.push((port, proxy.address.clone()));
-            peers.push(proxy);
-            clients.push(FaultProxy::without_target().await);
-        }
-        let advertised = clients.iter().map(|p| format!("http://{}", p.address)).collect();
-        let spec = LabClusterOptions { peers: peer_addresses, advertised, ..spec };
-        // With fsync, a step takes long enough to cause a fault during it.
-        let cluster = TestCluster::start_with_fsync(spec).await;
-        for (proxy, member) in clients.iter().zip(cluster.members()) {
-            proxy.set_target(member.client.raw().trim_start_matches("http://").to_owned());
-        }
+    async fn start(mut spec: LabClusterOptions) -> Self {
+        let (peers, peer_addresses) = peer_proxies().await;
+        // A new leader must be elected during an outage.
+        spec.extra_args.extend(fast_election_args());
+        let (cluster, clients) = behind_proxies(LabClusterOptions { peers: peer_addresses, ..spec }).await;
         let typed: Vec<_> = clients.iter().map(|p| Endpoint::parse(&p.address).unwrap()).collect();
         let dialer = Dialer::new(cluster.access().clone(), &typed).unwrap();
         let poll_watch = PollWatch::start(cluster.access(), &typed);
@@ -145,7 +132,7 @@ impl ProxiedCluster {
         std::fs::read_to_string(log).unwrap().matches(words).count()
     }
 
-    /// Runs a plan and causes a fault of one member during it. Returns false if the plan finished before the fault.
+    /// Runs a plan and causes a fault of one member during it.
     async fn run(
         &mut self,
         plan: Plan,
@@ -153,75 +140,63 @@ impl ProxiedCluster {
         member: usize,
         (fault, outage): (MemberFault, Duration),
         journals: &Path,
-    ) -> (OperationResult, bool) {
+    ) -> OperationResult {
         let limits = EngineTimeouts {
             condition_timeout: Duration::from_secs(30),
             outcome_timeout: Duration::from_secs(120),
             ..EngineTimeouts::default()
         };
-        let (step_sender, mut started_step) = watch::channel(None);
-        let on_event = move |event: &OperationEvent| {
-            if let OperationEvent::StepStarted { step, .. } = event {
-                step_sender.send_replace(Some(*step));
-            }
-        };
         let (dialer, poll) = (self.dialer.clone(), self.poll_watch.poll().handle());
-        let engine = run_with_events(&dialer, poll, plan, limits, journals, on_event);
+        let engine = run_with_events(&dialer, poll, plan, limits, journals, |_| {});
         tokio::pin!(engine);
-        let fault_time = wait_for_fault_time(&when, &mut started_step, &dialer);
         tokio::time::timeout(2 * wait_timeout(), async {
-            tokio::select! {
+            let hold = tokio::select! {
                 biased;
-                ran = &mut engine => return (ran, false),
-                () = fault_time => {}
-            }
+                hold = self.wait_for_fault_time(when) => hold,
+                ran = &mut engine => panic!("the operation finished before the fault: {:?}", ran.events),
+            };
             self.cause_fault(member, fault);
+            drop(hold);
             let recovery = async {
                 tokio::time::sleep(outage).await;
                 self.remove_fault(member, fault);
             };
-            let (ran, ()) = tokio::join!(engine, recovery);
-            (ran, true)
+            tokio::join!(engine, recovery).0
         })
         .await
         .unwrap()
     }
-}
 
-/// Waits until the fault should start.
-async fn wait_for_fault_time(
-    when: &FaultTime,
-    started_step: &mut watch::Receiver<Option<usize>>,
-    dialer: &Dialer,
-) {
-    let tick = || tokio::time::sleep(Duration::from_millis(1));
-    let files = |folder: &Path| std::fs::read_dir(folder).into_iter().flatten().flatten();
-    match when {
-        FaultTime::StepStarted(step) => {
-            let _ = started_step.wait_for(|s| s.is_some_and(|s| s >= *step)).await;
-        }
-        FaultTime::Defragmenting(data) => {
-            while !files(data).any(|f| f.file_name().to_string_lossy().starts_with("db.tmp")) {
-                tick().await;
+    /// Waits until the fault should start. A held call or a stalled member continues when the result is dropped.
+    async fn wait_for_fault_time(&self, when: FaultTime) -> Box<dyn Any> {
+        match when {
+            FaultTime::Calling(mut call) => {
+                call.wait().await;
+                Box::new(call)
             }
-        }
-        FaultTime::Compacting(endpoint, revision) => {
-            let mut http = HttpConnection::default();
-            loop {
-                let reply = http.get(dialer, endpoint, "/metrics", Duration::from_secs(1)).await;
-                let metrics = reply.ok().and_then(|r| etcdtop::etcd::metrics::parse(&r.body).ok());
-                if metrics.and_then(|m| m.compact_revision).is_some_and(|r| r >= *revision) {
-                    return;
+            FaultTime::Defragmenting => {
+                let call = HeldCall::new(&self.clients, "Defragment");
+                Box::new(StalledDefragmentation::from_call(&self.cluster, call).await)
+            }
+            FaultTime::Compacting(endpoint, revision) => {
+                let mut http = HttpConnection::default();
+                loop {
+                    let reply = http.get(&self.dialer, &endpoint, "/metrics", Duration::from_secs(1)).await;
+                    let metrics = reply.ok().and_then(|r| etcdtop::etcd::metrics::parse(&r.body).ok());
+                    if metrics.and_then(|m| m.compact_revision).is_some_and(|r| r >= revision) {
+                        return Box::new(());
+                    }
                 }
             }
-        }
-        FaultTime::SavingSnapshot(folder) => {
-            let grows = |f: std::fs::DirEntry| {
-                f.path().extension().is_some_and(|e| e == "part")
-                    && f.metadata().is_ok_and(|m| m.len() > 1 << 20)
-            };
-            while !files(folder).any(grows) {
-                tick().await;
+            FaultTime::SavingSnapshot(folder) => {
+                let grows = |f: std::fs::DirEntry| {
+                    f.path().extension().is_some_and(|e| e == "part")
+                        && f.metadata().is_ok_and(|m| m.len() > 1 << 20)
+                };
+                let part =
+                    || std::fs::read_dir(&folder).into_iter().flatten().flatten().any(grows).then_some(());
+                wait_for_async("a partial file", part).await;
+                Box::new(())
             }
         }
     }
@@ -254,37 +229,25 @@ fn follower(view: &ClusterView) -> MemberId {
 
 /// Causes each fault on the defragmented member, on the leader, and on another follower.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-rest: slow"]
 async fn faults_during_a_defragmentation_give_a_known_outcome() {
-    let mut test = ProxiedCluster::with_version("3.6").await;
-    fill(&test.cluster, 192, 1, 512);
+    let mut test = ProxiedCluster::start(LabClusterOptions::default()).await;
+    fill(&test.cluster, 16, 1, 512);
     for fault in ALL_FAULTS {
         for role in 0..3 {
-            let mut attempts = 0;
-            let (ran, what, id, index, before, journals) = loop {
-                let view = test.wait_healthy().await;
-                let target = follower(&view);
-                let (name, member) = fault_members(&test, &view, target)[role];
-                let what = format!("{fault:?} of the {name}");
-                let request = PlanRequest::Defragment(DefragOptions {
-                    members: vec![target],
-                    ..DefragOptions::default()
-                });
-                let journals = tempfile::tempdir().unwrap();
-                let new_plan = plan(&request, &view).unwrap();
-                let id = new_plan.cluster;
-                let index = test.index(&view, target);
-                let data = test.cluster.folder().join(&test.cluster.members()[index].name);
-                let before = test.log_count(index, "finished defragmenting directory");
-                let defragmenting = FaultTime::Defragmenting(data.join("member/snap"));
-                let (ran, had_fault) =
-                    test.run(new_plan, defragmenting, member, (fault, OUTAGE), journals.path()).await;
-                if had_fault {
-                    break (ran, what, id, index, before, journals);
-                }
-                // On a busy machine, the defragmentation can finish before the test notices it.
-                attempts += 1;
-                assert!(attempts < 5, "{what}: the operation finished before the fault: {:?}", ran.events);
-            };
+            let view = test.wait_healthy().await;
+            let target = follower(&view);
+            let (name, member) = fault_members(&test, &view, target)[role];
+            let what = format!("{fault:?} of the {name}");
+            let request =
+                PlanRequest::Defragment(DefragOptions { members: vec![target], ..DefragOptions::default() });
+            let journals = tempfile::tempdir().unwrap();
+            let new_plan = plan(&request, &view).unwrap();
+            let id = new_plan.cluster;
+            let index = test.index(&view, target);
+            let before = test.log_count(index, "finished defragmenting directory");
+            let ran =
+                test.run(new_plan, FaultTime::Defragmenting, member, (fault, OUTAGE), journals.path()).await;
             test.wait_healthy().await;
             check_journal(&ran, id, journals.path(), &what);
             let is_defragmented = test.log_count(index, "finished defragmenting directory") > before;
@@ -310,16 +273,12 @@ fn write_revisions(cluster: &TestCluster) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by make test-rest"]
+#[ignore = "make test-rest: slow"]
 async fn faults_during_a_compaction_give_a_known_outcome() {
     // With ten revisions in a batch and ten milliseconds between batches, the compaction takes some seconds.
     let extra_args = vec!["--compaction-batch-limit=10".into()];
-    let mut test = ProxiedCluster::start(LabClusterOptions {
-        version: Some("3.6".into()),
-        extra_args,
-        ..LabClusterOptions::default()
-    })
-    .await;
+    let mut test =
+        ProxiedCluster::start(LabClusterOptions { extra_args, ..LabClusterOptions::default() }).await;
     for fault in ALL_FAULTS {
         for role in 0..2 {
             test.wait_healthy().await;
@@ -333,8 +292,7 @@ async fn faults_during_a_compaction_give_a_known_outcome() {
             let StepAction::Compact { revision } = new_plan.steps[0].action else { panic!("{new_plan:?}") };
             let endpoint = test.cluster.members()[member].client.clone();
             let when = FaultTime::Compacting(endpoint, revision);
-            let (ran, had_fault) = test.run(new_plan, when, member, (fault, OUTAGE), journals.path()).await;
-            assert!(had_fault, "{what}: the operation finished before the fault: {:?}", ran.events);
+            let ran = test.run(new_plan, when, member, (fault, OUTAGE), journals.path()).await;
             test.wait_healthy().await;
             check_journal(&ran, id, journals.path(), &what);
             println!("{what}: {:?} {:?}", ran.outcome, ran.step_outcomes());
@@ -347,8 +305,9 @@ async fn faults_during_a_compaction_give_a_known_outcome() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-rest: slow"]
 async fn faults_during_a_leader_move_give_a_known_outcome() {
-    let mut test = ProxiedCluster::with_version("3.7").await;
+    let mut test = ProxiedCluster::start(LabClusterOptions::default()).await;
     for fault in ALL_FAULTS {
         for role in 0..3 {
             let view = test.wait_healthy().await;
@@ -359,9 +318,15 @@ async fn faults_during_a_leader_move_give_a_known_outcome() {
             let new_plan = plan(&PlanRequest::MoveLeader { to }, &view).unwrap();
             let (id, new_leader) = (new_plan.cluster, test.index(&view, to));
             let before = test.log_count(new_leader, "became leader at term");
-            let (ran, had_fault) =
-                test.run(new_plan, FaultTime::StepStarted(0), member, (fault, OUTAGE), journals.path()).await;
-            assert!(had_fault, "{what}: {:?}", ran.events);
+            let ran = test
+                .run(
+                    new_plan,
+                    FaultTime::Calling(HeldCall::new(&test.clients, "MoveLeader")),
+                    member,
+                    (fault, OUTAGE),
+                    journals.path(),
+                )
+                .await;
             test.wait_healthy().await;
             check_journal(&ran, id, journals.path(), &what);
             let became_leader = test.log_count(new_leader, "became leader at term") > before;
@@ -383,9 +348,15 @@ async fn faults_during_a_leader_move_give_a_known_outcome() {
     let id = new_plan.cluster;
     let before = test.log_count(new_leader, "became leader at term");
     let suspension = (MemberFault::Suspend, Duration::from_secs(22));
-    let (ran, had_fault) =
-        test.run(new_plan, FaultTime::StepStarted(0), new_leader, suspension, journals.path()).await;
-    assert!(had_fault, "{:?}", ran.events);
+    let ran = test
+        .run(
+            new_plan,
+            FaultTime::Calling(HeldCall::new(&test.clients, "MoveLeader")),
+            new_leader,
+            suspension,
+            journals.path(),
+        )
+        .await;
     test.wait_healthy().await;
     check_journal(&ran, id, journals.path(), "a long suspension");
     let became_leader = test.log_count(new_leader, "became leader at term") > before;
@@ -398,9 +369,9 @@ async fn faults_during_a_leader_move_give_a_known_outcome() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by make test-rest"]
+#[ignore = "make test-rest: slow"]
 async fn faults_during_a_snapshot_leave_no_invalid_file() {
-    let mut test = ProxiedCluster::with_version("3.5").await;
+    let mut test = ProxiedCluster::start(LabClusterOptions::default()).await;
     fill(&test.cluster, 24, 1, 512);
     let etcdutl = test.cluster.binaries().etcdctl.with_file_name("etcdutl");
     for fault in ALL_FAULTS {
@@ -424,7 +395,7 @@ async fn faults_during_a_snapshot_leave_no_invalid_file() {
             let (id, index) = (new_plan.cluster, test.index(&view, target));
             // Slow enough for a fault during the stream.
             test.clients[index].set(ProxyFault::Delay(Duration::from_millis(20)));
-            let (ran, had_fault) = test
+            let ran = test
                 .run(
                     new_plan,
                     FaultTime::SavingSnapshot(folder.clone()),
@@ -434,7 +405,6 @@ async fn faults_during_a_snapshot_leave_no_invalid_file() {
                 )
                 .await;
             test.clients[index].set(ProxyFault::Pass);
-            assert!(had_fault, "{what}: the operation finished before the fault: {:?}", ran.events);
             test.wait_healthy().await;
             check_journal(&ran, id, scratch.path(), &what);
             println!("{what}: {:?} {:?}", ran.outcome, ran.step_outcomes());
@@ -456,16 +426,12 @@ async fn faults_during_a_snapshot_leave_no_invalid_file() {
 
 /// The leader gets a fault when the recovery from NOSPACE disarms the alarm, and when it tests a write.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-rest: slow"]
 async fn faults_during_a_recovery_give_a_known_outcome() {
     let quota = Some(Bytes(16 << 20));
-    let mut test = ProxiedCluster::start(LabClusterOptions {
-        version: Some("3.7".into()),
-        quota,
-        ..LabClusterOptions::default()
-    })
-    .await;
+    let mut test = ProxiedCluster::start(LabClusterOptions { quota, ..LabClusterOptions::default() }).await;
     for fault in [MemberFault::Kill, MemberFault::Suspend, MemberFault::Partition] {
-        for from_end in [2, 1] {
+        for (method, text) in [("Alarm", ""), ("Txn", "etcdtop/proof")] {
             test.wait_healthy().await;
             fill(&test.cluster, 3, 40, 512);
             test.poll_watch.wait_until("NOSPACE", |v| !v.alarms.is_empty()).await;
@@ -473,18 +439,16 @@ async fn faults_during_a_recovery_give_a_known_outcome() {
             let leader = test.index(&view, view.leader.unwrap());
             let journals = tempfile::tempdir().unwrap();
             let new_plan = plan(&PlanRequest::RecoverNoSpace { folder: None, keep: 2 }, &view).unwrap();
-            let (id, step) = (new_plan.cluster, new_plan.steps.len() - from_end);
-            let what = format!("{fault:?} of the leader at {}", new_plan.steps[step].title);
-            let (ran, had_fault) = test
-                .run(new_plan, FaultTime::StepStarted(step), leader, (fault, OUTAGE), journals.path())
-                .await;
-            assert!(had_fault, "{what}: {:?}", ran.events);
+            let (id, call) = (new_plan.cluster, HeldCall::with_text(&test.clients, method, text));
+            let what = format!("{fault:?} of the leader at {method}");
+            let ran =
+                test.run(new_plan, FaultTime::Calling(call), leader, (fault, OUTAGE), journals.path()).await;
             test.wait_healthy().await;
             check_journal(&ran, id, journals.path(), &what);
             println!("{what}: {:?}", ran.outcome);
             let alarms = !test.wait_healthy().await.alarms.is_empty();
             assert!(
-                ran.outcome == OperationOutcome::Done || alarms || from_end == 1,
+                ran.outcome == OperationOutcome::Done || alarms || method != "Alarm",
                 "{what}: {:?}",
                 ran.events
             );

@@ -29,11 +29,7 @@ impl TwoClusters {
     /// The context `big` has three members, `small` has one, and `gone` is unreachable. `more_contexts` is text for the end of
     /// the config file.
     async fn start(more_contexts: &str) -> Self {
-        let spec = |members| LabClusterOptions {
-            members,
-            version: Some("3.6".into()),
-            ..LabClusterOptions::default()
-        };
+        let spec = |members| LabClusterOptions { members, ..LabClusterOptions::default() };
         let (big, small) = TestCluster::start_two(spec(3), spec(1)).await;
         let dir = tempfile::tempdir().unwrap();
         let list = |c: &TestCluster| c.endpoints_text().replace(',', "\", \"");
@@ -398,7 +394,7 @@ async fn dashboard_starts_with_members_known_to_the_fleet() {
     });
     fleet.big.resume(0).unwrap();
     p.wait_until("three healthy members in the dashboard", |s| {
-        (s.contains("HEALTHY") || s.contains("WARNING")) && s.contains("3 of 3 members")
+        s.contains("HEALTHY") && s.contains("3 of 3 members")
     });
     p.keys("q");
     assert!(p.exit().success() && p.is_restored(), "{}", p.screen());

@@ -4,6 +4,7 @@ use rustix::process::Signal;
 
 use crate::replay::etcdtop;
 use crate::support::capacity::reserve_blocking;
+use crate::support::lab::StableEtcd;
 use crate::support::process::{children, send};
 use crate::support::pty::Pty;
 use crate::support::wait_for;
@@ -16,7 +17,8 @@ fn lab_can_be_followed_from_another_terminal() {
     let no_lab = etcdtop(&["lab", "--follow"]).env("TMPDIR", temp.path()).output().unwrap();
     let stderr = String::from_utf8_lossy(&no_lab.stderr).into_owned();
     assert!(!no_lab.status.success() && stderr.contains("there is no lab to follow"), "{stderr}");
-    let mut lab = Pty::with_env(120, 40, &["lab", "--load", "light"], &env);
+    let etcd = StableEtcd::new();
+    let mut lab = etcd.pty(120, 40, &["lab", "--load", "light"], &env);
     lab.wait("HEALTHY");
     let mut follower = Pty::with_env(120, 40, &["lab", "--follow"], &env);
     let screen = follower.wait("HEALTHY");
@@ -26,15 +28,14 @@ fn lab_can_be_followed_from_another_terminal() {
     lab.wait("DEGRADED");
     follower.wait("DEGRADED");
     // The follower can seek back and return to the current time.
-    // A slow disk adds events, and can turn HEALTHY into WARNING for minutes.
-    let is_healthy = |s: &str| s.contains("● HEALTHY") || s.contains("3 of 3 members healthy");
+    let is_healthy = |s: &str| s.contains("● HEALTHY");
     follower.keys(" ");
     follower.repeat_until("[", "the time before the member hung", is_healthy);
     follower.keys("T100%\r ");
     follower.wait("DEGRADED");
     send(members[1], Signal::CONT);
     follower.wait_until("three healthy members", is_healthy);
-    let mut second = Pty::with_env(120, 40, &["lab", "--load", "none", "--members", "1"], &env);
+    let mut second = etcd.pty(120, 40, &["lab", "--load", "none", "--members", "1"], &env);
     second.wait("HEALTHY");
     let two_labs = etcdtop(&["lab", "--follow"]).env("TMPDIR", temp.path()).output().unwrap();
     let stderr = String::from_utf8_lossy(&two_labs.stderr).into_owned();

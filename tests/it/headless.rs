@@ -9,12 +9,12 @@ use rustix::process::Signal;
 use serde_json::Value;
 
 use crate::cli::json;
-use crate::mixin::check_with_prometheus;
-use crate::support::cluster::TestCluster;
+use crate::support::cluster::{TestCluster, test_each_version};
+use crate::support::held_call::HeldCall;
 use crate::support::job::JobHost;
 use crate::support::operate::fill;
 use crate::support::process::send;
-use crate::support::proxy::{FaultProxy, ProxyFault};
+use crate::support::proxy::{FaultProxy, ProxyFault, behind_proxies, endpoints_of};
 use crate::support::pty::Pty;
 use crate::support::wait_timeout;
 
@@ -26,9 +26,8 @@ pub fn leader_name(cluster: &TestCluster) -> String {
     cluster.members()[cluster.leader()].name.clone()
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn each_command_exits_0_on_a_healthy_cluster() {
-    let cluster = TestCluster::with_stable_leader("3.5").await;
+async fn run_each_command(version: &str) {
+    let cluster = TestCluster::with_version(version).await;
     fill(&cluster, 4, 12, 100);
     let job = JobHost::new(cluster.endpoints_text());
     let metrics = job.folder().join("etcdtop.prom").display().to_string();
@@ -63,7 +62,6 @@ async fn each_command_exits_0_on_a_healthy_cluster() {
             && text.matches("etcdtop_defrag_duration_seconds{").count() == 3,
         "{text}"
     );
-    assert_eq!(check_with_prometheus(&text), Ok(()), "{text}");
     job.expect_exit(0, &["move-leader", other, "--yes"]).await;
     assert_eq!(leader_name(&cluster), other);
     let saved = job.expect_exit(0, &["snapshot", "save", "--metrics-file", &metrics]).await;
@@ -73,16 +71,17 @@ async fn each_command_exits_0_on_a_healthy_cluster() {
         text.contains("how=\"full\"} 1") && text.contains("etcdtop_snapshot_timestamp_seconds{"),
         "{text}"
     );
-    assert_eq!(check_with_prometheus(&text), Ok(()), "{text}");
     let alarms = job.expect_exit(0, &["alarms", "-o", "json"]).await;
     assert_eq!(json(&alarms)["alarms"], Value::Array(Vec::new()));
     let confirmed: Vec<_> = job.journal().into_iter().filter(|e| e["event"] == "confirmed").collect();
     assert_eq!(confirmed.len(), 4, "the journal has all four operations");
 }
 
+test_each_version!(each_command_exits_0_on_a_healthy_cluster, run_each_command);
+
 #[tokio::test(flavor = "multi_thread")]
 async fn nothing_to_do_exits_0_with_a_message() {
-    let cluster = TestCluster::with_stable_leader("3.6").await;
+    let cluster = TestCluster::new().await;
     let job = JobHost::new(cluster.endpoints_text());
     let leader = leader_name(&cluster);
     for (args, words) in [
@@ -102,8 +101,7 @@ async fn nothing_to_do_exits_0_with_a_message() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn wrong_usage_exits_2_and_changes_nothing() {
-    let cluster = TestCluster::with_version("3.7").await;
-    let job = JobHost::new(cluster.endpoints_text());
+    let job = JobHost::new(TestCluster::shared().await.endpoints_text());
     for (args, words) in [
         (&["defrag", "--yes", "--no-such-flag"][..], "--no-such-flag"),
         (&["defrag", "--yes", "--rule", "dbsize > 1"], "unknown word"),
@@ -126,7 +124,7 @@ async fn wrong_usage_exits_2_and_changes_nothing() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn blocked_plan_exits_3_and_changes_nothing() {
-    let mut cluster = TestCluster::with_version("3.5").await;
+    let mut cluster = TestCluster::new().await;
     fill(&cluster, 4, 12, 100);
     let job = JobHost::new(cluster.endpoints_text());
     // The plan was not confirmed.
@@ -153,12 +151,13 @@ async fn blocked_plan_exits_3_and_changes_nothing() {
         format!("the connection to {} is refused (2 of 3 voters healthy)", cluster.members()[down].name);
     cluster.kill(down);
     let metrics = job.folder().join("etcdtop.prom").display().to_string();
-    for args in [
+    let commands = [
         &["defrag", "--yes", "-o", "json", "--metrics-file", &metrics][..],
         &["defrag", "--yes", "--dry-run", "-o", "json"],
         &["defrag", "--yes", "--continue-on-error", "-o", "json"],
-    ] {
-        let ran = job.expect_exit(3, args).await;
+    ];
+    // Each command waits some time for the member to return.
+    for ran in futures_util::future::join_all(commands.map(|args| job.expect_exit(3, args))).await {
         assert!(ran.err.contains(&words), "{}", ran.all());
         let last = ran.err.lines().last().unwrap();
         assert!(last.starts_with("etcdtop: nothing was changed: "), "{}", ran.all());
@@ -194,7 +193,7 @@ async fn unreachable_cluster_exits_4() {
 /// members after it are not defragmented.
 #[tokio::test(flavor = "multi_thread")]
 async fn failed_defragmentation_exits_1() {
-    let mut cluster = TestCluster::with_stable_leader("3.7").await;
+    let mut cluster = TestCluster::new().await;
     fill(&cluster, 4, 12, 100);
     cluster.etcdctl(&["compact", "40"]);
     let job = JobHost::new(cluster.endpoints_text());
@@ -236,58 +235,27 @@ async fn failed_defragmentation_exits_1() {
 /// The response of the member is lost, and --timeout limits the wait for the outcome.
 #[tokio::test(flavor = "multi_thread")]
 async fn unknown_outcome_exits_5_within_the_timeout() {
-    let (cluster, proxies) = behind_proxies(None).await;
-    let typed: Vec<_> = proxies.iter().map(|p| p.address.clone()).collect();
-    let job = JobHost::new(typed.join(","));
-    let (mut attempts, mut code, mut last, mut err) = (0, 0, Value::Null, String::new());
-    // If the response arrives before the fault, the outcome is known and the test tries again.
-    while code != 5 {
-        attempts += 1;
-        // On a busy machine, etcdtop can also skip the step, because its view of the cluster is too old.
-        let can_retry = code == 0 || (code == 1 && last["steps"][0]["state"] == "skipped");
-        assert!(attempts <= 10 && can_retry, "{code} {last}\n{err}");
-        // With the delay, the call takes long enough to cause a fault during it.
-        proxies[1].set(ProxyFault::Delay(PACKET_DELAY));
-        let mut running = job.start(&["defrag", "--yes", "--member", &typed[1], "--timeout", "15s"]);
-        running.wait_for_event("the start of the step", is_step_start).await;
-        // The request still arrives, but the response does not.
-        proxies[1].set(ProxyFault::DropResponses);
-        (code, last, err) = running.wait_for_exit().await;
-        proxies[1].set(ProxyFault::Pass);
-        wait_healthy(&cluster).await;
-    }
+    let (_cluster, proxies) = behind_proxies(LabClusterOptions::default()).await;
+    let job = JobHost::new(endpoints_of(&proxies));
+    let mut call = HeldCall::new(&proxies, "Defragment");
+    let running = job.start(&["defrag", "--yes", "--member", "m2", "--timeout", "15s"]);
+    call.wait().await;
+    proxies[1].set(ProxyFault::DropResponses);
+    drop(call);
+    let (code, last, err) = running.wait_for_exit().await;
+    assert_eq!(code, 5, "{last}\n{err}");
     assert_eq!((&last["result"], &last["exit"]), (&"unknown".into(), &5.into()), "{last}");
     let outcome = job.last_outcome();
     assert!(outcome.contains("unknown") && outcome.contains("timed out after 15 s (--timeout)"), "{outcome}");
 }
 
-/// The delay of each chunk of data in the proxies.
-const PACKET_DELAY: Duration = Duration::from_millis(80);
-
-/// Starts three members, each behind its own proxy. Their advertised client URLs are those of the proxies.
-pub async fn behind_proxies(quota: Option<Bytes>) -> (TestCluster, Vec<FaultProxy>) {
-    let mut proxies = Vec::new();
-    for _ in 0..3 {
-        proxies.push(FaultProxy::without_target().await);
-    }
-    let advertised = proxies.iter().map(|p| format!("http://{}", p.address)).collect();
-    let spec =
-        LabClusterOptions { version: Some("3.5".into()), advertised, quota, ..LabClusterOptions::default() };
-    let cluster = TestCluster::start(spec).await;
-    for (proxy, member) in proxies.iter().zip(cluster.members()) {
-        proxy.set_target(member.client.raw().trim_start_matches("http://").to_owned());
-    }
-    fill(&cluster, 4, 12, 100);
-    (cluster, proxies)
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn second_run_is_refused_while_the_first_is_running() {
-    let cluster = TestCluster::with_version("3.6").await;
-    let job = JobHost::new(cluster.endpoints_text());
-    let args = ["defrag", "--yes", "--wait", "5s", "--move-leader"];
-    let mut first = job.start(&args);
-    first.wait_for_event("the start of the first step", is_step_start).await;
+    let (cluster, proxies) = behind_proxies(LabClusterOptions::default()).await;
+    let job = JobHost::new(endpoints_of(&proxies));
+    let mut call = HeldCall::new(&proxies, "Defragment");
+    let first = job.start(&["defrag", "--yes", "--move-leader"]);
+    call.wait().await;
     // The cluster lock also stops other hosts and users, even with another prefix for the test key.
     let (other_host, third_host) =
         (JobHost::new(cluster.endpoints_text()), JobHost::new(cluster.endpoints_text()));
@@ -299,6 +267,7 @@ async fn second_run_is_refused_while_the_first_is_running() {
     assert!(second.err.contains(&format!("process {}", first.pid())), "{}", second.all());
     assert!(third.err.contains("Rolling defragmentation of"), "{}", third.all());
     assert!(fourth.err.contains("Rolling defragmentation of"), "{}", fourth.all());
+    drop(call);
     let (code, last, err) = first.wait_for_exit().await;
     assert_eq!(code, 0, "{last}\n{err}");
     assert_eq!(cluster.etcdctl(&["get", "--prefix", "etcdtop/"]), "", "the lock is removed");
@@ -309,7 +278,7 @@ async fn second_run_is_refused_while_the_first_is_running() {
 /// The current step finishes, and the journal says where the operation stopped.
 #[tokio::test(flavor = "multi_thread")]
 async fn sigterm_stops_rolling_defragmentation_after_the_step() {
-    let cluster = TestCluster::with_version("3.6").await;
+    let cluster = TestCluster::new().await;
     fill(&cluster, 4, 12, 100);
     let job = JobHost::new(cluster.endpoints_text());
     let mut running = job.start(&["defrag", "--yes", "--wait", "30s", "--timeout", "60s"]);
@@ -324,81 +293,85 @@ async fn sigterm_stops_rolling_defragmentation_after_the_step() {
     assert!(outcome.contains("cancelled") && outcome.contains("the program ends"), "{outcome}");
 }
 
-/// Runs a command until its first step starts. Then blocks all connections to the members and sends SIGTERM. Checks the
-/// exit code and the outcome in the journal. If the response arrived before the connections were blocked, it tries again.
+/// Runs a command until it calls `method`. Then blocks all connections to the members and sends SIGTERM. The command must end
+/// by itself, with this exit code and this outcome in the journal.
 async fn check_sigterm_during_outage(
-    cluster: &TestCluster,
-    job: &JobHost,
     proxies: &[FaultProxy],
-    args: &[&str],
+    (args, method): (&[&str], &'static str),
     (expected_code, expected_outcome): (i32, &str),
-) {
-    let set = |fault| proxies.iter().for_each(|p| p.set(fault));
-    for _ in 0..10 {
-        // Create a revision that can be compacted.
-        let _ = cluster.try_etcdctl(&["put", "/key", "value"]);
-        let other = ["m1", "m2", "m3"].into_iter().find(|m| *m != leader_name(cluster)).unwrap();
-        let mut all_args: Vec<_> = args.iter().map(|a| if *a == "OTHER" { other } else { *a }).collect();
-        all_args.extend(["--timeout", "15s"]);
-        if args[0] != "snapshot" {
-            all_args.push("--yes");
-        }
-        // With the delay, the call takes long enough to cause a fault during it.
-        set(ProxyFault::Delay(PACKET_DELAY));
-        let mut running = job.start(&all_args);
-        running.wait_for_event("the start of the first step", is_step_start).await;
-        set(ProxyFault::Blackhole);
-        send(running.pid(), Signal::TERM);
-        let (code, last, err) = running.wait_for_exit().await;
-        set(ProxyFault::Pass);
-        let outcome = job.last_outcome();
-        wait_healthy(cluster).await;
-        if code == expected_code {
-            assert!(outcome.contains(expected_outcome), "{args:?}: {outcome}");
-            return;
-        }
-        let done = code == 0 && outcome == "\"done\"";
-        // The first step was done before the signal, or it was skipped because the view of the cluster was too old.
-        let first = last["steps"][0]["state"].as_str().unwrap_or_default();
-        let stopped = code == 143 && outcome.contains("cancelled") && ["done", "skipped"].contains(&first);
-        assert!(done || stopped, "{args:?}: {code} {outcome}\n{err}");
+) -> JobHost {
+    let job = JobHost::new(endpoints_of(proxies));
+    let mut call = HeldCall::new(proxies, method);
+    let running = job.start(&[args, &["--timeout", "15s"]].concat());
+    call.wait().await;
+    for proxy in proxies {
+        proxy.set(ProxyFault::Blackhole);
     }
-    panic!("{args:?}: in ten attempts, the response always arrived before the connections were blocked");
+    send(running.pid(), Signal::TERM);
+    let (code, _, err) = running.wait_for_exit().await;
+    let outcome = job.last_outcome();
+    assert!(code == expected_code && outcome.contains(expected_outcome), "{code} {outcome}\n{err}");
+    job
 }
 
-/// The members stop responding before SIGTERM. The command ends within its timeout, and the journal says that the call
-/// may have been executed.
+fn single_member() -> LabClusterOptions {
+    LabClusterOptions { members: 1, ..LabClusterOptions::default() }
+}
+
+/// The journal must say that etcd may have run the call.
+const UNKNOWN: (i32, &str) = (5, "unknown");
+
 #[tokio::test(flavor = "multi_thread")]
-async fn sigterm_ends_each_command_within_its_timeout() {
-    let (cluster, proxies) = behind_proxies(None).await;
-    let typed: Vec<_> = proxies.iter().map(|p| p.address.clone()).collect();
-    let job = JobHost::new(typed.join(","));
-    for args in [&["compact", "--keep", "0"][..], &["defrag"], &["move-leader", "OTHER"]] {
-        check_sigterm_during_outage(&cluster, &job, &proxies, args, (5, "unknown")).await;
-    }
-    // Saving a snapshot changes nothing in the cluster, so the command stops immediately and removes the partial file.
-    let snapshots = job.folder().join("snapshots");
-    let files = || std::fs::read_dir(&snapshots).into_iter().flatten().flatten();
-    let folder = snapshots.display().to_string();
-    std::fs::create_dir(&snapshots).unwrap();
-    check_sigterm_during_outage(&cluster, &job, &proxies, &["snapshot", "save", &folder], (143, "cancelled"))
-        .await;
-    assert!(!files().any(|e| e.path().extension().is_some_and(|e| e == "part")), "a partial file is left");
+async fn sigterm_ends_compaction_within_its_timeout() {
+    let (cluster, proxies) = behind_proxies(single_member()).await;
+    fill(&cluster, 1, 4, 1);
+    check_sigterm_during_outage(&proxies, (&["compact", "--keep", "0", "--yes"], "Compact"), UNKNOWN).await;
 }
 
-/// The same for the commands that recover a cluster from NOSPACE.
+#[tokio::test(flavor = "multi_thread")]
+async fn sigterm_ends_defragmentation_within_its_timeout() {
+    let (_cluster, proxies) = behind_proxies(single_member()).await;
+    check_sigterm_during_outage(&proxies, (&["defrag", "--yes"], "Defragment"), UNKNOWN).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn sigterm_ends_leader_move_within_its_timeout() {
+    let (cluster, proxies) = behind_proxies(LabClusterOptions::default()).await;
+    let args = ["move-leader", &cluster.members()[cluster.follower()].name, "--yes"];
+    check_sigterm_during_outage(&proxies, (&args, "MoveLeader"), UNKNOWN).await;
+}
+
+/// Saving a snapshot changes nothing in the cluster, so the command stops immediately.
+#[tokio::test(flavor = "multi_thread")]
+async fn sigterm_ends_snapshot_and_leaves_no_file() {
+    let (_cluster, proxies) = behind_proxies(single_member()).await;
+    let job =
+        check_sigterm_during_outage(&proxies, (&["snapshot", "save"], "Snapshot"), (143, "cancelled")).await;
+    assert_eq!(std::fs::read_dir(job.folder().join("data/etcdtop/snapshots")).unwrap().count(), 0);
+}
+
+async fn full_cluster_behind_proxies() -> (TestCluster, Vec<FaultProxy>) {
+    let options = LabClusterOptions { quota: Some(Bytes(4 << 20)), ..single_member() };
+    let (cluster, proxies) = behind_proxies(options).await;
+    fill(&cluster, 3, 1_000, 64);
+    (cluster, proxies)
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn sigterm_ends_recovery_within_its_timeout() {
-    let (cluster, proxies) = behind_proxies(Some(Bytes(16 << 20))).await;
-    let typed: Vec<_> = proxies.iter().map(|p| p.address.clone()).collect();
-    let job = JobHost::new(typed.join(","));
-    fill(&cluster, 3, 40, 512);
-    let recover = ["recover", "nospace", "--no-snapshot", "--keep", "3"];
-    check_sigterm_during_outage(&cluster, &job, &proxies, &recover, (5, "unknown")).await;
+    let (_cluster, proxies) = full_cluster_behind_proxies().await;
+    let args = ["recover", "nospace", "--no-snapshot", "--keep", "3", "--yes"];
+    check_sigterm_during_outage(&proxies, (&args, "Compact"), UNKNOWN).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn sigterm_ends_disarming_within_its_timeout() {
+    let (cluster, proxies) = full_cluster_behind_proxies().await;
     // The alarm can only be disarmed when the database has free space again.
-    job.run(&["compact", "--keep", "2", "--yes"]).await;
-    job.expect_exit(0, &["defrag", "--yes"]).await;
-    check_sigterm_during_outage(&cluster, &job, &proxies, &["alarms", "disarm"], (5, "unknown")).await;
+    JobHost::new(cluster.endpoints_text())
+        .expect_exit(0, &["defrag", "--yes", "--compaction", "--keep", "2"])
+        .await;
+    check_sigterm_during_outage(&proxies, (&["alarms", "disarm", "--yes"], "Alarm"), UNKNOWN).await;
 }
 
 /// Waits until every member is healthy.
@@ -418,11 +391,7 @@ async fn wait_healthy(cluster: &TestCluster) {
 /// Recovers twice from NOSPACE: with `recover nospace`, and with `defrag` and the flags of etcd-defrag.
 #[tokio::test(flavor = "multi_thread")]
 async fn recovery_from_nospace_runs_without_a_terminal() {
-    let spec = LabClusterOptions {
-        version: Some("3.6".into()),
-        quota: Some(Bytes(16 << 20)),
-        ..LabClusterOptions::default()
-    };
+    let spec = LabClusterOptions { quota: Some(Bytes(16 << 20)), ..LabClusterOptions::default() };
     let cluster = TestCluster::start(spec).await;
     let job = JobHost::new(cluster.endpoints_text());
     fill(&cluster, 3, 40, 512);
@@ -464,7 +433,7 @@ async fn recovery_from_nospace_runs_without_a_terminal() {
 /// In a terminal, the command shows the plan, asks for confirmation and shows its progress.
 #[tokio::test(flavor = "multi_thread")]
 async fn terminal_run_asks_for_confirmation_and_shows_progress() {
-    let cluster = TestCluster::with_version("3.7").await;
+    let cluster = TestCluster::new().await;
     fill(&cluster, 4, 12, 100);
     let endpoints = cluster.endpoints_text();
     let name = cluster.short_name();
@@ -491,8 +460,9 @@ async fn terminal_run_asks_for_confirmation_and_shows_progress() {
 
 /// When the terminal is closed, for example after a lost SSH connection, the current step still finishes.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-rest: script"]
 async fn closed_terminal_stops_rolling_defragmentation_after_the_step() {
-    let cluster = TestCluster::with_version("3.7").await;
+    let cluster = TestCluster::new().await;
     fill(&cluster, 4, 12, 100);
     let job = JobHost::new(cluster.endpoints_text());
     let state = job.folder().join("state").display().to_string();

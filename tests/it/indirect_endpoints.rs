@@ -6,7 +6,7 @@ use etcdtop::lab::LabClusterOptions;
 use etcdtop::model::Endpoint;
 
 use crate::cli::{json, run_blocking};
-use crate::support::cluster::{TestCluster, stable_leader_args};
+use crate::support::cluster::TestCluster;
 use crate::support::job::JobHost;
 use crate::support::proxy::{FaultProxy, ProxyFault, free_port};
 use crate::support::wait_for;
@@ -24,12 +24,7 @@ async fn member_that_is_unreachable_from_this_host_is_not_down() {
         advertised.push(FaultProxy::without_target().await);
     }
     let urls = advertised.iter().map(|p| format!("http://{}", p.address)).collect();
-    let spec = LabClusterOptions {
-        version: Some("3.7".into()),
-        advertised: urls,
-        extra_args: stable_leader_args(),
-        ..LabClusterOptions::default()
-    };
+    let spec = LabClusterOptions { advertised: urls, ..LabClusterOptions::default() };
     let cluster = TestCluster::start(spec).await;
     for (i, proxy) in advertised.iter().enumerate() {
         proxy.set(ProxyFault::Cut);
@@ -117,12 +112,7 @@ async fn reads_go_through_grpc_proxy() {
 async fn metrics_port_is_reported() {
     let port = free_port();
     let extra_args = vec![format!("--listen-metrics-urls=http://127.0.0.1:{port}")];
-    let spec = LabClusterOptions {
-        members: 1,
-        version: Some("3.7".into()),
-        extra_args,
-        ..LabClusterOptions::default()
-    };
+    let spec = LabClusterOptions { members: 1, extra_args, ..LabClusterOptions::default() };
     let _cluster = TestCluster::start(spec).await;
     for scheme in ["", "https://"] {
         let endpoint = Endpoint::parse(&format!("{scheme}127.0.0.1:{port}")).unwrap();

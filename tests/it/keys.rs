@@ -12,16 +12,14 @@ use etcdtop::model::kubernetes::sample_object;
 use itertools::Itertools;
 use serde_json::{Value, json};
 
-use crate::support::cluster::{TestCluster, stable_leader_args};
+use crate::support::cluster::{NEWEST, TestCluster, test_each_version};
 use crate::support::job::JobHost;
 use crate::support::writes::client;
 
 const TEMP_DIR: &str = env!("CARGO_TARGET_TMPDIR");
 
-/// Without fsync a stalled disk causes no timeout, so each write happens exactly once.
 fn options(version: &str, members: usize) -> LabClusterOptions {
-    let extra_args = [stable_leader_args(), vec!["--unsafe-no-fsync".into()]].concat();
-    LabClusterOptions { members, version: Some(version.into()), extra_args, ..LabClusterOptions::default() }
+    LabClusterOptions { members, version: Some(version.into()), ..LabClusterOptions::default() }
 }
 
 fn pod(manager: &str, size: usize) -> Vec<u8> {
@@ -47,47 +45,41 @@ fn column(report: &Value, field: &str) -> Value {
     json!(groups.map(|group| (group["name"].as_str().unwrap(), &group[field])).collect::<BTreeMap<_, _>>())
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn counts_and_names_are_right_on_all_versions() {
-    for version in ["3.4", "3.5", "3.6", "3.7"] {
-        let cluster = TestCluster::start(options(version, 1)).await;
-        let (client, host) = (client(&cluster).await, JobHost::new(cluster.endpoints_text()));
-        assert_eq!(run(&host, &["keys"]).await["total"]["keys"], 0);
+async fn check_counts_and_names(version: &str) {
+    let cluster = TestCluster::start(options(version, 1)).await;
+    let (client, host) = (client(&cluster).await, JobHost::new(cluster.endpoints_text()));
+    assert_eq!(run(&host, &["keys"]).await["total"]["keys"], 0);
 
-        put_all(&client, (0..90).map(|i| format!("/acme/prod/{}/{i}", ["users", "jobs"][i % 2])), b"").await;
-        let expected = json!({"/acme/prod/users/": 45, "/acme/prod/jobs/": 45});
-        assert_eq!(column(&run(&host, &["keys"]).await, "keys"), expected);
+    put_all(&client, (0..90).map(|i| format!("/acme/prod/{}/{i}", ["users", "jobs"][i % 2])), b"").await;
+    let expected = json!({"/acme/prod/users/": 45, "/acme/prod/jobs/": 45});
+    assert_eq!(column(&run(&host, &["keys"]).await, "keys"), expected);
 
-        let pods = (0..1_200).map(|i| format!("/registry/pods/team-{}/{i}", i % 3));
-        put_all(&client, pods.clone(), b"").await;
-        put_all(&client, (0..70).map(|i| format!("/registry/cilium.io/ciliumnodes/{i}")), b"").await;
-        put_all(
-            &client,
-            [&b"/openshift.io/routes/a/b"[..], b"/registry/podtemplates/a/b", b"\xff\x1b[2J"],
-            b"",
-        )
+    let pods = (0..1_200).map(|i| format!("/registry/pods/team-{}/{i}", i % 3));
+    put_all(&client, pods.clone(), b"").await;
+    put_all(&client, (0..70).map(|i| format!("/registry/cilium.io/ciliumnodes/{i}")), b"").await;
+    put_all(&client, [&b"/openshift.io/routes/a/b"[..], b"/registry/podtemplates/a/b", b"\xff\x1b[2J"], b"")
         .await;
-        let expected = json!({
-            "pods": 1_200, "ciliumnodes.cilium.io": 70, "routes": 1, "podtemplates": 1, "/acme/": 90, "\\xff\\x1b[2J": 1
-        });
-        assert_eq!(column(&run(&host, &["keys"]).await, "keys"), expected, "{version}");
+    let expected = json!({
+        "pods": 1_200, "ciliumnodes.cilium.io": 70, "routes": 1, "podtemplates": 1, "/acme/": 90, "\\xff\\x1b[2J": 1
+    });
+    assert_eq!(column(&run(&host, &["keys"]).await, "keys"), expected, "{version}");
 
-        let namespaces = run(&host, &["keys", "/registry/pods/", "--limit", "2"]).await;
-        assert_eq!(column(&namespaces, "keys"), json!({"team-0/": 400, "team-1/": 400}));
-        assert_eq!(namespaces["others"]["keys"], 400);
+    let namespaces = run(&host, &["keys", "/registry/pods/", "--limit", "2"]).await;
+    assert_eq!(column(&namespaces, "keys"), json!({"team-0/": 400, "team-1/": 400}));
+    assert_eq!(namespaces["others"]["keys"], 400);
 
-        for (limit, more) in [(1_200, false), (501, true)] {
-            let names =
-                run(&host, &["keys", "/registry/pods/", "--list", "--limit", &limit.to_string()]).await;
-            assert_eq!(names, json!({"keys": pods.clone().sorted().take(limit).collect_vec(), "more": more}));
-        }
+    for (limit, more) in [(1_200, false), (501, true)] {
+        let names = run(&host, &["keys", "/registry/pods/", "--list", "--limit", &limit.to_string()]).await;
+        assert_eq!(names, json!({"keys": pods.clone().sorted().take(limit).collect_vec(), "more": more}));
     }
 }
+
+test_each_version!(counts_and_names_are_right, check_counts_and_names);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn full_cluster_without_quorum_is_still_read() {
     let mut cluster =
-        TestCluster::start(LabClusterOptions { quota: Some(Bytes(1 << 20)), ..options("3.5", 3) }).await;
+        TestCluster::start(LabClusterOptions { quota: Some(Bytes(1 << 20)), ..options(NEWEST, 3) }).await;
     let endpoint = cluster.endpoints()[0].raw().to_owned();
     let (mut client, host) = (Client::connect([&endpoint], None).await.unwrap(), JobHost::new(endpoint));
     while client.put("/registry/pods/a/b", vec![0; 100_000], None).await.is_ok() {}
@@ -107,7 +99,7 @@ async fn full_cluster_without_quorum_is_still_read() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn sizes_separate_live_values_from_old_revisions() {
-    let cluster = TestCluster::start(options("3.6", 1)).await;
+    let cluster = TestCluster::start(options(NEWEST, 1)).await;
     let (mut client, host) = (client(&cluster).await, JobHost::new(cluster.endpoints_text()));
     for key in ["pods/shop/hot", "pods/shop/hot", "pods/shop/hot", "pods/ci/job", "events/ci/gone"] {
         client.put(format!("/registry/{key}"), vec![0; 100_000], None).await.unwrap();
@@ -151,7 +143,7 @@ async fn temporary_snapshot_goes_neither_into_memory_nor_to_the_disk_of_etcd() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn diff_leads_from_the_resource_to_the_removed_key() {
-    let cluster = TestCluster::start(options("3.7", 1)).await;
+    let cluster = TestCluster::start(options(NEWEST, 1)).await;
     let (mut client, host) = (client(&cluster).await, JobHost::new(cluster.endpoints_text()));
     let [before, after] = ["a.db", "b.db"].map(|name| host.folder().join(name).display().to_string());
     let pods = |names: &[&str]| names.iter().map(|name| format!("/registry/pods/shop/{name}")).collect_vec();

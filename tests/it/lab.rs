@@ -6,11 +6,10 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
-use etcdtop::lab::Binaries;
 use rustix::process::Signal;
 
 use crate::support::capacity::{Reservation, reserve_blocking};
-use crate::support::cluster::TestCluster;
+use crate::support::cluster::{NEWEST, TestCluster, binaries};
 use crate::support::process::{is_alive, members, send};
 use crate::support::pty::Pty;
 use crate::support::{clean_environment, wait_for};
@@ -56,30 +55,31 @@ fn check_all_answers(version: &str) {
 /// The coach shows this error. Without it, the user would believe that the certificate was renewed.
 #[tokio::test(flavor = "multi_thread")]
 async fn certificate_is_not_renewed_in_a_lab_without_certificates() {
-    let cluster = TestCluster::with_version("3.7").await;
+    let cluster = TestCluster::shared_single().await;
     let error = cluster.issue_cert(0, true).unwrap_err().to_string();
     assert_eq!(error, "this lab uses no certificates");
 }
 
 #[test]
+#[ignore = "make test-rest: slow"]
 fn each_scenario_answer_is_judged_correctly_on_3_7() {
     check_all_answers("3.7");
 }
 
 #[test]
-#[ignore = "run by make test-rest"]
+#[ignore = "make test-rest: slow"]
 fn each_scenario_answer_is_judged_correctly_on_3_4() {
     check_all_answers("3.4");
 }
 
 #[test]
-#[ignore = "run by make test-rest"]
+#[ignore = "make test-rest: slow"]
 fn each_scenario_answer_is_judged_correctly_on_3_5() {
     check_all_answers("3.5");
 }
 
 #[test]
-#[ignore = "run by make test-rest"]
+#[ignore = "make test-rest: slow"]
 fn each_scenario_answer_is_judged_correctly_on_3_6() {
     check_all_answers("3.6");
 }
@@ -227,14 +227,14 @@ fn copy(from: &Path, to: &Path) {
 
 /// The scenarios need no special privileges.
 #[test]
-#[ignore = "run by make test-rest"]
+#[ignore = "make test-rest: slow"]
 fn scenario_runs_without_root() {
     const NOBODY: u32 = 65_534;
     let _reservation = reserve_blocking(6);
     let home = tempfile::tempdir().unwrap();
     let path = |name: &str| home.path().join(name);
-    let found = Binaries::find(Some("3.5")).unwrap();
-    let etcds = path("cache/etcd/3.5");
+    let found = binaries(NEWEST);
+    let etcds = path("cache/etcd").join(NEWEST);
     std::fs::create_dir_all(&etcds).unwrap();
     std::fs::create_dir(path("tmp")).unwrap();
     for folder in [home.path(), &path("tmp")] {
@@ -248,7 +248,7 @@ fn scenario_runs_without_root() {
     // These scenarios use proxies, certificates, and a restore after the loss of all disks.
     for scenario in ["partition", "certificate", "restore"] {
         let mut command = Command::new(path("etcdtop"));
-        command.args(["lab", scenario, "--check", "--etcd-version", "3.5", "-o", "table"]);
+        command.args(["lab", scenario, "--check", "-o", "table"]);
         command.env_clear().env("HOME", home.path());
         command.env("TMPDIR", path("tmp")).env("ETCDTOP_CACHE", path("cache"));
         if rustix::process::geteuid().is_root() {

@@ -39,7 +39,7 @@ impl LockTest {
     }
 
     async fn start_with(metrics_interval: Option<Duration>) -> Self {
-        let cluster = TestCluster::with_version("3.6").await;
+        let cluster = TestCluster::with_fast_elections().await;
         let poll_watch = PollWatch::start_with(cluster.access(), &cluster.endpoints(), metrics_interval);
         poll_watch.wait_until("a leader", |v| v.member_count() == 3 && v.leader.is_some()).await;
         Self { cluster, poll_watch }
@@ -196,7 +196,7 @@ async fn lock_outlives_long_defragmentation_of_leader() {
 
 /// The same with the real time to live of the lock. This takes more than two minutes.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by make test-rest"]
+#[ignore = "make test-rest: slow"]
 async fn lock_with_default_ttl_outlives_long_defragmentation_of_leader() {
     Box::pin(check_lock_during_long_defragmentation(lock::TTL)).await;
 }
@@ -217,7 +217,7 @@ async fn lock_of_killed_process_expires_or_is_replaced_by_its_host() {
 /// The network is slow. etcdtop gets the signal after etcd has written the lock, but before the response arrives.
 #[tokio::test(flavor = "multi_thread")]
 async fn signal_during_lock_acquisition_leaves_no_lock() {
-    let spec = LabClusterOptions { members: 1, version: Some("3.6".into()), ..LabClusterOptions::default() };
+    let spec = LabClusterOptions { members: 1, ..LabClusterOptions::default() };
     let cluster = TestCluster::start(spec).await;
     let proxy = FaultProxy::to(cluster.endpoints_text().trim_start_matches("http://").to_owned()).await;
     proxy.set(ProxyFault::Delay(Duration::from_millis(200)));

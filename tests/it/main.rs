@@ -3,6 +3,7 @@
 
 #![allow(clippy::unwrap_used)] // the panic of `unwrap` names the line of the test
 
+mod alone;
 mod architecture;
 mod backups;
 mod blocked_output;
@@ -41,7 +42,6 @@ mod other_clients;
 mod other_process;
 mod packaging;
 mod paste;
-mod perf;
 mod replay;
 mod restart;
 mod restore;
@@ -56,4 +56,3 @@ mod stored_formats;
 mod support;
 mod this_host;
 mod unhealthy_clusters;
-mod upgrade;

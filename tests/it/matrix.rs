@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use crate::cli::{json, run};
 use crate::support::certs::TestCerts;
-use crate::support::cluster::TestCluster;
+use crate::support::cluster::{TestCluster, test_each_version};
 use crate::support::watch::PollWatch;
 
 /// Compares `endpoint status` of etcdctl with `status` while no client writes.
@@ -66,38 +66,13 @@ async fn compare_status_with_etcdctl(version: &str) {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn status_matches_etcdctl_on_3_4() {
-    compare_status_with_etcdctl("3.4").await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by make test-rest"]
-async fn status_matches_etcdctl_on_3_5() {
-    compare_status_with_etcdctl("3.5").await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by make test-rest"]
-async fn status_matches_etcdctl_on_3_6() {
-    compare_status_with_etcdctl("3.6").await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn status_matches_etcdctl_on_3_7() {
-    compare_status_with_etcdctl("3.7").await;
-}
+test_each_version!(status_matches_etcdctl, compare_status_with_etcdctl);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn tls_works_and_each_tls_error_has_its_own_message() {
     let certs = TestCerts::new();
     let (tls, server) = certs.mutual_tls();
-    let spec = LabClusterOptions {
-        members: 1,
-        version: Some("3.6".into()),
-        tls: Some(tls),
-        ..LabClusterOptions::default()
-    };
+    let spec = LabClusterOptions { members: 1, tls: Some(tls), ..LabClusterOptions::default() };
     let cluster = TestCluster::start(spec).await;
     let endpoint = cluster.endpoints_text();
     let path = |p: &std::path::Path| p.display().to_string();
@@ -198,9 +173,9 @@ async fn tls_to_a_plain_port_is_reported() {
     assert!(member["detail"].as_str().unwrap().contains("plain HTTP"), "{member}");
 }
 
-/// With authentication, `Status` needs no user up to etcd 3.5, and any valid user since 3.6. `anonymous_state` is the state of
-/// the member without a user.
-async fn check_authentication(version: &str, anonymous_state: &str) {
+/// With authentication, `Status` needs no user up to etcd 3.5, and any valid user since 3.6.
+async fn check_authentication(version: &str) {
+    let anonymous_state = if version < "3.6" { "ok" } else { "auth" };
     let cluster = TestCluster::start(LabClusterOptions {
         members: 1,
         version: Some(version.into()),
@@ -248,27 +223,7 @@ async fn check_authentication(version: &str, anonymous_state: &str) {
     watch.wait_for_state("m1", MemberState::Ok).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn authentication_works_on_3_4() {
-    check_authentication("3.4", "ok").await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by make test-rest"]
-async fn authentication_works_on_3_6() {
-    check_authentication("3.6", "auth").await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by make test-rest"]
-async fn authentication_works_on_3_5() {
-    check_authentication("3.5", "ok").await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn authentication_works_on_3_7() {
-    check_authentication("3.7", "auth").await;
-}
+test_each_version!(authentication_works, check_authentication);
 
 /// Suspends, resumes, kills and restarts a member.
 async fn check_stopped_member(version: &str) {
@@ -294,27 +249,7 @@ async fn check_stopped_member(version: &str) {
     assert_ne!(cluster.members()[2].pid(), Some(before));
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn suspended_and_killed_member_is_shown_on_3_4() {
-    check_stopped_member("3.4").await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by make test-rest"]
-async fn suspended_and_killed_member_is_shown_on_3_5() {
-    check_stopped_member("3.5").await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by make test-rest"]
-async fn suspended_and_killed_member_is_shown_on_3_6() {
-    check_stopped_member("3.6").await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn suspended_and_killed_member_is_shown_on_3_7() {
-    check_stopped_member("3.7").await;
-}
+test_each_version!(suspended_and_killed_member_is_shown, check_stopped_member);
 
 /// etcd closes connections with too many keep-alive pings. For this reason, etcdtop sends them at most every ten seconds.
 async fn check_ping_limit(version: &str) {
@@ -346,12 +281,4 @@ async fn check_ping_limit(version: &str) {
     assert!(still_open.is_err(), "{version}: the connection with rare pings was closed, too: {still_open:?}");
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn frequent_pings_are_rejected_by_3_4() {
-    Box::pin(check_ping_limit("3.4")).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn frequent_pings_are_rejected_by_3_7() {
-    Box::pin(check_ping_limit("3.7")).await;
-}
+test_each_version!(frequent_pings_are_rejected, check_ping_limit);

@@ -4,14 +4,13 @@ use etcdtop::lab::LabClusterOptions;
 use rustix::process::Signal;
 use serde_json::Value;
 
-use crate::support::cluster::{TestCluster, stable_leader_args};
+use crate::support::cluster::{NEWEST, TestCluster, stable_leader_args, test_each_version};
 use crate::support::job::JobHost;
 use crate::support::process::send;
 use crate::support::{wait_for, wait_timeout};
 
 pub fn options(version: &str, members: usize) -> LabClusterOptions {
-    let mut extra_args = stable_leader_args();
-    extra_args.push("--unsafe-no-fsync".into());
+    let extra_args = stable_leader_args();
     LabClusterOptions { members, version: Some(version.into()), extra_args, ..LabClusterOptions::default() }
 }
 
@@ -183,40 +182,13 @@ async fn move_to_another_host(version: &str) {
     assert!(cluster.etcdctl(&["member", "list"]).contains("http://127.0.0.1:1,"));
 }
 
-#[tokio::test]
-async fn replacement_resumes_after_a_kill_at_each_step() {
-    replace_dead_member("3.6").await;
-}
+test_each_version!(replacement_resumes_after_a_kill_at_each_step, replace_dead_member);
 
-#[tokio::test]
-async fn new_member_takes_over_from_the_leader_and_only_endpoint() {
-    move_to_another_host("3.6").await;
-}
-
-#[tokio::test]
-#[ignore = "a further etcd version"]
-async fn members_change_on_3_4() {
-    replace_dead_member("3.4").await;
-    move_to_another_host("3.4").await;
-}
-
-#[tokio::test]
-#[ignore = "a further etcd version"]
-async fn members_change_on_3_5() {
-    replace_dead_member("3.5").await;
-    move_to_another_host("3.5").await;
-}
-
-#[tokio::test]
-#[ignore = "a further etcd version"]
-async fn members_change_on_3_7() {
-    replace_dead_member("3.7").await;
-    move_to_another_host("3.7").await;
-}
+test_each_version!(new_member_takes_over_from_the_leader_and_only_endpoint, move_to_another_host);
 
 #[tokio::test]
 async fn learner_is_promoted_although_it_accepts_no_password() {
-    let mut cluster = start("3.6", 1).await;
+    let mut cluster = start(NEWEST, 1).await;
     let job = JobHost::new(cluster.endpoints_text());
     cluster.etcdctl(&["user", "add", "root:secret"]);
     cluster.etcdctl(&["auth", "enable"]);
@@ -232,7 +204,7 @@ async fn learner_is_promoted_although_it_accepts_no_password() {
 /// Clients and peers need certificates.
 #[tokio::test]
 async fn leader_is_replaced_over_tls_and_member_add_finishes_it() {
-    let mut cluster = TestCluster::start(LabClusterOptions { is_private: true, ..options("3.6", 3) }).await;
+    let mut cluster = TestCluster::start(LabClusterOptions { is_private: true, ..options(NEWEST, 3) }).await;
     let job = JobHost::new(cluster.endpoints_text());
     let files = &cluster.access().tls;
     let flags = [("cacert", &files.cacert), ("cert", &files.cert), ("key", &files.key)]

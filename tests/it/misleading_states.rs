@@ -23,7 +23,7 @@ async fn client_of(cluster: &TestCluster, member: usize) -> Client {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn defragmentation_by_another_client_is_a_warning_until_the_member_hangs() {
-    let cluster = TestCluster::with_stable_leader("3.6").await;
+    let cluster = TestCluster::new().await;
     let follower = cluster.follower();
     fill(&cluster, 32, 1, 512);
     let mut watch = DiagnosisWatch::start(cluster.access(), &cluster.endpoints());
@@ -39,7 +39,7 @@ async fn defragmentation_by_another_client_is_a_warning_until_the_member_hangs()
 
 #[tokio::test(flavor = "multi_thread")]
 async fn member_with_a_small_quota_and_the_name_of_another_is_named_by_its_address() {
-    let mut cluster = TestCluster::with_version("3.6").await;
+    let mut cluster = TestCluster::new().await;
     cluster.set_flag(2, "--quota-backend-bytes", &(16 << 20).to_string());
     cluster.set_flag(2, "--name", "m1");
     cluster.restart(2).unwrap();
@@ -55,11 +55,7 @@ async fn member_with_a_small_quota_and_the_name_of_another_is_named_by_its_addre
 #[tokio::test(flavor = "multi_thread")]
 async fn member_that_is_cut_off_keeps_neither_its_alarm_nor_its_membership() {
     let (proxies, peers) = peer_proxies().await;
-    let options = LabClusterOptions {
-        version: Some("3.6".into()),
-        peers: peers.clone(),
-        ..LabClusterOptions::default()
-    };
+    let options = LabClusterOptions { peers: peers.clone(), ..LabClusterOptions::default() };
     let cluster = TestCluster::start(options).await;
     let etcdctl = |args: &[&str]| {
         let mut command = std::process::Command::new(&cluster.binaries().etcdctl);
@@ -95,7 +91,7 @@ async fn member_that_is_cut_off_keeps_neither_its_alarm_nor_its_membership() {
 }
 
 fn single_member() -> LabClusterOptions {
-    LabClusterOptions { members: 1, version: Some("3.6".into()), ..LabClusterOptions::default() }
+    LabClusterOptions { members: 1, ..LabClusterOptions::default() }
 }
 
 #[tokio::test(flavor = "multi_thread")]

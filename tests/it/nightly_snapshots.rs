@@ -169,25 +169,25 @@ async fn lose_and_restore_cluster_twice(version: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by make test-rest"]
+#[ignore = "make test-rest: slow"]
 async fn cluster_of_3_4_is_restored_twice_from_nightly_snapshots() {
     Box::pin(lose_and_restore_cluster_twice("3.4")).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by make test-rest"]
+#[ignore = "make test-rest: slow"]
 async fn cluster_of_3_5_is_restored_twice_from_nightly_snapshots() {
     Box::pin(lose_and_restore_cluster_twice("3.5")).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by make test-rest"]
+#[ignore = "make test-rest: slow"]
 async fn cluster_of_3_6_is_restored_twice_from_nightly_snapshots() {
     Box::pin(lose_and_restore_cluster_twice("3.6")).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by make test-rest"]
+#[ignore = "make test-rest: slow"]
 async fn cluster_of_3_7_is_restored_twice_from_nightly_snapshots() {
     Box::pin(lose_and_restore_cluster_twice("3.7")).await;
 }

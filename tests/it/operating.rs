@@ -9,11 +9,15 @@ use rustix::process::Signal;
 use tempfile::TempDir;
 
 use crate::support::capacity::reserve_blocking;
-use crate::support::cluster::{TestCluster, stable_leader_args};
+use crate::support::cluster::TestCluster;
+use crate::support::fake::{FakeEtcd, FakeReplies};
+use crate::support::held_call::HeldCall;
+use crate::support::lab::StableEtcd;
 use crate::support::operate::fill;
 use crate::support::process::{children, is_alive, send};
-use crate::support::proxy::{FaultProxy, ProxyFault};
+use crate::support::proxy::{FaultProxy, ProxyFault, behind_proxies, endpoints_of};
 use crate::support::pty::Pty;
+use crate::support::stalled_defragmentation::StalledDefragmentation;
 use crate::support::wait_for;
 
 /// A cluster, and a folder for the journal and snapshots of etcdtop.
@@ -21,45 +25,49 @@ pub struct OperationTest {
     home: TempDir,
     pub cluster: TestCluster,
     pub endpoints: String,
-    proxy: Option<FaultProxy>,
+    proxies: Vec<FaultProxy>,
     // This must be the last field, because the others need the runtime while they are dropped.
     runtime: tokio::runtime::Runtime,
 }
 
 impl OperationTest {
-    fn new(spec: LabClusterOptions) -> Self {
+    fn start(spec: LabClusterOptions) -> Self {
         let runtime = tokio::runtime::Runtime::new().unwrap();
         let cluster = runtime.block_on(TestCluster::start(spec));
         let endpoints = cluster.endpoints_text();
-        Self { home: tempfile::tempdir().unwrap(), cluster, endpoints, proxy: None, runtime }
+        Self { home: tempfile::tempdir().unwrap(), cluster, endpoints, proxies: Vec::new(), runtime }
     }
 
-    pub fn with(version: &str) -> Self {
-        Self::new(LabClusterOptions { version: Some(version.into()), ..LabClusterOptions::default() })
+    pub fn new() -> Self {
+        Self::start(LabClusterOptions::default())
     }
 
-    /// The steps of a plan, and whether it needs a typed name, depend on the leader.
-    fn with_stable_leader(version: &str) -> Self {
-        let (version, extra_args) = (Some(version.into()), stable_leader_args());
-        Self::new(LabClusterOptions { version, extra_args, ..LabClusterOptions::default() })
+    /// Starts three members, each behind its own proxy, with enough data for [`Self::stall_defragmentation`].
+    fn behind_proxies() -> Self {
+        let runtime = tokio::runtime::Runtime::new().unwrap();
+        let (cluster, proxies) = runtime.block_on(behind_proxies(LabClusterOptions::default()));
+        fill(&cluster, 16, 1, 512);
+        Self {
+            home: tempfile::tempdir().unwrap(),
+            cluster,
+            endpoints: endpoints_of(&proxies),
+            proxies,
+            runtime,
+        }
     }
 
     /// Starts one member behind a proxy.
-    pub fn behind_a_proxy(version: &str) -> Self {
-        let mut this = Self::new(LabClusterOptions {
-            members: 1,
-            version: Some(version.into()),
-            ..LabClusterOptions::default()
-        });
+    pub fn behind_a_proxy() -> Self {
+        let mut this = Self::start(LabClusterOptions { members: 1, ..LabClusterOptions::default() });
         let to = this.cluster.members()[0].client.raw().trim_start_matches("http://").to_owned();
         let proxy = this.runtime.block_on(FaultProxy::to(to));
         this.endpoints.clone_from(&proxy.address);
-        this.proxy = Some(proxy);
+        this.proxies.push(proxy);
         this
     }
 
     pub fn set_fault(&self, fault: ProxyFault) {
-        self.proxy.as_ref().unwrap().set(fault);
+        self.proxies[0].set(fault);
     }
 
     pub fn env(&self) -> [(&'static str, String); 2] {
@@ -136,16 +144,12 @@ impl OperationTest {
         });
     }
 
-    /// Waits until a member writes the new file of a defragmentation.
-    fn wait_for_defragmentation(&self) {
-        wait_for("a defragmentation", || {
-            let has_new_file = |name: &str| {
-                let folder = self.cluster.folder().join(name).join("member/snap");
-                let mut files = std::fs::read_dir(folder).into_iter().flatten().flatten();
-                files.any(|f| f.file_name().to_string_lossy().starts_with("db.tmp"))
-            };
-            ["m1", "m2", "m3"].iter().any(|m| has_new_file(m)).then_some(())
-        });
+    /// Starts a rolling defragmentation, and returns when its first member has created the new file.
+    fn stall_defragmentation(&self, p: &mut Pty) -> StalledDefragmentation {
+        self.open_defragmentation(p);
+        let call = HeldCall::new(&self.proxies, "Defragment");
+        p.keys("\t\r");
+        self.runtime.block_on(StalledDefragmentation::from_call(&self.cluster, call))
     }
 }
 
@@ -158,8 +162,9 @@ fn plan_is_not_confirmed_by_accident() {
     // The journal of a lab is in its temporary folder.
     let env = [("TMPDIR", home.as_str())];
     // Each wait for a slow member adds a line to the log, which must fit on the screen.
-    let mut p = Pty::with_env(120, 80, &["lab", "--load", "light"], &env);
-    p.wait_until("three healthy members", |s| s.contains("3 of 3 members healthy"));
+    let etcd = StableEtcd::new();
+    let mut p = etcd.pty(120, 80, &["lab", "--load", "light"], &env);
+    p.wait("HEALTHY");
     let shown = p.open_plan("D", "type lab first");
     assert!(shown.contains("checks passed") && shown.contains("Defragment all members of lab"), "{shown}");
     p.keys("\x1bOP");
@@ -215,8 +220,9 @@ fn plan_is_not_confirmed_by_accident() {
 
 #[test]
 fn read_only_mode_refuses_changes_and_names_the_setting() {
-    let _reservation = reserve_blocking(1);
-    let mut p = Pty::etcdtop(120, 40, &["lab", "--load", "none", "--members", "1", "--read-only"]);
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let fake = runtime.block_on(FakeEtcd::start(FakeReplies::single_member()));
+    let mut p = Pty::etcdtop(120, 40, &["--endpoints", &fake.address, "--read-only"]);
     let shown = p.wait("HEALTHY");
     assert!(shown.contains("VIEW ONLY"), "{shown}");
     for key in ["c", "d", "D", "a", "L", "R"] {
@@ -228,7 +234,7 @@ fn read_only_mode_refuses_changes_and_names_the_setting() {
     }
     // A snapshot is allowed, because it does not change the cluster.
     p.keys("s");
-    p.wait("Save a snapshot of lab");
+    p.wait("Save a snapshot of etcd-");
     p.keys("\x1b");
     p.wait("cancelled: nothing was changed");
     p.keys("q");
@@ -237,25 +243,22 @@ fn read_only_mode_refuses_changes_and_names_the_setting() {
 
 /// etcdtop finishes the running step, writes it to the journal, and exits.
 #[test]
+#[ignore = "make test-rest: script"]
 fn closed_terminal_ends_operation_after_the_step() {
-    let test = OperationTest::with_stable_leader("3.6");
+    let test = OperationTest::behind_proxies();
     let env = test.env();
     let env = env.each_ref().map(|(name, value)| (*name, value.as_str()));
     let mut p = Pty::behind_script(120, 40, &["--endpoints", &test.endpoints], &env);
-    test.open_defragmentation(&mut p);
-    // A suspended member keeps the operation waiting before the first step, so it is still running when the terminal is closed.
-    let follower = test.cluster.follower();
-    test.cluster.suspend(follower).unwrap();
-    p.keys("\t\r");
-    p.wait("waiting: ");
+    let stalled = test.stall_defragmentation(&mut p);
     let etcdtop = children(p.pid())[0];
     send(p.pid(), Signal::KILL);
+    p.exit();
+    drop(stalled);
     wait_for("etcdtop to exit", || (!is_alive(etcdtop)).then_some(()));
-    test.cluster.resume(follower).unwrap();
     let journal = test.journal();
     assert_eq!(
-        journal.matches("\"step_ended\"").count(),
-        journal.matches("\"step_begins\"").count(),
+        ["\"step_begins\"", "\"step_ended\""].map(|event| journal.matches(event).count()),
+        [1, 1],
         "{journal}"
     );
     let last = journal.lines().last().unwrap();
@@ -264,7 +267,7 @@ fn closed_terminal_ends_operation_after_the_step() {
 
 #[test]
 fn quit_right_after_confirmation_does_not_drop_the_plan() {
-    let test = OperationTest::behind_a_proxy("3.6");
+    let test = OperationTest::behind_a_proxy();
     let mut p = test.etcdtop();
     let open = |p: &mut Pty| {
         p.wait("1 of 1 members healthy");
@@ -296,7 +299,7 @@ fn quit_right_after_confirmation_does_not_drop_the_plan() {
 /// etcdtop cannot write to the terminal, but a signal still ends the operation before the first step.
 #[test]
 fn blocked_terminal_does_not_keep_operation_from_ending() {
-    let test = OperationTest::with_stable_leader("3.6");
+    let test = OperationTest::new();
     let mut p = test.etcdtop();
     test.open_defragmentation(&mut p);
     let follower = test.cluster.follower();
@@ -317,14 +320,12 @@ fn blocked_terminal_does_not_keep_operation_from_ending() {
 /// The running step finishes and is written to the journal. No other step starts.
 #[test]
 fn signal_during_a_step_ends_operation_after_it() {
-    let test = OperationTest::with_stable_leader("3.6");
-    fill(&test.cluster, 192, 1, 512);
+    let test = OperationTest::behind_proxies();
     for signal in [Signal::TERM, Signal::HUP] {
         let mut p = test.etcdtop();
-        test.open_defragmentation(&mut p);
-        p.keys("\t\r");
-        test.wait_for_defragmentation();
+        let stalled = test.stall_defragmentation(&mut p);
         send(p.pid(), signal);
+        drop(stalled);
         p.exit();
         let journal = test.journal();
         let started = journal.matches("\"step_begins\"").count();
@@ -338,9 +339,11 @@ fn signal_during_a_step_ends_operation_after_it() {
 /// The plan is in the journal, so the user can resume it.
 #[test]
 fn signal_right_after_confirmation_keeps_the_plan() {
-    let test = OperationTest::with_stable_leader("3.6");
+    let test = OperationTest::new();
     let mut p = test.etcdtop();
     test.open_defragmentation(&mut p);
+    // The operation waits for this member, so it cannot finish before the signal.
+    test.cluster.suspend(test.cluster.follower()).unwrap();
     p.keys("\t\r");
     p.wait_until("the closed dialog", |s| !s.contains("f1 checks"));
     send(p.pid(), Signal::TERM);
@@ -353,7 +356,7 @@ fn signal_right_after_confirmation_keeps_the_plan() {
 /// etcdtop is killed before the first step. At its next start it reports that, and a new operation can run.
 #[test]
 fn killed_operation_is_shown_and_does_not_block_the_next() {
-    let test = OperationTest::with_stable_leader("3.7");
+    let test = OperationTest::new();
     let follower = test.cluster.follower();
     let mut p = test.etcdtop();
     test.open_defragmentation(&mut p);
@@ -378,14 +381,12 @@ fn killed_operation_is_shown_and_does_not_block_the_next() {
 /// The member finishes its defragmentation. After the next start, the user resumes the operation with the other members.
 #[test]
 fn operation_killed_during_a_step_is_resumed() {
-    let test = OperationTest::with_stable_leader("3.7");
-    fill(&test.cluster, 192, 1, 512);
+    let test = OperationTest::behind_proxies();
     let mut p = test.etcdtop();
-    test.open_defragmentation(&mut p);
-    p.keys("\t\r");
-    test.wait_for_defragmentation();
+    let stalled = test.stall_defragmentation(&mut p);
     send(p.pid(), Signal::KILL);
     p.exit();
+    drop(stalled);
     let mut next = test.etcdtop();
     next.wait_words("was interrupted in step");
     next.wait("resume it");
@@ -405,7 +406,7 @@ fn operation_killed_during_a_step_is_resumed() {
 /// After a suspension, etcdtop completes the snapshot. After a kill, a partial file is left, which the next start removes.
 #[test]
 fn snapshot_survives_suspension_and_is_resumed_after_kill() {
-    let test = OperationTest::behind_a_proxy("3.6");
+    let test = OperationTest::behind_a_proxy();
     fill(&test.cluster, 16, 1, 512);
     let mut p = test.etcdtop();
     p.wait("1 of 1 members healthy");
@@ -438,8 +439,9 @@ fn snapshot_survives_suspension_and_is_resumed_after_kill() {
 }
 
 #[test]
+#[ignore = "make test-rest: user namespaces"]
 fn full_disk_fails_the_snapshot_and_leaves_no_file() {
-    let test = OperationTest::behind_a_proxy("3.6");
+    let test = OperationTest::behind_a_proxy();
     fill(&test.cluster, 16, 1, 512);
     // Another process fills the disk as soon as the partial file exists.
     let fill_disk =
@@ -461,8 +463,9 @@ fn full_disk_fails_the_snapshot_and_leaves_no_file() {
 }
 
 #[test]
+#[ignore = "make test-rest: user namespaces"]
 fn no_step_starts_while_the_disk_of_the_journal_is_full() {
-    let test = OperationTest::with_stable_leader("3.6");
+    let test = OperationTest::new();
     let journals = test.home.path().join("etcdtop");
     let mut p =
         test.etcdtop_on_a_small_disk(&journals, "64k", "head -c 1m /dev/zero > junk 2>/dev/null; true");
@@ -480,8 +483,9 @@ fn no_step_starts_while_the_disk_of_the_journal_is_full() {
 
 /// The host with the full disk can be the host of the leader, so this operation must work without a journal.
 #[test]
+#[ignore = "make test-rest: user namespaces"]
 fn leader_can_be_moved_while_the_disk_of_the_journal_is_full() {
-    let test = OperationTest::with_stable_leader("3.6");
+    let test = OperationTest::new();
     let journals = test.home.path().join("etcdtop");
     let mut p =
         test.etcdtop_on_a_small_disk(&journals, "64k", "head -c 1m /dev/zero > junk 2>/dev/null; true");

@@ -6,6 +6,7 @@ use std::time::Duration;
 use etcdtop::config::Secret;
 use etcdtop::etcd::{ConnectionOptions, Credentials, Dialer};
 use etcdtop::lab::LabClusterOptions;
+use etcdtop::model::Endpoint;
 use etcdtop::model::{Bytes, ClusterView, MemberStatus, VerdictKind};
 use etcdtop::ops::journal::{Journal, JournalError, JournalWriter, OperationOutcome, StepOutcome};
 use etcdtop::ops::operation_history;
@@ -13,8 +14,10 @@ use etcdtop::ops::plan::{DefragOptions, KeepRevisions, PlanRequest, StepAction, 
 use etcdtop::ops::{AccessMode, confirm};
 use etcdtop::ops::{EngineTimeouts, OperationEvent};
 
-use crate::support::cluster::TestCluster;
+use crate::support::cluster::{TestCluster, test_each_version};
+use crate::support::held_call::HeldCall;
 use crate::support::operate::{dialer, fill, plan, run};
+use crate::support::proxy::behind_proxies;
 use crate::support::proxy::{FaultProxy, ProxyFault};
 use crate::support::watch::PollWatch;
 
@@ -25,7 +28,7 @@ fn size_of(view: &ClusterView, name: &str) -> Bytes {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn compaction_and_rolling_defragmentation_shrink_every_file() {
-    let cluster = TestCluster::with_stable_leader("3.6").await;
+    let cluster = TestCluster::new().await;
     let watch = PollWatch::start(cluster.access(), &cluster.endpoints());
     watch.wait_for_verdict(VerdictKind::Healthy).await;
     fill(&cluster, 4, 12, 512);
@@ -82,51 +85,38 @@ async fn compaction_and_rolling_defragmentation_shrink_every_file() {
     assert!(!operations[1].is_interrupted());
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn outcome_after_timeout_is_found_by_polling() {
-    let cluster = TestCluster::with_version("3.5").await;
-    let watch = PollWatch::start(cluster.access(), &cluster.endpoints());
+/// The call of a defragmentation times out twice: before it has reached etcd, and after it.
+async fn time_out_defragmentation(version: &str) {
+    let options =
+        LabClusterOptions { members: 1, version: Some(version.into()), ..LabClusterOptions::default() };
+    let (cluster, proxies) = behind_proxies(options).await;
+    let endpoints = [Endpoint::parse(&proxies[0].address).unwrap()];
+    let dialer = Dialer::new(cluster.access().clone(), &endpoints).unwrap();
+    let watch = PollWatch::start(cluster.access(), &endpoints);
     let view = watch
-        .wait_until("metrics", |v| {
-            v.member_count() == 3
-                && v.leader.is_some()
-                && v.members.iter().all(|m| m.metrics.is_some() && m.lag.is_some())
-        })
+        .wait_until("metrics", |v| v.leader_view().is_some_and(|m| m.metrics.is_some() && m.lag.is_some()))
         .await;
-    let follower = view.members.iter().find(|m| m.id != view.leader).unwrap();
-    let request = PlanRequest::Defragment(DefragOptions {
-        members: vec![follower.id.unwrap()],
-        ..DefragOptions::default()
-    });
-    let limits = EngineTimeouts {
-        call_timeout: Duration::from_micros(1),
-        outcome_timeout: Duration::from_secs(20),
-        ..EngineTimeouts::default()
-    };
+    let new_plan = || plan(&PlanRequest::Defragment(DefragOptions::default()), &view).unwrap();
+    let limits = || EngineTimeouts { call_timeout: Duration::from_secs(2), ..EngineTimeouts::default() };
     let journals = tempfile::tempdir().unwrap();
-    let new_plan = plan(&request, &view).unwrap();
-    let ran = run(&dialer(&cluster), &watch, new_plan, limits, journals.path()).await;
-    let ended_at = jiff::Timestamp::now();
-    // It is not known whether the call was sent within the timeout. The outcome must be correct in both cases.
-    let defragmentations = async || {
-        let m = watch
-            .wait_until("a newer scrape", |v| {
-                v.members.iter().all(|m| m.metrics_at.is_some_and(|at| at > ended_at))
-            })
-            .await;
-        m.members.iter().find(|m| m.id == follower.id).unwrap().metrics.as_ref().unwrap().defragmentations
+
+    let call = HeldCall::new(&proxies, "Defragment");
+    let ran = run(&dialer, &watch, new_plan(), limits(), journals.path()).await;
+    let is_failed = matches!(ran.step_outcomes()[..], [StepOutcome::Failed(reason)] if reason.contains("did not defragment"));
+    assert!(is_failed, "{:?}", ran.events);
+
+    // The first call stays in the proxy. The second one waits there too, while etcdctl defragments the member instead.
+    let mut second_call = HeldCall::new(&proxies, "Defragment");
+    let defragment = async {
+        second_call.wait().await;
+        cluster.etcdctl(&["defrag"]);
     };
-    match ran.step_outcomes()[..] {
-        [StepOutcome::Done] => {
-            assert_eq!((ran.outcome, defragmentations().await), (OperationOutcome::Done, Some(1)));
-        }
-        [StepOutcome::Failed(reason)] => {
-            assert!(reason.contains("did not defragment"), "{reason}");
-            assert_eq!(defragmentations().await, Some(0));
-        }
-        ref other => panic!("{other:?}"),
-    }
+    let (ran, ()) = tokio::join!(run(&dialer, &watch, new_plan(), limits(), journals.path()), defragment);
+    assert_eq!(ran.outcome, OperationOutcome::Done, "{:?}", ran.events);
+    drop(call);
 }
+
+test_each_version!(outcome_after_timeout_is_found_by_polling, time_out_defragmentation);
 
 async fn recover_from_nospace(version: &str) {
     let quota = Bytes(16 << 20);
@@ -167,36 +157,11 @@ async fn recover_from_nospace(version: &str) {
     assert_eq!(saved.len(), 2, "the snapshot and its metadata file: {saved:?}");
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn recovery_from_nospace_on_3_4() {
-    recover_from_nospace("3.4").await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by make test-rest"]
-async fn recovery_from_nospace_on_3_5() {
-    recover_from_nospace("3.5").await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by make test-rest"]
-async fn recovery_from_nospace_on_3_6() {
-    recover_from_nospace("3.6").await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn recovery_from_nospace_on_3_7() {
-    recover_from_nospace("3.7").await;
-}
+test_each_version!(recovery_from_nospace_works, recover_from_nospace);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn recovery_is_refused_if_live_data_fills_the_quota() {
-    let spec = LabClusterOptions {
-        members: 1,
-        version: Some("3.6".into()),
-        quota: Some(Bytes(8 << 20)),
-        ..LabClusterOptions::default()
-    };
+    let spec = LabClusterOptions { members: 1, quota: Some(Bytes(8 << 20)), ..LabClusterOptions::default() };
     let cluster = TestCluster::start(spec).await;
     let watch = PollWatch::start(cluster.access(), &cluster.endpoints());
     watch.wait_until("the quota", |v| v.members.iter().any(|m| m.quota().bytes().is_some())).await;
@@ -229,7 +194,7 @@ async fn recovery_is_refused_if_live_data_fills_the_quota() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn hung_member_keeps_the_first_step_from_starting() {
-    let cluster = TestCluster::with_version("3.7").await;
+    let cluster = TestCluster::new().await;
     let watch = PollWatch::start(cluster.access(), &cluster.endpoints());
     let view = watch
         .wait_until("a healthy cluster", |v| {
@@ -260,12 +225,7 @@ async fn hung_member_keeps_the_first_step_from_starting() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn interrupted_snapshot_leaves_no_file() {
-    let cluster = TestCluster::start(LabClusterOptions {
-        members: 1,
-        version: Some("3.6".into()),
-        ..LabClusterOptions::default()
-    })
-    .await;
+    let cluster = TestCluster::start(LabClusterOptions { members: 1, ..LabClusterOptions::default() }).await;
     fill(&cluster, 20, 1, 512);
     let proxy =
         FaultProxy::to(cluster.members()[0].client.raw().trim_start_matches("http://").to_owned()).await;
@@ -333,7 +293,7 @@ async fn interrupted_snapshot_leaves_no_file() {
 /// Without a quorum, new connections cannot authenticate. The snapshot uses the connection of the poller, which has a token.
 #[tokio::test(flavor = "multi_thread")]
 async fn snapshot_needs_no_quorum_with_authentication() {
-    let mut cluster = TestCluster::with_version("3.6").await;
+    let mut cluster = TestCluster::new().await;
     for args in
         [&["user", "add", "root:s3cret"][..], &["user", "grant-role", "root", "root"], &["auth", "enable"]]
     {

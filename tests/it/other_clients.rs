@@ -16,7 +16,7 @@ use crate::support::watch::PollWatch;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn defragmentation_continues_after_an_overtaken_compaction() {
-    let cluster = TestCluster::with_stable_leader("3.6").await;
+    let cluster = TestCluster::new().await;
     fill(&cluster, 4, 12, 1);
     let job = JobHost::new("");
     let state = job.folder().join("state").display().to_string();
@@ -36,7 +36,7 @@ async fn defragmentation_continues_after_an_overtaken_compaction() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn member_that_becomes_the_leader_is_moved_and_defragmented_last() {
-    let cluster = TestCluster::with_stable_leader("3.6").await;
+    let cluster = TestCluster::new().await;
     let watch = PollWatch::start(cluster.access(), &cluster.endpoints());
     let view = watch.wait_for_verdict(VerdictKind::Healthy).await;
     let request = PlanRequest::Defragment(DefragOptions { move_leader: true, ..DefragOptions::default() });

@@ -10,7 +10,7 @@ use crate::support::pty::Pty;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn operation_of_another_host_is_visible_and_blocks_plans_until_it_ends() {
-    let cluster = TestCluster::with_stable_leader("3.7").await;
+    let cluster = TestCluster::new().await;
     // Each host has its own journal and knows only one member.
     let [here, there] = [0, 1].map(|i| JobHost::new(cluster.endpoints()[i].to_string()));
     let state = here.folder().join("state").display().to_string();
@@ -48,7 +48,7 @@ async fn operation_of_another_host_is_visible_and_blocks_plans_until_it_ends() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn advice_removes_a_lock_that_does_not_expire() {
-    let cluster = TestCluster::with_stable_leader("3.6").await;
+    let cluster = TestCluster::new().await;
     let job = JobHost::new(cluster.endpoints_text());
     cluster.etcdctl(&["put", "etcdtop/lock", "by hand"]);
     let refused = job.expect_exit(3, &["defrag", "--dry-run"]).await;

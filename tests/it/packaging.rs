@@ -16,7 +16,7 @@ use std::process::{Command, Output};
 use etcdtop::cli::Cli;
 use etcdtop::lab::binaries::cache_folder;
 
-use crate::support::clean_environment;
+use crate::support::{clean_environment, require_test_rest};
 
 fn root() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR"))
@@ -51,6 +51,7 @@ fn in_path(program: &str) -> Option<PathBuf> {
 
 /// A program from the cache of `scripts/fetch-tools`, or else from `PATH`.
 pub fn tool(program: &str) -> PathBuf {
+    require_test_rest(program);
     let fetched = cache_folder().join(program).join("bin").join(program);
     if fetched.is_file() {
         return fetched;
@@ -72,7 +73,7 @@ pub fn command(program: impl AsRef<Path>) -> Command {
 }
 
 /// Runs a command and returns its standard output. Panics with the output if it fails.
-fn run_successfully(command: &mut Command) -> String {
+pub fn run_successfully(command: &mut Command) -> String {
     let output = command.output().unwrap_or_else(|e| panic!("{command:?}: {e}"));
     assert!(output.status.success(), "{command:?}: {}\n{}", output.status, output_text(&output));
     String::from_utf8(output.stdout).unwrap()

@@ -11,7 +11,7 @@ use etcdtop::dashboard::state::message::ReplayEvent;
 use etcdtop::dashboard::state::replay::Replay;
 use etcdtop::dashboard::state::{Key, Keymap, Message, State, update};
 use etcdtop::dashboard::ui;
-use etcdtop::lab::{LabClusterOptions, Load, LoadKind};
+use etcdtop::lab::{Load, LoadKind};
 use etcdtop::model::{ClusterView, VerdictKind};
 use etcdtop::ops::journal::OperationOutcome;
 use etcdtop::ops::operation::Operation;
@@ -279,9 +279,10 @@ fn recording_without_a_view_is_removed() {
 }
 
 #[test]
+#[ignore = "make test-rest: user namespaces"]
 fn full_disk_ends_only_the_recording() {
     let runtime = tokio::runtime::Runtime::new().unwrap();
-    let cluster = runtime.block_on(TestCluster::with_version("3.6"));
+    let cluster = runtime.block_on(TestCluster::new());
     let home = tempfile::tempdir().unwrap();
     let small = home.path().join("small");
     std::fs::create_dir(&small).unwrap();
@@ -406,9 +407,7 @@ fn repeat_minutes() -> Option<u64> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn replay_draws_the_same_screens_as_the_live_dashboard() {
-    let cluster =
-        TestCluster::start(LabClusterOptions { version: Some("3.6".into()), ..LabClusterOptions::default() })
-            .await;
+    let cluster = TestCluster::new().await;
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("roll.etcdtop");
     fill(&cluster, 3, 8, 256);

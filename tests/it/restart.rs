@@ -3,12 +3,11 @@
 use rustix::process::Signal;
 
 use crate::member::{listed, options, start};
-use crate::support::cluster::TestCluster;
+use crate::support::cluster::{NEWEST, TestCluster, binaries, test_each_version};
 use crate::support::job::{JobHost, RunningProgram};
 use crate::support::operate::fill;
 use crate::support::process::send;
 use crate::support::{wait_for, wait_timeout};
-use crate::upgrade::binaries;
 
 /// Waits for an instruction, and returns the id of its member.
 async fn instruction(running: &mut RunningProgram, kind: &str, text: &str) -> String {
@@ -105,7 +104,7 @@ async fn restart_with_interruptions(from: &str, to: &str) {
 
 #[tokio::test]
 async fn restart_that_was_finished_by_hand_does_not_count_for_the_next() {
-    let mut cluster = start("3.6", 3).await;
+    let mut cluster = start(NEWEST, 3).await;
     let (job, index) = (JobHost::new(cluster.endpoints_text()), cluster.follower());
     let name = cluster.members()[index].name.clone();
     let args = ["member", "restart", &name, "--yes"];
@@ -120,18 +119,18 @@ async fn restart_that_was_finished_by_hand_does_not_count_for_the_next() {
 
 #[tokio::test]
 async fn restart_resumes_after_an_interruption_at_each_step() {
+    restart_with_interruptions(NEWEST, NEWEST).await;
+}
+
+#[tokio::test]
+#[ignore = "make test-rest: older etcd"]
+async fn restart_resumes_on_3_4_and_3_6() {
+    restart_with_interruptions("3.4", "3.4").await;
     restart_with_interruptions("3.6", "3.6").await;
 }
 
 #[tokio::test]
-#[ignore = "further etcd versions"]
-async fn restart_resumes_on_3_4_and_3_7() {
-    restart_with_interruptions("3.4", "3.4").await;
-    restart_with_interruptions("3.7", "3.7").await;
-}
-
-#[tokio::test]
-#[ignore = "further etcd versions"]
+#[ignore = "make test-rest: older etcd"]
 async fn upgrade_resumes_from_3_4_to_3_7() {
     for (from, to) in [("3.4", "3.5"), ("3.5-patched", "3.6"), ("3.6", "3.7")] {
         restart_with_interruptions(from, to).await;
@@ -139,9 +138,8 @@ async fn upgrade_resumes_from_3_4_to_3_7() {
 }
 
 /// etcd 3.5 reports its quota only in `/metrics`.
-#[tokio::test]
-async fn quota_of_two_voters_is_raised_under_nospace() {
-    let mut options = options("3.5", 2);
+async fn raise_quota(version: &str) {
+    let mut options = options(version, 2);
     options.extra_args.push("--quota-backend-bytes=1048576".into());
     let mut cluster = TestCluster::start(options).await;
     wait_for("NOSPACE", || {
@@ -165,10 +163,12 @@ async fn quota_of_two_voters_is_raised_under_nospace() {
     wait_for("a write", || cluster.try_etcdctl(&["put", "k", "v"]).ok());
 }
 
+test_each_version!(quota_of_two_voters_is_raised_under_nospace, raise_quota);
+
 /// The member has the lock and the token, and is the only endpoint.
 #[tokio::test]
 async fn only_member_restarts_with_a_password_and_without_metrics() {
-    let mut cluster = start("3.6", 1).await;
+    let mut cluster = start(NEWEST, 1).await;
     cluster.etcdctl(&["user", "add", "root:secret"]);
     cluster.etcdctl(&["auth", "enable"]);
     let job = JobHost::new(cluster.endpoints_text());

@@ -6,12 +6,11 @@ use std::fs;
 use std::path::PathBuf;
 use std::process::{Command, Output, Stdio};
 
-use etcdtop::lab::Binaries;
 use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::cli::{json, run, run_with};
-use crate::support::cluster::{TestCluster, program};
+use crate::support::cluster::{NEWEST, TestCluster, binaries, program};
 use crate::support::{clean_environment, wait_for};
 
 pub const NAMESPACE: &str = "/registry/namespaces/default";
@@ -29,10 +28,10 @@ pub struct Hosts {
 
 impl Hosts {
     pub async fn start(version: &str) -> Self {
-        let cluster = TestCluster::with_stable_leader(version).await;
+        let cluster = TestCluster::with_version(version).await;
         let own = cluster.binaries();
         // etcd 3.4 has no etcdutl.
-        let etcdutl = own.etcdutl.clone().or_else(|| Binaries::find(Some("3.5")).unwrap().etcdutl).unwrap();
+        let etcdutl = own.etcdutl.clone().or_else(|| binaries("3.5").etcdutl).unwrap();
         let programs = [&own.etcdctl, &program(), &etcdutl].map(|p| p.parent().unwrap().to_owned());
         let path = std::env::var_os("PATH").unwrap();
         let path = std::env::join_paths(programs.into_iter().chain(std::env::split_paths(&path))).unwrap();
@@ -141,7 +140,7 @@ impl Hosts {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn printed_plan_restores_kubernetes() {
-    let mut hosts = Hosts::start("3.7").await;
+    let mut hosts = Hosts::start(NEWEST).await;
     hosts.cluster.etcdctl(&["put", NAMESPACE, "a"]);
     hosts.cluster.etcdctl(&["put", "/registry/pods/default/a", "a"]);
     let file = &hosts.save("prod.db");
@@ -174,11 +173,15 @@ async fn printed_plan_restores_kubernetes() {
     // The old data is kept.
     let old = fs::read_dir(hosts.data(0)).unwrap().map(|e| e.unwrap().path());
     assert_eq!(old.filter(|p| p.join("snap/db").exists()).count(), 2, "the new and the old data");
-
-    // The plan names the release because an older etcdutl reports success, but its etcd does not start.
     assert!(plan.out.contains("Use etcdutl 3.7 and etcd 3.7"), "{}", plan.out);
-    let older = Binaries::find(Some("3.6")).unwrap();
-    let data = format!("--data-dir={}", hosts.folder.path().join("older").display());
+}
+
+#[test]
+#[ignore = "make test-rest: older etcd"]
+fn older_etcdutl_reports_success_but_its_etcd_does_not_start() {
+    let (older, file) = (binaries("3.6"), "tests/data/snapshot-3.7.db");
+    let folder = tempfile::tempdir().unwrap();
+    let data = format!("--data-dir={}", folder.path().join("older").display());
     let restored =
         Command::new(older.etcdutl.unwrap()).args(["snapshot", "restore", file, &data]).output().unwrap();
     assert!(restored.status.success(), "{restored:?}");

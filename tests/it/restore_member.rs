@@ -16,8 +16,8 @@ use crate::cli::{RunOutput, json, run_with};
 use crate::docs::fields::check_documented;
 use crate::packaging::command;
 use crate::restore::{Hosts, NAMESPACE};
-use crate::support::cluster::{TestCluster, program};
-use crate::support::process::send;
+use crate::support::cluster::{NEWEST, TestCluster, binaries, program, test_each_version};
+use crate::support::process::{install, send};
 use crate::support::pty::Pty;
 use crate::support::{wait_for, wait_timeout};
 
@@ -39,10 +39,10 @@ impl RestoreHost {
     /// Also has old data in `data`, and an etcdutl.
     fn without_cluster() -> Self {
         let host = Self::new();
-        fs::write(host.path("prod.db"), include_bytes!("../data/snapshot-3.6.db")).unwrap();
+        fs::write(host.path("prod.db"), include_bytes!("../data/snapshot-3.7.db")).unwrap();
         fs::create_dir_all(host.path("data/member/wal")).unwrap();
         fs::write(host.path("data/member/wal/old"), "").unwrap();
-        host.install_etcdutl("3.6", "");
+        host.install_etcdutl(NEWEST, "");
         host
     }
 
@@ -84,12 +84,7 @@ impl RestoreHost {
 }
 
 fn etcdutl(version: &str) -> PathBuf {
-    Binaries::find(Some(version.max("3.5"))).unwrap().etcdutl.unwrap()
-}
-
-/// Another process writes the program. Otherwise the child of another test could inherit the open file, and it could not be run.
-pub fn install(from: &Path, to: &Path) {
-    assert!(std::process::Command::new("install").args([from, to]).status().unwrap().success());
+    binaries(version.max("3.5")).etcdutl.unwrap()
 }
 
 fn set_mode(path: PathBuf, mode: u32) {
@@ -168,25 +163,14 @@ async fn restore_three_lost_members(version: &str) {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn three_commands_restore_three_lost_members() {
-    Box::pin(restore_three_lost_members("3.6")).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "further etcd versions"]
-async fn three_commands_restore_other_versions() {
-    for version in ["3.7", "3.5", "3.4"] {
-        Box::pin(restore_three_lost_members(version)).await;
-    }
-}
+test_each_version!(three_commands_restore_three_lost_members, restore_three_lost_members);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn static_pods_are_restored_despite_kills() {
     let (host, image) = (RestoreHost::new(), RestoreHost::new());
-    let cached = Binaries::find(Some("3.6")).unwrap();
+    let cached = binaries(NEWEST);
     install(&cached.etcd, &image.path("bin/etcd"));
-    image.install_etcdutl("3.6", "");
+    image.install_etcdutl(NEWEST, "");
     let binaries = Some(Binaries { etcd: image.path("bin/etcd"), ..cached });
     let mut cluster =
         TestCluster::start(LabClusterOptions { members: 1, binaries, ..LabClusterOptions::default() }).await;
@@ -286,7 +270,7 @@ fn refused_restore_changes_nothing() {
     let (flags, manifest) = (format!("{ALONE} --confirm=m1"), host.path("manifests/etcd.yaml"));
     for (from, to, text) in [
         ("HOST_PATH", "/other", "does not use"),
-        ("3.6.5", "3.5.21", "change its image"),
+        ("3.7.3", "3.5.21", "change its image"),
         ("--name=m1", "--wal-dir=/wal", "--wal-dir"),
         ("--name=m1", "--name=m2", "--name=m2, not m1"),
     ] {
@@ -295,8 +279,6 @@ fn refused_restore_changes_nothing() {
         host.expect(&format!("{flags} --name=m1 --static-pods"), 3, text);
     }
     fs::remove_file(manifest).unwrap();
-    host.install_etcdutl("3.5", "");
-    host.expect(&flags, 3, "etcdutl is 3.5");
     symlink(host.path("bin"), host.path("data/member/snap")).unwrap();
     host.expect(&flags, 3, "is a link");
     let mut bytes = fs::read(host.path("prod.db")).unwrap();
@@ -313,14 +295,14 @@ fn interrupted_restore_continues_and_keeps_old_data_owner_and_mode() {
     let owner = if geteuid().is_root() { 4_321 } else { geteuid().as_raw() };
     chown(&member, Some(owner), None).unwrap();
     set_mode(member.clone(), 0o750);
-    host.install_etcdutl("3.6", ": > partial-1/member/snap/db");
+    host.install_etcdutl(NEWEST, ": > partial-1/member/snap/db");
     host.expect(&flags, 1, "the file is empty");
-    host.install_etcdutl("3.6", "kill -9 $PPID");
+    host.install_etcdutl(NEWEST, "kill -9 $PPID");
     host.expect(&flags, -1, "step 1 of 2");
     assert!(member.join("wal/old").exists());
 
     // An etcd starts after the checks.
-    host.install_etcdutl("3.6", "");
+    host.install_etcdutl(NEWEST, "");
     let mut program = host.start(ALONE);
     program.wait("an earlier run has not finished: it has not changed the old data");
     program.wait("Type m1 and press Enter");
@@ -347,6 +329,40 @@ fn interrupted_restore_continues_and_keeps_old_data_owner_and_mode() {
     let new_id = refusal.split(' ').rfind(|word| word.starts_with("--restore-id=")).unwrap();
     host.expect(&format!("{flags} {new_id}"), 0, "may be of another cluster");
     host.expect(&with_id, 3, "the later restore");
+}
+
+#[test]
+#[ignore = "make test-rest: older etcd"]
+fn etcdutl_of_another_release_is_refused() {
+    let host = RestoreHost::without_cluster();
+    host.install_etcdutl("3.5", "");
+    host.expect(&format!("{ALONE} --confirm=m1"), 3, "etcdutl is 3.5");
+}
+
+/// etcd writes its storage version some seconds after the start or the upgrade of a cluster.
+#[test]
+fn snapshot_with_a_late_storage_version_needs_the_release_of_its_cluster() {
+    // The first entry has another key, so the file has no storage version.
+    for entry in [b"storageVersioX3.7.0", b"storageVersion3.6.0"] {
+        check_needed_release(entry);
+    }
+}
+
+fn check_needed_release(entry: &[u8]) {
+    let host = RestoreHost::without_cluster();
+    let mut bytes = fs::read(host.path("prod.db")).unwrap();
+    bytes.truncate(bytes.len() - 32);
+    let at = memchr::memmem::find_iter(&bytes, b"storageVersion3.7.0").collect::<Vec<_>>();
+    assert!(!at.is_empty());
+    for at in at {
+        bytes[at..][..entry.len()].copy_from_slice(entry);
+    }
+    bytes.extend(ring::digest::digest(&ring::digest::SHA256, &bytes).as_ref());
+    fs::write(host.path("prod.db"), bytes).unwrap();
+    host.expect(&format!("{ALONE} --dry-run"), 0, &format!("({NEWEST}."));
+    let file = host.path("prod.db").display().to_string();
+    let plan = run_with(&["snapshot", "restore-plan", &file, "--initial-cluster=m1=http://127.0.0.1:1"], &[]);
+    assert!(plan.out.contains(&format!("Use etcdutl {NEWEST} ")), "{}", plan.all());
 }
 
 #[test]
@@ -406,7 +422,7 @@ fn etcdutl_is_taken_from_the_image_that_the_manifest_names() {
         esac"#;
     fs::write(host.path("script"), script).unwrap();
     install(&host.path("script"), &host.path("bin/ctr"));
-    fs::write(host.path("manifests/etcd.yaml"), POD.replace("3.6.5-0", "3.6.5-0@sha256:ab")).unwrap();
+    fs::write(host.path("manifests/etcd.yaml"), POD.replace("3.7.3-0", "3.7.3-0@sha256:ab")).unwrap();
     let flags = format!("{ALONE} --confirm=m1");
     for path in ["manifests/etcd.yaml", "bin/ctr"] {
         set_mode(host.path(path), 0o777);
@@ -426,6 +442,7 @@ fn etcdutl_is_taken_from_the_image_that_the_manifest_names() {
 
 /// The restore needs the size of the file and 128 MiB, and 256 MiB must stay free.
 #[test]
+#[ignore = "make test-rest: user namespaces"]
 fn restore_is_refused_without_enough_space() {
     let host = RestoreHost::without_cluster();
     let flags = format!("{ALONE} --confirm=m1 --etcdutl=@/bin/etcdutl");

@@ -7,7 +7,7 @@ use etcdtop::lab::LabClusterOptions;
 use etcdtop::model::Revision;
 use etcdtop::model::revisions::{RevisionRange, RevisionZone};
 
-use crate::support::cluster::TestCluster;
+use crate::support::cluster::{TestCluster, test_each_version};
 use crate::support::wait_timeout;
 
 /// Starts a watch at the revision `from`. Returns the revisions of the first events, or the compact revision if etcd cancels
@@ -82,24 +82,4 @@ async fn check_revision_limits(version: &str) {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn revision_limits_match_etcd_3_4() {
-    Box::pin(check_revision_limits("3.4")).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by make test-rest"]
-async fn revision_limits_match_etcd_3_5() {
-    Box::pin(check_revision_limits("3.5")).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by make test-rest"]
-async fn revision_limits_match_etcd_3_6() {
-    Box::pin(check_revision_limits("3.6")).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn revision_limits_match_etcd_3_7() {
-    Box::pin(check_revision_limits("3.7")).await;
-}
+test_each_version!(revision_limits_match_etcd, check_revision_limits);

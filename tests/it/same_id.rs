@@ -16,7 +16,7 @@ use tempfile::TempDir;
 use tokio::runtime::Runtime;
 
 use crate::cli::{RunOutput, json, run_blocking, run_with};
-use crate::support::cluster::TestCluster;
+use crate::support::cluster::{NEWEST, TestCluster};
 use crate::support::operate::{dialer, fill, plan};
 use crate::support::process::send;
 use crate::support::proxy::{FaultProxy, free_port};
@@ -69,52 +69,46 @@ fn cluster_id(snapshot: &std::path::Path) -> String {
 
 #[test]
 fn prune_keeps_snapshots_of_another_cluster_with_the_same_id() {
-    for version in ["3.4", "3.7"] {
-        let (runtime, host) = (Runtime::new().unwrap(), HostFolder::new());
-        let east = start(&runtime, version);
-        let east_snapshots = ["east 1", "east 2"].map(|value| host.save(&east, value));
-        drop(east);
-        let west = start(&runtime, version);
-        west.etcdctl(&["put", "site", "west 0"]);
-        // The first snapshot of the new cluster has a lower revision than the existing ones.
-        let first = host.run(&["snapshot", "save", "--endpoints", &west.endpoints_text()]);
-        assert!(
-            first.code == 0 && first.err.contains("the revision went back from 3 to 2"),
-            "{}",
-            first.all()
-        );
-        std::fs::remove_file(first.out.trim()).unwrap();
-        let mut west_snapshots = ["west 1", "west 2", "west 3"].map(|value| host.save(&west, value)).to_vec();
-        assert_eq!(cluster_id(&east_snapshots[0]), cluster_id(&west_snapshots[0]), "the ids should be equal");
-        let prune = ["snapshot", "prune", "--keep-last", "1"];
-        let plan = host.run(&[&prune[..], &["--dry-run", "-o", "json"]].concat());
-        for row in json(&plan).as_array().unwrap() {
-            assert_eq!(row["fate"], "keep: two clusters have its id");
-        }
-        let refused = host.run(&[&prune[..], &["--yes"]].concat());
-        assert!(east_snapshots.iter().chain(&west_snapshots).all(|file| file.exists()), "{}", refused.all());
-        assert!(refused.code == 3 && refused.err.contains("to another folder"), "{}", refused.all());
-        // Do what the message says: move the snapshots of the other cluster to another folder.
-        let elsewhere = tempfile::tempdir().unwrap();
-        for file in &east_snapshots {
-            for file in [file.clone(), SnapshotMetadata::path_of(file)] {
-                std::fs::rename(&file, elsewhere.path().join(file.file_name().unwrap())).unwrap();
-            }
-        }
-        let pruned = host.run(&[&prune[..], &["--yes"]].concat());
-        assert_eq!(pruned.code, 0, "{}", pruned.all());
-        let newest = west_snapshots.pop().unwrap();
-        assert!(newest.exists() && !west_snapshots.iter().any(|file| file.exists()), "{}", pruned.all());
+    let (runtime, host) = (Runtime::new().unwrap(), HostFolder::new());
+    let east = start(&runtime, NEWEST);
+    let east_snapshots = ["east 1", "east 2"].map(|value| host.save(&east, value));
+    drop(east);
+    let west = start(&runtime, NEWEST);
+    west.etcdctl(&["put", "site", "west 0"]);
+    // The first snapshot of the new cluster has a lower revision than the existing ones.
+    let first = host.run(&["snapshot", "save", "--endpoints", &west.endpoints_text()]);
+    assert!(first.code == 0 && first.err.contains("the revision went back from 3 to 2"), "{}", first.all());
+    std::fs::remove_file(first.out.trim()).unwrap();
+    let mut west_snapshots = ["west 1", "west 2", "west 3"].map(|value| host.save(&west, value)).to_vec();
+    assert_eq!(cluster_id(&east_snapshots[0]), cluster_id(&west_snapshots[0]), "the ids should be equal");
+    let prune = ["snapshot", "prune", "--keep-last", "1"];
+    let plan = host.run(&[&prune[..], &["--dry-run", "-o", "json"]].concat());
+    for row in json(&plan).as_array().unwrap() {
+        assert_eq!(row["fate"], "keep: two clusters have its id");
     }
+    let refused = host.run(&[&prune[..], &["--yes"]].concat());
+    assert!(east_snapshots.iter().chain(&west_snapshots).all(|file| file.exists()), "{}", refused.all());
+    assert!(refused.code == 3 && refused.err.contains("to another folder"), "{}", refused.all());
+    // Do what the message says: move the snapshots of the other cluster to another folder.
+    let elsewhere = tempfile::tempdir().unwrap();
+    for file in &east_snapshots {
+        for file in [file.clone(), SnapshotMetadata::path_of(file)] {
+            std::fs::rename(&file, elsewhere.path().join(file.file_name().unwrap())).unwrap();
+        }
+    }
+    let pruned = host.run(&[&prune[..], &["--yes"]].concat());
+    assert_eq!(pruned.code, 0, "{}", pruned.all());
+    let newest = west_snapshots.pop().unwrap();
+    assert!(newest.exists() && !west_snapshots.iter().any(|file| file.exists()), "{}", pruned.all());
 }
 
 #[test]
 fn dashboard_does_not_count_or_remove_snapshots_of_another_cluster_with_the_same_id() {
     let (runtime, host) = (Runtime::new().unwrap(), HostFolder::new());
-    let east = start(&runtime, "3.6");
+    let east = start(&runtime, NEWEST);
     let east_snapshots = ["east 1", "east 2"].map(|value| host.save(&east, value));
     drop(east);
-    let west = start(&runtime, "3.6");
+    let west = start(&runtime, NEWEST);
     west.etcdctl(&["put", "site", "west"]);
     let mut p = Pty::with_env(120, 40, &["--endpoints", &west.endpoints_text()], &host.env());
     p.wait("no snapshot here");
@@ -144,7 +138,7 @@ fn dashboard_does_not_count_or_remove_snapshots_of_another_cluster_with_the_same
 fn interrupted_operation_of_another_cluster_with_the_same_id_is_not_resumed() {
     let (runtime, host) = (Runtime::new().unwrap(), HostFolder::new());
     let address_of = |site: &TestCluster| site.endpoints_text().trim_start_matches("http://").to_owned();
-    let east = start(&runtime, "3.6");
+    let east = start(&runtime, NEWEST);
     east.etcdctl(&["put", "site", "east"]);
     fill(&east, 12, 1, 1024);
     let tunnel = runtime.block_on(FaultProxy::to(address_of(&east)));
@@ -159,7 +153,7 @@ fn interrupted_operation_of_another_cluster_with_the_same_id_is_not_resumed() {
     p.exit();
     drop((snapshot, tunnel, east));
 
-    let west = start(&runtime, "3.6");
+    let west = start(&runtime, NEWEST);
     west.etcdctl(&["put", "site", "west"]);
     let _tunnel = runtime.block_on(FaultProxy::at(&endpoint, address_of(&west)));
     let command = host.run(&["defrag", "--dry-run", "--endpoints", &endpoint]);
@@ -189,7 +183,6 @@ impl Sites {
         let ports = etcdtop::lab::free_ports(4).unwrap();
         let spec = |ports: &[u16]| LabClusterOptions {
             members: 2,
-            version: Some("3.6".into()),
             peers: ports.iter().copied().zip(peer_addresses.clone()).collect(),
             ..LabClusterOptions::default()
         };

@@ -201,7 +201,7 @@ async fn clock_differences_of_seconds_are_found() {
     // Two members of one cluster, each with its own address.
     let mut fakes = Vec::new();
     let ids: [(u64, &'static str); 2] = [(1, "1"), (2, "2")];
-    let mut servers = Vec::new();
+    let (mut servers, port) = (Vec::new(), crate::support::proxy::free_port());
     for (i, (id, text)) in ids.into_iter().enumerate() {
         let status = PbStatusResponse {
             header: Some(header(id, 7)),
@@ -221,11 +221,12 @@ async fn clock_differences_of_seconds_are_found() {
         let host = format!("127.23.82.{}", i + 1);
         let proxy = crate::support::proxy::FaultProxy::at(&format!("{host}:0"), fake.address.clone()).await;
         let clock_offset = if i == 0 { 0 } else { 3 };
-        servers.push(FixedReplyServer::at(&format!("{host}:9"), reply_with_date(clock_offset, text)).await);
+        servers
+            .push(FixedReplyServer::at(&format!("{host}:{port}"), reply_with_date(clock_offset, text)).await);
         fakes.push((fake, proxy));
     }
     let endpoints: Vec<_> = fakes.iter().map(|(_, proxy)| Endpoint::parse(&proxy.address).unwrap()).collect();
-    let mut diagnosis_watch = DiagnosisWatch::start(&access(Some("*:9")), &endpoints);
+    let mut diagnosis_watch = DiagnosisWatch::start(&access(Some(&format!("*:{port}"))), &endpoints);
     let finding = diagnosis_watch.wait_for_finding("clocks_differ", |_| true).await;
     assert!(
         finding.line.contains("m2 is at least") && finding.line.ends_with("ahead of that of m1"),

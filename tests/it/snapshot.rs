@@ -3,15 +3,16 @@
 use std::path::Path;
 use std::process::Command;
 
-use etcdtop::lab::{Binaries, LabClusterOptions};
+use etcdtop::lab::LabClusterOptions;
+use etcdtop::lab::binaries::TESTED_VERSIONS;
 use serde_json::{Value, json};
 
 use crate::cli::{json as stdout_json, run};
-use crate::support::cluster::TestCluster;
+use crate::support::cluster::{NEWEST, TestCluster, binaries};
 
 /// The output of `etcdutl snapshot status`. etcd 3.4 has the command in etcdctl.
 fn etcdutl_status(version: &str, file: &Path) -> Value {
-    let binaries = Binaries::find(Some(version)).unwrap();
+    let binaries = binaries(version);
     let program =
         if version == "3.4" { binaries.etcdctl.clone() } else { binaries.etcdctl.with_file_name("etcdutl") };
     let output = Command::new(program)
@@ -24,11 +25,11 @@ fn etcdutl_status(version: &str, file: &Path) -> Value {
     serde_json::from_slice(&output.stdout).unwrap()
 }
 
-/// Compares the status with all versions of etcdutl, runs a restore drill and verifies the file. Returns the status.
-fn check_snapshot(file: &Path, what: &str) -> Value {
+/// Compares the status with these versions of etcdutl, runs a restore drill and verifies the file. Returns the status.
+fn check_snapshot(file: &Path, versions: &[&str], what: &str) -> Value {
     let path = file.to_str().unwrap();
     let status = stdout_json(&run(&["snapshot", "status", path, "-o", "json"]));
-    for version in ["3.4", "3.5", "3.6", "3.7"] {
+    for &version in versions {
         let expected = etcdutl_status(version, file);
         let keys = if matches!(version, "3.4" | "3.5") { "totalEntries" } else { "totalKey" };
         let fields =
@@ -68,7 +69,7 @@ async fn check_release(version: &str) {
         cluster.etcdctl(&args);
         file
     };
-    check_snapshot(&save("empty.db", &[]), &format!("{version}, empty"));
+    check_snapshot(&save("empty.db", &[]), &TESTED_VERSIONS, &format!("{version}, empty"));
     // Many revisions, tombstones, a key that was deleted and created again, leases, values of all sizes, unusual keys.
     let puts: Vec<_> = (0..120).map(|i| format!("put /registry/pods/default/p{i} \"{i}\"")).collect();
     for _ in 0..20 {
@@ -84,12 +85,16 @@ async fn check_release(version: &str) {
         cluster.etcdctl_with(&["put", &format!("size-{size}")], &"v".repeat(size));
     }
     cluster.etcdctl_with(&["put", "\u{1}\u{7f}\u{202e}key"], "x");
-    let status = check_snapshot(&save("full.db", &[]), &format!("{version}, full"));
+    let status = check_snapshot(&save("full.db", &[]), &TESTED_VERSIONS, &format!("{version}, full"));
     assert!(status["totalKey"].as_u64() < status["totalEntries"].as_u64(), "{status}");
     cluster.etcdctl(&["compact", "15"]);
-    check_snapshot(&save("compacted.db", &[]), &format!("{version}, compacted"));
+    check_snapshot(&save("compacted.db", &[]), &TESTED_VERSIONS, &format!("{version}, compacted"));
     cluster.etcdctl(&["del", "", "--from-key"]);
-    check_snapshot(&save("deleted.db", &[]), &format!("{version}, every key deleted after the compaction"));
+    check_snapshot(
+        &save("deleted.db", &[]),
+        &TESTED_VERSIONS,
+        &format!("{version}, every key deleted after the compaction"),
+    );
     cluster.etcdctl(&["put", "/a", "b"]);
     fill_all_buckets(&cluster).await;
     for args in [&["user", "add", "root:pw"][..], &["role", "add", "r"], &["auth", "enable"]] {
@@ -101,7 +106,7 @@ async fn check_release(version: &str) {
         }
         cluster.etcdctl(args);
     }
-    check_snapshot(&save("auth.db", &["--user", "root:pw"]), &format!("{version}, auth"));
+    check_snapshot(&save("auth.db", &["--user", "root:pw"]), &TESTED_VERSIONS, &format!("{version}, auth"));
     // The db file of a running member has no checksum.
     let raw = cluster.folder().join("m1/member/snap/db");
     let copy = folder.path().join("raw");
@@ -125,15 +130,10 @@ async fn fill_all_buckets(cluster: &TestCluster) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by make test-rest"]
+#[ignore = "make test-rest: slow"]
 async fn million_changes_are_counted_as_in_etcdutl() {
     const PUTS: usize = 1_000_000;
-    let cluster = TestCluster::start(LabClusterOptions {
-        members: 1,
-        version: Some("3.7".into()),
-        ..LabClusterOptions::default()
-    })
-    .await;
+    let cluster = TestCluster::start(LabClusterOptions { members: 1, ..LabClusterOptions::default() }).await;
     let mut tasks = tokio::task::JoinSet::new();
     for worker in 0..8_usize {
         let endpoint = cluster.endpoints_text();
@@ -154,30 +154,31 @@ async fn million_changes_are_counted_as_in_etcdutl() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("million.db");
     cluster.etcdctl(&["snapshot", "save", file.to_str().unwrap()]);
-    let status = check_snapshot(&file, "a million changes");
+    let status = check_snapshot(&file, &TESTED_VERSIONS, "a million changes");
     assert_eq!(status["totalKey"], json!(9_900), "{status}");
     assert!(status["totalEntries"].as_u64().unwrap() > PUTS as u64, "{status}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by make test-rest"]
+#[ignore = "make test-rest: older etcd"]
 async fn status_of_3_4_snapshots_is_the_same_as_of_etcdutl() {
     check_release("3.4").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by make test-rest"]
+#[ignore = "make test-rest: older etcd"]
 async fn status_of_3_5_snapshots_is_the_same_as_of_etcdutl() {
     check_release("3.5").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by make test-rest"]
+#[ignore = "make test-rest: older etcd"]
 async fn status_of_3_6_snapshots_is_the_same_as_of_etcdutl() {
     check_release("3.6").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-rest: older etcd"]
 async fn status_of_3_7_snapshots_is_the_same_as_of_etcdutl() {
     check_release("3.7").await;
 }
@@ -210,12 +211,7 @@ fn damaged_file_exits_1_and_names_the_page() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn inspect_estimates_size_after_compaction_and_defragmentation() {
-    let cluster = TestCluster::start(LabClusterOptions {
-        members: 1,
-        version: Some("3.6".into()),
-        ..LabClusterOptions::default()
-    })
-    .await;
+    let cluster = TestCluster::start(LabClusterOptions { members: 1, ..LabClusterOptions::default() }).await;
     let folder = tempfile::tempdir().unwrap();
     for round in 0..30 {
         let puts: Vec<_> = (0..120)
@@ -261,7 +257,7 @@ async fn inspect_estimates_size_after_compaction_and_defragmentation() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn save_prints_the_path_and_writes_a_metadata_file() {
-    let cluster = TestCluster::with_version("3.6").await;
+    let cluster = TestCluster::new().await;
     cluster.etcdctl(&["put", "/a", "b"]);
     let home = tempfile::tempdir().unwrap();
     let text = home.path().display().to_string();
@@ -284,7 +280,7 @@ async fn save_prints_the_path_and_writes_a_metadata_file() {
         (&json!("full"), 3),
         "{metadata}"
     );
-    check_snapshot(&file, "saved by etcdtop");
+    check_snapshot(&file, &[NEWEST], "saved by etcdtop");
     // Errors: an existing file, an unknown member, a path below a file, a missing folder, a full disk, an unreachable cluster.
     let again = save(&[file.to_str().unwrap()]);
     assert!(again.code == 3 && again.err.contains("exists already"), "{}", again.all());
@@ -299,7 +295,9 @@ async fn save_prints_the_path_and_writes_a_metadata_file() {
         missing.all()
     );
     let full = save(&["/proc/x.db"]);
-    assert!(full.code == 3 && full.err.contains("/proc has 0 B free"), "{}", full.all());
+    let reason =
+        if rustix::process::geteuid().is_root() { "/proc has 0 B free" } else { "/proc is not writable" };
+    assert!(full.code == 3 && full.err.contains(reason), "{}", full.all());
     let unreachable = crate::cli::run_with(&["snapshot", "save", "--endpoints", "127.0.0.1:1"], &env);
     assert!(unreachable.code == 4 && unreachable.err.contains("no member responds"), "{}", unreachable.all());
 }
@@ -308,6 +306,7 @@ type FileEdit = Box<dyn Fn(&mut Vec<u8>)>;
 
 /// The table in `docs/guides/snapshots.md` lists these cases.
 #[test]
+#[ignore = "make test-rest: older etcd"]
 fn verify_finds_damage_that_etcdutl_misses() {
     const PAGE: usize = 4096;
     let original = std::fs::read(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/snapshot-3.6.db")).unwrap();
@@ -353,7 +352,7 @@ fn verify_finds_damage_that_etcdutl_misses() {
         damage(&mut bytes);
         std::fs::write(&file, &bytes).unwrap();
         let is_found = ["3.5", "3.6", "3.7"].map(|version| {
-            let program = Binaries::find(Some(version)).unwrap().etcdutl.unwrap();
+            let program = binaries(version).etcdutl.unwrap();
             let output = Command::new(program).args(["snapshot", "status"]).arg(&file).output().unwrap();
             !output.status.success()
         });

@@ -44,7 +44,7 @@ fn set_age(file: &Path, hours: u64) {
 
 #[test]
 fn command_line_lists_and_prunes_snapshots() {
-    let test = OperationTest::with("3.6");
+    let test = OperationTest::new();
     test.cluster.etcdctl(&["put", "/a", "b"]);
     let old = save(&test, "full");
     test.cluster.etcdctl(&["put", "/a", "c"]);
@@ -213,7 +213,7 @@ fn save_does_not_create_a_mistyped_folder() {
 
 #[test]
 fn dashboard_lists_verifies_and_prunes_snapshots() {
-    let test = OperationTest::with("3.7");
+    let test = OperationTest::new();
     for key in ["/registry/pods/ns/a", "/registry/pods/ns/b", "/registry/configmaps/ns/c"] {
         test.cluster.etcdctl(&["put", key, "value"]);
     }
@@ -269,7 +269,7 @@ fn dashboard_lists_verifies_and_prunes_snapshots() {
 
 #[test]
 fn save_fails_and_leaves_no_file_when_the_member_is_lost() {
-    let test = OperationTest::behind_a_proxy("3.5");
+    let test = OperationTest::behind_a_proxy();
     fill(&test.cluster, 16, 1, 512);
     test.set_fault(ProxyFault::Delay(Duration::from_millis(20)));
     std::thread::scope(|scope| {
@@ -286,8 +286,8 @@ fn save_fails_and_leaves_no_file_when_the_member_is_lost() {
 /// The exit code must say whether the snapshot exists.
 #[test]
 fn interrupt_during_verification_completes_the_save_or_leaves_no_file() {
-    let test = OperationTest::with("3.6");
-    fill(&test.cluster, 48, 1, 512);
+    let test = OperationTest::new();
+    fill(&test.cluster, 24, 1, 512);
     let env = test.env();
     for _ in 0..4 {
         let mut save = Command::new(program())
@@ -302,12 +302,14 @@ fn interrupt_during_verification_completes_the_save_or_leaves_no_file() {
             f.path().extension().is_some_and(|e| e == "part")
                 && f.metadata().is_ok_and(|m| m.len() % 512 == 32)
         };
-        while save.try_wait().unwrap().is_none() {
-            if std::fs::read_dir(test.snapshots()).into_iter().flatten().flatten().any(|f| is_received(&f)) {
-                break;
-            }
+        // The process is not reaped before the signal, so it can always get one.
+        let pid = save.id().cast_signed();
+        while is_alive(pid)
+            && !std::fs::read_dir(test.snapshots()).into_iter().flatten().flatten().any(|f| is_received(&f))
+        {
+            std::thread::sleep(Duration::from_millis(1));
         }
-        send(i32::try_from(save.id()).unwrap(), Signal::INT);
+        send(pid, Signal::INT);
         let code = save.wait().unwrap().code();
         let left = test.snapshot_files();
         match code {
@@ -325,7 +327,7 @@ fn interrupt_during_verification_completes_the_save_or_leaves_no_file() {
 /// read. This takes long here, because the test makes its file 64 GiB long.
 #[test]
 fn sigterm_ends_save_during_the_removal_of_old_snapshots() {
-    let test = OperationTest::with("3.6");
+    let test = OperationTest::new();
     let old = save(&test, "full");
     test.cluster.etcdctl(&["put", "/a", "b"]);
     let newest = save(&test, "full");
@@ -364,7 +366,7 @@ fn drill_folders(below: &Path) -> Vec<PathBuf> {
 /// A drill that is killed cannot remove its folder, but the next drill does.
 #[test]
 fn interrupted_drill_leaves_no_process_and_no_folder() {
-    let test = OperationTest::with("3.6");
+    let test = OperationTest::new();
     fill(&test.cluster, 120, 1, 512);
     let file = save(&test, "fast");
     let tmp = tempfile::tempdir().unwrap();

@@ -39,16 +39,14 @@ fn metadata_of_the_first_version_is_read_and_written_unchanged() {
 }
 
 #[test]
+#[ignore = "make test-rest: python3"]
 fn python_reader_in_the_documentation_reads_a_recording() {
     let docs =
         std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/reference/recording-format.md"))
             .unwrap();
     let code = docs.split("```python\n").nth(1).unwrap().split("```").next().unwrap();
     let output = Command::new("python3").args(["-c", code, STORED]).output();
-    let Ok(output) = output else {
-        println!("python3 is not installed: skipped the reader in docs/reference/recording-format.md");
-        return;
-    };
+    let output = output.expect("python3 is missing: install it");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let printed = String::from_utf8(output.stdout).unwrap();
     let recording = Recording::open(STORED.as_ref()).unwrap();

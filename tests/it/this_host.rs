@@ -12,7 +12,7 @@ use etcdtop::ops::plan::{DefragOptions, PlanRequest};
 use tempfile::TempDir;
 
 use crate::cli::json;
-use crate::support::cluster::TestCluster;
+use crate::support::cluster::{NEWEST, TestCluster, binaries};
 use crate::support::job::JobHost;
 use crate::support::operate::{self, dialer, fill};
 use crate::support::proxy::FaultProxy;
@@ -43,7 +43,7 @@ exec "$(dirname "$0")/etcd" --config-file "$disk/config" --quota-backend-bytes=1
 impl ContainedMember {
     async fn start(version: &str) -> Self {
         let folder = tempfile::tempdir().unwrap();
-        let (real, script) = (Binaries::find(Some(version)).unwrap(), folder.path().join("start"));
+        let (real, script) = (binaries(version), folder.path().join("start"));
         symlink(&real.etcd, folder.path().join("etcd")).unwrap();
         // A child of another test could inherit a file that this process writes, and the kernel would refuse to run it.
         let mut write = std::process::Command::new("sh");
@@ -126,14 +126,15 @@ async fn check_full_disk(version: &str) {
 const LONG_TIMEOUT: &str = "--command-timeout=60s";
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-rest: user namespaces"]
 async fn full_disk_blocks_defragmentation_until_a_recovery_has_compacted_enough() {
-    check_full_disk("3.6").await;
+    check_full_disk(NEWEST).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "further versions"]
+#[ignore = "make test-rest: older etcd"]
 async fn full_disk_with_other_versions() {
-    for version in ["3.4", "3.5", "3.7"] {
+    for version in ["3.4", "3.5", "3.6"] {
         check_full_disk(version).await;
     }
 }

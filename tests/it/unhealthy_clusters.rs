@@ -4,19 +4,21 @@ use std::time::Duration;
 
 use etcd_client::{AlarmAction, AlarmOptions, AlarmType, Client};
 use etcdtop::lab::LabClusterOptions;
-use etcdtop::model::Bytes;
+use etcdtop::model::{Bytes, MemberView};
 use rustix::process::Signal;
 use serde_json::Value;
 use tokio::io::{AsyncBufReadExt, BufReader};
 
-use crate::headless::{behind_proxies, leader_name};
-use crate::support::cluster::{TestCluster, stable_leader_args};
+use crate::headless::leader_name;
+use crate::support::cluster::{NEWEST, TestCluster, test_each_version};
+use crate::support::held_call::HeldCall;
 use crate::support::job::JobHost;
 use crate::support::learner::Learner;
 use crate::support::operate::fill;
 use crate::support::process::send;
-use crate::support::proxy::{FaultProxy, ProxyFault};
+use crate::support::proxy::{FaultProxy, ProxyFault, behind_proxies, endpoints_of};
 use crate::support::wait_timeout;
+use crate::support::watch::PollWatch;
 
 const QUOTA: Bytes = Bytes(16 << 20);
 
@@ -36,7 +38,7 @@ async fn one_member(version: &str, quota: Option<Bytes>) -> TestCluster {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn defragmentation_runs_with_slow_metrics() {
-    let cluster = one_member("3.6", None).await;
+    let cluster = one_member(NEWEST, None).await;
     let metrics =
         FaultProxy::to(cluster.members()[0].client.raw().trim_start_matches("http://").to_owned()).await;
     // A scrape has about ten chunks. It takes longer than an election, but less than its timeout.
@@ -48,24 +50,16 @@ async fn defragmentation_runs_with_slow_metrics() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn slow_leader_can_be_moved() {
-    let (cluster, proxies) = behind_proxies(None).await;
-    let typed: Vec<_> = proxies.iter().map(|p| p.address.clone()).collect();
+    let (cluster, proxies) = behind_proxies(LabClusterOptions::default()).await;
     let other = ["m1", "m2", "m3"].into_iter().find(|m| *m != leader_name(&cluster)).unwrap();
     proxies[cluster.leader()].set(ProxyFault::Delay(Duration::from_millis(400)));
-    JobHost::new(typed.join(",")).expect_exit(0, &["move-leader", other, "--yes"]).await;
+    JobHost::new(endpoints_of(&proxies)).expect_exit(0, &["move-leader", other, "--yes"]).await;
     assert_eq!(leader_name(&cluster), other);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn recovery_runs_with_one_of_five_voters_down() {
-    let version = Some("3.6".into());
-    let spec = LabClusterOptions {
-        members: 5,
-        version,
-        quota: Some(QUOTA),
-        extra_args: stable_leader_args(),
-        ..LabClusterOptions::default()
-    };
+    let spec = LabClusterOptions { members: 5, quota: Some(QUOTA), ..LabClusterOptions::default() };
     let mut cluster = TestCluster::start(spec).await;
     fill(&cluster, 3, 40, 512);
     let down = cluster.follower();
@@ -80,13 +74,18 @@ async fn recovery_runs_with_one_of_five_voters_down() {
 /// A learner can raise NOSPACE like a voter, but it cannot be defragmented.
 #[tokio::test(flavor = "multi_thread")]
 async fn full_learner_blocks_recovery() {
-    let cluster = one_member("3.5", Some(QUOTA)).await;
+    let cluster = one_member(NEWEST, Some(QUOTA)).await;
     let quota = format!("--quota-backend-bytes={}", QUOTA.0);
     let learner = Learner::join_with(&cluster, &[&quota]);
-    fill(&cluster, 3, 40, 512);
+    // With large values, etcd refuses a put long before the file is full.
+    fill(&cluster, 3, 1_000, 64);
     // etcd reports the new size only after its next commit, so the test waits for that.
     let mut client = Client::connect([&learner.url], None).await.unwrap();
-    let is_full = async { while client.status().await.unwrap().db_size() < 15 << 20 {} };
+    let is_full = async {
+        while client.status().await.unwrap().db_size() < 15 << 20 {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
     tokio::time::timeout(wait_timeout(), is_full).await.unwrap();
     let job = JobHost::new(format!("{},{}", cluster.endpoints_text(), learner.url));
     let refused = job.expect_exit(3, &recover_args()).await;
@@ -101,34 +100,33 @@ async fn full_learner_blocks_recovery() {
 }
 
 /// Up to etcd 3.5, disarming one of the two alarms allows writes, so CORRUPT must be disarmed first.
-#[tokio::test(flavor = "multi_thread")]
-async fn corrupt_is_disarmed_before_recovery_from_nospace() {
-    for version in ["3.5", "3.6"] {
-        let cluster = one_member(version, None).await;
-        fill(&cluster, 4, 12, 1);
-        let mut client = Client::connect([cluster.endpoints_text()], None).await.unwrap();
-        let member = client.status().await.unwrap().header().unwrap().member_id();
-        for kind in [AlarmType::Nospace, AlarmType::Corrupt] {
-            let mut options = AlarmOptions::new();
-            options.with_member(member);
-            client.alarm(AlarmAction::Activate, kind, Some(options)).await.unwrap();
-        }
-        let job = JobHost::new(cluster.endpoints_text());
-        let refused = job.run(&["defrag", "--yes", "--auto-disarm"]).await;
-        assert!(refused.code == 3 && refused.err.contains("then disarm CORRUPT"), "{}", refused.all());
-        let name = cluster.short_name();
-        job.expect_exit(0, &["alarms", "disarm", "--confirm", &name]).await;
-        let left = job.expect_exit(0, &["alarms", "list"]).await;
-        assert!(left.out.contains("NOSPACE") && !left.out.contains("CORRUPT"), "{version}: {}", left.all());
-        job.expect_exit(0, &recover_args()).await;
-        cluster.etcdctl(&["put", "k", "v"]);
+async fn disarm_corrupt_and_recover(version: &str) {
+    let cluster = one_member(version, None).await;
+    fill(&cluster, 4, 12, 1);
+    let mut client = Client::connect([cluster.endpoints_text()], None).await.unwrap();
+    let member = client.status().await.unwrap().header().unwrap().member_id();
+    for kind in [AlarmType::Nospace, AlarmType::Corrupt] {
+        let mut options = AlarmOptions::new();
+        options.with_member(member);
+        client.alarm(AlarmAction::Activate, kind, Some(options)).await.unwrap();
     }
+    let job = JobHost::new(cluster.endpoints_text());
+    let refused = job.run(&["defrag", "--yes", "--auto-disarm"]).await;
+    assert!(refused.code == 3 && refused.err.contains("then disarm CORRUPT"), "{}", refused.all());
+    let name = cluster.short_name();
+    job.expect_exit(0, &["alarms", "disarm", "--confirm", &name]).await;
+    let left = job.expect_exit(0, &["alarms", "list"]).await;
+    assert!(left.out.contains("NOSPACE") && !left.out.contains("CORRUPT"), "{version}: {}", left.all());
+    job.expect_exit(0, &recover_args()).await;
+    cluster.etcdctl(&["put", "k", "v"]);
 }
+
+test_each_version!(corrupt_is_disarmed_before_recovery_from_nospace, disarm_corrupt_and_recover);
 
 /// If no majority has the same data, etcd raises CORRUPT without naming a member.
 #[tokio::test(flavor = "multi_thread")]
 async fn corrupt_alarm_of_the_whole_cluster_is_shown_and_disarmed() {
-    let cluster = one_member("3.7", None).await;
+    let cluster = one_member(NEWEST, None).await;
     let mut client = Client::connect([cluster.endpoints_text()], None).await.unwrap();
     client.alarm(AlarmAction::Activate, AlarmType::Corrupt, None).await.unwrap();
     let refused = cluster.try_etcdctl(&["put", "k", "v"]).unwrap_err();
@@ -147,7 +145,7 @@ async fn corrupt_alarm_of_the_whole_cluster_is_shown_and_disarmed() {
 /// A command waits for some time before it refuses a plan.
 #[tokio::test(flavor = "multi_thread")]
 async fn command_waits_for_hung_member() {
-    let cluster = TestCluster::with_stable_leader("3.6").await;
+    let cluster = TestCluster::new().await;
     let hung = cluster.follower();
     cluster.suspend(hung).unwrap();
     let mut running = JobHost::new(cluster.endpoints_text()).start(&["defrag", "--yes"]);
@@ -167,9 +165,9 @@ async fn command_waits_for_hung_member() {
 /// Only the member that sends the snapshot must wait, because its defragmentation would block until the snapshot has ended.
 #[tokio::test(flavor = "multi_thread")]
 async fn snapshot_and_defragmentation_run_at_the_same_time() {
-    let (cluster, proxies) = behind_proxies(None).await;
-    let typed: Vec<_> = proxies.iter().map(|p| p.address.clone()).collect();
-    let job = JobHost::new(typed.join(","));
+    let (cluster, proxies) = behind_proxies(LabClusterOptions::default()).await;
+    fill(&cluster, 4, 4, 512);
+    let job = JobHost::new(endpoints_of(&proxies));
     let mut defrag_all = job.start(&["defrag", "--yes", "--wait", "10m"]);
     defrag_all.wait_for_event("the wait between two members", |e| e["event"] == "waiting").await;
     job.expect_exit(0, &["snapshot", "save"]).await;
@@ -178,11 +176,16 @@ async fn snapshot_and_defragmentation_run_at_the_same_time() {
     // The snapshot of a follower stalls.
     let follower = cluster.follower();
     let saved = format!("{}/slow.db", job.folder().display());
-    proxies[follower].set(ProxyFault::Delay(Duration::from_millis(50)));
-    let mut save = job.start(&["snapshot", "save", &saved, "--member", &cluster.members()[follower].name]);
-    save.wait_for_event("the first bytes", |e| e["event"] == "progress" && e["bytes"].as_u64() > Some(0))
-        .await;
-    proxies[follower].set(ProxyFault::Blackhole);
+    let mut call = HeldCall::new(&proxies, "Snapshot");
+    let save = job.start(&["snapshot", "save", &saved, "--member", &cluster.members()[follower].name]);
+    call.wait().await;
+    // The stream starts, and stalls when the buffers of its connection are full.
+    proxies[follower].set(ProxyFault::DropResponses);
+    drop(call);
+    let direct_watch =
+        PollWatch::start_with(cluster.access(), &cluster.endpoints(), Some(Duration::from_secs(1)));
+    let is_streaming = |m: &MemberView| m.metrics.as_ref().is_some_and(|m| m.open_snapshots() > 0);
+    direct_watch.wait_until("the stream", |view| view.members.iter().any(is_streaming)).await;
     // These commands connect to the members without the proxies.
     let direct = cluster.endpoints_text();
     job.expect_exit(0, &["compact", "--keep", "1", "--yes", "--endpoints", &direct]).await;

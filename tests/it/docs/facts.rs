@@ -8,7 +8,7 @@ use etcdtop::etcd::metrics;
 use etcdtop::lab::LabClusterOptions;
 
 use crate::cli::run_with;
-use crate::support::cluster::TestCluster;
+use crate::support::cluster::{TestCluster, test_each_version};
 use crate::support::operate::{dialer, fill};
 use crate::support::wait_timeout;
 
@@ -144,15 +144,4 @@ async fn check_claims(version: &str) {
     transactions_with_a_put_fail_under_nospace(&cluster).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn claims_about_etcd_hold_on_3_7() {
-    Box::pin(check_claims("3.7")).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by make test-rest"]
-async fn claims_about_etcd_hold_on_older_versions() {
-    for version in ["3.4", "3.5", "3.6"] {
-        Box::pin(check_claims(version)).await;
-    }
-}
+test_each_version!(claims_about_etcd_hold, check_claims);

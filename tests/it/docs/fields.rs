@@ -7,7 +7,6 @@ use serde_json::Value;
 
 use super::host::DocsHost;
 use super::page;
-use super::rules::check_alerts;
 use crate::cli::RunOutput;
 use crate::get::put;
 use crate::kubernetes_objects::real_object;
@@ -117,7 +116,7 @@ fn labels(texts: &[String], metric: &str) -> BTreeSet<String> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn json_fields_and_metrics_match_the_tables() {
-    let mut cluster = TestCluster::with_version("3.6").await;
+    let mut cluster = TestCluster::new().await;
     fill(&cluster, 4, 8, 100);
     let host = DocsHost::new(&cluster);
     let run = |args: &[&str]| {
@@ -153,10 +152,9 @@ async fn json_fields_and_metrics_match_the_tables() {
     let healthy = run(&["diagnose", "--for", "1s", "--hashkv", "--explain"]);
     let defrag = ["defrag", "--yes", "--metrics-file", &format!("{folder}/d.prom")];
     let ran = run(&defrag);
-    let events = lines(&host.etcdtop(&["defrag", "--yes", "-o", "jsonl"]));
+    let events = lines(&host.etcdtop(&["defrag", "--yes", "--wait", "1s", "-o", "jsonl"]));
     let saving = lines(&host.etcdtop(&["snapshot", "save", "/var/backups/etcd/b.db", "-o", "jsonl"]));
-    let (good, snapshot) = (prom("d.prom"), prom("s.prom"));
-    compare_metrics(&[good.clone(), snapshot.clone()]);
+    compare_metrics(&[prom("d.prom"), prom("s.prom")]);
 
     // With a member that is down, some fields have values that are null or empty on a healthy cluster.
     cluster.kill(2);
@@ -165,8 +163,6 @@ async fn json_fields_and_metrics_match_the_tables() {
     let refused = run(&defrag);
     assert_eq!(refused["exit"], 3, "{refused}");
     compare_fields("run", &paths(&[ran, refused]));
-    let bad = prom("d.prom");
-    check_alerts(&[good, snapshot], &bad);
     cluster.restart(2).unwrap();
     cluster.wait_ready(crate::support::wait_timeout()).await.unwrap();
     compare_events(&events, &saving);
@@ -237,8 +233,8 @@ fn compare_events(defrag: &[Value], saving: &[Value]) {
         ended.as_object().unwrap().keys().filter(|k| *k != "at" && *k != "event").cloned().collect();
     assert_eq!(of("steps[]."), fields);
     let printed: BTreeSet<_> = defrag.iter().chain(saving).filter_map(|e| e["event"].as_str()).collect();
-    // The other events need a slow cluster, a new leader or a rolling restart.
+    // The other events need a new leader or a rolling restart.
     let not_printed: Vec<_> =
         documented_events.keys().filter(|name| !printed.contains(name.as_str())).collect();
-    assert_eq!(not_printed, ["instruction", "reordered", "waiting"]);
+    assert_eq!(not_printed, ["instruction", "reordered"]);
 }

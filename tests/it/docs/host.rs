@@ -14,10 +14,10 @@ use tempfile::TempDir;
 use super::blocks::{self, CommandBlock};
 use super::outputs;
 use crate::cli::RunOutput;
-use crate::support::clean_environment;
 use crate::support::cluster::{TestCluster, program};
 use crate::support::process::send;
 use crate::support::pty::Pty;
+use crate::support::{clean_environment, wait_timeout};
 
 /// The states of a cluster that a page can require.
 pub const STATES: &[&str] = &[
@@ -195,7 +195,8 @@ impl DocsHost {
             "etcdtop" => program(),
             name => self.programs.join(name),
         };
-        let mut command = Command::new(path);
+        let mut command = Command::new("timeout");
+        command.args(["--foreground", "--signal=KILL", &wait_timeout().as_secs().to_string()]).arg(path);
         for (name, value) in clean_environment() {
             match value {
                 Some(value) => command.env(name, value),

@@ -8,7 +8,7 @@ use etcd_client::{
 use etcdtop::lab::LabClusterOptions;
 
 use super::page;
-use crate::support::cluster::TestCluster;
+use crate::support::cluster::{TestCluster, test_each_version};
 use crate::support::wait_timeout;
 
 const VERSIONS: [&str; 4] = ["3.4", "3.5", "3.6", "3.7"];
@@ -189,24 +189,4 @@ async fn check_table(version: &'static str) {
     assert!(compared >= 11, "{compared} rows");
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn rights_match_the_table_on_3_4() {
-    Box::pin(check_table("3.4")).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by make test-rest"]
-async fn rights_match_the_table_on_3_5() {
-    Box::pin(check_table("3.5")).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by make test-rest"]
-async fn rights_match_the_table_on_3_6() {
-    Box::pin(check_table("3.6")).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn rights_match_the_table_on_3_7() {
-    Box::pin(check_table("3.7")).await;
-}
+test_each_version!(rights_match_the_table, check_table);

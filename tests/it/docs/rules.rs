@@ -1,70 +1,50 @@
-//! Evaluates the alert rules in `docs/guides/automation.md` on the metrics files of real runs, with the engine of Prometheus
-//! (tests/mixin).
+//! Evaluates the alert rules in `docs/guides/automation.md` on the metrics files of real runs, with promtool.
 
-use std::collections::BTreeSet;
 use std::fs;
 use std::process::Command;
 
-use etcdtop::lab::binaries::cache_folder;
-use serde_json::{Value, json};
+use itertools::Itertools;
+use serde_json::json;
 
 use super::page;
+use crate::packaging::{run_successfully, tool};
+use crate::support::cluster::TestCluster;
+use crate::support::job::JobHost;
 
-/// Reads the alerts of the page in the format of `mixin-eval`.
-fn rules() -> Vec<Value> {
-    let text = page("guides/automation.md");
-    let yaml = text.split("```yaml\n").nth(1).and_then(|t| t.split("```").next()).unwrap();
-    let mut rules: Vec<Value> = Vec::new();
-    for line in yaml.lines() {
-        let line = line.trim().trim_start_matches("- ");
-        let Some((key, value)) = line.split_once(": ") else { continue };
-        match key {
-            "alert" => rules.push(json!({"alert": value, "labels": {}})),
-            "expr" | "for" => rules.last_mut().unwrap()[key] = value.into(),
-            "labels" => {
-                let severity = value.trim_matches(['{', '}']).strip_prefix("severity: ").unwrap();
-                rules.last_mut().unwrap()["labels"]["severity"] = severity.into();
-            }
-            _ => {}
-        }
-    }
-    assert!(rules.len() >= 5 && rules.iter().all(|r| r["expr"].is_string()), "{rules:?}");
-    rules
-}
-
-/// The alerts that fire `after` seconds after a run that wrote these files. There was a scrape in each minute of the last hour.
-fn firing(files: &[String], after: i64) -> BTreeSet<String> {
-    firing_on_hosts(&[("host", files)], after)
-}
-
-/// Like [`firing`], with the files of several hosts.
-fn firing_on_hosts(hosts: &[(&str, &[String])], after: i64) -> BTreeSet<String> {
+/// Checks which alerts fire `after` seconds after runs that wrote these files. Each host was scraped in each minute of the last hour.
+#[track_caller]
+fn expect_alerts(hosts: &[(&str, &[String])], after: i64, alerts: &[&str]) {
     let folder = tempfile::tempdir().unwrap();
-    let at = |name: &str| folder.path().join(name);
-    fs::write(at("rules.json"), json!({"groups": [{"rules": rules()}]}).to_string()).unwrap();
-    let now = jiff::Timestamp::now().as_second() + after;
-    let mut scrapes = String::new();
-    for minute in (0..=60).rev() {
-        for (host, files) in hosts {
-            // The textfile collector exports all files of its folder.
-            scrapes += &format!("# scrape {host} {}\n{}\n", (now - 60 * minute) * 1000, files.concat());
+    let guide = page("guides/automation.md");
+    let rules = guide.split("```yaml\n").nth(1).and_then(|t| t.split("```").next()).unwrap();
+    fs::write(folder.path().join("rules.yaml"), rules).unwrap();
+    // The clock of promtool starts at 0.
+    let start = jiff::Timestamp::now().as_second() + after - 3_600;
+    let mut series = Vec::new();
+    for (host, files) in hosts {
+        // The textfile collector exports all files of its folder.
+        for line in shift_back(&files.concat(), start).lines().filter(|line| !line.starts_with('#')) {
+            let (name, value) = line.rsplit_once(' ').unwrap();
+            let name = name.replacen('{', &format!("{{instance=\"{host}\","), 1);
+            series.push(json!({"series": name, "values": vec![value; 61].join(" ")}));
         }
     }
-    fs::write(at("scrapes.txt"), scrapes).unwrap();
-    let evaluator = cache_folder().join("mixin/mixin-eval");
-    let output = Command::new(&evaluator)
-        .arg("--rules")
-        .arg(at("rules.json"))
-        .arg("--scrapes")
-        .arg(at("scrapes.txt"))
-        .output()
-        .unwrap_or_else(|e| panic!("{}: {e} (`make fetch` builds it)", evaluator.display()));
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    let report: Value = serde_json::from_slice(&output.stdout).unwrap();
-    let is_firing =
-        |alert: &&Value| alert["results"].as_array().is_some_and(|r| r.iter().any(|r| r["firing"] == true));
-    let alerts = report["alerts"].as_array().unwrap();
-    alerts.iter().filter(is_firing).map(|a| a["alert"].as_str().unwrap().to_owned()).collect()
+    let samples =
+        alerts.iter().map(|alert| json!({"labels": format!("{{alertname=\"{alert}\"}}"), "value": 1}));
+    let firing = json!({
+        "expr": "group by (alertname) (ALERTS{alertstate=\"firing\"})",
+        "eval_time": "1h",
+        "exp_samples": samples.collect::<Vec<_>>(),
+    });
+    let test = json!({"interval": "1m", "input_series": series, "promql_expr_test": [firing]});
+    fs::write(
+        folder.path().join("test.yaml"),
+        json!({"rule_files": ["rules.yaml"], "tests": [test]}).to_string(),
+    )
+    .unwrap();
+    run_successfully(
+        Command::new(tool("promtool")).args(["test", "rules", "test.yaml"]).current_dir(folder.path()),
+    );
 }
 
 /// Changes the times in a metrics file, as if its run had been this number of seconds earlier.
@@ -78,26 +58,41 @@ fn shift_back(file: &str, seconds: i64) -> String {
     file.lines().map(line).collect()
 }
 
-fn set(names: &[&str]) -> BTreeSet<String> {
-    names.iter().map(|n| (*n).to_owned()).collect()
-}
-
-/// Checks which alerts fire. `good` are the files after successful runs, and `bad` is the file after a refused run.
-pub fn check_alerts(good: &[String], bad: &str) {
-    assert_eq!(firing(good, 0), set(&[]));
-    assert_eq!(firing(good, 2 * 86_400), set(&["EtcdSnapshotOld"]));
-    assert_eq!(firing(good, 4 * 86_400), set(&["EtcdSnapshotOld", "EtcdtopDefragmentationNotDone"]));
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-rest: promtool"]
+async fn alerts_fire_for_old_and_failed_runs() {
+    let cluster = TestCluster::new().await;
+    let job = JobHost::new(cluster.endpoints_text());
+    let run = async |code, args: &[&str]| {
+        let file = job.folder().join(format!("{}.prom", args[0]));
+        job.expect_exit(code, &[args, &["--metrics-file", file.to_str().unwrap()]].concat()).await;
+        let valid = Command::new(tool("promtool"))
+            .args(["check", "metrics"])
+            .stdin(fs::File::open(&file).unwrap())
+            .output()
+            .unwrap();
+        assert!(valid.status.success(), "{valid:?}");
+        let text = fs::read_to_string(file).unwrap();
+        let series =
+            text.lines().filter(|line| !line.starts_with('#')).map(|line| line.rsplit_once(' ').unwrap().0);
+        assert!(series.duplicates().next().is_none(), "{text}");
+        text
+    };
+    let good = [run(0, &["defrag", "--yes"]).await, run(0, &["snapshot", "save"]).await];
+    let bad = run(3, &["defrag", "--yes", "--read-only"]).await;
+    let expect = |files: &[String], after, alerts: &[&str]| expect_alerts(&[("host", files)], after, alerts);
+    expect(&good, 0, &[]);
+    expect(&good, 2 * 86_400, &["EtcdSnapshotOld"]);
+    expect(&good, 4 * 86_400, &["EtcdSnapshotOld", "EtcdtopDefragmentationNotDone"]);
     // The runs moved to another host. The old files on the former host must not fire alerts.
-    let former: Vec<_> = [&good[1], bad].map(|file| shift_back(file, 5 * 86_400)).into();
-    assert_eq!(firing_on_hosts(&[("former", &former), ("host", good)], 0), set(&[]));
-    assert!(firing(&former, 0).contains("EtcdSnapshotOld"));
-    let bad = bad.to_owned();
-    assert_eq!(firing(std::slice::from_ref(&bad), 0), set(&["EtcdtopRunFailed"]));
-    let unknown = bad.replace("command=\"defrag\"} 3\n", "command=\"defrag\"} 5\n");
-    assert_ne!(unknown, bad, "the file has no exit code 3");
-    assert_eq!(firing(&[unknown], 0), set(&["EtcdtopOutcomeUnknown", "EtcdtopRunFailed"]));
-    let stopped = bad.replace("command=\"defrag\"} 3\n", "command=\"defrag\"} 143\n");
-    assert_eq!(firing(&[stopped], 0), set(&[]), "a run that the user stopped is not a failure");
-    let unverified = good.concat().replace("how=\"full\"} 1", "how=\"no\"} 0");
-    assert_eq!(firing(&[unverified], 0), set(&["EtcdSnapshotNotVerified"]));
+    let former = [&good[1], &bad].map(|file| shift_back(file, 5 * 86_400));
+    expect_alerts(&[("former", &former), ("host", &good)], 0, &[]);
+    expect(&former[..1], 0, &["EtcdSnapshotOld"]);
+    let with_exit =
+        |code: u8| [bad.replace("command=\"defrag\"} 3\n", &format!("command=\"defrag\"}} {code}\n"))];
+    expect(&with_exit(3), 0, &["EtcdtopRunFailed"]);
+    expect(&with_exit(5), 0, &["EtcdtopOutcomeUnknown", "EtcdtopRunFailed"]);
+    // A run that the user stopped is not a failure.
+    expect(&with_exit(143), 0, &[]);
+    expect(&[good.concat().replace("how=\"full\"} 1", "how=\"no\"} 0")], 0, &["EtcdSnapshotNotVerified"]);
 }

@@ -23,7 +23,9 @@ fn healthy_members(host: &DocsHost) -> u64 {
 
 /// The cluster is healthy at first. Then a member hangs, a member is down, and in the end the quorum is lost.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-rest: older etcd"]
 async fn commands_run_on_healthy_and_failed_clusters() {
+    // The pages check an upgrade, so a newer version must exist.
     let mut cluster = TestCluster::with_version("3.6").await;
     fill(&cluster, 4, 8, 100);
     let service = real_object("Service");
@@ -86,16 +88,12 @@ async fn fill_up(cluster: &TestCluster, prefix: &str, keys: usize, bytes: usize)
 }
 
 async fn start_with_small_quota(members: usize) -> TestCluster {
-    let spec = LabClusterOptions {
-        members,
-        version: Some("3.6".into()),
-        quota: Some(Bytes(16 << 20)),
-        ..LabClusterOptions::default()
-    };
+    let spec = LabClusterOptions { members, quota: Some(Bytes(16 << 20)), ..LabClusterOptions::default() };
     TestCluster::start(spec).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-rest: slow"]
 async fn commands_run_on_a_cluster_with_nospace() {
     let cluster = start_with_small_quota(3).await;
     let mut host = DocsHost::new(&cluster);
@@ -129,7 +127,7 @@ fn write_password(host: &DocsHost, name: &str, password: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn commands_run_on_a_cluster_with_authentication() {
-    let cluster = TestCluster::with_stable_leader("3.6").await;
+    let cluster = TestCluster::new().await;
     fill(&cluster, 4, 4, 100);
     for args in
         [&["user", "add", "root:s3cret"][..], &["user", "grant-role", "root", "root"], &["auth", "enable"]]
@@ -171,8 +169,7 @@ fn tls_of(certs: &TestCerts, names: &[&str]) -> LabTls {
 async fn commands_run_on_a_cluster_with_certificates() {
     let certs = TestCerts::new();
     let tls = tls_of(&certs, &["127.0.0.1", "localhost", "etcd-1"]);
-    let spec =
-        LabClusterOptions { version: Some("3.6".into()), tls: Some(tls), ..LabClusterOptions::default() };
+    let spec = LabClusterOptions { tls: Some(tls), ..LabClusterOptions::default() };
     let cluster = TestCluster::start(spec).await;
     let mut host = DocsHost::new(&cluster);
     use_kubeadm_certificates(&mut host, &certs);
@@ -187,12 +184,7 @@ async fn commands_run_through_tunnels() {
     let certs = TestCerts::new();
     let tls = tls_of(&certs, &["127.0.0.1", "192.0.2.1", "192.0.2.2", "192.0.2.3", "etcd.example.com"]);
     let advertised = (1..=3).map(|i| format!("https://192.0.2.{i}:2379")).collect();
-    let spec = LabClusterOptions {
-        version: Some("3.6".into()),
-        tls: Some(tls),
-        advertised,
-        ..LabClusterOptions::default()
-    };
+    let spec = LabClusterOptions { tls: Some(tls), advertised, ..LabClusterOptions::default() };
     let cluster = TestCluster::start(spec).await;
     let mut host = DocsHost::new(&cluster);
     use_kubeadm_certificates(&mut host, &certs);

@@ -49,12 +49,7 @@ async fn status_with_expired_certificate(certs: &TestCerts) -> RunOutput {
 async fn tls_messages_match_the_table() {
     let certs = TestCerts::new();
     let (tls, server) = certs.mutual_tls();
-    let spec = LabClusterOptions {
-        members: 1,
-        version: Some("3.6".into()),
-        tls: Some(tls),
-        ..LabClusterOptions::default()
-    };
+    let spec = LabClusterOptions { members: 1, tls: Some(tls), ..LabClusterOptions::default() };
     let cluster = TestCluster::start(spec).await;
     let https = cluster.endpoints_text();
     let address = https.trim_start_matches("https://");

@@ -8,7 +8,7 @@ use etcdtop::model::Bytes;
 
 use super::writers::{hot_loop, recorded_keys};
 use super::{TEMP_DIR, options};
-use crate::support::cluster::TestCluster;
+use crate::support::cluster::{NEWEST, TestCluster};
 use crate::support::pty::Pty;
 use crate::support::wait_for;
 use crate::support::writes::client;
@@ -25,7 +25,7 @@ pub(super) fn wait_for_watchers(cluster: &TestCluster, count: u32) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn screen_leads_to_the_hot_key_and_watches_only_while_it_is_open() {
-    let cluster = TestCluster::start(options("3.6", 1)).await;
+    let cluster = TestCluster::start(options(NEWEST, 1)).await;
     let _load = hot_loop(client(&cluster).await);
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("recording").display().to_string();
@@ -58,7 +58,7 @@ async fn screen_leads_to_the_hot_key_and_watches_only_while_it_is_open() {
 #[tokio::test(flavor = "multi_thread")]
 async fn nospace_screen_leads_to_the_delete_of_one_resource() {
     let cluster =
-        TestCluster::start(LabClusterOptions { quota: Some(Bytes(2 << 20)), ..options("3.7", 1) }).await;
+        TestCluster::start(LabClusterOptions { quota: Some(Bytes(2 << 20)), ..options(NEWEST, 1) }).await;
     let mut client = client(&cluster).await;
     client.put("/registry/pods/shop/web", "", None).await.unwrap();
     let mut events = 0;

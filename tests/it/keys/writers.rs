@@ -11,7 +11,7 @@ use rustix::process::Signal;
 use tokio::task::JoinSet;
 
 use super::{options, pod, put_all, run};
-use crate::support::cluster::TestCluster;
+use crate::support::cluster::{NEWEST, TestCluster, test_each_version};
 use crate::support::job::JobHost;
 use crate::support::process::send;
 use crate::support::watch::PollWatch;
@@ -66,29 +66,28 @@ pub(super) fn hot_loop(client: Client) -> JoinSet<()> {
     }])
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn each_write_is_counted_once_on_all_versions() {
-    for version in ["3.4", "3.5", "3.6", "3.7"] {
-        let cluster = TestCluster::start(options(version, 1)).await;
-        let mut client = client(&cluster).await;
-        let (_poller, mut watcher, _) = start_watch(&cluster).await;
-        put_all(&client, (0..30).map(|i| format!("/registry/pods/ci/{i}")), &pod("kubelet", 500)).await;
-        for _ in 0..50 {
-            client.put("/registry/pods/shop/web", pod("hot", 500), None).await.unwrap();
-        }
-        client.put("/registry/secrets/a/b", "k8s:enc:aescbc:v1:key:x", None).await.unwrap();
-        client.delete("/registry/pods/ci/", Some(DeleteOptions::new().with_prefix())).await.unwrap();
-
-        let WriteReport { total, writers, missed, .. } = watch_until(&mut watcher, 111).await;
-        assert_eq!([total.creates, total.updates, total.deletes, missed], [32, 49, 30, 0], "{version}");
-        let writers: Vec<_> = writers.iter().map(|(w, counts)| (w.manager.raw(), counts.writes())).collect();
-        assert_eq!(writers, [("hot", 50), ("kubelet", 30)]);
+async fn count_writes(version: &str) {
+    let cluster = TestCluster::start(options(version, 1)).await;
+    let mut client = client(&cluster).await;
+    let (_poller, mut watcher, _) = start_watch(&cluster).await;
+    put_all(&client, (0..30).map(|i| format!("/registry/pods/ci/{i}")), &pod("kubelet", 500)).await;
+    for _ in 0..50 {
+        client.put("/registry/pods/shop/web", pod("hot", 500), None).await.unwrap();
     }
+    client.put("/registry/secrets/a/b", "k8s:enc:aescbc:v1:key:x", None).await.unwrap();
+    client.delete("/registry/pods/ci/", Some(DeleteOptions::new().with_prefix())).await.unwrap();
+
+    let WriteReport { total, writers, missed, .. } = watch_until(&mut watcher, 111).await;
+    assert_eq!([total.creates, total.updates, total.deletes, missed], [32, 49, 30, 0], "{version}");
+    let writers: Vec<_> = writers.iter().map(|(w, counts)| (w.manager.raw(), counts.writes())).collect();
+    assert_eq!(writers, [("hot", 50), ("kubelet", 30)]);
 }
+
+test_each_version!(each_write_is_counted_once, count_writes);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn writes_above_the_limit_are_counted_as_missed() {
-    let cluster = TestCluster::start(options("3.6", 1)).await;
+    let cluster = TestCluster::start(options(NEWEST, 1)).await;
     let mut client = client(&cluster).await;
     let (_poller, mut watcher, _) = start_watch(&cluster).await;
     watcher.max_bytes = 1_000;
@@ -111,7 +110,7 @@ async fn writes_above_the_limit_are_counted_as_missed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn watch_leaves_a_hung_member_and_counts_the_gap() {
-    let mut cluster = TestCluster::start(options("3.7", 3)).await;
+    let mut cluster = TestCluster::start(options(NEWEST, 3)).await;
     let (_poller, mut watcher, first) = start_watch(&cluster).await;
     let mut client = Client::connect([cluster.endpoints()[(first + 1) % 3].raw()], None).await.unwrap();
     assert_ne!(first, cluster.leader());
@@ -126,7 +125,7 @@ async fn watch_leaves_a_hung_member_and_counts_the_gap() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn hot_controller_is_named_and_recorded_without_its_keys() {
-    let cluster = TestCluster::start(options("3.7", 1)).await;
+    let cluster = TestCluster::start(options(NEWEST, 1)).await;
     let host = JobHost::new(cluster.endpoints_text());
     let _load = hot_loop(client(&cluster).await);
     let [plain, named, hidden] = ["a", "b", "c"].map(|name| host.folder().join(name).display().to_string());

@@ -27,6 +27,7 @@ fn field(package: &Path, name: &str) -> String {
 }
 
 #[test]
+#[ignore = "make test-rest: dpkg"]
 fn package_has_all_files() {
     let folder = tempfile::tempdir().unwrap();
     let package = build(folder.path());
@@ -87,6 +88,7 @@ fn package_has_all_files() {
 
 /// The dependencies match the symbols that the program uses.
 #[test]
+#[ignore = "make test-rest: dpkg"]
 fn package_depends_on_linked_libraries() {
     let folder = tempfile::tempdir().unwrap();
     let package = build(folder.path());
@@ -95,10 +97,8 @@ fn package_depends_on_linked_libraries() {
         depends.split(", ").find_map(|d| d.strip_prefix(&format!("{library} (>= "))?.strip_suffix(')'))
     };
     assert!(version_of("libc6").is_some_and(|v| v.starts_with("2.")), "{depends}");
-    let Some(shlibdeps) = in_path("dpkg-shlibdeps") else {
-        eprintln!("dpkg-shlibdeps is not installed: the versions of the dependencies were not compared");
-        return;
-    };
+    let shlibdeps =
+        in_path("dpkg-shlibdeps").expect("dpkg-shlibdeps is missing: install the package dpkg-dev");
     let source = tempfile::tempdir().unwrap();
     fs::create_dir(source.path().join("debian")).unwrap();
     fs::write(
@@ -118,6 +118,7 @@ fn package_depends_on_linked_libraries() {
 }
 
 #[test]
+#[ignore = "make test-rest: dpkg"]
 fn package_build_is_reproducible() {
     let folders = [tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap()];
     let [one, two] = folders.each_ref().map(|f| fs::read(build(f.path())).unwrap());
@@ -141,6 +142,7 @@ fn installed_files(root: &Path) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "make test-rest: dpkg"]
 fn package_installs_runs_and_is_removed_completely() {
     let folder = tempfile::tempdir().unwrap();
     let package = build(folder.path());
@@ -218,6 +220,7 @@ fn package_installs_runs_and_is_removed_completely() {
 
 /// The version of the package must be that of the program.
 #[test]
+#[ignore = "make test-rest: dpkg"]
 fn package_build_refuses_another_program() {
     let folder = tempfile::tempdir().unwrap();
     let output = Command::new(root().join("scripts/build-deb"))

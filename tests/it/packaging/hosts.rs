@@ -3,15 +3,15 @@
 
 use std::collections::BTreeMap;
 
-use etcdtop::lab::{Binaries, LabClusterOptions};
+use etcdtop::lab::LabClusterOptions;
 use serde_json::Value;
 
 use super::{manifests, read, units};
 use crate::cli::{RunOutput, json};
-use crate::restore_member::install;
 use crate::support::certs::TestCerts;
-use crate::support::cluster::{TestCluster, stable_leader_args};
+use crate::support::cluster::{NEWEST, TestCluster, binaries};
 use crate::support::host::{HostCommand, TestHost};
+use crate::support::process::install;
 
 const PKI: &str = "/etc/kubernetes/pki/etcd";
 
@@ -79,15 +79,11 @@ fn kubeadm(cluster: &TestCluster, certs: &TestCerts, client: &crate::support::ce
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-rest: user namespaces"]
 async fn backup_jobs_run_on_a_control_plane() {
     let certs = TestCerts::new();
     let (tls, client) = certs.mutual_tls();
-    let spec = LabClusterOptions {
-        version: Some("3.7".into()),
-        tls: Some(tls),
-        extra_args: stable_leader_args(),
-        ..LabClusterOptions::default()
-    };
+    let spec = LabClusterOptions { tls: Some(tls), ..LabClusterOptions::default() };
     let mut cluster = TestCluster::start(spec).await;
     let host = kubeadm(&cluster, &certs, &client);
     let saved = || json(&sudo(&host, &["snapshot", "list", "-o", "json"])).as_array().unwrap().clone();
@@ -139,6 +135,7 @@ async fn backup_jobs_run_on_a_control_plane() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-rest: user namespaces"]
 async fn drill_jobs_run_with_only_etcd_and_etcdutl() {
     let endpoints = TestCluster::shared_single().await.endpoints_text();
     let host = TestHost::new();
@@ -146,7 +143,7 @@ async fn drill_jobs_run_with_only_etcd_and_etcdutl() {
     host.write_file("/var/lib/etcdtop/snapshots/a.db", snapshot, 0o600, 0);
     let missing = service(&host, "etcdtop-drill.service", &[]);
     assert!(missing.code == 1 && missing.err.contains("/usr/local/bin"), "{}", missing.all());
-    let binaries = Binaries::find(Some("3.7")).unwrap();
+    let binaries = binaries(NEWEST);
     std::fs::create_dir_all(host.path("/usr/local/bin")).unwrap();
     for program in [binaries.etcd, binaries.etcdutl.unwrap()] {
         install(&program, &host.path("/usr/local/bin"));
@@ -178,6 +175,7 @@ const DISTRIBUTIONS: [(&str, &str, [&str; 3], u32); 4] = [
 
 /// A simulated pod has only the mounted files, with their owner, and the capabilities of its container.
 #[test]
+#[ignore = "make test-rest: user namespaces"]
 fn cronjobs_find_and_read_the_certificates_of_their_distribution() {
     for (distribution, folder, names, owner) in DISTRIBUTIONS {
         let node = TestHost::new();

@@ -95,6 +95,7 @@ fn kubectl_gets_completions() {
 }
 
 #[test]
+#[ignore = "make test-rest: kubectl"]
 fn kubectl_runs_the_plugin() {
     let (folder, kubectl) = (installed(), tool("kubectl"));
     let version = run_successfully(with_path(&kubectl, folder.path()).args(["etcdtop", "--version"]));

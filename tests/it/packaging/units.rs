@@ -299,13 +299,11 @@ fn copy_units(change: impl Fn(&str) -> String) -> (tempfile::TempDir, Vec<PathBu
     (folder, units)
 }
 
-/// Only on machines with systemd. The other tests check the same properties everywhere.
 #[test]
+#[ignore = "make test-rest: systemd-analyze"]
 fn systemd_accepts_each_unit() {
-    let Some(analyze) = in_path("systemd-analyze") else {
-        eprintln!("systemd-analyze is not installed: systemd did not check the units");
-        return;
-    };
+    let analyze =
+        in_path("systemd-analyze").expect("systemd-analyze is missing: install the package systemd");
     let verify = |units: &[PathBuf]| {
         let output = Command::new(&analyze).args(["verify", "--man=no"]).args(units).output().unwrap();
         (output.status.success(), output_text(&output))

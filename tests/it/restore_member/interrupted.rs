@@ -7,7 +7,7 @@ use rustix::process::Signal;
 
 use super::{POD, RestoreHost, restore_folders, retry};
 use crate::restore::NAMESPACE;
-use crate::support::cluster::TestCluster;
+use crate::support::cluster::{NEWEST, TestCluster};
 use crate::support::process::compile_library;
 use crate::support::pty::Pty;
 
@@ -84,12 +84,12 @@ async fn interrupt_each_step(version: &str, signal: Signal) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn restore_continues_after_a_kill_at_each_step() {
-    Box::pin(interrupt_each_step("3.6", Signal::KILL)).await;
+    Box::pin(interrupt_each_step(NEWEST, Signal::KILL)).await;
 }
 
 /// A lost terminal sends SIGHUP.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "further etcd versions"]
+#[ignore = "make test-rest: older etcd"]
 async fn restore_of_each_version_continues_after_a_kill_or_hangup() {
     for version in ["3.7", "3.6", "3.5", "3.4"] {
         for signal in [Signal::KILL, Signal::HUP] {

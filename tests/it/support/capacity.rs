@@ -3,6 +3,8 @@
 //! Most tests wait more than they compute, so many of them can run at once. But each member needs some CPU time and
 //! writes to the disk. With too many members, clusters lose their leaders and tests fail. Learners, restore drills and
 //! the shared clusters are not counted.
+//!
+//! A test in the module `alone` reserves all members.
 
 use std::collections::BTreeSet;
 use std::io::Write;
@@ -16,10 +18,11 @@ const MEMBERS_PER_CORE: usize = 10;
 /// The number of members that the largest test starts.
 const MIN_MEMBERS: usize = 9;
 
-static FREE: LazyLock<Semaphore> = LazyLock::new(|| {
+static CAPACITY: LazyLock<usize> = LazyLock::new(|| {
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
-    Semaphore::new((cores * MEMBERS_PER_CORE).max(MIN_MEMBERS))
+    (cores * MEMBERS_PER_CORE).max(MIN_MEMBERS)
 });
+static FREE: LazyLock<Semaphore> = LazyLock::new(|| Semaphore::new(*CAPACITY));
 /// Names of the tests that hold a reservation.
 static HOLDERS: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
 
@@ -38,6 +41,7 @@ pub async fn reserve(members: usize) -> Reservation {
     let test = std::thread::current().name().unwrap_or_default().to_owned();
     let is_first = HOLDERS.lock().unwrap_or_else(PoisonError::into_inner).insert(test.clone());
     assert!(is_first, "{test} already has a reservation: reserve all members at once");
+    let members = if test.starts_with("alone::") { *CAPACITY } else { members };
     let permit = FREE.acquire_many(members.try_into().unwrap()).await.unwrap();
     Reservation { _permit: permit, test, started_at: Instant::now() }
 }

@@ -14,9 +14,49 @@ pub fn program() -> PathBuf {
     PathBuf::from(env!("CARGO_BIN_EXE_etcdtop"))
 }
 
-/// etcd flags with long timeouts, so that no election starts when the machine is busy.
+/// The only version of etcd that `make test` needs.
+pub const NEWEST: &str = "3.7";
+
+/// The programs of a version of etcd, such as `3.6`.
+///
+/// # Panics
+/// If they are missing, or if a test of `make test` asks for another version than [`NEWEST`].
+pub fn binaries(version: &str) -> Binaries {
+    if version != NEWEST {
+        super::require_test_rest(&format!("etcd {version}"));
+    }
+    Binaries::find(Some(version)).unwrap_or_else(|e| panic!("{e}"))
+}
+
+/// Defines one test for each version of etcd. `$check` is an async function that takes the version.
+macro_rules! test_each_version {
+    ($name:ident, $check:ident) => {
+        mod $name {
+            $crate::support::cluster::test_each_version!(@ on_3_4, "3.4", $check, ignore = "make test-rest: older etcd");
+            $crate::support::cluster::test_each_version!(@ on_3_5, "3.5", $check, ignore = "make test-rest: older etcd");
+            $crate::support::cluster::test_each_version!(@ on_3_6, "3.6", $check, ignore = "make test-rest: older etcd");
+            $crate::support::cluster::test_each_version!(@ on_3_7, "3.7", $check);
+        }
+    };
+    (@ $name:ident, $version:literal, $check:ident $(, $attribute:meta)?) => {
+        #[tokio::test(flavor = "multi_thread")]
+        $(#[$attribute])?
+        async fn $name() {
+            Box::pin(super::$check($version)).await;
+        }
+    };
+}
+pub(crate) use test_each_version;
+
+/// etcd flags with long timeouts, so that no election starts when the machine is busy. Each cluster with several members has
+/// them. A single member would only start later, so a test sets them if it adds members.
 pub fn stable_leader_args() -> Vec<String> {
     ["--heartbeat-interval=500", "--election-timeout=5000"].map(String::from).to_vec()
+}
+
+/// The default timeouts of etcd, for tests that wait for elections or for leases that expire.
+pub fn fast_election_args() -> Vec<String> {
+    ["--heartbeat-interval=100", "--election-timeout=1000"].map(String::from).to_vec()
 }
 
 /// etcd flags for all test clusters. Without fsync, a stalled disk causes far fewer timeouts and elections, and a killed
@@ -34,7 +74,7 @@ pub struct TestCluster {
 /// has ended and need no reservation, so a test can use one in addition to its own cluster.
 static SHARED: [OnceCell<TestCluster>; 2] = [const { OnceCell::const_new() }; 2];
 
-fn members(spec: &LabClusterOptions) -> usize {
+pub(super) fn members(spec: &LabClusterOptions) -> usize {
     if spec.members == 0 { 3 } else { spec.members }
 }
 
@@ -67,7 +107,7 @@ impl TestCluster {
         (first, Self::start_with(second, reservation).await)
     }
 
-    /// Returns a healthy cluster of three members with etcd 3.6. Tests must not change it.
+    /// Returns a healthy cluster of three members. Tests must not change it.
     pub async fn shared() -> &'static Self {
         Self::shared_of(&SHARED[0], 3).await
     }
@@ -78,25 +118,20 @@ impl TestCluster {
     }
 
     async fn shared_of(cell: &'static OnceCell<Self>, members: usize) -> &'static Self {
-        let spec = LabClusterOptions {
-            members,
-            version: Some("3.6".into()),
-            extra_args: stable_leader_args(),
-            ..LabClusterOptions::default()
-        };
+        let spec = LabClusterOptions { members, ..LabClusterOptions::default() };
         cell.get_or_init(|| Self::start_with(spec, None)).await
     }
 
     /// Starts a single member from a snapshot, restored like `snapshot restore-plan` describes it for Kubernetes.
-    pub async fn restored(version: &str, snapshot: &str) -> Self {
+    pub async fn restored(snapshot: &str) -> Self {
         let spec = LabClusterOptions {
             members: 1,
-            version: Some(version.into()),
+            version: Some(NEWEST.into()),
             launcher: Some(program()),
             ..LabClusterOptions::default()
         };
         let reservation = Some(Arc::new(reserve(1).await));
-        let etcdutl = Binaries::find(Some(version)).unwrap().etcdutl.unwrap();
+        let etcdutl = binaries(NEWEST).etcdutl.unwrap();
         let restore = async |member: &LabMember| {
             let mut command = Command::new(&etcdutl);
             command.args(["snapshot", "restore", snapshot]).args(member.restore_flags());
@@ -111,27 +146,28 @@ impl TestCluster {
 
     async fn start_with(mut spec: LabClusterOptions, reservation: Option<Arc<Reservation>>) -> Self {
         spec.launcher = Some(program());
+        spec.binaries.get_or_insert_with(|| binaries(spec.version.as_deref().unwrap_or(NEWEST)));
+        let timeouts = if members(&spec) > 1 { stable_leader_args() } else { Vec::new() };
         // etcd uses the last value of a flag, so a test can override these.
-        spec.extra_args = DEFAULT_ARGS.into_iter().map(String::from).chain(spec.extra_args).collect();
-        let cluster = Box::pin(LabCluster::start(&spec)).await;
-        let cluster = cluster
-            .unwrap_or_else(|e| panic!("{e}\n(`make fetch` installs the etcd versions that the tests need)"));
+        spec.extra_args = [DEFAULT_ARGS.map(String::from).to_vec(), timeouts, spec.extra_args].concat();
+        let cluster = Box::pin(LabCluster::start(&spec)).await.unwrap_or_else(|e| panic!("{e}"));
         Self { cluster, _reservation: reservation }
     }
 
-    /// Starts three members that keep their leader when the machine is busy.
-    pub async fn with_stable_leader(version: &str) -> Self {
-        Self::start(LabClusterOptions {
-            version: Some(version.into()),
-            extra_args: stable_leader_args(),
-            ..LabClusterOptions::default()
-        })
-        .await
+    /// Starts three members of the newest etcd.
+    pub async fn new() -> Self {
+        Self::start(LabClusterOptions::default()).await
     }
 
-    /// Starts three members with the default timeouts of etcd.
+    /// Starts three members of this version.
     pub async fn with_version(version: &str) -> Self {
         Self::start(LabClusterOptions { version: Some(version.into()), ..LabClusterOptions::default() }).await
+    }
+
+    /// Like [`Self::new`], with [`fast_election_args`].
+    pub async fn with_fast_elections() -> Self {
+        Self::start(LabClusterOptions { extra_args: fast_election_args(), ..LabClusterOptions::default() })
+            .await
     }
 
     /// The name that etcdtop shows without a context: `etcd-` and the first four digits of the cluster id.

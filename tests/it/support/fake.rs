@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use etcd_client::proto::{
     PbAlarmRequest, PbAlarmResponse, PbClusterServer, PbClusterService, PbDefragmentRequest,
     PbDefragmentResponse, PbDowngradeRequest, PbDowngradeResponse, PbHashKvRequest, PbHashKvResponse,
-    PbHashRequest, PbHashResponse, PbMaintenanceServer, PbMaintenanceService, PbMemberAddRequest,
+    PbHashRequest, PbHashResponse, PbMaintenanceServer, PbMaintenanceService, PbMember, PbMemberAddRequest,
     PbMemberAddResponse, PbMemberListRequest, PbMemberListResponse, PbMemberPromoteRequest,
     PbMemberPromoteResponse, PbMemberRemoveRequest, PbMemberRemoveResponse, PbMemberUpdateRequest,
     PbMemberUpdateResponse, PbMoveLeaderRequest, PbMoveLeaderResponse, PbResponseHeader, PbSnapshotRequest,
@@ -39,6 +39,27 @@ pub struct FakeReplies {
     pub is_snapshot_stalled: bool,
     /// Revision and raft index increase by this number per second since this time, as if clients were writing.
     pub write_rate: Option<(Instant, f64)>,
+}
+
+impl FakeReplies {
+    /// A healthy cluster of one member, for tests of keys and dialogs.
+    pub fn single_member() -> Self {
+        let status = PbStatusResponse {
+            header: Some(header(1, 0xc1c1)),
+            version: "3.7.3".into(),
+            leader: 1,
+            raft_index: 9,
+            raft_applied_index: 9,
+            raft_term: 2,
+            db_size: 8_192,
+            db_size_in_use: 4_096,
+            db_size_quota: 2 << 30,
+            ..PbStatusResponse::default()
+        };
+        let member = PbMember { id: 1, name: "m1".into(), ..PbMember::default() };
+        let members = PbMemberListResponse { header: None, members: vec![member] };
+        Self { status: Some(Ok(status)), members: Some(Ok(members)), ..Self::default() }
+    }
 }
 
 /// The header of a response.

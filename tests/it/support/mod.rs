@@ -6,14 +6,17 @@ pub mod clock;
 pub mod cluster;
 pub mod diagnosis_watch;
 pub mod fake;
+pub mod held_call;
 pub mod host;
 pub mod job;
+pub mod lab;
 pub mod learner;
 pub mod operate;
 pub mod process;
 pub mod proxy;
 pub mod pty;
 mod pty_process;
+pub mod stalled_defragmentation;
 pub mod watch;
 pub mod writes;
 
@@ -41,6 +44,12 @@ pub fn wait_for<T>(what: &str, mut check: impl FnMut() -> Option<T>) -> T {
         assert!(Instant::now() < deadline, "timed out waiting for {what}");
         std::thread::sleep(Duration::from_millis(20));
     }
+}
+
+/// Fails a test of `make test` that uses a tool of `make test-rest`, also on a machine that has the tool.
+pub fn require_test_rest(tool: &str) {
+    let is_rest = std::env::args().any(|arg| arg == "--ignored" || arg == "--include-ignored");
+    assert!(is_rest, "make test has no {tool}: mark this test with #[ignore]");
 }
 
 /// Environment variables to set (`Some`) or to remove (`None`). With them, a test does not use the configuration of this

@@ -36,3 +36,8 @@ pub fn compile_library(name: &str, library: &Path) {
     let compiled = Command::new("cc").args(["-shared", "-fPIC", &source, "-o"]).arg(library).status();
     assert!(compiled.is_ok_and(|status| status.success()), "cc is needed to compile {source}");
 }
+
+/// Another process writes the program. Otherwise the child of another test could inherit the open file, and it could not be run.
+pub fn install(from: &Path, to: &Path) {
+    assert!(Command::new("install").args([from, to]).status().unwrap().success());
+}

@@ -3,10 +3,14 @@
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use etcdtop::lab::LabClusterOptions;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, JoinSet};
+
+use super::cluster::{TestCluster, members};
+use super::held_call::{CallReader, SharedHoldRule};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ProxyFault {
@@ -38,11 +42,31 @@ pub async fn peer_proxies() -> (Vec<FaultProxy>, Vec<(u16, String)>) {
     (proxies, peers)
 }
 
+/// Starts a cluster with a proxy for each member. The members advertise the proxies as their client URLs.
+pub async fn behind_proxies(options: LabClusterOptions) -> (TestCluster, Vec<FaultProxy>) {
+    let mut proxies = Vec::new();
+    for _ in 0..members(&options) {
+        proxies.push(FaultProxy::without_target().await);
+    }
+    let advertised = proxies.iter().map(|p| format!("http://{}", p.address)).collect();
+    let cluster = TestCluster::start(LabClusterOptions { advertised, ..options }).await;
+    for (proxy, member) in proxies.iter().zip(cluster.members()) {
+        proxy.set_target(member.client.raw().trim_start_matches("http://").to_owned());
+    }
+    (cluster, proxies)
+}
+
+/// The value of `--endpoints` for these proxies.
+pub fn endpoints_of(proxies: &[FaultProxy]) -> String {
+    proxies.iter().map(|p| p.address.as_str()).collect::<Vec<_>>().join(",")
+}
+
 /// A running proxy. It stops when it is dropped.
 pub struct FaultProxy {
     pub address: String,
     fault: watch::Sender<ProxyFault>,
     targets: Arc<OnceLock<Vec<String>>>,
+    pub(super) hold_rule: SharedHoldRule,
     task: JoinHandle<()>,
 }
 
@@ -86,6 +110,8 @@ impl FaultProxy {
         let faults = fault.subscribe();
         let targets = Arc::new(OnceLock::<Vec<String>>::new());
         let targets_of_task = Arc::clone(&targets);
+        let hold_rule = SharedHoldRule::default();
+        let rule_of_task = Arc::clone(&hold_rule);
         let task = tokio::spawn(async move {
             let mut connections = JoinSet::new();
             let mut accepted = 0;
@@ -95,12 +121,13 @@ impl FaultProxy {
                         client,
                         targets[accepted % targets.len()].clone(),
                         faults.clone(),
+                        CallReader::new(Arc::clone(&rule_of_task)),
                     ));
                     accepted += 1;
                 }
             }
         });
-        Self { address, fault, targets, task }
+        Self { address, fault, targets, hold_rule, task }
     }
 
     /// Sets the target of a proxy that was started with [`Self::without_target`].
@@ -120,19 +147,22 @@ impl Drop for FaultProxy {
     }
 }
 
-async fn forward(client: TcpStream, target: String, faults: watch::Receiver<ProxyFault>) {
+async fn forward(client: TcpStream, target: String, faults: watch::Receiver<ProxyFault>, calls: CallReader) {
     let mut cut_faults = faults.clone();
     let cut = async move { cut_faults.wait_for(|f| *f == ProxyFault::Cut).await.map(drop) };
     let relay = async move {
         let server = TcpStream::connect(&target).await?;
+        client.set_nodelay(true)?;
+        server.set_nodelay(true)?;
         let (from_client, to_client) = client.into_split();
         let (from_server, to_server) = server.into_split();
-        let requests = pump(from_client, to_server, faults.clone(), &[ProxyFault::Blackhole]);
+        let requests = pump(from_client, to_server, faults.clone(), &[ProxyFault::Blackhole], Some(calls));
         let responses =
-            pump(from_server, to_client, faults, &[ProxyFault::Blackhole, ProxyFault::DropResponses]);
+            pump(from_server, to_client, faults, &[ProxyFault::Blackhole, ProxyFault::DropResponses], None);
         tokio::try_join!(requests, responses).map(drop)
     };
     tokio::select! {
+        biased;
         _ = cut => {}
         _ = relay => {}
     }
@@ -143,12 +173,16 @@ async fn pump(
     mut to: tokio::net::tcp::OwnedWriteHalf,
     mut faults: watch::Receiver<ProxyFault>,
     blocked_by: &[ProxyFault],
+    mut calls: Option<CallReader>,
 ) -> std::io::Result<()> {
     let mut bytes = vec![0; 32 << 10];
     loop {
         let n = from.read(&mut bytes).await?;
         if n == 0 {
             return to.shutdown().await;
+        }
+        if let Some(calls) = &mut calls {
+            calls.wait_for_release(&bytes[..n]).await;
         }
         let fault = *faults.borrow();
         if let ProxyFault::Delay(delay) = fault {

@@ -2,12 +2,12 @@
 
 use std::process::Command;
 
-use etcdtop::lab::{Binaries, LabClusterOptions};
+use etcdtop::lab::LabClusterOptions;
 use itertools::Itertools;
 use serde_json::{Value, json};
 
 use crate::docs::fields::check_documented;
-use crate::support::cluster::TestCluster;
+use crate::support::cluster::{TestCluster, binaries, fast_election_args};
 use crate::support::job::JobHost;
 use crate::support::{wait_for, wait_timeout};
 
@@ -17,15 +17,11 @@ const CHECK: [&str; 4] =
 const PATCHED: &str = "3.5-patched";
 
 async fn start(members: usize) -> (TestCluster, JobHost) {
-    let (version, extra_args) = (Some("3.5".into()), vec!["--unsafe-no-fsync".into()]);
+    let (version, extra_args) = (Some("3.5".into()), fast_election_args());
     let options = LabClusterOptions { members, version, extra_args, ..LabClusterOptions::default() };
     let cluster = TestCluster::start(options).await;
     let host = JobHost::new(cluster.endpoints_text());
     (cluster, host)
-}
-
-pub fn binaries(version: &str) -> Binaries {
-    Binaries::find(Some(version)).unwrap()
 }
 
 fn run(command: &mut Command) {
@@ -36,7 +32,17 @@ fn run(command: &mut Command) {
 async fn restart(cluster: &mut TestCluster, index: usize, version: &str) {
     cluster.shut_down(index).await;
     cluster.restart_as(index, binaries(version)).unwrap();
+    wait_healthy(cluster).await;
+}
+
+/// Afterwards all members have applied the same entries.
+async fn wait_healthy(cluster: &TestCluster) {
     cluster.wait_ready(wait_timeout()).await.unwrap();
+    for endpoint in cluster.members().iter().map(|member| member.client.raw()) {
+        let read =
+            || Command::new(&cluster.binaries().etcdctl).args(["get", "x", "--endpoints", endpoint]).output();
+        wait_for("a linearizable read", || read().unwrap().status.success().then_some(()));
+    }
 }
 
 /// Stops the first member, and starts 3.6 with a copy of its data. The next start uses the original again.
@@ -69,7 +75,7 @@ async fn restore_with_3_4(cluster: &mut TestCluster) {
         run(Command::new(binaries("3.4").etcdctl).args(["snapshot", "restore", &file]).args(flags));
     }
     (0..cluster.members().len()).for_each(|index| cluster.restart(index).unwrap());
-    cluster.wait_ready(wait_timeout()).await.unwrap();
+    wait_healthy(cluster).await;
 }
 
 fn expect_crash(cluster: &TestCluster, reason: &str) {
@@ -94,20 +100,16 @@ fn findings(report: &Value) -> impl Iterator<Item = &Value> {
     all.filter(|f| f["severity"] != "note")
 }
 
-/// Repeats the check until it has exactly this result: a busy machine can add findings about health.
+/// Runs the check, and compares its exit code and the names of its findings.
 async fn expect(host: &JobHost, flags: &[&str], code: i32, names: &str) -> Value {
-    let deadline = std::time::Instant::now() + wait_timeout();
-    loop {
-        let output = host.run(&[&CHECK, flags, &["-o", "json"]].concat()).await;
-        let report = crate::cli::json(&output);
-        if output.code == code && findings(&report).map(|f| f["name"].as_str().unwrap()).join(" ") == names {
-            return report;
-        }
-        assert!(std::time::Instant::now() < deadline, "expected {code}, {names}: {}", output.all());
-    }
+    let output = host.expect_exit(code, &[&CHECK, flags, &["-o", "json"]].concat()).await;
+    let report = crate::cli::json(&output);
+    assert_eq!(findings(&report).map(|f| f["name"].as_str().unwrap()).join(" "), names, "{}", output.all());
+    report
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-rest: older etcd"]
 async fn member_from_before_a_restore_is_named_until_it_is_repaired() {
     let (mut cluster, host) = start(1).await;
     expect(&host, &[], 2, "patch_too_old no_backup").await;
@@ -137,18 +139,22 @@ async fn member_from_before_a_restore_is_named_until_it_is_repaired() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-rest: older etcd"]
 async fn member_that_was_upgraded_before_the_repair_is_named() {
     let (mut cluster, host) = start(2).await;
     restore_with_3_4(&mut cluster).await;
     restart(&mut cluster, 0, PATCHED).await;
     restart(&mut cluster, 1, "3.6").await;
-    let deadline = std::time::Instant::now() + wait_timeout();
-    while !host.run(&CHECK).await.out.contains("critical  m2 runs 3.6, and its member list differs") {
-        assert!(std::time::Instant::now() < deadline, "{}", host.run(&CHECK).await.all());
-    }
+    let table = host.expect_exit(2, &CHECK).await;
+    // The two members report different lists, and m2 has a name in only one of them.
+    let names = ["m2", cluster.members()[1].client.raw().trim_start_matches("http://")];
+    let is_named =
+        |name| table.out.contains(&format!("critical  {name} runs 3.6, and its member list differs"));
+    assert!(names.into_iter().any(is_named), "{}", table.all());
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-rest: older etcd"]
 async fn promoted_learners_are_named_until_they_are_repaired() {
     let (mut cluster, host) = start(1).await;
     for expected in ["patch_too_old no_backup", "patch_too_old no_backup role_changes"] {
@@ -170,6 +176,7 @@ async fn promoted_learners_are_named_until_they_are_repaired() {
             let _ = cluster.try_etcdctl(&["member", "promote", &id]);
             (!etcdctl(&cluster, &["member", "list"]).contains("true")).then_some(())
         });
+        wait_healthy(&cluster).await;
     }
     expect(&host, &[], 2, "patch_too_old no_backup role_changes role_changes too_many_learners").await;
     try_3_6(&mut cluster).await;
@@ -178,8 +185,6 @@ async fn promoted_learners_are_named_until_they_are_repaired() {
 
     for index in [2, 1, 0] {
         restart(&mut cluster, index, PATCHED).await;
-        // After this, all members have applied the entry that it sent.
-        etcdctl(&cluster, &["endpoint", "health"]);
     }
     // The update alone is not enough: m1 still had the defect when the others started.
     expect(&host, &[], 2, "no_backup role_changes role_changes too_many_learners").await;
@@ -199,6 +204,7 @@ async fn promoted_learners_are_named_until_they_are_repaired() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-rest: older etcd"]
 async fn v2_keys_are_named_until_they_are_deleted() {
     let (mut cluster, host) = start(1).await;
     let v2 = |cluster: &TestCluster, args: &[&str]| {

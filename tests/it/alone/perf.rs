@@ -9,15 +9,13 @@ use serde_json::Value;
 
 use crate::cli::json;
 use crate::docs::fields::check_documented;
-use crate::support::cluster::{TestCluster, stable_leader_args};
+use crate::support::cluster::{NEWEST, TestCluster};
 use crate::support::job::{JobHost, RunningProgram};
 use crate::support::process::send;
 use crate::support::proxy::{FaultProxy, ProxyFault};
 use crate::support::wait_for;
 
 const PREFIX: &str = "etcdtop/check-perf/";
-/// A stall of the machine looks like a hung member, and the check then stops by itself.
-const ATTEMPTS: usize = 6;
 
 struct PerfTest {
     job: JobHost,
@@ -36,7 +34,6 @@ impl PerfTest {
             members,
             version: Some(version.into()),
             quota: Some(Bytes(256 << 20)),
-            extra_args: [stable_leader_args(), vec!["--unsafe-no-fsync".into()]].concat(),
             ..LabClusterOptions::default()
         };
         let cluster = TestCluster::start(spec).await;
@@ -56,40 +53,23 @@ impl PerfTest {
     /// The report of a check that wrote for its whole duration.
     async fn complete(&self, args: &[&str]) -> Value {
         let args = [&["check", "perf", "--duration", "1s", "-o", "json"], args].concat();
-        let mut report = Value::Null;
-        for _ in 0..ATTEMPTS {
-            report = json(&self.job.run(&args).await);
-            if report["perf"].is_object() {
-                return report;
-            }
-        }
-        panic!("{report}");
+        let report = json(&self.job.run(&args).await);
+        assert!(report["perf"].is_object(), "{report}");
+        report
     }
 
-    /// Returns when the check has written keys. The process is not reaped, so it can always get a signal.
+    /// Returns when the check has written keys.
     async fn start_writing(&self, duration: &str) -> RunningProgram {
-        for _ in 0..ATTEMPTS {
-            let mut running =
-                self.job.start(&["check", "perf", "--duration", duration, "--confirm", &self.name]);
-            while running.child.try_wait().unwrap().is_none() {
-                tokio::time::sleep(Duration::from_millis(300)).await;
-                if self.key_count() > 0 {
-                    return running;
-                }
-            }
-        }
-        panic!("the check wrote no keys: {:?}", self.job.journal());
+        let mut running = self.job.start(&["check", "perf", "--duration", duration, "--confirm", &self.name]);
+        running.wait_for_event("the start of the check", |e| e["event"] == "step_begins").await;
+        wait_for("the first keys", || (self.key_count() > 0).then_some(()));
+        running
     }
 
     /// Kills a check so that keys are left.
     async fn kill_check(&self, duration: &str) {
-        for _ in 0..ATTEMPTS {
-            self.start_writing(duration).await.child.kill().await.unwrap();
-            if self.key_count() > 0 {
-                return;
-            }
-        }
-        panic!("no keys are left");
+        self.start_writing(duration).await.child.kill().await.unwrap();
+        assert!(self.key_count() > 0, "no keys are left");
     }
 }
 
@@ -115,11 +95,11 @@ async fn complete_then_lose_a_member(version: &str, member: fn(&TestCluster) -> 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn keys_are_removed_at_the_end_and_when_a_follower_is_lost() {
-    complete_then_lose_a_member("3.6", TestCluster::follower).await;
+    complete_then_lose_a_member(NEWEST, TestCluster::follower).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by make test-rest"]
+#[ignore = "make test-rest: slow"]
 async fn keys_are_removed_when_the_leader_is_lost_on_every_version() {
     for version in ["3.4", "3.5", "3.6", "3.7"] {
         complete_then_lose_a_member(version, TestCluster::leader).await;
@@ -128,7 +108,7 @@ async fn keys_are_removed_when_the_leader_is_lost_on_every_version() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn mistakes_write_nothing() {
-    let test = PerfTest::start("3.6", 1).await;
+    let test = PerfTest::start(NEWEST, 1).await;
     test.cluster.etcdctl(&["put", "/registry/pods/default/a", "x"]);
     test.cluster.etcdctl(&["put", "jobs/a", "x"]);
     for (exit, args, text) in [
@@ -148,22 +128,18 @@ async fn mistakes_write_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-rest: slow"]
 async fn signal_removes_only_the_own_keys_and_a_kill_is_reported() {
-    let test = PerfTest::start("3.6", 1).await;
+    let test = PerfTest::start(NEWEST, 1).await;
     let other_key = format!("{PREFIX}other");
     for (signal, code) in [(Signal::INT, 130), (Signal::HUP, 129)] {
-        for attempt in 1.. {
-            let running = test.start_writing("5m").await;
-            test.cluster.etcdctl(&["put", &other_key, "x"]);
-            send(running.pid(), signal);
-            let (exit, _, errors) = running.wait_for_exit().await;
-            assert_eq!(test.cluster.etcdctl(&["del", &other_key]).trim(), "1");
-            assert_eq!(test.key_count(), 0, "{errors}");
-            if exit == code {
-                break;
-            }
-            assert!(attempt < ATTEMPTS, "{exit}: {errors}");
-        }
+        let running = test.start_writing("5m").await;
+        test.cluster.etcdctl(&["put", &other_key, "x"]);
+        send(running.pid(), signal);
+        let (exit, _, errors) = running.wait_for_exit().await;
+        assert_eq!(test.cluster.etcdctl(&["del", &other_key]).trim(), "1");
+        assert_eq!(test.key_count(), 0, "{errors}");
+        assert_eq!(exit, code, "{errors}");
     }
     let next = test.job.run(&["check", "perf", "--dry-run"]).await.err;
     assert!(!next.contains("interrupted"), "{next}");
@@ -173,9 +149,9 @@ async fn signal_removes_only_the_own_keys_and_a_kill_is_reported() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by make test-rest"]
+#[ignore = "make test-rest: slow"]
 async fn keys_of_a_killed_check_expire() {
-    let test = PerfTest::start("3.5", 1).await;
+    let test = PerfTest::start(NEWEST, 1).await;
     test.kill_check("5s").await;
     wait_for("the expiry", || (test.key_count() == 0).then_some(()));
     test.complete(&["--yes"]).await;
@@ -184,9 +160,9 @@ async fn keys_of_a_killed_check_expire() {
 
 /// With 500 writes at a time, the delay allows 5,000 writes a second at most.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by make test-rest"]
+#[ignore = "make test-rest: slow"]
 async fn slow_network_fails_the_check() {
-    let mut test = PerfTest::start("3.6", 1).await;
+    let mut test = PerfTest::start(NEWEST, 1).await;
     let proxy = FaultProxy::to(test.cluster.endpoints_text().trim_start_matches("http://").into()).await;
     proxy.set(ProxyFault::Delay(Duration::from_millis(100)));
     test.job = JobHost::new(&proxy.address);
@@ -196,7 +172,7 @@ async fn slow_network_fails_the_check() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "run by make test-rest"]
+#[ignore = "make test-rest: slow"]
 async fn role_for_the_prefix_is_enough_on_every_version() {
     for version in ["3.4", "3.5", "3.6", "3.7"] {
         let cluster = crate::docs::rights::start_with_authentication(version).await;

@@ -1,0 +1,71 @@
+//! The thresholds that etcdtop shares with etcd's mixin: `contrib/mixin/alerts/alerts.libsonnet` of etcd 3.6.10.
+
+use super::history_tests::{found, history_of, severities};
+use crate::model::metrics::{GrpcMethod, Histogram, MethodStats};
+use crate::model::{Bytes, MemberId, MemberView, Severity};
+
+/// Makes a member report a value, after it has run for some seconds.
+type SetValue = fn(&mut MemberView, u64, u64);
+
+/// Ten observations per second whose p99 is just below `milliseconds`.
+fn histogram(milliseconds: u64, seconds: u64) -> Histogram {
+    let bound = std::time::Duration::from_millis(milliseconds).as_secs_f64();
+    let count = seconds * 10;
+    Histogram { buckets: vec![(bound - 0.001, 0), (bound, count), (f64::INFINITY, count)], sum: 0.0 }
+}
+
+fn set_calls(member: &mut MemberView, handled: u64, failed: u64, handling: Option<Histogram>) {
+    let calls = MethodStats { handled, failed, handling, stream: false };
+    member.metrics_mut().methods = vec![(GrpcMethod("KV/Put".into()), calls)];
+}
+
+fn set_sizes(member: &mut MemberView, db_size: u64, in_use: u64) {
+    let status = member.status.as_mut().unwrap();
+    (status.db_size, status.db_size_in_use) = (Some(Bytes(db_size << 20)), Some(Bytes(in_use << 20)));
+    status.db_quota = Some(Bytes(1_000 << 20));
+}
+
+#[test]
+fn findings_start_at_the_thresholds_of_the_mixin() {
+    use Severity::{Critical, Warning};
+    let fsync: SetValue = |m, ms, s| m.metrics_mut().wal_fsync = Some(histogram(ms, s));
+    let commit: SetValue = |m, ms, s| m.metrics_mut().backend_commit = Some(histogram(ms, s));
+    let rtt: SetValue = |m, ms, s| m.metrics_mut().peer_rtt = vec![(first_member(), histogram(ms, s))];
+    let request: SetValue = |m, ms, s| set_calls(m, s * 10, 0, Some(histogram(ms, s)));
+    let failed: SetValue = |m, per_mille, s| set_calls(m, s * 1_000, s * per_mille, None);
+    let proposals: SetValue = |m, per_second, s| m.metrics_mut().proposals_failed = Some(s * per_second);
+    let elections: SetValue = |m, count, s| m.metrics_mut().leader_changes = Some(1 + (s / 100).min(count));
+    let db_size: SetValue = |m, mib, _| set_sizes(m, mib, mib);
+    let free: SetValue = |m, mib, _| set_sizes(m, 600, 600 - mib);
+    let in_use: SetValue = |m, mib, _| set_sizes(m, 600, mib);
+    // The alert of the mixin, the rule, its severity, the highest value without it, and the lowest value with it.
+    for (alert, rule, severity, set_value, below, above) in [
+        ("etcdHighFsyncDurations", "fsync_slow", Warning, fsync, 500, 501),
+        ("etcdHighFsyncDurations", "fsync_slow", Critical, fsync, 1_000, 1_001),
+        ("etcdHighCommitDurations", "commit_slow", Warning, commit, 250, 251),
+        ("etcdMemberCommunicationSlow", "rtt_slow", Warning, rtt, 150, 151),
+        ("etcdGRPCRequestsSlow", "requests_slow", Critical, request, 150, 151),
+        ("etcdHighNumberOfFailedGRPCRequests", "requests_failed", Warning, failed, 10, 11),
+        ("etcdHighNumberOfFailedGRPCRequests", "requests_failed", Critical, failed, 50, 51),
+        ("etcdHighNumberOfFailedProposals", "proposals_failed", Warning, proposals, 5, 6),
+        ("etcdHighNumberOfLeaderChanges", "leader_changes", Warning, elections, 3, 4),
+        ("etcdDatabaseQuotaLowSpace", "quota_nearly_full", Critical, db_size, 950, 951),
+        ("etcdDatabaseHighFragmentationRatio", "fragmented", Warning, free, 300, 301),
+        ("etcdDatabaseHighFragmentationRatio", "fragmented", Warning, in_use, 100, 101),
+    ] {
+        for (value, is_expected) in [(below, false), (above, true)] {
+            let history =
+                history_of(900, 15, |s, view| set_value(&mut view.members[1], value, s.unsigned_abs()));
+            let found = found(&history);
+            assert_eq!(
+                severities(&found, rule).contains(&severity),
+                is_expected,
+                "{alert} at {value}: {found:#?}"
+            );
+        }
+    }
+}
+
+fn first_member() -> MemberId {
+    crate::testing::healthy(1).members[0].id.unwrap()
+}
