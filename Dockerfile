@@ -17,8 +17,8 @@ COPY . .
 # compiler is needed. Since glibc 2.34, name resolution works in static programs (files and DNS). --target keeps the
 # flag away from build scripts and procedural macros, which cannot be static.
 RUN target=$(rustc -vV | sed -n 's/^host: //p') \
- && RUSTFLAGS="-C target-feature=+crt-static" cargo build --release --locked --bin etcdtop --target "$target" \
- && install -D -m 0755 "target/$target/release/etcdtop" /image/usr/bin/etcdtop \
+ && RUSTFLAGS="-C target-feature=+crt-static" cargo build --profile dist --locked --bin etcdtop --target "$target" \
+ && install -D -m 0755 "target/$target/dist/etcdtop" /image/usr/bin/etcdtop \
  && ldd /image/usr/bin/etcdtop 2>&1 | grep -q "statically linked"
 # kubectl-etcdtop for users who copy it out of the image, a folder for journal and snapshots that the user may write to,
 # and /tmp.

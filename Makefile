@@ -6,94 +6,107 @@ RUST_NEEDED := 1.88
 
 # The build folder of cargo.
 TARGET := $(or $(CARGO_TARGET_DIR),target)
+BUILD_DIST := $(CARGO) build --profile dist --locked
+EXAMPLES := $(TARGET)/dist/examples
 
 .DEFAULT_GOAL := help
-.PHONY: help demo run build test test-rest test-all check bench bench-fleet bench-defrag soak incident screenshots fuzz deb fetch rust clean
+.PHONY: help demo run build test test-rest test-kubernetes lint check bench bench-fleet bench-defrag soak incident screenshots fuzz deb fetch rust clean
 
 help: ## list all targets
-	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | column -t -s "$$(printf '\t')"
+	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "%-16s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+
+# $(call fetch-during,TOOLS,COMMAND) fetches the tools while the command runs. The first line fails at once if Go is missing.
+# The two run in a pipe, so that Ctrl-C stops both.
+define fetch-during
+scripts/fetch-tools --no-build $(1)
+@set -o pipefail; scripts/fetch-tools $(1) | $(2)
+endef
 
 demo: rust ## start a real, fragmented cluster of 3 members with Kubernetes-like load on this machine, and open the dashboard
-	@scripts/fetch-tools demo
-	@export PROTOC="$$(scripts/fetch-tools --protoc-path)"; $(CARGO) build --release --locked
-	@$(TARGET)/release/etcdtop lab --members 3 --load kubernetes --fragmented
+	@$(call fetch-during,demo,$(CARGO) build --locked)
+	@$(TARGET)/debug/etcdtop lab --members 3 --load kubernetes --fragmented
 
 run: build ## open the dashboard; set its flags with ARGS="--endpoints ..."
 	@$(TARGET)/release/etcdtop $(ARGS)
 
 build: rust ## build the release program
-	@export PROTOC="$$(scripts/fetch-tools --protoc-path)"; $(CARGO) build --release --locked
+	@$(CARGO) build --release --locked
 
-# $(call run-tests,FLAGS): examples and benches are not linked. Tests that run etcd wait more than they compute, so there
-# are more threads than cores; tests/it/support/capacity.rs limits how many members run at once.
+# $(call run-tests,FLAGS): tests that run etcd wait more than they compute, so there are more threads than cores.
+# tests/it/support/capacity.rs limits how many members run at once. The tests about time run last, one at a time.
 define run-tests
-set -e; scripts/fetch-tools all; export PROTOC="$$(scripts/fetch-tools --protoc-path)"; \
-$(CARGO) test --locked --lib --bins --test it --no-run; \
 rm -f $(TARGET)/tmp/durations.txt; status=0; \
-$(CARGO) test --locked --lib --bins -- $(1) || status=$$?; \
-$(CARGO) test --locked --test it -- --test-threads=24 $(1) || status=$$?; \
+$(CARGO) test --locked --lib -- $(1) || status=$$?; \
+$(CARGO) test --locked --test it -- --test-threads=16 --skip alone:: $(1) || status=$$?; \
+$(CARGO) test --locked --test it -- --test-threads=1 alone:: $(1) || status=$$?; \
 echo "Slowest tests on real clusters:"; sort -rn $(TARGET)/tmp/durations.txt | head -n 15; \
 exit $$status
 endef
 
-test: rust ## run the tests with real etcd 3.4, 3.5, 3.6 and 3.7 (downloaded if missing)
+test: rust ## run the tests that need only the newest etcd (built if it is missing)
+	@$(call fetch-during,etcd-3.7,$(CARGO) test --locked --lib --test it --no-run)
 	@$(call run-tests,)
 
-test-rest: rust ## run the slow tests that make test skips, and check examples and benches
+test-rest: rust ## run the other tests: older versions of etcd, packages, test hosts, slow tests; needs Debian and root
+	@$(call fetch-during,all,$(CARGO) test --locked --lib --test it --no-run)
+	@scripts/fetch-hosts-tools hosts
+	@$(CARGO) test --locked --test hosts
 	@$(call run-tests,--ignored)
-	@export PROTOC="$$(scripts/fetch-tools --protoc-path)"; $(CARGO) check --locked --examples --benches
 
-test-all: rust ## run all tests, also the slow ones
-	@$(call run-tests,--include-ignored)
+test-kubernetes: rust ## run the tests on a real kubeadm control plane; needs Debian, root, cgroup v1 and 20 minutes
+	@scripts/fetch-tools etcd-3.6
+	@scripts/fetch-hosts-tools kubernetes
+	@$(CARGO) test --locked --test hosts -- --ignored --test-threads=1
 
-check: rust ## check formatting and lints, then run make test
-	@$(CARGO) fmt --version >/dev/null 2>&1 || { echo "make check needs rustfmt: rustup component add rustfmt (or Debian's rustfmt package)" >&2; exit 1; }
-	@$(CARGO) clippy --version >/dev/null 2>&1 || { echo "make check needs clippy: rustup component add clippy (or Debian's rust-clippy package)" >&2; exit 1; }
+lint: rust ## check formatting and lints
+	@$(CARGO) fmt --version >/dev/null 2>&1 || { echo "make lint needs rustfmt: rustup component add rustfmt" >&2; exit 1; }
+	@$(CARGO) clippy --version >/dev/null 2>&1 || { echo "make lint needs clippy: rustup component add clippy" >&2; exit 1; }
 	@$(CARGO) fmt --check
-	@export PROTOC="$$(scripts/fetch-tools --protoc-path)"; $(CARGO) clippy --locked --all-targets -- -D warnings
-	@$(MAKE) --no-print-directory test
+	@$(CARGO) clippy --locked --all-targets --test hosts -- -D warnings
 
-bench: build ## measure the whole program, compared with htop and btop
+check: lint test ## make lint, then make test
+
+bench: rust ## measure the whole program, compared with htop and btop
 	@scripts/fetch-tools demo
-	@export PROTOC="$$(scripts/fetch-tools --protoc-path)"; $(CARGO) build --release --locked --example bench --example defrag --example snapshot --example keys
-	@$(TARGET)/release/examples/bench
-	@$(TARGET)/release/examples/defrag --overhead
-	@$(TARGET)/release/examples/snapshot
-	@$(TARGET)/release/examples/keys
+	@$(BUILD_DIST) --bin etcdtop --example bench --example defrag --example snapshot --example keys
+	@$(EXAMPLES)/bench
+	@$(EXAMPLES)/defrag --overhead
+	@$(EXAMPLES)/snapshot
+	@$(EXAMPLES)/keys
 
-bench-fleet: build ## measure CPU, memory and output with a hundred simulated clusters
-	@export PROTOC="$$(scripts/fetch-tools --protoc-path)"; $(CARGO) build --release --locked --example fleet
-	@$(TARGET)/release/examples/fleet
+bench-fleet: rust ## measure CPU, memory and output with a hundred simulated clusters
+	@$(BUILD_DIST) --bin etcdtop --example fleet
+	@$(EXAMPLES)/fleet
 
-bench-defrag: build ## compare a rolling defragmentation of 1 GiB files with etcdctl, while clients write
+bench-defrag: rust ## compare a rolling defragmentation of 1 GiB files with etcdctl, while clients write
 	@scripts/fetch-tools demo
-	@export PROTOC="$$(scripts/fetch-tools --protoc-path)"; $(CARGO) build --release --locked --example defrag
-	@$(TARGET)/release/examples/defrag
+	@$(BUILD_DIST) --bin etcdtop --example defrag
+	@$(EXAMPLES)/defrag
 
-soak: rust ## poll healthy clusters of all versions for 45 minutes; a finding above a note is an error
-	@scripts/fetch-tools all
-	@export PROTOC="$$(scripts/fetch-tools --protoc-path)"; $(CARGO) build --release --locked --example soak
-	@$(TARGET)/release/examples/soak
+soak: rust ## poll healthy clusters of all versions for 45 minutes; a finding above a note is an error; needs Debian
+	@scripts/fetch-tools etcd-3.4 etcd-3.5 etcd-3.6 etcd-3.7
+	@$(CARGO) run --release --locked --example soak
 
-incident: build ## record assets/incident.etcdtop again; `etcdtop replay` shows it if no file is given
+incident: rust ## record assets/incident.etcdtop again; `etcdtop replay` shows it if no file is given
 	@scripts/fetch-tools demo
-	@export PROTOC="$$(scripts/fetch-tools --protoc-path)"; $(CARGO) build --release --locked --example screenshots
+	@$(CARGO) build --release --locked --bin etcdtop --example screenshots
 	@rm -f $(TARGET)/incident.etcdtop; $(TARGET)/release/examples/screenshots incident $(TARGET)/incident.etcdtop
 	@rm -f assets/incident.etcdtop; $(TARGET)/release/etcdtop replay $(TARGET)/incident.etcdtop --anonymise assets/incident.etcdtop
 	@chmod 644 assets/incident.etcdtop
 
-screenshots: build ## create the files in screenshots/ again, from real runs
+screenshots: rust ## create the files in screenshots/ again, from real runs
 	@scripts/fetch-tools demo
-	@export PROTOC="$$(scripts/fetch-tools --protoc-path)"; $(CARGO) build --release --locked --example screenshots
+	@$(CARGO) build --release --locked --bin etcdtop --example screenshots
 	@$(TARGET)/release/examples/screenshots screenshots
 
 fuzz: ## fuzz all parsers, 10 minutes each; for a shorter run: MINUTES=1 TARGETS="config text"
 	@scripts/fuzz $(or $(MINUTES),10) $(TARGETS)
 
-deb: build ## build a Debian package of the release program, in target/
-	@scripts/build-deb --binary $(TARGET)/release/etcdtop $(TARGET)
+deb: rust ## build a Debian package in target/
+	@$(BUILD_DIST)
+	@scripts/build-deb --binary $(TARGET)/dist/etcdtop $(TARGET)
 
-fetch: ## download protoc, etcd 3.4 to 3.7 and the other tools of the tests into the cache
+fetch: ## download etcd 3.4 to 3.7 and the other tools of make test-rest into the cache; needs Debian
 	@scripts/fetch-tools all
 
 rust:

@@ -10,11 +10,8 @@ env:
 jobs:
   check:
     runs-on: ubuntu-latest
-    # Some tests mount a file system of their own.
-    container: { image: debian:trixie, options: --privileged }
     timeout-minutes: 60
     steps:
-      - run: apt-get update && apt-get install -y --no-install-recommends git make gcc libc6-dev curl ca-certificates python3 python3-pip golang-go debian-archive-keyring jq bsdextrautils
       - uses: actions/checkout@v4
       - uses: dtolnay/rust-toolchain@stable
         with:
@@ -25,7 +22,7 @@ jobs:
             ~/.cache/etcdtop
             ~/.cargo/registry
             target
-          key: ${{ runner.os }}-${{ hashFiles('Cargo.lock', 'tests/etcd/**', 'tests/manifests/**', 'scripts/fetch-tools') }}
+          key: ${{ runner.os }}-${{ hashFiles('Cargo.lock', 'tests/etcd/**', 'scripts/fetch-tools') }}
       - run: make check
 
   msrv:

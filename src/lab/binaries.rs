@@ -46,10 +46,14 @@ impl Binaries {
             return Ok(found);
         }
         let (version, remedy) = match wanted {
-            Some(wanted) => {
-                (format!("etcd {wanted}"), format!("scripts/fetch-tools gets {}", TESTED_VERSIONS.join(", ")))
-            }
-            None => ("etcd".into(), "install etcd, or run scripts/fetch-tools demo".into()),
+            Some(wanted) => (
+                format!("etcd {wanted}"),
+                format!("run scripts/fetch-tools etcd-{wanted} in the source directory of etcdtop"),
+            ),
+            None => (
+                "etcd".into(),
+                "install etcd, or run scripts/fetch-tools demo in the source directory of etcdtop".into(),
+            ),
         };
         let cache = cache.display();
         Err(LabError::Host(format!("no {version} on this machine (looked in {cache} and in PATH): {remedy}")))
