@@ -262,7 +262,8 @@ async fn partitioned_cluster_is_not_shown_as_unreachable() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn login_without_a_quorum_is_not_reported_as_wrong_password() {
-    let mut cluster = TestCluster::new().await;
+    // m1 must notice the loss of the quorum before the login times out.
+    let mut cluster = TestCluster::with_fast_elections().await;
     for args in
         [&["user", "add", "root:s3cret"][..], &["user", "grant-role", "root", "root"], &["auth", "enable"]]
     {

@@ -237,8 +237,9 @@ async fn check_stopped_member(version: &str) {
     let before = cluster.members()[2].pid().unwrap();
     cluster.kill(2);
     assert_eq!(cluster.members()[2].pid(), None, "a killed member has no process");
-    let view = watch.wait_for_state("m3", MemberState::Refused).await;
-    assert_ne!(view.leader, view.members.iter().find(|m| m.label() == "m3").unwrap().id);
+    watch.wait_for_state("m3", MemberState::Refused).await;
+    // If m3 was the leader, the others report it until their election.
+    watch.wait_until("another leader than m3", |v| v.leader_view().is_some_and(|m| m.label() != "m3")).await;
     // While etcd loads its data, it listens and does not respond.
     let address = cluster.endpoints()[2].raw().replace("http://", "");
     let loading = std::net::TcpListener::bind(address).unwrap();
