@@ -33,7 +33,7 @@ build: rust ## build the release program
 	@$(CARGO) build --release --locked
 
 # $(call run-tests,FLAGS): tests that run etcd wait more than they compute, so there are more threads than cores.
-# tests/it/support/capacity.rs limits how many members run at once. The tests about time run last, one at a time.
+# tests/it/support/capacity.rs limits how many members run at once. The tests in the module `alone` run last, one at a time.
 define run-tests
 rm -f $(TARGET)/tmp/durations.txt; status=0; \
 $(CARGO) test --locked --lib -- $(1) || status=$$?; \

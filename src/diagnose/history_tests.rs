@@ -1,11 +1,10 @@
 //! Rules that need a history.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
 
-use super::{DiagnosisInput, LatestSnapshot, RULE_GROUPS, findings};
+use super::{DiagnosisInput, LatestSnapshot, findings};
 use crate::model::hashes::{HashCheck, MemberHash};
 use crate::model::metrics::{GrpcMethod, Histogram, MethodStats};
 use crate::model::{Bytes, ClusterView, Finding, MemberState, MetricsSample, RaftIndex, Revision, Severity};
@@ -487,33 +486,4 @@ fn another_failed_member_does_not_change_existing_findings() {
     let (two, three) = (dead(2), dead(3));
     assert_eq!(two[..], three[..2], "a third one changes nothing of the two");
     assert!(three[2].1.ends_with("10.0.0.2"), "{three:?}");
-}
-
-/// A rule that no test triggers may never trigger.
-#[test]
-fn each_rule_is_triggered_by_a_test() {
-    let other_tests = std::process::Command::new(std::env::current_exe().unwrap())
-        .args([
-            "diagnose::",
-            "ui::tests::keys::",
-            "--skip",
-            "each_rule_is_triggered_by_a_test",
-            "--show-output",
-        ])
-        .output()
-        .unwrap();
-    assert!(other_tests.status.success(), "another test of the rules has failed");
-    let output = String::from_utf8_lossy(&other_tests.stdout);
-    let mut names = BTreeSet::new();
-    for rule in RULE_GROUPS.iter().flat_map(|f| f.rules) {
-        assert!(names.insert(rule.name), "two rules have the name {}", rule.name);
-        assert!(
-            output.contains(&format!("triggered {};", rule.name)),
-            "no test triggers {}: add one to src/diagnose/tests.rs",
-            rule.name
-        );
-        for (what, text) in [("when", rule.when), ("from", rule.from), ("meaning", rule.meaning)] {
-            assert!(!text.is_empty(), "{}: `{what}` is empty", rule.name);
-        }
-    }
 }

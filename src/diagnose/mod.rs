@@ -224,6 +224,8 @@ mod history_tests;
 #[cfg(test)]
 mod mixin_tests;
 #[cfg(test)]
+mod rule_table_tests;
+#[cfg(test)]
 mod steady_tests;
 #[cfg(test)]
 mod tests;

@@ -222,15 +222,13 @@ async fn health_has_exit_codes_of_monitoring_plugins() {
             .all(|m| m["healthy"] == true && m["latency_ms"].is_number()),
         "{report}"
     );
-    cluster.kill(2);
-    // One member of three down is a warning. During the election there is no leader, which is critical.
-    crate::support::wait_for("a warning", || {
-        (run(&["health", "--endpoints", &endpoints]).code == 1).then_some(())
-    });
-    cluster.kill(1);
-    crate::support::wait_for("a lost quorum", || {
-        (run(&["health", "--endpoints", &endpoints]).code == 2).then_some(())
-    });
+    // The leader keeps running, so there is no election. A warning is 1, and a lost quorum is 2.
+    let leader = cluster.leader();
+    for (follower, code) in (0..3).filter(|member| *member != leader).zip([1, 2]) {
+        cluster.kill(follower);
+        let output = run(&["health", "--endpoints", &endpoints]);
+        assert_eq!(output.code, code, "{}", output.all());
+    }
 }
 
 /// Passwords are not in core dumps, and child processes do not inherit them.

@@ -107,6 +107,15 @@ fn raw_bytes_are_refused_on_a_terminal() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "make test-rest: kubectl"]
+async fn printed_secret_equals_the_object_of_the_api_server() {
+    let (cluster, secret) = (start(1).await, real_object("Secret"));
+    put(&cluster, &secret.key, &secret.value).await;
+    let printed = get(&cluster, &[&secret.key, "--value", "--show-secret"]);
+    assert_eq!(read_with_kubectl(&printed.out), [secret.json]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-rest: kubectl"]
 async fn snapshot_has_a_deleted_object_until_the_compaction() {
     let cluster = start(1).await;
     let etcdctl = |args: &[&str]| wait_for("etcdctl", || cluster.try_etcdctl(args).ok());

@@ -85,7 +85,7 @@ async fn compaction_and_rolling_defragmentation_shrink_every_file() {
     assert!(!operations[1].is_interrupted());
 }
 
-/// The call of a defragmentation times out twice: before it has reached etcd, and after it.
+/// Two calls of `Defragment` time out. The member is defragmented only during the second one, so only that step is done.
 async fn time_out_defragmentation(version: &str) {
     let options =
         LabClusterOptions { members: 1, version: Some(version.into()), ..LabClusterOptions::default() };
@@ -105,7 +105,7 @@ async fn time_out_defragmentation(version: &str) {
     let is_failed = matches!(ran.step_outcomes()[..], [StepOutcome::Failed(reason)] if reason.contains("did not defragment"));
     assert!(is_failed, "{:?}", ran.events);
 
-    // The first call stays in the proxy. The second one waits there too, while etcdctl defragments the member instead.
+    // Neither call reaches etcd. etcdctl defragments the member, which looks like a call whose response was lost.
     let mut second_call = HeldCall::new(&proxies, "Defragment");
     let defragment = async {
         second_call.wait().await;

@@ -342,7 +342,7 @@ fn etcdutl_of_another_release_is_refused() {
 /// etcd writes its storage version some seconds after the start or the upgrade of a cluster.
 #[test]
 fn snapshot_with_a_late_storage_version_needs_the_release_of_its_cluster() {
-    // The first entry has another key, so the file has no storage version.
+    // The first case renames the key, so the file has no storage version. The second case has an older one.
     for entry in [b"storageVersioX3.7.0", b"storageVersion3.6.0"] {
         check_needed_release(entry);
     }

@@ -67,13 +67,12 @@ fn cluster_id(snapshot: &std::path::Path) -> String {
     SnapshotMetadata::read(snapshot).unwrap().unwrap().cluster_id.unwrap().to_string()
 }
 
-#[test]
-fn prune_keeps_snapshots_of_another_cluster_with_the_same_id() {
+fn prune_with_the_same_id(version: &str) {
     let (runtime, host) = (Runtime::new().unwrap(), HostFolder::new());
-    let east = start(&runtime, NEWEST);
+    let east = start(&runtime, version);
     let east_snapshots = ["east 1", "east 2"].map(|value| host.save(&east, value));
     drop(east);
-    let west = start(&runtime, NEWEST);
+    let west = start(&runtime, version);
     west.etcdctl(&["put", "site", "west 0"]);
     // The first snapshot of the new cluster has a lower revision than the existing ones.
     let first = host.run(&["snapshot", "save", "--endpoints", &west.endpoints_text()]);
@@ -100,6 +99,17 @@ fn prune_keeps_snapshots_of_another_cluster_with_the_same_id() {
     assert_eq!(pruned.code, 0, "{}", pruned.all());
     let newest = west_snapshots.pop().unwrap();
     assert!(newest.exists() && !west_snapshots.iter().any(|file| file.exists()), "{}", pruned.all());
+}
+
+#[test]
+fn prune_keeps_snapshots_of_another_cluster_with_the_same_id() {
+    prune_with_the_same_id(NEWEST);
+}
+
+#[test]
+#[ignore = "make test-rest: older etcd"]
+fn prune_keeps_snapshots_of_another_cluster_with_the_same_id_on_3_4() {
+    prune_with_the_same_id("3.4");
 }
 
 #[test]

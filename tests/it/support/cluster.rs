@@ -49,7 +49,7 @@ macro_rules! test_each_version {
 pub(crate) use test_each_version;
 
 /// etcd flags with long timeouts, so that no election starts when the machine is busy. Each cluster with several members has
-/// them. A single member would only start later, so a test sets them if it adds members.
+/// them. A single member does not, because they delay its start. A test that adds members must set them itself.
 pub fn stable_leader_args() -> Vec<String> {
     ["--heartbeat-interval=500", "--election-timeout=5000"].map(String::from).to_vec()
 }
