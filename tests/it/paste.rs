@@ -48,6 +48,9 @@ fn pasted_runbook_reaches_neither_the_dashboard_nor_the_shell() {
         let mut p = dashboard_in_shell();
         p.send(&runbook.repeat(bytes / runbook.len() + 1));
         p.wait(IGNORED);
+        // A busy host delivers the text in parts, and the message can be about the first part. A key that directly
+        // follows the last part counts as pasted too.
+        p.wait_until("the end of the paste", |screen| !screen.contains(IGNORED));
         p.keys("q");
         p.wait("the shell reads");
         p.keys("exit 7\r");
