@@ -302,5 +302,4 @@ impl SettingsReader<'_> {
 }
 
 #[cfg(test)]
-#[path = "load_tests.rs"]
 mod tests;

@@ -369,5 +369,4 @@ impl Coach {
 }
 
 #[cfg(test)]
-#[path = "coach_tests.rs"]
 mod tests;

@@ -415,5 +415,4 @@ pub fn check_after(cluster: ClusterId, action: &StepAction, view: &ClusterView) 
 }
 
 #[cfg(test)]
-#[path = "conditions_tests.rs"]
 mod tests;

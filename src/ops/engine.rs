@@ -504,5 +504,4 @@ fn find_unplanned_leader(step: &Step, view: &ClusterView) -> Option<String> {
 }
 
 #[cfg(test)]
-#[path = "engine_tests.rs"]
 mod tests;

@@ -481,5 +481,4 @@ fn lock_holder(path: &Path) -> Option<String> {
 }
 
 #[cfg(test)]
-#[path = "operation_history_tests.rs"]
 mod tests;

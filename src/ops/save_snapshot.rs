@@ -471,5 +471,4 @@ impl TransferRate {
 }
 
 #[cfg(test)]
-#[path = "save_snapshot_tests.rs"]
 mod tests;

@@ -218,5 +218,4 @@ fn write<W: Write>(
 }
 
 #[cfg(test)]
-#[path = "snapshot_writer_tests.rs"]
 mod tests;

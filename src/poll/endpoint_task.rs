@@ -388,5 +388,4 @@ async fn wait_awake<T>(call: &mut (impl Future<Output = T> + Unpin), limit: Dura
 }
 
 #[cfg(test)]
-#[path = "endpoint_task_tests.rs"]
 mod tests;

@@ -352,5 +352,4 @@ impl Merger {
 }
 
 #[cfg(test)]
-#[path = "merge_tests.rs"]
 mod tests;

@@ -204,5 +204,4 @@ fn signed(n: i128) -> String {
 }
 
 #[cfg(test)]
-#[path = "pages_tests.rs"]
 mod tests;

@@ -251,5 +251,4 @@ fn format_metrics(report: &RunReport<'_>, newest: &NewestSnapshot, before: &str)
 }
 
 #[cfg(test)]
-#[path = "metrics_tests.rs"]
 mod tests;

@@ -160,5 +160,4 @@ pub fn markdown() -> String {
 }
 
 #[cfg(test)]
-#[path = "keymap_tests.rs"]
 mod tests;

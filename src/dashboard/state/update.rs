@@ -403,5 +403,4 @@ fn next_theme(state: &mut State) {
 }
 
 #[cfg(test)]
-#[path = "update_tests.rs"]
 pub(super) mod tests;

@@ -95,5 +95,4 @@ impl LookBack {
 }
 
 #[cfg(test)]
-#[path = "look_back_tests.rs"]
 mod tests;

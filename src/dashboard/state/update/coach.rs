@@ -117,5 +117,4 @@ fn run_chosen(state: &mut State) {
 }
 
 #[cfg(test)]
-#[path = "coach_tests.rs"]
 mod tests;

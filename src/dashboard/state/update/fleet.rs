@@ -36,5 +36,4 @@ pub(super) fn next_age(state: &State) -> Option<Timestamp> {
 }
 
 #[cfg(test)]
-#[path = "fleet_tests.rs"]
 mod tests;

@@ -126,5 +126,4 @@ fn describe_size(sizes: Option<(Bytes, Bytes, Bytes)>) -> String {
 }
 
 #[cfg(test)]
-#[path = "follow_up_tests.rs"]
 mod tests;

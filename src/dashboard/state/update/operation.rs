@@ -125,5 +125,4 @@ pub(super) fn on_event(state: &mut State, event: OperationEvent) {
 }
 
 #[cfg(test)]
-#[path = "operation_tests.rs"]
 pub(super) mod tests;

@@ -100,5 +100,4 @@ pub(super) fn on_removal(state: &mut State, count: usize, failed: &[String]) {
 }
 
 #[cfg(test)]
-#[path = "snapshot_folder_tests.rs"]
 mod tests;

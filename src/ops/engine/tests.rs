@@ -11,16 +11,12 @@ use crate::ops::run_options::{RunOptions, TimeWindow};
 use crate::testing::healthy;
 use sim::{SimFault, SimLog, defragment_all, full_cluster, run_plan, run_plan_with, try_run_plan};
 
-#[path = "engine_sim.rs"]
 mod sim;
 
-#[path = "engine_schedule_tests.rs"]
 mod schedule_tests;
 
-#[path = "engine_member_tests.rs"]
 mod member_tests;
 
-#[path = "engine_restart_tests.rs"]
 mod restart_tests;
 
 fn fault() -> impl Strategy<Value = SimFault> {

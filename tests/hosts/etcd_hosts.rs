@@ -53,7 +53,7 @@ pub fn wait_until_healthy(hosts: &[Host]) {
 }
 
 fn install_etcd(host: &Host, authority: &Authority, initial_cluster: &str) {
-    let settings = include_str!("etcd.env")
+    let settings = include_str!("etcd_hosts/etcd.env")
         .replace("{name}", &host.name)
         .replace("{address}", &host.address)
         .replace("{initial_cluster}", initial_cluster);

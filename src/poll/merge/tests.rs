@@ -487,9 +487,6 @@ fn members_with_the_same_name_have_different_labels() {
     assert_eq!(labels(&w), ["1", "2", "m3"], "by id where the address is the same, too");
 }
 
-#[path = "member_state_tests.rs"]
 mod member_states;
-#[path = "reach_tests.rs"]
 mod reach;
-#[path = "same_cluster_tests.rs"]
 mod same_cluster;

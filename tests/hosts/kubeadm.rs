@@ -83,7 +83,7 @@ fn start_node(network: &Network, number: u8) -> Host {
 /// Creates the cluster, and returns the command that joins another control-plane node.
 fn init(node: &Host) -> String {
     let key = node.run("kubeadm certs certificate-key");
-    let config = include_str!("kubeadm.yaml")
+    let config = include_str!("kubeadm/kubeadm.yaml")
         .replace("{address}", &node.address)
         .replace("{certificate_key}", &key)
         .replace("{version}", &node.run("kubeadm version -o short"));

@@ -9,7 +9,6 @@ use tempfile::TempDir;
 use super::*;
 use crate::config::{Flags, HostFiles, SETTINGS, ThemeName};
 
-#[path = "target_tests.rs"]
 mod target;
 
 /// A config file, an environment and the files of a host, in a temporary folder.

@@ -22,7 +22,7 @@ use crate::dashboard::{DisplayOptions, ReplayOptions, show_recording};
 use crate::recording::{Anonymiser, Cursor, Recording, RecordingEntry};
 
 /// A real incident, included in the program.
-const INCLUDED: &[u8] = include_bytes!("../../../assets/incident.etcdtop");
+const INCLUDED: &[u8] = include_bytes!("../../assets/incident.etcdtop");
 const INCLUDED_NAME: &str = "the recording that comes with etcdtop";
 
 #[derive(Args, Debug)]

@@ -13,12 +13,10 @@ use crate::ops::planner::{self, PlanInput};
 use crate::ops::run_options::RunOptions;
 use crate::testing::{healthy, test_time};
 
-#[path = "sim_fault.rs"]
 mod sim_fault;
 use sim_fault::ERRORS;
 pub(super) use sim_fault::SimFault;
 
-#[path = "sim_journal.rs"]
 mod sim_journal;
 pub(super) use sim_journal::{SimJournal, SimLog};
 
