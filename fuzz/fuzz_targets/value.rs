@@ -5,8 +5,8 @@ use std::io::{BufRead, BufReader};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use etcdtop::model::kubernetes::{decode_object, manager, remove_server_fields, to_yaml};
-use etcdtop::model::stored_key::{KeyDetails, StoredKey};
+use etcdtop::kubernetes::{KeyDetails, decode_object, manager, remove_server_fields, to_yaml};
+use etcdtop::model::stored_key::StoredKey;
 use etcdtop::model::text::is_dangerous;
 use etcdtop_fuzz::write_seeds;
 use flate2::read::GzDecoder;

@@ -13,9 +13,9 @@ use serde_json::Value;
 use super::exit::Exit;
 use super::output::{print, print_json, write_raw_stdout};
 use crate::config::OutputFormat;
+use crate::kubernetes::{DecodedObject, KeyDetails, decode_object, remove_server_fields, to_yaml};
 use crate::model::Revision;
-use crate::model::kubernetes::{DecodedObject, decode_object, remove_server_fields, to_yaml};
-use crate::model::stored_key::{KeyDetails, StoredKey};
+use crate::model::stored_key::StoredKey;
 use crate::model::text::printable_lines;
 
 const RAW_HINT: &str = "--raw writes the stored bytes";

@@ -1,7 +1,7 @@
 //! Generates the sections of two pages from the tables of rules and values. The dashboard shows the same texts with `e`.
 
 use super::{FlapPolicy, RULE_GROUPS, Rule};
-use crate::model::glossary::GLOSSARY;
+use crate::glossary::GLOSSARY;
 use crate::model::known_defects::DEFECTS;
 
 /// For `docs/reference/findings.md`: every rule, and the known defects of etcd.

@@ -11,8 +11,9 @@ use tokio::time::{Instant, sleep_until};
 use super::reader::{KeyReader, KeysError, MemberReader};
 use crate::etcd::EtcdError;
 use crate::etcd::ranges::{KeyWrite, WriteKind, WriteStream};
+use crate::kubernetes;
 use crate::model::keys::{GroupSums, KeyLevel, LargestSums, MAX_PATH, WriteCounts, WriteReport, WriterName};
-use crate::model::{Bytes, MemberId, Revision, UntrustedText, kubernetes};
+use crate::model::{Bytes, MemberId, Revision, UntrustedText};
 
 /// Rates on the dashboard and in recordings are the average of this time.
 pub const REPORT_SPAN: Duration = Duration::from_secs(10);

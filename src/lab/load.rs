@@ -9,7 +9,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 use super::cluster::LabCluster;
 use crate::etcd::lab_client::LIMIT;
 use crate::etcd::{Connection, Dialer, EtcdError, Permit};
-use crate::model::kubernetes::sample_object;
+use crate::kubernetes::sample_object;
 use crate::model::{Bytes, Endpoint, Revision};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]

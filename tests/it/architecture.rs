@@ -10,6 +10,8 @@ use etcdtop::dashboard::state::keymap::ACTIONS;
 /// Each module and the modules that it can use. `dashboard` means its files that are not in one of its modules below.
 const MODULES: &[(&str, &[&str])] = &[
     ("model", &[]),
+    ("glossary", &[]),
+    ("kubernetes", &["model"]),
     ("config", &["model"]),
     ("etcd", &["config", "model"]),
     ("snapshot", &["model"]),
@@ -64,6 +66,13 @@ const MODULES: &[(&str, &[&str])] = &[
     ),
 ];
 
+/// Modules of plain data and pure functions. All modules above them can use them.
+const SHARED: [&str; 3] = ["model", "glossary", "kubernetes"];
+
+fn is_shared(module: &str, used: &str) -> bool {
+    SHARED.contains(&used) && !SHARED.contains(&module)
+}
+
 pub fn sources(below: &Path) -> Vec<PathBuf> {
     let mut found = Vec::new();
     for entry in fs::read_dir(below).unwrap() {
@@ -116,7 +125,10 @@ fn modules_use_only_the_modules_below_them() {
                 let Some(used) = module_of(&path).filter(|used| *used != module) else { continue };
                 checked += 1;
                 let position = format!("{}:{}", file.display(), number + 1);
-                assert!(allowed.contains(&used), "{position}: {module} must not use {used}");
+                assert!(
+                    allowed.contains(&used) || is_shared(module, used),
+                    "{position}: {module} must not use {used}"
+                );
             }
         }
     }

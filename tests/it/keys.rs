@@ -6,9 +6,9 @@ mod writers;
 use std::collections::BTreeMap;
 
 use etcd_client::{Client, PutOptions, Txn, TxnOp};
+use etcdtop::kubernetes::sample_object;
 use etcdtop::lab::LabClusterOptions;
 use etcdtop::model::Bytes;
-use etcdtop::model::kubernetes::sample_object;
 use itertools::Itertools;
 use serde_json::{Value, json};
 

@@ -4,9 +4,7 @@ use std::io::{BufRead, BufReader};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use etcdtop::model::kubernetes::{
-    DecodedValue, decode, decode_object, manager, remove_server_fields, to_yaml,
-};
+use etcdtop::kubernetes::{DecodedValue, decode, decode_object, manager, remove_server_fields, to_yaml};
 use etcdtop::model::text::printable_lines;
 use flate2::read::GzDecoder;
 use itertools::Itertools;

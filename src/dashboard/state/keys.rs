@@ -7,10 +7,10 @@ use itertools::Itertools;
 use jiff::Timestamp;
 use unicode_width::UnicodeWidthStr;
 
+use crate::kubernetes::KeyDetails;
 use crate::model::keys::{
     GroupSizes, KeyCounts, KeyGroup, KeyLevel, KeyReport, KeySizes, Summable, WriteCounts, WriteReport,
 };
-use crate::model::stored_key::KeyDetails;
 use crate::model::units::time_between;
 use crate::ops::Progress;
 

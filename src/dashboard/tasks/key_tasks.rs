@@ -15,8 +15,8 @@ use crate::dashboard::state::message::Screen;
 use crate::keys::{
     KeyReader, KeysError, REPORT_SPAN, TempFolders, WriteTally, WriteWatcher, count_keys, read_sizes,
 };
+use crate::kubernetes::KeyDetails;
 use crate::model::keys::{KeyCounts, KeyGroup, KeyReport};
-use crate::model::stored_key::KeyDetails;
 use crate::model::units::time_between;
 
 const MIN_COUNT_INTERVAL: Duration = Duration::from_secs(10);

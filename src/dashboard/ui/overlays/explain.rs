@@ -12,7 +12,7 @@ use crate::dashboard::ui::widgets::findings::next_step;
 use crate::dashboard::ui::widgets::operation::instructions;
 use crate::dashboard::ui::widgets::rows::scroll_keys;
 use crate::diagnose;
-use crate::model::glossary::{GLOSSARY, GlossaryEntry, Topic};
+use crate::glossary::{GLOSSARY, GlossaryEntry, Topic};
 
 const fn topic(screen: Screen) -> Topic {
     match screen {

@@ -8,7 +8,7 @@ use crate::dashboard::ui::canvas::StyledText;
 use crate::dashboard::ui::theme::{Glyphs, Theme};
 use crate::dashboard::ui::widgets::fields::wrap_all;
 use crate::dashboard::ui::widgets::operation::instructions::wrap_instruction;
-use crate::model::glossary::GLOSSARY;
+use crate::glossary::GLOSSARY;
 use crate::ops::plan::{CheckResult, Step, StepAction};
 
 /// Wrapped to `columns`.

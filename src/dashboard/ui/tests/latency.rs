@@ -104,7 +104,7 @@ fn explanation_of_a_plan_returns_to_the_plan() {
 
 #[test]
 fn each_plan_step_has_an_explanation() {
-    use crate::model::glossary::{GLOSSARY, Topic};
+    use crate::glossary::{GLOSSARY, Topic};
     let steps: Vec<_> = GLOSSARY.iter().filter(|e| e.topics.contains(&Topic::Step)).map(|e| e.term).collect();
     let source = include_str!("../overlays/plan_details.rs");
     for (at, _) in source.match_indices("\"step: ") {

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::LazyLock;
 
-const TEXT: &str = include_str!("../../../assets/kubernetes-schema.txt");
+const TEXT: &str = include_str!("../../assets/kubernetes-schema.txt");
 
 /// The name of a kind is its API version and its kind, as in `apps/v1/Deployment`.
 pub(super) static MESSAGES: LazyLock<HashMap<&str, Vec<SchemaField>>> =

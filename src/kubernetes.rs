@@ -2,6 +2,7 @@
 //! Every client of etcd can write such a value, so nothing in it is trusted.
 
 mod envelope;
+mod key_details;
 mod limited_json;
 mod manifest;
 mod metadata;
@@ -10,6 +11,7 @@ mod sample;
 mod schema;
 mod yaml;
 
+pub use key_details::KeyDetails;
 pub use manifest::remove_server_fields;
 pub use metadata::{DecodedValue, FieldManager, ObjectMetadata, decode, manager};
 pub use object::{DecodedObject, ObjectError, decode_object};
