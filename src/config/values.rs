@@ -4,34 +4,12 @@ use std::time::Duration;
 
 use clap::ValueEnum;
 
-use crate::model::Bytes;
+use crate::model::{Bytes, units};
 
-/// Go durations, as in etcdctl: `5s`, `1m30s`, `500ms`, `1.5s`. A number without a unit is refused, as in etcdctl.
+/// Reads a duration as in etcdctl (`1m30s`, `1.5s`), or as etcdtop prints it (`3 d 4 h`). A number without a unit is an error.
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
-    let wrong = || format!("{text:?} is not a duration; examples: 500ms, 5s, 1m30s");
-    let mut rest = text.trim();
-    if rest.is_empty() {
-        return Err(wrong());
-    }
-    let mut total = 0.0_f64;
-    while !rest.is_empty() {
-        let digits = rest.find(|c: char| !c.is_ascii_digit() && c != '.').ok_or_else(wrong)?;
-        let number: f64 = rest[..digits].parse().map_err(|_| wrong())?;
-        rest = &rest[digits..];
-        let unit_end = rest.find(|c: char| c.is_ascii_digit() || c == '.').unwrap_or(rest.len());
-        let seconds = match &rest[..unit_end] {
-            "ns" => 1e-9,
-            "us" | "µs" | "μs" => 1e-6,
-            "ms" => 1e-3,
-            "s" => 1.0,
-            "m" => 60.0,
-            "h" => 3_600.0,
-            _ => return Err(wrong()),
-        };
-        total += number * seconds;
-        rest = &rest[unit_end..];
-    }
-    Duration::try_from_secs_f64(total).map_err(|_| wrong())
+    units::parse_duration(text)
+        .ok_or_else(|| format!("{text:?} is not a duration; examples: 500ms, 5s, 1m30s"))
 }
 
 pub fn parse_positive_duration(text: &str) -> Result<Duration, String> {
@@ -67,22 +45,16 @@ pub(super) fn parse_switch(text: &str) -> Result<bool, String> {
     }
 }
 
-/// `16MiB`, `2GiB`, `100MB`, `16777216`.
+/// Reads a size such as `16777216`, `100MB`, `1.5GiB`, `8Gi` or `8.00 GiB`. `K`, `M`, `G` and `T` alone are powers of 1024,
+/// as in `ls -h`.
 pub fn parse_size(text: &str) -> Result<Bytes, String> {
-    let digits = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
-    let number: u64 =
-        text[..digits].parse().map_err(|_| format!("{text:?} is not a size; example: 16MiB"))?;
-    let unit = match text[digits..].trim() {
-        "" | "B" => 1,
-        "KiB" | "K" => 1 << 10,
-        "MiB" | "M" => 1 << 20,
-        "GiB" | "G" => 1 << 30,
-        "KB" => 1_000,
-        "MB" => 1_000_000,
-        "GB" => 1_000_000_000,
-        other => return Err(format!("unknown unit {other:?}; use KiB, MiB or GiB")),
-    };
-    number.checked_mul(unit).map(Bytes).ok_or_else(|| format!("{text:?} is too large"))
+    let size = text.trim();
+    let config = parse_size::Config::new();
+    let config = if size.ends_with(['B', 'b']) { config } else { config.with_binary() };
+    config.parse_size(size).map(Bytes).map_err(|error| match error {
+        parse_size::Error::PosOverflow => format!("{text:?} is too large"),
+        _ => format!("{text:?} is not a size; examples: 16MiB, 1.5GiB"),
+    })
 }
 
 pub(super) fn parse_text(text: &str) -> Result<String, String> {
@@ -105,7 +77,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn go_durations_are_parsed() {
+    fn durations_of_etcdctl_and_of_our_own_output_are_parsed() {
         for (text, ms) in [
             ("5s", 5_000),
             ("1m30s", 90_000),
@@ -113,20 +85,33 @@ mod tests {
             ("1.5s", 1_500),
             ("1h", 3_600_000),
             ("2000us", 2),
+            ("2000µs", 2),
+            ("1.5h", 5_400_000),
+            ("1 min 43 s", 103_000),
+            ("3 d 4 h", 273_600_000),
         ] {
             assert_eq!(parse_duration(text), Ok(Duration::from_millis(ms)), "{text}");
         }
-        for text in ["", "5", "s", "5 s", "-5s", "5s5", "1.2.3s", "5d"] {
+        for text in ["", "5", "s", "-5s", "5s ago", "5s5", "1.2.3s", "1 month"] {
             assert!(parse_duration(text).is_err(), "{text}");
         }
     }
 
     #[test]
     fn binary_and_decimal_sizes_are_parsed() {
-        assert_eq!(parse_size("16MiB"), Ok(Bytes(16 << 20)));
-        assert_eq!(parse_size("2G"), Ok(Bytes(2 << 30)));
-        assert_eq!(parse_size("100MB"), Ok(Bytes(100_000_000)));
-        for wrong in ["", "MiB", "1TB", "99999999999GiB", "-1"] {
+        for (text, bytes) in [
+            ("16777216", 16 << 20),
+            ("16MiB", 16 << 20),
+            ("2G", 2 << 30),
+            ("100MB", 100_000_000),
+            ("1.5GiB", 3 << 29),
+            ("8Gi", 8 << 30),
+            (&units::bytes(8 << 30), 8 << 30),
+            (&units::bytes(512), 512),
+        ] {
+            assert_eq!(parse_size(text), Ok(Bytes(bytes)), "{text}");
+        }
+        for wrong in ["", "MiB", "1XB", "1,5GiB", "99999999999GiB", "-1"] {
             assert!(parse_size(wrong).is_err(), "{wrong}");
         }
     }
@@ -143,7 +128,7 @@ mod tests {
     proptest! {
         #[test]
         fn any_text_is_parsed_without_panic(text in any::<String>()) {
-            let _ = (parse_duration(&text), parse_switch(&text), parse_interval(&text));
+            let _ = (parse_duration(&text), parse_size(&text), parse_switch(&text), parse_interval(&text));
         }
     }
 }

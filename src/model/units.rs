@@ -5,9 +5,16 @@ use std::time::Duration;
 
 use humansize::{BINARY, FormatSizeOptions};
 use itertools::Itertools;
-use jiff::Timestamp;
+use jiff::{Span, SpanRelativeTo, Timestamp};
 
-/// Zero if `later` is earlier.
+/// Reads a duration such as `500ms`, `1m30s` or `3 d 4 h`. A day has 24 hours. Returns `None` for a negative duration, for
+/// months and years, and for a number without a unit.
+pub fn parse_duration(text: &str) -> Option<Duration> {
+    let span: Span = text.trim().parse().ok()?;
+    span.to_duration(SpanRelativeTo::days_are_24_hours()).ok()?.try_into().ok()
+}
+
+/// Returns zero if `later` is before `earlier`.
 pub fn time_between(earlier: Timestamp, later: Timestamp) -> Duration {
     Duration::try_from(later.duration_since(earlier)).unwrap_or_default()
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use jiff::{Span, SpanRelativeTo};
+use crate::model::units;
 
 /// As fractions, the slowest first.
 pub const SPEEDS: [(u32, u32); 9] =
@@ -101,12 +101,8 @@ impl SeekTarget {
 /// `90s`, `5m`, `1h30m`, `1d`. A number without a unit is in seconds.
 fn parse_duration(text: &str) -> Option<Duration> {
     let text = text.trim();
-    if let Ok(seconds) = text.parse() {
-        return Some(Duration::from_secs(seconds));
-    }
     let unit = if text.ends_with(|c: char| c.is_ascii_digit()) { "s" } else { "" };
-    let span: Span = format!("{text}{unit}").parse().ok()?;
-    span.to_duration(SpanRelativeTo::days_are_24_hours()).ok()?.try_into().ok()
+    units::parse_duration(&format!("{text}{unit}"))
 }
 
 #[cfg(test)]

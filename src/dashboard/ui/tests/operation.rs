@@ -222,9 +222,9 @@ fn selected_member_gets_the_typed_peer_url() {
 fn restart_takes_a_goal_and_a_paused_display_shows_the_withdrawn_instruction() {
     use crate::ops::restart::{Instruction, InstructionKind};
     let mut s = state(&[healthy(3)]);
-    press(&mut s, "B shift-tab 4 G i");
-    assert!(text(&mut s, 80, 24).contains("blocked: unknown unit"));
-    press(&mut s, "B");
+    press(&mut s, "B shift-tab 4 G i x");
+    assert!(text(&mut s, 80, 24).contains("blocked: \"4Gix\" is not a size"));
+    press(&mut s, "backspace B");
     insta::assert_snapshot!("restart_plan_80x24", text(&mut s, 80, 24));
     press(&mut s, "tab enter");
     s.operations.is_starting = false;
