@@ -7,7 +7,9 @@ RUST_NEEDED := 1.88
 # The build folder of cargo.
 TARGET := $(or $(CARGO_TARGET_DIR),target)
 BUILD_DIST := $(CARGO) build --profile dist --locked
-EXAMPLES := $(TARGET)/dist/examples
+BUILD_TOOLS := $(CARGO) build --release --locked --bin etcdtop --example tools
+TOOLS := $(TARGET)/release/examples/tools
+BENCH := $(TARGET)/dist/examples/tools bench
 
 .DEFAULT_GOAL := help
 .PHONY: help demo run build test test-rest test-kubernetes lint check bench bench-fleet bench-defrag soak incident screenshots fuzz deb fetch rust clean
@@ -68,36 +70,37 @@ check: lint test ## make lint, then make test
 
 bench: rust ## measure the whole program, compared with htop and btop
 	@scripts/fetch-tools demo
-	@$(BUILD_DIST) --bin etcdtop --example bench --example defrag --example snapshot --example keys
-	@$(EXAMPLES)/bench
-	@$(EXAMPLES)/defrag --overhead
-	@$(EXAMPLES)/snapshot
-	@$(EXAMPLES)/keys
+	@$(BUILD_DIST) --bin etcdtop --example tools
+	@$(BENCH) dashboard
+	@$(BENCH) defrag --overhead
+	@$(BENCH) snapshot
+	@$(BENCH) keys
 
 bench-fleet: rust ## measure CPU, memory and output with a hundred simulated clusters
-	@$(BUILD_DIST) --bin etcdtop --example fleet
-	@$(EXAMPLES)/fleet
+	@$(BUILD_DIST) --bin etcdtop --example tools
+	@$(BENCH) fleet
 
 bench-defrag: rust ## compare a rolling defragmentation of 1 GiB files with etcdctl, while clients write
 	@scripts/fetch-tools demo
-	@$(BUILD_DIST) --bin etcdtop --example defrag
-	@$(EXAMPLES)/defrag
+	@$(BUILD_DIST) --bin etcdtop --example tools
+	@$(BENCH) defrag
 
 soak: rust ## poll healthy clusters of all versions for 45 minutes; a finding above a note is an error; needs Debian
 	@scripts/fetch-tools etcd-3.4 etcd-3.5 etcd-3.6 etcd-3.7
-	@$(CARGO) run --release --locked --example soak
+	@$(BUILD_TOOLS)
+	@$(TOOLS) soak
 
 incident: rust ## record assets/incident.etcdtop again; `etcdtop replay` shows it if no file is given
 	@scripts/fetch-tools demo
-	@$(CARGO) build --release --locked --bin etcdtop --example screenshots
-	@rm -f $(TARGET)/incident.etcdtop; $(TARGET)/release/examples/screenshots incident $(TARGET)/incident.etcdtop
+	@$(BUILD_TOOLS)
+	@rm -f $(TARGET)/incident.etcdtop; $(TOOLS) incident $(TARGET)/incident.etcdtop
 	@rm -f assets/incident.etcdtop; $(TARGET)/release/etcdtop replay $(TARGET)/incident.etcdtop --anonymise assets/incident.etcdtop
 	@chmod 644 assets/incident.etcdtop
 
 screenshots: rust ## create the files in screenshots/ again, from real runs
 	@scripts/fetch-tools demo
-	@$(CARGO) build --release --locked --bin etcdtop --example screenshots
-	@$(TARGET)/release/examples/screenshots screenshots
+	@$(BUILD_TOOLS)
+	@$(TOOLS) screenshots
 
 fuzz: ## fuzz all parsers, 10 minutes each; for a shorter run: MINUTES=1 TARGETS="config text"
 	@scripts/fuzz $(or $(MINUTES),10) $(TARGETS)

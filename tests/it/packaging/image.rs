@@ -86,7 +86,7 @@ fn commands_of_the_dockerfile_are_valid_shell() {
 fn docker_build_context_has_all_sources() {
     let ignored = read(".dockerignore");
     for needed in
-        ["src", "assets", "benches", "tests", "examples", "docs", "Cargo.toml", "Cargo.lock", "README.md"]
+        ["src", "assets", "benches", "tests", "tools", "docs", "Cargo.toml", "Cargo.lock", "README.md"]
     {
         assert!(root().join(needed).exists() && !ignored.lines().any(|l| l == needed), "{needed}");
     }

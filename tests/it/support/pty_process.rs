@@ -1,4 +1,4 @@
-//! Starts a program in a pseudo terminal and reads its output. The examples use this file too.
+//! Starts a program in a pseudo terminal and reads its output. The programs in `tools/` use this file too.
 
 use std::io::{Read, Write};
 use std::thread::JoinHandle;
@@ -8,7 +8,7 @@ use color_eyre::{Report, Result};
 use portable_pty::{Child, CommandBuilder, MasterPty, PtySize, native_pty_system};
 
 /// The program is killed when this is dropped.
-#[allow(dead_code)] // tests and examples read different fields
+#[allow(dead_code)] // tests and tools read different fields
 pub struct PtyProcess {
     writer: Box<dyn Write + Send>,
     pub child: Box<dyn Child + Send + Sync>,

@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 use color_eyre::Result;
 use color_eyre::eyre::bail;
 
+use super::svg;
 use crate::run::{Run, program};
-use crate::svg;
 
 /// etcdtop writes each frame inside a synchronized update.
 const END_OF_FRAME: &[u8] = b"\x1b[?2026l";

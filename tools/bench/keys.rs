@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use crate::run;
 use color_eyre::Result;
 use color_eyre::eyre::{OptionExt, ensure};
 use etcd_client::{Client, Txn, TxnOp};
@@ -17,10 +18,6 @@ use etcdtop::lab::{LabCluster, LabClusterOptions};
 use serde_json::Value;
 use tokio::task::JoinSet;
 use tokio::time::{interval, sleep};
-
-#[allow(dead_code)] // this example needs no key latencies
-#[path = "support/run.rs"]
-mod run;
 
 /// etcdtop does not know the last three.
 const RESOURCES: [&str; 10] = [
@@ -37,7 +34,7 @@ const RESOURCES: [&str; 10] = [
 ];
 
 #[tokio::main]
-async fn main() -> Result<()> {
+pub async fn main() -> Result<()> {
     measure_writers().await?;
     measure_counts().await
 }

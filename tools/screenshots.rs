@@ -12,12 +12,9 @@ use color_eyre::Result;
 use color_eyre::eyre::OptionExt;
 use rustix::process::Signal;
 
-#[allow(dead_code)]
-#[path = "../support/run.rs"]
-mod run;
 mod session;
 mod svg;
-use run::program;
+use crate::run::program;
 use session::Session;
 
 /// The process ids of the members of a lab.
@@ -44,7 +41,7 @@ fn pause(seconds: u64) {
 }
 
 /// Records the incident that is included in the program: NOSPACE, a wrong action, and the recovery.
-fn incident(file: &str) -> Result<()> {
+pub fn incident(file: &str) -> Result<()> {
     // The program in the pseudo terminal has another working directory.
     let file = std::path::absolute(file)?;
     let file = file.to_str().ok_or_eyre("the file name is not valid UTF-8")?;
@@ -290,15 +287,11 @@ const PARTS: [(&str, Part); 6] = [
     ("fleet", fleet),
 ];
 
-fn main() -> Result<()> {
-    let first = std::env::args().nth(1).unwrap_or_else(|| "screenshots".into());
-    let second = std::env::args().nth(2);
-    if first == "incident" {
-        return incident(&second.ok_or_eyre("usage: screenshots incident FILE")?);
-    }
-    let folder = PathBuf::from(first);
+/// Writes all pictures into `folder`, or only those of the part `wanted`.
+pub fn main(folder: &str, wanted: Option<&str>) -> Result<()> {
+    let folder = PathBuf::from(folder);
     std::fs::create_dir_all(&folder)?;
-    let Some(wanted) = second else { return PARTS.iter().try_for_each(|(_, part)| part(&folder)) };
+    let Some(wanted) = wanted else { return PARTS.iter().try_for_each(|(_, part)| part(&folder)) };
     let usage = format!("usage: screenshots FOLDER [{}]", PARTS.map(|(name, _)| name).join("|"));
     let (_, part) = PARTS.iter().find(|(name, _)| *name == wanted).ok_or_eyre(usage)?;
     part(&folder)

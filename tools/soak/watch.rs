@@ -12,7 +12,7 @@ use etcdtop::poll::history::ClusterHistory;
 use etcdtop::poll::{ClusterPoller, HUNG_TIMEOUT, PollOptions};
 use tokio::time::{Instant, timeout};
 
-use crate::rounds::Allowed;
+use super::rounds::Allowed;
 
 /// How often the same finding can appear. If it appears more often, its threshold is not stable enough.
 const MAX_TIMES: u32 = 2;

@@ -3,13 +3,10 @@
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use crate::pty_process::{PtyProcess, size};
 use color_eyre::Result;
 use color_eyre::eyre::{OptionExt, bail, eyre};
 use portable_pty::CommandBuilder;
-use pty_process::{PtyProcess, size};
-
-#[path = "../../tests/it/support/pty_process.rs"]
-mod pty_process;
 
 /// The size of the terminal.
 pub const COLUMNS: u16 = 120;
@@ -72,7 +69,6 @@ impl Run {
     }
 
     /// All bytes that the program has written.
-    #[allow(dead_code)] // for screenshots
     pub fn output(&self) -> Vec<u8> {
         self.chunks
             .lock()
@@ -81,7 +77,6 @@ impl Run {
     }
 
     /// The same, each part with its time.
-    #[allow(dead_code)] // for animations
     pub fn output_over_time(&self) -> Chunks {
         self.chunks.lock().map(|chunks| chunks.clone()).unwrap_or_default()
     }
@@ -98,7 +93,6 @@ impl Run {
         self.process.write(keys)
     }
 
-    #[allow(dead_code)] // for screenshots
     pub fn wait_for_exit(&mut self) -> Result<()> {
         self.process.child.wait()?;
         Ok(())
@@ -136,7 +130,6 @@ impl Run {
     }
 
     /// The largest resident memory so far, in MiB.
-    #[allow(dead_code)] // not all examples use it
     pub fn peak(&self) -> Result<f64> {
         self.resident("VmHWM:")
     }
@@ -157,7 +150,7 @@ pub fn quantile_of(mut values: Vec<f64>, quantile: f64) -> f64 {
     values[at]
 }
 
-/// The path of etcdtop. cargo builds it in the folder above the examples.
+/// The path of etcdtop. cargo builds it in the folder above this program.
 pub fn program() -> Result<String> {
     let example = std::env::current_exe()?;
     let folder =

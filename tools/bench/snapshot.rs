@@ -127,8 +127,8 @@ async fn fsync_time(endpoint: &str, save: impl FnOnce() -> Result<()>) -> Result
 }
 
 #[tokio::main]
-async fn main() -> Result<()> {
-    let program = std::env::current_exe()?.with_file_name("../etcdtop");
+pub async fn main() -> Result<()> {
+    let program = std::path::PathBuf::from(crate::run::program()?);
     let quota = Some(etcdtop::model::Bytes(8 << 30));
     let launcher = Some(program.clone());
     let cluster =

@@ -10,7 +10,7 @@ use tokio::net::TcpStream;
 use tokio::process::{Child, Command};
 use tokio::time::{sleep, timeout};
 
-use crate::rounds::Route;
+use super::rounds::Route;
 
 use tokio::task::JoinSet;
 
@@ -69,7 +69,7 @@ async fn start_balancer(members: Vec<String>) -> std::io::Result<(String, JoinSe
 
 /// This program starts the proxy like a member of the lab, so that the proxy stops when this program exits or is killed.
 fn start_grpc_proxy(cluster: &LabCluster, address: &str, members: &str) -> std::io::Result<Child> {
-    Command::new(std::env::current_exe()?)
+    Command::new(crate::run::program()?)
         .args([MEMBER_ARGUMENT, &std::process::id().to_string()])
         .arg(&cluster.binaries().etcd)
         .args(["grpc-proxy", "start"])

@@ -1,6 +1,6 @@
 //! Polls healthy clusters of every version for minutes, by every route. The clusters compact every hour and were
 //! defragmented. There must be no finding above a note, except those in `rounds.rs`, and no finding may flap. Run it
-//! with `make soak`, or a part of it with `soak MINUTES [VERSION | ROUND]...`.
+//! with `make soak`, or a part of it with `tools soak MINUTES [VERSION | ROUND]...`.
 
 mod cluster;
 mod rounds;
@@ -11,7 +11,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use color_eyre::Result;
-use etcdtop::lab::{CLEANUP_ARGUMENT, Load, MEMBER_ARGUMENT, cleanup_main, member_main};
+use etcdtop::lab::Load;
 use tokio::task::JoinSet;
 
 use rounds::{ROUNDS, Round, Route};
@@ -84,16 +84,7 @@ async fn soak(length: Duration, versions: Vec<String>, rounds: Vec<&'static Roun
     is_ok
 }
 
-fn main() -> Result<ExitCode> {
-    let mut args = std::env::args_os().skip(1).peekable();
-    // The lab starts this program to run a member or to clean up.
-    if args.next_if(|a| a == MEMBER_ARGUMENT).is_some() {
-        return Err(member_main(args).into());
-    }
-    if args.next_if(|a| a == CLEANUP_ARGUMENT).is_some() {
-        return Ok(cleanup_main(args).map(|()| ExitCode::SUCCESS)?);
-    }
-    let args: Vec<String> = args.filter_map(|a| a.into_string().ok()).collect();
+pub fn main(args: &[String]) -> Result<ExitCode> {
     let minutes: f64 = args.first().map_or(Ok(10.0), |m| m.parse())?;
     let chosen = args.get(1..).unwrap_or_default();
     let (mut versions, names): (Vec<_>, Vec<_>) =

@@ -8,9 +8,7 @@ use std::time::{Duration, Instant};
 use color_eyre::Result;
 use etcdtop::lab::{LabCluster, LabClusterOptions};
 
-#[path = "support/run.rs"]
-mod run;
-use run::{COLUMNS, ROWS, Run, program, quantile_of};
+use crate::run::{COLUMNS, ROWS, Run, program, quantile_of};
 
 /// The cost of an idle program.
 struct Idle {
@@ -81,7 +79,7 @@ fn measure_monitor(program: &str, args: &[&str], text: &str, seconds: u32) -> Re
     Ok(Some((first, idle(&run, seconds)?)))
 }
 
-fn main() -> Result<()> {
+pub fn main() -> Result<()> {
     let etcdtop = program()?;
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
     let cluster = runtime.block_on(LabCluster::start(&LabClusterOptions {

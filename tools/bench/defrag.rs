@@ -224,9 +224,9 @@ fn ms(d: Duration) -> String {
 }
 
 #[tokio::main]
-async fn main() -> Result<()> {
+pub async fn main() -> Result<()> {
     let spec = LabClusterOptions {
-        launcher: Some(std::env::current_exe()?.with_file_name("../etcdtop")),
+        launcher: Some(std::path::PathBuf::from(crate::run::program()?)),
         ..LabClusterOptions::default()
     };
     let cluster = LabCluster::start(&spec).await?;

@@ -9,14 +9,8 @@ use color_eyre::{Report, Result};
 use etcd_client::proto::{PbMember, PbMemberListResponse, PbStatusResponse};
 use tokio::net::TcpListener;
 
-#[allow(dead_code, clippy::unwrap_used)] // this file belongs to the tests, and the example uses a part of it
-#[path = "../tests/it/support/fake.rs"]
-mod fake;
-#[allow(dead_code)]
-#[path = "support/run.rs"]
-mod run;
-use fake::{FakeEtcd, FakeReplies, header};
-use run::{COLUMNS, ROWS, Run, program, quantile_of};
+use crate::fake::{FakeEtcd, FakeReplies, header};
+use crate::run::{COLUMNS, ROWS, Run, program, quantile_of};
 
 /// The largest allowed use of one CPU core.
 const CORE_PERCENT: f64 = 10.0;
@@ -74,7 +68,7 @@ async fn cluster(number: u64, since: Instant, running: &mut Vec<FakeEtcd>) -> Re
     Ok(addresses)
 }
 
-fn main() -> Result<()> {
+pub fn main() -> Result<()> {
     let (clusters, seconds) = (from_env("FLEET_CLUSTERS", 100), from_env("FLEET_SECONDS", 60));
     // Each connection needs one open file here and one in etcdtop.
     let mut files = rustix::process::getrlimit(rustix::process::Resource::Nofile);

@@ -10,7 +10,7 @@ use tokio::process::Command;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use crate::rounds::{Change, Round};
+use super::rounds::{Change, Round};
 
 const WRITERS: usize = 8;
 /// Below etcd's default limit of 128 operations.
@@ -22,7 +22,7 @@ const RESTARTED: usize = 2;
 pub async fn start(version: &str, round: &Round) -> Result<LabCluster> {
     let options = LabClusterOptions {
         version: Some(version.into()),
-        launcher: Some(std::env::current_exe()?),
+        launcher: Some(crate::run::program()?.into()),
         extra_args: vec!["--auto-compaction-retention=1h".into()],
         ..LabClusterOptions::default()
     };

@@ -1,0 +1,7 @@
+//! Measurements of the whole program. Each one prints rows of a Markdown table.
+
+pub mod dashboard;
+pub mod defrag;
+pub mod fleet;
+pub mod keys;
+pub mod snapshot;

@@ -1,0 +1,40 @@
+//! Tools for the development of etcdtop: benchmarks, the soak test and the screenshots. The Makefile runs them.
+
+mod bench;
+mod run;
+mod screenshots;
+mod soak;
+
+// These two files belong to the tests.
+#[allow(dead_code, clippy::unwrap_used)]
+#[path = "../tests/it/support/fake.rs"]
+mod fake;
+#[path = "../tests/it/support/pty_process.rs"]
+mod pty_process;
+
+use std::process::ExitCode;
+
+use color_eyre::Result;
+use color_eyre::eyre::bail;
+
+const USAGE: &str = "usage: tools bench dashboard|defrag|fleet|keys|snapshot
+       tools soak [MINUTES [VERSION | ROUND]...]
+       tools screenshots FOLDER [PART]
+       tools incident FILE";
+
+fn main() -> Result<ExitCode> {
+    let args: Vec<String> = std::env::args().skip(1).collect();
+    match args.iter().map(String::as_str).collect::<Vec<_>>()[..] {
+        ["bench", "dashboard"] => bench::dashboard::main()?,
+        ["bench", "defrag", ..] => bench::defrag::main()?,
+        ["bench", "fleet"] => bench::fleet::main()?,
+        ["bench", "keys"] => bench::keys::main()?,
+        ["bench", "snapshot"] => bench::snapshot::main()?,
+        ["soak", ..] => return soak::main(&args[1..]),
+        ["screenshots", folder] => screenshots::main(folder, None)?,
+        ["screenshots", folder, part] => screenshots::main(folder, Some(part))?,
+        ["incident", file] => screenshots::incident(file)?,
+        _ => bail!(USAGE),
+    }
+    Ok(ExitCode::SUCCESS)
+}
