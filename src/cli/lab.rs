@@ -1,6 +1,5 @@
 //! `etcdtop lab`: starts a real cluster on this machine and shows it on the dashboard.
 
-mod check;
 mod follow;
 mod scenario;
 
@@ -12,7 +11,7 @@ use color_eyre::Result;
 use color_eyre::eyre::{Context, eyre};
 use jiff::Timestamp;
 
-use super::connect::{output_format, settings_without_cluster};
+use super::connect::settings_without_cluster;
 use super::exit::Exit;
 use super::global_args::GlobalArgs;
 use super::output::{print, table};
@@ -38,12 +37,6 @@ pub struct LabArgs {
     /// List all scenarios
     #[arg(long, exclusive = true)]
     list: bool,
-    /// Test the scenario, or all of them, with a right and a wrong answer
-    #[arg(long, conflicts_with_all = ["members", "quota", "load", "fragmented", "keep", "no_dashboard", "follow"])]
-    check: bool,
-    /// With --check: number of parallel scenarios
-    #[arg(long, default_value_t = 2, value_name = "N", requires = "check")]
-    jobs: usize,
     /// Seed for the random choices of a scenario [default: random]
     #[arg(long, value_name = "NUMBER", conflicts_with = "follow")]
     seed: Option<u64>,
@@ -96,16 +89,6 @@ pub(super) fn run(global: &GlobalArgs, args: &LabArgs) -> Result<Exit> {
     }
     let settings = settings_without_cluster(global)?;
     let launcher = std::env::current_exe().wrap_err("cannot find the etcdtop program itself")?;
-    if args.check {
-        // Unlike `run_async`, this waits until the labs have removed their members and folders.
-        return tokio::runtime::Runtime::new()?.block_on(async {
-            let mut signals = Signals::listen()?;
-            tokio::select! {
-                exit = check::run(args, output_format(&settings), &launcher) => exit,
-                number = wait_for_end(&mut signals) => Ok(Exit::Signal(number)),
-            }
-        });
-    }
     if let Some(name) = &args.scenario {
         return run_async(scenario::run(global, settings, name, args, &launcher));
     }

@@ -1,21 +1,18 @@
 //! Scenarios of the lab: the right and the wrong answer of each one, the dashboard, a run without root, and the cleanup.
 
+mod answers;
+
 use std::net::TcpStream;
-use std::os::unix::fs::PermissionsExt;
-use std::os::unix::process::CommandExt;
-use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::path::PathBuf;
+use std::process::{Command, Stdio};
 
 use rustix::process::Signal;
 
 use crate::support::capacity::{Reservation, reserve_blocking};
-use crate::support::cluster::{NEWEST, TestCluster, binaries};
+use crate::support::cluster::TestCluster;
 use crate::support::process::{is_alive, members, send};
 use crate::support::pty::Pty;
 use crate::support::{clean_environment, wait_for};
-
-/// The number of scenarios that run at the same time. Each one has three members.
-const JOBS: usize = 3;
 
 fn lab(args: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_etcdtop"));
@@ -29,29 +26,6 @@ fn lab(args: &[&str]) -> Command {
     command
 }
 
-/// Each scenario must be solved by its right answer and not by its wrong one.
-fn check_all_answers(version: &str) {
-    let _reservation = reserve_blocking(3 * JOBS);
-    let output = lab(&["--check", "--etcd-version", version, "--jobs", &JOBS.to_string(), "-o", "json"])
-        .output()
-        .unwrap();
-    let report: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
-    let results = report.as_array().unwrap();
-    let errors = String::from_utf8_lossy(&output.stderr);
-    for scenario in etcdtop::lab::scenarios::TABLE {
-        for answer in ["right", "wrong"] {
-            let result =
-                results.iter().find(|c| c["scenario"] == scenario.name && c["answer"] == answer).unwrap();
-            assert_eq!(result["ok"], true, "{version}: {result}\n{errors}");
-            let version =
-                if scenario.cluster.is_upgraded { etcdtop::lab::actions::UPGRADE_FROM } else { version };
-            assert!(result["etcd"].as_str().unwrap().starts_with(version), "{result}");
-        }
-    }
-    assert_eq!(results.iter().filter(|c| c["scenario"] == "mystery").count(), 2);
-    assert!(output.status.success(), "{errors}");
-}
-
 /// The coach shows this error. Without it, the user would believe that the certificate was renewed.
 #[tokio::test(flavor = "multi_thread")]
 async fn certificate_is_not_renewed_in_a_lab_without_certificates() {
@@ -60,33 +34,9 @@ async fn certificate_is_not_renewed_in_a_lab_without_certificates() {
     assert_eq!(error, "this lab uses no certificates");
 }
 
-#[test]
-#[ignore = "make test-rest: slow"]
-fn each_scenario_answer_is_judged_correctly_on_3_7() {
-    check_all_answers("3.7");
-}
-
-#[test]
-#[ignore = "make test-rest: slow"]
-fn each_scenario_answer_is_judged_correctly_on_3_4() {
-    check_all_answers("3.4");
-}
-
-#[test]
-#[ignore = "make test-rest: slow"]
-fn each_scenario_answer_is_judged_correctly_on_3_5() {
-    check_all_answers("3.5");
-}
-
-#[test]
-#[ignore = "make test-rest: slow"]
-fn each_scenario_answer_is_judged_correctly_on_3_6() {
-    check_all_answers("3.6");
-}
-
 /// A running lab, and the processes, ports and folders that must be gone when it has ended.
 struct StartedLab {
-    lab: Child,
+    lab: Pty,
     _reservation: Reservation,
     members: Vec<i32>,
     ports: Vec<String>,
@@ -94,24 +44,19 @@ struct StartedLab {
 }
 
 impl StartedLab {
-    fn check(scenario: &str) -> Self {
-        let reservation = reserve_blocking(6);
-        let lab = lab(&[scenario, "--check", "--jobs", "2"])
-            .stdout(Stdio::null())
-            .stderr(Stdio::null())
-            .spawn()
-            .unwrap();
-        let pid = i32::try_from(lab.id()).unwrap();
-        // Both answers are checked at the same time, each on its own cluster.
-        let members = wait_for("two clusters", || Some(members(pid)).filter(|m| m.len() == 6));
+    fn start(scenario: &str) -> Self {
+        let reservation = reserve_blocking(3);
+        let lab = Pty::etcdtop(120, 40, &["lab", scenario]);
+        let pid = lab.pid();
+        let members = wait_for("three members", || Some(members(pid)).filter(|m| m.len() == 3));
         let ports = members.iter().flat_map(|m| ports(*m)).collect();
         let folders = folders(pid);
-        assert!(folders.len() >= 2, "{folders:?}");
+        assert!(!folders.is_empty());
         Self { lab, _reservation: reservation, members, ports, folders }
     }
 
     fn check_cleanup(mut self) {
-        self.lab.wait().unwrap();
+        self.lab.exit();
         wait_for("the members to stop", || self.members.iter().all(|m| !is_alive(*m)).then_some(()));
         wait_for("the removal of the folders", || self.folders.iter().all(|f| !f.exists()).then_some(()));
         wait_for("all processes of the lab to exit", || {
@@ -158,8 +103,8 @@ fn folders(pid: i32) -> Vec<PathBuf> {
 #[test]
 fn killed_scenario_leaves_no_process_and_no_folder() {
     // This scenario has certificates, which are in a separate folder.
-    let mut started_lab = StartedLab::check("certificate");
-    started_lab.lab.kill().unwrap();
+    let started_lab = StartedLab::start("certificate");
+    send(started_lab.lab.pid(), Signal::KILL);
     started_lab.check_cleanup();
 }
 
@@ -181,8 +126,8 @@ fn scenario_killed_during_preparation_leaves_nothing() {
 
 #[test]
 fn terminated_scenario_leaves_nothing() {
-    let started_lab = StartedLab::check("partition");
-    send(i32::try_from(started_lab.lab.id()).unwrap(), Signal::TERM);
+    let started_lab = StartedLab::start("partition");
+    send(started_lab.lab.pid(), Signal::TERM);
     started_lab.check_cleanup();
 }
 
@@ -220,47 +165,6 @@ fn scenario_can_be_solved_in_the_dashboard() {
     assert!(lab_processes(&folders).is_empty(), "{:?}", lab_processes(&folders));
 }
 
-fn copy(from: &Path, to: &Path) {
-    std::fs::copy(from, to).unwrap();
-    std::fs::set_permissions(to, std::fs::Permissions::from_mode(0o755)).unwrap();
-}
-
-/// The scenarios need no special privileges.
-#[test]
-#[ignore = "make test-rest: slow"]
-fn scenario_runs_without_root() {
-    const NOBODY: u32 = 65_534;
-    let _reservation = reserve_blocking(6);
-    let home = tempfile::tempdir().unwrap();
-    let path = |name: &str| home.path().join(name);
-    let found = binaries(NEWEST);
-    let etcds = path("cache/etcd").join(NEWEST);
-    std::fs::create_dir_all(&etcds).unwrap();
-    std::fs::create_dir(path("tmp")).unwrap();
-    for folder in [home.path(), &path("tmp")] {
-        std::fs::set_permissions(folder, std::fs::Permissions::from_mode(0o777)).unwrap();
-    }
-    copy(Path::new(env!("CARGO_BIN_EXE_etcdtop")), &path("etcdtop"));
-    let etcdutl = found.etcdutl.unwrap();
-    for (from, name) in [(&found.etcd, "etcd"), (&found.etcdctl, "etcdctl"), (&etcdutl, "etcdutl")] {
-        copy(from, &etcds.join(name));
-    }
-    // These scenarios use proxies, certificates, and a restore after the loss of all disks.
-    for scenario in ["partition", "certificate", "restore"] {
-        let mut command = Command::new(path("etcdtop"));
-        command.args(["lab", scenario, "--check", "-o", "table"]);
-        command.env_clear().env("HOME", home.path());
-        command.env("TMPDIR", path("tmp")).env("ETCDTOP_CACHE", path("cache"));
-        if rustix::process::geteuid().is_root() {
-            command.uid(NOBODY).gid(NOBODY);
-        }
-        let output = command.current_dir(home.path()).output().unwrap();
-        assert!(output.status.success(), "{scenario}: {}", String::from_utf8_lossy(&output.stderr));
-    }
-    let left: Vec<_> = std::fs::read_dir(path("tmp")).unwrap().flatten().map(|e| e.path()).collect();
-    assert!(left.is_empty(), "{left:?}");
-}
-
 /// A restart creates a new cluster with new roles and removes the old one.
 #[test]
 fn scenario_can_be_restarted() {
@@ -287,10 +191,9 @@ fn scenario_can_be_restarted() {
 fn conflicting_lab_flags_are_an_error() {
     for args in [
         &["nospace", "--follow"][..],
-        &["--check", "--follow"],
-        &["--check", "--members", "5"],
+        &["nospace", "--members", "5"],
         &["nospace", "--quota", "1GiB"],
-        &["--list", "--check"],
+        &["--list", "nospace"],
     ] {
         let output = lab(args).output().unwrap();
         assert_eq!(output.status.code(), Some(2), "{args:?}: {}", String::from_utf8_lossy(&output.stderr));
@@ -299,12 +202,10 @@ fn conflicting_lab_flags_are_an_error() {
 
 #[test]
 fn unknown_scenario_error_suggests_a_name() {
-    for args in [&["nospce"][..], &["nospce", "--check"]] {
-        let output = lab(args).output().unwrap();
-        let stderr = String::from_utf8_lossy(&output.stderr);
-        assert_eq!(output.status.code(), Some(2), "{stderr}");
-        assert!(stderr.contains("did you mean nospace?") && stderr.contains("--list"), "{stderr}");
-    }
+    let output = lab(&["nospce"]).output().unwrap();
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert_eq!(output.status.code(), Some(2), "{stderr}");
+    assert!(stderr.contains("did you mean nospace?") && stderr.contains("--list"), "{stderr}");
     let listed = lab(&["--list"]).output().unwrap();
     let listed = String::from_utf8_lossy(&listed.stdout);
     for scenario in etcdtop::lab::scenarios::TABLE {

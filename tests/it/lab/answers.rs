@@ -1,41 +1,44 @@
-//! `etcdtop lab --check`: plays every scenario on a real cluster without a screen, with a right and a wrong answer.
-//! Plans go through the same planner, guard and engine as on the dashboard.
+//! Plays each scenario on a real cluster, with its right and its wrong answer. Plans go through the same planner, guard and
+//! engine as on the dashboard.
 
+use std::os::unix::fs::PermissionsExt;
+use std::os::unix::process::CommandExt;
 use std::path::Path;
+use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
-use color_eyre::Result;
 use futures_util::StreamExt;
 use futures_util::future::try_join;
 use itertools::Itertools;
 use jiff::Timestamp;
-use serde::Serialize;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
-use super::{LabArgs, poll_options, random_seed};
-use crate::cli::exit::Exit;
-use crate::cli::output::{print_result, table};
-use crate::config::OutputFormat;
-use crate::etcd::Dialer;
-use crate::lab::actions::{LabAction, MemberSlot, UPGRADE_TO};
-use crate::lab::scenario::{AnswerStep, MYSTERY, Scenario};
-use crate::lab::scenarios::TABLE;
-use crate::lab::session::{LabSession, SessionOptions};
-use crate::lab::{free_ports, snapshot_folder, state_folder};
-use crate::model::coach::{CoachView, ScenarioState};
-use crate::model::{ClusterView, MemberView};
-use crate::ops::journal::OperationOutcome;
-use crate::ops::launch::{launch, prepare};
-use crate::ops::member_request::{MemberRequest, NewMember};
-use crate::ops::plan::{CheckResult, DefragOptions, KeepRevisions, Plan, PlanRequest, VerifyLevel};
-use crate::ops::planner::{self, PlanInput};
-use crate::ops::restart::{InstructionKind, RestartGoal, RestartRequest};
-use crate::ops::{AccessMode, EngineTimeouts, OperationEvent, confirm};
-use crate::poll::ClusterPoller;
-use crate::snapshot;
+use etcdtop::etcd::Dialer;
+use etcdtop::lab::actions::UPGRADE_FROM;
+use etcdtop::lab::actions::{LabAction, MemberSlot, UPGRADE_TO};
+use etcdtop::lab::scenario::{AnswerStep, Scenario};
+use etcdtop::lab::scenarios::{TABLE, find, mystery};
+use etcdtop::lab::session::{LabSession, SessionOptions};
+use etcdtop::lab::{free_ports, snapshot_folder, state_folder};
+use etcdtop::model::coach::{CoachView, ScenarioState};
+use etcdtop::model::{ClusterView, MemberView};
+use etcdtop::ops::journal::OperationOutcome;
+use etcdtop::ops::launch::{launch, prepare};
+use etcdtop::ops::member_request::{MemberRequest, NewMember};
+use etcdtop::ops::plan::{CheckResult, DefragOptions, KeepRevisions, Plan, PlanRequest, VerifyLevel};
+use etcdtop::ops::planner::{self, PlanInput};
+use etcdtop::ops::restart::{InstructionKind, RestartGoal, RestartRequest};
+use etcdtop::ops::{AccessMode, EngineTimeouts, OperationEvent, confirm};
+use etcdtop::poll::{ClusterPoller, HUNG_TIMEOUT, PollOptions};
+use etcdtop::snapshot;
 
+use crate::support::capacity::reserve;
+use crate::support::cluster::{NEWEST, binaries, program};
+
+/// The number of scenarios that run at the same time. Each one has three members.
+const JOBS: usize = 3;
 /// Timeout for a symptom or a goal. Long enough for a busy machine.
 const STEP_TIMEOUT: Duration = Duration::from_secs(180);
 /// How long to repeat a plan that is refused. On a busy machine a member may not respond for a moment.
@@ -48,76 +51,118 @@ const REFUSAL_TIMEOUT: Duration = Duration::from_secs(5);
 const INTERVAL: Duration = Duration::from_millis(250);
 const METRICS_INTERVAL: Duration = Duration::from_secs(1);
 
-#[derive(Debug, Serialize)]
-struct ScenarioResult {
-    scenario: &'static str,
-    etcd: String,
-    answer: &'static str,
-    ok: bool,
-    /// The same seed assigns the same members.
-    seed: u64,
-    /// The last message of the coach, or why the check failed.
-    #[serde(rename = "told")]
-    message: String,
-    score: u32,
-    seconds: f64,
+fn session_options(scenario: &'static Scenario, version: &str, program: &Path) -> SessionOptions {
+    // The seed assigns the members to their roles. An error message names it.
+    let seed = Timestamp::now().subsec_nanosecond().unsigned_abs().into();
+    SessionOptions {
+        scenario,
+        mystery: false,
+        seed,
+        version: Some(version.into()),
+        launcher: Some(program.into()),
+    }
 }
 
-pub(super) async fn run(args: &LabArgs, format: OutputFormat, launcher: &Path) -> Result<Exit> {
-    let seed = args.seed.unwrap_or_else(random_seed);
-    let names = match &args.scenario {
-        Some(name) => vec![name.as_str()],
-        None => TABLE.iter().map(|s| s.name).chain([MYSTERY]).collect(),
-    };
-    let sessions: Vec<_> =
-        names.iter().map(|name| args.session_options(name, seed, launcher)).try_collect()?;
-    let runs = sessions.iter().cartesian_product([true, false]);
-    let runs = runs.map(|(options, is_right)| Box::pin(check(options, is_right)));
-    let mut checks = futures_util::stream::iter(runs).buffered(args.jobs.max(1));
-    let mut all = Vec::new();
-    while let Some(result) = checks.next().await {
-        let ScenarioResult { scenario, answer, etcd, message, .. } = &result;
-        let status = if result.ok { "ok" } else { "FAILED" };
-        stderr_line!("{status:<6} {scenario} {answer} on {etcd}, --seed {seed}: {message}");
-        all.push(result);
-    }
-    let rows = all.iter().map(|c| {
-        let result = if c.ok { "as expected" } else { "FAILED" };
-        let (score, seconds) = (c.score.to_string(), format!("{:.0}", c.seconds));
-        [c.scenario.into(), c.etcd.clone(), c.answer.into(), result.into(), score, seconds]
+/// Checks that each scenario is solved by its right answer and not by its wrong one.
+async fn check_answers(sessions: &[SessionOptions]) {
+    let runs = sessions.iter().cartesian_product([true, false]).map(|(options, is_right)| async move {
+        let answer = if is_right { "right" } else { "wrong" };
+        let error = Box::pin(play(options, is_right)).await.err()?;
+        Some(format!("{} with seed {}, {answer} answer: {error}", options.scenario.name, options.seed))
     });
-    let head = ["SCENARIO", "ETCD", "ANSWER", "RESULT", "SCORE", "SECONDS"];
-    print_result(format, &table(&head, rows, &[4, 5]), &all)?;
-    Ok(if all.iter().all(|c| c.ok) { Exit::Done } else { Exit::Failed })
+    let errors: Vec<_> = futures_util::stream::iter(runs).buffer_unordered(JOBS).collect().await;
+    assert!(errors.iter().all(Option::is_none), "{}", errors.iter().flatten().join("\n"));
 }
 
-async fn check(options: &SessionOptions, is_right: bool) -> ScenarioResult {
-    let started_at = Instant::now();
-    let (mut etcd, mut score) = (options.version.clone().unwrap_or_default(), 0);
-    let outcome = match ScenarioPlayer::start(options).await {
-        Err(reason) => Err(reason),
-        Ok(mut player) => {
-            player.session.version.clone_into(&mut etcd);
-            let outcome = if is_right {
-                player.play_right_answer(options.scenario).await
-            } else {
-                player.play_wrong_answer(options).await
-            };
-            score = player.coach.borrow().score;
-            player.session.stop().await;
-            outcome
-        }
+async fn play(options: &SessionOptions, is_right: bool) -> Result<(), String> {
+    let mut player = ScenarioPlayer::start(options).await?;
+    let is_upgraded = options.scenario.cluster.is_upgraded;
+    let version = if is_upgraded { UPGRADE_FROM } else { options.version.as_deref().unwrap() };
+    assert!(player.session.version.starts_with(version), "{} is not {version}", player.session.version);
+    let outcome = if is_right {
+        player.play_right_answer(options.scenario).await
+    } else {
+        player.play_wrong_answer(options).await
     };
-    ScenarioResult {
-        scenario: if options.mystery { MYSTERY } else { options.scenario.name },
-        etcd,
-        answer: if is_right { "right" } else { "wrong" },
-        ok: outcome.is_ok(),
-        seed: options.seed,
-        message: outcome.unwrap_or_else(|reason| reason),
-        score,
-        seconds: started_at.elapsed().as_secs_f64(),
+    player.session.stop().await;
+    outcome
+}
+
+async fn check_all_scenarios(version: &str) {
+    let _reservation = reserve(3 * JOBS).await;
+    let mut sessions = TABLE.iter().map(|s| session_options(s, version, &program())).collect_vec();
+    let first = session_options(sessions[0].scenario, version, &program());
+    sessions.push(SessionOptions { scenario: mystery(first.seed), mystery: true, ..first });
+    check_answers(&sessions).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-rest: slow"]
+async fn each_answer_is_judged_correctly_on_3_4() {
+    check_all_scenarios("3.4").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-rest: slow"]
+async fn each_answer_is_judged_correctly_on_3_5() {
+    check_all_scenarios("3.5").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-rest: slow"]
+async fn each_answer_is_judged_correctly_on_3_6() {
+    check_all_scenarios("3.6").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-rest: slow"]
+async fn each_answer_is_judged_correctly_on_3_7() {
+    check_all_scenarios("3.7").await;
+}
+
+/// The test runs itself again in an empty environment. Root runs it as the user `nobody`.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-rest: slow"]
+async fn scenarios_run_without_root() {
+    const NOBODY: u32 = 65_534;
+    const PROGRAM_VARIABLE: &str = "TEST_COPY_OF_ETCDTOP";
+    if let Some(program) = std::env::var_os(PROGRAM_VARIABLE) {
+        // These scenarios use proxies, certificates, and a restore after the loss of all disks.
+        let scenarios = ["partition", "certificate", "restore"].map(|name| find(name).unwrap());
+        return check_answers(&scenarios.map(|s| session_options(s, NEWEST, program.as_ref()))).await;
     }
+    let _reservation = reserve(3 * JOBS).await;
+    let home = tempfile::tempdir().unwrap();
+    let path = |name: &str| home.path().join(name);
+    let set_mode =
+        |path: &Path| std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o777)).unwrap();
+    let etcds = path("cache/etcd").join(NEWEST);
+    std::fs::create_dir_all(&etcds).unwrap();
+    std::fs::create_dir(path("tmp")).unwrap();
+    set_mode(home.path());
+    set_mode(&path("tmp"));
+    let found = binaries(NEWEST);
+    for (from, to) in [
+        (program(), path("etcdtop")),
+        (std::env::current_exe().unwrap(), path("tests")),
+        (found.etcd, etcds.join("etcd")),
+        (found.etcdctl, etcds.join("etcdctl")),
+        (found.etcdutl.unwrap(), etcds.join("etcdutl")),
+    ] {
+        std::fs::copy(from, &to).unwrap();
+        set_mode(&to);
+    }
+    let mut command = Command::new(path("tests"));
+    command.args(["--ignored", "--exact", "lab::answers::scenarios_run_without_root"]);
+    command.env_clear().env("HOME", home.path()).env(PROGRAM_VARIABLE, path("etcdtop"));
+    command.env("TMPDIR", path("tmp")).env("ETCDTOP_CACHE", path("cache"));
+    if rustix::process::geteuid().is_root() {
+        command.uid(NOBODY).gid(NOBODY);
+    }
+    let output = String::from_utf8(command.current_dir(home.path()).output().unwrap().stdout).unwrap();
+    assert!(output.contains("ok. 1 passed"), "{output}");
+    let left: Vec<_> = std::fs::read_dir(path("tmp")).unwrap().flatten().map(|e| e.path()).collect();
+    assert!(left.is_empty(), "{left:?}");
 }
 
 struct ScenarioPlayer {
@@ -132,11 +177,16 @@ struct ScenarioPlayer {
 impl ScenarioPlayer {
     async fn start(options: &SessionOptions) -> Result<Self, String> {
         let session = LabSession::start(options).await.map_err(|e| e.to_string())?;
-        let options =
-            poll_options(&session.access, session.endpoints.clone(), INTERVAL, Some(METRICS_INTERVAL))
-                .map_err(|e| e.to_string())?;
-        let dialer = options.dialer.clone();
-        let poll = ClusterPoller::start(options);
+        let dialer = Dialer::new(session.access.clone(), &session.endpoints).unwrap();
+        let poll = ClusterPoller::start(PollOptions {
+            dialer: dialer.clone(),
+            endpoints: session.endpoints.clone(),
+            interval: INTERVAL,
+            metrics_interval: Some(METRICS_INTERVAL),
+            hung_timeout: HUNG_TIMEOUT,
+            known_members: Vec::new(),
+            configured_members: Vec::new(),
+        });
         session.follow(poll.views());
         let coach = session.coach.clone();
         let mut this = Self { session, coach, poll, dialer, steps: 0 };
@@ -161,22 +211,20 @@ impl ScenarioPlayer {
     }
 
     /// Plays the right answer, which must solve the scenario.
-    async fn play_right_answer(&mut self, scenario: &Scenario) -> Result<String, String> {
+    async fn play_right_answer(&mut self, scenario: &Scenario) -> Result<(), String> {
         for step in scenario.right {
             self.play_step(*step, PLAN_TIMEOUT).await.map_err(|reason| format!("{step:?}: {reason}"))?;
         }
         let is_over = |c: &CoachView| matches!(c.state, ScenarioState::Solved | ScenarioState::Lost(_));
         let coach = self.wait_for_coach("it is solved", is_over).await?;
         match coach.state {
-            ScenarioState::Solved if coach.mistakes.is_empty() => {
-                Ok(format!("solved, {} points", coach.score))
-            }
+            ScenarioState::Solved if coach.mistakes.is_empty() => Ok(()),
             _ => Err(describe_coach(&coach)),
         }
     }
 
     /// Plays the wrong answer. It must not solve the scenario, and the coach must say why.
-    async fn play_wrong_answer(&mut self, options: &SessionOptions) -> Result<String, String> {
+    async fn play_wrong_answer(&mut self, options: &SessionOptions) -> Result<(), String> {
         let scenario = options.scenario;
         for (i, step) in scenario.wrong.iter().enumerate() {
             let refused = scenario.is_wrong_refused && i + 1 == scenario.wrong.len();
@@ -195,7 +243,7 @@ impl ScenarioPlayer {
         if was_solved || is_solved(&coach) {
             return Err("the wrong answer solved it".into());
         }
-        Ok(describe_coach(&coach))
+        Ok(())
     }
 
     /// Plays a step. A refused plan is repeated until `plan_timeout` is over.
