@@ -67,9 +67,9 @@ async fn start_balancer(members: Vec<String>) -> std::io::Result<(String, JoinSe
     Ok((address, tasks))
 }
 
-/// This program starts the proxy like a member of the lab, so that the proxy stops when this program exits or is killed.
-fn start_grpc_proxy(cluster: &LabCluster, address: &str, members: &str) -> std::io::Result<Child> {
-    Command::new(crate::run::program()?)
+/// The proxy starts like a member of the lab, so that it stops when this program exits or is killed.
+fn start_grpc_proxy(cluster: &LabCluster, address: &str, members: &str) -> Result<Child> {
+    let proxy = Command::new(crate::run::program()?)
         .args([MEMBER_ARGUMENT, &std::process::id().to_string()])
         .arg(&cluster.binaries().etcd)
         .args(["grpc-proxy", "start"])
@@ -79,5 +79,6 @@ fn start_grpc_proxy(cluster: &LabCluster, address: &str, members: &str) -> std::
         .stdout(std::process::Stdio::null())
         .stderr(std::process::Stdio::null())
         .kill_on_drop(true)
-        .spawn()
+        .spawn()?;
+    Ok(proxy)
 }
