@@ -45,7 +45,7 @@ fn every_second(c: &mut Criterion) {
         Keymap::default(),
         Duration::from_secs(1),
     );
-    state.size = (120, 40);
+    state.display.size = (120, 40);
     let frame = |state: &State| {
         let mut frame = Painter::blank(120, 40);
         ui::draw(state, frame.area, &mut frame);

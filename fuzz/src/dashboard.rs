@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 
 use etcdtop::dashboard::state::dashboard_state::DisplayStyle;
-use etcdtop::dashboard::state::message::{ReplayEvent, SCREENS};
+use etcdtop::dashboard::state::message::ReplayEvent;
+use etcdtop::dashboard::state::screen::SCREENS;
 use etcdtop::dashboard::state::replay::Replay;
 use etcdtop::dashboard::state::update::replay::new_state;
 use etcdtop::dashboard::state::{Keymap, Message, State, update};
@@ -32,7 +33,7 @@ impl Dashboard {
         let style = DisplayStyle::default();
         let (meta, from) = (recording.meta(), recording.start_time());
         let mut state = new_state(meta, from, recording.notices(), style, Keymap::default());
-        state.zone = TimeZone::UTC;
+        state.display.zone = TimeZone::UTC;
         state.replay = Some(Box::new(Replay {
             name: "fuzz".into(),
             length: recording.length(),

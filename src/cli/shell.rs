@@ -118,7 +118,7 @@ fn main_page() -> Result<Vec<u8>> {
     page.render_options_section(&mut out)?;
     let mut roff = Roff::new();
     roff.control("SH", ["KEYS"]);
-    for action in ACTIONS {
+    for action in ACTIONS.iter() {
         add_definition(&mut roff, &action.keys.join(" "), action.help);
     }
     add_definitions(&mut roff, "EXIT STATUS", EXIT_STATUS);

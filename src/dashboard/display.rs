@@ -44,7 +44,7 @@ pub(super) struct Display<'a> {
 impl<'a> Display<'a> {
     /// Reads the size of the terminal and switches its mouse reports to what the state says; draws nothing yet.
     pub(super) fn new(guard: &'a TerminalGuard, frame_interval: Duration, state: &mut State) -> Self {
-        guard.set_mouse(state.mouse);
+        guard.set_mouse(state.display.mouse);
         let mut this = Self { guard, frame_interval, drawn_at: Instant::now(), due: None };
         this.redraw_all(state);
         this
@@ -63,7 +63,7 @@ impl<'a> Display<'a> {
 
     /// Draws a frame immediately, without waiting for the frame interval.
     pub(super) fn draw(&mut self, state: &mut State) -> Result<()> {
-        let (width, height) = state.size;
+        let (width, height) = state.display.size;
         let mut frame = Painter::blank(width, height);
         let layout = ui::draw(state, frame.area, &mut frame);
         state.set_frame(layout);
@@ -76,7 +76,7 @@ impl<'a> Display<'a> {
 
     /// Draws every cell again, because the content of the terminal is unknown.
     pub(super) fn redraw_all(&mut self, state: &mut State) {
-        state.size = TerminalGuard::size();
+        state.display.size = TerminalGuard::size();
         output::repaint_with(Painter::default());
         self.due = Some(Instant::now());
     }
@@ -84,7 +84,7 @@ impl<'a> Display<'a> {
     /// Switches the terminal to the full screen again and draws everything.
     pub(super) fn reacquire(&mut self, state: &mut State) -> Result<()> {
         self.guard.reacquire()?;
-        if state.mouse {
+        if state.display.mouse {
             self.guard.set_mouse(true);
         }
         self.redraw_all(state);

@@ -19,8 +19,8 @@ use theme::{Glyphs, Theme};
 
 pub fn draw(state: &State, area: Rect, buffer: &mut Buffer) -> FrameLayout {
     let area = area.intersection(buffer.area);
-    let theme = Theme::new(state.style.theme, state.style.colors);
-    let glyphs = Glyphs::new(state.style.symbols);
+    let theme = Theme::new(state.display.style.theme, state.display.style.colors);
+    let glyphs = Glyphs::new(state.display.style.symbols);
     let mut canvas = ThemedBuffer::new(buffer, &theme, &glyphs);
     if area.width < MIN_SIZE.0 || area.height < MIN_SIZE.1 {
         let quit = state.keymap.first(ActionId::Quit);

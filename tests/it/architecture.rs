@@ -218,7 +218,7 @@ fn generated_pages_are_current() {
 #[test]
 fn each_screen_is_in_the_table_of_screens() {
     let page = fs::read_to_string(root().join("docs/reference/screens.md")).unwrap();
-    for action in ACTIONS {
+    for action in ACTIONS.iter() {
         let ActionId::Show(screen) = action.id else { continue };
         let row = format!("| `{}` | {screen:?} |", action.keys[0]);
         assert!(page.contains(&row), "docs/reference/screens.md needs a row that starts with {row}");

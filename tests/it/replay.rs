@@ -321,22 +321,22 @@ fn empty_state(at: Timestamp) -> State {
     let look = DisplayStyle::default();
     let view = Arc::new(ClusterView::empty(at));
     let mut state = State::new(view, access, look, Keymap::default(), Duration::from_secs(1));
-    state.zone = jiff::tz::TimeZone::UTC;
+    state.display.zone = jiff::tz::TimeZone::UTC;
     state
 }
 
 /// Draws all screens, without the parts that only a replay has and without messages.
 fn draw_screens(state: &mut State) -> Vec<Buffer> {
-    let (replay, toast) = (state.replay.take(), state.toast.take());
+    let (replay, toast) = (state.replay.take(), state.toasts.current.take());
     let mut buffers = Vec::new();
-    state.size = (120, 40);
+    state.display.size = (120, 40);
     for key in ["2", "3", "4", "5", "6", "7", "8", "9", "1"] {
         update(state, Message::Key(Key::parse(key).unwrap()));
         let mut buffer = Buffer::empty(Rect::new(0, 0, 120, 40));
         ui::draw(state, buffer.area, &mut buffer);
         buffers.push(buffer);
     }
-    (state.replay, state.toast) = (replay, toast);
+    (state.replay, state.toasts.current) = (replay, toast);
     buffers
 }
 
@@ -355,7 +355,7 @@ impl RecordedDashboard {
         if let RecordingEntry::View(view) = &mut entry {
             Arc::make_mut(view).members.iter_mut().for_each(|m| m.host = None);
         }
-        let at = entry.at().unwrap_or(self.state.data_time);
+        let at = entry.at().unwrap_or(self.state.shown.data_time);
         self.recorder.record(at, entry.clone());
         update(&mut self.state, Message::Recorded(entry));
         self.messages += 1;
@@ -375,8 +375,8 @@ impl RecordedDashboard {
         let mut live = watch.poll().views();
         let request =
             PlanRequest::Defragment(DefragOptions { move_leader: true, ..DefragOptions::default() });
-        let plan = plan(&request, &self.state.view).unwrap();
-        let operation = Operation::new(plan.clone(), self.state.data_time);
+        let plan = plan(&request, &self.state.shown.view).unwrap();
+        let operation = Operation::new(plan.clone(), self.state.shown.data_time);
         self.handle(RecordingEntry::Started(Box::new(operation)));
         let (send, mut events) = tokio::sync::mpsc::unbounded_channel();
         let (handle, dialer, journals) = (watch.poll().handle(), dialer(cluster), journals.to_owned());
@@ -423,13 +423,15 @@ async fn replay_draws_the_same_screens_as_the_live_dashboard() {
         screens: Vec::new(),
     };
     dashboard.recorder.record(
-        dashboard.state.data_time,
+        dashboard.state.shown.data_time,
         RecordingEntry::Meta(Box::new(RecordingMeta { interval_ms: 1_000, ..RecordingMeta::default() })),
     );
     let is_complete = |v: &ClusterView| {
         v.members.len() == 3 && v.members.iter().all(|m| m.metrics.is_some() && m.lag.is_some())
     };
-    while !(is_complete(&dashboard.state.view) && dashboard.state.verdict.kind >= VerdictKind::Healthy) {
+    while !(is_complete(&dashboard.state.shown.view)
+        && dashboard.state.shown.verdict.kind >= VerdictKind::Healthy)
+    {
         dashboard.handle_next_view(&mut live).await;
     }
     let end_time = Instant::now() + Duration::from_secs(60 * repeat_minutes().unwrap_or_default());
@@ -448,7 +450,7 @@ async fn replay_draws_the_same_screens_as_the_live_dashboard() {
     }
     drop(load);
     let RecordedDashboard { state, recorder, draw_interval, messages, screens } = dashboard;
-    recorder.finish(state.data_time).unwrap();
+    recorder.finish(state.shown.data_time).unwrap();
 
     let recording = Recording::open(&file).unwrap();
     assert!(recording.is_complete() && recording.notices().is_empty(), "{:?}", recording.notices());

@@ -136,7 +136,7 @@ pub(super) fn summarise(recording: &Recording) -> RecordingSummary {
             line: mark.line,
         }));
         let state = seeker.state();
-        if let Some(operation) = &state.operations.operation {
+        if let Some(operation) = &state.shown.operations.operation {
             let known = operations.iter_mut().find(|(known, _)| known.plan.id == operation.plan.id);
             if let Some((known, _)) = known {
                 known.clone_from(operation);
@@ -154,8 +154,8 @@ pub(super) fn summarise(recording: &Recording) -> RecordingSummary {
         {
             *verdict_times.entry(verdict).or_default() += at.saturating_sub(from);
         }
-        last_view = Some((at, state.verdict.kind));
-        for (id, m) in state.view.members.iter().filter_map(|m| Some((m.id?, m))) {
+        last_view = Some((at, state.shown.verdict.kind));
+        for (id, m) in state.shown.view.members.iter().filter_map(|m| Some((m.id?, m))) {
             let new = MemberSummary { id, name: m.label(), endpoint: None, versions: BTreeSet::new() };
             members.entry(id).or_insert(new).update(m);
         }
@@ -175,8 +175,8 @@ pub(super) fn summarise(recording: &Recording) -> RecordingSummary {
         seconds: length.as_secs_f64(),
     };
     RecordingSummary {
-        name: state.access.cluster_name(state.view.cluster_id),
-        cluster_id: state.view.cluster_id,
+        name: state.session.cluster_name(state.shown.view.cluster_id),
+        cluster_id: state.shown.view.cluster_id,
         lab: meta.lab,
         anonymised: meta.anonymised,
         etcdtop: meta.etcdtop.clone(),
@@ -190,7 +190,7 @@ pub(super) fn summarise(recording: &Recording) -> RecordingSummary {
         events,
         operations: operations.into_iter().map(|(o, at)| OperationSummary::new(o, at)).collect(),
         writes: writes.summarise(),
-        findings_at_the_end: state.findings.iter().map(finding).collect(),
+        findings_at_the_end: state.shown.findings.iter().map(finding).collect(),
         gaps: gaps.iter().map(gap).collect(),
         notices: recording.notices(),
     }

@@ -14,8 +14,7 @@ use crate::dashboard::display::Terminal;
 use crate::dashboard::event_loop::{self, ExitReason, Source};
 use crate::dashboard::state::dashboard_state::SessionInfo;
 use crate::dashboard::state::fleet::{Fleet, FleetAccess};
-use crate::dashboard::state::message::Screen;
-use crate::dashboard::state::{Effect, Message, State};
+use crate::dashboard::state::{Effect, Message, Screen, State};
 use crate::dashboard::tasks::fleet_poller::FleetPoller;
 use crate::etcd::{ConnectionOptions, ListedMember};
 use crate::model::ClusterView;
@@ -47,7 +46,8 @@ pub async fn show(terminal: &mut Terminal, contexts: FleetContexts) -> Result<Ex
         let found = contexts.each.iter().find(|c| printable(&c.name) == name);
         let Some(settings) = found.and_then(|c| c.settings.as_ref().ok()) else { continue };
         poller.set_min_interval(BACKGROUND_INTERVAL);
-        let display = DisplayOptions { style: state.style, mouse: state.mouse, ..display.clone() };
+        let display =
+            DisplayOptions { style: state.display.style, mouse: state.display.mouse, ..display.clone() };
         let left = show_context(terminal, display, settings, poller.members(&name)).await;
         poller.set_min_interval(Duration::ZERO);
         poller.poll_now();

@@ -18,10 +18,10 @@ use crate::dashboard::display::Terminal;
 use crate::dashboard::event_loop::{self, ExitReason, Source};
 use crate::dashboard::state::dashboard_state::SessionInfo;
 use crate::dashboard::state::fleet::FleetAccess;
-use crate::dashboard::state::message::{LabRequest, Screen, SnapshotTask};
+use crate::dashboard::state::message::{LabRequest, SnapshotTask};
 use crate::dashboard::state::overlay::Overlay;
 use crate::dashboard::state::update::replay::back_to_live;
-use crate::dashboard::state::{Effect, Message, State, update};
+use crate::dashboard::state::{Effect, Message, Screen, State, update};
 use crate::dashboard::tasks::delete_measurement::DeleteMeasurement;
 use crate::dashboard::tasks::endpoint_lookup::look_up;
 use crate::dashboard::tasks::host_clock::HostClock;
@@ -122,13 +122,12 @@ impl<'a> ClusterOptions<'a> {
         for warning in &settings.warnings {
             state.add_notice(warning);
         }
-        state.operations.snapshot_path =
-            self.lab_folder.map_or_else(|| snapshot_dir(settings), snapshot_folder);
-        state.operations.proof_key = format!("{}proof", settings.test_key_prefix.value);
-        state.mouse = display.mouse;
-        state.notifies = settings.notifications.value;
+        state.session.snapshot_path = self.lab_folder.map_or_else(|| snapshot_dir(settings), snapshot_folder);
+        state.session.proof_key = format!("{}proof", settings.test_key_prefix.value);
+        state.display.mouse = display.mouse;
+        state.display.notifies = settings.notifications.value;
         state.recording = self.recorder.file();
-        state.fleet_access = self.fleet_access;
+        state.session.fleet_access = self.fleet_access;
         state
     }
 }
@@ -143,7 +142,7 @@ pub async fn show(
     let mut cluster = ClusterSource::new(options, &state);
     let reason = event_loop::run(terminal, &mut state, &mut cluster).await;
     back_to_live(&mut state);
-    known_members::remember(settings, &state.view);
+    known_members::remember(settings, &state.shown.view);
     cluster.finish(&state, terminal).await;
     reason
 }
@@ -192,7 +191,7 @@ impl<'a> ClusterSource<'a> {
             lock_task: JoinSet::new(),
             deletion: DeleteMeasurement::default(),
             operations: OperationRunner::new(settings, options.lab_folder),
-            snapshots: SnapshotTasks::new(state.operations.snapshot_path.clone()),
+            snapshots: SnapshotTasks::new(state.session.snapshot_path.clone()),
             keys: KeyTasks::new(folders),
             recorder: options.recorder,
             look_back: LookBack::default(),
@@ -298,7 +297,7 @@ impl<'a> ClusterSource<'a> {
     /// Reads the journal and lists the snapshot folder from time to time: another etcdtop may have changed them.
     fn check_files(&mut self, state: &State, cluster_id: Option<ClusterId>) {
         let Some(id) = cluster_id else { return };
-        if state.newest().cluster_id != cluster_id {
+        if state.newest().view.cluster_id != cluster_id {
             self.operations.read(id);
             self.snapshots.start(SnapshotTask::List);
         } else if self.journal_read_at.elapsed() >= JOURNAL_INTERVAL {
@@ -315,17 +314,17 @@ impl<'a> ClusterSource<'a> {
     /// about that.
     async fn finish(mut self, state: &State, terminal: &mut Terminal) {
         drop(self.keys);
-        let ended = state.operations.operation.as_ref().filter(|o| !o.is_running());
-        if let Some(operation) = ended.filter(|_| state.operations.quit_when_done) {
+        let ended = state.shown.operations.operation.as_ref().filter(|o| !o.is_running());
+        if let Some(operation) = ended.filter(|_| state.pending.quit_when_done) {
             // The user left while it ran.
             let outcome = operation.end.as_ref().map_or_else(String::new, |(end, _)| end.to_string());
             terminal.print_below(&format!("{}: {outcome}", operation.plan.title));
         }
         if self.operations.is_busy() {
-            let shown = state.operations.operation.clone();
+            let shown = state.shown.operations.operation.clone();
             self.operations.finish(shown, terminal).await;
         }
-        let (recorder, at) = (self.recorder, state.data_time);
+        let (recorder, at) = (self.recorder, state.shown.data_time);
         match timeout(RECORDING_TIMEOUT, spawn_blocking(move || recorder.end(at))).await {
             Ok(Ok(None)) => {}
             Ok(Ok(Some(line))) => terminal.print_below(&line),
@@ -372,7 +371,7 @@ impl Source for ClusterSource<'_> {
             Effect::ReadJournal => {
                 // After `r`, and after an operation, which may have deleted keys.
                 self.keys.refresh();
-                if let Some(id) = state.newest().cluster_id {
+                if let Some(id) = state.newest().view.cluster_id {
                     self.operations.read(id);
                 }
             }

@@ -198,13 +198,8 @@ impl ReplayPlayer {
 
     /// Shows another recording. Screen, filter and theme stay as the user has them.
     fn change_to(&mut self, next: OpenedRecording, state: &mut State) -> Vec<Message> {
-        let mut new = next.state;
-        state.access = std::mem::take(&mut new.access);
-        state.notices = std::mem::take(&mut new.notices);
-        state.operations.snapshot_path = std::mem::take(&mut new.operations.snapshot_path);
-        state.operations.proof_key = std::mem::take(&mut new.operations.proof_key);
-        state.replay = new.replay.take();
-        state.observe(new);
+        let State { session, replay, shown, .. } = next.state;
+        (state.session, state.replay, state.shown) = (session, replay, shown);
         // They belong to the other cluster.
         state.lists.selected.clear();
         state.mark = None;

@@ -60,7 +60,7 @@ impl Keymap {
     pub(super) fn build(mut rebound: BTreeMap<ActionId, Vec<Key>>) -> Result<Self, KeymapError> {
         let (mut by_key, mut by_action) = (BTreeMap::<Key, &'static Action>::new(), BTreeMap::new());
         let of_user: BTreeSet<Key> = rebound.values().flatten().copied().collect();
-        for action in ACTIONS {
+        for action in ACTIONS.iter() {
             let defaults = || action.keys.iter().filter_map(|k| Key::parse(k).ok());
             let keys = rebound
                 .remove(&action.id)

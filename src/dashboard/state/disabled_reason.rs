@@ -5,7 +5,8 @@ use super::evidence::evidence_of;
 use super::fleet::FleetAccess;
 use super::keymap::{Action, Group};
 use super::list::ListId;
-use super::message::{ActionId, Screen};
+use super::message::ActionId;
+use super::screen::Screen;
 use crate::model::AlarmKind;
 use crate::model::coach::ScenarioState;
 
@@ -26,23 +27,27 @@ impl Action {
                 Some("select a snapshot on the Snapshots screen first")
             }
             ActionId::Open | ActionId::Copy | ActionId::Verify if state.screen == Screen::Snapshots => {
-                state.snapshot_folder.saved().is_empty().then_some("there is no snapshot")
+                state.shown.snapshots.saved().is_empty().then_some("there is no snapshot")
             }
-            ActionId::Prune if state.access.read_only.is_some() => {
+            ActionId::Prune if state.session.read_only.is_some() => {
                 Some("read-only: removing snapshots is not allowed (--read-only=false allows it)")
             }
-            ActionId::Prune if state.snapshot_folder.of_cluster(state.view.cluster_id).next().is_none() => {
+            ActionId::Prune
+                if state.shown.snapshots.of_cluster(state.shown.view.cluster_id).next().is_none() =>
+            {
                 Some("there is no snapshot of this cluster to remove")
             }
             ActionId::ReadSizes | ActionId::Delete if state.screen != Screen::Keys => {
                 Some("open the Keys screen first")
             }
-            ActionId::ReadSizes if state.keys.data.sizes_progress.is_some() => None,
+            ActionId::ReadSizes if state.shown.keys.sizes_progress.is_some() => None,
             // A defragmentation waits for each open snapshot.
             ActionId::ReadSizes if state.running_now().is_some() => {
                 Some("an operation runs: wait until it has finished")
             }
-            ActionId::ReadSizes => state.view.member_for_reads().is_none().then_some("no voter responds"),
+            ActionId::ReadSizes => {
+                state.shown.view.member_for_reads().is_none().then_some("no voter responds")
+            }
             ActionId::Open | ActionId::Sort | ActionId::Filter
                 if state.screen == Screen::Keys && state.opened_key().is_some() =>
             {
@@ -60,9 +65,9 @@ impl Action {
             ActionId::Open | ActionId::Copy => {
                 state.list(state.screen.list()).rows.is_empty().then_some("nothing is selected")
             }
-            ActionId::Show(Screen::Member) if state.view.members.is_empty() => Some("no member yet"),
+            ActionId::Show(Screen::Member) if state.shown.view.members.is_empty() => Some("no member yet"),
             ActionId::Stop if state.running_now().is_some() => None,
-            ActionId::Stop if state.live_state().operations.elsewhere().is_some() => {
+            ActionId::Stop if state.newest().operations.elsewhere().is_some() => {
                 Some("the operation runs in another etcdtop: stop it there")
             }
             ActionId::Stop => Some("no operation runs"),
@@ -72,15 +77,17 @@ impl Action {
             ActionId::Zoom if state.screen.list() != ListId::Members || state.screen == Screen::Internals => {
                 Some("this screen has no time axis")
             }
-            ActionId::ShowChart if state.live_state().findings.iter().all(|f| evidence_of(f).is_none()) => {
+            ActionId::ShowChart if state.newest().findings.iter().all(|f| evidence_of(f).is_none()) => {
                 Some("there is no finding")
             }
             _ if self.group == Group::Lab => lab_reason(state, self.id),
             _ if self.group == Group::Change => change_reason(state, self.id),
-            ActionId::Faster if state.next_interval(true).is_none() => {
+            ActionId::Faster if state.shown.next_interval(true).is_none() => {
                 Some("250 ms is the shortest interval")
             }
-            ActionId::Slower if state.next_interval(false).is_none() => Some("1 min is the longest interval"),
+            ActionId::Slower if state.shown.next_interval(false).is_none() => {
+                Some("1 min is the longest interval")
+            }
             _ => None,
         }
     }
@@ -131,7 +138,7 @@ fn fleet_reason(state: &State, id: ActionId) -> Option<&'static str> {
     if id != Show(Screen::Fleet) {
         return None;
     }
-    match state.fleet_access {
+    match state.session.fleet_access {
         FleetAccess::Unavailable => Some("not possible in a lab or a replay; use etcdtop --all-contexts"),
         FleetAccess::NoContexts => {
             Some("the config file has no contexts (etcdtop config path tells where it is)")
@@ -149,11 +156,11 @@ fn fleet_reason(state: &State, id: ActionId) -> Option<&'static str> {
 }
 
 fn lab_reason(state: &State, id: ActionId) -> Option<&'static str> {
-    let Some(coach) = &state.coach else { return Some("no lab scenario runs") };
+    let Some(coach) = &state.shown.coach else { return Some("no lab scenario runs") };
     match &coach.state {
         _ if id == ActionId::Coach => None,
         // The coach belongs to a recording or to another etcdtop.
-        _ if state.access.follower => {
+        _ if state.session.follower => {
             Some("this dashboard only follows the lab; use the keys in the etcdtop that runs it")
         }
         ScenarioState::Preparing(_) => Some("the scenario is being prepared"),
@@ -166,18 +173,18 @@ fn lab_reason(state: &State, id: ActionId) -> Option<&'static str> {
 fn change_reason(state: &State, id: ActionId) -> Option<&'static str> {
     match id {
         // A snapshot only reads.
-        _ if state.access.read_only.is_some() && id != ActionId::Snapshot => {
+        _ if state.session.read_only.is_some() && id != ActionId::Snapshot => {
             Some("read-only: changes are not allowed (--read-only=false allows them)")
         }
-        _ if state.view.cluster_id.is_none() => Some("no member has responded yet"),
-        _ if state.operations.running().is_some() => Some("another operation runs: one at a time"),
-        ActionId::Recover if state.newest().alarm_members(AlarmKind::NoSpace).is_empty() => {
+        _ if state.shown.view.cluster_id.is_none() => Some("no member has responded yet"),
+        _ if state.shown.operations.running().is_some() => Some("another operation runs: one at a time"),
+        ActionId::Recover if state.newest().view.alarm_members(AlarmKind::NoSpace).is_empty() => {
             Some("no NOSPACE alarm is raised")
         }
-        ActionId::Resume if state.operations.history.resumable_operation().is_none() => {
+        ActionId::Resume if state.shown.operations.history.resumable_operation().is_none() => {
             Some("there is no interrupted operation")
         }
-        ActionId::Disarm if state.newest().alarms.is_empty() => Some("no alarm is raised"),
+        ActionId::Disarm if state.newest().view.alarms.is_empty() => Some("no alarm is raised"),
         _ => None,
     }
 }

@@ -3,7 +3,7 @@
 use jiff::Timestamp;
 
 use super::list::RowKey;
-use super::message::Screen;
+use super::screen::Screen;
 use crate::diagnose;
 use crate::diagnose::thresholds::{IN_USE_NOTE, IN_USE_WARNING, QUOTA_CRITICAL, QUOTA_WARNING};
 use crate::model::{Finding, Severity};

@@ -1,9 +1,14 @@
 //! The table of actions. Key bindings, footer, help, palette and documents use it. A new action also needs a variant of
 //! `ActionId` and an arm in `perform` of `update.rs`. The keys that a user binds are in `bindings.rs`.
 
-use super::message::{ActionId, Screen};
+use std::sync::LazyLock;
 
-#[derive(Debug)]
+use strum::VariantArray;
+
+use super::message::ActionId;
+use super::screen::Screen;
+
+#[derive(Clone, Debug)]
 pub struct Action {
     pub id: ActionId,
     /// The name in the config file and in the palette.
@@ -34,11 +39,9 @@ pub enum Group {
 }
 
 macro_rules! action {
-    (
-        $id:ident $(($screen:ident))?, $name:literal, $keys:expr, $group:ident, $help:literal $(, $footer:literal)?
-    ) => {
+    ($id:ident, $name:literal, $keys:expr, $group:ident, $help:literal $(, $footer:literal)?) => {
         Action {
-            id: ActionId::$id$((Screen::$screen))?,
+            id: ActionId::$id,
             name: $name,
             keys: &$keys,
             help: $help,
@@ -48,19 +51,17 @@ macro_rules! action {
     };
 }
 
-/// In the order of help and footer.
-pub static ACTIONS: &[Action] = &[
-    action!(Help, "help", ["?", "f1"], Display, "every key", "help"),
-    action!(Show(Fleet), "fleet", ["0"], Screens, "all contexts, worst first"),
-    action!(Show(Overview), "overview", ["1"], Screens, "members, storage, alarms, charts"),
-    action!(Show(Member), "member", ["2"], Screens, "details of the selected member"),
-    action!(Show(Storage), "storage", ["3"], Screens, "sizes, quota, growth, revisions"),
-    action!(Show(Raft), "raft", ["4"], Screens, "term, index, lag, round trips"),
-    action!(Show(Operations), "operations", ["5"], Screens, "running and past operations", "all steps"),
-    action!(Show(Snapshots), "snapshots", ["6"], Screens, "the snapshot folder and its contents"),
-    action!(Show(Timeline), "timeline", ["7"], Screens, "events since the start"),
-    action!(Show(Keys), "keys", ["8"], Screens, "what fills etcd, and who writes", "keys"),
-    action!(Show(Internals), "internals", ["9"], Screens, "revisions, pages and log of etcd"),
+/// The actions are in the order of help and footer.
+pub static ACTIONS: LazyLock<Vec<Action>> = LazyLock::new(|| {
+    let help = action!(Help, "help", ["?", "f1"], Display, "every key", "help");
+    let screens = Screen::VARIANTS.iter().map(|&screen| {
+        let (keys, help, footer) = screen.binding();
+        Action { id: ActionId::Show(screen), name: screen.into(), keys, help, footer, group: Group::Screens }
+    });
+    [help].into_iter().chain(screens).chain(OTHER_ACTIONS.iter().cloned()).collect()
+});
+
+static OTHER_ACTIONS: &[Action] = &[
     action!(Latency, "latency", ["$"], Screens, "the latency charts of the Raft screen"),
     action!(NextScreen, "next_screen", ["tab", "right", "l"], Screens, "the next screen", "next screen"),
     action!(PreviousScreen, "previous_screen", ["shift-tab", "left", "h"], Screens, "the previous screen"),
@@ -152,7 +153,7 @@ pub fn action(id: ActionId) -> Option<&'static Action> {
 /// The table as Markdown, for `docs/reference/keys.md`.
 pub fn markdown() -> String {
     let mut out = String::from("| keys | action | what it does |\n|---|---|---|\n");
-    for a in ACTIONS {
+    for a in ACTIONS.iter() {
         let keys: Vec<_> = a.keys.iter().map(|k| format!("`{k}`")).collect();
         out.push_str(&format!("| {} | `{}` | {} |\n", keys.join(" "), a.name, a.help));
     }

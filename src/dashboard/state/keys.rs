@@ -18,8 +18,7 @@ use crate::ops::Progress;
 pub struct KeysState {
     /// The rows that the user has opened, such as a resource, a namespace and a key.
     pub opened: Vec<KeyGroup>,
-    pub data: KeyData,
-    /// The table on screen. It is computed from the other fields .
+    /// The table on screen. It is computed from the [`KeyData`] on screen.
     pub table: KeyTable,
 }
 

@@ -7,7 +7,7 @@ use itertools::Itertools;
 use super::dashboard_state::State;
 use super::keys::{KeyRow, KeyTable};
 use super::list::{ListId, RowKey, SortColumn, SortValue};
-use super::message::Screen;
+use super::screen::Screen;
 use super::snapshot_folder::name_of;
 use crate::model::fleet::ContextRow;
 use crate::model::keys::KeyGroup;
@@ -79,7 +79,7 @@ impl<'a, R: ListRow + 'static> ShownRows<'a, R> {
 
 impl State {
     pub fn members(&self) -> ShownRows<'_, MemberView> {
-        let mut members = Vec::from_iter(&self.view.members);
+        let mut members = Vec::from_iter(&self.shown.view.members);
         if self.screen == Screen::Overview && members.len() > ALWAYS_VISIBLE_MEMBERS {
             members.sort_by_key(|m| (m.role != Role::Leader, !m.state.has_problem()));
         }
@@ -87,23 +87,23 @@ impl State {
     }
 
     pub fn past_operations(&self) -> ShownRows<'_, PastOperation> {
-        ShownRows::new(self, ListId::Operations, self.operations.history.operations.iter().rev())
+        ShownRows::new(self, ListId::Operations, self.shown.operations.history.operations.iter().rev())
     }
 
     /// False without a metadata file, because the cluster is unknown then.
     pub fn is_of_other_cluster(&self, saved: &SavedSnapshot) -> bool {
         saved.is_of_other_cluster
-            || saved.metadata.as_ref().is_some_and(|m| m.cluster_id != self.view.cluster_id)
+            || saved.metadata.as_ref().is_some_and(|m| m.cluster_id != self.shown.view.cluster_id)
     }
 
     /// Snapshots of other clusters come last.
     pub fn snapshots(&self) -> ShownRows<'_, SavedSnapshot> {
-        let saved = self.snapshot_folder.saved().iter().sorted_by_key(|s| self.is_of_other_cluster(s));
+        let saved = self.shown.snapshots.saved().iter().sorted_by_key(|s| self.is_of_other_cluster(s));
         ShownRows::new(self, ListId::Snapshots, saved)
     }
 
     pub fn events(&self) -> ShownRows<'_, Event> {
-        ShownRows::new(self, ListId::Events, self.timeline.iter().rev())
+        ShownRows::new(self, ListId::Events, self.shown.timeline.iter().rev())
     }
 
     pub fn contexts(&self) -> ShownRows<'_, ContextRow> {
@@ -126,7 +126,7 @@ impl State {
     pub(super) fn update_key_table(&mut self) {
         let has_table = self.screen == Screen::Keys && self.opened_key().is_none();
         self.keys.table = if has_table {
-            self.keys.data.table(&self.keys.location(), self.display_time)
+            self.shown.keys.table(&self.keys.location(), self.shown.display_time)
         } else {
             KeyTable::default()
         };
@@ -154,8 +154,8 @@ impl State {
 
     /// The filter does not hide an open snapshot.
     pub fn selected_snapshot(&self) -> Option<&SavedSnapshot> {
-        match &self.snapshot_folder.opened {
-            Some((open, _)) => self.snapshot_folder.saved().iter().find(|s| s.path == *open),
+        match &self.opened_snapshot {
+            Some((open, _)) => self.shown.snapshots.saved().iter().find(|s| s.path == *open),
             None => self.snapshots().selected(),
         }
     }
@@ -167,7 +167,7 @@ impl State {
             Some(OperationOutcome::StoppedByUser(_) | OperationOutcome::CheckFailed(_)) => "stopped",
             Some(OperationOutcome::Failed(_)) => "failed",
             Some(OperationOutcome::Unknown(_)) => "unknown",
-            None if self.operations.is_running(past) => "running",
+            None if self.shown.operations.is_running(past) => "running",
             None => "interrupted",
         }
     }
@@ -209,14 +209,14 @@ impl ListRow for MemberView {
         let status = self.status.as_ref();
         match column {
             SortColumn::State => SortValue::number(Some(self.state.has_problem())),
-            SortColumn::Ping => SortValue::number(state.ping(self).map(|ping| ping.as_micros())),
+            SortColumn::Ping => SortValue::number(state.shown.ping(self).map(|ping| ping.as_micros())),
             SortColumn::Size => size(self.db_size()),
             SortColumn::InUse => size(status.and_then(|s| s.db_size_in_use)),
             SortColumn::Reclaimable => size(status.and_then(MemberStatus::reclaimable)),
             SortColumn::Quota => quota_share(self.db_size(), self.quota().bytes()),
             SortColumn::Lag => SortValue::number(self.lag),
             SortColumn::Fsync => {
-                let fsync = self.id.and_then(|id| state.history.fsync(id, LATENCY_WINDOW));
+                let fsync = self.id.and_then(|id| state.shown.history.fsync(id, LATENCY_WINDOW));
                 SortValue::number(fsync.map(|fsync| fsync.p99.as_micros()))
             }
             _ => SortValue::Text(self.label()),

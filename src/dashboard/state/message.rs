@@ -1,4 +1,4 @@
-//! The types that all files of the state share: screens, actions, messages and effects. Uses only `key` and `keys`.
+//! The types that all files of the state share: actions, messages and effects.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -7,6 +7,7 @@ use jiff::{SignedDuration, Timestamp};
 
 use super::key::Key;
 use super::keys::KeysEvent;
+use super::screen::Screen;
 use crate::model::fleet::ContextRow;
 use crate::model::{Bytes, Severity};
 use crate::ops::Plan;
@@ -14,34 +15,6 @@ use crate::ops::delete::{DeleteSize, DeleteTarget};
 use crate::ops::other_operation::LockStatus;
 use crate::recording::RecordingEntry;
 use crate::snapshot::{SavedSnapshot, SnapshotContents};
-
-/// Sorted by their number keys.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub enum Screen {
-    Overview,
-    Member,
-    Storage,
-    Raft,
-    Operations,
-    Snapshots,
-    Timeline,
-    Keys,
-    Internals,
-    Fleet,
-}
-
-/// The screens of one cluster, in the order of Tab.
-pub const SCREENS: [Screen; 9] = [
-    Screen::Overview,
-    Screen::Member,
-    Screen::Storage,
-    Screen::Raft,
-    Screen::Operations,
-    Screen::Snapshots,
-    Screen::Timeline,
-    Screen::Keys,
-    Screen::Internals,
-];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum ActionId {

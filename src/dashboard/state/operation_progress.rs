@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
-use super::State;
+use super::{Observation, State};
 use crate::model::units::time_between;
 use crate::model::{Bytes, MemberId};
 use crate::ops::Progress;
@@ -65,14 +65,14 @@ pub struct OperationProgress {
 }
 
 impl OperationProgress {
-    pub fn new(state: &State, operation: &Operation) -> Self {
+    pub fn new(observation: &Observation, operation: &Operation) -> Self {
         let started_at = operation.started_at();
-        let now = operation.end.as_ref().map_or(state.data_time, |(_, at)| *at);
+        let now = operation.end.as_ref().map_or(observation.data_time, |(_, at)| *at);
         let elapsed = time_between(started_at, now);
         let mut this = Self { steps: Vec::new(), started_at, elapsed, expected: Some(elapsed) };
         let rate = defragmentation_rate(operation);
         for (i, (step, step_state)) in operation.steps.iter().enumerate() {
-            let (before, after) = sizes(state, operation, i);
+            let (before, after) = sizes(observation, operation, i);
             let estimate = match (&step.action, rate, after) {
                 (StepAction::Defragment { .. }, Some(rate), Some(after)) => {
                     Duration::try_from_secs_f64(after.as_f64() / rate).ok()
@@ -89,7 +89,7 @@ impl OperationProgress {
             };
             this.expect(step_state, span, estimate);
             let slowest_other = span.filter(|_| *step_state != StepState::Pending).and_then(|(from, to)| {
-                slowest_other(state, step.action.member()?, [from, to].map(|d| add(started_at, d)))
+                slowest_other(observation, step.action.member()?, [from, to].map(|d| add(started_at, d)))
             });
             this.steps.push(StepProgress {
                 action: step.action.clone(),
@@ -172,8 +172,8 @@ impl OperationProgress {
 /// How far the running operation is now, for the terminal, also while the screen shows an earlier time. `None` if no
 /// operation runs, or if the user has turned this off.
 pub fn operation_share(state: &State) -> Option<f64> {
-    let operation = state.running_now().filter(|_| state.notifies)?;
-    Some(OperationProgress::new(state.live_state(), operation).share())
+    let operation = state.running_now().filter(|_| state.display.notifies)?;
+    Some(OperationProgress::new(state.newest(), operation).share())
 }
 
 fn add(at: Timestamp, by: Duration) -> Timestamp {
@@ -181,13 +181,13 @@ fn add(at: Timestamp, by: Duration) -> Timestamp {
 }
 
 /// The db size before and after a defragmentation. Before it, the expected size is what is in use now.
-fn sizes(state: &State, operation: &Operation, step: usize) -> (Option<Bytes>, Option<Bytes>) {
+fn sizes(observation: &Observation, operation: &Operation, step: usize) -> (Option<Bytes>, Option<Bytes>) {
     let Some((of, step_state)) = operation.steps.get(step) else { return (None, None) };
     let Some(member) = of.action.defragmented_member() else { return (None, None) };
     if let StepState::Ended(_, stats) = step_state {
         return (stats.before.or(of.before), stats.after);
     }
-    let status = state.view.member(member).and_then(|m| m.status.as_ref());
+    let status = observation.view.member(member).and_then(|m| m.status.as_ref());
     let (size, in_use) = status.map_or((of.before, of.after), |s| (s.db_size, s.db_size_in_use));
     // A compaction frees more.
     let is_compaction_left = operation.steps[..step].iter().any(|(s, state)| {
@@ -222,9 +222,13 @@ fn estimate(operation: &Operation, step: &Step, state: &StepState) -> Option<Dur
     }
 }
 
-fn slowest_other(state: &State, member: MemberId, [from, to]: [Timestamp; 2]) -> Option<Duration> {
-    let others = state.view.members.iter().filter_map(|m| m.id).filter(|id| *id != member);
-    let samples = others.filter_map(|id| state.history.ring(id)).flat_map(|ring| {
+fn slowest_other(
+    observation: &Observation,
+    member: MemberId,
+    [from, to]: [Timestamp; 2],
+) -> Option<Duration> {
+    let others = observation.view.members.iter().filter_map(|m| m.id).filter(|id| *id != member);
+    let samples = others.filter_map(|id| observation.history.ring(id)).flat_map(|ring| {
         // Most samples are older than the operation.
         ring.fine().iter().rev().take_while(|s| s.at >= from).filter(|s| s.at <= to)
     });
@@ -244,13 +248,13 @@ mod tests {
     #[test]
     fn terminal_shows_the_current_progress_while_the_display_is_paused() {
         let mut s = state_with(healthy(3));
-        s.notifies = true;
+        s.display.notifies = true;
         update(&mut s, Message::Recorded(RecordingEntry::Started(Box::new(running_defrag()))));
         update(&mut s, Message::Key(Key::parse("p").unwrap()));
         assert!(operation_share(&s).is_some());
         let end = OperationEvent::Ended(OperationOutcome::Done);
         update(&mut s, Message::Recorded(RecordingEntry::Operation(end)));
-        assert!(s.operations.running().is_some(), "the screen still shows the earlier time");
+        assert!(s.shown.operations.running().is_some(), "the screen still shows the earlier time");
         assert_eq!(operation_share(&s), None);
     }
 
@@ -258,7 +262,7 @@ mod tests {
     fn very_long_estimates_of_a_recording_do_not_overflow() {
         let mut operation = running_defrag();
         operation.steps.iter_mut().for_each(|(step, _)| step.estimate = Some(Duration::MAX));
-        let progress = OperationProgress::new(&state_with(healthy(3)), &operation);
+        let progress = OperationProgress::new(&state_with(healthy(3)).shown, &operation);
         assert_eq!(progress.expected, Some(Duration::MAX));
     }
 }

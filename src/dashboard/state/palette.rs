@@ -20,7 +20,7 @@ impl PaletteEntry {
     pub fn name(&self, state: &State) -> String {
         match self {
             Self::Action(action) => action.name.to_owned(),
-            Self::Member(index) => state.view.members[*index].label(),
+            Self::Member(index) => state.shown.view.members[*index].label(),
             Self::Time(typed) => typed.clone(),
         }
     }
@@ -29,7 +29,7 @@ impl PaletteEntry {
     pub const fn action(&self) -> ActionId {
         match self {
             Self::Action(action) => action.id,
-            Self::Member(_) => ActionId::Show(super::message::Screen::Member),
+            Self::Member(_) => ActionId::Show(super::screen::Screen::Member),
             Self::Time(_) => ActionId::GoToTime,
         }
     }
@@ -44,7 +44,7 @@ pub fn matches(state: &State, typed: &str) -> Vec<PaletteEntry> {
     let typed = typed.to_lowercase();
     let words = typed.replace('_', " ");
     let actions = ACTIONS.iter().filter_map(|a| Some((score(a, &words)?, PaletteEntry::Action(a))));
-    let members = state.view.members.iter().enumerate();
+    let members = state.shown.view.members.iter().enumerate();
     let members = members.filter(|_| !typed.is_empty() && state.fleet.is_none()).filter_map(|(i, m)| {
         let label = m.label().to_lowercase();
         let score = if label == typed { 0 } else { 4 };

@@ -82,11 +82,11 @@ impl ReplaySeeker {
         }
         update(&mut self.state, Message::Replay(ReplayEvent::Entry(record.at, Box::new(entry))));
         let is_new = |e: &&Event| self.last.as_ref() != Some(*e);
-        let fresh: Vec<_> = self.state.timeline.iter().rev().take_while(is_new).cloned().collect();
+        let fresh: Vec<_> = self.state.shown.timeline.iter().rev().take_while(is_new).cloned().collect();
         for event in fresh.into_iter().rev() {
             mark(event.severity, event.line);
         }
-        self.last = self.state.timeline.back().cloned();
+        self.last = self.state.shown.timeline.back().cloned();
         if self.checkpoints.last().is_none_or(|(at, _)| self.cursor.at() >= at + self.interval) {
             self.add_checkpoint();
         }
@@ -95,7 +95,7 @@ impl ReplaySeeker {
 
     fn add_checkpoint(&mut self) {
         self.checkpoints.push((self.cursor.at(), self.state.clone()));
-        self.memory += self.cursor.memory() + self.state.view.members.len() * MEMBER_HISTORY;
+        self.memory += self.cursor.memory() + self.state.shown.view.members.len() * MEMBER_HISTORY;
         // A recording that is still being written gets more states. Then every second one is removed.
         if self.checkpoints.len() > CHECKPOINTS * 2 || self.memory > self.max_memory {
             self.memory /= 2;
@@ -175,7 +175,7 @@ mod tests {
             let new_state = || State::new(view.clone(), info.clone(), style, Keymap::default(), interval);
             let mut seeker = ReplaySeeker::new(&recording, new_state);
             while seeker.step(&recording).is_some() {}
-            assert_eq!(seeker.state.snapshot_folder.saved().len(), snapshots);
+            assert_eq!(seeker.state.shown.snapshots.saved().len(), snapshots);
             seeker.checkpoints.len()
         };
         assert!(stored_states(1) >= 64);

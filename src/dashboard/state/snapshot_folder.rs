@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
-use super::message::ContentsResult;
 use crate::diagnose::LatestSnapshot;
 use crate::model::units::time_between;
 use crate::model::{Bytes, ClusterId};
@@ -27,8 +26,6 @@ pub struct SnapshotFolder {
     pub listing: Option<Result<FolderListing, String>>,
     /// The free space, or why nothing can be saved.
     pub free_space: Option<Result<FolderSpace, String>>,
-    /// The open snapshot and its contents. `None` while they are read.
-    pub opened: Option<(PathBuf, Option<ContentsResult>)>,
     /// The snapshot that is being verified, and since when.
     pub verifying: Option<(PathBuf, Timestamp)>,
     pub verify_results: BTreeMap<PathBuf, VerifyResult>,

@@ -5,8 +5,6 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
-use super::dashboard_state::State;
-
 const MESSAGE_TIME: Duration = Duration::from_secs(4);
 /// A message counts as read after this time, and the next one may replace it.
 const READING_TIME: Duration = Duration::from_secs(2);
@@ -25,50 +23,46 @@ pub struct Toast {
 }
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct ToastQueue {
+pub struct ToastQueue {
+    pub current: Option<Toast>,
     waiting: VecDeque<Toast>,
-    /// Whether `update` handles input of the user now.
+    /// This is set while `update` handles input of the user.
     pub(super) is_replying: bool,
 }
 
-impl State {
-    /// Shows a message at the bottom for a few seconds. The answer to a key appears at once, and an unread message returns after it.
-    /// Any other message waits for its turn.
-    pub fn show_message(&mut self, text: impl Into<String>, is_error: bool) {
-        let is_reply = self.toasts.is_replying;
-        let new = Toast { text: text.into(), is_error, is_reply, shown_at: self.wall_time };
-        let waiting = &mut self.toasts.waiting;
-        waiting.retain(|other| other.text != new.text);
-        // A replay can run faster than messages are read.
-        let is_unread = |shown: &Toast| {
-            self.replay.is_none() && shown.text != new.text && self.wall_time < after(shown, READING_TIME)
-        };
-        match self.toast.take().filter(is_unread) {
-            Some(unread) if !is_reply => {
-                waiting.push_back(new);
-                waiting.drain(..waiting.len().saturating_sub(MAX_WAITING));
-                self.toast = Some(unread);
+impl ToastQueue {
+    /// The answer to a key appears at once, and an unread message returns after it. Any other message waits for its turn, if it
+    /// `can_wait`.
+    pub(super) fn push(&mut self, text: String, is_error: bool, now: Timestamp, can_wait: bool) {
+        let new = Toast { text, is_error, is_reply: self.is_replying, shown_at: now };
+        self.waiting.retain(|other| other.text != new.text);
+        let is_unread =
+            |shown: &Toast| can_wait && shown.text != new.text && now < after(shown, READING_TIME);
+        match self.current.take().filter(is_unread) {
+            Some(unread) if !new.is_reply => {
+                self.waiting.push_back(new);
+                self.waiting.drain(..self.waiting.len().saturating_sub(MAX_WAITING));
+                self.current = Some(unread);
             }
             unread => {
                 if let Some(unread) = unread.filter(|unread| !unread.is_reply) {
-                    waiting.push_front(unread);
+                    self.waiting.push_front(unread);
                 }
-                self.toast = Some(new);
+                self.current = Some(new);
             }
         }
     }
 
-    /// When the message on screen disappears or gives way to the next one.
-    pub(super) fn toast_deadline(&self) -> Option<Timestamp> {
-        let shown = self.toast.as_ref()?;
-        let is_hurried = !self.toasts.waiting.is_empty() && (shown.is_reply || !shown.is_error);
+    /// Returns when the message on screen disappears or gives way to the next one.
+    pub(super) fn deadline(&self) -> Option<Timestamp> {
+        let shown = self.current.as_ref()?;
+        let is_hurried = !self.waiting.is_empty() && (shown.is_reply || !shown.is_error);
         Some(after(shown, if is_hurried { READING_TIME } else { MESSAGE_TIME }))
     }
 
-    pub(super) fn at_wall(&mut self, now: Timestamp) {
-        self.wall_time = now;
-        if self.toast_deadline().is_none_or(|deadline| deadline <= now) {
-            self.toast = self.toasts.waiting.pop_front().map(|next| Toast { shown_at: now, ..next });
+    pub(super) fn advance(&mut self, now: Timestamp) {
+        if self.deadline().is_none_or(|deadline| deadline <= now) {
+            self.current = self.waiting.pop_front().map(|next| Toast { shown_at: now, ..next });
         }
     }
 }
@@ -79,16 +73,15 @@ fn after(toast: &Toast, time: Duration) -> Timestamp {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use crate::dashboard::state::update::next_deadline;
     use crate::dashboard::state::update::tests::state_with;
-    use crate::dashboard::state::{Key, Message, update};
+    use crate::dashboard::state::{Key, Message, State, update};
     use crate::testing::healthy;
 
     /// The messages in the order in which they appear, each with its seconds on screen.
     fn shown(state: &mut State) -> Vec<(String, i64)> {
         let next = || {
-            let (text, until) = (state.toast.clone()?.text, next_deadline(state)?);
+            let (text, until) = (state.toasts.current.clone()?.text, next_deadline(state)?);
             let seconds = until.duration_since(state.wall_time).as_secs();
             update(state, Message::Tick(until));
             Some((text, seconds))

@@ -30,8 +30,9 @@ use super::key::{Key, KeyCode};
 use super::keymap::action;
 use super::keys::KeysEvent;
 use super::list::ListId;
-use super::message::{ActionId, Effect, LabRequest, Message, SCREENS, Screen, SnapshotTask};
+use super::message::{ActionId, Effect, LabRequest, Message, SnapshotTask};
 use super::overlay::Overlay;
+use super::screen::{SCREENS, Screen};
 use crate::config::ThemeName;
 use crate::model::Revision;
 use crate::recording::RecordingEntry;
@@ -46,7 +47,7 @@ pub fn update(state: &mut State, msg: Message) -> Vec<Effect> {
         Message::Paste(text) => overlay::on_paste(state, &text),
         Message::Wheel(rows) => move_by(state, rows),
         Message::Click(x, y) => mouse::on_click(state, x, y),
-        Message::Resize(width, height) => state.size = (width, height),
+        Message::Resize(width, height) => state.display.size = (width, height),
         Message::Replay(event) => replay::on_event(state, event),
         msg => {
             let is_news = matches!(msg, Message::Recorded(_) | Message::Lock(_));
@@ -70,22 +71,22 @@ fn on_change(state: &mut State, msg: Message) {
         Message::Recorded(entry) => on_entry(state, entry),
         Message::Inspected(path, found) => snapshot_folder::on_contents(state, &path, found),
         Message::NotVerified(reason) => {
-            state.snapshot_folder.verifying = None;
+            state.shown.snapshots.verifying = None;
             state.show_message(format!("not verified: {reason}"), true);
         }
         Message::Removed(count, failed) => snapshot_folder::on_removal(state, count, &failed),
         Message::DeletionMeasured(target, size) => delete::on_size(state, &target, size),
         Message::Recording(event) => recording::on_event(state, event),
         Message::Keys(event) => keys::on_event(state, event),
-        Message::Lock(lock) => state.operations.lock = lock,
+        Message::Lock(lock) => state.shown.operations.lock = lock,
         Message::Fleet(rows) => fleet::on_rows(state, rows),
         Message::ClockSet(by) => view::on_clock_set(state, by),
         Message::Tick(now) => {
             // A replay uses the time of the recording.
             if state.replay.is_none() {
-                (state.data_time, state.display_time) = (now, now);
+                (state.shown.data_time, state.shown.display_time) = (now, now);
             }
-            state.at_wall(now);
+            state.set_wall_time(now);
         }
         Message::Key(_)
         | Message::Paste(_)
@@ -103,15 +104,15 @@ fn on_entry(state: &mut State, entry: RecordingEntry) {
         RecordingEntry::Started(operation) => operation::on_start(state, *operation),
         RecordingEntry::Operation(event) => operation::on_event(state, event),
         RecordingEntry::Progress(progress) => {
-            if let Some(operation) = &mut state.operations.operation {
+            if let Some(operation) = &mut state.shown.operations.operation {
                 operation.progress = progress;
             }
         }
         RecordingEntry::Refused(reason) => operation::on_refusal(state, reason),
         RecordingEntry::Journal(history) => interrupted::on_history(state, *history),
         RecordingEntry::Listed(listing, free_space) => {
-            state.snapshot_folder.listing = Some(listing);
-            state.snapshot_folder.free_space = Some(free_space);
+            state.shown.snapshots.listing = Some(listing);
+            state.shown.snapshots.free_space = Some(free_space);
         }
         RecordingEntry::Verified(path, damages) => snapshot_folder::on_verified(state, path, damages),
         RecordingEntry::Compared(outcome) => view::on_hash_check(state, outcome),
@@ -124,7 +125,7 @@ fn on_entry(state: &mut State, entry: RecordingEntry) {
 
 /// The next time at which the screen changes without a message. `None` if it does not.
 pub fn next_deadline(state: &State) -> Option<Timestamp> {
-    let toast = state.toast_deadline();
+    let toast = state.toasts.deadline();
     if state.replay.is_some() || state.is_paused() {
         return toast;
     }
@@ -132,10 +133,15 @@ pub fn next_deadline(state: &State) -> Option<Timestamp> {
         return [toast, fleet::next_age(state)].into_iter().flatten().min();
     }
     // With a long poll interval, ages change in steps.
-    let ages = (state.interval > AGE_STEP).then(|| state.display_time.checked_add(AGE_STEP).ok()).flatten();
+    let ages = (state.shown.interval > AGE_STEP)
+        .then(|| state.shown.display_time.checked_add(AGE_STEP).ok())
+        .flatten();
     // A running operation shows seconds.
-    let operation =
-        state.operations.running().and_then(|_| state.data_time.checked_add(Duration::from_secs(1)).ok());
+    let operation = state
+        .shown
+        .operations
+        .running()
+        .and_then(|_| state.shown.data_time.checked_add(Duration::from_secs(1)).ok());
     [toast, ages, operation, coach::next_second(state)].into_iter().flatten().min()
 }
 
@@ -154,7 +160,7 @@ fn on_key(state: &mut State, key: Key) {
         }
     }
     // On a terminal that is too small, keys do nothing. The question whether to quit is the exception.
-    let is_too_small = state.size.0 < MIN_SIZE.0 || state.size.1 < MIN_SIZE.1;
+    let is_too_small = state.display.size.0 < MIN_SIZE.0 || state.display.size.1 < MIN_SIZE.1;
     if is_too_small && !matches!(state.overlay, Some(Overlay::ConfirmQuit)) {
         if action == Some(ActionId::Quit) {
             operation::quit(state);
@@ -193,8 +199,8 @@ fn perform(state: &mut State, id: ActionId) {
     match id {
         ActionId::Show(Screen::Fleet) => state.effects.push(Effect::Fleet),
         ActionId::Show(screen) => show(state, screen),
-        ActionId::NextScreen => show(state, next_field(&SCREENS, state.screen, 1)),
-        ActionId::PreviousScreen => show(state, next_field(&SCREENS, state.screen, -1)),
+        ActionId::NextScreen => show(state, next_field(SCREENS, state.screen, 1)),
+        ActionId::PreviousScreen => show(state, next_field(SCREENS, state.screen, -1)),
         ActionId::Up => move_by(state, -1),
         ActionId::Down => move_by(state, 1),
         ActionId::PageUp => move_by(state, -10),
@@ -209,7 +215,7 @@ fn perform(state: &mut State, id: ActionId) {
             state.scroll = u16::MAX;
         }
         ActionId::ReadSizes => keys::toggle_sizes(state),
-        ActionId::Delete => keys::delete(state),
+        ActionId::Delete => delete::request_selected(state),
         ActionId::Verify => snapshot_folder::verify(state),
         ActionId::Prune => snapshot_folder::prune(state),
         ActionId::Back if snapshot_folder::close(state) => state.scroll = 0,
@@ -224,7 +230,7 @@ fn perform(state: &mut State, id: ActionId) {
         ActionId::Zoom => {
             // After a full round, the axis grows again.
             let next = next_field(&CHART_SPANS, state.chart_span(), 1);
-            state.zoom = (next != state.growing_span()).then_some(next);
+            state.charts.zoom = (next != state.growing_span()).then_some(next);
         }
         ActionId::Palette => {
             state.overlay = Some(Overlay::Palette { input: Input::default(), chosen: 0 });
@@ -254,10 +260,13 @@ fn perform(state: &mut State, id: ActionId) {
         ActionId::Faster | ActionId::Slower => set_interval(state, id == ActionId::Faster),
         ActionId::Copy => list::copy(state),
         ActionId::Mouse => {
-            state.mouse = !state.mouse;
+            state.display.mouse = !state.display.mouse;
             let on = "mouse on: click rows, headings and charts; hold shift to select text";
-            state.show_message(if state.mouse { on } else { "mouse off: text can be selected" }, false);
-            state.effects.push(Effect::SetMouse(state.mouse));
+            state.show_message(
+                if state.display.mouse { on } else { "mouse off: text can be selected" },
+                false,
+            );
+            state.effects.push(Effect::SetMouse(state.display.mouse));
         }
         ActionId::Theme => next_theme(state),
         ActionId::Redraw => state.effects.push(Effect::Redraw),
@@ -291,7 +300,7 @@ fn show(state: &mut State, screen: Screen) {
         // The next screen may have another order.
         list::select_by(state, ListId::Members, 0);
         // The next click must not reach the rows of the previous screen.
-        state.frame = FrameLayout::default();
+        state.display.frame = FrameLayout::default();
     }
     state.screen = screen;
     // Another program may have saved or removed a snapshot.
@@ -308,7 +317,7 @@ fn open(state: &mut State) {
         ListId::Contexts => fleet::open(state),
         ListId::Events => {
             let selected = state.events().selected();
-            let at = state.recorded_events().find(|(_, e)| Some(*e) == selected).map(|(at, _)| at);
+            let at = state.shown.recorded_events().find(|(_, e)| Some(*e) == selected).map(|(at, _)| at);
             if at.is_some_and(|at| replay::show_time_or_explain(state, at)) {
                 show(state, Screen::Overview);
             }
@@ -318,13 +327,13 @@ fn open(state: &mut State) {
 }
 
 fn back(state: &mut State) {
-    let has_result = state.operations.on_screen(state.screen).is_some_and(|o| !o.is_running());
+    let has_result = state.shown.operations.on_screen(state.screen).is_some_and(|o| !o.is_running());
     if state.screen == Screen::Overview && has_result {
         // The user has read the result. Screen 5 still shows it.
-        state.operations.follow_up.is_read = true;
+        state.shown.operations.follow_up.is_read = true;
     } else if !state.filter().is_empty() {
         list::clear_filter(state);
-    } else if state.screen == Screen::Overview && state.fleet_access == FleetAccess::OpenedFromFleet {
+    } else if state.screen == Screen::Overview && state.session.fleet_access == FleetAccess::OpenedFromFleet {
         perform(state, ActionId::Show(Screen::Fleet));
     } else if state.fleet.is_none() {
         show(state, Screen::Overview);
@@ -352,7 +361,7 @@ fn move_by(state: &mut State, rows: i16) {
         Screen::Internals => move_mark(state, rows),
         Screen::Member => state.scroll = scrolled,
         Screen::Keys if state.opened_key().is_some() => state.scroll = scrolled,
-        Screen::Snapshots if state.snapshot_folder.opened.is_some() => state.scroll = scrolled,
+        Screen::Snapshots if state.opened_snapshot.is_some() => state.scroll = scrolled,
         Screen::Storage | Screen::Raft => select_or_scroll(state, rows),
         screen => _ = list::select_by(state, screen.list(), rows),
     }
@@ -373,7 +382,7 @@ fn select_or_scroll(state: &mut State, rows: i16) {
 
 /// Selects another revision. One step is a hundredth of the line, and down is later.
 fn move_mark(state: &mut State, rows: i16) {
-    let Some(line) = state.revisions() else { return };
+    let Some(line) = state.shown.revisions() else { return };
     let from = state.mark.unwrap_or(line.current_revision);
     let to = match rows {
         i16::MIN => Revision(1),
@@ -385,20 +394,20 @@ fn move_mark(state: &mut State, rows: i16) {
 }
 
 fn set_interval(state: &mut State, is_faster: bool) {
-    let Some(next) = state.next_interval(is_faster) else { return };
-    state.interval = next;
-    state.show_message(format!("polling every {}", state.format_interval()), false);
+    let Some(next) = state.shown.next_interval(is_faster) else { return };
+    state.shown.interval = next;
+    state.show_message(format!("polling every {}", state.shown.format_interval()), false);
     state.effects.push(Effect::SetInterval(next));
 }
 
 fn next_theme(state: &mut State) {
-    let (theme, name) = match state.style.theme {
+    let (theme, name) = match state.display.style.theme {
         ThemeName::Dark => (ThemeName::Light, "light"),
         ThemeName::Light => (ThemeName::Colorblind, "colorblind"),
         ThemeName::Colorblind => (ThemeName::Mono, "mono"),
         ThemeName::Mono => (ThemeName::Dark, "dark"),
     };
-    state.style.theme = theme;
+    state.display.style.theme = theme;
     state.show_message(format!("theme {name}"), false);
 }
 

@@ -9,9 +9,8 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::{interval, sleep};
 
-use crate::dashboard::state::State;
 use crate::dashboard::state::keys::{KeyQuery, KeysEvent};
-use crate::dashboard::state::message::Screen;
+use crate::dashboard::state::{Screen, State};
 use crate::keys::{
     KeyReader, KeysError, REPORT_SPAN, TempFolders, WriteTally, WriteWatcher, count_keys, read_sizes,
 };
@@ -60,7 +59,7 @@ impl KeyTasks {
 
     /// Starts and stops tasks, so that they match the screen.
     pub(crate) fn follow(&mut self, state: &State) {
-        let is_wanted = state.screen == Screen::Keys && state.live_state().view.has_ever_responded();
+        let is_wanted = state.screen == Screen::Keys && state.newest().view.has_ever_responded();
         let Some(reader) = self.reader.as_ref().filter(|_| is_wanted) else {
             (self.location, self.watch) = (None, None);
             return;
@@ -69,12 +68,7 @@ impl KeyTasks {
             .get_or_insert_with(|| JoinSet::from_iter([watch_writes(reader.clone(), self.sender.clone())]));
         let wanted = state.keys.location();
         if self.location.as_ref().is_none_or(|(current, _)| *current != wanted) {
-            let known = state
-                .live_state()
-                .keys
-                .data
-                .counts_of(&wanted)
-                .filter(|counts| counts.at > self.refreshed_at);
+            let known = state.newest().keys.counts_of(&wanted).filter(|counts| counts.at > self.refreshed_at);
             let delay = known
                 .map(|counts| pause_after(counts).saturating_sub(time_between(counts.at, Timestamp::now())));
             let task =

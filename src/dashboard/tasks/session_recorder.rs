@@ -23,10 +23,9 @@ use crate::snapshot::FolderSpace;
 
 /// What the dashboard already knows, with the time of each entry.
 fn start_entries(state: &State) -> impl Iterator<Item = (Timestamp, RecordingEntry)> {
-    let state = state.live_state();
     let meta = RecordingEntry::Meta(Box::new(meta(state)));
-    let entries = std::iter::once(meta).chain(replay::initial_entries(state));
-    entries.map(|entry| (entry.at().unwrap_or(state.data_time), entry))
+    let entries = std::iter::once(meta).chain(replay::initial_entries(state.newest()));
+    entries.map(|entry| (entry.at().unwrap_or(state.newest().data_time), entry))
 }
 
 fn write_start(recorder: &mut Recorder, state: &State) {
@@ -36,7 +35,7 @@ fn write_start(recorder: &mut Recorder, state: &State) {
 /// Whether the entry is a listing that looks the same on screen. The free space changes all the time, and a listing is long.
 fn is_known_listing(state: &State, entry: &RecordingEntry) -> bool {
     let RecordingEntry::Listed(listing, Ok(space)) = entry else { return false };
-    let known = &state.live_state().snapshot_folder;
+    let known = &state.newest().snapshots;
     let is_same_space = |old: &FolderSpace| old.free.to_string() == space.free.to_string();
     known.listing.as_ref() == Some(listing)
         && matches!(&known.free_space, Some(Ok(old)) if is_same_space(old))
@@ -94,12 +93,11 @@ impl SessionRecorder {
         if is_known_listing(state, entry) {
             return;
         }
-        let at = entry.at().unwrap_or(state.live_state().data_time);
+        let at = entry.at().unwrap_or(state.newest().data_time);
         for recorder in [&mut self.recorder, &mut self.lab].into_iter().flatten() {
             recorder.record(at, entry.clone());
         }
-        let start =
-            || start_entries(state).map(|(at, e)| (state.live_state().recorded_time(at), e)).collect();
+        let start = || start_entries(state).map(|(at, e)| (state.newest().recorded_time(at), e)).collect();
         let at = at.checked_sub(self.clock_ahead).unwrap_or(at);
         if let Err(reason) = self.recent.record(at, entry, start) {
             tracing::warn!("an entry is missing in the last hour: {reason}");
@@ -159,11 +157,11 @@ impl SessionRecorder {
     /// Starts a recording or ends it; [`Self::next`] returns the result.
     pub(crate) fn toggle(&mut self, state: &State) {
         if let Some(recorder) = self.recorder.take() {
-            let at = state.live_state().data_time;
+            let at = state.newest().data_time;
             self.ending = Some((recorder.path().to_owned(), spawn_blocking(move || recorder.finish(at))));
         } else if !self.is_busy() {
-            let cluster = state.access.cluster_name(state.newest().cluster_id);
-            let name = file_name(&cluster, state.live_state().data_time, &state.zone);
+            let cluster = state.session.cluster_name(state.newest().view.cluster_id);
+            let name = file_name(&cluster, state.newest().data_time, &state.display.zone);
             self.starting = Some(spawn_blocking(move || {
                 Recorder::create(&folder()?.join(name), None).map_err(|e| e.to_string())
             }));
@@ -228,15 +226,15 @@ impl SessionRecorder {
 fn meta(state: &State) -> RecordingMeta {
     RecordingMeta {
         etcdtop: env!("CARGO_PKG_VERSION").into(),
-        name: state.access.name.clone(),
-        endpoints: state.access.endpoints.clone(),
-        origin: state.access.origin.clone(),
-        read_only: state.access.read_only.clone(),
-        lab: state.access.lab,
-        interval_ms: u64::try_from(state.interval.as_millis()).unwrap_or(u64::MAX),
-        notices: state.notices.iter().map(|n| n.line.clone()).collect(),
-        snapshots: state.operations.snapshot_path.clone(),
-        proof_key: state.operations.proof_key.clone(),
+        name: state.session.name.clone(),
+        endpoints: state.session.endpoints.clone(),
+        origin: state.session.origin.clone(),
+        read_only: state.session.read_only.clone(),
+        lab: state.session.lab,
+        interval_ms: u64::try_from(state.newest().interval.as_millis()).unwrap_or(u64::MAX),
+        notices: state.session.notices.iter().map(|n| n.line.clone()).collect(),
+        snapshots: state.session.snapshot_path.clone(),
+        proof_key: state.session.proof_key.clone(),
         ..RecordingMeta::default()
     }
 }

@@ -1,4 +1,4 @@
-//! The screens. A new one is one file and one line in [`TABLE`].
+//! The screens. A new one needs a file, a line in the table below, and a variant in `state/screen.rs`.
 
 pub mod fleet;
 mod internals;
@@ -16,8 +16,8 @@ use ratatui::layout::Rect;
 use super::canvas::ThemedBuffer;
 use super::widgets::evidence;
 use super::widgets::table::NO_MATCH;
-use crate::dashboard::state::message::Screen;
-use crate::dashboard::state::{ActionId, State};
+use crate::dashboard::state::{ActionId, Screen, State};
+use crate::glossary::Topic;
 
 /// Says that the filter hides everything, or else the text of the screen.
 fn nothing_shown<'a>(state: &State, otherwise: &'a str) -> &'a str {
@@ -25,53 +25,54 @@ fn nothing_shown<'a>(state: &State, otherwise: &'a str) -> &'a str {
 }
 
 pub struct ScreenInfo {
-    pub id: Screen,
     pub title: &'static str,
-    /// The title on a narrow terminal. It is an abbreviation and never another word.
+    /// A narrow terminal shows this title. It is an abbreviation and never another word.
     pub short: &'static str,
     draw: fn(&State, &mut ThemedBuffer<'_>, Rect),
-    /// For the footer, the most useful first.
+    /// `e` explains the values of this topic.
+    pub topic: Topic,
+    /// The footer offers these actions, the most useful first.
     pub keys: &'static [ActionId],
 }
 
-macro_rules! screen {
-    ($id:ident, $short:literal, $module:ident, [$($key:ident),*]) => {
-        ScreenInfo {
-            id: Screen::$id,
-            title: stringify!($id),
-            short: $short,
-            draw: $module::draw,
-            keys: &[$(ActionId::$key),*],
+/// Each line has the screen, its short title, its module, its topic and its actions for the footer.
+macro_rules! screens {
+    ($($id:ident: $short:literal, $module:ident, $topic:ident, [$($key:ident),*];)*) => {
+        pub const fn info(screen: Screen) -> ScreenInfo {
+            match screen {$(
+                Screen::$id => ScreenInfo {
+                    title: stringify!($id),
+                    short: $short,
+                    draw: $module::draw,
+                    topic: Topic::$topic,
+                    keys: &[$(ActionId::$key),*],
+                },
+            )*}
         }
     };
 }
 
-/// Sorted by key.
-pub const TABLE: &[ScreenInfo] = &[
-    screen!(Overview, "Overview", overview, [Compact, Defragment, RollingDefrag, Snapshot]),
-    screen!(
-        Member,
-        "Member",
-        member,
-        [NextMember, Defragment, MoveLeader, Snapshot, ReplaceMember, RemoveMember, PromoteMember, AddMember]
-    ),
-    screen!(Storage, "Storage", storage, [Compact, Defragment, RollingDefrag, Snapshot, Zoom]),
-    screen!(Raft, "Raft", raft, [MoveLeader, HashCheck, Open]),
-    screen!(Operations, "Ops", operations, [Resume, RollingDefrag, Snapshot]),
-    screen!(Snapshots, "Snap", snapshots, [Open, Snapshot, Verify, Prune]),
-    screen!(Timeline, "Timeline", timeline, [Open, Copy]),
-    screen!(Keys, "Keys", keys, [Open, ReadSizes, Sort, Filter, Delete]),
-    screen!(Internals, "Internals", internals, [Compact]),
-    screen!(Fleet, "Fleet", fleet, [Open, Sort, Copy]),
-];
+screens! {
+    Fleet: "Fleet", fleet, Fleet, [Open, Sort, Copy];
+    Overview: "Overview", overview, Cluster, [Compact, Defragment, RollingDefrag, Snapshot];
+    Member: "Member", member, Member,
+        [NextMember, Defragment, MoveLeader, Snapshot, ReplaceMember, RemoveMember, PromoteMember, AddMember];
+    Storage: "Storage", storage, Storage, [Compact, Defragment, RollingDefrag, Snapshot, Zoom];
+    Raft: "Raft", raft, Raft, [MoveLeader, HashCheck, Open];
+    Operations: "Ops", operations, Cluster, [Resume, RollingDefrag, Snapshot];
+    Snapshots: "Snap", snapshots, Snapshots, [Open, Snapshot, Verify, Prune];
+    Timeline: "Timeline", timeline, Cluster, [Open, Copy];
+    Keys: "Keys", keys, Keys, [Open, ReadSizes, Sort, Filter, Delete];
+    Internals: "Internals", internals, Internals, [Compact];
+}
 
 pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     let needs_member =
         matches!(state.screen, Screen::Member | Screen::Storage | Screen::Raft | Screen::Internals);
     if needs_member && state.members().rows.is_empty() {
         canvas.text(area, 1, nothing_shown(state, "no member yet"), canvas.theme.muted);
-    } else if let Some(screen) = TABLE.iter().find(|s| s.id == state.screen) {
+    } else {
         let rest = evidence::draw(state, canvas, area);
-        (screen.draw)(state, canvas, rest);
+        (info(state.screen).draw)(state, canvas, rest);
     }
 }

@@ -37,7 +37,7 @@ fn state(views: &[ClusterView]) -> State {
     let look = DisplayStyle::default();
     let first = ClusterView::empty(crate::testing::test_time());
     let mut s = State::new(Arc::new(first), access, look, Keymap::default(), Duration::from_secs(1));
-    s.zone = jiff::tz::TimeZone::UTC;
+    s.display.zone = jiff::tz::TimeZone::UTC;
     for (i, view) in (0..).zip(views) {
         let mut view = view.clone();
         let later = Duration::from_secs(i);
@@ -64,13 +64,13 @@ fn buffer(s: &State, width: u16, height: u16) -> Buffer {
 
 /// Draws a frame and limits the scroll position, as the event loop does.
 fn draw_frame(s: &mut State) {
-    let area = Rect::new(0, 0, s.size.0, s.size.1);
+    let area = Rect::new(0, 0, s.display.size.0, s.display.size.1);
     let layout = draw(s, area, &mut Buffer::empty(area));
     s.set_frame(layout);
 }
 
 fn text(s: &mut State, width: u16, height: u16) -> String {
-    s.size = (width, height);
+    s.display.size = (width, height);
     let buffer = buffer(s, width, height);
     let rows = buffer.content.chunks(usize::from(width));
     // A wide character uses two cells.
@@ -230,7 +230,7 @@ fn screens_and_overlays_match_stored_screens() {
     ] {
         for (width, height) in [(80, 24), (120, 40)] {
             let mut s = state(&[healthy(3), hung()]);
-            s.size = (width, height);
+            s.display.size = (width, height);
             press(&mut s, keys);
             insta::assert_snapshot!(format!("{name}_{width}x{height}"), text(&mut s, width, height));
         }
@@ -244,9 +244,9 @@ fn dialogs_match_stored_screens() {
     {
         for (width, height) in [(80, 24), (120, 40)] {
             let mut s = state(&[healthy(3), if name == "recover" { no_space() } else { healthy(3) }]);
-            s.size = (width, height);
-            s.operations.snapshot_path = "/var/lib/etcdtop".into();
-            s.operations.proof_key = "etcdtop/proof".into();
+            s.display.size = (width, height);
+            s.session.snapshot_path = "/var/lib/etcdtop".into();
+            s.session.proof_key = "etcdtop/proof".into();
             press(&mut s, keys);
             insta::assert_snapshot!(format!("dialog_{name}_{width}x{height}"), text(&mut s, width, height));
         }
@@ -284,7 +284,7 @@ fn paused_display_shows_one_view() {
 fn ascii_screens_have_only_ascii() {
     for (name, views) in FIXTURES.iter().filter(|(name, _)| *name != "hostile") {
         let mut s = state(&views());
-        s.style.symbols = SymbolSet::Ascii;
+        s.display.style.symbols = SymbolSet::Ascii;
         for keys in ["1", "2", "3", "4", "7", "9", "?", "esc :", "esc e"] {
             press(&mut s, keys);
             let shown = text(&mut s, 120, 40);
@@ -292,7 +292,7 @@ fn ascii_screens_have_only_ascii() {
         }
     }
     let mut s = state(&[healthy(3), hung()]);
-    s.style.symbols = SymbolSet::Ascii;
+    s.display.style.symbols = SymbolSet::Ascii;
     insta::assert_snapshot!("ascii_80x24", text(&mut s, 80, 24));
 }
 
@@ -300,10 +300,10 @@ fn ascii_screens_have_only_ascii() {
 fn mono_screens_have_no_color() {
     for (_, views) in FIXTURES {
         let mut s = state(&views());
-        s.style.theme = ThemeName::Mono;
+        s.display.style.theme = ThemeName::Mono;
         for keys in ["1", "2", "3", "4", "7", "9", "?", "esc :", "esc e"] {
             press(&mut s, keys);
-            s.size = (120, 40);
+            s.display.size = (120, 40);
             let buffer = buffer(&s, 120, 40);
             assert!(buffer.content.iter().all(|c| c.fg == Color::Reset && c.bg == Color::Reset));
         }
@@ -315,14 +315,14 @@ fn member_states_are_readable_at_80x24() {
     for (name, views) in FIXTURES {
         let mut s = state(&views());
         let shown = text(&mut s, 80, 24);
-        for m in &s.view.members {
+        for m in &s.shown.view.members {
             let label = m.label();
             let start: String = label.chars().take(5).collect();
             let is_row =
                 |line: &&str| line.contains(&start) && line.contains(&format!(" {}", m.state.label()));
             assert!(shown.lines().any(|l| is_row(&l)), "{name}: {label} {}\n{shown}", m.state.label());
         }
-        assert!(shown.contains(&s.verdict.headline), "{name}:\n{shown}");
+        assert!(shown.contains(&s.shown.verdict.headline), "{name}:\n{shown}");
     }
 }
 
@@ -348,7 +348,7 @@ fn control_characters_of_a_cluster_are_escaped() {
 fn scrolling_stops_at_the_end_of_the_text() {
     for (keys, last) in [("?", "to a time"), ("e", "$ etcd"), ("2", "no requests")] {
         let mut s = state(&[healthy(3), hung()]);
-        s.size = (80, 24);
+        s.display.size = (80, 24);
         press(&mut s, keys);
         press(&mut s, "G");
         draw_frame(&mut s);
@@ -377,7 +377,7 @@ fn rebound_key_is_in_footer_and_help() {
 
 /// The first changed cell outside the area, if there is one.
 fn drawn_outside(s: &State) -> Option<(u16, u16, String)> {
-    let (width, height) = s.size;
+    let (width, height) = s.display.size;
     let area = Rect::new(3, 2, width, height);
     let mut larger = Buffer::filled(Rect::new(0, 0, width + 6, height + 4), ratatui::buffer::Cell::new("~"));
     draw(s, area, &mut larger);
@@ -392,8 +392,8 @@ proptest! {
     #[test]
     fn any_size_is_drawn_without_panic(width in 0_u16..260, height in 0_u16..80, fixture in 0..FIXTURES.len(), keys in "[1234679?:e/pjkGPAC]{0,6}", ascii: bool, coached: bool) {
         let mut s = state(&FIXTURES[fixture].1());
-        s.style.symbols = if ascii { SymbolSet::Ascii } else { SymbolSet::Unicode };
-        s.size = (width, height);
+        s.display.style.symbols = if ascii { SymbolSet::Ascii } else { SymbolSet::Unicode };
+        s.display.size = (width, height);
         if ascii {
             snapshot_folder::fill(&mut s);
         }

@@ -1,9 +1,8 @@
 use itertools::iproduct;
 
 use super::*;
-use crate::dashboard::state::message::Screen;
 use crate::dashboard::state::update::tests::state_with;
-use crate::dashboard::state::{Effect, Keymap, update};
+use crate::dashboard::state::{Effect, Keymap, Screen, update};
 use crate::testing::{healthy, running_defrag};
 
 /// The keys that a terminal reports for a text.
@@ -68,12 +67,15 @@ fn pasted_text_neither_quits_nor_stops_nor_opens_a_plan() {
     // The last two are a serial console, and a link that stalls in the middle of the text.
     for (text, (part, gap_ms)) in iproduct!(texts, [(usize::MAX, 0), (1, 2), (14, 200)]) {
         let mut s = state_with(healthy(3));
-        s.operations.operation = Some(running_defrag());
+        s.shown.operations.operation = Some(running_defrag());
         let effects = send(&mut s, &keys(text), part, Duration::from_millis(gap_ms));
         assert!(effects.is_empty() && s.filter().is_empty(), "{text:?}, {part}");
         // If characters arrive one at a time, the first one can still change what the screen shows.
         assert_eq!(s.overlay.is_some(), (text, part) == ("exit", 1), "{text:?}, {part}");
-        assert!(s.toast.unwrap().text.starts_with("this looks like pasted text"), "{text:?}, {part}");
+        assert!(
+            s.toasts.current.unwrap().text.starts_with("this looks like pasted text"),
+            "{text:?}, {part}"
+        );
     }
 }
 
@@ -89,7 +91,7 @@ fn pasted_lines_stay_in_the_open_text_field() {
 fn pasted_name_does_not_confirm_a_plan() {
     for text in ["prod\t\r", "prod\r\r\r", "prod\r\rq"] {
         let mut s = state_with(healthy(3));
-        s.access.name = "prod".into();
+        s.session.name = "prod".into();
         type_slowly(&mut s, "D");
         assert_eq!(at_once(&mut s, text), [], "{text:?}");
         assert!(
@@ -101,7 +103,7 @@ fn pasted_name_does_not_confirm_a_plan() {
 #[test]
 fn fast_typing_works() {
     let mut s = state_with(healthy(3));
-    s.access.name = "prod".into();
+    s.session.name = "prod".into();
     assert!(matches!(type_slowly(&mut s, "3jjDprod\t\r")[..], [Effect::Start(..)]));
     assert_eq!(type_slowly(&mut s, "1x"), [Effect::StopOperation]);
 }

@@ -9,7 +9,7 @@ use crate::dashboard::state::{Key, Keymap};
 fn default_keys_bind_every_action_without_conflict() {
     let keymap = Keymap::build(BTreeMap::new()).unwrap();
     let mut names = BTreeSet::new();
-    for action in ACTIONS {
+    for action in ACTIONS.iter() {
         assert!(names.insert(action.name), "two actions have the name {}", action.name);
         assert!(!keymap.keys(action.id).is_empty(), "{} has no key", action.name);
         assert_eq!(

@@ -20,10 +20,13 @@ pub fn elapsed(coach: &CoachView, now: Timestamp) -> Option<Duration> {
 
 /// The next time at which the seconds on screen change. `None` unless a scenario runs here.
 pub(super) fn next_second(state: &State) -> Option<Timestamp> {
-    let coach =
-        state.coach.as_ref().filter(|c| c.state == ScenarioState::Running && c.finished_at.is_none())?;
-    let seconds = elapsed(coach, state.data_time)?.as_secs() + 1;
-    coach.started_at?.checked_add(Duration::from_secs(seconds)).ok().filter(|_| !state.access.follower)
+    let coach = state
+        .shown
+        .coach
+        .as_ref()
+        .filter(|c| c.state == ScenarioState::Running && c.finished_at.is_none())?;
+    let seconds = elapsed(coach, state.shown.data_time)?.as_secs() + 1;
+    coach.started_at?.checked_add(Duration::from_secs(seconds)).ok().filter(|_| !state.session.follower)
 }
 
 /// The most changes that one update can contain.
@@ -31,7 +34,7 @@ const MAX_CHANGES: usize = 12;
 
 /// Stores the new texts and adds what changed to the timeline.
 pub(super) fn on_event(state: &mut State, now: Box<CoachView>) {
-    let before = state.coach.take().filter(|b| b.scenario == now.scenario);
+    let before = state.shown.coach.take().filter(|b| b.scenario == now.scenario);
     let before = before.as_deref();
     let kind = EventKind::Operation;
     if now.state == ScenarioState::Running
@@ -41,20 +44,21 @@ pub(super) fn on_event(state: &mut State, now: Box<CoachView>) {
         if now.step > 1 {
             state.announce(Severity::Note, kind, line);
         } else {
-            state.add_event(Severity::Note, kind, line);
+            state.shown.add_event(Severity::Note, kind, line);
         }
     }
     // The timeline of a recording also contains the user's actions and mistakes.
     let known = before.map_or(&[][..], |b| b.changed.as_slice());
     let fresh = now.changed.iter().rev().take(MAX_CHANGES).rev().filter(|c| !known.contains(c));
     for change in fresh.filter(|c| c.is_action()) {
-        state.add_event(Severity::Note, kind, format!("lab: {}", change.line));
+        state.shown.add_event(Severity::Note, kind, format!("lab: {}", change.line));
     }
     for mistake in now.mistakes.iter().filter(|m| before.is_none_or(|b| !b.mistakes.contains(m))) {
         state.announce(Severity::Warning, kind, format!("lab: mistake: {mistake}"));
     }
     if before.is_none_or(|b| b.state != now.state) {
-        let took = elapsed(&now, state.data_time).map_or_else(String::new, |t| format!(" in {}", age(t)));
+        let took =
+            elapsed(&now, state.shown.data_time).map_or_else(String::new, |t| format!(" in {}", age(t)));
         match &now.state {
             ScenarioState::Solved => {
                 state.announce(Severity::Note, kind, format!("lab: solved{took}, {} points", now.score));
@@ -65,12 +69,12 @@ pub(super) fn on_event(state: &mut State, now: Box<CoachView>) {
             ScenarioState::Preparing(_) | ScenarioState::Running => {}
         }
     }
-    state.coach = Some(now);
+    state.shown.coach = Some(now);
 }
 
 /// The key that opens the menu runs nothing. Enter does.
 pub(super) fn open_menu(state: &mut State) {
-    let Some(coach) = &state.coach else { return };
+    let Some(coach) = &state.shown.coach else { return };
     let is_over = matches!(coach.state, ScenarioState::Solved | ScenarioState::Lost(_));
     let choices = if is_over { Vec::new() } else { coach.choices.clone() };
     let scenario = coach.scenario.clone();
@@ -107,7 +111,7 @@ fn run_chosen(state: &mut State) {
     let Some(choice) = menu.choices.get(menu.chosen) else {
         return state.effects.push(Effect::Lab(LabRequest::Restart));
     };
-    let coach = state.coach.as_ref().filter(|c| c.state == ScenarioState::Running);
+    let coach = state.shown.coach.as_ref().filter(|c| c.state == ScenarioState::Running);
     let index = coach.and_then(|c| c.choices.iter().position(|offered| offered == choice));
     match (coach.and_then(|c| c.running_action.as_ref()), index) {
         (Some(running), _) => state.show_message(format!("another action is running: {running}"), true),

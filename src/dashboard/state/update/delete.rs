@@ -1,12 +1,25 @@
 //! From the request to delete keys to the dialog of its plan. The keys are measured in between.
 
+use super::list;
 use super::plan_dialog::{self, CANCELLED};
-
+use crate::dashboard::state::list::ListId;
+use crate::dashboard::state::list_rows::ListRow;
 use crate::dashboard::state::{Effect, Message, State};
 use crate::ops::PlanRequest;
 use crate::ops::delete::{DeleteRequest, DeleteSize, DeleteTarget};
 
 const COUNTING: &str = "counting the keys for the plan: any key cancels";
+
+pub(super) fn request_selected(state: &mut State) {
+    let selected = state.lists.selected.get(&ListId::Keys);
+    if selected.is_some_and(|key| !state.keys.table.rows.iter().any(|row| row.has_key(key))) {
+        list::pin_selection(state);
+        return state.show_message("the row that you selected is gone: check the new selection", true);
+    }
+    if let Some(group) = state.selected_key_group().cloned() {
+        request(state, group.path, group.is_prefix);
+    }
+}
 
 /// Measures in the background, and then opens the dialog. Says why if that is not possible.
 pub fn request(state: &mut State, key: Vec<u8>, is_prefix: bool) {
@@ -15,32 +28,32 @@ pub fn request(state: &mut State, key: Vec<u8>, is_prefix: bool) {
         return state.show_message(reason, true);
     }
     state.show_message(COUNTING, false);
-    state.operations.pending_deletion = Some(target.clone());
+    state.pending.deletion = Some(target.clone());
     state.effects.push(Effect::MeasureDeletion(target));
 }
 
 /// Input cancels the request and keeps its usual meaning. So the dialog never takes keys that the user types for something else.
 pub(super) fn before_message(state: &mut State, message: &Message) {
-    if state.operations.pending_deletion.is_none() {
+    if state.pending.deletion.is_none() {
         return;
     }
     if matches!(message, Message::Key(_) | Message::Paste(_) | Message::Wheel(_) | Message::Click(..)) {
-        state.operations.pending_deletion = None;
-        state.toast.take_if(|toast| toast.text == COUNTING);
+        state.pending.deletion = None;
+        state.toasts.current.take_if(|toast| toast.text == COUNTING);
         state.show_message(CANCELLED, false);
-    } else if state.toast.as_ref().is_none_or(|toast| toast.text == COUNTING) {
+    } else if state.toasts.current.as_ref().is_none_or(|toast| toast.text == COUNTING) {
         state.show_message(COUNTING, false);
     }
 }
 
 pub(super) fn on_size(state: &mut State, target: &DeleteTarget, size: Result<DeleteSize, String>) {
-    let Some(target) = state.operations.pending_deletion.take_if(|pending| pending == target) else { return };
-    state.toast.take_if(|toast| toast.text == COUNTING);
+    let Some(target) = state.pending.deletion.take_if(|pending| pending == target) else { return };
+    state.toasts.current.take_if(|toast| toast.text == COUNTING);
     match size {
         Err(reason) => state.show_message(reason, true),
         Ok(_) if state.overlay.is_some() || state.lists.is_editing => state.show_message(CANCELLED, false),
         Ok(size) => {
-            let folder = Some(state.operations.snapshot_path.clone());
+            let folder = Some(state.session.snapshot_path.clone());
             let request = DeleteRequest { target, size: Some(size), folder, is_resumed: false };
             plan_dialog::open_request(state, None, PlanRequest::Delete(request));
         }
@@ -57,7 +70,7 @@ mod tests {
 
     fn requested() -> State {
         let mut s = state_with(healthy(3));
-        s.access.name = "eu".into();
+        s.session.name = "eu".into();
         request(&mut s, "jobs/".into(), true);
         assert_eq!(
             std::mem::take(&mut s.effects),
@@ -98,8 +111,8 @@ mod tests {
     #[test]
     fn read_only_dashboard_measures_nothing() {
         let mut s = state_with(healthy(3));
-        s.access.read_only = Some("--read-only".into());
+        s.session.read_only = Some("--read-only".into());
         s.keys.opened = vec![crate::model::keys::KeyGroup::key("job")];
-        assert!(press(&mut s, "8 X").is_empty() && s.toast.unwrap().text.starts_with("read-only"));
+        assert!(press(&mut s, "8 X").is_empty() && s.toasts.current.unwrap().text.starts_with("read-only"));
     }
 }

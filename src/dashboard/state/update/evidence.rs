@@ -1,33 +1,36 @@
 //! `f`: from a finding to the screen with its evidence, at the time when it began.
 
 use super::replay;
-use crate::dashboard::state::State;
 use crate::dashboard::state::evidence::{
     Evidence, EvidenceChart, EvidenceOrigin, SizeThreshold, evidence_of,
 };
 use crate::dashboard::state::list::{ListId, RowKey, SortColumn, SortValue};
 use crate::dashboard::state::list_rows::ListRow;
-use crate::dashboard::state::message::Screen;
+use crate::dashboard::state::{Screen, State};
 use crate::model::metrics::LatencySummary;
 use crate::model::{MemberId, MemberView};
 use crate::poll::scrapes::MIXIN_WINDOW;
 
 /// Shows the worst finding, or the one after that on screen.
 pub(super) fn show(state: &mut State) {
-    let before = state.evidence.take();
+    let before = state.charts.evidence.take();
     replay::back_to_live(state);
     let shown = before.as_ref().map(|e| e.finding.key.clone());
     let member = state.lists.selected.get(&ListId::Members).cloned();
     let here = EvidenceOrigin {
         screen: state.screen,
         member,
-        time: state.recorded_time(state.display_time),
+        time: state.shown.recorded_time(state.shown.display_time),
         findings: Vec::new(),
     };
     let mut origin = before.map_or(here, |before| before.origin);
     if state.replay.is_none() || origin.findings.is_empty() {
-        origin.findings =
-            state.findings.iter().map(|f| (f.clone(), state.findings_since.get(&f.key).copied())).collect();
+        origin.findings = state
+            .shown
+            .findings
+            .iter()
+            .map(|f| (f.clone(), state.shown.findings_since.get(&f.key).copied()))
+            .collect();
     }
     let findings = origin.findings.iter().filter_map(|(f, since)| Some((f.clone(), *since, evidence_of(f)?)));
     let next = findings.clone().position(|(f, ..)| Some(f.key) == shown).map_or(0, |at| at + 1);
@@ -42,14 +45,14 @@ pub(super) fn show(state: &mut State) {
         // The watch shows only the current writes.
         super::keys::close_all(state);
     } else if let Some(since) = since {
-        replay::show_time(state, state.recorded_time(since));
+        replay::show_time(state, state.shown.recorded_time(since));
     }
-    state.evidence = Some(Evidence { finding, screen, chart, origin });
+    state.charts.evidence = Some(Evidence { finding, screen, chart, origin });
 }
 
 /// For a finding about the whole cluster.
 fn worst_member(state: &State, chart: EvidenceChart) -> Option<MemberId> {
-    let (history, members) = (&state.history, &state.view.members);
+    let (history, members) = (&state.shown.history, &state.shown.view.members);
     let p99 = |latency: Option<LatencySummary>| SortValue::number(latency.map(|l| l.p99.as_micros()));
     let rank = |m: &MemberView| {
         Some(match chart {
@@ -68,7 +71,7 @@ fn worst_member(state: &State, chart: EvidenceChart) -> Option<MemberId> {
 
 /// Returns to the current time, and to the screen before [`show`]. False if both are on screen.
 pub(super) fn close(state: &mut State) -> bool {
-    let evidence = state.evidence.take();
+    let evidence = state.charts.evidence.take();
     if evidence.is_none() && !state.is_paused() {
         return false;
     }

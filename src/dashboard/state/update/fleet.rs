@@ -30,9 +30,10 @@ pub(super) fn open(state: &mut State) {
 
 /// When the next age on screen changes. `None` if every cluster responds.
 pub(super) fn next_age(state: &State) -> Option<Timestamp> {
-    let is_late = |r: &&ContextRow| r.summary.as_ref().is_ok_and(|t| t.late(state.display_time).is_some());
+    let is_late =
+        |r: &&ContextRow| r.summary.as_ref().is_ok_and(|t| t.late(state.shown.display_time).is_some());
     state.fleet.as_ref()?.rows().iter().find(is_late)?;
-    state.display_time.checked_add(AGE_STEP).ok()
+    state.shown.display_time.checked_add(AGE_STEP).ok()
 }
 
 #[cfg(test)]

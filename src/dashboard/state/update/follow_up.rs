@@ -6,7 +6,7 @@ use jiff::SignedDuration;
 
 use super::plan_dialog::recovery_plan;
 use crate::dashboard::state::State;
-use crate::dashboard::state::dashboard_state::is_outage;
+use crate::dashboard::state::operations::is_outage;
 use crate::model::event::EventKind;
 use crate::model::finding::FindingKey;
 use crate::model::units::{span, time_between};
@@ -25,9 +25,9 @@ const MAX_IN_USE: f64 = 0.6;
 
 pub(super) fn on_end(state: &mut State) {
     let known_findings = critical_findings(state);
-    let Some(operation) = &state.operations.operation else { return };
-    let recovered_at = disarms_no_space(operation).then_some(state.data_time);
-    let follow_up = &mut state.operations.follow_up;
+    let Some(operation) = &state.shown.operations.operation else { return };
+    let recovered_at = disarms_no_space(operation).then_some(state.shown.data_time);
+    let follow_up = &mut state.shown.operations.follow_up;
     (follow_up.known_findings, follow_up.recovered_at) = (known_findings, recovered_at);
 }
 
@@ -39,15 +39,15 @@ fn disarms_no_space(operation: &Operation) -> bool {
 }
 
 fn critical_findings(state: &State) -> Vec<FindingKey> {
-    let critical = state.findings.iter().filter(|f| f.severity == Severity::Critical && !f.is_over);
+    let critical = state.shown.findings.iter().filter(|f| f.severity == Severity::Critical && !f.is_over);
     critical.map(|f| f.key.clone()).collect()
 }
 
 /// The state has the findings and the verdict of a new view.
 pub(super) fn on_view(state: &mut State) {
-    let is_running = state.operations.running().is_some();
+    let is_running = state.shown.operations.running().is_some();
     let critical = critical_findings(state);
-    let follow_up = &mut state.operations.follow_up;
+    let follow_up = &mut state.shown.operations.follow_up;
     if !is_running {
         // An old success must not cover a new outage.
         let is_known = |key: &FindingKey| {
@@ -59,22 +59,23 @@ pub(super) fn on_view(state: &mut State) {
         watch_alarm(state);
     }
     // Also in a replay and in read-only mode, where it explains the steps.
-    let plan = (!is_running && state.verdict.kind == VerdictKind::ReadOnly).then(|| recovery_plan(state));
-    state.operations.follow_up.recovery_plan = plan.flatten().map(Box::new);
+    let plan =
+        (!is_running && state.shown.verdict.kind == VerdictKind::ReadOnly).then(|| recovery_plan(state));
+    state.shown.operations.follow_up.recovery_plan = plan.flatten().map(Box::new);
 }
 
 /// The clock of this host was set. Otherwise an old recovery would look new, or a new one old.
 pub(super) fn on_clock_set(state: &mut State, by: SignedDuration) {
-    if let Some(at) = &mut state.operations.follow_up.recovered_at {
+    if let Some(at) = &mut state.shown.operations.follow_up.recovered_at {
         *at = at.checked_add(by).unwrap_or(*at);
     }
 }
 
 /// Says that NOSPACE returned, and what helps against the cause.
 fn watch_alarm(state: &mut State) {
-    let now = state.view.at;
-    let is_raised = state.view.alarm_member_ids(AlarmKind::NoSpace).next().is_some();
-    let follow_up = &mut state.operations.follow_up;
+    let now = state.shown.view.at;
+    let is_raised = state.shown.view.alarm_member_ids(AlarmKind::NoSpace).next().is_some();
+    let follow_up = &mut state.shown.operations.follow_up;
     let Some(since) = follow_up.recovered_at.map(|at| time_between(at, now)) else { return };
     if !is_raised {
         (follow_up.was_disarmed, follow_up.alarm_returned_after) = (true, None);
@@ -86,7 +87,7 @@ fn watch_alarm(state: &mut State) {
     if follow_up.alarm_returned_after.is_none() && (follow_up.was_disarmed || since >= MAX_VIEW_DELAY) {
         (follow_up.alarm_returned_after, follow_up.is_read) = (Some(since), true);
         let line = format!("NOSPACE returned {} after the recovery", after(since));
-        state.add_event(Severity::Critical, EventKind::Operation, line);
+        state.shown.add_event(Severity::Critical, EventKind::Operation, line);
     }
     explain_return(state);
 }
@@ -97,13 +98,13 @@ fn after(since: Duration) -> String {
 
 /// Replaces the usual advice: a second recovery would end like the first one.
 fn explain_return(state: &mut State) {
-    let Some(since) = state.operations.follow_up.alarm_returned_after else { return };
-    let in_use = state.view.members.iter().filter_map(|m| {
+    let Some(since) = state.shown.operations.follow_up.alarm_returned_after else { return };
+    let in_use = state.shown.view.members.iter().filter_map(|m| {
         let status = m.status.as_ref()?;
         Some((status.db_size_in_use?, status.db_size?, m.quota().bytes()?))
     });
     let fullest = in_use.max_by(|a, b| a.0.share_of(a.2).total_cmp(&b.0.share_of(b.2)));
-    let Some(finding) = state.findings.iter_mut().find(|f| f.key.rule == RULE) else { return };
+    let Some(finding) = state.shown.findings.iter_mut().find(|f| f.key.rule == RULE) else { return };
     finding.line = format!("NOSPACE returned after {}{}", after(since), describe_size(fullest));
     // The same recovery would not help for long.
     finding.action = None;

@@ -22,28 +22,28 @@ pub(super) fn on_history(state: &mut State, history: OperationHistory) {
         let line = format!("removed the partial file {part} of an interrupted snapshot");
         state.announce(Severity::Note, EventKind::Operation, line);
     }
-    state.operations.history = history;
+    state.shown.operations.history = history;
     update_finding(state);
 }
 
 /// Adds or removes the finding about the interrupted operation.
 pub(super) fn update_finding(state: &mut State) {
-    state.findings.retain(|f| f.key.rule != RULE);
+    state.shown.findings.retain(|f| f.key.rule != RULE);
     if let Some(finding) = finding(state) {
-        let at = state.findings.partition_point(|f| f.severity >= finding.severity);
-        state.findings.insert(at, finding);
+        let at = state.shown.findings.partition_point(|f| f.severity >= finding.severity);
+        state.shown.findings.insert(at, finding);
     }
 }
 
 /// `None` if there is no interrupted operation.
 fn finding(state: &State) -> Option<Finding> {
-    let history = &state.operations.history;
-    if state.operations.running().is_some() || history.running_elsewhere().is_some() {
+    let history = &state.shown.operations.history;
+    if state.shown.operations.running().is_some() || history.running_elsewhere().is_some() {
         return None;
     }
     let open = history.resumable_operation()?;
     let key = state.keymap.first(ActionId::Resume);
-    let (severity, left, next) = match history.remaining_request(open, &state.view) {
+    let (severity, left, next) = match history.remaining_request(open, &state.shown.view) {
         Ok(_) if open.is_record_missing => (
             Severity::Warning,
             ", here or on another cluster with the same id".to_owned(),

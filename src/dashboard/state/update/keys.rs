@@ -4,20 +4,18 @@ use super::list;
 use crate::dashboard::state::frame::FrameLayout;
 use crate::dashboard::state::keys::{KeyQuery, KeysEvent};
 use crate::dashboard::state::list::{ListId, RowKey};
-use crate::dashboard::state::list_rows::ListRow;
-use crate::dashboard::state::message::Screen;
-use crate::dashboard::state::{Effect, State};
+use crate::dashboard::state::{Effect, Screen, State};
 use crate::model::keys::KeyReport;
 use crate::ops::Progress;
 
 pub(super) fn on_event(state: &mut State, event: KeysEvent) {
     // New numbers can change the order of the rows.
-    if state.keys.data.counts_of(&state.keys.location()).is_some()
+    if state.shown.keys.counts_of(&state.keys.location()).is_some()
         && !state.lists.selected.contains_key(&ListId::Keys)
     {
         list::select_by(state, ListId::Keys, 0);
     }
-    let data = &mut state.keys.data;
+    let data = &mut state.shown.keys;
     let (query, error) = match event {
         KeysEvent::Report(KeyReport::Counts(counts)) => {
             let parent = &counts.level.parent;
@@ -56,15 +54,15 @@ pub(super) fn on_event(state: &mut State, event: KeysEvent) {
 
 pub(super) fn toggle_sizes(state: &mut State) {
     if !cancel_sizes(state) {
-        state.keys.data.errors.remove(&KeyQuery::Sizes);
-        state.keys.data.sizes_progress = Some(Progress::Unknown);
+        state.shown.keys.errors.remove(&KeyQuery::Sizes);
+        state.shown.keys.sizes_progress = Some(Progress::Unknown);
         state.effects.push(Effect::ReadSizes);
     }
 }
 
 /// Returns whether the sizes were being read.
 pub(super) fn cancel_sizes(state: &mut State) -> bool {
-    let was_reading = state.keys.data.sizes_progress.take().is_some();
+    let was_reading = state.shown.keys.sizes_progress.take().is_some();
     state.effects.extend(was_reading.then_some(Effect::CancelSizes));
     was_reading
 }
@@ -73,17 +71,6 @@ pub(super) fn open(state: &mut State) {
     if let Some(group) = state.selected_key_group().cloned() {
         state.keys.opened.push(group);
         reset_list(state);
-    }
-}
-
-pub(super) fn delete(state: &mut State) {
-    let selected = state.lists.selected.get(&ListId::Keys);
-    if selected.is_some_and(|key| !state.keys.table.rows.iter().any(|row| row.has_key(key))) {
-        list::pin_selection(state);
-        return state.show_message("the row that you selected is gone: check the new selection", true);
-    }
-    if let Some(group) = state.selected_key_group().cloned() {
-        super::delete::request(state, group.path, group.is_prefix);
     }
 }
 
@@ -104,6 +91,6 @@ pub(super) fn close_all(state: &mut State) {
 fn reset_list(state: &mut State) {
     list::clear_filter(state);
     state.lists.selected.remove(&ListId::Keys);
-    state.keys.data.details = None;
-    (state.scroll, state.frame) = (0, FrameLayout::default());
+    state.shown.keys.details = None;
+    (state.scroll, state.display.frame) = (0, FrameLayout::default());
 }

@@ -25,7 +25,7 @@ pub(super) fn select_by(state: &mut State, list: ListId, rows: i16) -> bool {
 /// Keeps the selection on the member that was selected before a new view, and says so if that member is gone.
 pub(super) fn follow_member(state: &mut State, id: MemberId, name: &str) {
     let is_other_selected = |state: &State| state.members().selected().is_some_and(|m| m.id != Some(id));
-    let is_gone = state.view.member(id).is_none();
+    let is_gone = state.shown.view.member(id).is_none();
     if is_gone || is_other_selected(state) {
         state.lists.selected.insert(ListId::Members, RowKey::Member(id));
     }

@@ -12,7 +12,7 @@ pub(super) fn on_click(state: &mut State, x: u16, y: u16) {
     if state.overlay.is_some() {
         return;
     }
-    let found = state.frame.targets.iter().find(|(area, _)| area.contains(Position { x, y }));
+    let found = state.display.frame.targets.iter().find(|(area, _)| area.contains(Position { x, y }));
     let Some((area, target)) = found.cloned() else { return };
     state.lists.is_editing = false;
     match target {
@@ -31,7 +31,7 @@ pub(super) fn on_click(state: &mut State, x: u16, y: u16) {
         ClickTarget::Times(from, to) => {
             let share = (f64::from(x - area.x) + 0.5) / f64::from(area.width);
             let at = from.checked_add(time_between(from, to).mul_f64(share)).unwrap_or(to);
-            replay::show_time_or_explain(state, state.recorded_time(at));
+            replay::show_time_or_explain(state, state.shown.recorded_time(at));
         }
     }
 }

@@ -3,8 +3,8 @@
 use jiff::SignedDuration;
 
 use super::{follow_up, replay, view};
-use crate::dashboard::state::dashboard_state::OperationFollowUp;
 use crate::dashboard::state::message::SnapshotTask;
+use crate::dashboard::state::operations::OperationFollowUp;
 use crate::dashboard::state::overlay::Overlay;
 use crate::dashboard::state::{Effect, Key, KeyCode, State};
 use crate::model::Severity;
@@ -20,7 +20,7 @@ const MIN_NOTIFIED: SignedDuration = SignedDuration::from_secs(10);
 
 /// The engine has started the plan. An earlier request to stop still holds.
 pub(super) fn on_start(state: &mut State, operation: Operation) {
-    let changes = &mut state.operations;
+    let changes = &mut state.shown.operations;
     let was_stopped = std::mem::take(&mut changes.is_starting)
         && changes.operation.as_ref().is_some_and(|starting| starting.is_stopping);
     changes.operation = Some(Operation { is_stopping: operation.is_stopping || was_stopped, ..operation });
@@ -28,20 +28,22 @@ pub(super) fn on_start(state: &mut State, operation: Operation) {
 }
 
 pub(super) fn on_refusal(state: &mut State, reason: String) {
-    if std::mem::take(&mut state.operations.is_starting) {
-        (state.operations.operation, state.operations.quit_when_done) = (None, false);
+    if std::mem::take(&mut state.shown.operations.is_starting) {
+        (state.shown.operations.operation, state.pending.quit_when_done) = (None, false);
         if matches!(state.overlay, Some(Overlay::ConfirmQuit)) {
             state.overlay = None;
         }
     }
-    state.add_event(Severity::Warning, EventKind::Operation, format!("refused: {reason}"));
+    state.shown.add_event(Severity::Warning, EventKind::Operation, format!("refused: {reason}"));
     state.show_message(reason, true);
 }
 
 /// Stops the running operation after its current step.
 pub(super) fn stop(state: &mut State) {
     replay::back_to_live(state);
-    let Some(operation) = state.operations.operation.as_mut().filter(|o| o.is_running()) else { return };
+    let Some(operation) = state.shown.operations.operation.as_mut().filter(|o| o.is_running()) else {
+        return;
+    };
     operation.is_stopping = true;
     let text = format!("stops {}", operation.safe_point());
     state.show_message(text, false);
@@ -65,11 +67,11 @@ pub(super) fn on_quit_key(state: &mut State, key: Key) {
     state.overlay = None;
     let [stops, lets_it_run] = ['x', 'w'].map(|c| key == Key::plain(KeyCode::Char(c)) && !state.is_paste);
     // "Stay" also cancels an earlier choice to quit.
-    state.operations.quit_when_done = stops || lets_it_run;
-    if !state.operations.quit_when_done {
+    state.pending.quit_when_done = stops || lets_it_run;
+    if !state.pending.quit_when_done {
         return;
     }
-    if state.operations.running().is_none() {
+    if state.shown.operations.running().is_none() {
         state.effects.push(Effect::Quit);
     } else if stops {
         stop(state);
@@ -81,43 +83,43 @@ pub(super) fn on_quit_key(state: &mut State, key: Key) {
 pub(super) fn on_event(state: &mut State, event: OperationEvent) {
     if let OperationEvent::Instructed { instruction, .. } = &event {
         // The user works in another window now.
-        if state.notifies
+        if state.display.notifies
             && matches!(instruction.kind, InstructionKind::Restart | InstructionKind::DoNotRestart)
         {
             state.effects.push(Effect::Notify(instruction.line.clone()));
         }
         if instruction.kind == InstructionKind::DoNotRestart {
-            state.add_event(Severity::Warning, EventKind::Operation, instruction.line.clone());
+            state.shown.add_event(Severity::Warning, EventKind::Operation, instruction.line.clone());
         }
     }
     let hashes = event.hashes().cloned();
     let has_ended = matches!(event, OperationEvent::Ended(_));
-    let Some(operation) = &mut state.operations.operation else { return };
-    operation.apply(event, state.data_time);
+    let Some(operation) = &mut state.shown.operations.operation else { return };
+    operation.apply(event, state.shown.data_time);
     if let Some(comparison) = hashes {
         return view::on_hash_check(state, Ok(comparison));
     }
     let Some((end, _)) = operation.end.as_ref().filter(|_| has_ended) else { return };
     let line = format!("{}: {end}", operation.plan.title);
-    let (end, took) = (end.clone(), state.data_time.duration_since(operation.started_at()));
+    let (end, took) = (end.clone(), state.shown.data_time.duration_since(operation.started_at()));
     let is_hash_check = operation.plan.request == PlanRequest::HashCheck;
     if operation.plan.steps.iter().any(|step| step.action.changes_cluster()) {
         // Keys or revisions may be gone.
-        state.keys.data.sizes = None;
+        state.shown.keys.sizes = None;
     }
     follow_up::on_end(state);
-    if state.notifies && took > MIN_NOTIFIED {
+    if state.display.notifies && took > MIN_NOTIFIED {
         state.effects.push(Effect::Notify(line.clone()));
     }
     if end != OperationOutcome::Done {
         state.announce(Severity::Warning, EventKind::Operation, line);
     } else if is_hash_check {
         // The result of the check stays at the bottom. It says more than "done".
-        state.add_event(Severity::Note, EventKind::Operation, line);
+        state.shown.add_event(Severity::Note, EventKind::Operation, line);
     } else {
         state.announce(Severity::Note, EventKind::Operation, line);
     }
-    if state.operations.quit_when_done {
+    if state.pending.quit_when_done {
         state.effects.push(Effect::Quit);
     } else {
         state.effects.extend([Effect::ReadJournal, Effect::Snapshots(SnapshotTask::List)]);

@@ -96,7 +96,10 @@ fn run(state: &mut State, entry: &PaletteEntry) {
         (PaletteEntry::Member(index), None) => {
             // A filter may hide the member.
             state.lists.filters.remove(&ListId::Members);
-            state.lists.selected.extend(state.view.members[*index].key().map(|key| (ListId::Members, key)));
+            state
+                .lists
+                .selected
+                .extend(state.shown.view.members[*index].key().map(|key| (ListId::Members, key)));
             perform(state, entry.action());
         }
         (PaletteEntry::Time(typed), None) => {

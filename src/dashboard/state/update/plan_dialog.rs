@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use super::interrupted;
-use crate::dashboard::state::dashboard_state::OperationFollowUp;
 use crate::dashboard::state::dialog::{DialogContext, DialogResult, PlanDialog, revisions_to_keep};
+use crate::dashboard::state::operations::OperationFollowUp;
 use crate::dashboard::state::overlay::Overlay;
-use crate::dashboard::state::{ActionId, Effect, Key, State};
+use crate::dashboard::state::{ActionId, Effect, Key, Observation, State};
+use crate::model::Role;
 use crate::model::hashes::HashCheck;
-use crate::model::{ClusterView, Role};
 use crate::ops::conditions::membership::listed;
 use crate::ops::delete::DeleteRequest;
 use crate::ops::member_request::{MemberRequest, NewMember};
@@ -19,14 +19,12 @@ use crate::ops::restart::{RestartGoal, RestartRequest};
 use crate::ops::{Plan, last_snapshot};
 
 pub(super) fn open(state: &mut State, id: ActionId) {
-    // The plan needs the newest view, not the one of a paused display.
-    let view = state.newest();
+    let Observation { view, operations, .. } = state.newest();
     let selected = state.members().selected().and_then(|m| view.member(m.id?));
     let selected = selected.and_then(|m| Some((m.role, m.id?)));
-    let operations = &state.operations;
-    let (history, folder) = (&operations.history, operations.snapshot_path.clone());
+    let (history, folder) = (&operations.history, state.session.snapshot_path.clone());
     let request = match (id, selected) {
-        (ActionId::Compact, _) => Ok(PlanRequest::Compact(KeepRevisions::Last(revisions_to_keep(&view)))),
+        (ActionId::Compact, _) => Ok(PlanRequest::Compact(KeepRevisions::Last(revisions_to_keep(view)))),
         (
             ActionId::Defragment
             | ActionId::MoveLeader
@@ -45,7 +43,7 @@ pub(super) fn open(state: &mut State, id: ActionId) {
             Ok(PlanRequest::Snapshot { member: None, folder, name: None, verify: VerifyLevel::Full })
         }
         (ActionId::RollingRestart, _) => {
-            Ok(PlanRequest::Restart(RestartRequest::new(&view, &[], RestartGoal::default())))
+            Ok(PlanRequest::Restart(RestartRequest::new(view, &[], RestartGoal::default())))
         }
         (ActionId::Disarm, _) => Ok(PlanRequest::Disarm),
         (ActionId::HashCheck, _) => Ok(PlanRequest::HashCheck),
@@ -68,14 +66,14 @@ pub(super) fn open(state: &mut State, id: ActionId) {
         (ActionId::RemoveMember, Some((_, member))) => {
             Ok(PlanRequest::Member(MemberRequest::Remove { member, name: view.name_of(member) }))
         }
-        (ActionId::ReplaceMember, Some((_, member))) => listed(&view, member)
+        (ActionId::ReplaceMember, Some((_, member))) => listed(view, member)
             .map(|m| MemberRequest::Replace { member, name: m.label(), new: NewMember::from_view(m) })
             .map(PlanRequest::Member)
             .ok_or("it is not in the member list"),
-        (ActionId::Resume, _) => match interrupted::remaining_request(history, &view) {
+        (ActionId::Resume, _) => match interrupted::remaining_request(history, view) {
             // The dashboard knows the free space only of its own folder.
             Some(Ok(PlanRequest::Delete(rest))) => {
-                let folder = rest.folder.map(|_| state.operations.snapshot_path.clone());
+                let folder = rest.folder.map(|_| state.session.snapshot_path.clone());
                 Ok(PlanRequest::Delete(DeleteRequest { folder, ..rest }))
             }
             Some(Ok(rest)) => Ok(rest),
@@ -85,7 +83,7 @@ pub(super) fn open(state: &mut State, id: ActionId) {
             None => Err("there is no interrupted operation"),
         },
         (ActionId::Recover, _) => {
-            Ok(PlanRequest::RecoverNoSpace { folder: Some(folder), keep: recovery_keep(state, &view) })
+            Ok(PlanRequest::RecoverNoSpace { folder: Some(folder), keep: recovery_keep(state.newest()) })
         }
         _ => return,
     };
@@ -97,7 +95,7 @@ pub(super) fn open(state: &mut State, id: ActionId) {
 
 /// `id` is the action that made the request, if it did so directly.
 pub(super) fn open_request(state: &mut State, id: Option<ActionId>, request: PlanRequest) {
-    match PlanDialog::open(request, dialog_context(state, id, state.newest())) {
+    match PlanDialog::open(request, dialog_context(state, id)) {
         Ok(dialog) => state.overlay = Some(Overlay::Plan(Box::new(dialog))),
         Err(reason) => state.show_message(reason, true),
     }
@@ -114,7 +112,7 @@ pub(super) fn plan_again(state: &mut State) {
         PlanRequest::Snapshot { .. } => Some(ActionId::Snapshot),
         _ => None,
     };
-    let context = dialog_context(state, id, state.newest());
+    let context = dialog_context(state, id);
     if let Some(Overlay::Plan(dialog)) = &mut state.overlay
         && dialog.update_checks(context)
     {
@@ -123,30 +121,29 @@ pub(super) fn plan_again(state: &mut State) {
 }
 
 /// Only a compaction up to a deletion frees its space, and under NOSPACE the deletion has the newest revisions.
-fn recovery_keep(state: &State, view: &ClusterView) -> u64 {
-    if state.operations.history.has_uncompacted_deletion(view) { 0 } else { revisions_to_keep(view) }
+fn recovery_keep(Observation { view, operations, .. }: &Observation) -> u64 {
+    if operations.history.has_uncompacted_deletion(view) { 0 } else { revisions_to_keep(view) }
 }
 
 /// What a recovery from NOSPACE would do now.
 pub(super) fn recovery_plan(state: &State) -> Option<Plan> {
-    let (folder, view) = (Some(state.operations.snapshot_path.clone()), state.newest());
-    let request = PlanRequest::RecoverNoSpace { folder, keep: recovery_keep(state, &view) };
-    let context = dialog_context(state, None, view);
-    PlanDialog::open(request, context).ok().map(|dialog| dialog.plan)
+    let folder = Some(state.session.snapshot_path.clone());
+    let request = PlanRequest::RecoverNoSpace { folder, keep: recovery_keep(state.newest()) };
+    PlanDialog::open(request, dialog_context(state, None)).ok().map(|dialog| dialog.plan)
 }
 
-fn dialog_context(state: &State, id: Option<ActionId>, view: Arc<ClusterView>) -> DialogContext {
-    let operations = &state.operations;
-    let history = &operations.history;
-    let (saved, cluster_id) = (state.snapshot_folder.saved(), state.view.cluster_id);
+/// A plan is made from the newest observation, never from an earlier time on screen.
+fn dialog_context(state: &State, id: Option<ActionId>) -> DialogContext {
+    let Observation { view, operations, snapshots, hashes, .. } = state.newest();
+    let (history, session) = (&operations.history, &state.session);
     // The journal may have a newer check, or lack the check of this session.
-    let different = state.hashes.iter().flat_map(HashCheck::different_members);
+    let different = hashes.iter().flat_map(HashCheck::different_members);
     DialogContext {
-        view,
-        cluster_name: state.access.cluster_name(cluster_id),
-        endpoints: state.access.endpoints.clone(),
+        view: Arc::clone(view),
+        cluster_name: session.cluster_name(view.cluster_id),
+        endpoints: session.endpoints.clone(),
         rates: history.rates.clone(),
-        last_snapshot: last_snapshot(history, &operations.snapshot_path, saved, cluster_id),
+        last_snapshot: last_snapshot(history, &session.snapshot_path, snapshots.saved(), view.cluster_id),
         different_data: different.chain(history.different_data.iter().copied()).collect(),
         running_operation: operations.running().map(|o| o.plan.title.clone()).or_else(|| {
             // A snapshot may run at the same time.
@@ -154,9 +151,9 @@ fn dialog_context(state: &State, id: Option<ActionId>, view: Arc<ClusterView>) -
             Some(other.describe_with_advice())
         }),
         is_lock_read: operations.lock != LockStatus::Unknown,
-        snapshots: operations.snapshot_path.clone(),
-        snapshot_space: state.snapshot_folder.free_space.clone(),
-        test_key: operations.proof_key.clone(),
+        snapshots: session.snapshot_path.clone(),
+        snapshot_space: snapshots.free_space.clone(),
+        test_key: session.proof_key.clone(),
         continues: history.resumable_operation().filter(|_| id == Some(ActionId::Resume)).cloned(),
     }
 }
@@ -176,9 +173,9 @@ pub(super) fn on_key(state: &mut State, key: Key) {
         DialogResult::Confirmed => {
             let (plan, typed) = (dialog.plan.clone(), dialog.typed.value().to_owned());
             state.overlay = None;
-            let operations = &mut state.operations;
-            operations.operation = Some(Operation::new(plan.clone(), state.data_time));
-            (operations.is_starting, operations.quit_when_done) = (true, false);
+            let operations = &mut state.shown.operations;
+            operations.operation = Some(Operation::new(plan.clone(), state.shown.data_time));
+            (operations.is_starting, state.pending.quit_when_done) = (true, false);
             operations.follow_up = OperationFollowUp::default();
             // A defragmentation would wait for the open snapshot.
             super::keys::cancel_sizes(state);

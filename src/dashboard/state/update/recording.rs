@@ -29,7 +29,7 @@ pub(super) fn on_event(state: &mut State, event: RecordingEvent) {
                 "The recording is valid up to that time. The dashboard and a running operation continue.";
             let next = "free disk space, then start a new recording";
             let notice = Finding::new("recording", None, Severity::Note, line.clone(), next, meaning);
-            for findings in [&mut state.notices, &mut state.findings] {
+            for findings in [&mut state.session.notices, &mut state.shown.findings] {
                 findings.retain(|n| n.key != notice.key);
                 findings.push(notice.clone());
             }

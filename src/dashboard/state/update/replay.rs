@@ -13,7 +13,7 @@ use crate::dashboard::state::dashboard_state::{DisplayStyle, SessionInfo, State}
 use crate::dashboard::state::message::{ReplayEvent, ReplayMarker, SnapshotTask};
 use crate::dashboard::state::overlay::Overlay;
 use crate::dashboard::state::replay::Replay;
-use crate::dashboard::state::{ActionId, Effect, Key, KeyCode, Keymap, Message};
+use crate::dashboard::state::{ActionId, Effect, Key, KeyCode, Keymap, Message, Observation};
 use crate::model::keys::{KeyGroup, KeyReport};
 use crate::model::units::time_between;
 use crate::model::{ClusterView, Event, Finding, Severity};
@@ -39,6 +39,7 @@ pub fn new_state(
         read_only: meta.read_only.clone(),
         lab: meta.lab,
         follower: true,
+        ..SessionInfo::default()
     };
     let mut state = State::new(Arc::new(ClusterView::empty(from)), session, style, keymap, meta.interval());
     apply_settings(&mut state, meta, notices);
@@ -47,28 +48,29 @@ pub fn new_state(
 
 /// Applies the settings from the start of the recording, and notices about the file.
 pub(crate) fn apply_settings(state: &mut State, meta: &RecordingMeta, notices: Vec<String>) {
-    state.operations.snapshot_path.clone_from(&meta.snapshots);
-    state.operations.proof_key.clone_from(&meta.proof_key);
+    state.session.snapshot_path.clone_from(&meta.snapshots);
+    state.session.proof_key.clone_from(&meta.proof_key);
     for line in &meta.notices {
         state.add_notice(line);
     }
     for line in notices {
         let meaning = "etcdtop replays the valid part of the recording. Lost data is shown as a gap.";
         let next = "etcdtop replay FILE --summary";
-        state.notices.push(Finding::new("recording", None, Severity::Note, line, next, meaning));
+        state.session.notices.push(Finding::new("recording", None, Severity::Note, line, next, meaning));
     }
-    state.findings.clone_from(&state.notices);
+    state.shown.findings.clone_from(&state.session.notices);
 }
 
 /// The state at the start of the last hour of a live cluster. The charts already show the time before it.
 pub fn start_of_last_hour(state: &State, recording: &Recording) -> State {
-    let (live, meta) = (state.live_state(), recording.meta());
-    let mut start = new_state(meta, recording.start_time(), Vec::new(), state.style, (*state.keymap).clone());
+    let (live, meta) = (state.newest(), recording.meta());
+    let mut start =
+        new_state(meta, recording.start_time(), Vec::new(), state.display.style, (*state.keymap).clone());
     let mut cursor = Cursor::default();
     let mut entries = std::iter::from_fn(|| cursor.next(recording));
     if let Some((at, view_at)) = entries.find_map(|(record, entry)| Some((record.at, entry.at()?))) {
-        start.clock_ahead = view_at.duration_since(at);
-        start.history = live.history.before(view_at, live.clock_ahead - start.clock_ahead);
+        start.shown.clock_ahead = view_at.duration_since(at);
+        start.shown.history = live.history.before(view_at, live.clock_ahead - start.shown.clock_ahead);
     }
     start
 }
@@ -103,23 +105,24 @@ pub fn finish_seek(state: &mut State, found: State, at: Duration, clock: Timesta
     // The user may have returned to the current time of a live cluster.
     let Some(replay) = &mut state.replay else { return };
     (replay.player.at, replay.clock, replay.seeking) = (at, clock, None);
-    state.observe(found);
+    state.shown = found.shown;
+    state.update_key_table();
     set_time(state, clock);
     match &state.live {
-        // The newest state also has the events from before the last hour.
+        // The newest observation also has the events from before the last hour.
         Some(live) => {
-            let is_known = |e: &&Event| e.at <= state.display_time;
-            state.timeline = live.timeline.iter().filter(is_known).cloned().collect();
+            let is_known = |e: &&Event| e.at <= state.shown.display_time;
+            state.shown.timeline = live.timeline.iter().filter(is_known).cloned().collect();
         }
         // The message belongs to another time.
-        None => state.toast = None,
+        None => state.toasts.current = None,
     }
 }
 
 /// The last hour of a live cluster, at the time on screen.
 fn last_hour(state: &State) -> Replay {
-    let live = state.live_state();
-    let clock = state.recorded_time(state.view.at);
+    let live = state.newest();
+    let clock = state.shown.recorded_time(state.shown.view.at);
     let end = live.recorded_time(live.view.at);
     let start = end.checked_sub(live.history.span().min(recent::SPAN)).unwrap_or(end).min(clock);
     let at = time_between(start, clock);
@@ -130,7 +133,7 @@ fn last_hour(state: &State) -> Replay {
 }
 
 /// The live cluster has newer data.
-fn extend(replay: &mut Replay, live: &State) {
+fn extend(replay: &mut Replay, live: &Observation) {
     let start = replay.start();
     let position = |at: Timestamp| Duration::try_from(at.duration_since(start)).ok();
     replay.length = position(live.recorded_time(live.view.at)).unwrap_or_default();
@@ -150,17 +153,15 @@ fn open_last_hour(state: &mut State) {
 }
 
 pub(super) fn pause(state: &mut State) {
-    if state.live.is_none() {
-        let live = State { replay: None, overlay: None, ..state.clone() };
-        state.live = Some(Box::new(live));
-    }
+    state.live.get_or_insert_with(|| Box::new(state.shown.clone()));
 }
 
 /// Shows the current time of a live cluster again.
 pub fn back_to_live(state: &mut State) {
     if let Some(live) = state.live.take() {
-        state.observe(*live);
-        (state.replay, state.evidence) = (None, None);
+        state.shown = *live;
+        state.update_key_table();
+        (state.replay, state.charts.evidence) = (None, None);
     }
 }
 
@@ -198,18 +199,18 @@ pub(super) fn show_time_or_explain(state: &mut State, at: Timestamp) -> bool {
 
 /// The time that the host showed. The clock of a recording never jumps, so changes of the host's clock are added.
 fn set_time(state: &mut State, clock: Timestamp) {
-    state.data_time = clock.checked_add(state.clock_ahead).unwrap_or(clock);
-    state.display_time = state.data_time;
+    state.shown.data_time = clock.checked_add(state.shown.clock_ahead).unwrap_or(clock);
+    state.shown.display_time = state.shown.data_time;
 }
 
 /// Applies an entry as the live dashboard did.
 fn apply_entry(state: &mut State, clock: Timestamp, entry: RecordingEntry) {
-    state.data_time = clock.checked_add(state.clock_ahead).unwrap_or(clock);
+    state.shown.data_time = clock.checked_add(state.shown.clock_ahead).unwrap_or(clock);
     if let RecordingEntry::View(view) = &entry {
         // A view has the host's time, and its record has a time that never jumps.
-        let by = view.at.duration_since(state.data_time);
+        let by = view.at.duration_since(state.shown.data_time);
         if by.abs() >= MIN_CLOCK_JUMP {
-            state.data_time = view.at;
+            state.shown.data_time = view.at;
             view::on_clock_set(state, by);
         }
     }
@@ -220,13 +221,13 @@ fn apply_entry(state: &mut State, clock: Timestamp, entry: RecordingEntry) {
 pub(super) fn apply_action(state: &mut State, action: UserAction) {
     match action {
         UserAction::Stop => {
-            if let Some(operation) = &mut state.operations.operation {
+            if let Some(operation) = &mut state.shown.operations.operation {
                 operation.is_stopping = true;
             }
         }
         UserAction::HashCheck => {}
-        UserAction::Verify(path) => state.snapshot_folder.verifying = Some((path, state.data_time)),
-        UserAction::PollInterval(ms) => state.interval = Duration::from_millis(ms),
+        UserAction::Verify(path) => state.shown.snapshots.verifying = Some((path, state.shown.data_time)),
+        UserAction::PollInterval(ms) => state.shown.interval = Duration::from_millis(ms),
     }
 }
 
@@ -243,23 +244,22 @@ pub fn recorded_action(effect: &Effect) -> Option<RecordingEntry> {
 }
 
 /// The entries for data that exists when a recording starts. Empty before the first view.
-pub fn initial_entries(state: &State) -> Vec<RecordingEntry> {
+pub fn initial_entries(newest: &Observation) -> Vec<RecordingEntry> {
     let mut entries = Vec::new();
-    if let (Some(listing), Some(place)) = (&state.snapshot_folder.listing, &state.snapshot_folder.free_space)
-    {
+    if let (Some(listing), Some(place)) = (&newest.snapshots.listing, &newest.snapshots.free_space) {
         entries.push(RecordingEntry::Listed(listing.clone(), place.clone()));
     }
-    if state.operations.history != OperationHistory::default() {
-        entries.push(RecordingEntry::Journal(Box::new(state.operations.history.clone())));
+    if newest.operations.history != OperationHistory::default() {
+        entries.push(RecordingEntry::Journal(Box::new(newest.operations.history.clone())));
     }
-    let counts = state.keys.data.counts_of(&KeyGroup::prefix("")).cloned().map(KeyReport::Counts);
-    let reports = counts.into_iter().chain(state.keys.data.sizes.clone().map(KeyReport::Sizes));
+    let counts = newest.keys.counts_of(&KeyGroup::prefix("")).cloned().map(KeyReport::Counts);
+    let reports = counts.into_iter().chain(newest.keys.sizes.clone().map(KeyReport::Sizes));
     entries.extend(reports.map(|report| RecordingEntry::Keys(report.by_resource())));
-    entries.extend(state.coach.clone().map(RecordingEntry::Coach));
-    entries.extend(state.operations.operation.clone().map(|o| RecordingEntry::Started(Box::new(o))));
-    entries.extend(state.hashes.clone().map(|h| RecordingEntry::Compared(Ok(h))));
-    if state.view.member_count() > 0 || state.view.has_ever_responded() {
-        entries.push(RecordingEntry::View(state.newest()));
+    entries.extend(newest.coach.clone().map(RecordingEntry::Coach));
+    entries.extend(newest.operations.operation.clone().map(|o| RecordingEntry::Started(Box::new(o))));
+    entries.extend(newest.hashes.clone().map(|h| RecordingEntry::Compared(Ok(h))));
+    if newest.view.member_count() > 0 || newest.view.has_ever_responded() {
+        entries.push(RecordingEntry::View(Arc::clone(&newest.view)));
     }
     entries
 }
@@ -268,7 +268,7 @@ pub(super) fn perform(state: &mut State, id: ActionId) {
     match id {
         ActionId::PlayPause if state.is_paused() => {
             // It may be about the earlier time.
-            state.toast = None;
+            state.toasts.current = None;
             return back_to_live(state);
         }
         ActionId::GoToTime => {
@@ -278,7 +278,7 @@ pub(super) fn perform(state: &mut State, id: ActionId) {
         _ => open_last_hour(state),
     }
     // After another jump, `f` starts again with the findings of that time.
-    state.evidence.take_if(|_| state.live.is_none());
+    state.charts.evidence.take_if(|_| state.live.is_none());
     let is_looking_back = state.is_paused();
     let Some(replay) = &mut state.replay else { return };
     let (ten, minute) = (Duration::from_secs(10), Duration::from_secs(60));
@@ -349,7 +349,7 @@ pub(super) fn on_time_key(state: &mut State, key: Key) {
 pub(super) fn go_to(state: &mut State, typed: &str) -> Result<(), String> {
     let target = SeekTarget::parse(typed)?;
     let replay = state.replay.as_deref().cloned().unwrap_or_else(|| last_hour(state));
-    let position = position_of(&replay, &state.zone, target).ok_or_else(|| match &state.replay {
+    let position = position_of(&replay, &state.display.zone, target).ok_or_else(|| match &state.replay {
         Some(_) if !state.is_paused() => format!("the recording has no {}", typed.trim()),
         _ => format!("no data for {}: only the last hour is kept", typed.trim()),
     })?;

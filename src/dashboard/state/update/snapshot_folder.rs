@@ -3,51 +3,52 @@
 use std::path::{Path, PathBuf};
 
 use crate::dashboard::state::dialog::DialogResult;
-use crate::dashboard::state::message::{ContentsResult, Screen, SnapshotTask};
+use crate::dashboard::state::message::{ContentsResult, SnapshotTask};
 use crate::dashboard::state::overlay::Overlay;
 use crate::dashboard::state::prune::PruneDialog;
 use crate::dashboard::state::snapshot_folder::{VerifyResult, name_of};
-use crate::dashboard::state::{Effect, Key, State};
+use crate::dashboard::state::{Effect, Key, Screen, State};
 
 pub(super) fn open(state: &mut State) {
     let Some(path) = state.selected_snapshot().map(|s| s.path.clone()) else { return };
-    if state.snapshot_folder.opened.is_some() {
+    if state.opened_snapshot.is_some() {
         return;
     }
     state.scroll = 0;
     super::list::pin_selection(state);
-    state.snapshot_folder.opened = Some((path.clone(), None));
+    state.opened_snapshot = Some((path.clone(), None));
     state.effects.push(Effect::Snapshots(SnapshotTask::Inspect(path)));
 }
 
 /// Returns whether a snapshot was open.
 pub(super) fn close(state: &mut State) -> bool {
-    state.screen == Screen::Snapshots && state.snapshot_folder.opened.take().is_some()
+    state.screen == Screen::Snapshots && state.opened_snapshot.take().is_some()
 }
 
 pub(super) fn verify(state: &mut State) {
-    if let Some((path, _)) = &state.snapshot_folder.verifying {
+    if let Some((path, _)) = &state.shown.snapshots.verifying {
         let name = name_of(path);
         return state.show_message(format!("{name} is being verified: one at a time"), true);
     }
     let Some(path) = state.selected_snapshot().map(|s| s.path.clone()) else { return };
-    state.snapshot_folder.verifying = Some((path.clone(), state.data_time));
+    state.shown.snapshots.verifying = Some((path.clone(), state.shown.data_time));
     state.show_message(format!("verifying every byte of {}", name_of(&path)), false);
     state.effects.push(Effect::Snapshots(SnapshotTask::Verify(path)));
 }
 
 pub(super) fn prune(state: &mut State) {
-    let mut snapshots: Vec<_> = state.snapshot_folder.of_cluster(state.view.cluster_id).cloned().collect();
+    let mut snapshots: Vec<_> =
+        state.shown.snapshots.of_cluster(state.shown.view.cluster_id).cloned().collect();
     for saved in &mut snapshots {
         // A new result wins over the one in the metadata file.
         if let Some(damage) =
-            state.snapshot_folder.verify_result(saved).and_then(|result| result.damages.first())
+            state.shown.snapshots.verify_result(saved).and_then(|result| result.damages.first())
         {
             saved.problem = Some(format!("damaged: {damage}"));
             saved.is_damaged = true;
         }
     }
-    state.overlay = Some(Overlay::Prune(Box::new(PruneDialog::new(snapshots, state.data_time))));
+    state.overlay = Some(Overlay::Prune(Box::new(PruneDialog::new(snapshots, state.shown.data_time))));
 }
 
 pub(super) fn on_prune_key(state: &mut State, key: Key) {
@@ -59,7 +60,7 @@ pub(super) fn on_prune_key(state: &mut State, key: Key) {
             state.show_message("cancelled: no snapshot was removed", false);
         }
         DialogResult::Refused(reason) => state.show_message(reason, true),
-        DialogResult::Confirmed if state.access.read_only.is_some() => {
+        DialogResult::Confirmed if state.session.read_only.is_some() => {
             state.show_message("read-only: removing snapshots is not allowed", true);
         }
         DialogResult::Confirmed => {
@@ -73,21 +74,22 @@ pub(super) fn on_prune_key(state: &mut State, key: Key) {
 
 pub(super) fn on_contents(state: &mut State, path: &Path, found: ContentsResult) {
     // The user may have closed it.
-    if let Some((_, slot)) = state.snapshot_folder.opened.as_mut().filter(|(opened, _)| opened == path) {
+    if let Some((_, slot)) = state.opened_snapshot.as_mut().filter(|(opened, _)| opened == path) {
         *slot = Some(found);
     }
 }
 
 pub(super) fn on_verified(state: &mut State, path: PathBuf, damages: Vec<String>) {
-    state.snapshot_folder.verifying = None;
+    state.shown.snapshots.verifying = None;
     let name = name_of(&path);
     match damages.first() {
         None => state.show_message(format!("{name} is valid: every byte was verified"), false),
         Some(first) => state.show_message(format!("{name} is damaged: {first}"), true),
     }
-    if let Some(saved) = state.snapshot_folder.saved().iter().find(|s| s.path == path) {
-        let result = VerifyResult { at: state.data_time, size: saved.size, stamp: saved.stamp, damages };
-        state.snapshot_folder.verify_results.insert(path, result);
+    if let Some(saved) = state.shown.snapshots.saved().iter().find(|s| s.path == path) {
+        let result =
+            VerifyResult { at: state.shown.data_time, size: saved.size, stamp: saved.stamp, damages };
+        state.shown.snapshots.verify_results.insert(path, result);
     }
     // The metadata file contains the result now.
     state.effects.push(Effect::Snapshots(SnapshotTask::List));

@@ -22,7 +22,7 @@ fn state() -> State {
         Keymap::default(),
         Duration::from_secs(1),
     );
-    state.size = (120, 40);
+    state.display.size = (120, 40);
     state
 }
 
@@ -87,7 +87,7 @@ fn palette_opens_a_member_by_its_name() {
     assert_eq!((s.screen, s.members().position, s.overlay.is_none()), (Screen::Member, 1, true));
     // A live cluster has no recording to seek in.
     press(&mut s, ": 1 4 : 0 0 enter");
-    assert!(s.toast.as_ref().is_some_and(|t| t.is_error), "{:?}", s.toast);
+    assert!(s.toasts.current.as_ref().is_some_and(|t| t.is_error), "{:?}", s.toasts.current);
     // An unknown name keeps the text.
     press(&mut s, ": x y z z y enter");
     assert!(matches!(&s.overlay, Some(Overlay::Palette { .. })), "{:?}", s.overlay);
@@ -119,15 +119,15 @@ fn paused_display_does_not_change_and_events_are_still_collected() {
     update(&mut s, Message::Recorded(RecordingEntry::View(Arc::new(down.clone()))));
     assert!(s.is_paused());
     assert_eq!(s.new_event_count(), 2, "the verdict and the member");
-    assert_eq!(s.view.members[1].state, MemberState::Ok);
-    let known = s.live_state().timeline.clone();
+    assert_eq!(s.shown.view.members[1].state, MemberState::Ok);
+    let known = s.newest().timeline.clone();
     assert!(known.iter().any(|e| e.line.contains("m2 refused")), "{known:?}");
     assert!(!s.events().rows.iter().any(|e| e.line.contains("m2 refused")), "one moment on screen");
     update(&mut s, Message::Recorded(RecordingEntry::View(Arc::new(down))));
-    let known = &s.live_state().timeline;
+    let known = &s.newest().timeline;
     assert_eq!(known.iter().filter(|e| e.line.contains("m2 refused")).count(), 1);
     press(&mut s, "p");
-    assert_eq!(s.view.members[1].state, MemberState::Refused);
+    assert_eq!(s.shown.view.members[1].state, MemberState::Refused);
 }
 
 #[test]
@@ -152,7 +152,7 @@ fn each_change_is_in_the_timeline_once() {
         )))),
     );
     update(&mut s, Message::Recorded(RecordingEntry::View(Arc::new(healthy(3)))));
-    let lines: Vec<_> = s.timeline.iter().map(|e| e.line.as_str()).collect();
+    let lines: Vec<_> = s.shown.timeline.iter().map(|e| e.line.as_str()).collect();
     assert_eq!(lines.iter().filter(|l| l.contains("m3 hung")).count(), 1, "{lines:?}");
     assert!(lines.iter().any(|l| l.contains("m3 ok (was hung)")), "{lines:?}");
 }
@@ -163,7 +163,11 @@ fn poll_interval_stops_at_its_limits_with_a_message() {
     assert_eq!(press(&mut s, "+"), [Effect::SetInterval(Duration::from_millis(500))]);
     press(&mut s, "+");
     assert!(press(&mut s, "+").is_empty());
-    assert!(s.toast.as_ref().is_some_and(|t| t.is_error && t.text.contains("250 ms")), "{:?}", s.toast);
+    assert!(
+        s.toasts.current.as_ref().is_some_and(|t| t.is_error && t.text.contains("250 ms")),
+        "{:?}",
+        s.toasts.current
+    );
 }
 
 #[test]
@@ -181,15 +185,19 @@ fn small_ping_changes_are_not_drawn() {
         }
     };
     feed(&mut s, 9, 1_200);
-    let shown = s.ping(&s.view.members[0]);
+    let shown = s.shown.ping(&s.shown.view.members[0]);
     feed(&mut s, 9, 1_400);
-    assert_eq!(s.ping(&s.view.members[0]), shown, "noise");
+    assert_eq!(s.shown.ping(&s.shown.view.members[0]), shown, "noise");
     feed(&mut s, 2, 40_000);
-    assert_eq!(s.ping(&s.view.members[0]), shown, "two slow answers");
+    assert_eq!(s.shown.ping(&s.shown.view.members[0]), shown, "two slow answers");
     feed(&mut s, 9, 40_000);
-    assert_eq!(s.ping(&s.view.members[0]), Some(Duration::from_millis(40)), "news");
+    assert_eq!(s.shown.ping(&s.shown.view.members[0]), Some(Duration::from_millis(40)), "news");
     feed(&mut s, 9, 300);
-    assert_eq!(s.ping(&s.view.members[0]), Some(Duration::from_micros(300)), "and back, however small");
+    assert_eq!(
+        s.shown.ping(&s.shown.view.members[0]),
+        Some(Duration::from_micros(300)),
+        "and back, however small"
+    );
 }
 
 /// A finding that comes and goes at its threshold gives one event.
@@ -201,7 +209,12 @@ fn new_and_resolved_findings_are_in_the_timeline() {
         view.at = view.at.checked_add(jiff::SignedDuration::from_secs(second)).unwrap();
         view.members[1].lag = Some(lag);
         update(s, Message::Recorded(RecordingEntry::View(Arc::new(view))));
-        s.timeline.iter().filter(|e| e.kind == EventKind::Finding).map(|e| e.line.clone()).collect::<Vec<_>>()
+        s.shown
+            .timeline
+            .iter()
+            .filter(|e| e.kind == EventKind::Finding)
+            .map(|e| e.line.clone())
+            .collect::<Vec<_>>()
     };
     assert!(at(&mut s, 1, 0).is_empty(), "what was there from the start did not come");
     assert!(at(&mut s, 2, 5_000).is_empty(), "it may be over in a moment");
@@ -221,7 +234,7 @@ fn finding_that_changes_the_verdict_is_one_event() {
         view.at += Duration::from_secs(10);
         update(&mut s, Message::Recorded(RecordingEntry::View(Arc::new(view.clone()))));
     }
-    let of_lag = s.timeline.iter().filter(|e| e.line.contains("lag"));
+    let of_lag = s.shown.timeline.iter().filter(|e| e.line.contains("lag"));
     let events: Vec<_> = of_lag.map(|e| (e.line.as_str(), e.member, e.severity.as_str())).collect();
     assert_eq!(events, [("WARNING: m2 has a lag of 50,000 entries", view.members[1].id, "critical")]);
 }
@@ -260,7 +273,7 @@ proptest! {
         for msg in story {
             update(&mut s, msg);
         }
-        s.size = (80, 24);
+        s.display.size = (80, 24);
         press(&mut s, "esc esc esc esc");
         prop_assert!(s.overlay.is_none() && !s.lists.is_editing);
         prop_assert_eq!(s.screen, Screen::Overview);
@@ -286,7 +299,7 @@ fn filter_of_timeline_and_snapshots_does_not_select_a_member() {
         press(&mut s, "/ m 3 enter d");
         match &s.overlay {
             Some(Overlay::Plan(d)) => assert_eq!(d.plan.title, "Defragmentation of m2", "screen {screen}"),
-            other => panic!("screen {screen}: {other:?}, {:?}", s.toast),
+            other => panic!("screen {screen}: {other:?}, {:?}", s.toasts.current),
         }
     }
 }
@@ -297,6 +310,6 @@ fn entry_of_a_filtered_timeline_can_be_copied() {
     let effects = press(&mut s, "7 / f o u n d enter y");
     assert!(matches!(&effects[..], [Effect::Copy(line)] if line.contains("found 3 members")), "{effects:?}");
     press(&mut s, "/ x y z enter");
-    s.toast = None;
-    assert!(press(&mut s, "y").is_empty() && s.toast.is_some(), "it says that there is nothing");
+    s.toasts.current = None;
+    assert!(press(&mut s, "y").is_empty() && s.toasts.current.is_some(), "it says that there is nothing");
 }

@@ -21,37 +21,39 @@ use crate::poll::history::MemberHistory;
 const MAX_EVENTS: usize = 1_000;
 
 pub(super) fn on_view(state: &mut State, view: Arc<ClusterView>) {
-    state.data_time = view.at;
+    state.shown.data_time = view.at;
     if state.replay.is_none() {
-        state.at_wall(view.at);
+        state.set_wall_time(view.at);
     }
     apply_view(state, view);
 }
 
 /// The state already has the new time.
 pub(super) fn on_clock_set(state: &mut State, by: SignedDuration) {
-    state.clock_ahead = state.clock_ahead.saturating_add(by);
+    state.shown.clock_ahead = state.shown.clock_ahead.saturating_add(by);
     // Otherwise the message would stay until the old time is reached again.
-    state.toast = None;
-    state.history.set_clock(by);
+    state.toasts.current = None;
+    state.shown.history.set_clock(by);
     // Their age is not known any more.
-    (state.keys.data.writes, state.keys.data.sizes) = (None, None);
-    for since in state.findings_since.values_mut() {
+    (state.shown.keys.writes, state.shown.keys.sizes) = (None, None);
+    for since in state.shown.findings_since.values_mut() {
         *since = since.checked_add(by).unwrap_or(*since);
     }
-    if let Some(operation) = &mut state.operations.operation {
+    if let Some(operation) = &mut state.shown.operations.operation {
         operation.set_clock(by);
     }
     follow_up::on_clock_set(state, by);
     let direction = if by.is_positive() { "ahead" } else { "back" };
     let line = format!("the clock of this host was set {} {direction}", age(by.unsigned_abs()));
-    let (at, severity, kind) = (state.data_time, Severity::Note, EventKind::Clock(by));
+    let (at, severity, kind) = (state.shown.data_time, Severity::Note, EventKind::Clock(by));
     add_event(state, Event { at, severity, kind, member: None, line });
 }
 
 /// A member that etcdtop defragments does not respond, and is neither hung nor slow.
 fn with_own_defragmentation(state: &State, mut view: Arc<ClusterView>) -> Arc<ClusterView> {
-    let Some((_, step, since)) = state.operations.running().and_then(Operation::current) else { return view };
+    let Some((_, step, since)) = state.shown.operations.running().and_then(Operation::current) else {
+        return view;
+    };
     let StepAction::Defragment { member } = step.action else { return view };
     let is_silent =
         |m: &MemberView| m.id == Some(member) && matches!(m.state, MemberState::Hung | MemberState::Slow);
@@ -68,21 +70,21 @@ fn with_own_defragmentation(state: &State, mut view: Arc<ClusterView>) -> Arc<Cl
 }
 
 fn apply_view(state: &mut State, view: Arc<ClusterView>) {
-    let view = with_own_defragmentation(state, state.history.correct_since(view));
-    state.display_time = view.at;
-    state.history.push(&view);
+    let view = with_own_defragmentation(state, state.shown.history.correct_since(view));
+    state.shown.display_time = view.at;
+    state.shown.history.push(&view);
     let case = DiagnosisInput {
-        backup: state.snapshot_folder.backup(view.cluster_id, view.at),
-        hashes: state.hashes.as_ref(),
-        key_sizes: state.keys.data.sizes.as_deref(),
-        writes: state.keys.data.writes.as_deref(),
-        defragmented_by_us: state.operations.running().and_then(Operation::defragmented_member),
-        ..DiagnosisInput::new(&view, &state.history)
+        backup: state.shown.snapshots.backup(view.cluster_id, view.at),
+        hashes: state.shown.hashes.as_ref(),
+        key_sizes: state.shown.keys.sizes.as_deref(),
+        writes: state.shown.keys.writes.as_deref(),
+        defragmented_by_us: state.shown.operations.running().and_then(Operation::defragmented_member),
+        ..DiagnosisInput::new(&view, &state.shown.history)
     };
-    let findings = state.flap_filter.settle(diagnose::findings(&case), &view);
+    let findings = state.shown.flap_filter.settle(diagnose::findings(&case), &view);
     let verdict = assess_cluster(&view, &findings);
-    state.time_to_quota = diagnose::forecast::time_to_quota(&view, &state.history);
-    let mut events = diff_views(&state.view, &view, (&state.verdict, &verdict));
+    state.shown.time_to_quota = diagnose::forecast::time_to_quota(&view, &state.shown.history);
+    let mut events = diff_views(&state.shown.view, &view, (&state.shown.verdict, &verdict));
     for event in finding_events(state, &view, &findings) {
         // A finding that changes the verdict is part of that event.
         match events.iter_mut().find(|e| e.kind == EventKind::Verdict && e.line.contains(&event.line)) {
@@ -94,24 +96,25 @@ fn apply_view(state: &mut State, view: Arc<ClusterView>) {
         add_event(state, event);
     }
     for id in view.members.iter().filter_map(|m| m.id) {
-        if let Some(ping) = state.history.ring(id).and_then(MemberHistory::ping) {
-            let shown = state.pings.entry(id).or_insert(ping);
+        if let Some(ping) = state.shown.history.ring(id).and_then(MemberHistory::ping) {
+            let shown = state.shown.pings.entry(id).or_insert(ping);
             *shown = if has_moved(*shown, ping) { ping } else { *shown };
         }
     }
     let selected = state.members().selected().and_then(|m| Some((m.id?, m.label())));
-    state.view = view;
+    state.shown.view = view;
     if let Some((id, name)) = selected {
         list::follow_member(state, id, &name);
     }
     // Notes come after all other findings.
-    state.findings = findings;
-    state.findings.extend(state.notices.iter().cloned());
+    state.shown.findings = findings;
+    state.shown.findings.extend(state.session.notices.iter().cloned());
     interrupted::update_finding(state);
-    let known = std::mem::take(&mut state.findings_since);
-    let since = |key: &FindingKey| known.get(key).copied().unwrap_or(state.display_time);
-    state.findings_since = state.findings.iter().map(|f| (f.key.clone(), since(&f.key))).collect();
-    state.verdict = verdict;
+    let known = std::mem::take(&mut state.shown.findings_since);
+    let since = |key: &FindingKey| known.get(key).copied().unwrap_or(state.shown.display_time);
+    state.shown.findings_since =
+        state.shown.findings.iter().map(|f| (f.key.clone(), since(&f.key))).collect();
+    state.shown.verdict = verdict;
     follow_up::on_view(state);
 }
 
@@ -135,8 +138,11 @@ pub(super) fn on_hash_check(state: &mut State, outcome: Result<HashCheck, String
             let differs = |h: &HashCheck| matches!(h.agreement(), HashCheckResult::Differ { .. });
             let (severity, line) = (comparison.severity(), comparison.describe());
             // Only a check without a difference removes the finding about different data.
-            if comparison.all_same() || differs(&comparison) || !state.hashes.as_ref().is_some_and(differs) {
-                state.hashes = Some(comparison);
+            if comparison.all_same()
+                || differs(&comparison)
+                || !state.shown.hashes.as_ref().is_some_and(differs)
+            {
+                state.shown.hashes = Some(comparison);
             }
             (severity, line)
         }
@@ -146,18 +152,18 @@ pub(super) fn on_hash_check(state: &mut State, outcome: Result<HashCheck, String
 
 fn finding_events(state: &mut State, view: &ClusterView, findings: &[Finding]) -> Vec<Event> {
     // Findings of the first view are not new.
-    let known = state.view.member_count() > 0;
+    let known = state.shown.view.member_count() > 0;
     let is_reported =
         |f: &&Finding| !RULES_WITH_OWN_EVENTS.contains(&f.key.rule) && f.severity > Severity::Note;
     let entry =
         |severity, member, line| Event { at: view.at, severity, kind: EventKind::Finding, member, line };
     let mut events = Vec::new();
     for f in findings.iter().filter(is_reported) {
-        if state.recent.insert(f.key.clone(), (view.at, f.clone())).is_none() && known {
+        if state.shown.recent_findings.insert(f.key.clone(), (view.at, f.clone())).is_none() && known {
             events.push(entry(f.severity, f.key.member, f.line.clone()));
         }
     }
-    state.recent.retain(|key, (seen, finding)| {
+    state.shown.recent_findings.retain(|key, (seen, finding)| {
         // The flap filter has delayed these already.
         let is_delayed =
             diagnose::rule(key.rule).is_some_and(|r| r.flap_policy == FlapPolicy::DelayShowAndHide);
@@ -182,11 +188,11 @@ fn has_moved(shown: Duration, now: Duration) -> bool {
 
 /// Adds an event. A member that changes between the same two states gets only one row.
 fn add_event(state: &mut State, event: Event) {
-    let is_repeated = state.timeline.iter().rev().take(8).any(|old| {
+    let is_repeated = state.shown.timeline.iter().rev().take(8).any(|old| {
         old.line == event.line && event.at.duration_since(old.at).unsigned_abs() < Duration::from_secs(5)
     });
     if !is_repeated {
-        state.timeline.push_back(event);
-        state.timeline.drain(..state.timeline.len().saturating_sub(MAX_EVENTS));
+        state.shown.timeline.push_back(event);
+        state.shown.timeline.drain(..state.shown.timeline.len().saturating_sub(MAX_EVENTS));
     }
 }

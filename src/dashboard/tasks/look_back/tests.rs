@@ -9,9 +9,8 @@ use ratatui::layout::Rect;
 
 use super::*;
 use crate::dashboard::state::dashboard_state::{DisplayStyle, SessionInfo};
-use crate::dashboard::state::message::Screen;
 use crate::dashboard::state::overlay::Overlay;
-use crate::dashboard::state::{Effect, Key, Keymap, update};
+use crate::dashboard::state::{Effect, Key, Keymap, Screen, update};
 use crate::dashboard::tasks::session_recorder::SessionRecorder;
 use crate::dashboard::ui;
 use crate::model::{Bytes, ClusterView, MemberState};
@@ -37,7 +36,7 @@ impl Dashboard {
         let view = Arc::new(ClusterView::empty(test_time()));
         let (session, style) = (SessionInfo::default(), DisplayStyle::default());
         let mut state = State::new(view, session, style, Keymap::default(), Duration::from_secs(1));
-        (state.zone, state.size) = (jiff::tz::TimeZone::UTC, (120, 40));
+        (state.display.zone, state.display.size) = (jiff::tz::TimeZone::UTC, (120, 40));
         Self {
             state,
             recorder: SessionRecorder::new(None),
@@ -100,7 +99,7 @@ impl Dashboard {
 
     /// The time on screen, in seconds since the start.
     fn shown(&self) -> i64 {
-        self.state.view.at.duration_since(test_time()).as_secs()
+        self.state.shown.view.at.duration_since(test_time()).as_secs()
     }
 
     /// Draws a frame, and returns the first row that contains this text.
@@ -115,14 +114,14 @@ impl Dashboard {
     /// All screens, without what only an earlier time has.
     fn screens(&self) -> Vec<Buffer> {
         let mut state = self.state.clone();
-        (state.live, state.replay, state.toast) = (None, None, None);
-        let screens = crate::dashboard::state::message::SCREENS.map(|screen| {
+        (state.live, state.replay, state.toasts.current) = (None, None, None);
+        let screens = crate::dashboard::state::screen::SCREENS.iter().map(|&screen| {
             state.screen = screen;
             let mut buffer = Buffer::empty(Rect::new(0, 0, 120, 40));
             ui::draw(&state, buffer.area, &mut buffer);
             buffer
         });
-        screens.into()
+        screens.collect()
     }
 }
 
@@ -169,7 +168,7 @@ fn each_key_shows_its_time() {
         assert_eq!((d.shown(), d.state.is_paused()), (600, false), "{keys}");
     }
     d.press("T 9 : 0 0 enter");
-    assert!(d.state.toast.as_ref().unwrap().text.contains("9:00"), "{:?}", d.state.toast);
+    assert!(d.state.toasts.current.as_ref().unwrap().text.contains("9:00"), "{:?}", d.state.toasts.current);
     assert!(!d.state.is_paused());
 }
 
@@ -199,20 +198,20 @@ fn polls_and_operations_go_on_while_an_earlier_time_is_shown() {
     d.record(RecordingEntry::Started(Box::new(running_defrag())));
     d.poll(25, &hung());
     assert_eq!(d.shown(), 540);
-    assert!(d.state.operations.operation.is_none());
+    assert!(d.state.shown.operations.operation.is_none());
     assert!(d.state.new_event_count() > 0);
     // The time that was live is in the past now.
     d.press(">");
     assert_eq!(d.shown(), 600);
-    assert!(d.state.operations.operation.is_none());
+    assert!(d.state.shown.operations.operation.is_none());
     d.press(". .");
     assert_eq!(d.shown(), 620);
-    assert!(d.state.operations.running().is_some());
+    assert!(d.state.shown.operations.running().is_some());
     d.record(RecordingEntry::Operation(OperationEvent::Ended(OperationOutcome::Done)));
-    assert!(d.state.operations.running().is_some(), "at that time it ran");
-    assert!(d.state.toast.is_some(), "the result is visible at any time");
+    assert!(d.state.shown.operations.running().is_some(), "at that time it ran");
+    assert!(d.state.toasts.current.is_some(), "the result is visible at any time");
     d.press("space");
-    assert!(d.state.operations.operation.is_some() && d.state.operations.running().is_none());
+    assert!(d.state.shown.operations.operation.is_some() && d.state.shown.operations.running().is_none());
     assert_eq!(d.shown(), 630);
 }
 
@@ -223,7 +222,7 @@ fn changes_are_blocked_at_an_earlier_time_and_a_running_operation_can_be_stopped
     for key in ["c", "D", "s", "R", "L", "H", "a"] {
         d.press(key);
         assert!(d.state.overlay.is_none(), "{key}");
-        let text = &d.state.toast.as_ref().unwrap().text;
+        let text = &d.state.toasts.current.as_ref().unwrap().text;
         assert!(text.contains("earlier time") && text.contains("space"), "{key}: {text}");
     }
     d.press("space c");
@@ -248,7 +247,7 @@ fn time_before_the_clock_was_set_can_be_shown() {
         d.poll(50, &hung());
         d.press("<");
         assert_eq!(d.shown(), 90, "{hours}");
-        assert_eq!(d.state.view.healthy_count(), 3);
+        assert_eq!(d.state.shown.view.healthy_count(), 3);
         d.press("> ,");
         assert_eq!(d.shown(), 140 + by.as_secs(), "{hours}");
         d.press("space");
@@ -262,9 +261,9 @@ fn member_that_was_added_later_is_not_shown() {
     d.poll(100, &healthy(3));
     d.press("<");
     d.poll(5, &healthy(4));
-    assert_eq!(d.state.view.members.len(), 3);
+    assert_eq!(d.state.shown.view.members.len(), 3);
     d.press("> .");
-    assert_eq!((d.shown(), d.state.view.members.len()), (105, 4));
+    assert_eq!((d.shown(), d.state.shown.view.members.len()), (105, 4));
     d.press("G ,");
     assert_eq!(d.state.members().position, 0, "the selected member did not exist yet");
     d.press("space");
@@ -294,16 +293,16 @@ fn chart_of_a_finding_is_shown_when_it_began() {
     d.press("esc");
     assert_eq!((d.state.screen, d.shown(), d.state.is_paused()), (Screen::Storage, 360, false));
     // Again: the next finding, and the first one after the last.
-    let count = d.state.findings.iter().filter(|f| crate::diagnose::rule(f.key.rule).is_some()).count();
-    assert!(count > 1, "{:?}", d.state.findings);
+    let count = d.state.shown.findings.iter().filter(|f| crate::diagnose::rule(f.key.rule).is_some()).count();
+    assert!(count > 1, "{:?}", d.state.shown.findings);
     d.press("f");
-    let first = d.state.evidence.clone().unwrap().finding;
+    let first = d.state.charts.evidence.clone().unwrap().finding;
     d.press("f");
-    assert_ne!(d.state.evidence.clone().unwrap().finding, first);
+    assert_ne!(d.state.charts.evidence.clone().unwrap().finding, first);
     for _ in 1..count {
         d.press("f");
     }
-    assert_eq!(d.state.evidence.clone().unwrap().finding, first);
+    assert_eq!(d.state.charts.evidence.clone().unwrap().finding, first);
     d.press("esc");
     assert_eq!((d.state.screen, d.state.is_paused()), (Screen::Storage, false));
 }

@@ -46,7 +46,7 @@ fn lines(state: &State, coach: &CoachView, theme: &Theme, glyphs: &Glyphs, colum
 }
 
 pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, scroll: u16) {
-    let Some(coach) = state.coach.as_deref() else {
+    let Some(coach) = state.shown.coach.as_deref() else {
         let line = ("the lab scenario has ended".to_owned(), canvas.theme.muted);
         return draw_lines(canvas, area, "Coach (esc closes)", &[line], 0);
     };

@@ -3,29 +3,16 @@
 use ratatui::layout::Rect;
 
 use super::{draw_lines, indented, plan_details, text_columns};
-use crate::dashboard::state::State;
-use crate::dashboard::state::message::Screen;
 use crate::dashboard::state::overlay::Overlay;
+use crate::dashboard::state::{Screen, State};
 use crate::dashboard::ui::canvas::{StyledText, ThemedBuffer, wrap};
+use crate::dashboard::ui::screens;
 use crate::dashboard::ui::theme::Theme;
 use crate::dashboard::ui::widgets::findings::next_step;
 use crate::dashboard::ui::widgets::operation::instructions;
 use crate::dashboard::ui::widgets::rows::scroll_keys;
 use crate::diagnose;
-use crate::glossary::{GLOSSARY, GlossaryEntry, Topic};
-
-const fn topic(screen: Screen) -> Topic {
-    match screen {
-        Screen::Overview | Screen::Timeline | Screen::Operations => Topic::Cluster,
-        Screen::Member => Topic::Member,
-        Screen::Storage => Topic::Storage,
-        Screen::Snapshots => Topic::Snapshots,
-        Screen::Raft => Topic::Raft,
-        Screen::Keys => Topic::Keys,
-        Screen::Internals => Topic::Internals,
-        Screen::Fleet => Topic::Fleet,
-    }
-}
+use crate::glossary::{GLOSSARY, GlossaryEntry};
 
 /// Wrapped to `columns`.
 fn lines(state: &State, theme: &Theme, columns: u16) -> Vec<StyledText> {
@@ -36,6 +23,7 @@ fn lines(state: &State, theme: &Theme, columns: u16) -> Vec<StyledText> {
         lines.extend(instructions.into_iter().chain([String::new()]).map(|line| (line, theme.text)));
     }
     let findings: Vec<_> = state
+        .shown
         .findings
         .iter()
         .filter(|f| state.screen != Screen::Keys || diagnose::is_about_keys(f))
@@ -60,7 +48,7 @@ fn lines(state: &State, theme: &Theme, columns: u16) -> Vec<StyledText> {
         lines.push((String::new(), theme.text));
     }
     lines.push(("VALUES ON THIS SCREEN".to_owned(), theme.strong));
-    for entry in GLOSSARY.iter().filter(|e| e.topics.contains(&topic(state.screen))) {
+    for entry in GLOSSARY.iter().filter(|e| e.topics.contains(&screens::info(state.screen).topic)) {
         explain(&mut lines, entry, theme, columns);
     }
     lines.pop();

@@ -300,7 +300,7 @@ fn buttons(state: &State, dialog: &PlanDialog, canvas: &mut ThemedBuffer<'_>, li
     let x = draw_buttons(canvas, line, "Start", selected, reason.is_none());
     let theme = canvas.theme;
     let is_blocked = dialog.plan.blocking_checks().next().is_some();
-    let since = time_between(dialog.view_time(), state.data_time);
+    let since = time_between(dialog.view_time(), state.shown.data_time);
     let (hint, style) = match reason {
         Some(reason) => (reason, if is_blocked { theme.critical } else { theme.muted }),
         None if since.as_secs() >= 60 => {

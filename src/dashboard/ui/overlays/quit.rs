@@ -8,7 +8,7 @@ use crate::dashboard::ui::canvas::{ThemedBuffer, row};
 
 pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     let theme = canvas.theme;
-    let Some(operation) = &state.operations.operation else { return };
+    let Some(operation) = &state.shown.operations.operation else { return };
     let stop = format!("stop it {}, then quit", operation.safe_point());
     let (title, keys) = match &operation.end {
         None => {

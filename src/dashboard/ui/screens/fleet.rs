@@ -81,7 +81,7 @@ pub fn header(state: &State, fleet: &Fleet, canvas: &mut ThemedBuffer<'_>, area:
     if line != room {
         return;
     }
-    let (every, dot) = (state.format_interval(), canvas.glyphs.dot);
+    let (every, dot) = (state.shown.format_interval(), canvas.glyphs.dot);
     let facts = format!(
         "{} {dot} every {every} {dot} from Status alone, no /metrics",
         state.sort_column().map_or_else(|| "worst first".to_owned(), |column| format!("by {column}")),
@@ -126,7 +126,7 @@ fn explain(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, r: &Context
 
 /// Why the cluster is not healthy, and how old its values are if the next response is late.
 fn reason(state: &State, r: &ContextRow) -> String {
-    let late = r.summary.as_ref().ok().and_then(|t| t.late(state.display_time));
+    let late = r.summary.as_ref().ok().and_then(|t| t.late(state.shown.display_time));
     match late {
         Some(late) if r.reason().is_empty() => format!("no response for {}", age(late)),
         Some(late) => format!("{}; no response for {}", r.reason(), age(late)),
@@ -135,7 +135,7 @@ fn reason(state: &State, r: &ContextRow) -> String {
 }
 
 fn name_width(state: &State) -> u16 {
-    widest(state, |r| width(&r.context), 7, if state.size.0 < 100 { 17 } else { MAX_NAME_WIDTH })
+    widest(state, |r| width(&r.context), 7, if state.display.size.0 < 100 { 17 } else { MAX_NAME_WIDTH })
 }
 
 fn widest(state: &State, text: fn(&ContextRow) -> u16, min: u16, max: u16) -> u16 {

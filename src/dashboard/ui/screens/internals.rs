@@ -54,7 +54,7 @@ fn names(state: &State) -> u16 {
 
 /// A star for the leader, or the word for a learner.
 fn role_width(state: &State) -> u16 {
-    if state.view.members.iter().any(|m| m.role == Role::Learner) { 8 } else { 2 }
+    if state.shown.view.members.iter().any(|m| m.role == Role::Learner) { 8 } else { 2 }
 }
 
 /// Selection mark, name and role.

@@ -79,14 +79,14 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
         canvas.styled(row(main, y), 1, note);
     }
     let rest = below(main, height + to_u16(notes.len()) + 1);
-    let columns = if state.keys.data.sizes.is_some() { WITH_SIZES } else { WITHOUT_SIZES };
+    let columns = if state.shown.keys.sizes.is_some() { WITH_SIZES } else { WITHOUT_SIZES };
     if let Some(side) = side {
         top_lists::draw(state, canvas, &[side], &location);
         if let Some(selected) = state.selected_key_group().filter(|group| group.is_prefix) {
-            let mut parts = state.keys.data.table(selected, state.display_time);
+            let mut parts = state.shown.keys.table(selected, state.shown.display_time);
             // These rows are not counted now, so the title names their source.
             let title =
-                if state.keys.data.sizes.is_some() { "INSIDE (SNAPSHOT)" } else { "INSIDE (WRITTEN NOW)" };
+                if state.shown.keys.sizes.is_some() { "INSIDE (SNAPSHOT)" } else { "INSIDE (WRITTEN NOW)" };
             parts.rows.truncate(rest.height.saturating_sub(1).into());
             if !parts.rows.is_empty() && rest.height >= MIN_LIST_ROWS {
                 Table { title: Some(title), ..Table::new(columns, &parts.rows, "") }
@@ -102,14 +102,14 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
 }
 
 fn writes(state: &State) -> Option<&WriteReport> {
-    state.keys.data.current_writes(state.display_time)
+    state.shown.keys.current_writes(state.shown.display_time)
 }
 
 fn name_width(state: &State) -> u16 {
     let longest = to_u16(state.keys.table.longest_label);
     // The other columns need the rest of the main part.
-    let others = if state.keys.data.sizes.is_some() { 60 } else { 48 };
-    let (main, _) = fields::main_and_side(Rect::new(0, 0, state.size.0, 1));
+    let others = if state.shown.keys.sizes.is_some() { 60 } else { 48 };
+    let (main, _) = fields::main_and_side(Rect::new(0, 0, state.display.size.0, 1));
     longest.min(main.width.saturating_sub(others)).max(20)
 }
 
@@ -121,11 +121,11 @@ fn draw_bar(r: &TableRow<'_, KeyRow>, canvas: &mut ThemedBuffer<'_>, area: Rect)
 }
 
 fn empty_text(state: &State, location: &KeyGroup) -> &'static str {
-    if state.keys.data.counts_of(location).is_some() {
+    if state.shown.keys.counts_of(location).is_some() {
         "no keys"
     } else if state.replay.is_some() || state.is_paused() {
         "not recorded at this time"
-    } else if state.keys.data.errors.contains_key(&KeyQuery::Keys) {
+    } else if state.shown.keys.errors.contains_key(&KeyQuery::Keys) {
         "unknown"
     } else {
         "reading"
@@ -134,10 +134,10 @@ fn empty_text(state: &State, location: &KeyGroup) -> &'static str {
 
 /// The sources of the numbers, their errors, the findings, and the opened prefix. Returns the area below.
 fn draw_status(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, location: &KeyGroup) -> Rect {
-    let (theme, data) = (canvas.theme, &state.keys.data);
-    let counts = data.counts_of(location).map(|c| format!("keys: {} old", age(state.time_since(c.at))));
-    let watch =
-        writes(state).map(|w| format!("writes: last {} on {}", age(w.span), state.view.name_of(w.member)));
+    let (theme, data) = (canvas.theme, &state.shown.keys);
+    let counts = data.counts_of(location).map(|c| format!("keys: {} old", age(state.shown.time_since(c.at))));
+    let watch = writes(state)
+        .map(|w| format!("writes: last {} on {}", age(w.span), state.shown.view.name_of(w.member)));
     let sources: Vec<_> = [describe_sizes(state), watch, counts].into_iter().flatten().collect();
     let mut x = 1;
     for source in &sources {
@@ -157,7 +157,8 @@ fn draw_status(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, locatio
     let inexact = data.sizes.iter().filter(|sizes| !sizes.is_exact);
     let inexact = inexact
         .map(|_| warning("there are too many prefixes: the sizes of small ones may be too low".into()));
-    let findings = state.findings.iter().filter(|f| is_about_keys(f) && Some(*f) != explained_finding(state));
+    let findings =
+        state.shown.findings.iter().filter(|f| is_about_keys(f) && Some(*f) != explained_finding(state));
     let findings = findings
         .map(|f| (canvas.glyphs.severity(f.severity), format!("{}. Next: {}", f.line, f.next), theme.text));
     let messages: Vec<_> = errors.chain(missed).chain(findings).chain(inexact).collect();
@@ -180,10 +181,10 @@ fn draw_status(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, locatio
 
 /// The cost is on screen before the user presses the key.
 fn describe_sizes(state: &State) -> Option<String> {
-    let data = &state.keys.data;
+    let data = &state.shown.keys;
     let key = possible_key(state, ActionId::ReadSizes);
-    let offer = key.as_ref().zip(state.view.member_for_reads().and_then(MemberView::db_size));
-    let time = |at| format!("{} old", age(state.time_since(at)));
+    let offer = key.as_ref().zip(state.shown.view.member_for_reads().and_then(MemberView::db_size));
+    let time = |at| format!("{} old", age(state.shown.time_since(at)));
     Some(match (data.sizes_progress, &data.sizes, offer) {
         (Some(progress), ..) => {
             let step = match progress {
@@ -208,7 +209,7 @@ fn describe_sizes(state: &State) -> Option<String> {
 fn notes(state: &State, canvas: &ThemedBuffer<'_>, selected: Option<&KeyRow>) -> Vec<Vec<StyledText>> {
     let (theme, glyphs) = (canvas.theme, canvas.glyphs);
     let mut notes = Vec::new();
-    if state.keys.data.sizes.is_some() {
+    if state.shown.keys.sizes.is_some() {
         notes.push(vec![
             (glyphs.in_use.to_owned(), theme.accent),
             (" live values   ".to_owned(), theme.muted),
@@ -246,7 +247,7 @@ fn describe_writes(report: &WriteReport, counts: &WriteCounts) -> String {
 
 fn draw_key(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, key: &KeyGroup) {
     let theme = canvas.theme;
-    let mut values = match state.keys.data.details.as_ref().filter(|(read, _)| read == key) {
+    let mut values = match state.shown.keys.details.as_ref().filter(|(read, _)| read == key) {
         Some((_, Some(details))) => details.fields(),
         Some((_, None)) => vec![("key", key.to_string()), ("state", "deleted".into())],
         None => vec![("key", key.to_string()), ("state", empty_text(state, key).into())],

@@ -77,7 +77,7 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
 /// Events about the member, and others that contain its name.
 fn events_of<'a>(state: &'a State, m: &MemberView) -> impl Iterator<Item = &'a Event> {
     let (id, name) = (m.id, m.label());
-    state.timeline.iter().rev().filter(move |event| {
+    state.shown.timeline.iter().rev().filter(move |event| {
         let mut words = event.line.split(|c: char| c.is_whitespace() || ",:;()".contains(c));
         id.is_some() && event.member == id || words.any(|word| word == name)
     })
@@ -88,7 +88,7 @@ fn charts<'a>(state: &State, m: &'a MemberView) -> Vec<LatencyChart<'a>> {
         LatencyChart::new("fsync", m, LatencyKind::Fsync, 2),
         LatencyChart::new("commit", m, LatencyKind::Commit, 2),
     ];
-    for peer in state.view.members.iter().filter(|peer| peer.listed && peer.id != m.id) {
+    for peer in state.shown.view.members.iter().filter(|peer| peer.listed && peer.id != m.id) {
         let name = format!("RTT to {}", peer.label());
         charts.extend(peer.id.map(|id| LatencyChart::new(name, m, LatencyKind::RoundTrip(id), 1)));
     }
@@ -117,8 +117,11 @@ impl MemberFields<'_> {
         let style = self.theme.state(m.state);
         // etcd does not store when a member was added.
         let is_unstarted = m.state == MemberState::Unstarted;
-        let since =
-            if is_unstarted { String::new() } else { format!(" for {}", age(state.time_since(m.since))) };
+        let since = if is_unstarted {
+            String::new()
+        } else {
+            format!(" for {}", age(state.shown.time_since(m.since)))
+        };
         let value = format!("{} {}{since}", self.glyphs.state(m.state), m.state.label());
         let mut fields = vec![Field { label: "state".into(), value, style }];
         // An operation on the member explains its state better.
@@ -129,7 +132,7 @@ impl MemberFields<'_> {
             fields.push(self.field("added as", Some(if m.learner { "learner" } else { "voter" })));
             fields.push(self.field("peer URL", Some(join(&m.peer_urls))));
         } else if !m.state.is_responding() {
-            let old = m.status_age(state.display_time).map(|a| format!("{} old", age(a)));
+            let old = m.status_age(state.shown.display_time).map(|a| format!("{} old", age(a)));
             fields.push(self.field("values", old));
         }
         let size = status.and_then(|s| s.db_size);
@@ -144,7 +147,7 @@ impl MemberFields<'_> {
         });
         let files = metrics.and_then(|x| Some((thousands(x.open_fds?), thousands(x.max_fds?))));
         fields.extend([
-            self.field("ping", state.ping(m).map(latency)),
+            self.field("ping", state.shown.ping(m).map(latency)),
             self.field("db size", of_quota),
             self.field("in use", in_use),
             self.field("reclaimable", status.and_then(MemberStatus::reclaimable)),
@@ -168,7 +171,7 @@ impl MemberFields<'_> {
         let role = m.role.label().zip(status.filter(|_| m.state.is_responding())).map(|(role, s)| {
             let leader = match (m.role, s.leader) {
                 (Role::Leader, _) => String::new(),
-                (_, Some(id)) => format!(" of {}", state.view.name_of(id)),
+                (_, Some(id)) => format!(" of {}", state.shown.view.name_of(id)),
                 (_, None) => ", no leader".to_owned(),
             };
             format!("{role}{leader}, term {}", s.raft_term.0)
@@ -203,10 +206,12 @@ impl MemberFields<'_> {
             ),
             self.field(
                 "started",
-                metrics.and_then(|x| x.started_at).map(|at| format!("{} ago", age(state.time_since(at)))),
+                metrics
+                    .and_then(|x| x.started_at)
+                    .map(|at| format!("{} ago", age(state.shown.time_since(at)))),
             ),
         ];
-        let note = if state.view.members.len() > 1 {
+        let note = if state.shown.view.members.len() > 1 {
             format!("{} next member", state.keymap.first(ActionId::NextMember))
         } else {
             String::new()
@@ -240,7 +245,7 @@ impl MemberFields<'_> {
     }
 
     fn certificate(&self) -> Field {
-        let now = self.state.display_time;
+        let now = self.state.shown.display_time;
         let Some(certificate) = &self.m.certificate else { return self.field("certificate", None::<String>) };
         let left = certificate.not_after.duration_since(now);
         let value = if left.is_negative() {

@@ -24,7 +24,7 @@ const COLUMNS: &[Column<PastOperation>] = &[
                 Some(OperationOutcome::StoppedByUser(_) | OperationOutcome::CheckFailed(_)) => {
                     (r.glyphs.warning, r.theme.warning)
                 }
-                None if r.state.operations.is_running(r.row) => (r.glyphs.cursor, r.theme.accent),
+                None if r.state.shown.operations.is_running(r.row) => (r.glyphs.cursor, r.theme.accent),
                 _ => (r.glyphs.critical, r.theme.critical),
             };
             (format!("{sign} {}", r.state.outcome_of(r.row)), style)
@@ -47,14 +47,15 @@ const COLUMNS: &[Column<PastOperation>] = &[
 ];
 
 pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
-    let rest = match &state.operations.operation {
+    let rest = match &state.shown.operations.operation {
         Some(operation) => operation::draw_with_log(state, canvas, area, operation),
         None => area,
     };
     let table = Table::from_list(COLUMNS, state.past_operations(), "no operations yet");
     // The operation of this session is shown above.
-    let is_earlier =
-        |past: &&PastOperation| state.operations.operation.as_ref().is_none_or(|o| o.plan.id != past.plan);
+    let is_earlier = |past: &&PastOperation| {
+        state.shown.operations.operation.as_ref().is_none_or(|o| o.plan.id != past.plan)
+    };
     let details = table.list.selected().filter(is_earlier).map(|past| details(state, canvas, past));
     let list = details.map_or(rest, |details| details.draw_at_bottom(canvas, rest));
     table.draw(state, canvas, list);
@@ -80,6 +81,6 @@ fn details(state: &State, canvas: &ThemedBuffer<'_>, past: &PastOperation) -> Fi
 }
 
 fn user_width(state: &State) -> u16 {
-    let users = state.operations.history.operations.iter().map(|past| width(&past.by));
+    let users = state.shown.operations.history.operations.iter().map(|past| width(&past.by));
     users.max().unwrap_or(0).clamp(4, 18)
 }

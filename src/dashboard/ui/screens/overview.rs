@@ -92,7 +92,8 @@ fn short_name_width(state: &State) -> u16 {
     const FIXED: u16 = 29;
     let others =
         FIXED + 2 * sizes::size_width(state) + members::state_width(state) + members::index_width(state);
-    let columns = if state.coach.is_some() { state.size.0.min(80) } else { state.size.0 };
+    let columns =
+        if state.shown.coach.is_some() { state.display.size.0.min(80) } else { state.display.size.0 };
     rows::names_width(state, 4, columns.saturating_sub(others).clamp(6, 22))
 }
 

@@ -22,13 +22,13 @@ const RAFT: &[Column<MemberView>] = &[
         SortColumn::State,
         Column::fitted("STATE", state_width, 1, |r| {
             let state = r.row.state;
-            let old = r.row.status_age(r.state.display_time).filter(|_| r.is_old);
+            let old = r.row.status_age(r.state.shown.display_time).filter(|_| r.is_old);
             let old = old.map_or_else(String::new, |old| format!(", values {} old", age(old)));
             (format!("{} {}{old}", r.glyphs.state(state), state.label()), r.theme.state(state))
         }),
     ),
     Column::fitted("LEADER", leader_width, 3, |r| {
-        let name = |id| r.glyphs.fit_middle(&r.state.view.name_of(id), leader_width(r.state));
+        let name = |id| r.glyphs.fit_middle(&r.state.shown.view.name_of(id), leader_width(r.state));
         r.value(r.status().map(|s| s.leader.map_or_else(|| "none".into(), name)))
     }),
     Column::right("TERM", 5, 2, |r| r.value(r.status().map(|s| s.raft_term.0))),
@@ -42,7 +42,7 @@ const RAFT: &[Column<MemberView>] = &[
     .align_right(),
     members::LAG.with_rank(1),
     Column::right("ENTRIES/S", 9, 6, |r| {
-        let ring = r.row.id.and_then(|id| r.state.history.ring(id)).filter(|_| !r.is_old);
+        let ring = r.row.id.and_then(|id| r.state.shown.history.ring(id)).filter(|_| !r.is_old);
         let rate = ring.and_then(|ring| ring.rate(RATE, |s| s.raft_index.map(|i| i128::from(i.0))));
         r.value(rate.map(per_second))
     }),
@@ -85,7 +85,7 @@ fn latency_charts(state: &State) -> Vec<LatencyChart<'_>> {
         charts.extend(members.iter().map(|m| LatencyChart::new(format!("{name} {}", m.label()), m, kind, 1)));
     }
     for m in members {
-        for peer in state.view.members.iter().filter(|peer| peer.listed && peer.id != m.id) {
+        for peer in state.shown.view.members.iter().filter(|peer| peer.listed && peer.id != m.id) {
             let name = format!("RTT {} to {}", m.label(), peer.label());
             charts.extend(peer.id.map(|id| LatencyChart::new(name, m, LatencyKind::RoundTrip(id), 1)));
         }
@@ -105,10 +105,10 @@ fn leader_width(state: &State) -> u16 {
 fn state_width(state: &State) -> u16 {
     // Such as `, values 12 min old`. The width does not change within the first hour.
     let age_width = |m: &MemberView| {
-        let old = m.status_age(state.display_time).filter(|_| !m.state.is_responding());
+        let old = m.status_age(state.shown.display_time).filter(|_| !m.state.is_responding());
         old.map_or(0, |old| width(", values  old") + width(&age(old)).max(6))
     };
-    let widest = state.view.members.iter().map(|m| width(m.state.label()) + age_width(m)).max();
+    let widest = state.shown.view.members.iter().map(|m| width(m.state.label()) + age_width(m)).max();
     (widest.unwrap_or(0) + 2).max(5)
 }
 
@@ -124,7 +124,7 @@ fn draw_entries(r: &MemberRow<'_>, canvas: &mut ThemedBuffer<'_>, area: Rect) {
         #[allow(clippy::cast_precision_loss)] // for a chart
         axis.rate(samples.filter_map(|s| Some((s.at, s.raft_index?.0 as f64))))
     };
-    let members = r.state.view.members.iter();
+    let members = r.state.shown.view.members.iter();
     let most = members.filter_map(|m| peak(&rates(m.id?))).fold(1.0, f64::max);
     let values = r.row.id.map(rates).unwrap_or_default();
     draw_values(canvas, area, &values, &|rate| rate / most, &|_| r.theme.accent);
@@ -150,7 +150,7 @@ fn draw_round_trips(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
             if m.state.is_responding() { [theme.strong, theme.text] } else { [theme.muted; 2] };
         canvas.text(line, 1, &rows::name(state, m, names, glyphs), name_style);
         for (i, peer) in (0..).zip(&shown) {
-            let rtt = m.id.zip(peer.id).and_then(|(from, to)| state.history.rtt(from, to));
+            let rtt = m.id.zip(peer.id).and_then(|(from, to)| state.shown.history.rtt(from, to));
             let text = match rtt {
                 _ if m.id == peer.id => String::new(),
                 Some(rtt) => latency_text(rtt.p99),

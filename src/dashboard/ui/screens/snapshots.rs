@@ -16,7 +16,7 @@ use crate::model::units::{age, thousands, time_between};
 use crate::snapshot::{SavedSnapshot, SnapshotContents};
 
 const COLUMNS: &[Column<SavedSnapshot>] = &[
-    Column::left("AGE", 10, 0, |r| r.value(Some(age(r.state.time_since(r.row.taken_at))))),
+    Column::left("AGE", 10, 0, |r| r.value(Some(age(r.state.shown.time_since(r.row.taken_at))))),
     sortable(
         SortColumn::Revision,
         Column::right("REVISION", 13, 3, |r| {
@@ -43,7 +43,7 @@ const COLUMNS: &[Column<SavedSnapshot>] = &[
 ];
 
 pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
-    if let Some((path, found)) = &state.snapshot_folder.opened {
+    if let Some((path, found)) = &state.opened_snapshot {
         let inner = canvas.section(area, &name_of(path));
         match found {
             None => {
@@ -55,8 +55,8 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
                 }
             }
             Some(Ok(found)) => {
-                let saved = state.snapshot_folder.saved().iter().find(|s| s.path == *path);
-                let damage = saved.and_then(|s| state.snapshot_folder.verify_result(s)?.damages.first());
+                let saved = state.shown.snapshots.saved().iter().find(|s| s.path == *path);
+                let damage = saved.and_then(|s| state.shown.snapshots.verify_result(s)?.damages.first());
                 let problem = saved.and_then(|s| s.problem.as_ref());
                 let mut inner = inner;
                 if let Some(wrong) = damage.or(problem) {
@@ -74,12 +74,12 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
 }
 
 fn draw_list(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
-    let (theme, folder) = (canvas.theme, &state.snapshot_folder);
+    let (theme, folder) = (canvas.theme, &state.shown.snapshots);
     let free = match &folder.free_space {
         Some(Ok(space)) => format!(", {} free", space.free),
         _ => String::new(),
     };
-    canvas.text(area, 1, &format!("{}{free}", state.operations.snapshot_path.display()), theme.muted);
+    canvas.text(area, 1, &format!("{}{free}", state.session.snapshot_path.display()), theme.muted);
     let save = possible_key(state, ActionId::Snapshot)
         .map_or_else(|| "no snapshots".to_owned(), |key| format!("no snapshots; {key} save a snapshot"));
     let if_empty = match &folder.listing {
@@ -95,7 +95,7 @@ fn draw_list(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     if matches!(folder.listing, Some(Err(_))) {
         canvas.shade(row(area, 2), theme.critical);
     }
-    let reason = if state.operations.running().is_some() {
+    let reason = if state.shown.operations.running().is_some() {
         "partial file"
     } else {
         "partial file of a running or interrupted save"
@@ -109,13 +109,13 @@ fn details(state: &State, canvas: &ThemedBuffer<'_>, saved: &SavedSnapshot) -> F
     let theme = canvas.theme;
     let mut lines: Vec<(&str, String, Style)> = Vec::new();
     let (_, _, style) = verification::describe(state, saved, theme, canvas.glyphs);
-    let result = state.snapshot_folder.verify_result(saved);
+    let result = state.shown.snapshots.verify_result(saved);
     let has_damages = result.is_some_and(|result| !result.damages.is_empty());
     if let Some(problem) = saved.warning().filter(|_| !has_damages) {
         lines.push(("problem", problem.to_owned(), style));
     }
     if let Some(result) = result {
-        let ago = time_between(result.at, state.data_time);
+        let ago = time_between(result.at, state.shown.data_time);
         match result.damages.as_slice() {
             [] => lines.push(("verified", format!("{} ago: every byte was verified", age(ago)), theme.ok)),
             damages => {

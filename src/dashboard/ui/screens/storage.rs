@@ -5,8 +5,7 @@ use std::time::Duration;
 use ratatui::layout::Rect;
 
 use crate::dashboard::state::evidence::SizeThreshold;
-use crate::dashboard::state::message::Screen;
-use crate::dashboard::state::{ActionId, State};
+use crate::dashboard::state::{ActionId, Screen, State};
 use crate::dashboard::ui::canvas::{ThemedBuffer, below, row, to_u16};
 use crate::dashboard::ui::widgets::fields::{self, Field, FieldGroup};
 use crate::dashboard::ui::widgets::rate::per_second;
@@ -23,7 +22,8 @@ use crate::poll::history::{FINE_SPAN, MemberHistory, Sample};
 const COLUMNS: &[Column<MemberView>] =
     &[members::NAME, sizes::IN_USE, sizes::DB_SIZE, sizes::RECLAIMABLE, BAR];
 /// The legend has a row of its own here.
-const BAR: Column<MemberView> = sizes::BAR.with_title(|state, _, _| bar::describe_quota(&state.view.members));
+const BAR: Column<MemberView> =
+    sizes::BAR.with_title(|state, _, _| bar::describe_quota(&state.shown.view.members));
 
 /// The heading and the smallest chart.
 const MIN_CHART_ROWS: u16 = 6;
@@ -35,7 +35,7 @@ const MAX_SNAPSHOTS: usize = 3;
 pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     let (main, side) = fields::main_and_side(area);
     let member = state.members().selected();
-    let history = member.and_then(|m| state.history.ring(m.id?));
+    let history = member.and_then(|m| state.shown.history.ring(m.id?));
     let mut helps = vec![what_helps(state, canvas)];
     let mut groups = vec![revisions(state, canvas, member), growth(state, canvas, member.zip(history))];
     // On a narrow terminal, the rest follows below.
@@ -86,13 +86,13 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
 
 /// The parts of the bars, and the age of the oldest values.
 fn draw_legend(state: &State, canvas: &mut ThemedBuffer<'_>, line: Rect) {
-    let (members, scale) = (&state.view.members, bar::scale(state));
+    let (members, scale) = (&state.shown.view.members, bar::scale(state));
     let mut parts = vec![bar::legend(canvas.glyphs)];
     if members.iter().filter_map(|m| m.quota().bytes()).any(|quota| quota <= scale) {
         parts.push(format!("{} quota", canvas.glyphs.side));
     }
     let silent = members.iter().filter(|m| !m.state.is_responding());
-    let ages: Vec<_> = silent.filter_map(|m| Some((m.status_age(state.display_time)?, m))).collect();
+    let ages: Vec<_> = silent.filter_map(|m| Some((m.status_age(state.shown.display_time)?, m))).collect();
     if let Some(oldest) = ages.iter().map(|(old, _)| *old).max() {
         parts.push(match ages[..] {
             [(_, m)] => format!(" {}: values {} old", rows::name(state, m, 18, canvas.glyphs), age(oldest)),
@@ -110,19 +110,19 @@ fn field(canvas: &ThemedBuffer<'_>, label: &str, value: Option<impl ToString>) -
 }
 
 fn kept(state: &State) -> Option<(u64, Revision)> {
-    kept_revisions(&DiagnosisInput::new(&state.view, &state.history))
+    kept_revisions(&DiagnosisInput::new(&state.shown.view, &state.shown.history))
 }
 
 /// The operations that free space, with their keys, and what they remove.
 fn what_helps(state: &State, canvas: &ThemedBuffer<'_>) -> FieldGroup {
-    let reclaimable = state.view.members.iter().filter_map(|m| m.status.as_ref()?.reclaimable());
+    let reclaimable = state.shown.view.members.iter().filter_map(|m| m.status.as_ref()?.reclaimable());
     let reclaimable = reclaimable.map(|b| b.0).reduce(u64::saturating_add).map(Bytes);
     let helps = |id: ActionId, text: String| {
         let key = possible_key(state, id);
         let style = if key.is_some() { canvas.theme.text } else { canvas.theme.muted };
         Field { label: key.unwrap_or_else(|| canvas.glyphs.dash.to_owned()), value: text, style }
     };
-    let all = if state.view.members.len() > 1 { " all" } else { "" };
+    let all = if state.shown.view.members.len() > 1 { " all" } else { "" };
     let size = reclaimable.map_or_else(String::new, |size| format!(": reclaims {size}"));
     let revisions =
         kept(state).map_or_else(String::new, |(kept, _)| format!(": {} revisions are kept", thousands(kept)));
@@ -135,16 +135,20 @@ fn what_helps(state: &State, canvas: &ThemedBuffer<'_>) -> FieldGroup {
 }
 
 fn revisions(state: &State, canvas: &ThemedBuffer<'_>, member: Option<&MemberView>) -> FieldGroup {
-    let compact = state.revisions().and_then(|r| r.compact_revision).map(|compact| {
-        let known =
-            state.view.members.iter().filter_map(|m| state.history.scrapes(m.id?)?.compact_revision());
+    let compact = state.shown.revisions().and_then(|r| r.compact_revision).map(|compact| {
+        let known = state
+            .shown
+            .view
+            .members
+            .iter()
+            .filter_map(|m| state.shown.history.scrapes(m.id?)?.compact_revision());
         let moved =
             known.filter(|known| known.moved && known.revision == compact).map(|known| known.since).min();
-        let when = moved.map_or_else(String::new, |at| format!(", {} ago", age(state.time_since(at))));
+        let when = moved.map_or_else(String::new, |at| format!(", {} ago", age(state.shown.time_since(at))));
         if compact.0 <= 0 { "none".to_owned() } else { format_revision(compact) + &when }
     });
     let kept = kept(state).map(|(kept, floor)| {
-        let oldest = state.history.age_of(Revision(floor.0.saturating_add(1))).filter(|_| kept > 0);
+        let oldest = state.shown.history.age_of(Revision(floor.0.saturating_add(1))).filter(|_| kept > 0);
         let oldest = oldest.map_or_else(String::new, |(old, is_exact)| {
             format!(", oldest {}{}", age(old), if is_exact { "" } else { " or more" })
         });
@@ -153,7 +157,7 @@ fn revisions(state: &State, canvas: &ThemedBuffer<'_>, member: Option<&MemberVie
     let member = member.filter(|m| m.state.is_responding());
     let keys = member.and_then(|m| m.metrics.as_ref()?.keys).map(thousands);
     let fields = vec![
-        field(canvas, "current", state.view.revision.map(format_revision)),
+        field(canvas, "current", state.shown.view.revision.map(format_revision)),
         field(canvas, "compact", compact),
         field(canvas, "kept", kept),
         field(canvas, "keys", keys),
@@ -167,13 +171,12 @@ fn growth(
     canvas: &ThemedBuffer<'_>,
     member: Option<(&MemberView, &MemberHistory)>,
 ) -> FieldGroup {
-    let received =
-        state.view.members.iter().filter_map(|m| {
-            state.history.window(m.id?, Duration::from_secs(60))?.rate(|s| s.client_received)
-        });
+    let received = state.shown.view.members.iter().filter_map(|m| {
+        state.shown.history.window(m.id?, Duration::from_secs(60))?.rate(|s| s.client_received)
+    });
     let received = received.reduce(|a, b| a + b);
     let received = received.map_or_else(String::new, |r| format!(", {}/s", bytes(r.round() as u64)));
-    let writes = state.history.revision_rate();
+    let writes = state.shown.history.revision_rate();
     let writes = writes.map(|rate| format!("{}/s{received}", per_second(rate)));
     let hourly = |size: fn(&Sample) -> Option<Bytes>| {
         let rate = member?.1.rate(FINE_SPAN, |s| size(s).map(|b| i128::from(b.0)))?;
@@ -208,8 +211,8 @@ fn time_to_quota(m: &MemberView, ring: &MemberHistory) -> Option<String> {
 
 /// The newest snapshots of this cluster.
 fn snapshots(state: &State, canvas: &ThemedBuffer<'_>) -> FieldGroup {
-    let folder = &state.snapshot_folder;
-    let cluster = state.view.cluster_id;
+    let folder = &state.shown.snapshots;
+    let cluster = state.shown.view.cluster_id;
     let ours = folder.saved().iter().filter(|s| {
         cluster.is_some()
             && !s.is_of_other_cluster
@@ -219,7 +222,7 @@ fn snapshots(state: &State, canvas: &ThemedBuffer<'_>) -> FieldGroup {
         .take(MAX_SNAPSHOTS)
         .map(|saved| {
             let (_, word, style) = verification::describe(state, saved, canvas.theme, canvas.glyphs);
-            let label = format!("{} ago", age(state.time_since(saved.taken_at)));
+            let label = format!("{} ago", age(state.shown.time_since(saved.taken_at)));
             Field { label, value: format!("{}, {word}", saved.size), style }
         })
         .collect();

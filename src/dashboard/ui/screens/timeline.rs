@@ -50,12 +50,12 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
 
 /// Why there are no earlier events, and where to find them.
 fn describe_start(state: &State) -> String {
-    let Some(at) = state.history.started_at() else { return String::new() };
+    let Some(at) = state.shown.history.started_at() else { return String::new() };
     let at = state.format_time(at, "%H:%M:%S");
     if state.replay.is_some() && !state.is_paused() {
         return format!("the recording starts at {at}");
     }
-    let logs = if state.access.lab { "" } else { ": see journalctl -u etcd" };
+    let logs = if state.session.lab { "" } else { ": see journalctl -u etcd" };
     format!("etcdtop started {at}; earlier events are unknown{logs}")
 }
 
@@ -63,7 +63,7 @@ fn describe_start(state: &State) -> String {
 pub fn latest(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     // A heading alone would look as if there were no events.
     if area.height > 1 {
-        draw_latest(state, canvas, area, "EVENTS", state.timeline.iter().rev());
+        draw_latest(state, canvas, area, "EVENTS", state.shown.timeline.iter().rev());
     }
 }
 

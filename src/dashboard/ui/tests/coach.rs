@@ -11,7 +11,7 @@ fn with(coach: CoachView) -> State {
     let mut s = state(&[healthy(3), hung()]);
     update(&mut s, Message::Recorded(RecordingEntry::Coach(Box::new(coach))));
     update(&mut s, Message::Tick(test_time().checked_add(std::time::Duration::from_secs(70)).unwrap()));
-    s.toast = None;
+    s.toasts.current = None;
     s
 }
 
@@ -75,7 +75,7 @@ fn coach_matches_stored_screens() {
     }
     let mut s = with(sample_coach_view());
     insta::assert_snapshot!("coach_first_step_200x50", text(&mut s, 200, 50));
-    s.style.symbols = SymbolSet::Ascii;
+    s.display.style.symbols = SymbolSet::Ascii;
     for (width, height) in [(80, 24), (120, 40)] {
         let shown = text(&mut s, width, height);
         assert!(shown.is_ascii(), "{shown}");
@@ -122,7 +122,7 @@ fn coach_window_and_lab_menu_match_stored_screens() {
     for (width, height) in [(80, 24), (120, 40)] {
         for (name, coach) in [("runs", hinted()), ("solved", solved_coach_view()), ("long", long())] {
             let mut s = with(coach);
-            s.size = (width, height);
+            s.display.size = (width, height);
             press(&mut s, "C");
             insta::assert_snapshot!(
                 format!("coach_all_{name}_{width}x{height}"),

@@ -1,15 +1,15 @@
 //! Compares the fleet with stored screens.
 
 use super::*;
+use crate::dashboard::state::Screen;
 use crate::dashboard::state::dashboard_state::SymbolSet;
 use crate::dashboard::state::fleet::{Fleet, FleetAccess};
-use crate::dashboard::state::message::Screen;
 use crate::model::fleet::ContextRow;
 use crate::testing::{cluster_without_findings, context, contexts};
 
 pub(super) fn fleet(rows: Vec<ContextRow>) -> State {
     let mut s = state(&[]);
-    s.access = SessionInfo::default();
+    s.session = SessionInfo::default();
     s.fleet = Some(Box::new(Fleet::new("/home/ops/.config/etcdtop/config.toml".into(), rows)));
     s.screen = Screen::Fleet;
     s
@@ -22,21 +22,21 @@ fn fleet_matches_stored_screens() {
     {
         for (width, height) in [(80, 24), (120, 40)] {
             let mut s = fleet(contexts());
-            s.size = (width, height);
+            s.display.size = (width, height);
             press(&mut s, keys);
             insta::assert_snapshot!(format!("{name}_{width}x{height}"), text(&mut s, width, height));
         }
     }
     let mut s = fleet(contexts());
-    s.style.symbols = SymbolSet::Ascii;
+    s.display.style.symbols = SymbolSet::Ascii;
     insta::assert_snapshot!("fleet_ascii_80x24", text(&mut s, 80, 24));
     // Some clusters respond late, and there are more clusters than rows.
     let many = (0..100).map(|i| {
         context(&format!("cluster-{i:03}"), &if i % 20 == 7 { hung() } else { cluster_without_findings(3) })
     });
     let mut s = fleet(many.collect());
-    s.display_time = crate::testing::test_time().checked_add(Duration::from_secs(47)).unwrap();
-    s.size = (80, 24);
+    s.shown.display_time = crate::testing::test_time().checked_add(Duration::from_secs(47)).unwrap();
+    s.display.size = (80, 24);
     press(&mut s, "pgdn pgdn");
     insta::assert_snapshot!("fleet_many_80x24", text(&mut s, 80, 24));
 }
@@ -64,15 +64,15 @@ fn names_verdicts_and_reasons_fit_in_80_columns() {
 #[test]
 fn fleet_has_only_ascii_in_ascii_mode_and_no_color_in_mono() {
     let mut s = fleet(contexts());
-    s.style.symbols = SymbolSet::Ascii;
+    s.display.style.symbols = SymbolSet::Ascii;
     for keys in ["j", "?", "esc :", "esc e", "esc / x"] {
         press(&mut s, keys);
         let shown = text(&mut s, 120, 40);
         assert!(shown.is_ascii(), "{keys}:\n{shown}");
     }
     let mut s = fleet(contexts());
-    s.style.theme = ThemeName::Mono;
-    s.size = (120, 40);
+    s.display.style.theme = ThemeName::Mono;
+    s.display.size = (120, 40);
     let buffer = buffer(&s, 120, 40);
     assert!(buffer.content.iter().all(|c| c.fg == Color::Reset && c.bg == Color::Reset));
 }
@@ -81,7 +81,7 @@ fn fleet_has_only_ascii_in_ascii_mode_and_no_color_in_mono() {
 fn cluster_opened_from_the_fleet_shows_the_key_to_return() {
     let mut s = state(&[healthy(3)]);
     assert!(!text(&mut s, 120, 40).contains("esc fleet"));
-    s.fleet_access = FleetAccess::OpenedFromFleet;
+    s.session.fleet_access = FleetAccess::OpenedFromFleet;
     assert!(text(&mut s, 120, 40).contains("esc fleet"));
 }
 
@@ -91,8 +91,8 @@ proptest! {
     #[test]
     fn fleet_is_drawn_at_any_size_without_panic(width in 0_u16..260, height in 0_u16..80, keys in "[jkG/e:?pgm]{0,6}", ascii: bool) {
         let mut s = fleet(contexts());
-        s.style.symbols = if ascii { SymbolSet::Ascii } else { SymbolSet::Unicode };
-        s.size = (width, height);
+        s.display.style.symbols = if ascii { SymbolSet::Ascii } else { SymbolSet::Unicode };
+        s.display.size = (width, height);
         for key in keys.chars() {
             update(&mut s, Message::Key(Key::parse(&key.to_string()).unwrap()));
         }

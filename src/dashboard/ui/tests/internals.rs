@@ -206,8 +206,8 @@ fn internals_have_the_same_text_in_ascii_and_mono() {
             ..sample_coach_view()
         };
         update(&mut s, Message::Recorded(RecordingEntry::Coach(Box::new(coach))));
-        s.style.symbols = SymbolSet::Ascii;
-        s.style.theme = ThemeName::Mono;
+        s.display.style.symbols = SymbolSet::Ascii;
+        s.display.style.theme = ThemeName::Mono;
         press(&mut s, "9 k k");
         for (width, height) in [(80, 24), (120, 40)] {
             let shown = text(&mut s, width, height);
@@ -223,7 +223,7 @@ fn internals_have_the_same_text_in_ascii_and_mono() {
 #[test]
 fn each_value_of_internals_is_explained() {
     let mut s = busy();
-    s.findings.clear();
+    s.shown.findings.clear();
     press(&mut s, "9 e");
     let shown = text(&mut s, 120, 200);
     for term in [

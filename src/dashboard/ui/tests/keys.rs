@@ -21,7 +21,7 @@ const HOT_LOOP: [SampleKey; 5] = [
 
 fn with_keys(keys: &[SampleKey], missed: u64) -> State {
     let mut s = state(&[healthy(3)]);
-    let (at, member) = (s.view.at, s.view.members[1].id.unwrap());
+    let (at, member) = (s.shown.view.at, s.shown.view.members[1].id.unwrap());
     let (mut counts, mut sizes, mut writes) =
         (GroupSums::new(99, 99), GroupSums::new(99, 99), GroupSums::new(99, 99));
     let (level, mut names) = (KeyLevel::new(b""), Vec::new());
@@ -77,12 +77,13 @@ fn with_keys(keys: &[SampleKey], missed: u64) -> State {
 }
 
 fn poll_after(s: &mut State, seconds: u64) {
-    let view = ClusterView { at: s.view.at + Duration::from_secs(seconds), ..healthy(3) };
+    let view = ClusterView { at: s.shown.view.at + Duration::from_secs(seconds), ..healthy(3) };
     update(s, Message::Recorded(RecordingEntry::View(Arc::new(view))));
 }
 
 fn findings(s: &State) -> Vec<(&str, &str)> {
-    s.findings
+    s.shown
+        .findings
         .iter()
         .filter(|f| crate::diagnose::is_about_keys(f))
         .map(|f| (f.key.rule, f.line.as_str()))
@@ -125,22 +126,22 @@ fn missed_writes_are_in_others_which_cannot_be_deleted() {
     let screen = text(&mut s, 120, 40);
     assert!(screen.lines().any(|l| l.starts_with("▸OTHERS") && l.contains(" 700 ")), "{screen}");
     assert_eq!(update(&mut s, Message::Key(Key::parse("X").unwrap())), []);
-    assert_eq!(s.toast.unwrap().text, "select a key or a prefix first");
+    assert_eq!(s.toasts.current.unwrap().text, "select a key or a prefix first");
 }
 
 #[test]
 fn delete_does_not_move_to_another_row_when_the_selected_one_is_gone() {
     let mut s = with_keys(&HOT_LOOP, 0);
     press(&mut s, "G");
-    s.keys.data = with_keys(&HOT_LOOP[..2], 0).keys.data;
+    s.shown.keys = with_keys(&HOT_LOOP[..2], 0).shown.keys;
     poll_after(&mut s, 1);
     assert_eq!(update(&mut s, Message::Key(Key::parse("X").unwrap())), []);
-    assert!(s.toast.unwrap().text.contains("is gone"));
+    assert!(s.toasts.current.unwrap().text.contains("is gone"));
 }
 
 #[test]
 fn recorded_writes_have_only_the_first_part_of_a_key() {
-    let writes = with_keys(&[("/users/alice/token/data", 1, 1, 99, "x")], 0).keys.data.writes.unwrap();
+    let writes = with_keys(&[("/users/alice/token/data", 1, 1, 99, "x")], 0).shown.keys.writes.unwrap();
     let json = serde_json::to_string(&KeyReport::Writes(writes).by_resource()).unwrap();
     assert!(json.contains("/users/") && !json.contains("alice"), "{json}");
 }
@@ -191,7 +192,7 @@ fn many_events_are_a_finding_and_node_leases_are_not() {
 fn thousand_leases_without_keys_are_a_finding() {
     let mut s = with_keys(&HOT_LOOP[4..], 0);
     assert_eq!(findings(&s), []);
-    Arc::make_mut(s.keys.data.sizes.as_mut().unwrap()).leases_without_keys += 1;
+    Arc::make_mut(s.shown.keys.sizes.as_mut().unwrap()).leases_without_keys += 1;
     poll_after(&mut s, 1);
     assert_eq!(findings(&s), [("leases_without_keys", "1,000 etcd leases have no key")]);
 }

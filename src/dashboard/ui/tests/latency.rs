@@ -79,13 +79,13 @@ fn latency_matches_stored_screens() {
 #[test]
 fn slow_disk_is_shown_with_its_latency_and_next_step() {
     let s = slow_disk();
-    let worst = &s.findings[0];
-    assert_eq!(worst.key.rule, "fsync_slow", "{:#?}", s.findings);
-    let names: Vec<_> = s.findings.iter().map(|f| f.key.rule).collect();
+    let worst = &s.shown.findings[0];
+    assert_eq!(worst.key.rule, "fsync_slow", "{:#?}", s.shown.findings);
+    let names: Vec<_> = s.shown.findings.iter().map(|f| f.key.rule).collect();
     for rule in ["requests_slow", "rtt_slow", "commit_slow"] {
         assert!(names.contains(&rule), "{names:?}");
     }
-    let fsync = s.findings.iter().find(|f| f.key.rule == "fsync_slow").unwrap();
+    let fsync = s.shown.findings.iter().find(|f| f.key.rule == "fsync_slow").unwrap();
     assert!(fsync.line.starts_with("m2: fsync of its log takes 1.0 s"), "{fsync:?}");
 }
 
@@ -120,9 +120,9 @@ fn chart_of_a_finding_has_its_threshold_on_a_small_terminal() {
     for (rule, label) in
         [("fsync_slow", "threshold 1.0 s"), ("rtt_slow", "threshold 150 ms"), ("fragmented", "50% of db")]
     {
-        let is_shown = (0..s.findings.len()).any(|_| {
+        let is_shown = (0..s.shown.findings.len()).any(|_| {
             press(&mut s, "f");
-            s.evidence.as_ref().unwrap().finding.key.rule == rule
+            s.charts.evidence.as_ref().unwrap().finding.key.rule == rule
         });
         let screen = text(&mut s, 80, 24);
         assert!(

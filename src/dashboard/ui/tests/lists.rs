@@ -1,8 +1,7 @@
 //! Filters, sorting and the mouse.
 
 use super::*;
-use crate::dashboard::state::Effect;
-use crate::dashboard::state::message::Screen;
+use crate::dashboard::state::{Effect, Screen};
 use crate::testing::context;
 
 fn names(s: &State) -> Vec<String> {

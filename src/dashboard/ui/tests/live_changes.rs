@@ -8,7 +8,7 @@ use crate::model::{ClusterId, MemberId};
 use crate::ops::other_operation::{LockStatus, OtherOperation};
 
 fn feed(s: &mut State, mut view: ClusterView) {
-    view.at = s.view.at + Duration::from_secs(1);
+    view.at = s.shown.view.at + Duration::from_secs(1);
     for m in view.members.iter_mut().filter(|m| m.state.is_responding()) {
         (m.status_requested_at, m.status_at) = (Some(view.at), Some(view.at));
     }
@@ -68,7 +68,7 @@ fn blocked_plan_stays_blocked_on_another_cluster_and_with_a_wrong_field() {
 
     let mut s = state(&[healthy(3)]);
     press(&mut s, "B");
-    let Some(Overlay::Plan(dialog)) = &mut s.overlay else { panic!("{:?}", s.toast) };
+    let Some(Overlay::Plan(dialog)) = &mut s.overlay else { panic!("{:?}", s.toasts.current) };
     dialog.focus = PlanField::Version;
     press(&mut s, "x");
     feed(&mut s, healthy(3));
@@ -141,7 +141,7 @@ fn cause_of_an_outage_comes_before_the_operation_of_another_process() {
 fn cluster_without_a_context_has_a_short_name_and_shows_its_endpoint() {
     for view in [healthy(3), with_hung(2), no_space()] {
         let mut s = state(&[ClusterView { cluster_id: Some(ClusterId(0xd90b_0000_0000_0001)), ..view }]);
-        (s.access.name, s.access.endpoints) = (String::new(), "https://127.0.0.1:2379".into());
+        (s.session.name, s.session.endpoints) = (String::new(), "https://127.0.0.1:2379".into());
         assert_shows(&mut s, " etcdtop etcd-d90b ");
         press(&mut s, "c");
         assert_shows(&mut s, "Compact etcd-d90b");

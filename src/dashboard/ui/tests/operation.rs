@@ -105,7 +105,7 @@ fn rolling_defragmentation_matches_stored_screens() {
 fn recovery_shows_each_step() {
     for (width, height) in [(80, 24), (120, 40)] {
         let mut s = state(&[healthy(3), no_space()]);
-        let start = s.data_time;
+        let start = s.shown.data_time;
         let request = PlanRequest::RecoverNoSpace { folder: Some("/var/lib/etcdtop".into()), keep: 1_000 };
         let operation = Operation::new(defrag_plan(&no_space(), &request), start);
         send(&mut s, RecordingEntry::Started(Box::new(operation)));
@@ -180,7 +180,7 @@ fn replacement_shows_the_quorums_and_then_how_to_start_the_member() {
     insta::assert_snapshot!("replacement_plan_80x24", text(&mut s, 80, 24));
     update(&mut s, Message::Paste("8e9e05c52164694f".into()));
     press(&mut s, "tab enter");
-    s.operations.is_starting = false;
+    s.shown.operations.is_starting = false;
     for step in 0..2 {
         assert!(!text(&mut s, 80, 24).contains("--initial-cluster"));
         let ended = OperationEvent::StepEnded { step, end: StepOutcome::Done, stats: StepStats::default() };
@@ -192,7 +192,7 @@ fn replacement_shows_the_quorums_and_then_how_to_start_the_member() {
     press(&mut s, "esc");
     let mut started = healthy(3);
     started.members[2].learner = true;
-    s.view = started.into();
+    s.shown.view = started.into();
     assert!(!text(&mut s, 80, 24).contains("move its data"));
 }
 
@@ -203,7 +203,7 @@ fn new_member_is_added_with_the_typed_name_and_url() {
     assert!(text(&mut s, 80, 24).contains("blocked: the peer URL is not valid"));
     update(&mut s, Message::Paste("https://10.0.0.4:2380".into()));
     press(&mut s, "tab enter");
-    let step = &s.operations.running().unwrap().plan.steps[0];
+    let step = &s.shown.operations.running().unwrap().plan.steps[0];
     assert_eq!(step.etcdctl, "etcdctl member add m4 --learner --peer-urls=https://10.0.0.4:2380");
 }
 
@@ -214,7 +214,8 @@ fn selected_member_gets_the_typed_peer_url() {
     assert!(text(&mut s, 80, 24).contains("blocked: the peer URL is not valid"));
     update(&mut s, Message::Paste("https://10.0.0.4:2380".into()));
     press(&mut s, "tab m 2 tab enter");
-    let (step, id) = (&s.operations.running().unwrap().plan.steps[0], s.view.members[1].id.unwrap());
+    let (step, id) =
+        (&s.shown.operations.running().unwrap().plan.steps[0], s.shown.view.members[1].id.unwrap());
     assert_eq!(step.etcdctl, format!("etcdctl member update {id} --peer-urls=https://10.0.0.4:2380"));
 }
 
@@ -227,8 +228,8 @@ fn restart_takes_a_goal_and_a_paused_display_shows_the_withdrawn_instruction() {
     press(&mut s, "backspace B");
     insta::assert_snapshot!("restart_plan_80x24", text(&mut s, 80, 24));
     press(&mut s, "tab enter");
-    s.operations.is_starting = false;
-    let member = s.view.members[1].id.unwrap();
+    s.shown.operations.is_starting = false;
+    let member = s.shown.view.members[1].id.unwrap();
     for (kind, line) in
         [(InstructionKind::Restart, "restart m2 now"), (InstructionKind::DoNotRestart, "DO NOT RESTART m2")]
     {

@@ -51,20 +51,25 @@ fn members_storage_and_alarms_are_visible_at_80x24_in_every_state() {
         }
         let mut s = state(&[view.clone(), fault(view)]);
         match activity {
-            "operation" => s.operations.operation = Some(Operation::new(running_defrag().plan, s.data_time)),
-            "coach" => s.coach = Some(Box::new(sample_coach_view())),
+            "operation" => {
+                s.shown.operations.operation = Some(Operation::new(running_defrag().plan, s.shown.data_time))
+            }
+            "coach" => s.shown.coach = Some(Box::new(sample_coach_view())),
             _ => {}
         }
         let shown = text(&mut s, 80, 24);
         let members = shown.lines().filter(|line| line.contains("  4,000,000,000")).collect_vec();
         assert_eq!(members.len(), count, "{shown}");
-        for (line, m) in members.iter().zip(&s.view.members) {
+        for (line, m) in members.iter().zip(&s.shown.view.members) {
             assert!(line.contains(m.state.label()), "{shown}");
             assert_eq!(line.contains('★'), m.role == Role::Leader, "{shown}");
         }
         assert_eq!(shown.matches("45 MiB   150 MiB  ▆").count(), count, "{shown}");
         let (_, alarms) = shown.split_once("\n ALARMS").unwrap_or_else(|| panic!("{shown}"));
-        assert!(s.view.alarms.iter().all(|alarm| alarms.contains(&format!("✖ {}  ", alarm.kind))), "{shown}");
+        assert!(
+            s.shown.view.alarms.iter().all(|alarm| alarms.contains(&format!("✖ {}  ", alarm.kind))),
+            "{shown}"
+        );
         for key in ["c compact", "d defrag", "D defrag all", "s snapshot"] {
             assert_eq!(
                 shown.lines().last().unwrap().contains(key),
@@ -129,7 +134,7 @@ fn defragmented_members_have_short_bars_and_the_scale_stays() {
 #[test]
 fn bar_of_a_reversed_row_is_not_reversed() {
     let mut s = state(&[healthy(3)]);
-    s.style.theme = ThemeName::Mono;
+    s.display.style.theme = ThemeName::Mono;
     let buffer = buffer(&s, 80, 24);
     let is_reversed = |symbol| {
         buffer.content.iter().any(|c| c.symbol() == symbol && c.modifier.contains(Modifier::REVERSED))
@@ -153,7 +158,7 @@ fn time_axis_stays_where_z_chose_and_grows_again_after_a_full_round() {
     for (keys, title) in [("z z", "LAST 5 MIN"), ("z z z z z z", "LAST 2 MIN")] {
         let mut s = state(&[healthy(3)]);
         press(&mut s, keys);
-        s.history = state(&vec![healthy(3); 90]).history;
+        s.shown.history = state(&vec![healthy(3); 90]).shown.history;
         assert!(text(&mut s, 120, 40).contains(title), "{keys}");
     }
 }
@@ -180,7 +185,7 @@ fn writes_have_a_value_after_a_few_seconds() {
 fn empty_rows_give_way_before_a_finding_is_hidden() {
     let mut s = state(&[sized(&[(45, 45); 3])]);
     s.add_notice("a note");
-    s.findings = [&s.findings[..]; 3].concat();
+    s.shown.findings = [&s.shown.findings[..]; 3].concat();
     assert_eq!(text(&mut s, 80, 24).matches("a note").count(), 3);
 }
 

@@ -24,7 +24,7 @@ fn blank() -> State {
     let look = DisplayStyle::default();
     let first = Arc::new(ClusterView::empty(test_time()));
     let mut s = State::new(first, access, look, Keymap::default(), Duration::from_secs(1));
-    s.zone = jiff::tz::TimeZone::UTC;
+    s.display.zone = jiff::tz::TimeZone::UTC;
     s
 }
 
@@ -41,28 +41,28 @@ fn live(state: &mut State, at: Timestamp, entry: RecordingEntry) {
         RecordingEntry::UserAction(UserAction::PollInterval(_)) => press(state, "- -"),
         RecordingEntry::UserAction(UserAction::Verify(path)) => {
             press(state, "6 v 1");
-            assert_eq!(state.snapshot_folder.verifying.as_ref().map(|(path, _)| path), Some(&path));
+            assert_eq!(state.shown.snapshots.verifying.as_ref().map(|(path, _)| path), Some(&path));
         }
         // The start and the end of the recording.
         RecordingEntry::UserAction(UserAction::HashCheck) | RecordingEntry::Meta(_) | RecordingEntry::End => {
         }
         entry => drop(update(state, Message::Recorded(entry))),
     }
-    state.toast = None;
+    state.toasts.current = None;
 }
 
 /// All screens, cell by cell, without the parts that only a replay has.
 fn screens(state: &mut State) -> Vec<ratatui::buffer::Buffer> {
-    let (replay, toast) = (state.replay.take(), state.toast.take());
+    let (replay, toast) = (state.replay.take(), state.toasts.current.take());
     let mut shown = Vec::new();
     for (width, height) in [(80, 24), (140, 45)] {
-        state.size = (width, height);
+        state.display.size = (width, height);
         for keys in ["2", "3", "4", "5", "6", "7", "8", "9", "1"] {
             press(state, keys);
             shown.push(buffer(state, width, height));
         }
     }
-    (state.replay, state.toast) = (replay, toast);
+    (state.replay, state.toasts.current) = (replay, toast);
     shown
 }
 
@@ -105,8 +105,8 @@ fn replay_draws_the_same_cells_as_the_live_dashboard() {
             );
         }
     }
-    assert_eq!(replayed.interval, Duration::from_secs(5));
-    assert!(seen.timeline.len() > 4, "{:?}", seen.timeline);
+    assert_eq!(replayed.shown.interval, Duration::from_secs(5));
+    assert!(seen.shown.timeline.len() > 4, "{:?}", seen.shown.timeline);
 }
 
 #[test]
@@ -187,7 +187,7 @@ fn replay_matches_stored_screens() {
         insta::assert_snapshot!(format!("replay_{width}x{height}"), text(&mut s, width, height));
     }
     let mut s = at(34);
-    s.style.symbols = SymbolSet::Ascii;
+    s.display.style.symbols = SymbolSet::Ascii;
     press(&mut s, "space");
     let shown = text(&mut s, 80, 24);
     assert!(shown.is_ascii(), "{shown}");
@@ -252,7 +252,7 @@ fn keys_seek_in_the_replay() {
     assert_eq!(s.replay.as_ref().unwrap().player.speed_label(), "x1");
     press(&mut s, "+ + -");
     assert_eq!(s.replay.as_ref().unwrap().player.speed_label(), "x2");
-    assert_eq!(s.interval, Duration::from_secs(1), "the pause between polls was what it was");
+    assert_eq!(s.shown.interval, Duration::from_secs(1), "the pause between polls was what it was");
 }
 
 #[test]
@@ -262,19 +262,19 @@ fn replay_stops_at_the_end_and_play_restarts_it() {
     let end = s.replay.as_ref().unwrap().clock;
     update(&mut s, Message::Replay(ReplayEvent::Time(length, end)));
     assert!(!s.replay.as_ref().unwrap().player.playing);
-    assert!(s.toast.as_ref().unwrap().text.contains("the end of the recording"));
+    assert!(s.toasts.current.as_ref().unwrap().text.contains("the end of the recording"));
     // A message uses the real time, because the time of the recording stands still.
     let later = s.wall_time.checked_add(Duration::from_secs(5)).unwrap();
-    let (now, clock) = (s.display_time, s.data_time);
+    let (now, clock) = (s.shown.display_time, s.shown.data_time);
     update(&mut s, Message::Tick(later));
-    assert_eq!((s.toast.is_none(), s.display_time, s.data_time), (true, now, clock));
+    assert_eq!((s.toasts.current.is_none(), s.shown.display_time, s.shown.data_time), (true, now, clock));
     assert_eq!(goes(&mut s, "space"), Some(0));
 }
 
 #[test]
 fn cluster_actions_are_disabled_in_a_replay() {
     let mut s = at(64);
-    for action in ACTIONS {
+    for action in ACTIONS.iter() {
         let reason = action.disabled_reason(&s).unwrap_or_default();
         let asks = [
             "compact",
@@ -305,10 +305,10 @@ fn cluster_actions_are_disabled_in_a_replay() {
         assert_eq!(asks.contains(&action.name), is_refused, "{}: {reason}", action.name);
     }
     press(&mut s, "D");
-    assert!(s.overlay.is_none() && s.toast.as_ref().unwrap().is_error);
+    assert!(s.overlay.is_none() && s.toasts.current.as_ref().unwrap().is_error);
     // An operation of the recording does not prevent quitting.
     let mut s = at(34);
-    assert!(s.operations.running().is_some());
+    assert!(s.shown.operations.running().is_some());
     assert_eq!(
         update(&mut s, Message::Key(crate::dashboard::state::Key::parse("q").unwrap())),
         [Effect::Quit]
@@ -317,7 +317,7 @@ fn cluster_actions_are_disabled_in_a_replay() {
     let mut s = super::state(&[crate::testing::healthy(3)]);
     for keys in ["space", ".", ">", "]"] {
         press(&mut s, keys);
-        assert!(s.toast.take().unwrap().text.contains("the current time"), "{keys}");
+        assert!(s.toasts.current.take().unwrap().text.contains("the current time"), "{keys}");
     }
 }
 
@@ -348,9 +348,9 @@ fn clock_change_does_not_lengthen_a_recording_and_is_an_event() {
             update(&mut s, Message::Replay(ReplayEvent::Entry(record.at, Box::new(entry))));
             update(&mut s, Message::Replay(ReplayEvent::Time(record.from_start, record.at)));
         }
-        assert_eq!(s.data_time, at, "{hours} h");
-        let count = s.timeline.iter().filter(|e| e.line.contains(words)).count();
-        assert_eq!(count, 1, "{:?}", s.timeline);
+        assert_eq!(s.shown.data_time, at, "{hours} h");
+        let count = s.shown.timeline.iter().filter(|e| e.line.contains(words)).count();
+        assert_eq!(count, 1, "{:?}", s.shown.timeline);
     }
 }
 
@@ -362,7 +362,7 @@ fn badge_shows_recording_and_its_error() {
     assert!(text(&mut s, 80, 24).contains(" REC "), "{}", text(&mut s, 80, 24));
     let reason = "No space left on device".to_owned();
     update(&mut s, Message::Recording(RecordingEvent::Failed("/var/lib/x.etcdtop".into(), reason)));
-    s.toast = None;
+    s.toasts.current = None;
     let shown = text(&mut s, 120, 40);
     assert!(!shown.contains(" REC ") && shown.contains("the recording ended"), "{shown}");
     assert!(text(&mut at(64), 80, 24).lines().next().unwrap().contains(" REPLAY "));

@@ -2,8 +2,8 @@
 
 use super::*;
 use crate::dashboard::state::ActionId;
-use crate::dashboard::state::message::{SCREENS, Screen};
 use crate::dashboard::state::overlay::Overlay;
+use crate::dashboard::state::screen::SCREENS;
 use crate::dashboard::ui::screens;
 use crate::ops::journal::{StepOutcome, StepStats};
 use crate::ops::operation::Operation;
@@ -41,7 +41,7 @@ fn full() -> State {
         view.alarms = vec![Alarm { member: view.members[3].id.unwrap(), kind: AlarmKind::NoSpace }];
         view.members[3].alarms = vec![AlarmKind::NoSpace];
     });
-    s.access.name = "a-cluster-with-a-long-name.prod.eu-central-1.example.internal".into();
+    s.session.name = "a-cluster-with-a-long-name.prod.eu-central-1.example.internal".into();
     s.recording = Some("/var/lib/etcdtop/a.recording".into());
     snapshot_folder::fill(&mut s);
     s.add_notice("the password file can be read by everybody on this host");
@@ -50,13 +50,13 @@ fn full() -> State {
 
 /// A rolling defragmentation in its second step.
 fn operate(s: &mut State) {
-    let operation = Operation::new(crate::testing::running_defrag().plan, s.data_time);
+    let operation = Operation::new(crate::testing::running_defrag().plan, s.shown.data_time);
     update(s, Message::Recorded(RecordingEntry::Started(Box::new(operation))));
     let stats = StepStats { before: Some(Bytes(438 << 20)), after: Some(Bytes(9)), ..StepStats::default() };
     for event in [
-        OperationEvent::StepStarted { step: 0, at: s.data_time },
+        OperationEvent::StepStarted { step: 0, at: s.shown.data_time },
         OperationEvent::StepEnded { step: 0, end: StepOutcome::Done, stats },
-        OperationEvent::StepStarted { step: 1, at: s.data_time },
+        OperationEvent::StepStarted { step: 1, at: s.shown.data_time },
         OperationEvent::Waiting {
             step: 1,
             reason: "a member is hung, and its answer is waited for ".repeat(4),
@@ -74,7 +74,7 @@ fn draw_at_every_size(what: &str, s: &mut State) {
     let widths = (1..=MAX_SIZE.0).map(|w| (w, if w.is_multiple_of(2) { 24 } else { 45 }));
     let heights = (1..=MAX_SIZE.1).map(|h| (if h.is_multiple_of(2) { 80 } else { 120 }, h));
     for size in widths.chain(heights).chain([(40, 12), MAX_SIZE]) {
-        s.size = size;
+        s.display.size = size;
         let drawn = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
             let layout = draw(s, Rect::new(0, 0, size.0, size.1), &mut buffer);
             s.set_frame(layout);
@@ -90,17 +90,17 @@ fn screens_are_drawn_at_any_size() {
     operate(&mut s);
     for coach in [None, Some(Box::new(crate::testing::sample_coach_view()))] {
         let coached = coach.is_some();
-        s.coach = coach;
-        for screen in SCREENS {
-            s.size = (80, 24);
+        s.shown.coach = coach;
+        for &screen in SCREENS {
+            s.display.size = (80, 24);
             let key = s.keymap.first(ActionId::Show(screen));
             press(&mut s, &key);
             assert_eq!(s.screen, screen);
             draw_at_every_size(&format!("{screen:?}, coached: {coached}"), &mut s);
         }
     }
-    for _ in 0..s.findings.len() {
-        s.size = (80, 24);
+    for _ in 0..s.shown.findings.len() {
+        s.display.size = (80, 24);
         press(&mut s, "f z");
         for (width, height) in [(40, 12), (49, 13), (80, 24), MAX_SIZE] {
             super::text(&mut s, width, height);
@@ -108,7 +108,7 @@ fn screens_are_drawn_at_any_size() {
     }
     press(&mut s, "esc");
     for (what, keys) in [("the menu of the lab", "A"), ("the coach", "esc C"), ("a filter", "esc / a b c")] {
-        s.size = (80, 24);
+        s.display.size = (80, 24);
         press(&mut s, keys);
         draw_at_every_size(what, &mut s);
     }
@@ -118,8 +118,8 @@ fn screens_are_drawn_at_any_size() {
 fn footer_names_each_screen_in_80_columns() {
     let mut s = state(&[healthy(3)]);
     let shown = text(&mut s, 80, 24);
-    for screen in screens::TABLE.iter().filter(|s| s.id != Screen::Fleet) {
-        let name = format!(" {} {}", s.keymap.first(ActionId::Show(screen.id)), screen.short);
+    for &screen in SCREENS {
+        let name = format!(" {} {}", s.keymap.first(ActionId::Show(screen)), screens::info(screen).short);
         assert!(shown.contains(&name), "no room for{name}: shorten `short` in the table of screens\n{shown}");
     }
 }
@@ -130,19 +130,19 @@ fn overlays_are_drawn_at_any_size() {
     // A screen that is drawn fast.
     press(&mut s, "5");
     for keys in ["?", ":", "e", "P", "D", "c", "s", "R", "D f1", "H"] {
-        s.size = (80, 24);
+        s.display.size = (80, 24);
         press(&mut s, keys);
-        assert!(s.overlay.is_some(), "{keys}: {:?}", s.toast);
+        assert!(s.overlay.is_some(), "{keys}: {:?}", s.toasts.current);
         draw_at_every_size(keys, &mut s);
         s.overlay = None;
     }
     operate(&mut s);
-    s.size = (80, 24);
+    s.display.size = (80, 24);
     press(&mut s, "q");
     assert!(matches!(s.overlay, Some(Overlay::ConfirmQuit)));
     draw_at_every_size("the question whether to leave", &mut s);
     s.overlay = None;
-    s.size = (80, 24);
+    s.display.size = (80, 24);
     press(&mut s, "6");
     snapshot_folder::open(&mut s);
     draw_at_every_size("an open snapshot", &mut s);
@@ -152,13 +152,13 @@ fn overlays_are_drawn_at_any_size() {
 fn replay_and_fleet_are_drawn_at_any_size() {
     let mut s = replay::at(64);
     for keys in ["1", "T"] {
-        s.size = (80, 24);
+        s.display.size = (80, 24);
         press(&mut s, keys);
         draw_at_every_size(&format!("{keys} of a replay"), &mut s);
     }
     let mut s = fleet::fleet(crate::testing::contexts());
     for keys in ["j", "?", "esc :", "esc / e"] {
-        s.size = (80, 24);
+        s.display.size = (80, 24);
         press(&mut s, keys);
         draw_at_every_size(&format!("{keys} of the fleet"), &mut s);
     }

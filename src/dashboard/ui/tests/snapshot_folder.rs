@@ -9,7 +9,7 @@ use crate::snapshot::{Snapshot, inspect};
 
 /// A typical snapshot folder.
 pub(super) fn fill(s: &mut State) {
-    s.operations.snapshot_path = "/var/lib/etcdtop".into();
+    s.session.snapshot_path = "/var/lib/etcdtop".into();
     let place = crate::snapshot::FolderSpace { free: Bytes(60 << 30) };
     update(s, Message::Recorded(RecordingEntry::Listed(Ok(crate::testing::listing()), Ok(place))));
 }
@@ -27,7 +27,7 @@ pub(super) fn open(s: &mut State) {
 fn snapshot_list_and_contents_match_stored_screens() {
     for (width, height) in [(80, 24), (120, 40), (200, 50)] {
         let mut s = state(&[healthy(3), healthy(3)]);
-        s.size = (width, height);
+        s.display.size = (width, height);
         fill(&mut s);
         press(&mut s, "6");
         insta::assert_snapshot!(format!("folder_{width}x{height}"), text(&mut s, width, height));
@@ -51,11 +51,11 @@ fn damage_of_a_snapshot_is_shown() {
             status.db_size = status.db_size_in_use;
         }
         let mut s = state(&[view.clone(), view]);
-        s.size = (width, height);
+        s.display.size = (width, height);
         fill(&mut s);
         press(&mut s, "6 v");
         assert!(text(&mut s, width, height).contains("verifying"));
-        let path = s.snapshot_folder.saved()[0].path.clone();
+        let path = s.shown.snapshots.saved()[0].path.clone();
         let damage = "value: page 118,204: the value of revision 1,100,313 is no key-value pair".to_owned();
         update(&mut s, Message::Recorded(RecordingEntry::Verified(path, vec![damage.clone()])));
         let shown = text(&mut s, width, height);
@@ -80,9 +80,9 @@ fn damage_of_a_snapshot_is_shown() {
 #[test]
 fn snapshots_are_readable_in_ascii_and_mono() {
     let mut s = state(&[healthy(3), healthy(3)]);
-    s.style.symbols = SymbolSet::Ascii;
-    s.style.theme = ThemeName::Mono;
-    s.size = (120, 40);
+    s.display.style.symbols = SymbolSet::Ascii;
+    s.display.style.theme = ThemeName::Mono;
+    s.display.size = (120, 40);
     fill(&mut s);
     for keys in ["6", "P", "esc"] {
         press(&mut s, keys);
@@ -103,7 +103,7 @@ fn snapshot_that_was_modified_after_its_verification_is_not_shown_as_verified() 
     press(&mut s, "6");
     let path = s.selected_snapshot().unwrap().path.clone();
     update(&mut s, Message::Recorded(RecordingEntry::Verified(path, Vec::new())));
-    let Some(Ok(listing)) = &mut s.snapshot_folder.listing else { panic!("no listing") };
+    let Some(Ok(listing)) = &mut s.shown.snapshots.listing else { panic!("no listing") };
     for saved in &mut listing.snapshots {
         saved.stamp.2 += 1;
         saved.is_modified = true;

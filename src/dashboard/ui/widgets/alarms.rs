@@ -15,7 +15,7 @@ const TEXT_COLUMN: u16 = 10;
 fn raised(state: &State) -> impl Iterator<Item = (AlarmKind, &'static str)> {
     [(AlarmKind::Corrupt, "alarm_corrupt"), (AlarmKind::NoSpace, "alarm_nospace")]
         .into_iter()
-        .filter(|(kind, _)| state.view.alarm_member_ids(*kind).next().is_some())
+        .filter(|(kind, _)| state.shown.view.alarm_member_ids(*kind).next().is_some())
 }
 
 pub fn height(state: &State) -> u16 {
@@ -23,7 +23,7 @@ pub fn height(state: &State) -> u16 {
 }
 
 pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
-    let (theme, view) = (canvas.theme, &state.view);
+    let (theme, view) = (canvas.theme, &state.shown.view);
     let is_current = view.responding().next().is_some();
     canvas.section(area, "ALARMS");
     if view.alarms.is_empty() {
@@ -33,14 +33,14 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     for (y, (kind, rule)) in (0..).zip(raised(state)) {
         let line = row(area, y);
         canvas.shade(line, theme.band);
-        let finding = state.findings.iter().find(|f| f.key.rule == rule);
+        let finding = state.shown.findings.iter().find(|f| f.key.rule == rule);
         let action = finding.and_then(|f| ACTIONS.iter().find(|a| Some(a.name) == f.action));
         let key = action.and_then(|a| Some(format!("  {} {} ", possible_key(state, a.id)?, a.footer?)));
         let line = Rect { width: canvas.right(line, &key.unwrap_or_default(), theme.accent), ..line };
         // etcd does not store when an alarm was raised.
-        let when = match finding.and_then(|f| state.findings_since.get(&f.key)) {
+        let when = match finding.and_then(|f| state.shown.findings_since.get(&f.key)) {
             _ if !is_current => "  last known state".to_owned(),
-            Some(since) => format!("  seen for {}", age(state.time_since(*since))),
+            Some(since) => format!("  seen for {}", age(state.shown.time_since(*since))),
             None => String::new(),
         };
         let x =

@@ -53,7 +53,7 @@ impl DbSizeBar {
 /// While an operation is on screen, the sizes before its steps count too. Otherwise all bars would grow back to their
 /// full length after the last defragmentation.
 pub fn scale(state: &State) -> Bytes {
-    let steps = state.operations.on_screen(state.screen).map_or(&[][..], |operation| &operation.steps);
+    let steps = state.shown.operations.on_screen(state.screen).map_or(&[][..], |operation| &operation.steps);
     let of_member = |m: &MemberView| {
         let own_steps =
             steps.iter().filter(|(step, _)| m.id.is_some() && step.action.defragmented_member() == m.id);
@@ -65,7 +65,7 @@ pub fn scale(state: &State) -> Bytes {
         let near_quota = m.quota().bytes().filter(|quota| size.0 > quota.0 / 2);
         near_quota.max(Some(size))
     };
-    state.view.members.iter().filter_map(of_member).max().unwrap_or_default()
+    state.shown.view.members.iter().filter_map(of_member).max().unwrap_or_default()
 }
 
 /// Explains the parts of a bar.

@@ -24,13 +24,13 @@ pub const MIN_HEIGHT: u16 = 4;
 
 /// Draws as many charts as fit. Returns the number of used rows.
 pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) -> u16 {
-    if area.width < 50 || area.height < 3 || state.history.rings().next().is_none() {
+    if area.width < 50 || area.height < 3 || state.shown.history.rings().next().is_none() {
         return 0;
     }
     let axis = TimeAxis::new(state, area.width);
     axis.draw_heading(state, canvas, area);
     let mut members = members_with_phases(state, &axis, (area.height - 3).min(area.height / 2).into());
-    if area.height < MIN_HEIGHT + to_u16(state.view.members.len().min(ALWAYS_VISIBLE_MEMBERS)) {
+    if area.height < MIN_HEIGHT + to_u16(state.shown.view.members.len().min(ALWAYS_VISIBLE_MEMBERS)) {
         members.retain(|id| axis.has_problem(*id));
     }
     let mut rest = below(area, 1);
@@ -63,7 +63,7 @@ pub fn revisions(history: &ClusterHistory, from: Timestamp) -> Vec<(Timestamp, f
 
 fn writes(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, axis: &TimeAxis) {
     let values = axis.rate(revisions(axis.history, axis.time_at(0)).into_iter());
-    let now = state.history.early_revision_rate().filter(|_| state.verdict.kind.is_writable());
+    let now = state.shown.history.early_revision_rate().filter(|_| state.shown.verdict.kind.is_writable());
     let highest = peak(&values);
     draw_writes(canvas, area, axis, values, [(now, axis.now_label()), (highest, "highest")]);
 }
@@ -99,7 +99,7 @@ fn revision(sample: &Sample) -> Option<f64> {
 /// The slowest member.
 fn fsync(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, axis: &TimeAxis) {
     let mut values: Values = Vec::new();
-    for id in state.view.members.iter().filter_map(|m| m.id) {
+    for id in state.shown.view.members.iter().filter_map(|m| m.id) {
         let of_member = LatencyKind::Fsync.values(state, id, axis);
         values.resize(of_member.len().max(values.len()), None);
         for (slot, value) in values.iter_mut().zip(of_member) {
@@ -111,7 +111,7 @@ fn fsync(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, axis: &TimeAx
     let text = |value: Option<Duration>, word: &str| {
         value.map_or_else(String::new, |value| format!("{} {word}", latency(value)))
     };
-    let now = state.view.members.iter().filter_map(|m| kind.current(state, m)).max();
+    let now = state.shown.view.members.iter().filter_map(|m| kind.current(state, m)).max();
     let notes = [text(now, axis.now_label()), text(peak(&values).map(Duration::from_secs_f64), "highest")];
     TimeChart {
         name: if area.width < 100 { "fsync" } else { "fsync p99" },
@@ -125,7 +125,7 @@ fn fsync(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, axis: &TimeAx
 
 /// The db size, and in front of it the size in use, of the responding member with the largest db.
 fn db_size(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, axis: &TimeAxis) {
-    let largest = state.view.members.iter().max_by_key(|m| (m.state.is_responding(), m.db_size()));
+    let largest = state.shown.view.members.iter().max_by_key(|m| (m.state.is_responding(), m.db_size()));
     let Some((member, id)) = largest.and_then(|m| Some((m, m.id?))) else { return };
     let (size, in_use) = (sizes(state, axis, id, |s| s.db_size), sizes(state, axis, id, |s| s.in_use));
     let (top, is_quota) = size_scale(peak(&size).unwrap_or(1.0).max(1.0), member.quota().bytes());
@@ -149,7 +149,7 @@ fn db_size(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, axis: &Time
 
 pub fn sizes(state: &State, axis: &TimeAxis, member: MemberId, size: fn(&Sample) -> Option<Bytes>) -> Values {
     let points = axis.samples(member).filter_map(|s| Some((s.at, size(s)?.as_f64())));
-    axis.highest(points, state.interval.max(Duration::from_secs(1)) * 3)
+    axis.highest(points, state.shown.interval.max(Duration::from_secs(1)) * 3)
 }
 
 /// The top of a chart of sizes, and whether it is the quota: that is so if the largest size is above half of it.

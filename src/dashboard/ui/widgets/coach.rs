@@ -16,7 +16,7 @@ const WIDE: u16 = 110;
 
 /// The area of the screen and the area of the coach.
 pub fn split(state: &State, canvas: &ThemedBuffer<'_>, body: Rect) -> (Rect, Option<Rect>) {
-    let Some(coach) = state.coach.as_deref() else { return (body, None) };
+    let Some(coach) = state.shown.coach.as_deref() else { return (body, None) };
     if body.width >= WIDE {
         let columns = (body.width / 3 - 1).clamp(38, 44);
         let view = Rect { width: body.width - columns - 1, ..body };
@@ -36,7 +36,7 @@ pub fn split(state: &State, canvas: &ThemedBuffer<'_>, body: Rect) -> (Rect, Opt
 }
 
 pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, body: Rect) {
-    let Some(coach) = state.coach.as_deref() else { return };
+    let Some(coach) = state.shown.coach.as_deref() else { return };
     if body.width >= WIDE {
         for y in 0..area.height {
             canvas.text(row(area, y), 0, canvas.glyphs.side, canvas.theme.muted);
@@ -54,8 +54,8 @@ pub fn title(coach: &CoachView) -> String {
 
 /// Such as `step 2 of 4, 2:10, 85 points`.
 pub fn describe_progress(state: &State, coach: &CoachView) -> String {
-    let time =
-        elapsed(coach, state.data_time).map_or_else(String::new, |t| format!(", {}", format_position(t)));
+    let time = elapsed(coach, state.shown.data_time)
+        .map_or_else(String::new, |t| format!(", {}", format_position(t)));
     let points = if coach.score == 1 { "point" } else { "points" };
     format!("step {} of {}{time}, {} {points}", coach.step, coach.step_count, coach.score)
 }

@@ -17,7 +17,7 @@ use crate::model::{MemberView, Severity};
 const MAX_ROWS: u16 = 10;
 
 pub fn on_screen(state: &State) -> Option<&Evidence> {
-    state.evidence.as_ref().filter(|e| e.screen == state.screen && e.chart != EvidenceChart::None)
+    state.charts.evidence.as_ref().filter(|e| e.screen == state.screen && e.chart != EvidenceChart::None)
 }
 
 /// Returns the area below the chart.
@@ -67,7 +67,7 @@ impl ThresholdChart {
                     (_, Some(..=LAG_WARNING)) => GROWING_LAG_WARNING,
                     _ => LAG_WARNING,
                 } as f64;
-                let values = axis.highest(points, state.interval * 3);
+                let values = axis.highest(points, state.shown.interval * 3);
                 return Some(Self { name: "lag", values, threshold, format: |lag| thousands(lag as u64) });
             }
         };

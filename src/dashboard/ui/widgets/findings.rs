@@ -3,8 +3,8 @@
 use ratatui::layout::Rect;
 use ratatui::style::Style;
 
-use crate::dashboard::state::dashboard_state::is_outage;
 use crate::dashboard::state::keymap::ACTIONS;
+use crate::dashboard::state::operations::is_outage;
 use crate::dashboard::state::{ActionId, State};
 use crate::dashboard::ui::canvas::{ThemedBuffer, below, row, to_u16, width, wrap};
 use crate::model::{Finding, Severity, VerdictKind};
@@ -18,11 +18,11 @@ const WIDE: u16 = 100;
 ///
 /// During an operation it is only an outage, and also until the next poll: the operation may have removed the cause.
 pub fn explained_finding(state: &State) -> Option<&Finding> {
-    let worst = state.findings.first().filter(|f| f.severity > Severity::Note);
-    let Some(operation) = state.operations.on_screen(state.screen) else { return worst };
-    let is_polled = operation.end.as_ref().is_some_and(|(_, at)| state.view.at > *at);
-    let outage = state.findings.iter().find(|f| f.severity == Severity::Critical && is_outage(&f.key));
-    outage.or(worst.filter(|_| is_polled && needs_reason(state.verdict.kind)))
+    let worst = state.shown.findings.first().filter(|f| f.severity > Severity::Note);
+    let Some(operation) = state.shown.operations.on_screen(state.screen) else { return worst };
+    let is_polled = operation.end.as_ref().is_some_and(|(_, at)| state.shown.view.at > *at);
+    let outage = state.shown.findings.iter().find(|f| f.severity == Severity::Critical && is_outage(&f.key));
+    outage.or(worst.filter(|_| is_polled && needs_reason(state.shown.verdict.kind)))
 }
 
 /// The other verdicts name their cause.
@@ -33,7 +33,7 @@ pub const fn needs_reason(verdict: VerdictKind) -> bool {
 /// The findings that the header does not explain.
 fn others(state: &State) -> Vec<&Finding> {
     let explained = explained_finding(state);
-    state.findings.iter().filter(|f| !explained.is_some_and(|e| std::ptr::eq(e, *f))).collect()
+    state.shown.findings.iter().filter(|f| !explained.is_some_and(|e| std::ptr::eq(e, *f))).collect()
 }
 
 fn wrapped(state: &State, columns: u16) -> Vec<FindingRows<'_>> {
@@ -125,7 +125,7 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) -> u16 {
     if blocks.is_empty() {
         return 0;
     }
-    let title = if blocks.len() < state.findings.len() { "OTHER FINDINGS" } else { "FINDINGS" };
+    let title = if blocks.len() < state.shown.findings.len() { "OTHER FINDINGS" } else { "FINDINGS" };
     let mut rest = canvas.section(area, title);
     let wanted: Vec<_> = blocks.iter().map(|block| [block.lines.len(), block.preferred_height()]).collect();
     let rows = share(&wanted, rest.height.into());

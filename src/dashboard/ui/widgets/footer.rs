@@ -5,7 +5,7 @@ use ratatui::layout::Rect;
 use crate::dashboard::state::fleet::FleetAccess;
 use crate::dashboard::state::frame::ClickTarget;
 use crate::dashboard::state::keymap::{ACTIONS, Action, Group, action};
-use crate::dashboard::state::message::Screen;
+use crate::dashboard::state::screen::{SCREENS, Screen};
 use crate::dashboard::state::{ActionId, State};
 use crate::dashboard::ui::canvas::{ThemedBuffer, columns_of, row, width, wrap_to};
 use crate::dashboard::ui::screens;
@@ -22,8 +22,11 @@ const MAIN_KEYS: usize = 4;
 pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     let line = row(area, 1);
     let theme = canvas.theme;
-    let toast =
-        state.toast.as_ref().map(|t| (&t.text, if t.is_error { theme.warning } else { theme.accent }));
+    let toast = state
+        .toasts
+        .current
+        .as_ref()
+        .map(|t| (&t.text, if t.is_error { theme.warning } else { theme.accent }));
     let has_filter = state.lists.is_editing || !state.filter().is_empty();
     // A long message covers the tabs, so that it is not cut.
     if let Some((text, style)) = toast.filter(|(text, _)| !has_filter && width(text) >= area.width) {
@@ -73,8 +76,7 @@ fn helpful_actions(state: &State) -> Vec<&'static Action> {
     let next_step = finding.and_then(|f| f.action);
     let of_finding = ACTIONS.iter().filter(|a| Some(a.name) == next_step);
     let of_replay = ACTIONS.iter().filter(|a| a.group == Group::Replay && state.replay.is_some());
-    let screen = screens::TABLE.iter().find(|s| s.id == state.screen);
-    let keys = screen.map_or(&[][..], |s| s.keys);
+    let keys = screens::info(state.screen).keys;
     let (main_keys, other_keys) = keys.split_at(keys.len().min(MAIN_KEYS));
     let chart = finding.map(|_| &ActionId::ShowChart);
     let of_screen =
@@ -147,12 +149,10 @@ fn tabs(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     let theme = canvas.theme;
     canvas.shade(area, theme.band);
     let titles = |title: fn(&screens::ScreenInfo) -> &'static str| -> Vec<_> {
-        // The fleet is not one of the screens of a cluster.
-        let screens = screens::TABLE.iter().filter(|s| (s.id == Screen::Fleet) == state.fleet.is_some());
-        let key = |s: &screens::ScreenInfo| {
-            state.keymap.keys(ActionId::Show(s.id)).first().map(ToString::to_string).unwrap_or_default()
-        };
-        screens.map(|s| (s.id, format!(" {} {}", key(s), title(s)))).collect()
+        let screens = if state.fleet.is_some() { &[Screen::Fleet] } else { SCREENS };
+        let key =
+            |id| state.keymap.keys(ActionId::Show(id)).first().map(ToString::to_string).unwrap_or_default();
+        screens.iter().map(|&id| (id, format!(" {} {}", key(id), title(&screens::info(id))))).collect()
     };
     let needed =
         |titles: &[(Screen, String)], gap: u16| titles.iter().map(|(_, t)| width(t) + gap).sum::<u16>() + 1;
@@ -166,9 +166,9 @@ fn tabs(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
         canvas.add_click_target(columns_of(area, x, width(title)), ClickTarget::Action(ActionId::Show(*id)));
         x = canvas.text(area, x, &format!("{title}{gap}"), style);
     }
-    let inside = state.screen == Screen::Snapshots && state.snapshot_folder.opened.is_some();
+    let inside = state.screen == Screen::Snapshots && state.opened_snapshot.is_some();
     let to = match state.screen {
-        Screen::Overview if state.fleet_access == FleetAccess::OpenedFromFleet => "fleet",
+        Screen::Overview if state.session.fleet_access == FleetAccess::OpenedFromFleet => "fleet",
         Screen::Overview | Screen::Fleet => return,
         Screen::Keys if !state.keys.opened.is_empty() => "up",
         _ if inside => "folder",

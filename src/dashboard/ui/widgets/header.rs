@@ -7,9 +7,8 @@ use ratatui::layout::Rect;
 use super::findings::{self, explained_finding};
 use super::operation;
 use super::rate::per_second;
-use crate::dashboard::state::State;
-use crate::dashboard::state::message::Screen;
 use crate::dashboard::state::update::AGE_STEP;
+use crate::dashboard::state::{Observation, Screen, State};
 use crate::dashboard::ui::canvas::{ThemedBuffer, below, row, to_u16, width, wrap_to};
 use crate::model::VerdictKind;
 use crate::model::units::{age, percent, time_between};
@@ -47,9 +46,10 @@ enum HeaderLine {
 /// The cause and the next step stay in the first three rows. An operation of another process follows them.
 fn lines(state: &State, columns: u16) -> Vec<HeaderLine> {
     let mut lines = verdict_lines(state, columns);
-    let Some(other) = state.operations.elsewhere() else { return lines };
+    let Some(other) = state.shown.operations.elsewhere() else { return lines };
     lines.retain(|line| !matches!(line, HeaderLine::Facts));
-    let title = operation::without_cluster(&other.title, &state.access.cluster_name(state.view.cluster_id));
+    let title =
+        operation::without_cluster(&other.title, &state.session.cluster_name(state.shown.view.cluster_id));
     let step = other.step.map(|step| format!(": {step}")).unwrap_or_default();
     let since = other.since.map(|at| state.format_time(at, "since %H:%M:%S, ")).unwrap_or_default();
     let text = format!("{title} runs in another etcdtop{step}");
@@ -71,21 +71,21 @@ fn verdict_lines(state: &State, columns: u16) -> Vec<HeaderLine> {
             .chain(next.into_iter().filter(|_| has_next).map(HeaderLine::NextStep))
             .collect();
     }
-    if state.operations.on_screen(state.screen).is_some() {
+    if state.shown.operations.on_screen(state.screen).is_some() {
         return Vec::new();
     }
-    let reason = Some(state.verdict.reason.as_str()).filter(|reason| !reason.is_empty());
-    let has_facts = state.verdict.kind == VerdictKind::Healthy;
+    let reason = Some(state.shown.verdict.reason.as_str()).filter(|reason| !reason.is_empty());
+    let has_facts = state.shown.verdict.kind == VerdictKind::Healthy;
     reason.into_iter().flat_map(cause).chain(has_facts.then_some(HeaderLine::Facts)).collect()
 }
 
 /// Draws badges and the clock at the right end, and returns the remaining area.
 pub fn right_end(state: &State, canvas: &mut ThemedBuffer<'_>, first: Rect) -> Rect {
     let theme = canvas.theme;
-    let mode = if state.access.read_only.is_some() { " VIEW ONLY " } else { "" };
+    let mode = if state.session.read_only.is_some() { " VIEW ONLY " } else { "" };
     let earlier = state.live.as_ref().map_or_else(String::new, |live| earlier_time(state, live));
-    let lab = if state.access.lab { " LAB " } else { "" };
-    let clock = state.format_time(state.display_time, "%H:%M");
+    let lab = if state.session.lab { " LAB " } else { "" };
+    let clock = state.format_time(state.shown.display_time, "%H:%M");
     let replay = if state.replay.is_some() && !state.is_paused() { " REPLAY " } else { "" };
     let rec = if state.recording.is_some() { " REC " } else { "" };
     let badges: Vec<_> = [replay, rec, lab, &earlier, mode].into_iter().filter(|b| !b.is_empty()).collect();
@@ -100,11 +100,12 @@ pub fn right_end(state: &State, canvas: &mut ThemedBuffer<'_>, first: Rect) -> R
 }
 
 /// Such as ` 14:00:03, 2 min ago `.
-fn earlier_time(state: &State, live: &State) -> String {
+fn earlier_time(state: &State, live: &Observation) -> String {
     if state.replay.is_some() {
-        let (shown, now) = (state.recorded_time(state.display_time), live.recorded_time(live.data_time));
+        let (shown, now) =
+            (state.shown.recorded_time(state.shown.display_time), live.recorded_time(live.data_time));
         let ago = age(time_between(shown, now));
-        return format!(" {}, {ago} ago ", state.format_time(state.display_time, "%H:%M:%S"));
+        return format!(" {}, {ago} ago ", state.format_time(state.shown.display_time, "%H:%M:%S"));
     }
     match state.new_event_count() {
         0 => " PAUSED ".to_owned(),
@@ -115,12 +116,12 @@ fn earlier_time(state: &State, live: &State) -> String {
 pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     let theme = canvas.theme;
     let first = row(area, 0);
-    let v = &state.verdict;
+    let v = &state.shown.verdict;
     // The right end is drawn first, because the verdict may use all the rest.
     let room = right_end(state, canvas, first);
 
     let x = canvas.text(room, 0, " etcdtop ", theme.muted);
-    let name = canvas.glyphs.fit(&state.access.cluster_name(state.view.cluster_id), room.width / 3);
+    let name = canvas.glyphs.fit(&state.session.cluster_name(state.shown.view.cluster_id), room.width / 3);
     let x = canvas.text(room, x, &name, theme.strong);
     let verdict = format!(" {} {} ", canvas.glyphs.verdict(v.kind), v.headline);
     let x = canvas.text(room, x + 2, &verdict, theme.verdict_badge(v.kind));
@@ -140,7 +141,7 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
         // It uses the empty row, so that nothing moves during the operation.
         x = canvas.spans(last, 1, &[(glyph, style), (" ", style), (&v.reason, style)]);
     }
-    let endpoints = &state.access.endpoints;
+    let endpoints = &state.session.endpoints;
     if *endpoints != name && x + 3 + MIN_ENDPOINT_WIDTH <= last.width {
         let text = canvas.glyphs.fit_middle(endpoints, last.width - x - 3);
         canvas.right(Rect { width: last.width - 1, ..last }, &text, theme.muted);
@@ -173,16 +174,16 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
 /// Whether an operation has taken the place of the finding that explains the verdict.
 fn is_reason_hidden(state: &State) -> bool {
     let lists_findings = state.screen == Screen::Overview && operation::of_overview(state).is_none();
-    state.operations.on_screen(state.screen).is_some()
-        && findings::needs_reason(state.verdict.kind)
+    state.shown.operations.on_screen(state.screen).is_some()
+        && findings::needs_reason(state.shown.verdict.kind)
         && explained_finding(state).is_none()
         && !lists_findings
 }
 
 /// What the verdict means for clients, or the number of healthy members. The longest text comes first.
 fn verdict_notes(state: &State) -> Vec<String> {
-    let (view, listed) = (&state.view, state.view.member_count());
-    if state.verdict.kind == VerdictKind::ReadOnly {
+    let (view, listed) = (&state.shown.view, state.shown.view.member_count());
+    if state.shown.verdict.kind == VerdictKind::ReadOnly {
         return vec!["puts fail, reads and deletes work".into(), "reads and deletes work".into()];
     }
     // In an outage, the verdict contains the numbers.
@@ -190,7 +191,7 @@ fn verdict_notes(state: &State) -> Vec<String> {
         return Vec::new();
     }
     let healthy = view.healthy_count();
-    if let Some(member) = state.operations.running().and_then(Operation::defragmented_member) {
+    if let Some(member) = state.shown.operations.running().and_then(Operation::defragmented_member) {
         let name = view.name_of(member);
         let responding = view.members.iter().filter(|m| m.listed && m.state.is_responding()).count();
         return vec![
@@ -211,7 +212,7 @@ fn verdict_notes(state: &State) -> Vec<String> {
 /// The values of a healthy cluster, the most important first. Values without space are left out.
 fn facts(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     let theme = canvas.theme;
-    let view = &state.view;
+    let view = &state.shown.view;
     let mut facts: Vec<String> = Vec::new();
     // First, because all values are as old as the last poll.
     if let Some(polled) = poll_age(state) {
@@ -221,9 +222,12 @@ fn facts(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
         let since = view.term.map_or_else(String::new, |t| format!(", term {}", t.0));
         facts.push(format!("leader {}{since}", view.name_of(leader)));
     }
-    facts.extend(state.history.early_revision_rate().map(|rate| format!("{} writes/s", per_second(rate))));
+    facts.extend(
+        state.shown.history.early_revision_rate().map(|rate| format!("{} writes/s", per_second(rate))),
+    );
     if let Some((size, quota)) = view.fullest_db() {
-        let full = state.time_to_quota.map_or_else(String::new, |left| format!(", full in ~{}", age(left)));
+        let full =
+            state.shown.time_to_quota.map_or_else(String::new, |left| format!(", full in ~{}", age(left)));
         facts.push(format!("db {size} of {quota} ({}){full}", percent(size.share_of(quota))));
     }
     if let Some(snapshot) = last_snapshot(state) {
@@ -231,8 +235,8 @@ fn facts(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     }
 
     facts.push("read-write".into());
-    if !state.access.origin.is_empty() {
-        facts.push(state.access.origin.clone());
+    if !state.session.origin.is_empty() {
+        facts.push(state.session.origin.clone());
     }
     let mut x = 1;
     for fact in facts {
@@ -244,12 +248,12 @@ fn facts(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
 
 /// Such as `last snapshot 6 h ago, verified`. `None` if unknown.
 fn last_snapshot(state: &State) -> Option<String> {
-    let (cluster, Some(Ok(_))) = (state.view.cluster_id?, &state.snapshot_folder.listing) else {
+    let (cluster, Some(Ok(_))) = (state.shown.view.cluster_id?, &state.shown.snapshots.listing) else {
         return None;
     };
-    let Some(newest) = state.snapshot_folder.newest(cluster) else { return Some("no snapshot here".into()) };
-    let old = state.time_since(newest.taken_at);
-    let word = if state.snapshot_folder.is_verified(newest) { "verified" } else { "not verified" };
+    let Some(newest) = state.shown.snapshots.newest(cluster) else { return Some("no snapshot here".into()) };
+    let old = state.shown.time_since(newest.taken_at);
+    let word = if state.shown.snapshots.is_verified(newest) { "verified" } else { "not verified" };
     // No seconds, because this row is always visible.
     let when = if old < Duration::from_secs(60) { "just now".into() } else { format!("{} ago", age(old)) };
     Some(format!("snapshot {when}, {word}"))
@@ -257,9 +261,9 @@ fn last_snapshot(state: &State) -> Option<String> {
 
 /// Such as `polled 15 s ago, every 1 min`. `None` with an interval of a second.
 fn poll_age(state: &State) -> Option<String> {
-    let age_of_view = state.time_since(state.view.at);
-    let every =
-        (state.interval != Duration::from_secs(1)).then(|| format!("every {}", state.format_interval()));
+    let age_of_view = state.shown.time_since(state.shown.view.at);
+    let every = (state.shown.interval != Duration::from_secs(1))
+        .then(|| format!("every {}", state.shown.format_interval()));
     if age_of_view < AGE_STEP || state.is_paused() {
         return every;
     }

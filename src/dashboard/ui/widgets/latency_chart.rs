@@ -58,9 +58,9 @@ impl LatencyKind {
     pub fn spread(self, state: &State, m: &MemberView, span: Duration) -> Option<LatencySummary> {
         let id = m.id?;
         match self {
-            Self::Fsync => state.history.fsync(id, span),
-            Self::Commit => state.history.commit(id, span),
-            Self::RoundTrip(to) => state.history.rtt(id, to),
+            Self::Fsync => state.shown.history.fsync(id, span),
+            Self::Commit => state.shown.history.commit(id, span),
+            Self::RoundTrip(to) => state.shown.history.rtt(id, to),
             Self::Ping => None,
         }
     }
@@ -68,7 +68,7 @@ impl LatencyKind {
     /// The p99 of the last minute, or the last ping. `None` if the member does not respond.
     pub fn current(self, state: &State, m: &MemberView) -> Option<Duration> {
         let value = match self {
-            Self::Ping => state.ping(m),
+            Self::Ping => state.shown.ping(m),
             _ => self.spread(state, m, LATENCY_WINDOW).map(|s| s.p99),
         };
         value.filter(|_| m.state.is_responding())
@@ -87,14 +87,14 @@ impl LatencyKind {
     pub fn values(self, state: &State, id: MemberId, axis: &TimeAxis) -> Values {
         if self == Self::Ping {
             let points = axis.samples(id).filter_map(|s| Some((s.at, s.latency?.as_secs_f64())));
-            return axis.highest(points, state.interval * 3);
+            return axis.highest(points, state.shown.interval * 3);
         }
         let Some(scrapes) = axis.history.scrapes(id) else { return Values::new() };
         let valid_for = if matches!(self, Self::RoundTrip(_)) { RTT_MAX_AGE } else { STEP };
         let points = scrapes.points().iter();
         let points = points.filter_map(|p| Some((p.at, self.latency_of(p)?.as_secs_f64())));
         // A scrape that comes one poll later than usual leaves no gap.
-        axis.highest(points, valid_for.max(scrapes.interval()) + state.interval * 2)
+        axis.highest(points, valid_for.max(scrapes.interval()) + state.shown.interval * 2)
     }
 
     /// Between 0 and 1: from a tenth of the good value to the warning, on a logarithmic scale.
@@ -118,7 +118,7 @@ impl LatencyKind {
 
 /// The visible peer with the slowest round trip.
 pub fn slowest_peer(state: &State, m: &MemberView) -> Option<LatencyKind> {
-    let peers = state.view.members.iter().filter_map(|peer| peer.id.filter(|id| Some(*id) != m.id));
+    let peers = state.shown.view.members.iter().filter_map(|peer| peer.id.filter(|id| Some(*id) != m.id));
     let measured = peers
         .map(LatencyKind::RoundTrip)
         .filter_map(|kind| Some((kind, kind.spread(state, m, MIXIN_WINDOW)?)));

@@ -42,7 +42,7 @@ const COLUMNS: &[Column<MemberView>] = &[
     sortable(
         SortColumn::Ping,
         Column::right("PING", 7, 4, |r| {
-            r.value_or_warning(r.state.ping(r.row).map(latency), r.row.state == MemberState::Slow)
+            r.value_or_warning(r.state.shown.ping(r.row).map(latency), r.row.state == MemberState::Slow)
         }),
     ),
     RAFT_INDEX,
@@ -78,14 +78,14 @@ pub fn draw_columns(
 
 /// Names get more space if an address is the only other information.
 pub fn name_width(state: &State) -> u16 {
-    let named = state.view.members.iter().any(|m| !m.name.is_empty());
+    let named = state.shown.view.members.iter().any(|m| !m.name.is_empty());
     rows::names_width(state, 7, if named { 22 } else { 34 })
 }
 
 pub fn state_width(state: &State) -> u16 {
-    let widest = state.view.members.iter().map(|m| width(m.state.label()) + 2).max();
+    let widest = state.shown.view.members.iter().map(|m| width(m.state.label()) + 2).max();
     // The expected states fit without moving the other columns.
-    let is_defragmenting = state.operations.running().is_some_and(|operation| {
+    let is_defragmenting = state.shown.operations.running().is_some_and(|operation| {
         operation.steps.iter().any(|(step, _)| step.action.defragmented_member().is_some())
     });
     let expected = if is_defragmenting { MemberState::Defragmenting } else { MemberState::Refused };
@@ -93,22 +93,22 @@ pub fn state_width(state: &State) -> u16 {
 }
 
 pub fn role_width(state: &State) -> u16 {
-    state.view.members.iter().map(|m| width(m.role.as_str()) + 2).max().unwrap_or(0).max(10)
+    state.shown.view.members.iter().map(|m| width(m.role.as_str()) + 2).max().unwrap_or(0).max(10)
 }
 
 pub fn index_width(state: &State) -> u16 {
-    let highest = state.view.members.iter().filter_map(|m| Some(m.status.as_ref()?.raft_index.0)).max();
+    let highest = state.shown.view.members.iter().filter_map(|m| Some(m.status.as_ref()?.raft_index.0)).max();
     width(&thousands(highest.unwrap_or(0))).clamp(10, 15)
 }
 
 pub fn lag_width(state: &State) -> u16 {
-    let highest = state.view.members.iter().filter_map(|m| m.lag).max();
+    let highest = state.shown.view.members.iter().filter_map(|m| m.lag).max();
     width(&thousands(highest.unwrap_or(0))).clamp(5, 15)
 }
 
 fn endpoint_width(state: &State) -> u16 {
     let text = |m: &MemberView| m.endpoint.as_ref().map_or(1, |e| width(&e.to_string()));
-    state.view.members.iter().map(text).max().unwrap_or(8).clamp(8, 34)
+    state.shown.view.members.iter().map(text).max().unwrap_or(8).clamp(8, 34)
 }
 
 impl MemberRow<'_> {

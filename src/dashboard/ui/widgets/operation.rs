@@ -8,9 +8,8 @@ mod steps;
 
 use ratatui::layout::Rect;
 
-use crate::dashboard::state::State;
-use crate::dashboard::state::message::Screen;
 use crate::dashboard::state::operation_progress::OperationProgress;
+use crate::dashboard::state::{Screen, State};
 use crate::dashboard::ui::canvas::{ThemedBuffer, below, to_u16, top};
 use crate::model::MemberView;
 use crate::model::units::{latency, time_between};
@@ -23,7 +22,7 @@ const MIN_LOG: u16 = 4;
 
 /// The operation that replaces the charts of the Overview, because members stop responding or because it has several steps.
 pub fn of_overview(state: &State) -> Option<&Operation> {
-    state.operations.on_screen(state.screen).filter(|operation| {
+    state.shown.operations.on_screen(state.screen).filter(|operation| {
         operation.steps.len() > 1
             || operation.has_new_learner()
             || matches!(operation.plan.request, PlanRequest::Restart(_))
@@ -39,7 +38,7 @@ pub fn preferred_height(state: &State, columns: u16, operation: &Operation) -> u
 
 /// Steps, chart and log, as they fit.
 pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, operation: &Operation) {
-    let progress = OperationProgress::new(state, operation);
+    let progress = OperationProgress::new(&state.shown, operation);
     let instruction_rows = instructions::paragraphs(state, area.width.saturating_sub(2)).concat().len();
     // The other rows are two headings, the condition and an empty row.
     if instruction_rows > 0 && instruction_rows + progress.steps.len() + 4 > area.height.into() {
@@ -81,9 +80,9 @@ pub fn draw_with_log(
     area: Rect,
     operation: &Operation,
 ) -> Rect {
-    let progress = OperationProgress::new(state, operation);
+    let progress = OperationProgress::new(&state.shown, operation);
     // After its result was read, the header shows the cluster again.
-    let is_in_header = state.operations.on_screen(state.screen).is_some();
+    let is_in_header = state.shown.operations.on_screen(state.screen).is_some();
     let used = if is_in_header { 0 } else { header::draw_summary(state, canvas, area, operation) };
     let rest = draw_steps(state, canvas, below(area, used), operation, &progress);
     let height = log::preferred_height(rest.width, operation).min(rest.height / 2).max(MIN_LOG);
@@ -93,8 +92,8 @@ pub fn draw_with_log(
 
 /// What a step does to this member now, such as `defragment m2: 1.9 s`.
 pub fn note(state: &State, m: &MemberView) -> Option<String> {
-    let operation = state.operations.running()?;
+    let operation = state.shown.operations.running()?;
     let (step, started_at) =
         operation.step_on_member(m.id?).filter(|(step, _)| step.action.restarted_member().is_none())?;
-    Some(format!("{}: {}", step.title, latency(time_between(started_at, state.data_time))))
+    Some(format!("{}: {}", step.title, latency(time_between(started_at, state.shown.data_time))))
 }

@@ -5,7 +5,8 @@ use crate::model::units::thousands;
 
 /// Such as ` +12/s`, the average of a minute. It would be wrong for a cluster that accepts no writes.
 pub fn revision_rate(state: &State) -> String {
-    let rate = state.history.revision_rate().filter(|r| *r >= 0.5 && state.verdict.kind.is_writable());
+    let rate =
+        state.shown.history.revision_rate().filter(|r| *r >= 0.5 && state.shown.verdict.kind.is_writable());
     rate.map_or_else(String::new, |r| format!(" +{}/s", rounded(r)))
 }
 

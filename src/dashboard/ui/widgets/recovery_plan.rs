@@ -2,8 +2,7 @@
 
 use ratatui::layout::Rect;
 
-use crate::dashboard::state::message::Screen;
-use crate::dashboard::state::{ActionId, State};
+use crate::dashboard::state::{ActionId, Screen, State};
 use crate::dashboard::ui::canvas::{ThemedBuffer, below, row, to_u16, width, wrap};
 use crate::dashboard::ui::widgets::rows::possible_key;
 use crate::model::units::{percent, thousands};
@@ -17,18 +16,24 @@ const RESULT_COLUMN: u16 = 46;
 const MAX_NAMES_WIDTH: u16 = 28;
 
 fn shown_plan(state: &State) -> Option<&Plan> {
-    state.operations.follow_up.recovery_plan.as_deref().filter(|_| state.operations.running().is_none())
+    state
+        .shown
+        .operations
+        .follow_up
+        .recovery_plan
+        .as_deref()
+        .filter(|_| state.shown.operations.running().is_none())
 }
 
 /// The rows of the heading, the steps and the hint below them. It is 0 without a plan.
 pub fn min_height(state: &State) -> u16 {
-    shown_plan(state).map_or(0, |plan| to_u16(steps(&state.view, plan).len() + 2))
+    shown_plan(state).map_or(0, |plan| to_u16(steps(&state.shown.view, plan).len() + 2))
 }
 
 /// Returns the number of used rows: 0 without a plan, or if it does not fit.
 pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) -> u16 {
     let Some(plan) = shown_plan(state) else { return 0 };
-    let steps = steps(&state.view, plan);
+    let steps = steps(&state.shown.view, plan);
     let mut height = to_u16(steps.len() + 1);
     if area.height < height {
         return 0;

@@ -56,7 +56,8 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     if line >= 4 {
         let bar = Rect { x: area.x + x, width: line, ..area };
         draw_time_bar(replay, canvas, bar);
-        let start = state.display_time.checked_sub(replay.player.at).unwrap_or(state.display_time);
+        let start =
+            state.shown.display_time.checked_sub(replay.player.at).unwrap_or(state.shown.display_time);
         canvas.add_click_target(
             bar,
             ClickTarget::Times(start, start.checked_add(replay.length).unwrap_or(start)),

@@ -44,13 +44,13 @@ pub fn name(state: &State, m: &MemberView, columns: u16, glyphs: &Glyphs) -> Str
     if width(&label) <= columns {
         return label;
     }
-    let domain = common_domain(&state.view.members);
+    let domain = common_domain(&state.shown.view.members);
     let host = label.strip_suffix(domain.as_str()).filter(|h| !h.is_empty()).unwrap_or(&label);
     glyphs.fit_middle(host, columns)
 }
 
 pub fn names_width(state: &State, least: u16, most: u16) -> u16 {
-    state.view.members.iter().map(|m| width(&m.label())).max().unwrap_or(least).clamp(least, most)
+    state.shown.view.members.iter().map(|m| width(&m.label())).max().unwrap_or(least).clamp(least, most)
 }
 
 #[cfg(test)]

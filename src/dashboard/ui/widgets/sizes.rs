@@ -37,12 +37,12 @@ pub const BAR: Column<MemberView> = sortable(
 const SHARE_WIDTH: u16 = 5;
 
 pub fn size_width(state: &State) -> u16 {
-    let largest = state.view.members.iter().filter_map(MemberView::db_size).max();
+    let largest = state.shown.view.members.iter().filter_map(MemberView::db_size).max();
     width(&largest.unwrap_or_default().to_string()).max(8)
 }
 
 fn bar_title(state: &State, glyphs: &Glyphs, columns: u16) -> String {
-    let quota = bar::describe_quota(&state.view.members);
+    let quota = bar::describe_quota(&state.shown.view.members);
     let room = columns.saturating_sub(width(&quota));
     let legends = [bar::legend(glyphs), format!("{} reclaimable", glyphs.reclaimable)];
     let legend = legends.iter().find(|legend| room >= width(legend) + 2);

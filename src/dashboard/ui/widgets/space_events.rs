@@ -33,8 +33,8 @@ struct SpaceChange {
 
 pub fn newest_first(state: &State) -> Vec<SpaceEvent> {
     let mut changes: Vec<SpaceChange> = Vec::new();
-    for (id, name) in state.view.members.iter().filter_map(|m| Some((m.id?, m.label()))) {
-        for event in pages::member_events(&state.history, id) {
+    for (id, name) in state.shown.view.members.iter().filter_map(|m| Some((m.id?, m.label()))) {
+        for event in pages::member_events(&state.shown.history, id) {
             let freed = match event.change {
                 PageChange::Freed => -event.in_use,
                 PageChange::Rewritten => -event.size,
@@ -89,7 +89,7 @@ fn operations(state: &State) -> impl Iterator<Item = SpaceEvent> {
             PlanRequest::Compact(_) | PlanRequest::Defragment(_) | PlanRequest::RecoverNoSpace { .. }
         )
     };
-    state.operations.history.operations.iter().filter_map(move |past| {
+    state.shown.operations.history.operations.iter().filter_map(move |past| {
         past.request.as_ref().filter(|request| frees_space(request))?;
         let end = past.end.as_ref().map_or_else(|| "no outcome".to_owned(), ToString::to_string);
         Some(SpaceEvent { at: past.at?, text: format!("{}: {end}, by {}", past.title, past.by) })
@@ -104,7 +104,7 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, events: &[
     }
     let day = |at: Timestamp| state.format_time(at, "%F");
     for (y, event) in (0..inner.height).zip(events) {
-        let is_today = day(event.at) == day(state.display_time);
+        let is_today = day(event.at) == day(state.shown.display_time);
         let time = state.format_time(event.at, if is_today { "%H:%M:%S" } else { "%d %b %H:%M" });
         let time = canvas.glyphs.pad(&time, 13, false);
         canvas.spans(row(inner, y), 1, &[(&time, theme.muted), (&event.text, theme.text)]);

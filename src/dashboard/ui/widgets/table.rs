@@ -286,7 +286,7 @@ pub fn visible_rows<R>(
     height: u16,
 ) -> Range<usize> {
     let (height, count) = (usize::from(height), list.rows.len());
-    let first = state.frame.first_row.min(count.saturating_sub(height));
+    let first = state.display.frame.first_row.min(count.saturating_sub(height));
     let first = first.max((list.position + 1).saturating_sub(height)).min(list.position);
     canvas.layout.first_row = first;
     first..(first + height).min(count)

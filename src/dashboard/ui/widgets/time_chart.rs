@@ -6,9 +6,9 @@ use jiff::Timestamp;
 use ratatui::layout::Rect;
 use ratatui::style::Style;
 
-use crate::dashboard::state::State;
 use crate::dashboard::state::frame::ClickTarget;
 use crate::dashboard::state::list_rows::ALWAYS_VISIBLE_MEMBERS;
+use crate::dashboard::state::{Observation, State};
 use crate::dashboard::ui::canvas::{ThemedBuffer, columns_of, row, width};
 use crate::model::MemberId;
 use crate::poll::history::{ClusterHistory, FINE_SPAN, Sample};
@@ -51,30 +51,36 @@ impl<'a> TimeAxis<'a> {
     pub fn with_margins(state: &'a State, columns: u16, margins: [u16; 2]) -> Self {
         let span = state.chart_span();
         // The newest history has no removed members, and its times move when the clock is set.
-        let is_comparable = |live: &&State| {
-            live.clock_ahead == state.clock_ahead
-                && state.view.members.iter().filter_map(|m| m.id).all(|id| live.view.member(id).is_some())
+        let is_comparable = |live: &&Observation| {
+            live.clock_ahead == state.shown.clock_ahead
+                && state
+                    .shown
+                    .view
+                    .members
+                    .iter()
+                    .filter_map(|m| m.id)
+                    .all(|id| live.view.member(id).is_some())
         };
         let live = state.live.as_deref().filter(|_| state.replay.is_some()).filter(is_comparable);
         match live.map(|live| Self::with_span(live, columns, margins, span)) {
-            Some(axis) if axis.time_at(0) <= state.display_time => {
-                Self { cursor: Some(state.display_time), ..axis }
+            Some(axis) if axis.time_at(0) <= state.shown.display_time => {
+                Self { cursor: Some(state.shown.display_time), ..axis }
             }
-            _ => Self::with_span(state, columns, margins, span),
+            _ => Self::with_span(&state.shown, columns, margins, span),
         }
     }
 
-    fn with_span(state: &'a State, columns: u16, margins: [u16; 2], span: Duration) -> Self {
+    fn with_span(data: &'a Observation, columns: u16, margins: [u16; 2], span: Duration) -> Self {
         let columns = columns.saturating_sub(margins[0] + margins[1]).max(1);
         let span_ms = span.as_secs() * 1_000;
         let cell =
             span_ms.div_ceil(columns.into()).next_multiple_of(if span < FINE_SPAN { 1 } else { SCRAPE_MS });
         let step = i64::try_from(cell).unwrap_or(1);
-        let end = (state.display_time.as_millisecond().div_euclid(step) + 1) * step;
-        let end = Timestamp::from_millisecond(end).unwrap_or(state.display_time);
+        let end = (data.display_time.as_millisecond().div_euclid(step) + 1) * step;
+        let end = Timestamp::from_millisecond(end).unwrap_or(data.display_time);
         let columns = columns.min(u16::try_from(span_ms.div_ceil(cell)).unwrap_or(u16::MAX));
         Self {
-            history: &state.history,
+            history: &data.history,
             cursor: None,
             end,
             cell: Duration::from_millis(cell),
@@ -88,7 +94,14 @@ impl<'a> TimeAxis<'a> {
         let margins = margins(columns);
         let columns = columns.saturating_sub(margins[0] + margins[1]).max(1);
         let end = start.checked_add(span).unwrap_or(start);
-        Self { history: &state.history, cursor: None, end, cell: span / u32::from(columns), columns, margins }
+        Self {
+            history: &state.shown.history,
+            cursor: None,
+            end,
+            cell: span / u32::from(columns),
+            columns,
+            margins,
+        }
     }
 
     /// The column of a time after the start of the axis, from the left end of the chart.
@@ -265,8 +278,8 @@ impl<'a> TimeAxis<'a> {
 
     /// The name of a member, with a mark if it is the leader.
     pub fn draw_name(&self, state: &State, canvas: &mut ThemedBuffer<'_>, line: Rect, member: MemberId) {
-        let name = state.view.name_of(member);
-        let mark = if state.view.leader == Some(member) { canvas.glyphs.leader } else { "" };
+        let name = state.shown.view.name_of(member);
+        let mark = if state.shown.view.leader == Some(member) { canvas.glyphs.leader } else { "" };
         let room = self.margins[0].saturating_sub(width(mark) + 3);
         let x = canvas.text(line, 1, &canvas.glyphs.fit_middle(&name, room), canvas.theme.text);
         canvas.text(line, x + 1, mark, canvas.theme.accent);
@@ -395,9 +408,9 @@ pub fn round_scale(most: f64) -> f64 {
 /// The members with a line of their phases: all up to five, else the leader and those with a problem. If the rows are
 /// not enough, those with a problem come first.
 pub fn members_with_phases(state: &State, axis: &TimeAxis, max: usize) -> Vec<MemberId> {
-    let mut ids: Vec<_> = state.view.members.iter().filter_map(|m| m.id).collect();
+    let mut ids: Vec<_> = state.shown.view.members.iter().filter_map(|m| m.id).collect();
     if ids.len() > max.min(ALWAYS_VISIBLE_MEMBERS) {
-        ids.retain(|id| state.view.leader == Some(*id) || axis.has_problem(*id));
+        ids.retain(|id| state.shown.view.leader == Some(*id) || axis.has_problem(*id));
         ids.sort_by_key(|id| !axis.has_problem(*id));
         ids.truncate(max);
     }

@@ -12,7 +12,7 @@ pub fn describe<'a>(
     theme: &Theme,
     glyphs: &Glyphs,
 ) -> (&'static str, &'a str, Style) {
-    if let Some(result) = state.snapshot_folder.verify_result(saved) {
+    if let Some(result) = state.shown.snapshots.verify_result(saved) {
         return if result.damages.is_empty() {
             // Without a metadata file, it was not verified when it was saved.
             (glyphs.done, if saved.metadata.is_some() { "verified twice" } else { "full" }, theme.ok)
@@ -20,7 +20,7 @@ pub fn describe<'a>(
             (glyphs.critical, "damaged", theme.critical)
         };
     }
-    if state.snapshot_folder.verifying.as_ref().is_some_and(|(path, _)| *path == saved.path) {
+    if state.shown.snapshots.verifying.as_ref().is_some_and(|(path, _)| *path == saved.path) {
         return (glyphs.waiting, "verifying", theme.accent);
     }
     match &saved.metadata {

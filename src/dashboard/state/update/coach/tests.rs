@@ -4,9 +4,8 @@ use std::sync::Arc;
 
 use super::*;
 use crate::dashboard::state::dashboard_state::{DisplayStyle, SessionInfo};
-use crate::dashboard::state::message::Screen;
 use crate::dashboard::state::update::next_deadline;
-use crate::dashboard::state::{Keymap, Message, update};
+use crate::dashboard::state::{Keymap, Message, Screen, update};
 use crate::model::coach::CoachEvent;
 use crate::recording::RecordingEntry;
 use crate::testing::{healthy, sample_coach_view, solved_coach_view, test_time};
@@ -15,9 +14,9 @@ fn state(coach: Option<CoachView>) -> State {
     let look = DisplayStyle::default();
     let view = Arc::new(crate::model::ClusterView::empty(test_time()));
     let mut s = State::new(view, SessionInfo::default(), look, Keymap::default(), Duration::from_secs(1));
-    s.size = (120, 40);
+    s.display.size = (120, 40);
     update(&mut s, Message::Recorded(RecordingEntry::View(Arc::new(healthy(3)))));
-    s.timeline.clear();
+    s.shown.timeline.clear();
     if let Some(coach) = coach {
         update(&mut s, Message::Recorded(RecordingEntry::Coach(Box::new(coach))));
     }
@@ -31,7 +30,7 @@ fn press(s: &mut State, keys: &str) -> Vec<Effect> {
 fn refused(s: &mut State, key: &str) -> String {
     assert_eq!(press(s, key), [], "{key}");
     assert!(s.overlay.is_none(), "{key}");
-    s.toast.take().filter(|t| t.is_error).map(|t| t.text).unwrap_or_default()
+    s.toasts.current.take().filter(|t| t.is_error).map(|t| t.text).unwrap_or_default()
 }
 
 #[test]
@@ -51,7 +50,7 @@ fn disabled_keys_show_the_reason() {
     assert_eq!(refused(&mut s, "i"), "the scenario is over");
     // A dashboard that follows another one can read everything and change nothing.
     let mut s = state(Some(sample_coach_view()));
-    s.access.follower = true;
+    s.session.follower = true;
     for key in ["i", "A"] {
         assert_eq!(
             refused(&mut s, key),
@@ -97,13 +96,17 @@ fn lab_menu_runs_the_entry_that_was_selected() {
     now.choices.clear();
     update(&mut s, Message::Recorded(RecordingEntry::Coach(Box::new(now))));
     assert_eq!(press(&mut s, "enter"), []);
-    assert!(s.toast.as_ref().is_some_and(|t| t.text.contains("start m2 again")), "{:?}", s.toast);
+    assert!(
+        s.toasts.current.as_ref().is_some_and(|t| t.text.contains("start m2 again")),
+        "{:?}",
+        s.toasts.current
+    );
     let mut s = state(Some(CoachView { running_action: Some("starts m2".into()), ..sample_coach_view() }));
     assert_eq!(press(&mut s, "A enter"), []);
     assert!(
-        s.toast.as_ref().is_some_and(|t| t.text == "another action is running: starts m2"),
+        s.toasts.current.as_ref().is_some_and(|t| t.text == "another action is running: starts m2"),
         "{:?}",
-        s.toast
+        s.toasts.current
     );
     // After the end only a restart is possible. Without a scenario nothing is.
     let mut s = state(Some(solved_coach_view()));
@@ -126,7 +129,7 @@ fn each_scenario_step_is_in_the_timeline_once() {
     feed(acted);
     feed(solved_coach_view());
     feed(solved_coach_view());
-    let lines: Vec<_> = s.timeline.iter().map(|e| e.line.as_str()).collect();
+    let lines: Vec<_> = s.shown.timeline.iter().map(|e| e.line.as_str()).collect();
     assert_eq!(
         lines,
         [
@@ -140,17 +143,17 @@ fn each_scenario_step_is_in_the_timeline_once() {
     assert!(s.overlay.is_none() && s.screen == Screen::Overview, "it opens nothing by itself");
     assert!(last_message(&mut s).0.starts_with("lab: solved"));
     update(&mut s, Message::Recorded(RecordingEntry::Coach(Box::new(sample_coach_view()))));
-    assert!(s.timeline.back().unwrap().line.starts_with("lab: step 1"), "it was restarted");
+    assert!(s.shown.timeline.back().unwrap().line.starts_with("lab: step 1"), "it was restarted");
     let lost = CoachView { state: ScenarioState::Lost("m2's data is gone".into()), ..sample_coach_view() };
     update(&mut s, Message::Recorded(RecordingEntry::Coach(Box::new(lost))));
-    assert_eq!(s.timeline.back().unwrap().line, "lab: lost: m2's data is gone");
+    assert_eq!(s.shown.timeline.back().unwrap().line, "lab: lost: m2's data is gone");
     assert!(last_message(&mut s).1);
 }
 
 /// Lets all messages pass. Returns the text of the last one, and whether it is an error.
 fn last_message(s: &mut State) -> (String, bool) {
     let next = || {
-        let (toast, until) = s.toast.clone().zip(s.toast_deadline())?;
+        let (toast, until) = s.toasts.current.clone().zip(s.toasts.deadline())?;
         update(s, Message::Tick(until));
         Some((toast.text, toast.is_error))
     };
@@ -161,13 +164,13 @@ fn last_message(s: &mut State) -> (String, bool) {
 fn time_counts_only_while_the_user_can_act() {
     let deadline = |coach: CoachView| {
         let mut s = state(Some(coach));
-        s.toast = None;
+        s.toasts.current = None;
         next_deadline(&s)
     };
     let second = test_time().checked_add(Duration::from_secs(1)).ok();
     assert_eq!(deadline(sample_coach_view()), second);
     let mut listens = state(Some(sample_coach_view()));
-    (listens.toast, listens.access.follower) = (None, true);
+    (listens.toasts.current, listens.session.follower) = (None, true);
     assert_eq!(next_deadline(&listens), None, "a recording's clock is not this one");
     assert_eq!(deadline(solved_coach_view()), None);
     assert_eq!(deadline(CoachView { started_at: None, ..sample_coach_view() }), None);

@@ -6,9 +6,8 @@ use std::time::Duration;
 use super::*;
 use crate::dashboard::state::dashboard_state::{DisplayStyle, SessionInfo};
 use crate::dashboard::state::fleet::{Fleet, FleetAccess};
-use crate::dashboard::state::message::Screen;
 use crate::dashboard::state::overlay::Overlay;
-use crate::dashboard::state::{Key, Keymap, Message, update};
+use crate::dashboard::state::{Key, Keymap, Message, Screen, update};
 use crate::model::{ClusterView, MemberState};
 use crate::recording::RecordingEntry;
 use crate::testing::{cluster_without_findings, context, contexts, test_time, with_state};
@@ -103,7 +102,7 @@ fn filter_matches_names_verdicts_and_reasons() {
     // Without a match, Enter opens nothing.
     press(&mut s, "/ z z z enter");
     assert!(press(&mut s, "enter").is_empty());
-    assert!(s.toast.as_ref().unwrap().text.contains("nothing is selected"));
+    assert!(s.toasts.current.as_ref().unwrap().text.contains("nothing is selected"));
 }
 
 #[test]
@@ -111,7 +110,7 @@ fn context_with_a_config_error_shows_it_and_does_not_open() {
     let mut s =
         fleet(vec![ContextRow { context: "a".into(), summary: Err("cacert /x: no such file".into()) }]);
     assert!(press(&mut s, "enter").is_empty());
-    assert!(s.toast.as_ref().unwrap().text.contains("no such file"));
+    assert!(s.toasts.current.as_ref().unwrap().text.contains("no such file"));
 }
 
 #[test]
@@ -120,7 +119,7 @@ fn changes_are_disabled_in_the_fleet() {
     for key in "c d D s a L R o x H P v w p n 1 2 9 tab A i".split(' ') {
         assert!(press(&mut s, key).is_empty(), "{key}");
         assert!(s.overlay.is_none() && s.screen == Screen::Fleet, "{key}");
-        assert!(s.toast.take().is_some_and(|t| t.is_error), "{key} says why");
+        assert!(s.toasts.current.take().is_some_and(|t| t.is_error), "{key} says why");
     }
     assert_eq!(press(&mut s, "r")[0], Effect::PollNow);
     assert_eq!(press(&mut s, "-"), [Effect::SetInterval(Duration::from_secs(2))]);
@@ -141,17 +140,17 @@ fn key_to_the_fleet_shows_why_it_is_disabled() {
         (FleetAccess::NoContexts, "no contexts"),
         (FleetAccess::OneCluster, "selects this cluster"),
     ] {
-        s.fleet_access = way;
+        s.session.fleet_access = way;
         assert!(press(&mut s, "0").is_empty());
-        assert!(s.toast.as_ref().unwrap().text.contains(words), "{:?}", s.toast);
+        assert!(s.toasts.current.as_ref().unwrap().text.contains(words), "{:?}", s.toasts.current);
         // Esc does nothing.
         assert!(press(&mut s, "esc").is_empty());
     }
-    s.fleet_access = FleetAccess::Available;
+    s.session.fleet_access = FleetAccess::Available;
     assert_eq!(press(&mut s, "0"), [Effect::Fleet]);
     assert_eq!(press(&mut s, ": f l e e t enter"), [Effect::Fleet]);
     assert!(press(&mut s, "esc").is_empty(), "it was not opened from there");
-    s.fleet_access = FleetAccess::OpenedFromFleet;
+    s.session.fleet_access = FleetAccess::OpenedFromFleet;
     assert_eq!(press(&mut s, "esc"), [Effect::Fleet]);
     // Esc closes the filter first, then the screen, then the cluster.
     press(&mut s, "3 / x enter");
@@ -162,19 +161,19 @@ fn key_to_the_fleet_shows_why_it_is_disabled() {
 #[test]
 fn fleet_does_not_open_during_an_operation_or_a_recording() {
     let mut s = blank();
-    s.fleet_access = FleetAccess::OpenedFromFleet;
+    s.session.fleet_access = FleetAccess::OpenedFromFleet;
     s.recording = Some("/r".into());
     assert!(press(&mut s, "0 esc").is_empty());
-    assert!(s.toast.as_ref().unwrap().text.contains("stop the recording first"));
+    assert!(s.toasts.current.as_ref().unwrap().text.contains("stop the recording first"));
     s.recording = None;
     update(&mut s, Message::Recorded(RecordingEntry::View(Arc::new(cluster_without_findings(3)))));
     press(&mut s, "D");
     let Some(Overlay::Plan(dialog)) = s.overlay.take() else { panic!("no dialog") };
-    let clock = s.data_time;
+    let clock = s.shown.data_time;
     let operation = crate::ops::operation::Operation::new(dialog.plan.clone(), clock);
     update(&mut s, Message::Recorded(RecordingEntry::Started(Box::new(operation))));
     assert!(press(&mut s, "0 esc").is_empty());
-    assert!(s.toast.as_ref().unwrap().text.contains("an operation runs"));
+    assert!(s.toasts.current.as_ref().unwrap().text.contains("an operation runs"));
 }
 
 #[test]

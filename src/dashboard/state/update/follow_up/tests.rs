@@ -7,8 +7,7 @@ use jiff::SignedDuration;
 
 use super::super::operation::tests::confirmed;
 use super::super::tests::press;
-use crate::dashboard::state::message::Screen;
-use crate::dashboard::state::{Effect, Message, State, update};
+use crate::dashboard::state::{Effect, Message, Screen, State, update};
 use crate::model::{Alarm, AlarmKind, Bytes, ClusterView, MemberState, Severity};
 use crate::ops::OperationEvent;
 use crate::ops::journal::OperationOutcome;
@@ -39,18 +38,18 @@ fn full() -> ClusterView {
 
 #[test]
 fn result_stays_until_it_was_read_or_a_member_fails() {
-    let is_visible = |s: &State| s.operations.on_screen(Screen::Overview).is_some();
+    let is_visible = |s: &State| s.shown.operations.on_screen(Screen::Overview).is_some();
     for is_outage in [false, true] {
         let mut s = confirmed();
         end(&mut s);
         poll(&mut s, 2, healthy(3));
-        assert!(is_visible(&s) && s.operations.on_screen(Screen::Raft).is_none());
+        assert!(is_visible(&s) && s.shown.operations.on_screen(Screen::Raft).is_none());
         if is_outage {
             poll(&mut s, 3, with_state(healthy(3), 1, MemberState::Refused, "nothing listens"));
         } else {
             press(&mut s, "esc");
         }
-        assert!(!is_visible(&s) && s.operations.operation.is_some(), "screen 5 still shows it");
+        assert!(!is_visible(&s) && s.shown.operations.operation.is_some(), "screen 5 still shows it");
     }
 }
 
@@ -58,22 +57,25 @@ fn result_stays_until_it_was_read_or_a_member_fails() {
 fn alarm_that_returns_after_a_recovery_is_reported_with_its_cause() {
     let mut s = confirmed();
     poll(&mut s, 1, full());
-    assert!(s.operations.follow_up.recovery_plan.is_none(), "an operation runs");
+    assert!(s.shown.operations.follow_up.recovery_plan.is_none(), "an operation runs");
     let plan = defrag_plan(&full(), &PlanRequest::RecoverNoSpace { folder: None, keep: 1_000 });
-    let operation = Operation::new(plan, s.data_time);
+    let operation = Operation::new(plan, s.shown.data_time);
     update(&mut s, Message::Recorded(RecordingEntry::Started(Box::new(operation))));
     end(&mut s);
     // The next view is older than the end.
     poll(&mut s, 1, full());
-    assert_eq!(s.operations.follow_up.alarm_returned_after, None);
+    assert_eq!(s.shown.operations.follow_up.alarm_returned_after, None);
     poll(&mut s, 2, healthy(3));
     poll(&mut s, 4, full());
-    let finding = &s.findings[0];
+    let finding = &s.shown.findings[0];
     assert_eq!(finding.line, "NOSPACE returned after 3 s: 15 MiB are in use, the quota is 16 MiB");
     assert_eq!(finding.next, "delete keys, or raise --quota-backend-bytes; then recover again");
-    assert!(s.operations.on_screen(Screen::Overview).is_none(), "the success is not on screen any more");
-    assert!(s.operations.follow_up.recovery_plan.is_some());
-    let events = || s.timeline.iter().filter(|e| e.line.starts_with("NOSPACE returned"));
+    assert!(
+        s.shown.operations.on_screen(Screen::Overview).is_none(),
+        "the success is not on screen any more"
+    );
+    assert!(s.shown.operations.follow_up.recovery_plan.is_some());
+    let events = || s.shown.timeline.iter().filter(|e| e.line.starts_with("NOSPACE returned"));
     assert_eq!(events().map(|e| e.severity).collect::<Vec<_>>(), [Severity::Critical]);
 }
 
@@ -82,7 +84,7 @@ fn clock_change_does_not_change_the_time_since_a_recovery() {
     for hours in [2, -2] {
         let mut s = confirmed();
         let plan = defrag_plan(&full(), &PlanRequest::RecoverNoSpace { folder: None, keep: 1_000 });
-        let operation = Operation::new(plan, s.data_time);
+        let operation = Operation::new(plan, s.shown.data_time);
         update(&mut s, Message::Recorded(RecordingEntry::Started(Box::new(operation))));
         end(&mut s);
         poll(&mut s, 2, healthy(3));
@@ -91,7 +93,11 @@ fn clock_change_does_not_change_the_time_since_a_recovery() {
         let mut view = full();
         view.at = view.at.checked_add(by).unwrap();
         poll(&mut s, 4, view);
-        assert_eq!(s.operations.follow_up.alarm_returned_after, Some(Duration::from_secs(4)), "{hours}");
+        assert_eq!(
+            s.shown.operations.follow_up.alarm_returned_after,
+            Some(Duration::from_secs(4)),
+            "{hours}"
+        );
     }
 }
 
@@ -99,8 +105,8 @@ fn clock_change_does_not_change_the_time_since_a_recovery() {
 fn only_a_long_operation_notifies() {
     for (seconds, is_notified) in [(3, false), (11, true)] {
         let mut s = confirmed();
-        s.notifies = true;
-        let later = s.data_time.checked_add(Duration::from_secs(seconds)).unwrap();
+        s.display.notifies = true;
+        let later = s.shown.data_time.checked_add(Duration::from_secs(seconds)).unwrap();
         update(&mut s, Message::Tick(later));
         let effects = end(&mut s);
         assert_eq!(effects.iter().any(|e| matches!(e, Effect::Notify(_))), is_notified, "{effects:?}");

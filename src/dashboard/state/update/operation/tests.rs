@@ -20,7 +20,7 @@ use crate::testing::healthy;
 #[test]
 fn plan_does_not_change_while_its_dialog_is_open() {
     let mut s = state_with(healthy(3));
-    s.access.name = "prod".into();
+    s.session.name = "prod".into();
     press(&mut s, "j d");
     let planned = |s: &State| match &s.overlay {
         Some(Overlay::Plan(d)) => d.plan.clone(),
@@ -38,9 +38,9 @@ fn plan_does_not_change_while_its_dialog_is_open() {
     // There is a warning (no known snapshot), so the user must type m2.
     press(&mut s, "tab enter");
     assert!(
-        s.toast.as_ref().is_some_and(|t| t.is_error && t.text.contains("type m2 first")),
+        s.toasts.current.as_ref().is_some_and(|t| t.is_error && t.text.contains("type m2 first")),
         "{:?}",
-        s.toast
+        s.toasts.current
     );
     press(&mut s, "shift-tab m 2 tab");
     let effects = press(&mut s, "enter");
@@ -53,7 +53,7 @@ fn plan_does_not_change_while_its_dialog_is_open() {
 #[test]
 fn changed_options_make_a_new_plan_from_the_same_view() {
     let mut s = state_with(healthy(3));
-    s.access.name = "prod".into();
+    s.session.name = "prod".into();
     press(&mut s, "c shift-tab shift-tab backspace backspace backspace backspace 5 0 0");
     let plan = match &s.overlay {
         Some(Overlay::Plan(d)) => d.plan.clone(),
@@ -76,11 +76,11 @@ fn changed_options_make_a_new_plan_from_the_same_view() {
 #[test]
 fn only_a_pasted_number_changes_how_many_revisions_are_kept() {
     let mut s = state_with(healthy(3));
-    s.access.name = "prod".into();
+    s.session.name = "prod".into();
     press(&mut s, "c shift-tab shift-tab ctrl-u");
     for (text, keep) in [("10k", ""), ("prod-eu1", ""), ("1,500\n", "1500")] {
         update(&mut s, Message::Paste(text.into()));
-        let Some(Overlay::Plan(dialog)) = &s.overlay else { panic!("no dialog: {:?}", s.toast) };
+        let Some(Overlay::Plan(dialog)) = &s.overlay else { panic!("no dialog: {:?}", s.toasts.current) };
         assert_eq!(dialog.keep.as_ref().unwrap().value(), keep, "{text}");
     }
 }
@@ -91,7 +91,7 @@ fn recovery_can_skip_its_snapshot() {
     let mut view = healthy(3);
     view.alarms = vec![Alarm { member: view.members[0].id.unwrap(), kind: AlarmKind::NoSpace }];
     let mut s = state_with(view);
-    s.snapshot_folder.free_space = Some(Ok(FolderSpace { free: Bytes(1 << 20) }));
+    s.shown.snapshots.free_space = Some(Ok(FolderSpace { free: Bytes(1 << 20) }));
     let planned = |s: &State| match &s.overlay {
         Some(Overlay::Plan(d)) => {
             (d.plan.steps[0].title.clone(), d.plan.blocking_checks().map(str::to_owned).collect())
@@ -114,15 +114,19 @@ fn quit_during_an_operation_asks_and_interrupted_operation_is_shown() {
     use crate::ops::operation_history::{OperationHistory, PastOperation, PastStep};
     use crate::ops::plan::{CheckResult, DefragOptions, PlanRequest, PreflightCheck, StepAction};
     let mut s = state_with(healthy(3));
-    s.access.name = "prod".into();
+    s.session.name = "prod".into();
     press(&mut s, "D");
     let Some(Overlay::Plan(dialog)) = s.overlay.take() else { panic!("no dialog") };
-    let operation = Operation::new(dialog.plan.clone(), s.data_time);
+    let operation = Operation::new(dialog.plan.clone(), s.shown.data_time);
     update(&mut s, Message::Recorded(RecordingEntry::Started(Box::new(operation))));
     assert!(press(&mut s, "q").is_empty() && matches!(s.overlay, Some(Overlay::ConfirmQuit)), "it asks");
     assert!(press(&mut s, "q").is_empty() && s.overlay.is_none(), "the same key again stays");
     press(&mut s, "D");
-    assert!(s.toast.as_ref().is_some_and(|t| t.text.contains("one at a time")), "{:?}", s.toast);
+    assert!(
+        s.toasts.current.as_ref().is_some_and(|t| t.text.contains("one at a time")),
+        "{:?}",
+        s.toasts.current
+    );
     press(&mut s, "q");
     assert_eq!(press(&mut s, "x"), [Effect::StopOperation]);
     let effects = update(
@@ -139,7 +143,7 @@ fn quit_during_an_operation_asks_and_interrupted_operation_is_shown() {
     let mut s = state_with(healthy(3));
     let step = |i: usize, end| PastStep {
         title: format!("defragment m{}", i + 1),
-        action: Some(StepAction::Defragment { member: s.view.members[i].id.unwrap() }),
+        action: Some(StepAction::Defragment { member: s.shown.view.members[i].id.unwrap() }),
         is_started: true,
         end,
     };
@@ -156,36 +160,40 @@ fn quit_during_an_operation_asks_and_interrupted_operation_is_shown() {
             ..OperationHistory::default()
         }))),
     );
-    let finding = s.findings.iter().find(|f| f.key.rule == "interrupted").unwrap();
+    let finding = s.shown.findings.iter().find(|f| f.key.rule == "interrupted").unwrap();
     assert!(finding.line.contains("was interrupted in step 2 of 2, defragment m2"), "{}", finding.line);
     update(&mut s, Message::Recorded(RecordingEntry::View(Arc::new(healthy(3)))));
-    assert!(s.findings.iter().any(|f| f.key.rule == "interrupted"), "it stays until the next operation");
+    assert!(
+        s.shown.findings.iter().any(|f| f.key.rule == "interrupted"),
+        "it stays until the next operation"
+    );
     // The key opens the remaining steps and names the operation that it resumes.
     press(&mut s, "o");
-    let Some(Overlay::Plan(dialog)) = s.overlay.take() else { panic!("no dialog: {:?}", s.toast) };
+    let Some(Overlay::Plan(dialog)) = s.overlay.take() else { panic!("no dialog: {:?}", s.toasts.current) };
     let titles: Vec<_> = dialog.plan.steps.iter().map(|s| s.title.as_str()).collect();
     assert_eq!((titles, dialog.plan.continues.is_some()), (vec!["defragment m2"], true));
     assert!(!dialog.plan.checks.iter().any(|c| c.line.contains("started on")));
     // Clusters with the same id share a journal, so another cluster name gives a warning.
-    s.operations.history.operations[0].cluster_name = "staging".into();
-    s.access.name = "prod".into();
+    s.shown.operations.history.operations[0].cluster_name = "staging".into();
+    s.session.name = "prod".into();
     press(&mut s, "o");
-    let Some(Overlay::Plan(dialog)) = s.overlay.take() else { panic!("no dialog: {:?}", s.toast) };
+    let Some(Overlay::Plan(dialog)) = s.overlay.take() else { panic!("no dialog: {:?}", s.toasts.current) };
     let warns = |c: &PreflightCheck| {
         c.result == CheckResult::Warn && c.line.contains("started on staging, this is prod")
     };
     assert!(dialog.plan.checks.iter().any(warns), "{:?}", dialog.plan.checks);
     // Another process holds the lock, so the operation still runs and cannot be resumed.
-    let running = OperationHistory { lock_holder: Some("process 7".into()), ..s.operations.history.clone() };
+    let running =
+        OperationHistory { lock_holder: Some("process 7".into()), ..s.shown.operations.history.clone() };
     update(&mut s, Message::Recorded(RecordingEntry::Journal(Box::new(running))));
-    assert!(s.findings.iter().all(|f| f.key.rule != "interrupted"), "{:?}", s.findings);
-    assert_eq!(s.operations.elsewhere().unwrap().title, "Rolling defragmentation of prod");
+    assert!(s.shown.findings.iter().all(|f| f.key.rule != "interrupted"), "{:?}", s.shown.findings);
+    assert_eq!(s.shown.operations.elsewhere().unwrap().title, "Rolling defragmentation of prod");
 }
 
 /// A healthy cluster `prod` with a rolling defragmentation that was just confirmed.
 pub(in crate::dashboard::state::update) fn confirmed() -> State {
     let mut s = state_with(healthy(3));
-    s.access.name = "prod".into();
+    s.session.name = "prod".into();
     let effects = press(&mut s, "D p r o d tab enter");
     assert!(matches!(effects[..], [Effect::Start(..)]), "{effects:?}");
     s
@@ -207,7 +215,7 @@ fn quit_right_after_confirmation_asks_first() {
         assert!(press(&mut s, keys).is_empty(), "{keys} drops the plan");
         assert!(matches!(s.overlay, Some(Overlay::ConfirmQuit)), "{keys} asks");
         assert!(press(&mut s, "w").is_empty());
-        let operation = s.operations.operation.clone().unwrap();
+        let operation = s.shown.operations.operation.clone().unwrap();
         update(&mut s, Message::Recorded(RecordingEntry::Started(Box::new(operation))));
         assert_eq!(ended(&mut s), [Effect::Quit], "{keys}: it leaves when that has ended, as it was told");
     }
@@ -218,30 +226,30 @@ fn quit_right_after_confirmation_asks_first() {
         &mut s,
         Message::Recorded(RecordingEntry::Refused("the cluster lock is held by another etcdtop".into())),
     );
-    assert!(s.operations.operation.is_none() && s.toast.as_ref().is_some_and(|t| t.is_error));
+    assert!(s.shown.operations.operation.is_none() && s.toasts.current.as_ref().is_some_and(|t| t.is_error));
     assert_eq!(press(&mut s, "q"), [Effect::Quit], "a refused plan does not delay the exit");
 }
 
 #[test]
 fn clock_change_is_an_event_and_does_not_lengthen_a_step() {
     let mut s = confirmed();
-    let started = crate::ops::OperationEvent::StepStarted { step: 0, at: s.data_time };
+    let started = crate::ops::OperationEvent::StepStarted { step: 0, at: s.shown.data_time };
     update(&mut s, Message::Recorded(RecordingEntry::Operation(started)));
     let by = jiff::SignedDuration::from_hours(1);
-    let now = s.data_time.checked_add(by).unwrap();
+    let now = s.shown.data_time.checked_add(by).unwrap();
     update(&mut s, Message::Tick(now));
     update(&mut s, Message::ClockSet(by));
-    let (_, _, since) = s.operations.running().and_then(|o| o.current()).unwrap();
+    let (_, _, since) = s.shown.operations.running().and_then(|o| o.current()).unwrap();
     assert_eq!(since, now);
-    let before = s.view.members[1].since;
+    let before = s.shown.view.members[1].since;
     let mut view = healthy(3);
     view.at = now;
     update(&mut s, Message::Recorded(RecordingEntry::View(Arc::new(view))));
-    assert_eq!(s.view.members[1].since, before.checked_add(by).unwrap(), "and no state longer");
+    assert_eq!(s.shown.view.members[1].since, before.checked_add(by).unwrap(), "and no state longer");
     assert!(
-        s.timeline.iter().any(|e| e.line == "the clock of this host was set 1 h ahead"),
+        s.shown.timeline.iter().any(|e| e.line == "the clock of this host was set 1 h ahead"),
         "{:?}",
-        s.timeline
+        s.shown.timeline
     );
 }
 
@@ -264,7 +272,7 @@ fn any_other_key_cancels_a_chosen_quit() {
 fn held_enter_does_not_start_a_plan() {
     for keys in ["c tab", "c tab tab tab", "D tab", "D p r o d", "s tab", "d m 2"] {
         let mut s = state_with(healthy(3));
-        s.access.name = "prod".into();
+        s.session.name = "prod".into();
         press(&mut s, "j");
         press(&mut s, keys);
         for _ in 0..20 {
@@ -281,7 +289,7 @@ fn wait(s: &mut State, ms: u64) {
 /// The name of a cluster, and the keys that type it. Its letters are keys of the dashboard.
 fn with_name(name: &str) -> (State, String) {
     let mut s = state_with(healthy(3));
-    s.access.name = name.into();
+    s.session.name = name.into();
     (s, name.chars().map(String::from).collect::<Vec<_>>().join(" "))
 }
 
@@ -313,7 +321,11 @@ fn enter_after_the_name_selects_start_and_a_second_enter_starts() {
         assert_eq!(press(&mut s, "enter"), []);
         wait(&mut s, 40);
     }
-    assert!(s.toast.as_ref().is_some_and(|t| t.text.contains("release enter")), "{:?}", s.toast);
+    assert!(
+        s.toasts.current.as_ref().is_some_and(|t| t.text.contains("release enter")),
+        "{:?}",
+        s.toasts.current
+    );
     wait(&mut s, 600);
     assert!(matches!(press(&mut s, "enter")[..], [Effect::Start(..)]));
 }
@@ -324,9 +336,9 @@ fn enter_without_the_complete_name_keeps_the_dialog_open_and_gives_the_reason() 
         let (mut s, _) = with_name("prod");
         assert_eq!(press(&mut s, &format!("D {keys}")), []);
         assert!(matches!(s.overlay, Some(Overlay::Plan(_))), "{keys}");
-        assert_eq!(s.toast.as_ref().map(|t| t.text.as_str()), Some(reason));
+        assert_eq!(s.toasts.current.as_ref().map(|t| t.text.as_str()), Some(reason));
         press(&mut s, "esc");
-        assert_eq!(s.toast.as_ref().map(|t| t.text.as_str()), Some(CANCELLED));
+        assert_eq!(s.toasts.current.as_ref().map(|t| t.text.as_str()), Some(CANCELLED));
     }
 }
 
@@ -338,7 +350,7 @@ fn blocked_plan_gives_a_short_reason_and_takes_no_name() {
     press(&mut s, &format!("D {name}"));
     let Some(Overlay::Plan(dialog)) = &s.overlay else { panic!("{:?}", s.overlay) };
     assert_eq!(dialog.blocked_reason().as_deref(), Some("blocked: m2 is hung"));
-    assert_eq!(s.toast.as_ref().map(|t| t.text.as_str()), Some("blocked: m2 is hung"));
+    assert_eq!(s.toasts.current.as_ref().map(|t| t.text.as_str()), Some("blocked: m2 is hung"));
 }
 
 #[test]
@@ -350,7 +362,7 @@ fn compaction_proposes_a_number_that_removes_revisions() {
         for key in ["c", "R"] {
             let mut s = state_with(view.clone());
             press(&mut s, key);
-            let Some(Overlay::Plan(dialog)) = &s.overlay else { panic!("{:?}", s.toast) };
+            let Some(Overlay::Plan(dialog)) = &s.overlay else { panic!("{:?}", s.toasts.current) };
             let proposed = dialog.keep.as_ref().map(|k| k.value().to_owned());
             assert_eq!(proposed, Some(keep.to_string()), "{key}, compacted to {compacted}");
         }
@@ -360,7 +372,7 @@ fn compaction_proposes_a_number_that_removes_revisions() {
     view.compact_revision = Some(crate::model::Revision(1_284_951));
     let mut s = state_with(view);
     press(&mut s, "c shift-tab shift-tab 0 0");
-    let Some(Overlay::Plan(dialog)) = &s.overlay else { panic!("{:?}", s.toast) };
+    let Some(Overlay::Plan(dialog)) = &s.overlay else { panic!("{:?}", s.toasts.current) };
     assert_eq!(dialog.blocked_reason().as_deref(), Some("there are only 72 revisions: keep fewer"));
 }
 
@@ -387,8 +399,8 @@ fn hash_check_has_a_plan_and_is_refused_in_read_only_mode() {
         "{effects:?}"
     );
     assert_eq!(press(&mut s, "x"), [Effect::StopOperation]);
-    s.operations.operation = None;
-    s.access.read_only = Some("--read-only".into());
+    s.shown.operations.operation = None;
+    s.session.read_only = Some("--read-only".into());
     press(&mut s, "H");
-    assert!(s.overlay.is_none() && s.toast.as_ref().is_some_and(|t| t.text.contains("read-only")));
+    assert!(s.overlay.is_none() && s.toasts.current.as_ref().is_some_and(|t| t.text.contains("read-only")));
 }

@@ -16,7 +16,7 @@ fn state() -> State {
     let look = crate::dashboard::state::dashboard_state::DisplayStyle::default();
     let view = Arc::new(healthy(3));
     let mut s = State::new(view, SessionInfo::default(), look, Keymap::default(), Duration::from_secs(1));
-    s.size = (120, 40);
+    s.display.size = (120, 40);
     update(
         &mut s,
         Message::Recorded(RecordingEntry::Listed(Ok(listing()), Ok(FolderSpace { free: Bytes(1 << 40) }))),
@@ -41,7 +41,7 @@ fn removed(effects: &[Effect]) -> Option<usize> {
 fn selection_stays_on_the_file_when_rows_move() {
     let mut s = state();
     press(&mut s, "6 j");
-    let chosen = s.snapshot_folder.saved()[1].path.clone();
+    let chosen = s.shown.snapshots.saved()[1].path.clone();
     assert_eq!(s.selected_snapshot().map(|saved| &saved.path), Some(&chosen));
     let mut grown = listing();
     let mut new = grown.snapshots[0].clone();
@@ -63,7 +63,7 @@ fn late_result_does_not_reopen_a_closed_snapshot() {
     press(&mut s, "esc");
     assert_eq!(s.screen, Screen::Snapshots, "the first esc closes the file alone");
     update(&mut s, Message::Inspected(path, Err("late".into())));
-    assert!(s.snapshot_folder.opened.is_none());
+    assert!(s.opened_snapshot.is_none());
     press(&mut s, "esc");
     assert_eq!(s.screen, Screen::Overview);
 }
@@ -75,17 +75,17 @@ fn one_snapshot_is_verified_at_a_time_and_only_verified_ones_are_trusted() {
     let effects = press(&mut s, "6 G v");
     assert!(matches!(effects.last(), Some(Effect::Snapshots(SnapshotTask::Verify(_)))), "{effects:?}");
     assert_eq!(press(&mut s, "v"), []);
-    let never = s.snapshot_folder.saved()[3].clone();
-    assert!(!s.snapshot_folder.is_verified(&never));
+    let never = s.shown.snapshots.saved()[3].clone();
+    assert!(!s.shown.snapshots.is_verified(&never));
     update(&mut s, Message::Recorded(RecordingEntry::Verified(never.path.clone(), Vec::new())));
-    assert!(s.snapshot_folder.is_verified(&never) && s.snapshot_folder.verifying.is_none());
+    assert!(s.shown.snapshots.is_verified(&never) && s.shown.snapshots.verifying.is_none());
     // The file was replaced by another one.
     let other = SavedSnapshot { size: Bytes(1), ..never };
-    assert!(!s.snapshot_folder.is_verified(&other));
-    let newest = s.snapshot_folder.saved()[0].clone();
+    assert!(!s.shown.snapshots.is_verified(&other));
+    let newest = s.shown.snapshots.saved()[0].clone();
     update(&mut s, Message::Recorded(RecordingEntry::Verified(newest.path.clone(), vec!["trailer".into()])));
     assert!(
-        newest.is_verified() && !s.snapshot_folder.is_verified(&newest),
+        newest.is_verified() && !s.shown.snapshots.is_verified(&newest),
         "what was found now outweighs what was found then"
     );
 }
@@ -107,7 +107,7 @@ fn prune_needs_explicit_confirmation() {
     assert_eq!(removed(&press(&mut s, "enter")), None);
     s.is_paste = false;
     assert_eq!(removed(&press(&mut s, "enter")), Some(1));
-    s.access.read_only = Some("--read-only".into());
+    s.session.read_only = Some("--read-only".into());
     press(&mut s, "P");
     assert!(s.overlay.is_none(), "read-only removes nothing");
 }
@@ -140,14 +140,18 @@ fn prune_touches_only_the_cluster_on_screen() {
 #[test]
 fn snapshot_of_another_cluster_with_the_same_id_is_not_counted_and_stops_prune() {
     let mut s = state();
-    let id = s.view.cluster_id.unwrap();
+    let id = s.shown.view.cluster_id.unwrap();
     let mut mixed = listing();
     mixed.snapshots[0].is_of_other_cluster = true;
     update(&mut s, Message::Recorded(RecordingEntry::Listed(Ok(mixed), Err("full".into()))));
-    assert_eq!(s.snapshot_folder.newest(id).map(|s| &s.path), Some(&listing().snapshots[1].path));
+    assert_eq!(s.shown.snapshots.newest(id).map(|s| &s.path), Some(&listing().snapshots[1].path));
     let effects = press(&mut s, "6 P tab backspace 1 tab tab backspace 0 tab backspace 0 tab enter");
     assert_eq!(removed(&effects), None);
-    assert!(s.toast.as_ref().is_some_and(|t| t.text.contains("the same id")), "{:?}", s.toast);
+    assert!(
+        s.toasts.current.as_ref().is_some_and(|t| t.text.contains("the same id")),
+        "{:?}",
+        s.toasts.current
+    );
 }
 
 #[test]
@@ -170,7 +174,7 @@ fn prune_removes_only_files_that_were_listed_when_the_dialog_opened() {
 fn snapshot_found_damaged_does_not_count_as_newest() {
     let mut s = state();
     press(&mut s, "6");
-    let newest = s.snapshot_folder.saved()[0].path.clone();
+    let newest = s.shown.snapshots.saved()[0].path.clone();
     update(
         &mut s,
         Message::Recorded(RecordingEntry::Verified(newest.clone(), vec!["trailer: another".into()])),
@@ -188,7 +192,7 @@ fn snapshot_found_damaged_does_not_count_as_newest() {
 fn keys_apply_to_the_open_snapshot() {
     let mut s = state();
     press(&mut s, "6 j enter / b e f o r e enter");
-    let open = s.snapshot_folder.saved()[1].path.clone();
+    let open = s.shown.snapshots.saved()[1].path.clone();
     assert_eq!(press(&mut s, "v"), [Effect::Snapshots(SnapshotTask::Verify(open.clone()))]);
     assert_eq!(press(&mut s, "y"), [Effect::Copy(open.display().to_string())]);
 }

@@ -62,15 +62,17 @@ fn round_up(n: u64) -> u64 {
 
 pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, part: &[&MemberView]) {
     let inner = canvas.section(area, "RAFT LOG");
-    let members = &state.view.members;
+    let members = &state.shown.view.members;
     let indices = || members.iter().filter_map(|m| m.status.as_ref());
-    let Some(head) = state.view.leader_index().or_else(|| indices().map(|s| s.raft_index).max()) else {
+    let Some(head) = state.shown.view.leader_index().or_else(|| indices().map(|s| s.raft_index).max()) else {
         canvas.text(inner, 1, "no index yet", canvas.theme.muted);
         return;
     };
     let rate = |m: &MemberView| {
-        m.id.and_then(|id| state.history.ring(id)?.rate(RATE, |s| s.raft_index.map(|i| i128::from(i.0))))
-            .filter(|_| m.state.is_responding())
+        m.id.and_then(|id| {
+            state.shown.history.ring(id)?.rate(RATE, |s| s.raft_index.map(|i| i128::from(i.0)))
+        })
+        .filter(|_| m.state.is_responding())
     };
     let fastest = members.iter().filter_map(rate).fold(0.0, f64::max);
     let behind = indices().map(|s| s.raft_applied_index.behind(head)).max().unwrap_or(0);

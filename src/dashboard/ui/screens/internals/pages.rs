@@ -35,7 +35,8 @@ pub fn draw(
 ) {
     let inner = canvas.section(area, "PAGES");
     let lead = lead(state);
-    let legend = format!("{}   {}", bar::legend(canvas.glyphs), bar::describe_quota(&state.view.members));
+    let legend =
+        format!("{}   {}", bar::legend(canvas.glyphs), bar::describe_quota(&state.shown.view.members));
     canvas.text(row(area, 0), lead, &legend, canvas.theme.muted);
     if !note.is_empty() {
         canvas.right(row(area, 0), &format!(" {note} "), canvas.theme.accent);
@@ -80,7 +81,7 @@ pub fn draw(
 }
 
 fn events(state: &State, m: &MemberView) -> Vec<PageEvent> {
-    m.id.map(|id| pages::member_events(&state.history, id)).unwrap_or_default()
+    m.id.map(|id| pages::member_events(&state.shown.history, id)).unwrap_or_default()
 }
 
 /// Both numbers have a unit, because the units may differ.
@@ -101,7 +102,8 @@ const MIN_VISIBLE_TIME: Duration = Duration::from_secs(30);
 
 /// The most important event for a member with a single row.
 fn most_important(state: &State, m: &MemberView, events: &[PageEvent]) -> Option<(Vec<String>, StyleOf)> {
-    let fresh = |e: &PageEvent| state.display_time.duration_since(e.to).unsigned_abs() < MIN_VISIBLE_TIME;
+    let fresh =
+        |e: &PageEvent| state.shown.display_time.duration_since(e.to).unsigned_abs() < MIN_VISIBLE_TIME;
     let notable = |e: &&PageEvent| matches!(e.change, PageChange::Freed | PageChange::Rewritten) && fresh(e);
     match events.iter().rev().find(notable).filter(|_| m.state.is_responding()) {
         Some(event) => Some(line(state, event)),

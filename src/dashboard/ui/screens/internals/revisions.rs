@@ -19,9 +19,10 @@ const GRAPHIC: u16 = 4;
 
 pub fn preferred_height(state: &State, columns: u16) -> u16 {
     // The height depends on the words only.
-    let theme = Theme::new(state.style.theme, state.style.colors);
-    let glyphs = Glyphs::new(state.style.symbols);
-    let lines = state.revisions().map_or(1, |line| sentences(state, line, columns, &theme, &glyphs).len());
+    let theme = Theme::new(state.display.style.theme, state.display.style.colors);
+    let glyphs = Glyphs::new(state.display.style.symbols);
+    let lines =
+        state.shown.revisions().map_or(1, |line| sentences(state, line, columns, &theme, &glyphs).len());
     GRAPHIC + to_u16(lines)
 }
 
@@ -30,7 +31,7 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     let keys = [ActionId::Down, ActionId::Up].map(|id| state.keymap.first(id)).join(" ");
     let note = format!("{keys} move {} ", canvas.glyphs.points_up);
     canvas.right(row(area, 0), &note, canvas.theme.muted);
-    let Some(line) = state.revisions() else {
+    let Some(line) = state.shown.revisions() else {
         canvas.text(inner, 1, "no revision yet", canvas.theme.muted);
         return;
     };
@@ -99,7 +100,7 @@ fn marks(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, line: Revisio
         let beside = if x + 1 < area.width { x + 1 } else { x.saturating_sub(1) };
         canvas.text(area, beside, letter, style);
     };
-    if let Some(watcher) = state.coach.as_ref().and_then(|c| c.watcher.as_ref()) {
+    if let Some(watcher) = state.shown.coach.as_ref().and_then(|c| c.watcher.as_ref()) {
         put(Revision(watcher.next_revision), "W", if watcher.paused { theme.warning } else { theme.ok });
     }
     put(state.mark.unwrap_or(line.current_revision), "", theme.key);
@@ -117,8 +118,8 @@ fn sentences(
     let mut say = |text: String, style: Style| {
         said.extend(wrap(&text, columns.saturating_sub(3)).into_iter().map(|l| (l, style)));
     };
-    if state.view.outage() == Some(Outage::Unreachable) {
-        let last = state.view.members.iter().filter_map(|m| m.status_at).max();
+    if state.shown.view.outage() == Some(Outage::Unreachable) {
+        let last = state.shown.view.members.iter().filter_map(|m| m.status_at).max();
         let when =
             last.map_or_else(String::new, |at| format!(" as of {}", state.format_time(at, "%H:%M:%S")));
         say(format!("no member responds: the values are{when}"), theme.warning);
@@ -134,7 +135,7 @@ fn sentences(
     };
     say(format!("{mark} {}: a watcher from there {watcher}{unless}", format_revision(r)), style);
     say(format!("a read at {mark} {read}{unless}"), style);
-    if let Some(watcher) = state.coach.as_ref().and_then(|c| c.watcher.as_ref()) {
+    if let Some(watcher) = state.shown.coach.as_ref().and_then(|c| c.watcher.as_ref()) {
         let style = if watcher.cancelled_at.is_some() { theme.warning } else { theme.text };
         say(of_the_lab(watcher, line), style);
     }
@@ -192,7 +193,7 @@ fn zones_in_words(state: &State, line: RevisionRange) -> String {
 
 /// How long ago a revision was written, in steps that change rarely.
 fn written(state: &State, r: Revision) -> Option<String> {
-    let (old, exact) = state.history.age_of(r)?;
+    let (old, exact) = state.shown.history.age_of(r)?;
     let old = if old < Duration::from_secs(60) { "a minute".to_owned() } else { age(old) };
     Some(match (exact, old.as_str()) {
         (true, "a minute") => "within the last minute".to_owned(),

@@ -48,7 +48,7 @@ fn lists(state: &State, parent: &KeyGroup) -> Vec<TopList> {
         let rows = keys_below(parent, &report.groups, |counts| report.format_rate(counts.writes()));
         lists.push(TopList { title: "MOST WRITTEN KEYS", unit: "writes/s", rows });
     }
-    if let Some(sizes) = &state.keys.data.sizes {
+    if let Some(sizes) = &state.shown.keys.sizes {
         // The user has asked for the sizes, so this list also gets a place on a small terminal.
         let rows = keys_below(parent, &sizes.largest, ToString::to_string);
         lists.insert(lists.len().min(1), TopList { title: "LARGEST KEYS", unit: "live", rows });

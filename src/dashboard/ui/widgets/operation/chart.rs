@@ -151,7 +151,7 @@ fn fill(
 
 /// The sizes that the member reported. The response to the defragmentation is newer than the next poll.
 fn db_sizes(state: &State, id: MemberId, step: &StepProgress, start: Timestamp) -> Vec<(Timestamp, f64)> {
-    let samples = state.history.ring(id).into_iter().flat_map(|ring| ring.since(start));
+    let samples = state.shown.history.ring(id).into_iter().flat_map(|ring| ring.since(start));
     let mut points: Vec<_> = samples.filter_map(|s| Some((s.at, s.db_size?.as_f64()))).collect();
     if let (true, Some((_, to)), Some(after)) = (step.is_ended(), step.span, step.after)
         && let Ok(at) = start.checked_add(to)
@@ -169,7 +169,7 @@ fn writes(
     axis: &TimeAxis,
     [start, now]: [Timestamp; 2],
 ) {
-    let points = revisions(&state.history, start.checked_sub(TIME_BEFORE).unwrap_or(start));
+    let points = revisions(&state.shown.history, start.checked_sub(TIME_BEFORE).unwrap_or(start));
     let before: Vec<_> = points
         .iter()
         .filter(|(at, _)| *at <= start && start.duration_since(*at).unsigned_abs() <= TIME_BEFORE)
@@ -183,7 +183,7 @@ fn writes(
     axis.cut_after(&mut values, now);
     let newest = newest(&values);
     // The chart ends with the operation, and stays on screen.
-    let name = match state.operations.running() {
+    let name = match state.shown.operations.running() {
         Some(_) => "now",
         None if area.width < 100 => "last",
         None => "at the end",

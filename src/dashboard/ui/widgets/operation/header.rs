@@ -26,13 +26,13 @@ const MAX_ROWS: usize = 4;
 
 /// 0 without an operation.
 pub fn height(state: &State, columns: u16) -> u16 {
-    let operation = state.operations.on_screen(state.screen);
+    let operation = state.shown.operations.on_screen(state.screen);
     operation.map_or(0, |o| to_u16(OperationText::new(state, o, columns).lines.len()))
 }
 
 /// Returns the number of used rows.
 pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) -> u16 {
-    let Some(operation) = state.operations.on_screen(state.screen) else { return 0 };
+    let Some(operation) = state.shown.operations.on_screen(state.screen) else { return 0 };
     let used = draw_summary(state, canvas, area, operation);
     if !operation.is_running() {
         let keys = Rect { width: area.width.saturating_sub(1), ..row(area, 1) };
@@ -86,7 +86,7 @@ struct OperationText {
 impl OperationText {
     fn new(state: &State, operation: &Operation, columns: u16) -> Self {
         let name = short_title(operation);
-        let progress = OperationProgress::new(state, operation);
+        let progress = OperationProgress::new(&state.shown, operation);
         let right = match &operation.end {
             Some((_, at)) => format!("finished {}", state.format_time(*at, "%H:%M:%S")),
             // A recording cannot be stopped.
@@ -147,7 +147,7 @@ fn stop_point(operation: &Operation) -> String {
 
 /// Such as `member 2 of 3, about 3 s left`.
 fn position(state: &State, operation: &Operation, progress: &OperationProgress) -> String {
-    if state.operations.is_starting {
+    if state.shown.operations.is_starting {
         return "starting: checking for other operations".into();
     }
     let is_rolling = operation.steps.iter().all(|(s, _)| s.action.is_rolling());
@@ -177,7 +177,7 @@ fn detail(state: &State, operation: &Operation, progress: &OperationProgress) ->
             return "checking the quorum".into();
         }
         (Some((step, StepState::Running(_))), _) if !step.action.is_rolling() => {
-            let since = operation.current().map_or(Duration::ZERO, |(_, _, at)| state.time_since(at));
+            let since = operation.current().map_or(Duration::ZERO, |(_, _, at)| state.shown.time_since(at));
             let known = if operation.progress == Progress::Unknown {
                 age(since)
             } else {
@@ -210,7 +210,7 @@ fn result(state: &State, end: &OperationOutcome, progress: &OperationProgress) -
     }
     if progress.steps.iter().any(|s| s.is_done() && matches!(s.action, StepAction::Delete { .. })) {
         let key = |id| state.keymap.first(id);
-        parts.push(if state.view.alarm_member_ids(AlarmKind::NoSpace).next().is_some() {
+        parts.push(if state.shown.view.alarm_member_ids(AlarmKind::NoSpace).next().is_some() {
             format!("to free the space: {} recover", key(ActionId::Recover))
         } else {
             format!(
@@ -230,7 +230,7 @@ fn result(state: &State, end: &OperationOutcome, progress: &OperationProgress) -
     if tests_writes && *end == OperationOutcome::Done {
         parts.push("writes work".into());
     } else if let Some((silence, member)) = progress.longest_silence() {
-        let name = state.view.name_of(member);
+        let name = state.shown.view.name_of(member);
         parts.push(format!("longest time without response {} ({name})", latency(silence)));
     }
     parts

@@ -12,7 +12,7 @@ use crate::ops::restart::{Instruction, InstructionKind};
 
 /// Always the newest one: a paused display must not show an instruction that was withdrawn.
 pub(super) fn current(state: &State) -> Option<&Instruction> {
-    state.live_state().operations.running()?.instruction.as_ref()
+    state.newest().operations.running()?.instruction.as_ref()
 }
 
 pub(super) const fn style(instruction: &Instruction, theme: &Theme) -> Style {
@@ -26,17 +26,18 @@ pub(super) const fn style(instruction: &Instruction, theme: &Theme) -> Style {
 pub fn heading(state: &State) -> String {
     current(state).map_or_else(
         || "START THE NEW MEMBER".into(),
-        |i| format!("ON THE HOST OF {}", state.view.name_of(i.member)),
+        |i| format!("ON THE HOST OF {}", state.shown.view.name_of(i.member)),
     )
 }
 
 /// Empty once the learner has started, because it must keep its data then.
 pub(super) fn pending(state: &State) -> &[String] {
     if current(state).is_some_and(|instruction| instruction.kind.needs_user()) {
-        return state.live_state().operations.running().map_or(&[], |operation| &operation.plan.instructions);
+        return state.newest().operations.running().map_or(&[], |operation| &operation.plan.instructions);
     }
-    let is_started = state.view.members.iter().any(|m| m.listed && m.learner && has_started(m));
-    let waiting = state.operations.running().filter(|operation| operation.has_new_learner() && !is_started);
+    let is_started = state.shown.view.members.iter().any(|m| m.listed && m.learner && has_started(m));
+    let waiting =
+        state.shown.operations.running().filter(|operation| operation.has_new_learner() && !is_started);
     waiting.map_or(&[], |operation| &operation.plan.instructions)
 }
 

@@ -3,9 +3,8 @@
 use ratatui::layout::Rect;
 
 use super::instructions;
-use crate::dashboard::state::State;
-use crate::dashboard::state::message::Screen;
 use crate::dashboard::state::operation_progress::{OperationProgress, StepProgress};
+use crate::dashboard::state::{Screen, State};
 use crate::dashboard::ui::canvas::{StyledText, ThemedBuffer, row, to_u16, width, wrap_to};
 use crate::dashboard::ui::widgets::bar::DbSizeBar;
 use crate::dashboard::ui::widgets::table::{Column, Table, TableRow};
@@ -98,7 +97,7 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, progress: 
 
 impl Cell<'_> {
     fn member(&self) -> Option<&MemberView> {
-        self.state.view.member(self.row.step.action.member()?)
+        self.state.shown.view.member(self.row.step.action.member()?)
     }
 }
 
@@ -189,7 +188,7 @@ pub fn draw_condition(
         }
         return to_u16(lines.len());
     }
-    let name = |action: &StepAction| action.member().map(|id| state.view.name_of(id));
+    let name = |action: &StepAction| action.member().map(|id| state.shown.view.name_of(id));
     let mut pending = operation.steps.iter().filter(|(_, s)| *s == StepState::Pending);
     let current =
         operation.steps.iter().find(|(_, s)| matches!(s, StepState::Running(_) | StepState::Settling(..)));

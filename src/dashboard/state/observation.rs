@@ -1,0 +1,140 @@
+//! Everything that the dashboard knows about a cluster at one time.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use jiff::{SignedDuration, Timestamp};
+
+use super::keys::KeyData;
+use super::operations::OperationsState;
+use super::snapshot_folder::SnapshotFolder;
+use crate::diagnose::FlapFilter;
+use crate::model::coach::CoachView;
+use crate::model::event::EventKind;
+use crate::model::finding::FindingKey;
+use crate::model::hashes::HashCheck;
+use crate::model::revisions::RevisionRange;
+use crate::model::units::{age, time_between};
+use crate::model::verdict::assess_cluster;
+use crate::model::{ClusterView, Event, Finding, MemberId, MemberView, Severity, Verdict};
+use crate::poll::history::ClusterHistory;
+
+/// The poll intervals for `+` and `-`, in milliseconds.
+const INTERVALS: [u64; 8] = [250, 500, 1_000, 2_000, 5_000, 10_000, 30_000, 60_000];
+
+/// Every value that a poll, an event or the clock changes belongs here. To show another time, the dashboard replaces the whole struct.
+#[derive(Clone, Debug)]
+pub struct Observation {
+    pub view: Arc<ClusterView>,
+    pub verdict: Verdict,
+    /// The worst finding comes first.
+    pub findings: Vec<Finding>,
+    pub findings_since: BTreeMap<FindingKey, Timestamp>,
+    /// A finding stays here for a minute, so that one that comes and goes gives only one event.
+    pub recent_findings: BTreeMap<FindingKey, (Timestamp, Finding)>,
+    pub flap_filter: FlapFilter,
+    /// The first member reaches its quota after this time. It is `None` without a reliable forecast.
+    pub time_to_quota: Option<Duration>,
+    pub hashes: Option<HashCheck>,
+    pub history: ClusterHistory,
+    pub timeline: VecDeque<Event>,
+    /// These round trips ignore small changes, so that their cells are not redrawn every second.
+    pub pings: BTreeMap<MemberId, Duration>,
+    pub interval: Duration,
+    pub operations: OperationsState,
+    pub snapshots: SnapshotFolder,
+    pub keys: KeyData,
+    pub coach: Option<Box<CoachView>>,
+    /// Ages on screen are computed with this time.
+    pub display_time: Timestamp,
+    /// New events get this time. In a replay, it is the time of the recording.
+    pub data_time: Timestamp,
+    /// The host's clock was set ahead by this much since the start. It is negative if the clock was set back.
+    pub clock_ahead: SignedDuration,
+}
+
+impl Observation {
+    pub(super) fn new(view: Arc<ClusterView>, interval: Duration) -> Self {
+        Self {
+            verdict: assess_cluster(&view, &[]),
+            findings: Vec::new(),
+            findings_since: BTreeMap::new(),
+            recent_findings: BTreeMap::new(),
+            flap_filter: FlapFilter::default(),
+            time_to_quota: None,
+            hashes: None,
+            history: ClusterHistory::default(),
+            timeline: VecDeque::new(),
+            pings: BTreeMap::new(),
+            interval,
+            operations: OperationsState::default(),
+            snapshots: SnapshotFolder::default(),
+            keys: KeyData::default(),
+            coach: None,
+            display_time: view.at,
+            data_time: view.at,
+            clock_ahead: SignedDuration::ZERO,
+            view,
+        }
+    }
+
+    /// Adds an event of etcdtop itself to the timeline.
+    pub(super) fn add_event(&mut self, severity: Severity, kind: EventKind, line: String) {
+        self.timeline.push_back(Event { at: self.data_time, severity, kind, member: None, line });
+    }
+
+    /// Returns the next poll interval for `+` or `-`, or `None` at the end of the range.
+    pub(super) fn next_interval(&self, is_faster: bool) -> Option<Duration> {
+        let mut intervals = INTERVALS.map(Duration::from_millis).into_iter();
+        if is_faster {
+            intervals.rfind(|i| *i < self.interval)
+        } else {
+            intervals.find(|i| *i > self.interval)
+        }
+    }
+
+    /// Formats the poll interval, such as `500 ms` or `10 s`.
+    pub fn format_interval(&self) -> String {
+        let ms = self.interval.as_millis();
+        if ms < 1_000 { format!("{ms} ms") } else { age(self.interval) }
+    }
+
+    /// Returns the age of `at` as the screen shows it.
+    pub fn time_since(&self, at: Timestamp) -> Duration {
+        time_between(at, self.display_time)
+    }
+
+    /// The round trip on screen for a member.
+    pub fn ping(&self, m: &MemberView) -> Option<Duration> {
+        let latency = m.latency?;
+        Some(m.id.and_then(|id| self.pings.get(&id).copied()).unwrap_or(latency))
+    }
+
+    /// Converts a time of this observation to the clock of recordings, which does not change when the host's clock is set.
+    pub fn recorded_time(&self, at: Timestamp) -> Timestamp {
+        at.checked_sub(self.clock_ahead).unwrap_or(at)
+    }
+
+    /// The timeline, newest first, with times on the clock of recordings.
+    pub(super) fn recorded_events(&self) -> impl Iterator<Item = (Timestamp, &Event)> {
+        self.timeline.iter().rev().scan(self.clock_ahead, |ahead, event| {
+            let at = event.at.checked_sub(*ahead).unwrap_or(event.at);
+            if let EventKind::Clock(by) = event.kind {
+                *ahead = ahead.saturating_sub(by);
+            }
+            Some((at, event))
+        })
+    }
+
+    /// Returns `None` until a member has reported its revision.
+    pub fn revisions(&self) -> Option<RevisionRange> {
+        // A compact revision of 0 is known too: nothing was compacted.
+        let from_metrics =
+            || self.view.members.iter().filter_map(|m| m.metrics.as_ref()?.compact_revision).max();
+        Some(RevisionRange {
+            compact_revision: self.view.compact_revision.or_else(from_metrics),
+            current_revision: self.view.revision?,
+        })
+    }
+}

@@ -1,0 +1,72 @@
+//! The screens. A new one needs a variant and an arm here, and a file and an arm in `ui/screens.rs`.
+
+use strum::VariantArray;
+
+use super::list::{ListId, SortColumn};
+
+/// The variants are in the order of help and tabs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, VariantArray, strum::IntoStaticStr)]
+#[strum(serialize_all = "snake_case")]
+pub enum Screen {
+    Fleet,
+    Overview,
+    Member,
+    Storage,
+    Raft,
+    Operations,
+    Snapshots,
+    Timeline,
+    Keys,
+    Internals,
+}
+
+/// These are the screens of one cluster: all but the fleet.
+pub const SCREENS: &[Screen] = Screen::VARIANTS.split_at(1).1;
+
+impl Screen {
+    /// Returns the default keys that open the screen, its line in the help, and its text in the footer of other screens.
+    pub(super) const fn binding(self) -> (&'static [&'static str], &'static str, Option<&'static str>) {
+        match self {
+            Self::Fleet => (&["0"], "all contexts, worst first", None),
+            Self::Overview => (&["1"], "members, storage, alarms, charts", None),
+            Self::Member => (&["2"], "details of the selected member", None),
+            Self::Storage => (&["3"], "sizes, quota, growth, revisions", None),
+            Self::Raft => (&["4"], "term, index, lag, round trips", None),
+            Self::Operations => (&["5"], "running and past operations", Some("all steps")),
+            Self::Snapshots => (&["6"], "the snapshot folder and its contents", None),
+            Self::Timeline => (&["7"], "events since the start", None),
+            Self::Keys => (&["8"], "what fills etcd, and who writes", Some("keys")),
+            Self::Internals => (&["9"], "revisions, pages and log of etcd", None),
+        }
+    }
+
+    /// Returns the list that the keys for selecting, filtering and sorting act on.
+    pub const fn list(self) -> ListId {
+        match self {
+            Self::Operations => ListId::Operations,
+            Self::Snapshots => ListId::Snapshots,
+            Self::Timeline => ListId::Events,
+            Self::Keys => ListId::Keys,
+            Self::Fleet => ListId::Contexts,
+            Self::Overview | Self::Member | Self::Storage | Self::Raft | Self::Internals => ListId::Members,
+        }
+    }
+
+    /// Returns the columns in the order in which `S` selects them.
+    pub const fn sort_columns(self) -> &'static [SortColumn] {
+        use SortColumn::{
+            Fsync, InUse, Keys, Lag, Live, Name, Outcome, Ping, Quota, Reclaimable, Revision, Size, State,
+            Writes, WrittenBytes,
+        };
+        match self {
+            Self::Overview => &[State, Ping, Lag, Fsync, InUse, Size, Quota, Name],
+            Self::Storage => &[InUse, Size, Reclaimable, Quota, Name],
+            Self::Raft => &[State, Lag],
+            Self::Operations => &[Outcome, Name],
+            Self::Snapshots => &[Revision, Size, Name],
+            Self::Keys => &[Writes, WrittenBytes, Keys, Live, Size, Name],
+            Self::Fleet => &[Name, Quota, Size],
+            Self::Member | Self::Timeline | Self::Internals => &[],
+        }
+    }
+}
