@@ -15,10 +15,6 @@ pub mod recent;
 pub mod recorder;
 
 #[cfg(test)]
-mod anonymiser_tests;
-#[cfg(test)]
-mod fields_tests;
-#[cfg(test)]
 mod tests;
 
 pub use anonymiser::Anonymiser;

@@ -1,5 +1,8 @@
 //! Reads recordings that are complete, incomplete, damaged, hostile, or of other versions.
 
+mod anonymiser;
+mod fields;
+
 use std::sync::Arc;
 
 use jiff::Timestamp;

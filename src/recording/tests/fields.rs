@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use super::anonymiser::{FILES, PEOPLE, SUMS, WORDS};
+use crate::recording::anonymiser::{FILES, PEOPLE, SUMS, WORDS};
 
 /// Names, addresses, ids, paths and keys in these texts are replaced. Variants of an enum are listed by their own names.
 const SEARCHED: &[&str] = &[

@@ -4,11 +4,7 @@ use std::sync::Arc;
 
 use jiff::Timestamp;
 
-use super::encoder::Encoder;
-use super::frame::{RecordHeader, kind};
-use super::reader::INCOMPLETE;
-use super::tests::{open, read};
-use super::{Anonymiser, RecordingEntry, RecordingMeta};
+use super::{open, read};
 use crate::model::hashes::{HashCheck, MemberHash};
 use crate::model::{MemberId, Revision};
 use crate::ops::journal::{OperationOutcome, StepOutcome, StepStats};
@@ -17,6 +13,10 @@ use crate::ops::operation::{Operation, StepState};
 use crate::ops::operation_history::{OperationHistory, PastOperation, PastStep};
 use crate::ops::plan::{Step, StepAction, VerifyLevel};
 use crate::ops::{OperationEvent, PlanRequest};
+use crate::recording::encoder::Encoder;
+use crate::recording::frame::{RecordHeader, kind};
+use crate::recording::reader::INCOMPLETE;
+use crate::recording::{Anonymiser, RecordingEntry, RecordingMeta};
 use crate::snapshot::SnapshotStatus;
 use crate::testing::{defrag_plan, delete_request, sample_recording, test_time};
 
@@ -278,11 +278,11 @@ fn anonymised_recording_has_no_names_of_other_clusters() {
 #[test]
 fn members_are_found_in_titles_of_plans() {
     for step in crate::testing::running_defrag().plan.steps {
-        let members = super::names::members_in_title(&step.title);
+        let members = crate::recording::names::members_in_title(&step.title);
         assert_eq!(members.is_empty(), step.action.member().is_none(), "{}", step.title);
         assert!(members.iter().all(|m| m.starts_with('m') && m.len() == 2), "{}: {members:?}", step.title);
     }
-    assert_eq!(super::names::members_in_title("compare m1, m3, m2"), ["m1", "m3", "m2"]);
+    assert_eq!(crate::recording::names::members_in_title("compare m1, m3, m2"), ["m1", "m3", "m2"]);
 }
 
 #[test]
