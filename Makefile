@@ -2,7 +2,7 @@
 SHELL := /bin/bash
 CARGO ?= cargo
 # The minimum Rust version. It must match rust-version in Cargo.toml.
-RUST_NEEDED := 1.88
+RUST_NEEDED := 1.89
 
 # The build folder of cargo.
 TARGET := $(or $(CARGO_TARGET_DIR),target)

@@ -9,7 +9,6 @@ mod contexts;
 mod environment;
 mod error;
 mod file;
-mod host;
 mod layers;
 mod load;
 mod setting_table;
@@ -21,8 +20,6 @@ mod variables;
 pub use contexts::{FleetContext, FleetContexts, load_contexts, reject_cluster_flags};
 pub use environment::{env, snapshot_dir, state_folder};
 pub use error::ConfigError;
-pub(crate) use host::{EtcdFlags, env_file, is_trusted_user, parse_args, yaml_pairs};
-pub use host::{HostFiles, manifest_flags};
 pub use layers::{Flags, Inputs};
 pub use load::{config_path, load, load_without_cluster};
 pub use setting_table::{SETTINGS, Setting};
@@ -31,3 +28,5 @@ pub use settings::{
 };
 pub use values::{parse_duration, parse_positive_duration, parse_size};
 pub use variables::check_variables;
+
+pub use crate::host::HostFiles;

@@ -15,7 +15,6 @@ mod fill_data;
 pub mod load;
 mod network;
 pub mod observations;
-pub(crate) mod process;
 pub mod scenario;
 pub mod scenarios;
 mod scratch;
@@ -28,11 +27,9 @@ pub use cluster::{LabCluster, LabClusterOptions, LabMember, free_ports};
 pub use error::LabError;
 pub use fill_data::fill_for_maintenance;
 pub use load::{Load, LoadKind};
-pub use process::member_main;
 pub use scratch::{LabProcess, cleanup_main, running, snapshot_folder, state_folder, temp_dir};
 
-/// The hidden first argument for starting a member that stops with etcdtop.
-pub const MEMBER_ARGUMENT: &str = "__lab-member";
+pub use crate::host::child::{MEMBER_ARGUMENT, member_main};
 
 /// The hidden first argument for the process that removes the lab's folder.
 pub const CLEANUP_ARGUMENT: &str = "__lab-janitor";

@@ -8,6 +8,7 @@ pub mod dashboard;
 pub mod diagnose;
 pub mod etcd;
 pub mod glossary;
+pub mod host;
 pub mod keys;
 pub mod kubernetes;
 pub mod lab;

@@ -24,6 +24,7 @@ pub mod perf;
 pub mod plan;
 pub mod planner;
 pub mod restart;
+pub(crate) mod restore;
 pub mod run_options;
 pub mod save_snapshot;
 mod snapshot_writer;

@@ -3,7 +3,6 @@
 
 mod bbolt;
 mod damage;
-pub mod data_folder;
 mod defrag_estimate;
 pub mod direct_io;
 mod file;
@@ -33,7 +32,7 @@ pub use find_key::{KeySearchResult, find_key};
 pub use folder::{
     FileStamp, FolderListing, SavedSnapshot, last_drill, list, newest, read_snapshot, warn_of_lower_revision,
 };
-pub use free_space::{FolderSpace, MIN_FREE_SPACE, check_folder, is_in_memory};
+pub use free_space::{FolderSpace, MIN_FREE_SPACE, RESTORE_WAL_SIZE, check_folder, is_in_memory};
 pub use hash::{KvDigest, kv_digest};
 pub use identity::{mark_other_clusters, mark_shared_ids};
 pub use inspect::{BucketStats, KeyStats, PageStats, PrefixStats, SnapshotContents, inspect};
@@ -44,7 +43,8 @@ pub use metadata::{DRILL_FAILED, MetadataMember, SnapshotMetadata, check_trailer
 pub use page_map::{PageMap, PageMapSlot};
 pub use partial_file::{MIN_PARTIAL_FILE_AGE, remove_partial_file};
 pub use restore::{
-    Platform, RestoreCommand, RestoreOptions, RestorePlan, RestoreStep, restore_plan, restored_members,
+    Platform, RestoreCommand, RestoreOptions, RestorePlan, RestoreStep, UnknownMembersError, restore_plan,
+    restored_members,
 };
 pub use retention::{PruneDecision, PruneResult, RetentionPolicy, apply_retention, prune};
 pub use verify::{FastVerifyReport, SnapshotStatus, VerifyDepth, VerifyReport, verify_fast, verify_file};

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use super::file::ConfigFile;
-use super::host::HostFiles;
 use super::setting_table::{SETTINGS, Setting};
 use super::settings::Origin;
+use crate::host::HostFiles;
 
 /// The flags as text, by setting name.
 pub type Flags = BTreeMap<&'static str, String>;

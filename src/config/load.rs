@@ -73,9 +73,10 @@ pub(super) fn read_file(inputs: &Inputs<'_>) -> Result<Option<ConfigFile>, Confi
 pub(super) fn resolve(mut layers: Layers<'_>) -> Result<Settings, ConfigError> {
     let mut warnings: Vec<_> = layers.choose_target()?.into_iter().collect();
     if layers.find("endpoints").is_none() && layers.find("discovery_srv").is_none() {
-        let found = layers.inputs.host.find();
-        warnings.extend(found.unusable);
-        layers.host = found.values;
+        let found = layers.inputs.host.client_access();
+        let origin = Origin::Host { what: found.label, path: found.path };
+        warnings.extend(found.warnings);
+        layers.host = found.values.into_iter().map(|(name, text)| (name, (text, origin.clone()))).collect();
     }
     SettingsReader { layers, rows: Vec::new() }.read_all(warnings)
 }

@@ -12,7 +12,8 @@ use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 
 use super::reader::{KeysError, MemberReader};
-use crate::config::{HostFiles, Settings, snapshot_dir};
+use crate::config::{Settings, snapshot_dir};
+use crate::host::HostFiles;
 use crate::model::Bytes;
 use crate::model::keys::{KeyGroup, KeySizes};
 use crate::model::text::printable;

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use super::error::LabError;
-use super::process::clean_command;
+use crate::host::child::clean_command;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Binaries {

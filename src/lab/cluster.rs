@@ -16,9 +16,9 @@ use tokio::time::{Instant, sleep};
 use super::binaries::Binaries;
 use super::certs::{CertAuthority, LabTls};
 use super::error::LabError;
-use super::process;
 use super::scratch::ScratchFolder;
 use crate::etcd::{ConnectionOptions, Dialer, EtcdError, TlsFiles};
+use crate::host::child;
 use crate::model::{Bytes, Endpoint};
 
 #[derive(Clone, Debug, Default)]
@@ -164,7 +164,7 @@ impl LabCluster {
 
     /// A command for etcdctl or etcdutl. The process stops with etcdtop.
     pub(super) fn command(&self, program: &Path) -> Command {
-        let mut command = process::child_command(self.launcher.as_deref(), program);
+        let mut command = child::child_command(self.launcher.as_deref(), program);
         command.env("ETCDCTL_API", "3");
         command
     }
@@ -230,7 +230,7 @@ impl LabCluster {
         let Some(member) = self.members.get_mut(index) else { return Ok(()) };
         let log = File::options().create(true).append(true).open(member.log_path());
         let log = log.map_err(LabError::host("cannot open a member's log"))?;
-        let mut command = process::child_command(
+        let mut command = child::child_command(
             self.launcher.as_deref(),
             member.etcd.as_ref().unwrap_or(&self.binaries.etcd),
         );
@@ -238,8 +238,7 @@ impl LabCluster {
         std::os::unix::process::CommandExt::process_group(&mut command, 0);
         let errors = log.try_clone().map_err(LabError::host("cannot open a member's log"))?;
         command.args(&member.args).stdin(Stdio::null()).stdout(log).stderr(errors);
-        let child =
-            process::spawn(command).map_err(LabError::host(format!("cannot start {}", member.name)))?;
+        let child = child::spawn(command).map_err(LabError::host(format!("cannot start {}", member.name)))?;
         member.child = Some(child);
         Ok(())
     }
@@ -330,7 +329,7 @@ impl LabMember {
 
     /// False also if the process exited by itself.
     fn is_running(&self) -> bool {
-        self.child.as_ref().is_some_and(|child| !process::has_exited(child))
+        self.child.as_ref().is_some_and(|child| !child::has_exited(child))
     }
 
     /// `None` if it does not run.

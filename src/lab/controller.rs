@@ -18,10 +18,10 @@ use super::error::{ActionResult, LabError};
 use super::fill_data::{self, WAIT_TIMEOUT, retry};
 use super::load::{Load, LoadKind, permit};
 use super::network::LabNetwork;
-use super::process;
 use super::scenario::{ProxyMode, ScenarioCluster};
 use super::write_probe::WriteProbes;
 use crate::etcd::Connection;
+use crate::host::child;
 use crate::model::{AlarmKind, Endpoint, MemberId, MemberStatus};
 
 /// Dropping it stops the whole lab.
@@ -147,7 +147,7 @@ impl LabController {
             command.arg(format!("--cacert={}", ca.display()));
         }
         command.args(args);
-        Ok(process::run(command).await?)
+        Ok(child::run(command).await?)
     }
 
     /// The hex id of a member from `etcdctl member list`.

@@ -10,14 +10,15 @@ use tokio::task::spawn_blocking;
 use super::binaries::{Binaries, TESTED_VERSIONS};
 use super::cluster::{LabCluster, LabClusterOptions, LabMember};
 use super::error::LabError;
-use super::{process, scratch};
+use super::scratch;
 use crate::etcd::Connection;
+use crate::host::child;
 use crate::model::known_defects::minor_release;
 use crate::model::text::printable;
 use crate::model::{Bytes, Revision};
 use crate::snapshot::{
-    KvDigest, Snapshot, SnapshotStatus, check_folder, compact_revision, is_in_memory, kv_digest,
-    needed_release,
+    KvDigest, RESTORE_WAL_SIZE, Snapshot, SnapshotStatus, check_folder, compact_revision, is_in_memory,
+    kv_digest, needed_release,
 };
 
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
@@ -32,8 +33,6 @@ pub struct DrillReport {
 
 /// How long the restored etcd may need to respond.
 const READY_TIMEOUT: Duration = Duration::from_secs(120);
-/// etcdutl and etcd each create a WAL segment of 64 MB.
-pub(crate) const WAL_SIZE: Bytes = Bytes(128 << 20);
 
 /// Restores a snapshot into a temporary folder, starts etcd on loopback, compares revision and keys with the file,
 /// and removes everything. Only this process can connect to that etcd. `launcher` is this program, see `process`.
@@ -54,13 +53,13 @@ pub async fn drill(
     let read = spawn_blocking(move || ExpectedContents::from_snapshot(&read, newest)).await;
     let expected = read.map_err(|e| LabError::Host(format!("internal error: {e}")))??;
     let restore = async |member: &LabMember| {
-        let mut command = process::child_command(launcher.as_deref(), &etcdutl);
+        let mut command = child::child_command(launcher.as_deref(), &etcdutl);
         command.args(["snapshot", "restore"]).arg(snapshot.path());
         command.args(member.restore_flags());
         if snapshot.trailer().is_none() {
             command.arg("--skip-hash-check=true");
         }
-        process::run(command).await.map(drop)
+        child::run(command).await.map(drop)
     };
     let options = LabClusterOptions {
         members: 1,
@@ -165,7 +164,7 @@ fn check_space(folder: &Path, size: Bytes) -> Result<(), LabError> {
         let meminfo = std::fs::read_to_string("/proc/meminfo").unwrap_or_default();
         found.free = found.free.min(available_memory(&meminfo).unwrap_or_default());
     }
-    let needed = Bytes(size.0.saturating_add(WAL_SIZE.0));
+    let needed = Bytes(size.0.saturating_add(RESTORE_WAL_SIZE.0));
     found.check(folder, needed, "the drill").map_err(no_space)
 }
 

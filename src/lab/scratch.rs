@@ -14,7 +14,7 @@ use rustix::fs::{Mode, OFlags};
 use tempfile::TempDir;
 
 use super::CLEANUP_ARGUMENT;
-use super::process::clean_command;
+use crate::host::child::clean_command;
 use crate::snapshot::is_in_memory;
 
 const PREFIX: &str = "etcdtop-lab-";

@@ -1,10 +1,5 @@
 //! Reads disk, memory, flags and log of the members that run on this host. Nothing is read until a caller asks for it.
 
-mod log;
-mod process;
-mod search;
-mod values;
-
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -12,12 +7,10 @@ use std::time::Duration;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
+use crate::host::{HostProcess, SoughtMember, ValueReader, find_processes, log_warnings};
 use crate::model::host::TIMED_OUT;
 use crate::model::host::{HostValue, MemberHost};
 use crate::model::{ClusterView, Endpoint, MemberId};
-use process::HostProcess;
-use search::{SoughtMember, find_processes};
-use values::ValueReader;
 
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -55,7 +48,7 @@ impl HostPoller {
         };
         self.replace(readings, with_log);
         if with_log && !processes.is_empty() {
-            let read_logs = move |(): &mut ()| processes.iter().map(|p| (p.pid, log::warnings(p))).collect();
+            let read_logs = move |(): &mut ()| processes.iter().map(|p| (p.pid, log_warnings(p))).collect();
             let logs: HashMap<_, _> = self.log_reader.run(READ_TIMEOUT, read_logs).await.unwrap_or_default();
             self.update(|host| host.log_warnings = logs.get(&host.pid).cloned().unwrap_or(Err(TIMED_OUT)));
         }

@@ -7,8 +7,9 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
-use crate::config::{HostFiles, Origin, Settings, state_folder};
+use crate::config::{Origin, Settings, state_folder};
 use crate::etcd::ListedMember;
+use crate::host::HostFiles;
 use crate::model::{ClusterView, Endpoint};
 
 /// In the folder of etcdtop's state.

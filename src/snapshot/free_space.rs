@@ -11,6 +11,8 @@ use crate::model::Bytes;
 /// Snapshots and restore drills leave so much space free. An etcd on the same disk needs it for its next WAL segment (64 MB) and for
 /// its database, and exits when it cannot write.
 pub const MIN_FREE_SPACE: Bytes = Bytes(256 << 20);
+/// A restore needs this space besides the database, because etcdutl and etcd each create a WAL segment of 64 MB.
+pub const RESTORE_WAL_SIZE: Bytes = Bytes(128 << 20);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FolderSpace {

@@ -10,6 +10,7 @@ use std::path::Path;
 use itertools::Itertools;
 use serde::Serialize;
 
+use super::inspect::SnapshotContents;
 use super::metadata::SnapshotMetadata;
 use crate::model::Revision;
 use crate::model::known_defects::minor_release;
@@ -28,6 +29,28 @@ pub enum Platform {
     /// Has its objects below `/kubernetes.io/` and `/openshift.io/`.
     OpenShift,
 }
+
+impl Platform {
+    pub fn from_contents(contents: &SnapshotContents) -> Self {
+        // The API server always stores keys with one of these prefixes.
+        let has = |prefix| contents.prefixes.iter().any(|p| p.prefix == prefix);
+        if contents.is_openshift {
+            Self::OpenShift
+        } else if has("addons.k3s.cattle.io") {
+            Self::K3s
+        } else if has("namespaces") {
+            Self::Kubernetes
+        } else {
+            Self::Other
+        }
+    }
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "the members are unknown, because the snapshot has no metadata file: use --initial-cluster m1=https://10.0.0.1:2380,..."
+)]
+pub struct UnknownMembersError;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RestoreOptions<'a> {
@@ -81,7 +104,7 @@ pub fn restore_plan(
     file: &Path,
     metadata: Option<&SnapshotMetadata>,
     options: &RestoreOptions<'_>,
-) -> Result<RestorePlan, String> {
+) -> Result<RestorePlan, UnknownMembersError> {
     let members = restored_members(metadata, &options.members)?;
     let revision = if options.platform == Platform::Other {
         // The revision of an empty store is 1.
@@ -302,7 +325,7 @@ fn skipped_members(metadata: Option<&SnapshotMetadata>, options: &RestoreOptions
 pub fn restored_members(
     metadata: Option<&SnapshotMetadata>,
     named: &[(String, String)],
-) -> Result<Vec<(String, Vec<String>)>, String> {
+) -> Result<Vec<(String, Vec<String>)>, UnknownMembersError> {
     let mut members = Vec::new();
     if named.is_empty() {
         let listed = metadata.map(|s| s.members.as_slice()).unwrap_or_default();
@@ -316,7 +339,7 @@ pub fn restored_members(
         }
     }
     if members.is_empty() {
-        return Err("the members are unknown, because the snapshot has no metadata file: use --initial-cluster m1=https://10.0.0.1:2380,...".into());
+        return Err(UnknownMembersError);
     }
     Ok(members)
 }
@@ -372,7 +395,7 @@ mod tests {
     #[test]
     fn plan_without_members_names_the_flag() {
         let error = restore_plan(Path::new("/x.db"), None, &options_for(Platform::Other)).unwrap_err();
-        assert!(error.contains("--initial-cluster"), "{error}");
+        assert!(error.to_string().contains("--initial-cluster"), "{error}");
     }
 
     #[test]

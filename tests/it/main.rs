@@ -24,6 +24,7 @@ mod fleet;
 mod follow;
 mod get;
 mod headless;
+mod host_settings;
 mod hostile;
 mod included_recording;
 mod indirect_endpoints;

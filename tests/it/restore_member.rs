@@ -1,6 +1,7 @@
 //! `etcdtop snapshot restore`, with real etcdutl and etcd. The tests play the kubelet.
 
 mod interrupted;
+mod manifests;
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{MetadataExt, PermissionsExt, chown, symlink};
@@ -185,7 +186,8 @@ async fn static_pods_are_restored_despite_kills() {
     retry(&cluster, &["put", NAMESPACE, "later"]);
     let [etcd, api_server] = ["manifests/etcd.yaml", "manifests/kube-apiserver.yaml"].map(|m| host.path(m));
     fs::write(&etcd, POD.replace("HOST_PATH", data.to_str().unwrap())).unwrap();
-    fs::write(&api_server, "- --encryption-provider-config=/etc/keys.yaml").unwrap();
+    fs::write(&api_server, "spec: {containers: [args: [--encryption-provider-config=/etc/keys.yaml]]}")
+        .unwrap();
     let members = format!("--initial-cluster=m1={}", cluster.members()[0].peer_url);
     let flags = format!("{members} --static-pods --confirm=m1");
     host.expect(&members, 3, "etcd is a static pod");

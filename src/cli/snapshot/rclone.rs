@@ -13,7 +13,7 @@ use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::io::AsyncReadExt;
 use tokio::process::{Child, ChildStdout, Command};
 
-use crate::lab::process::child_command;
+use crate::host::child::child_command;
 use crate::ops::copy_snapshot::{COPY_DIFFERS, NAME_IS_TAKEN, checksum, file_checksum};
 use crate::snapshot::SnapshotMetadata;
 

@@ -1,107 +1,168 @@
-//! `etcdtop snapshot restore`: restores the member of this host.
-//!
-//! It does not use the engine of `ops`, whose lock, journal and conditions need a running cluster. It handles no signals: each step
-//! can be killed, and the same command continues.
+//! `etcdtop snapshot restore`: the flags, the confirmation and the output of [`crate::ops::restore`].
 
-mod checks;
-mod etcdutl;
-mod report;
-mod static_pods;
-mod target;
+use std::io::{self, IsTerminal};
+use std::path::PathBuf;
 
-use std::io::{self, ErrorKind, IsTerminal};
-use std::time::{Duration, Instant};
-
+use clap::{Args, ValueHint};
 use color_eyre::Result;
-use color_eyre::eyre::{OptionExt, ensure, eyre};
+use serde::Serialize;
 
-use self::checks::RestoreChecks;
-use self::etcdutl::Etcdutl;
-use self::report::{RestoreAction, RestoreReport};
-use self::static_pods::{ETCD, MANIFESTS};
-use self::target::MemberRestore;
-pub(super) use self::target::MemberRestoreArgs;
+use super::restore_plan::parse_members;
 use crate::cli::connect::output_format;
 use crate::cli::exit::Exit;
+use crate::cli::headless::format_checks;
 use crate::cli::output::{print_result, write_stderr};
 use crate::cli::runtime::run_async;
 use crate::config::Settings;
-use crate::lab::process;
-use crate::model::text::{printable, shell_quoted};
+use crate::host::static_pods::{MANIFEST_DIRECTORY, StaticPods};
+use crate::lab::binaries::cache_folder;
+use crate::model::text::{printable, shell_quoted, wrap};
 use crate::ops::plan::CheckResult;
-use crate::snapshot::data_folder::RestoreFolder;
-use crate::snapshot::{Snapshot, VerifyDepth, verify_file};
+use crate::ops::restore::{
+    MemberRestore, RestoreAction, RestoreChecks, RestoreId, RestoreReport, RestoreRequest, RestoreRun,
+    RestoreRunError,
+};
 
-/// The kubelet waits up to five minutes before it starts a container that has failed.
-const KUBELET_TIMEOUT: Duration = Duration::from_secs(360);
-const KUBELET_INTERVAL: Duration = Duration::from_millis(250);
+const WIDTH: u16 = 100;
+
+#[derive(Args, Clone, Debug)]
+#[allow(clippy::struct_excessive_bools)] // flags
+pub struct MemberRestoreArgs {
+    /// The snapshot file to restore
+    #[arg(value_hint = ValueHint::FilePath)]
+    file: PathBuf,
+    /// The member of this host [default: from etcd's static pod, or the only member]
+    #[arg(long, value_name = "NAME", value_hint = ValueHint::Other)]
+    name: Option<String>,
+    /// etcd's data folder on this host [default: the folder that etcd's static pod mounts]
+    #[arg(long, value_name = "DIR", value_hint = ValueHint::DirPath)]
+    data_dir: Option<PathBuf>,
+    /// All members of the new cluster as `NAME=PEER_URL`, comma-separated [default: from the metadata file]
+    #[arg(long, value_name = "LIST", value_delimiter = ',', value_hint = ValueHint::Other)]
+    initial_cluster: Vec<String>,
+    /// Gives all members the same token and revision; the restore of the first member prints it
+    #[arg(long, value_name = "ID", value_parser = RestoreId::parse, value_hint = ValueHint::Other)]
+    restore_id: Option<RestoreId>,
+    /// Stop and start the control plane of kubeadm on this host, by moving its manifests
+    #[arg(long)]
+    static_pods: bool,
+    /// The folder with the manifests of the static pods
+    #[arg(long, value_name = "DIR", default_value = MANIFEST_DIRECTORY, value_hint = ValueHint::DirPath)]
+    manifest_dir: PathBuf,
+    /// The etcdutl to run [default: from PATH, the cache, the running etcd of this member, or its image]
+    #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
+    etcdutl: Option<PathBuf>,
+    /// The file is a copy of a member's db file, which has no checksum
+    #[arg(long)]
+    raw: bool,
+    /// Show the plan and its checks, and change nothing
+    #[arg(long)]
+    dry_run: bool,
+    /// Confirm a plan without warnings
+    #[arg(short, long)]
+    yes: bool,
+    /// Confirm the plan and its warnings with the name of the member
+    #[arg(long, value_name = "NAME", value_hint = ValueHint::Other)]
+    confirm: Option<String>,
+}
+
+#[derive(Serialize)]
+struct RestoreJson<'a> {
+    #[serde(flatten)]
+    report: &'a RestoreReport,
+    exit: Exit,
+    reason: Option<String>,
+}
 
 pub(super) fn run(settings: &Settings, args: &MemberRestoreArgs) -> Result<Exit> {
-    let format = output_format(settings);
-    let restore = MemberRestore::from_args(args)?;
+    let pods = StaticPods::new(&args.manifest_dir)?;
+    // This comes first, so that the user also reads it if the snapshot is gone or a flag is wrong.
+    if pods.has_stopped_pods() {
+        stderr_line!(
+            "etcdtop: a restore has stopped static pods, and starts them when it finishes. Their manifests are in {}",
+            pods.stopped.display()
+        );
+    }
+    let restore = MemberRestore::new(RestoreRequest {
+        file: args.file.clone(),
+        is_raw: args.raw,
+        name: args.name.clone(),
+        data_dir: args.data_dir.clone(),
+        members: parse_members(&args.initial_cluster)?,
+        restore_id: args.restore_id.clone(),
+        pods,
+        moves_pods: args.static_pods,
+        etcdutl: args.etcdutl.clone(),
+        cache: cache_folder(),
+    })?;
     if let Some(progress) = restore.earlier_progress() {
         stderr_line!("etcdtop: an earlier run has not finished: {progress}");
     }
-    let mut checks = RestoreChecks::new(&restore);
+    run_async(check_and_restore(settings, args, &restore))
+}
+
+async fn check_and_restore(
+    settings: &Settings,
+    args: &MemberRestoreArgs,
+    restore: &MemberRestore,
+) -> Result<Exit> {
+    let mut checks = RestoreChecks::new(restore, |line| stderr_line!("etcdtop: warning: {line}")).await;
     if settings.read_only.value && !args.dry_run {
         checks.add(CheckResult::Block, format!("read-only ({})", settings.read_only.origin));
     }
-    let steps = RestoreAction::remaining(&restore);
-    let mut report = RestoreReport::new(&restore, &steps, &checks.all);
-    let end = |mut report: RestoreReport, text: &str, exit: Exit, reason: String| {
-        stderr_line!("etcdtop: {}: {reason}", if exit == Exit::Refused { "refused" } else { "failed" });
-        (report.exit, report.reason) = (exit, Some(reason));
-        print_result(format, text, &report).map(|()| exit)
+    let steps = RestoreAction::remaining(restore);
+    let mut report = RestoreReport::new(restore, &steps, &checks.all);
+    let finish = |report: &RestoreReport, text: &str, exit: Exit, reason: Option<String>| {
+        if let Some(reason) = &reason {
+            stderr_line!("etcdtop: {}: {reason}", if exit == Exit::Refused { "refused" } else { "failed" });
+        }
+        print_result(output_format(settings), text, &RestoreJson { report, exit, reason }).map(|()| exit)
     };
-    let plan = report.format_plan();
+    let plan = format_plan(&report);
     if let Some(reason) = checks.first(CheckResult::Block) {
-        return end(report, &plan, Exit::Refused, reason.into());
+        return finish(&report, &plan, Exit::Refused, Some(reason.into()));
     }
     if args.dry_run {
-        return print_result(format, &plan, &report).map(|()| Exit::Done);
+        return finish(&report, &plan, Exit::Done, None);
     }
     if !steps.is_empty() {
         write_stderr(&plan);
-        if let Err(reason) = confirm(&restore, &checks) {
-            return end(report, "", Exit::Refused, reason);
+        if let Err(reason) = confirm(args, &restore.name, &checks) {
+            return finish(&report, "", Exit::Refused, Some(reason));
         }
     }
-    let folder = match restore.data.start_restore(&restore.id.to_string()) {
-        Ok(folder) => folder,
-        Err(e) if e.kind() == ErrorKind::WouldBlock => {
-            return end(report, "", Exit::Refused, "another restore uses this data folder".into());
-        }
-        Err(e) => return end(report, "", Exit::Failed, format!("{}: {e}", restore.data.path.display())),
+    let run = match RestoreRun::start(restore, checks) {
+        Ok(run) => run,
+        Err(e @ RestoreRunError::Locked) => return finish(&report, "", Exit::Refused, Some(e.to_string())),
+        Err(e) => return finish(&report, "", Exit::Failed, Some(e.to_string())),
     };
     for step in &steps {
         stderr_line!("step {} of {}: {}", report.steps_done + 1, steps.len(), step.title());
-        if let Err(e) = run_step(*step, &restore, &folder, checks.etcdutl.as_ref()) {
-            let mut reason =
-                format!("{e:#}. Nothing was deleted, and the same command continues the restore");
-            if restore.pods.has_stopped_pods() {
-                reason +=
-                    &format!(". The manifests of the stopped pods are in {}", restore.pods.stopped.display());
-            }
-            return end(report, "", Exit::Failed, reason);
+        if let Err(e) = run.run_step(*step).await {
+            return finish(
+                &report,
+                "",
+                Exit::Failed,
+                Some(format!("{e}. {}", restore.advice_after_failure())),
+            );
         }
         report.steps_done += 1;
     }
-    report.set_done(&restore);
-    print_result(format, &report.format_result(), &report)?;
-    folder.finish()?;
+    report.set_done(restore);
+    finish(&report, &format_result(&report), Exit::Done, None)?;
+    run.finish()?;
     Ok(Exit::Done)
 }
 
 /// The error says why the plan is not confirmed.
-fn confirm(restore: &MemberRestore<'_>, checks: &RestoreChecks) -> Result<(), String> {
-    let name = &restore.name;
+fn confirm(args: &MemberRestoreArgs, name: &str, checks: &RestoreChecks) -> Result<(), String> {
     let remedy = format!("use --confirm {}", shell_quoted(name));
-    let typed = match &restore.args.confirm {
+    let typed = match &args.confirm {
         Some(typed) => typed.clone(),
-        None if restore.args.yes && checks.first(CheckResult::Warn).is_some() => {
+        None if args.yes && checks.first(CheckResult::Warn).is_some() => {
             return Err(format!("--yes does not confirm a restore with a warning: read it, then {remedy}"));
         }
-        None if restore.args.yes => return Ok(()),
+        None if args.yes => return Ok(()),
         None if io::stdin().is_terminal() && io::stderr().is_terminal() => {
             write_stderr(&format!("Type {} and press Enter: ", printable(name)));
             io::stdin().lines().next().and_then(Result::ok).unwrap_or_default()
@@ -111,51 +172,27 @@ fn confirm(restore: &MemberRestore<'_>, checks: &RestoreChecks) -> Result<(), St
     if typed.trim() == name { Ok(()) } else { Err(format!("you typed {typed:?}, not {name:?}")) }
 }
 
-fn run_step(
-    step: RestoreAction,
-    restore: &MemberRestore<'_>,
-    folder: &RestoreFolder<'_>,
-    etcdutl: Option<&Etcdutl>,
-) -> Result<()> {
-    match step {
-        RestoreAction::Prepare => prepare(restore, folder, etcdutl.ok_or_eyre("etcdutl is missing")?),
-        RestoreAction::StopPods => {
-            restore.pods.stop()?;
-            wait_for_kubelet("etcd still runs", || Ok(!restore.data.is_in_use()?))
-        }
-        RestoreAction::Replace => Ok(folder.replace_data()?),
-        RestoreAction::StartEtcd => {
-            restore.pods.start(&[ETCD])?;
-            // An API server must never start on an empty etcd. The revision cannot be read before other hosts complete the quorum.
-            wait_for_kubelet("etcd has not opened the restored data", || restore.data.is_database_open())
-        }
-        RestoreAction::StartOtherPods => {
-            let name = restore.data.restored_name(&restore.id.to_string());
-            ensure!(name.is_some(), "etcd runs without the restored data, so no API server was started");
-            Ok(restore.pods.start(&MANIFESTS)?)
-        }
+fn format_plan(report: &RestoreReport) -> String {
+    let mut out = format!("Restore {} into {}\n", printable(&report.member), printable(&report.data_dir));
+    for line in report.notes.iter().flat_map(|note| wrap(&printable(note), WIDTH - 2)) {
+        out += &format!("  {line}\n");
     }
+    for (number, title) in (1..).zip(&report.steps) {
+        out += &format!("{number:>7}  {title}\n");
+    }
+    out + &format_checks(&report.checks, WIDTH)
 }
 
-fn prepare(restore: &MemberRestore<'_>, folder: &RestoreFolder<'_>, etcdutl: &Etcdutl) -> Result<()> {
-    let partial = folder.unused_name("partial");
-    let mut command = process::child_command(std::env::current_exe().ok().as_deref(), &etcdutl.path);
-    command.current_dir(folder.path()).args(["snapshot", "restore"]).arg(&restore.file);
-    command.args(restore.etcdutl_flags()).arg(format!("--data-dir={partial}"));
-    run_async(async { process::run(command).await.map_err(|reason| eyre!("etcdutl: {reason}")) })?;
-    let database = Snapshot::open(&folder.path().join(&partial).join("member/snap/db"))?;
-    let report = verify_file(&database, VerifyDepth::Full)?;
-    ensure!(report.damages.is_empty(), "the restored database is damaged: {}", report.damages[0]);
-    let (found, expected) = (report.status.revision.0, restore.newest_revision().0);
-    ensure!(found == expected, "the restored database has revision {found}, not {expected}");
-    Ok(folder.mark_prepared(&partial, &restore.id.to_string(), &restore.name)?)
-}
-
-fn wait_for_kubelet(problem: &str, is_done: impl Fn() -> io::Result<bool>) -> Result<()> {
-    let deadline = Instant::now() + KUBELET_TIMEOUT;
-    while !is_done()? {
-        ensure!(Instant::now() < deadline, "{problem}: look at crictl ps -a and at the log of the kubelet");
-        std::thread::sleep(KUBELET_INTERVAL);
+fn format_result(report: &RestoreReport) -> String {
+    let state =
+        if report.steps.is_empty() { "was already restored: nothing was changed" } else { "is restored" };
+    let mut out = format!("{} {state}.\n", printable(&report.member));
+    for other in &report.other_members {
+        let name = printable(other.member.as_deref().unwrap_or_default());
+        out += &format!(
+            "If {name} is not restored yet, copy the snapshot there and run:\n  {}\n",
+            other.command
+        );
     }
-    Ok(())
+    report.next.iter().fold(out, |out, line| out + &printable(line) + "\n")
 }

@@ -11,8 +11,8 @@ use crate::cli::exit::Exit;
 use crate::cli::output::print_result;
 use crate::config::OutputFormat;
 use crate::snapshot::{
-    Platform, RestoreOptions, Snapshot, SnapshotContents, SnapshotMetadata, VerifyDepth,
-    check_trailer_and_metadata, compact_revision, inspect, needed_release, restore_plan, verify_file,
+    Platform, RestoreOptions, Snapshot, SnapshotMetadata, VerifyDepth, check_trailer_and_metadata,
+    compact_revision, inspect, needed_release, restore_plan, verify_file,
 };
 
 #[derive(Args, Clone, Debug)]
@@ -52,7 +52,7 @@ pub(super) fn run(args: &RestorePlanArgs, format: OutputFormat) -> Result<Exit> 
         folder_suffix: &suffix,
         members: parse_members(&args.initial_cluster)?,
         raw: snapshot.trailer().is_none(),
-        platform: platform(&contents),
+        platform: Platform::from_contents(&contents),
         revision: contents.revision,
         bump_revision: now.as_millisecond(),
         compact_revision: compact_revision(&snapshot),
@@ -73,18 +73,4 @@ pub(super) fn parse_members(initial_cluster: &[String]) -> Result<Vec<(String, S
         Ok((name.to_owned(), url.to_owned()))
     });
     members.collect()
-}
-
-pub(super) fn platform(contents: &SnapshotContents) -> Platform {
-    // The API server always stores keys with one of these prefixes.
-    let has = |prefix| contents.prefixes.iter().any(|p| p.prefix == prefix);
-    if contents.is_openshift {
-        Platform::OpenShift
-    } else if has("addons.k3s.cattle.io") {
-        Platform::K3s
-    } else if has("namespaces") {
-        Platform::Kubernetes
-    } else {
-        Platform::Other
-    }
 }

@@ -37,6 +37,13 @@ impl ConfigCase {
         self
     }
 
+    fn process(self, pid: u32, name: &str, cmdline: &str) -> Self {
+        self.host_file(&format!("proc/{pid}/comm"), name)
+            .host_file(&format!("proc/{pid}/stat"), &format!("{pid} ({name}) S{}", " 0".repeat(49)))
+            .host_file(&format!("proc/{pid}/status"), "Uid: 0")
+            .host_file(&format!("proc/{pid}/cmdline"), cmdline)
+    }
+
     fn env(mut self, name: &str, value: &str) -> Self {
         self.env.insert(name.into(), value.into());
         self
@@ -167,123 +174,33 @@ fn error_names_setting_origin_and_solution() {
     }
 }
 
-/// The files of a distribution, and the ones that etcdtop must choose.
-type DistributionCase = (&'static str, &'static [&'static str], [&'static str; 3], &'static str);
-
 #[test]
-#[allow(clippy::too_many_lines)] // one tree for each distribution
 fn control_plane_hosts_are_detected() {
-    let trees: &[DistributionCase] = &[
+    let rancher = ["server-ca.crt", "client.crt", "client.key"];
+    let openshift = "etc/kubernetes/static-pod-resources/etcd-certs";
+    let (cert, key) =
+        ("secrets/etcd-all-certs/etcd-peer-node1.crt", "secrets/etcd-all-certs/etcd-peer-node1.key");
+    for (name, directory, files) in [
         (
             "kubeadm",
-            &[
-                "etc/kubernetes/pki/etcd/ca.crt",
-                "etc/kubernetes/pki/etcd/healthcheck-client.crt",
-                "etc/kubernetes/pki/etcd/healthcheck-client.key",
-            ],
-            [
-                "etc/kubernetes/pki/etcd/ca.crt",
-                "etc/kubernetes/pki/etcd/healthcheck-client.crt",
-                "etc/kubernetes/pki/etcd/healthcheck-client.key",
-            ],
-            "https://127.0.0.1:2379",
+            "etc/kubernetes/pki/etcd",
+            ["ca.crt", "healthcheck-client.crt", "healthcheck-client.key"],
         ),
-        (
-            "kubespray",
-            &[
-                "etc/ssl/etcd/ssl/ca.pem",
-                "etc/ssl/etcd/ssl/admin-node1.pem",
-                "etc/ssl/etcd/ssl/admin-node1-key.pem",
-            ],
-            [
-                "etc/ssl/etcd/ssl/ca.pem",
-                "etc/ssl/etcd/ssl/admin-node1.pem",
-                "etc/ssl/etcd/ssl/admin-node1-key.pem",
-            ],
-            "https://127.0.0.1:2379",
-        ),
-        (
-            "RKE2",
-            &[
-                "var/lib/rancher/rke2/server/tls/etcd/server-ca.crt",
-                "var/lib/rancher/rke2/server/tls/etcd/client.crt",
-                "var/lib/rancher/rke2/server/tls/etcd/client.key",
-            ],
-            [
-                "var/lib/rancher/rke2/server/tls/etcd/server-ca.crt",
-                "var/lib/rancher/rke2/server/tls/etcd/client.crt",
-                "var/lib/rancher/rke2/server/tls/etcd/client.key",
-            ],
-            "https://127.0.0.1:2379",
-        ),
-        (
-            "k3s",
-            &[
-                "var/lib/rancher/k3s/server/tls/etcd/server-ca.crt",
-                "var/lib/rancher/k3s/server/tls/etcd/client.crt",
-                "var/lib/rancher/k3s/server/tls/etcd/client.key",
-            ],
-            [
-                "var/lib/rancher/k3s/server/tls/etcd/server-ca.crt",
-                "var/lib/rancher/k3s/server/tls/etcd/client.crt",
-                "var/lib/rancher/k3s/server/tls/etcd/client.key",
-            ],
-            "https://127.0.0.1:2379",
-        ),
-        (
-            "k0s",
-            &[
-                "var/lib/k0s/pki/etcd/ca.crt",
-                "var/lib/k0s/pki/apiserver-etcd-client.crt",
-                "var/lib/k0s/pki/apiserver-etcd-client.key",
-            ],
-            [
-                "var/lib/k0s/pki/etcd/ca.crt",
-                "var/lib/k0s/pki/apiserver-etcd-client.crt",
-                "var/lib/k0s/pki/apiserver-etcd-client.key",
-            ],
-            "https://127.0.0.1:2379",
-        ),
-        (
-            "OpenShift",
-            &[
-                "etc/kubernetes/static-pod-resources/etcd-certs/configmaps/etcd-all-bundles/server-ca-bundle.crt",
-                "etc/kubernetes/static-pod-resources/etcd-certs/secrets/etcd-all-certs/etcd-peer-node1.crt",
-                "etc/kubernetes/static-pod-resources/etcd-certs/secrets/etcd-all-certs/etcd-peer-node1.key",
-            ],
-            [
-                "etc/kubernetes/static-pod-resources/etcd-certs/configmaps/etcd-all-bundles/server-ca-bundle.crt",
-                "etc/kubernetes/static-pod-resources/etcd-certs/secrets/etcd-all-certs/etcd-peer-node1.crt",
-                "etc/kubernetes/static-pod-resources/etcd-certs/secrets/etcd-all-certs/etcd-peer-node1.key",
-            ],
-            "https://127.0.0.1:2379",
-        ),
-        (
-            "OpenShift",
-            &[
-                "etc/kubernetes/static-pod-resources/etcd-certs/configmaps/etcd-serving-ca/ca-bundle.crt",
-                "etc/kubernetes/static-pod-resources/etcd-certs/secrets/etcd-all-certs/etcd-peer-node1.crt",
-                "etc/kubernetes/static-pod-resources/etcd-certs/secrets/etcd-all-certs/etcd-peer-node1.key",
-            ],
-            [
-                "etc/kubernetes/static-pod-resources/etcd-certs/configmaps/etcd-serving-ca/ca-bundle.crt",
-                "etc/kubernetes/static-pod-resources/etcd-certs/secrets/etcd-all-certs/etcd-peer-node1.crt",
-                "etc/kubernetes/static-pod-resources/etcd-certs/secrets/etcd-all-certs/etcd-peer-node1.key",
-            ],
-            "https://127.0.0.1:2379",
-        ),
-    ];
-    for (name, files, picked, endpoint) in trees {
-        let mut case = ConfigCase::new();
-        for file in *files {
-            case = case.host_file(file, "x");
-        }
+        ("kubespray", "etc/ssl/etcd/ssl", ["ca.pem", "admin-node1.pem", "admin-node1-key.pem"]),
+        ("RKE2", "var/lib/rancher/rke2/server/tls/etcd", rancher),
+        ("k3s", "var/lib/rancher/k3s/server/tls/etcd", rancher),
+        ("k0s", "var/lib/k0s/pki", ["etcd/ca.crt", "apiserver-etcd-client.crt", "apiserver-etcd-client.key"]),
+        ("OpenShift", openshift, ["configmaps/etcd-all-bundles/server-ca-bundle.crt", cert, key]),
+        ("OpenShift", openshift, ["configmaps/etcd-serving-ca/ca-bundle.crt", cert, key]),
+    ] {
+        let files = files.map(|file| format!("{directory}/{file}"));
+        let case = files.iter().fold(ConfigCase::new(), |case, file| case.host_file(file, "x"));
         let s = case.load().unwrap();
         let below = |p: &Option<Sourced<PathBuf>>| {
             p.as_ref().unwrap().value.strip_prefix(case.dir.path()).unwrap().display().to_string()
         };
-        assert_eq!([below(&s.cacert), below(&s.cert), below(&s.key)], *picked, "{name}");
-        assert_eq!(s.endpoints.value[0].raw(), *endpoint, "{name}");
+        assert_eq!([below(&s.cacert), below(&s.cert), below(&s.key)], files, "{name}");
+        assert_eq!(s.endpoints.value[0].raw(), "https://127.0.0.1:2379", "{name}");
         assert!(s.access_line().starts_with(&format!("found {name}: /")), "{}", s.access_line());
         // With a typed endpoint, no certificate of this host is used.
         let s = case.flag("endpoints", "http://elsewhere:2379").load().unwrap();
@@ -306,7 +223,7 @@ fn endpoint_is_read_from_kubeadm_manifest_and_kubespray_env() {
 
 #[test]
 fn kubeadms_manifest_names_the_other_members() {
-    let manifest = "    - etcd\n    - --listen-client-urls=https://127.0.0.1:2379,https://10.0.0.2:2379\n    - --name=cp2\n    - --initial-cluster=cp1=https://10.0.0.1:2380,cp2=https://10.0.0.2:2380,cp3=https://[fd00::3]:2380\n";
+    let manifest = "spec:\n  containers:\n  - command:\n    - etcd\n    - --listen-client-urls=https://127.0.0.1:2379,https://10.0.0.2:2379\n    - --name=cp2\n    - --initial-cluster=cp1=https://10.0.0.1:2380,cp2=https://10.0.0.2:2380,cp3=https://[fd00::3]:2380\n";
     let host = |case: &ConfigCase| HostFiles::tree(case.dir.path(), "cp2");
     let case = ConfigCase::new().host_file("etc/kubernetes/manifests/etcd.yaml", manifest);
     assert_eq!(host(&case).other_members(), ["https://10.0.0.1:2379", "https://[fd00::3]:2379"]);
@@ -327,8 +244,8 @@ fn endpoint_and_certificates_are_read_from_package_env_files() {
 #[test]
 fn flags_are_read_from_a_running_etcd() {
     let case = ConfigCase::new()
-        .host_file("proc/12/cmdline", "/usr/bin/bash\0-c\0etcd")
-        .host_file("proc/77/cmdline", "/usr/bin/etcd\0--listen-client-urls\0https://0.0.0.0:2399\0--trusted-ca-file=/pki/ca\0--cert-file=/pki/c")
+        .process(12, "bash", "/usr/bin/bash\0-c\0etcd")
+        .process(77, "etcd", "/usr/bin/etcd\0--listen-client-urls\0https://0.0.0.0:2399\0--trusted-ca-file=/pki/ca\0--cert-file=/pki/c")
         .host_file("proc/77/environ", "PATH=/bin\0ETCD_KEY_FILE=/pki/k\0")
         .host_file("pki/ca", "x")
         .host_file("pki/c", "x")
@@ -338,7 +255,7 @@ fn flags_are_read_from_a_running_etcd() {
     assert!(s.key.is_some() && s.cert.is_some() && s.cacert.is_some());
     assert!(s.access_line().contains("the etcd process 77"), "{}", s.access_line());
     let config = ConfigCase::new()
-        .host_file("proc/5/cmdline", "etcd\0--config-file=/etc/etcd.yml")
+        .process(5, "etcd", "etcd\0--config-file=/etc/etcd.yml")
         .host_file("etc/etcd.yml", "name: m1\nlisten-client-urls: http://127.0.0.1:2377\n");
     assert_eq!(config.load().unwrap().endpoints.value[0].raw(), "http://127.0.0.1:2377");
 }

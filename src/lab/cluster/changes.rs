@@ -8,8 +8,8 @@ use rustix::process::Signal;
 use tokio::time::{Instant, sleep};
 
 use super::{LabCluster, LabMember, free_ports};
+use crate::host::child;
 use crate::lab::error::LabError;
-use crate::lab::process;
 
 /// The time that a member gets after SIGTERM.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
@@ -92,7 +92,7 @@ impl LabCluster {
         let tool = self.binaries.etcdutl.as_ref().unwrap_or(&self.binaries.etcdctl);
         let mut command = self.command(tool);
         command.args(["snapshot", "restore"]).arg(snapshot).args(member.restore_flags());
-        process::run(command).await.map(drop).map_err(LabError::Restore)
+        child::run(command).await.map(drop).map_err(LabError::Restore)
     }
 
     pub fn log_end(&self, index: usize) -> String {

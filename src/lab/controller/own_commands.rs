@@ -5,9 +5,9 @@ use std::process::Command;
 use itertools::Itertools;
 
 use super::LabController;
+use crate::host::child;
 use crate::lab::binaries::Binaries;
 use crate::lab::error::ActionResult;
-use crate::lab::process;
 use crate::lab::scratch::{snapshot_folder, state_folder};
 use crate::snapshot;
 
@@ -40,7 +40,7 @@ impl LabController {
         };
         command.args(etcdutl.map(|path| format!("--etcdutl={}", path.display())));
         command.args(self.restore_id.iter().map(|id| format!("--restore-id={id}")));
-        let report = process::run(command).await.map_err(|line| line.replace("etcdtop: refused: ", ""))?;
+        let report = child::run(command).await.map_err(|line| line.replace("etcdtop: refused: ", ""))?;
         let report: serde_json::Value = serde_json::from_str(&report)?;
         let id = report["restore_id"].as_str().ok_or("the restore printed no id")?;
         self.restore_id = Some(id.to_owned());
@@ -52,7 +52,7 @@ impl LabController {
         let mut command = self.etcdtop()?;
         command.args(["upgrade-check", "-o", "json"]);
         // A finding is also a result, but its exit code is not 0.
-        let output = process::output(command).await?;
+        let output = child::output(command).await?;
         let report: serde_json::Value =
             serde_json::from_str(&output.stdout).map_err(|_| output.last_error())?;
         let checks = report["checks"].as_array().into_iter().flatten();

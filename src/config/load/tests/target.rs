@@ -167,10 +167,7 @@ const MANIFEST: &str = "spec:\n  containers:\n  - command:\n    - etcd\n    - --
 fn kubeadm(other: &str, ca_of_other: &str) -> ConfigCase {
     ConfigCase::new()
         .host_file("etc/kubernetes/pki/etcd/ca.crt", "the host's")
-        .host_file(
-            "proc/77/cmdline",
-            &format!("etcd\0--listen-client-urls={other}\0--trusted-ca-file=/ca.crt"),
-        )
+        .process(77, "etcd", &format!("etcd\0--listen-client-urls={other}\0--trusted-ca-file=/ca.crt"))
         .host_file("proc/77/root/ca.crt", ca_of_other)
 }
 
@@ -192,7 +189,7 @@ fn manifest_of_kubeadm_beats_a_running_etcd() {
 fn etcd_of_another_network_namespace_is_not_this_host() {
     let case = |namespace: &str| {
         let case = ConfigCase::new()
-            .host_file("proc/77/cmdline", "etcd\0--listen-client-urls=http://0.0.0.0:4001")
+            .process(77, "etcd", "etcd\0--listen-client-urls=http://0.0.0.0:4001")
             .host_file("proc/77/ns/pid", "")
             .host_file("proc/self/ns/pid", "");
         std::os::unix::fs::symlink(namespace, case.dir.path().join("proc/77/ns/net")).unwrap();

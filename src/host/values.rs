@@ -6,23 +6,25 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use itertools::Itertools;
+use procfs::FromRead;
+use procfs::process::MountInfos;
 use rustix::fs::{major, minor, statvfs};
 
-use super::process::{HostProcess, number_after, read_text};
+use super::files::read_text;
+use super::process::{DB_FILE, HostProcess, OpenFile, number_after};
 use super::search::find_api_server;
-use crate::config::{EtcdFlags, env_file, parse_args, yaml_pairs};
+use super::settings::parse_flags;
 use crate::model::host::{DataDisk, HostMemory, HostValue, MemberHost, StorageFlags};
 use crate::model::{Bytes, UntrustedText};
 
-const DB_FILE: &str = "/member/snap/db";
 const NO_DEVICE: &str = "no block device";
-/// While no API server is known. The search reads all of `/proc`.
+/// While no API server is known, the search is repeated at this interval, because it reads all of `/proc`.
 const API_SERVER_INTERVAL: Duration = Duration::from_secs(300);
 const MIN_LOAD_INTERVAL: Duration = Duration::from_millis(900);
 
 #[derive(Debug)]
-pub(super) struct ValueReader {
-    pub(super) process: HostProcess,
+pub struct ValueReader {
+    pub process: HostProcess,
     flags: HostValue<StorageFlags>,
     api_server: Option<HostProcess>,
     searched_at: Instant,
@@ -35,17 +37,9 @@ pub(super) struct ValueReader {
 }
 
 impl ValueReader {
-    pub(super) fn new(process: HostProcess) -> Self {
-        let flags = etcd_flags(&process).map(|flags| {
-            let flag = |name| flags.get(name).filter(|value| !value.is_empty()).map(|value| short(value));
-            StorageFlags {
-                quota: flag("quota-backend-bytes"),
-                compaction_mode: flag("auto-compaction-mode"),
-                compaction_retention: flag("auto-compaction-retention"),
-            }
-        });
+    pub fn new(process: HostProcess) -> Self {
         Self {
-            flags,
+            flags: storage_flags(&process),
             api_server: find_api_server(&process),
             searched_at: Instant::now(),
             process,
@@ -56,7 +50,7 @@ impl ValueReader {
         }
     }
 
-    pub(super) fn read(&mut self) -> MemberHost {
+    pub fn read(&mut self) -> MemberHost {
         MemberHost {
             pid: self.process.pid,
             disk: self.disk(),
@@ -69,18 +63,20 @@ impl ValueReader {
     }
 
     fn disk(&mut self) -> HostValue<DataDisk> {
-        let db = self.process.open_files().find(|file| file.target.ends_with(DB_FILE));
+        let db = self.process.open_files().find(OpenFile::is_database);
         let db = db.ok_or("etcd has no open database file")?;
         let space = statvfs(&db.link).ok().filter(|space| space.f_blocks > 0);
         let (space, file) =
             space.zip(fs::metadata(&db.link).ok()).ok_or("the file system reports no size")?;
         let number = format!("{}:{}", major(file.dev()), minor(file.dev()));
         if self.file_system.is_none() {
-            let mounts = self.process.read("mountinfo");
-            let mount = mounts.lines().find(|line| line.split(' ').nth(2) == Some(&number));
+            let mounts = MountInfos::from_read(self.process.read("mountinfo").as_bytes());
+            let mount = mounts.into_iter().flatten().find(|mount| mount.majmin == number);
             self.has_reserve = self.process.uid == 0
-                && mount.is_some_and(|line| line.contains(" - ext4 ") && !line.contains("resuid="));
-            self.file_system = mount.and_then(|line| line.split_once(" - ")?.1.split(' ').next()).map(short);
+                && mount
+                    .as_ref()
+                    .is_some_and(|m| m.fs_type == "ext4" && !m.super_options.contains_key("resuid"));
+            self.file_system = mount.map(|mount| short(&mount.fs_type));
         }
         let device = Path::new("/sys/dev/block").join(number);
         // ext4 keeps up to 4,096 blocks even from root.
@@ -100,7 +96,7 @@ impl ValueReader {
         })
     }
 
-    /// The same as `%util` of iostat.
+    /// The result is the same as `%util` of iostat.
     fn busy(&mut self, device: &Path) -> HostValue<f64> {
         if self.busy_time.is_none_or(|(_, at)| at.elapsed() >= MIN_LOAD_INTERVAL) {
             let io_ticks =
@@ -118,7 +114,7 @@ impl ValueReader {
         if self.api_server.as_ref().map_or(is_due, |server| !server.is_running()) {
             (self.api_server, self.searched_at) = (find_api_server(&self.process), Instant::now());
         }
-        let flags = command_line(self.api_server.as_ref().ok_or("none on this host")?);
+        let flags = parse_flags(&self.api_server.as_ref().ok_or("none on this host")?.command_line());
         Ok(short(flags.get("etcd-compaction-interval").map_or("5m", String::as_str)))
     }
 }
@@ -148,7 +144,7 @@ fn memory(process: &HostProcess) -> Option<HostMemory> {
     })
 }
 
-/// The smallest limit of a cgroup and those above it. `cgroups` is the text of `/proc/PID/cgroup`.
+/// Returns the smallest limit of a cgroup and those above it. `cgroups` is the text of `/proc/PID/cgroup`.
 fn memory_limit(cgroups: &str, root: &Path) -> HostValue<Option<Bytes>> {
     /// Version 1 shows a number near 2^63 for no limit.
     const UNLIMITED: u64 = 1 << 62;
@@ -165,22 +161,16 @@ fn memory_limit(cgroups: &str, root: &Path) -> HostValue<Option<Bytes>> {
     Ok(Path::new(path).ancestors().filter_map(limit).filter(|bytes| *bytes < UNLIMITED).min().map(Bytes))
 }
 
-fn command_line(process: &HostProcess) -> EtcdFlags {
-    parse_args(process.read("cmdline").split('\0').map(str::to_owned))
-}
-
-/// With a config file, etcd ignores its other flags and its environment.
-pub(super) fn etcd_flags(process: &HostProcess) -> HostValue<EtcdFlags> {
+fn storage_flags(process: &HostProcess) -> HostValue<StorageFlags> {
     if process.name != "etcd" {
         return Err("k3s sets it");
     }
-    let mut flags = env_file(&process.read("environ").replace('\0', "\n"));
-    flags.extend(command_line(process));
-    let Some(file) = flags.get("config-file").filter(|file| !file.is_empty()) else { return Ok(flags) };
-    let folder = if file.starts_with('/') { "root" } else { "cwd" };
-    let text = process.read_chosen_file(&process.path(&format!("{folder}/{file}")));
-    let text = text.filter(|text| !text.trim_start().starts_with('{'));
-    text.map(|text| yaml_pairs(&text)).ok_or("etcdtop cannot read the config file")
+    let settings = process.etcd_settings().map_err(|_| "etcdtop cannot read the config file")?;
+    Ok(StorageFlags {
+        quota: settings.get("quota-backend-bytes").map(short),
+        compaction_mode: settings.get("auto-compaction-mode").map(short),
+        compaction_retention: settings.get("auto-compaction-retention").map(short),
+    })
 }
 
 #[cfg(test)]

@@ -8,6 +8,7 @@ use std::process::Command;
 use itertools::Itertools;
 use serde_json::{Map, Value};
 
+use super::files::entries;
 use super::process::HostProcess;
 use crate::model::UntrustedText;
 use crate::model::host::HostValue;
@@ -16,8 +17,8 @@ const MAX_WARNINGS: usize = 5;
 const MAX_CHARS: usize = 300;
 
 /// Uses the first source that has a line of etcd.
-pub(super) fn warnings(process: &HostProcess) -> HostValue<Vec<UntrustedText>> {
-    let from_file = |file: PathBuf| last_warnings(&process.read_chosen_file(&file)?);
+pub fn log_warnings(process: &HostProcess) -> HostValue<Vec<UntrustedText>> {
+    let from_file = |file: PathBuf| last_warnings(&process.read_chosen_file(&file).ok()?);
     written_files(process)
         .find_map(from_file)
         .or_else(|| from_file(pod_log(&process.read("cgroup"), Path::new("/var/log/containers"))?))
@@ -25,7 +26,7 @@ pub(super) fn warnings(process: &HostProcess) -> HostValue<Vec<UntrustedText>> {
         .ok_or("no line of etcd is readable in a log file, a pod log or journald")
 }
 
-/// The files of `--log-outputs` and of redirected output. The flag itself is not used, because it can name any file.
+/// Returns the files of `--log-outputs` and of redirected output. The flag itself is not used, because it can name any file.
 fn written_files(process: &HostProcess) -> impl Iterator<Item = PathBuf> {
     let is_wal = |path: &str| Path::new(path).extension().is_some_and(|e| e == "wal" || e == "tmp");
     // The mode of the link says how the file was opened.
@@ -40,8 +41,7 @@ fn written_files(process: &HostProcess) -> impl Iterator<Item = PathBuf> {
 /// The kubelet keeps a link to each log in `/var/log/pods`. Its name ends with the container id, which is also in the cgroup.
 fn pod_log(cgroups: &str, links: &Path) -> Option<PathBuf> {
     let id = cgroups.split(|c: char| !c.is_ascii_hexdigit()).rfind(|word| word.len() == 64)?;
-    let mut links = fs::read_dir(links).ok()?.flatten().map(|entry| entry.path());
-    links.find(|link| link.to_string_lossy().ends_with(&format!("-{id}.log")))
+    entries(links).find(|link| link.to_string_lossy().ends_with(&format!("-{id}.log")))
 }
 
 fn journal(pid: u32) -> Option<String> {
@@ -58,7 +58,7 @@ struct LogLine {
     text: String,
 }
 
-/// The newest warning of each kind, so that a frequent one does not hide the others. `None` if this is no log of etcd.
+/// Returns the newest warning of each kind, so that a frequent one does not hide the others, or `None` if this is not a log of etcd.
 fn last_warnings(log: &str) -> Option<Vec<UntrustedText>> {
     let mut lines = log.lines().rev().filter_map(parse_line).peekable();
     lines.peek()?;
@@ -74,12 +74,12 @@ fn last_warnings(log: &str) -> Option<Vec<UntrustedText>> {
 
 fn parse_line(line: &str) -> Option<LogLine> {
     let line = match line.splitn(4, ' ').next_tuple() {
-        // The prefix of a container runtime.
+        // A container runtime adds this prefix.
         Some((_, "stderr" | "stdout", _, rest)) => rest,
         _ => line,
     };
     let entry = |time: &str, is_warning, message: &str, details: &str| {
-        // Without the fraction of the second.
+        // The fraction of the second is dropped.
         let (time, rest) = time.split_once('.').unwrap_or((time, ""));
         let zone = rest.trim_start_matches(|c: char| c.is_ascii_digit());
         Some(LogLine {
@@ -94,7 +94,7 @@ fn parse_line(line: &str) -> Option<LogLine> {
         let details = details.iter().filter_map(|name| Some(format!(", {name}: {}", field(name)?))).join("");
         return entry(field("ts")?, !matches!(field("level")?, "debug" | "info"), field("msg")?, &details);
     }
-    // The format of 3.4: `2026-01-02 03:04:05.678901 W | etcdserver: ...`
+    // etcd 3.4 writes `2026-01-02 03:04:05.678901 W | etcdserver: ...`
     let (head, message) = line.split_once(" | ")?;
     let (time, level) = head.rsplit_once(' ')?;
     time.parse::<jiff::civil::DateTime>().ok()?;

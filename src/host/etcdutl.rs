@@ -3,71 +3,76 @@
 //! The unpacked images of containerd are not searched: each user who can start a pod can put a file named etcdutl there, and root
 //! owns it. Instead, containerd is asked for the one image that the manifest of etcd names.
 
+use std::error::Error;
 use std::fs::{self, File};
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use color_eyre::eyre::{OptionExt, ensure, eyre};
 use rustix::fs::{MemfdFlags, memfd_create};
 use rustix::process::geteuid;
 use tokio::time::timeout;
 
-use super::static_pods::PodManifest;
-use crate::cli::runtime::run_async;
-use crate::lab::binaries::cache_folder;
-use crate::lab::process::{self, child_command};
+use super::child::{self, child_command};
+use super::data_folder::DataFolder;
+use super::files::{entries, is_same_file};
+use super::manifest::PodManifest;
+use super::process::HostProcess;
 use crate::model::known_defects::Release;
-use crate::snapshot::data_folder::{DataFolder, entries, is_same_file};
 
 const CONTAINERD_TIMEOUT: Duration = Duration::from_secs(60);
 
-pub(super) struct Etcdutl {
-    pub(super) path: PathBuf,
+pub struct Etcdutl {
+    pub path: PathBuf,
     /// The path and the version as messages show them.
-    pub(super) label: String,
-    /// What `path` leads through: a copy in memory, or the folder of a process. Unlike a process id, that cannot pass to another process.
+    pub label: String,
+    /// `path` leads through this copy in memory or directory of a process. Unlike a process id, it cannot pass to another process.
     _handle: Option<File>,
 }
 
 impl Etcdutl {
-    /// Accepts `needed` and its later patch releases. The error has one reason for each program that was not accepted.
-    pub(super) fn find(
-        named: Option<&Path>,
+    /// Uses the program that the user has named. It must have the release `needed` or a later patch release.
+    pub fn from_named(path: &Path, needed: Release) -> Result<Self, String> {
+        let path = path.canonicalize().map_err(|e| format!("{}: {e}", path.display()))?;
+        Self::from_path(path).check_release(needed)
+    }
+
+    /// Searches `PATH`, etcdtop's `cache`, the running etcd of `data` and the image of `manifest` for the release `needed` or a later
+    /// patch release. The error has one reason for each program that was not accepted. `warn` reports a failed clean-up.
+    pub async fn find(
         needed: Release,
+        cache: &Path,
         data: &DataFolder,
         manifest: Option<&PodManifest>,
+        warn: impl Fn(&str),
     ) -> Result<Self, Vec<String>> {
-        if let Some(path) = named {
-            let path = path.canonicalize().map_err(|e| vec![format!("{}: {e}", path.display())])?;
-            return Self::from_path(path).check_release(needed).map_err(|reason| vec![reason]);
-        }
-        let cache = cache_folder().join(format!("etcd/{}.{}", needed.0, needed.1));
+        let cache = cache.join(format!("etcd/{}.{}", needed.0, needed.1));
         let installed = find_installed("etcdutl", Some(cache)).map(|path| path.map(Self::from_path));
-        let in_image = manifest.into_iter().map(|manifest| {
-            Self::from_image(manifest)
-                .map_err(|e| format!("The image of etcd's static pod was not used: {e}"))
-        });
-        let running = entries(Path::new("/proc")).filter_map(|process| Self::from_process(&process, data));
+        let processes = HostProcess::find(|name| name == "etcd");
+        let running = processes.iter().filter_map(|process| Self::from_process(&process.directory, data));
         let mut reasons = Vec::new();
-        for candidate in installed.chain(running.map(Ok)).chain(in_image) {
+        for candidate in installed.chain(running.map(Ok)) {
             match candidate.and_then(|found| found.check_release(needed)) {
                 Ok(found) => return Ok(found),
                 Err(reason) => reasons.push(reason),
             }
         }
-        Err(reasons)
+        let Some(manifest) = manifest else { return Err(reasons) };
+        let in_image = Self::from_image(manifest, warn).await;
+        let in_image = in_image.map_err(|e| format!("The image of etcd's static pod was not used: {e}"));
+        in_image
+            .and_then(|found| found.check_release(needed))
+            .map_err(|reason| [reasons, vec![reason]].concat())
     }
 
     fn from_path(path: PathBuf) -> Self {
         Self { label: path.display().to_string(), path, _handle: None }
     }
 
-    /// The etcdutl next to the etcd of this member, also in a container. Any process can have the name etcd. So the process must run
+    /// Finds the etcdutl next to the etcd of this member, also in a container. Any process can have the name etcd. So the process must run
     /// as this user, and have the database of this member open for writing.
     fn from_process(folder: &Path, data: &DataFolder) -> Option<Self> {
-        fs::read_to_string(folder.join("comm")).ok().filter(|name| name == "etcd\n")?;
         let handle = File::open(folder).ok()?;
         let process = PathBuf::from(format!("/proc/{}/fd/{}", std::process::id(), handle.as_raw_fd()));
         let user = geteuid().as_raw();
@@ -88,33 +93,35 @@ impl Etcdutl {
     }
 
     /// The kubelet runs this image as root on the same data. The program is copied, so that the image is mounted only for a moment.
-    fn from_image(manifest: &PodManifest) -> color_eyre::Result<Self> {
-        let is_trusted = is_protected(Path::new("/"), &manifest.path.canonicalize()?);
-        ensure!(is_trusted, "another user can change {}", manifest.path.display());
-        let image = stored_name(manifest.image().ok_or_eyre("the manifest names none")?);
-        let ctr = find_installed("ctr", None).next().ok_or_eyre("containerd's ctr is not in PATH")?;
-        let ctr = ctr.map_err(|reason| eyre!(reason))?;
+    async fn from_image(manifest: &PodManifest, warn: impl Fn(&str)) -> Result<Self, Box<dyn Error>> {
+        if !is_protected(Path::new("/"), &manifest.path.canonicalize()?) {
+            return Err(format!("another user can change {}", manifest.path.display()).into());
+        }
+        let image = stored_name(manifest.image().ok_or("the manifest names none")?);
+        let ctr = find_installed("ctr", None).next().ok_or("containerd's ctr is not in PATH")??;
         let mut copy = File::from(memfd_create("etcdutl", MemfdFlags::CLOEXEC)?);
         let root = tempfile::Builder::new().prefix("etcdtop-image-").tempdir()?.keep();
-        let run_ctr = |args: [&str; 2]| {
+        let run_ctr = async |args: [&str; 2]| {
             let mut command = child_command(None, &ctr);
             command.args(["--namespace=k8s.io", "images"]).args(args).arg(&root);
-            run_async(async {
-                let output = timeout(CONTAINERD_TIMEOUT, process::run(command)).await;
-                output.map_err(|_| eyre!("containerd does not respond"))?.map_err(|reason| eyre!(reason))
-            })
+            timeout(CONTAINERD_TIMEOUT, child::run(command))
+                .await
+                .map_err(|_| "containerd does not respond")?
         };
-        let copied = run_ctr(["mount", &image]).and_then(|_| {
+        let mut copied = run_ctr(["mount", &image]).await.map(drop);
+        if copied.is_ok() {
             let program = root.join("usr/local/bin/etcdutl");
-            let copied =
-                is_protected(&root, &program).then(|| std::io::copy(&mut File::open(program)?, &mut copy));
-            if let Err(e) = run_ctr(["unmount", "--rm"]) {
-                stderr_line!("etcdtop: warning: {} may still be mounted: {e}", root.display());
+            copied = if is_protected(&root, &program) {
+                let bytes = File::open(program).and_then(|mut file| std::io::copy(&mut file, &mut copy));
+                bytes.map(drop).map_err(|e| e.to_string())
+            } else {
+                Err(format!("{image} has no /usr/local/bin/etcdutl that belongs to root"))
+            };
+            if let Err(e) = run_ctr(["unmount", "--rm"]).await {
+                warn(&format!("{} may still be mounted: {e}", root.display()));
             }
-            Ok(copied
-                .ok_or_else(|| eyre!("{image} has no /usr/local/bin/etcdutl that belongs to root"))??)
-        });
-        // Not with its contents, because the image may still be mounted.
+        }
+        // Its contents are not removed, because the image may still be mounted.
         let _ = fs::remove_dir(&root);
         copied?;
         let path = format!("/proc/{}/fd/{}", std::process::id(), copy.as_raw_fd()).into();
@@ -143,7 +150,7 @@ fn stored_name(image: &str) -> String {
     format!("{name}@{digest}")
 }
 
-/// The programs with this name in `PATH`, then in `cache`.
+/// Returns the programs with this name in `PATH`, then in `cache`.
 fn find_installed(name: &str, cache: Option<PathBuf>) -> impl Iterator<Item = Result<PathBuf, String>> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let folders: Vec<_> = std::env::split_paths(&path).chain(cache).filter(|f| f.is_absolute()).collect();

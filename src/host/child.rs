@@ -1,5 +1,5 @@
-//! Starts members so that they stop when etcdtop dies for any reason. Otherwise a member would keep its ports and its
-//! folder.
+//! Starts programs such as etcd and etcdutl so that they stop when etcdtop dies for any reason. Otherwise they would keep their
+//! ports and directories.
 //!
 //! The kernel can kill a child when its parent dies, but only the child can request that. So etcdtop first starts
 //! itself as a launcher, which makes the request and then becomes etcd. The kernel watches the *thread* that started
@@ -14,6 +14,9 @@ use std::sync::{LazyLock, mpsc};
 use std::time::Duration;
 
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, getppid, set_parent_process_death_signal, waitid};
+
+/// With this hidden first argument, etcdtop is the launcher.
+pub const MEMBER_ARGUMENT: &str = "__lab-member";
 
 /// Becomes etcd. `args` are the parent's process id, the program and its arguments. Returns only an error.
 pub fn member_main(mut args: impl Iterator<Item = OsString>) -> io::Error {
@@ -32,7 +35,7 @@ pub fn member_main(mut args: impl Iterator<Item = OsString>) -> io::Error {
 type SpawnRequest = (Command, mpsc::Sender<io::Result<Child>>);
 
 /// Starts a process from the thread that never ends.
-pub(super) fn spawn(command: Command) -> io::Result<Child> {
+pub(crate) fn spawn(command: Command) -> io::Result<Child> {
     static SPAWNER: LazyLock<mpsc::Sender<SpawnRequest>> = LazyLock::new(|| {
         let (requests, incoming) = mpsc::channel::<SpawnRequest>();
         std::thread::spawn(move || {
@@ -50,7 +53,7 @@ pub(super) fn spawn(command: Command) -> io::Result<Child> {
 
 /// The process inherits no variable of etcd, etcdctl and etcdtop. These belong to the user's clusters, and some are
 /// passwords.
-pub(super) fn clean_command(program: &Path) -> Command {
+pub(crate) fn clean_command(program: &Path) -> Command {
     let mut command = Command::new(program);
     let is_setting = |name: &OsString| {
         let name = name.as_encoded_bytes();
@@ -66,7 +69,7 @@ pub(super) fn clean_command(program: &Path) -> Command {
 pub fn child_command(launcher: Option<&Path>, program: &Path) -> Command {
     let Some(launcher) = launcher else { return clean_command(program) };
     let mut command = clean_command(launcher);
-    command.arg(super::MEMBER_ARGUMENT).arg(std::process::id().to_string()).arg(program);
+    command.arg(MEMBER_ARGUMENT).arg(std::process::id().to_string()).arg(program);
     command
 }
 
@@ -80,14 +83,14 @@ impl Drop for KillOnDrop {
     }
 }
 
-pub(super) struct ProcessOutput {
-    pub(super) is_success: bool,
-    pub(super) stdout: String,
+pub(crate) struct ProcessOutput {
+    pub(crate) is_success: bool,
+    pub(crate) stdout: String,
     stderr: String,
 }
 
 impl ProcessOutput {
-    pub(super) fn last_error(&self) -> String {
+    pub(crate) fn last_error(&self) -> String {
         self.stderr.lines().rfind(|line| !line.trim().is_empty()).unwrap_or("no reason given").to_owned()
     }
 }
@@ -98,7 +101,7 @@ pub async fn run(command: Command) -> Result<String, String> {
     if output.is_success { Ok(output.stdout) } else { Err(output.last_error()) }
 }
 
-pub(super) async fn output(mut command: Command) -> Result<ProcessOutput, String> {
+pub(crate) async fn output(mut command: Command) -> Result<ProcessOutput, String> {
     let program = command.get_program().display().to_string();
     let finished = async {
         // If a pipe is not read while the program runs, it fills up, and the program stops.
@@ -126,7 +129,7 @@ fn read_written(file: &mut std::fs::File) -> io::Result<String> {
 }
 
 /// The child can still be reaped.
-pub(super) fn has_exited(child: &Child) -> bool {
+pub(crate) fn has_exited(child: &Child) -> bool {
     let options = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
     matches!(waitid(WaitId::Pid(Pid::from_child(child)), options), Ok(Some(_)))
 }

@@ -1,13 +1,16 @@
 //! Finds the process of a member. URLs in flags prove nothing: a tunnel can have the port, and a process can claim any URL.
 
 use std::collections::HashSet;
-use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
+use std::net::{SocketAddr, ToSocketAddrs};
+use std::path::Path;
 
 use itertools::Itertools;
 use jiff::Timestamp;
+use procfs::FromReadSI;
+use procfs::net::{TcpNetEntries, TcpState};
 
-use super::process::{HostProcess, number_after, read_text};
-use super::values::etcd_flags;
+use super::files::read_text;
+use super::process::{HostProcess, is_server_name, number_after};
 use crate::model::endpoint::Address;
 use crate::model::host::HostValue;
 use crate::model::{Endpoint, MemberId, MemberView, UntrustedText};
@@ -16,16 +19,16 @@ const PROTECTED: &str = "an etcd runs on this host, but only root with CAP_SYS_P
 
 /// Any change of these fields starts a new search.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct SoughtMember {
-    pub(super) endpoint: Endpoint,
-    pub(super) id: Option<MemberId>,
+pub struct SoughtMember {
+    pub endpoint: Endpoint,
+    pub id: Option<MemberId>,
     name: UntrustedText,
     started_at: Option<Timestamp>,
     is_responding: bool,
 }
 
 impl SoughtMember {
-    pub(super) fn from_view(m: &MemberView) -> Option<Self> {
+    pub fn from_view(m: &MemberView) -> Option<Self> {
         Some(Self {
             endpoint: m.endpoint.clone()?,
             id: m.id,
@@ -35,7 +38,7 @@ impl SoughtMember {
         })
     }
 
-    /// For each address of the endpoint at which this host serves, the inodes of the sockets. `localhost` has two addresses, and a
+    /// Returns the inodes of the sockets for each address of the endpoint at which this host serves. `localhost` has two addresses, and a
     /// tunnel can have one of them.
     fn server_sockets(&self, sockets: &[TcpSocket]) -> Vec<HashSet<u64>> {
         let Address::Tcp { host, port } = self.endpoint.address() else { return Vec::new() };
@@ -48,27 +51,25 @@ impl SoughtMember {
 
     /// Whether the process has the name of the member, and the start time that the member reports, to a hundredth of a second.
     fn has_started_as(&self, process: &HostProcess, boot_time: i64) -> bool {
-        let started_ms = boot_time * 1_000 + process.start_ticks * 10;
+        let started_ms = boot_time * 1_000 + process.start_ticks.cast_signed() * 10;
         self.started_at.is_some_and(|at| at.as_millisecond().abs_diff(started_ms) < 5)
             && process.is_trusted()
-            && etcd_flags(process)
-                .is_ok_and(|flags| flags.get("name").map_or("default", String::as_str) == self.name.raw())
+            && process.name == "etcd"
+            && process.etcd_settings().is_ok_and(|s| s.get("name").unwrap_or("default") == self.name.raw())
     }
 }
 
 /// Finds the process that serves the endpoint of each member. Behind a proxy or the published port of a container, it compares
 /// the start times of process and member instead.
-pub(super) fn find_processes(members: &[SoughtMember]) -> Vec<Option<HostValue<HostProcess>>> {
-    let processes = HostProcess::find(|name| name == "etcd" || name.starts_with("k3s"));
+pub fn find_processes(members: &[SoughtMember]) -> Vec<Option<HostValue<HostProcess>>> {
+    let processes = HostProcess::find(is_server_name);
     if processes.is_empty() {
         return vec![None; members.len()];
     }
-    let sockets = tcp_sockets("self");
+    let sockets = tcp_sockets(Path::new("/proc/self"));
     let boot_time = number_after(&read_text("/proc/stat"), "btime").unwrap_or_default();
     // `etcd gateway` and `etcd grpc-proxy` have no write-ahead log.
-    let servers = processes.iter().filter(|p| {
-        p.open_files().any(|file| file.target.rsplit_once('.').is_some_and(|(_, ending)| ending == "wal"))
-    });
+    let servers = processes.iter().filter(|p| p.open_files().any(|file| file.is_wal()));
     let servers: Vec<_> = servers.map(|p| (p, p.sockets())).collect();
     let find = |member: &SoughtMember| {
         let served = member.server_sockets(&sockets);
@@ -85,12 +86,11 @@ pub(super) fn find_processes(members: &[SoughtMember]) -> Vec<Option<HostValue<H
     members.iter().map(find).collect()
 }
 
-/// An API server that has the other end of one of etcd's connections.
+/// Finds an API server that has the other end of one of etcd's connections.
 pub(super) fn find_api_server(etcd: &HostProcess) -> Option<HostProcess> {
     let candidates = HostProcess::find(|name| name == "kube-apiserver");
     candidates.into_iter().filter(HostProcess::is_trusted).find(|candidate| {
-        let (sockets, of_etcd, own) =
-            (tcp_sockets(&etcd.pid.to_string()), etcd.sockets(), candidate.sockets());
+        let (sockets, of_etcd, own) = (tcp_sockets(&etcd.directory), etcd.sockets(), candidate.sockets());
         let accepted: HashSet<_> =
             sockets.iter().filter(|s| of_etcd.contains(&s.inode)).map(|s| (s.local, s.remote)).collect();
         sockets.iter().any(|s| own.contains(&s.inode) && accepted.contains(&(s.remote, s.local)))
@@ -100,39 +100,29 @@ pub(super) fn find_api_server(etcd: &HostProcess) -> Option<HostProcess> {
 struct TcpSocket {
     local: SocketAddr,
     remote: SocketAddr,
-    /// Otherwise it is connected.
+    /// A socket that does not listen is connected.
     is_listening: bool,
     inode: u64,
 }
 
-/// The sockets in the network namespace of a process.
-fn tcp_sockets(process: &str) -> Vec<TcpSocket> {
-    let tables = ["tcp", "tcp6"].map(|table| read_text(format!("/proc/{process}/net/{table}")));
-    tables.iter().flat_map(|table| table.lines()).filter_map(parse_socket).collect()
+/// Returns the sockets in the network namespace of the process with this directory in `/proc`.
+fn tcp_sockets(process: &Path) -> Vec<TcpSocket> {
+    ["net/tcp", "net/tcp6"].iter().flat_map(|table| parse_sockets(&read_text(process.join(table)))).collect()
 }
 
-fn parse_socket(line: &str) -> Option<TcpSocket> {
-    let mut fields = line.split_ascii_whitespace();
-    let (_, local, remote, state) = fields.next_tuple()?;
-    let is_listening = match state {
-        "0A" => true,
-        "01" => false,
-        _ => return None,
-    };
-    let inode = fields.nth(5)?.parse().ok()?;
-    Some(TcpSocket { local: parse_address(local)?, remote: parse_address(remote)?, is_listening, inode })
-}
-
-/// The kernel prints an address as words of 32 bits in the byte order of the machine.
-fn parse_address(text: &str) -> Option<SocketAddr> {
-    let (words, port) = text.split_once(':')?;
-    let word = |at| Some(u32::from_str_radix(words.get(at..at + 8)?, 16).ok()?.to_ne_bytes());
-    let ip = if words.len() == 8 {
-        IpAddr::from(word(0)?)
-    } else {
-        IpAddr::from(<[u8; 16]>::try_from([word(0)?, word(8)?, word(16)?, word(24)?].concat()).ok()?)
-    };
-    Some(SocketAddr::new(ip.to_canonical(), u16::from_str_radix(port, 16).ok()?))
+fn parse_sockets(table: &str) -> Vec<TcpSocket> {
+    let entries = TcpNetEntries::from_read(table.as_bytes(), procfs::current_system_info());
+    let canonical = |address: SocketAddr| SocketAddr::new(address.ip().to_canonical(), address.port());
+    let entries = entries.into_iter().flat_map(|entries| entries.0);
+    entries
+        .filter(|entry| matches!(entry.state, TcpState::Listen | TcpState::Established))
+        .map(|entry| TcpSocket {
+            local: canonical(entry.local_address),
+            remote: canonical(entry.remote_address),
+            is_listening: entry.state == TcpState::Listen,
+            inode: entry.inode,
+        })
+        .collect()
 }
 
 #[cfg(test)]
@@ -147,7 +137,7 @@ mod tests {
             "2: 0200000A:8000 0100000A:094B 01 0:0 0:0 0 0 0 13",
             "0: 0000000000000000FFFF00000200000A:094B 0000000000000000FFFF00000200000A:8001 01 0:0 0:0 0 0 0 14",
         ];
-        let sockets = table.map(|line| parse_socket(line).unwrap());
+        let sockets = parse_sockets(&format!("header\n{}", table.join("\n")));
         let view = crate::testing::healthy(2);
         let served = |i: usize| SoughtMember::from_view(&view.members[i]).unwrap().server_sockets(&sockets);
         assert_eq!((served(0), served(1)), (vec![], vec![HashSet::from([14])]));

@@ -4,25 +4,25 @@ use std::os::unix::fs::MetadataExt;
 
 use itertools::Itertools;
 
-use super::etcdutl::Etcdutl;
-use super::static_pods::{API_SERVER, ETCD, MANIFESTS};
-use super::target::{MemberRestore, resolve};
-use crate::lab::drill::WAL_SIZE;
+use super::target::MemberRestore;
+use crate::host::Etcdutl;
+use crate::host::data_folder::RestoreStage;
+use crate::host::static_pods::{API_SERVER, ETCD, MANIFESTS};
 use crate::model::Bytes;
 use crate::model::known_defects::{Release, minor_release};
 use crate::ops::plan::CheckResult::{self, Block, Pass, Warn};
 use crate::ops::plan::PreflightCheck;
-use crate::snapshot::data_folder::RestoreStage;
-use crate::snapshot::{DRILL_FAILED, Platform, Snapshot, check_folder, stored_members};
+use crate::snapshot::{DRILL_FAILED, Platform, RESTORE_WAL_SIZE, Snapshot, check_folder, stored_members};
 
-pub(super) struct RestoreChecks {
-    pub(super) all: Vec<PreflightCheck>,
-    /// `None` if it is missing or no longer needed.
+pub struct RestoreChecks {
+    pub all: Vec<PreflightCheck>,
+    /// It is `None` if etcdutl is missing or no longer needed.
     pub(super) etcdutl: Option<Etcdutl>,
 }
 
 impl RestoreChecks {
-    pub(super) fn new(restore: &MemberRestore<'_>) -> Self {
+    /// Changes nothing, except that it may mount the image of etcd for a moment. `warn` reports an image that stays mounted.
+    pub async fn new(restore: &MemberRestore, warn: impl Fn(&str)) -> Self {
         let mut checks = Self { all: Vec::new(), etcdutl: None };
         checks.check_snapshot(restore);
         checks.check_id(restore);
@@ -33,7 +33,8 @@ impl RestoreChecks {
             checks.check_same_cluster(restore);
         }
         if restore.stage == RestoreStage::NotPrepared {
-            let (folder, size) = (&restore.data.path, Bytes(restore.size.0.saturating_add(WAL_SIZE.0)));
+            let (folder, size) =
+                (&restore.data.path, Bytes(restore.size.0.saturating_add(RESTORE_WAL_SIZE.0)));
             match check_folder(folder).and_then(|space| space.check(folder, size, "the restore")) {
                 Ok(()) => checks.add(Pass, format!("the disk has space for {size}")),
                 Err(reason) if restore.data.restore_ids().next().is_some() => {
@@ -46,20 +47,20 @@ impl RestoreChecks {
                 }
                 Err(reason) => checks.add(Block, reason),
             }
-            checks.find_etcdutl(restore);
+            checks.find_etcdutl(restore, warn).await;
         }
         checks
     }
 
-    pub(super) fn add(&mut self, result: CheckResult, line: impl Into<String>) {
+    pub fn add(&mut self, result: CheckResult, line: impl Into<String>) {
         self.all.push(PreflightCheck::new(result, line));
     }
 
-    pub(super) fn first(&self, result: CheckResult) -> Option<&str> {
+    pub fn first(&self, result: CheckResult) -> Option<&str> {
         self.all.iter().find(|check| check.result == result).map(|check| check.line.as_str())
     }
 
-    fn check_snapshot(&mut self, restore: &MemberRestore<'_>) {
+    fn check_snapshot(&mut self, restore: &MemberRestore) {
         match &restore.damage {
             None => self.add(Pass, "the snapshot is verified"),
             Some(damage) => self.add(Block, format!("the snapshot is not valid: {damage}")),
@@ -84,7 +85,7 @@ impl RestoreChecks {
     }
 
     /// Member ids change with each restore, so this compares peer URLs.
-    fn check_same_cluster(&mut self, restore: &MemberRestore<'_>) {
+    fn check_same_cluster(&mut self, restore: &MemberRestore) {
         let old = Snapshot::open(&restore.data.database()).ok().and_then(|old| stored_members(&old).ok());
         let urls = old.iter().flatten().flat_map(|member| &member.peer_urls).collect_vec();
         let mut saved = restore.former_members.iter().flat_map(|member| &member.peer_urls);
@@ -93,9 +94,9 @@ impl RestoreChecks {
         }
     }
 
-    fn check_id(&mut self, restore: &MemberRestore<'_>) {
+    fn check_id(&mut self, restore: &MemberRestore) {
         let MemberRestore { id, new_id, stage, data, .. } = restore;
-        let (first, has_id) = (&restore.names[0], restore.args.restore_id.is_some());
+        let (first, has_id) = (&restore.names[0], restore.request.restore_id.is_some());
         let again = format!("To restore the whole cluster again, use --restore-id={new_id} on all hosts");
         let is_later =
             |other: &String| *other > id.to_string() && data.stage(other) >= RestoreStage::Replaced;
@@ -117,10 +118,10 @@ impl RestoreChecks {
         }
     }
 
-    fn check_etcd_is_stopped(&mut self, restore: &MemberRestore<'_>) {
+    fn check_etcd_is_stopped(&mut self, restore: &MemberRestore) {
         match restore.data.is_in_use() {
             Ok(false) => self.add(Pass, "no etcd uses the data folder"),
-            Ok(true) if restore.args.static_pods => {
+            Ok(true) if restore.request.moves_pods => {
                 self.add(Warn, "etcd runs on this data folder, and will be stopped. If only this member is broken, use etcdtop member replace instead");
             }
             Ok(true) => self.add(Block, "etcd runs on this data folder: stop it on every host, or use --static-pods on a kubeadm host"),
@@ -128,7 +129,7 @@ impl RestoreChecks {
         }
     }
 
-    fn check_data_folder(&mut self, restore: &MemberRestore<'_>) {
+    fn check_data_folder(&mut self, restore: &MemberRestore) {
         let (data, member) = (&restore.data.path, restore.data.member());
         let folder = data.display();
         let device = data.metadata().map(|stat| stat.dev()).ok();
@@ -171,16 +172,21 @@ impl RestoreChecks {
         }
     }
 
-    fn check_static_pods(&mut self, restore: &MemberRestore<'_>) {
-        let (pods, moves_pods) = (&restore.pods, restore.args.static_pods);
+    fn check_static_pods(&mut self, restore: &MemberRestore) {
+        let (pods, moves_pods) = (&restore.request.pods, restore.request.moves_pods);
         let path = pods.running.join(ETCD);
-        let Some(manifest) = &restore.manifest else {
-            if moves_pods {
-                self.add(Block, format!("--static-pods needs {}, which does not exist", path.display()));
+        let pod = match &restore.etcd_pod {
+            Ok(Some(pod)) => pod,
+            Ok(None) if moves_pods => {
+                return self
+                    .add(Block, format!("--static-pods needs {}, which does not exist", path.display()));
             }
-            return;
+            Ok(None) => return,
+            Err(e) => {
+                return self.add(Block, format!("the settings of etcd's static pod are unknown, because {e}. Correct that, or restore by hand, with etcdtop snapshot restore-plan"));
+            }
         };
-        if manifest.data_folder().is_none_or(|folder| resolve(&folder) != restore.data.path) {
+        if pod.data_directory().as_ref() != Some(&restore.data.path) {
             let line = format!(
                 "etcd's static pod does not use {}: check its --data-dir and hostPath",
                 restore.data.path.display()
@@ -195,7 +201,7 @@ impl RestoreChecks {
         {
             self.add(Block, format!("{name} is also in {}: move the older one away", pods.stopped.display()));
         }
-        for copy in pods.copies() {
+        for copy in pods.copies(&restore.data.path) {
             self.add(
                 Block,
                 format!(
@@ -204,17 +210,17 @@ impl RestoreChecks {
                 ),
             );
         }
-        if manifest.flag("wal-dir").is_some() {
+        if pod.settings.get("wal-dir").is_some() {
             self.add(Block, "etcd runs with --wal-dir: restore by hand, with etcdtop snapshot restore-plan");
         }
         for (flag, value, result) in
             [("name", &restore.name, Block), ("initial-advertise-peer-urls", &restore.peer_urls, Warn)]
         {
-            if let Some(found) = manifest.flag(flag).filter(|found| found != value) {
+            if let Some(found) = pod.settings.get(flag).filter(|found| found != value) {
                 self.add(result, format!("etcd's static pod has --{flag}={found}, not {value}: check --name and --initial-cluster"));
             }
         }
-        let tag = manifest.image().and_then(|image| image.split('@').next()?.rsplit(':').next());
+        let tag = pod.manifest.image().and_then(|image| image.split('@').next()?.rsplit(':').next());
         let written_by = restore.metadata.as_ref().and_then(|m| minor_release(m.etcd_version.as_ref()?));
         if let Some(found) = tag.and_then(|tag| minor_release(tag.trim_start_matches('v')))
             && let Some(needed) = restore.release.or(written_by)
@@ -226,19 +232,23 @@ impl RestoreChecks {
             );
             self.add(if found < needed { Block } else { Warn }, line);
         }
-        if restore.platform == Platform::Other && matches!(pods.read(API_SERVER), Ok(Some(_))) {
+        if restore.platform == Platform::Other && !matches!(pods.read(API_SERVER), Ok(None)) {
             self.add(Block, "the snapshot has no Kubernetes namespaces, so the kubelets would stop all pods: use another snapshot");
         }
     }
 
-    fn find_etcdutl(&mut self, restore: &MemberRestore<'_>) {
+    async fn find_etcdutl(&mut self, restore: &MemberRestore, warn: impl Fn(&str)) {
         // Files of 3.4 and 3.5 have no storage version, and 3.4 has no etcdutl. 3.5.10 added --bump-revision.
         let needed = match restore.release.unwrap_or((3, 5)) {
             (3, 5) if restore.bump().is_some() => Release(3, 5, 10),
             (major, minor) => Release(major, minor, 0),
         };
-        match Etcdutl::find(restore.args.etcdutl.as_deref(), needed, &restore.data, restore.manifest.as_ref())
-        {
+        let manifest = restore.etcd_pod.iter().flatten().next().map(|pod| &pod.manifest);
+        let found = match &restore.request.etcdutl {
+            Some(path) => Etcdutl::from_named(path, needed).map_err(|reason| vec![reason]),
+            None => Etcdutl::find(needed, &restore.request.cache, &restore.data, manifest, warn).await,
+        };
+        match found {
             Ok(found) => {
                 self.add(Pass, format!("etcdutl is {}", found.label));
                 self.etcdutl = Some(found);

@@ -17,6 +17,9 @@ use std::path::{Path, PathBuf};
 use rustix::fs::{FlockOperation, Mode, OFlags, fcntl_lock, flock};
 use rustix::io::Errno;
 
+use super::files::{entries, is_same_file};
+use super::process::HostProcess;
+
 const MARKER: &str = "member/etcdtop-restore";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -64,7 +67,7 @@ impl DataFolder {
         }
     }
 
-    /// The member that the data of this restore was made for. `None` if the data is not where its stage says.
+    /// Returns the member that the data of this restore was made for, or `None` if the data is not where its stage says.
     pub fn restored_name(&self, id: &str) -> Option<String> {
         marked_name(&self.restore_folder(id).join("new"), id).or_else(|| marked_name(&self.path, id))
     }
@@ -86,18 +89,16 @@ impl DataFolder {
     /// Such an etcd has no visible lock, and would write its next files into the restored data.
     fn has_etcd_with_deleted_database(&self) -> bool {
         let own = self.path.metadata().ok();
-        entries(Path::new("/proc")).any(|process| {
-            let uses_folder = |file: PathBuf| {
-                let folder = file.to_str().and_then(|f| f.strip_suffix("/member/snap/db (deleted)"));
-                folder.is_some_and(|folder| match process.join(format!("root{folder}")).metadata() {
+        HostProcess::find(|name| name == "etcd").iter().any(|process| {
+            process.open_files().any(|file| {
+                let folder = file.target.strip_suffix("/member/snap/db (deleted)");
+                folder.is_some_and(|folder| match process.path(&format!("root{folder}")).metadata() {
                     Ok(theirs) if theirs.nlink() > 0 => {
                         own.as_ref().is_some_and(|o| is_same_file(o, &theirs))
                     }
                     _ => Path::new(folder) == self.path,
                 })
-            };
-            fs::read_to_string(process.join("comm")).is_ok_and(|name| name == "etcd\n")
-                && entries(&process.join("fd")).any(|link| link.read_link().is_ok_and(uses_folder))
+            })
         })
     }
 
@@ -164,7 +165,7 @@ impl RestoreFolder<'_> {
         }
         if member.exists() {
             let old = self.path().join(self.unused_name("old"));
-            // No sync between the two renames: an etcd that starts in this gap creates an empty database.
+            // There is no sync between the two renames, because an etcd that starts in this gap creates an empty database.
             fs::rename(&member, &old)?;
             if has_locks(&old).unwrap_or(true) {
                 move_durably(&old, &member)?;
@@ -187,17 +188,8 @@ fn marked_name(folder: &Path, id: &str) -> Option<String> {
     Some(text.strip_prefix(id)?.strip_prefix(' ')?.to_owned())
 }
 
-/// Empty if the folder cannot be read.
-pub fn entries(folder: &Path) -> impl Iterator<Item = PathBuf> + use<> {
-    fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path())
-}
-
-pub fn is_same_file(a: &Metadata, b: &Metadata) -> bool {
-    (a.dev(), a.ino()) == (b.dev(), b.ino())
-}
-
 /// Fails if `to` exists.
-pub fn move_durably(from: &Path, to: &Path) -> io::Result<()> {
+pub(super) fn move_durably(from: &Path, to: &Path) -> io::Result<()> {
     if to.symlink_metadata().is_ok() {
         return Err(io::Error::other(format!("{} already exists", to.display())));
     }

@@ -1,0 +1,33 @@
+//! etcd on this host, running or not: its settings, process, data directory, log and certificates.
+//!
+//! A process, a static pod, a systemd unit and the files of a package each give etcd arguments and an environment. One reader,
+//! [`EtcdSettings`], turns these into settings as etcd does. [`HostFiles`] lists what this host has, as [`Installation`]s.
+//!
+//! Any user can start a program with the name `etcd`, so a process is not trusted for its name.
+
+mod access;
+pub mod child;
+pub mod data_folder;
+mod distribution;
+mod etcdutl;
+mod files;
+mod installation;
+mod log;
+mod manifest;
+mod process;
+mod search;
+mod settings;
+pub mod static_pods;
+mod unit;
+mod values;
+
+pub(crate) use etcdutl::Etcdutl;
+pub use files::HostFiles;
+pub(crate) use files::is_same_file;
+pub use installation::Installation;
+pub(crate) use log::log_warnings;
+pub use manifest::PodManifest;
+pub(crate) use process::HostProcess;
+pub(crate) use search::{SoughtMember, find_processes};
+pub use settings::{EtcdSettings, SettingsError};
+pub(crate) use values::ValueReader;

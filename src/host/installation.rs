@@ -1,0 +1,115 @@
+//! Finds the places on this host that have settings of etcd.
+
+use std::fs;
+use std::io::ErrorKind;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+use itertools::Itertools;
+
+use super::distribution::{DATA_DIRECTORIES, SETTINGS_FILES};
+use super::files::HostFiles;
+use super::manifest::PodManifest;
+use super::process::{HostProcess, is_server_name};
+use super::settings::{EtcdSettings, SettingsError};
+use super::static_pods::{ETCD, MANIFEST_DIRECTORY};
+use super::unit::{parse_variables, unit_files, unit_settings};
+
+/// A process, a static pod, a unit or a file, with the settings that it gives etcd.
+#[derive(Debug)]
+pub struct Installation {
+    /// Messages use this name, for example `the etcd process 77`.
+    pub label: String,
+    pub path: PathBuf,
+    pub settings: Result<EtcdSettings, SettingsError>,
+}
+
+impl Installation {
+    pub(super) fn from_process(process: &HostProcess) -> Self {
+        let pid = process.pid;
+        let path = format!("/proc/{pid}/cmdline").into();
+        Self { label: format!("the etcd process {pid}"), path, settings: process.etcd_settings() }
+    }
+}
+
+impl HostFiles {
+    /// Returns the etcd processes of trusted users in the network namespace of etcdtop, by process id.
+    pub(super) fn etcd_processes(&self) -> Vec<HostProcess> {
+        let own = fs::read_link(self.path("/proc/self/ns/net")).ok();
+        // Only root can read the network namespace of another user's process.
+        let is_elsewhere = |p: &HostProcess| fs::read_link(p.path("ns/net")).is_ok_and(|n| Some(n) != own);
+        let all = HostProcess::find_in(&self.path("/proc"), |name| name == "etcd");
+        all.into_iter().filter(|process| process.is_trusted() && !is_elsewhere(process)).collect()
+    }
+
+    /// Reads the static pod of kubeadm. It needs no running etcd.
+    pub fn static_pod(&self) -> Option<Installation> {
+        self.read_installation(
+            "etcd's static pod",
+            &Path::new(MANIFEST_DIRECTORY).join(ETCD),
+            |path, text| PodManifest::parse(path, text)?.etcd_settings(self),
+        )
+    }
+
+    /// Reads `etcd.service` with its drop-in and environment files. It needs no running etcd.
+    pub fn unit(&self) -> Option<Installation> {
+        let files = unit_files(self);
+        let path = files.first()?.clone();
+        Some(Installation {
+            label: "etcd's systemd unit".into(),
+            path,
+            settings: unit_settings(self, &files),
+        })
+    }
+
+    /// Reads the environment files and config files at the usual paths. Files without settings are skipped.
+    pub fn settings_files(&self) -> impl Iterator<Item = Installation> {
+        SETTINGS_FILES.iter().filter_map(|(label, path)| self.settings_file(label, path))
+    }
+
+    /// The contents decide about the format, because `/etc/etcd/etcd.conf` is in use for both.
+    pub(super) fn settings_file(&self, label: &str, path: &str) -> Option<Installation> {
+        let found =
+            self.read_installation(label, Path::new(path), |path, text| match parse_variables(text) {
+                variables if variables.is_empty() => EtcdSettings::from_config_file(path, text),
+                variables => EtcdSettings::resolve(&[], &variables, |file| self.read(file)),
+            });
+        found.filter(|found| !found.settings.as_ref().is_ok_and(EtcdSettings::is_empty))
+    }
+
+    fn read_installation(
+        &self,
+        label: &str,
+        path: &Path,
+        parse: impl FnOnce(&Path, &str) -> Result<EtcdSettings, SettingsError>,
+    ) -> Option<Installation> {
+        let settings = match self.read(path) {
+            Err(e) if matches!(e.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => return None,
+            text => text.map_err(SettingsError::unreadable(path)).and_then(|text| parse(path, &text)),
+        };
+        Some(Installation { label: label.into(), path: path.into(), settings })
+    }
+
+    /// Returns the client URLs of the other members that the static pod names. Some of them may have been removed since.
+    pub fn other_members(&self) -> Vec<String> {
+        let settings = self.static_pod().and_then(|pod| pod.settings.ok()).unwrap_or_default();
+        let url = settings.client_url().unwrap_or_default();
+        let port = url.rsplit_once(':').map_or("2379", |(_, port)| port);
+        let members = settings.get("initial-cluster").unwrap_or_default().split(',');
+        members
+            .filter_map(|member| member.split_once('='))
+            .filter(|(name, url)| Some(*name) != settings.get("name") && url.starts_with("https://"))
+            .filter_map(|(_, peer_url)| Some(format!("{}:{port}", peer_url.rsplit_once(':')?.0)))
+            .collect()
+    }
+
+    /// Returns the devices with data of an etcd. Only root can see the files of another user's process, so the usual directories
+    /// count too.
+    pub fn etcd_devices(&self) -> Vec<u64> {
+        let processes = HostProcess::find_in(&self.path("/proc"), is_server_name);
+        let open = processes.iter().flat_map(HostProcess::open_files);
+        let data = open.filter(|file| file.is_database() || file.is_wal()).map(|file| file.link);
+        let paths = DATA_DIRECTORIES.iter().map(|directory| self.path(directory)).chain(data);
+        paths.filter_map(|path| Some(fs::metadata(path).ok()?.dev())).unique().collect()
+    }
+}

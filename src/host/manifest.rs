@@ -1,0 +1,100 @@
+//! Reads the manifest of a static pod.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use serde_json::Value;
+
+use super::files::HostFiles;
+use super::settings::{EtcdSettings, SettingsError, Variables, as_text, expand, parse_flags, parse_yaml};
+
+#[derive(Debug)]
+pub struct PodManifest {
+    pub path: PathBuf,
+    pod: Value,
+}
+
+fn items(list: &Value) -> impl Iterator<Item = &Value> {
+    list.as_array().into_iter().flatten()
+}
+
+impl PodManifest {
+    /// Fails if the text is not a mapping in YAML or JSON. `path` is only for messages and for the caller.
+    pub fn parse(path: &Path, text: &str) -> Result<Self, SettingsError> {
+        Ok(Self { path: path.into(), pod: Value::Object(parse_yaml(path, text)?) })
+    }
+
+    pub(super) fn name(&self) -> Option<&str> {
+        self.pod["metadata"]["name"].as_str()
+    }
+
+    /// A sidecar can come before the container of etcd.
+    fn container(&self) -> &Value {
+        let containers = &self.pod["spec"]["containers"];
+        items(containers).find(|container| container["name"] == "etcd").unwrap_or(&containers[0])
+    }
+
+    pub fn image(&self) -> Option<&str> {
+        self.container()["image"].as_str()
+    }
+
+    /// Only the kubelet knows the value of a variable with `valueFrom`. It counts as set, with the value `$(NAME)`.
+    fn environment(&self) -> Variables {
+        let mut variables = Variables::new();
+        for variable in items(&self.container()["env"]) {
+            let name = as_text(&variable["name"]);
+            let value = if variable["valueFrom"].is_null() {
+                as_text(&variable["value"])
+            } else {
+                format!("$({name})")
+            };
+            variables.insert(name, value);
+        }
+        variables.iter().map(|(name, value)| (name.clone(), expand(value, "$(", ')', &variables))).collect()
+    }
+
+    fn command_line(&self) -> Vec<String> {
+        let (container, environment) = (self.container(), self.environment());
+        let words = items(&container["command"]).chain(items(&container["args"]));
+        words.map(|word| expand(&as_text(word), "$(", ')', &environment)).collect()
+    }
+
+    /// Returns a flag of a program other than etcd, such as the API server. For etcd, use [`Self::etcd_settings`].
+    pub fn flag(&self, name: &str) -> Option<String> {
+        parse_flags(&self.command_line()).remove(name)
+    }
+
+    /// Fails if a script starts etcd, or if etcd has a config file that cannot be read through a `hostPath`.
+    pub fn etcd_settings(&self, host: &HostFiles) -> Result<EtcdSettings, SettingsError> {
+        let (command, words) = (&self.container()["command"], self.command_line());
+        let is_etcd = |word: &Value| Path::new(&as_text(word)).ends_with("etcd");
+        if words.iter().any(|word| word == "-c") || !(command[0].is_null() || items(command).any(is_etcd)) {
+            return Err(SettingsError::Script { path: self.path.clone() });
+        }
+        EtcdSettings::resolve(&words, &self.environment(), |file| {
+            host.read(self.host_path(file).ok_or_else(|| io::Error::other("no hostPath contains it"))?)
+        })
+    }
+
+    fn mounts(&self) -> impl Iterator<Item = (&Value, &Path)> {
+        let mounts = items(&self.container()["volumeMounts"]);
+        mounts.filter_map(|mount| Some((mount, Path::new(mount["mountPath"].as_str()?))))
+    }
+
+    /// Translates a path in the container to one on the host. It is `None` for other volumes than `hostPath`, and with `subPath`.
+    pub fn host_path(&self, inside: &Path) -> Option<PathBuf> {
+        let mounts = self.mounts().filter_map(|(mount, at)| Some((mount, inside.strip_prefix(at).ok()?)));
+        let (mount, below) = mounts.min_by_key(|(_, below)| below.components().count())?;
+        let volume = items(&self.pod["spec"]["volumes"]).find(|volume| volume["name"] == mount["name"])?;
+        let is_whole_volume = mount["subPath"].is_null() && mount["subPathExpr"].is_null();
+        let directory = volume["hostPath"]["path"].as_str().filter(|_| is_whole_volume)?;
+        Some(Path::new(directory).components().chain(below.components()).collect())
+    }
+
+    /// Returns the directory of the host that holds the data of etcd. It is `None` if another volume holds a part, such as the WAL.
+    pub fn data_directory(&self, settings: &EtcdSettings) -> Option<PathBuf> {
+        let inside = Path::new(settings.get("data-dir")?);
+        let is_split = self.mounts().any(|(_, at)| at.starts_with(inside.join("member")));
+        self.host_path(inside).filter(|_| !is_split)
+    }
+}

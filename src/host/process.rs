@@ -1,0 +1,170 @@
+//! A process of this host, as `/proc` shows it. Any user can start a program with the name `etcd`.
+
+use std::collections::HashSet;
+use std::fs::{self, File};
+use std::io::{self, Read, Seek, SeekFrom};
+use std::os::fd::AsRawFd;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+use itertools::Itertools;
+use procfs::FromRead;
+use procfs::process::Stat;
+use rustix::fs::{Mode, OFlags};
+
+use super::files::{entries, read_text};
+use super::settings::{EtcdSettings, SettingsError};
+
+/// etcdtop reads at most this many bytes of a log or a config file.
+const MAX_READ: u64 = 256 << 10;
+/// Lower user ids belong to system accounts (`UID_MIN` in `login.defs`).
+const FIRST_USER: u32 = 1_000;
+pub(super) const DB_FILE: &str = "/member/snap/db";
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct HostProcess {
+    pub pid: u32,
+    pub(super) directory: PathBuf,
+    pub(super) name: String,
+    /// The start time is in hundredths of a second after the boot. A later process with the same id has another one.
+    pub(super) start_ticks: u64,
+    /// This is the real user, which a setuid program does not change.
+    pub(super) uid: u32,
+}
+
+pub(super) struct OpenFile {
+    /// The link `/proc/PID/fd/N` leads to the file itself, also in a container.
+    pub(super) link: PathBuf,
+    pub(super) target: String,
+}
+
+impl OpenFile {
+    pub(super) fn is_database(&self) -> bool {
+        self.target.ends_with(DB_FILE)
+    }
+
+    pub(super) fn is_wal(&self) -> bool {
+        Path::new(&self.target).extension().is_some_and(|e| e == "wal")
+    }
+}
+
+/// k3s runs etcd in its own process.
+pub(super) fn is_server_name(name: &str) -> bool {
+    name == "etcd" || name.starts_with("k3s")
+}
+
+/// Returns the first number in the line that starts with `label`.
+pub(super) fn number_after<T: std::str::FromStr>(text: &str, label: &str) -> Option<T> {
+    text.lines().find_map(|line| line.strip_prefix(label))?.split_whitespace().next()?.parse().ok()
+}
+
+impl HostProcess {
+    fn from_directory(directory: PathBuf) -> Option<Self> {
+        let stat = Stat::from_file(directory.join("stat")).ok().filter(|stat| stat.state != 'Z')?;
+        let uid = number_after(&read_text(directory.join("status")), "Uid:")?;
+        Some(Self {
+            pid: stat.pid.try_into().ok()?,
+            directory,
+            name: stat.comm,
+            start_ticks: stat.starttime,
+            uid,
+        })
+    }
+
+    pub(super) fn find(has_name: impl Fn(&str) -> bool) -> Vec<Self> {
+        Self::find_in(Path::new("/proc"), has_name)
+    }
+
+    /// The result is sorted by process id.
+    pub(super) fn find_in(proc: &Path, has_name: impl Fn(&str) -> bool) -> Vec<Self> {
+        let is_pid = |name: &str| name.parse::<u32>().is_ok();
+        let all = entries(proc).filter(|path| path.file_name().and_then(|n| n.to_str()).is_some_and(is_pid));
+        let named = all.filter(|directory| has_name(read_text(directory.join("comm")).trim_end()));
+        named.filter_map(Self::from_directory).sorted_by_key(|process| process.pid).collect()
+    }
+
+    pub fn is_running(&self) -> bool {
+        Self::from_directory(self.directory.clone()).as_ref() == Some(self)
+    }
+
+    /// Returns whether root, this user or a system account owns the process. etcdtop sends its certificates to the URL of such a
+    /// process.
+    pub(super) fn is_trusted(&self) -> bool {
+        self.uid < FIRST_USER || self.uid == rustix::process::geteuid().as_raw()
+    }
+
+    pub(super) fn path(&self, below: &str) -> PathBuf {
+        self.directory.join(below)
+    }
+
+    pub(super) fn read(&self, file: &str) -> String {
+        read_text(self.path(file))
+    }
+
+    pub(super) fn command_line(&self) -> Vec<String> {
+        self.read("cmdline").split('\0').map(str::to_owned).collect()
+    }
+
+    /// The environment of a protected process counts as empty. Its config file is read at the same path on the host.
+    pub(super) fn etcd_settings(&self) -> Result<EtcdSettings, SettingsError> {
+        let environ = self.read("environ");
+        let variables = environ.split('\0').filter_map(|v| v.splitn(2, '=').map(str::to_owned).next_tuple());
+        EtcdSettings::resolve(&self.command_line(), &variables.collect(), |file| {
+            self.read_chosen_file(&match file.strip_prefix("/") {
+                Ok(file) if self.path("root").exists() => self.path("root").join(file),
+                Ok(file) => self.path("../..").join(file),
+                Err(_) => self.path("cwd").join(file),
+            })
+        })
+    }
+
+    /// For a process of another user, or one with more capabilities, the kernel demands `CAP_SYS_PTRACE`.
+    pub(super) fn is_protected(&self) -> bool {
+        fs::read_link(self.path("root")).is_err_and(|e| e.kind() == io::ErrorKind::PermissionDenied)
+    }
+
+    pub(super) fn open_files(&self) -> impl Iterator<Item = OpenFile> {
+        entries(&self.path("fd")).filter_map(|link| {
+            Some(OpenFile { target: fs::read_link(&link).ok()?.display().to_string(), link })
+        })
+    }
+
+    /// Returns the inodes of the sockets of the process.
+    pub(super) fn sockets(&self) -> HashSet<u64> {
+        let inode = |file: OpenFile| file.target.strip_prefix("socket:[")?.strip_suffix(']')?.parse().ok();
+        self.open_files().filter_map(inode).collect()
+    }
+
+    /// Reads the end of a file that this process has chosen. It must be a regular file, and an untrusted process must own it.
+    pub(super) fn read_chosen_file(&self, path: &Path) -> io::Result<String> {
+        // `O_PATH` does not open a FIFO or a device, and the process cannot replace the file after the check.
+        let pinned = File::from(rustix::fs::open(path, OFlags::PATH | OFlags::CLOEXEC, Mode::empty())?);
+        let stat = pinned.metadata()?;
+        if !(stat.is_file() && (self.is_trusted() || stat.uid() == self.uid)) {
+            return Err(io::Error::other("it is not a regular file of the process"));
+        }
+        let mut file = File::open(format!("/proc/self/fd/{}", pinned.as_raw_fd()))?;
+        file.seek(SeekFrom::Start(stat.len().saturating_sub(MAX_READ)))?;
+        let mut bytes = Vec::new();
+        file.take(stat.len().min(MAX_READ)).read_to_end(&mut bytes)?;
+        Ok(String::from_utf8_lossy(&bytes).into_owned())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn process_cannot_choose_a_fifo_a_device_or_the_file_of_another_user() {
+        let folder = tempfile::tempdir().unwrap();
+        let (file, fifo) = (folder.path().join("log"), folder.path().join("fifo"));
+        fs::write(&file, "secret").unwrap();
+        rustix::fs::mkfifoat(rustix::fs::CWD, &fifo, Mode::RWXU).unwrap();
+        let own = HostProcess::from_directory("/proc/self".into()).unwrap();
+        assert_eq!(own.read_chosen_file(&file).ok().as_deref(), Some("secret"));
+        assert!(own.read_chosen_file(&fifo).is_err());
+        assert!(own.read_chosen_file(Path::new("/dev/zero")).is_err());
+        assert!(HostProcess { uid: own.uid + 4_321, ..own }.read_chosen_file(&file).is_err());
+    }
+}

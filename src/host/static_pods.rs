@@ -1,0 +1,79 @@
+//! The control plane of a kubeadm host. The kubelet runs a static pod while its manifest is in the manifest folder.
+
+use std::fs;
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+
+use super::data_folder::move_durably;
+use super::files::{HostFiles, entries};
+use super::manifest::PodManifest;
+use super::settings::SettingsError;
+
+pub const MANIFEST_DIRECTORY: &str = "/etc/kubernetes/manifests";
+pub const ETCD: &str = "etcd.yaml";
+pub const API_SERVER: &str = "kube-apiserver.yaml";
+/// The pods stop in this order. Scheduler and controller-manager must forget the objects from before the restore.
+pub const MANIFESTS: [&str; 4] = ["kube-scheduler.yaml", "kube-controller-manager.yaml", API_SERVER, ETCD];
+
+pub struct StaticPods {
+    pub running: PathBuf,
+    /// Only etcdtop uses this folder, so that it never starts an old copy of a manifest.
+    pub stopped: PathBuf,
+}
+
+impl StaticPods {
+    pub fn new(manifests: &Path) -> io::Result<Self> {
+        let running = std::path::absolute(manifests)?;
+        Ok(Self { stopped: running.with_file_name("manifests-stopped-by-etcdtop"), running })
+    }
+
+    /// Reads the manifest of a pod that runs or that etcdtop has stopped. Returns `None` if neither directory has the file.
+    pub fn read(&self, name: &str) -> Result<Option<PodManifest>, SettingsError> {
+        for path in [self.running.join(name), self.stopped.join(name)] {
+            match fs::read_to_string(&path) {
+                Ok(text) => return PodManifest::parse(&path, &text).map(Some),
+                Err(e) if e.kind() == ErrorKind::NotFound => {}
+                Err(reason) => return Err(SettingsError::Unreadable { path, reason }),
+            }
+        }
+        Ok(None)
+    }
+
+    pub fn has_stopped_pods(&self) -> bool {
+        MANIFESTS.iter().any(|name| self.stopped.join(name).exists())
+    }
+
+    /// Returns other manifests of the same pods or with the same data directory, such as `etcd.yaml.bak`. The kubelet ignores only
+    /// names that start with a dot.
+    pub fn copies(&self, data_directory: &Path) -> impl Iterator<Item = PathBuf> {
+        let is_copy = move |path: &Path, text: &str| {
+            let mut pods = MANIFESTS.iter().map(|file| file.trim_end_matches(".yaml"));
+            // The parser of the kubelet may accept a file that this one refuses.
+            let Ok(pod) = PodManifest::parse(path, text) else { return pods.any(|name| text.contains(name)) };
+            let data = pod.etcd_settings(&HostFiles::this()).ok().and_then(|s| pod.data_directory(&s));
+            pods.any(|name| pod.name() == Some(name))
+                || data.is_some_and(|data| data.canonicalize().unwrap_or(data) == data_directory)
+        };
+        entries(&self.running).filter(move |path| {
+            let name = path.file_name().unwrap_or_default().to_string_lossy();
+            !name.starts_with('.')
+                && !MANIFESTS.contains(&&*name)
+                && path.is_file()
+                && fs::read_to_string(path).is_ok_and(|text| is_copy(path, &text))
+        })
+    }
+
+    pub fn stop(&self) -> io::Result<()> {
+        fs::create_dir_all(&self.stopped)?;
+        move_existing(&MANIFESTS, &self.running, &self.stopped)
+    }
+
+    pub fn start(&self, names: &[&str]) -> io::Result<()> {
+        move_existing(names, &self.stopped, &self.running)
+    }
+}
+
+fn move_existing(names: &[&str], from: &Path, to: &Path) -> io::Result<()> {
+    let mut existing = names.iter().filter(|name| from.join(name).exists());
+    existing.try_for_each(|name| move_durably(&from.join(name), &to.join(name)))
+}

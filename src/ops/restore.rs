@@ -1,0 +1,16 @@
+//! Restores the member of this host from a snapshot.
+//!
+//! A restore does not use the engine, whose lock, journal and conditions need a running cluster. It handles no signals: each step
+//! can be killed, and the same request continues.
+
+mod checks;
+mod execution;
+mod report;
+mod request;
+mod target;
+
+pub use checks::RestoreChecks;
+pub use execution::{RestoreAction, RestoreRun, RestoreRunError};
+pub use report::RestoreReport;
+pub use request::{RestoreId, RestoreRequest};
+pub use target::{MemberRestore, RestoreError};

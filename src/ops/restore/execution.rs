@@ -1,0 +1,154 @@
+//! The steps of a restore.
+
+use std::io::{self, ErrorKind};
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+use thiserror::Error;
+
+use super::checks::RestoreChecks;
+use super::target::MemberRestore;
+use crate::host::data_folder::{RestoreFolder, RestoreStage};
+use crate::host::static_pods::{ETCD, MANIFESTS};
+use crate::host::{Etcdutl, child};
+use crate::snapshot::{Damage, Snapshot, SnapshotError, VerifyDepth, verify_file};
+
+/// The kubelet waits up to five minutes before it starts a container that has failed.
+const KUBELET_TIMEOUT: Duration = Duration::from_secs(360);
+const KUBELET_INTERVAL: Duration = Duration::from_millis(250);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RestoreAction {
+    Prepare,
+    StopPods,
+    Replace,
+    StartEtcd,
+    StartOtherPods,
+}
+
+impl RestoreAction {
+    /// Returns the steps that an earlier run has not finished. etcdutl runs first: if it fails, nothing has been stopped.
+    pub fn remaining(restore: &MemberRestore) -> Vec<Self> {
+        let (replaces, moves_pods) = (restore.stage < RestoreStage::Replaced, restore.request.moves_pods);
+        let starts =
+            moves_pods && (restore.stage < RestoreStage::Finished || restore.request.pods.has_stopped_pods());
+        let steps = [
+            (Self::Prepare, restore.stage == RestoreStage::NotPrepared),
+            (Self::StopPods, replaces && moves_pods),
+            (Self::Replace, replaces),
+            (Self::StartEtcd, starts),
+            (Self::StartOtherPods, starts),
+        ];
+        steps.into_iter().filter_map(|(step, is_needed)| is_needed.then_some(step)).collect()
+    }
+
+    pub const fn title(self) -> &'static str {
+        match self {
+            Self::Prepare => "restore the snapshot next to the old data",
+            Self::StopPods => "stop scheduler, controller-manager, API server and etcd",
+            Self::Replace => "move the old data aside, and the new data into its place",
+            Self::StartEtcd => "start etcd, and wait until it opens the new data",
+            Self::StartOtherPods => "start API server, controller-manager and scheduler",
+        }
+    }
+}
+
+#[derive(Debug, Error)]
+pub enum RestoreRunError {
+    #[error("another restore uses this data folder")]
+    Locked,
+    #[error("{}: {reason}", path.display())]
+    DataDirectory { path: PathBuf, reason: io::Error },
+    #[error("etcdutl: {0}")]
+    Etcdutl(String),
+    #[error("the restored database is damaged: {0}")]
+    Damaged(Damage),
+    #[error("the restored database has revision {found}, not {expected}")]
+    WrongRevision { found: i64, expected: i64 },
+    #[error("{0}: look at crictl ps -a and at the log of the kubelet")]
+    KubeletTimeout(&'static str),
+    #[error("etcd runs without the restored data, so no API server was started")]
+    OtherData,
+    #[error(transparent)]
+    Snapshot(#[from] SnapshotError),
+    #[error(transparent)]
+    Io(#[from] io::Error),
+}
+
+/// A restore that holds the lock of the data directory.
+pub struct RestoreRun<'a> {
+    restore: &'a MemberRestore,
+    folder: RestoreFolder<'a>,
+    etcdutl: Option<Etcdutl>,
+}
+
+impl<'a> RestoreRun<'a> {
+    /// The caller must have refused blocking checks, and the user must have confirmed the plan.
+    pub fn start(restore: &'a MemberRestore, checks: RestoreChecks) -> Result<Self, RestoreRunError> {
+        match restore.data.start_restore(&restore.id.to_string()) {
+            Ok(folder) => Ok(Self { restore, folder, etcdutl: checks.etcdutl }),
+            Err(e) if e.kind() == ErrorKind::WouldBlock => Err(RestoreRunError::Locked),
+            Err(reason) => Err(RestoreRunError::DataDirectory { path: restore.data.path.clone(), reason }),
+        }
+    }
+
+    pub async fn run_step(&self, step: RestoreAction) -> Result<(), RestoreRunError> {
+        let MemberRestore { request, data, id, .. } = self.restore;
+        match step {
+            RestoreAction::Prepare => self.prepare().await,
+            RestoreAction::StopPods => {
+                request.pods.stop()?;
+                wait_for_kubelet("etcd still runs", || Ok(!data.is_in_use()?)).await
+            }
+            RestoreAction::Replace => Ok(self.folder.replace_data()?),
+            RestoreAction::StartEtcd => {
+                request.pods.start(&[ETCD])?;
+                // An API server must never start on an empty etcd. The revision cannot be read before other hosts complete the quorum.
+                wait_for_kubelet("etcd has not opened the restored data", || data.is_database_open()).await
+            }
+            RestoreAction::StartOtherPods => {
+                data.restored_name(&id.to_string()).ok_or(RestoreRunError::OtherData)?;
+                Ok(request.pods.start(&MANIFESTS)?)
+            }
+        }
+    }
+
+    /// Records that the user has seen the result.
+    pub fn finish(self) -> io::Result<()> {
+        self.folder.finish()
+    }
+
+    async fn prepare(&self) -> Result<(), RestoreRunError> {
+        let Self { restore, folder, etcdutl } = self;
+        let etcdutl = etcdutl.as_ref().ok_or_else(|| RestoreRunError::Etcdutl("it was not found".into()))?;
+        let partial = folder.unused_name("partial");
+        let mut command = child::child_command(std::env::current_exe().ok().as_deref(), &etcdutl.path);
+        command.current_dir(folder.path()).args(["snapshot", "restore"]).arg(&restore.file);
+        command.args(restore.etcdutl_flags()).arg(format!("--data-dir={partial}"));
+        child::run(command).await.map_err(RestoreRunError::Etcdutl)?;
+        let database = Snapshot::open(&folder.path().join(&partial).join("member/snap/db"))?;
+        let report = verify_file(&database, VerifyDepth::Full)?;
+        if let Some(damage) = report.damages.into_iter().next() {
+            return Err(RestoreRunError::Damaged(damage));
+        }
+        let (found, expected) = (report.status.revision.0, restore.newest_revision().0);
+        if found != expected {
+            return Err(RestoreRunError::WrongRevision { found, expected });
+        }
+        Ok(folder.mark_prepared(&partial, &restore.id.to_string(), &restore.name)?)
+    }
+}
+
+async fn wait_for_kubelet(
+    problem: &'static str,
+    is_done: impl Fn() -> io::Result<bool>,
+) -> Result<(), RestoreRunError> {
+    let deadline = Instant::now() + KUBELET_TIMEOUT;
+    while !is_done()? {
+        if Instant::now() >= deadline {
+            return Err(RestoreRunError::KubeletTimeout(problem));
+        }
+        tokio::time::sleep(KUBELET_INTERVAL).await;
+    }
+    Ok(())
+}

@@ -1,0 +1,63 @@
+//! The request for a restore, and the id that all members of the restored cluster share.
+
+use std::fmt;
+use std::path::PathBuf;
+
+use ring::digest::{SHA256, digest};
+
+use crate::host::static_pods::StaticPods;
+use crate::snapshot::hex;
+
+/// A field that is `None` or empty is taken from etcd's static pod, the metadata file or an earlier run.
+pub struct RestoreRequest {
+    pub file: PathBuf,
+    /// The file is a copy of a member's db file, which has no checksum.
+    pub is_raw: bool,
+    pub name: Option<String>,
+    pub data_dir: Option<PathBuf>,
+    /// Each entry has the name of a member and one of its peer URLs.
+    pub members: Vec<(String, String)>,
+    pub restore_id: Option<RestoreId>,
+    pub pods: StaticPods,
+    /// The restore stops and starts the control plane by moving its manifests.
+    pub moves_pods: bool,
+    pub etcdutl: Option<PathBuf>,
+    /// Without `etcdutl`, the search includes this cache directory of etcdtop.
+    pub cache: PathBuf,
+}
+
+/// The cluster token contains the whole id. So members with different data or revisions can never form one cluster.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct RestoreId {
+    /// The time is in milliseconds since 1970. It is also the value of `--bump-revision`, as in `restore-plan`.
+    pub(super) started_at: i64,
+    /// The checksum covers the snapshot and the members.
+    checksum: String,
+}
+
+impl RestoreId {
+    pub fn parse(text: &str) -> Result<Self, &'static str> {
+        let parts = text.split_once('-').filter(|(time, checksum)| {
+            time.len() == 13 && checksum.len() == 12 && checksum.bytes().all(|b| b.is_ascii_hexdigit())
+        });
+        let id =
+            parts.and_then(|(time, sum)| Some(Self { started_at: time.parse().ok()?, checksum: sum.into() }));
+        id.ok_or("copy the id that the restore of the first member has printed")
+    }
+
+    /// The checksum includes the time, so that it also detects a typing error.
+    pub(super) fn new(started_at: i64, contents: &str) -> Self {
+        let checksum = digest(&SHA256, format!("{started_at} {contents}").as_bytes());
+        Self { started_at, checksum: hex(&checksum.as_ref()[..6]) }
+    }
+
+    pub(super) fn is_for(&self, contents: &str) -> bool {
+        *self == Self::new(self.started_at, contents)
+    }
+}
+
+impl fmt::Display for RestoreId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:013}-{}", self.started_at, self.checksum)
+    }
+}

@@ -1,0 +1,238 @@
+//! Decides what is restored where, from the request, the snapshot and the files of this host.
+
+use std::path::{Path, PathBuf};
+
+use itertools::Itertools;
+use jiff::Timestamp;
+use thiserror::Error;
+
+use super::request::{RestoreId, RestoreRequest};
+use crate::host::data_folder::{DataFolder, RestoreStage};
+use crate::host::static_pods::{ETCD, MANIFEST_DIRECTORY, StaticPods};
+use crate::host::{EtcdSettings, HostFiles, PodManifest, SettingsError};
+use crate::model::text::shell_quoted;
+use crate::model::upgrade::MemberRecord;
+use crate::model::{Bytes, Revision};
+use crate::snapshot::{
+    Platform, Snapshot, SnapshotError, SnapshotMetadata, SnapshotStatus, UnknownMembersError, VerifyDepth,
+    check_trailer_and_metadata, compact_revision, inspect, needed_release, restored_members, stored_members,
+    verify_file,
+};
+
+/// The reason why a request does not describe a restore. Nothing was changed.
+#[derive(Debug, Error)]
+pub enum RestoreError {
+    #[error("the data folder is unknown: use --data-dir, as etcd does")]
+    UnknownDataDirectory,
+    #[error("the data folder is unknown, because {0}")]
+    Manifest(SettingsError),
+    #[error(transparent)]
+    UnknownMembers(#[from] UnknownMembersError),
+    #[error("name the member of this host with --name: {}", .0.join(", "))]
+    UnknownName(Vec<String>),
+    #[error(
+        "--restore-id {0} is mistyped, or is for another snapshot or other members: use the same file and --initial-cluster on all hosts"
+    )]
+    WrongId(RestoreId),
+    #[error(transparent)]
+    Snapshot(#[from] SnapshotError),
+    #[error(transparent)]
+    Io(#[from] std::io::Error),
+}
+
+impl RestoreError {
+    /// Returns whether the user must correct a flag.
+    pub const fn is_usage(&self) -> bool {
+        match self {
+            Self::UnknownDataDirectory
+            | Self::UnknownMembers(_)
+            | Self::UnknownName(_)
+            | Self::WrongId(_) => true,
+            Self::Manifest(_) | Self::Snapshot(_) | Self::Io(_) => false,
+        }
+    }
+}
+
+/// The static pod of etcd, with the settings that it gives etcd.
+pub(super) struct EtcdPod {
+    pub(super) manifest: PodManifest,
+    pub(super) settings: EtcdSettings,
+}
+
+impl EtcdPod {
+    fn read(pods: &StaticPods) -> Result<Option<Self>, SettingsError> {
+        let Some(manifest) = pods.read(ETCD)? else { return Ok(None) };
+        Ok(Some(Self { settings: manifest.etcd_settings(&HostFiles::this())?, manifest }))
+    }
+
+    pub(super) fn data_directory(&self) -> Option<PathBuf> {
+        self.manifest.data_directory(&self.settings).map(|directory| resolve(&directory))
+    }
+}
+
+pub struct MemberRestore {
+    pub(super) request: RestoreRequest,
+    pub(super) file: PathBuf,
+    pub(super) size: Bytes,
+    pub(super) status: SnapshotStatus,
+    /// The file needs this minor release. It is `None` for 3.5 and older.
+    pub(super) release: Option<(u32, u32)>,
+    pub(super) metadata: Option<SnapshotMetadata>,
+    pub(super) platform: Platform,
+    pub(super) damage: Option<String>,
+    compact_revision: Revision,
+    /// The snapshot has these members.
+    pub(super) former_members: Vec<MemberRecord>,
+    /// The names of the new members are sorted, and there is at least one.
+    pub(super) names: Vec<String>,
+    pub(super) initial_cluster: String,
+    pub name: String,
+    pub(super) peer_urls: String,
+    pub(super) data: DataFolder,
+    /// It is `Ok(None)` if etcd has no manifest.
+    pub(super) etcd_pod: Result<Option<EtcdPod>, SettingsError>,
+    pub(super) id: RestoreId,
+    /// A restore that starts now would get this id.
+    pub(super) new_id: RestoreId,
+    pub(super) stage: RestoreStage,
+}
+
+impl MemberRestore {
+    /// Reads the whole snapshot and changes nothing. Most damage is not an error here: the checks block it.
+    pub fn new(request: RestoreRequest) -> Result<Self, RestoreError> {
+        let etcd_pod = EtcdPod::read(&request.pods);
+        let pod = etcd_pod.as_ref().ok().and_then(Option::as_ref);
+        let Some(path) = request.data_dir.as_deref().map(resolve).or_else(|| pod?.data_directory()) else {
+            return Err(etcd_pod.err().map_or(RestoreError::UnknownDataDirectory, RestoreError::Manifest));
+        };
+        let data = DataFolder { path };
+
+        let snapshot = Snapshot::open(&request.file)?;
+        let report = verify_file(&snapshot, VerifyDepth::Full)?;
+        let platform = inspect(&snapshot).map(|contents| Platform::from_contents(&contents));
+        let damages = check_trailer_and_metadata(&snapshot, request.is_raw);
+        let damage =
+            damages.first().or(report.damages.first()).or(platform.as_ref().err()).map(ToString::to_string);
+        let metadata = SnapshotMetadata::read_valid(&request.file);
+        let members = restored_members(metadata.as_ref(), &request.members)?;
+        let names: Vec<_> = members.iter().map(|(name, _)| name.clone()).sorted().collect();
+        let name = request.name.clone().or_else(|| pod?.settings.get("name").map(str::to_owned));
+        let name = name.or_else(|| names.iter().exactly_one().ok().cloned());
+        let Some((name, urls)) = members.iter().find(|(member, _)| Some(member) == name.as_ref()) else {
+            return Err(RestoreError::UnknownName(names));
+        };
+        let pairs =
+            members.iter().flat_map(|(name, urls)| urls.iter().map(move |url| format!("{name}={url}")));
+        let initial_cluster = pairs.sorted().join(",");
+
+        let contents = format!("{} {} {initial_cluster}", report.status.hash, report.status.revision.0);
+        let new_id = RestoreId::new(Timestamp::now().as_millisecond(), &contents);
+        let last_id = data.restore_ids().filter_map(|id| RestoreId::parse(&id).ok()).max();
+        let id = request.restore_id.clone().or(last_id.filter(|id| id.is_for(&contents)));
+        let id = id.unwrap_or_else(|| new_id.clone());
+        if damage.is_none() && !id.is_for(&contents) {
+            return Err(RestoreError::WrongId(id));
+        }
+        Ok(Self {
+            file: request.file.canonicalize()?,
+            size: snapshot.size(),
+            release: needed_release(&snapshot),
+            status: report.status,
+            metadata,
+            platform: platform.unwrap_or(Platform::Other),
+            damage,
+            compact_revision: compact_revision(&snapshot),
+            former_members: stored_members(&snapshot).unwrap_or_default(),
+            names,
+            initial_cluster,
+            name: name.clone(),
+            peer_urls: urls.join(","),
+            stage: data.stage(&id.to_string()),
+            data,
+            etcd_pod,
+            id,
+            new_id,
+            request,
+        })
+    }
+
+    /// Says how far an earlier run of this restore got, if it has not finished.
+    pub fn earlier_progress(&self) -> Option<&'static str> {
+        let has_started = self.data.restore_folder(&self.id.to_string()).exists();
+        match self.stage {
+            RestoreStage::NotPrepared => has_started.then_some("it has not changed the old data"),
+            RestoreStage::Prepared if self.data.member().exists() => {
+                Some("the new data is ready, but not in place")
+            }
+            RestoreStage::Prepared => {
+                Some("the new data is ready, and no data is in place. Do not start etcd")
+            }
+            RestoreStage::Replaced => Some("it has moved the new data into place"),
+            RestoreStage::Finished => None,
+        }
+    }
+
+    pub fn advice_after_failure(&self) -> String {
+        let (advice, pods) =
+            ("Nothing was deleted, and the same command continues the restore", &self.request.pods);
+        if pods.has_stopped_pods() {
+            return format!("{advice}. The manifests of the stopped pods are in {}", pods.stopped.display());
+        }
+        advice.into()
+    }
+
+    pub(super) fn bump(&self) -> Option<i64> {
+        (self.platform != Platform::Other).then_some(self.id.started_at)
+    }
+
+    /// Returns the newest revision in the restored database.
+    pub(super) fn newest_revision(&self) -> Revision {
+        Revision(self.status.revision.0.saturating_add(self.bump().unwrap_or(0)))
+    }
+
+    /// Returns the revision that etcd starts with.
+    pub(super) fn revision(&self) -> Revision {
+        self.newest_revision().max(self.compact_revision).max(Revision(1))
+    }
+
+    /// The caller adds `--data-dir`.
+    pub(super) fn etcdutl_flags(&self) -> Vec<String> {
+        let mut flags = vec![
+            format!("--name={}", self.name),
+            format!("--initial-cluster={}", self.initial_cluster),
+            format!("--initial-cluster-token=restored-{}", self.id),
+            format!("--initial-advertise-peer-urls={}", self.peer_urls),
+        ];
+        flags.extend(self.request.is_raw.then(|| "--skip-hash-check".into()));
+        if let Some(bump) = self.bump() {
+            flags.extend([format!("--bump-revision={bump}"), "--mark-compacted".into()]);
+        }
+        flags
+    }
+
+    /// The command names all members, so that the other host needs no metadata file. It has no `--etcdutl`: on the other host, that path
+    /// could belong to any user.
+    pub(super) fn command_for(&self, member: &str) -> String {
+        let quoted = |path: &Path| shell_quoted(&path.display().to_string());
+        let mut words = vec![
+            format!("etcdtop snapshot restore {}", quoted(&self.file)),
+            format!("--name={}", shell_quoted(member)),
+            format!("--restore-id={}", self.id),
+            format!("--initial-cluster={}", shell_quoted(&self.initial_cluster)),
+        ];
+        words.extend(
+            self.request.data_dir.as_ref().map(|_| format!("--data-dir={}", quoted(&self.data.path))),
+        );
+        if self.request.pods.running != Path::new(MANIFEST_DIRECTORY) {
+            words.push(format!("--manifest-dir={}", quoted(&self.request.pods.running)));
+        }
+        words.extend(self.request.moves_pods.then(|| "--static-pods".into()));
+        words.extend(self.request.is_raw.then(|| "--raw".into()));
+        words.join(" ")
+    }
+}
+
+/// Returns the absolute path of a folder that may not exist.
+fn resolve(path: &Path) -> PathBuf {
+    path.canonicalize().or_else(|_| std::path::absolute(path)).unwrap_or_else(|_| path.to_owned())
+}

@@ -1,0 +1,147 @@
+//! etcdtop reads the settings of the etcd of a host as etcd does, with and without a process.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+
+use etcdtop::host::{HostFiles, PodManifest};
+use etcdtop::lab::free_ports;
+use tempfile::TempDir;
+
+use crate::support::cluster::{NEWEST, binaries};
+use crate::support::wait_for;
+
+const CONFIG: &str = "listen-client-urls: http://127.0.0.1:1111 # not 2222\n";
+const VARIABLE: &str = "ETCD_LISTEN_CLIENT_URLS=http://127.0.0.1:2222";
+const UNIT: &str = "lib/systemd/system/etcd.service";
+const DROP_IN: &str = "etc/systemd/system/etcd.service.d/override.conf";
+
+fn host(files: &[(&str, &str)]) -> (TempDir, HostFiles) {
+    let root = tempfile::tempdir().unwrap();
+    for (name, text) in files {
+        let path = root.path().join(name);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, text).unwrap();
+    }
+    let host = HostFiles::tree(root.path(), "node1");
+    (root, host)
+}
+
+fn endpoint(files: &[(&str, &str)]) -> Option<String> {
+    host(files).1.client_access().values.remove("endpoints")
+}
+
+#[tokio::test]
+async fn config_file_of_a_real_etcd_wins_over_its_flags_and_environment() {
+    let ports = free_ports(3).unwrap();
+    let [client, peer, ignored] = [0, 1, 2].map(|i| format!("http://127.0.0.1:{}", ports[i]));
+    let config =
+        format!("listen-client-urls: {client}\nadvertise-client-urls: {client}\nlisten-peer-urls: {peer}\n");
+    let (root, host) = host(&[("config", &config), ("proc/other", "")]);
+    let mut etcd = tokio::process::Command::new(binaries(NEWEST).etcd);
+    etcd.current_dir(root.path()).args(["--config-file", "config", "--listen-client-urls", &ignored]);
+    etcd.env("ETCD_LISTEN_CLIENT_URLS", &ignored).stderr(Stdio::null()).kill_on_drop(true);
+    let etcd = etcd.spawn().unwrap();
+    wait_for("etcd to listen", || std::net::TcpStream::connect(("127.0.0.1", ports[0])).ok());
+    let process = format!("proc/{}", etcd.id().unwrap());
+    std::os::unix::fs::symlink(format!("/{process}"), root.path().join(&process)).unwrap();
+    std::os::unix::fs::symlink("/proc/self", root.path().join("proc/self")).unwrap();
+    assert_eq!(host.client_access().values["endpoints"], client);
+}
+
+#[test]
+fn config_file_of_a_stopped_etcd_wins_over_flags_and_environment() {
+    let env_file = format!("{VARIABLE}\nETCD_CONFIG_FILE=/config\n");
+    let unit = "[Service]\nEnvironmentFile=-/etc/default/%p\nExecStart=/usr/bin/etcd $DAEMON_ARGS\n";
+    let with_args = format!("{VARIABLE}\nDAEMON_ARGS=\"--config-file /config --name=a\"\n");
+    let drop_in = "[Service]\nExecStart=\nExecStart=/usr/bin/etcd \\\n# a comment\n  --config-file=/config\n";
+    for files in [
+        &[("etc/default/etcd", env_file.as_str())][..],
+        &[("etc/default/etcd", &with_args), (UNIT, unit)],
+        &[("etc/default/etcd", VARIABLE), (UNIT, unit), (DROP_IN, drop_in)],
+    ] {
+        let with = |config| endpoint(&[files, &[("config", config)]].concat()).unwrap();
+        assert_eq!(with(CONFIG), "http://127.0.0.1:1111", "{files:?}");
+        assert_eq!(with("name: m1"), "http://127.0.0.1:2379", "{files:?}");
+    }
+}
+
+#[test]
+fn unit_is_read_as_systemd_reads_it() {
+    let unit = "[Service]\nEnvironment=ETCD_NAME=%H \"ETCD_WAL_DIR=/a b\" ETCD_DATA_DIR=/unit\nEnvironmentFile=-/missing\n\
+        EnvironmentFile=/env\nExecStart=/bin/bash -c \"GOMAXPROCS=$(nproc) /usr/bin/etcd --log-level=\\\"${LEVEL}\\\"\"\n";
+    let (_root, host) =
+        host(&[(UNIT, unit), ("env", "ETCD_DATA_DIR='/file'\nexport LEVEL=warn\n#ETCD_NAME=b\n")]);
+    let settings = host.unit().unwrap().settings.unwrap();
+    let values = ["name", "wal-dir", "data-dir", "log-level"].map(|name| settings.get(name).unwrap());
+    assert_eq!(values, ["node1", "/a b", "/file", "warn"]);
+}
+
+#[test]
+fn yaml_at_the_usual_paths_is_read_without_a_process() {
+    let json = r#"{"listen-client-urls": "http://127.0.0.1:1111"}"#;
+    let with_equals =
+        format!("---\ninitial-cluster: m1=http://127.0.0.1:2380\nlisten-client-urls: a\n{CONFIG}");
+    for path in ["etc/etcd/etcd.conf", "etc/etcd/etcd.conf.yml"] {
+        for text in [CONFIG, json, &with_equals] {
+            assert_eq!(endpoint(&[(path, text)]).unwrap(), "http://127.0.0.1:1111", "{text}");
+        }
+        assert_eq!(endpoint(&[(path, "#ETCD_NAME=m1\n")]), None);
+    }
+}
+
+#[test]
+fn certificates_of_a_config_file_count_only_in_their_sections() {
+    let config = "client-transport-security: {cert-file: /c}\npeer-transport-security:\n    cert-file: /p\n\
+        key-file: /ignored\nquota-backend-bytes: 8589934592\nlog-outputs: [stderr, /log]\nwal-dir:\n";
+    let (_root, host) = host(&[("etc/etcd/etcd.conf", config)]);
+    let settings = host.settings_files().next().unwrap().settings.unwrap();
+    let names = ["cert-file", "peer-cert-file", "key-file", "quota-backend-bytes", "log-outputs", "wal-dir"];
+    let expected = [Some("/c"), Some("/p"), None, Some("8589934592"), Some("stderr,/log"), None];
+    assert_eq!(names.map(|name| settings.get(name)), expected);
+}
+
+#[test]
+fn broken_config_file_is_reported_without_its_contents() {
+    let laughs = (1..12).map(|n| format!("a{n}: &a{n} [{}]\n", format!("*a{},", n - 1).repeat(9)));
+    let laughs = laughs.fold("a0: &a0 s3cret\n".to_owned(), |text, line| text + &line);
+    for text in ["discovery-password: s3cret\nname: [", "s3cret", &laughs, &"[".repeat(100_000)] {
+        let access = host(&[("etc/etcd/etcd.conf", text)]).1.client_access();
+        let [warning] = &access.warnings[..] else { panic!("{access:?}") };
+        assert!(
+            warning.contains("/etc/etcd/etcd.conf is not valid") && !warning.contains("s3cret"),
+            "{warning}"
+        );
+    }
+}
+
+#[test]
+fn kubespray_certificate_with_the_inventory_name_is_found() {
+    let file = |name: &str| format!("etc/ssl/etcd/ssl/{name}.pem");
+    let member = format!("ETCD_CERT_FILE=/{}\nETCD_KEY_FILE=/{}\n", file("member-a"), file("member-a-key"));
+    let admin = format!("{member}ETCDCTL_CERT=/{}\nETCDCTL_KEY=/{}\n", file("admin-a"), file("admin-a-key"));
+    let names = ["ca", "member-a", "member-a-key", "admin-a", "admin-a-key"].map(file);
+    for (env_file, expected) in [(&admin, "admin-a"), (&member, "member-a")] {
+        let mut files: Vec<_> = names.iter().map(|name| (name.as_str(), "x")).collect();
+        files.push(("etc/etcd.env", env_file));
+        let values = host(&files).1.client_access().values;
+        assert!(values["cert"].ends_with(&file(expected)), "{values:?}");
+        assert!(values["key"].ends_with(&file(&format!("{expected}-key"))), "{values:?}");
+    }
+}
+
+#[test]
+fn data_directory_of_a_pod_is_the_host_path_of_the_mount() {
+    let text = include_str!("../data/etcd-pod.yaml");
+    for (from, to, expected) in [
+        ("HOST_PATH", "\"/mnt/etcd\" # moved", Some("/mnt/etcd")),
+        ("--data-dir=/var/lib/etcd", "--data-dir=/var/lib/etcd/a", Some("HOST_PATH/a")),
+        ("--data-dir=/var/lib/etcd", "--data-dir=/var/lib/etcd-restored", None),
+        ("mountPath: /var/lib/etcd", "mountPath: /var/lib/etcd\n      subPath: a", None),
+        ("hostPath", "nfs", None),
+    ] {
+        let pod = PodManifest::parse(Path::new("etcd.yaml"), &text.replace(from, to)).unwrap();
+        let settings = pod.etcd_settings(&HostFiles::this()).unwrap();
+        assert_eq!(pod.data_directory(&settings), expected.map(PathBuf::from), "{to}");
+    }
+}
