@@ -30,13 +30,13 @@ pub struct DisplayOptions {
     mouse: bool,
 }
 
-/// The keys of the dashboard, with the user's bindings.
+/// Returns the keys of the dashboard, with the user's bindings.
 pub fn keymap(settings: &Settings) -> Result<Keymap, KeymapError> {
     Keymap::with(settings.keys.iter().map(|k| (k.action.as_str(), k.keys.as_slice(), k.line)))
 }
 
 impl DisplayOptions {
-    /// Keys and colours as set. Without a setting the environment decides about colours.
+    /// Reads keys and colours from the settings. Without a setting, the environment decides about colours.
     /// Fails when the keys of the config file cannot be used.
     pub fn from_settings(settings: &Settings) -> Result<Self, KeymapError> {
         let color = match settings.color.value {

@@ -10,7 +10,6 @@ use super::state::operation_progress::operation_share;
 use super::terminal::{Painter, Signals, TerminalGuard, TerminalInput, output, progress};
 use super::{PrintLine, ui};
 
-/// The terminal with its keys, and the signals of the process.
 pub(super) struct Terminal {
     pub(super) guard: TerminalGuard,
     pub(super) signals: Signals,
@@ -21,7 +20,7 @@ pub(super) struct Terminal {
 impl Terminal {
     /// Switches the terminal to the full screen.
     pub(super) fn acquire(print: PrintLine) -> Result<Self> {
-        // Before the guard: a signal from now on ends the loop, which restores the terminal.
+        // The signals are registered before the guard, so that a signal from now on ends the loop, which restores the terminal.
         let signals = Signals::listen()?;
         Ok(Self { guard: TerminalGuard::acquire()?, signals, input: TerminalInput::default(), print })
     }
@@ -37,7 +36,7 @@ pub(super) struct Display<'a> {
     pub(super) guard: &'a TerminalGuard,
     frame_interval: Duration,
     drawn_at: Instant,
-    /// When the next frame is due, if something changed.
+    /// The next frame is due at this time, if something has changed.
     pub(super) due: Option<Instant>,
 }
 
@@ -56,7 +55,7 @@ impl<'a> Display<'a> {
         self.due.get_or_insert(next);
     }
 
-    /// The earliest time for a frame that no key asked for.
+    /// Returns the earliest time for a frame that no key asked for.
     pub(super) fn next_frame(&self) -> Instant {
         self.drawn_at + self.frame_interval
     }

@@ -21,17 +21,17 @@ use crate::model::units::time_between;
 #[derive(Debug)]
 pub enum ExitReason {
     Quit,
-    /// A signal with this number. A terminal that was closed counts as SIGHUP.
+    /// The program received the signal with this number. A terminal that was closed counts as SIGHUP.
     Signal(u8),
-    /// The user opened the fleet: its contexts, or none if it is open already.
+    /// The user opened the fleet. Its contexts are `None` if it is open already.
     Fleet(Option<Box<FleetContexts>>),
     /// The user opened this context in the fleet.
     Context(String),
 }
 
-/// What the dashboard shows. It sends messages to the state and carries out the effects that concern it.
+/// A source is what the dashboard shows. It sends messages to the state and carries out the effects that concern it.
 pub(super) trait Source {
-    /// The shortest time between two frames, unless a key was pressed.
+    /// Two frames are at least this far apart, unless the user has pressed a key.
     const FRAME_INTERVAL: Duration = Duration::from_millis(33);
 
     /// Waits for something new; a frame is drawn after it. The loop drops this future whenever a key or a signal comes first, so
@@ -39,20 +39,20 @@ pub(super) trait Source {
     /// Fails when the source has failed and the dashboard must end.
     async fn next(&mut self, state: &mut State) -> Result<Vec<Message>>;
 
-    /// Carries out an effect. Some: the dashboard is left.
+    /// Carries out an effect. Returns a reason if the effect makes the user leave this dashboard.
     fn start(&mut self, effect: Effect, state: &mut State) -> Option<ExitReason>;
 
-    /// The messages that are due because time has passed.
+    /// Returns the messages that are due because time has passed.
     fn advance(&mut self, _state: &State) -> Vec<Message> {
         Vec::new()
     }
 
-    /// When [`Self::advance`] has the next message.
+    /// Returns when [`Self::advance`] has the next message.
     fn next_advance(&self, _state: &State) -> Option<Instant> {
         None
     }
 
-    /// Whether an operation runs: Ctrl-Z must not stop it in the middle.
+    /// Returns whether an operation runs: Ctrl-Z must not stop it in the middle.
     fn is_busy(&self) -> bool {
         false
     }
@@ -131,7 +131,7 @@ pub(super) async fn run<S: Source>(
 }
 
 impl<S: Source> EventLoop<'_, S> {
-    /// When something on screen changes because time passes.
+    /// Returns when something on screen changes because time passes.
     fn next_change(&self) -> Option<Instant> {
         let in_state =
             next_deadline(self.state).map(|at| Instant::now() + time_between(Timestamp::now(), at));

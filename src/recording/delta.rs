@@ -22,7 +22,7 @@ pub fn pack(value: Value) -> Value {
     }
 }
 
-/// The reverse of [`pack`], except for the fields with `null`.
+/// Returns the reverse of [`pack`], except for the fields with `null`.
 pub fn unpack(value: &Value) -> Value {
     match value {
         Value::Object(map) => match map.get(LENGTH).and_then(Value::as_u64) {
@@ -37,7 +37,7 @@ pub fn unpack(value: &Value) -> Value {
     }
 }
 
-/// Returns the patch from `before` to `after`, which must be packed. `None` if they are equal.
+/// Returns the patch from `before` to `after`, which must be packed. The result is `None` if they are equal.
 pub fn diff(before: &Value, after: &Value) -> Option<Value> {
     let (Value::Object(old), Value::Object(new)) = (before, after) else {
         return (before != after).then(|| after.clone());

@@ -23,19 +23,17 @@ pub const FULL_VIEW_INTERVAL: Duration = Duration::from_secs(60);
 #[derive(Debug)]
 pub struct Encoder {
     deflate: DeflateEncoder<Vec<u8>>,
-    /// The last view, packed.
     previous_view: Option<Value>,
-    /// Of each member of that view.
     previous_metrics: Vec<Option<Arc<MetricsSample>>>,
     full_view_at: Option<Timestamp>,
     anonymiser: Option<Anonymiser>,
-    /// The last value of each of the [`STATE_KINDS`].
+    /// This holds the last value of each of the [`STATE_KINDS`].
     states: BTreeMap<u8, Value>,
-    /// Whether the last operation is unknown to readers of version 1.1, so that its records have their own kinds.
+    /// Readers of version 1.1 do not know the last operation, so its records have their own kinds.
     needs_1_2: bool,
 }
 
-/// Kinds that describe a state and not an event. A record is only written when the state has changed.
+/// These kinds describe a state and not an event. A record is only written when the state has changed.
 const STATE_KINDS: [u8; 4] = [kind::PROGRESS, kind::JOURNAL, kind::LISTED, kind::COACH];
 
 impl Encoder {

@@ -24,28 +24,24 @@ const MAX_JOURNAL_OPERATIONS: usize = 200;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct RecordingMeta {
-    /// The version of etcdtop.
     pub etcdtop: String,
-    /// The name of the context. Without one it is empty, and the name of the cluster comes from its id.
+    /// This is the name of the context. Without one it is empty, and the name of the cluster comes from its id.
     pub name: String,
-    /// The endpoints that the user gave, in short. It is empty if a context selects the cluster.
+    /// This is a short form of the endpoints that the user gave. It is empty if a context selects the cluster.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub endpoints: String,
-    /// The source of the endpoints: flag, environment, context or file.
+    /// The endpoints came from this flag, variable, context or file.
     pub origin: String,
-    /// The reason, if the dashboard was read-only.
+    /// If the dashboard was read-only, this names the cause.
     pub read_only: Option<String>,
     pub lab: bool,
-    /// The poll interval; 0 if unknown.
+    /// The poll interval is 0 if it is unknown.
     pub interval_ms: u64,
-    /// Messages about the configuration.
     pub notices: Vec<String>,
-    /// The snapshot folder.
     pub snapshots: PathBuf,
-    /// The key of test writes.
     pub proof_key: String,
     pub anonymised: bool,
-    /// Only in an anonymised copy: what was missing in the original recording.
+    /// An anonymised copy lists here what was missing in the original recording.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub lost: Vec<String>,
 }
@@ -60,13 +56,12 @@ impl RecordingMeta {
     }
 }
 
-/// What the user did at the dashboard, if no other entry shows it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum UserAction {
     /// Stop the operation after the current step.
     Stop,
-    /// Start a hash check. Only in old recordings: now it is an operation.
+    /// Start a hash check. Only old recordings have this action, because a hash check is an operation now.
     #[serde(rename = "compare")]
     HashCheck,
     /// Verify this snapshot.
@@ -78,27 +73,23 @@ pub enum UserAction {
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum RecordingEntry {
-    /// The first entry of each recording.
     Meta(Box<RecordingMeta>),
     View(Arc<ClusterView>),
     /// An operation has started, or was running when the recording started.
     Started(Box<Operation>),
     Operation(OperationEvent),
-    /// The progress of the current step.
     Progress(Progress),
-    /// Why an operation could not be started.
+    /// An operation could not be started for this reason.
     Refused(String),
     Journal(Box<OperationHistory>),
-    /// The contents and the free space of the snapshot folder.
+    /// The snapshot directory has these contents and this free space.
     Listed(Result<FolderListing, String>, Result<FolderSpace, String>),
-    /// A verified snapshot and its damages.
+    /// This snapshot was verified and has these damages.
     Verified(PathBuf, Vec<String>),
-    /// The result of a hash check.
     Compared(Result<HashCheck, String>),
     Coach(Box<CoachView>),
     Keys(KeyReport),
     UserAction(UserAction),
-    /// The last entry of a complete recording.
     End,
 }
 

@@ -9,25 +9,23 @@
 
 use jiff::Timestamp;
 
-/// Major and minor version. A reader can open all files of its major version.
+/// This is the major and the minor version. A reader can open all files of its major version.
 pub const VERSION: (u16, u16) = (1, 2);
 pub const MAGIC: &str = "etcdtop-recording ";
 pub const MAX_FIRST_LINE: usize = 40;
-/// Bytes before the payload.
 pub const HEADER_SIZE: usize = 13;
-/// Bytes after the payload.
 pub const CHECKSUM_SIZE: usize = 4;
 pub const MAX_PAYLOAD: u32 = 32 << 20;
-/// The limit for a record as JSON values, and for a view with all its changes. The listing of a folder with 7,000 snapshots is about
+/// A record as JSON values, or a view with all its changes, uses at most this many bytes. A listing of 7,000 snapshots is about
 /// as large. Without the limit, a compressed file of 24 KB could need gigabytes.
 pub const MAX_MEMORY: usize = 64 << 20;
 
-/// The kinds of records, see [`super::RecordingEntry`]. Readers skip kinds that they do not know.
+/// Each [`super::RecordingEntry`] has a kind of record. Readers skip kinds that they do not know.
 pub mod kind {
     pub const META: u8 = 1;
     /// The compressor is reset before it, so that a reader can start here.
     pub const FULL_VIEW: u8 = 2;
-    /// The difference from the previous view, as a JSON merge patch.
+    /// The payload is the difference from the previous view, as a JSON merge patch.
     pub const DELTA: u8 = 3;
     pub const STARTED: u8 = 4;
     pub const OPERATION: u8 = 5;
@@ -40,7 +38,7 @@ pub mod kind {
     pub const COACH: u8 = 12;
     pub const USER_ACTION: u8 = 13;
     pub const END: u8 = 14;
-    /// [`STARTED`], [`OPERATION`] and [`PROGRESS`] of a deletion or a change of members. A reader of version 1.1
+    /// These replace [`STARTED`], [`OPERATION`] and [`PROGRESS`] for a deletion or a change of members. A reader of version 1.1
     /// cannot read its plan, and would apply its events to the operation before it.
     pub const STARTED_1_2: u8 = 15;
     pub const OPERATION_1_2: u8 = 16;
@@ -52,7 +50,7 @@ pub fn first_line() -> Vec<u8> {
     format!("{MAGIC}{}.{}\n", VERSION.0, VERSION.1).into_bytes()
 }
 
-/// Returns the version and the length of the line. `None` if the file is not a recording.
+/// Returns the version and the length of the line. The result is `None` if the file is not a recording.
 pub fn read_first_line(start: &[u8]) -> Option<((u16, u16), usize)> {
     let line = &start[..start.iter().take(MAX_FIRST_LINE).position(|b| *b == b'\n')?];
     let (major, minor) = std::str::from_utf8(line).ok()?.strip_prefix(MAGIC)?.split_once('.')?;
@@ -73,7 +71,7 @@ pub fn record(kind: u8, at: Timestamp, payload: &[u8]) -> Option<Vec<u8>> {
     Some(bytes)
 }
 
-/// An upper bound for the memory of a JSON text as values. An object with one field already allocates eleven.
+/// Returns an upper bound for the memory of a JSON text as values. An object with one field already allocates eleven.
 pub fn memory_of(text: &[u8]) -> usize {
     let memory_of_byte = |byte: &u8| match byte {
         b'{' => 700,
@@ -85,7 +83,6 @@ pub fn memory_of(text: &[u8]) -> usize {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RecordHeader {
-    /// Bytes of the payload.
     pub length: u32,
     pub kind: u8,
     pub at: Timestamp,
@@ -101,7 +98,7 @@ impl RecordHeader {
         (length <= MAX_PAYLOAD).then_some(Self { length, kind, at })
     }
 
-    /// Header, payload and checksum.
+    /// Returns the bytes of header, payload and checksum.
     pub const fn total_size(&self) -> usize {
         HEADER_SIZE + self.length as usize + CHECKSUM_SIZE
     }

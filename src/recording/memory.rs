@@ -6,15 +6,12 @@ use serde_json::Value;
 
 use super::frame::{MAX_MEMORY, kind, memory_of};
 
-/// Much more than an etcd cluster has. The dashboard keeps a day of history for each member.
+/// No etcd cluster has nearly as many members. The dashboard keeps a day of history for each one.
 pub(super) const MAX_MEMBERS: usize = 100;
 
-/// Upper bounds for the memory of the entries that were read last.
 #[derive(Debug, Default)]
 pub(super) struct EntryMemory {
-    /// The view with all its changes.
     view: usize,
-    /// The last entry of each other kind.
     others: BTreeMap<u8, usize>,
 }
 

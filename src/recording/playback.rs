@@ -4,16 +4,16 @@ use std::time::Duration;
 
 use crate::model::units;
 
-/// As fractions, the slowest first.
+/// Each speed is a fraction. The slowest comes first.
 pub const SPEEDS: [(u32, u32); 9] =
     [(1, 4), (1, 2), (1, 1), (2, 1), (4, 1), (8, 1), (16, 1), (32, 1), (64, 1)];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Playback {
-    /// The time since the start of the recording.
+    /// The position counts from the start of the recording.
     pub at: Duration,
     pub playing: bool,
-    /// An index of [`SPEEDS`].
+    /// This is an index into [`SPEEDS`].
     speed: usize,
 }
 
@@ -23,13 +23,12 @@ impl Default for Playback {
     }
 }
 
-/// A position in a recording, as the user enters it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SeekTarget {
     Percent(u32),
     Forward(Duration),
     Back(Duration),
-    /// A time of day: hours, minutes, seconds.
+    /// The values are the hours, minutes and seconds of a time of day.
     Clock(i8, i8, i8),
 }
 
@@ -68,7 +67,7 @@ impl Playback {
         }
     }
 
-    /// The real time until the replay reaches a position. `None` if it is paused or has passed it.
+    /// Returns the real time until the replay reaches a position. The result is `None` if it is paused or has passed it.
     pub fn until(&self, position: Duration) -> Option<Duration> {
         let (n, d) = self.speed();
         let left = position.checked_sub(self.at).filter(|_| self.playing)?;
@@ -98,7 +97,7 @@ impl SeekTarget {
     }
 }
 
-/// `90s`, `5m`, `1h30m`, `1d`. A number without a unit is in seconds.
+/// Parses `90s`, `5m`, `1h30m` or `1d`. A number without a unit is in seconds.
 fn parse_duration(text: &str) -> Option<Duration> {
     let text = text.trim();
     let unit = if text.ends_with(|c: char| c.is_ascii_digit()) { "s" } else { "" };
@@ -115,7 +114,7 @@ mod tests {
 
     #[test]
     fn position_depends_on_speed_and_end() {
-        // Speed steps, playing, elapsed, start, end; position.
+        // Each case has speed steps, playing, elapsed time, start, end, and the expected position.
         for (faster, playing, elapsed, from, end, at) in [
             (0_i32, true, s(10), s(0), s(60), s(10)),
             (0, false, s(10), s(5), s(60), s(5)),

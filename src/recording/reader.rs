@@ -26,9 +26,8 @@ use crate::model::units::time_between;
 /// Two views that are further apart than this, and than five times the usual interval, have a gap between them: etcdtop or the host was
 /// stopped.
 const MIN_GAP: Duration = Duration::from_secs(15);
-/// How many bytes are checked to find the next full view after damages. A hostile file can have the header of a long record at each byte.
+/// At most this many bytes are checked for the next full view after damages. A hostile file can have a long record's header at each byte.
 const MAX_CHECKED: usize = 512 << 20;
-/// The notice for a recording without an end record.
 pub(super) const INCOMPLETE: &str = "it is incomplete: etcdtop was killed, or is still recording";
 
 #[derive(Debug, Error)]
@@ -46,16 +45,15 @@ pub enum RecordingError {
     Empty(PathBuf),
 }
 
-/// The position and the time of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RecordInfo {
     offset: u64,
-    /// Bytes of the payload.
+    /// The payload has this many bytes.
     length: u32,
     pub kind: u8,
-    /// The time on the clock of the host that recorded it.
+    /// This time is on the clock of the host that wrote the record.
     pub at: Timestamp,
-    /// The time since the start of the recording. It never goes back, even if the clock did.
+    /// This time counts from the start of the recording. It never goes back, even if the clock did.
     pub from_start: Duration,
 }
 
@@ -95,9 +93,9 @@ pub struct Recording {
     path: PathBuf,
     source: Arc<RecordingBytes>,
     records: Vec<RecordInfo>,
-    /// The position after the last record.
+    /// The last record ends at this offset.
     end: u64,
-    /// Bytes that were skipped because no valid record has them.
+    /// This many bytes were skipped because no valid record has them.
     damaged: u64,
     is_complete: bool,
     version: (u16, u16),
@@ -238,7 +236,7 @@ impl Recording {
         self.records.last().map_or(Duration::ZERO, |r| r.from_start)
     }
 
-    /// The time on the clock of the host that recorded it.
+    /// Returns the time on the clock of the host that recorded it.
     pub fn time_at(&self, from_start: Duration) -> Timestamp {
         let Some(last) = self.records.get(self.index_at(from_start).saturating_sub(1)) else {
             return self.start_time();
@@ -246,22 +244,22 @@ impl Recording {
         last.at.checked_add(from_start.saturating_sub(last.from_start)).unwrap_or(last.at)
     }
 
-    /// The index of the first record after this time.
+    /// Returns the index of the first record after this time.
     pub fn index_at(&self, from_start: Duration) -> usize {
         self.records.partition_point(|r| r.from_start <= from_start)
     }
 
-    /// The time of the first view since the start. A replay cannot show anything before it.
+    /// Returns the time of the first view since the start. A replay cannot show anything before it.
     pub fn first_view(&self) -> Duration {
         self.records.iter().find(|r| r.kind == kind::FULL_VIEW).map_or(Duration::ZERO, |r| r.from_start)
     }
 
-    /// False if etcdtop was killed, or is still recording.
+    /// Returns false if etcdtop was killed, or is still recording.
     pub const fn is_complete(&self) -> bool {
         self.is_complete
     }
 
-    /// Messages for the user about missing parts.
+    /// Returns messages for the user about missing parts.
     pub fn notices(&self) -> Vec<String> {
         let mut notices = self.lost_data();
         if !self.is_complete && self.trailing_bytes() == 0 {
@@ -270,7 +268,7 @@ impl Recording {
         notices
     }
 
-    /// The notices without that of a missing end record, which is normal while etcdtop is still recording.
+    /// Returns the notices without that of a missing end record, which is normal while etcdtop is still recording.
     pub fn lost_data(&self) -> Vec<String> {
         let mut notices = self.meta.lost.clone();
         if self.version.1 > VERSION.1 {
@@ -296,7 +294,7 @@ impl Recording {
         size.saturating_sub(self.end)
     }
 
-    /// The start and the length of each time without views.
+    /// Returns the start and the length of each time without views.
     pub fn gaps(&self) -> impl Iterator<Item = (Duration, Duration)> + '_ {
         let mut usual_interval = Duration::MAX;
         let views = self.records.iter().filter(|r| matches!(r.kind, kind::FULL_VIEW | kind::DELTA));
@@ -317,12 +315,11 @@ impl Recording {
     }
 }
 
-/// A position in a recording.
 #[derive(Debug)]
 pub struct Cursor {
     next: usize,
     inflate: Decompress,
-    /// The current view, packed. `None` until a full view was read, and after a damaged one: then no delta can be applied.
+    /// The packed view is `None` until a full view was read, and after a damaged one. No delta can be applied then.
     view: Option<Value>,
     memory: EntryMemory,
 }
@@ -334,12 +331,12 @@ impl Default for Cursor {
 }
 
 impl Cursor {
-    /// The index of the next record.
+    /// Returns the index of the next record.
     pub const fn at(&self) -> usize {
         self.next
     }
 
-    /// An upper bound for the memory of the view and of the last entry of each other kind.
+    /// Returns an upper bound for the memory of the view and of the last entry of each other kind.
     pub fn memory(&self) -> usize {
         self.memory.total()
     }
@@ -357,12 +354,12 @@ impl Cursor {
         while self.step(recording, to).is_some() {}
     }
 
-    /// Returns the next entry and skips unknown ones. `None` at the end.
+    /// Returns the next entry and skips unknown ones. The result is `None` at the end.
     pub fn next(&mut self, recording: &Recording) -> Option<(RecordInfo, RecordingEntry)> {
         self.next_before(recording, usize::MAX)
     }
 
-    /// As [`Self::next`], but stops before the record with the index `end`.
+    /// Works like [`Self::next`], but stops before the record with the index `end`.
     pub fn next_before(&mut self, recording: &Recording, end: usize) -> Option<(RecordInfo, RecordingEntry)> {
         loop {
             let (record, value) = self.step(recording, end)?;

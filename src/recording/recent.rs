@@ -21,7 +21,7 @@ const PART_SPAN: Duration = Duration::from_secs(5 * 60);
 #[derive(Debug)]
 struct RecordingPart {
     started_at: Timestamp,
-    /// The records of all data from before this part. Only those of the oldest part are read.
+    /// These records hold all data from before this part. Only those of the oldest part are read.
     start: Vec<u8>,
     records: Vec<u8>,
 }
@@ -81,7 +81,7 @@ impl RecentRecording {
         Ok(())
     }
 
-    /// The memory of all parts.
+    /// Returns the memory of all parts.
     pub fn size(&self) -> usize {
         self.parts.iter().map(RecordingPart::size).sum()
     }
@@ -147,7 +147,7 @@ mod tests {
     #[test]
     fn long_entries_between_two_full_views_do_not_exceed_the_memory() {
         let mut recent = RecentRecording::default();
-        // Lines that do not compress well: 250 kB each second.
+        // These lines do not compress well, and give 250 kB each second.
         let lines = (0..30_000_u64).map(|i| format!("{:x}", i.wrapping_mul(0x9E37_79B9_7F4A_7C15)));
         let entry = RecordingEntry::Verified("a.db".into(), lines.collect());
         for second in 0..12 {
@@ -167,7 +167,7 @@ mod tests {
             let mut wide = healthy(60);
             wide.at = at(second);
             for (i, m) in wide.members.iter_mut().enumerate() {
-                // Values that do not compress well.
+                // These values do not compress well.
                 let noise = (second.unsigned_abs() * 7_919 + i as u64 * 104_729).wrapping_mul(0x9E37_79B9);
                 let status = m.status.as_mut().unwrap();
                 (status.raft_index.0, status.raft_applied_index.0) = (noise, noise.rotate_left(17));

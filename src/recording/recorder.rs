@@ -20,9 +20,9 @@ use super::frame;
 use crate::model::Bytes;
 use crate::model::text::shell_quoted;
 
-/// Entries that can wait for the disk: the views of about a quarter of an hour.
+/// This many entries can wait for the disk: the views of about a quarter of an hour.
 const MAX_WAITING: usize = 1_024;
-/// The time between two syncs. If the host loses power, the recording loses the records since the last sync.
+/// Two syncs are this far apart. If the host loses power, the recording loses the records since the last sync.
 const SYNC_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Error)]
@@ -40,7 +40,7 @@ pub struct RecordedSize {
 }
 
 impl RecordedSize {
-    /// What was recorded into this file, and the command that replays it.
+    /// Returns what was recorded into this file, and the command that replays it.
     pub fn describe(&self, path: &Path) -> String {
         if self.views == 0 {
             return format!("the recording was empty: {} was removed", path.display());
@@ -57,10 +57,10 @@ pub struct Recorder {
     queue: Option<SyncSender<(Timestamp, RecordingEntry)>>,
     thread: Option<JoinHandle<()>>,
     size: Arc<Mutex<RecordedSize>>,
-    /// Receives the reason if the recording ends because of an error.
+    /// This channel receives the reason if the recording ends because of an error.
     failure: mpsc::Receiver<String>,
     send_failure: mpsc::Sender<String>,
-    /// How far the clock of the host was set forward since the start. It is subtracted from the time of each record.
+    /// The clock of the host was set ahead by this much since the start. It is subtracted from the time of each record.
     clock_ahead: SignedDuration,
 }
 
@@ -70,7 +70,7 @@ impl Recorder {
         Self::with_sync(path, anonymiser, File::sync_data)
     }
 
-    /// For tests, which replace `sync`.
+    /// Tests call this function to replace `sync`.
     fn with_sync(
         path: &Path,
         anonymiser: Option<Anonymiser>,
@@ -127,11 +127,10 @@ impl Recorder {
         }
     }
 
-    /// Waits while too many entries are waiting for the disk. For a copy of a recording.
+    /// Waits while too many entries are waiting for the disk. A copy of a recording uses this.
     pub fn record_blocking(&mut self, at: Timestamp, entry: RecordingEntry) {
         let at = at.checked_sub(self.clock_ahead).unwrap_or(at);
         if let Some(queue) = &self.queue {
-            // As in `record`.
             let _ = queue.send((at, entry));
         }
     }
@@ -152,7 +151,7 @@ impl Recorder {
         self.finish_incomplete()
     }
 
-    /// As [`Self::finish`], but without the mark: for a copy of an incomplete recording.
+    /// Works like [`Self::finish`], but without the mark. A copy of an incomplete recording uses this.
     pub fn finish_incomplete(mut self) -> Result<RecordedSize, String> {
         self.queue = None;
         if let Some(thread) = self.thread.take() {
@@ -194,7 +193,7 @@ impl RecordWriter {
     ) -> Result<(), String> {
         // One message is enough for all writes during a sync.
         let (send_written, written) = sync_channel(1);
-        // Has no messages: dropping the sender ends the wait between two syncs.
+        // This channel has no messages: dropping the sender ends the wait between two syncs.
         let (running, ended) = sync_channel::<()>(0);
         let file = &self.file;
         let sync_writes = move || {
@@ -286,7 +285,7 @@ mod tests {
             .count()
     }
 
-    /// So that a process that is killed while the disk hangs loses no record.
+    /// A process that is killed while the disk hangs must lose no record.
     #[test]
     fn records_are_written_while_sync_hangs() {
         let folder = tempfile::tempdir().unwrap();

@@ -21,7 +21,7 @@ use crate::model::ClusterView;
 use crate::model::fleet::{ClusterSummary, ContextRow};
 use crate::model::text::printable;
 
-/// The shortest interval between two polls of a context while the dashboard of another one is open.
+/// While the dashboard of one context is open, the others are polled at most this often.
 const BACKGROUND_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Shows the fleet, and each context that the user opens, until the user leaves.
@@ -54,7 +54,7 @@ pub async fn show(terminal: &mut Terminal, contexts: FleetContexts) -> Result<Ex
         match left {
             Ok(ExitReason::Fleet(_)) => {}
             Ok(reason) => return Ok(reason),
-            // For example a certificate that cannot be read any more. The other contexts still work.
+            // For example, a certificate cannot be read any more. The other contexts still work.
             Err(error) => {
                 state.wall_time = Timestamp::now();
                 state.show_message(printable(&format!("{name}: {error:#}")), true);
@@ -63,7 +63,7 @@ pub async fn show(terminal: &mut Terminal, contexts: FleetContexts) -> Result<Ex
     }
 }
 
-/// The row of a context that has not been polled yet.
+/// Returns the row of a context that has not been polled yet.
 fn first_row(context: &FleetContext, now: Timestamp) -> ContextRow {
     let summary = match &context.settings {
         Ok(_) => Ok(ClusterSummary::new(&ClusterView::empty(now), &[])),

@@ -44,11 +44,11 @@ use crate::ops::{SnapshotLister, StopMode, StopReason};
 use crate::poll::{ClusterPoller, HostDemand, PollOptions, known_members, merge};
 use crate::recording::RecordingEntry;
 
-/// How often the journal is checked for changes by another etcdtop.
+/// The journal is checked this often for changes by another etcdtop.
 const JOURNAL_INTERVAL: Duration = Duration::from_secs(3);
-/// How often the snapshot folder is listed while its screen is not open.
+/// The snapshots are listed this often while their screen is not open.
 const FOLDER_INTERVAL: Duration = Duration::from_secs(60);
-/// How long the end of a recording is waited for.
+/// The program waits this long for the end of a recording.
 const RECORDING_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub enum PollTarget {
@@ -57,23 +57,21 @@ pub enum PollTarget {
     Discover(ConnectionOptions),
 }
 
-/// A cluster, and what its dashboard can do besides polling it.
 pub struct ClusterOptions<'a> {
     pub settings: &'a Settings,
     pub target: PollTarget,
-    /// What the header says.
     pub session: SessionInfo,
     pub recorder: SessionRecorder,
-    /// The folder of a lab. Its snapshots and its journal are removed with it.
+    /// Only a lab has this directory. Its snapshots and its journal are removed with it.
     pub lab_folder: Option<&'a Path>,
     pub scenario: Option<&'a LabSession>,
     pub fleet_access: FleetAccess,
-    /// Reads the contexts of the config file; none where the fleet is open already.
+    /// This function reads the contexts of the config file. It is `None` if the fleet is open already.
     pub load_fleet: Option<&'a dyn Fn() -> Result<FleetContexts>>,
 }
 
 impl<'a> ClusterOptions<'a> {
-    /// The cluster of these settings, without a recording.
+    /// Creates the options for the cluster of these settings, without a recording.
     /// Fails when certificates or keys cannot be used.
     pub fn new(settings: &'a Settings, access: ConnectionOptions) -> Result<Self, ConfigError> {
         let endpoints = settings.endpoints.value.clone();
@@ -88,7 +86,7 @@ impl<'a> ClusterOptions<'a> {
         Ok(options)
     }
 
-    /// The cluster of a lab in this folder.
+    /// Creates the options for the cluster of a lab.
     pub fn of_lab(settings: &'a Settings, poll: PollOptions, origin: String, folder: &'a Path) -> Self {
         let mut options = Self::with_target(settings, PollTarget::Ready(poll), "lab".into(), origin);
         (options.session.lab, options.lab_folder) = (true, Some(folder));
@@ -109,7 +107,7 @@ impl<'a> ClusterOptions<'a> {
         }
     }
 
-    /// The state of a dashboard that has not polled anything yet.
+    /// Returns the state of a dashboard that has not polled anything yet.
     fn state(&self, display: DisplayOptions) -> State {
         let endpoints = match &self.target {
             PollTarget::Ready(options) => options.endpoints.as_slice(),
@@ -148,11 +146,11 @@ pub async fn show(
 }
 
 struct ClusterSource<'a> {
-    /// Looks up the endpoints; none once they are known.
+    /// This task looks up the endpoints. It is `None` once they are known.
     discovery: Option<JoinHandle<Result<PollOptions>>>,
-    /// Keeps `views` open until the poller replaces it.
+    /// This sender keeps `views` open until the poller replaces it.
     lookup_failures: Option<watch::Sender<Arc<ClusterView>>>,
-    /// Ends the pause between two lookups of the endpoints.
+    /// A notification ends the pause between two lookups of the endpoints.
     lookup_now: Arc<Notify>,
     poller: Option<ClusterPoller>,
     views: Option<watch::Receiver<Arc<ClusterView>>>,
@@ -316,7 +314,7 @@ impl<'a> ClusterSource<'a> {
         drop(self.keys);
         let ended = state.shown.operations.operation.as_ref().filter(|o| !o.is_running());
         if let Some(operation) = ended.filter(|_| state.pending.quit_when_done) {
-            // The user left while it ran.
+            // The user left while the operation ran.
             let outcome = operation.end.as_ref().map_or_else(String::new, |(end, _)| end.to_string());
             terminal.print_below(&format!("{}: {outcome}", operation.plan.title));
         }
@@ -369,7 +367,7 @@ impl Source for ClusterSource<'_> {
                 self.deletion.start(target, self.operations.connection.clone());
             }
             Effect::ReadJournal => {
-                // After `r`, and after an operation, which may have deleted keys.
+                // This effect follows `r`, and an operation, which may have deleted keys.
                 self.keys.refresh();
                 if let Some(id) = state.newest().view.cluster_id {
                     self.operations.read(id);
@@ -402,7 +400,7 @@ impl Source for ClusterSource<'_> {
                     self.look_back.seek(at, self.recorder.recent(), state);
                 }
             }
-            // Of the fleet, and of the event loop.
+            // The fleet and the event loop carry out these effects.
             Effect::OpenContext(_)
             | Effect::Copy(_)
             | Effect::SetMouse(_)
@@ -419,7 +417,7 @@ impl Source for ClusterSource<'_> {
     }
 }
 
-/// Never returns while there is no sender. `None`: the sender has ended.
+/// Never returns while there is no sender. Returns `None` when the sender has ended.
 async fn next_value<T: Clone>(values: &mut Option<watch::Receiver<T>>) -> Option<T> {
     let Some(receiver) = values else { return pending().await };
     if receiver.changed().await.is_err() {

@@ -21,18 +21,18 @@ use crate::dashboard::tasks::replay_thread::{ReplayProgress, ReplayThread};
 use crate::model::text::printable;
 use crate::recording::{Cursor, Recording};
 
-/// How often a recording that is still being written is read.
+/// A recording that is still being written is read this often.
 const GROWTH_INTERVAL: Duration = Duration::from_millis(200);
-/// How often the replay checks whether a lab was restarted.
+/// The replay checks this often whether a lab was restarted.
 const LAB_INTERVAL: Duration = Duration::from_secs(1);
-/// The replay moves by no more at once: a host that was stopped continues where it was.
+/// The replay moves at most this far at once, so that it continues where it was after the host was suspended.
 const MAX_STEP: Duration = Duration::from_millis(500);
 
 pub struct ReplayOptions {
     pub recording: Recording,
-    /// Start at the end, and continue as more is recorded.
+    /// If set, the replay starts at the end and continues as more is recorded.
     pub follow: bool,
-    /// Finds the recording of a lab after it was restarted.
+    /// The follower finds the recording of a lab after it was restarted.
     pub lab: Option<LabFollower>,
 }
 
@@ -74,7 +74,6 @@ struct OpenedRecording {
     recording: Recording,
     thread: ReplayThread,
     state: State,
-    /// The first thing that the user should know about the file.
     notice: Option<String>,
 }
 
@@ -105,16 +104,16 @@ struct ReplayPlayer {
     thread: ReplayThread,
     display: DisplayOptions,
     lab: Option<LabFollower>,
-    /// The recording of the restarted lab. It is shown when the user reaches the end of this one.
+    /// This recording of the restarted lab is shown when the user reaches the end of the current one.
     next_recording: Option<PathBuf>,
-    /// When the replay moved on last.
+    /// The replay last moved at this time.
     moved_at: Instant,
-    /// When the file or the lab was checked last.
+    /// The file or the lab was last checked at this time.
     checked_at: Instant,
 }
 
 impl ReplayPlayer {
-    /// Everything up to this time from the beginning.
+    /// Returns the messages up to this position of the recording.
     fn messages_until(&mut self, at: Duration) -> Vec<Message> {
         let end = self.recording.index_at(at);
         let mut messages = Vec::new();
@@ -125,9 +124,9 @@ impl ReplayPlayer {
         messages
     }
 
-    /// Reads what was recorded since the last call. None: nothing on screen changes.
+    /// Reads what was recorded since the last call. Returns `None` if nothing on screen changes.
     fn read_growth(&mut self, state: &mut State) -> Result<Option<Vec<Message>>> {
-        // Before the file is read: it holds everything that a process that has ended wrote.
+        // The lab is checked before the file is read, so that the file has everything that an ended process wrote.
         let is_lab_over = self.lab.as_ref().is_some_and(LabFollower::is_over);
         let grown = self.recording.read_new()?;
         let Some(replay) = &mut state.replay else { return Ok(None) };
@@ -157,8 +156,8 @@ impl ReplayPlayer {
         Ok(Some(Vec::new()))
     }
 
-    /// Checks whether the lab was restarted, and shows its new recording as soon as the user is at the end of this one. None: nothing
-    /// on screen changes.
+    /// Checks whether the lab was restarted, and shows its new recording as soon as the user is at the end of this one.
+    /// Returns `None` if nothing on screen changes.
     fn follow_lab(&mut self, state: &mut State) -> Option<Vec<Message>> {
         let replay = state.replay.as_ref()?;
         let (is_at_end, is_seeking) = (replay.at_end(), replay.seeking.is_some());
@@ -200,7 +199,7 @@ impl ReplayPlayer {
     fn change_to(&mut self, next: OpenedRecording, state: &mut State) -> Vec<Message> {
         let State { session, replay, shown, .. } = next.state;
         (state.session, state.replay, state.shown) = (session, replay, shown);
-        // They belong to the other cluster.
+        // The selections belong to the other cluster.
         state.lists.selected.clear();
         state.mark = None;
         (self.recording, self.thread, self.cursor) = (next.recording, next.thread, Cursor::default());
@@ -263,7 +262,7 @@ impl Source for ReplayPlayer {
         self.messages_until(player.at)
     }
 
-    /// The next record, or the next second on the clock of the recording.
+    /// Returns the next record, or the next second on the clock of the recording.
     fn next_advance(&self, state: &State) -> Option<Instant> {
         let replay = state.replay.as_ref()?;
         if replay.seeking.is_some() || replay.player.at >= self.recording.length() {

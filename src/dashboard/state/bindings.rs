@@ -34,7 +34,7 @@ impl Default for Keymap {
 }
 
 impl Keymap {
-    /// The defaults with the bindings of the user: action, keys, and line number in the config file. An action with a
+    /// Adds the bindings of the user to the defaults. Each has an action, keys, and its line in the config file. An action with a
     /// new binding loses its default keys, and a default key that the user gives to another action belongs to that one.
     pub fn with<'a>(
         bindings: impl IntoIterator<Item = (&'a str, &'a [String], usize)>,
@@ -90,18 +90,18 @@ impl Keymap {
         self.by_action.get(&id).map_or(&[], Vec::as_slice)
     }
 
-    /// The shortest key of an action, or an empty text.
+    /// Returns the shortest key of an action, or an empty text.
     pub fn first(&self, id: ActionId) -> String {
         self.keys(id).iter().map(ToString::to_string).min_by_key(String::len).unwrap_or_default()
     }
 
-    /// The shortest key of an action by its name. `None` if the action or its key does not exist.
+    /// Returns the shortest key of an action by its name. The result is `None` if the action or its key does not exist.
     pub fn of_name(&self, name: &str) -> Option<String> {
         let action = ACTIONS.iter().find(|a| a.name == name)?;
         Some(self.first(action.id)).filter(|key| !key.is_empty())
     }
 
-    /// All keys of an action, such as `up k`.
+    /// Returns all keys of an action, such as `up k`.
     pub fn key_label(&self, id: ActionId) -> String {
         self.keys(id).iter().map(ToString::to_string).collect::<Vec<_>>().join(" ")
     }

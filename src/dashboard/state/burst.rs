@@ -17,22 +17,21 @@ const KEY_GAP: Duration = Duration::from_millis(10);
 const PASTE_GAP: Duration = Duration::from_millis(250);
 /// A slow link can deliver this many typed keys at once.
 const MAX_TYPED_KEYS: usize = 3;
-/// The same for a word that is typed into the filter or the palette, such as `:storage` and Enter.
+/// It can deliver this many keys of a word for the filter or the palette, such as `:storage` and Enter.
 const MAX_TYPED_WORD: usize = 10;
 /// A burst of this length is a paste, also in a text field. Further keys are dropped.
 const MAX_KEYS: usize = 250;
 
-/// Keys that arrived without a pause. They wait until it is known whether the user has typed them.
+/// A burst holds keys that arrived without a pause. They wait until it is known whether the user has typed them.
 #[derive(Debug, Default)]
 pub struct KeyBurst {
     keys: Vec<Key>,
-    /// Whether the first key was passed on without waiting.
+    /// The first key was passed on without waiting.
     is_first_handled: bool,
     is_paste: bool,
     ends_at: Option<Instant>,
 }
 
-/// Input for [`update`](super::update()).
 #[derive(Debug, Default)]
 pub struct InputBatch {
     pub messages: Vec<Message>,
@@ -41,12 +40,12 @@ pub struct InputBatch {
 }
 
 impl KeyBurst {
-    /// When [`Self::finish`] is due. `None` if there is no burst.
+    /// Returns when [`Self::finish`] is due. The result is `None` if there is no burst.
     pub const fn ends_at(&self) -> Option<Instant> {
         self.ends_at
     }
 
-    /// Whether the keys so far are a paste, so that the rest of it can be discarded.
+    /// Returns whether the keys so far are a paste, so that the rest of it can be discarded.
     pub const fn is_paste(&self) -> bool {
         self.is_paste
     }
@@ -133,12 +132,12 @@ fn is_line_end(key: Key) -> bool {
     key.code == KeyCode::Enter || key.ctrl && key.code == KeyCode::Char('j')
 }
 
-/// Whether ordinary text can contain this key. Arrow keys and Esc are not text.
+/// Returns whether ordinary text can contain this key. Arrow keys and Esc are not text.
 fn is_text(key: Key) -> bool {
     character(key).is_some() || is_line_end(key) || key.code == KeyCode::Tab
 }
 
-/// Whether the key only selects what the screen shows.
+/// Returns whether the key only selects what the screen shows.
 fn is_navigation(state: &State, key: Key) -> bool {
     state.keymap.action(key).and_then(action).is_some_and(|action| {
         matches!(action.group, Group::Screens | Group::Move | Group::Replay)
@@ -146,7 +145,7 @@ fn is_navigation(state: &State, key: Key) -> bool {
     })
 }
 
-/// Whether the key is harmless even as the first character of a paste.
+/// Returns whether the key is harmless even as the first character of a paste.
 fn can_act_at_once(state: &State, key: Key) -> bool {
     let is_harmless = match state.overlay {
         _ if state.has_text_field() => true,
@@ -188,14 +187,14 @@ fn is_typed(state: &State, keys: &[Key]) -> bool {
     }
 }
 
-/// Whether the keys are one short word, perhaps with Enter. A path or a command line is not.
+/// Returns whether the keys are one short word, perhaps with Enter. A path or a command line is not.
 fn is_word(keys: &[Key]) -> bool {
     let word = keys.strip_suffix(&[Key::plain(KeyCode::Enter)]).unwrap_or(keys);
     word.len() <= MAX_TYPED_WORD && word.iter().all(|key| character(*key).is_some_and(|c| !" /".contains(c)))
 }
 
 impl State {
-    /// Whether a typed letter goes into an input line now.
+    /// Returns whether a typed letter goes into an input line now.
     pub(super) fn has_text_field(&self) -> bool {
         match &self.overlay {
             Some(Overlay::Palette { .. } | Overlay::GoToTime { .. } | Overlay::Prune(_)) => true,

@@ -30,16 +30,14 @@ use crate::ops::delete::DeleteTarget;
 use crate::ops::operation::Operation;
 use crate::poll::history::{COARSE_SPAN, FINE_SPAN};
 
-/// The colours of the terminal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ColorDepth {
     Mono,
-    /// The 16 colours of the terminal's own palette.
+    /// The terminal's own palette has 16 colours.
     Ansi16,
     Ansi256,
 }
 
-/// The characters that the terminal can show.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SymbolSet {
     Unicode,
@@ -61,16 +59,16 @@ impl Default for DisplayStyle {
     }
 }
 
-/// The settings of the dashboard for one cluster. Polls do not change them.
+/// These settings of the dashboard belong to one cluster. Polls do not change them.
 #[derive(Clone, Debug, Default)]
 pub struct SessionInfo {
-    /// The name of the context. It is empty without one.
+    /// This is the name of the context. It is empty without one.
     pub name: String,
-    /// The endpoints that the user gave, in short. It is empty if a context selects the cluster.
+    /// This is a short form of the endpoints that the user gave. It is empty if a context selects the cluster.
     pub endpoints: String,
-    /// Where endpoints and certificates come from, such as `--endpoints` or `kubeadm, /etc/kubernetes/pki/etcd`.
+    /// Endpoints and certificates come from here, such as `--endpoints` or `kubeadm, /etc/kubernetes/pki/etcd`.
     pub origin: String,
-    /// Why changes are not possible, such as `--read-only`.
+    /// If changes are not possible, this names the cause, such as `--read-only`.
     pub read_only: Option<String>,
     pub lab: bool,
     /// The coach belongs to another etcdtop or to a recording, so no request is possible.
@@ -84,7 +82,6 @@ pub struct SessionInfo {
 }
 
 impl SessionInfo {
-    /// See [`cluster_name`].
     pub fn cluster_name(&self, id: Option<ClusterId>) -> String {
         cluster_name(&self.name, id, &self.endpoints)
     }
@@ -105,7 +102,7 @@ pub struct DisplayState {
 #[derive(Clone, Debug, Default)]
 pub struct Lists {
     pub filters: BTreeMap<ListId, Input>,
-    /// Whether keys go to the filter of the open screen.
+    /// If set, keys go to the filter of the open screen.
     pub is_editing: bool,
     /// Without an entry, the first row is selected.
     pub selected: BTreeMap<ListId, RowKey>,
@@ -133,7 +130,6 @@ pub struct ChartsState {
     pub evidence: Option<Evidence>,
 }
 
-/// Requests of the user that wait for background work.
 #[derive(Clone, Debug, Default)]
 pub struct PendingRequests {
     /// The program quits as soon as the operation has finished.
@@ -142,7 +138,7 @@ pub struct PendingRequests {
     pub deletion: Option<DeleteTarget>,
 }
 
-/// The spans of the time axis, in the order of `z`.
+/// `z` selects these spans of the time axis in this order.
 pub(super) const CHART_SPANS: [Duration; 6] = [
     Duration::from_secs(60),
     Duration::from_secs(120),
@@ -267,7 +263,7 @@ impl State {
         self.shown.findings.clone_from(&self.session.notices);
     }
 
-    /// Whether the user has paused the display, or looks at an earlier time of a live cluster.
+    /// Returns whether the user has paused the display, or looks at an earlier time of a live cluster.
     pub const fn is_paused(&self) -> bool {
         self.live.is_some()
     }
@@ -277,13 +273,13 @@ impl State {
         self.live.as_deref().unwrap_or(&self.shown)
     }
 
-    /// The operation that runs now, whatever is on screen. An operation in a recording does not run now.
+    /// Returns the operation that runs now, whatever is on screen. An operation in a recording does not run now.
     pub fn running_now(&self) -> Option<&Operation> {
         let is_recording = self.replay.is_some() && self.live.is_none();
         self.newest().operations.running().filter(|_| !is_recording)
     }
 
-    /// The number of events since the time on screen.
+    /// Returns the number of events since the time on screen.
     pub fn new_event_count(&self) -> usize {
         self.newest().timeline.iter().rev().take_while(|e| e.at > self.shown.display_time).count()
     }
@@ -301,7 +297,7 @@ impl State {
         CHART_SPANS.into_iter().find(|span| wanted <= *span).unwrap_or(COARSE_SPAN)
     }
 
-    /// Also limits the scroll position, so that one step back always has an effect.
+    /// Stores the layout and limits the scroll position, so that one step back always has an effect.
     pub fn set_frame(&mut self, frame: FrameLayout) {
         self.display.frame = frame;
         let scroll = match &mut self.overlay {

@@ -22,24 +22,23 @@ use crate::ops::plan::{
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PlanField {
-    /// Selected when the dialog opens, unless a name must be typed.
+    /// This button is selected when the dialog opens, unless a name must be typed.
     Cancel,
     Keep,
     NewName,
     PeerUrls,
     Version,
     Quota,
-    /// The member that the snapshot is saved from.
+    /// This field selects the member that the snapshot is saved from.
     Source,
     Verify,
     MoveLeader,
     SnapshotFirst,
-    /// The name that confirms the plan.
+    /// The user types the name here that confirms the plan.
     Name,
     Run,
 }
 
-/// What the caller must do after a key.
 #[derive(Debug, PartialEq, Eq)]
 pub enum DialogResult {
     Open,
@@ -49,25 +48,25 @@ pub enum DialogResult {
     Refused(String),
 }
 
-/// The field that is `by` fields after the selected one.
+/// Returns the field that is `by` fields after the selected one.
 pub(super) fn next_field<T: Copy + PartialEq>(fields: &[T], selected: T, by: isize) -> T {
     let at = fields.iter().position(|f| *f == selected).unwrap_or(0);
     fields[(at.cast_signed() + by).rem_euclid(fields.len().cast_signed()).unsigned_abs()]
 }
 
-/// A held Enter key repeats after 0.2 to 1 s, and then every 0.03 to 0.5 s: settings of the user's desktop.
+/// A held Enter key repeats after 0.2 to 1 s, and then every 0.03 to 0.5 s, depending on the user's desktop.
 const REPEAT_DELAY: Duration = Duration::from_secs(1);
 const REPEAT_INTERVAL: Duration = Duration::from_millis(500);
 
 /// A terminal does not report the release of a key. So Enter counts as pressed again only after a pause.
 #[derive(Clone, Copy, Debug, Default)]
 struct EnterPresses {
-    /// The times of the first and of the last Enter since another key.
+    /// The first and the last Enter since another key came at these times.
     times: Option<(Timestamp, Timestamp)>,
 }
 
 impl EnterPresses {
-    /// Whether the user pressed Enter now, and does not still hold it.
+    /// Returns whether the user pressed Enter now, and does not still hold it.
     fn is_new(&mut self, now: Timestamp) -> bool {
         let Some((first, last)) = self.times else {
             self.times = Some((now, now));
@@ -82,16 +81,16 @@ impl EnterPresses {
 #[derive(Clone, Debug)]
 pub struct PlanDialog {
     pub request: PlanRequest,
-    /// The plan on screen. It runs if it is confirmed.
+    /// This plan is on screen. It runs if the user confirms it.
     pub plan: Plan,
     pub focus: PlanField,
     pub typed: Input,
-    /// The text in the field for the revisions to keep.
+    /// The user types the number of revisions to keep here.
     pub keep: Option<Input>,
     pub new_name: Option<Input>,
-    /// Of a new member, or of the member that is updated.
+    /// These URLs belong to a new member, or to the member that is updated.
     pub peer_urls: Option<Input>,
-    /// The fields for the version and the quota after a rolling restart.
+    /// These fields hold the version and the quota after a rolling restart.
     pub goal: Option<(Input, Input)>,
     pub snapshot_first: bool,
     enter_presses: EnterPresses,
@@ -145,7 +144,7 @@ impl PlanDialog {
         Ok(dialog)
     }
 
-    /// The first field that the user must fill in, or else "Cancel".
+    /// Returns the first field that the user must fill in, or else "Cancel".
     fn first_field(&self) -> PlanField {
         let is_empty = |field: Option<&Input>| field.is_some_and(|input| input.value().is_empty());
         if is_empty(self.new_name.as_ref()) {
@@ -159,7 +158,7 @@ impl PlanDialog {
         }
     }
 
-    /// The fields in the order of Tab.
+    /// Returns the fields in the order of Tab.
     pub fn fields(&self) -> Vec<PlanField> {
         let mut fields = vec![PlanField::Cancel];
         fields.extend(self.new_name.is_some().then_some(PlanField::NewName));
@@ -196,12 +195,12 @@ impl PlanDialog {
         self.context.view.at
     }
 
-    /// A member at the time of the plan.
+    /// Returns a member at the time of the plan.
     pub fn member(&self, id: MemberId) -> Option<&MemberView> {
         self.context.view.member(id)
     }
 
-    /// `is_paste`: the key arrived together with others, as in a paste that the terminal does not mark.
+    /// Handles a key. `is_paste` is set if the key arrived together with others, as in a paste that the terminal does not mark.
     pub fn key(&mut self, key: Key, is_paste: bool, now: Timestamp) -> DialogResult {
         if key.code == KeyCode::Enter {
             let is_new = self.enter_presses.is_new(now);
@@ -242,7 +241,7 @@ impl PlanDialog {
         )
     }
 
-    /// Whether a typed letter goes into a field now.
+    /// Returns whether a typed letter goes into a field now.
     pub fn takes_text(&self) -> bool {
         self.is_text_field() || self.required_name().is_some()
     }
@@ -274,7 +273,7 @@ impl PlanDialog {
         }
     }
 
-    /// Only a new press of Enter on "Start" confirms. `is_new`: the user does not still hold the key.
+    /// Only a new press of Enter on "Start" confirms. `is_new` is false while the user still holds the key.
     fn enter(&mut self, is_paste: bool, is_new: bool) -> DialogResult {
         let refused = |reason: &str| DialogResult::Refused(reason.to_owned());
         match self.focus {
@@ -305,12 +304,12 @@ impl PlanDialog {
         DialogResult::Open
     }
 
-    /// The name that confirms the plan. `None` if no name is needed, or if a check blocks the plan.
+    /// Returns the name that confirms the plan. The result is `None` if no name is needed, or if a check blocks the plan.
     pub fn required_name(&self) -> Option<&str> {
         self.plan.required_name().filter(|_| self.plan.blocking_checks().next().is_none())
     }
 
-    /// Why the plan cannot start now, in at most [`MAX_REASON`] columns and the name. The checks say more.
+    /// Returns why the plan cannot start now, in at most [`MAX_REASON`] columns and the name. The checks say more.
     pub fn blocked_reason(&self) -> Option<String> {
         if self.keep.as_ref().is_some_and(|k| k.value().parse::<u64>().is_err()) {
             return Some("enter how many revisions to keep".into());
@@ -333,7 +332,7 @@ impl PlanDialog {
         }
     }
 
-    /// The short form of a check that blocks the plan.
+    /// Returns the short form of a check that blocks the plan.
     fn shorten(&self, check: &PreflightCheck) -> String {
         let voters = self.context.view.members.iter().filter(|m| m.is_voter() && !m.state.is_healthy());
         let unhealthy: Vec<_> = voters.map(|m| format!("{} is {}", m.label(), m.state.label())).collect();
@@ -350,7 +349,7 @@ impl PlanDialog {
         }
     }
 
-    /// How many revisions a compaction to this one removes. `None` if the compact revision is unknown.
+    /// Returns how many revisions a compaction to this one removes. The result is `None` if the compact revision is unknown.
     pub fn removed_revisions(&self, to: Revision) -> Option<u64> {
         u64::try_from(to.0.saturating_sub(self.context.view.compact_revision?.0)).ok()
     }
@@ -379,7 +378,7 @@ impl PlanDialog {
         true
     }
 
-    /// The member that the snapshot is saved from.
+    /// Returns the member that the snapshot is saved from.
     pub fn source(&self) -> Option<&MemberView> {
         let source = self.plan.steps.iter().find_map(|s| match s.action {
             StepAction::Snapshot { member, .. } => Some(member),
@@ -462,7 +461,7 @@ impl PlanDialog {
     }
 }
 
-/// The space beside the button "Start".
+/// This many columns are free beside the button "Start".
 const MAX_REASON: usize = 38;
 
 /// If the compact revision is unknown, the cluster was probably never compacted. The plan assumes the same.
@@ -471,8 +470,8 @@ fn revision_count(view: &ClusterView) -> Option<u64> {
     u64::try_from(view.revision?.0.saturating_sub(compacted)).ok()
 }
 
-/// How many revisions a compaction keeps, unless the user changes it. Fewer, if the cluster has no more than the usual
-/// number: otherwise nothing would be removed.
+/// Returns how many revisions a compaction keeps by default. It keeps fewer if the cluster has no more than the usual
+/// number, because otherwise nothing would be removed.
 pub fn revisions_to_keep(view: &ClusterView) -> u64 {
     let mut keep = 1_000;
     while keep > 1 && revision_count(view).is_some_and(|count| count <= keep) {

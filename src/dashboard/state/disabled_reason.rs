@@ -11,7 +11,7 @@ use crate::model::AlarmKind;
 use crate::model::coach::ScenarioState;
 
 impl Action {
-    /// `None`: the action is possible.
+    /// Returns `None` if the action is possible now.
     pub fn disabled_reason(&self, state: &State) -> Option<&'static str> {
         let reason = match (&state.live, &state.replay) {
             (Some(_), _) => reason_at_earlier_time(self),
@@ -119,7 +119,7 @@ fn reason_in_replay(action: &Action, state: &State) -> Option<&'static str> {
     }
 }
 
-/// Why the action is not possible in the fleet, or why the fleet cannot be opened.
+/// Returns why the action is not possible in the fleet, or why the fleet cannot be opened.
 fn fleet_reason(state: &State, id: ActionId) -> Option<&'static str> {
     use ActionId::{
         Back, Copy, Down, Explain, Faster, Filter, First, Help, Last, Mouse, Open, PageDown, PageUp, Palette,

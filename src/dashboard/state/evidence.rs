@@ -8,7 +8,7 @@ use crate::diagnose;
 use crate::diagnose::thresholds::{IN_USE_NOTE, IN_USE_WARNING, QUOTA_CRITICAL, QUOTA_WARNING};
 use crate::model::{Finding, Severity};
 
-/// The finding whose chart is on screen, and where the user came from.
+/// The chart of this finding is on screen. Esc returns to the origin.
 #[derive(Clone, Debug)]
 pub struct Evidence {
     pub finding: Finding,
@@ -17,13 +17,12 @@ pub struct Evidence {
     pub origin: EvidenceOrigin,
 }
 
-/// The screen before the first chart.
 #[derive(Clone, Debug)]
 pub struct EvidenceOrigin {
     pub screen: Screen,
     pub member: Option<RowKey>,
     pub time: Timestamp,
-    /// With the time when each one began. A replay loses later findings when it shows an earlier time.
+    /// Each finding has the time when it began. A replay loses later findings when it shows an earlier time.
     pub findings: Vec<(Finding, Option<Timestamp>)>,
 }
 
@@ -46,7 +45,7 @@ pub enum SizeThreshold {
     PercentOfDbSize(u8),
 }
 
-/// `None` for notes about settings and files, which no screen explains.
+/// Returns `None` for notes about settings and files, which no screen explains.
 pub(super) fn evidence_of(finding: &Finding) -> Option<(Screen, EvidenceChart)> {
     diagnose::rule(finding.key.rule)?;
     let sizes = |threshold| (Screen::Storage, EvidenceChart::Sizes(threshold));

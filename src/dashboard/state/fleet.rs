@@ -5,15 +5,15 @@ use crate::model::fleet::{ContextRow, FleetSummary, worst_first};
 
 #[derive(Clone, Debug, Default)]
 pub struct Fleet {
-    /// The path of the config file, safe to print.
+    /// This path of the config file is safe to print.
     pub file: String,
     rows: Vec<ContextRow>,
 }
 
-/// Whether the fleet can be opened from the dashboard of a cluster.
+/// This decides whether the user can open the fleet from the dashboard of a cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum FleetAccess {
-    /// In a lab or a replay.
+    /// A lab and a replay have no fleet.
     #[default]
     Unavailable,
     NoContexts,

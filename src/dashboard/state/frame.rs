@@ -8,9 +8,9 @@ use super::message::ActionId;
 
 #[derive(Clone, Debug, Default)]
 pub struct FrameLayout {
-    /// The largest possible scroll position of the screen, or of the window over it.
+    /// The screen, or the window over it, can scroll this far.
     pub max_scroll: u16,
-    /// The first visible row of the list. It changes only when the selection leaves the visible rows.
+    /// The list starts at this row. It changes only when the selection leaves the visible rows.
     pub first_row: usize,
     pub targets: Vec<(Rect, ClickTarget)>,
 }
@@ -20,6 +20,6 @@ pub enum ClickTarget {
     Row(RowKey),
     Heading(SortColumn),
     Action(ActionId),
-    /// A chart or the time bar, with the times at its left and right edges.
+    /// A chart or the time bar has these times at its left and right edges.
     Times(Timestamp, Timestamp),
 }

@@ -6,7 +6,7 @@ use tui_input::{Input, InputRequest};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum KeyCode {
-    /// As typed: `G` is shift and g.
+    /// The character is as typed: `G` is shift and g.
     Char(char),
     F(u8),
     Enter,
@@ -33,7 +33,7 @@ pub struct Key {
     pub alt: bool,
 }
 
-/// The names in the config file and on screen. All other keys are characters and `f1` to `f12`.
+/// The config file and the screen use these names. All other keys are characters and `f1` to `f12`.
 const NAMES: [(&str, KeyCode); 15] = [
     ("enter", KeyCode::Enter),
     ("esc", KeyCode::Esc),
@@ -86,7 +86,7 @@ impl Key {
         }
     }
 
-    /// The effect of the key in an input line.
+    /// Returns the effect of the key in an input line.
     pub(super) const fn edit_request(self) -> Option<InputRequest> {
         Some(match (self.code, self.ctrl) {
             (KeyCode::Char('u'), true) => InputRequest::DeleteLine,

@@ -11,11 +11,11 @@ use super::screen::Screen;
 #[derive(Clone, Debug)]
 pub struct Action {
     pub id: ActionId,
-    /// The name in the config file and in the palette.
+    /// The config file and the palette use this name.
     pub name: &'static str,
     pub keys: &'static [&'static str],
     pub help: &'static str,
-    /// The text in the footer. `None`: not in the footer.
+    /// The footer shows this text. An action without one is not in the footer.
     pub footer: Option<&'static str>,
     pub group: Group,
 }
@@ -150,7 +150,7 @@ pub fn action(id: ActionId) -> Option<&'static Action> {
     ACTIONS.iter().find(|a| a.id == id)
 }
 
-/// The table as Markdown, for `docs/reference/keys.md`.
+/// Returns the table as Markdown, for `docs/reference/keys.md`.
 pub fn markdown() -> String {
     let mut out = String::from("| keys | action | what it does |\n|---|---|---|\n");
     for a in ACTIONS.iter() {

@@ -16,22 +16,21 @@ use crate::ops::Progress;
 
 #[derive(Clone, Debug, Default)]
 pub struct KeysState {
-    /// The rows that the user has opened, such as a resource, a namespace and a key.
+    /// The user has opened these rows, such as a resource, a namespace and a key.
     pub opened: Vec<KeyGroup>,
-    /// The table on screen. It is computed from the [`KeyData`] on screen.
+    /// The table is computed from the [`KeyData`] on screen.
     pub table: KeyTable,
 }
 
-/// Everything that comes from the cluster.
 #[derive(Clone, Debug, Default)]
 pub struct KeyData {
-    /// Of the top level, and of the opened prefixes.
+    /// The counts cover the top level and the opened prefixes.
     pub counts: Vec<Arc<KeyCounts>>,
     pub sizes: Option<Arc<KeySizes>>,
     pub writes: Option<Arc<WriteReport>>,
-    /// The opened key, and `None` if it does not exist.
+    /// The details of the opened key are `None` if it does not exist.
     pub details: Option<(KeyGroup, Option<Box<KeyDetails>>)>,
-    /// `None` unless the sizes are being read.
+    /// This is `None` unless the sizes are being read.
     pub sizes_progress: Option<Progress>,
     pub errors: BTreeMap<KeyQuery, String>,
 }
@@ -39,7 +38,7 @@ pub struct KeyData {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, strum::Display)]
 #[strum(serialize_all = "lowercase")]
 pub enum KeyQuery {
-    /// The counts of a level, or a single key.
+    /// This query reads the counts of a level, or a single key.
     Keys,
     Sizes,
     Writes,
@@ -63,15 +62,15 @@ pub struct KeyTable {
 
 #[derive(Clone, Debug, Default)]
 pub struct KeyRow {
-    /// `None` for the row OTHERS.
+    /// The row OTHERS has no group.
     pub group: Option<KeyGroup>,
     pub label: String,
     pub keys: Option<u64>,
     pub sizes: Option<GroupSizes>,
     pub writes: Option<WriteCounts>,
-    /// Revisions that the watch has missed. Only OTHERS of the top level has them.
+    /// The watch has missed this many revisions. Only OTHERS of the top level has them.
     pub missed: u64,
-    /// The size of the largest row of the table, for bars.
+    /// Bars are scaled to this size of the largest row of the table.
     pub largest: u64,
 }
 
@@ -82,7 +81,6 @@ impl KeyRow {
 }
 
 impl KeysState {
-    /// The prefix or the key on screen.
     pub fn location(&self) -> KeyGroup {
         self.opened.last().cloned().unwrap_or_else(|| KeyGroup::prefix(""))
     }
@@ -97,7 +95,7 @@ impl KeyData {
         self.writes.as_deref().filter(|writes| time_between(writes.at, now) <= WriteReport::MAX_AGE)
     }
 
-    /// The rows below a prefix: the largest first, OTHERS last.
+    /// Returns the rows below a prefix: the largest first, OTHERS last.
     pub fn table(&self, parent: &KeyGroup, now: Timestamp) -> KeyTable {
         let (counts, writes) = (self.counts_of(parent), self.current_writes(now));
         let level = match (counts, writes) {
@@ -153,7 +151,7 @@ impl KeyData {
             largest,
             ..row
         });
-        // Not by writes, because the rows would move every second.
+        // The order ignores writes, because the rows would move every second.
         let order = |row: &KeyRow| (row.group.is_some(), row.sizes.map(|sizes| sizes.all()), row.keys);
         let rows = rows.sorted_by_key(|row| std::cmp::Reverse(order(row))).collect_vec();
         let longest_label = rows.iter().map(|row| row.label.width()).max().unwrap_or_default();
@@ -168,7 +166,7 @@ fn total_of<'a, T>(parent: &KeyGroup, groups: &'a [(KeyGroup, T)], of_all_keys: 
     groups.iter().find(|(group, _)| group == parent).map(|(_, total)| total)
 }
 
-/// The rows of a level, and the rest of the total without a group.
+/// Returns the rows of a level, and the rest of the total without a group.
 fn with_others<'a, T: Summable>(
     level: &KeyLevel,
     groups: &'a [(KeyGroup, T)],

@@ -38,14 +38,14 @@ pub trait ListRow {
     }
 }
 
-/// The rows that match the filter, in the order on screen.
+/// These rows match the filter, and are in the order on screen.
 pub struct ShownRows<'a, R: ?Sized> {
     pub rows: Vec<&'a R>,
-    /// An index into `rows`. It is 0 if the selected row is gone or hidden.
+    /// This index into `rows` is 0 if the selected row is gone or hidden.
     pub position: usize,
-    /// False while the selected member is not in the cluster. No other member takes its place, because keys would act on that one.
+    /// This is false while the selected member is not in the cluster. No other member takes its place, because keys would act on that one.
     pub has_selection: bool,
-    /// Includes the rows that the filter hides.
+    /// The total includes the rows that the filter hides.
     pub total: usize,
 }
 
@@ -90,7 +90,7 @@ impl State {
         ShownRows::new(self, ListId::Operations, self.shown.operations.history.operations.iter().rev())
     }
 
-    /// False without a metadata file, because the cluster is unknown then.
+    /// Returns false without a metadata file, because the cluster is unknown then.
     pub fn is_of_other_cluster(&self, saved: &SavedSnapshot) -> bool {
         saved.is_of_other_cluster
             || saved.metadata.as_ref().is_some_and(|m| m.cluster_id != self.shown.view.cluster_id)
@@ -114,7 +114,7 @@ impl State {
         ShownRows::new(self, ListId::Keys, &self.keys.table.rows)
     }
 
-    /// The opened key, or else the selected row of the Keys screen.
+    /// Returns the opened key, or else the selected row of the Keys screen.
     pub fn selected_key_group(&self) -> Option<&KeyGroup> {
         self.opened_key().or_else(|| self.key_rows().selected()?.group.as_ref())
     }
@@ -143,7 +143,7 @@ impl State {
         }
     }
 
-    /// The filter of the open screen.
+    /// Returns the filter of the open screen.
     pub fn filter(&self) -> &str {
         self.lists.filter(self.screen.list())
     }
@@ -160,7 +160,7 @@ impl State {
         }
     }
 
-    /// One word for the end of an operation.
+    /// Returns one word for the end of an operation.
     pub fn outcome_of(&self, past: &PastOperation) -> &'static str {
         match past.end {
             Some(OperationOutcome::Done) => "done",
@@ -255,7 +255,7 @@ impl ListRow for SavedSnapshot {
         name_of(&self.path)
     }
 
-    /// The user will paste it after a command.
+    /// The path is quoted, because the user will paste it after a command.
     fn clipboard_text(&self) -> String {
         shell_quoted(&self.path.display().to_string())
     }

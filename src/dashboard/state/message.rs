@@ -86,28 +86,26 @@ pub enum ActionId {
 #[derive(Clone, Debug)]
 pub enum Message {
     Key(Key),
-    /// Pasted text. It never acts as keys.
+    /// Pasted text never acts as keys.
     Paste(String),
-    /// Rows down (negative: up).
+    /// The wheel moved this many rows down. A negative number means up.
     Wheel(i16),
     /// The left button was pressed in this column and row.
     Click(u16, u16),
     Resize(u16, u16),
     Tick(Timestamp),
-    /// The clock of this host was set ahead (negative: back).
+    /// The clock of this host was set ahead by this much. A negative duration means back.
     ClockSet(SignedDuration),
-    /// What a live cluster or a recording sends.
+    /// A live cluster or a recording sent this entry.
     Recorded(RecordingEntry),
-    /// The contents of a snapshot, or why they cannot be read.
+    /// The contents of a snapshot were read, or the error says why not.
     Inspected(PathBuf, ContentsResult),
     /// A snapshot could not be read, for this reason. That says nothing about its contents.
     NotVerified(String),
-    /// The number of removed snapshots, and a line for each failure.
+    /// This many snapshots were removed. Each failure has a line.
     Removed(usize, Vec<String>),
     DeletionMeasured(DeleteTarget, Result<DeleteSize, String>),
-    /// Events of the recording that is being written.
     Recording(RecordingEvent),
-    /// Events of the recording on screen, or of the last hour of a live cluster.
     Replay(ReplayEvent),
     /// The cluster lock has changed.
     Lock(LockStatus),
@@ -115,40 +113,36 @@ pub enum Message {
     Keys(KeysEvent),
 }
 
-/// The contents, or why they cannot be read.
 pub type ContentsResult = Result<Box<SnapshotContents>, String>;
 
 #[derive(Clone, Debug)]
 pub enum RecordingEvent {
     Started(PathBuf),
     Refused(String),
-    /// With the number of views and the size of the file.
+    /// The recording has ended with this number of views and this size.
     Ended(PathBuf, u64, Bytes),
     Failed(PathBuf, String),
 }
 
 #[derive(Clone, Debug)]
 pub enum ReplayEvent {
-    /// The next entry, with its time.
     Entry(Timestamp, Box<RecordingEntry>),
-    /// The position and the time of the recording.
+    /// The replay has reached this position, which has this time.
     Time(Duration, Timestamp),
-    /// The recording was read ahead to this position. The events up to there.
+    /// The recording was read ahead to this position, and has these further events.
     Read(Duration, Vec<ReplayMarker>),
-    /// The new length and the gaps of a recording that is still being written.
+    /// A recording that is still being written has this new length and these gaps.
     Grown(Duration, Vec<(Duration, Duration)>),
 }
 
-/// An event on the time bar.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReplayMarker {
-    /// From the start of the recording.
+    /// The position counts from the start of the recording.
     pub at: Duration,
     pub severity: Severity,
     pub line: String,
 }
 
-/// What the event loop must do.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Effect {
     PollNow,
@@ -178,14 +172,13 @@ pub enum Effect {
     Quit,
 }
 
-/// Work on files, done in the background.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SnapshotTask {
     List,
     Inspect(PathBuf),
     /// Verify every byte.
     Verify(PathBuf),
-    /// The snapshots of one cluster, each with the reason to keep it. `None`: remove it.
+    /// Remove the snapshots of one cluster that have no reason to be kept.
     Remove(Vec<(SavedSnapshot, Option<String>)>),
 }
 

@@ -20,7 +20,7 @@ use crate::model::verdict::assess_cluster;
 use crate::model::{ClusterView, Event, Finding, MemberId, MemberView, Severity, Verdict};
 use crate::poll::history::ClusterHistory;
 
-/// The poll intervals for `+` and `-`, in milliseconds.
+/// `+` and `-` select these poll intervals, in milliseconds.
 const INTERVALS: [u64; 8] = [250, 500, 1_000, 2_000, 5_000, 10_000, 30_000, 60_000];
 
 /// Every value that a poll, an event or the clock changes belongs here. To show another time, the dashboard replaces the whole struct.
@@ -105,7 +105,7 @@ impl Observation {
         time_between(at, self.display_time)
     }
 
-    /// The round trip on screen for a member.
+    /// Returns the round trip that the screen shows for a member.
     pub fn ping(&self, m: &MemberView) -> Option<Duration> {
         let latency = m.latency?;
         Some(m.id.and_then(|id| self.pings.get(&id).copied()).unwrap_or(latency))
@@ -116,7 +116,7 @@ impl Observation {
         at.checked_sub(self.clock_ahead).unwrap_or(at)
     }
 
-    /// The timeline, newest first, with times on the clock of recordings.
+    /// Returns the timeline, newest first, with times on the clock of recordings.
     pub(super) fn recorded_events(&self) -> impl Iterator<Item = (Timestamp, &Event)> {
         self.timeline.iter().rev().scan(self.clock_ahead, |ahead, event| {
             let at = event.at.checked_sub(*ahead).unwrap_or(event.at);

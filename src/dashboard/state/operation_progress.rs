@@ -15,21 +15,20 @@ use crate::ops::plan::{Step, StepAction};
 /// Between two steps the engine waits for two polls that meet its condition.
 const SETTLE_TIME: Duration = Duration::from_millis(500);
 
-/// A time span, from the start of the operation.
 pub type Span = (Duration, Duration);
 
 #[derive(Clone, Debug)]
 pub struct StepProgress {
     pub action: StepAction,
     pub state: StepState,
-    /// The db size before a defragmentation.
+    /// This is the db size before a defragmentation.
     pub before: Option<Bytes>,
-    /// The db size after it, or the expected one.
+    /// This is the db size after a defragmentation, or the expected one.
     pub after: Option<Bytes>,
-    /// When the step ran or will run.
+    /// The step ran or will run in this span, which counts from the start of the operation.
     pub span: Option<Span>,
     pub estimate: Option<Duration>,
-    /// The slowest response of the other members during the step.
+    /// No other member responded more slowly than this during the step.
     pub slowest_other: Option<Duration>,
 }
 
@@ -58,9 +57,9 @@ impl StepProgress {
 pub struct OperationProgress {
     pub steps: Vec<StepProgress>,
     pub started_at: Timestamp,
-    /// Until now, or until its end.
+    /// The time counts until now, or until the end of the operation.
     pub elapsed: Duration,
-    /// The expected duration of the whole operation. `None` if that of a step is unknown.
+    /// The whole operation is expected to take this long. It is `None` if the duration of a step is unknown.
     pub expected: Option<Duration>,
 }
 
@@ -129,12 +128,12 @@ impl OperationProgress {
         self.expected = self.expected.zip(left).map(sum);
     }
 
-    /// `None` if unknown, or if the operation takes longer than expected.
+    /// Returns `None` if unknown, or if the operation takes longer than expected.
     pub fn left(&self) -> Option<Duration> {
         self.expected?.checked_sub(self.elapsed).filter(|left| *left >= Duration::from_secs(1))
     }
 
-    /// Between 0 and 1: by time if that is known, else by steps.
+    /// Returns the progress between 0 and 1: by time if that is known, else by steps.
     #[allow(clippy::cast_precision_loss)] // a few steps
     pub fn share(&self) -> f64 {
         let by_steps = || {
@@ -145,7 +144,7 @@ impl OperationProgress {
         self.expected.map_or_else(by_steps, by_time).clamp(0.0, 1.0)
     }
 
-    /// Steps that defragment a member.
+    /// Returns steps that defragment a member.
     pub fn defragmentations(&self) -> impl Iterator<Item = &StepProgress> {
         self.steps.iter().filter(|s| s.action.defragmented_member().is_some())
     }
@@ -155,21 +154,21 @@ impl OperationProgress {
         Bytes(done.filter_map(StepProgress::reclaimed).fold(0_u64, |sum, b| sum.saturating_add(b.0)))
     }
 
-    /// What the whole operation will reclaim. `None` if that is unknown, such as before a compaction.
+    /// Returns what the whole operation will reclaim. The result is `None` if that is unknown, such as before a compaction.
     pub fn reclaimable(&self) -> Option<Bytes> {
         // A skipped step reclaims nothing.
         let mut counted = self.defragmentations().filter(|s| !s.is_ended() || s.after.is_some());
         counted.try_fold(0_u64, |sum, s| Some(sum.saturating_add(s.reclaimed()?.0))).map(Bytes)
     }
 
-    /// The member that did not respond for the longest time.
+    /// Returns the member that did not respond for the longest time.
     pub fn longest_silence(&self) -> Option<(Duration, MemberId)> {
         let silences = self.defragmentations().filter_map(|s| Some((s.silence()?, s.action.member()?)));
         silences.max_by_key(|(silence, _)| *silence)
     }
 }
 
-/// How far the running operation is now, for the terminal, also while the screen shows an earlier time. `None` if no
+/// Returns how far the running operation is now, for the terminal, also while the screen shows an earlier time. The result is `None` if no
 /// operation runs, or if the user has turned this off.
 pub fn operation_share(state: &State) -> Option<f64> {
     let operation = state.running_now().filter(|_| state.display.notifies)?;
@@ -180,7 +179,7 @@ fn add(at: Timestamp, by: Duration) -> Timestamp {
     at.checked_add(by).unwrap_or(at)
 }
 
-/// The db size before and after a defragmentation. Before it, the expected size is what is in use now.
+/// Returns the db size before and after a defragmentation. Before it, the expected size is what is in use now.
 fn sizes(observation: &Observation, operation: &Operation, step: usize) -> (Option<Bytes>, Option<Bytes>) {
     let Some((of, step_state)) = operation.steps.get(step) else { return (None, None) };
     let Some(member) = of.action.defragmented_member() else { return (None, None) };
@@ -196,7 +195,7 @@ fn sizes(observation: &Observation, operation: &Operation, step: usize) -> (Opti
     (size, in_use.filter(|_| !is_compaction_left))
 }
 
-/// Bytes per second of the slowest member that this operation has defragmented.
+/// Returns the bytes per second of the slowest member that this operation has defragmented.
 fn defragmentation_rate(operation: &Operation) -> Option<f64> {
     let rates = operation.steps.iter().filter_map(|(step, state)| match state {
         StepState::Ended(StepOutcome::Done, stats) => {

@@ -13,36 +13,36 @@ use crate::ops::other_operation::{LockStatus, OtherOperation};
 
 #[derive(Clone, Debug, Default)]
 pub struct OperationsState {
-    /// The running operation, or the last one of this session. It runs from the moment of its confirmation.
+    /// This is the running operation, or the last one of this session. It runs from the moment of its confirmation.
     pub operation: Option<Operation>,
     /// The operation is confirmed, but its journal is not open yet. It can still be refused.
     pub is_starting: bool,
     pub history: OperationHistory,
-    /// The cluster lock as it was read last. Recordings do not contain it.
+    /// The cluster lock had this status when it was read last. Recordings do not contain it.
     pub lock: LockStatus,
     pub follow_up: OperationFollowUp,
 }
 
-/// Whether members or the cluster fail. Other critical findings, such as slow disks or failing requests, can be a consequence of
+/// Returns whether members or the cluster fail. Other critical findings, such as slow disks or failing requests, can be a consequence of
 /// the problem that an operation repairs.
 pub fn is_outage(finding: &FindingKey) -> bool {
     ["member_not_serving", "unreachable", "quorum_lost", "no_leader", "alarm_corrupt"].contains(&finding.rule)
 }
 
-/// What the dashboard knows after the last operation, and about the next one.
+/// The dashboard knows this after the last operation, and about the next one.
 #[derive(Clone, Debug, Default)]
 pub struct OperationFollowUp {
     /// The result is not on the Overview any more: the user has read it, or a new critical finding has replaced it.
     pub is_read: bool,
-    /// The critical findings that are not new since the end of the operation.
+    /// These critical findings are not new since the end of the operation.
     pub known_findings: Vec<FindingKey>,
-    /// When a recovery from NOSPACE ended. It is watched for some minutes.
+    /// A recovery from NOSPACE ended at this time. It is watched for some minutes.
     pub recovered_at: Option<Timestamp>,
-    /// Whether the alarm was gone after the recovery.
+    /// The alarm was gone after the recovery.
     pub was_disarmed: bool,
-    /// How long after a recovery NOSPACE was raised again, if it still is.
+    /// NOSPACE was raised again this long after a recovery, and is still raised.
     pub alarm_returned_after: Option<Duration>,
-    /// What a recovery would do now. `None` without NOSPACE.
+    /// A recovery would run this plan now. It is `None` without NOSPACE.
     pub recovery_plan: Option<Box<Plan>>,
 }
 
@@ -51,7 +51,7 @@ impl OperationsState {
         self.operation.as_ref().filter(|o| o.is_running())
     }
 
-    /// The operation that another process runs on this cluster.
+    /// Returns the operation that another process runs on this cluster.
     pub fn elsewhere(&self) -> Option<OtherOperation> {
         // The lock and the journal are read with a delay, so they can still show the operation of this dashboard.
         let own = self.operation.as_ref().map(|o| &o.plan.id);
@@ -59,13 +59,13 @@ impl OperationsState {
             .filter(|other| own.is_none() || other.plan.as_ref() != own)
     }
 
-    /// Whether an operation of the journal still runs, here or in another etcdtop.
+    /// Returns whether an operation of the journal still runs, here or in another etcdtop.
     pub fn is_running(&self, past: &PastOperation) -> bool {
         self.running().is_some_and(|o| o.plan.id == past.plan)
             || self.history.running_elsewhere().is_some_and(|(p, _)| p.plan == past.plan)
     }
 
-    /// The operation that the header shows: the running one on every screen, and the last one until its result was read.
+    /// Returns the operation that the header shows: the running one on every screen, and the last one until its result was read.
     pub fn on_screen(&self, screen: Screen) -> Option<&Operation> {
         let shows_result = matches!(screen, Screen::Overview | Screen::Operations) && !self.follow_up.is_read;
         self.operation.as_ref().filter(|o| o.is_running() || shows_result)

@@ -6,10 +6,8 @@ use super::dialog::PlanDialog;
 use super::prune::PruneDialog;
 use crate::model::coach::ActionChoice;
 
-/// A window over the screen. It receives the keys.
 #[derive(Clone, Debug)]
 pub enum Overlay {
-    /// `?`: all keys.
     Help {
         scroll: u16,
     },
@@ -18,37 +16,34 @@ pub enum Overlay {
         chosen: usize,
     },
     Plan(Box<PlanDialog>),
-    /// The selection of old snapshots to remove.
     Prune(Box<PruneDialog>),
     ConfirmQuit,
-    /// `A`: the actions on the lab.
     LabMenu(LabMenu),
-    /// `C`: all texts of the coach.
     Coach {
         scroll: u16,
     },
     GoToTime {
         input: Input,
     },
-    /// `e`: explains the screen. `f1` in a dialog: all details of the plan below this window.
+    /// This window explains the screen (`e`), or the plan of the dialog below it (`f1`).
     Explain {
         scroll: u16,
-        /// Opens again when this window closes.
+        /// This window opens again when the explanation closes.
         under: Option<Box<Overlay>>,
     },
 }
 
-/// The menu of lab actions, fixed when it opens. "Restart" is the last entry.
+/// The menu of lab actions is fixed when it opens. "Restart" is the last entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LabMenu {
     pub scenario: String,
     pub choices: Vec<ActionChoice>,
-    /// The entry that Enter runs.
+    /// Enter runs the entry with this index.
     pub chosen: usize,
 }
 
 impl LabMenu {
-    /// Title and equivalent command of each entry.
+    /// Returns the title and the equivalent command of each entry.
     pub fn entries(&self) -> Vec<(&str, String)> {
         let restart = format!("etcdtop lab {}   (a new cluster)", self.scenario);
         let choices = self.choices.iter().map(|c| (c.title.as_str(), c.command.clone()));
@@ -57,7 +52,7 @@ impl LabMenu {
 }
 
 impl Overlay {
-    /// The scroll position. `None`: this window does not scroll.
+    /// Returns the scroll position, or `None` if this window does not scroll.
     pub(super) const fn scroll_mut(&mut self) -> Option<&mut u16> {
         match self {
             Self::Help { scroll } | Self::Explain { scroll, .. } | Self::Coach { scroll } => Some(scroll),

@@ -5,18 +5,17 @@ use super::keymap::{ACTIONS, Action};
 use super::message::ActionId;
 use crate::recording::playback::SeekTarget;
 
-/// A row of the palette.
 #[derive(Clone, Debug)]
 pub enum PaletteEntry {
     Action(&'static Action),
-    /// An index into the members of the view. Enter selects the member and opens its screen.
+    /// Enter selects the member with this index in the view, and opens its screen.
     Member(usize),
-    /// A time to look at, as typed.
+    /// The user typed this time to look at.
     Time(String),
 }
 
 impl PaletteEntry {
-    /// The text that Tab completes.
+    /// Returns the text that Tab completes.
     pub fn name(&self, state: &State) -> String {
         match self {
             Self::Action(action) => action.name.to_owned(),
@@ -25,7 +24,7 @@ impl PaletteEntry {
         }
     }
 
-    /// What Enter does for it.
+    /// Returns what Enter does for it.
     pub const fn action(&self) -> ActionId {
         match self {
             Self::Action(action) => action.id,
@@ -35,7 +34,7 @@ impl PaletteEntry {
     }
 }
 
-/// What matches, best first. An empty text matches all actions.
+/// Returns what matches, best first. An empty text matches all actions.
 pub fn matches(state: &State, typed: &str) -> Vec<PaletteEntry> {
     let typed = typed.trim();
     if !typed.is_empty() && SeekTarget::parse(typed).is_ok() {
@@ -55,7 +54,7 @@ pub fn matches(state: &State, typed: &str) -> Vec<PaletteEntry> {
     found.into_iter().map(|(_, entry)| entry).collect()
 }
 
-/// Lower is better: start of the name, start of a word in it, part of it, start of a word of the help.
+/// A lower score is better. The order is: start of the name, start of a word in it, part of it, start of a word of the help.
 fn score(action: &Action, typed: &str) -> Option<usize> {
     let starts = |text: &str| text.to_lowercase().split([' ', '_', ',']).any(|word| word.starts_with(typed));
     let name = action.name.replace('_', " ");

@@ -11,21 +11,20 @@ use crate::snapshot::{RetentionPolicy, SavedSnapshot, apply_retention};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PruneField {
-    /// Selected when the dialog opens.
+    /// This button is selected when the dialog opens.
     Cancel,
-    /// An index into [`PruneDialog::counts`].
+    /// The value is an index into [`PruneDialog::counts`].
     Count(usize),
     Run,
 }
 
-/// The names of [`PruneDialog::counts`].
 pub const KINDS: [&str; 4] = ["last", "hourly", "daily", "weekly"];
 const DEFAULTS: [&str; 4] = ["3", "0", "7", "4"];
 
 #[derive(Clone, Debug)]
 pub struct PruneDialog {
     snapshots: Vec<SavedSnapshot>,
-    /// Why each snapshot stays. `None`: it is removed. Updated when a count changes, not for each frame.
+    /// Each snapshot that stays has a reason. The reasons are updated when a count changes, not for each frame.
     reasons: Vec<Option<String>>,
     pub at: Timestamp,
     pub counts: [Input; 4],
@@ -42,7 +41,7 @@ impl PruneDialog {
         this
     }
 
-    /// `None` while a count is not a number.
+    /// Returns `None` while a count is not a number.
     pub fn keep(&self) -> Option<RetentionPolicy> {
         let [last, hourly, daily, weekly] = self.counts.each_ref().map(|c| c.value().parse().ok());
         Some(RetentionPolicy { last: last?, hourly: hourly?, daily: daily?, weekly: weekly? })
@@ -79,7 +78,7 @@ impl PruneDialog {
         }
     }
 
-    /// `is_paste`: the key arrived together with others, as in a paste that the terminal does not mark.
+    /// Handles a key. `is_paste` is set if the key arrived together with others, as in a paste that the terminal does not mark.
     pub(super) fn key(&mut self, key: Key, is_paste: bool) -> DialogResult {
         use PruneField::{Cancel, Count, Run};
         const FIELDS: [PruneField; 6] = [Cancel, Count(0), Count(1), Count(2), Count(3), Run];

@@ -7,18 +7,17 @@ use jiff::Timestamp;
 use super::message::ReplayMarker;
 use crate::recording::Playback;
 
-/// A time span that the dashboard can show, and the position in it.
 #[derive(Clone, Debug, Default)]
 pub struct Replay {
     pub name: String,
     pub length: Duration,
     pub player: Playback,
     pub clock: Timestamp,
-    /// The events, oldest first, as far as the recording was read ahead.
+    /// The events are known as far as the recording was read ahead. The oldest comes first.
     pub marks: Vec<ReplayMarker>,
-    /// Periods without data: start and duration.
+    /// Each period without data has its start and its duration.
     pub gaps: Vec<(Duration, Duration)>,
-    /// How far the recording was read ahead.
+    /// The recording was read ahead to this position.
     pub read: Duration,
     pub seeking: Option<Duration>,
     /// The file is still being written, and the replay continues with it.
@@ -26,12 +25,12 @@ pub struct Replay {
 }
 
 impl Replay {
-    /// The time of the start, on the clock of the recording.
+    /// Returns the time of the start, on the clock of the recording.
     pub fn start(&self) -> Timestamp {
         self.clock.checked_sub(self.player.at).unwrap_or(self.clock)
     }
 
-    /// The previous event, without those at the current time.
+    /// Returns the previous event, without those at the current time.
     pub fn previous_event(&self) -> Option<&ReplayMarker> {
         // While the replay plays, a second press of the key must go back further.
         let grace = if self.player.playing { Duration::from_secs(2) } else { Duration::ZERO };
@@ -43,14 +42,14 @@ impl Replay {
         self.marks.iter().find(|m| m.at > self.target())
     }
 
-    /// The length of the gap at the current position.
+    /// Returns the length of the gap at the current position.
     pub fn gap(&self) -> Option<Duration> {
         let at = self.player.at;
         let mut gaps = self.gaps.iter();
         gaps.find(|(from, length)| *from < at && at < from.saturating_add(*length)).map(|(_, length)| *length)
     }
 
-    /// The position, or the target of a running seek.
+    /// Returns the position, or the target of a running seek.
     pub(super) fn target(&self) -> Duration {
         self.seeking.unwrap_or(self.player.at)
     }

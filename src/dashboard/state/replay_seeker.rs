@@ -9,17 +9,16 @@ use crate::model::{Event, Severity};
 use crate::recording::reader::RecordInfo;
 use crate::recording::{Cursor, Recording, RecordingEntry};
 
-/// The number of stored states. Each has several hundred kilobytes. From the nearest one, the entries are applied
-/// again.
+/// This many states are stored, each with several hundred kilobytes. A seek applies the entries again from the
+/// nearest one.
 const CHECKPOINTS: usize = 64;
-/// An upper bound for the memory of all stored states. Each has the listing of the snapshot folder, which can be long.
+/// All stored states together use at most this many bytes. Each has the listing of the snapshots, which can be long.
 pub const MAX_MEMORY: usize = 512 << 20;
-/// The history of a member over a day.
+/// The history of a member over a day needs this many bytes.
 const MEMBER_HISTORY: usize = 350 << 10;
-/// The smallest distance between two stored states. Applying this many entries takes a few milliseconds.
+/// Two stored states are at least this many entries apart. Applying them takes a few milliseconds.
 const MIN_CHECKPOINT_DISTANCE: usize = 32;
 
-/// A position in a recording, and the state there.
 #[derive(Debug)]
 pub struct ReplaySeeker {
     cursor: Cursor,
@@ -29,7 +28,7 @@ pub struct ReplaySeeker {
     memory: usize,
     max_memory: usize,
     interval: usize,
-    /// A second cursor for seeks, so that reading ahead can go on.
+    /// Seeks use this second cursor, so that reading ahead can go on.
     back: Cursor,
 }
 
@@ -62,12 +61,12 @@ impl ReplaySeeker {
         &self.state
     }
 
-    /// Applies the next entry and returns its events. `None` at the end.
+    /// Applies the next entry and returns its events. The result is `None` at the end.
     pub fn step(&mut self, recording: &Recording) -> Option<Vec<ReplayMarker>> {
         self.step_with(recording, |_, _| ())
     }
 
-    /// The same, and calls a function with the entry first.
+    /// Works like [`Self::step`], and calls `inspect` with the entry first.
     pub fn step_with(
         &mut self,
         recording: &Recording,
@@ -108,8 +107,8 @@ impl ReplaySeeker {
         }
     }
 
-    /// The state at a position, and the index of the next record. `wanted` is called now and then, and can cancel.
-    /// `None` if it was cancelled or if the position was not read yet.
+    /// Returns the state at a position, and the index of the next record. `wanted` is called now and then, and can cancel.
+    /// Returns `None` if it was cancelled or if the position was not read yet.
     pub fn state_at(
         &mut self,
         recording: &Recording,

@@ -11,7 +11,6 @@ use crate::model::units::time_between;
 use crate::model::{Bytes, ClusterId};
 use crate::snapshot::{FileStamp, FolderListing, FolderSpace, SavedSnapshot, last_drill, newest};
 
-/// A snapshot that was verified in this session.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VerifyResult {
     pub at: Timestamp,
@@ -22,17 +21,17 @@ pub struct VerifyResult {
 
 #[derive(Clone, Debug, Default)]
 pub struct SnapshotFolder {
-    /// `None`: not read yet.
+    /// The listing is `None` until it was read.
     pub listing: Option<Result<FolderListing, String>>,
-    /// The free space, or why nothing can be saved.
+    /// The error says why nothing can be saved.
     pub free_space: Option<Result<FolderSpace, String>>,
-    /// The snapshot that is being verified, and since when.
+    /// This snapshot has been under verification since this time.
     pub verifying: Option<(PathBuf, Timestamp)>,
     pub verify_results: BTreeMap<PathBuf, VerifyResult>,
 }
 
 impl SnapshotFolder {
-    /// All snapshots of the folder, the newest first.
+    /// Returns all snapshots of the folder, the newest first.
     pub fn saved(&self) -> &[SavedSnapshot] {
         match &self.listing {
             Some(Ok(listing)) => &listing.snapshots,
@@ -47,14 +46,14 @@ impl SnapshotFolder {
         }
     }
 
-    /// The result of the verification, if the file has not changed since.
+    /// Returns the result of the verification, if the file has not changed since.
     pub fn verify_result(&self, saved: &SavedSnapshot) -> Option<&VerifyResult> {
         self.verify_results
             .get(&saved.path)
             .filter(|result| (result.size, result.stamp) == (saved.size, saved.stamp))
     }
 
-    /// Whether the snapshot was verified, when it was saved or later, without a damage.
+    /// Returns whether the snapshot was verified, when it was saved or later, without a damage.
     pub fn is_verified(&self, saved: &SavedSnapshot) -> bool {
         self.verify_result(saved)
             .map_or_else(|| saved.is_verified() && !saved.is_modified, |result| result.damages.is_empty())
@@ -81,7 +80,7 @@ impl SnapshotFolder {
     }
 }
 
-/// The file name without its folder, safe to print.
+/// Returns the file name without its folder, safe to print.
 pub fn name_of(path: &Path) -> String {
     let name = path.file_name().unwrap_or(path.as_os_str()).to_string_lossy();
     crate::model::text::printable(&name).into_owned()

@@ -11,7 +11,6 @@ const READING_TIME: Duration = Duration::from_secs(2);
 /// More messages would be out of date when their turn comes. The timeline has every event.
 const MAX_WAITING: usize = 5;
 
-/// A message at the bottom that disappears by itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Toast {
     /// The text is safe to print.
@@ -78,7 +77,7 @@ mod tests {
     use crate::dashboard::state::{Key, Message, State, update};
     use crate::testing::healthy;
 
-    /// The messages in the order in which they appear, each with its seconds on screen.
+    /// Returns the messages in the order in which they appear, each with its seconds on screen.
     fn shown(state: &mut State) -> Vec<(String, i64)> {
         let next = || {
             let (text, until) = (state.toasts.current.clone()?.text, next_deadline(state)?);

@@ -123,7 +123,7 @@ fn on_entry(state: &mut State, entry: RecordingEntry) {
     }
 }
 
-/// The next time at which the screen changes without a message. `None` if it does not.
+/// Returns the next time at which the screen changes without a message. The result is `None` if it does not.
 pub fn next_deadline(state: &State) -> Option<Timestamp> {
     let toast = state.toasts.deadline();
     if state.replay.is_some() || state.is_paused() {
@@ -180,7 +180,7 @@ fn on_key(state: &mut State, key: Key) {
     }
 }
 
-/// Refused while an operation runs, because the operation would stop too.
+/// Refuses while an operation runs, because the operation would stop too.
 fn suspend(state: &mut State) {
     if state.running_now().is_some() {
         state.show_message("an operation runs and would stop too: wait until it has finished", true);

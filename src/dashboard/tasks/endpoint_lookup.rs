@@ -15,7 +15,7 @@ use crate::etcd::discovery::DiscoveryError;
 use crate::model::{ClusterView, MemberState, MemberView, UntrustedText};
 use crate::poll::PollOptions;
 
-/// The first and the longest pause between two lookups.
+/// The pause between two lookups grows from the first value to the second.
 const PAUSES: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(30));
 
 /// Returns what to poll as soon as the endpoints are found. After each failure, `views` gets a view with the reason. `now` ends a pause.

@@ -23,7 +23,7 @@ use crate::poll::{ClusterPoller, PollOptions};
 const START_INTERVAL: Duration = Duration::from_millis(8);
 /// All polls have started after this time.
 const MAX_START_TIME: Duration = Duration::from_secs(1);
-/// How often a context is tried again whose certificates or endpoints could not be used.
+/// A context whose certificates or endpoints could not be used is tried again this often.
 const RETRY_INTERVAL: Duration = Duration::from_secs(30);
 const METRICS_INTERVAL: Duration = Duration::from_secs(60);
 /// Two scrapes may fail before findings from `/metrics` disappear.
@@ -33,11 +33,11 @@ const MIN_RATE_TIME: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct PollRate {
-    /// The interval that the user chose; none: the one of each context.
+    /// The user chose this interval. Without one, each context uses its own.
     requested: Option<Duration>,
-    /// The shortest interval, whatever the user chose.
+    /// No interval is shorter than this, whatever the user chose.
     min_interval: Duration,
-    /// How often the user has requested a poll at once.
+    /// The user has requested this many immediate polls.
     immediate_polls: u64,
 }
 
@@ -47,7 +47,6 @@ impl PollRate {
     }
 }
 
-/// Rows that have changed since the event loop took them.
 #[derive(Default)]
 struct RowUpdates {
     rows: Mutex<BTreeMap<String, ContextRow>>,
@@ -100,7 +99,7 @@ impl FleetPoller {
         }
     }
 
-    /// The members of a context that have been found so far.
+    /// Returns the members of a context that have been found so far.
     pub(crate) fn members(&self, context: &str) -> Vec<ListedMember> {
         let views = self.updates.views.lock().unwrap_or_else(PoisonError::into_inner);
         views
@@ -182,7 +181,6 @@ async fn follow(name: &str, settings: &Settings, updates: &RowUpdates, mut rate:
     }
 }
 
-/// What is kept of a cluster from one view to the next.
 #[derive(Default)]
 struct ContextTracker {
     flap_filter: FlapFilter,
@@ -204,7 +202,7 @@ impl ContextTracker {
         ClusterSummary { rate: self.rate(view), ..ClusterSummary::new(view, &found) }
     }
 
-    /// Revisions a second, over at least [`MIN_RATE_TIME`].
+    /// Returns the revisions per second, over at least [`MIN_RATE_TIME`].
     fn rate(&mut self, view: &ClusterView) -> Option<f64> {
         let now = (view.at, view.revision?);
         let since = |at: Timestamp| now.0.duration_since(at).as_secs_f64();

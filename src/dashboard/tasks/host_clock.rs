@@ -5,17 +5,17 @@ use rustix::time::{ClockId, clock_gettime};
 
 use crate::dashboard::state::update::replay::MIN_CLOCK_JUMP;
 
-/// The host's clock beside the time since the host was started, which cannot be set.
+/// Compares the host's clock with the time since the host was started, which cannot be set.
 #[derive(Debug, Default)]
 pub struct HostClock {
-    /// The difference of the two when it was read last.
+    /// The two clocks had this difference when they were read last.
     ahead: Option<SignedDuration>,
 }
 
 impl HostClock {
-    /// The time by which the clock was set since the last call, if it was.
+    /// Returns the time by which the clock was set since the last call, if it was.
     pub fn was_set(&mut self) -> Option<SignedDuration> {
-        // It goes on while the host sleeps.
+        // This clock goes on while the host sleeps.
         let since_boot = clock_gettime(ClockId::Boottime);
         let since_boot =
             SignedDuration::new(since_boot.tv_sec, i32::try_from(since_boot.tv_nsec).unwrap_or(0));

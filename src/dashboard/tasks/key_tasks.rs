@@ -30,7 +30,7 @@ type EventSender = mpsc::Sender<KeysEvent>;
 
 /// A task ends when its `JoinSet` is dropped.
 pub(crate) struct KeyTasks {
-    /// `None` until the cluster is polled.
+    /// The reader is `None` until the cluster is polled.
     pub(crate) reader: Option<KeyReader>,
     folders: TempFolders,
     location: Option<(KeyGroup, JoinSet<()>)>,

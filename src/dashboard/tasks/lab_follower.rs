@@ -5,7 +5,6 @@ use std::path::{Path, PathBuf};
 use crate::lab::LabProcess;
 use crate::recording::Recording;
 
-/// The name of the recording in the folder of each lab.
 pub const LAB_RECORDING: &str = "recording";
 
 /// Follows a lab of another process.
@@ -14,7 +13,6 @@ pub struct LabFollower {
     folder: PathBuf,
 }
 
-/// The state of a lab whose recording has ended.
 pub(crate) enum NextRecording {
     /// Its process still runs and may restart the scenario.
     Nothing,
@@ -25,13 +23,13 @@ pub(crate) enum NextRecording {
 }
 
 impl LabFollower {
-    /// Follows the lab in this folder; none if its process is unknown.
+    /// Follows the lab in this directory. Returns `None` if its process is unknown.
     pub fn new(folder: &Path) -> Option<Self> {
         Some(Self { owner: LabProcess::read(folder)?, folder: folder.to_owned() })
     }
 
     pub(crate) fn next(&mut self) -> NextRecording {
-        // In this order: a process that ends between the two calls has no folder either.
+        // The process is checked first: if it ends between the two calls, it has no directory either.
         let is_running = self.owner.is_running();
         let mut others = self.owner.folders();
         others.retain(|folder| *folder != self.folder);

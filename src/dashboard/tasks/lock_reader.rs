@@ -12,7 +12,7 @@ use crate::model::ClusterView;
 use crate::ops::other_operation::{LockStatus, read_lock};
 use crate::poll::{ClusterPoller, PollHandle};
 
-/// The shortest time between two reads. It is below the default poll interval, so that no poll is skipped.
+/// Two reads are at least this far apart. It is below the default poll interval, so that no poll is skipped.
 const MIN_INTERVAL: Duration = Duration::from_millis(500);
 /// The last status stays for this time while the lock cannot be read, for example during an election.
 const MAX_AGE: Duration = Duration::from_secs(10);

@@ -12,10 +12,10 @@ use crate::dashboard::state::{Message, State};
 use crate::model::units::time_between;
 use crate::recording::RecentRecording;
 
-/// The limit for the states that are stored to make jumps fast.
+/// The states that are stored to make jumps fast use at most this many bytes.
 const MAX_MEMORY: usize = 16 << 20;
 
-/// A copy of the last hour, read by a thread of its own.
+/// A thread of its own reads this copy of the last hour.
 struct OpenRecording {
     thread: ReplayThread,
     start: Timestamp,
@@ -64,7 +64,7 @@ impl LookBack {
         }
     }
 
-    /// Never returns while the screen shows the current time. `None`: the thread has ended.
+    /// Never returns while the screen shows the current time. Returns `None` when the thread has ended.
     pub(crate) async fn next(&mut self) -> Option<ReplayProgress> {
         match &mut self.opened {
             Some(opened) => opened.thread.next().await,

@@ -31,28 +31,28 @@ pub(crate) struct OperationRunner {
     mode: AccessMode,
     journals: Option<PathBuf>,
     on_hangup: OnHangup,
-    /// A confirmed plan that waits for its journal and the cluster lock: disk and cluster may take their time.
+    /// A confirmed plan waits in this task for its journal and the cluster lock, because disk and cluster may be slow.
     starting: Option<JoinHandle<Result<PreparedOperation, String>>>,
     /// The user stopped the operation before it had started.
     early_stop: Option<StopRequest>,
     running: Option<RunningOperation>,
     reading: Option<JoinHandle<Option<(operation_history::JournalVersion, OperationHistory)>>>,
-    /// `None` until the cluster is polled.
+    /// The connection is `None` until the cluster is polled.
     pub(crate) connection: Option<(PollHandle, Dialer)>,
     pub(crate) cluster: Option<Arc<SnapshotLister>>,
-    /// The version of the journal that was read last.
+    /// The journal had this version when it was read last.
     known: Option<operation_history::JournalVersion>,
-    /// Read the journal again: it was requested while it was being read, which may have been too early.
+    /// This journal must be read again: it was requested during a read, which may have been too early.
     again: Option<ClusterId>,
 }
 
 const HANGUP: u8 = 1;
 
-/// How long the end of the program waits for the journal of a plan that was just confirmed.
+/// At its end, the program waits this long for the journal of a plan that was just confirmed.
 const START_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl OperationRunner {
-    /// `lab`: the folder of a lab, which has a journal of its own.
+    /// `lab` is the directory of a lab, which has a journal of its own.
     pub(crate) fn new(settings: &Settings, lab: Option<&Path>) -> Self {
         let on_hangup = settings.on_hangup.value;
         let journals = lab.map(lab::state_folder).or_else(state_folder);
@@ -87,7 +87,7 @@ impl OperationRunner {
         Ok(())
     }
 
-    /// True from the moment a plan is confirmed.
+    /// Returns true from the moment a plan is confirmed.
     pub(crate) const fn is_busy(&self) -> bool {
         self.running.is_some() || self.starting.is_some()
     }
@@ -108,9 +108,9 @@ impl OperationRunner {
         self.read_if_changed(cluster);
     }
 
-    /// The same, but a journal that has not changed is not returned.
+    /// Works like [`Self::read`], but a journal that has not changed is not returned.
     pub(crate) fn read_if_changed(&mut self, cluster: ClusterId) {
-        // One read at a time: the folder may hang.
+        // Only one read runs at a time, because the disk may hang.
         let (Some(folder), None) = (self.journals.clone(), &self.reading) else { return };
         let (known, lister) = (self.known.clone(), self.cluster.clone());
         let read = spawn_blocking(move || {
@@ -131,7 +131,7 @@ impl OperationRunner {
         }));
     }
 
-    /// The next event, refusal or journal. Never returns while there is none.
+    /// Returns the next event, refusal or journal. Never returns while there is none.
     pub(crate) async fn next(&mut self) -> RecordingEntry {
         loop {
             tokio::select! {
@@ -152,7 +152,7 @@ impl OperationRunner {
         }
     }
 
-    /// The plan has its locks and runs, or is refused.
+    /// Launches the plan if it has its locks, and otherwise returns the refusal.
     fn started(&mut self, prepared: Result<Result<PreparedOperation, String>, JoinError>) -> RecordingEntry {
         match prepared {
             Ok(Ok(prepared)) => {
@@ -163,7 +163,7 @@ impl OperationRunner {
                     .extend(prepared.warning.clone().map(|warning| (now, format!("warning: {warning}"))));
                 let running = launch(prepared, EngineTimeouts::default());
                 if let Some(stop) = self.early_stop.take() {
-                    // In time: the engine writes the plan into the journal before it looks at its first step.
+                    // The stop arrives in time, because the engine writes the plan into the journal before it looks at its first step.
                     running.stop.send_replace(Some(stop));
                 }
                 self.running = Some(running);
@@ -177,7 +177,7 @@ impl OperationRunner {
     /// Ends the operation after the terminal was closed or a signal came: the running step is always finished, the other steps
     /// only with `on_hangup = "finish"`. A second signal cancels a snapshot, which changes nothing. `operation` is the one on screen.
     pub(crate) async fn finish(&mut self, mut operation: Option<Operation>, terminal: &mut Terminal) {
-        // Before the terminal is restored: that may take time, and the next step must not start meanwhile.
+        // The stop comes before the terminal is restored: that may take time, and the next step must not start meanwhile.
         if self.on_hangup == OnHangup::Step {
             self.stop(StopReason::ProgramEnds, StopMode::SafePoint);
         }
@@ -224,7 +224,7 @@ impl OperationRunner {
     }
 }
 
-/// The next event of the running operation. Never returns while none runs.
+/// Returns the next event of the running operation. Never returns while none runs.
 async fn next_of(running: &mut Option<RunningOperation>) -> RecordingEntry {
     let Some(it) = running else { return std::future::pending().await };
     let event = tokio::select! {
@@ -246,7 +246,7 @@ async fn next_of(running: &mut Option<RunningOperation>) -> RecordingEntry {
     RecordingEntry::Operation(event)
 }
 
-/// Whether a further signal cancels the running step. Only steps that change nothing can be cancelled, such as a
+/// Returns whether a further signal cancels the running step. Only steps that change nothing can be cancelled, such as a
 /// snapshot. SIGHUP never cancels a step, because a closed terminal can send it several times.
 fn cancels_step(signal: Signal, operation: Option<&Operation>) -> bool {
     let step = operation.and_then(Operation::current).map(|(_, step, _)| step);

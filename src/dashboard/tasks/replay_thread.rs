@@ -11,7 +11,7 @@ use crate::dashboard::state::message::ReplayMarker;
 use crate::dashboard::state::replay_seeker::ReplaySeeker;
 use crate::recording::Recording;
 
-/// How often the thread reports how far it has read.
+/// The thread reports this often how far it has read.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 
 enum ReplayCommand {
@@ -21,14 +21,13 @@ enum ReplayCommand {
 }
 
 pub(crate) enum ReplayProgress {
-    /// The recording was read up to this time; what happened since the last report.
+    /// The recording was read up to this position, and has these events since the last report.
     Read(Duration, Vec<ReplayMarker>),
-    /// The state at the time that was sought.
     Found {
         found: Box<State>,
         at: Duration,
         clock: Timestamp,
-        /// The number of the next record.
+        /// The next record has this index.
         next: usize,
     },
 }
@@ -70,12 +69,11 @@ impl ReplayThread {
         let _ = self.commands.send(ReplayCommand::Seek(to));
     }
 
-    /// The file has become longer.
     pub(crate) fn grown(&self) {
         let _ = self.commands.send(ReplayCommand::Grown);
     }
 
-    /// None: the thread has ended.
+    /// Returns `None` when the thread has ended.
     pub(crate) async fn next(&mut self) -> Option<ReplayProgress> {
         self.progress.recv().await
     }
@@ -155,7 +153,7 @@ impl ReplayWorker {
                     let (found, clock) = (Box::new(seen), self.recording.time_at(at));
                     self.progress.send(ReplayProgress::Found { found, at, clock, next }).ok()?;
                 }
-                // Not read yet.
+                // The recording was not read up to that time yet.
                 None if later.is_empty() => return Some(()),
                 None => {}
             }

@@ -21,7 +21,7 @@ use crate::recording::recorder::RecordedSize;
 use crate::recording::{RecentRecording, Recorder, RecordingEntry, RecordingMeta, file_name};
 use crate::snapshot::FolderSpace;
 
-/// What the dashboard already knows, with the time of each entry.
+/// Returns what the dashboard already knows, with the time of each entry.
 fn start_entries(state: &State) -> impl Iterator<Item = (Timestamp, RecordingEntry)> {
     let meta = RecordingEntry::Meta(Box::new(meta(state)));
     let entries = std::iter::once(meta).chain(replay::initial_entries(state.newest()));
@@ -32,7 +32,7 @@ fn write_start(recorder: &mut Recorder, state: &State) {
     start_entries(state).for_each(|(at, entry)| recorder.record(at, entry));
 }
 
-/// Whether the entry is a listing that looks the same on screen. The free space changes all the time, and a listing is long.
+/// Returns whether the entry is a listing that looks the same on screen. The free space changes all the time, and a listing is long.
 fn is_known_listing(state: &State, entry: &RecordingEntry) -> bool {
     let RecordingEntry::Listed(listing, Ok(space)) = entry else { return false };
     let known = &state.newest().snapshots;
@@ -41,7 +41,7 @@ fn is_known_listing(state: &State, entry: &RecordingEntry) -> bool {
         && matches!(&known.free_space, Some(Ok(old)) if is_same_space(old))
 }
 
-/// The folder of recordings that the user starts with a key.
+/// Returns the folder of recordings that the user starts with a key.
 fn folder() -> Result<PathBuf, String> {
     let state =
         state_folder().ok_or("no folder for recordings: set XDG_STATE_HOME or HOME, or use --record FILE")?;
@@ -51,23 +51,21 @@ fn folder() -> Result<PathBuf, String> {
     Ok(folder)
 }
 
-/// Up to two recordings of one dashboard, and the last hour in memory.
 pub struct SessionRecorder {
-    /// The recording that the user wants.
     recorder: Option<Recorder>,
-    /// The recording in the folder of a lab, for `lab --follow`. The user did not ask for it, so its errors are only logged.
+    /// This recording of a lab is for `lab --follow`. The user did not ask for it, so its errors are only logged.
     lab: Option<Recorder>,
     recent: RecentRecording,
-    /// How far the clock of the host was set ahead since the start.
+    /// The clock of the host was set ahead by this much since the start.
     clock_ahead: SignedDuration,
-    /// When writes were last recorded. Their reports overlap, so most of them are skipped.
+    /// Writes were last recorded at this time. Their reports overlap, so most of them are skipped.
     writes_recorded_at: Option<Timestamp>,
     starting: Option<JoinHandle<Result<Recorder, String>>>,
     ending: Option<(PathBuf, JoinHandle<Result<RecordedSize, String>>)>,
 }
 
 impl SessionRecorder {
-    /// With a recording that was started already, or none.
+    /// `recorder` is a recording that was started already, if there is one.
     pub fn new(recorder: Option<Recorder>) -> Self {
         let (recent, clock_ahead) = (RecentRecording::default(), SignedDuration::ZERO);
         Self {
@@ -104,12 +102,12 @@ impl SessionRecorder {
         }
     }
 
-    /// The last hour, whether the user records or not.
+    /// Returns the last hour, whether the user records or not.
     pub(crate) const fn recent(&self) -> &RecentRecording {
         &self.recent
     }
 
-    /// Whether a recording is about to start or to end.
+    /// Returns whether a recording is about to start or to end.
     pub(crate) const fn is_busy(&self) -> bool {
         self.starting.is_some() || self.ending.is_some()
     }
@@ -175,7 +173,7 @@ impl SessionRecorder {
         }
     }
 
-    /// A recording that was started, that ended or that failed. Never returns while nothing of that happens.
+    /// Waits until a recording has started, ended or failed.
     pub(crate) async fn next(&mut self, state: &State) -> Message {
         let event = tokio::select! {
             reason = async { Some(self.recorder.as_mut()?.failed().await) }, if self.recorder.is_some() => {

@@ -17,11 +17,11 @@ use crate::snapshot::{
 
 pub(crate) struct SnapshotTasks {
     folder: PathBuf,
-    /// Knows the cluster on screen; none until that is polled.
+    /// The lister knows the cluster on screen. It is `None` until that is polled.
     pub(crate) cluster: Option<Arc<SnapshotLister>>,
     tasks: JoinSet<Message>,
     listing: bool,
-    /// List the folder again: that was requested while it was being listed, which may have been too early.
+    /// The snapshots must be listed again: that was requested during a listing, which may have been too early.
     again: bool,
 }
 
@@ -40,7 +40,7 @@ impl SnapshotTasks {
         self.tasks.spawn_blocking(move || run_task(&folder, cluster.as_deref(), work));
     }
 
-    /// The next result. Never returns while no task runs.
+    /// Returns the next result. Never returns while no task runs.
     pub(crate) async fn next(&mut self) -> Message {
         loop {
             match self.tasks.join_next().await {

@@ -6,7 +6,7 @@ use ratatui::style::Color;
 
 use crate::dashboard::state::dashboard_state::ColorDepth;
 
-/// Uses `--color` (`Some(true)`: always, `Some(false)`: never), `NO_COLOR` and `TERM`.
+/// Decides by `--color`, `NO_COLOR` and `TERM`. `choice` is true for "always", false for "never", and `None` for "auto".
 pub fn depth(choice: Option<bool>, env: &dyn Fn(&str) -> Option<String>) -> ColorDepth {
     let set = |name: &str| env(name).filter(|v| !v.is_empty());
     let term = set("TERM").unwrap_or_default();
@@ -21,7 +21,7 @@ pub fn depth(choice: Option<bool>, env: &dyn Fn(&str) -> Option<String>) -> Colo
     if known.iter().any(|k| term.contains(k)) { ColorDepth::Ansi256 } else { ColorDepth::Ansi16 }
 }
 
-/// The SGR parameters of a colour. `base` is 30 for the foreground and 40 for the background. Themes have only indexed
+/// Returns the SGR parameters of a colour. `base` is 30 for the foreground and 40 for the background. Themes have only indexed
 /// colours.
 pub(super) fn sgr(color: Color, base: u8) -> Option<String> {
     match color {

@@ -15,7 +15,7 @@ use crossterm::terminal::{
 
 use super::{input, output, progress};
 
-/// Whether etcdtop has changed the terminal. The panic hook and the drop must not both restore it.
+/// This is set while etcdtop has changed the terminal. The panic hook and the drop must not both restore it.
 static HELD: AtomicBool = AtomicBool::new(false);
 
 /// A terminal that does not read may delay the end of the program by this time.
@@ -76,7 +76,7 @@ impl TerminalGuard {
         output::write(&text);
     }
 
-    /// 80 x 24 if the terminal does not report its size.
+    /// Returns 80 x 24 if the terminal does not report its size.
     pub fn size() -> (u16, u16) {
         match size() {
             Ok((width, height)) if width > 0 && height > 0 => (width, height),

@@ -11,11 +11,10 @@ use ratatui::buffer::Buffer;
 use super::paint::{Painter, write_all};
 
 struct OutputQueue {
-    /// Control sequences, written before the frame.
     text: Vec<u8>,
-    /// A new painter, because the contents of the terminal are unknown.
+    /// A new painter is set when the contents of the terminal are unknown.
     painter: Option<Painter>,
-    /// The newest frame. It replaces an older one that was not written yet.
+    /// A new frame replaces an older one that was not written yet.
     frame: Option<Buffer>,
     is_writing: bool,
     has_thread: bool,

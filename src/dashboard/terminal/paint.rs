@@ -9,7 +9,7 @@ use ratatui::style::{Color, Modifier};
 
 use super::color::sgr;
 
-/// `CSI ? 2026 h`: the terminal shows the frame when it is complete. Other terminals ignore it.
+/// With `CSI ? 2026 h`, the terminal shows the frame when it is complete. Other terminals ignore it.
 const BEGIN: &str = "\x1b[?2026h";
 const END: &str = "\x1b[?2026l";
 const BRAILLE: std::ops::RangeInclusive<char> = '\u{2800}'..='\u{28ff}';
@@ -26,7 +26,7 @@ impl Painter {
         Buffer::empty(Rect::new(0, 0, width, height))
     }
 
-    /// The bytes that change the terminal to `frame`. Empty if nothing changed.
+    /// Returns the bytes that change the terminal to `frame`. The result is empty if nothing changed.
     pub fn encode(&mut self, frame: Buffer) -> &[u8] {
         self.out.clear();
         if self.shown.area != frame.area {
@@ -61,7 +61,7 @@ impl Painter {
     }
 }
 
-/// One `write(2)`, unless the kernel takes less.
+/// Calls `write(2)` once, unless the kernel takes less.
 pub(super) fn write_all(mut bytes: &[u8]) -> io::Result<()> {
     let stdout = rustix::stdio::stdout();
     while !bytes.is_empty() {

@@ -10,12 +10,11 @@ type Env<'a> = &'a dyn Fn(&str) -> Option<String>;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Notification {
-    /// A text on the desktop.
     Osc9,
     Bell,
 }
 
-/// The percentage that the terminal shows, or [`NONE`].
+/// The terminal shows this percentage, unless it is [`NONE`].
 static SHOWN: AtomicU8 = AtomicU8::new(NONE);
 const NONE: u8 = u8::MAX;
 
@@ -31,7 +30,7 @@ fn is_direct(env: Env<'_>) -> bool {
     !is_wrapped && !term.starts_with("tmux") && !term.starts_with("screen")
 }
 
-/// As in Cargo. kitty and older versions of iTerm2 show OSC 9;4 as a notification.
+/// Decides as Cargo does. kitty and older versions of iTerm2 show OSC 9;4 as a notification.
 fn has_progress_bar(env: Env<'_>) -> bool {
     let program = env("TERM_PROGRAM").unwrap_or_default();
     is_direct(env)
@@ -70,7 +69,7 @@ fn sequence(percent: u8) -> String {
     if percent == NONE { "\x1b]9;4;0;\x07".into() } else { format!("\x1b]9;4;1;{percent}\x07") }
 }
 
-/// The bytes that remove the progress bar. Empty if there is none.
+/// Returns the bytes that remove the progress bar. The result is empty if there is none.
 pub(super) fn removal() -> String {
     if SHOWN.swap(NONE, Ordering::Relaxed) == NONE { String::new() } else { sequence(NONE) }
 }

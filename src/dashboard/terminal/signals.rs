@@ -9,19 +9,19 @@ use tokio::signal::unix::{Signal as Stream, SignalKind, signal};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Signal {
-    /// SIGINT, SIGTERM, SIGHUP or SIGQUIT, with its number.
+    /// SIGINT, SIGTERM, SIGHUP or SIGQUIT arrived. The value is its number.
     Terminate(u8),
     Suspend,
-    /// SIGCONT. Another program may have used the terminal.
+    /// SIGCONT arrived. Another program may have used the terminal.
     Continue,
 }
 
-/// In the order in which they are handled.
+/// The signals are handled in the order of this list.
 #[derive(Debug)]
 pub struct Signals(Vec<(Stream, Signal)>);
 
 impl Signals {
-    /// Must be called inside a tokio runtime.
+    /// The caller must be inside a tokio runtime.
     pub fn listen() -> io::Result<Self> {
         // The signals that end the program come first. A session leader gets SIGCONT together with SIGHUP, and
         // its terminal is closed by then.

@@ -11,7 +11,6 @@ use super::theme::{Glyphs, Theme};
 use crate::dashboard::state::frame::{ClickTarget, FrameLayout};
 pub use crate::model::text::wrap;
 
-/// A line of text, or a part of one.
 pub type StyledText = (String, Style);
 
 pub struct ThemedBuffer<'a> {
@@ -98,7 +97,6 @@ impl<'a> ThemedBuffer<'a> {
         spans.iter().fold(x, |x, (text, style)| self.text(area, x, text, *style))
     }
 
-    /// The same for owned texts.
     pub fn styled(&mut self, area: Rect, x: u16, texts: &[StyledText]) -> u16 {
         texts.iter().fold(x, |x, (text, style)| self.text(area, x, text, *style))
     }
@@ -157,7 +155,7 @@ impl<'a> ThemedBuffer<'a> {
             width: columns,
             height: rows,
         };
-        // With a column of space at each side, so that no rests of the screen stick to the box.
+        // A column of space at each side separates the box from the screen below it.
         let x = frame.x.saturating_sub(1).max(area.x);
         let cleared = Rect { x, width: (frame.right() + 1).min(area.right()) - x, ..frame };
         Clear.render(cleared.intersection(self.buffer.area), self.buffer);
@@ -182,23 +180,23 @@ impl<'a> ThemedBuffer<'a> {
     }
 }
 
-/// The first rows of `area`, as far as they exist.
+/// Returns the first rows of `area`, as far as they exist.
 pub fn top(area: Rect, rows: u16) -> Rect {
     Rect { height: rows.min(area.height), ..area }
 }
 
-/// `area` without its first rows.
+/// Returns `area` without its first rows.
 pub fn below(area: Rect, rows: u16) -> Rect {
     let rows = rows.min(area.height);
     Rect { y: area.y + rows, height: area.height - rows, ..area }
 }
 
-/// Some columns of `area`, as far as they exist.
+/// Returns some columns of `area`, as far as they exist.
 pub fn columns_of(area: Rect, x: u16, width: u16) -> Rect {
     Rect { x: area.x + x, width, ..area }.intersection(area)
 }
 
-/// A row of `area`. Its height is 0 if the row does not exist.
+/// Returns a row of `area`. Its height is 0 if the row does not exist.
 pub fn row(area: Rect, index: u16) -> Rect {
     if index < area.height {
         Rect { y: area.y + index, height: 1, ..area }

@@ -42,7 +42,7 @@ fn indented(lines: &mut Vec<StyledText>, text: &str, columns: u16, style: Style)
     lines.extend(wrap(text, columns.saturating_sub(2)).into_iter().map(|l| (format!("  {l}"), style)));
 }
 
-/// Parts with headings, and an empty line between them. A part without lines has no heading.
+/// Joins parts with headings, with an empty line between them. A part without lines has no heading.
 fn sections<const N: usize>(parts: [(&str, Vec<StyledText>); N], theme: &Theme) -> Vec<StyledText> {
     let mut all = Vec::new();
     for (heading, lines) in parts.into_iter().filter(|(_, lines)| !lines.is_empty()) {
@@ -55,7 +55,6 @@ fn sections<const N: usize>(parts: [(&str, Vec<StyledText>); N], theme: &Theme) 
     all
 }
 
-/// A window with lines that scroll.
 fn draw_lines(canvas: &mut ThemedBuffer<'_>, area: Rect, title: &str, lines: &[StyledText], scroll: u16) {
     let inner = canvas.popup(area, text_columns(area) + 4, to_u16(lines.len() + 2), title);
     let first = canvas.scroll(scroll, lines.len(), inner.height);
@@ -96,7 +95,7 @@ fn draw_keys(canvas: &mut ThemedBuffer<'_>, line: Rect, keys: &[(&str, &str)]) {
     }
 }
 
-/// Such as `1 step` and `3 steps`.
+/// Returns a text such as `1 step` and `3 steps`.
 fn count(n: usize, noun: &str) -> String {
     format!("{n} {noun}{}", if n == 1 { "" } else { "s" })
 }

@@ -8,28 +8,25 @@ use crate::model::{MemberState, Severity, VerdictKind};
 
 #[derive(Debug)]
 pub struct Theme {
-    /// The colour of the terminal.
     pub text: Style,
-    /// Labels, old values, and keys that do nothing now.
+    /// Labels, old values, and keys that do nothing now are muted.
     pub muted: Style,
     pub strong: Style,
     pub ok: Style,
     pub warning: Style,
     pub critical: Style,
-    /// Keys, the leader, and data in use.
+    /// Keys, the leader, and data in use have this style.
     pub accent: Style,
     pub key: Style,
     pub reclaimable: Style,
-    /// The background of headings.
     pub band: Style,
-    /// The background of the selected row.
     pub selected: Style,
-    /// A text on a coloured background, such as the active screen or `LAB`.
+    /// A badge is a text on a coloured background, such as the active screen or `LAB`.
     pub badge: Style,
     is_mono: bool,
 }
 
-/// The colour with 256 colours, and the one with 16. `None` is the colour of the terminal.
+/// The first index is for 256 colours, the second one for 16. With `None`, the terminal's own colour is used.
 type ThemeColor = (u8, Option<u8>);
 
 impl Theme {
@@ -54,7 +51,7 @@ impl Theme {
                 [(240, Some(8)), (22, None), (58, None), (124, Some(1)), (25, Some(4)), (60, Some(6))],
                 [254, 189],
             ),
-            // The palette of Okabe and Ito, for all common kinds of colour blindness.
+            // This palette of Okabe and Ito suits all common kinds of colour blindness.
             ThemeName::Colorblind => Self::with_colors(
                 colors,
                 [
@@ -145,7 +142,7 @@ impl Theme {
         }
     }
 
-    /// The colour of a db that is nearly full.
+    /// Returns the colour of a db that is nearly full.
     pub const fn quota_share(&self, share: f64) -> Option<Style> {
         if share > 0.95 {
             Some(self.critical)
@@ -165,7 +162,7 @@ impl Theme {
         }
     }
 
-    /// The verdict as a badge: dark text on its colour, light text in the light theme.
+    /// Returns the style of the verdict: dark text on its colour, or light text in the light theme.
     pub fn verdict_badge(&self, kind: VerdictKind) -> Style {
         let style = self.verdict(kind);
         if self.is_mono { style } else { style.add_modifier(Modifier::REVERSED | Modifier::BOLD) }
@@ -185,7 +182,6 @@ pub struct Glyphs {
     pub note: &'static str,
     pub rule: &'static str,
     pub branch: &'static str,
-    /// From a value to the next one.
     pub arrow: &'static str,
     pub ellipsis: &'static str,
     pub dash: &'static str,
@@ -194,25 +190,24 @@ pub struct Glyphs {
     pub in_use: &'static str,
     pub reclaimable: &'static str,
     pub free: &'static str,
-    /// Revisions that can still be read.
+    /// This glyph fills the revisions that can still be read.
     pub history: &'static str,
     pub points_up: &'static str,
     pub sorted: &'static str,
-    /// Three levels of a filled cell.
     pub shades: [&'static str; 3],
-    /// Eighths of a cell. ASCII has three levels.
+    /// Each level is an eighth of a cell. ASCII has three levels.
     pub levels: &'static [&'static str],
     pub dot: &'static str,
-    /// In a plan over time: a member did not respond, and will not respond.
+    /// In a plan over time, these mark when a member did not respond, and when it will not respond.
     pub plan: [char; 2],
-    /// For boxes: upper left, upper right, lower left, lower right, side.
+    /// The order is upper left, upper right, lower left, lower right.
     pub corners: [&'static str; 4],
     pub side: &'static str,
-    /// The state of a member over time: leader, healthy, problem.
+    /// These mark a member over time as leader, as healthy, and as having a problem.
     pub phases: [char; 3],
     /// Whether the terminal's font has braille patterns.
     pub has_braille: bool,
-    /// Playing and paused.
+    /// These are for "playing" and "paused".
     player: [&'static str; 2],
 }
 
@@ -296,7 +291,7 @@ impl Glyphs {
 mod tests {
     use super::*;
 
-    /// The colours of xterm from 16 on: a cube of 6, and greys.
+    /// Returns the colours of xterm from 16 on: a cube of 6, and greys.
     fn rgb(n: u8) -> [u8; 3] {
         const LEVELS: [u8; 6] = [0, 95, 135, 175, 215, 255];
         if n >= 232 {
@@ -306,7 +301,7 @@ mod tests {
         [LEVELS[n / 36], LEVELS[n / 6 % 6], LEVELS[n % 6]]
     }
 
-    /// As WCAG 2 defines it.
+    /// Computes the contrast ratio of WCAG 2.
     fn contrast(a: [u8; 3], b: [u8; 3]) -> f64 {
         let luminance = |color: [u8; 3]| {
             let linear = color.map(|c| {
@@ -321,7 +316,7 @@ mod tests {
 
     #[test]
     fn texts_have_enough_contrast_on_every_background() {
-        // Of the terminal: from black to Nord, and from white to Solarized.
+        // The backgrounds of terminals range from black to Nord, and from white to Solarized.
         let dark = [[0, 0, 0], [0x2E, 0x34, 0x40]];
         let light = [[255, 255, 255], [0xFD, 0xF6, 0xE3]];
         for (name, terminal) in

@@ -12,26 +12,24 @@ use crate::ops::plan::{CheckResult, Plan, PlanRequest, PreflightCheck};
 use crate::ops::planner::{self, PlanError, PlanInput};
 use crate::snapshot::FolderSpace;
 
-/// The data that the plan on screen was made from.
 #[derive(Clone, Debug)]
 pub struct DialogContext {
     pub view: Arc<ClusterView>,
     pub cluster_name: String,
-    /// See [`Plan::endpoints`].
+    /// This text becomes [`Plan::endpoints`].
     pub endpoints: String,
-    /// Defragmentation speed of each member, from earlier operations.
+    /// Earlier operations measured these defragmentation speeds, in bytes per second.
     pub rates: BTreeMap<MemberId, f64>,
     pub last_snapshot: Option<Timestamp>,
-    /// Members with different data in the last hash check.
+    /// These members had different data in the last hash check.
     pub different_data: Vec<MemberId>,
-    /// The snapshot folder, or why it cannot be used.
+    /// The error says why no snapshot can be saved.
     pub snapshot_space: Option<Result<FolderSpace, String>>,
     pub running_operation: Option<String>,
     pub is_lock_read: bool,
     pub snapshots: PathBuf,
-    /// The test key, which proves that writes work.
     pub test_key: String,
-    /// The interrupted operation that this plan resumes.
+    /// The plan resumes this interrupted operation.
     pub continues: Option<PastOperation>,
 }
 

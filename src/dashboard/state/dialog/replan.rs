@@ -28,7 +28,7 @@ impl PlanDialog {
         make_plan(&self.request, &self.context, self.snapshot_first).map_err(|e| e.to_string())
     }
 
-    /// Whether newer data may replace the plan. A plan that can start does not change once the user has begun to confirm it.
+    /// Returns whether newer data may replace the plan. A plan that can start does not change once the user has begun to confirm it.
     pub fn is_waiting_for_checks(&self) -> bool {
         let is_confirming = !self.typed.value().is_empty() || self.focus == PlanField::Run;
         count(&self.plan, CheckResult::Block) > 0

@@ -12,13 +12,13 @@ use crate::model::coach::{CoachView, ScenarioState};
 use crate::model::event::EventKind;
 use crate::model::units::age;
 
-/// The time since the user could start.
+/// Returns the time since the user could start.
 pub fn elapsed(coach: &CoachView, now: Timestamp) -> Option<Duration> {
     let finished_at = coach.finished_at.unwrap_or(now);
     Some(Duration::try_from(finished_at.duration_since(coach.started_at?)).unwrap_or_default())
 }
 
-/// The next time at which the seconds on screen change. `None` unless a scenario runs here.
+/// Returns the next time at which the seconds on screen change. The result is `None` unless a scenario runs here.
 pub(super) fn next_second(state: &State) -> Option<Timestamp> {
     let coach = state
         .shown
@@ -29,7 +29,7 @@ pub(super) fn next_second(state: &State) -> Option<Timestamp> {
     coach.started_at?.checked_add(Duration::from_secs(seconds)).ok().filter(|_| !state.session.follower)
 }
 
-/// The most changes that one update can contain.
+/// One update of the coach contains at most this many changes.
 const MAX_CHANGES: usize = 12;
 
 /// Stores the new texts and adds what changed to the timeline.

@@ -50,7 +50,7 @@ pub(super) fn show(state: &mut State) {
     state.charts.evidence = Some(Evidence { finding, screen, chart, origin });
 }
 
-/// For a finding about the whole cluster.
+/// Selects the member to show for a finding about the whole cluster.
 fn worst_member(state: &State, chart: EvidenceChart) -> Option<MemberId> {
     let (history, members) = (&state.shown.history, &state.shown.view.members);
     let p99 = |latency: Option<LatencySummary>| SortValue::number(latency.map(|l| l.p99.as_micros()));
@@ -69,7 +69,7 @@ fn worst_member(state: &State, chart: EvidenceChart) -> Option<MemberId> {
     members.iter().filter_map(|m| Some((rank(m)?, m.id?))).min_by(|a, b| a.0.cmp(&b.0)).map(|(_, id)| id)
 }
 
-/// Returns to the current time, and to the screen before [`show`]. False if both are on screen.
+/// Returns to the current time, and to the screen before [`show`]. Returns false if both are on screen already.
 pub(super) fn close(state: &mut State) -> bool {
     let evidence = state.charts.evidence.take();
     if evidence.is_none() && !state.is_paused() {

@@ -28,7 +28,7 @@ pub(super) fn open(state: &mut State) {
     state.effects.push(Effect::OpenContext(row.context));
 }
 
-/// When the next age on screen changes. `None` if every cluster responds.
+/// Returns when the next age on screen changes. The result is `None` if every cluster responds.
 pub(super) fn next_age(state: &State) -> Option<Timestamp> {
     let is_late =
         |r: &&ContextRow| r.summary.as_ref().is_ok_and(|t| t.late(state.shown.display_time).is_some());

@@ -58,13 +58,13 @@ pub(super) fn on_view(state: &mut State) {
         follow_up.known_findings.retain(|key| critical.contains(key));
         watch_alarm(state);
     }
-    // Also in a replay and in read-only mode, where it explains the steps.
+    // A replay and read-only mode get the plan too, because it explains the steps.
     let plan =
         (!is_running && state.shown.verdict.kind == VerdictKind::ReadOnly).then(|| recovery_plan(state));
     state.shown.operations.follow_up.recovery_plan = plan.flatten().map(Box::new);
 }
 
-/// The clock of this host was set. Otherwise an old recovery would look new, or a new one old.
+/// Moves the time of the recovery with the host's clock. Otherwise an old recovery would look new, or a new one old.
 pub(super) fn on_clock_set(state: &mut State, by: SignedDuration) {
     if let Some(at) = &mut state.shown.operations.follow_up.recovered_at {
         *at = at.checked_add(by).unwrap_or(*at);

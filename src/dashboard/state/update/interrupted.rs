@@ -8,7 +8,7 @@ use crate::ops::plan::PlanRequest;
 
 const RULE: &str = "interrupted";
 
-/// The request for the remaining steps, or why there are none.
+/// Returns the request for the remaining steps, or why there are none.
 pub(super) fn remaining_request(
     history: &OperationHistory,
     view: &ClusterView,
@@ -35,7 +35,6 @@ pub(super) fn update_finding(state: &mut State) {
     }
 }
 
-/// `None` if there is no interrupted operation.
 fn finding(state: &State) -> Option<Finding> {
     let history = &state.shown.operations.history;
     if state.shown.operations.running().is_some() || history.running_elsewhere().is_some() {

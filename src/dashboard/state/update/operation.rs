@@ -55,7 +55,7 @@ pub(super) fn quit(state: &mut State) {
     if state.running_now().is_none() {
         state.effects.push(Effect::Quit);
     } else {
-        // The question is about the operation of now.
+        // The question is about the operation that runs now.
         replay::back_to_live(state);
         state.overlay = Some(Overlay::ConfirmQuit);
     }

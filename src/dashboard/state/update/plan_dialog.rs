@@ -125,7 +125,7 @@ fn recovery_keep(Observation { view, operations, .. }: &Observation) -> u64 {
     if operations.history.has_uncompacted_deletion(view) { 0 } else { revisions_to_keep(view) }
 }
 
-/// What a recovery from NOSPACE would do now.
+/// Returns what a recovery from NOSPACE would do now.
 pub(super) fn recovery_plan(state: &State) -> Option<Plan> {
     let folder = Some(state.session.snapshot_path.clone());
     let request = PlanRequest::RecoverNoSpace { folder, keep: recovery_keep(state.newest()) };
@@ -158,7 +158,6 @@ fn dialog_context(state: &State, id: Option<ActionId>) -> DialogContext {
     }
 }
 
-/// The answer to Esc and "Cancel" in a dialog.
 pub(super) const CANCELLED: &str = "cancelled: nothing was changed";
 
 pub(super) fn on_key(state: &mut State, key: Key) {

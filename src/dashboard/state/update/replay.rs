@@ -24,7 +24,7 @@ use crate::recording::{Cursor, Playback, Recording, RecordingEntry, RecordingMet
 /// A smaller difference between the wall clock and the monotonic clock is not a clock that was set.
 pub const MIN_CLOCK_JUMP: SignedDuration = SignedDuration::from_secs(2);
 
-/// The state at the start of a recording.
+/// Returns the state at the start of a recording.
 pub fn new_state(
     meta: &RecordingMeta,
     from: Timestamp,
@@ -61,7 +61,7 @@ pub(crate) fn apply_settings(state: &mut State, meta: &RecordingMeta, notices: V
     state.shown.findings.clone_from(&state.session.notices);
 }
 
-/// The state at the start of the last hour of a live cluster. The charts already show the time before it.
+/// Returns the state at the start of the last hour of a live cluster. The charts already show the time before it.
 pub fn start_of_last_hour(state: &State, recording: &Recording) -> State {
     let (live, meta) = (state.newest(), recording.meta());
     let mut start =
@@ -119,7 +119,7 @@ pub fn finish_seek(state: &mut State, found: State, at: Duration, clock: Timesta
     }
 }
 
-/// The last hour of a live cluster, at the time on screen.
+/// Returns the last hour of a live cluster, at the time on screen.
 fn last_hour(state: &State) -> Replay {
     let live = state.newest();
     let clock = state.shown.recorded_time(state.shown.view.at);
@@ -132,7 +132,7 @@ fn last_hour(state: &State) -> Replay {
     replay
 }
 
-/// The live cluster has newer data.
+/// Extends the last hour to the newest data of the live cluster.
 fn extend(replay: &mut Replay, live: &Observation) {
     let start = replay.start();
     let position = |at: Timestamp| Duration::try_from(at.duration_since(start)).ok();
@@ -197,7 +197,7 @@ pub(super) fn show_time_or_explain(state: &mut State, at: Timestamp) -> bool {
     is_shown
 }
 
-/// The time that the host showed. The clock of a recording never jumps, so changes of the host's clock are added.
+/// Sets the time that the host showed. The clock of a recording never jumps, so changes of the host's clock are added.
 fn set_time(state: &mut State, clock: Timestamp) {
     state.shown.data_time = clock.checked_add(state.shown.clock_ahead).unwrap_or(clock);
     state.shown.display_time = state.shown.data_time;
@@ -231,7 +231,7 @@ pub(super) fn apply_action(state: &mut State, action: UserAction) {
     }
 }
 
-/// The entry for an effect that a viewer of the recording should see.
+/// Returns the entry for an effect that a viewer of the recording should see.
 pub fn recorded_action(effect: &Effect) -> Option<RecordingEntry> {
     Some(RecordingEntry::UserAction(match effect {
         Effect::StopOperation => UserAction::Stop,
@@ -243,7 +243,7 @@ pub fn recorded_action(effect: &Effect) -> Option<RecordingEntry> {
     }))
 }
 
-/// The entries for data that exists when a recording starts. Empty before the first view.
+/// Returns the entries for data that exists when a recording starts. The result is empty before the first view.
 pub fn initial_entries(newest: &Observation) -> Vec<RecordingEntry> {
     let mut entries = Vec::new();
     if let (Some(listing), Some(place)) = (&newest.snapshots.listing, &newest.snapshots.free_space) {
@@ -267,7 +267,7 @@ pub fn initial_entries(newest: &Observation) -> Vec<RecordingEntry> {
 pub(super) fn perform(state: &mut State, id: ActionId) {
     match id {
         ActionId::PlayPause if state.is_paused() => {
-            // It may be about the earlier time.
+            // The message may be about the earlier time.
             state.toasts.current = None;
             return back_to_live(state);
         }
@@ -359,7 +359,7 @@ pub(super) fn go_to(state: &mut State, typed: &str) -> Result<(), String> {
     Ok(())
 }
 
-/// `None` if the recording does not include the time.
+/// Returns `None` if the recording does not include the time.
 fn position_of(replay: &Replay, zone: &TimeZone, target: SeekTarget) -> Option<Duration> {
     let (hour, minute, second) = match target {
         SeekTarget::Percent(percent) => return Some(replay.length.saturating_mul(percent) / 100),
@@ -369,7 +369,7 @@ fn position_of(replay: &Replay, zone: &TimeZone, target: SeekTarget) -> Option<D
     };
     let from = replay.start();
     let mut day = from.to_zoned(zone.clone()).date();
-    // The first matching day in the recording.
+    // The first matching day of the recording is used.
     for _ in 0..=replay.length.as_secs() / 86_400 + 1 {
         let at = day.at(hour, minute, second, 0).to_zoned(zone.clone()).ok()?.timestamp();
         match Duration::try_from(at.duration_since(from)) {

@@ -73,7 +73,7 @@ pub(super) fn on_prune_key(state: &mut State, key: Key) {
 }
 
 pub(super) fn on_contents(state: &mut State, path: &Path, found: ContentsResult) {
-    // The user may have closed it.
+    // The user may have closed the snapshot.
     if let Some((_, slot)) = state.opened_snapshot.as_mut().filter(|(opened, _)| opened == path) {
         *slot = Some(found);
     }

@@ -34,7 +34,7 @@ pub(super) fn on_clock_set(state: &mut State, by: SignedDuration) {
     // Otherwise the message would stay until the old time is reached again.
     state.toasts.current = None;
     state.shown.history.set_clock(by);
-    // Their age is not known any more.
+    // The age of these values is not known any more.
     (state.shown.keys.writes, state.shown.keys.sizes) = (None, None);
     for since in state.shown.findings_since.values_mut() {
         *since = since.checked_add(by).unwrap_or(*since);
@@ -120,7 +120,7 @@ fn apply_view(state: &mut State, view: Arc<ClusterView>) {
 
 /// A finding must be absent for this long before it counts as gone.
 const MIN_ABSENCE: Duration = Duration::from_secs(60);
-/// Rules about things that the timeline already shows as changes of members, verdict or alarms.
+/// The timeline already shows the findings of these rules as changes of members, verdict or alarms.
 const RULES_WITH_OWN_EVENTS: [&str; 7] = [
     "member_not_serving",
     "member_defragmented",
@@ -180,7 +180,7 @@ fn finding_events(state: &mut State, view: &ClusterView, findings: &[Finding]) -
     events
 }
 
-/// Whether a round trip changed enough for the screen: by 5 ms, or by half and 0.3 ms.
+/// Returns whether a round trip changed enough for the screen: by 5 ms, or by half and 0.3 ms.
 fn has_moved(shown: Duration, now: Duration) -> bool {
     let apart = shown.abs_diff(now);
     apart > Duration::from_millis(5) || apart > shown.min(now) / 2 && apart > Duration::from_micros(300)

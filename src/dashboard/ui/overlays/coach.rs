@@ -13,7 +13,6 @@ use crate::dashboard::ui::widgets::coach::{change, describe_progress, describe_s
 use crate::dashboard::ui::widgets::rows::scroll_keys;
 use crate::model::coach::{CoachView, ScenarioState};
 
-/// Wrapped to `columns`.
 fn lines(state: &State, coach: &CoachView, theme: &Theme, glyphs: &Glyphs, columns: u16) -> Vec<StyledText> {
     let mut lines = Vec::new();
     let mut add = |text: &str, style| lines.extend(wrap(text, columns).into_iter().map(|l| (l, style)));

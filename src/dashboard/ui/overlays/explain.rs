@@ -14,7 +14,6 @@ use crate::dashboard::ui::widgets::rows::scroll_keys;
 use crate::diagnose;
 use crate::glossary::{GLOSSARY, GlossaryEntry};
 
-/// Wrapped to `columns`.
 fn lines(state: &State, theme: &Theme, columns: u16) -> Vec<StyledText> {
     let mut lines = Vec::new();
     let instructions = instructions::paragraphs(state, columns).concat();
@@ -64,7 +63,6 @@ fn explain(lines: &mut Vec<StyledText>, entry: &GlossaryEntry, theme: &Theme, co
     lines.push((String::new(), theme.text));
 }
 
-/// `under`: the window below this one.
 pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, scroll: u16, under: Option<&Overlay>) {
     let columns = text_columns(area);
     let (title, lines) = match under {

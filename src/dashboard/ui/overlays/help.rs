@@ -10,20 +10,19 @@ use crate::dashboard::ui::theme::Theme;
 use crate::dashboard::ui::widgets::rows::scroll_keys;
 
 struct HelpLine {
-    /// Empty in a continued line.
     keys: String,
     keys_style: Style,
     text: String,
     text_style: Style,
 }
 
-/// The column of the texts, after the longest keys.
+/// Returns the column of the texts, after the longest keys.
 fn text_column(state: &State, groups: &[Group]) -> u16 {
     let actions = ACTIONS.iter().filter(|a| groups.contains(&a.group));
     actions.map(|a| width(&state.keymap.key_label(a.id))).max().unwrap_or(0).min(20) + 2
 }
 
-/// A row for each key, wrapped to `columns`. A key that does nothing now is muted, with the reason.
+/// Returns a row for each key, wrapped to `columns`. A key that does nothing now is muted, with the reason.
 fn lines(state: &State, theme: &Theme, groups: &[Group], columns: u16) -> Vec<HelpLine> {
     let text_columns = columns.saturating_sub(text_column(state, groups));
     let mut lines: Vec<HelpLine> = Vec::new();

@@ -9,7 +9,7 @@ use crate::dashboard::state::keymap::action;
 use crate::dashboard::state::palette::{PaletteEntry, matches};
 use crate::dashboard::ui::canvas::{ThemedBuffer, row, to_u16};
 
-/// Rows besides the list: the input line, the keys, and an empty row before each of them.
+/// The input line, the keys, and an empty row before each of them need this many rows.
 const OTHER_ROWS: u16 = 4;
 
 pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, input: &Input, chosen: usize) {

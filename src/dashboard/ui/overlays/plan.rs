@@ -14,7 +14,7 @@ use crate::model::Bytes;
 use crate::model::units::{age, time_between};
 use crate::ops::plan::{CheckResult, DefragOptions, Plan, PlanRequest, StepAction, VerifyLevel};
 
-/// The same at every size of the terminal, so that nothing moves.
+/// The size is the same on every terminal, so that nothing moves.
 const SIZE: (u16, u16) = (78, 18);
 
 pub fn title(plan: &Plan) -> String {
@@ -39,7 +39,7 @@ pub fn title(plan: &Plan) -> String {
     }
 }
 
-/// One or two sentences. The details have all consequences.
+/// Describes the effect in one or two sentences. The details have all consequences.
 fn effect(plan: &Plan) -> String {
     let mut consequences = plan.consequences.iter().map(String::as_str);
     let defragmented: Vec<_> =
@@ -67,7 +67,7 @@ fn effect(plan: &Plan) -> String {
     resumes.into_iter().chain([text.as_str()]).collect::<Vec<_>>().join(" ")
 }
 
-/// Failed checks, the reason to type a name, and warnings. The user must see all of them before the plan starts.
+/// Returns failed checks, the reason to type a name, and warnings. The user must see all of them before the plan starts.
 pub(super) fn problems(
     dialog: &PlanDialog,
     theme: &Theme,
@@ -81,7 +81,7 @@ pub(super) fn problems(
     blocks.chain(warnings.map(|line| (glyphs.warning, (line.clone(), theme.warning)))).collect()
 }
 
-/// If they need more than `max_rows`, the last ones get only one row each and are cut. The details have all of them.
+/// If the checks need more than `max_rows`, the last ones get only one row each and are cut. The details have all of them.
 fn check_lines(
     dialog: &PlanDialog,
     canvas: &ThemedBuffer<'_>,
@@ -116,7 +116,7 @@ fn check_lines(
     lines
 }
 
-/// The rows of the dialog from top to bottom. Steps give way to checks, because no warning may be missed.
+/// Draws the dialog from top to bottom. Steps give way to checks, because no warning may be missed.
 pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, dialog: &PlanDialog) {
     let inner = canvas.popup(area, SIZE.0, SIZE.1, &title(&dialog.plan));
     let columns = inner.width;
@@ -141,7 +141,7 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, dialog: &P
         };
         steps.push(vec![(more, canvas.theme.muted)]);
     }
-    // Empty rows between the parts, as many as fit.
+    // Empty rows separate the parts, as far as they fit.
     let mut spare = inner.height.saturating_sub(used.saturating_add(to_u16(steps.len())));
     let mut gap = |exists: bool| {
         let gap = u16::from(exists && spare > 0);
@@ -150,7 +150,7 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, dialog: &P
     };
     let after_effect = gap(true);
     let after_steps = gap(!checks.is_empty());
-    // The controls are at the bottom. This one is above them.
+    // The controls are at the bottom. This gap is above them.
     gap(true);
     let (after_name, after_options, after_buttons) = (gap(has_name), gap(has_options), gap(true));
 
@@ -177,7 +177,7 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, dialog: &P
     draw_controls(state, canvas, below(inner, bottom), dialog, [after_options, after_name, after_buttons]);
 }
 
-/// Options, name, buttons and keys, with an empty row after each of the first three if `gaps` has one.
+/// Draws options, name, buttons and keys, with an empty row after each of the first three if `gaps` has one.
 fn draw_controls(
     state: &State,
     canvas: &mut ThemedBuffer<'_>,

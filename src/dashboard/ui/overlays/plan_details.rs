@@ -69,7 +69,6 @@ fn describe(step: &Step, glyphs: &Glyphs) -> String {
     format!("{}{sizes}{estimate}", step.title)
 }
 
-/// The name in the glossary.
 const fn term(action: &StepAction) -> &'static str {
     match action {
         StepAction::Compact { .. } => "step: compact",

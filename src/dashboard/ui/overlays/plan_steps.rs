@@ -9,15 +9,14 @@ use crate::model::Role;
 use crate::model::units::{age, thousands};
 use crate::ops::plan::{Step, StepAction};
 
-/// Such as `~2 s`.
+/// Returns a text such as `~2 s`.
 pub fn about(time: Duration) -> String {
     if time.as_secs() == 0 { "< 1 s".into() } else { format!("~{}", age(time)) }
 }
 
-/// The space between two columns.
 const GAP: u16 = 2;
 
-/// Number, member or title, role, db size before and after, duration, and the effect. What the plan skips comes last.
+/// Returns number, member or title, role, db size before and after, duration, and the effect. What the plan skips comes last.
 pub fn step_rows(dialog: &PlanDialog, theme: &Theme, glyphs: &Glyphs, columns: u16) -> Vec<Vec<StyledText>> {
     let steps = &dialog.plan.steps;
     let cells: Vec<_> = steps.iter().map(|s| cells(dialog, s, glyphs)).collect();

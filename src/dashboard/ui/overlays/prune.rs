@@ -10,7 +10,7 @@ use crate::dashboard::state::snapshot_folder::name_of;
 use crate::dashboard::ui::canvas::{StyledText, ThemedBuffer, below, row, to_u16, width};
 use crate::model::units::{age, time_between};
 
-/// Rows below the list: an empty one, counts, total, buttons, keys.
+/// An empty row, the counts, the total, the buttons and the keys are below the list.
 const CONTROLS: u16 = 5;
 const MAX_WIDTH: u16 = 110;
 

@@ -14,10 +14,9 @@ use crate::model::VerdictKind;
 use crate::model::fleet::{ClusterSummary, ContextRow, ContextStatus, describe_count};
 use crate::model::units::age;
 
-/// The counts, the source of the data, and an empty row.
 pub const HEADER: u16 = 3;
 const MAX_NAME_WIDTH: u16 = 40;
-/// The name of the selected cluster, its reason and its next step.
+/// The name of the selected cluster, its reason and its next step need this many rows.
 const DETAIL_ROWS: u16 = 6;
 
 type FleetRow<'a> = TableRow<'a, ContextRow>;
@@ -30,7 +29,7 @@ const COLUMNS: &[Column<ContextRow>] = &[
             (r.glyphs.fit_middle(&r.row.context, name_width(r.state)), r.theme.strong)
         }),
     ),
-    // Healthy members of all members.
+    // The cell shows how many of the members are healthy.
     Column::right("OK", 3, 1, |r| {
         let is_whole = r.summary().is_some_and(|t| t.members.is_none_or(|n| t.healthy_count == n));
         let healthy = r.summary().and_then(|t| Some(format!("{}/{}", t.healthy_count, t.members?)));
@@ -103,7 +102,7 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     }
 }
 
-/// The whole reason and the next step of the selected cluster.
+/// Draws the whole reason and the next step of the selected cluster.
 fn explain(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, r: &ContextRow) {
     let mut rest = canvas.section(area, &r.context);
     let reason = reason(state, r);
@@ -124,7 +123,7 @@ fn explain(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, r: &Context
     }
 }
 
-/// Why the cluster is not healthy, and how old its values are if the next response is late.
+/// Returns why the cluster is not healthy, and how old its values are if the next response is late.
 fn reason(state: &State, r: &ContextRow) -> String {
     let late = r.summary.as_ref().ok().and_then(|t| t.late(state.shown.display_time));
     match late {

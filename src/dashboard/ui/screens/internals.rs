@@ -12,7 +12,7 @@ use crate::dashboard::ui::widgets::rows;
 use crate::dashboard::ui::widgets::table::{visible_note, visible_rows};
 use crate::model::{MemberView, Role};
 
-/// Heading, numbers, line, marks and the result of a watch. Fewer rows would not be useful.
+/// The heading, the numbers, the line, the marks and the result of a watch need this many rows.
 const MIN_REVISION_ROWS: u16 = 5;
 const LOG_HEAD: u16 = 1;
 const PAGES_HEAD: u16 = 1;
@@ -52,12 +52,12 @@ fn names(state: &State) -> u16 {
     rows::names_width(state, 4, 20)
 }
 
-/// A star for the leader, or the word for a learner.
+/// A leader has a star, and a learner has a word.
 fn role_width(state: &State) -> u16 {
     if state.shown.view.members.iter().any(|m| m.role == Role::Learner) { 8 } else { 2 }
 }
 
-/// Selection mark, name and role.
+/// Draws selection mark, name and role.
 fn member(state: &State, canvas: &mut ThemedBuffer<'_>, line: Rect, m: &MemberView) {
     let (theme, glyphs) = (canvas.theme, canvas.glyphs);
     let names = names(state);
@@ -73,7 +73,7 @@ fn member(state: &State, canvas: &mut ThemedBuffer<'_>, line: Rect, m: &MemberVi
     };
 }
 
-/// Why the values of a member are old, such as `hung, as of 08:00:03`.
+/// Returns why the values of a member are old, such as `hung, as of 08:00:03`.
 fn old(state: &State, m: &MemberView) -> Option<String> {
     if m.state.is_responding() {
         return None;

@@ -58,7 +58,7 @@ const WITH_SIZES: &[Column<KeyRow>] = &[
     WRITER,
 ];
 
-/// A heading and three rows.
+/// A list needs a heading and three rows.
 const MIN_LIST_ROWS: u16 = 4;
 
 pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
@@ -96,7 +96,7 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     } else {
         top_lists::draw(state, canvas, &fields::columns(rest), &location);
     }
-    // Drawn last, because the frame keeps the scroll position of the last table.
+    // This table is drawn last, because the frame keeps the scroll position of the last table.
     let table = Table::from_list(columns, list, empty_text(state, &location));
     Table { title: Some(state.keys.table.title), ..table }.draw(state, canvas, Rect { height, ..main });
 }
@@ -132,7 +132,7 @@ fn empty_text(state: &State, location: &KeyGroup) -> &'static str {
     }
 }
 
-/// The sources of the numbers, their errors, the findings, and the opened prefix. Returns the area below.
+/// Draws the sources of the numbers, their errors, the findings, and the opened prefix. Returns the area below.
 fn draw_status(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, location: &KeyGroup) -> Rect {
     let (theme, data) = (canvas.theme, &state.shown.keys);
     let counts = data.counts_of(location).map(|c| format!("keys: {} old", age(state.shown.time_since(c.at))));
@@ -179,7 +179,7 @@ fn draw_status(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, locatio
     below(rest, 1)
 }
 
-/// The cost is on screen before the user presses the key.
+/// Returns the cost is on screen before the user presses the key.
 fn describe_sizes(state: &State) -> Option<String> {
     let data = &state.shown.keys;
     let key = possible_key(state, ActionId::ReadSizes);
@@ -205,7 +205,7 @@ fn describe_sizes(state: &State) -> Option<String> {
     })
 }
 
-/// The legend of the bars, and details of the selected row. Their number does not depend on the selection, so nothing moves.
+/// Returns the legend of the bars, and details of the selected row. Their number does not depend on the selection, so nothing moves.
 fn notes(state: &State, canvas: &ThemedBuffer<'_>, selected: Option<&KeyRow>) -> Vec<Vec<StyledText>> {
     let (theme, glyphs) = (canvas.theme, canvas.glyphs);
     let mut notes = Vec::new();

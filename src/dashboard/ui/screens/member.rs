@@ -14,7 +14,6 @@ use crate::dashboard::ui::widgets::{operation, requests, rows};
 use crate::model::units::{age, latency, percent, thousands};
 use crate::model::{Event, MemberState, MemberStatus, MemberView, Quota, Role};
 
-/// Events that are always visible, with their heading.
 const MIN_EVENT_ROWS: u16 = 4;
 
 pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
@@ -74,7 +73,7 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     });
 }
 
-/// Events about the member, and others that contain its name.
+/// Returns events about the member, and others that contain its name.
 fn events_of<'a>(state: &'a State, m: &MemberView) -> impl Iterator<Item = &'a Event> {
     let (id, name) = (m.id, m.label());
     state.shown.timeline.iter().rev().filter(move |event| {

@@ -16,7 +16,7 @@ use crate::model::{MemberView, Role};
 const MEDIUM: u16 = 100;
 /// From this width on, the events stand beside the charts.
 const WIDE: u16 = 170;
-/// The heading and the newest event.
+/// The events need a heading and one row.
 const MIN_EVENT_ROWS: u16 = 2;
 
 const STORAGE: &[Column<MemberView>] = &[sizes::NAME, sizes::IN_USE, sizes::DB_SIZE, sizes::BAR];
@@ -86,9 +86,9 @@ fn draw_panes(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, rows_bel
     below(rest, alarms + gap)
 }
 
-/// The width that the values of the combined table leave for the names.
+/// Returns the width that the values of the combined table leave for the names.
 fn short_name_width(state: &State) -> u16 {
-    // The shortest bar, the two marks, and the gaps between the columns.
+    // The shortest bar, the two marks, and the gaps between the columns need this width.
     const FIXED: u16 = 29;
     let others =
         FIXED + 2 * sizes::size_width(state) + members::state_width(state) + members::index_width(state);

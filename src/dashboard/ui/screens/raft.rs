@@ -49,7 +49,6 @@ const RAFT: &[Column<MemberView>] = &[
     Column::drawn("TREND", [11, 40], 7, draw_entries),
 ];
 
-/// The window for the rate.
 const RATE: Duration = Duration::from_secs(60);
 
 const SINCE_START: &[Column<MemberView>] = &[
@@ -77,7 +76,7 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     });
 }
 
-/// The fsync of all members, then their commits, so that a slow disk stands out. Then the round trips.
+/// Returns the fsync of all members, then their commits, so that a slow disk stands out. Then the round trips.
 fn latency_charts(state: &State) -> Vec<LatencyChart<'_>> {
     let members = state.members().rows;
     let mut charts = Vec::new();
@@ -93,7 +92,6 @@ fn latency_charts(state: &State) -> Vec<LatencyChart<'_>> {
     charts
 }
 
-/// As wide as the longest title.
 fn name_width(state: &State) -> u16 {
     members::name_width(state).max(11)
 }
@@ -103,7 +101,7 @@ fn leader_width(state: &State) -> u16 {
 }
 
 fn state_width(state: &State) -> u16 {
-    // Such as `, values 12 min old`. The width does not change within the first hour.
+    // The text is like `, values 12 min old`. Its width does not change within the first hour.
     let age_width = |m: &MemberView| {
         let old = m.status_age(state.shown.display_time).filter(|_| !m.state.is_responding());
         old.map_or(0, |old| width(", values  old") + width(&age(old)).max(6))
@@ -116,7 +114,7 @@ fn counter(r: &MemberRow<'_>, value: fn(&MetricsSample) -> Option<u64>) -> Style
     r.value(r.row.metrics.as_ref().and_then(|x| value(x)).map(thousands))
 }
 
-/// Committed entries per second. All members share one scale, otherwise an idle member would look like a busy one.
+/// Draws committed entries per second. All members share one scale, otherwise an idle member would look like a busy one.
 fn draw_entries(r: &MemberRow<'_>, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     let axis = TimeAxis::with_margins(r.state, area.width, [0, 0]);
     let rates = |id: MemberId| -> Values {
@@ -131,7 +129,7 @@ fn draw_entries(r: &MemberRow<'_>, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     axis.draw_cursor(canvas, area);
 }
 
-/// The p99 between each pair of members in the last five minutes.
+/// Draws the p99 between each pair of members in the last five minutes.
 fn draw_round_trips(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     let (theme, glyphs) = (canvas.theme, canvas.glyphs);
     let inner = canvas.section(area, "RTT P99");

@@ -25,10 +25,9 @@ const COLUMNS: &[Column<MemberView>] =
 const BAR: Column<MemberView> =
     sizes::BAR.with_title(|state, _, _| bar::describe_quota(&state.shown.view.members));
 
-/// The heading and the smallest chart.
 const MIN_CHART_ROWS: u16 = 6;
 const MAX_CHART_ROWS: u16 = 15;
-/// Events that are always visible, with their heading.
+/// The events always get this many rows, with their heading.
 const MIN_EVENT_ROWS: u16 = 3;
 const MAX_SNAPSHOTS: usize = 3;
 
@@ -84,7 +83,7 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     });
 }
 
-/// The parts of the bars, and the age of the oldest values.
+/// Draws the parts of the bars, and the age of the oldest values.
 fn draw_legend(state: &State, canvas: &mut ThemedBuffer<'_>, line: Rect) {
     let (members, scale) = (&state.shown.view.members, bar::scale(state));
     let mut parts = vec![bar::legend(canvas.glyphs)];
@@ -113,7 +112,7 @@ fn kept(state: &State) -> Option<(u64, Revision)> {
     kept_revisions(&DiagnosisInput::new(&state.shown.view, &state.shown.history))
 }
 
-/// The operations that free space, with their keys, and what they remove.
+/// Returns the operations that free space, with their keys, and what they remove.
 fn what_helps(state: &State, canvas: &ThemedBuffer<'_>) -> FieldGroup {
     let reclaimable = state.shown.view.members.iter().filter_map(|m| m.status.as_ref()?.reclaimable());
     let reclaimable = reclaimable.map(|b| b.0).reduce(u64::saturating_add).map(Bytes);
@@ -192,7 +191,7 @@ fn growth(
     FieldGroup::new("GROWTH", canvas.theme.muted, fields)
 }
 
-/// The forecast in a few words. The finding has the details.
+/// Returns the forecast in a few words. The finding has the details.
 fn time_to_quota(m: &MemberView, ring: &MemberHistory) -> Option<String> {
     Some(match forecast(m, ring, |s| s.db_size) {
         ForecastResult::Unknown => return None,
@@ -209,7 +208,7 @@ fn time_to_quota(m: &MemberView, ring: &MemberHistory) -> Option<String> {
     })
 }
 
-/// The newest snapshots of this cluster.
+/// Returns the newest snapshots of this cluster.
 fn snapshots(state: &State, canvas: &ThemedBuffer<'_>) -> FieldGroup {
     let folder = &state.shown.snapshots;
     let cluster = state.shown.view.cluster_id;

@@ -10,7 +10,7 @@ use crate::dashboard::ui::canvas::{ThemedBuffer, below, row, to_u16, wrap, wrap_
 use crate::dashboard::ui::widgets::table::{visible_note, visible_rows};
 use crate::model::Event;
 
-/// The column after date, time and severity.
+/// The text starts after date, time and severity.
 const TEXT_COLUMN: u16 = 23;
 
 pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
@@ -48,7 +48,7 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     }
 }
 
-/// Why there are no earlier events, and where to find them.
+/// Returns why there are no earlier events, and where to find them.
 fn describe_start(state: &State) -> String {
     let Some(at) = state.shown.history.started_at() else { return String::new() };
     let at = state.format_time(at, "%H:%M:%S");
@@ -59,7 +59,7 @@ fn describe_start(state: &State) -> String {
     format!("etcdtop started {at}; earlier events are unknown{logs}")
 }
 
-/// The newest events, for the Overview.
+/// Draws the newest events, for the Overview.
 pub fn latest(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     // A heading alone would look as if there were no events.
     if area.height > 1 {

@@ -11,7 +11,7 @@ use crate::model::units::age;
 
 const TEXT_COLUMN: u16 = 10;
 
-/// The raised alarms, the worst first, each with the rule that reports it.
+/// Returns the raised alarms, the worst first, each with the rule that reports it.
 fn raised(state: &State) -> impl Iterator<Item = (AlarmKind, &'static str)> {
     [(AlarmKind::Corrupt, "alarm_corrupt"), (AlarmKind::NoSpace, "alarm_nospace")]
         .into_iter()

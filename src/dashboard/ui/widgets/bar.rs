@@ -48,7 +48,7 @@ impl DbSizeBar {
     }
 }
 
-/// The size that fills a whole bar: the largest db, or a quota of which more than half is used.
+/// Returns the size that fills a whole bar: the largest db, or a quota of which more than half is used.
 ///
 /// While an operation is on screen, the sizes before its steps count too. Otherwise all bars would grow back to their
 /// full length after the last defragmentation.
@@ -73,7 +73,7 @@ pub fn legend(glyphs: &Glyphs) -> String {
     format!("{} in use  {} reclaimable", glyphs.in_use, glyphs.reclaimable)
 }
 
-/// The quota of all members, such as `quota 2.00 GiB`.
+/// Returns the quota of all members, such as `quota 2.00 GiB`.
 pub fn describe_quota(members: &[MemberView]) -> String {
     let known = members.iter().map(MemberView::quota).filter(|quota| *quota != Quota::Unknown);
     match known.map(Quota::bytes).all_equal_value() {
@@ -84,7 +84,7 @@ pub fn describe_quota(members: &[MemberView]) -> String {
     }
 }
 
-/// The number of filled cells. Any share above 0 fills at least one.
+/// Returns the number of filled cells. Any share above 0 fills at least one.
 #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss)] // between 0 and `columns`
 pub fn cells(share: f64, columns: u16) -> u16 {
     if share <= 0.0 {
@@ -93,14 +93,14 @@ pub fn cells(share: f64, columns: u16) -> u16 {
     ((share * f64::from(columns)).round() as u16).max(1).min(columns)
 }
 
-/// The cell for a position between 0 and 1.
+/// Returns the cell for a position between 0 and 1.
 #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss)] // a share of a terminal's width
 pub fn cell(share: f64, columns: u16) -> u16 {
     let last = columns.saturating_sub(1);
     ((share.clamp(0.0, 1.0) * f64::from(last)).round() as u16).min(last)
 }
 
-/// The texts of a bar: `used` cells in use, up to `allocated` reclaimable, and up to `columns` free.
+/// Returns the texts of a bar: `used` cells in use, up to `allocated` reclaimable, and up to `columns` free.
 pub fn segments(theme: &Theme, glyphs: &Glyphs, [used, allocated, columns]: [u16; 3]) -> [StyledText; 3] {
     let used = used.min(allocated);
     // A selected row can be reversed. A reversed low block looks like a high one, so bars keep their colours.

@@ -16,10 +16,10 @@ use crate::model::units::latency;
 use crate::model::{Bytes, MemberId};
 use crate::poll::history::{ClusterHistory, Sample};
 
-/// Rows of a chart. More rows do not make it clearer.
+/// More rows than these do not make a chart clearer.
 const MAX_CHART_ROWS: u16 = 5;
 
-/// The heading, two rows for the writes and one for fsync.
+/// The heading needs one row, the writes need two, and fsync needs one.
 pub const MIN_HEIGHT: u16 = 4;
 
 /// Draws as many charts as fit. Returns the number of used rows.
@@ -49,7 +49,7 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) -> u16 {
     area.height - rest.height
 }
 
-/// The revision of the cluster over time. All members have the same revisions, some a little later.
+/// Returns the revision of the cluster over time. All members have the same revisions, some a little later.
 pub fn revisions(history: &ClusterHistory, from: Timestamp) -> Vec<(Timestamp, f64)> {
     // A restore lowers the revision, so only the last value of each member counts.
     let mut last = vec![None; history.rings().count()];
@@ -96,7 +96,7 @@ fn revision(sample: &Sample) -> Option<f64> {
     sample.revision.map(|r| r.0 as f64)
 }
 
-/// The slowest member.
+/// Draws the fsync of the slowest member.
 fn fsync(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, axis: &TimeAxis) {
     let mut values: Values = Vec::new();
     for id in state.shown.view.members.iter().filter_map(|m| m.id) {
@@ -123,7 +123,7 @@ fn fsync(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, axis: &TimeAx
     .draw(canvas, area, axis);
 }
 
-/// The db size, and in front of it the size in use, of the responding member with the largest db.
+/// Draws the db size, and in front of it the size in use, of the responding member with the largest db.
 fn db_size(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, axis: &TimeAxis) {
     let largest = state.shown.view.members.iter().max_by_key(|m| (m.state.is_responding(), m.db_size()));
     let Some((member, id)) = largest.and_then(|m| Some((m, m.id?))) else { return };
@@ -152,11 +152,11 @@ pub fn sizes(state: &State, axis: &TimeAxis, member: MemberId, size: fn(&Sample)
     axis.highest(points, state.shown.interval.max(Duration::from_secs(1)) * 3)
 }
 
-/// The top of a chart of sizes, and whether it is the quota: that is so if the largest size is above half of it.
+/// Returns the top of a chart of sizes, and whether it is the quota: that is so if the largest size is above half of it.
 pub fn size_scale(most: f64, quota: Option<Bytes>) -> (Bytes, bool) {
     match quota.filter(|quota| quota.as_f64() < most * 2.0) {
         Some(quota) => (quota, true),
-        // Room at the top: a small db must not look full.
+        // The scale has room at the top, because a small db must not look full.
         None => (Bytes(next_power(most * 1.5)), false),
     }
 }

@@ -14,7 +14,7 @@ use crate::model::coach::{CoachEvent, CoachView, ScenarioState};
 /// From this width on, the coach is a column.
 const WIDE: u16 = 110;
 
-/// The area of the screen and the area of the coach.
+/// Returns the area of the screen and the area of the coach.
 pub fn split(state: &State, canvas: &ThemedBuffer<'_>, body: Rect) -> (Rect, Option<Rect>) {
     let Some(coach) = state.shown.coach.as_deref() else { return (body, None) };
     if body.width >= WIDE {
@@ -28,7 +28,7 @@ pub fn split(state: &State, canvas: &ThemedBuffer<'_>, body: Rect) -> (Rect, Opt
         18..30 => 6,
         _ => 7,
     };
-    // Heading and keys, and the texts that must not be cut.
+    // The heading, the keys and the essential texts must not be cut.
     let needed = 2 + essential_rows(coach, canvas, strip_columns(body));
     let rows = needed.max(usual).min(body.height * 3 / 5);
     let view = Rect { height: body.height - rows, ..body };
@@ -47,12 +47,12 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, body: Rect
     }
 }
 
-/// Empty while the scenario is a secret.
+/// The title of a mystery must not reveal its scenario.
 pub fn title(coach: &CoachView) -> String {
     if coach.scenario == "mystery" { "Coach: a mystery".into() } else { format!("Coach: {}", coach.title) }
 }
 
-/// Such as `step 2 of 4, 2:10, 85 points`.
+/// Returns a text such as `step 2 of 4, 2:10, 85 points`.
 pub fn describe_progress(state: &State, coach: &CoachView) -> String {
     let time = elapsed(coach, state.shown.data_time)
         .map_or_else(String::new, |t| format!(", {}", format_position(t)));
@@ -60,7 +60,7 @@ pub fn describe_progress(state: &State, coach: &CoachView) -> String {
     format!("step {} of {}{time}, {} {points}", coach.step, coach.step_count, coach.score)
 }
 
-/// A line for every state but "running".
+/// Returns a line for every state but "running".
 pub fn describe_state(coach: &CoachView, theme: &Theme, glyphs: &Glyphs) -> Option<StyledText> {
     match &coach.state {
         ScenarioState::Preparing(what) => Some((format!("preparing: {what}"), theme.accent)),
@@ -74,7 +74,7 @@ const fn is_over(coach: &CoachView) -> bool {
     matches!(coach.state, ScenarioState::Solved | ScenarioState::Lost(_))
 }
 
-/// Such as `14:02:11 m2 is the new leader, term 3 (before: m1)`.
+/// Returns a text such as `14:02:11 m2 is the new leader, term 3 (before: m1)`.
 pub fn change(state: &State, change: &CoachEvent) -> String {
     format!("{} {}", state.format_time(change.at, "%H:%M:%S"), change.line)
 }
@@ -82,7 +82,7 @@ pub fn change(state: &State, change: &CoachEvent) -> String {
 /// Texts up to this rank are never cut: the task, what is left to do, and the hint that has just cost points.
 const ESSENTIAL: u8 = 2;
 
-/// Each text with its rank. Lower ranks are more important.
+/// Returns each text with its rank. Lower ranks are more important.
 fn pieces(coach: &CoachView, theme: &Theme, glyphs: &Glyphs) -> Vec<(u8, String, Style)> {
     let mut pieces = Vec::new();
     let mut add = |rank, text: String, style| pieces.push((rank, text, style));
@@ -136,7 +136,7 @@ fn keys(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, coach: &CoachV
     }
 }
 
-/// The texts that fit, each wrapped. The least important ones give way.
+/// Returns the texts that fit, each wrapped. The least important ones give way.
 fn column_blocks(coach: &CoachView, canvas: &ThemedBuffer<'_>, area: Rect) -> Vec<Vec<StyledText>> {
     let mut blocks: Vec<(u8, Vec<StyledText>)> = pieces(coach, canvas.theme, canvas.glyphs)
         .into_iter()
@@ -163,7 +163,7 @@ fn column(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, coach: &Coac
         let inside = format!("{}: what happened inside", state.keymap.first(ActionId::Coach));
         blocks.insert(1.min(blocks.len()), vec![(inside, theme.key)]);
     }
-    // Blank lines only if enough space for the changes remains.
+    // Blank lines are added only if enough space for the changes remains.
     let total = blocks.iter().map(Vec::len).sum::<usize>();
     let has_gaps = total + blocks.len() + MIN_CHANGE_ROWS + 2 <= usize::from(inner.height);
     let mut lines: Vec<StyledText> = Vec::new();
@@ -215,7 +215,7 @@ fn essential_rows(coach: &CoachView, canvas: &ThemedBuffer<'_>, columns: u16) ->
     to_u16(essential.map(|(_, text, _)| wrap(text, columns).len()).sum())
 }
 
-/// Heading, the most important texts, and keys.
+/// Draws heading, the most important texts, and keys.
 fn strip(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, coach: &CoachView) {
     let heading = format!("{}: {}", title(coach), describe_progress(state, coach));
     let inner = canvas.section(area, &heading);

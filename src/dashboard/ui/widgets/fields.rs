@@ -13,9 +13,9 @@ pub struct Field {
 
 pub struct FieldGroup {
     pub title: String,
-    /// At the right end of the heading.
+    /// The note stands at the right end of the heading.
     pub note: String,
-    /// The style of the labels.
+    /// The labels have this style.
     pub style: Style,
     pub fields: Vec<Field>,
 }
@@ -25,7 +25,7 @@ const WIDE: u16 = 118;
 /// With less, there is only one column.
 const NARROW: u16 = 70;
 
-/// The columns of a page. The first two are its main part.
+/// Returns the columns of a page. The first two are its main part.
 pub fn columns(area: Rect) -> Vec<Rect> {
     let side = if area.width < WIDE { 0 } else { area.width / 3 };
     let main = area.width - side;
@@ -43,7 +43,7 @@ pub fn columns(area: Rect) -> Vec<Rect> {
     columns
 }
 
-/// The first two columns together, and the third one.
+/// Returns the first two columns together, and the third one.
 pub fn main_and_side(area: Rect) -> (Rect, Option<Rect>) {
     match columns(area).get(2) {
         Some(side) => (Rect { width: side.x - area.x - 1, ..area }, Some(*side)),
@@ -52,7 +52,6 @@ pub fn main_and_side(area: Rect) -> (Rect, Option<Rect>) {
 }
 
 impl FieldGroup {
-    /// `style` is for the labels.
     pub fn new(title: impl Into<String>, style: Style, fields: Vec<Field>) -> Self {
         Self { title: title.into(), note: String::new(), style, fields }
     }
@@ -61,7 +60,6 @@ impl FieldGroup {
         self.fields.iter().map(|f| width(&f.label)).max().unwrap_or(0) + 3
     }
 
-    /// Includes the heading.
     pub fn height(&self, columns: u16) -> u16 {
         let room = columns.saturating_sub(self.value_column());
         to_u16(1 + self.fields.iter().map(|f| wrap_all(&f.value, room).len()).sum::<usize>())
@@ -90,7 +88,7 @@ impl FieldGroup {
     }
 }
 
-/// Wraps a text, and splits words that are longer than a line. At least one line.
+/// Wraps a text, and splits words that are longer than a line. Returns at least one line.
 pub fn wrap_all(text: &str, columns: u16) -> Vec<String> {
     let mut lines = Vec::new();
     for line in wrap(text, columns) {
@@ -108,7 +106,7 @@ pub fn wrap_all(text: &str, columns: u16) -> Vec<String> {
     if lines.is_empty() { vec![String::new()] } else { lines }
 }
 
-/// The rows that the groups need in the columns of `area`.
+/// Returns the rows that the groups need in the columns of `area`.
 pub fn height(area: Rect, groups: &[FieldGroup]) -> u16 {
     let columns = columns(area);
     let heights = groups.chunks(columns.len()).map(|groups| row_height(&columns, groups));

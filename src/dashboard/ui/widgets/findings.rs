@@ -9,12 +9,11 @@ use crate::dashboard::state::{ActionId, State};
 use crate::dashboard::ui::canvas::{ThemedBuffer, below, row, to_u16, width, wrap};
 use crate::model::{Finding, Severity, VerdictKind};
 
-/// The column after the glyph.
 const INDENT: u16 = 3;
 /// From this width on, all next steps stand in one column beside the findings.
 const WIDE: u16 = 100;
 
-/// The finding that the header explains with its next step: the worst one, if it is more than a note.
+/// Returns the finding that the header explains with its next step: the worst one, if it is more than a note.
 ///
 /// During an operation it is only an outage, and also until the next poll: the operation may have removed the cause.
 pub fn explained_finding(state: &State) -> Option<&Finding> {
@@ -30,7 +29,7 @@ pub const fn needs_reason(verdict: VerdictKind) -> bool {
     matches!(verdict, VerdictKind::Warning | VerdictKind::Degraded)
 }
 
-/// The findings that the header does not explain.
+/// Returns the findings that the header does not explain.
 fn others(state: &State) -> Vec<&Finding> {
     let explained = explained_finding(state);
     state.shown.findings.iter().filter(|f| !explained.is_some_and(|e| std::ptr::eq(e, *f))).collect()
@@ -41,19 +40,19 @@ fn wrapped(state: &State, columns: u16) -> Vec<FindingRows<'_>> {
     others(state).into_iter().map(|f| FindingRows::new(state, f, columns, beside)).collect()
 }
 
-/// The rows of the heading and of all findings with their next steps. It is 0 without findings.
+/// Returns the rows of the heading and of all findings with their next steps. It is 0 without findings.
 pub fn preferred_height(state: &State, columns: u16) -> u16 {
     let rows: usize = wrapped(state, columns).iter().map(FindingRows::preferred_height).sum();
     to_u16(if rows == 0 { 0 } else { rows + 1 })
 }
 
-/// The rows that matter more than the charts: the heading, and all findings except notes.
+/// Returns the rows that matter more than the charts: the heading, and all findings except notes.
 pub fn min_height(state: &State, columns: u16) -> u16 {
     let problems = wrapped(state, columns).into_iter().filter(|rows| rows.finding.severity > Severity::Note);
     to_u16(1 + problems.map(|rows| rows.preferred_height()).sum::<usize>())
 }
 
-/// With the key, if the action is possible now. Such as `press s: save a snapshot`.
+/// Returns the next step, with its key if the action is possible now: `press s: save a snapshot`.
 pub fn next_step(state: &State, finding: &Finding) -> String {
     let action = ACTIONS.iter().find(|a| Some(a.name) == finding.action);
     let possible = action.filter(|a| a.disabled_reason(state).is_none());
@@ -63,18 +62,17 @@ pub fn next_step(state: &State, finding: &Finding) -> String {
     }
 }
 
-/// The width of the next steps: as much as the longest one needs, up to half.
+/// Returns the width of the next steps: as much as the longest one needs, up to half.
 fn beside_columns(state: &State, columns: u16) -> u16 {
     let longest = others(state).iter().map(|f| width(&next_step(state, f))).max().unwrap_or(0);
     (longest + 1).clamp(columns / 4, columns / 2)
 }
 
-/// A finding and its next step, both wrapped.
 struct FindingRows<'a> {
     finding: &'a Finding,
     lines: Vec<String>,
     next: Vec<String>,
-    /// The next step stands beside the finding. `None`: below it.
+    /// The next step starts in this column beside the finding. With `None`, it stands below the finding.
     next_column: Option<u16>,
 }
 

@@ -14,7 +14,7 @@ use crate::model::MemberView;
 use crate::ops::operation::Operation;
 
 pub const HEIGHT: u16 = 2;
-/// With the key for help. More keys would hide the important ones.
+/// The count includes the key for help. More keys would hide the important ones.
 const MAX_KEYS: usize = 8;
 /// This many keys of a screen fit into 80 columns beside the next step of a finding.
 const MAIN_KEYS: usize = 4;
@@ -69,7 +69,7 @@ fn filter(state: &State, canvas: &mut ThemedBuffer<'_>, line: Rect, has_message:
     canvas.text(line, x, &format!("   {matching} of {all} rows   {keys}"), theme.muted)
 }
 
-/// The keys that help now, the most important first: stop the operation, the next step of the worst finding, the keys
+/// Returns the keys that help now, the most important first: stop the operation, the next step of the worst finding, the keys
 /// of a replay, and those of the screen. Keys that do nothing now are only in the help.
 fn helpful_actions(state: &State) -> Vec<&'static Action> {
     let finding = findings::explained_finding(state);
@@ -95,7 +95,7 @@ fn helpful_actions(state: &State) -> Vec<&'static Action> {
     actions
 }
 
-/// On every screen, after its own keys.
+/// Every screen offers these actions after its own.
 const COMMON_KEYS: &[ActionId] = &[ActionId::Explain, ActionId::Back10s, ActionId::Palette, ActionId::Filter];
 
 fn keys(state: &State, canvas: &mut ThemedBuffer<'_>, line: Rect) {
@@ -116,7 +116,7 @@ fn keys(state: &State, canvas: &mut ThemedBuffer<'_>, line: Rect) {
     }
 }
 
-/// The helpful actions, each with its key and its text.
+/// Returns the helpful actions, each with its key and its text.
 fn labels(state: &State, columns: u16) -> Vec<(ActionId, String, String)> {
     let label = |action: &Action| {
         let word = if action.id == ActionId::PlayPause && state.is_paused() {
@@ -144,7 +144,7 @@ fn label_width(key: &str, word: &str) -> u16 {
     width(key) + width(word) + 3
 }
 
-/// The screens with their keys.
+/// Draws the screens with their keys.
 fn tabs(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     let theme = canvas.theme;
     canvas.shade(area, theme.band);
@@ -157,7 +157,7 @@ fn tabs(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     let needed =
         |titles: &[(Screen, String)], gap: u16| titles.iter().map(|(_, t)| width(t) + gap).sum::<u16>() + 1;
     let long = titles(|s| s.title);
-    // Spaces between the titles only if they fit.
+    // The titles have spaces between them only if those fit.
     let gap = if needed(&long, 1) <= area.width { " " } else { "" };
     let titles = if needed(&long, 0) <= area.width { long } else { titles(|s| s.short) };
     let mut x = u16::from(needed(&titles, 0) <= area.width);

@@ -17,7 +17,6 @@ use crate::ops::operation::Operation;
 
 /// A cause or a next step gets up to two rows.
 const MAX_LINES: usize = 2;
-/// The column of the cause and of the next step.
 const INDENT: u16 = 3;
 const NEXT: &str = "next  ";
 /// An endpoint that is cut to fewer columns says nothing.
@@ -28,18 +27,11 @@ pub fn height(state: &State, columns: u16) -> u16 {
     2 + operation::header_height(state, columns) + to_u16(lines(state, columns).len())
 }
 
-/// A row below the verdict.
 enum HeaderLine {
     Cause(String),
     NextStep(String),
-    /// The values of the whole cluster.
     Facts,
-    /// The operation of another process, and its step.
-    OtherOperation {
-        text: String,
-        is_first: bool,
-    },
-    /// The user and the process that run that operation.
+    OtherOperation { text: String, is_first: bool },
     OtherProcess(String),
 }
 
@@ -59,7 +51,7 @@ fn lines(state: &State, columns: u16) -> Vec<HeaderLine> {
     lines
 }
 
-/// The cause and the next step, or the values of a healthy cluster.
+/// Returns the cause and the next step, or the values of a healthy cluster.
 fn verdict_lines(state: &State, columns: u16) -> Vec<HeaderLine> {
     let room = columns.saturating_sub(INDENT + 1);
     let cause = |text: &str| wrap_to(text, room, MAX_LINES).into_iter().map(HeaderLine::Cause);
@@ -99,7 +91,7 @@ pub fn right_end(state: &State, canvas: &mut ThemedBuffer<'_>, first: Rect) -> R
     room
 }
 
-/// Such as ` 14:00:03, 2 min ago `.
+/// Returns a text such as ` 14:00:03, 2 min ago `.
 fn earlier_time(state: &State, live: &Observation) -> String {
     if state.replay.is_some() {
         let (shown, now) =
@@ -125,7 +117,7 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     let x = canvas.text(room, x, &name, theme.strong);
     let verdict = format!(" {} {} ", canvas.glyphs.verdict(v.kind), v.headline);
     let x = canvas.text(room, x + 2, &verdict, theme.verdict_badge(v.kind));
-    // The first text that fits.
+    // The first text that fits is shown.
     let notes = verdict_notes(state);
     if let Some(note) = notes.iter().find(|note| x + 2 + width(note) <= room.width) {
         canvas.text(room, x + 2, note, theme.text);
@@ -171,7 +163,7 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     }
 }
 
-/// Whether an operation has taken the place of the finding that explains the verdict.
+/// Returns whether an operation has taken the place of the finding that explains the verdict.
 fn is_reason_hidden(state: &State) -> bool {
     let lists_findings = state.screen == Screen::Overview && operation::of_overview(state).is_none();
     state.shown.operations.on_screen(state.screen).is_some()
@@ -180,7 +172,7 @@ fn is_reason_hidden(state: &State) -> bool {
         && !lists_findings
 }
 
-/// What the verdict means for clients, or the number of healthy members. The longest text comes first.
+/// Returns what the verdict means for clients, or the number of healthy members. The longest text comes first.
 fn verdict_notes(state: &State) -> Vec<String> {
     let (view, listed) = (&state.shown.view, state.shown.view.member_count());
     if state.shown.verdict.kind == VerdictKind::ReadOnly {
@@ -209,12 +201,12 @@ fn verdict_notes(state: &State) -> Vec<String> {
     ]
 }
 
-/// The values of a healthy cluster, the most important first. Values without space are left out.
+/// Draws the values of a healthy cluster, the most important first. Values without space are left out.
 fn facts(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     let theme = canvas.theme;
     let view = &state.shown.view;
     let mut facts: Vec<String> = Vec::new();
-    // First, because all values are as old as the last poll.
+    // The age comes first, because all values are as old as the last poll.
     if let Some(polled) = poll_age(state) {
         facts.push(polled);
     }
@@ -246,7 +238,7 @@ fn facts(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     }
 }
 
-/// Such as `last snapshot 6 h ago, verified`. `None` if unknown.
+/// Returns a text such as `last snapshot 6 h ago, verified`. The result is `None` if unknown.
 fn last_snapshot(state: &State) -> Option<String> {
     let (cluster, Some(Ok(_))) = (state.shown.view.cluster_id?, &state.shown.snapshots.listing) else {
         return None;
@@ -254,12 +246,12 @@ fn last_snapshot(state: &State) -> Option<String> {
     let Some(newest) = state.shown.snapshots.newest(cluster) else { return Some("no snapshot here".into()) };
     let old = state.shown.time_since(newest.taken_at);
     let word = if state.shown.snapshots.is_verified(newest) { "verified" } else { "not verified" };
-    // No seconds, because this row is always visible.
+    // The age has no seconds, because this row is always visible.
     let when = if old < Duration::from_secs(60) { "just now".into() } else { format!("{} ago", age(old)) };
     Some(format!("snapshot {when}, {word}"))
 }
 
-/// Such as `polled 15 s ago, every 1 min`. `None` with an interval of a second.
+/// Returns a text such as `polled 15 s ago, every 1 min`. The result is `None` with an interval of a second.
 fn poll_age(state: &State) -> Option<String> {
     let age_of_view = state.shown.time_since(state.shown.view.at);
     let every = (state.shown.interval != Duration::from_secs(1))

@@ -7,7 +7,7 @@ use crate::dashboard::ui::canvas::{ThemedBuffer, below, to_u16};
 use crate::dashboard::ui::theme::Theme;
 use crate::model::MemberView;
 
-/// Empty for a member on another host.
+/// The panel is empty for a member on another host.
 #[derive(Default)]
 pub struct HostPanel {
     groups: Vec<FieldGroup>,
@@ -40,7 +40,6 @@ impl HostPanel {
         }
     }
 
-    /// Includes an empty row below.
     pub fn values_height(&self, area: Rect) -> u16 {
         if self.groups.is_empty() { 0 } else { fields::height(area, &self.groups) + 1 }
     }
@@ -49,7 +48,6 @@ impl HostPanel {
         fields::draw(canvas, area, &self.groups);
     }
 
-    /// Includes an empty row above.
     pub fn log_height(&self) -> u16 {
         if self.log.is_empty() { 0 } else { to_u16(self.log.len() + 2) }
     }

@@ -13,7 +13,6 @@ use crate::snapshot::{KeyStats, PageMapSlot, PrefixStats, SnapshotContents};
 
 pub type ContentsLine = Vec<StyledText>;
 
-/// The width of labels and of prefix names.
 const LABEL: u16 = 15;
 const NAME: u16 = 30;
 /// `etcdtop snapshot inspect -o json` prints all prefixes.
@@ -33,7 +32,7 @@ pub fn lines(canvas: &ThemedBuffer<'_>, columns: u16, i: &SnapshotContents) -> V
     lines
 }
 
-/// A title with a note on a tinted row.
+/// Returns a title with a note on a tinted row.
 fn heading(canvas: &ThemedBuffer<'_>, columns: u16, title: &str, note: &str) -> ContentsLine {
     let theme = canvas.theme;
     let note = canvas.glyphs.pad(note, columns.saturating_sub(width(title)), false);
@@ -57,7 +56,7 @@ fn facts(canvas: &ThemedBuffer<'_>, i: &SnapshotContents) -> Vec<ContentsLine> {
     ]
 }
 
-/// The size now, and after a defragmentation.
+/// Describes the size now, and after a defragmentation.
 fn sizes(canvas: &ThemedBuffer<'_>, columns: u16, i: &SnapshotContents) -> Vec<ContentsLine> {
     let (theme, glyphs) = (canvas.theme, canvas.glyphs);
     let room = columns.saturating_sub(LABEL + 34).clamp(8, 60);
@@ -77,7 +76,7 @@ fn sizes(canvas: &ThemedBuffer<'_>, columns: u16, i: &SnapshotContents) -> Vec<C
     ]
 }
 
-/// The pages of the file, from start to end.
+/// Returns a map of the pages of the file, from start to end.
 fn map(canvas: &ThemedBuffer<'_>, columns: u16, i: &SnapshotContents) -> Vec<ContentsLine> {
     let (theme, glyphs) = (canvas.theme, canvas.glyphs);
     let in_a_row = usize::from(columns.max(1));

@@ -17,7 +17,7 @@ use crate::model::units::latency;
 use crate::model::{MemberId, MemberView};
 use crate::poll::scrapes::{LatencyPoint, MIXIN_WINDOW};
 
-/// The usual scrape interval.
+/// This is the usual scrape interval.
 const STEP: Duration = Duration::from_secs(5);
 /// etcd measures round trips twice a minute, and the next scrape contains them. Until the next one, the value stays.
 const RTT_MAX_AGE: Duration = Duration::from_secs(40);
@@ -26,14 +26,14 @@ const RTT_MAX_AGE: Duration = Duration::from_secs(40);
 pub enum LatencyKind {
     Fsync,
     Commit,
-    /// Between two members, as etcd measures it.
+    /// etcd measures this between two members.
     RoundTrip(MemberId),
-    /// From this host.
+    /// etcdtop measures this from this host.
     Ping,
 }
 
 impl LatencyKind {
-    /// Above these, a latency is a note, a warning, and critical.
+    /// Above these values, a latency is a note, a warning, and critical.
     pub const fn thresholds(self) -> [Duration; 3] {
         let of_rule = match self {
             Self::Fsync => thresholds::FSYNC,
@@ -54,7 +54,7 @@ impl LatencyKind {
         }
     }
 
-    /// Within `span`. Round trips use the window of the mixin. `None` for pings: `/metrics` do not contain them.
+    /// Summarises the latency within `span`. Round trips use the window of the mixin. Pings give `None`, because `/metrics` lack them.
     pub fn spread(self, state: &State, m: &MemberView, span: Duration) -> Option<LatencySummary> {
         let id = m.id?;
         match self {
@@ -65,7 +65,7 @@ impl LatencyKind {
         }
     }
 
-    /// The p99 of the last minute, or the last ping. `None` if the member does not respond.
+    /// Returns the p99 of the last minute, or the last ping. Returns `None` if the member does not respond.
     pub fn current(self, state: &State, m: &MemberView) -> Option<Duration> {
         let value = match self {
             Self::Ping => state.shown.ping(m),
@@ -83,7 +83,7 @@ impl LatencyKind {
         }
     }
 
-    /// The slowest value of each half cell, in seconds.
+    /// Returns the slowest value of each half cell, in seconds.
     pub fn values(self, state: &State, id: MemberId, axis: &TimeAxis) -> Values {
         if self == Self::Ping {
             let points = axis.samples(id).filter_map(|s| Some((s.at, s.latency?.as_secs_f64())));
@@ -97,16 +97,16 @@ impl LatencyKind {
         axis.highest(points, valid_for.max(scrapes.interval()) + state.shown.interval * 2)
     }
 
-    /// Between 0 and 1: from a tenth of the good value to the warning, on a logarithmic scale.
+    /// Returns a height between 0 and 1, on a logarithmic scale from a tenth of the good value to the warning.
     pub fn height(self, p99: Duration) -> f64 {
         let [lowest, warning] = self.scale();
         (p99.as_secs_f64().max(lowest) / lowest).ln() / (warning / lowest).ln()
     }
 
-    /// The latency at this height.
+    /// Returns the latency at this height.
     pub fn at_height(self, height: f64) -> Duration {
         let [lowest, warning] = self.scale();
-        // A little less, so that the warning itself is not yet above the warning.
+        // The result is a little lower, so that it does not count as above the warning.
         Duration::from_secs_f64(lowest * (warning / lowest).powf(height.clamp(0.0, 1.0)) * 0.999)
     }
 
@@ -116,7 +116,7 @@ impl LatencyKind {
     }
 }
 
-/// The visible peer with the slowest round trip.
+/// Returns the visible peer with the slowest round trip.
 pub fn slowest_peer(state: &State, m: &MemberView) -> Option<LatencyKind> {
     let peers = state.shown.view.members.iter().filter_map(|peer| peer.id.filter(|id| Some(*id) != m.id));
     let measured = peers
@@ -125,7 +125,6 @@ pub fn slowest_peer(state: &State, m: &MemberView) -> Option<LatencyKind> {
     measured.max_by_key(|(_, spread)| spread.p99).map(|(kind, _)| kind)
 }
 
-/// A chart of one latency of one member.
 pub struct LatencyChart<'a> {
     name: String,
     member: &'a MemberView,
@@ -189,7 +188,6 @@ pub fn enlarge(charts: &mut [LatencyChart<'_>], mut spare: u16, max: impl Fn(Lat
     }
 }
 
-/// Includes the heading.
 pub fn height(charts: &[LatencyChart<'_>]) -> u16 {
     to_u16(1 + charts.iter().map(|c| usize::from(c.height)).sum::<usize>())
 }

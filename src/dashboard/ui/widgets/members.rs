@@ -16,7 +16,6 @@ use crate::ops::conditions::MAX_LAG;
 
 pub type MemberRow<'a> = TableRow<'a, MemberView>;
 
-/// The first column of every table of members.
 pub const NAME: Column<MemberView> =
     sortable(SortColumn::Name, Column::fitted("MEMBER", name_width, 0, name));
 
@@ -49,7 +48,6 @@ const COLUMNS: &[Column<MemberView>] = &[
     LAG,
     sortable(SortColumn::Fsync, Column::right("FSYNC", 7, 5, |r| r.latency(Some(LatencyKind::Fsync)))),
     Column::right("COMMIT", 7, 8, |r| r.latency(Some(LatencyKind::Commit))),
-    // To the slowest peer.
     Column::right("RTT", 7, 9, |r| r.latency(latency_chart::slowest_peer(r.state, r.row))),
     Column::left("ETCD", 7, 6, |r| r.value(r.status().map(|s| &s.version))),
     Column::fitted("ENDPOINT", endpoint_width, 10, |r| (r.value(r.row.endpoint.as_ref()).0, r.theme.muted)),
@@ -57,7 +55,7 @@ const COLUMNS: &[Column<MemberView>] = &[
     Column::right("REVISION", 14, 12, |r| r.value(r.status().map(|s| format_revision(s.revision)))),
 ];
 
-/// The heading and a row for each member.
+/// Returns the heading and a row for each member.
 pub fn preferred_height(state: &State) -> u16 {
     to_u16(1 + state.members().rows.len().max(1))
 }
@@ -116,7 +114,7 @@ impl MemberRow<'_> {
         self.row.status.as_ref()
     }
 
-    /// Of the last minute (round trips: five minutes), with the colour of its threshold.
+    /// Shows the p99 of the last minute (five minutes for round trips), in the colour of its threshold.
     fn latency(&self, kind: Option<LatencyKind>) -> StyledText {
         let p99 = kind.and_then(|kind| Some((kind, kind.spread(self.state, self.row, LATENCY_WINDOW)?.p99)));
         let (text, style) = self.value(p99.map(|(_, p99)| latency(p99)));

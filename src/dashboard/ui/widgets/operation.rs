@@ -20,7 +20,7 @@ pub use header::{draw as draw_header, height as header_height, without_cluster};
 /// The log keeps a heading and its newest lines.
 const MIN_LOG: u16 = 4;
 
-/// The operation that replaces the charts of the Overview, because members stop responding or because it has several steps.
+/// Returns the operation that replaces the charts of the Overview, because members stop responding or because it has several steps.
 pub fn of_overview(state: &State) -> Option<&Operation> {
     state.shown.operations.on_screen(state.screen).filter(|operation| {
         operation.steps.len() > 1
@@ -30,13 +30,13 @@ pub fn of_overview(state: &State) -> Option<&Operation> {
     })
 }
 
-/// The rows for the steps, their condition and instructions, and the smallest log.
+/// Returns the rows for the steps, their condition and instructions, and the smallest log.
 pub fn preferred_height(state: &State, columns: u16, operation: &Operation) -> u16 {
     let instructions = instructions::paragraphs(state, columns.saturating_sub(2)).concat();
     to_u16(operation.steps.len() + instructions.len() + 2).saturating_add(MIN_LOG)
 }
 
-/// Steps, chart and log, as they fit.
+/// Draws steps, chart and log, as they fit.
 pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, operation: &Operation) {
     let progress = OperationProgress::new(&state.shown, operation);
     let instruction_rows = instructions::paragraphs(state, area.width.saturating_sub(2)).concat().len();
@@ -56,7 +56,7 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, operation:
     }
 }
 
-/// The table of steps and what the next one waits for. Returns the area below.
+/// Draws the table of steps and what the next one waits for. Returns the area below.
 fn draw_steps(
     state: &State,
     canvas: &mut ThemedBuffer<'_>,
@@ -73,7 +73,7 @@ fn draw_steps(
     instructions::draw(state, canvas, below(rest, used + gap))
 }
 
-/// For screen 5: steps and log. Returns the area below.
+/// Draws steps and log for the Operations screen. Returns the area below.
 pub fn draw_with_log(
     state: &State,
     canvas: &mut ThemedBuffer<'_>,
@@ -90,7 +90,7 @@ pub fn draw_with_log(
     below(rest, height + 1)
 }
 
-/// What a step does to this member now, such as `defragment m2: 1.9 s`.
+/// Returns what a step does to this member now, such as `defragment m2: 1.9 s`.
 pub fn note(state: &State, m: &MemberView) -> Option<String> {
     let operation = state.shown.operations.running()?;
     let (step, started_at) =

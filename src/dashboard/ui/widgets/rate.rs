@@ -3,19 +3,19 @@
 use crate::dashboard::state::State;
 use crate::model::units::thousands;
 
-/// Such as ` +12/s`, the average of a minute. It would be wrong for a cluster that accepts no writes.
+/// Returns a text such as ` +12/s`, the average of a minute. It would be wrong for a cluster that accepts no writes.
 pub fn revision_rate(state: &State) -> String {
     let rate =
         state.shown.history.revision_rate().filter(|r| *r >= 0.5 && state.shown.verdict.kind.is_writable());
     rate.map_or_else(String::new, |r| format!(" +{}/s", rounded(r)))
 }
 
-/// Such as `31`. A rate below 0.5 is `0`.
+/// Returns a text such as `31`. A rate below 0.5 is `0`.
 pub fn per_second(rate: f64) -> String {
     if rate < 0.5 { "0".into() } else { rounded(rate) }
 }
 
-/// Two significant digits, so that a steady rate does not change. At least `1`.
+/// Rounds to two significant digits, so that a steady rate does not change. The result is at least `1`.
 #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss)] // rates are small and not negative
 pub fn rounded(rate: f64) -> String {
     if rate < 10.0 {

@@ -10,7 +10,6 @@ use crate::model::{Bytes, ClusterView, Revision};
 use crate::ops::Plan;
 use crate::ops::plan::{CheckResult, StepAction};
 
-/// The column of the expected result.
 const RESULT_COLUMN: u16 = 46;
 /// A longer list of members would reach that column.
 const MAX_NAMES_WIDTH: u16 = 28;
@@ -25,7 +24,7 @@ fn shown_plan(state: &State) -> Option<&Plan> {
         .filter(|_| state.shown.operations.running().is_none())
 }
 
-/// The rows of the heading, the steps and the hint below them. It is 0 without a plan.
+/// Returns the rows of the heading, the steps and the hint below them. It is 0 without a plan.
 pub fn min_height(state: &State) -> u16 {
     shown_plan(state).map_or(0, |plan| to_u16(steps(&state.shown.view, plan).len() + 2))
 }
@@ -66,7 +65,7 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) -> u16 {
     height.min(area.height) + draw_checks(canvas, below(area, height), plan)
 }
 
-/// Checks that block the plan, and warnings, as far as they fit completely.
+/// Draws checks that block the plan, and warnings, as far as they fit completely.
 fn draw_checks(canvas: &mut ThemedBuffer<'_>, area: Rect, plan: &Plan) -> u16 {
     let (theme, glyphs) = (canvas.theme, canvas.glyphs);
     let mut used = 0;
@@ -89,7 +88,7 @@ fn draw_checks(canvas: &mut ThemedBuffer<'_>, area: Rect, plan: &Plan) -> u16 {
     used
 }
 
-/// What is done, and the expected result. The defragmentations are one row. The numbers are those of the dialog.
+/// Returns what is done, and the expected result. The defragmentations are one row. The numbers are those of the dialog.
 fn steps(view: &ClusterView, plan: &Plan) -> Vec<(String, String)> {
     let mut rows: Vec<(String, String)> = Vec::new();
     let mut compaction = None;
@@ -150,7 +149,7 @@ fn steps(view: &ClusterView, plan: &Plan) -> Vec<(String, String)> {
     rows
 }
 
-/// Such as `removes 218 of 1,218 revisions`. Empty if the compact revision is unknown.
+/// Returns a text such as `removes 218 of 1,218 revisions`. The result is empty if the compact revision is unknown.
 fn removed(view: &ClusterView, to: Revision) -> String {
     let Some((current, compacted)) = view.revision.zip(view.compact_revision) else { return String::new() };
     let count =

@@ -12,7 +12,7 @@ use crate::dashboard::ui::canvas::{ThemedBuffer, width};
 use crate::model::Severity;
 use crate::model::units::age;
 
-/// 0 without a replay.
+/// Returns 0 without a replay.
 pub fn height(state: &State) -> u16 {
     u16::from(state.replay.is_some())
 }
@@ -69,7 +69,7 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     }
 }
 
-/// How much is loaded, a gap in the data, or the next event.
+/// Returns how much is loaded, a gap in the data, or the next event.
 fn describe_position(replay: &Replay, columns: u16) -> String {
     if let Some(to) = replay.seeking.filter(|to| *to > replay.read) {
         return format!("loading: {} of {}", format_position(replay.read), format_position(to));
@@ -85,13 +85,13 @@ fn describe_position(replay: &Replay, columns: u16) -> String {
     }
 }
 
-/// Such as `4:07` or `1:04:07`.
+/// Returns a text such as `4:07` or `1:04:07`.
 pub fn format_position(d: Duration) -> String {
     let (hours, minutes, seconds) = (d.as_secs() / 3_600, d.as_secs() / 60 % 60, d.as_secs() % 60);
     if hours > 0 { format!("{hours}:{minutes:02}:{seconds:02}") } else { format!("{minutes}:{seconds:02}") }
 }
 
-/// The played part, the worst event of each column, and the position.
+/// Draws the played part, the worst event of each column, and the position.
 fn draw_time_bar(replay: &Replay, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     let theme = canvas.theme;
     let length = replay.length.as_secs_f64().max(1e-3);

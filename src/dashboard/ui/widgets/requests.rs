@@ -12,15 +12,14 @@ use crate::model::MemberView;
 use crate::model::units::latency;
 use crate::poll::scrapes::MIXIN_WINDOW;
 
-/// The busiest methods.
 const MAX_METHODS: usize = 8;
-/// As in the etcd mixin.
+/// This threshold is that of the etcd mixin.
 const SLOW: Duration = Duration::from_millis(150);
 
 pub struct RequestStats {
     name: String,
     per_second: f64,
-    /// Only with `--metrics=extensive`.
+    /// etcd reports this only with `--metrics=extensive`.
     p99: Option<Duration>,
 }
 
@@ -38,7 +37,7 @@ const COLUMNS: &[Column<RequestStats>] = &[
     }),
 ];
 
-/// The methods with calls in the last five minutes, the busiest first.
+/// Returns the methods with calls in the last five minutes, the busiest first.
 ///
 /// etcd counts a stream when it ends, and its duration says nothing. So streams are left out.
 pub fn of_member(state: &State, m: &MemberView) -> Vec<RequestStats> {

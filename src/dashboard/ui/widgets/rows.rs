@@ -6,18 +6,18 @@ use crate::dashboard::ui::canvas::width;
 use crate::dashboard::ui::theme::Glyphs;
 use crate::model::MemberView;
 
-/// Such as `j k scroll`, with the current key bindings.
+/// Returns a text such as `j k scroll`, with the current key bindings.
 pub fn scroll_keys(state: &State) -> String {
     format!("{} {} scroll", state.keymap.first(ActionId::Down), state.keymap.first(ActionId::Up))
 }
 
-/// The key of an action. `None` if the action is not possible now.
+/// Returns the key of an action. The result is `None` if the action is not possible now.
 pub fn possible_key(state: &State, id: ActionId) -> Option<String> {
     let is_possible = action(id).is_some_and(|a| a.disabled_reason(state).is_none());
     is_possible.then(|| state.keymap.first(id)).filter(|key| !key.is_empty())
 }
 
-/// The common end of all names from a dot on, such as a domain.
+/// Returns the common end of all names from a dot on, such as a domain.
 fn common_domain(members: &[MemberView]) -> String {
     let mut labels = members.iter().filter(|m| !m.name.is_empty()).map(MemberView::label);
     let Some(first) = labels.next() else { return String::new() };

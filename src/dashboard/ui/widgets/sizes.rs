@@ -27,13 +27,11 @@ pub const RECLAIMABLE: Column<MemberView> = sortable(
     SortColumn::Reclaimable,
     Column::right("RECLAIMABLE", 11, 4, |r| r.value(r.status().and_then(MemberStatus::reclaimable))),
 );
-/// The bar and the share of the quota.
 pub const BAR: Column<MemberView> = sortable(
     SortColumn::Quota,
     Column::drawn("", [15, 120], 2, draw_bar).with_title(bar_title).align_right(),
 );
 
-/// The columns of a share, such as ` 112%`.
 const SHARE_WIDTH: u16 = 5;
 
 pub fn size_width(state: &State) -> u16 {

@@ -22,12 +22,11 @@ pub struct SpaceEvent {
     text: String,
 }
 
-/// A compaction or defragmentation with the members that did it.
 struct SpaceChange {
     at: Timestamp,
     change: PageChange,
     is_reported: bool,
-    /// The freed bytes by member. A long compaction frees them over several polls.
+    /// The bytes are summed by member. A long compaction frees them over several polls.
     freed: BTreeMap<String, u64>,
 }
 
@@ -81,7 +80,6 @@ impl SpaceChange {
     }
 }
 
-/// From the journal, also of earlier sessions.
 fn operations(state: &State) -> impl Iterator<Item = SpaceEvent> {
     let frees_space = |request: &PlanRequest| {
         matches!(

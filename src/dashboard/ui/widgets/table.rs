@@ -13,7 +13,6 @@ use crate::dashboard::ui::canvas::{StyledText, ThemedBuffer, below, columns_of, 
 use crate::dashboard::ui::theme::{Glyphs, Theme};
 use crate::model::units::percent;
 
-/// The selection mark.
 const LEAD: u16 = 1;
 /// With one space between two columns, their titles would read as one.
 const GAP: u16 = 2;
@@ -54,7 +53,7 @@ impl<R> TableRow<'_, R> {
 
 enum Content<R> {
     Text(fn(&TableRow<'_, R>) -> StyledText),
-    /// A bar or a chart. It gets the remaining space, up to a maximum.
+    /// The cell is a bar or a chart. It gets the remaining space, up to a maximum.
     Drawn(fn(&TableRow<'_, R>, &mut ThemedBuffer<'_>, Rect), u16),
 }
 
@@ -100,7 +99,7 @@ impl<R> Column<R> {
         Self { is_right: true, ..Self::left(title, width, rank, cell) }
     }
 
-    /// A column on the left with the width that its contents need.
+    /// Creates a column on the left with the width that its contents need.
     pub const fn fitted(
         title: &'static str,
         measure: fn(&State) -> u16,
@@ -150,14 +149,12 @@ pub struct Table<'a, R: 'static> {
     /// Replaces the title of the first column. The numbers of the visible rows then follow it, and cover no other title.
     pub title: Option<&'a str>,
     pub list: ShownRows<'a, R>,
-    /// The text of a table without rows.
     pub if_empty: &'a str,
     pub is_old: fn(&State, &R) -> bool,
     pub key: fn(&R) -> Option<RowKey>,
 }
 
 impl<'a, R> Table<'a, R> {
-    /// A table without a filter and without a selection.
     pub fn new(columns: &'static [Column<R>], rows: &'a [R], if_empty: &'a str) -> Self {
         let list =
             ShownRows { rows: rows.iter().collect(), position: 0, has_selection: false, total: rows.len() };
@@ -278,7 +275,7 @@ fn draw_row<R>(
     }
 }
 
-/// The rows that fit into `height`. They include the selected one, and move as little as possible since the last frame.
+/// Returns the rows that fit into `height`. They include the selected one, and move as little as possible since the last frame.
 pub fn visible_rows<R>(
     state: &State,
     canvas: &mut ThemedBuffer<'_>,
@@ -292,7 +289,7 @@ pub fn visible_rows<R>(
     first..(first + height).min(count)
 }
 
-/// Such as `2 to 5 of 9`. Empty if all rows are visible.
+/// Returns a text such as `2 to 5 of 9`. The result is empty if all rows are visible.
 pub fn visible_note<R>(visible: &Range<usize>, list: &ShownRows<'_, R>) -> String {
     let (matching, all) = (list.rows.len(), list.total);
     if visible.len() < matching {

@@ -21,19 +21,19 @@ const SCRAPE_MS: u64 = 5_000;
 /// Members report the same revision at slightly different times, so a rate over a shorter time would be wrong.
 const MIN_RATE_SECONDS: f64 = 0.5;
 
-/// The value of each half cell, oldest first. `None` is unknown.
+/// Each half cell has a value, oldest first. An unknown value is `None`.
 pub type Values = Vec<Option<f64>>;
 
 #[derive(Clone, Copy, Debug)]
 pub struct TimeAxis<'a> {
     pub history: &'a ClusterHistory,
-    /// The time on screen, if the chart also shows later times.
+    /// The cursor marks the time on screen, if the chart also shows later times.
     cursor: Option<Timestamp>,
-    /// The end of the last cell. It moves by whole cells, so that few cells are redrawn.
+    /// The last cell ends at this time. It moves by whole cells, so that few cells are redrawn.
     end: Timestamp,
     cell: Duration,
     columns: u16,
-    /// Columns for names on the left, and for values on the right.
+    /// The names on the left and the values on the right get this many columns.
     margins: [u16; 2],
 }
 
@@ -42,7 +42,7 @@ const fn margins(columns: u16) -> [u16; 2] {
 }
 
 impl<'a> TimeAxis<'a> {
-    /// For charts of this width, with the names and values beside them.
+    /// Creates an axis for charts of this width, with the names and values beside them.
     pub fn new(state: &'a State, columns: u16) -> Self {
         Self::with_margins(state, columns, margins(columns))
     }
@@ -89,7 +89,7 @@ impl<'a> TimeAxis<'a> {
         }
     }
 
-    /// From the start of an operation on. It does not move.
+    /// Creates an axis that starts with an operation and does not move.
     pub fn of_operation(state: &'a State, start: Timestamp, span: Duration, columns: u16) -> Self {
         let margins = margins(columns);
         let columns = columns.saturating_sub(margins[0] + margins[1]).max(1);
@@ -104,20 +104,20 @@ impl<'a> TimeAxis<'a> {
         }
     }
 
-    /// The column of a time after the start of the axis, from the left end of the chart.
+    /// Returns the column of a time after the start of the axis, from the left end of the chart.
     #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss)] // limited to the columns
     pub fn column_at(&self, since_start: Duration) -> u16 {
         let cells = since_start.as_secs_f64() / self.cell.as_secs_f64().max(f64::EPSILON);
         self.margins[0] + (cells.round().min(f64::from(self.columns)) as u16)
     }
 
-    /// One sample per minute, and one per second for the last 15 minutes.
+    /// Returns one sample per minute, and one per second for the last 15 minutes.
     pub fn samples(&self, member: MemberId) -> impl Iterator<Item = &'a Sample> + use<'a> {
         let from = self.time_at(0);
         self.history.ring(member).into_iter().flat_map(move |ring| ring.since(from))
     }
 
-    /// The word for the values of the time on screen.
+    /// Returns the word for the values of the time on screen.
     pub const fn now_label(&self) -> &'static str {
         if self.cursor.is_some() { "then" } else { "now" }
     }
@@ -152,24 +152,23 @@ impl<'a> TimeAxis<'a> {
         self.cell * u32::from(self.columns)
     }
 
-    /// The column of the values beside the charts.
     pub const fn notes_column(&self) -> u16 {
         self.margins[0] + self.columns + 2
     }
 
-    /// The start of a column.
+    /// Returns the start of a column.
     pub fn time_at(&self, column: u16) -> Timestamp {
         self.end.checked_sub(self.cell * u32::from(self.columns.saturating_sub(column))).unwrap_or(self.end)
     }
 
-    /// The half cell of a time, from the left. Negative before the first one.
+    /// Returns the half cell of a time, from the left. The result is negative before the first one.
     fn half_cell(&self, at: Timestamp) -> i64 {
         let half = i64::try_from(self.cell.as_micros()).unwrap_or(i64::MAX) / i64::from(PER_CELL);
         let from_end = (at.as_microsecond() - self.end.as_microsecond()).div_euclid(half.max(1));
         i64::from(self.columns * PER_CELL) + from_end.min(-1)
     }
 
-    /// The highest value of each half cell. A value stays valid until the next one, but not longer than `valid_for`.
+    /// Returns the highest value of each half cell. A value stays valid until the next one, but not longer than `valid_for`.
     pub fn highest(&self, points: impl Iterator<Item = (Timestamp, f64)>, valid_for: Duration) -> Values {
         let mut values: Values = vec![None; usize::from(self.columns * PER_CELL)];
         let mut last = None;
@@ -197,10 +196,10 @@ impl<'a> TimeAxis<'a> {
         values
     }
 
-    /// The increase per second of a counter. Between two points that are further apart, the average fills the gap.
+    /// Returns the increase per second of a counter. Between two points that are further apart, the average fills the gap.
     pub fn rate(&self, points: impl Iterator<Item = (Timestamp, f64)>) -> Values {
         let mut values: Values = vec![None; usize::from(self.columns * PER_CELL)];
-        // The last point of each half cell, so that a rate covers a whole one.
+        // Each half cell keeps its last point, so that a rate covers a whole one.
         let mut ends: Vec<(i64, Timestamp, f64)> = Vec::new();
         for (at, value) in points {
             let here = self.half_cell(at);
@@ -222,18 +221,18 @@ impl<'a> TimeAxis<'a> {
         values
     }
 
-    /// The part of a chart that shows values.
+    /// Returns the part of a chart that shows values.
     pub fn plot(&self, area: Rect) -> Rect {
         let left = self.margins[0].min(area.width);
         Rect { x: area.x + left, width: self.columns.min(area.width - left), ..area }
     }
 
-    /// A heading with times. Such as `LAST 15 MIN      13:52      13:57      14:02`.
+    /// Draws a heading with times, such as `LAST 15 MIN      13:52      13:57      14:02`.
     pub fn draw_heading(&self, state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
         self.draw_titled_heading(state, canvas, area, &format!("LAST {}", self.span_title()));
     }
 
-    /// Such as `15 MIN`.
+    /// Returns a text such as `15 MIN`.
     pub fn span_title(&self) -> String {
         // The last cell may reach a little further than a whole hour.
         let seconds = self.span().as_secs();
@@ -271,12 +270,12 @@ impl<'a> TimeAxis<'a> {
         }
     }
 
-    /// Whether the member had a problem at any time on the axis.
+    /// Returns whether the member had a problem at any time on the axis.
     pub fn has_problem(&self, member: MemberId) -> bool {
         self.history.phases().worst(member, self.time_at(0), self.end) == Some(MemberPhase::Problem)
     }
 
-    /// The name of a member, with a mark if it is the leader.
+    /// Draws the name of a member, with a mark if it is the leader.
     pub fn draw_name(&self, state: &State, canvas: &mut ThemedBuffer<'_>, line: Rect, member: MemberId) {
         let name = state.shown.view.name_of(member);
         let mark = if state.shown.view.leader == Some(member) { canvas.glyphs.leader } else { "" };
@@ -285,7 +284,7 @@ impl<'a> TimeAxis<'a> {
         canvas.text(line, x + 1, mark, canvas.theme.accent);
     }
 
-    /// What a member was: thick is the leader, thin is healthy, a block is a problem.
+    /// Draws the states of a member over time: a thick line for the leader, a thin one if healthy, a block for a problem.
     pub fn draw_phases(&self, state: &State, canvas: &mut ThemedBuffer<'_>, line: Rect, member: MemberId) {
         let theme = canvas.theme;
         self.draw_name(state, canvas, line, member);
@@ -304,15 +303,13 @@ impl<'a> TimeAxis<'a> {
     }
 }
 
-/// One chart: its name on the left, and its current value on the right.
 pub struct TimeChart<'a> {
     pub name: &'a str,
     pub values: Values,
-    /// From a value to its height, between 0 and 1.
+    /// This function turns a value into its height, between 0 and 1.
     pub height: &'a dyn Fn(f64) -> f64,
-    /// The colour of a row, from its height between 0 and 1.
+    /// This function gives the colour of a row for its height, between 0 and 1.
     pub style: &'a dyn Fn(f64) -> Style,
-    /// Texts beside the plot, one in each row.
     pub notes: [String; 2],
 }
 
@@ -323,7 +320,7 @@ impl TimeChart<'_> {
     }
 }
 
-/// Filled from the bottom, newest at the right.
+/// Fills the chart from the bottom, with the newest value at the right.
 pub fn draw_values(
     canvas: &mut ThemedBuffer<'_>,
     area: Rect,
@@ -334,7 +331,7 @@ pub fn draw_values(
     draw_layers(canvas, area, [values, &[]], height, [style, style]);
 }
 
-/// The same for two layers. The second one is behind the first, and has fewer dots so that they differ without colour.
+/// Draws two layers. The second one is behind the first, and has fewer dots so that they differ without colour.
 #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss)] // a share of a terminal's height
 pub fn draw_layers(
     canvas: &mut ThemedBuffer<'_>,
@@ -373,39 +370,39 @@ pub fn draw_layers(
     }
 }
 
-/// The row of a chart in which a value of this height ends.
+/// Returns the row of a chart in which a value of this height ends.
 pub fn row_at_height(area: Rect, height: f64) -> u16 {
     let rows_below = (1..area.height).filter(|rows| f64::from(*rows) < height * f64::from(area.height)).max();
     area.height.saturating_sub(1 + rows_below.unwrap_or(0))
 }
 
-/// Every second dot of a braille pattern.
+/// This mask keeps every second dot of a braille pattern.
 const FEWER_DOTS: u32 = 0x95;
 
-/// The pattern of two columns of dots, each with up to four from the bottom.
+/// Returns the pattern of two columns of dots, each with up to four from the bottom.
 fn braille([left, right]: [u16; 2]) -> u32 {
     const LEFT: [u32; 5] = [0, 0x40, 0x44, 0x46, 0x47];
     const RIGHT: [u32; 5] = [0, 0x80, 0xA0, 0xB0, 0xB8];
     LEFT[usize::from(left.min(4))] | RIGHT[usize::from(right.min(4))]
 }
 
-/// The highest known value.
+/// Returns the highest known value.
 pub fn peak(values: &[Option<f64>]) -> Option<f64> {
     values.iter().flatten().copied().reduce(f64::max)
 }
 
-/// The last known value. It may be old.
+/// Returns the last known value. It may be old.
 pub fn newest(values: &[Option<f64>]) -> Option<f64> {
     values.iter().rev().flatten().next().copied()
 }
 
-/// The top of a scale: 1, 2 or 5 times a power of ten.
+/// Returns the top of a scale: 1, 2 or 5 times a power of ten.
 pub fn round_scale(most: f64) -> f64 {
     let power = 10_f64.powf(most.max(1.0).log10().floor());
     [1.0, 2.0, 5.0].map(|n| n * power).into_iter().find(|top| *top >= most).unwrap_or(10.0 * power)
 }
 
-/// The members with a line of their phases: all up to five, else the leader and those with a problem. If the rows are
+/// Returns the members with a line of their phases: all up to five, else the leader and those with a problem. If the rows are
 /// not enough, those with a problem come first.
 pub fn members_with_phases(state: &State, axis: &TimeAxis, max: usize) -> Vec<MemberId> {
     let mut ids: Vec<_> = state.shown.view.members.iter().filter_map(|m| m.id).collect();
@@ -422,7 +419,6 @@ mod tests {
     use super::*;
     use crate::testing::test_time;
 
-    /// Five cells of four seconds.
     fn axis() -> TimeAxis<'static> {
         TimeAxis {
             history: Box::leak(Box::default()),

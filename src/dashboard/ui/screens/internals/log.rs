@@ -12,11 +12,10 @@ use crate::dashboard::ui::widgets::rate::rounded;
 use crate::model::units::thousands;
 use crate::model::{MemberView, RaftIndex};
 
-/// The most important first. Columns without space are left out.
+/// The most important column comes first. Columns without space are left out.
 const COLUMNS: [(&str, u16); 4] = [("LAG", 7), ("/S", 6), ("APPLIED", 12), ("COMMITTED", 12)];
 /// A shorter bar would not be useful.
 const MIN_TRACK_WIDTH: u16 = 12;
-/// The window for the rate.
 const RATE: Duration = Duration::from_secs(60);
 const MIN_RANGE: u64 = 100;
 
@@ -114,7 +113,7 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, part: &[&M
         };
         let at = Rect { x: line.x + lead, width: track, ..line };
         let indices = [status.raft_applied_index, status.raft_index, head];
-        // Three parts: applied, committed but not applied, and missing.
+        // The bar has three parts: applied, committed but not applied, and missing.
         let [applied, committed, missing] = indices.map(|i| window.cells(i, track));
         let mut parts = bar::segments(theme, glyphs, [applied, committed.max(applied), missing]);
         parts[0].1 = if m.state.is_responding() { theme.accent } else { theme.muted };

@@ -13,12 +13,11 @@ use crate::dashboard::ui::widgets::bar::{self, DbSizeBar};
 use crate::model::{MemberStatus, MemberView};
 use crate::poll::pages::{self, PageChange, PageEvent};
 
-/// The most event rows below a bar.
 const MAX_EVENTS: usize = 3;
 /// A shorter bar would not be useful.
 const MIN_BAR_WIDTH: u16 = 12;
 
-/// The most event rows that these members need.
+/// Returns the most event rows that these members need.
 pub fn max_event_rows(state: &State, part: &[&MemberView]) -> u16 {
     let lines = |m: &&MemberView| describe_events(state, m, &events(state, m)).len();
     to_u16(part.iter().map(lines).max().unwrap_or(0).min(MAX_EVENTS))
@@ -63,7 +62,7 @@ pub fn draw(
             let x = lead + bar_width + values_width + 4;
             let room = line.width.saturating_sub(x + 1);
             if let Some((texts, style)) = most_important(state, m, &events) {
-                // The longest text that fits.
+                // The longest text that fits is shown.
                 let text = texts.iter().find(|t| width(t) <= room);
                 canvas.text(line, x, text.map_or("", String::as_str), style(canvas.theme));
             }
@@ -84,7 +83,7 @@ fn events(state: &State, m: &MemberView) -> Vec<PageEvent> {
     m.id.map(|id| pages::member_events(&state.shown.history, id)).unwrap_or_default()
 }
 
-/// Both numbers have a unit, because the units may differ.
+/// Returns both numbers have a unit, because the units may differ.
 fn values(m: &MemberView) -> String {
     let status = m.status.as_ref();
     match status.and_then(|s| Some((s, s.db_size?))) {
@@ -100,7 +99,7 @@ type StyleOf = fn(&Theme) -> Style;
 /// In a single row, a compaction or defragmentation stays visible for this long, although puts go on.
 const MIN_VISIBLE_TIME: Duration = Duration::from_secs(30);
 
-/// The most important event for a member with a single row.
+/// Returns the most important event for a member with a single row.
 fn most_important(state: &State, m: &MemberView, events: &[PageEvent]) -> Option<(Vec<String>, StyleOf)> {
     let fresh =
         |e: &PageEvent| state.shown.display_time.duration_since(e.to).unsigned_abs() < MIN_VISIBLE_TIME;
@@ -111,7 +110,7 @@ fn most_important(state: &State, m: &MemberView, events: &[PageEvent]) -> Option
     }
 }
 
-/// Several versions of the text, each shorter than the one before.
+/// Returns several versions of the text, each shorter than the one before.
 fn line(state: &State, event: &PageEvent) -> (Vec<String>, StyleOf) {
     let style: StyleOf = match event.change {
         PageChange::Filled | PageChange::Grew => |theme| theme.muted,
@@ -123,7 +122,7 @@ fn line(state: &State, event: &PageEvent) -> (Vec<String>, StyleOf) {
     (vec![format!("{time} {words}"), words, event.describe_briefly()], style)
 }
 
-/// Newest first. For a member that does not respond, that comes first.
+/// The newest event comes first, unless the member does not respond.
 fn describe_events(state: &State, m: &MemberView, events: &[PageEvent]) -> Vec<(Vec<String>, StyleOf)> {
     let mut lines: Vec<(Vec<String>, StyleOf)> = Vec::new();
     if let Some(old) = old(state, m) {

@@ -143,7 +143,7 @@ fn sentences(
     said
 }
 
-/// What the watcher of the lab does.
+/// Returns what the watcher of the lab does.
 fn of_the_lab(w: &WatcherView, line: RevisionRange) -> String {
     let next = Revision(w.next_revision);
     if let Some(compact) = w.cancelled_at {
@@ -191,7 +191,7 @@ fn zones_in_words(state: &State, line: RevisionRange) -> String {
     }
 }
 
-/// How long ago a revision was written, in steps that change rarely.
+/// Returns how long ago a revision was written, in steps that change rarely.
 fn written(state: &State, r: Revision) -> Option<String> {
     let (old, exact) = state.shown.history.age_of(r)?;
     let old = if old < Duration::from_secs(60) { "a minute".to_owned() } else { age(old) };

@@ -16,7 +16,7 @@ use crate::model::{Bytes, MemberId};
 use crate::ops::operation::StepState;
 
 const MIN_SPAN: Duration = Duration::from_secs(5);
-/// Steps between two labels of the axis, in seconds.
+/// Two labels of the axis are one of these numbers of seconds apart.
 const LABEL_STEPS: [u64; 14] = [1, 2, 5, 10, 20, 30, 60, 120, 300, 600, 1_200, 1_800, 3_600, 7_200];
 const MAX_LABELS: u64 = 5;
 /// A member that responds has one sample per second.
@@ -25,7 +25,7 @@ const SAMPLE_TIME: Duration = Duration::from_secs(3);
 const TIME_BEFORE: Duration = Duration::from_secs(60);
 const MAX_WRITE_ROWS: u16 = 4;
 
-/// The heading and one row for each member.
+/// The heading and each member need one row.
 pub fn min_height(progress: &OperationProgress) -> u16 {
     to_u16(1 + progress.defragmentations().count())
 }
@@ -40,7 +40,7 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, progress: 
     let (span, label_step) = axis_span(progress);
     let axis = TimeAxis::of_operation(state, progress.started_at, span, area.width);
     heading(canvas, row(area, 0), &axis, span, label_step);
-    // Two rows for each member and one between them, if there is space for that and the writes.
+    // If there is space for that and for the writes, each member gets two rows and an empty one.
     let is_large = area.height >= 1 + 3 * count + 3;
     let (height, gap) = if is_large { (2, 1) } else { (1, 0) };
     let now = progress.started_at.checked_add(progress.elapsed).unwrap_or(progress.started_at);
@@ -65,7 +65,7 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, progress: 
     used.min(area.height)
 }
 
-/// The length of the axis in whole label steps, so that it seldom changes.
+/// Returns the length of the axis in whole label steps, so that it seldom changes.
 fn axis_span(progress: &OperationProgress) -> (Duration, u64) {
     // Without an estimate, half of the axis is free.
     let end = progress.expected.unwrap_or(progress.elapsed * 2).max(progress.elapsed).max(MIN_SPAN);
@@ -117,7 +117,7 @@ fn member(
     let [silent, planned] = [(glyphs.plan[0], theme.muted), (glyphs.plan[1], theme.muted)];
     for (is_drawn, span, (symbol, style)) in [
         (is_called, step.span, silent),
-        // The rest of a running step, or all of a planned one.
+        // This part is the rest of a running step, or all of a planned one.
         (
             matches!(step.state, StepState::Running(_)),
             step.span.zip(ends).map(|((_, to), end)| (to, end)),
@@ -149,7 +149,7 @@ fn fill(
     }
 }
 
-/// The sizes that the member reported. The response to the defragmentation is newer than the next poll.
+/// Returns the sizes that the member reported. The response to the defragmentation is newer than the next poll.
 fn db_sizes(state: &State, id: MemberId, step: &StepProgress, start: Timestamp) -> Vec<(Timestamp, f64)> {
     let samples = state.shown.history.ring(id).into_iter().flat_map(|ring| ring.since(start));
     let mut points: Vec<_> = samples.filter_map(|s| Some((s.at, s.db_size?.as_f64()))).collect();

@@ -24,13 +24,12 @@ const ROWS: usize = 2;
 /// The reason of a failure must be readable completely.
 const MAX_ROWS: usize = 4;
 
-/// 0 without an operation.
+/// Returns 0 without an operation.
 pub fn height(state: &State, columns: u16) -> u16 {
     let operation = state.shown.operations.on_screen(state.screen);
     operation.map_or(0, |o| to_u16(OperationText::new(state, o, columns).lines.len()))
 }
 
-/// Returns the number of used rows.
 pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) -> u16 {
     let Some(operation) = state.shown.operations.on_screen(state.screen) else { return 0 };
     let used = draw_summary(state, canvas, area, operation);
@@ -77,9 +76,8 @@ fn text_style(operation: &Operation, theme: &Theme) -> Style {
 
 struct OperationText {
     name: String,
-    /// Beside the name.
     lines: Vec<String>,
-    /// How to stop it, or when it finished.
+    /// This text says how to stop the operation, or when it finished.
     right: String,
 }
 
@@ -129,7 +127,7 @@ fn wrap_result(parts: &[String], first: u16, room: u16) -> Vec<String> {
     std::iter::once(beside).chain(below).collect()
 }
 
-/// The title without the cluster, which row 1 shows.
+/// Returns the title without the cluster, which row 1 shows.
 pub fn short_title(operation: &Operation) -> String {
     let plan = &operation.plan;
     without_cluster(&plan.title, &plan.cluster_name)
@@ -139,13 +137,13 @@ pub fn without_cluster(title: &str, cluster: &str) -> String {
     if cluster.is_empty() { title.to_owned() } else { title.replacen(&format!(" of {cluster}"), "", 1) }
 }
 
-/// Such as `after m2`. The title of a defragmentation has the member's name at its end.
+/// Returns a text such as `after m2`. The title of a defragmentation has the member's name at its end.
 fn stop_point(operation: &Operation) -> String {
     let point = operation.safe_point().replacen("after defragment ", "after ", 1);
     point.split(';').next().unwrap_or_default().to_owned()
 }
 
-/// Such as `member 2 of 3, about 3 s left`.
+/// Returns a text such as `member 2 of 3, about 3 s left`.
 fn position(state: &State, operation: &Operation, progress: &OperationProgress) -> String {
     if state.shown.operations.is_starting {
         return "starting: checking for other operations".into();
@@ -165,7 +163,7 @@ fn round_up(left: Duration) -> Duration {
     Duration::from_secs(left.as_secs() + u64::from(left.subsec_nanos() > 0))
 }
 
-/// The progress of the running step, what the operation waits for, or the size that it has reclaimed.
+/// Returns the progress of the running step, what the operation waits for, or the size that it has reclaimed.
 fn detail(state: &State, operation: &Operation, progress: &OperationProgress) -> String {
     if let Some(instruction) = instructions::current(state) {
         return instruction.line.clone();
@@ -199,7 +197,7 @@ fn detail(state: &State, operation: &Operation, progress: &OperationProgress) ->
     }
 }
 
-/// Such as `done in 7 s`, `1.52 GiB reclaimed`, `longest time without response 2.1 s (m3)`.
+/// Returns a text such as `done in 7 s`, `1.52 GiB reclaimed`, `longest time without response 2.1 s (m3)`.
 fn result(state: &State, end: &OperationOutcome, progress: &OperationProgress) -> Vec<String> {
     let mut parts = vec![match end {
         OperationOutcome::Done => format!("done in {}", short_duration(progress.elapsed)),

@@ -10,7 +10,7 @@ use crate::dashboard::ui::widgets::fields::wrap_all;
 use crate::ops::conditions::membership::has_started;
 use crate::ops::restart::{Instruction, InstructionKind};
 
-/// Always the newest one: a paused display must not show an instruction that was withdrawn.
+/// Returns the newest instruction, because a paused display must not show one that was withdrawn.
 pub(super) fn current(state: &State) -> Option<&Instruction> {
     state.newest().operations.running()?.instruction.as_ref()
 }
@@ -30,7 +30,7 @@ pub fn heading(state: &State) -> String {
     )
 }
 
-/// Empty once the learner has started, because it must keep its data then.
+/// Returns nothing once the learner has started, because it must keep its data then.
 pub(super) fn pending(state: &State) -> &[String] {
     if current(state).is_some_and(|instruction| instruction.kind.needs_user()) {
         return state.newest().operations.running().map_or(&[], |operation| &operation.plan.instructions);
@@ -41,13 +41,13 @@ pub(super) fn pending(state: &State) -> &[String] {
     waiting.map_or(&[], |operation| &operation.plan.instructions)
 }
 
-/// The rows of each instruction, with the flags or variables below it.
+/// Returns the rows of each instruction, with the flags or variables below it.
 pub fn paragraphs(state: &State, columns: u16) -> Vec<Vec<String>> {
     let groups = pending(state).chunk_by(|_, next| next.starts_with(' '));
     groups.map(|group| group.iter().flat_map(|text| wrap_instruction(text, columns)).collect()).collect()
 }
 
-/// The rows of the heading, the first instruction and the key that shows the others. It is 0 without instructions.
+/// Returns the rows of the heading, the first instruction and the key that shows the others. It is 0 without instructions.
 pub fn min_height(state: &State, columns: u16) -> u16 {
     paragraphs(state, columns.saturating_sub(2)).first().map_or(0, |first| to_u16(first.len() + 2))
 }

@@ -7,10 +7,8 @@ use crate::dashboard::ui::canvas::{StyledText, ThemedBuffer, below, row, to_u16,
 use crate::ops::operation::{Operation, StepState};
 use crate::ops::outcome::{OperationOutcome, StepOutcome};
 
-/// After the time and the sign.
 const INDENT: u16 = 12;
 
-/// With the heading.
 pub fn preferred_height(columns: u16, operation: &Operation) -> u16 {
     let rows: usize = operation.log.iter().map(|(_, line)| lines(line, columns).len()).sum();
     to_u16(rows + 1)
@@ -38,7 +36,7 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, operation:
     }
 }
 
-/// The state of the step that the line is about.
+/// Returns the state of the step that the line is about.
 fn sign(canvas: &ThemedBuffer<'_>, operation: &Operation, line: &str) -> StyledText {
     let (theme, glyphs) = (canvas.theme, canvas.glyphs);
     // An instruction can start with the title too: `restart m2 now`.

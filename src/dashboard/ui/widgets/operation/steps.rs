@@ -18,14 +18,10 @@ use crate::ops::operation::{Operation, StepState};
 use crate::ops::outcome::StepOutcome;
 use crate::ops::plan::StepAction;
 
-/// A step, and facts about the whole operation that its cells need.
 struct StepRow {
     step: StepProgress,
-    /// Whether all steps defragment members.
     is_rolling: bool,
-    /// Whether this step starts next.
     is_next: bool,
-    /// The db size that fills a whole bar.
     largest: Bytes,
 }
 
@@ -45,7 +41,7 @@ const LAG: Column<StepRow> = Column::fitted("LAG", members::lag_width, 4, |r: &C
 })
 .align_right();
 
-/// For changes of the member list and restarts, which change no size.
+/// Changes of the member list and restarts use these columns, because they change no size.
 const MEMBER_COLUMNS: &[Column<StepRow>] = &[
     MEMBER,
     ROLE,
@@ -113,7 +109,6 @@ fn member(r: &Cell<'_>) -> StyledText {
     }
 }
 
-/// What happens, and a sign for its state.
 fn step(r: &Cell<'_>) -> StyledText {
     let (theme, glyphs, step) = (r.theme, r.glyphs, &r.row.step);
     let word = match &step.action {
@@ -150,7 +145,7 @@ fn step(r: &Cell<'_>) -> StyledText {
     }
 }
 
-/// Such as `1.9 s of ~2 s`, `~2 s` before the step and `2.1 s` after it.
+/// Returns a text such as `1.9 s of ~2 s`, `~2 s` before the step and `2.1 s` after it.
 fn silence(r: &Cell<'_>) -> StyledText {
     let step = &r.row.step;
     let estimate =
@@ -167,7 +162,7 @@ fn silence(r: &Cell<'_>) -> StyledText {
     r.value(text)
 }
 
-/// What must be true before the next step. Returns the number of used rows.
+/// Draws what must be true before the next step. Returns the number of used rows.
 pub fn draw_condition(
     state: &State,
     canvas: &mut ThemedBuffer<'_>,
