@@ -264,7 +264,7 @@ impl<'a> TimeAxis<'a> {
         for (y, note) in (0..).zip(&notes[..shown]) {
             // The word after the value is left out and not cut.
             let is_cut = x + width(note) > area.width;
-            let short = [" now", " then", " last"].iter().find_map(|word| note.strip_suffix(word));
+            let short = note.strip_suffix(self.now_label()).map(str::trim_end);
             let note = short.filter(|_| is_cut).unwrap_or(note);
             canvas.text(row(area, y), x, note, if y == 0 { canvas.theme.text } else { canvas.theme.muted });
         }
