@@ -11,7 +11,7 @@ use proptest::prelude::*;
 use super::encoder::Encoder;
 use super::frame::{self, MAX_FIRST_LINE, kind};
 use super::reader::INCOMPLETE;
-use super::{Cursor, Recording, RecordingEntry, RecordingError};
+use super::{Cursor, Recording, RecordingEntry, RecordingError, UserAction};
 use crate::model::text::is_dangerous;
 use crate::ops::OperationEvent;
 use crate::ops::journal::OperationOutcome;
@@ -444,4 +444,11 @@ fn record_with_bytes_after_the_end_of_its_stream_is_skipped() {
     let (sender, result) = std::sync::mpsc::channel();
     std::thread::spawn(move || sender.send(read(&open(bytes).unwrap())));
     assert_eq!(result.recv_timeout(std::time::Duration::from_secs(20)).unwrap(), entries);
+}
+
+#[test]
+fn user_actions_with_old_names_are_read() {
+    let read = |json| serde_json::from_str::<UserAction>(json).unwrap();
+    assert_eq!(read(r#"{"pace":250}"#), UserAction::PollInterval(250));
+    assert_eq!(read(r#""compare""#), UserAction::HashCheck);
 }
