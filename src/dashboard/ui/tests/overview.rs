@@ -52,7 +52,7 @@ fn members_storage_and_alarms_are_visible_at_80x24_in_every_state() {
         let mut s = state(&[view.clone(), fault(view)]);
         match activity {
             "operation" => {
-                s.shown.operations.operation = Some(Operation::new(running_defrag().plan, s.shown.data_time))
+                s.shown.operations.operation = Some(Operation::new(running_defrag().plan, s.shown.data_time));
             }
             "coach" => s.shown.coach = Some(Box::new(sample_coach_view())),
             _ => {}
