@@ -1,10 +1,27 @@
 //! Changes to a cluster. The planner turns a [`PlanRequest`] into a [`Plan`], the user confirms it, and the [`Engine`] carries it out
 //! in the background, step by step. The dashboard and the commands use the same code.
+//!
+//! Each operation has a file with its request, and a directory with its plan, its checks and its call. [`table`] lists all requests and
+//! steps with their properties, and [`dispatch`] leads from them to these directories.
 
-pub mod conditions;
-pub mod copy_snapshot;
-pub mod defrag_rule;
+// The operations.
+mod compact;
+pub mod defrag;
 pub mod delete;
+mod disarm;
+mod hash_check;
+pub mod member;
+mod move_leader;
+pub mod perf;
+mod recovery;
+pub mod restart;
+pub(crate) mod restore;
+pub mod snapshot;
+
+// What all operations share.
+mod call;
+pub mod conditions;
+pub mod dispatch;
 pub mod engine;
 pub mod engine_api;
 pub mod event;
@@ -14,26 +31,23 @@ mod journal_format;
 pub mod launch;
 pub mod live_cluster;
 pub mod lock;
-pub mod member_request;
 pub mod operation;
 pub mod operation_history;
 pub mod other_operation;
 pub mod outcome;
 mod pending_call;
-pub mod perf;
 pub mod plan;
+mod plan_builder;
 pub mod planner;
-pub mod restart;
-pub(crate) mod restore;
+pub mod properties;
+mod resume;
 pub mod run_options;
-pub mod save_snapshot;
-mod snapshot_writer;
-mod snapshots;
+pub mod table;
 
 pub use engine::Engine;
 pub use event::{EngineTimeouts, OperationEvent, Progress, StopMode, StopRequest};
 pub use guard::{AccessMode, ConfirmError, ConfirmedPlan, confirm};
 pub use outcome::StopReason;
 pub use plan::{Plan, PlanRequest};
-pub use planner::is_generated_name;
-pub use snapshots::{SnapshotLister, last_snapshot, last_snapshots_elsewhere};
+pub use snapshot::list::{SnapshotLister, last_snapshot, last_snapshots_elsewhere};
+pub use snapshot::plan::is_generated_name;

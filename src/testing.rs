@@ -17,7 +17,7 @@ use crate::model::{
 };
 use crate::ops::delete::{DeleteRequest, DeleteSize, DeleteTarget};
 use crate::ops::journal::{OperationOutcome, StepOutcome, StepStats};
-use crate::ops::member_request::{MemberRequest, NewMember};
+use crate::ops::member::{MemberRequest, NewMember};
 use crate::ops::operation::Operation;
 use crate::ops::plan::DefragOptions;
 use crate::ops::planner::{self, PlanInput};

@@ -5,7 +5,7 @@ use etcdtop::config::{parse_duration, parse_size};
 use etcdtop::dashboard::state::Key;
 use etcdtop::model::Endpoint;
 use etcdtop::model::text::{printable, printable_json, shell_quoted};
-use etcdtop::ops::defrag_rule::DefragRule;
+use etcdtop::ops::defrag::rule::DefragRule;
 use etcdtop::ops::run_options::TimeWindow;
 use etcdtop::recording::playback::SeekTarget;
 use etcdtop_fuzz::write_seeds;

@@ -13,7 +13,7 @@ use super::headless::{self, PlanCommand};
 use super::members::find_member;
 use crate::config::{parse_duration, parse_positive_duration, parse_size};
 use crate::model::{Bytes, ClusterView, Endpoint, MemberId, MemberView};
-use crate::ops::defrag_rule::DefragRule;
+use crate::ops::defrag::rule::DefragRule;
 use crate::ops::plan::{DefragOptions, PlanRequest};
 use crate::ops::run_options::{Permille, RunOptions};
 

@@ -32,7 +32,7 @@ use crate::etcd::ConnectionOptions;
 use crate::model::hashes::HashCheck;
 use crate::model::units::{age, time_between};
 use crate::model::{ClusterId, ClusterView, Finding, MemberId, Severity, Verdict, VerdictKind};
-use crate::ops::save_snapshot::folder_of;
+use crate::ops::snapshot::save::folder_of;
 use crate::ops::{SnapshotLister, operation_history};
 use crate::poll::PollOptions;
 use crate::poll::hash_check::run_hash_check;

@@ -18,7 +18,7 @@ use crate::model::Bytes;
 use crate::model::keys::{KeyGroup, KeySizes};
 use crate::model::text::printable;
 use crate::ops::Progress;
-use crate::ops::save_snapshot::download;
+use crate::ops::snapshot::save::download;
 use crate::snapshot::{Snapshot, check_folder, inspect_groups, is_in_memory};
 
 /// Where the snapshot may be written. It never goes into memory, which etcd on this host may need.

@@ -1,39 +1,134 @@
-//! Measures and deletes a key or a prefix.
+//! Deletes a key or a prefix. Journals and recordings store these types.
 //!
 //! A deletion removes only keys that were last written at or before the revision of its plan. So a later snapshot contains every
 //! deleted value, and the deletion can be sent again or resumed at any time.
 
+pub mod call;
+pub(super) mod checks;
 mod cursor;
-mod target;
+pub(super) mod plan;
 
-use std::time::Duration;
+use std::fmt;
+use std::path::PathBuf;
 
-use tokio::sync::watch;
-use tokio::time::{Instant, sleep};
+use itertools::Itertools;
+use serde::{Deserialize, Serialize};
 
-use self::cursor::PageCursor;
-pub use self::target::{DeleteRequest, DeleteSize, DeleteTarget};
-use super::event::{Progress, StopRequest};
-use super::lock::reachable_voters;
-use crate::etcd::mutate::ListedKey;
-use crate::etcd::{Connection, Dialer, EtcdError, Permit};
-use crate::model::keys::successor;
+use crate::etcd::lease::KEY as LOCK_KEY;
+use crate::model::keys::{KUBERNETES_ROOTS, KeyGroup, key_after_prefix, successor};
 use crate::model::units::thousands;
 use crate::model::{AlarmKind, Bytes, ClusterView, Revision};
-use crate::poll::PollHandle;
 
-/// With etcd's default limit of 1.5 MiB for a value, a page of the sample has 24 MiB at most.
-const SAMPLE_PAGE_KEYS: u64 = 16;
-const MAX_SAMPLE_PAGES: usize = 16;
-const MAX_SAMPLE_BYTES: u64 = 16 << 20;
-/// The sample ends when etcd has visited this many keys of its index for it.
-const MAX_SAMPLE_VISITS: u64 = 2_000_000;
-pub(super) const MAX_PAUSE: Duration = Duration::from_secs(1);
+/// etcd applies nothing else during a batch, and a watcher gets it as one message.
+const MAX_BATCH_KEYS: u64 = 1_000;
+const MIN_BATCH_KEYS: u64 = 16;
+/// Each member reads the values of a batch to compare their revisions.
+const MAX_BATCH_BYTES: u64 = 4 << 20;
+/// A longer key is shown without its middle, so that the warnings of a plan still fit into its dialog.
+const MAX_SHOWN_CHARS: usize = 160;
 
-pub(super) const NO_PERMISSION: &str =
-    "permission denied: use a user whose role may read and write these keys";
-/// See etcd#13435. A delete without the transaction could remove keys that the snapshot lacks.
-const OLD_RELEASE: &str = "above its quota, etcd before 3.4.20 and 3.5.7 refuses the transaction that protects newer keys: use etcdctl del";
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeleteRequest {
+    pub target: DeleteTarget,
+    /// `None` until the keys are measured. A plan needs it.
+    pub size: Option<DeleteSize>,
+    /// For the snapshot. None: no snapshot.
+    pub folder: Option<PathBuf>,
+    /// Whether an interrupted operation may have deleted some of the keys.
+    pub is_resumed: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeleteTarget {
+    pub key: Vec<u8>,
+    pub is_prefix: bool,
+}
+
+/// The keys of a target at one revision.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeleteSize {
+    pub revision: Revision,
+    pub keys: u64,
+    /// For a prefix without a slash at its end: the keys that it would have with one.
+    pub below_slash: u64,
+    /// The sample consists of the first keys.
+    pub sample_keys: u64,
+    /// Names and values, without old revisions.
+    pub sample_bytes: Bytes,
+}
+
+impl DeleteSize {
+    pub fn average_bytes(&self) -> u64 {
+        self.sample_bytes.0 / self.sample_keys.max(1)
+    }
+
+    pub fn batch_keys(&self) -> u64 {
+        (MAX_BATCH_BYTES / self.average_bytes().max(1)).clamp(MIN_BATCH_KEYS, MAX_BATCH_KEYS)
+    }
+}
+
+impl DeleteTarget {
+    pub fn contains(&self, key: &[u8]) -> bool {
+        if self.is_prefix { key.starts_with(&self.key) } else { key == self.key }
+    }
+
+    /// The `range_end` for etcd, where a single zero byte means no end.
+    pub(super) fn end(&self) -> Vec<u8> {
+        if self.is_prefix {
+            key_after_prefix(&self.key).unwrap_or_else(|| vec![0])
+        } else {
+            successor(&self.key)
+        }
+    }
+
+    pub fn lacks_slash(&self) -> bool {
+        self.is_prefix && !self.key.ends_with(b"/")
+    }
+
+    /// The part after the root, such as `pods/default/`. `None` if these are not keys of Kubernetes.
+    pub fn kubernetes_path(&self) -> Option<&[u8]> {
+        KUBERNETES_ROOTS.iter().find_map(|root| self.key.strip_prefix(root.as_bytes()))
+    }
+
+    /// Refuses what is almost always a mistake, such as an empty variable in a script.
+    pub fn check(&self) -> Result<(), String> {
+        if self.key.is_empty() {
+            return Err("the key is empty: name a key or a prefix".into());
+        }
+        let lacks_resource =
+            self.is_prefix && self.kubernetes_path().is_some_and(|path| !path.contains(&b'/'));
+        let reason = if KUBERNETES_ROOTS.iter().any(|root| self.is_prefix && self.contains(root.as_bytes())) {
+            "can cover all data of a cluster: use a longer prefix"
+        } else if lacks_resource {
+            "can cover several resources of Kubernetes: write the whole resource, with a slash at its end"
+        } else if self.contains(LOCK_KEY.as_bytes()) {
+            "covers the cluster lock of etcdtop, which the deletion needs: name other keys"
+        } else {
+            return Ok(());
+        };
+        Err(format!("the {self} {reason}"))
+    }
+
+    pub fn etcdctl(&self) -> String {
+        // A shell would cut the key there, and etcdctl would delete a shorter prefix.
+        if self.key.contains(&0) {
+            return "# etcdctl cannot take a key with a zero byte".into();
+        }
+        let key = KeyGroup::key(&self.key[..]).shell_quoted();
+        format!("etcdctl del {}-- {key}", if self.is_prefix { "--prefix " } else { "" })
+    }
+}
+
+/// `key "a"` or `prefix "a/"`, in ASCII and without a quote between the two. The anonymiser finds keys in texts by this form.
+impl fmt::Display for DeleteTarget {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut key = self.key.split(|byte| *byte == b'"').map(<[u8]>::escape_ascii).join("\\x22");
+        if key.len() > MAX_SHOWN_CHARS {
+            key.replace_range(MAX_SHOWN_CHARS / 2..key.len() - MAX_SHOWN_CHARS / 2, "...");
+        }
+        write!(f, "{} \"{key}\"", if self.is_prefix { "prefix" } else { "key" })
+    }
+}
 
 /// `1 key`, `1,200 keys`.
 pub(super) fn format_keys(count: u64) -> String {
@@ -49,160 +144,18 @@ pub(super) fn reclaim_commands(view: &ClusterView, deleted_at: Option<Revision>)
     format!("etcdtop compact {range} && etcdtop defrag")
 }
 
-/// Counts the keys on a follower, if one is healthy, and reads the first values. The error is a message for the user.
-pub async fn measure(
-    dialer: &Dialer,
-    poll: &PollHandle,
-    target: &DeleteTarget,
-) -> Result<DeleteSize, String> {
-    target.check()?;
-    let view = poll.view();
-    let voters = reachable_voters(&view);
-    let (endpoint, cluster, member) = voters
-        .last()
-        .and_then(|m| Some((m.endpoint.as_ref()?, view.cluster_id?, m.id?)))
-        .ok_or("the keys cannot be counted, because no voter is healthy: try again when there is a leader")?;
-    let measuring = async { measure_on(&dialer.connect_to(endpoint, cluster, member).await?, target).await };
-    Box::pin(measuring).await.map_err(|error| match error {
-        EtcdError::PermissionDenied => NO_PERMISSION.into(),
-        error => format!("{} did not count the keys: {error}", view.name_of(member)),
-    })
-}
+#[cfg(test)]
+mod tests {
+    use super::*;
 
-async fn measure_on(connection: &Connection, target: &DeleteTarget) -> Result<DeleteSize, EtcdError> {
-    let (keys, revision) = connection.count_range(&target.key, &target.end(), None).await?;
-    let mut size = DeleteSize { revision, keys, below_slash: 0, sample_keys: 0, sample_bytes: Bytes(0) };
-    if target.lacks_slash() {
-        let below = DeleteTarget { key: [&target.key[..], b"/"].concat(), is_prefix: true };
-        size.below_slash = connection.count_range(&below.key, &below.end(), Some(revision)).await?.0;
-    }
-    let (mut cursor, mut visits) = (PageCursor::new(target), 0);
-    for _ in 0..MAX_SAMPLE_PAGES {
-        let Some((start, end)) = cursor.range() else { break };
-        let page = connection.list_to_delete(start, &end, SAMPLE_PAGE_KEYS, Some(revision)).await?;
-        size.sample_keys += page.keys.len() as u64;
-        size.sample_bytes.0 += page.bytes.0;
-        visits = page.count.saturating_add(visits);
-        if size.sample_bytes.0 >= MAX_SAMPLE_BYTES || visits >= MAX_SAMPLE_VISITS {
-            break;
-        }
-        cursor.advance(&page);
-    }
-    Ok(size)
-}
-
-/// One attempt to delete the keys of a plan, in batches.
-pub(super) struct Deletion<'a> {
-    pub(super) connection: &'a Connection,
-    pub(super) permit: &'a Permit,
-    pub(super) size: &'a DeleteSize,
-    /// Also has the number of keys that earlier attempts have deleted.
-    pub(super) progress: &'a watch::Sender<Progress>,
-    pub(super) stop: Option<&'a watch::Receiver<Option<StopRequest>>>,
-}
-
-#[derive(Default)]
-struct KeptKeys {
-    /// Keys that stay because a client created them after the plan was made.
-    created: u64,
-    /// Keys of the plan that stay because a client has changed them.
-    changed: u64,
-}
-
-impl Deletion<'_> {
-    /// Returns the note of the step.
-    pub(super) async fn run(&self, target: &DeleteTarget, poll: &PollHandle) -> Result<String, EtcdError> {
-        let mut report = KeptKeys::default();
-        let reason = match self.delete_pages(target, &mut report).await {
-            Ok(revision) if report.changed == 0 => {
-                let created = match report.created {
-                    0 => String::new(),
-                    count => format!(", kept {} created after the plan", format_keys(count)),
-                };
-                let commands = reclaim_commands(&poll.view(), Some(revision));
-                let keys = format_keys(self.size.keys);
-                return Ok(format!("{keys} gone{created}. To free the space, run: {commands}"));
-            }
-            Ok(revision) => format!(
-                "kept {} that a client changed after the plan: stop that client, then delete again. To free the space now, run: {}",
-                format_keys(report.changed),
-                reclaim_commands(&poll.view(), Some(revision))
-            ),
-            Err(error) if error.is_outcome_unknown() => return Err(error),
-            // The engine takes `NoLeader` to mean that nothing was done, but earlier batches may have been.
-            Err(EtcdError::NoLeader) => {
-                return Err(EtcdError::Rpc { code: tonic::Code::Unavailable, message: "no leader".into() });
-            }
-            Err(EtcdError::PermissionDenied) => NO_PERMISSION.into(),
-            Err(error) if error.is_no_space() => OLD_RELEASE.into(),
-            Err(error) => error.to_string(),
-        };
-        let (done, of) = (thousands(self.deleted()), format_keys(self.size.keys));
-        Err(EtcdError::Incomplete { reason: format!("etcd confirmed {done} of {of} as deleted; {reason}") })
-    }
-
-    fn deleted(&self) -> u64 {
-        if let Progress::Keys { done, .. } = *self.progress.borrow() { done } else { 0 }
-    }
-
-    fn check_stop(&self) -> Result<(), EtcdError> {
-        let is_stopped = self.stop.is_some_and(|stop| stop.borrow().is_some());
-        if is_stopped {
-            Err(EtcdError::Incomplete { reason: "the deletion was stopped".into() })
-        } else {
-            Ok(())
-        }
-    }
-
-    /// Returns a revision at which all batches are deleted.
-    async fn delete_pages(
-        &self,
-        target: &DeleteTarget,
-        report: &mut KeptKeys,
-    ) -> Result<Revision, EtcdError> {
-        let planned_at = self.size.revision;
-        let mut cursor = PageCursor::new(target);
-        while let Some((start, end)) = cursor.range() {
-            self.check_stop()?;
-            let page = self.connection.list_to_delete(start, &end, self.size.batch_keys(), None).await?;
-            if page.revision < planned_at {
-                let reason = "the cluster has an older revision than the plan: it was restored, or it is another cluster. Make a new plan";
-                return Err(EtcdError::Incomplete { reason: reason.into() });
-            }
-            for key in page.keys.iter().filter(|key| key.modified_at > planned_at) {
-                if key.created_at > planned_at {
-                    report.created += 1;
-                } else {
-                    report.changed += 1;
-                }
-            }
-            report.changed += self.delete_page(&page.keys).await?;
-            cursor.advance(&page);
-        }
-        Ok(self.connection.count_range(&target.key, &successor(&target.key), None).await?.1)
-    }
-
-    /// Returns the number of keys that a client has changed since they were listed.
-    async fn delete_page(&self, keys: &[ListedKey]) -> Result<u64, EtcdError> {
-        let planned_at = self.size.revision;
-        let mut batches: Vec<_> = keys.rsplit(|key| key.modified_at > planned_at).collect();
-        let mut changed = 0;
-        while let Some(batch) = batches.pop() {
-            let Some((first, last)) = batch.first().zip(batch.last()) else { continue };
-            self.check_stop()?;
-            let (started_at, end) = (Instant::now(), successor(&last.name));
-            match self.connection.delete_unchanged(self.permit, &first.name, &end, planned_at).await? {
-                Some(count) => {
-                    let done = self.deleted().saturating_add(count);
-                    self.progress.send_replace(Progress::Keys { done, of: self.size.keys });
-                }
-                None if batch.len() == 1 => changed += 1,
-                // A client has just written a key in this range. Halving the batch finds it.
-                None => batches.extend(batch.chunks(batch.len().div_ceil(2)).rev()),
-            }
-            // Other clients, followers and watchers get half of the time.
-            sleep(started_at.elapsed().min(MAX_PAUSE)).await;
-        }
-        Ok(changed)
+    #[test]
+    fn binary_key_is_escaped_for_terminal_and_shell() {
+        let prefix = |key: &[u8]| DeleteTarget { key: key.into(), is_prefix: true };
+        let target = prefix(b"-\xff\x1b\"'$(id)");
+        assert_eq!(target.to_string(), r#"prefix "-\xff\x1b\x22\'$(id)""#);
+        let script = format!("etcdctl() {{ printf '%s|' \"$@\"; }}; {}", target.etcdctl());
+        let read = std::process::Command::new("bash").args(["-c", &script]).output().unwrap();
+        assert_eq!(read.stdout, b"del|--prefix|--|-\xff\x1b\"'$(id)|");
+        assert!(prefix(b"a\0b").etcdctl().starts_with('#'));
     }
 }

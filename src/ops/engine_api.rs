@@ -9,7 +9,7 @@ use tokio::sync::watch;
 
 use super::event::{Progress, StopRequest};
 use super::outcome::OperationOutcome;
-use super::perf::PerfReport;
+use super::perf::report::PerfReport;
 use super::plan::StepAction;
 use crate::etcd::{EtcdError, Permit};
 use crate::model::hashes::HashCheck;
@@ -45,6 +45,12 @@ pub struct CallOutput {
     pub file: Option<PathBuf>,
     pub hashes: Option<HashCheck>,
     pub perf: Option<Box<PerfReport>>,
+}
+
+impl CallOutput {
+    pub(super) fn with_note(note: String) -> Self {
+        Self { note: Some(note), ..Self::default() }
+    }
 }
 
 /// The cluster that a plan is carried out on.

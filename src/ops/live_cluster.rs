@@ -6,27 +6,25 @@ use std::time::Duration;
 use jiff::Timestamp;
 use tokio::sync::watch;
 
-use super::conditions::membership::{is_applied, member_at};
-use super::delete::Deletion;
+use super::call::CallContext;
+use super::dispatch;
 use super::engine_api::{CallOutput, CallResult, ClusterApi, PollScope};
 use super::event::{Progress, StopRequest};
 use super::lock::{ClusterLock, boottime, reachable_voters};
-use super::member_request::MemberChange;
+use super::member::call::verify_member_list;
+use super::member::checks::is_applied;
 use super::outcome::OperationOutcome;
-use super::perf::PerfCheck;
 use super::plan::StepAction;
-use super::save_snapshot::{self, SaveHandle};
-use super::snapshots::SnapshotLister;
-use crate::etcd::{Connection, Dialer, EtcdError, ListedMember, Permit};
-use crate::model::{Alarm, ClusterId, ClusterView, Endpoint, MemberId, MemberState, MemberView, RecordMark};
+use super::properties::Route;
+use super::snapshot::list::SnapshotLister;
+use super::snapshot::save::SaveHandle;
+use crate::etcd::{Connection, Dialer, EtcdError, Permit};
+use crate::model::{ClusterId, ClusterView, Endpoint, MemberId, MemberState, MemberView, RecordMark};
 use crate::poll::PollHandle;
-use crate::poll::hash_check::run_hash_check;
 use crate::poll::metrics_scraper::scrape_once;
 
 /// A member that has not responded to a poll after this time counts as hung.
 const POLL_TIMEOUT: Duration = Duration::from_secs(5);
-/// For calls that a healthy cluster answers at once: moving the leader, disarming, a put.
-const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
 pub struct LiveCluster {
@@ -113,151 +111,21 @@ impl LiveCluster {
 
     /// The member that an action is sent to.
     fn target_member(&self, action: &StepAction) -> Result<MemberId, EtcdError> {
-        match action {
-            StepAction::Defragment { member } | StepAction::Snapshot { member, .. } => Ok(*member),
-            StepAction::MoveLeader { .. } => self.poll.view().leader.ok_or(EtcdError::NoLeader),
-            // Any voter can confirm that this is the right cluster. A hash check needs no leader.
-            StepAction::HashCheck => {
-                let view = self.poll.view();
+        let view = self.poll.view();
+        let mut voters = reachable_voters(&view).into_iter().filter_map(|m| m.id);
+        let unreachable = |reason: &str| EtcdError::Unreachable { reason: reason.into() };
+        match action.properties().route {
+            Route::OwnMember => action.member().ok_or_else(|| unreachable("the step names no member")),
+            Route::CurrentLeader => view.leader.ok_or(EtcdError::NoLeader),
+            Route::AnyVoter | Route::NoCall => voters.next().ok_or(EtcdError::NoLeader),
+            Route::OtherVoter => {
+                voters.min_by_key(|id| Some(*id) == action.member()).ok_or(EtcdError::NoLeader)
+            }
+            Route::RespondingVoter => {
                 let mut voters = view.members.iter().filter(|m| m.is_voter() && m.state.is_responding());
-                let error = || EtcdError::Unreachable { reason: "no voter responds".into() };
-                voters.find_map(|m| m.id).ok_or_else(error)
-            }
-            // A member that is being removed may stop before it responds.
-            StepAction::Member { change } => {
-                let view = self.poll.view();
-                let voters = reachable_voters(&view).into_iter().filter_map(|m| m.id);
-                voters.min_by_key(|id| Some(*id) == change.member()).ok_or(EtcdError::NoLeader)
-            }
-            // Any voter forwards the call to the leader.
-            _ => reachable_voters(&self.poll.view()).first().and_then(|m| m.id).ok_or(EtcdError::NoLeader),
-        }
-    }
-
-    /// The raised alarms that an action disarms.
-    fn alarms_to_disarm(&self, action: &StepAction) -> Vec<Alarm> {
-        let StepAction::Disarm { member, alarm, .. } = action else { return Vec::new() };
-        let view = self.poll.view();
-        let is_meant = |a: &&Alarm| a.kind == *alarm && member.is_none_or(|m| a.member == m);
-        view.alarms.iter().filter(is_meant).copied().collect()
-    }
-
-    /// Why an action is not needed any more.
-    fn already_done(&self, action: &StepAction) -> Option<&'static str> {
-        match action {
-            StepAction::MoveLeader { to, .. } => {
-                (self.poll.view().leader == Some(*to)).then_some("it was already the leader")
-            }
-            StepAction::Disarm { .. } => {
-                self.alarms_to_disarm(action).is_empty().then_some("it was already disarmed")
-            }
-            _ => None,
-        }
-    }
-
-    /// The view, if its member list is the current one. The poller's list can be some seconds old, and the quorum is computed from it.
-    async fn verify_member_list(&self, connection: &Connection) -> Result<Arc<ClusterView>, EtcdError> {
-        // After a linearizable read the member has applied every committed change. Under CORRUPT etcd refuses the read after that wait.
-        if let Err(error) = connection.time_read(true, CALL_TIMEOUT).await
-            && !error.is_corrupt()
-        {
-            return Err(error);
-        }
-        let current = connection.members(CALL_TIMEOUT).await?;
-        let view = self.poll.view();
-        let mut known = view.members.iter().filter_map(ListedMember::from_view);
-        if view.member_count() == current.len() && known.all(|m| current.contains(&m)) {
-            return Ok(view);
-        }
-        Err(EtcdError::NotReady { reason: "the member list has just changed" })
-    }
-
-    async fn change_members(
-        &self,
-        permit: &Permit,
-        change: &MemberChange,
-        connection: &Connection,
-    ) -> Result<(), EtcdError> {
-        match change {
-            MemberChange::AddLearner { peer_urls } => {
-                connection.add_learner(permit, peer_urls, CALL_TIMEOUT).await
-            }
-            MemberChange::AddVoter { peer_urls } => {
-                connection.add_voter(permit, peer_urls, CALL_TIMEOUT).await
-            }
-            MemberChange::PromoteLearner { peer_urls } => {
-                let learner = member_at(&self.poll.view(), peer_urls).and_then(|m| m.id);
-                let learner =
-                    learner.ok_or(EtcdError::NotReady { reason: "the learner is not in the member list" })?;
-                connection.promote_learner(permit, learner, CALL_TIMEOUT).await
-            }
-            MemberChange::UpdateMember { member, peer_urls } => {
-                connection.update_member(permit, *member, peer_urls, CALL_TIMEOUT).await
-            }
-            MemberChange::RemoveMember { member } => {
-                connection.remove_member(permit, *member, CALL_TIMEOUT).await
+                voters.find_map(|m| m.id).ok_or_else(|| unreachable("no voter responds"))
             }
         }
-    }
-
-    async fn send(
-        &self,
-        permit: &Permit,
-        action: &StepAction,
-        connection: Connection,
-        timeout: Duration,
-        progress: &watch::Sender<Progress>,
-    ) -> Result<CallOutput, EtcdError> {
-        let mut output = CallOutput::default();
-        match action {
-            StepAction::Defragment { .. } => connection.defragment(permit, timeout).await?,
-            StepAction::Compact { revision } => connection.compact(permit, *revision, timeout).await?,
-            StepAction::MoveLeader { to, .. } => connection.move_leader(permit, *to, CALL_TIMEOUT).await?,
-            StepAction::Disarm { .. } => {
-                for alarm in self.alarms_to_disarm(action) {
-                    connection.disarm(permit, alarm.member, alarm.kind, CALL_TIMEOUT).await?;
-                }
-            }
-            StepAction::Member { change } => {
-                Box::pin(self.change_members(permit, change, &connection)).await?;
-            }
-            // The engine sends no call for it.
-            StepAction::Restart { .. } => {}
-            StepAction::TestWrite { key } => {
-                connection.test_write(permit, key, CALL_TIMEOUT).await?;
-                output.note = Some(format!("put and deleted {key}"));
-            }
-            StepAction::Delete { target, size } => {
-                let deletion =
-                    Deletion { connection: &connection, permit, size, progress, stop: self.stop.as_ref() };
-                output.note = Some(Box::pin(deletion.run(target, &self.poll)).await?);
-            }
-            StepAction::CheckPerf { options } => {
-                let Self { cluster, dialer, poll, stop, .. } = self;
-                let check = PerfCheck {
-                    options,
-                    cluster: *cluster,
-                    dialer,
-                    poll,
-                    permit,
-                    progress,
-                    stop: stop.as_ref(),
-                };
-                return Box::pin(check.run(connection)).await;
-            }
-            StepAction::HashCheck => {
-                let checked = run_hash_check(&self.poll.view(), &self.poll, &self.dialer).await;
-                let hashes = checked.map_err(|reason| EtcdError::Unreachable { reason }.not_sent())?;
-                output.note = Some(hashes.describe());
-                output.hashes = Some(hashes);
-            }
-            StepAction::Snapshot { member, file, verify, numbered } => {
-                let options = save_snapshot::SaveOptions { file, numbered: *numbered, verify: *verify };
-                let view = self.poll.view();
-                return save_snapshot::save(&connection, &view, *member, options, &self.save, progress).await;
-            }
-        }
-        Ok(output)
     }
 }
 
@@ -342,7 +210,7 @@ impl ClusterApi for LiveCluster {
     }
 
     async fn connect(&mut self, action: &StepAction) -> Result<CallTarget, EtcdError> {
-        if let Some(reason) = self.already_done(action) {
+        if let Some(reason) = dispatch::already_done(action, &self.poll.view()) {
             return Ok(CallTarget::NotNeeded(reason));
         }
         let member = self.target_member(action)?;
@@ -354,7 +222,8 @@ impl ClusterApi for LiveCluster {
             lock.check_connection(&connection).await?;
         }
         if let Some(change) = action.member_change() {
-            let view = Box::pin(self.verify_member_list(&connection)).await.map_err(EtcdError::not_sent)?;
+            let view =
+                Box::pin(verify_member_list(&self.poll, &connection)).await.map_err(EtcdError::not_sent)?;
             if is_applied(change, &view) {
                 return Ok(CallTarget::NotNeeded("the member list already shows it"));
             }
@@ -371,14 +240,17 @@ impl ClusterApi for LiveCluster {
         progress: &watch::Sender<Progress>,
     ) -> CallResult {
         match target {
-            CallTarget::NotNeeded(reason) => CallResult::without_call(Ok(CallOutput {
-                note: Some(reason.to_owned()),
-                ..CallOutput::default()
-            })),
+            CallTarget::NotNeeded(reason) => {
+                CallResult::without_call(Ok(CallOutput::with_note(reason.into())))
+            }
             CallTarget::Member(member, connection) => {
                 self.save = SaveHandle::default();
                 let sent_at = self.clock();
-                let outcome = Box::pin(self.send(permit, action, *connection, timeout, progress)).await;
+                let Self { cluster, dialer, poll, save, stop, .. } = &*self;
+                let (connection, cluster, stop) = (*connection, *cluster, stop.as_ref());
+                let call =
+                    CallContext { connection, permit, cluster, dialer, poll, timeout, progress, stop, save };
+                let outcome = Box::pin(dispatch::send(&call, action)).await;
                 CallResult { via: Some(member), duration: self.clock().saturating_sub(sent_at), outcome }
             }
         }
@@ -412,7 +284,7 @@ impl ClusterApi for LiveCluster {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ops::conditions::{self, Condition};
+    use crate::ops::conditions::Condition;
     use crate::testing::{healthy, test_time};
 
     #[test]
@@ -428,8 +300,8 @@ mod tests {
         );
         let action = StepAction::Defragment { member: view.members[0].id.unwrap() };
         let cluster = view.cluster_id.unwrap();
-        assert_eq!(conditions::check_before(cluster, &action, &view), Condition::Met);
-        assert!(matches!(conditions::check_before(cluster, &action, &fresh), Condition::NotYet(_)));
+        assert_eq!(dispatch::check_before(cluster, &action, &view), Condition::Met);
+        assert!(matches!(dispatch::check_before(cluster, &action, &fresh), Condition::NotYet(_)));
     }
 
     #[test]

@@ -6,9 +6,10 @@ use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::event::{OperationEvent, Progress};
-use super::member_request::MemberChange;
+use super::member::MemberChange;
 use super::outcome::{OperationOutcome, StepOutcome, StepStats, step_line};
-use super::plan::{Plan, PlanRequest, Step, StepAction};
+use super::plan::{Plan, PlanRequest, Step};
+use super::properties::SafePoint;
 use super::restart::Instruction;
 use crate::model::MemberId;
 
@@ -167,26 +168,16 @@ impl Operation {
 
     /// When it would stop: `now`, or `after defragment m2`.
     pub fn safe_point(&self) -> String {
-        match self.current() {
-            Some((_, step, _)) if matches!(step.action, StepAction::Delete { .. }) => {
-                "after this batch".into()
-            }
-            Some((_, step, _)) if matches!(step.action, StepAction::CheckPerf { .. }) => {
-                "after the test keys are removed".into()
-            }
-            Some((_, step, _))
-                if step.action.changes_cluster() && step.action.restarted_member().is_none() =>
-            {
-                format!("after {}", step.title)
-            }
-            Some((_, step, _)) if matches!(step.action, StepAction::Snapshot { .. }) => {
-                "now; its partial file is removed".into()
-            }
-            Some(_) => "now".into(),
-            None => match self.steps.iter().find(|(_, s)| matches!(s, StepState::Settling(..))) {
-                Some((step, _)) => format!("after {}", step.title),
-                None => "now".into(),
-            },
+        let Some((_, step, _)) = self.current() else {
+            let settling = self.steps.iter().find(|(_, s)| matches!(s, StepState::Settling(..)));
+            return settling.map_or_else(|| "now".into(), |(step, _)| format!("after {}", step.title));
+        };
+        match step.action.properties().safe_point {
+            SafePoint::Now => "now".into(),
+            SafePoint::NowWithoutFile => "now; its partial file is removed".into(),
+            SafePoint::AfterBatch => "after this batch".into(),
+            SafePoint::AfterCleanup => "after the test keys are removed".into(),
+            SafePoint::AfterStep => format!("after {}", step.title),
         }
     }
 

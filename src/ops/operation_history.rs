@@ -1,7 +1,6 @@
-//! The operations in the journal of a cluster: interrupted operations, their remaining steps, and how fast members
-//! defragment.
+//! The operations in the journal of a cluster, and what later plans learn from them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
@@ -12,20 +11,16 @@ use std::time::Duration;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::conditions::membership::finished_reason;
-use super::delete::DeleteRequest;
 use super::event::OperationEvent;
 use super::journal::{host_id, lock_of, path_of, snapshot_lock_of};
 use super::journal_format::{JournalLine, JournalPlan, LineContent, decode, if_readable};
 use super::operation::StepState;
 use super::outcome::{OperationOutcome, StepOutcome, StepStats};
-use super::plan::{DefragOptions, KeepRevisions, PlanId, PlanRequest, StepAction};
+use super::plan::{PlanId, PlanRequest, StepAction};
 use super::run_options::RunOptions;
-use crate::model::revisions::format_revision;
+use super::table::StepKind;
 use crate::model::text::printable;
-use crate::model::{AlarmKind, ClusterId, ClusterView, MemberId, RecordMark};
-
-mod members;
+use crate::model::{ClusterId, ClusterView, MemberId, RecordMark};
 
 /// For the disk of the last snapshot, which can be on a server that does not respond.
 pub(super) const FILE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -76,12 +71,8 @@ pub struct PastStep {
 }
 
 impl PastStep {
-    const fn is_done(&self) -> bool {
+    pub(super) const fn is_done(&self) -> bool {
         matches!(self.end, Some(StepOutcome::Done | StepOutcome::NotNeeded(_)))
-    }
-
-    fn defragmented_member(&self) -> Option<MemberId> {
-        self.action.as_ref()?.defragmented_member()
     }
 }
 
@@ -99,57 +90,15 @@ impl PastOperation {
 
     /// The operations of `later` on the same cluster. Clusters with one id share a journal. If their records differ, this operation
     /// stays open: to resume it once more does less harm than to forget it.
-    fn same_cluster<'a>(&self, later: &'a [Self]) -> impl Iterator<Item = &'a Self> {
+    pub(super) fn same_cluster<'a>(&self, later: &'a [Self]) -> impl Iterator<Item = &'a Self> {
         later.iter().filter(|later| {
             later.continues.as_ref() == Some(&self.plan)
                 || self.record.zip(later.record).is_none_or(|(own, other)| own == other)
         })
     }
 
-    /// Members that later operations defragmented, or did not need to defragment.
-    fn defragmented_by(&self, later: &[Self]) -> BTreeSet<MemberId> {
-        let steps = self.same_cluster(later).flat_map(|p| &p.steps);
-        steps.filter(|s| s.is_done()).filter_map(PastStep::defragmented_member).collect()
-    }
-
-    /// Whether later operations did the rest of this one.
-    fn is_superseded(&self, later: &[Self]) -> bool {
-        if self.is_perf_check() {
-            return self.same_cluster(later).any(|later| !later.is_snapshot());
-        }
-        if let Some(PlanRequest::Defragment(_)) = &self.request {
-            let done = self.defragmented_by(later);
-            return self.undefragmented().all(|m| done.contains(&m)) && self.is_disarmed(later);
-        }
-        if let Some(PlanRequest::Delete(own)) = &self.request {
-            let mut done = self.same_cluster(later).filter(|later| later.end == Some(OperationOutcome::Done));
-            return done.any(|later| matches!(&later.request, Some(PlanRequest::Delete(other)) if other.target == own.target));
-        }
-        if let Some(is_superseded) = self.is_member_operation_superseded(later) {
-            return is_superseded;
-        }
-        let kind = |p: &Self| p.request.as_ref().map(std::mem::discriminant);
-        self.same_cluster(later)
-            .any(|later| later.end == Some(OperationOutcome::Done) && kind(later) == kind(self))
-    }
-
-    /// Whether the operation had no alarm to disarm, or it or a later one disarmed it.
-    fn is_disarmed(&self, later: &[Self]) -> bool {
-        let disarms = |a: &StepAction| matches!(a, StepAction::Disarm { .. });
-        let is_planned = self.steps.iter().filter_map(|s| s.action.as_ref()).any(disarms);
-        !is_planned || self.has_done(disarms) || self.same_cluster(later).any(|later| later.has_done(disarms))
-    }
-
-    /// Whether a later operation resumed this one and was interrupted or stopped itself.
-    fn is_abandoned(&self, later: &[Self]) -> bool {
-        later.iter().any(|later| {
-            later.continues.as_ref() == Some(&self.plan)
-                && matches!(later.end, None | Some(OperationOutcome::StoppedByUser(_)))
-        })
-    }
-
     /// A snapshot changes nothing in the cluster and may be saved beside another operation.
-    const fn is_snapshot(&self) -> bool {
+    pub(super) const fn is_snapshot(&self) -> bool {
         matches!(self.request, Some(PlanRequest::Snapshot { .. }))
     }
 
@@ -193,94 +142,26 @@ impl PastOperation {
         self.steps.get_mut(index)
     }
 
-    fn has_done(&self, is_meant: impl Fn(&StepAction) -> bool) -> bool {
+    /// The requests of later operations on the same cluster that are done.
+    pub(super) fn later_done<'a>(&self, later: &'a [Self]) -> impl Iterator<Item = &'a PlanRequest> {
+        self.same_cluster(later)
+            .filter(|p| p.end == Some(OperationOutcome::Done))
+            .filter_map(|p| p.request.as_ref())
+    }
+
+    /// Whether a later operation of the same kind is done.
+    pub(super) fn is_repeated(&self, later: &[Self]) -> bool {
+        let kind = |p: &Self| p.request.as_ref().map(std::mem::discriminant);
+        self.same_cluster(later)
+            .any(|later| later.end == Some(OperationOutcome::Done) && kind(later) == kind(self))
+    }
+
+    pub(super) fn has_done_kind(&self, kind: StepKind) -> bool {
+        self.has_done(|action| action.kind() == kind)
+    }
+
+    pub(super) fn has_done(&self, is_meant: impl Fn(&StepAction) -> bool) -> bool {
         self.steps.iter().filter(|s| s.is_done()).any(|s| s.action.as_ref().is_some_and(&is_meant))
-    }
-
-    /// Whether it ended although no user decided that: it was killed, or stopped because its terminal or host went away.
-    fn is_resumable(&self) -> bool {
-        match &self.end {
-            None => true,
-            Some(OperationOutcome::Done) => false,
-            // However it ended, the cluster may lack a voter now.
-            Some(_) if self.is_started_replacement() => true,
-            // The members may have different versions or flags now.
-            Some(_) if self.has_done(|action| action.restarted_member().is_some()) => true,
-            Some(OperationOutcome::StoppedByUser(point)) => point.is_resumable() && !self.is_perf_check(),
-            Some(_) => false,
-        }
-    }
-
-    /// Members that it should have defragmented and did not.
-    fn undefragmented(&self) -> impl Iterator<Item = MemberId> {
-        self.steps.iter().filter(|s| !s.is_done()).filter_map(PastStep::defragmented_member)
-    }
-
-    /// What is left to do. `done_since` are members that later operations have defragmented. The error says why nothing is left.
-    fn remaining_request(
-        &self,
-        view: &ClusterView,
-        done_since: &BTreeSet<MemberId>,
-    ) -> Result<PlanRequest, String> {
-        let request = self.request.clone().ok_or("its journal entry was written by another version")?;
-        match request {
-            PlanRequest::Defragment(options) => {
-                let members: Vec<_> = self
-                    .undefragmented()
-                    .filter(|id| view.member(*id).is_some() && !done_since.contains(id))
-                    .collect();
-                if !members.is_empty() {
-                    // On a full disk a plan has several compactions.
-                    let last =
-                        self.steps.iter().rfind(|s| matches!(s.action, Some(StepAction::Compact { .. })));
-                    let has_compacted = last.is_some_and(PastStep::is_done);
-                    let compact = options.compact.filter(|_| !has_compacted);
-                    return Ok(PlanRequest::Defragment(DefragOptions { members, compact, ..options }));
-                }
-                if options.disarm && !view.alarm_members(AlarmKind::NoSpace).is_empty() {
-                    return Ok(PlanRequest::Disarm);
-                }
-                Err("all its members have been defragmented".into())
-            }
-            PlanRequest::Compact(_) => {
-                let revision = self.steps.iter().find_map(|s| match s.action {
-                    Some(StepAction::Compact { revision }) => Some(revision),
-                    _ => None,
-                });
-                let revision = revision.ok_or("its plan has no compaction")?;
-                if view.compact_revision.is_some_and(|compacted| compacted >= revision) {
-                    return Err(format!("revision {} is already compacted", format_revision(revision)));
-                }
-                Ok(PlanRequest::Compact(KeepRevisions::From(revision)))
-            }
-            PlanRequest::MoveLeader { to } if view.leader == Some(to) => {
-                Err(format!("{} is already the leader", view.name_of(to)))
-            }
-            PlanRequest::Disarm if view.alarms.is_empty() => Err("no alarm is raised".into()),
-            PlanRequest::RecoverNoSpace { .. } if view.alarm_members(AlarmKind::NoSpace).is_empty() => {
-                Err("no NOSPACE alarm is raised".into())
-            }
-            PlanRequest::RecoverNoSpace { folder, keep } => {
-                let is_saved = self.has_done(|a| matches!(a, StepAction::Snapshot { .. }));
-                Ok(PlanRequest::RecoverNoSpace { folder: folder.filter(|_| !is_saved), keep })
-            }
-            PlanRequest::Snapshot { .. } if self.has_done(|a| matches!(a, StepAction::Snapshot { .. })) => {
-                Err("the snapshot was saved".into())
-            }
-            PlanRequest::Delete(_) if self.has_done(|a| matches!(a, StepAction::Delete { .. })) => {
-                Err("the keys were deleted".into())
-            }
-            // The revision stays, so that newer keys do too. The snapshot is saved again: the first one may be gone.
-            PlanRequest::Delete(request) => {
-                Ok(PlanRequest::Delete(DeleteRequest { is_resumed: true, ..request }))
-            }
-            PlanRequest::Member(request) => {
-                finished_reason(&request, view).map_or(Ok(PlanRequest::Member(request)), Err)
-            }
-            PlanRequest::Restart(request) => self.remaining_restart(&request, view),
-            PlanRequest::CheckPerf { .. } => Err("its keys expire by themselves".into()),
-            other => Ok(other),
-        }
     }
 }
 
@@ -313,25 +194,6 @@ pub struct OperationHistory {
 }
 
 impl OperationHistory {
-    /// The last operation that was interrupted, unless later ones did the rest, or a user resumed and then stopped it.
-    pub fn resumable_operation(&self) -> Option<&PastOperation> {
-        let operations = self.operations.iter().enumerate().rev();
-        let can_resume = |at: usize, past: &PastOperation| {
-            let later = &self.operations[at + 1..];
-            past.is_resumable() && !past.is_abandoned(later) && !past.is_superseded(later)
-        };
-        let open = operations.filter(|(at, past)| can_resume(*at, past)).map(|(_, past)| past);
-        // A performance check must not hide an operation that has steps left.
-        open.min_by_key(|past| past.is_perf_check())
-    }
-
-    /// What is left to do of an interrupted operation. The error says why nothing is left.
-    pub fn remaining_request(&self, past: &PastOperation, view: &ClusterView) -> Result<PlanRequest, String> {
-        let at = self.operations.iter().position(|p| p.plan == past.plan);
-        let later = at.map_or(&[][..], |at| &self.operations[at + 1..]);
-        past.remaining_request(view, &past.defragmented_by(later))
-    }
-
     /// Whether keys were deleted within the last day, and no compaction has followed.
     pub fn has_uncompacted_deletion(&self, view: &ClusterView) -> bool {
         let is_recent =

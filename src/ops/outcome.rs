@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::perf::PerfReport;
+use super::perf::report::PerfReport;
 use super::plan::{Step, StepAction};
 use crate::model::Bytes;
 use crate::model::hashes::HashCheck;

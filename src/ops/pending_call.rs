@@ -6,12 +6,10 @@
 
 use std::time::Duration;
 
-use super::conditions::{is_raised, membership};
 use super::outcome::StepOutcome;
 use super::plan::StepAction;
+use super::properties::LostResponse;
 use crate::etcd::EtcdError;
-use crate::model::revisions::format_revision;
-use crate::model::units::span;
 use crate::model::{ClusterView, MemberId, MemberView, MetricsSample};
 
 /// etcd gives up a move of the leader after an election timeout, and a proposal after 7 s (with the default
@@ -19,8 +17,6 @@ use crate::model::{ClusterView, MemberId, MemberView, MetricsSample};
 const MIN_WAIT: Duration = Duration::from_secs(10);
 /// The longest time between two attempts of Linux to send the same bytes (`TCP_RTO_MAX`).
 const MAX_TCP_RETRY: Duration = Duration::from_secs(125);
-/// The poller requests the member list every 5 s.
-const MAX_LIST_AGE: Duration = Duration::from_secs(6);
 
 #[derive(Clone, Debug)]
 pub(super) struct PendingCall {
@@ -45,13 +41,13 @@ impl PendingCall {
         error: EtcdError,
         sent_at: Duration,
     ) -> Self {
-        // A late batch of a deletion does no harm, so the engine need not wait for a member that is down.
-        let mut members: Vec<_> =
-            via.into_iter().filter(|_| !matches!(action, StepAction::Delete { .. })).collect();
+        let properties = action.properties();
+        let mut members =
+            Vec::from_iter(via.filter(|_| properties.lost_response != LostResponse::CheckAndResend));
         if let StepAction::MoveLeader { to, .. } = action {
             members.push(*to);
         }
-        let needs_leader = action.runs_on_any_voter();
+        let needs_leader = properties.route.can_retry_elsewhere();
         Self { via, error, sent_at, members, needs_leader, responding_since: None }
     }
 
@@ -76,104 +72,30 @@ impl PendingCall {
     pub(super) fn is_min_wait_over(&self, at: Duration) -> bool {
         at.saturating_sub(self.sent_at) >= MIN_WAIT
     }
+}
 
-    /// The outcome, as soon as it is known. `now` must come from a poll with `/metrics`; those of members that did not return them
-    /// in this poll are ignored.
-    pub(super) fn resolve(
-        &self,
-        action: &StepAction,
-        before: &ClusterView,
-        now: &ClusterView,
-        at: Duration,
-    ) -> Option<StepOutcome> {
-        let has_expired = self.has_expired(at);
-        match action {
-            StepAction::Defragment { member } => match now.member(*member) {
-                Some(m) => self.resolve_defragmentation(before.member(*member)?, m, has_expired),
-                None => Some(self.failed("the member was removed")),
-            },
-            StepAction::MoveLeader { to, .. } => match now.leader {
-                Some(leader) if leader == *to => Some(StepOutcome::Done),
-                Some(leader) if has_expired => {
-                    Some(self.failed(&format!("{} is the leader", now.name_of(leader))))
-                }
-                _ => None,
-            },
-            StepAction::Disarm { member, alarm, .. } => {
-                match (is_raised(now, *member, *alarm), now.leader.is_some()) {
-                    (false, true) => Some(StepOutcome::Done),
-                    (true, true) if has_expired => Some(self.failed("the alarm is still raised")),
-                    _ => None,
-                }
-            }
-            // The compact revision changes before the old revisions are deleted; the condition after the step waits for that. Without
-            // `/metrics` the engine sends the call again.
-            StepAction::Compact { revision } => {
-                let compacted =
-                    now.members.iter().filter_map(new_metrics).filter_map(|m| m.compact_revision).max()?;
-                if compacted >= *revision {
-                    return Some(StepOutcome::Done);
-                }
-                let reason = format!("the compact revision is still {}", format_revision(compacted));
-                has_expired.then(|| self.failed(&reason))
-            }
-            StepAction::Snapshot { .. } | StepAction::HashCheck | StepAction::Restart { .. } => {
-                Some(StepOutcome::Failed(self.error.to_string()))
-            }
-            StepAction::CheckPerf { options } => {
-                Some(self.failed(&format!("its keys expire within {}", span(options.max_ttl()))))
-            }
-            StepAction::Member { change } if membership::is_applied(change, now) => Some(StepOutcome::Done),
-            StepAction::Member { .. } => self
-                .has_expired(at.saturating_sub(MAX_LIST_AGE))
-                .then(|| self.failed("the member list has not changed")),
-            // The engine sends it again.
-            StepAction::TestWrite { .. } | StepAction::Delete { .. } => None,
-        }
+/// A pending call, and what the members show now.
+pub(super) struct LostCall<'a> {
+    pub(super) call: &'a PendingCall,
+    pub(super) before: &'a ClusterView,
+    /// It comes from a poll with `/metrics`, see [`new_metrics`].
+    pub(super) now: &'a ClusterView,
+    pub(super) at: Duration,
+}
+
+impl LostCall<'_> {
+    pub(super) fn fail(&self, reason: &str) -> StepOutcome {
+        StepOutcome::Failed(format!("{}; {reason}", self.call.error))
     }
 
-    fn failed(&self, reason: &str) -> StepOutcome {
-        StepOutcome::Failed(format!("{}; {reason}", self.error))
-    }
-
-    fn resolve_defragmentation(
-        &self,
-        before: &MemberView,
-        now: &MemberView,
-        has_expired: bool,
-    ) -> Option<StepOutcome> {
-        if !now.state.is_responding() {
-            return None;
-        }
-        let label = now.label();
-        let has_shrunk = before.db_size().zip(now.db_size()).is_some_and(|(before, now)| now < before);
-        let Some((old, new)) = new_metrics(before).zip(new_metrics(now)) else {
-            // Without counters only the size is left. A snapshot from the leader makes the file smaller too, but a member that had
-            // caught up gets none.
-            return has_shrunk.then_some(StepOutcome::Done);
-        };
-        let counts = old.defragmentations.zip(new.defragmentations);
-        if !old.same_process(new) || counts.is_some_and(|(old, new)| new < old) {
-            // The counters restart with the process, and a defragmentation that it was doing is lost.
-            if has_shrunk {
-                return Some(StepOutcome::Done);
-            }
-            let reason = format!("{label} was restarted, and its file is as large as before");
-            return has_expired.then(|| self.failed(&reason));
-        }
-        match counts {
-            Some((old, new)) if new > old => Some(StepOutcome::Done),
-            Some(_) if has_expired && new.defrag_inflight != Some(true) => {
-                Some(self.failed(&format!("{label} did not defragment")))
-            }
-            Some(_) => None,
-            None => has_shrunk.then_some(StepOutcome::Done),
-        }
+    /// Returns `None` while etcd may still carry the call out.
+    pub(super) fn fail_if_expired(&self, reason: &str) -> Option<StepOutcome> {
+        self.call.has_expired(self.at).then(|| self.fail(reason))
     }
 }
 
 /// The `/metrics` of a member, if it returned them in this poll.
-fn new_metrics(m: &MemberView) -> Option<&MetricsSample> {
+pub(super) fn new_metrics(m: &MemberView) -> Option<&MetricsSample> {
     m.metrics.as_deref().filter(|_| m.metrics_requested_at.is_some())
 }
 
@@ -186,6 +108,16 @@ mod tests {
     const DEADLINE: EtcdError = EtcdError::Timeout { after: Duration::from_secs(600) };
     const fn s(seconds: u64) -> Duration {
         Duration::from_secs(seconds)
+    }
+
+    fn resolve(
+        call: &PendingCall,
+        action: &StepAction,
+        before: &ClusterView,
+        now: &ClusterView,
+        at: Duration,
+    ) -> Option<StepOutcome> {
+        crate::ops::dispatch::resolve(action, &LostCall { call, before, now, at })
     }
 
     fn with_counters(inflight: bool, finished: u64) -> ClusterView {
@@ -219,18 +151,22 @@ mod tests {
         let mut hung = with_counters(false, 0);
         hung.members[1].state = MemberState::Hung;
         pending.observe(&hung, s(5));
-        assert_eq!(pending.resolve(&action, &before, &hung, s(5)), None);
+        assert_eq!(resolve(&pending, &action, &before, &hung, s(5)), None);
         let back = with_counters(false, 0);
         pending.observe(&back, s(40));
-        assert_eq!(pending.resolve(&action, &before, &back, s(40)), None);
-        assert_eq!(pending.resolve(&action, &before, &back, s(79)), None, "TCP may send it again until now");
+        assert_eq!(resolve(&pending, &action, &before, &back, s(40)), None);
+        assert_eq!(
+            resolve(&pending, &action, &before, &back, s(79)),
+            None,
+            "TCP may send it again until now"
+        );
         let running = with_counters(true, 0);
-        assert_eq!(pending.resolve(&action, &before, &running, s(90)), None, "it is running");
+        assert_eq!(resolve(&pending, &action, &before, &running, s(90)), None, "it is running");
         assert!(
-            matches!(pending.resolve(&action, &before, &back, s(81)), Some(StepOutcome::Failed(reason)) if reason.contains("did not"))
+            matches!(resolve(&pending, &action, &before, &back, s(81)), Some(StepOutcome::Failed(reason)) if reason.contains("did not"))
         );
         assert_eq!(
-            pending.resolve(&action, &before, &with_counters(false, 1), s(41)),
+            resolve(&pending, &action, &before, &with_counters(false, 1), s(41)),
             Some(StepOutcome::Done)
         );
     }
@@ -246,16 +182,16 @@ mod tests {
         after.members[1].metrics_mut().started_at = test_time().checked_add(s(9)).ok();
         pending.observe(&after, s(1));
         assert_eq!(
-            pending.resolve(&action, &before, &after, s(2)),
+            resolve(&pending, &action, &before, &after, s(2)),
             None,
             "the new process may still read the call"
         );
         assert!(
-            matches!(pending.resolve(&action, &before, &after, s(11)), Some(StepOutcome::Failed(reason)) if reason.contains("restarted"))
+            matches!(resolve(&pending, &action, &before, &after, s(11)), Some(StepOutcome::Failed(reason)) if reason.contains("restarted"))
         );
         let status = after.members[1].status.as_mut().unwrap();
         status.db_size = Some(Bytes(1));
-        assert_eq!(pending.resolve(&action, &before, &after, s(2)), Some(StepOutcome::Done));
+        assert_eq!(resolve(&pending, &action, &before, &after, s(2)), Some(StepOutcome::Done));
     }
 
     #[test]
@@ -267,13 +203,13 @@ mod tests {
         let mut after = with_counters(false, 0);
         after.members[1].metrics_requested_at = None;
         pending.observe(&after, s(0));
-        assert_eq!(pending.resolve(&action, &before, &after, s(900)), None);
+        assert_eq!(resolve(&pending, &action, &before, &after, s(900)), None);
         let compact = StepAction::Compact { revision: crate::model::Revision(9) };
         for m in &mut after.members {
             m.metrics_requested_at = None;
             m.metrics_mut().compact_revision = Some(crate::model::Revision(5));
         }
-        assert_eq!(pending.resolve(&compact, &before, &after, s(900)), None);
+        assert_eq!(resolve(&pending, &compact, &before, &after, s(900)), None);
     }
 
     #[test]
@@ -286,17 +222,17 @@ mod tests {
         now.members[0].state = MemberState::Hung;
         now.leader = now.members[2].id;
         pending.observe(&now, s(60));
-        assert_eq!(pending.resolve(&action, &before, &now, s(60)), None);
+        assert_eq!(resolve(&pending, &action, &before, &now, s(60)), None);
         now.members[0].state = MemberState::Ok;
         // The new leader was suspended: the request to stand for election is in its socket.
         now.members[1].state = MemberState::Hung;
         pending.observe(&now, s(61));
-        assert_eq!(pending.resolve(&action, &before, &now, s(300)), None);
+        assert_eq!(resolve(&pending, &action, &before, &now, s(300)), None);
         now.members[1].state = MemberState::Ok;
         pending.observe(&now, s(100));
-        assert_eq!(pending.resolve(&action, &before, &now, s(199)), None);
-        assert!(matches!(pending.resolve(&action, &before, &now, s(226)), Some(StepOutcome::Failed(_))));
+        assert_eq!(resolve(&pending, &action, &before, &now, s(199)), None);
+        assert!(matches!(resolve(&pending, &action, &before, &now, s(226)), Some(StepOutcome::Failed(_))));
         now.leader = Some(to);
-        assert_eq!(pending.resolve(&action, &before, &now, s(61)), Some(StepOutcome::Done));
+        assert_eq!(resolve(&pending, &action, &before, &now, s(61)), Some(StepOutcome::Done));
     }
 }

@@ -1,248 +1,122 @@
-//! The performance check: writes keys at a fixed rate, measures each write, and removes the keys.
-//!
-//! Every key has a lease, and the check removes keys only by revoking its leases. So it cannot remove the keys of other clients,
-//! etcd refuses a put that arrives after the removal, and the keys of a killed process expire.
+//! The performance check, with the loads of `etcdctl check perf`. Journals store these types.
 
-mod report;
-mod request;
+pub mod call;
+pub(super) mod checks;
+pub(super) mod plan;
+pub mod report;
 
 use std::time::Duration;
 
-use futures_util::future::try_join_all;
-use futures_util::{StreamExt, TryStreamExt, stream};
-use tokio::sync::watch;
-use tokio::task::coop::{consume_budget, unconstrained};
-use tokio::time::{Instant, sleep, sleep_until};
+use serde::{Deserialize, Serialize};
 
-pub use self::report::{PerfReport, format_micros};
-pub use self::request::{ClusterUsage, PerfLoad, PerfOptions};
-use self::request::{KEY_BYTES, KEYS_PER_LEASE, VALUE_BYTES};
-use super::conditions::{self, Condition};
-use super::delete::{MAX_PAUSE, NO_PERMISSION, format_keys, reclaim_commands};
-use super::engine_api::CallOutput;
-use super::event::{Progress, StopRequest};
-use super::lock::{self, reachable_voters};
-use crate::etcd::{Connection, Dialer, EtcdError, LeaseId, Permit};
-use crate::model::keys::{KUBERNETES_ROOTS, prefix_end};
-use crate::model::units::{span, thousands};
-use crate::model::{ClusterId, ClusterView, Revision};
-use crate::poll::PollHandle;
+use super::delete::DeleteTarget;
+use crate::model::Bytes;
 
 /// How long etcdtop counts the writes of other clients before it makes the plan.
-pub(super) const OBSERVATION_TIME: Duration = Duration::from_secs(2);
-const POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// As many keys as in a batch of a deletion.
-const LEASES_PER_BATCH: usize = 10;
-/// After this time without progress, the remaining leases are left to expire.
-const REMOVAL_TIMEOUT: Duration = Duration::from_secs(30);
+const OBSERVATION_TIME: Duration = Duration::from_secs(2);
 
-/// Connects to a follower, if one is healthy.
-async fn connect(dialer: &Dialer, view: &ClusterView, cluster: ClusterId) -> Result<Connection, EtcdError> {
-    let voter = reachable_voters(view).pop().and_then(|m| m.endpoint.as_ref().zip(m.id));
-    let (endpoint, member) = voter.ok_or(EtcdError::NoLeader)?;
-    Box::pin(dialer.connect_to(endpoint, cluster, member)).await
+/// Without the prefix.
+const KEY_BYTES: usize = 256;
+const VALUE_BYTES: usize = 1_024;
+const MAX_PREFIX_BYTES: usize = 128;
+/// Two writes fill a page of 4 KiB, and the removal stores each key once more.
+const DB_BYTES_PER_WRITE: u64 = 3 << 10;
+
+/// etcd removes all keys of a lease in one transaction. For each put it also checks the user's right to every key of the lease
+/// (`checkLeasePuts`), so a large lease would change the result.
+const KEYS_PER_LEASE: u64 = 100;
+/// A new leader restarts the time of all leases. If their times were equal, all would expire at once.
+const EXPIRIES_PER_SECOND: u64 = 50;
+/// For granting the leases, and for the last responses.
+const LEASE_MARGIN: Duration = Duration::from_secs(30);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, strum::Display, strum::EnumString)]
+#[serde(rename_all = "snake_case")]
+pub enum PerfLoad {
+    #[strum(to_string = "s", serialize = "small")]
+    Small,
+    #[strum(to_string = "m", serialize = "medium")]
+    Medium,
+    #[strum(to_string = "l", serialize = "large")]
+    Large,
+    #[strum(to_string = "xl", serialize = "xLarge")]
+    ExtraLarge,
 }
 
-async fn count(connection: &Connection, prefix: &[u8]) -> Result<(u64, Revision), EtcdError> {
-    // etcd refuses an empty key.
-    let start = if prefix.is_empty() { &[0] } else { prefix };
-    connection.count_range(start, &prefix_end(prefix), None).await
+impl PerfLoad {
+    pub const fn writes_per_second(self) -> u32 {
+        match self {
+            Self::Small => 150,
+            Self::Medium => 1_000,
+            Self::Large => 8_000,
+            Self::ExtraLarge => 15_000,
+        }
+    }
+
+    /// The number of clients in etcdctl.
+    pub const fn max_parallel_writes(self) -> u16 {
+        match self {
+            Self::Small => 50,
+            Self::Medium => 200,
+            Self::Large => 500,
+            Self::ExtraLarge => 1_000,
+        }
+    }
 }
 
-/// Finds out whether clients use the cluster. The error is a message for the user.
-pub async fn observe(
-    dialer: &Dialer,
-    view: &ClusterView,
-    options: &PerfOptions,
-) -> Result<ClusterUsage, String> {
-    options.check_prefix()?;
-    let observing = async {
-        let connection = connect(dialer, view, view.cluster_id.ok_or(EtcdError::NoLeader)?).await?;
-        let (_, before) = count(&connection, &options.prefix.key).await?;
-        sleep(OBSERVATION_TIME).await;
-        let (prefix_keys, after) = count(&connection, &options.prefix.key).await?;
-        let writes = after.0.abs_diff(before.0);
-        let mut usage = ClusterUsage { prefix_keys, keys: None, has_kubernetes_keys: false, writes };
-        let keys = match count(&connection, b"").await {
-            Err(EtcdError::PermissionDenied) => return Ok(usage),
-            counted => counted?.0,
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PerfOptions {
+    pub prefix: DeleteTarget,
+    pub load: PerfLoad,
+    pub seconds: u16,
+}
+
+impl PerfOptions {
+    pub fn duration(&self) -> Duration {
+        Duration::from_secs(self.seconds.into())
+    }
+
+    pub fn max_writes(&self) -> u64 {
+        u64::from(self.load.writes_per_second()) * u64::from(self.seconds)
+    }
+
+    /// Of the db size of each member.
+    pub fn max_growth(&self) -> Bytes {
+        Bytes(self.max_writes() * DB_BYTES_PER_WRITE)
+    }
+
+    pub(super) fn lease_count(&self) -> u64 {
+        self.max_writes().div_ceil(KEYS_PER_LEASE)
+    }
+
+    pub(super) fn ttl(&self, lease_number: u64) -> Duration {
+        self.duration() + LEASE_MARGIN + Duration::from_secs(lease_number / EXPIRIES_PER_SECOND)
+    }
+
+    pub fn max_ttl(&self) -> Duration {
+        self.ttl(self.lease_count())
+    }
+
+    pub(super) fn check_prefix(&self) -> Result<(), String> {
+        let prefix = &self.prefix;
+        let reason = if prefix.key.len() > MAX_PREFIX_BYTES {
+            format!("is longer than {MAX_PREFIX_BYTES} bytes")
+        } else if prefix.check().is_err() || prefix.kubernetes_path().is_some() {
+            "overlaps with the keys of Kubernetes or with the cluster lock".into()
+        } else {
+            return Ok(());
         };
-        usage.keys = Some(keys.saturating_sub(count(&connection, lock::KEY.as_bytes()).await?.0));
-        for root in KUBERNETES_ROOTS {
-            usage.has_kubernetes_keys |= count(&connection, root.as_bytes()).await?.0 > 0;
-        }
-        Ok(usage)
-    };
-    let observed = Box::pin(observing).await;
-    observed.map_err(|error| format!("cannot read the {}: {}", options.prefix, describe(&error)))
+        Err(format!("the {prefix} {reason}: use another --prefix"))
+    }
 }
 
-fn describe(error: &EtcdError) -> String {
-    if *error == EtcdError::PermissionDenied { NO_PERMISSION.into() } else { error.to_string() }
-}
-
-pub(super) struct PerfCheck<'a> {
-    pub(super) options: &'a PerfOptions,
-    pub(super) cluster: ClusterId,
-    pub(super) dialer: &'a Dialer,
-    pub(super) poll: &'a PollHandle,
-    pub(super) permit: &'a Permit,
-    pub(super) progress: &'a watch::Sender<Progress>,
-    pub(super) stop: Option<&'a watch::Receiver<Option<StopRequest>>>,
-}
-
-impl PerfCheck<'_> {
-    /// Every error is [`EtcdError::Incomplete`], so the engine never starts the load again.
-    pub(super) async fn run(&self, connection: Connection) -> Result<CallOutput, EtcdError> {
-        let (mut leases, mut micros) = (Vec::new(), Vec::new());
-        let writing = Box::pin(async {
-            self.grant_leases(&connection, &mut leases).await?;
-            self.write_keys(&connection, &leases, &mut micros).await
-        });
-        let written = tokio::select! {
-            biased;
-            reason = self.wait_for_stop_reason() => Err(reason),
-            written = writing => written.map_err(|error| format!("a write failed: {}", describe(&error))),
-        };
-        // After an early stop most leases have no keys. They expire, so the exit does not wait for them.
-        let max_sent = micros.len() as u64 + u64::from(self.options.load.max_parallel_writes());
-        leases.truncate(usize::try_from(max_sent / KEYS_PER_LEASE + 1).unwrap_or(usize::MAX));
-        let removed = Box::pin(self.remove_keys(&leases)).await;
-        let (Ok(note) | Err(note)) = &removed;
-        let writes = thousands(micros.len() as u64);
-        let reason = match written {
-            Ok(elapsed) => match PerfReport::new(self.options.load, micros, elapsed) {
-                Some(report) if removed.is_ok() => {
-                    let perf = Some(Box::new(report));
-                    return Ok(CallOutput { note: removed.ok(), perf, ..CallOutput::default() });
-                }
-                _ => format!("ended after {writes} writes; {note}"),
-            },
-            Err(reason) => format!("stopped after {writes} writes: {reason}; {note}"),
-        };
-        Err(EtcdError::Incomplete { reason })
-    }
-
-    async fn wait_for_stop_reason(&self) -> String {
-        let mut poll = self.poll.clone();
-        let term = poll.view().term;
-        loop {
-            if let Some(request) = self.stop.and_then(|stop| *stop.borrow()) {
-                return request.reason.to_string();
-            }
-            let view = poll.view();
-            match conditions::can_keep_writing(&view, self.cluster) {
-                Condition::NotYet(reason) | Condition::Failed(reason) => return reason,
-                Condition::Met if view.term != term => return "the cluster had a leader election".into(),
-                Condition::Met => {}
-            }
-            // The poller's own interval can be a minute.
-            poll.refresh(false, POLL_INTERVAL, |_| true).await;
-            sleep(POLL_INTERVAL).await;
-        }
-    }
-
-    /// A lease whose response is lost gets no keys, and expires.
-    async fn grant_leases(
-        &self,
-        connection: &Connection,
-        leases: &mut Vec<LeaseId>,
-    ) -> Result<(), EtcdError> {
-        let mut grants = stream::iter(0..self.options.lease_count())
-            .map(|number| connection.grant_lease(self.permit, self.options.ttl(number)))
-            .buffered(self.options.load.max_parallel_writes().into());
-        while let Some(lease) = grants.try_next().await? {
-            leases.push(lease);
-        }
-        Ok(())
-    }
-
-    /// The id of a new lease is unique, so no earlier key has this prefix.
-    fn own_prefix(&self, first_lease: LeaseId) -> Vec<u8> {
-        [&self.options.prefix.key, format!("{first_lease}/").as_bytes()].concat()
-    }
-
-    /// Adds the latency of each write to `micros`, and returns the duration of all.
-    async fn write_keys(
-        &self,
-        connection: &Connection,
-        leases: &[LeaseId],
-        micros: &mut Vec<u64>,
-    ) -> Result<Duration, EtcdError> {
-        let (options, started_at) = (self.options, Instant::now());
-        let parallel = options.load.max_parallel_writes();
-        let interval = Duration::from_secs(1) / options.load.writes_per_second();
-        let mut due = Duration::ZERO;
-        let puts = (0..options.max_writes()).map_while(|number| {
-            // After a stall it catches up by one write for each client at most, as etcdctl does.
-            due = (due + interval).max(started_at.elapsed().saturating_sub(interval * parallel.into()));
-            let lease = *leases.get(usize::try_from(number / KEYS_PER_LEASE).ok()?)?;
-            let mut key = self.own_prefix(leases[0]);
-            // The keys of etcdctl are not in order either.
-            key.extend(format!("{:016x}", number.reverse_bits()).bytes());
-            key.resize(options.prefix.key.len() + KEY_BYTES, b'0');
-            (due <= options.duration()).then_some(async move {
-                sleep_until(started_at + due).await;
-                let sent_at = Instant::now();
-                let put = connection.put_with_lease(self.permit, key, &[0; VALUE_BYTES], lease).await;
-                put.map(|()| sent_at.elapsed())
-            })
-        });
-        let mut puts = stream::iter(puts).buffer_unordered(parallel.into());
-        // With tokio's budget inside of the puts, a busy task polls some of them last again and again, which counts as latency.
-        while let Some(latency) = unconstrained(puts.try_next()).await? {
-            consume_budget().await;
-            micros.push(u64::try_from(latency.as_micros()).unwrap_or(u64::MAX));
-            if micros.len().is_multiple_of(parallel.into()) {
-                self.progress
-                    .send_replace(Progress::Keys { done: micros.len() as u64, of: options.max_writes() });
-            }
-        }
-        Ok(started_at.elapsed().max(options.duration()))
-    }
-
-    /// Both results tell the user what has happened to the keys.
-    async fn remove_keys(&self, mut leases: &[LeaseId]) -> Result<String, String> {
-        let Some(first) = leases.first() else { return Ok("it wrote no keys".into()) };
-        let prefix = self.own_prefix(*first);
-        self.progress.send_replace(Progress::RemovingKeys);
-        let (mut poll, mut advanced_at) = (self.poll.clone(), Instant::now());
-        loop {
-            let attempt = async {
-                let connection = connect(self.dialer, &poll.view(), self.cluster).await?;
-                for batch in leases.chunks(LEASES_PER_BATCH) {
-                    let sent_at = Instant::now();
-                    try_join_all(batch.iter().map(|lease| connection.revoke_lease(self.permit, *lease)))
-                        .await?;
-                    (leases, advanced_at) = (&leases[batch.len()..], Instant::now());
-                    // Other clients, followers and watchers get half of the time.
-                    sleep(sent_at.elapsed().min(MAX_PAUSE)).await;
-                }
-                count(&connection, &prefix).await
-            };
-            match attempt.await {
-                Ok((0, revision)) => {
-                    let commands = reclaim_commands(&poll.view(), Some(revision));
-                    return Ok(format!("no test key is left. To free the space, run: {commands}"));
-                }
-                Ok((left, _)) => {
-                    return Err(format!(
-                        "kept {} that another client wrote among the test keys",
-                        format_keys(left)
-                    ));
-                }
-                Err(error) if advanced_at.elapsed() >= REMOVAL_TIMEOUT => {
-                    return Err(format!(
-                        "test keys may be left ({}): etcd removes them when it has had a leader for {}",
-                        describe(&error),
-                        span(self.options.max_ttl())
-                    ));
-                }
-                Err(_) => {
-                    poll.refresh(false, POLL_INTERVAL, |_| true).await;
-                    sleep(POLL_INTERVAL).await;
-                }
-            }
-        }
-    }
+/// The signs that clients depend on a cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ClusterUsage {
+    pub prefix_keys: u64,
+    /// Without the cluster lock. `None` if the user may not read all keys.
+    pub keys: Option<u64>,
+    pub has_kubernetes_keys: bool,
+    /// New revisions while etcdtop observed the cluster.
+    pub writes: u64,
 }

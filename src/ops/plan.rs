@@ -1,245 +1,19 @@
 //! A plan and what it consists of: plain data, which does not change after the plan was made. Journals and recordings store it.
 
 use std::fmt;
-use std::path::PathBuf;
 use std::time::Duration;
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::defrag_rule::DefragRule;
-use super::delete::{DeleteRequest, DeleteSize, DeleteTarget};
-use super::member_request::{MemberChange, MemberRequest};
-use super::perf::{ClusterUsage, PerfOptions};
-use super::restart::RestartRequest;
-use super::run_options::{Permille, RunOptions};
+pub use super::compact::KeepRevisions;
+pub use super::defrag::DefragOptions;
+use super::properties::ClusterChange;
+use super::run_options::RunOptions;
+pub use super::snapshot::VerifyLevel;
+pub use super::table::{PlanRequest, StepAction};
 use crate::model::text::shell_quoted;
-use crate::model::{AlarmKind, Bytes, ClusterId, ClusterView, MemberId, Revision};
-
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum PlanRequest {
-    Compact(KeepRevisions),
-    /// A rolling defragmentation: one member at a time.
-    Defragment(DefragOptions),
-    MoveLeader {
-        to: MemberId,
-    },
-    Disarm,
-    Snapshot {
-        /// None: the healthiest follower.
-        member: Option<MemberId>,
-        folder: PathBuf,
-        /// The name of the file. None: cluster, time and revision.
-        name: Option<String>,
-        #[serde(default)]
-        verify: VerifyLevel,
-    },
-    HashCheck,
-    /// Snapshot, compact, defragment, disarm, and a test write.
-    RecoverNoSpace {
-        /// For the snapshot. None: no snapshot.
-        folder: Option<PathBuf>,
-        /// Number of revisions.
-        keep: u64,
-    },
-    Delete(DeleteRequest),
-    Member(MemberRequest),
-    CheckPerf {
-        options: PerfOptions,
-        /// `None` until the cluster is observed. A plan needs it.
-        usage: Option<ClusterUsage>,
-    },
-    Restart(RestartRequest),
-}
-
-impl PlanRequest {
-    /// Whether it belongs to `etcdtop member`. Such a plan has no sizes and no estimates.
-    pub const fn is_member_operation(&self) -> bool {
-        matches!(self, Self::Member(_) | Self::Restart(_))
-    }
-}
-
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct DefragOptions {
-    /// Empty: every voter.
-    pub members: Vec<MemberId>,
-    #[serde(rename = "without", skip_serializing_if = "Vec::is_empty")]
-    pub excluded: Vec<MemberId>,
-    /// Move the leader before its member is defragmented.
-    pub move_leader: bool,
-    /// Defragment only members for which this is true when it is their turn.
-    pub rule: Option<DefragRule>,
-    /// The quota that the rule assumes for members that do not report theirs.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub quota: Option<Bytes>,
-    /// Compact first, and keep this number of revisions.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub compact: Option<u64>,
-    /// Disarm NOSPACE afterwards, if it is raised.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub disarm: bool,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum KeepRevisions {
-    /// The newest revisions, by number.
-    Last(u64),
-    /// This revision and all newer ones.
-    From(Revision),
-}
-
-/// How a snapshot is verified before it gets its final name.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum VerifyLevel {
-    /// The checksum of the stream, and every page.
-    Fast,
-    /// Also everything else that can be checked in the file.
-    #[default]
-    Full,
-}
-
-/// What a step does.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, strum::IntoStaticStr)]
-#[serde(tag = "do", rename_all = "snake_case")]
-#[strum(serialize_all = "snake_case")]
-pub enum StepAction {
-    /// `KV.Compact` with `physical`, so that the member responds when it has finished.
-    Compact {
-        /// Older revisions are removed.
-        revision: Revision,
-    },
-    /// `Maintenance.Defragment` on one member.
-    Defragment {
-        /// A voter: learners cannot be defragmented.
-        member: MemberId,
-    },
-    MoveLeader {
-        /// The leader when the plan was made. The call is sent to the current leader.
-        from: MemberId,
-        to: MemberId,
-    },
-    Disarm {
-        /// None: all members that raise it at that time, as etcdctl does it. That is right for NOSPACE. A CORRUPT alarm that was raised
-        /// after the plan was made must stay.
-        member: Option<MemberId>,
-        alarm: AlarmKind,
-        /// NOSPACE is only disarmed while every db is below this share of its quota.
-        #[serde(default)]
-        below: Permille,
-    },
-    /// `Maintenance.Snapshot` into a file.
-    Snapshot {
-        member: MemberId,
-        file: PathBuf,
-        /// Whether the revision is added to the name: `x.db` becomes `x-rev1285023.db`.
-        #[serde(default)]
-        numbered: bool,
-        #[serde(default)]
-        verify: VerifyLevel,
-    },
-    /// `Maintenance.HashKV`, one voter at a time.
-    HashCheck,
-    /// A put and a delete of a key of etcdtop.
-    #[serde(rename = "prove_write")]
-    #[strum(serialize = "prove_write")]
-    TestWrite {
-        /// `etcdtop/proof`, or with another prefix by `--test-key-prefix`.
-        key: String,
-    },
-    /// `KV.DeleteRange` in batches, for the keys that no client has written since they were counted.
-    Delete { target: DeleteTarget, size: DeleteSize },
-    /// A change of the member list.
-    Member { change: MemberChange },
-    /// `KV.Put` at a fixed rate, and the removal of these keys.
-    CheckPerf { options: PerfOptions },
-    /// No call: the user restarts the member.
-    Restart {
-        member: MemberId,
-        /// The user has confirmed that the other voters are too few for a quorum.
-        has_downtime: bool,
-    },
-}
-
-impl StepAction {
-    /// The value of `do` in JSON reports.
-    pub fn name(&self) -> &'static str {
-        self.member_change().map_or_else(|| self.into(), Into::into)
-    }
-
-    pub const fn member_change(&self) -> Option<&MemberChange> {
-        match self {
-            Self::Member { change } => Some(change),
-            _ => None,
-        }
-    }
-
-    /// The member that the step is shown at.
-    pub const fn member(&self) -> Option<MemberId> {
-        match self {
-            Self::Defragment { member } | Self::Snapshot { member, .. } | Self::Restart { member, .. } => {
-                Some(*member)
-            }
-            Self::Disarm { member, .. } => *member,
-            Self::MoveLeader { to, .. } => Some(*to),
-            Self::Member { change } => change.member(),
-            Self::Compact { .. }
-            | Self::HashCheck
-            | Self::TestWrite { .. }
-            | Self::Delete { .. }
-            | Self::CheckPerf { .. } => None,
-        }
-    }
-
-    pub const fn defragmented_member(&self) -> Option<MemberId> {
-        match self {
-            Self::Defragment { member } => Some(*member),
-            _ => None,
-        }
-    }
-
-    pub const fn restarted_member(&self) -> Option<MemberId> {
-        match self {
-            Self::Restart { member, .. } => Some(*member),
-            _ => None,
-        }
-    }
-
-    /// False for a snapshot and a hash check, which only read.
-    pub const fn changes_cluster(&self) -> bool {
-        !matches!(self, Self::Snapshot { .. } | Self::HashCheck)
-    }
-
-    /// Whether it needs the cluster lock and is refused in read-only mode, because it changes the cluster or makes writes wait.
-    pub const fn is_exclusive(&self) -> bool {
-        self.changes_cluster() || self.blocks_clients()
-    }
-
-    /// Whether it is part of a rolling defragmentation.
-    pub const fn is_rolling(&self) -> bool {
-        matches!(self, Self::Defragment { .. } | Self::MoveLeader { .. })
-    }
-
-    /// Whether clients may have to wait for it. It only starts within the window of the plan.
-    pub const fn blocks_clients(&self) -> bool {
-        self.is_rolling()
-            || matches!(
-                self,
-                Self::Compact { .. } | Self::HashCheck | Self::Delete { .. } | Self::CheckPerf { .. }
-            )
-    }
-
-    /// Whether it goes through Raft, so that any voter can forward it.
-    pub const fn runs_on_any_voter(&self) -> bool {
-        !matches!(
-            self,
-            Self::Defragment { .. } | Self::Restart { .. } | Self::Snapshot { .. } | Self::HashCheck
-        )
-    }
-}
+use crate::model::{Bytes, ClusterId, ClusterView, MemberId};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Step {
@@ -300,13 +74,6 @@ impl Step {
             etcdctl,
             note: None,
         }
-    }
-
-    /// A move of the leader from one member to another.
-    pub(super) fn move_leader(view: &ClusterView, from: MemberId, to: MemberId) -> Self {
-        let title = format!("move leader {} to {}", view.name_of(from), view.name_of(to));
-        let etcdctl = format!("etcdctl move-leader {to} --endpoints={}", endpoint_argument(view, from));
-        Self::new(StepAction::MoveLeader { from, to }, title, etcdctl)
     }
 }
 
@@ -400,12 +167,9 @@ impl Plan {
         self.steps.iter().any(|s| s.action.is_exclusive())
     }
 
-    /// Whether a step may only start when it is in the journal. Reading and moving the leader leave nothing unfinished that the next
-    /// start must know of, so they are possible with a full disk.
+    /// Whether a step may only start when it is in the journal. Other plans are possible with a full disk.
     pub fn needs_journal(&self) -> bool {
-        self.steps
-            .iter()
-            .any(|s| s.action.changes_cluster() && !matches!(s.action, StepAction::MoveLeader { .. }))
+        self.steps.iter().any(|s| s.action.properties().change == ClusterChange::Lasting)
     }
 
     /// The sum over all steps. None if one is unknown.

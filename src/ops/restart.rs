@@ -1,5 +1,10 @@
 //! A rolling restart as plain data. The user restarts each member; etcdtop says when, and checks the result.
 
+pub(super) mod checks;
+mod guide;
+pub(super) mod history;
+mod plan;
+
 use std::fmt;
 use std::str::FromStr;
 
@@ -178,4 +183,13 @@ impl InstructionKind {
     pub const fn needs_user(self) -> bool {
         matches!(self, Self::Restart | Self::Start)
     }
+}
+
+/// What the engine remembers of the member whose turn it is.
+#[derive(Debug, Default)]
+pub(super) struct RestartTurn {
+    announced: Option<MemberId>,
+    instruction: Option<Instruction>,
+    /// Whether its port was closed after the announcement.
+    was_stopped: bool,
 }

@@ -16,7 +16,7 @@ use crate::config::Settings;
 use crate::model::metrics::LatencySummary;
 use crate::model::text::printable_json;
 use crate::model::{ClusterView, MemberView};
-use crate::ops::save_snapshot::folder_of;
+use crate::ops::snapshot::save::folder_of;
 use crate::poll::history::ClusterHistory;
 use crate::poll::scrapes::MIXIN_WINDOW;
 use crate::recording::Anonymiser;

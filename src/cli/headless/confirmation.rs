@@ -13,8 +13,9 @@ use crate::cli::output::{self, or_dash, table};
 use crate::model::AlarmKind;
 use crate::model::text::{printable_lines, shell_quoted, wrap};
 use crate::model::units::{age, bytes, latency};
-use crate::ops::member_request::MemberChange;
-use crate::ops::plan::{CheckResult, Plan, PlanRequest, PreflightCheck, Step, StepAction};
+use crate::ops::member::MemberChange;
+use crate::ops::plan::{CheckResult, Plan, PreflightCheck, Step, StepAction};
+use crate::ops::properties::Scope;
 
 /// The text that confirms the plan, from the flags or from the prompt. The error says why the plan is not confirmed.
 pub(super) async fn ask(plan: &Plan, args: &ChangeArgs, is_plan_shown: &mut bool) -> Result<String, String> {
@@ -40,11 +41,8 @@ pub(super) async fn ask(plan: &Plan, args: &ChangeArgs, is_plan_shown: &mut bool
             ));
         }
         let removes = |s: &Step| matches!(s.action.member_change(), Some(MemberChange::RemoveMember { .. }));
-        let risky_change = match plan.request {
-            PlanRequest::Delete(_) => Some("a deletion"),
-            PlanRequest::CheckPerf { .. } => Some("a performance check"),
-            _ => plan.steps.iter().any(removes).then_some("a removal"),
-        };
+        let risky_change =
+            plan.request.properties().risk.or(plan.steps.iter().any(removes).then_some("a removal"));
         if let Some(change) = risky_change
             && plan.checks.iter().any(|c| c.result == CheckResult::Warn)
         {
@@ -91,8 +89,7 @@ fn format_plan(plan: &Plan) -> String {
     for line in plan.consequences.iter().flat_map(|text| wrap(text, width - 2)) {
         out.push_str(&format!("  {line}\n"));
     }
-    let has_no_sizes =
-        plan.request.is_member_operation() || matches!(plan.request, PlanRequest::CheckPerf { .. });
+    let has_no_sizes = matches!(plan.request.properties().scope, Scope::Members | Scope::Load);
     if has_no_sizes && !plan.steps.is_empty() {
         let row =
             |(i, s): (usize, &Step)| [i.to_string(), s.title.clone(), s.note.clone().unwrap_or_default()];

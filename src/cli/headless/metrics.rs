@@ -13,7 +13,7 @@ use color_eyre::Result;
 use super::report::{RunReport, RunResult, StepJson};
 use crate::cli::exit::Exit;
 use crate::model::text::printable;
-use crate::ops::save_snapshot::folder_of;
+use crate::ops::snapshot::save::folder_of;
 use crate::snapshot::SavedSnapshot;
 
 /// Maximum size of an existing file, in bytes.

@@ -22,16 +22,14 @@ use crate::etcd::Dialer;
 use crate::model::ClusterView;
 use crate::model::units::short_duration;
 use crate::ops::conditions::{self, Condition};
-use crate::ops::delete::{DeleteRequest, measure};
 use crate::ops::guard::refusal;
 use crate::ops::launch::{self, PreparedOperation, access_mode};
 use crate::ops::operation_history::OperationHistory;
 use crate::ops::other_operation::{LockStatus, OtherOperation, read_lock};
 use crate::ops::plan::{CheckResult, Plan, PlanRequest};
 use crate::ops::planner::{self, PlanError, PlanInput};
-use crate::ops::{
-    ConfirmError, ConfirmedPlan, SnapshotLister, confirm, operation_history, perf, save_snapshot,
-};
+use crate::ops::snapshot::save::remove_stale_parts;
+use crate::ops::{ConfirmError, ConfirmedPlan, SnapshotLister, confirm, dispatch, operation_history};
 use crate::poll::{ClusterPoller, PollHandle, PollOptions};
 use crate::snapshot;
 
@@ -68,12 +66,7 @@ pub(super) async fn confirm_plan(
         return Err(NotStarted::Unreachable(format!("no member responds: {}", reasons.join("; "))));
     }
     let mut request = request(&view)?;
-    if let PlanRequest::Delete(DeleteRequest { target, size, .. }) = &mut request {
-        *size = Some(measure(&dialer, &poll.handle(), target).await.map_err(NotStarted::Refused)?);
-    }
-    if let PlanRequest::CheckPerf { options, usage } = &mut request {
-        *usage = Some(perf::observe(&dialer, &view, options).await.map_err(NotStarted::Refused)?);
-    }
+    dispatch::observe(&mut request, &dialer, &poll.handle()).await.map_err(NotStarted::Refused)?;
     let folder = state_folder()
         .ok_or_else(|| usage_error!("no folder for the journal: set XDG_STATE_HOME or HOME"))?;
     let (plan, history, old_snapshots) =
@@ -121,7 +114,7 @@ pub(super) async fn take_locks(run: ConfirmedRun) -> Result<(PreparedOperation, 
         print_note(prepared.confirmed.plan(), &format!("etcdtop: warning: {warning}"));
     }
     // This process holds the lock, so partial files of interrupted snapshots are not in use.
-    let removing = spawn_blocking(move || save_snapshot::remove_stale_parts(&history));
+    let removing = spawn_blocking(move || remove_stale_parts(&history));
     let removed = timeout(FOLDER_TIMEOUT, removing).await;
     for part in removed.map(Result::unwrap_or_default).unwrap_or_default() {
         stderr_line!("etcdtop: removed the partial file {part} of an interrupted snapshot");
@@ -174,7 +167,7 @@ async fn plan_when_steady(
     let mut reported = String::new();
     loop {
         let mut view = Arc::clone(&views.borrow_and_update());
-        if matches!(request, PlanRequest::Defragment(_) | PlanRequest::RecoverNoSpace { .. }) {
+        if request.properties().reads_disks {
             view = poll.handle().read_host(view, false).await;
         }
         let made = plan(settings, command, &view, &poll.handle(), &lister, request, folder).await;
@@ -222,22 +215,19 @@ async fn plan(
     if let (PlanRequest::Snapshot { folder, .. }, Some(policy)) = (request, command.args.retention) {
         old_snapshots = OldSnapshots::find(settings, view, lister, folder, policy).await;
     }
-    let mut space = match request {
-        PlanRequest::Snapshot { folder, .. }
-        | PlanRequest::RecoverNoSpace { folder: Some(folder), .. }
-        | PlanRequest::Delete(DeleteRequest { folder: Some(folder), .. }) => {
-            let folder = folder.clone();
+    let mut space = match request.snapshot_directory() {
+        Some(folder) => {
+            let folder = folder.to_owned();
             let timed_out = format!("{} does not respond", folder.display());
             let checking = spawn_blocking(move || snapshot::check_folder(&folder));
             timeout(FOLDER_TIMEOUT, checking).await.map_or(Some(Err(timed_out)), Result::ok)
         }
-        _ => None,
+        None => None,
     };
     if let Some(Ok(space)) = &mut space {
         space.free.0 = space.free.0.saturating_add(old_snapshots.size().0);
     }
-    // Saving a snapshot does not need the lock.
-    let needs_lock = !matches!(request, PlanRequest::Snapshot { .. });
+    let needs_lock = request.properties().needs_lock;
     let lock = if needs_lock { read_lock(poll).await.unwrap_or_default() } else { LockStatus::Unknown };
     let on_host =
         history.lock_holder.as_ref().map(|holder| format!("another etcdtop on this host ({holder})"));

@@ -9,7 +9,7 @@ use crate::model::{Bytes, ClusterId, MemberId};
 use crate::ops::OperationEvent;
 use crate::ops::operation::{Operation, StepState};
 use crate::ops::outcome::StepOutcome;
-use crate::ops::perf::PerfReport;
+use crate::ops::perf::report::PerfReport;
 use crate::ops::plan::{Plan, PlanId, PreflightCheck, Step, StepAction};
 use crate::ops::restart::InstructionKind;
 

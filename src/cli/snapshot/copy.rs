@@ -22,7 +22,7 @@ use crate::cli::runtime::{
 use crate::config::{OutputFormat, parse_positive_duration};
 use crate::dashboard::terminal::Signals;
 use crate::host::is_same_file;
-use crate::ops::copy_snapshot::copy_snapshot;
+use crate::ops::snapshot::copy::copy_snapshot;
 use crate::snapshot::{DRILL_FAILED, SnapshotMetadata, check_trailer_and_metadata};
 
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(3_600);

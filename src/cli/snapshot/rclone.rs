@@ -14,7 +14,7 @@ use tokio::io::AsyncReadExt;
 use tokio::process::{Child, ChildStdout, Command};
 
 use crate::host::child::child_command;
-use crate::ops::copy_snapshot::{COPY_DIFFERS, NAME_IS_TAKEN, checksum, file_checksum};
+use crate::ops::snapshot::copy::{COPY_DIFFERS, NAME_IS_TAKEN, checksum, file_checksum};
 use crate::snapshot::SnapshotMetadata;
 
 const EXIT_FOLDER_NOT_FOUND: i32 = 3;

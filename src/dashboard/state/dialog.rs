@@ -15,10 +15,11 @@ use crate::model::text::printable;
 use crate::model::units::thousands;
 use crate::model::{ClusterView, MemberId, MemberView, Revision};
 use crate::ops::delete::DeleteRequest;
-use crate::ops::member_request::MemberRequest;
+use crate::ops::member::MemberRequest;
 use crate::ops::plan::{
     CheckResult, KeepRevisions, Plan, PlanRequest, PreflightCheck, StepAction, VerifyLevel,
 };
+use crate::ops::properties::SnapshotFirst;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PlanField {
@@ -106,11 +107,8 @@ impl PlanDialog {
             }
             _ => None,
         };
-        let snapshot_first = matches!(
-            request,
-            PlanRequest::RecoverNoSpace { folder: Some(_), .. }
-                | PlanRequest::Delete(DeleteRequest { folder: Some(_), .. })
-        );
+        let snapshot_first = request.properties().snapshot_first == SnapshotFirst::ByDefault
+            && request.snapshot_directory().is_some();
         let plan = make_plan(&request, &context, snapshot_first).map_err(|e| e.to_string())?;
         let new_member = match &request {
             PlanRequest::Member(request) if context.continues.is_none() => request.new_member(),
@@ -175,13 +173,7 @@ impl PlanDialog {
         if matches!(self.request, PlanRequest::Defragment(_)) {
             fields.push(PlanField::MoveLeader);
         }
-        if matches!(
-            self.request,
-            PlanRequest::Defragment(_)
-                | PlanRequest::Compact(_)
-                | PlanRequest::RecoverNoSpace { .. }
-                | PlanRequest::Delete(_)
-        ) {
+        if self.request.properties().snapshot_first != SnapshotFirst::Never {
             fields.push(PlanField::SnapshotFirst);
         }
         if self.required_name().is_some() {

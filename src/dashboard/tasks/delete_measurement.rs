@@ -5,7 +5,8 @@ use tokio::task::JoinHandle;
 use super::join;
 use crate::dashboard::state::Message;
 use crate::etcd::Dialer;
-use crate::ops::delete::{DeleteSize, DeleteTarget, measure};
+use crate::ops::delete::call::measure;
+use crate::ops::delete::{DeleteSize, DeleteTarget};
 use crate::poll::PollHandle;
 
 #[derive(Default)]

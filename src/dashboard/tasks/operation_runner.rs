@@ -20,9 +20,10 @@ use crate::ops::journal::OperationOutcome;
 use crate::ops::launch::{PreparedOperation, RunningOperation, access_mode, launch, prepare};
 use crate::ops::operation::Operation;
 use crate::ops::operation_history::{self, OperationHistory};
+use crate::ops::snapshot::save::remove_stale_parts;
 use crate::ops::{
     AccessMode, EngineTimeouts, OperationEvent, Plan, SnapshotLister, StopMode, StopReason, StopRequest,
-    confirm, save_snapshot,
+    confirm,
 };
 use crate::poll::PollHandle;
 use crate::recording::RecordingEntry;
@@ -119,7 +120,7 @@ impl OperationRunner {
                 return None;
             }
             let mut history = operation_history::read(&folder, cluster);
-            history.removed_parts = save_snapshot::remove_stale_parts(&history);
+            history.removed_parts = remove_stale_parts(&history);
             Some((state, history))
         });
         self.reading = Some(tokio::spawn(async move {

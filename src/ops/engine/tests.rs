@@ -3,13 +3,19 @@
 use proptest::prelude::*;
 
 use super::*;
+use crate::etcd::Permit;
 use crate::model::metrics::Histogram;
 use crate::model::{Alarm, AlarmKind, MemberState};
-use crate::ops::defrag_rule::DefragRule;
+use crate::ops::conditions::Condition;
+use crate::ops::defrag::rule::DefragRule;
+use crate::ops::event::StopMode;
+use crate::ops::event::{EngineTimeouts, Progress, StopRequest};
+use crate::ops::plan::StepAction;
 use crate::ops::plan::{DefragOptions, KeepRevisions, PlanRequest, VerifyLevel};
 use crate::ops::run_options::{RunOptions, TimeWindow};
 use crate::testing::healthy;
 use sim::{SimFault, SimLog, defragment_all, full_cluster, run_plan, run_plan_with, try_run_plan};
+use tokio::sync::watch;
 
 mod sim;
 

@@ -1,6 +1,10 @@
 use super::*;
+use crate::model::AlarmKind;
 use crate::model::Revision;
-use crate::ops::member_request::{MemberChange, MemberRequest, NewMember};
+use crate::ops::compact::KeepRevisions;
+use crate::ops::defrag::DefragOptions;
+use crate::ops::dispatch::remaining_request;
+use crate::ops::member::{MemberChange, MemberRequest, NewMember};
 use crate::ops::run_options::Permille;
 use crate::testing::{healthy, replace_request};
 
@@ -164,24 +168,22 @@ fn nothing_is_left_if_the_goal_is_reached() {
         ..PastOperation::default()
     };
     let moved = past(PlanRequest::MoveLeader { to }, StepAction::MoveLeader { from: to, to });
-    assert!(moved.remaining_request(&view, &BTreeSet::new()).is_ok());
+    assert!(remaining_request(&moved, &[], &view).is_ok());
     view.leader = Some(to);
-    assert_eq!(moved.remaining_request(&view, &BTreeSet::new()), Err("m2 is already the leader".into()));
+    assert_eq!(remaining_request(&moved, &[], &view), Err("m2 is already the leader".into()));
     let revision = view.compact_revision.unwrap();
     let compacted = past(PlanRequest::Compact(KeepRevisions::Last(5)), StepAction::Compact { revision });
-    assert!(
-        compacted.remaining_request(&view, &BTreeSet::new()).unwrap_err().contains("is already compacted")
-    );
+    assert!(remaining_request(&compacted, &[], &view).unwrap_err().contains("is already compacted"));
     view.compact_revision = None;
     assert_eq!(
-        compacted.remaining_request(&view, &BTreeSet::new()),
+        remaining_request(&compacted, &[], &view),
         Ok(PlanRequest::Compact(KeepRevisions::From(revision)))
     );
     let disarm = past(
         PlanRequest::Disarm,
         StepAction::Disarm { member: None, alarm: AlarmKind::NoSpace, below: Permille::default() },
     );
-    assert!(disarm.remaining_request(&view, &BTreeSet::new()).is_err());
+    assert!(remaining_request(&disarm, &[], &view).is_err());
 }
 
 /// The cluster refuses writes until the last step has disarmed NOSPACE.

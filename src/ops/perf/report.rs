@@ -5,7 +5,7 @@ use std::time::Duration;
 use itertools::Itertools;
 use serde::{Deserialize, Serialize};
 
-use super::request::PerfLoad;
+use super::PerfLoad;
 use crate::model::units::{latency, thousands};
 
 const MAX_SLOWEST_US: u64 = 500_000;

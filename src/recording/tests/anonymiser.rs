@@ -8,7 +8,7 @@ use super::{open, read};
 use crate::model::hashes::{HashCheck, MemberHash};
 use crate::model::{MemberId, Revision};
 use crate::ops::journal::{OperationOutcome, StepOutcome, StepStats};
-use crate::ops::member_request::{MemberRequest, NewMember};
+use crate::ops::member::{MemberRequest, NewMember};
 use crate::ops::operation::{Operation, StepState};
 use crate::ops::operation_history::{OperationHistory, PastOperation, PastStep};
 use crate::ops::plan::{Step, StepAction, VerifyLevel};

@@ -26,7 +26,7 @@ use etcdtop::model::coach::{CoachView, ScenarioState};
 use etcdtop::model::{ClusterView, MemberView};
 use etcdtop::ops::journal::OperationOutcome;
 use etcdtop::ops::launch::{launch, prepare};
-use etcdtop::ops::member_request::{MemberRequest, NewMember};
+use etcdtop::ops::member::{MemberRequest, NewMember};
 use etcdtop::ops::plan::{CheckResult, DefragOptions, KeepRevisions, Plan, PlanRequest, VerifyLevel};
 use etcdtop::ops::planner::{self, PlanInput};
 use etcdtop::ops::restart::{InstructionKind, RestartGoal, RestartRequest};

@@ -12,32 +12,11 @@ use crate::dashboard::ui::theme::{Glyphs, Theme};
 use crate::dashboard::ui::widgets::fields::wrap_all;
 use crate::model::Bytes;
 use crate::model::units::{age, time_between};
+use crate::ops::dispatch::dialog_title;
 use crate::ops::plan::{CheckResult, DefragOptions, Plan, PlanRequest, StepAction, VerifyLevel};
 
 /// The size is the same on every terminal, so that nothing moves.
 const SIZE: (u16, u16) = (78, 18);
-
-pub fn title(plan: &Plan) -> String {
-    let cluster = &plan.cluster_name;
-    match &plan.request {
-        PlanRequest::Defragment(DefragOptions { members, .. }) if members.len() == 1 => {
-            format!("Defragment {}", plan.confirm_name)
-        }
-        PlanRequest::Defragment(options) if options.members.is_empty() => {
-            format!("Defragment all members of {cluster}")
-        }
-        PlanRequest::Defragment(_) => format!("Defragment members of {cluster}"),
-        PlanRequest::Compact(_) => format!("Compact {cluster}"),
-        PlanRequest::Snapshot { .. } => format!("Save a snapshot of {cluster}"),
-        PlanRequest::RecoverNoSpace { .. } => format!("Recover {cluster} from NOSPACE"),
-        PlanRequest::Delete(_) => format!("Delete keys of {cluster}"),
-        PlanRequest::Member(_) => format!("{} ({cluster})", plan.title.trim_end()),
-        PlanRequest::Restart(_) | PlanRequest::CheckPerf { .. } => plan.title.clone(),
-        PlanRequest::HashCheck => format!("Compare the data of all members of {cluster}"),
-        PlanRequest::Disarm => format!("Disarm the alarms of {cluster}"),
-        PlanRequest::MoveLeader { .. } => plan.title.replacen("Moving", "Move", 1),
-    }
-}
 
 /// Describes the effect in one or two sentences. The details have all consequences.
 fn effect(plan: &Plan) -> String {
@@ -118,7 +97,7 @@ fn check_lines(
 
 /// Draws the dialog from top to bottom. Steps give way to checks, because no warning may be missed.
 pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, dialog: &PlanDialog) {
-    let inner = canvas.popup(area, SIZE.0, SIZE.1, &title(&dialog.plan));
+    let inner = canvas.popup(area, SIZE.0, SIZE.1, &dialog_title(&dialog.plan));
     let columns = inner.width;
     let text = canvas.theme.text;
     let effect: Vec<StyledText> =

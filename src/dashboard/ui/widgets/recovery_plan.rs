@@ -137,12 +137,8 @@ fn steps(view: &ClusterView, plan: &Plan) -> Vec<(String, String)> {
                 ("disarm NOSPACE".into(), format!("needs every db below {} of quota", percent(below.share())))
             }
             StepAction::TestWrite { .. } => (step.title.clone(), "puts and deletes a test key".into()),
-            StepAction::MoveLeader { .. }
-            | StepAction::HashCheck
-            | StepAction::CheckPerf { .. }
-            | StepAction::Delete { .. }
-            | StepAction::Member { .. }
-            | StepAction::Restart { .. } => (step.title.clone(), String::new()),
+            // A recovery has no other steps.
+            _ => (step.title.clone(), String::new()),
         };
         rows.push((format!("{numbers:<3} {title}"), result));
     }

@@ -10,7 +10,7 @@ use ratatui::layout::Rect;
 use crate::dashboard::state::State;
 use crate::dashboard::ui::canvas::{ThemedBuffer, row};
 use crate::model::units::bytes;
-use crate::ops::PlanRequest;
+use crate::ops::properties::Scope;
 use crate::poll::pages::{self, PageChange};
 
 /// All members compact at about the same time.
@@ -81,14 +81,8 @@ impl SpaceChange {
 }
 
 fn operations(state: &State) -> impl Iterator<Item = SpaceEvent> {
-    let frees_space = |request: &PlanRequest| {
-        matches!(
-            request,
-            PlanRequest::Compact(_) | PlanRequest::Defragment(_) | PlanRequest::RecoverNoSpace { .. }
-        )
-    };
-    state.shown.operations.history.operations.iter().filter_map(move |past| {
-        past.request.as_ref().filter(|request| frees_space(request))?;
+    state.shown.operations.history.operations.iter().filter_map(|past| {
+        past.request.as_ref().filter(|request| request.properties().scope == Scope::Space)?;
         let end = past.end.as_ref().map_or_else(|| "no outcome".to_owned(), ToString::to_string);
         Some(SpaceEvent { at: past.at?, text: format!("{}: {end}, by {}", past.title, past.by) })
     })

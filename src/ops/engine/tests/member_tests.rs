@@ -6,7 +6,7 @@ use proptest::collection::vec;
 use super::sim::SimJournal;
 use super::*;
 use crate::model::{MemberId, MemberView};
-use crate::ops::member_request::{MemberChange, MemberRequest, NewMember};
+use crate::ops::member::{MemberChange, MemberRequest, NewMember};
 use crate::ops::plan::CheckResult;
 use crate::ops::planner::{self, PlanInput};
 use crate::ops::{AccessMode, confirm};
@@ -146,7 +146,7 @@ impl ClusterApi for &mut MemberSim {
             match action.member_change() {
                 // As in `LiveCluster::connect`.
                 Some(change)
-                    if conditions::membership::is_applied(change, &self.view)
+                    if crate::ops::member::checks::is_applied(change, &self.view)
                         && matches!(change, MemberChange::AddVoter { .. }) => {}
                 Some(change) => self.apply(change),
                 None => self.view.leader = action.member(),
@@ -311,5 +311,8 @@ fn plan_names_a_release_that_does_not_store_promotions() {
 fn promoted_member_gets_time_to_accept_the_password() {
     let view = with_state(healthy(3), 2, MemberState::OutOfReach, "");
     let change = MemberChange::PromoteLearner { peer_urls: NewMember::from_view(&view.members[2]).peer_urls };
-    assert!(matches!(conditions::membership::check_after(&change, &view), Condition::NotYet(_)));
+    assert!(matches!(
+        crate::ops::member::checks::check_after(view.cluster_id.unwrap(), &view, &change),
+        Condition::NotYet(_)
+    ));
 }

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 
 use jiff::Timestamp;
 
-use super::super::*;
+use super::*;
 use crate::model::{Alarm, AlarmKind, MemberId, MemberState, Role};
 use crate::ops::guard::{AccessMode, confirm};
 use crate::ops::plan::{DefragOptions, PlanRequest};

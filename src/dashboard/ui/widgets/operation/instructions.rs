@@ -7,7 +7,7 @@ use crate::dashboard::state::{ActionId, State};
 use crate::dashboard::ui::canvas::{ThemedBuffer, below, row, to_u16};
 use crate::dashboard::ui::theme::Theme;
 use crate::dashboard::ui::widgets::fields::wrap_all;
-use crate::ops::conditions::membership::has_started;
+use crate::ops::member::checks::has_started;
 use crate::ops::restart::{Instruction, InstructionKind};
 
 /// Returns the newest instruction, because a paused display must not show one that was withdrawn.

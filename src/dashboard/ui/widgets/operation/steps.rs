@@ -111,18 +111,7 @@ fn member(r: &Cell<'_>) -> StyledText {
 
 fn step(r: &Cell<'_>) -> StyledText {
     let (theme, glyphs, step) = (r.theme, r.glyphs, &r.row.step);
-    let word = match &step.action {
-        StepAction::Compact { .. } => "compact",
-        StepAction::Defragment { .. } => "defragment",
-        StepAction::MoveLeader { .. } => "make leader",
-        StepAction::Disarm { .. } => "disarm",
-        StepAction::Snapshot { .. } => "save snapshot",
-        StepAction::Member { change } => change.label(),
-        StepAction::Restart { .. } => "restart",
-        StepAction::HashCheck => "hash check",
-        StepAction::TestWrite { .. } | StepAction::CheckPerf { .. } => "test write",
-        StepAction::Delete { .. } => "delete keys",
-    };
+    let word = step.action.label();
     let or_word = |of_rolling: &str| if r.row.is_rolling { of_rolling.to_owned() } else { word.to_owned() };
     match &step.state {
         StepState::Pending if r.row.is_next => (format!("  {}", or_word("next")), theme.text),

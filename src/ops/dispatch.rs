@@ -1,0 +1,255 @@
+//! Leads from each request and each step to the code in the directory of its operation. No `match` here has a default.
+
+#![deny(clippy::wildcard_enum_match_arm)]
+
+use super::call::{CALL_TIMEOUT, CallContext};
+use super::conditions::{Condition, has_leader, is_back, is_raised};
+use super::defrag::DefragOptions;
+use super::engine_api::CallOutput;
+use super::operation_history::PastOperation;
+use super::outcome::StepOutcome;
+use super::pending_call::LostCall;
+use super::plan::{Plan, PlanRequest, StepAction};
+use super::plan_builder::{PlanBuilder, PlanError};
+use super::{
+    compact, defrag, delete, disarm, hash_check, member, move_leader, perf, recovery, restart, snapshot,
+};
+use crate::etcd::{Dialer, EtcdError};
+use crate::model::units::span;
+use crate::model::{ClusterId, ClusterView};
+use crate::poll::PollHandle;
+
+/// Adds to a request what only the cluster knows, such as the number of keys to delete. The error is a message for the user.
+pub async fn observe(request: &mut PlanRequest, dialer: &Dialer, poll: &PollHandle) -> Result<(), String> {
+    match request {
+        PlanRequest::Delete(request) => {
+            request.size = Some(delete::call::measure(dialer, poll, &request.target).await?)
+        }
+        PlanRequest::CheckPerf { options, usage } => {
+            *usage = Some(perf::call::observe(dialer, &poll.view(), options).await?)
+        }
+        PlanRequest::Compact(_)
+        | PlanRequest::Defragment(_)
+        | PlanRequest::MoveLeader { .. }
+        | PlanRequest::Disarm
+        | PlanRequest::Snapshot { .. }
+        | PlanRequest::HashCheck
+        | PlanRequest::RecoverNoSpace { .. }
+        | PlanRequest::Member(_)
+        | PlanRequest::Restart(_) => {}
+    }
+    Ok(())
+}
+
+pub(super) fn add_steps(builder: &mut PlanBuilder<'_>, request: &PlanRequest) -> Result<(), PlanError> {
+    match request {
+        PlanRequest::Compact(keep) => builder.compact(*keep)?,
+        PlanRequest::Defragment(options) => builder.defragment(options),
+        PlanRequest::MoveLeader { to } => builder.move_leader(*to),
+        PlanRequest::Disarm => builder.disarm()?,
+        PlanRequest::Snapshot { member, folder, name, verify } => {
+            builder.snapshot(*member, folder, name.as_deref(), *verify)?;
+        }
+        PlanRequest::HashCheck => builder.hash_check(),
+        PlanRequest::RecoverNoSpace { folder, keep } => builder.recover(folder.as_deref(), *keep)?,
+        PlanRequest::Delete(request) => builder.delete(request)?,
+        PlanRequest::Member(request) => builder.change_members(request)?,
+        PlanRequest::CheckPerf { options, usage } => {
+            builder.check_perf(options, usage.ok_or("the cluster was not observed")?);
+        }
+        PlanRequest::Restart(request) => builder.restart(request)?,
+    }
+    Ok(())
+}
+
+/// The title of the dialog that asks for the confirmation.
+pub fn dialog_title(plan: &Plan) -> String {
+    let cluster = &plan.cluster_name;
+    match &plan.request {
+        PlanRequest::Defragment(DefragOptions { members, .. }) if members.len() == 1 => {
+            format!("Defragment {}", plan.confirm_name)
+        }
+        PlanRequest::Defragment(options) if options.members.is_empty() => {
+            format!("Defragment all members of {cluster}")
+        }
+        PlanRequest::Defragment(_) => format!("Defragment members of {cluster}"),
+        PlanRequest::Compact(_) => format!("Compact {cluster}"),
+        PlanRequest::Snapshot { .. } => format!("Save a snapshot of {cluster}"),
+        PlanRequest::RecoverNoSpace { .. } => format!("Recover {cluster} from NOSPACE"),
+        PlanRequest::Delete(_) => format!("Delete keys of {cluster}"),
+        PlanRequest::Member(_) => format!("{} ({cluster})", plan.title.trim_end()),
+        PlanRequest::Restart(_) | PlanRequest::CheckPerf { .. } => plan.title.clone(),
+        PlanRequest::HashCheck => format!("Compare the data of all members of {cluster}"),
+        PlanRequest::Disarm => format!("Disarm the alarms of {cluster}"),
+        PlanRequest::MoveLeader { .. } => plan.title.replacen("Moving", "Move", 1),
+    }
+}
+
+/// Whether `later` operations did the rest of an interrupted one.
+pub(super) fn is_superseded(past: &PastOperation, later: &[PastOperation]) -> bool {
+    let Some(request) = &past.request else { return past.is_repeated(later) };
+    match request {
+        PlanRequest::Defragment(_) => defrag::plan::is_superseded(past, later),
+        PlanRequest::Delete(request) => delete::plan::is_superseded(past, later, &request.target),
+        PlanRequest::Member(request) => member::plan::is_superseded(past, later, request),
+        PlanRequest::CheckPerf { .. } => perf::plan::is_superseded(past, later),
+        PlanRequest::Restart(request) => restart::history::is_superseded(past, later, request),
+        PlanRequest::Compact(_)
+        | PlanRequest::MoveLeader { .. }
+        | PlanRequest::Disarm
+        | PlanRequest::Snapshot { .. }
+        | PlanRequest::HashCheck
+        | PlanRequest::RecoverNoSpace { .. } => past.is_repeated(later),
+    }
+}
+
+/// The request that resumes an interrupted operation. The error tells the user why nothing is left.
+pub(super) fn remaining_request(
+    past: &PastOperation,
+    later: &[PastOperation],
+    view: &ClusterView,
+) -> Result<PlanRequest, String> {
+    match past.request.clone().ok_or("its journal entry was written by another version")? {
+        PlanRequest::Compact(_) => compact::plan::remaining(past, view),
+        PlanRequest::Defragment(options) => defrag::plan::remaining(past, later, view, options),
+        PlanRequest::MoveLeader { to } => move_leader::plan::remaining(view, to),
+        PlanRequest::Disarm => disarm::plan::remaining(view),
+        request @ PlanRequest::Snapshot { .. } => snapshot::plan::remaining(past, request),
+        PlanRequest::HashCheck => Ok(PlanRequest::HashCheck),
+        PlanRequest::RecoverNoSpace { folder, keep } => recovery::plan::remaining(past, view, folder, keep),
+        PlanRequest::Delete(request) => delete::plan::remaining(past, request),
+        PlanRequest::Member(request) => member::plan::remaining(view, request),
+        PlanRequest::CheckPerf { .. } => Err("its keys expire by themselves".into()),
+        PlanRequest::Restart(request) => restart::history::remaining(past, view, &request),
+    }
+}
+
+/// What must be true right before the call of a step.
+pub(super) fn check_before(cluster: ClusterId, action: &StepAction, view: &ClusterView) -> Condition {
+    match action {
+        StepAction::Compact { revision } => compact::checks::check_before(cluster, view, *revision),
+        StepAction::Defragment { member } => defrag::checks::check_before(cluster, view, *member),
+        StepAction::MoveLeader { to, .. } => move_leader::checks::check_before(cluster, view, *to),
+        StepAction::Disarm { member, alarm, below } => {
+            disarm::checks::check_before(cluster, view, *member, *alarm, *below)
+        }
+        StepAction::Snapshot { member, .. } => snapshot::checks::check_before(view, *member),
+        StepAction::HashCheck => hash_check::checks::check_before(cluster, view),
+        StepAction::TestWrite { .. } => has_leader(view, cluster),
+        StepAction::Delete { .. } => delete::checks::check_before(cluster, view),
+        StepAction::Member { change } => member::checks::check_before(cluster, view, change),
+        StepAction::CheckPerf { options } => perf::checks::check_before(cluster, view, options),
+        StepAction::Restart { member, has_downtime } => {
+            restart::checks::can_stop(cluster, view, *member, *has_downtime)
+        }
+    }
+}
+
+/// Why no call is needed any more. A change of members is checked later, with a member list that is known to be current.
+pub(super) fn already_done(action: &StepAction, view: &ClusterView) -> Option<&'static str> {
+    match action {
+        StepAction::MoveLeader { to, .. } => {
+            (view.leader == Some(*to)).then_some("it was already the leader")
+        }
+        StepAction::Disarm { member, alarm, .. } => {
+            (!is_raised(view, *member, *alarm)).then_some("it was already disarmed")
+        }
+        StepAction::Compact { .. }
+        | StepAction::Defragment { .. }
+        | StepAction::Snapshot { .. }
+        | StepAction::HashCheck
+        | StepAction::TestWrite { .. }
+        | StepAction::Delete { .. }
+        | StepAction::Member { .. }
+        | StepAction::CheckPerf { .. }
+        | StepAction::Restart { .. } => None,
+    }
+}
+
+/// Sends the call of a step, and waits for its response.
+pub(super) async fn send(call: &CallContext<'_>, action: &StepAction) -> Result<CallOutput, EtcdError> {
+    let CallContext { connection, permit, timeout, .. } = call;
+    match action {
+        StepAction::Compact { revision } => connection.compact(permit, *revision, *timeout).await?,
+        StepAction::Defragment { .. } => connection.defragment(permit, *timeout).await?,
+        StepAction::MoveLeader { to, .. } => connection.move_leader(permit, *to, CALL_TIMEOUT).await?,
+        StepAction::Disarm { member, alarm, .. } => return disarm::call::send(call, *member, *alarm).await,
+        StepAction::Snapshot { member, file, verify, numbered } => {
+            let options = snapshot::save::SaveOptions { file, numbered: *numbered, verify: *verify };
+            return snapshot::save::save(
+                connection,
+                &call.poll.view(),
+                *member,
+                options,
+                call.save,
+                call.progress,
+            )
+            .await;
+        }
+        StepAction::HashCheck => return hash_check::call::send(call).await,
+        StepAction::TestWrite { key } => return recovery::call::send(call, key).await,
+        StepAction::Delete { target, size } => return Box::pin(delete::call::send(call, target, size)).await,
+        StepAction::Member { change } => return Box::pin(member::call::send(call, change)).await,
+        StepAction::CheckPerf { options } => return Box::pin(perf::call::send(call, options)).await,
+        StepAction::Restart { .. } => {}
+    }
+    Ok(CallOutput::default())
+}
+
+/// The outcome of a call whose response was lost, as soon as the members show it.
+pub(super) fn resolve(action: &StepAction, lost: &LostCall<'_>) -> Option<StepOutcome> {
+    match action {
+        StepAction::Compact { revision } => compact::checks::resolve(lost, *revision),
+        StepAction::Defragment { member } => defrag::checks::resolve(lost, *member),
+        StepAction::MoveLeader { to, .. } => move_leader::checks::resolve(lost, *to),
+        StepAction::Disarm { member, alarm, .. } => disarm::checks::resolve(lost, *member, *alarm),
+        StepAction::Member { change } => member::checks::resolve(lost, change),
+        StepAction::CheckPerf { options } => {
+            Some(lost.fail(&format!("its keys expire within {}", span(options.max_ttl()))))
+        }
+        // No poll shows the outcome of these, so their `LostResponse` decides.
+        StepAction::Snapshot { .. }
+        | StepAction::HashCheck
+        | StepAction::TestWrite { .. }
+        | StepAction::Delete { .. }
+        | StepAction::Restart { .. } => None,
+    }
+}
+
+/// What the user must clean up if the outcome stays unknown.
+pub(super) fn leftovers(action: &StepAction) -> Option<String> {
+    match action {
+        StepAction::TestWrite { key } => Some(format!("the key {key} may still exist: delete it")),
+        StepAction::Delete { .. } => Some("some of the keys may still exist: delete again".into()),
+        StepAction::Compact { .. }
+        | StepAction::Defragment { .. }
+        | StepAction::MoveLeader { .. }
+        | StepAction::Disarm { .. }
+        | StepAction::Snapshot { .. }
+        | StepAction::HashCheck
+        | StepAction::Member { .. }
+        | StepAction::CheckPerf { .. }
+        | StepAction::Restart { .. } => None,
+    }
+}
+
+/// What must be true after a step, before the next one starts.
+pub(super) fn check_after(cluster: ClusterId, action: &StepAction, view: &ClusterView) -> Condition {
+    match action {
+        StepAction::Defragment { member } | StepAction::Restart { member, .. } => {
+            is_back(cluster, view, *member)
+        }
+        StepAction::MoveLeader { to, .. } => move_leader::checks::check_after(cluster, view, *to),
+        StepAction::Disarm { member, alarm, .. } => disarm::checks::check_after(view, *member, *alarm),
+        StepAction::Member { change } => member::checks::check_after(cluster, view, change),
+        StepAction::Compact { .. }
+        | StepAction::Snapshot { .. }
+        | StepAction::HashCheck
+        | StepAction::TestWrite { .. }
+        | StepAction::Delete { .. }
+        | StepAction::CheckPerf { .. } => Condition::Met,
+    }
+}
+
+#[cfg(test)]
+mod tests;

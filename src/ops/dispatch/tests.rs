@@ -1,0 +1,201 @@
+use super::*;
+use crate::model::metrics::Histogram;
+use crate::model::{Alarm, Bytes, Revision};
+use crate::model::{AlarmKind, MemberId, MemberState};
+use crate::ops::compact::checks::check_in_use;
+use crate::ops::conditions::Condition::{Failed, Met, NotYet};
+use crate::ops::conditions::{MAX_LAG, lag};
+use crate::ops::defrag::checks::can_defragment;
+use crate::ops::plan::VerifyLevel;
+use crate::ops::run_options::Permille;
+use crate::testing::{healthy, with_state};
+
+fn cluster() -> ClusterId {
+    healthy(1).cluster_id.unwrap()
+}
+
+fn id(view: &ClusterView, i: usize) -> MemberId {
+    view.members[i].id.unwrap()
+}
+
+#[test]
+fn defragmentation_needs_healthy_voters() {
+    let view = healthy(3);
+    let action = StepAction::Defragment { member: id(&view, 1) };
+    assert_eq!(check_before(cluster(), &action, &view), Met);
+    let hung = with_state(healthy(3), 2, MemberState::Hung, "accepts TCP");
+    assert_eq!(check_before(cluster(), &action, &hung), NotYet("m3 is hung: accepts TCP".into()));
+    let mut lagging = healthy(3);
+    lagging.members[0].lag = Some(MAX_LAG + 1);
+    assert!(matches!(check_before(cluster(), &action, &lagging), NotYet(_)));
+    let mut corrupt = healthy(3);
+    corrupt.alarms = vec![Alarm { member: id(&view, 0), kind: AlarmKind::Corrupt }];
+    assert!(matches!(check_before(cluster(), &action, &corrupt), Failed(_)));
+    let mut full = healthy(3);
+    full.alarms = vec![Alarm { member: id(&view, 0), kind: AlarmKind::NoSpace }];
+    assert_eq!(check_before(cluster(), &action, &full), Met, "it is the way out of NOSPACE");
+    let mut removed = healthy(3);
+    removed.members.remove(1);
+    assert!(matches!(check_before(cluster(), &action, &removed), Failed(_)));
+    assert!(matches!(check_before(ClusterId(1), &action, &view), Failed(_)), "another cluster");
+}
+
+#[test]
+fn lag_is_unknown_without_status_of_the_same_time() {
+    let mut view = healthy(3);
+    let now = crate::testing::test_time();
+    for (i, m) in view.members.iter_mut().enumerate() {
+        let polled_at = now + jiff::SignedDuration::from_secs(i64::from(i == 2));
+        (m.status_requested_at, m.status_at, m.lag) = (Some(polled_at), Some(polled_at), None);
+    }
+    assert!(lag(&view, &view.members[0]).is_some());
+    assert_eq!(lag(&view, &view.members[2]), None);
+}
+
+#[test]
+fn one_voter_of_five_may_be_down_but_not_two() {
+    let action = |view: &ClusterView| StepAction::Defragment { member: id(view, 1) };
+    let check = |view: &ClusterView| check_before(cluster(), &action(view), view);
+    for state in [MemberState::Refused, MemberState::Hung, MemberState::Unstarted] {
+        let one = with_state(healthy(5), 4, state, "down");
+        assert_eq!(check(&one), Met, "{state:?}");
+        assert_ne!(check(&with_state(one, 3, MemberState::Refused, "down")), Met);
+        assert_ne!(check(&with_state(healthy(4), 3, state, "down")), Met, "three of four are the quorum");
+    }
+    let other = with_state(healthy(5), 4, MemberState::Defragmenting, "by another client");
+    assert!(matches!(check(&other), NotYet(reason) if reason.contains("m5 is defragmenting")));
+    assert!(
+        matches!(check(&with_state(healthy(5), 1, MemberState::Hung, "")), NotYet(_)),
+        "the member itself"
+    );
+}
+
+#[test]
+fn defragmentation_waits_for_snapshot_of_its_member() {
+    let mut view = healthy(3);
+    view.members[1].metrics_mut().snapshots_started = Some(1);
+    let check = |i: usize| check_before(cluster(), &StepAction::Defragment { member: id(&view, i) }, &view);
+    assert!(matches!(check(1), NotYet(reason) if reason == "a snapshot of m2 is being saved"));
+    assert_eq!(check(2), Met);
+}
+
+/// The `Status` of a slow leader is newer than that of its followers and cannot be compared with theirs.
+#[test]
+fn slow_leader_does_not_block_steps() {
+    let mut view = healthy(3);
+    let later = view.at.checked_add(std::time::Duration::from_secs(3)).unwrap();
+    let leader = &mut view.members[0];
+    (leader.state, leader.status_at) = (MemberState::Slow, Some(later));
+    let status = leader.status.as_mut().unwrap();
+    status.raft_index.0 += 50_000;
+    status.raft_applied_index = status.raft_index;
+    for m in &mut view.members {
+        m.lag = None;
+    }
+    let move_leader = StepAction::MoveLeader { from: id(&view, 0), to: id(&view, 1) };
+    assert_eq!(check_before(cluster(), &move_leader, &view), Met);
+    let defragment = StepAction::Defragment { member: id(&view, 1) };
+    assert_eq!(check_before(cluster(), &defragment, &view), Met);
+    view.members[1].status.as_mut().unwrap().raft_applied_index.0 -= MAX_LAG + 1;
+    assert!(
+        matches!(check_before(cluster(), &defragment, &view), NotYet(reason) if reason.contains("1,001 entries"))
+    );
+    assert_eq!(
+        check_before(cluster(), &move_leader, &view),
+        Met,
+        "the old leader waits until the new one has caught up"
+    );
+}
+
+#[test]
+fn nospace_is_only_disarmed_below_the_quota() {
+    let with_sizes = |size: u64, in_use: u64| {
+        let mut view = healthy(3);
+        for m in &mut view.members {
+            if let Some(s) = &mut m.status {
+                (s.db_quota, s.db_size, s.db_size_in_use) =
+                    (Some(Bytes(1_000)), Some(Bytes(size)), Some(Bytes(in_use)));
+            }
+        }
+        view.alarms = vec![Alarm { member: id(&view, 0), kind: AlarmKind::NoSpace }];
+        view
+    };
+    let check = |view: &ClusterView| {
+        let below = Permille::default();
+        check_before(cluster(), &StepAction::Disarm { member: None, alarm: AlarmKind::NoSpace, below }, view)
+    };
+    assert_eq!(check(&with_sizes(899, 100)), Met);
+    assert!(matches!(check(&with_sizes(900, 100)), Failed(s) if s.contains("compact and defragment first")));
+    assert!(matches!(check(&with_sizes(990, 950)), Failed(s) if s.contains("raise --quota-backend-bytes")));
+    // A member that is down is ignored, and a learner cannot be defragmented.
+    let mut one_full = with_sizes(100, 100);
+    one_full.members[2].status.as_mut().unwrap().db_size = Some(Bytes(990));
+    assert_eq!(check(&with_state(one_full.clone(), 2, MemberState::Refused, "")), Met);
+    one_full.members[2].learner = true;
+    assert!(matches!(check(&one_full), Failed(s) if s.contains("m3") && s.contains("promote")));
+    let mut both = with_sizes(100, 100);
+    both.alarms.push(Alarm { member: id(&both, 1), kind: AlarmKind::Corrupt });
+    assert!(matches!(check(&both), Failed(s) if s.contains("CORRUPT")));
+}
+
+#[test]
+fn only_future_revisions_cannot_be_compacted() {
+    let view = healthy(3);
+    let check = |r: i64| check_before(cluster(), &StepAction::Compact { revision: Revision(r) }, &view);
+    assert_eq!(check(1_284_000), Met);
+    assert!(matches!(check(1_285_024), Failed(s) if s.contains("future")));
+    assert_eq!(check(1_280_000), Met, "already compacted: the step is not needed");
+}
+
+#[test]
+fn size_in_use_is_updated_three_commits_after_compaction() {
+    let with_commits = |commits: [u64; 3]| {
+        let mut view = healthy(3);
+        for (m, n) in view.members.iter_mut().zip(commits) {
+            let counted = Histogram { buckets: vec![(0.1, n), (f64::INFINITY, n)], sum: 1.0 };
+            m.metrics_mut().backend_commit = Some(counted);
+            m.metrics_mut().started_at = Some(crate::testing::test_time());
+        }
+        view
+    };
+    let compacted = with_commits([10, 20, 30]);
+    let check = |now: &ClusterView| check_in_use(&compacted, now, |_| true);
+    assert_eq!(check(&with_commits([13, 23, 33])), Met);
+    let mut now = with_commits([13, 22, 33]);
+    assert!(matches!(check(&now), NotYet(reason) if reason.starts_with("m2 does not report yet")));
+    assert_eq!(check_in_use(&compacted, &now, |m| m.label() != "m2"), Met, "it is not needed there");
+    // The member was restarted.
+    now.members[1].metrics_mut().started_at = Some(jiff::Timestamp::UNIX_EPOCH);
+    assert_eq!(check(&now), Met);
+    let mut without_metrics = with_commits([13, 22, 33]);
+    without_metrics.members[1].metrics = None;
+    assert_eq!(check(&without_metrics), Met, "there is nothing to wait for");
+    let hung = with_state(with_commits([13, 22, 33]), 1, MemberState::Hung, "accepts TCP");
+    assert_eq!(check(&hung), Met, "another condition checks that");
+}
+
+#[test]
+fn snapshot_needs_no_quorum() {
+    let mut view = healthy(3);
+    view.leader = None;
+    view.members[0].state = MemberState::NoLeader;
+    let action = StepAction::Snapshot {
+        member: id(&view, 0),
+        file: "/x".into(),
+        numbered: false,
+        verify: VerifyLevel::Full,
+    };
+    assert_eq!(check_before(cluster(), &action, &view), Met);
+}
+
+/// The defragmentation is the way out, and the member itself still votes.
+#[test]
+fn full_cluster_with_dead_voter_can_be_defragmented() {
+    let mut view = with_state(healthy(3), 2, MemberState::Refused, "nothing listens");
+    let member = id(&view, 1);
+    assert!(matches!(can_defragment(&view, member), NotYet(_)));
+    view.alarms = vec![Alarm { member, kind: AlarmKind::NoSpace }];
+    assert_eq!(can_defragment(&view, member), Met);
+    let lost = with_state(view, 0, MemberState::Hung, "accepts TCP");
+    assert!(matches!(can_defragment(&lost, member), NotYet(_)));
+}

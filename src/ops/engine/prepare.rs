@@ -1,0 +1,216 @@
+//! Everything that the engine checks between the turn of a step and its call.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::state::{Engine, MAX_REORDERS, WaitError};
+use crate::etcd::EtcdError;
+use crate::model::ClusterView;
+use crate::model::units::age;
+use crate::ops::conditions::Condition;
+use crate::ops::defrag::checks::{find_full_disk, find_unplanned_leader, snapshot_of};
+use crate::ops::delete::checks::has_keys_to_delete;
+use crate::ops::dispatch;
+use crate::ops::engine_api::{ClusterApi, PollScope};
+use crate::ops::event::OperationEvent;
+use crate::ops::journal::JournalWriter;
+use crate::ops::outcome::StepOutcome;
+use crate::ops::plan::{Plan, Step};
+
+/// A step whose conditions are met.
+pub(super) struct PreparedStep<Target> {
+    /// The error means that nothing can be sent.
+    pub(super) target: Result<Target, EtcdError>,
+    /// The members before the step.
+    pub(super) view: Arc<ClusterView>,
+    /// When the last poll is too old, by [`ClusterApi::clock`].
+    pub(super) until: Duration,
+}
+
+/// What [`Engine::prepare`] remembers between its attempts. Times are by [`ClusterApi::clock`].
+struct Preparation {
+    /// Whether the journal has the step as started. Then it keeps its place, and no rule skips it.
+    is_started: bool,
+    started_at: Duration,
+    deadline: Duration,
+    reorders: usize,
+    /// The last error of a connection. The engine reports it only once.
+    last_error: Option<EtcdError>,
+}
+
+/// Why one attempt did not prepare the step.
+enum Obstacle {
+    /// Another client saves a snapshot of the member.
+    Snapshot,
+    /// The member has become the leader, the connection has failed, or the last poll is too old.
+    Temporary,
+    Final(WaitError),
+}
+
+impl From<WaitError> for Obstacle {
+    fn from(error: WaitError) -> Self {
+        Self::Final(error)
+    }
+}
+
+/// How old a view may be when a call is sent: less than an election takes, but longer where members respond slowly. A poll
+/// waits until the one before it and the member list have been answered.
+fn max_view_age(view: &ClusterView) -> Duration {
+    let slowest = view.members.iter().filter_map(|m| m.latency).max().unwrap_or_default();
+    Duration::from_secs(1) + slowest * 3
+}
+
+/// A snapshot can take much longer than the other conditions, so it has its own wait.
+fn condition_without_snapshot(plan: &Plan, step: &Step, view: &ClusterView) -> Condition {
+    match dispatch::check_before(plan.cluster, &step.action, view) {
+        Condition::NotYet(_) if snapshot_of(step, view).is_some() => {
+            has_keys_to_delete(plan, &step.action, view)
+        }
+        Condition::Met => has_keys_to_delete(plan, &step.action, view),
+        not_met => not_met,
+    }
+}
+
+impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C, J, F> {
+    /// Makes attempts until the current step may start. It can change the order of the steps, unless the step `is_started`.
+    pub(super) async fn prepare(&mut self, is_started: bool) -> Result<PreparedStep<C::Target>, WaitError> {
+        let started_at = self.cluster.clock();
+        let deadline = started_at + self.prepare_timeout();
+        let mut preparation = Preparation { is_started, started_at, deadline, reorders: 0, last_error: None };
+        loop {
+            match self.attempt(&mut preparation).await {
+                Ok(prepared) => return Ok(prepared),
+                Err(Obstacle::Snapshot) => self.avoid_snapshot(&mut preparation).await?,
+                Err(Obstacle::Temporary) => self.wait_for_next_attempt(&mut preparation).await?,
+                Err(Obstacle::Final(error)) => return Err(error),
+            }
+        }
+    }
+
+    pub(super) fn prepare_timeout(&self) -> Duration {
+        self.timeouts.condition_timeout * 2
+    }
+
+    /// All that is slow comes before the second poll, so that the call follows that poll at once.
+    async fn attempt(&mut self, preparation: &mut Preparation) -> Result<PreparedStep<C::Target>, Obstacle> {
+        let step = self.step().clone();
+        let scope = if step.action.properties().needs_metrics {
+            PollScope::StatusAndMetrics
+        } else {
+            PollScope::Status
+        };
+        let (before, _) = self.wait_for_conditions(&step, scope, preparation).await?;
+        self.claim_step(&step, preparation).await?;
+        let target = match self.cluster.connect(&step.action).await {
+            Ok(target) => target,
+            Err(error) => {
+                self.retry_connection(&error, preparation)?;
+                return Ok(PreparedStep { target: Err(error), view: before, until: preparation.deadline });
+            }
+        };
+        let until = self.cluster.clock() + max_view_age(&before);
+        self.check_last_poll(&step, until, preparation).await?;
+        Ok(PreparedStep { target: Ok(target), view: before, until })
+    }
+
+    /// Polls until the conditions of the step are met. Also returns the outcome of the step if the plan's rule skips it.
+    async fn wait_for_conditions(
+        &mut self,
+        step: &Step,
+        scope: PollScope,
+        preparation: &Preparation,
+    ) -> Result<(Arc<ClusterView>, Option<StepOutcome>), Obstacle> {
+        let condition = |plan: &Plan, view: &ClusterView| condition_without_snapshot(plan, step, view);
+        let view = self.wait_for(condition, scope, self.timeouts.condition_timeout, 1).await?;
+        if snapshot_of(step, &view).is_some() {
+            return Err(Obstacle::Snapshot);
+        }
+        // The leader is not moved for a step that is not needed.
+        if let Some(skipped) = self.skip_by_rule(step, &view).filter(|_| !preparation.is_started) {
+            return Ok((view, Some(skipped)));
+        }
+        if self.move_leader_last(&view).is_some() {
+            return Err(Obstacle::Temporary);
+        }
+        match find_unplanned_leader(step, &view) {
+            Some(reason) => Err(WaitError::NotMet(reason).into()),
+            None => Ok((view, None)),
+        }
+    }
+
+    /// Makes sure that this process holds the cluster lock, and names the step in it.
+    async fn claim_step(&mut self, step: &Step, preparation: &Preparation) -> Result<(), WaitError> {
+        self.cluster.check_lock(&step.action).await.map_err(WaitError::NotMet)?;
+        let is_worth_naming = self.steps.len() > 1 || step.action.defragmented_member().is_some();
+        if is_worth_naming && preparation.last_error.is_none() {
+            self.cluster.announce_step(&step.title).await;
+        }
+        Ok(())
+    }
+
+    /// Ends this attempt if a later one may connect. Otherwise the step fails with the error.
+    fn retry_connection(&mut self, error: &EtcdError, preparation: &mut Preparation) -> Result<(), Obstacle> {
+        if !error.is_transient() || self.cluster.clock() >= preparation.deadline {
+            return Ok(());
+        }
+        if preparation.last_error.replace(error.clone()).as_ref() != Some(error) {
+            self.report_waiting(error.to_string());
+        }
+        Err(Obstacle::Temporary)
+    }
+
+    /// Checks everything again with an open connection, which proves that the view is of the right cluster. The connection has also
+    /// read the free disk space.
+    async fn check_last_poll(
+        &mut self,
+        step: &Step,
+        until: Duration,
+        preparation: &Preparation,
+    ) -> Result<(), Obstacle> {
+        let (view, skipped) = self.wait_for_conditions(step, PollScope::Status, preparation).await?;
+        if let Some(outcome) = skipped {
+            return Err(WaitError::Skipped(outcome).into());
+        }
+        if let Some(reason) = find_full_disk(&step.action, &view) {
+            return Err(WaitError::NotMet(reason).into());
+        }
+        // After a long wait the connection may be lost.
+        if self.cluster.clock() > until {
+            return Err(Obstacle::Temporary);
+        }
+        Ok(self.check_time()?)
+    }
+
+    /// Lets another follower come first, or waits until the snapshot is saved.
+    async fn avoid_snapshot(&mut self, preparation: &mut Preparation) -> Result<(), WaitError> {
+        let may_reorder = !preparation.is_started && preparation.reorders < MAX_REORDERS;
+        if let Some(order) = self.wait_for_snapshot(preparation.started_at, may_reorder).await? {
+            preparation.reorders += 1;
+            self.reorder(order);
+        }
+        preparation.deadline = self.cluster.clock() + self.prepare_timeout();
+        Ok(())
+    }
+
+    /// Moves a member that has become the leader to the end. Fails after too many attempts.
+    async fn wait_for_next_attempt(&mut self, preparation: &mut Preparation) -> Result<(), WaitError> {
+        self.check_stop()?;
+        let view = self.cluster.refresh_view(PollScope::Status).await;
+        if let Some(order) = self.move_leader_last(&view) {
+            preparation.reorders += 1;
+            // Each time that leadership comes back to a member the plan gets one step more.
+            let added = self.steps.len().saturating_sub(self.plan.steps.len());
+            if preparation.is_started || preparation.reorders > MAX_REORDERS || added > MAX_REORDERS {
+                return Err(WaitError::NotMet("its member is now the leader, which must be last".into()));
+            }
+            self.reorder(order);
+        } else if self.cluster.clock() >= preparation.deadline {
+            return Err(WaitError::NotMet(format!(
+                "timed out after {}: no poll was recent enough to start the step safely; check whether this machine is overloaded or suspended",
+                age(self.prepare_timeout())
+            )));
+        }
+        self.pause(PollScope::Status).await;
+        Ok(())
+    }
+}

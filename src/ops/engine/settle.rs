@@ -1,0 +1,117 @@
+//! Polls the members after a call: until its outcome is known, and until the condition after it is met.
+
+use std::sync::Arc;
+
+use super::state::{Engine, WaitError};
+use crate::etcd::EtcdError;
+use crate::model::ClusterView;
+use crate::model::units::age;
+use crate::ops::conditions::Condition;
+use crate::ops::dispatch;
+use crate::ops::engine_api::{CallOutput, ClusterApi, PollScope};
+use crate::ops::event::OperationEvent;
+use crate::ops::journal::JournalWriter;
+use crate::ops::outcome::StepOutcome;
+use crate::ops::pending_call::{LostCall, PendingCall};
+use crate::ops::plan::{Plan, PlanRequest, StepAction};
+use crate::ops::properties::LostResponse;
+
+impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C, J, F> {
+    /// Waits for the condition after a step that was done.
+    pub(super) async fn settle(&mut self, before: &ClusterView) -> Result<Arc<ClusterView>, WaitError> {
+        let action = self.step().action.clone();
+        if matches!(action, StepAction::Compact { .. }) {
+            return self.wait_for_compaction(before).await;
+        }
+        let good_polls = if action.changes_cluster() { self.timeouts.good_polls } else { 1 };
+        let condition = |plan: &Plan, view: &ClusterView| match (&plan.request, &action, view.leader) {
+            // An election may have chosen another member since. That is as good for a rolling defragmentation or restart.
+            (
+                PlanRequest::Defragment(_) | PlanRequest::Restart(_),
+                StepAction::MoveLeader { from, .. },
+                Some(to),
+            ) => dispatch::check_after(plan.cluster, &StepAction::MoveLeader { from: *from, to }, view),
+            _ => dispatch::check_after(plan.cluster, &action, view),
+        };
+        self.wait_for(condition, PollScope::Status, self.timeouts.condition_timeout, good_polls).await
+    }
+
+    async fn can_resend(&mut self, action: &StepAction, view: &ClusterView) -> bool {
+        match action.properties().lost_response {
+            LostResponse::Fail | LostResponse::Poll => false,
+            LostResponse::Resend => true,
+            LostResponse::CheckAndResend => {
+                dispatch::check_before(self.plan.cluster, action, view) == Condition::Met
+                    && self.cluster.check_lock(action).await.is_ok()
+            }
+        }
+    }
+
+    /// Finds out whether etcd carried out a call whose response was lost. It may still be doing so. `output` gets the response if the
+    /// call is sent again.
+    pub(super) async fn resolve_outcome(
+        &mut self,
+        before: &ClusterView,
+        mut pending: PendingCall,
+        output: &mut CallOutput,
+    ) -> StepOutcome {
+        let (action, timeout) = (self.step().action.clone(), self.timeouts.outcome_timeout);
+        let deadline = self.cluster.clock() + timeout;
+        if let EtcdError::Abandoned { .. } = pending.error {
+            return StepOutcome::Unknown(pending.error.to_string());
+        }
+        let polled = pending.via.map_or_else(|| "the members".to_owned(), |id| before.name_of(id));
+        self.report_waiting(format!("{}; polling {polled} for the outcome", pending.error));
+        loop {
+            let view = match self.poll_view(PollScope::StatusAndMetrics).await {
+                Ok(view) => view,
+                Err(reason) => {
+                    let error = EtcdError::Abandoned { reason: reason.to_string() };
+                    return StepOutcome::Unknown(error.to_string());
+                }
+            };
+            let at = self.cluster.clock();
+            pending.observe(&view, at);
+            if let Some(end) =
+                dispatch::resolve(&action, &LostCall { call: &pending, before, now: &view, at })
+            {
+                return end;
+            }
+            if action.properties().lost_response == LostResponse::Fail {
+                return StepOutcome::Failed(pending.error.to_string());
+            }
+            if pending.has_expired(at)
+                && self.can_resend(&action, &view).await
+                && let Ok(target) = self.cluster.connect(&action).await
+            {
+                let called = self.call(target).await;
+                match called.outcome {
+                    Ok(returned) => {
+                        *output = returned;
+                        return StepOutcome::Done;
+                    }
+                    Err(error) if error.is_compacted() => return StepOutcome::Done,
+                    Err(error) if error.is_outcome_unknown() => {
+                        pending = PendingCall::new(&action, called.via, error, at);
+                    }
+                    Err(EtcdError::NotSent(_) | EtcdError::NoLeader) => {}
+                    Err(error) => return StepOutcome::Failed(error.to_string()),
+                }
+            }
+            let at = self.cluster.clock();
+            let cause = match self.stop_reason().filter(|_| pending.is_min_wait_over(at)) {
+                Some(reason) => format!("stopped while polling for the outcome ({reason})"),
+                None if at >= deadline => {
+                    format!("the members did not show the outcome within {}", age(timeout))
+                }
+                None => {
+                    self.pause(PollScope::StatusAndMetrics).await;
+                    continue;
+                }
+            };
+            let left_behind =
+                dispatch::leftovers(&action).map(|text| format!("; {text}")).unwrap_or_default();
+            return StepOutcome::Unknown(format!("{}; {cause}{left_behind}", pending.error));
+        }
+    }
+}

@@ -1,0 +1,227 @@
+//! The state of the engine, and the polls, waits and reports that all its parts use.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::watch;
+
+use crate::etcd::{EtcdError, Permit};
+use crate::model::ClusterView;
+use crate::model::units::age;
+use crate::ops::conditions::Condition;
+use crate::ops::engine_api::{CallResult, ClusterApi, PollScope};
+use crate::ops::event::{EngineTimeouts, OperationEvent, Progress, StopMode, StopRequest};
+use crate::ops::guard::ConfirmedPlan;
+use crate::ops::journal::{JournalError, JournalWriter};
+use crate::ops::outcome::{OperationOutcome, StepOutcome, StepStats, StopReason};
+use crate::ops::plan::{Plan, Step};
+use crate::ops::restart::RestartTurn;
+
+/// A cluster whose leader changes more often before one step is not fit for it.
+pub(in crate::ops) const MAX_REORDERS: usize = 8;
+
+#[derive(Debug)]
+pub struct Engine<C, J, F> {
+    pub(in crate::ops) plan: Plan,
+    pub(in crate::ops) permit: Permit,
+    /// The steps in the order in which they are done, which can differ from the plan.
+    pub(in crate::ops) steps: Vec<Step>,
+    /// The index of the step whose turn it is.
+    pub(in crate::ops) current: usize,
+    pub(in crate::ops) cluster: C,
+    pub(in crate::ops) journal: J,
+    pub(in crate::ops) report: F,
+    pub(in crate::ops) timeouts: EngineTimeouts,
+    pub(in crate::ops) stop: watch::Receiver<Option<StopRequest>>,
+    pub(in crate::ops) progress: watch::Sender<Progress>,
+    /// The time of the start, by [`ClusterApi::clock`].
+    pub(in crate::ops) started_at: Duration,
+    /// The members when the plan's compaction had ended.
+    pub(in crate::ops) after_compaction: Option<Arc<ClusterView>>,
+    pub(in crate::ops) restart_turn: RestartTurn,
+}
+
+/// Why the engine does not wait any longer before or after a step.
+pub(in crate::ops) enum WaitError {
+    /// A condition failed, or was not met in time.
+    NotMet(String),
+    /// Neither this step nor any other that blocks clients may start any more.
+    TooLate(String),
+    /// The step ends without a call, see [`Engine::skip_by_rule`].
+    Skipped(StepOutcome),
+    Stopped(StopReason),
+    /// The operation ends here.
+    Ended(OperationOutcome),
+}
+
+/// Waits for a request to stop that is at least as soon as `min_mode`.
+async fn stop_requested(stop: &mut watch::Receiver<Option<StopRequest>>, min_mode: StopMode) -> StopReason {
+    let is_soon = |request: &Option<StopRequest>| request.is_some_and(|r| r.mode >= min_mode);
+    let reason = stop.wait_for(is_soon).await.ok().and_then(|request| Some(request.as_ref()?.reason));
+    match reason {
+        Some(reason) => reason,
+        // The sender is gone: no request can come any more.
+        None => std::future::pending().await,
+    }
+}
+
+impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C, J, F> {
+    pub fn new(
+        confirmed: ConfirmedPlan,
+        cluster: C,
+        journal: J,
+        report: F,
+        timeouts: EngineTimeouts,
+        stop: watch::Receiver<Option<StopRequest>>,
+        progress: watch::Sender<Progress>,
+    ) -> Self {
+        let (permit, plan) = (confirmed.permit(), confirmed.into_plan());
+        let (steps, started_at) = (plan.steps.clone(), cluster.clock());
+        Self {
+            plan,
+            permit,
+            steps,
+            current: 0,
+            cluster,
+            journal,
+            report,
+            timeouts,
+            stop,
+            progress,
+            started_at,
+            after_compaction: None,
+            restart_turn: RestartTurn::default(),
+        }
+    }
+
+    pub(in crate::ops) fn step(&self) -> &Step {
+        &self.steps[self.current]
+    }
+
+    /// The steps after the current one.
+    pub(in crate::ops) fn pending(&self) -> &[Step] {
+        &self.steps[self.current + 1..]
+    }
+
+    /// Replaces the current step and those after it.
+    pub(in crate::ops) fn reorder(&mut self, order: Vec<Step>) {
+        self.steps.splice(self.current.., order);
+        (self.report)(OperationEvent::Reordered(self.steps.clone()));
+    }
+
+    pub(in crate::ops) async fn start_step(&mut self) -> Result<(), WaitError> {
+        let started = OperationEvent::StepStarted { step: self.current, at: self.cluster.now() };
+        if let Err(e) = self.write(&started).await
+            && self.plan.needs_journal()
+        {
+            return Err(WaitError::Ended(OperationOutcome::CheckFailed(e.to_string())));
+        }
+        (self.report)(started);
+        self.progress.send_replace(Progress::default());
+        Ok(())
+    }
+
+    pub(super) fn stop_reason(&self) -> Option<StopReason> {
+        self.stop.borrow().as_ref().map(|request| request.reason)
+    }
+
+    pub(in crate::ops) fn check_stop(&self) -> Result<(), WaitError> {
+        self.stop_reason().map_or(Ok(()), |reason| Err(WaitError::Stopped(reason)))
+    }
+
+    pub(in crate::ops) fn report_waiting(&mut self, reason: String) {
+        (self.report)(OperationEvent::Waiting { step: self.current, reason });
+    }
+
+    /// Sends one call. [`StopMode::AtOnce`] cancels a call that changes nothing, such as a snapshot. Only [`StopMode::Abandon`] ends
+    /// the wait for any other.
+    pub(super) async fn call(&mut self, target: C::Target) -> CallResult {
+        let (permit, action) = (&self.permit, &self.steps[self.current].action);
+        let sent_at = self.cluster.clock();
+        let call = self.cluster.execute(target, permit, action, self.timeouts.call_timeout, &self.progress);
+        let min_mode = if action.changes_cluster() { StopMode::Abandon } else { StopMode::AtOnce };
+        let reason = tokio::select! {
+            biased;
+            called = call => return called,
+            reason = stop_requested(&mut self.stop, min_mode) => reason.to_string(),
+        };
+        let outcome = if action.changes_cluster() {
+            Err(EtcdError::Abandoned { reason })
+        } else {
+            // Only when its work has ended is it true that nothing is left of it.
+            self.cluster.cancel().await.ok_or(EtcdError::Cancelled { reason })
+        };
+        CallResult { via: None, duration: self.cluster.clock().saturating_sub(sent_at), outcome }
+    }
+
+    pub(in crate::ops) async fn skip(&mut self, reason: &str) -> StepOutcome {
+        self.end_step(StepOutcome::Skipped(format!("not done: {reason}")), StepStats::default()).await
+    }
+
+    pub(in crate::ops) async fn end_step(&mut self, end: StepOutcome, stats: StepStats) -> StepOutcome {
+        let ended = OperationEvent::StepEnded { step: self.current, end: end.clone(), stats };
+        (self.report)(ended.clone());
+        let _ = self.write(&ended).await;
+        end
+    }
+
+    /// The caller may ignore an error about something that has happened: the next step cannot be announced then.
+    pub(super) async fn write(&mut self, event: &OperationEvent) -> Result<(), JournalError> {
+        let written = self.journal.write_event(self.cluster.now(), &self.plan.id, &self.steps, event).await;
+        written.inspect_err(|e| tracing::error!("{}: {e}", self.plan.id))
+    }
+
+    /// Polls the members, unless [`StopMode::Abandon`] is requested meanwhile.
+    pub(in crate::ops) async fn poll_view(
+        &mut self,
+        scope: PollScope,
+    ) -> Result<Arc<ClusterView>, StopReason> {
+        tokio::select! {
+            biased;
+            reason = stop_requested(&mut self.stop, StopMode::Abandon) => Err(reason),
+            view = self.cluster.refresh_view(scope) => Ok(view),
+        }
+    }
+
+    /// Polls until the condition is met in `min_polls` polls in a row.
+    pub(in crate::ops) async fn wait_for(
+        &mut self,
+        condition: impl Fn(&Plan, &ClusterView) -> Condition + Send,
+        scope: PollScope,
+        timeout: Duration,
+        min_polls: u32,
+    ) -> Result<Arc<ClusterView>, WaitError> {
+        let deadline = self.cluster.clock() + timeout;
+        let (mut good_polls, mut reported) = (0, String::new());
+        loop {
+            let view = self.poll_view(scope).await.map_err(WaitError::Stopped)?;
+            match condition(&self.plan, &view) {
+                Condition::Met => {
+                    good_polls += 1;
+                    if good_polls >= min_polls {
+                        return Ok(view);
+                    }
+                }
+                Condition::Failed(reason) => return Err(WaitError::NotMet(reason)),
+                Condition::NotYet(reason) => {
+                    good_polls = 0;
+                    if self.cluster.clock() >= deadline {
+                        return Err(WaitError::NotMet(format!("timed out after {}: {reason}", age(timeout))));
+                    }
+                    self.check_stop()?;
+                    if reason != reported {
+                        self.report_waiting(reason.clone());
+                        reported = reason;
+                    }
+                }
+            }
+            self.pause(scope).await;
+        }
+    }
+
+    /// Waits between two polls. `/metrics` are polled less often, because they cost a member more than `Status`.
+    pub(in crate::ops) async fn pause(&mut self, scope: PollScope) {
+        let factor = if scope == PollScope::StatusAndMetrics { 5 } else { 1 };
+        self.cluster.sleep(self.timeouts.interval * factor).await;
+    }
+}

@@ -1,0 +1,417 @@
+//! Plans changes of the member list. Each step is checked against the cluster that the steps before it will leave, so a replacement
+//! removes nothing if the new member cannot be added.
+
+use itertools::Itertools;
+
+use super::checks::{
+    LearnerState, check_before, finished_reason, has_started, listed, may_be_healthy_voter, member_at,
+};
+use super::{MemberChange, MemberRequest, NewMember};
+use crate::model::known_defects::Release;
+use crate::model::text::{printable, shell_quoted};
+use crate::model::upgrade::release_of;
+use crate::model::{AlarmKind, ClusterView, MemberId, MemberState, MemberView};
+use crate::ops::conditions::{Condition, check_member};
+use crate::ops::operation_history::{PastOperation, PastStep};
+use crate::ops::outcome::{OperationOutcome, StepOutcome};
+use crate::ops::plan::{PlanRequest, Step, StepAction};
+use crate::ops::plan_builder::{PlanBuilder, PlanError, name_to_type};
+
+struct MemberPlanner<'a, 'b> {
+    builder: &'b mut PlanBuilder<'a>,
+    /// The cluster after the steps so far.
+    expected: ClusterView,
+}
+
+impl PlanBuilder<'_> {
+    pub(in crate::ops) fn change_members(&mut self, request: &MemberRequest) -> Result<(), PlanError> {
+        let view = self.input.view;
+        if let Some(reason) = finished_reason(request, view) {
+            return Err(PlanError::NothingToDo(reason));
+        }
+        let find =
+            |id| listed(view, id).ok_or_else(|| PlanError::Impossible(format!("member {id} was removed")));
+        let mut planner = MemberPlanner { builder: self, expected: view.clone() };
+        let (title, name, effect) = match request {
+            MemberRequest::Add { new, stays_learner } => {
+                ("Addition", new.name.clone(), planner.add(new, *stays_learner))
+            }
+            MemberRequest::AddVoter { new } => ("Addition", new.name.clone(), planner.add_voter(new)),
+            MemberRequest::Promote { member } => {
+                let m = find(*member)?;
+                planner.promote(&m.label(), &NewMember::from_view(m).peer_urls);
+                let state = LearnerState::new(view, m);
+                ("Promotion", m.label(), format!("The learner gets a vote when it has caught up ({state})."))
+            }
+            MemberRequest::Update { member, peer_urls } => {
+                ("Update", view.name_of(*member), planner.update(*member, find(*member)?, peer_urls))
+            }
+            MemberRequest::Remove { member, .. } => {
+                let m = find(*member)?;
+                planner.remove(*member, m);
+                let effect = if has_started(m) {
+                    "The member leaves the cluster, and its process stops."
+                } else {
+                    "The member has never joined. It is removed from the member list."
+                };
+                ("Removal", view.name_of(*member), effect.into())
+            }
+            MemberRequest::Replace { member, name, new } => {
+                ("Replacement", name.clone(), planner.replace(*member, new)?)
+            }
+        };
+        let quorum = format!("Now {}.", describe_quorum(view));
+        self.plan.title = format!("{title} of member {}", printable(&name));
+        self.plan.consequences.splice(..0, [effect, quorum]);
+        if view.alarm_member_ids(AlarmKind::Corrupt).next().is_some() {
+            self.warn(
+                "CORRUPT is raised: make sure with a hash check that the members with the right data stay",
+            );
+        }
+        Ok(())
+    }
+}
+
+/// None for a learner, and for a voter that is known to be down.
+fn removal_warning(m: &MemberView) -> Option<String> {
+    let name = m.label();
+    match m.state {
+        _ if m.learner => None,
+        MemberState::Ok | MemberState::Slow => {
+            Some(format!("{name} is healthy: its clients will need other endpoints"))
+        }
+        // A member looks hung while another client defragments it.
+        MemberState::Hung | MemberState::Starting | MemberState::NoLeader => {
+            Some(format!("{name} still runs ({}) and may recover: read its log first", m.state.label()))
+        }
+        _ => may_be_healthy_voter(m)
+            .then(|| format!("{name} does not respond to this host, but may be healthy")),
+    }
+}
+
+fn describe_quorum(view: &ClusterView) -> String {
+    format!(
+        "{} of {} voters healthy, {} needed",
+        view.healthy_voter_count(),
+        view.voter_count(),
+        view.quorum().unwrap_or(1)
+    )
+}
+
+/// The methods that return a text return the effect of their steps.
+impl MemberPlanner<'_, '_> {
+    /// `apply` does to the expected members what the step does to the real ones.
+    fn step(
+        &mut self,
+        change: MemberChange,
+        name: &str,
+        arguments: &str,
+        apply: impl FnOnce(&mut Vec<MemberView>),
+    ) {
+        let title = format!("{} {}", change.label(), printable(name));
+        // After a blocked step the expected cluster means nothing.
+        if self.builder.plan.blocking_checks().next().is_none() {
+            let condition = check_before(self.builder.plan.cluster, &self.expected, &change);
+            self.builder.require(condition, format!("{title} keeps the quorum"));
+        }
+        self.builder.step(StepAction::Member { change }, title, format!("etcdctl member {arguments}"));
+        apply(&mut self.expected.members);
+        if let Some(step) = self.builder.plan.steps.last_mut() {
+            step.note = Some(format!("then {}", describe_quorum(&self.expected)));
+        }
+    }
+
+    /// Without this step the cluster would have no leader until the election timeout.
+    fn move_leader_away(&mut self, from: MemberId) {
+        let view = self.builder.input.view;
+        let can_lead =
+            |m: &&MemberView| m.is_voter() && m.id != Some(from) && check_member(view, m) == Condition::Met;
+        let best = view
+            .members
+            .iter()
+            .filter(can_lead)
+            .min_by_key(|m| (self.builder.has_different_data(m), m.latency));
+        if let Some(to) = best.and_then(|m| m.id).filter(|_| view.leader == Some(from)) {
+            self.builder.plan.steps.push(Step::move_leader(view, from, to));
+            self.expected.leader = Some(to);
+        }
+    }
+
+    fn remove(&mut self, member: MemberId, m: &MemberView) {
+        let name = m.label();
+        self.move_leader_away(member);
+        self.step(MemberChange::RemoveMember { member }, &name, &format!("remove {member}"), |members| {
+            members.retain(|other| other.id != m.id);
+        });
+        let builder = &mut *self.builder;
+        builder.plan.confirm_name = name_to_type(&name, &member.to_string());
+        builder.plan.confirm_reason = Some("a removed member cannot come back with its data".into());
+        if let Some(warning) = removal_warning(m) {
+            builder.warn(warning);
+        }
+        let different = builder.input.different_data;
+        if m.is_voter()
+            && !different.contains(&member)
+            && let Some(other) = different.iter().find_map(|id| listed(&self.expected, *id))
+        {
+            builder.warn(format!("the hash check found different data on {}, not on {name}", other.label()));
+        }
+        if m.is_voter() && self.expected.voter_count() == 1 {
+            builder.warn("one voter is left, with the only copy of the data: save a snapshot first");
+        }
+        if m.state.is_responding() {
+            let voters = self.expected.members.iter().filter(|m| m.is_voter());
+            let endpoints = voters.filter_map(|m| m.endpoint.as_ref()).join(",");
+            builder.add_consequence(format!(
+                "If {name} is your only endpoint, later commands need --endpoints {endpoints}"
+            ));
+        }
+    }
+
+    fn update(&mut self, member: MemberId, m: &MemberView, peer_urls: &[String]) -> String {
+        let (name, urls) = (m.label(), shell_quoted(&peer_urls.join(",")));
+        self.url_checks(peer_urls);
+        self.move_leader_away(member);
+        let has_peers = self.expected.voter_count() > 1;
+        let change = MemberChange::UpdateMember { member, peer_urls: peer_urls.to_vec() };
+        self.step(change, &name, &format!("update {member} --peer-urls={urls}"), |members| {
+            if let Some(updated) = members.iter_mut().find(|other| has_peers && other.id == m.id) {
+                updated.state = MemberState::Unreachable;
+            }
+        });
+        self.builder.plan.confirm_name = name_to_type(&name, &member.to_string());
+        self.builder.plan.confirm_reason =
+            Some(format!("{name} can be cut off until it listens at the new URL"));
+        format!(
+            "The other members will connect to the new URL. Afterwards restart {name} with the new --listen-peer-urls and --initial-advertise-peer-urls."
+        )
+    }
+
+    fn replace(&mut self, member: MemberId, new: &NewMember) -> Result<String, PlanError> {
+        let view = self.builder.input.view;
+        let first = match (listed(view, member), member_at(view, &new.peer_urls)) {
+            // It may be the new member of a replacement that another host has started.
+            (Some(m), _) if m.learner => {
+                let reason = format!("{} is a learner: promote it, or remove it", m.label());
+                return Err(PlanError::Impossible(reason));
+            }
+            (Some(m), _) => {
+                self.remove(member, m);
+                "Removes the old member."
+            }
+            (None, Some(MemberView { learner: false, id: Some(id), .. })) => {
+                let reason = format!(
+                    "member {member} was removed, and voter {id} has the new peer URL: to replace that one, name it by its id"
+                );
+                return Err(PlanError::Impossible(reason));
+            }
+            (None, _) => "The old member is already removed.",
+        };
+        // A repeated command must not confirm the removal of the new member, which can have the same name.
+        self.builder.plan.confirm_name = member.to_string();
+        Ok(format!("{first} {}", self.add(new, false)))
+    }
+
+    /// If the addition `is_only_step`, a resumed plan keeps it until the member has started. It then sends nothing, and the user
+    /// gets the instructions again.
+    fn ensure_added(&mut self, new: &NewMember, is_learner: bool, is_only_step: bool) {
+        let NewMember { name, peer_urls } = new;
+        if !is_plain_name(name) {
+            self.builder.block("the new member needs a name: use letters, digits, dots, - and _");
+        }
+        self.url_checks(peer_urls);
+        let is_meant = |m: &&MemberView| {
+            m.learner == is_learner && (m.name.is_empty() || is_learner && m.name.raw() == name)
+        };
+        let existing = member_at(&self.expected, peer_urls);
+        if let Some(added) = existing.filter(is_meant).filter(|m| !is_only_step || has_started(m)) {
+            self.builder.plan.skipped.push(format!("{} was already added", added.label()));
+        } else {
+            if let Some(other) = existing.filter(|m| !is_meant(m)) {
+                self.builder.block(format!("{} has this peer URL: choose another", other.label()));
+            }
+            self.add_step(new, is_learner);
+        }
+        self.builder.plan.instructions = instructions(&self.expected, new);
+    }
+
+    fn add_voter(&mut self, new: &NewMember) -> String {
+        self.ensure_added(new, false, true);
+        if self.expected.quorum() == Some(self.expected.healthy_voter_count()) {
+            self.builder.warn("until the new voter runs, one failure loses the quorum: a learner is safer");
+        }
+        "The new member counts for the quorum at once, before you have started it.".into()
+    }
+
+    fn add(&mut self, new: &NewMember, stays_learner: bool) -> String {
+        self.ensure_added(new, true, stays_learner);
+        if stays_learner {
+            return "The new member is a learner, without a vote, until you promote it.".into();
+        }
+        self.promote(&new.name, &new.peer_urls);
+        "Waits until you have started the new member as a learner, and promotes it when it has caught up."
+            .into()
+    }
+
+    fn add_step(&mut self, NewMember { name, peer_urls }: &NewMember, is_learner: bool) {
+        if is_plain_name(name) && self.expected.members.iter().any(|m| m.listed && m.name.raw() == name) {
+            self.builder.block(format!("another member has the name {name}: choose another"));
+        }
+        if let Some(leader) = self.expected.leader.filter(|id| self.builder.input.different_data.contains(id))
+        {
+            let leader = self.expected.name_of(leader);
+            self.builder.block(format!(
+                "the leader {leader} has different data, which a new member would copy: move the leader first"
+            ));
+        }
+        let added = member_at(&self.expected, peer_urls).is_none().then(|| MemberView {
+            peer_urls: peer_urls.iter().map(|url| url.as_str().into()).collect(),
+            learner: is_learner,
+            listed: true,
+            ..MemberView::default()
+        });
+        let (change, flag) = if is_learner {
+            (MemberChange::AddLearner { peer_urls: peer_urls.clone() }, " --learner")
+        } else {
+            (MemberChange::AddVoter { peer_urls: peer_urls.clone() }, "")
+        };
+        let arguments =
+            format!("add {}{flag} --peer-urls={}", shell_quoted(name), shell_quoted(&peer_urls.join(",")));
+        self.step(change, name, &arguments, |members| members.extend(added));
+    }
+
+    fn promote(&mut self, name: &str, peer_urls: &[String]) {
+        let learner = member_at(&self.expected, peer_urls);
+        let Some(index) = self.expected.members.iter().position(|m| Some(m) == learner) else { return };
+        // The engine waits until this is true.
+        let learner = &mut self.expected.members[index];
+        (learner.state, learner.lag) = (MemberState::Ok, Some(0));
+        let id = learner.id.map_or_else(|| "ID".to_owned(), |id| id.to_string());
+        let change = MemberChange::PromoteLearner { peer_urls: peer_urls.to_vec() };
+        self.step(change, name, &format!("promote {id}"), |members| members[index].learner = false);
+        let voters = self.expected.voter_count();
+        if voters.is_multiple_of(2) {
+            self.builder.add_consequence(format!(
+                "{voters} voters are an even number: the last one adds no failure tolerance."
+            ));
+        }
+        let mut releases = self.expected.members.iter().filter_map(release_of);
+        if let Some(release) = releases.find(|r| (Release(3, 5, 1)..Release(3, 5, 20)).contains(r)) {
+            self.builder.add_consequence(format!(
+                "etcd {release} does not store the promotion where 3.6 reads it (etcd#19557): run etcdtop upgrade-check before you upgrade."
+            ));
+        }
+    }
+
+    fn url_checks(&mut self, peer_urls: &[String]) {
+        let has_tls = |url: &str| url.starts_with("https:");
+        let known = || self.builder.input.view.members.iter().flat_map(|m| &m.peer_urls);
+        if peer_urls.is_empty()
+            || !peer_urls.iter().all(|url| is_peer_url(url))
+            || !peer_urls.iter().all_unique()
+        {
+            self.builder.block("the peer URL is not valid: write https://HOST:PORT or http://HOST:PORT");
+        } else if peer_urls.iter().any(|url| known().all(|other| has_tls(other.raw()) != has_tls(url))) {
+            self.builder.warn("no member has a peer URL with this scheme: check http and https");
+        }
+    }
+}
+
+/// Whether a shell, a YAML file and `--initial-cluster` all take it as it is.
+fn is_plain_name(name: &str) -> bool {
+    !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c))
+}
+
+/// Only the form that etcd stores unchanged, because the engine finds the new member by this text.
+fn is_peer_url(url: &str) -> bool {
+    let address = url.strip_prefix("https://").or_else(|| url.strip_prefix("http://")).unwrap_or_default();
+    if let Ok(address) = address.parse::<std::net::SocketAddr>() {
+        return !address.ip().is_unspecified() && address.port() > 0;
+    }
+    address.split_once(':').is_some_and(|(host, port)| {
+        is_plain_name(host) && is_plain_name(port) && port.parse::<std::num::NonZeroU16>().is_ok()
+    })
+}
+
+/// How to start the new member, which `view` already lists. Empty if it has started: it must keep its data then.
+fn instructions(view: &ClusterView, new: &NewMember) -> Vec<String> {
+    let Some(learner) = member_at(view, &new.peer_urls).filter(|m| !has_started(m)) else {
+        return Vec::new();
+    };
+    // etcd matches the other members by their URLs. Their names only have to differ.
+    let name_of = |m: &MemberView| match m.id {
+        _ if m == learner => new.name.clone(),
+        Some(id) if m.distinct_name.is_some() || !is_plain_name(m.name.raw()) => id.to_string(),
+        _ => m.name.to_string(),
+    };
+    let members = view.members.iter().filter(|m| m.listed);
+    let mut entries =
+        members.flat_map(|m| m.peer_urls.iter().map(move |url| format!("{}={url}", name_of(m))));
+    let flags = [
+        ("name", new.name.clone()),
+        ("initial-advertise-peer-urls", learner.peer_urls.iter().join(",")),
+        ("initial-cluster", entries.join(",")),
+        ("initial-cluster-state", "existing".to_owned()),
+    ]
+    .map(|(flag, value)| (flag, shell_quoted(&value)));
+    let version = view
+        .leader
+        .and_then(|id| view.member(id))
+        .and_then(|m| m.status.as_ref())
+        .map_or_else(String::new, |s| format!(" {}", s.version));
+    let mut lines = vec![format!(
+        "On the host of {}: stop etcd, move its data aside, start etcd{version} with:",
+        printable(&new.name)
+    )];
+    lines.extend(flags.iter().map(|(flag, value)| format!("  --{flag}={value}")));
+    lines.extend([
+        "Use the quota of the other members. Listen URLs, client URLs and certificates must have the address of that host.",
+        "Static pod: move /etc/kubernetes/manifests/etcd.yaml out of its folder to stop etcd. Set the flags under command, and move the file back.",
+        "kubeadm join adds its own member: to use it, stop any running plan and remove this member.",
+        "systemd: set the flags in ExecStart and run systemctl daemon-reload.",
+        "Or put these lines into its EnvironmentFile (/etc/default/etcd), without the flags:",
+    ].map(String::from));
+    lines.extend(
+        flags.iter().map(|(flag, value)| format!("  ETCD_{}={value}", flag.to_uppercase().replace('-', "_"))),
+    );
+    lines
+}
+
+impl PastOperation {
+    /// Whether it has promoted the learner with these peer URLs.
+    pub fn has_promoted(&self, peer_urls: &[String]) -> bool {
+        let promotion = MemberChange::PromoteLearner { peer_urls: peer_urls.to_vec() };
+        self.has_done(|action| action.member_change() == Some(&promotion))
+    }
+
+    pub(in crate::ops) fn is_started_replacement(&self) -> bool {
+        let may_have_changed_members = |s: &PastStep| {
+            s.is_started
+                && matches!(s.action, Some(StepAction::Member { .. }))
+                && !matches!(s.end, Some(StepOutcome::Failed(_) | StepOutcome::Skipped(_)))
+        };
+        matches!(self.request, Some(PlanRequest::Member(MemberRequest::Replace { .. })))
+            && (self.continues.is_some() || self.steps.iter().any(may_have_changed_members))
+    }
+}
+
+pub(in crate::ops) fn is_superseded(
+    past: &PastOperation,
+    later: &[PastOperation],
+    request: &MemberRequest,
+) -> bool {
+    let MemberRequest::Replace { member, new, .. } = request else { return past.is_repeated(later) };
+    let finishes = |later: &PastOperation| match &later.request {
+        Some(PlanRequest::Member(MemberRequest::Replace { member: other, .. })) if other == member => true,
+        // The user has chosen another new voter.
+        Some(PlanRequest::Member(
+            MemberRequest::Add { stays_learner: false, .. } | MemberRequest::AddVoter { .. },
+        )) => past.is_started_replacement(),
+        _ => later.has_promoted(&new.peer_urls),
+    };
+    past.same_cluster(later).any(|later| later.end == Some(OperationOutcome::Done) && finishes(later))
+}
+
+pub(in crate::ops) fn remaining(view: &ClusterView, request: MemberRequest) -> Result<PlanRequest, String> {
+    finished_reason(&request, view).map_or(Ok(PlanRequest::Member(request)), Err)
+}

@@ -1,0 +1,83 @@
+//! Plans a move of the leader.
+
+use std::time::Duration;
+
+use super::checks::check_before;
+use crate::model::units::thousands;
+use crate::model::{ClusterView, MemberId, MemberView};
+use crate::ops::conditions::{MAX_LAG, lag};
+use crate::ops::plan::{PlanRequest, Step, StepAction, endpoint_argument};
+use crate::ops::plan_builder::PlanBuilder;
+
+impl PlanBuilder<'_> {
+    pub(in crate::ops) fn move_leader(&mut self, to: MemberId) {
+        let name = self.input.view.name_of(to);
+        self.plan.title = format!("Moving the leader to {name}");
+        self.add_consequence("Writes wait during the election, usually 10 to 300 ms.");
+        let Some(from) = self.input.view.leader else {
+            self.block("no leader, so it cannot be moved");
+            return;
+        };
+        if from == to {
+            self.plan.skipped.push(format!("{name} is already the leader"));
+            return;
+        }
+        self.plan.steps.push(Step::move_leader(self.input.view, from, to));
+        self.require(check_before(self.plan.cluster, self.input.view, to), format!("{name} is healthy"));
+        match self.input.view.member(to).and_then(|m| lag(self.input.view, m)) {
+            None => self.warn(format!("the lag of {name} is unknown")),
+            Some(..=MAX_LAG) => self.pass(format!("{name} has caught up")),
+            Some(lag) => self.warn(format!(
+                "{name} has a lag of {} entries: the leader accepts no writes until {name} has caught up, or until the election timeout",
+                thousands(lag)
+            )),
+        }
+    }
+}
+
+impl Step {
+    /// A move of the leader from one member to another.
+    pub(in crate::ops) fn move_leader(view: &ClusterView, from: MemberId, to: MemberId) -> Self {
+        let title = format!("move leader {} to {}", view.name_of(from), view.name_of(to));
+        let etcdctl = format!("etcdctl move-leader {to} --endpoints={}", endpoint_argument(view, from));
+        Self::new(StepAction::MoveLeader { from, to }, title, etcdctl)
+    }
+}
+
+/// The step that moves the leader from a member to a healthy voter. It prefers members that are defragmented before (`is_done`),
+/// have caught up and respond fast. None if no other voter is healthy.
+pub(in crate::ops) fn move_to_best_voter(
+    view: &ClusterView,
+    from: MemberId,
+    is_done: impl Fn(&MemberView) -> bool,
+) -> Option<Step> {
+    let healthy = view.members.iter().filter(|m| m.is_voter() && m.id != Some(from) && m.state.is_healthy());
+    let best =
+        healthy.min_by_key(|m| (!is_done(m), lag(view, m).is_none_or(|lag| lag > MAX_LAG), m.latency))?;
+    Some(Step { estimate: Some(Duration::from_secs(1)), ..Step::move_leader(view, from, best.id?) })
+}
+
+pub(in crate::ops) fn remaining(view: &ClusterView, to: MemberId) -> Result<PlanRequest, String> {
+    if view.leader == Some(to) {
+        return Err(format!("{} is already the leader", view.name_of(to)));
+    }
+    Ok(PlanRequest::MoveLeader { to })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::MemberState;
+
+    #[test]
+    fn leader_is_not_moved_to_a_hung_member() {
+        let healthy = crate::testing::healthy(3);
+        let mut view = crate::testing::with_state(healthy, 1, MemberState::Hung, "no response");
+        view.members[1].lag = None;
+        view.members[1].status_at = None;
+        let request = PlanRequest::MoveLeader { to: view.members[1].id.unwrap() };
+        let plan = crate::testing::defrag_plan(&view, &request);
+        assert!(plan.blocking_checks().any(|line| line.starts_with("m2 is hung")), "{:?}", plan.checks);
+        assert!(plan.checks.iter().any(|c| c.line == "the lag of m2 is unknown"), "{:?}", plan.checks);
+    }
+}

@@ -1,0 +1,201 @@
+//! What a plan is made from, and the builder to which each operation adds its steps and checks. No I/O.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use itertools::Itertools;
+use jiff::Timestamp;
+use jiff::tz::TimeZone;
+use thiserror::Error;
+
+use super::conditions::Condition;
+use super::plan::{CheckResult, OnStepFailure, Plan, PlanId, PlanRequest, PreflightCheck, Step, StepAction};
+use super::run_options::RunOptions;
+use crate::model::{ClusterId, ClusterView, MemberId, MemberView};
+use crate::snapshot::FolderSpace;
+
+/// What a plan is made from.
+#[derive(Clone, Copy, Debug)]
+pub struct PlanInput<'a> {
+    pub view: &'a ClusterView,
+    /// The name that must be typed to confirm a dangerous plan.
+    pub cluster_name: &'a str,
+    /// See [`Plan::endpoints`].
+    pub endpoints: &'a str,
+    /// Bytes a second that each member wrote in its last defragmentation.
+    pub rates: &'a BTreeMap<MemberId, f64>,
+    /// The last snapshot of this cluster that is known on this host.
+    pub last_snapshot: Option<Timestamp>,
+    pub last_snapshot_file: Option<&'a Path>,
+    /// Save a snapshot into this folder first.
+    pub snapshot_first: Option<&'a Path>,
+    /// Members whose data differed from that of the majority in the last hash check. No snapshot is saved from them.
+    pub different_data: &'a [MemberId],
+    /// The space in the snapshot folder, or why no snapshot can be saved there. None if it is unknown.
+    pub snapshot_space: Option<&'a Result<FolderSpace, String>>,
+    /// The title of the running operation.
+    pub running_operation: Option<&'a str>,
+    /// Whether the cluster lock was read. Without it, operations of other hosts are unknown.
+    pub is_lock_read: bool,
+    /// The key for the test write.
+    pub test_key: &'a str,
+    pub options: Option<&'a RunOptions>,
+}
+
+const NO_RATES: &BTreeMap<MemberId, f64> = &BTreeMap::new();
+
+impl<'a> PlanInput<'a> {
+    /// Nothing is known but the view.
+    pub const fn new(view: &'a ClusterView, cluster_name: &'a str, test_key: &'a str) -> Self {
+        Self {
+            view,
+            cluster_name,
+            endpoints: "",
+            rates: NO_RATES,
+            last_snapshot: None,
+            last_snapshot_file: None,
+            snapshot_first: None,
+            different_data: &[],
+            snapshot_space: None,
+            running_operation: None,
+            is_lock_read: false,
+            test_key,
+            options: None,
+        }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub enum PlanError {
+    #[error("{0}")]
+    NothingToDo(String),
+    #[error("{0}")]
+    Impossible(String),
+}
+
+impl From<&str> for PlanError {
+    fn from(reason: &str) -> Self {
+        Self::Impossible(reason.to_owned())
+    }
+}
+
+/// A dialog must have space for the name twice: in the text and in the input field.
+const MAX_NAME_CHARS: usize = 32;
+
+/// The name if it can be typed on any keyboard, else the id.
+pub(super) fn name_to_type(name: &str, id: &str) -> String {
+    let is_on_keyboard = |c: char| c.is_ascii_graphic() || c == ' ';
+    let can_be_typed =
+        name.chars().all(is_on_keyboard) && name.trim() == name && (1..=MAX_NAME_CHARS).contains(&name.len());
+    if can_be_typed { name.to_owned() } else { id.to_owned() }
+}
+
+pub(super) struct PlanBuilder<'a> {
+    pub(super) input: PlanInput<'a>,
+    pub(super) plan: Plan,
+}
+
+impl<'a> PlanBuilder<'a> {
+    pub(super) fn new(input: PlanInput<'a>, cluster: ClusterId, request: &PlanRequest) -> Self {
+        let at = input.view.at;
+        let (nanoseconds, process) = (Timestamp::now().subsec_nanosecond(), std::process::id());
+        let plan = Plan {
+            id: PlanId(format!("{}.{nanoseconds:09}-{process:x}", at.strftime("%Y%m%dT%H%M%S"))),
+            request: request.clone(),
+            continues: None,
+            made_at: at,
+            cluster,
+            cluster_name: input.cluster_name.to_owned(),
+            endpoints: input.endpoints.to_owned(),
+            title: String::new(),
+            consequences: Vec::new(),
+            steps: Vec::new(),
+            instructions: Vec::new(),
+            skipped: Vec::new(),
+            missing: Vec::new(),
+            checks: Vec::new(),
+            confirm_reason: None,
+            confirm_name: name_to_type(input.cluster_name, &cluster.short_name()),
+            after_failure: OnStepFailure::Stop,
+            options: input.options.cloned().unwrap_or_default(),
+        };
+        Self { input, plan }
+    }
+
+    pub(super) fn finish(mut self) -> Plan {
+        let blocks_clients = self.plan.steps.iter().any(|s| s.action.blocks_clients());
+        if let Some(window) = self.plan.options.window.filter(|_| blocks_clients) {
+            if window.is_open(self.input.view.at) {
+                self.pass(format!("within {window}"));
+            } else {
+                let now = self.input.view.at.to_zoned(TimeZone::system());
+                self.block(format!("it is {}, outside the window {window}", now.strftime("%H:%M %Z")));
+            }
+        }
+        // Under an alarm, other hosts cannot write the lock.
+        let knows_all_hosts = self.input.is_lock_read && self.input.view.alarms.is_empty();
+        match self.input.running_operation {
+            Some(title) => self.block(format!("another operation is running: {title}")),
+            None if !self.plan.request.properties().needs_lock => {}
+            None if knows_all_hosts => self.pass("no other operation is running"),
+            None => self.pass("no other operation is running on this host"),
+        }
+        self.plan
+    }
+
+    pub(super) fn add_check(&mut self, result: CheckResult, line: impl Into<String>) {
+        self.plan.checks.push(PreflightCheck::new(result, line));
+    }
+
+    pub(super) fn pass(&mut self, line: impl Into<String>) {
+        self.add_check(CheckResult::Pass, line);
+    }
+
+    pub(super) fn warn(&mut self, line: impl Into<String>) {
+        self.add_check(CheckResult::Warn, line);
+    }
+
+    pub(super) fn block(&mut self, line: impl Into<String>) {
+        self.add_check(CheckResult::Block, line);
+    }
+
+    pub(super) fn require(&mut self, condition: Condition, pass_line: impl Into<String>) {
+        match condition {
+            Condition::Met => self.pass(pass_line),
+            Condition::NotYet(reason) | Condition::Failed(reason) => self.block(reason),
+        }
+    }
+
+    pub(super) fn add_consequence(&mut self, consequence: impl Into<String>) {
+        self.plan.consequences.push(consequence.into());
+    }
+
+    pub(super) fn step(&mut self, action: StepAction, title: String, etcdctl: String) {
+        self.plan.steps.push(Step::new(action, title, etcdctl));
+    }
+
+    pub(super) fn compacts(&self) -> bool {
+        self.plan.steps.iter().any(|s| matches!(s.action, StepAction::Compact { .. }))
+    }
+
+    pub(super) fn voters(&self) -> Vec<&'a MemberView> {
+        self.input.view.members.iter().filter(|m| m.is_voter()).collect()
+    }
+}
+
+pub(super) fn labels(members: &[&MemberView]) -> String {
+    members.iter().map(|m| m.label()).join(", ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn name_that_cannot_be_typed_is_replaced_by_the_id() {
+        assert_eq!(name_to_type("prod-eu1", "c1"), "prod-eu1");
+        for name in ["", " a", "früh", "\u{202e}x", &"n".repeat(33)] {
+            assert_eq!(name_to_type(name, "c1"), "c1", "{name:?}");
+        }
+    }
+}

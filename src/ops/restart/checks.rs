@@ -1,0 +1,96 @@
+//! When a member may be restarted, in which order, and what proves its restart. No I/O.
+
+use super::{RestartRequest, RestartTarget};
+use crate::model::{ClusterId, ClusterView, MemberId, MemberState, MemberView};
+use crate::ops::conditions::Condition::{self, Failed, Met, NotYet};
+use crate::ops::conditions::{all, check_member, has_leader};
+use crate::ops::member::checks::listed;
+use crate::ops::plan::{Step, StepAction};
+
+/// Why a member does not count for the quorum. Unlike the detail of its state, this text does not change every second.
+pub(super) fn problem_of(view: &ClusterView, m: &MemberView) -> Option<String> {
+    match check_member(view, m) {
+        Met => None,
+        NotYet(reason) if m.state.is_healthy() => Some(reason),
+        NotYet(_) | Failed(_) => Some(m.describe_state()),
+    }
+}
+
+/// Whether the other voters are a healthy quorum. If the user has confirmed a downtime, it is enough that all of them are healthy.
+pub(in crate::ops) fn can_stop(
+    cluster: ClusterId,
+    view: &ClusterView,
+    member: MemberId,
+    has_downtime: bool,
+) -> Condition {
+    let Some(quorum) = view.quorum() else { return NotYet("the member list is unknown".into()) };
+    if let Some(m) = view.members.iter().find(|m| m.state == MemberState::Defragmenting) {
+        return NotYet(m.describe_state());
+    }
+    let mut others: Vec<_> = view.members.iter().filter(|m| m.is_voter() && m.id != Some(member)).collect();
+    // A member that is down is the cause, and one without a leader only the effect.
+    others.sort_by_key(|m| m.state.is_responding());
+    let problems: Vec<_> = others.iter().filter_map(|m| problem_of(view, m)).collect();
+    let needed = if has_downtime { quorum.min(others.len()) } else { quorum };
+    let has_quorum = if others.len() - problems.len() >= needed {
+        Met
+    } else {
+        let cause = problems.first().map_or("a voter was removed", String::as_str);
+        NotYet(format!("{cause}, so the quorum needs {}", view.name_of(member)))
+    };
+    all([has_quorum, has_leader(view, cluster)])
+}
+
+/// What shows that the member needs no further restart. A process cannot change its version or quota, so a goal is a proof too.
+pub(super) fn proof(request: &RestartRequest, m: &MemberView) -> Option<String> {
+    let goal = request.goal;
+    if goal.is_empty() {
+        let at = request.target(m.id?)?.restarted_at(m)?;
+        return Some(format!("its process started at {}", at.strftime("%Y-%m-%d %H:%M:%SZ")));
+    }
+    goal.is_met_by(m).then(|| format!("it has {}", goal.describe_member(m)))
+}
+
+/// Why a plan needs no step for this member.
+pub(super) fn skip_reason(
+    request: &RestartRequest,
+    target: &RestartTarget,
+    view: &ClusterView,
+) -> Option<String> {
+    let Some(m) = listed(view, target.member) else {
+        return Some(format!("member {} was removed", target.member));
+    };
+    if request.goal.is_empty() {
+        return target.is_done.then(|| format!("{} was already restarted", m.label()));
+    }
+    (request.goal.is_met_by(m) && m.state.is_healthy() && request.announced != m.id)
+        .then(|| format!("{} already has {}", m.label(), request.goal.describe_member(m)))
+}
+
+/// The restarts among `steps` with the leader last, after a move of the leader. An `announced` member stays the first, also as the
+/// leader: if the user got another name now, two members could be down at once.
+pub(super) fn order(
+    view: &ClusterView,
+    steps: &[Step],
+    announced: Option<MemberId>,
+    has_restarted: impl Fn(&MemberView) -> bool,
+) -> Vec<Step> {
+    let member = |s: &Step| s.action.restarted_member();
+    let must_restart = |m: &MemberView| m.state.is_responding() && !has_restarted(m);
+    let leader = view.leader.filter(|id| view.member(*id).is_some_and(must_restart));
+    let mut order: Vec<_> = steps.iter().filter(|s| member(s).is_some()).cloned().collect();
+    order.sort_by_key(|s| (member(s) != announced, member(s) == leader));
+    let Some(from) = leader else { return order };
+    let of_leader = StepAction::Restart { member: from, has_downtime: false };
+    let Some(at) = order.iter().position(|s| s.action == of_leader) else { return order };
+    let planned = steps.iter().find(|s| member(s).is_none()).and_then(|s| s.action.member());
+    let best = view.members.iter().filter(|m| m.is_voter() && m.id != leader).min_by_key(|m| {
+        // Until the move is the next step, members are down for their own restarts.
+        let is_unfit = at == 0 && check_member(view, m) != Met;
+        (is_unfit, order[at..].iter().any(|s| member(s) == m.id), m.id != planned)
+    });
+    if let Some(to) = best.and_then(|m| m.id) {
+        order.insert(at, Step::move_leader(view, from, to));
+    }
+    order
+}

@@ -1,0 +1,55 @@
+//! Which interrupted operation can be resumed, and what is left of it.
+
+use super::dispatch;
+use super::operation_history::{OperationHistory, PastOperation};
+use super::outcome::OperationOutcome;
+use super::plan::PlanRequest;
+use super::table::StepKind;
+use crate::model::ClusterView;
+
+impl PastOperation {
+    /// Whether a later operation resumed this one and was interrupted or stopped itself.
+    fn is_abandoned(&self, later: &[Self]) -> bool {
+        later.iter().any(|later| {
+            later.continues.as_ref() == Some(&self.plan)
+                && matches!(later.end, None | Some(OperationOutcome::StoppedByUser(_)))
+        })
+    }
+
+    /// Whether it ended although no user decided that: it was killed, or stopped because its terminal or host went away.
+    pub(super) fn is_resumable(&self) -> bool {
+        match &self.end {
+            None => true,
+            Some(OperationOutcome::Done) => false,
+            // However it ended, the cluster may lack a voter now.
+            Some(_) if self.is_started_replacement() => true,
+            // The members may have different versions or flags now.
+            Some(_) if self.has_done_kind(StepKind::Restart) => true,
+            Some(OperationOutcome::StoppedByUser(point)) => {
+                point.is_resumable() && self.request.as_ref().is_none_or(|r| r.properties().can_resume)
+            }
+            Some(_) => false,
+        }
+    }
+}
+
+impl OperationHistory {
+    /// The last operation that was interrupted, unless later ones did the rest, or a user resumed and then stopped it.
+    pub fn resumable_operation(&self) -> Option<&PastOperation> {
+        let operations = self.operations.iter().enumerate().rev();
+        let can_resume = |at: usize, past: &PastOperation| {
+            let later = &self.operations[at + 1..];
+            past.is_resumable() && !past.is_abandoned(later) && !dispatch::is_superseded(past, later)
+        };
+        let open = operations.filter(|(at, past)| can_resume(*at, past)).map(|(_, past)| past);
+        // A performance check must not hide an operation that has steps left.
+        open.min_by_key(|past| past.is_perf_check())
+    }
+
+    /// What is left to do of an interrupted operation. The error says why nothing is left.
+    pub fn remaining_request(&self, past: &PastOperation, view: &ClusterView) -> Result<PlanRequest, String> {
+        let at = self.operations.iter().position(|p| p.plan == past.plan);
+        let later = at.map_or(&[][..], |at| &self.operations[at + 1..]);
+        dispatch::remaining_request(past, later, view)
+    }
+}

@@ -1,0 +1,21 @@
+//! Saves, copies and lists snapshots. The file format is in [`crate::snapshot`].
+
+pub(super) mod checks;
+pub mod copy;
+pub(super) mod list;
+pub(super) mod plan;
+pub mod save;
+mod writer;
+
+use serde::{Deserialize, Serialize};
+
+/// How a snapshot is verified before it gets its final name.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum VerifyLevel {
+    /// The checksum of the stream, and every page.
+    Fast,
+    /// Also everything else that can be checked in the file.
+    #[default]
+    Full,
+}

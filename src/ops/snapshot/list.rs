@@ -1,0 +1,174 @@
+//! Lists the snapshots of the polled cluster. Another cluster can have the same id: its snapshots are marked.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use jiff::Timestamp;
+use tokio::sync::Mutex;
+use tokio::task::spawn_blocking;
+
+use crate::model::{ClusterId, KeyRecord, RecordMark};
+use crate::ops::operation_history::{self, FILE_TIMEOUT, OperationHistory, call_with_timeout};
+use crate::poll::PollHandle;
+use crate::snapshot::{FolderListing, SavedSnapshot, list, mark_other_clusters, newest, read_snapshot};
+
+const RECORD_TIMEOUT: Duration = Duration::from_secs(2);
+
+pub struct SnapshotLister {
+    poll: PollHandle,
+    /// The last record of the cluster. While the key exists its value is not read again.
+    record: Mutex<Option<KeyRecord>>,
+}
+
+impl SnapshotLister {
+    pub fn new(poll: PollHandle) -> Self {
+        Self { poll, record: Mutex::default() }
+    }
+
+    /// Lists a folder, and marks the snapshots of another cluster with the same id.
+    pub async fn list(&self, folder: PathBuf) -> io::Result<FolderListing> {
+        let record = self.record().await;
+        // On a thread of its own: while the disk hangs, the members are still polled.
+        let listing = spawn_blocking(move || {
+            let mut listing = list(&folder)?;
+            if let Some(record) = record {
+                mark_other_clusters(&mut listing.snapshots, &record);
+            }
+            Ok(listing)
+        });
+        listing.await.unwrap_or_else(|e| Err(io::Error::other(e)))
+    }
+
+    /// The newest known snapshot of the polled cluster: from `folder`, or the last one that this host saved in another folder.
+    pub async fn newest(
+        &self,
+        folder: PathBuf,
+        history: &OperationHistory,
+    ) -> io::Result<Option<SavedSnapshot>> {
+        let Some(cluster) = self.poll.view().cluster_id else { return Ok(None) };
+        let elsewhere = history.last_snapshot_file.clone().filter(|file| !is_in_folder(file, &folder));
+        let mut saved = match self.list(folder).await {
+            // The folder does not exist before the first snapshot.
+            Err(e) if e.kind() == io::ErrorKind::NotFound => Vec::new(),
+            listing => listing?.snapshots,
+        };
+        // Clusters with the same id share the journal, so it does not say which of them was saved.
+        if let Some(file) = elsewhere.filter(|_| !saved.iter().any(|s| s.is_of_other_cluster)) {
+            let record = self.record().await;
+            let reading = spawn_blocking(move || {
+                let mut read = [read_elsewhere(file)?];
+                if let Some(record) = record {
+                    mark_other_clusters(&mut read, &record);
+                }
+                Some(read)
+            });
+            saved.extend(reading.await.ok().flatten().into_iter().flatten());
+            saved.sort_by_key(|s| std::cmp::Reverse(s.taken_at));
+        }
+        Ok(newest(&saved, cluster).cloned())
+    }
+
+    /// Checks whether the cluster still has the records from the time when its operations were started.
+    pub async fn look_for_records(&self, history: &mut OperationHistory) {
+        // Only an operation that can be resumed is worth a read.
+        if history.resumable_operation().is_none_or(|past| past.record.is_none()) {
+            return;
+        }
+        let record = self.record().await.as_ref().map(RecordMark::new);
+        let revision = self.poll.view().revision;
+        for past in &mut history.operations {
+            past.is_record_missing = past.record.is_some_and(|then| match record {
+                Some(now) => now != then,
+                // The store is empty, or no member returned a record.
+                None => revision.is_some_and(|newest| newest < then.revision),
+            });
+        }
+    }
+
+    /// A key of the cluster that identifies it, from a follower if possible. None if the store is empty or no member returns one.
+    pub(in crate::ops) async fn record(&self) -> Option<KeyRecord> {
+        let mut known = self.record.lock().await;
+        let view = self.poll.view();
+        let mut members: Vec<_> = view.members.iter().filter(|m| m.state.is_responding()).collect();
+        // The leader last, because it has the most load.
+        members.sort_by_key(|m| m.id == view.leader);
+        for endpoint in members.iter().filter_map(|m| m.endpoint.as_ref()) {
+            let Some(connection) = self.poll.connection(endpoint) else { continue };
+            if let Ok(record) = connection.oldest_record(known.as_ref(), RECORD_TIMEOUT).await {
+                known.clone_from(&record);
+                return record;
+            }
+        }
+        None
+    }
+}
+
+fn is_in_folder(file: &Path, folder: &Path) -> bool {
+    let parent = std::path::absolute(file).ok().and_then(|file| file.parent().map(Path::to_owned));
+    parent.is_some() && parent == std::path::absolute(folder).ok()
+}
+
+/// Reads a snapshot in another folder. `None` if its disk hangs: the snapshots in the snapshot folder are still useful.
+fn read_elsewhere(file: PathBuf) -> Option<SavedSnapshot> {
+    call_with_timeout(FILE_TIMEOUT, move || read_snapshot(file).ok()).flatten()
+}
+
+/// The last snapshot of each cluster that this host saved, if it is not in `folder`. `journals` is the folder of the journals.
+pub fn last_snapshots_elsewhere(journals: &Path, folder: &Path) -> Vec<SavedSnapshot> {
+    let files = operation_history::read_all(journals).into_iter().filter_map(|(_, h)| h.last_snapshot_file);
+    let elsewhere = files.filter(|file| !is_in_folder(file, folder));
+    elsewhere.filter_map(read_elsewhere).collect()
+}
+
+/// The time of the last snapshot of a cluster that still exists. `saved` are the snapshots in `folder`. The journal knows snapshots in
+/// other folders; it is ignored if `folder` has snapshots of another cluster with the same id, because the clusters share it.
+pub fn last_snapshot(
+    journal: &OperationHistory,
+    folder: &Path,
+    saved: &[SavedSnapshot],
+    cluster: Option<ClusterId>,
+) -> Option<Timestamp> {
+    let here = cluster.and_then(|cluster| newest(saved, cluster)).map(|s| s.taken_at);
+    let is_elsewhere = journal.last_snapshot_file.as_ref().is_none_or(|file| !is_in_folder(file, folder));
+    let is_unique = !saved.iter().any(|s| s.is_of_other_cluster);
+    here.max(journal.last_snapshot.filter(|_| is_elsewhere && is_unique))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{healthy, listing, test_time};
+
+    #[test]
+    fn journal_does_not_count_while_another_cluster_has_the_same_id() {
+        let file = Some("/elsewhere/x.db".into());
+        let journal = OperationHistory {
+            last_snapshot: Some(test_time()),
+            last_snapshot_file: file,
+            ..OperationHistory::default()
+        };
+        let (cluster, mut saved) = (healthy(3).cluster_id, listing().snapshots);
+        let last =
+            |saved: &[SavedSnapshot]| last_snapshot(&journal, Path::new("/var/lib/etcdtop"), saved, cluster);
+        assert_eq!(last(&saved), Some(test_time()));
+        saved[0].is_of_other_cluster = true;
+        assert_eq!(last(&saved), Some(saved[1].taken_at));
+        saved[1].is_of_other_cluster = true;
+        assert_eq!(last(&saved), None);
+    }
+
+    #[test]
+    fn snapshot_whose_file_is_gone_does_not_count() {
+        let folder = Path::new("/var/lib/etcdtop");
+        let file = Some(folder.join("gone.db"));
+        let journal = OperationHistory {
+            last_snapshot: Some(test_time()),
+            last_snapshot_file: file,
+            ..OperationHistory::default()
+        };
+        let (cluster, saved) = (healthy(3).cluster_id, listing().snapshots);
+        assert_eq!(last_snapshot(&journal, folder, &saved, cluster), Some(saved[0].taken_at));
+        assert_eq!(last_snapshot(&journal, folder, &[], cluster), None);
+    }
+}

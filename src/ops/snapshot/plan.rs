@@ -1,0 +1,207 @@
+//! Plans a snapshot: the member, the file and its folder. Also warns before a dangerous plan if the last snapshot is old.
+
+use std::path::Path;
+use std::time::Duration;
+
+use super::VerifyLevel;
+use crate::model::text::shell_quoted;
+use crate::model::units::{age, thousands, time_between};
+use crate::model::{AlarmKind, MemberId, MemberView, Role};
+use crate::ops::conditions::{MAX_LAG, lag};
+use crate::ops::operation_history::PastOperation;
+use crate::ops::plan::{PlanRequest, Step, StepAction, endpoint_argument};
+use crate::ops::plan_builder::{PlanBuilder, PlanError};
+use crate::ops::properties::SnapshotFirst;
+use crate::ops::table::StepKind;
+
+/// Backup practice is one snapshot every 1 to 24 h.
+const MAX_SNAPSHOT_AGE: Duration = Duration::from_secs(24 * 3600);
+
+/// Replaces characters that a file system may not allow.
+fn safe_name(cluster: &str) -> String {
+    let safe_char = |c: char| if c.is_ascii_alphanumeric() || c == '-' { c } else { '_' };
+    cluster.chars().map(safe_char).collect()
+}
+
+/// Whether etcdtop made the name of this file, for a snapshot of a cluster with this name.
+pub fn is_generated_name(file: &Path, cluster: &str) -> bool {
+    let name = file.file_name().unwrap_or_default().to_string_lossy();
+    let rest = name.strip_prefix(&safe_name(cluster)).and_then(|rest| rest.strip_prefix('-'));
+    let (date, rest) = rest.and_then(|rest| rest.split_once('T')).unwrap_or_default();
+    date.len() == 8 && date.bytes().all(|b| b.is_ascii_digit()) && rest.get(6..7) == Some("Z")
+}
+
+impl<'a> PlanBuilder<'a> {
+    pub(in crate::ops) fn snapshot_check(&mut self) {
+        if let Some((folder, source)) = self.input.snapshot_first.zip(self.snapshot_source()) {
+            self.snapshot_step(source, folder, None, VerifyLevel::Full);
+            self.plan.steps.rotate_right(1);
+            self.pass("a snapshot is saved first");
+            return;
+        }
+        let Some(saved_at) = self.input.last_snapshot else {
+            self.warn("no known snapshot of this cluster: save one first");
+            return;
+        };
+        let old = time_between(saved_at, self.input.view.at);
+        let place =
+            self.input.last_snapshot_file.map_or_else(String::new, |file| format!(", in {}", file.display()));
+        if old < MAX_SNAPSHOT_AGE {
+            self.pass(format!("last snapshot {} ago{place}", age(old)));
+        } else {
+            self.warn(format!("the last snapshot is {} old{place}: save a new one first", age(old)));
+        }
+    }
+
+    /// Whether the last hash check of etcdtop, or of etcd (a CORRUPT alarm), found different data in a member.
+    pub(in crate::ops) fn has_different_data(&self, m: &MemberView) -> bool {
+        let corrupt = self.input.view.alarm_member_ids(AlarmKind::Corrupt);
+        self.input.different_data.iter().copied().chain(corrupt).any(|id| m.id == Some(id))
+    }
+
+    /// The healthiest follower that has caught up, or else any member that responds. Members with different data come last.
+    pub(in crate::ops) fn snapshot_source(&self) -> Option<&'a MemberView> {
+        let responding =
+            self.input.view.members.iter().filter(|m| m.listed && m.state.is_responding() && m.id.is_some());
+        responding.min_by_key(|m| {
+            (
+                self.has_different_data(m),
+                m.learner,
+                !m.state.is_healthy(),
+                lag(self.input.view, m).is_none_or(|lag| lag > MAX_LAG),
+                m.role == Role::Leader,
+                m.latency,
+            )
+        })
+    }
+
+    pub(in crate::ops) fn snapshot(
+        &mut self,
+        member: Option<MemberId>,
+        folder: &Path,
+        name: Option<&str>,
+        verify: VerifyLevel,
+    ) -> Result<(), PlanError> {
+        let source = match member {
+            Some(id) => self.input.view.member(id),
+            None => self.snapshot_source(),
+        };
+        let source = source.ok_or("no member responds, so no snapshot can be saved")?;
+        self.plan.title = format!("Snapshot of {}", self.input.cluster_name);
+        self.add_consequence("Changes nothing in the cluster. The member reads its whole file once and sends it over the network.");
+        self.snapshot_step(source, folder, name, verify);
+        if !source.state.is_responding() {
+            self.block(source.describe_state());
+            return Ok(());
+        }
+        self.pass(format!("{} responds", source.label()));
+        if self.has_different_data(source) {
+            self.warn(format!(
+                "the data of {} differs from that of the majority, and the snapshot will have it",
+                source.label()
+            ));
+        }
+        match source.lag {
+            Some(..=MAX_LAG) => self.pass("it has caught up with the leader"),
+            Some(lag) => self.warn(format!(
+                "it has a lag of {} entries, which the snapshot will not contain",
+                thousands(lag)
+            )),
+            None => self.warn("the snapshot may lack the newest writes: no leader responds"),
+        }
+        Ok(())
+    }
+
+    /// Checks that the snapshot folder can be written and has enough space.
+    fn space_check(&mut self, source: &MemberView, folder: &Path) {
+        let without = match self.plan.request.properties().snapshot_first {
+            SnapshotFirst::Never => "",
+            SnapshotFirst::Offered => ", or run without a snapshot",
+            SnapshotFirst::ByDefault => ", or run without a snapshot (--no-snapshot)",
+        };
+        match (self.input.snapshot_space, source.db_size()) {
+            (Some(Err(reason)), _) => self.block(format!("{reason}: set --snapshot-dir{without}")),
+            (Some(Ok(space)), Some(size)) => match space.check(folder, size, "the snapshot") {
+                Ok(()) => self.pass(format!("{} free in {}", space.free, folder.display())),
+                Err(reason) => self.block(format!("{reason}: free space there, set --snapshot-dir{without}")),
+            },
+            _ => {}
+        }
+    }
+
+    /// The name has the cluster and the time in UTC: `prod-eu1-20261121T080000Z.db`.
+    fn snapshot_name(&self) -> String {
+        let cluster = safe_name(self.input.cluster_name);
+        format!("{cluster}-{}.db", self.input.view.at.strftime("%Y%m%dT%H%M%SZ"))
+    }
+
+    pub(in crate::ops) fn snapshot_step(
+        &mut self,
+        source: &MemberView,
+        folder: &Path,
+        name: Option<&str>,
+        verify: VerifyLevel,
+    ) {
+        let Some(id) = source.id else { return };
+        let file = folder.join(name.map_or_else(|| self.snapshot_name(), str::to_owned));
+        let path = shell_quoted(&file.display().to_string());
+        let endpoint = endpoint_argument(self.input.view, id);
+        let etcdctl = format!("etcdctl snapshot save {path} --endpoints={endpoint}");
+        let action = StepAction::Snapshot { member: id, file, numbered: name.is_none(), verify };
+        let title = format!("save a snapshot of {}", source.label());
+        self.plan.steps.push(Step { before: source.db_size(), ..Step::new(action, title, etcdctl) });
+        self.space_check(source, folder);
+    }
+}
+
+pub(in crate::ops) fn remaining(past: &PastOperation, request: PlanRequest) -> Result<PlanRequest, String> {
+    if past.has_done_kind(StepKind::Snapshot) { Err("the snapshot was saved".into()) } else { Ok(request) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::{Alarm, ClusterView};
+    use crate::ops::plan_builder::PlanInput;
+    use crate::ops::planner::plan;
+    use crate::testing::healthy;
+
+    /// The member that the plan saves a snapshot of, and whether it warns of its data.
+    fn source(view: &ClusterView, different_data: &[MemberId]) -> (MemberId, bool) {
+        let input = PlanInput { different_data, ..PlanInput::new(view, "prod", "k") };
+        let request = PlanRequest::Snapshot {
+            member: None,
+            folder: "/x".into(),
+            name: None,
+            verify: VerifyLevel::Full,
+        };
+        let plan = plan(&request, input).unwrap();
+        let warns = plan.checks.iter().any(|c| c.line.contains("differs from that of the majority"));
+        (plan.steps[0].action.member().unwrap(), warns)
+    }
+
+    #[test]
+    fn generated_name_belongs_to_one_cluster() {
+        let is_of = |name: &str, cluster| is_generated_name(&Path::new("/x").join(name), cluster);
+        assert!(is_of("prod-20261121T080000Z.db.part", "prod"));
+        assert!(is_of("http___10_0_0_1_2379__2-20261121T080000Z-2.db.part", "http://10.0.0.1:2379 +2"));
+        for name in ["prod-eu-20261121T080000Z.db.part", "prod.db.part", "prod-é.db.part", ""] {
+            assert!(!is_of(name, "prod"), "{name}");
+        }
+    }
+
+    #[test]
+    fn member_with_different_data_is_the_last_choice() {
+        let mut view = healthy(3);
+        let (usual, warns) = source(&view, &[]);
+        assert!(!warns);
+        let (other, warns) = source(&view, &[usual]);
+        assert!(other != usual && !warns);
+        // etcd's own check says the same.
+        view.alarms = vec![Alarm { member: usual, kind: AlarmKind::Corrupt }];
+        assert_eq!(source(&view, &[]), (other, false));
+        // If all members differ, one of them is still better than no snapshot.
+        let all: Vec<_> = view.members.iter().filter_map(|m| m.id).collect();
+        assert!(source(&view, &all).1);
+    }
+}

@@ -1,0 +1,474 @@
+//! Saves a snapshot of a member into a file, which gets its final name only when it is complete and verified.
+//!
+//! The stream is the bbolt file in messages of 32 KiB, then the SHA-256 of it, 32 bytes. It can end early without an error: a
+//! stream without the checksum is incomplete.
+
+use std::collections::VecDeque;
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+use std::{fs, io};
+
+use rustix::fs::{CWD, RenameFlags};
+use tokio::sync::watch;
+use tokio::time::timeout;
+
+use super::writer::{DiskLimits, SnapshotWriter, WrittenSnapshot, disk_error, internal_error};
+use crate::etcd::{Connection, EtcdError};
+use crate::model::revisions::format_revision;
+use crate::model::text::printable_json;
+use crate::model::units::thousands;
+use crate::model::{Bytes, ClusterView, MemberId, MemberView, Revision, UntrustedText};
+use crate::ops::engine_api::CallOutput;
+use crate::ops::event::Progress;
+use crate::ops::operation_history::OperationHistory;
+use crate::ops::outcome::CHECKSUM_PREFIX;
+use crate::ops::plan::{StepAction, VerifyLevel};
+use crate::snapshot::{
+    MIN_PARTIAL_FILE_AGE, MetadataMember, Snapshot, SnapshotError, SnapshotMetadata, TRAILER_SIZE,
+    VerifyDepth, check_folder, remove_partial_file, verify_fast, verify_file,
+};
+
+/// A stream without a message for this time is broken.
+const STREAM_TIMEOUT: Duration = Duration::from_secs(30);
+/// For removing the partial file after an error: the disk may hang.
+const REMOVAL_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Device and inode.
+type FileId = (u64, u64);
+
+fn file_id(metadata: &fs::Metadata) -> FileId {
+    (metadata.dev(), metadata.ino())
+}
+
+/// The partial file. It is removed on drop, unless it was renamed or replaced by another file.
+#[derive(Debug)]
+pub(super) struct PartFile {
+    pub(super) path: PathBuf,
+    id: FileId,
+}
+
+impl PartFile {
+    fn exists(&self) -> bool {
+        fs::symlink_metadata(&self.path).is_ok_and(|metadata| file_id(&metadata) == self.id)
+    }
+}
+
+impl Drop for PartFile {
+    fn drop(&mut self) {
+        if self.exists() {
+            let _ = fs::remove_file(&self.path);
+        }
+    }
+}
+
+/// Cancels a save. Verifying and renaming the file run on a thread, which goes on when the future of [`save`] was dropped.
+#[derive(Clone, Debug, Default)]
+pub struct SaveHandle {
+    is_cancelled: Arc<AtomicBool>,
+    /// Is locked until the thread has ended. Holds the output of a completed save.
+    output: Arc<tokio::sync::Mutex<Option<CallOutput>>>,
+    /// Holds the file while it is written, so that a dropped future does not wait for the disk.
+    part: Arc<tokio::sync::Mutex<Option<PartFile>>>,
+}
+
+impl SaveHandle {
+    /// Cancels the save and waits until its thread has ended, for 30 s at most. Returns the output if the snapshot was already complete.
+    pub async fn cancel(&self) -> Option<CallOutput> {
+        self.is_cancelled.store(true, Ordering::Relaxed);
+        self.remove_part().await;
+        timeout(STREAM_TIMEOUT, self.output.lock()).await.ok()?.take()
+    }
+
+    /// Removing gigabytes takes time.
+    async fn remove_part(&self) {
+        let part = self.part.lock().await.take();
+        let _ = timeout(REMOVAL_TIMEOUT, tokio::task::spawn_blocking(move || drop(part))).await;
+    }
+}
+
+/// Snapshots of the same second in one folder.
+const MAX_SAVES: u32 = 20;
+
+#[derive(Clone, Copy, Debug)]
+pub struct SaveOptions<'a> {
+    pub file: &'a Path,
+    /// Whether the revision is added to the name.
+    pub numbered: bool,
+    pub verify: VerifyLevel,
+}
+
+/// Saves a snapshot of `member`, which `connection` leads to. The output has the path and a summary. After an error no file is left.
+pub async fn save(
+    connection: &Connection,
+    view: &ClusterView,
+    member: MemberId,
+    options: SaveOptions<'_>,
+    handle: &SaveHandle,
+    progress: &watch::Sender<Progress>,
+) -> Result<CallOutput, EtcdError> {
+    let SaveOptions { file, numbered, verify } = options;
+    let m = view.member(member);
+    let size = m.and_then(MemberView::db_size);
+    progress.send_replace(Progress::Bytes { done: Bytes(0), of: size, per_second: None });
+    // On a thread of its own: while the disk hangs, the members are still polled.
+    let requested = file.to_owned();
+    let (file, part, opened) = run_blocking(move || {
+        // Another host, or another cluster with this name, may save into the same folder in the same second.
+        let mut file = requested.clone();
+        for n in 2..=MAX_SAVES {
+            if !numbered || !part_of(&file).exists() {
+                break;
+            }
+            let stem = requested.file_stem().unwrap_or_default();
+            file = requested.with_file_name(format!("{}-{n}.db", stem.display()));
+        }
+        open(&file, size).map(|(part, opened)| (file, part, opened))
+    })
+    .await?;
+    let writer = SnapshotWriter::start(opened, part.path.clone(), DiskLimits::default());
+    *handle.part.lock().await = Some(part);
+    let written = copy(connection, writer, progress).await;
+    if written.is_err() {
+        handle.remove_part().await;
+    }
+    let WrittenSnapshot { sha256, file_sha256, size, file: locked } = written?;
+    let part = handle
+        .part
+        .lock()
+        .await
+        .take()
+        .ok_or_else(|| EtcdError::Cancelled { reason: "the save was cancelled".into() })?;
+    progress.send_replace(Progress::Verifying);
+    let texts = |urls: &[UntrustedText]| urls.iter().map(|u| u.raw().to_owned()).collect();
+    let members = view.members.iter().filter(|m| m.listed).map(|m| MetadataMember {
+        id: m.id,
+        name: m.name.raw().to_owned(),
+        peer_urls: texts(&m.peer_urls),
+        client_urls: texts(&m.client_urls),
+        learner: m.learner,
+    });
+    let metadata = SnapshotMetadata {
+        file: String::new(),
+        sha256,
+        file_sha256: Some(file_sha256),
+        size: Bytes(size),
+        cluster_id: view.cluster_id,
+        taken_from: member,
+        taken_at: jiff::Timestamp::now(),
+        etcd_version: m.and_then(|m| Some(m.status.as_ref()?.version.raw().to_owned())),
+        members: members.collect(),
+        revision: Revision(0),
+        status: None,
+        verified: String::new(),
+        last_drill_at: None,
+    };
+    let is_cancelled = Arc::clone(&handle.is_cancelled);
+    let mut completed = Arc::clone(&handle.output).lock_owned().await;
+    run_blocking(move || {
+        let output = finalize(part, &file, numbered, metadata, verify, &is_cancelled)?;
+        // The lock must last until the file has its final name.
+        drop(locked);
+        *completed = Some(output.clone());
+        Ok(output)
+    })
+    .await
+}
+
+async fn run_blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, EtcdError> + Send + 'static,
+) -> Result<T, EtcdError> {
+    tokio::task::spawn_blocking(work).await.map_err(internal_error)?
+}
+
+/// The folder of a file. A name without a folder is in the current one.
+pub fn folder_of(file: &Path) -> &Path {
+    file.parent().filter(|p| !p.as_os_str().is_empty()).unwrap_or(Path::new("."))
+}
+
+fn part_of(file: &Path) -> PathBuf {
+    let mut name = file.as_os_str().to_owned();
+    name.push(".part");
+    name.into()
+}
+
+fn check_absent(file: &Path) -> Result<(), EtcdError> {
+    if !file.exists() {
+        return Ok(());
+    }
+    let reason = format!("{} exists already, and etcdtop never overwrites a snapshot", file.display());
+    Err(EtcdError::LocalFile { reason })
+}
+
+/// Checks the folder and creates the partial file.
+pub(super) fn open(file: &Path, size: Option<Bytes>) -> Result<(PartFile, fs::File), EtcdError> {
+    let folder = folder_of(file);
+    fs::create_dir_all(folder).map_err(|e| disk_error("cannot create", folder, &e))?;
+    check_absent(file)?;
+    let space = check_folder(folder).map_err(|reason| EtcdError::LocalFile { reason })?;
+    if let Some(size) = size {
+        space.check(folder, size, "the snapshot").map_err(|reason| EtcdError::LocalFile { reason })?;
+    }
+    let path = part_of(file);
+    // A killed process may have left it.
+    let _ = remove_partial_file(&path, MIN_PARTIAL_FILE_AGE);
+    let opened = fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path);
+    let opened = opened.map_err(|e| match e.kind() {
+        io::ErrorKind::AlreadyExists => EtcdError::LocalFile {
+            reason: format!(
+                "{} exists: another process is writing it, or was killed recently; if none is writing it, remove it",
+                path.display()
+            ),
+        },
+        _ => disk_error("cannot create", &path, &e),
+    })?;
+    let metadata = opened.metadata().map_err(|e| disk_error("cannot read", &path, &e))?;
+    // The lock tells other processes that this file is in use. On a file system without locks the journal's lock does that, for this
+    // host.
+    let _ = rustix::fs::flock(&opened, rustix::fs::FlockOperation::NonBlockingLockExclusive);
+    let part = PartFile { path, id: file_id(&metadata) };
+    clear_metadata_file(file)?;
+    Ok((part, opened))
+}
+
+/// Makes sure that there is no metadata file of this name. An empty one is removed: a save leaves it when the host loses its power.
+fn clear_metadata_file(file: &Path) -> Result<(), EtcdError> {
+    let path = SnapshotMetadata::path_of(file);
+    match fs::symlink_metadata(&path) {
+        Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(()),
+        Ok(metadata) if metadata.is_file() && metadata.len() == 0 && fs::remove_file(&path).is_ok() => {
+            return Ok(());
+        }
+        _ => {}
+    }
+    let reason = format!("{} exists without its snapshot: remove it, or choose another name", path.display());
+    Err(EtcdError::LocalFile { reason })
+}
+
+/// `x-rev1285023.db` for `x.db`, or `x-rev1285023-2.db` if that exists.
+fn with_revision(file: &Path, revision: Revision) -> PathBuf {
+    let with_suffix = |suffix: String| {
+        let mut name = file.file_stem().unwrap_or_default().to_owned();
+        name.push(format!("-rev{}{suffix}.db", revision.0));
+        file.with_file_name(name)
+    };
+    let mut others = (2..=MAX_SAVES).map(|n| with_suffix(format!("-{n}")));
+    let first = with_suffix(String::new());
+    if first.exists() { others.find(|file| !file.exists()).unwrap_or(first) } else { first }
+}
+
+/// Verifies a complete partial file, writes its metadata file, and gives it its final name. Sets the fields of `metadata` that
+/// come from the file: name, revision, status and the kind of verification.
+fn finalize(
+    part: PartFile,
+    file: &Path,
+    numbered: bool,
+    mut metadata: SnapshotMetadata,
+    verify: VerifyLevel,
+    is_cancelled: &Arc<AtomicBool>,
+) -> Result<CallOutput, EtcdError> {
+    // The checksum was right, so the member itself has the damage.
+    let invalid = |reason: String| EtcdError::LocalFile {
+        reason: format!("the member sent an invalid database: {reason}"),
+    };
+    let failed = |e: SnapshotError| match e {
+        SnapshotError::Io { path, reason } => disk_error("cannot read", &path, &reason),
+        e => invalid(e.to_string()),
+    };
+    let snapshot = Snapshot::open_cancellable(&part.path, Arc::clone(is_cancelled)).map_err(failed)?;
+    let damages = match verify {
+        VerifyLevel::Fast => {
+            let report = verify_fast(&snapshot);
+            (metadata.revision, metadata.verified) = (report.revision, "fast".into());
+            report.damages
+        }
+        VerifyLevel::Full => {
+            let report = verify_file(&snapshot, VerifyDepth::Full).map_err(failed)?;
+            (metadata.revision, metadata.verified) = (report.status.revision, "full".into());
+            metadata.status = Some(report.status);
+            report.damages
+        }
+    };
+    if let Some(damage) = damages.first() {
+        return Err(invalid(damage.to_string()));
+    }
+    let file = &if numbered { with_revision(file, metadata.revision) } else { file.to_owned() };
+    check_absent(file)?;
+    metadata.file = file.file_name().unwrap_or_default().to_string_lossy().into_owned();
+    let text =
+        serde_json::to_string_pretty(&metadata).map_err(|e| disk_error("cannot write", file, &e.into()))?;
+    let metadata_path = SnapshotMetadata::path_of(file);
+    clear_metadata_file(file)?;
+    // The final name comes last: a snapshot with that name is complete and has its metadata file.
+    create_file(&metadata_path, printable_json(&text).as_bytes())
+        .map_err(|e| disk_error("cannot write", &metadata_path, &e))?;
+    // Removed on drop, unless the snapshot gets its final name.
+    let mut metadata_path = tempfile::TempPath::try_from_path(&metadata_path)
+        .map_err(|e| disk_error("cannot find", &metadata_path, &e))?;
+    if is_cancelled.load(Ordering::Relaxed) {
+        return Err(EtcdError::Cancelled { reason: "cancelled".into() });
+    }
+    if !part.exists() {
+        let reason = format!("another process has replaced {}", part.path.display());
+        return Err(EtcdError::LocalFile { reason });
+    }
+    rename_part(&part.path, file, &SAFE_RENAMES).map_err(|e| disk_error("cannot name", file, &e))?;
+    metadata_path.disable_cleanup(true);
+    drop(part);
+    // Some file systems cannot sync a folder. The snapshot is complete anyway.
+    let synced = fs::File::open(folder_of(file)).and_then(|f| f.sync_all());
+    let sync_error =
+        synced.err().map_or_else(String::new, |e| format!(" (its folder could not be synced: {e})"));
+    let keys =
+        metadata.status.as_ref().map_or_else(String::new, |s| format!(", {} keys", thousands(s.total_key)));
+    let note = format!(
+        "{} in {}, revision {}{keys}, {CHECKSUM_PREFIX}{}, verified {}{sync_error}",
+        metadata.size,
+        file.display(),
+        format_revision(metadata.revision),
+        &metadata.sha256[..12],
+        metadata.verified
+    );
+    Ok(CallOutput { note: Some(note), file: Some(file.clone()), ..CallOutput::default() })
+}
+
+type RenameFn = fn(&Path, &Path) -> io::Result<()>;
+
+/// These never replace an existing file. NFS and old kernels only support the second one, s3fs and some other FUSE file systems none.
+pub(super) const SAFE_RENAMES: [RenameFn; 2] = [
+    |part, file| Ok(rustix::fs::renameat_with(CWD, part, CWD, file, RenameFlags::NOREPLACE)?),
+    |part, file| fs::hard_link(part, file),
+];
+
+/// Renames a partial file. Fails if the final name exists.
+pub(super) fn rename_part(part: &Path, file: &Path, safe_renames: &[RenameFn]) -> io::Result<()> {
+    for rename in safe_renames {
+        match rename(part, file) {
+            Err(e) if e.kind() != io::ErrorKind::AlreadyExists => {}
+            renamed_or_exists => return renamed_or_exists,
+        }
+    }
+    // The partial file and the metadata file keep other saves away from this name.
+    if file.exists() {
+        return Err(io::ErrorKind::AlreadyExists.into());
+    }
+    fs::rename(part, file)
+}
+
+/// Removes the partial files of interrupted operations of this host, and only files that the journal names. Returns their paths.
+pub fn remove_stale_parts(history: &OperationHistory) -> Vec<String> {
+    if history.lock_holder.is_some() {
+        return Vec::new();
+    }
+    // The journal's lock only shows operations of this host. Others may share the folder.
+    let host = crate::ops::journal::host_id();
+    let interrupted = history.operations.iter().filter(|p| p.is_interrupted() && p.host == host);
+    let steps = interrupted.flat_map(|p| &p.steps).filter(|s| s.is_started && s.end.is_none());
+    let files = steps.filter_map(|s| match &s.action {
+        Some(StepAction::Snapshot { file, .. }) if file.is_absolute() => Some(file),
+        _ => None,
+    });
+    let remove = |file: &PathBuf| {
+        let part = part_of(file);
+        let is_removed = remove_partial_file(&part, Duration::ZERO).unwrap_or(false);
+        remove_stale_metadata(file);
+        is_removed.then(|| part.display().to_string())
+    };
+    files.filter_map(remove).collect()
+}
+
+/// Removes metadata files whose snapshot never got its final name.
+fn remove_stale_metadata(file: &Path) {
+    let stem = format!("{}-rev", file.file_stem().unwrap_or_default().to_string_lossy());
+    for entry in fs::read_dir(folder_of(file)).into_iter().flatten().flatten() {
+        let (path, name) = (entry.path(), entry.file_name());
+        let is_of_file = name.to_string_lossy().strip_prefix(&stem).is_some_and(|n| {
+            n.strip_suffix(".db.json").is_some_and(|n| n.bytes().all(|b| b.is_ascii_digit()))
+        });
+        if is_of_file && !path.with_extension("").exists() {
+            let _ = fs::remove_file(path);
+        }
+    }
+}
+
+fn create_file(path: &Path, text: &[u8]) -> io::Result<()> {
+    let mut options = fs::OpenOptions::new();
+    let mut file = options.write(true).create_new(true).mode(0o600).open(path)?;
+    let written = io::Write::write_all(&mut file, text).and_then(|()| file.sync_all());
+    // A full disk leaves an incomplete file.
+    written.inspect_err(|_| drop(fs::remove_file(path)))
+}
+
+/// Writes a snapshot into an open file, and checks its checksum. `path` is only for messages.
+pub async fn download(
+    connection: &Connection,
+    file: fs::File,
+    path: PathBuf,
+    progress: &watch::Sender<Progress>,
+) -> Result<fs::File, EtcdError> {
+    Ok(copy(connection, SnapshotWriter::start(file, path, DiskLimits::default()), progress).await?.file)
+}
+
+/// Copies the stream, and waits until the file is on the disk.
+async fn copy(
+    connection: &Connection,
+    mut writer: SnapshotWriter,
+    progress: &watch::Sender<Progress>,
+) -> Result<WrittenSnapshot, EtcdError> {
+    let mut stream = connection.snapshot(STREAM_TIMEOUT).await?;
+    let mut rate = TransferRate::start();
+    let mut announced = None;
+    while let Some(message) = stream.next(STREAM_TIMEOUT).await? {
+        writer.write_chunk(message.blob()).await?;
+        let done = Bytes(writer.received);
+        // The size is fixed from the first message on, because etcd reads one transaction.
+        let all = *announced.get_or_insert(Bytes(done.0.saturating_add(message.remaining().0)));
+        if done.0 > all.0.saturating_add(TRAILER_SIZE as u64) {
+            let reason =
+                format!("the member announced a snapshot of {all} and sends more, which etcd does not do");
+            return Err(EtcdError::NotEtcd { reason });
+        }
+        if rate.add(done) {
+            let per_second = rate.per_second();
+            progress.send_replace(Progress::Bytes { done, of: Some(all), per_second });
+        }
+    }
+    writer.finish().await
+}
+
+struct TransferRate {
+    /// Received bytes at times within the last 5 s, the oldest first.
+    samples: VecDeque<(Instant, Bytes)>,
+}
+
+impl TransferRate {
+    fn start() -> Self {
+        Self { samples: VecDeque::from([(Instant::now(), Bytes(0))]) }
+    }
+
+    /// Returns whether the progress is to be reported: ten times a second at most.
+    fn add(&mut self, done: Bytes) -> bool {
+        let now = Instant::now();
+        if self.samples.back().is_some_and(|(at, _)| now.duration_since(*at) < Duration::from_millis(100)) {
+            return false;
+        }
+        if self.samples.front().is_some_and(|(at, _)| now.duration_since(*at) > Duration::from_secs(5)) {
+            self.samples.pop_front();
+        }
+        self.samples.push_back((now, done));
+        true
+    }
+
+    /// None in the first half second, when the rate says little.
+    fn per_second(&self) -> Option<Bytes> {
+        let ((since, then), (now, done)) = (self.samples.front()?, self.samples.back()?);
+        let micros = now.duration_since(*since).as_micros();
+        let per_second = u128::from(done.saturating_sub(*then).0) * 1_000_000 / micros.max(1);
+        (micros > 500_000).then(|| Bytes(u64::try_from(per_second).unwrap_or(u64::MAX)))
+    }
+}
+
+#[cfg(test)]
+mod tests;

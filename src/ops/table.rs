@@ -1,0 +1,268 @@
+//! The table of operations: every request and every step, and their properties. The other code decides by these properties. No table
+//! has a default, so a new variant does not compile until it has its row here and its arms in [`super::dispatch`].
+//!
+//! Journals and recordings store [`PlanRequest`] and [`StepAction`].
+
+use std::path::{Path, PathBuf};
+
+use serde::{Deserialize, Serialize};
+
+use super::compact::KeepRevisions;
+use super::defrag::DefragOptions;
+use super::delete::{DeleteRequest, DeleteSize, DeleteTarget};
+use super::member::{MemberChange, MemberRequest};
+use super::perf::{ClusterUsage, PerfOptions};
+use super::properties::{
+    ClientImpact, ClusterChange, LostResponse, RequestProperties, Route, SafePoint, Scope, SnapshotFirst,
+    StepProperties,
+};
+use super::restart::RestartRequest;
+use super::run_options::Permille;
+use super::snapshot::VerifyLevel;
+use crate::model::{AlarmKind, MemberId, Revision};
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum PlanRequest {
+    Compact(KeepRevisions),
+    /// A rolling defragmentation: one member at a time.
+    Defragment(DefragOptions),
+    MoveLeader {
+        to: MemberId,
+    },
+    Disarm,
+    Snapshot {
+        /// None: the healthiest follower.
+        member: Option<MemberId>,
+        folder: PathBuf,
+        /// The name of the file. None: cluster, time and revision.
+        name: Option<String>,
+        #[serde(default)]
+        verify: VerifyLevel,
+    },
+    HashCheck,
+    /// Snapshot, compact, defragment, disarm, and a test write.
+    RecoverNoSpace {
+        /// For the snapshot. None: no snapshot.
+        folder: Option<PathBuf>,
+        /// Number of revisions.
+        keep: u64,
+    },
+    Delete(DeleteRequest),
+    Member(MemberRequest),
+    CheckPerf {
+        options: PerfOptions,
+        /// `None` until the cluster is observed. A plan needs it.
+        usage: Option<ClusterUsage>,
+    },
+    Restart(RestartRequest),
+}
+
+/// What a step does.
+#[derive(
+    Clone, Debug, PartialEq, Eq, Serialize, Deserialize, strum::IntoStaticStr, strum::EnumDiscriminants,
+)]
+#[strum_discriminants(name(StepKind), derive(strum::EnumIter))]
+#[serde(tag = "do", rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
+pub enum StepAction {
+    /// `KV.Compact` with `physical`, so that the member responds when it has finished.
+    Compact {
+        /// Older revisions are removed.
+        revision: Revision,
+    },
+    /// `Maintenance.Defragment` on one member.
+    Defragment {
+        /// A voter: learners cannot be defragmented.
+        member: MemberId,
+    },
+    MoveLeader {
+        /// The leader when the plan was made. The call is sent to the current leader.
+        from: MemberId,
+        to: MemberId,
+    },
+    Disarm {
+        /// None: all members that raise it at that time, as etcdctl does it. That is right for NOSPACE. A CORRUPT alarm that was raised
+        /// after the plan was made must stay.
+        member: Option<MemberId>,
+        alarm: AlarmKind,
+        /// NOSPACE is only disarmed while every db is below this share of its quota.
+        #[serde(default)]
+        below: Permille,
+    },
+    /// `Maintenance.Snapshot` into a file.
+    Snapshot {
+        member: MemberId,
+        file: PathBuf,
+        /// Whether the revision is added to the name: `x.db` becomes `x-rev1285023.db`.
+        #[serde(default)]
+        numbered: bool,
+        #[serde(default)]
+        verify: VerifyLevel,
+    },
+    /// `Maintenance.HashKV`, one voter at a time.
+    HashCheck,
+    /// A put and a delete of a key of etcdtop.
+    #[serde(rename = "prove_write")]
+    #[strum(serialize = "prove_write")]
+    TestWrite {
+        /// `etcdtop/proof`, or with another prefix by `--test-key-prefix`.
+        key: String,
+    },
+    /// `KV.DeleteRange` in batches, for the keys that no client has written since they were counted.
+    Delete { target: DeleteTarget, size: DeleteSize },
+    /// A change of the member list.
+    Member { change: MemberChange },
+    /// `KV.Put` at a fixed rate, and the removal of these keys.
+    CheckPerf { options: PerfOptions },
+    /// No call: the user restarts the member.
+    Restart {
+        member: MemberId,
+        /// The user has confirmed that the other voters are too few for a quorum.
+        has_downtime: bool,
+    },
+}
+
+impl PlanRequest {
+    #[rustfmt::skip]
+    pub const fn properties(&self) -> RequestProperties {
+        use {Scope::{Cluster, Load, Members, Space}, SnapshotFirst::{ByDefault, Never, Offered}};
+        let                               (scope,   snapshot_first, needs_lock, reads_disks, can_resume, risk) = match self {
+            Self::Compact(_)            => (Space,   Offered,   true,  false, true,  None),
+            Self::Defragment(_)         => (Space,   Offered,   true,  true,  true,  None),
+            Self::MoveLeader { .. }     => (Cluster, Never,     true,  false, true,  None),
+            Self::Disarm                => (Cluster, Never,     true,  false, true,  None),
+            Self::Snapshot { .. }       => (Cluster, Never,     false, false, true,  None),
+            Self::HashCheck             => (Cluster, Never,     true,  false, true,  None),
+            Self::RecoverNoSpace { .. } => (Space,   ByDefault, true,  true,  true,  None),
+            Self::Delete(_)             => (Cluster, ByDefault, true,  false, true,  Some("a deletion")),
+            Self::Member(_)             => (Members, Never,     true,  false, true,  None),
+            Self::CheckPerf { .. }      => (Load,    Never,     true,  false, false, Some("a performance check")),
+            Self::Restart(_)            => (Members, Never,     true,  false, true,  None),
+        };
+        RequestProperties { scope, snapshot_first, needs_lock, reads_disks, can_resume, risk }
+    }
+
+    /// Whether it belongs to `etcdtop member`.
+    pub const fn is_member_operation(&self) -> bool {
+        matches!(self.properties().scope, Scope::Members)
+    }
+
+    /// The directory into which the request saves a snapshot.
+    pub fn snapshot_directory(&self) -> Option<&Path> {
+        match self {
+            Self::Snapshot { folder, .. } => Some(folder),
+            Self::RecoverNoSpace { folder, .. } | Self::Delete(DeleteRequest { folder, .. }) => {
+                folder.as_deref()
+            }
+            Self::Compact(_)
+            | Self::Defragment(_)
+            | Self::MoveLeader { .. }
+            | Self::Disarm
+            | Self::HashCheck
+            | Self::Member(_)
+            | Self::CheckPerf { .. }
+            | Self::Restart(_) => None,
+        }
+    }
+}
+
+impl StepKind {
+    #[rustfmt::skip]
+    pub const fn properties(self) -> StepProperties {
+        use ClientImpact::{Rolling, Unaffected, Wait};
+        use ClusterChange::{Lasting, Leader, Nothing};
+        use LostResponse::{CheckAndResend, Fail, Poll, Resend};
+        use Route::{AnyVoter, CurrentLeader, NoCall, OtherVoter, OwnMember, RespondingVoter};
+        use SafePoint::{AfterBatch, AfterCleanup, AfterStep, Now, NowWithoutFile};
+        let                     (label,            change,  clients,    route,           lost_response,  safe_point,     needs_metrics) = match self {
+            Self::Compact    => ("compact",        Lasting, Wait,       AnyVoter,        Resend,         AfterStep,      true),
+            Self::Defragment => ("defragment",     Lasting, Rolling,    OwnMember,       Poll,           AfterStep,      true),
+            Self::MoveLeader => ("make leader",    Leader,  Rolling,    CurrentLeader,   Poll,           AfterStep,      false),
+            Self::Disarm     => ("disarm",         Lasting, Unaffected, AnyVoter,        Poll,           AfterStep,      false),
+            Self::Snapshot   => ("save snapshot",  Nothing, Unaffected, OwnMember,       Fail,           NowWithoutFile, false),
+            Self::HashCheck  => ("hash check",     Nothing, Wait,       RespondingVoter, Fail,           Now,            false),
+            Self::TestWrite  => ("test write",     Lasting, Unaffected, AnyVoter,        Resend,         AfterStep,      false),
+            Self::Delete     => ("delete keys",    Lasting, Wait,       AnyVoter,        CheckAndResend, AfterBatch,     false),
+            Self::Member     => ("change members", Lasting, Unaffected, OtherVoter,      Poll,           AfterStep,      false),
+            Self::CheckPerf  => ("test write",     Lasting, Wait,       AnyVoter,        Fail,           AfterCleanup,   false),
+            Self::Restart    => ("restart",        Lasting, Unaffected, NoCall,          Fail,           Now,            false),
+        };
+        StepProperties { label, change, clients, route, lost_response, safe_point, needs_metrics }
+    }
+}
+
+impl StepAction {
+    /// The value of `do` in JSON reports.
+    pub fn name(&self) -> &'static str {
+        self.member_change().map_or_else(|| self.into(), Into::into)
+    }
+
+    pub const fn member_change(&self) -> Option<&MemberChange> {
+        match self {
+            Self::Member { change } => Some(change),
+            _ => None,
+        }
+    }
+
+    /// The member that the step is shown at.
+    pub const fn member(&self) -> Option<MemberId> {
+        match self {
+            Self::Defragment { member } | Self::Snapshot { member, .. } | Self::Restart { member, .. } => {
+                Some(*member)
+            }
+            Self::Disarm { member, .. } => *member,
+            Self::MoveLeader { to, .. } => Some(*to),
+            Self::Member { change } => change.member(),
+            Self::Compact { .. }
+            | Self::HashCheck
+            | Self::TestWrite { .. }
+            | Self::Delete { .. }
+            | Self::CheckPerf { .. } => None,
+        }
+    }
+
+    pub const fn defragmented_member(&self) -> Option<MemberId> {
+        match self {
+            Self::Defragment { member } => Some(*member),
+            _ => None,
+        }
+    }
+
+    pub const fn restarted_member(&self) -> Option<MemberId> {
+        match self {
+            Self::Restart { member, .. } => Some(*member),
+            _ => None,
+        }
+    }
+
+    pub fn kind(&self) -> StepKind {
+        self.into()
+    }
+
+    pub fn properties(&self) -> StepProperties {
+        self.kind().properties()
+    }
+
+    /// One or two words for a column of a table.
+    pub fn label(&self) -> &'static str {
+        self.member_change().map_or(self.properties().label, MemberChange::label)
+    }
+
+    pub fn changes_cluster(&self) -> bool {
+        self.properties().change != ClusterChange::Nothing
+    }
+
+    /// Whether it needs the cluster lock and is refused in read-only mode, because it changes the cluster or makes writes wait.
+    pub fn is_exclusive(&self) -> bool {
+        self.changes_cluster() || self.blocks_clients()
+    }
+
+    pub fn is_rolling(&self) -> bool {
+        self.properties().clients == ClientImpact::Rolling
+    }
+
+    pub fn blocks_clients(&self) -> bool {
+        self.properties().clients != ClientImpact::Unaffected
+    }
+}
