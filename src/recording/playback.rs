@@ -100,6 +100,9 @@ impl SeekTarget {
 /// Parses `90s`, `5m`, `1h30m` or `1d`. A number without a unit is in seconds.
 fn parse_duration(text: &str) -> Option<Duration> {
     let text = text.trim();
+    if let Ok(seconds) = text.parse() {
+        return Some(Duration::from_secs(seconds));
+    }
     let unit = if text.ends_with(|c: char| c.is_ascii_digit()) { "s" } else { "" };
     units::parse_duration(&format!("{text}{unit}"))
 }
