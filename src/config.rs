@@ -5,6 +5,7 @@
 //! value, its [`Origin`], the reason and the remedy.
 
 mod checks;
+mod connection_flags;
 mod contexts;
 mod environment;
 mod error;

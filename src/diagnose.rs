@@ -1,12 +1,13 @@
 //! Rules that turn the cluster view and its history into findings. Each rule is a pure function of a
 //! [`DiagnosisInput`].
 //!
-//! A new rule is one entry in the table of its file. The dashboard (`e`) and `docs/reference/findings.md` use the texts of
-//! that entry.
+//! A rule is an entry in `RULES` of its file and a variant of [`RuleId`]. The dashboard and `docs/reference/findings.md` use the
+//! texts and the chart of that entry.
 
 mod backup;
 mod disk;
 pub mod docs;
+mod finding;
 mod flap_filter;
 pub mod forecast;
 mod hashes;
@@ -26,19 +27,22 @@ pub mod thresholds;
 pub mod upgrade;
 mod versions;
 
+pub use finding::{Chart, Finding, FindingKey, SizeThreshold};
 pub use flap_filter::FlapFilter;
-pub use keys::is_about_keys;
 pub use reclaimable::ReclaimablePeaks;
 pub use revisions::kept_revisions;
 
 use std::path::Path;
 use std::time::Duration;
 
+use crate::model::fleet::ClusterSummary;
 use crate::model::hashes::HashCheck;
 use crate::model::keys::{KeySizes, WriteReport};
 use crate::model::metrics::LatencySummary;
+use crate::model::next_step::{Means, NextStep, Reader};
 use crate::model::units::{age, latency, thousands};
-use crate::model::{ClusterView, Finding, MemberId, MemberView, MetricsSample, Severity};
+use crate::model::verdict::assess_cluster;
+use crate::model::{ClusterView, MemberId, MemberView, MetricsSample, Severity, Verdict};
 use crate::poll::history::ClusterHistory;
 use crate::poll::scrapes::{MIN_SCRAPE_AGE, ScrapeHistory, ScrapeWindow};
 
@@ -118,10 +122,88 @@ pub enum FlapPolicy {
     DelayShowAndHide,
 }
 
+/// The kind of a finding. JSON and the documentation use these names in snake case, so they must not change.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, strum::EnumString, strum::IntoStaticStr,
+)]
+#[strum(serialize_all = "snake_case")]
+pub enum RuleId {
+    AlarmCorrupt,
+    AlarmNospace,
+    CertificateExpires,
+    ClocksDiffer,
+    CommitSlow,
+    CompactionOff,
+    DiskNearlyFull,
+    DominantWriter,
+    Downgrade,
+    EvenVoters,
+    Fragmented,
+    FsyncSlow,
+    GrpcProxy,
+    HashDiffers,
+    Interrupted,
+    Lag,
+    LargeResource,
+    LeaderChanges,
+    LeadersDiffer,
+    Learner,
+    LeasesWithoutKeys,
+    ManyEvents,
+    ManyWrites,
+    MemberDefragmented,
+    MemberListsDiffer,
+    MemberNotServing,
+    MemberOutOfReach,
+    MemberSlow,
+    Memory,
+    MemoryNearLimit,
+    MetricsMissing,
+    NeverRestored,
+    NoBackup,
+    NoLeader,
+    OpenFiles,
+    OtherCluster,
+    PeerCut,
+    ProposalsFailed,
+    ProposalsPending,
+    QuorumLost,
+    QuotaLarge,
+    QuotaNearlyFull,
+    QuotaSoon,
+    QuotasDiffer,
+    Recording,
+    RequestsFailed,
+    RequestsSlow,
+    RevisionsPileUp,
+    RttSlow,
+    Settings,
+    SingleVoter,
+    SizesContradict,
+    SizesDiffer,
+    SlowApplies,
+    StrayEndpoint,
+    Unreachable,
+    UpgradeAtRisk,
+    VersionKnownBad,
+    VersionUnsupported,
+    VersionsDiffer,
+}
+
+impl RuleId {
+    pub fn as_str(self) -> &'static str {
+        self.into()
+    }
+
+    /// `None` for `Interrupted`, `Recording` and `Settings`. The dashboard raises these about etcdtop itself.
+    pub fn rule(self) -> Option<&'static Rule> {
+        RULE_GROUPS.iter().flat_map(|group| group.rules).find(|rule| rule.id == self)
+    }
+}
+
 #[derive(Debug)]
 pub struct Rule {
-    /// The name in JSON.
-    pub name: &'static str,
+    pub id: RuleId,
     /// The condition, and the severities.
     pub when: &'static str,
     /// The origin of the threshold, such as `etcd FAQ`. Empty if etcdtop has chosen it, or if there is none.
@@ -131,6 +213,7 @@ pub struct Rule {
     /// What it means, and what etcd does internally.
     pub meaning: &'static str,
     pub flap_policy: FlapPolicy,
+    chart: Chart,
     find: fn(&DiagnosisInput<'_>, &mut FindingCollector),
 }
 
@@ -142,11 +225,20 @@ struct FindingCollector {
 
 impl FindingCollector {
     /// Returns the new finding, so that the rule can add more to it.
-    fn add(&mut self, severity: Severity, id: Option<MemberId>, line: String, next: &str) -> &mut Finding {
+    fn add(
+        &mut self,
+        severity: Severity,
+        id: Option<MemberId>,
+        line: String,
+        next: impl Into<NextStep>,
+    ) -> &mut Finding {
         // `each_rule_is_triggered_by_a_test` reads this line.
         #[cfg(test)]
-        println!("triggered {};", self.rule.name);
-        self.list.push(Finding::new(self.rule.name, id, severity, line, next, self.rule.meaning));
+        println!("triggered {:?};", self.rule.id);
+        let finding = Finding::new(self.rule.id, id, severity, line, next, self.rule.meaning);
+        #[cfg(test)]
+        tests::rule_table::assert_key_matches_text(&finding.next);
+        self.list.push(Finding { chart: self.rule.chart, ..finding });
         let last = self.list.len() - 1;
         &mut self.list[last]
     }
@@ -158,7 +250,7 @@ pub struct RuleGroup {
     pub rules: &'static [Rule],
 }
 
-/// Findings of the same severity are sorted by this order.
+/// Findings of the same severity are sorted by this order. Neighbours with the same title share a section of the documentation.
 pub static RULE_GROUPS: &[RuleGroup] = &[
     RuleGroup { title: "Outage", rules: outage::RULES },
     RuleGroup { title: "Data that differs", rules: hashes::RULES },
@@ -177,11 +269,7 @@ pub static RULE_GROUPS: &[RuleGroup] = &[
     RuleGroup { title: "Metrics", rules: metrics::RULES },
 ];
 
-pub fn rule(name: &str) -> Option<&'static Rule> {
-    RULE_GROUPS.iter().flat_map(|f| f.rules).find(|r| r.name == name)
-}
-
-/// Worst first, then in the order of the rules.
+/// Runs all rules. The worst finding is first.
 pub fn findings(input: &DiagnosisInput<'_>) -> Vec<Finding> {
     let mut list = Vec::new();
     for rule in RULE_GROUPS.iter().flat_map(|f| f.rules) {
@@ -193,6 +281,27 @@ pub fn findings(input: &DiagnosisInput<'_>) -> Vec<Finding> {
     list
 }
 
+fn worst_problem(findings: &[Finding]) -> Option<&Finding> {
+    findings.first().filter(|f| f.severity > Severity::Note)
+}
+
+/// The verdict for a view and its findings, of which the worst is first.
+pub fn verdict(view: &ClusterView, findings: &[Finding]) -> Verdict {
+    assess_cluster(view, worst_problem(findings).map(|f| f.line.as_str()))
+}
+
+/// The row of a cluster in the fleet. Keys do not work there, so the next step has none.
+pub fn summary(view: &ClusterView, findings: &[Finding]) -> ClusterSummary {
+    let advice =
+        |f: &Finding| (f.line.clone(), f.next.print(Reader::Dashboard { key: None }, &view.connection));
+    ClusterSummary::new(view, worst_problem(findings).map(advice))
+}
+
+/// Whether a finding belongs to the Keys screen.
+pub fn is_about_keys(finding: &Finding) -> bool {
+    finding.chart == Chart::KeysScreen
+}
+
 fn worst_first(list: &mut [Finding]) {
     list.sort_by_key(|f| std::cmp::Reverse(f.severity));
 }
@@ -201,6 +310,11 @@ fn worst_first(list: &mut [Finding]) {
 fn describe_latency(spread: &LatencySummary) -> String {
     let (p50, p99) = (latency(spread.p50), latency(spread.p99));
     format!("p50 {p50}, p99 {p99} ({} samples in {})", thousands(spread.count), age(spread.span))
+}
+
+/// A command such as `member remove ID`. Unlike a name, an id is unique and needs no quotes.
+fn member_command(verb: &str, m: &MemberView) -> Means {
+    m.id.map_or(Means::Advice, |id| Means::Etcdtop(format!("member {verb} {id}")))
 }
 
 /// The reason for the state of each member, as evidence.
@@ -217,15 +331,5 @@ fn others<T>(over: &[T], label: impl Fn(&T) -> String) -> String {
     }
 }
 
-#[cfg(test)]
-mod advice_tests;
-#[cfg(test)]
-mod history_tests;
-#[cfg(test)]
-mod mixin_tests;
-#[cfg(test)]
-mod rule_table_tests;
-#[cfg(test)]
-mod steady_tests;
 #[cfg(test)]
 mod tests;

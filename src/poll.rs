@@ -34,6 +34,7 @@ pub use aggregate::SAME_MOMENT;
 
 use crate::config::{ConfigError, Origin, Settings};
 use crate::etcd::{Connection, ConnectionOptions, Dialer, ListedMember, discovery};
+use crate::model::next_step::ConnectionFlags;
 use crate::model::{ClusterView, Endpoint, MemberState};
 use endpoint_task::EndpointTask;
 use former_leader::FormerLeaderDetector;
@@ -62,6 +63,8 @@ pub struct PollOptions {
     pub known_members: Vec<ListedMember>,
     /// Other members that the configuration of this host names. They are polled while no endpoint responds and no list is known.
     pub configured_members: Vec<Endpoint>,
+    /// Each view gets these flags for the commands in its messages.
+    pub connection: ConnectionFlags,
 }
 
 impl PollOptions {
@@ -79,6 +82,7 @@ impl PollOptions {
     ) -> Result<Self, ConfigError> {
         Ok(Self {
             dialer: Dialer::new(access, &endpoints)?,
+            connection: settings.connection_flags(&endpoints),
             endpoints,
             interval: settings.interval.value,
             metrics_interval: settings.metrics_interval.value,
@@ -215,6 +219,7 @@ impl ClusterPoller {
         let mut merger = Merger::new(&options.endpoints);
         merger.only_tls =
             !options.endpoints.is_empty() && options.endpoints.iter().all(|e| options.dialer.uses_tls(e));
+        merger.connection.clone_from(&options.connection);
         merger.known_members.clone_from(&options.known_members);
         merger.configured_members.clone_from(&options.configured_members);
         let views = watch::Sender::new(Arc::new(merger.view(Timestamp::now())));

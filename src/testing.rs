@@ -108,7 +108,7 @@ pub(crate) fn context(name: &str, view: &ClusterView) -> ContextRow {
     let found = findings(&DiagnosisInput::new(view, &ClusterHistory::default()));
     ContextRow {
         context: name.into(),
-        summary: Ok(ClusterSummary { rate: Some(42.0), ..ClusterSummary::new(view, &found) }),
+        summary: Ok(ClusterSummary { rate: Some(42.0), ..crate::diagnose::summary(view, &found) }),
     }
 }
 
@@ -166,7 +166,7 @@ pub(crate) fn contexts() -> Vec<ContextRow> {
         ContextRow { context: "payments-eu2".into(), summary: Err(password.into()) },
         ContextRow {
             context: "just-begun".into(),
-            summary: Ok(ClusterSummary::new(&ClusterView::empty(test_time()), &[])),
+            summary: Ok(ClusterSummary::new(&ClusterView::empty(test_time()), None)),
         },
     ]
 }

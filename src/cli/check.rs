@@ -39,8 +39,11 @@ pub struct PerfArgs {
 
 pub(super) fn run(global: &GlobalArgs, args: &PerfArgs) -> Result<Exit> {
     if args.auto_compact {
+        let flags = settings(global)?.connection_flags(&[]);
         return Err(usage_error!(
-            "--auto-compact and --auto-defrag affect all clients, so they are separate plans: after the check, run etcdtop compact --keep 0 && etcdtop defrag"
+            "--auto-compact and --auto-defrag affect all clients, so they are separate plans: after the check, run {} && {}",
+            flags.etcdtop("compact --keep 0"),
+            flags.etcdtop("defrag")
         ));
     }
     if args.change.run.timeout.is_some_and(|timeout| timeout.as_secs() <= args.seconds.into()) {

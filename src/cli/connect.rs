@@ -11,12 +11,12 @@ use super::global_args::GlobalArgs;
 use crate::config::{
     HostFiles, Inputs, Origin, OutputFormat, Settings, check_variables, env, load, load_without_cluster,
 };
-use crate::diagnose::{self, DiagnosisInput};
+use crate::diagnose::{self, DiagnosisInput, Finding};
 use crate::etcd::ConnectionOptions;
 use crate::etcd::connection_options::MIN_KEEPALIVE;
 use crate::model::text::printable;
-use crate::model::verdict::assess_cluster;
-use crate::model::{ClusterView, Conflict, Endpoint, Finding, MemberState, Verdict, VerdictKind};
+
+use crate::model::{ClusterView, Conflict, Endpoint, MemberState, Verdict, VerdictKind};
 use crate::poll::history::ClusterHistory;
 use crate::poll::{ClusterPoller, PollOptions, known_members};
 
@@ -138,7 +138,7 @@ pub(super) fn first_verdict(view: &ClusterView) -> Verdict {
 
 /// The verdict after the first poll. A member that has not responded counts as missing, not as "connecting".
 pub(super) fn final_verdict(view: &ClusterView, findings: &[Finding]) -> Verdict {
-    let verdict = assess_cluster(view, findings);
+    let verdict = diagnose::verdict(view, findings);
     let is_reachable = view.members.iter().any(|m| m.state.is_responding());
     let kind = match verdict.kind {
         VerdictKind::Connecting if is_reachable => VerdictKind::Degraded,

@@ -27,11 +27,12 @@ use super::runtime::{FOLDER_TIMEOUT, run_async};
 use crate::config::{Settings, parse_duration, snapshot_dir, state_folder};
 use crate::dashboard::keymap;
 use crate::dashboard::state::Keymap;
-use crate::diagnose::{self, DiagnosisInput, LatestSnapshot};
+use crate::diagnose::{self, DiagnosisInput, Finding, LatestSnapshot};
 use crate::etcd::ConnectionOptions;
 use crate::model::hashes::HashCheck;
+use crate::model::next_step::ConnectionFlags;
 use crate::model::units::{age, time_between};
-use crate::model::{ClusterId, ClusterView, Finding, MemberId, Severity, Verdict, VerdictKind};
+use crate::model::{ClusterId, ClusterView, MemberId, Severity, Verdict, VerdictKind};
 use crate::ops::snapshot::save::folder_of;
 use crate::ops::{SnapshotLister, operation_history};
 use crate::poll::PollOptions;
@@ -81,27 +82,11 @@ pub(super) struct FindingJson<'a> {
     line: &'a str,
     evidence: &'a [String],
     meaning: &'static str,
-    next: &'a str,
-    /// The key for this action on the dashboard.
+    next: String,
+    /// The key for the next step on the dashboard.
     key: Option<String>,
-    /// The command for the same action.
-    command: Option<&'static str>,
-}
-
-/// The command for an action of a finding. Words in capitals are for the user to replace.
-fn command_for(action: &str) -> Option<&'static str> {
-    Some(match action {
-        "alarms" => "etcdtop alarms disarm",
-        "compact" => "etcdtop compact --keep N",
-        "hash_check" => "etcdtop diagnose --hashkv",
-        "keys" => "etcdtop writers",
-        "move_leader" => "etcdtop move-leader MEMBER",
-        "recover" => "etcdtop recover nospace",
-        "rolling_defrag" => "etcdtop defrag",
-        "snapshot" => "etcdtop snapshot save",
-        "snapshots" => "etcdtop snapshot verify FILE",
-        _ => return None,
-    })
+    /// The command for the next step, with the connection flags of this run.
+    command: Option<String>,
 }
 
 #[derive(Serialize)]
@@ -111,13 +96,13 @@ pub(super) struct DiagnosisJson<'a> {
     verdict: VerdictKind,
     reason: &'a str,
     severity: Option<Severity>,
-    /// The observed time in seconds.
-    looked_for: f64,
+
+    observed_seconds: f64,
     /// Whether there are rates and latencies. They need two scrapes.
     measured: bool,
     findings: Vec<FindingJson<'a>>,
     hashes: Option<&'a HashCheck>,
-    hashes_problem: Option<&'a str>,
+    hashes_error: Option<&'a str>,
     hosts: Vec<HostJson<'a>>,
 }
 
@@ -202,6 +187,10 @@ pub(super) async fn observe<'k>(
     snapshot.file.take_if(|_| args.anonymise);
     let input = DiagnosisInput { hashes: compared, ..snapshot.input(&view, &history) };
     let findings = diagnose::findings(&input);
+    if args.anonymise {
+        // The flags contain paths and names too.
+        Arc::make_mut(&mut view).connection = ConnectionFlags::unknown();
+    }
     let verdict = final_verdict(&view, &findings);
     Ok(Diagnosis { keys, view, history, verdict, findings, hashes })
 }
@@ -263,11 +252,11 @@ impl Diagnosis<'_> {
             verdict: self.verdict.kind,
             reason: &self.verdict.reason,
             severity: self.findings.first().map(|f| f.severity),
-            looked_for: (self.history.span().as_secs_f64() * 10.0).round() / 10.0,
+            observed_seconds: (self.history.span().as_secs_f64() * 10.0).round() / 10.0,
             measured: self.has_rates(),
             findings: self.findings.iter().map(|f| FindingJson::new(&self.view, f, self.keys)).collect(),
             hashes: self.hashes.as_ref().and_then(|h| h.as_ref().ok()),
-            hashes_problem: self.hashes.as_ref().and_then(|h| h.as_ref().err()).map(String::as_str),
+            hashes_error: self.hashes.as_ref().and_then(|h| h.as_ref().err()).map(String::as_str),
             hosts: self.view.members.iter().filter_map(HostJson::from_member).collect(),
         }
     }
@@ -316,19 +305,20 @@ impl Diagnosis<'_> {
         }
         for f in &self.findings {
             out.push_str(&format!("\n{:<8}  {}\n", f.severity.as_str(), f.line));
-            if !f.next.is_empty() {
-                out.push_str(&format!("          next: {}\n", f.next));
-            }
-            if let Some(command) = f.action.and_then(command_for) {
-                let key = f.action.and_then(|name| self.keys.of_name(name));
-                let key = key.map_or_else(String::new, |key| format!(" (key {key} in the dashboard)"));
+            out.push_str(&format!("          next: {}\n", f.next));
+            if let Some(command) = f.next.command(&self.view.connection) {
+                // As a comment of the shell, the key can be pasted with the command.
+                let key = self
+                    .keys
+                    .of_step(&f.next)
+                    .map_or_else(String::new, |key| format!("  # key {key} in the dashboard"));
                 out.push_str(&format!("          with: {command}{key}\n"));
             }
             if explain {
                 for line in f.evidence.iter().map(String::as_str).chain([f.meaning]) {
                     out.push_str(&format!("          {line}\n"));
                 }
-                out.push_str(&format!("          name: {}\n", f.key.rule));
+                out.push_str(&format!("          name: {}\n", f.key.rule.as_str()));
             }
         }
         if explain {
@@ -341,7 +331,7 @@ impl Diagnosis<'_> {
 impl<'a> FindingJson<'a> {
     fn new(view: &ClusterView, f: &'a Finding, keys: &Keymap) -> Self {
         Self {
-            name: f.key.rule,
+            name: f.key.rule.as_str(),
             severity: f.severity,
             member_id: f.key.member,
             member: f.key.member.map(|id| view.name_of(id)),
@@ -349,9 +339,9 @@ impl<'a> FindingJson<'a> {
             line: &f.line,
             evidence: &f.evidence,
             meaning: f.meaning,
-            next: &f.next,
-            key: f.action.and_then(|name| keys.of_name(name)),
-            command: f.action.and_then(command_for),
+            next: f.next.to_string(),
+            key: keys.of_step(&f.next),
+            command: f.next.command(&view.connection),
         }
     }
 }
@@ -360,20 +350,23 @@ impl<'a> FindingJson<'a> {
 mod tests {
     use super::*;
     use crate::cli::args::Cli;
+    use crate::model::next_step::{Action, NextStep};
 
     #[test]
     fn commands_of_findings_exist() {
         for action in [
-            "alarms",
-            "compact",
-            "hash_check",
-            "move_leader",
-            "recover",
-            "rolling_defrag",
-            "snapshot",
-            "snapshots",
+            Action::Compact,
+            Action::Defragment,
+            Action::Disarm,
+            Action::HashCheck,
+            Action::MoveLeader(MemberId(1)),
+            Action::Recover,
+            Action::SaveSnapshot,
+            Action::ShowWriters,
+            Action::VerifySnapshot(None),
         ] {
-            let command = command_for(action).unwrap().replace(" N", " 1000");
+            let command =
+                NextStep::with_action("", action).command(&ConnectionFlags::of_endpoints("a:1")).unwrap();
             let parsed = Cli::grammar().try_get_matches_from(command.split(' '));
             assert!(parsed.is_ok(), "{command}: {parsed:?}");
         }

@@ -48,8 +48,7 @@ pub(super) fn run(global: &GlobalArgs, args: &GetArgs) -> Result<Exit> {
         }
         let stored = read_key(&view, &dialer, args.key.as_encoded_bytes()).await?.ok_or_else(|| {
             eyre!(
-                "there is no key {}; etcdtop keys shows the whole paths. For a deleted key, use etcdtop snapshot get FILE KEY",
-                args.key.display()
+                "there is no key {}. For a deleted key, use etcdtop snapshot get FILE KEY. To see the whole paths: {}", args.key.display(), view.connection.etcdtop("keys")
             )
         })?;
         args.key_output.print(form, output_format(&settings), &stored, None)

@@ -21,6 +21,7 @@ use crate::config::{OutputFormat, Settings};
 use crate::diagnose::{self, DiagnosisInput};
 use crate::keys::{KeyLister, KeyReader, KeysError, MemberReader, TempFolders, count_keys, read_sizes};
 use crate::model::keys::{GroupSizes, KeyLevel, share};
+use crate::model::next_step::Reader;
 use crate::model::units::{percent, thousands};
 use crate::model::{Bytes, ClusterView, MemberId, Revision, Severity};
 use crate::poll::PollOptions;
@@ -137,7 +138,7 @@ async fn print_counts(member: &MemberReader, args: &KeysArgs, format: OutputForm
     let counts = count_keys(member, args.prefix.as_bytes()).await?;
     if counts.total == 0 && !args.prefix.is_empty() {
         stderr_line!(
-            "etcdtop: no key starts with {}; without a prefix, etcdtop keys shows the whole paths",
+            "etcdtop: no key starts with {}; without a prefix, this command shows the whole paths",
             args.prefix.display()
         );
     }
@@ -226,7 +227,12 @@ async fn print_names(member: &MemberReader, args: &KeysArgs, format: OutputForma
 fn findings(input: &DiagnosisInput<'_>) -> Vec<KeyFindingJson> {
     let found = diagnose::findings(input).into_iter().filter(diagnose::is_about_keys);
     found
-        .map(|f| KeyFindingJson { name: f.key.rule, severity: f.severity, line: f.line, next: f.next })
+        .map(|f| KeyFindingJson {
+            name: f.key.rule.as_str(),
+            severity: f.severity,
+            next: f.next.print(Reader::Shell, &input.view.connection),
+            line: f.line,
+        })
         .collect()
 }
 

@@ -25,8 +25,10 @@ use crate::lab::scenario::{MYSTERY, Scenario};
 use crate::lab::scenarios::{TABLE, find, mystery};
 use crate::lab::session::SessionOptions;
 use crate::lab::{LabCluster, LabClusterOptions, Load, LoadKind, fill_for_maintenance};
+use crate::model::next_step::ConnectionFlags;
 use crate::model::{Bytes, Endpoint};
 use crate::poll::{HUNG_TIMEOUT, PollOptions};
+use itertools::Itertools;
 
 #[derive(Args, Debug)]
 #[allow(clippy::struct_excessive_bools)] // flags of a command line
@@ -162,6 +164,7 @@ fn poll_options(
 ) -> Result<PollOptions, ConfigError> {
     Ok(PollOptions {
         dialer: Dialer::new(access.clone(), &endpoints)?,
+        connection: ConnectionFlags::of_endpoints(&endpoints.iter().join(",")),
         endpoints,
         interval,
         metrics_interval,

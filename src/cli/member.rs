@@ -221,8 +221,9 @@ fn replacement(
         return Ok(MemberRequest::Replace { member, name, new: changed });
     }
     let member = find_member(view, text)?;
-    let old = listed(view, member)
-        .ok_or_else(|| usage_error!("{text} is not in the member list: use etcdtop member add"))?;
+    let old = listed(view, member).ok_or_else(|| {
+        usage_error!("{text} is not in the member list: use {}", view.connection.etcdtop("member add"))
+    })?;
     Ok(MemberRequest::Replace { member, name: old.label(), new: with_flags(NewMember::from_view(old)) })
 }
 

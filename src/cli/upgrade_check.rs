@@ -46,6 +46,9 @@ struct UpgradeReport {
     checks: Vec<UpgradeCheck>,
     not_visible: Vec<&'static str>,
     order: Vec<String>,
+    /// The command for a guided upgrade.
+    #[serde(skip)]
+    restart_command: Option<String>,
 }
 
 pub(super) fn run(global: &GlobalArgs, args: &UpgradeCheckArgs) -> Result<Exit> {
@@ -73,6 +76,8 @@ pub(super) fn run(global: &GlobalArgs, args: &UpgradeCheckArgs) -> Result<Exit> 
             checks,
             not_visible: not_visible(&view, target),
             order: left.map(MemberView::label).collect(),
+            restart_command: target
+                .map(|to| view.connection.etcdtop(&format!("member restart --to-version {to}"))),
         })
     })?;
     print_result(output_format(&settings), &report.format_table(), &report)?;
@@ -105,9 +110,7 @@ impl UpgradeReport {
         out += &table(&["CHECK", "RESULT", "WHAT"], rows, &[]);
         for f in self.checks.iter().flat_map(|c| &c.findings).sorted_by_key(|f| Reverse(f.severity)) {
             out += &format!("\n{:<8}  {}\n", f.severity.as_str(), f.line);
-            if !f.next.is_empty() {
-                out += &format!("          next: {}\n", f.next);
-            }
+            out += &format!("          next: {}\n", f.next);
         }
         if !self.complete {
             out += "\nNot checked:\n";
@@ -122,9 +125,7 @@ impl UpgradeReport {
         if !self.order.is_empty() && matches!(self.status(), PluginStatus::Ok | PluginStatus::Warning) {
             out += &format!("\nOrder, followers first: {}\n", self.order.join(", "));
             out.extend(
-                self.to
-                    .iter()
-                    .map(|to| format!("To be guided through it: etcdtop member restart --to-version {to}\n")),
+                self.restart_command.iter().map(|command| format!("To be guided through it: {command}\n")),
             );
         }
         out

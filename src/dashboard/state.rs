@@ -27,7 +27,7 @@ pub mod snapshot_folder;
 mod toast;
 pub mod update;
 
-pub use bindings::{Keymap, KeymapError};
+pub use bindings::{Keymap, KeymapError, action_of};
 pub use dashboard_state::State;
 pub use key::{Key, KeyCode};
 pub use message::{ActionId, Effect, Message};

@@ -3,14 +3,15 @@
 use std::time::Duration;
 
 use super::FlapPolicy::Immediate;
-use super::{DiagnosisInput, FindingCollector, LatestSnapshot, Rule};
+use super::{Chart, DiagnosisInput, FindingCollector, LatestSnapshot, Rule, RuleId};
 use crate::model::Severity;
+use crate::model::next_step::{Action, Means, NextStep};
 use crate::model::text::{printable, shell_quoted};
 use crate::model::units::age;
 
 pub(super) const RULES: &[Rule] = &[
     Rule {
-        name: "no_backup",
+        id: RuleId::NoBackup,
         when: "the newest known snapshot of this cluster is older than 24 h, was never verified, or there is none: note",
         source: "backup practice: every 1 to 24 h",
         from: "the snapshot folder (--snapshot-dir) and the journal of etcdtop on this host",
@@ -18,10 +19,11 @@ pub(super) const RULES: &[Rule] = &[
         A restore loses all writes after the snapshot. A snapshot that was never verified may be damaged. etcdtop looks \
         in the snapshot folder. It also finds the last snapshot that it saved from this host into another folder.",
         flap_policy: Immediate,
+        chart: Chart::SnapshotsScreen,
         find: no_backup,
     },
     Rule {
-        name: "never_restored",
+        id: RuleId::NeverRestored,
         when: "the cluster has a current snapshot, but none has passed a restore drill in the last 30 days: note",
         source: "backup practice: a weekly drill, of which a few may be missed",
         from: "the metadata files of the snapshots on this host",
@@ -29,6 +31,7 @@ pub(super) const RULES: &[Rule] = &[
         temporary folder, starts etcd from it, and compares the data. It does not touch the cluster. The timer \
         etcdtop-drill does that every week. etcdtop does not know of drills on other hosts.",
         flap_policy: Immediate,
+        chart: Chart::SnapshotsScreen,
         find: never_restored,
     },
 ];
@@ -40,19 +43,22 @@ fn no_backup(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     let place = input
         .backup_file
         .map_or_else(String::new, |file| format!(", in {}", printable(&file.display().to_string())));
-    let (line, next, action) = match input.backup {
-        LatestSnapshot::None => {
-            ("no known snapshot of this cluster".to_owned(), "save a snapshot", "snapshot")
-        }
+    let save = NextStep::with_action("save a snapshot", Action::SaveSnapshot);
+    let (line, next) = match input.backup {
+        LatestSnapshot::None => ("no known snapshot of this cluster".to_owned(), save),
         LatestSnapshot::Taken { age: old, .. } if old > MAX_SNAPSHOT_AGE => {
-            (format!("the last known snapshot is {} old{place}", age(old)), "save a snapshot", "snapshot")
+            (format!("the last known snapshot is {} old{place}", age(old)), save)
         }
         LatestSnapshot::Taken { verified: false, .. } => {
-            (format!("the last known snapshot is not verified{place}"), "verify it", "snapshots")
+            let verify = Action::VerifySnapshot(input.backup_file.map(|file| file.display().to_string()));
+            (
+                format!("the last known snapshot is not verified{place}"),
+                NextStep::with_action("verify it", verify),
+            )
         }
         LatestSnapshot::Unknown | LatestSnapshot::Taken { .. } => return,
     };
-    found.add(Severity::Note, None, line, next).action = Some(action);
+    found.add(Severity::Note, None, line, next);
 }
 
 fn never_restored(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
@@ -67,5 +73,6 @@ fn never_restored(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
         Some(_) => return,
     };
     let file = input.backup_file.map(|file| format!(" {}", shell_quoted(&file.display().to_string())));
-    found.add(Severity::Note, None, line, &format!("run etcdtop snapshot drill{}", file.unwrap_or_default()));
+    let drill = Means::Offline(format!("snapshot drill{}", file.unwrap_or_default()));
+    found.add(Severity::Note, None, line, NextStep::new("test one", drill));
 }

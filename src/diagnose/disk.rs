@@ -4,15 +4,16 @@ use std::time::Duration;
 
 use super::FlapPolicy::DelayShowAndHide;
 use super::thresholds::{COMMIT, FSYNC, LatencyThresholds};
-use super::{DiagnosisInput, FindingCollector, Rule, describe_latency, others};
+use super::{Chart, DiagnosisInput, FindingCollector, Rule, RuleId, describe_latency, others};
 use crate::model::metrics::{Histogram, LatencySummary, MetricsSample};
+use crate::model::next_step::{Action, NextStep};
 use crate::model::units::{latency, percent};
 use crate::model::{MemberView, Role, Severity};
 use crate::poll::scrapes::MIXIN_WINDOW;
 
 pub(super) const RULES: &[Rule] = &[
     Rule {
-        name: "fsync_slow",
+        id: RuleId::FsyncSlow,
         when: "p99 over 5 min above 10 ms: note; 500 ms: warning; 1 s: critical",
         source: "10 ms: etcd docs; the others: etcd's alert etcdHighFsyncDurations",
         from: "etcd_disk_wal_fsync_duration_seconds",
@@ -20,16 +21,18 @@ pub(super) const RULES: &[Rule] = &[
             slow follower delays them if the other members are not a majority without it. Above the election timeout \
             (1 s by default) the cluster loses its leader.",
         flap_policy: DelayShowAndHide,
+        chart: Chart::Fsync,
         find: fsync,
     },
     Rule {
-        name: "commit_slow",
+        id: RuleId::CommitSlow,
         when: "p99 over 5 min above 25 ms: note; 250 ms: warning",
         source: "25 ms: etcd docs; 250 ms: etcd's alert etcdHighCommitDurations",
         from: "etcd_disk_backend_commit_duration_seconds",
         meaning: "Ten times a second (or every 10,000 changes) etcd writes the applied changes into its database \
             file. Meanwhile it applies nothing.",
         flap_policy: DelayShowAndHide,
+        chart: Chart::Commit,
         find: commit,
     },
 ];
@@ -61,12 +64,15 @@ fn disk(
         let role = if is_leader { ", the leader" } else { "" };
         let line = format!("{}{role}: {what} takes {} (p99)", m.label(), latency(spread.p99));
         let faster = faster_voter(input, histogram, spread.p99).filter(|_| is_leader);
-        let next = faster.map_or_else(
-            || "check its disk: which other program writes to it?".to_owned(),
-            |other| format!("move the leader to {}: its disk is faster; then check this disk", other.label()),
-        );
-        let f = found.add(severity, m.id, line, &next);
-        f.action = faster.map(|_| "move_leader");
+        let next = match faster.and_then(|other| Some((other.label(), other.id?))) {
+            Some((name, id)) => NextStep::with_action(
+                format!("move the leader to {name}: its disk is faster; then check this disk"),
+                Action::MoveLeader(id),
+            ),
+            None => "check its disk: which other program writes to it?".into(),
+        };
+        let f = found.add(severity, m.id, line, next);
+
         f.evidence = vec![describe_latency(&spread), slow.describe()];
         let busy = m.data_disk().and_then(|disk| disk.busy.ok());
         f.evidence.extend(busy.map(|share| format!("its data disk is busy {} of the time", percent(share))));

@@ -7,15 +7,15 @@ use crate::model::known_defects::DEFECTS;
 /// For `docs/reference/findings.md`: every rule, and the known defects of etcd.
 pub fn findings() -> String {
     let mut out = String::new();
-    for group in RULE_GROUPS {
-        out.push_str(&format!("\n## {}\n", group.title));
-        for rule in group.rules {
+    for groups in RULE_GROUPS.chunk_by(|a, b| a.title == b.title) {
+        out.push_str(&format!("\n## {}\n", groups[0].title));
+        for rule in groups.iter().flat_map(|group| group.rules) {
             let delay = match rule.flap_policy {
                 FlapPolicy::Immediate => "",
                 FlapPolicy::DelayShow => " (when it lasts)",
                 FlapPolicy::DelayShowAndHide => " (settles slowly)",
             };
-            let Rule { name, meaning, when, .. } = rule;
+            let (name, Rule { meaning, when, .. }) = (rule.id.as_str(), rule);
             out.push_str(&format!("\n### `{name}`{delay}\n\n{meaning}\n\n- when: {when}\n"));
             if !rule.source.is_empty() {
                 out.push_str(&format!("- threshold: {}\n", rule.source));

@@ -5,9 +5,8 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
-use super::{FlapPolicy, rule, worst_first};
-use crate::model::finding::FindingKey;
-use crate::model::{ClusterView, Finding, Severity};
+use super::{Finding, FindingKey, FlapPolicy, worst_first};
+use crate::model::{ClusterView, Severity};
 
 /// A finding with this policy is shown after it lasted this long, which is two scrapes.
 const SHOW_AFTER: Duration = Duration::from_secs(10);
@@ -44,7 +43,7 @@ impl FlapFilter {
     /// The findings to show for a view, worst first.
     pub fn settle(&mut self, found: Vec<Finding>, view: &ClusterView) -> Vec<Finding> {
         let at = view.at;
-        let policy = |f: &Finding| rule(f.key.rule).map_or(FlapPolicy::Immediate, |r| r.flap_policy);
+        let policy = |f: &Finding| f.key.rule.rule().map_or(FlapPolicy::Immediate, |r| r.flap_policy);
         let (mut shown, delayed): (Vec<_>, Vec<_>) =
             found.into_iter().partition(|f| policy(f) == FlapPolicy::Immediate);
         // After the clock was set back, an entry from the future would never expire.
@@ -107,6 +106,7 @@ impl TrackedFinding {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::diagnose::RuleId;
     use crate::testing::test_time;
 
     fn at(seconds: i64) -> Timestamp {
@@ -114,7 +114,7 @@ mod tests {
     }
 
     fn slow_disk(severity: Severity) -> Vec<Finding> {
-        vec![Finding::new("fsync_slow", None, severity, "m1: slow".into(), "look", "meaning")]
+        vec![Finding::new(RuleId::FsyncSlow, None, severity, "m1: slow".into(), "look", "meaning")]
     }
 
     fn shown_severities(filter: &mut FlapFilter, seconds: i64, found: Vec<Finding>) -> Vec<Severity> {
@@ -183,14 +183,15 @@ mod tests {
     fn delayed_finding_is_hidden_immediately_and_hung_member_loses_its_findings() {
         let mut filter = FlapFilter::default();
         let missing =
-            || vec![Finding::new("metrics_missing", None, Severity::Note, "m1: none".into(), "", "")];
+            || vec![Finding::new(RuleId::MetricsMissing, None, Severity::Note, "m1: none".into(), "", "")];
         assert_eq!(shown_severities(&mut filter, 0, missing()), [], "one failed scrape is not shown");
         assert_eq!(shown_severities(&mut filter, 10, missing()), [Severity::Note]);
         assert_eq!(shown_severities(&mut filter, 11, vec![]), []);
 
         let mut view = crate::testing::healthy(3);
         let member = view.members[1].id;
-        let slow = || vec![Finding::new("fsync_slow", member, Severity::Warning, "m2: slow".into(), "", "")];
+        let slow =
+            || vec![Finding::new(RuleId::FsyncSlow, member, Severity::Warning, "m2: slow".into(), "", "")];
         filter.settle(slow(), &view);
         view.at = at(10);
         assert_eq!(filter.settle(slow(), &view).len(), 1);
@@ -203,7 +204,7 @@ mod tests {
     #[test]
     fn immediate_finding_has_no_delay() {
         let mut filter = FlapFilter::default();
-        let lost = || vec![Finding::new("quorum_lost", None, Severity::Critical, "lost".into(), "", "")];
+        let lost = || vec![Finding::new(RuleId::QuorumLost, None, Severity::Critical, "lost".into(), "", "")];
         assert_eq!(shown_severities(&mut filter, 0, lost()), [Severity::Critical]);
         assert_eq!(shown_severities(&mut filter, 1, vec![]), []);
     }

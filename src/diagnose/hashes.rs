@@ -1,12 +1,13 @@
 //! The rule about the last hash check.
 
 use super::FlapPolicy::Immediate;
-use super::{DiagnosisInput, FindingCollector, Rule};
+use super::{Chart, DiagnosisInput, FindingCollector, Rule, RuleId};
 use crate::model::Severity;
 use crate::model::hashes::HashCheckResult;
+use crate::model::next_step::{Action, NextStep};
 
 pub(super) const RULES: &[Rule] = &[Rule {
-    name: "hash_differs",
+    id: RuleId::HashDiffers,
     when: "HashKV of members differs at the same revision and compact revision: critical; with a majority, the \
         finding names the member with different data",
     source: "etcd's own corruption check: a majority of all members",
@@ -15,6 +16,7 @@ pub(super) const RULES: &[Rule] = &[Rule {
         member that answers it. etcd does not repair this. Replace the member with different data: remove it, delete \
         its data, and add it again.",
     flap_policy: Immediate,
+    chart: Chart::MemberScreen,
     find: differ,
 }];
 
@@ -25,14 +27,15 @@ fn differ(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     if !members.is_empty() && members.iter().all(|id| input.view.member(*id).is_none()) {
         return;
     }
+    let save = |text: &str| NextStep::with_action(text, Action::SaveSnapshot);
     let next = if members.is_empty() {
-        "stop all writes, save a snapshot of each member, then find out which one is right"
+        save("save a snapshot of each member, and find out which one is right").after("stop all writes")
     } else {
-        "save a snapshot of another member; then replace it: etcdtop member replace"
+        save("save a snapshot of another member; then replace the one that differs")
     };
     let member = members.first().copied().filter(|_| members.len() == 1);
     let f = found.add(Severity::Critical, member, check.describe(), next);
-    f.action = Some("snapshot");
+
     for answer in &check.answers {
         let result = match (answer.hash, answer.compact_revision, &answer.problem) {
             (Some(hash), Some(revision), _) => format!("hash {hash:08x}, compacted up to {}", revision.0),

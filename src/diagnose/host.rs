@@ -1,13 +1,13 @@
 //! Rules about members that run on the host of etcdtop.
 
 use super::FlapPolicy::{DelayShowAndHide, Immediate};
-use super::{DiagnosisInput, FindingCollector, Rule};
+use super::{Chart, DiagnosisInput, FindingCollector, Rule, RuleId};
 use crate::model::host::{WAL_SEGMENT, is_zero};
 use crate::model::{Bytes, Severity};
 
 pub(super) const RULES: &[Rule] = &[
     Rule {
-        name: "disk_nearly_full",
+        id: RuleId::DiskNearlyFull,
         when: "the data disk has less than 256 MiB free, or too little for a defragmentation: warning; less than \
             64 MiB: critical",
         source: "",
@@ -15,10 +15,11 @@ pub(super) const RULES: &[Rule] = &[
         meaning: "The quota does not protect the disk. etcd needs 64 MB for each new segment of its log, and exits \
             when it cannot write. A defragmentation first copies what is in use into a second file.",
         flap_policy: Immediate,
+        chart: Chart::None,
         find: disk_space,
     },
     Rule {
-        name: "memory_near_limit",
+        id: RuleId::MemoryNearLimit,
         when: "etcd uses more than 80% of its memory limit or of the memory of the host, without its mapped \
             database file: warning",
         source: "",
@@ -26,16 +27,18 @@ pub(super) const RULES: &[Rule] = &[
         meaning: "Near the limit the kernel drops the database file from memory, so reads wait for the disk. At the \
             limit it kills etcd. One large range can be enough.",
         flap_policy: DelayShowAndHide,
+        chart: Chart::None,
         find: memory,
     },
     Rule {
-        name: "compaction_off",
+        id: RuleId::CompactionOff,
         when: "the API server has a compaction interval of 0, and the member has no auto-compaction: note",
         source: "",
         from: "the flags of both processes",
         meaning: "Without compactions the db grows with every write until it reaches the quota. An API server on \
             another host or a job may still compact.",
         flap_policy: Immediate,
+        chart: Chart::None,
         find: compaction_off,
     },
 ];

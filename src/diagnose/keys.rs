@@ -5,8 +5,9 @@ use std::time::Duration;
 use jiff::Timestamp;
 
 use super::FlapPolicy::{DelayShowAndHide, Immediate};
-use super::{DiagnosisInput, FindingCollector, Rule};
+use super::{Chart, DiagnosisInput, FindingCollector, Rule, RuleId};
 use crate::model::keys::{KeyGroup, KeyLevel, KeySizes, WriteReport, share};
+use crate::model::next_step::{Action, Means, NextStep};
 use crate::model::units::{age, percent, thousands, time_between};
 use crate::model::{Bytes, Severity};
 
@@ -15,53 +16,58 @@ const FROM_SIZES: &str = "the sizes on the Keys screen, or etcdtop keys --sizes"
 
 pub(super) const RULES: &[Rule] = &[
     Rule {
-        name: "dominant_writer",
+        id: RuleId::DominantWriter,
         when: "one writer or resource makes more than half of the writes, and at least 20 a second; leases of kubelet do not count: note",
         source: "",
         from: FROM_WATCH,
         meaning: "A controller in a hot loop writes the same objects again and again. etcd keeps each write until the next \
             compaction, so the db grows quickly. The name of the writer is the manager of the newest entry in managedFields.",
         flap_policy: Immediate,
+        chart: Chart::KeysScreen,
         find: dominant_writer,
     },
     Rule {
-        name: "many_events",
+        id: RuleId::ManyEvents,
         when: "Kubernetes events are more than 40% of the writes (at least 20 a second) or of the data (at least 10 MiB): note",
         source: "",
         from: "the Keys screen, etcdtop writers, or etcdtop keys --sizes",
         meaning: "Many events mean that something fails again and again. The API server keeps them for an hour \
             (--event-ttl). Large clusters store them in a separate etcd (--etcd-servers-overrides).",
         flap_policy: Immediate,
+        chart: Chart::KeysScreen,
         find: many_events,
     },
     Rule {
-        name: "large_resource",
+        id: RuleId::LargeResource,
         when: "the live objects of one Kubernetes resource have more than 100 MiB: note; more than 1 GiB: warning",
         source: "",
         from: FROM_SIZES,
         meaning: "For a list without pages, etcd and the API server hold all objects in memory, several times. A few such \
             lists at the same time can use all memory of a host. etcd cannot send a response above 2 GiB.",
         flap_policy: Immediate,
+        chart: Chart::KeysScreen,
         find: large_resource,
     },
     Rule {
-        name: "leases_without_keys",
+        id: RuleId::LeasesWithoutKeys,
         when: "at least 1,000 etcd leases have no key: note",
         source: "",
         from: FROM_SIZES,
         meaning: "A client grants leases and does not revoke them. Each one needs memory, and a Raft proposal when it \
             expires. These are not the Lease objects of Kubernetes.",
         flap_policy: Immediate,
+        chart: Chart::KeysScreen,
         find: leases_without_keys,
     },
     Rule {
-        name: "many_writes",
+        id: RuleId::ManyWrites,
         when: "more than 150 writes a second for a minute, and no watch runs: note",
         source: "",
         from: "the revision in Status",
         meaning: "A Kubernetes node renews its lease every 10 s, so this rate is normal with about a thousand nodes. In a \
             smaller cluster, one client may be in a hot loop.",
         flap_policy: DelayShowAndHide,
+        chart: Chart::KeysScreen,
         find: many_writes,
     },
 ];
@@ -155,7 +161,9 @@ fn leases_without_keys(input: &DiagnosisInput<'_>, found: &mut FindingCollector)
         thousands(sizes.leases_without_keys),
         measured(input, sizes.at)
     );
-    found.add(Severity::Note, None, line, "fix the client that grants them; etcdctl lease list shows them");
+    let next =
+        NextStep::new("fix the client that grants them; to list them", Means::Etcdctl("lease list".into()));
+    found.add(Severity::Note, None, line, next);
 }
 
 fn many_writes(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
@@ -164,11 +172,6 @@ fn many_writes(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
         && let Some(rate) = input.history.revision_rate().filter(|rate| *rate > 150.0)
     {
         let line = format!("{:.0} writes a second", (rate / 10.0).round() * 10.0);
-        found.add(Severity::Note, None, line, "see who writes").action = Some("keys");
+        found.add(Severity::Note, None, line, NextStep::with_action("see who writes", Action::ShowWriters));
     }
-}
-
-/// Whether a finding belongs to the Keys screen.
-pub fn is_about_keys(finding: &crate::model::Finding) -> bool {
-    RULES.iter().any(|rule| rule.name == finding.key.rule)
 }

@@ -3,14 +3,15 @@
 use itertools::Itertools;
 
 use super::FlapPolicy::Immediate;
-use super::{DiagnosisInput, FindingCollector, Rule};
+use super::{Chart, DiagnosisInput, FindingCollector, Rule, RuleId, member_command};
 use crate::model::member::EXPIRES_SOON;
+use crate::model::next_step::NextStep;
 use crate::model::units::{age, time_between};
 use crate::model::{Role, Severity};
 
 pub(super) const RULES: &[Rule] = &[
     Rule {
-        name: "certificate_expires",
+        id: RuleId::CertificateExpires,
         when: "a member's certificate, or an authority behind it, expires in less than 30 days: warning; 7 days: \
             critical",
         source: "",
@@ -20,28 +21,31 @@ pub(super) const RULES: &[Rule] = &[
             --trusted-ca-file only at its start, so a new authority needs a restart. etcdtop cannot check peer and \
             client certificates.",
         flap_policy: Immediate,
+        chart: Chart::MemberScreen,
         find: certificates,
     },
     Rule {
-        name: "even_voters",
+        id: RuleId::EvenVoters,
         when: "the number of voters is even: note",
         source: "etcd FAQ",
         from: "MemberList",
         meaning: "Four voters tolerate one failure, like three voters do, and there is one more member that can fail.",
         flap_policy: Immediate,
+        chart: Chart::MemberScreen,
         find: even_voters,
     },
     Rule {
-        name: "single_voter",
+        id: RuleId::SingleVoter,
         when: "there is one voter: note",
         source: "etcd FAQ",
         from: "MemberList",
         meaning: "If the only voter fails, the cluster fails.",
         flap_policy: Immediate,
+        chart: Chart::MemberScreen,
         find: single_voter,
     },
     Rule {
-        name: "learner",
+        id: RuleId::Learner,
         when: "a member is a learner: note",
         source: "etcd's design of learners",
         from: "MemberList, Status.isLearner",
@@ -49,6 +53,7 @@ pub(super) const RULES: &[Rule] = &[
             when it has caught up. etcd accepts the promotion from 90% of the leader's index on, which can be a \
             million entries too early. So check its lag.",
         flap_policy: Immediate,
+        chart: Chart::MemberScreen,
         find: learners,
     },
 ];
@@ -120,8 +125,8 @@ fn learners(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
             _ => format!("{} is a learner and has no vote", m.label()),
         };
         let next = match input.view.outage() {
-            Some(_) => "start the voters first: promoting it needs a quorum",
-            None => "promote it when it is in sync: etcdtop member promote",
+            Some(_) => "start the voters first: promoting it needs a quorum".into(),
+            None => NextStep::new("promote it when it is in sync", member_command("promote", m)),
         };
         found.add(Severity::Note, m.id, line, next);
     }

@@ -1,17 +1,18 @@
 //! The rule about missing `/metrics`.
 
 use super::FlapPolicy::DelayShow;
-use super::{DiagnosisInput, FindingCollector, Rule, others};
+use super::{Chart, DiagnosisInput, FindingCollector, Rule, RuleId, others};
 use crate::model::{Quota, Severity};
 
 pub(super) const RULES: &[Rule] = &[Rule {
-    name: "metrics_missing",
+    id: RuleId::MetricsMissing,
     when: "a responding member has no usable /metrics: note",
     source: "",
     from: "GET /metrics on the client URL, or on --metrics-url",
     meaning: "Only /metrics contain fsync, commit, proposals, round trips, requests, the compact revision, and \
         before 3.6 the quota. The rules that need them find nothing.",
     flap_policy: DelayShow,
+    chart: Chart::MemberScreen,
     find: missing,
 }];
 

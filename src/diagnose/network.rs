@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::FlapPolicy::{DelayShow, DelayShowAndHide, Immediate};
 use super::thresholds::RTT;
-use super::{DiagnosisInput, FindingCollector, Rule, describe_latency, details};
+use super::{Chart, DiagnosisInput, FindingCollector, Rule, RuleId, describe_latency, details};
 use crate::model::member::join_labels;
 use crate::model::metrics::LatencySummary;
 use crate::model::units::{latency, time_between};
@@ -14,7 +14,7 @@ use crate::poll::scrapes::MIXIN_WINDOW;
 
 pub(super) const RULES: &[Rule] = &[
     Rule {
-        name: "grpc_proxy",
+        id: RuleId::GrpcProxy,
         when: "an endpoint is etcd's gRPC proxy, or a load balancer that sends each call to another member: warning \
             if no member can be reached directly, otherwise note; at once",
         source: "",
@@ -22,10 +22,11 @@ pub(super) const RULES: &[Rule] = &[
         meaning: "A proxy sends each call to any member. Reads work, but etcdtop cannot tell which member responds. \
             So it shows no single members, and it changes nothing through a proxy.",
         flap_policy: Immediate,
+        chart: Chart::MemberScreen,
         find: grpc_proxy,
     },
     Rule {
-        name: "member_out_of_reach",
+        id: RuleId::MemberOutOfReach,
         when: "a member has never responded to this host, but other members follow it or are connected to it: note; \
             its advertised URL fails, and no member reports a connection: warning; at once",
         source: "",
@@ -33,10 +34,11 @@ pub(super) const RULES: &[Rule] = &[
         meaning: "A member that this host cannot reach may still work: there may be a tunnel, a load balancer or a \
             firewall. Its size, lag and latencies are unknown here.",
         flap_policy: Immediate,
+        chart: Chart::MemberScreen,
         find: out_of_reach,
     },
     Rule {
-        name: "peer_cut",
+        id: RuleId::PeerCut,
         when: "messages from a member to a peer fail or are dropped, although both have responded to this host for \
             45 s: warning",
         source: "etcd's alert etcdMembersDown (its rate of failures, without its 20 min)",
@@ -45,10 +47,11 @@ pub(super) const RULES: &[Rule] = &[
             a firewall, a peer certificate, or a slow peer. Raft works while a majority is connected, and the other \
             member gets a lag. Without --pre-vote (on by default since 3.5), it also causes elections when it returns.",
         flap_policy: DelayShowAndHide,
+        chart: Chart::RaftStates,
         find: peer_cut,
     },
     Rule {
-        name: "rtt_slow",
+        id: RuleId::RttSlow,
         when: "p99 over 5 min above 10 ms: note; 150 ms: warning; not for 10 min after one of the two did not respond",
         source: "10 ms: etcd docs; 150 ms: etcd's alert etcdMemberCommunicationSlow",
         from: "etcd_network_peer_round_trip_time_seconds (observed every 30 s)",
@@ -56,10 +59,11 @@ pub(super) const RULES: &[Rule] = &[
             heartbeats. etcd measures a smoothed value every 30 s, so an outage of a member stays in it for minutes. \
             The election timeout should be ten times the round trip.",
         flap_policy: DelayShowAndHide,
+        chart: Chart::RoundTrip,
         find: rtt,
     },
     Rule {
-        name: "clocks_differ",
+        id: RuleId::ClocksDiffer,
         when: "the clocks of two members are more than a second apart: warning",
         source: "etcd logs a difference above 1 s; runbooks",
         from: "the Date header of HTTP responses",
@@ -67,6 +71,7 @@ pub(super) const RULES: &[Rule] = &[
             checks certificates and login tokens with its own clock, and logs with different clocks are hard to \
             compare.",
         flap_policy: DelayShow,
+        chart: Chart::MemberScreen,
         find: clocks,
     },
 ];
@@ -83,7 +88,7 @@ fn grpc_proxy(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
 }
 
 fn out_of_reach(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
-    let mut report = |has_peers, severity, problem: &str, next| {
+    let mut report = |has_peers, severity, problem: &str, next: &str| {
         let hidden = input.view.members.iter().filter(|m| m.state == MemberState::OutOfReach);
         let members = hidden.filter(|m| m.has_peers == has_peers);
         let names = join_labels(members.clone());

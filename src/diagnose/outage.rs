@@ -3,25 +3,27 @@
 use std::time::Duration;
 
 use super::FlapPolicy::Immediate;
-use super::{DiagnosisInput, FindingCollector, Rule, details};
+use super::{Chart, DiagnosisInput, FindingCollector, Rule, RuleId, details, member_command};
 use crate::model::endpoint::Address;
 use crate::model::member::{SLOW_AFTER, join_labels};
+use crate::model::next_step::{Action, Means, NextStep};
 use crate::model::units::{age, latency};
 use crate::model::verdict::conflict_line;
 use crate::model::{Conflict, Endpoint, MemberState, MemberView, Outage, Role, Severity, UntrustedText};
 
 pub(super) const RULES: &[Rule] = &[
     Rule {
-        name: "unreachable",
+        id: RuleId::Unreachable,
         when: "no member responds: critical, at once",
         source: "",
         from: "every call",
         meaning: "This host cannot reach the cluster. The cluster may still work for other clients.",
         flap_policy: Immediate,
+        chart: Chart::MemberStates,
         find: unreachable,
     },
     Rule {
-        name: "quorum_lost",
+        id: RuleId::QuorumLost,
         when: "no responding voter has a leader, and too few of the other voters can be healthy: critical, at once",
         source: "etcd's alert etcdInsufficientMembers, without its 3 min",
         from: "Status of each member",
@@ -29,20 +31,22 @@ pub(super) const RULES: &[Rule] = &[
             Serializable reads and snapshots of a responding member still work. If a majority is lost permanently, \
             restore the cluster from a snapshot, best from a member that still responds.",
         flap_policy: Immediate,
+        chart: Chart::RaftStates,
         find: quorum_lost,
     },
     Rule {
-        name: "no_leader",
+        id: RuleId::NoLeader,
         when: "no responding voter has a leader: critical, at once",
         source: "etcd's alert etcdNoLeader, without its minute",
         from: "Status.leader",
         meaning: "An election takes about a second. If it does not end, the voters cannot reach each other on their \
             peer URLs, or their disks are too slow for the election timeout.",
         flap_policy: Immediate,
+        chart: Chart::RaftStates,
         find: no_leader,
     },
     Rule {
-        name: "member_not_serving",
+        id: RuleId::MemberNotServing,
         when: "a member is hung, restarting, refused, unreachable, without a leader, or rejects TLS or the user: \
             critical; never started: warning; starting: note; at once",
         source: "etcd's alert etcdMembersDown, which waits for 20 min",
@@ -50,20 +54,22 @@ pub(super) const RULES: &[Rule] = &[
         meaning: "An unhealthy voter still counts for the quorum. The cluster works only while a majority of the \
             voters is healthy.",
         flap_policy: Immediate,
+        chart: Chart::MemberStates,
         find: unhealthy_members,
     },
     Rule {
-        name: "member_defragmented",
+        id: RuleId::MemberDefragmented,
         when: "another client defragments a member, so it does not respond: warning, at once",
         source: "",
         from: "etcd_disk_defrag_inflight, while Status gets no response",
         meaning: "A member responds to no client while it is being defragmented, but it still votes. Its clients \
             wait or use another member, and the cluster tolerates one failure less until it ends.",
         flap_policy: Immediate,
+        chart: Chart::MemberScreen,
         find: defragmented_elsewhere,
     },
     Rule {
-        name: "member_slow",
+        id: RuleId::MemberSlow,
         when: "two Status calls or more of the last 30 s took longer than 500 ms, or the only one longer than 1 s: \
             warning",
         source: "half of etcd's default election timeout, and all of it",
@@ -73,45 +79,50 @@ pub(super) const RULES: &[Rule] = &[
             member still works, but a slow leader delays every write. Above the election timeout the other members \
             replace it.",
         flap_policy: super::FlapPolicy::DelayShowAndHide,
+        chart: Chart::MemberScreen,
         find: slow,
     },
     Rule {
-        name: "other_cluster",
+        id: RuleId::OtherCluster,
         when: "an endpoint belongs to another cluster: critical, at once",
         source: "",
         from: "header.cluster_id; a read through each member, for two clusters with one id",
         meaning: "The endpoints belong to two clusters. etcdtop ignores the second one, because it never mixes \
             clusters.",
         flap_policy: Immediate,
+        chart: Chart::MemberScreen,
         find: other_cluster,
     },
     Rule {
-        name: "member_lists_differ",
+        id: RuleId::MemberListsDiffer,
         when: "a member has a different member list than the most up-to-date member for more than 12 s: critical",
         source: "Rancher's runbook",
         from: "MemberList of each member",
         meaning: "All members of a cluster have the same member list. A member with a different list was removed, \
             was restored alone, or is cut off from the others.",
         flap_policy: Immediate,
+        chart: Chart::MemberScreen,
         find: member_lists_differ,
     },
     Rule {
-        name: "leaders_differ",
+        id: RuleId::LeadersDiffer,
         when: "members report different leaders in the same term for more than 3 s: warning",
         source: "",
         from: "Status.leader, Status.raftTerm",
         meaning: "A term has only one leader. During an election members may report two. If that lasts, one of them \
             is cut off.",
         flap_policy: Immediate,
+        chart: Chart::RaftStates,
         find: leaders_differ,
     },
     Rule {
-        name: "stray_endpoint",
+        id: RuleId::StrayEndpoint,
         when: "an endpoint from the command line belongs to no member, or to a removed one: warning",
         source: "",
         from: "MemberList",
         meaning: "etcdtop reaches every member of the member list through other endpoints. This one is not needed.",
         flap_policy: Immediate,
+        chart: Chart::MemberScreen,
         find: stray_endpoints,
     },
 ];
@@ -120,11 +131,9 @@ pub(super) const RULES: &[Rule] = &[
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// etcd listens as soon as it starts. It responds after it has loaded its data and joined a quorum.
-pub(super) const HUNG_WITHOUT_QUORUM: &str = "start the stopped members: without a quorum, a started member hangs; then check systemctl status etcd, dmesg";
-const ONE_HUNG_WITHOUT_QUORUM: &str = "start the stopped members: without a quorum, a started member hangs; then on its host: systemctl status etcd, dmesg";
+const START_STOPPED: &str = "start the stopped members: without a quorum, a started member hangs";
 /// With a quorum, a restart of the one member is safe.
-const HUNG: &str =
-    "on its host: systemctl status etcd (or crictl ps), dmesg; if it stays hung, restart this member";
+const HUNG: &str = "systemctl status etcd (or crictl ps), dmesg; if it stays hung, restart this member";
 
 const HUNG_AFTER_START: &str =
     "a member that just started looks the same until it has loaded its data: then wait";
@@ -146,14 +155,15 @@ fn unreachable(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     }
     if let Some(m) = failing().next().filter(|_| failing().all(|m| m.state == MemberState::Tls)) {
         let (reason, next) = tls_reason_and_remedy(m);
-        found.add(Severity::Critical, None, format!("unreachable: {reason}"), &next).evidence =
+        found.add(Severity::Critical, None, format!("unreachable: {reason}"), next).evidence =
             details(failing());
         return;
     }
+    let hung = format!("{START_STOPPED}; then check systemctl status etcd, dmesg");
     let advice: [(&[MemberState], &str); 5] = [
         (&[Refused], "nothing listens there: start etcd, or correct --endpoints"),
         (&[Restarting], RESTARTS),
-        (&[Hung, Starting, Restarting], HUNG_WITHOUT_QUORUM),
+        (&[Hung, Starting, Restarting], &hung),
         (
             &[Refused, Hung, Starting, Restarting],
             "start the refused members: the others may wait for a quorum",
@@ -161,7 +171,7 @@ fn unreachable(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
         (&[Failing], "use the members' client URLs with --endpoints, usually port 2379"),
     ];
     let next = match advice.iter().find(|(states, _)| failing().all(|m| states.contains(&m.state))) {
-        Some((_, next)) => next,
+        Some((_, next)) => *next,
         None if input.view.members.len() == 1 && input.view.member_count() == 0 => {
             "check network, firewall and certificates, or use another endpoint"
         }
@@ -189,7 +199,7 @@ fn quorum_lost(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     let next = format!(
         "save a snapshot now: it needs no quorum; then repair the other voters, and do not restart {responding}"
     );
-    found.add(Severity::Critical, None, line, &next).action = Some("snapshot");
+    found.add(Severity::Critical, None, line, NextStep::with_action(next, Action::SaveSnapshot));
 }
 
 fn no_leader(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
@@ -200,62 +210,24 @@ fn no_leader(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
 }
 
 /// A finding shows the remedy as its next step, so the reason does not repeat it.
-fn tls_reason_and_remedy(m: &MemberView) -> (String, String) {
+fn tls_reason_and_remedy(m: &MemberView) -> (String, NextStep) {
     let detail = m.detail.as_ref().map_or_else(|| "TLS fails".to_owned(), ToString::to_string);
     match &m.remedy {
-        Some(remedy) => (detail.replace(&format!(": {remedy}"), ""), remedy.to_string()),
-        None => (detail, "check the certificates: etcdtop config show".to_owned()),
+        Some(remedy) => (detail.replace(&format!(": {remedy}"), ""), remedy.to_string().into()),
+        None => (detail, check_certificates()),
     }
 }
 
 /// If no member has a leader, the cluster has one finding instead of one for each member.
 fn unhealthy_members(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
-    let outage = input.view.outage();
     for group in input.view.problem_groups() {
         let m = group[0];
-        let (severity, next) = match m.state {
-            // The finding about the outage has the reason already.
-            MemberState::NoLeader if outage.is_some() => continue,
-            MemberState::Tls if input.view.members.iter().all(|m| m.state == MemberState::Tls) => continue,
-            // Slow members have a rule of their own, which looks at more than one poll. A removed member is not in
-            // the member list and counts as an unmatched endpoint.
-            MemberState::Ok
-            | MemberState::Connecting
-            | MemberState::Defragmenting
-            | MemberState::OutOfReach
-            | MemberState::Removed
-            | MemberState::Slow => continue,
-            MemberState::Hung | MemberState::Starting if outage.is_some() => {
-                (Severity::Critical, ONE_HUNG_WITHOUT_QUORUM)
-            }
-            MemberState::Starting => (Severity::Note, "wait: it loads its data"),
-            MemberState::Restarting => (Severity::Critical, RESTARTS),
-            MemberState::Hung => (Severity::Critical, HUNG),
-            MemberState::Refused => {
-                (Severity::Critical, "start etcd there, or read in its log why it stopped")
-            }
-            MemberState::Unreachable => (Severity::Critical, "check host, network and firewall"),
-            MemberState::Tls => (Severity::Critical, "check certificates: etcdtop config show"),
-            MemberState::Auth => (Severity::Critical, "check --user and its role"),
-            // See `poll/former_leader.rs`.
-            MemberState::NoLeader if m.status.as_ref().is_some_and(|s| s.leader.is_some()) => {
-                (Severity::Critical, "its disk may hang: check disk and log, then restart it")
-            }
-            MemberState::NoLeader => (Severity::Critical, "check its peer URLs and its log"),
-            MemberState::Unstarted if m.learner => {
-                (Severity::Note, "start it, or remove it: etcdtop member remove")
-            }
-            // Removing it needs a quorum too.
-            MemberState::Unstarted if outage.is_some() => {
-                (Severity::Critical, "start it: the quorum needs its vote")
-            }
-            MemberState::Unstarted => (Severity::Warning, "start it, or remove it: it counts for the quorum"),
-            MemberState::Failing if !m.listed => (Severity::Critical, "use a member's client URL instead"),
-            MemberState::Failing => (Severity::Critical, "read its log"),
-        };
+        let Some((severity, next)) = advise_on_member(input, m, None) else { continue };
         // Few members get one finding each, so that each can disappear on its own. Many members share one line.
         if group.len() <= 3 {
             for m in group {
+                let host = host_of(m).map(|host| host.to_string());
+                let next = advise_on_member(input, m, host).map_or_else(|| next.clone(), |(_, own)| own);
                 let f = found.add(severity, m.id, format!("{} {}", m.label(), m.state_with_detail()), next);
                 f.key.subject = m.id.is_none().then(|| m.label());
                 f.evidence.extend(m.endpoint.as_ref().map(|e| format!("endpoint {e}")));
@@ -265,9 +237,6 @@ fn unhealthy_members(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
                 });
                 if m.state == MemberState::Hung {
                     f.evidence.push(HUNG_AFTER_START.into());
-                    if let Some(host) = host_of(m) {
-                        f.next = next.replace("its host", &host.to_string());
-                    }
                 }
             }
             continue;
@@ -277,6 +246,59 @@ fn unhealthy_members(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
         f.key.subject = Some(m.state.label().to_owned());
         f.evidence = details(group);
     }
+}
+
+/// `None` if another finding covers the state of the member. `host` is the name of its host, if it is known.
+fn advise_on_member(
+    input: &DiagnosisInput<'_>,
+    m: &MemberView,
+    host: Option<String>,
+) -> Option<(Severity, NextStep)> {
+    let has_outage = input.view.outage().is_some();
+    let critical = |advice: &str| (Severity::Critical, advice.into());
+    Some(match m.state {
+        // The finding about the outage has the reason already.
+        MemberState::NoLeader if has_outage => return None,
+        MemberState::Tls if input.view.members.iter().all(|m| m.state == MemberState::Tls) => return None,
+        // Slow members have a rule of their own, which looks at more than one poll. A removed member is not in
+        // the member list and counts as an unmatched endpoint.
+        MemberState::Ok
+        | MemberState::Connecting
+        | MemberState::Defragmenting
+        | MemberState::OutOfReach
+        | MemberState::Removed
+        | MemberState::Slow => return None,
+        MemberState::Hung | MemberState::Starting if has_outage => (
+            Severity::Critical,
+            NextStep::new("systemctl status etcd, dmesg", Means::OnHost(host)).after(START_STOPPED),
+        ),
+        MemberState::Starting => (Severity::Note, "wait: it loads its data".into()),
+        MemberState::Restarting => critical(RESTARTS),
+        MemberState::Hung => (Severity::Critical, NextStep::new(HUNG, Means::OnHost(host))),
+        MemberState::Refused => critical("start etcd there, or read in its log why it stopped"),
+        MemberState::Unreachable => critical("check host, network and firewall"),
+        MemberState::Tls => (Severity::Critical, check_certificates()),
+        MemberState::Auth => critical("check --user and its role"),
+        // See `poll/former_leader.rs`.
+        MemberState::NoLeader if m.status.as_ref().is_some_and(|s| s.leader.is_some()) => {
+            critical("its disk may hang: check disk and log, then restart it")
+        }
+        MemberState::NoLeader => critical("check its peer URLs and its log"),
+        MemberState::Unstarted if m.learner => {
+            (Severity::Note, NextStep::new("start it, or remove it", member_command("remove", m)))
+        }
+        // Removing it needs a quorum too.
+        MemberState::Unstarted if has_outage => critical("start it: the quorum needs its vote"),
+        MemberState::Unstarted => {
+            (Severity::Warning, "start it, or remove it: it counts for the quorum".into())
+        }
+        MemberState::Failing if !m.listed => critical("use a member's client URL instead"),
+        MemberState::Failing => critical("read its log"),
+    })
+}
+
+fn check_certificates() -> NextStep {
+    NextStep::new("check certificates", Means::Etcdtop("config show".into()))
 }
 
 /// The advertised URLs come first, because the endpoint may be a tunnel. A loopback address comes last.

@@ -1,23 +1,24 @@
 //! Rules about the etcd processes: memory and open files.
 
 use super::FlapPolicy::DelayShowAndHide;
-use super::{DiagnosisInput, FindingCollector, Rule};
+use super::{Chart, DiagnosisInput, FindingCollector, Rule, RuleId};
 use crate::model::units::{percent, thousands};
 use crate::model::{Bytes, Severity};
 
 pub(super) const RULES: &[Rule] = &[
     Rule {
-        name: "open_files",
+        id: RuleId::OpenFiles,
         when: "more than 80% of the file descriptors are open: warning",
         source: "etcd's old alert FileDescriptorsExhaustedSoon; runbooks",
         from: "process_open_fds, process_max_fds",
         meaning: "Each client connection needs one. Without a free one, etcd accepts no connection and cannot open a \
             file of its log: it ends with a panic.",
         flap_policy: DelayShowAndHide,
+        chart: Chart::MemberScreen,
         find: open_files,
     },
     Rule {
-        name: "memory",
+        id: RuleId::Memory,
         when: "resident memory above 1 GiB and above three times the db size: warning",
         source: "runbooks",
         from: "process_resident_memory_bytes, Status.dbSize",
@@ -25,6 +26,7 @@ pub(super) const RULES: &[Rule] = &[
             size is normal. Several times the file size comes from slow watchers, large ranges without a limit, or \
             snapshot streams that no client reads.",
         flap_policy: DelayShowAndHide,
+        chart: Chart::MemberScreen,
         find: memory,
     },
 ];

@@ -7,7 +7,7 @@ use itertools::Itertools;
 use super::FlapPolicy::{DelayShowAndHide, Immediate};
 use super::requests::RECENT;
 use super::thresholds::{GROWING_LAG_WARNING, LAG_CRITICAL, LAG_WARNING};
-use super::{DiagnosisInput, FindingCollector, Rule};
+use super::{Chart, DiagnosisInput, FindingCollector, Rule, RuleId};
 use crate::model::units::thousands;
 use crate::model::{MemberView, Severity};
 use crate::poll::history::LEADERS_SPAN;
@@ -15,7 +15,7 @@ use crate::poll::scrapes::{MIXIN_WINDOW, SCRAPES_SPAN};
 
 pub(super) const RULES: &[Rule] = &[
     Rule {
-        name: "lag",
+        id: RuleId::Lag,
         when: "the lag of a voter is above 1,000 entries: warning; above 10,000: critical; above 100 and growing for \
             30 s: warning",
         source: "etcd itself calls an apply gap of 5,000 slow, and then refuses writes",
@@ -23,20 +23,22 @@ pub(super) const RULES: &[Rule] = &[
         meaning: "The member has not applied all entries that the leader has committed. Serializable reads through \
             it return old data, and linearizable reads wait. Its disk, its CPU or its network is too slow.",
         flap_policy: DelayShowAndHide,
+        chart: Chart::Lag,
         find: lag,
     },
     Rule {
-        name: "leader_changes",
+        id: RuleId::LeaderChanges,
         when: "four leader changes or more within 15 min: warning",
         source: "etcd's alert etcdHighNumberOfLeaderChanges",
         from: "Status.leader; etcd_server_leader_changes_seen_total",
         meaning: "Each election stops writes for about a second. The cluster loses its leader when heartbeats come \
             too late: slow disks, a bad network, or too little CPU.",
         flap_policy: Immediate,
+        chart: Chart::RaftStates,
         find: leader_changes,
     },
     Rule {
-        name: "proposals_failed",
+        id: RuleId::ProposalsFailed,
         when: "more than 5 failed proposals a second over the observed time (up to 15 min), and some in the last 30 \
             s: warning; observed for less than a minute: note",
         source: "etcd's alert etcdHighNumberOfFailedProposals",
@@ -44,26 +46,29 @@ pub(super) const RULES: &[Rule] = &[
         meaning: "A proposal fails when it is not committed and applied in time: the leader was lost meanwhile, or \
             there is no quorum. The client gets an error and cannot know whether the change was applied.",
         flap_policy: DelayShowAndHide,
+        chart: Chart::RaftStates,
         find: proposals_failed,
     },
     Rule {
-        name: "proposals_pending",
+        id: RuleId::ProposalsPending,
         when: "more than 100 proposals wait to be committed or applied: note",
         source: "etcd docs: a rising number means that the member cannot commit as fast as clients write",
         from: "etcd_server_proposals_pending",
         meaning: "Writes wait until a majority has them on disk and the member has applied them. Clients notice \
             higher latency before anything fails.",
         flap_policy: DelayShowAndHide,
+        chart: Chart::RaftScreen,
         find: proposals_pending,
     },
     Rule {
-        name: "slow_applies",
+        id: RuleId::SlowApplies,
         when: "20 requests or more took longer than 100 ms to apply within 5 min: note",
         source: "etcd's own warning (apply request took too long)",
         from: "etcd_server_slow_apply_total",
         meaning: "A member applies a write after its commit. A slow disk, large transactions or a busy CPU make that \
             slow. etcd also counts slow reads here, such as large ranges. It logs each slow request.",
         flap_policy: DelayShowAndHide,
+        chart: Chart::RaftScreen,
         find: slow_applies,
     },
 ];

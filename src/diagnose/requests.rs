@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::FlapPolicy::DelayShowAndHide;
 use super::thresholds::LatencyThresholds;
-use super::{DiagnosisInput, FindingCollector, Rule, describe_latency};
+use super::{Chart, DiagnosisInput, FindingCollector, Rule, RuleId, describe_latency};
 use crate::model::metrics::{GrpcMethod, MethodStats};
 use crate::model::units::{age, latency, thousands};
 use crate::model::{MemberView, Severity};
@@ -12,7 +12,7 @@ use crate::poll::scrapes::{MIXIN_WINDOW, ScrapeWindow};
 
 pub(super) const RULES: &[Rule] = &[
     Rule {
-        name: "requests_failed",
+        id: RuleId::RequestsFailed,
         when: "more than 1% of the calls of a method fail over 5 min: warning; more than 5%: critical; fewer than 10 \
             failures, none in the last 30 s or since a NOSPACE alarm, or a stream (Watch, LeaseKeepAlive): note; from 5 \
             failures on; not for KV/Txn and Lease/LeaseGrant under NOSPACE",
@@ -23,16 +23,18 @@ pub(super) const RULES: &[Rule] = &[
             lock of etcdtop also calls KV/Txn and Lease/LeaseGrant, which fail under NOSPACE. \
             Unavailable means a lost leader or a member that stops.",
         flap_policy: DelayShowAndHide,
+        chart: Chart::RaftScreen,
         find: failed,
     },
     Rule {
-        name: "requests_slow",
+        id: RuleId::RequestsSlow,
         when: "p99 of a unary method is above 150 ms over 5 min (at least 20 calls; Defragment is ignored): critical",
         source: "etcd's alert etcdGRPCRequestsSlow",
         from: "grpc_server_handling_seconds (etcd --metrics=extensive only)",
         meaning: "How long clients wait for a response, without the network. Writes wait for disks and round trips, \
             linearizable reads for the leader, large ranges for CPU and memory.",
         flap_policy: DelayShowAndHide,
+        chart: Chart::RaftScreen,
         find: slow,
     },
 ];

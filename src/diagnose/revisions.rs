@@ -3,12 +3,13 @@
 use std::time::Duration;
 
 use super::FlapPolicy::Immediate;
-use super::{DiagnosisInput, FindingCollector, Rule};
+use super::{Chart, DiagnosisInput, FindingCollector, Rule, RuleId, SizeThreshold};
+use crate::model::next_step::{Action, NextStep};
 use crate::model::units::{age, thousands, time_between};
 use crate::model::{Revision, Severity};
 
 pub(super) const RULES: &[Rule] = &[Rule {
-    name: "revisions_pile_up",
+    id: RuleId::RevisionsPileUp,
     when: "more than 100,000 revisions are kept, and nothing was compacted for 75 min (after a restart of all members: \
         25 h): warning; if the time of the last compaction is unknown: note",
     source: "runbooks; the Kubernetes API server compacts every 5 min, etcd every hour with a retention of 1 h and \
@@ -20,6 +21,7 @@ pub(super) const RULES: &[Rule] = &[Rule {
         under a NOSPACE alarm). Otherwise etcd compacts with --auto-compaction-retention. After a start, the first \
         compaction comes after the retention time.",
     flap_policy: Immediate,
+    chart: Chart::Sizes(SizeThreshold::None),
     find: pile_up,
 }];
 
@@ -51,10 +53,10 @@ fn pile_up(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
         (Severity::Note, ", and the time of the last compaction is unknown".to_owned())
     };
     let line = format!("{} revisions are kept{words}", thousands(kept));
-    let next =
-        "find out why the API server stopped compacting, or set --auto-compaction-retention; then compact";
+    let next = NextStep::with_action("compact", Action::Compact)
+        .after("find out why the API server stopped compacting, or set --auto-compaction-retention");
     let f = found.add(severity, None, line, next);
-    f.action = Some("compact");
+
     f.evidence.push(format!("compacted up to {}", compact_revision.0));
     if let Some((age_of, exact)) = input.history.age_of(Revision(compact_revision.0.saturating_add(1))) {
         let at_least = if exact { "" } else { "at least " };

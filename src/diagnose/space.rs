@@ -3,10 +3,12 @@
 use itertools::Itertools;
 
 use super::FlapPolicy::Immediate;
+use super::SizeThreshold::{PercentOfDbSize, PercentOfQuota};
 use super::forecast::{ForecastResult, forecast};
 use super::thresholds::{IN_USE_NOTE, IN_USE_WARNING, QUOTA_CRITICAL, QUOTA_WARNING, to_share};
-use super::{DiagnosisInput, FindingCollector, Rule, kept_revisions, others};
+use super::{Chart, DiagnosisInput, FindingCollector, Rule, RuleId, SizeThreshold, kept_revisions, others};
 use crate::model::member::join_labels;
+use crate::model::next_step::{Action, NextStep};
 use crate::model::units::{age, percent};
 use crate::model::{Alarm, AlarmKind, Bytes, MemberView, Quota, Severity};
 
@@ -14,17 +16,18 @@ const MIB: u64 = 1 << 20;
 
 pub(super) const RULES: &[Rule] = &[
     Rule {
-        name: "alarm_corrupt",
+        id: RuleId::AlarmCorrupt,
         when: "a CORRUPT alarm is raised: critical, at once",
         source: "",
         from: "Status.errors",
         meaning: "Members have different data at the same revision. etcd refuses writes until the alarm is disarmed, \
             which does not repair the data. Find the member with different data (hash check) and replace it.",
         flap_policy: Immediate,
+        chart: Chart::MemberScreen,
         find: corrupt,
     },
     Rule {
-        name: "alarm_nospace",
+        id: RuleId::AlarmNospace,
         when: "a NOSPACE alarm is raised: critical, at once",
         source: "",
         from: "Status.errors",
@@ -32,10 +35,11 @@ pub(super) const RULES: &[Rule] = &[
             If the db is still above the quota, the alarm returns. On Kubernetes the API server can neither delete \
             pods nor compact meanwhile, because both write a key first. So compact by hand.",
         flap_policy: Immediate,
+        chart: Chart::Sizes(PercentOfQuota(100)),
         find: no_space,
     },
     Rule {
-        name: "quota_nearly_full",
+        id: RuleId::QuotaNearlyFull,
         when: "db size above 80% of the quota: warning; above 95%: critical; not under a NOSPACE alarm",
         source: "95%: etcd's alert etcdDatabaseQuotaLowSpace; 80%: etcd-defrag",
         from: "Status.dbSize; Status.dbSizeQuota (3.6), etcd_server_quota_backend_bytes before",
@@ -43,30 +47,33 @@ pub(super) const RULES: &[Rule] = &[
             pages inside the file. A defragmentation then makes the file smaller. Neither removes live keys: then \
             delete keys, or raise the quota (etcd suggests at most 8 GiB).",
         flap_policy: Immediate,
+        chart: Chart::Sizes(PercentOfQuota(QUOTA_WARNING)),
         find: quota,
     },
     Rule {
-        name: "quotas_differ",
+        id: RuleId::QuotasDiffer,
         when: "members have different quotas: warning",
         source: "",
         from: "Status.dbSizeQuota (3.6), etcd_server_quota_backend_bytes before",
         meaning: "Each member compares its db size with its own --quota-backend-bytes, and the alarm of one member \
             stops all writes. So the smallest quota counts for the cluster. etcd reads the flag at its start.",
         flap_policy: Immediate,
+        chart: Chart::StorageScreen,
         find: quotas_differ,
     },
     Rule {
-        name: "quota_large",
+        id: RuleId::QuotaLarge,
         when: "a quota above 8 GiB, or none (a negative --quota-backend-bytes): note",
         source: "8 GiB: the maximum that etcd suggests, in its log at the start",
         from: "Status.dbSizeQuota (3.6), etcd_server_quota_backend_bytes before",
         meaning: "With a larger db, everything takes longer: start, new members, snapshots, restore and \
             defragmentation. Without a quota the db grows until the disk is full, and then the member stops.",
         flap_policy: Immediate,
+        chart: Chart::StorageScreen,
         find: quota_large,
     },
     Rule {
-        name: "quota_soon",
+        id: RuleId::QuotaSoon,
         when: "at the growth of the last 10 min to 4 h, the db reaches its quota within 4 h: warning",
         source: "etcd's alert etcdExcessiveDatabaseGrowth",
         from: "Status.dbSize over time",
@@ -74,10 +81,11 @@ pub(super) const RULES: &[Rule] = &[
             back, which does not count as growth. The confidence is low if the growth comes in bursts or was \
             observed for minutes only.",
         flap_policy: super::FlapPolicy::DelayShowAndHide,
+        chart: Chart::Sizes(PercentOfQuota(100)),
         find: quota_soon,
     },
     Rule {
-        name: "fragmented",
+        id: RuleId::Fragmented,
         when: "less than half of the file is in use, and the size in use is above 100 MiB: warning; more than 200 MiB and a \
             quarter of the file are free, or only a learner is fragmented: note",
         source: "etcd's alert etcdDatabaseHighFragmentationRatio (OpenShift: 45% free and 100 MB)",
@@ -86,24 +94,27 @@ pub(super) const RULES: &[Rule] = &[
             free pages first, so a half empty file does not grow. It costs disk space, memory and time for copies. \
             etcd does not defragment learners.",
         flap_policy: Immediate,
+        chart: Chart::Sizes(PercentOfDbSize(IN_USE_WARNING)),
         find: fragmentation,
     },
     Rule {
-        name: "sizes_differ",
+        id: RuleId::SizesDiffer,
         when: "the db of one member is more than twice as large as another and above 100 MiB: note",
         source: "runbooks",
         from: "Status.dbSize",
         meaning: "All members have the same data. A db that is twice as large was not defragmented.",
         flap_policy: Immediate,
+        chart: Chart::Sizes(SizeThreshold::None),
         find: sizes_differ,
     },
     Rule {
-        name: "sizes_contradict",
+        id: RuleId::SizesContradict,
         when: "more is in use than allocated: warning",
         source: "",
         from: "Status.dbSizeInUse, Status.dbSize",
         meaning: "dbSizeInUse is the file size without free pages, so it cannot be larger than dbSize.",
         flap_policy: Immediate,
+        chart: Chart::Sizes(SizeThreshold::None),
         find: contradiction,
     },
 ];
@@ -116,9 +127,9 @@ fn corrupt(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     let raisers = input.view.alarm_members(AlarmKind::Corrupt);
     if !raisers.is_empty() {
         let line = format!("{} raised by {raisers}: writes fail", AlarmKind::Corrupt);
-        let f =
-            found.add(Severity::Critical, None, line, "find the member with different data, and replace it");
-        f.action = Some("hash_check");
+        let next =
+            NextStep::with_action("find the member with different data, and replace it", Action::HashCheck);
+        let f = found.add(Severity::Critical, None, line, next);
         if input.view.alarm_member_ids(AlarmKind::Corrupt).any(|id| id == Alarm::WHOLE_CLUSTER) {
             let reason =
                 "etcd names no member: the data differs, and no majority shows which member is wrong";
@@ -136,20 +147,22 @@ fn no_space(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     let fill = quota_use(input).into_iter().next().filter(|fill| fill.share >= 0.9);
     let is_down = |m: &&MemberView| m.state.has_problem() && !m.state.is_responding();
     let down = join_labels(input.view.alarm_raisers(AlarmKind::NoSpace).filter(is_down));
-    let (next, action) = match fill.map(|fill| advise_on_space(input, &fill)) {
+    let next = match fill.map(|fill| advise_on_space(input, &fill)) {
         // Its db may still be above the quota. Then it raises the alarm again.
         None if !down.is_empty() => {
-            (format!("start and defragment {down} first, then disarm the alarm"), None)
+            format!("start and defragment {down} first, then disarm the alarm").into()
         }
         None if input.view.is_below_quota_again() => {
-            ("the db is below the quota again: disarm the alarm".to_owned(), Some("alarms"))
+            NextStep::with_action("disarm the alarm: the db is below the quota again", Action::Disarm)
         }
-        Some((first, None)) => (format!("{first}; then disarm the alarm"), None),
-        _ => ("compact, defragment each member, then disarm the alarm".to_owned(), Some("recover")),
+        Some(first) if first.action().is_none() => {
+            NextStep::from("disarm the alarm").after(&first.to_string())
+        }
+        _ => NextStep::with_action("compact, defragment each member, then disarm the alarm", Action::Recover),
     };
     let line = format!("{} raised by {raisers}: puts fail on every member", AlarmKind::NoSpace);
-    let f = found.add(Severity::Critical, None, line, &next);
-    f.action = action;
+    let f = found.add(Severity::Critical, None, line, next);
+
     for (m, size) in sizes(input) {
         f.evidence.extend(m.quota().bytes().map(|quota| format!("{}: db {size} / quota {quota}", m.label())));
     }
@@ -163,7 +176,7 @@ struct QuotaUse<'a> {
     quota: Bytes,
 }
 
-/// Responding members, the fullest first.
+/// Returns the responding members, the fullest first.
 fn quota_use<'a>(input: &DiagnosisInput<'a>) -> Vec<QuotaUse<'a>> {
     let to_use = |(member, size): (&'a MemberView, Bytes)| {
         let quota = member.quota().bytes()?;
@@ -172,24 +185,25 @@ fn quota_use<'a>(input: &DiagnosisInput<'a>) -> Vec<QuotaUse<'a>> {
     sizes(input).filter_map(to_use).sorted_by(|a, b| b.share.total_cmp(&a.share)).collect()
 }
 
-/// What frees space, and the matching action. It depends on the cause: a smaller quota than the other members have,
+/// Returns the step that frees space. It depends on the cause: a smaller quota than the other members have,
 /// free pages, old revisions, or live keys.
-fn advise_on_space(input: &DiagnosisInput<'_>, full: &QuotaUse<'_>) -> (String, Option<&'static str>) {
+fn advise_on_space(input: &DiagnosisInput<'_>, full: &QuotaUse<'_>) -> NextStep {
     if let Some(next) = input.view.advise_larger_quota(full.size) {
-        return (next, None);
+        return next.into();
     }
     let in_use = full.member.status.as_ref().and_then(|s| s.db_size_in_use).unwrap_or(full.size);
     if in_use.share_of(full.quota) < 0.8 {
         let free = full.size.saturating_sub(in_use);
-        return (format!("defragment one member at a time: that frees {free}"), Some("rolling_defrag"));
+        return defragment(&format!("defragment one member at a time: that frees {free}"));
     }
     // The newest revision of each live key also counts as kept. Only the rest can be compacted.
     let keys = input.view.members.iter().filter_map(|m| input.fresh(m)?.keys).max();
     if kept_revisions(input).zip(keys).is_some_and(|((kept, _), keys)| kept < keys / 4) {
         let next = "live keys fill it: raise the quota, or delete keys before you compact and defragment";
-        return (next.into(), None);
+        return next.into();
     }
-    ("compact, then defragment; if that frees little, delete keys or raise the quota".into(), Some("compact"))
+    let text = "compact, then defragment; if that frees little, delete keys or raise the quota";
+    NextStep::with_action(text, Action::Compact)
 }
 
 /// One finding for all members, because they hold the same data.
@@ -206,19 +220,21 @@ fn quota(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     let line = format!("{}: db {size} is {share} of its quota {quota}{others}", worst.member.label());
     let severity =
         if worst.share > to_share(QUOTA_CRITICAL) { Severity::Critical } else { Severity::Warning };
-    let (next, action) = match input.view.outage() {
-        Some(_) => ("wait for a leader, then reclaim space".into(), None),
+    let next = match input.view.outage() {
+        Some(_) => "wait for a leader, then reclaim space".into(),
         None => advise_on_space(input, worst),
     };
-    let f = found.add(severity, None, line, &next);
-    f.action = action;
+    let f = found.add(severity, None, line, next);
+    if severity == Severity::Critical {
+        f.chart = Chart::Sizes(PercentOfQuota(QUOTA_CRITICAL));
+    }
     for u in &over {
         f.evidence.push(format!("{}: db {} / quota {} = {:.3}", u.member.label(), u.size, u.quota, u.share));
     }
     f.evidence.push("warning above 0.80, critical above 0.95".into());
 }
 
-/// `None` inside the pair: no limit.
+/// A quota of `None` means that the member has no limit.
 fn quotas<'a>(input: &DiagnosisInput<'a>) -> Vec<(&'a MemberView, Option<Bytes>)> {
     input.view.responding().filter(|m| m.quota() != Quota::Unknown).map(|m| (m, m.quota().bytes())).collect()
 }
@@ -273,9 +289,10 @@ fn quota_soon(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     let others = others(&soon, |(m, _)| m.label());
     let when = format!("in about {} at {} ({} confidence)", age(f.full_in), f.describe_rate(), f.confidence);
     let line = format!("{}: db reaches its quota {when}{others}", m.label());
-    let next = "find the client that writes so much; compact if no other client does";
+    let next =
+        NextStep::with_action("see who writes so much; compact if no other client does", Action::ShowWriters);
     let finding = found.add(Severity::Warning, None, line, next);
-    finding.action = Some("compact");
+
     finding.evidence.extend(soon.iter().map(|(m, f)| format!("{}: {}", m.label(), f.describe())));
     finding.evidence.push("warning if the db reaches the quota within 4 h".into());
 }
@@ -290,6 +307,10 @@ fn max_reclaimable(input: &DiagnosisInput<'_>, m: &MemberView, size: Bytes) -> O
     let sizes = samples.map_while(|s| Some((s.db_size.filter(|old| *old <= size)?, s.in_use)));
     let peak = input.reclaimable_peaks.and_then(|peaks| peaks.max(m.id?));
     sizes.filter_map(|(size, in_use)| Some(size.saturating_sub(in_use?))).chain([now]).chain(peak).max()
+}
+
+fn defragment(text: &str) -> NextStep {
+    NextStep::with_action(text, Action::Defragment)
 }
 
 const DEFRAGMENT_LATER: &str = "defragment when all members are healthy again";
@@ -325,17 +346,19 @@ fn fragmentation(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     }
     let all_healthy = view.healthy_voter_count() == view.voter_count();
     let next = match over.len() {
-        _ if m.learner => "promote it first: etcd does not defragment learners",
+        _ if m.learner => "promote it first: etcd does not defragment learners".into(),
         _ if !all_healthy && !view.out_of_reach_names().is_empty() => {
-            "use --endpoints with a tunnel or another URL for each member, then defragment"
+            "use --endpoints with a tunnel or another URL for each member, then defragment".into()
         }
-        _ if !all_healthy => DEFRAGMENT_LATER,
-        1 => "defragment it",
-        _ => "defragment one member at a time",
+        _ if !all_healthy => DEFRAGMENT_LATER.into(),
+        1 => defragment("defragment it"),
+        _ => defragment("defragment one member at a time"),
     };
     let severity = if is_warning { Severity::Warning } else { Severity::Note };
     let f = found.add(severity, None, line, next);
-    f.action = (all_healthy && !m.learner).then_some("rolling_defrag");
+    if !is_warning {
+        f.chart = Chart::Sizes(PercentOfDbSize(IN_USE_NOTE));
+    }
     for (share, m, free) in &over {
         f.evidence.push(format!("{}: in_use / db_size = {share:.3}, {free} free", m.label()));
     }
@@ -352,8 +375,9 @@ fn sizes_differ(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     {
         let line = format!("the db of {} has {b}, the db of {} only {a}", large.label(), small.label());
         let can_defragment = input.view.healthy_voter_count() == input.view.voter_count();
-        let next = if can_defragment { "defragment the larger ones" } else { DEFRAGMENT_LATER };
-        found.add(Severity::Note, large.id, line, next).action = can_defragment.then_some("rolling_defrag");
+        let next =
+            if can_defragment { defragment("defragment the larger ones") } else { DEFRAGMENT_LATER.into() };
+        found.add(Severity::Note, large.id, line, next);
     }
 }
 

@@ -1,11 +1,18 @@
 //! Each rule on data that it must find, and all rules on a healthy cluster.
 
+mod advice;
+mod history;
+mod mixin;
+pub(super) mod rule_table;
+mod steady;
+
 use std::time::Duration;
 
-use super::{DiagnosisInput, findings};
+use super::{DiagnosisInput, findings, verdict};
 use crate::model::host::MemberHost;
 use crate::model::member::{ClockOffset, PeerCertificate};
-use crate::model::verdict::assess_cluster;
+use crate::model::next_step::Action;
+
 use crate::model::{
     Alarm, AlarmKind, Bytes, ClusterId, ClusterView, Conflict, Endpoint, MemberState, MemberView, RaftIndex,
     Revision, Role, Severity, Term, VerdictKind,
@@ -13,7 +20,7 @@ use crate::model::{
 use crate::poll::history::ClusterHistory;
 use crate::testing::{free_disk, healthy, test_time, with_host, with_state};
 
-fn diagnosed(view: &ClusterView) -> Vec<crate::model::Finding> {
+fn diagnosed(view: &ClusterView) -> Vec<crate::diagnose::Finding> {
     findings(&DiagnosisInput::new(view, &ClusterHistory::default()))
 }
 
@@ -86,8 +93,11 @@ fn lost_quorum_is_first_and_responding_member_has_no_finding() {
 fn refused_credentials_are_not_a_network_finding() {
     let refused = with_state(leaderless(0), 1, MemberState::Auth, "user or password is wrong");
     let found = diagnosed(&refused);
-    assert_eq!(found[0].key.rule, "unreachable");
-    assert!(found[0].next.contains("--user") && !found[0].next.contains("network"), "{found:#?}");
+    assert_eq!(found[0].key.rule.as_str(), "unreachable");
+    assert!(
+        found[0].next.to_string().contains("--user") && !found[0].next.to_string().contains("network"),
+        "{found:#?}"
+    );
 }
 
 #[test]
@@ -98,7 +108,10 @@ fn running_member_that_this_host_cannot_reach_is_a_note() {
     assert_eq!(found.len(), 1, "{found:#?}");
     assert_eq!(found[0].severity, Severity::Note);
     assert_eq!(found[0].line, "m2: running, but not reachable from this host");
-    assert!(found[0].next.contains("--endpoints") && !found[0].next.contains("start"), "{found:#?}");
+    assert!(
+        found[0].next.to_string().contains("--endpoints") && !found[0].next.to_string().contains("start"),
+        "{found:#?}"
+    );
 }
 
 #[test]
@@ -280,8 +293,8 @@ fn each_rule_finds_its_problem() {
     ];
     for (rule, severity, view) in cases {
         let found = diagnosed(&view);
-        let hit = found.iter().find(|f| f.key.rule == rule);
-        assert!(super::rule(rule).is_some(), "{rule} is in no table");
+        let hit = found.iter().find(|f| f.key.rule.as_str() == rule);
+
         assert_eq!(hit.map(|f| f.severity), Some(severity), "{rule}: {found:#?}");
         assert!(found.is_sorted_by_key(|f| std::cmp::Reverse(f.severity)), "worst first: {found:#?}");
     }
@@ -328,7 +341,10 @@ fn first_next_step_depends_on_the_member_states() {
             of([Ok, Ok, Hung]),
             "on 10.0.0.3: systemctl status etcd (or crictl ps), dmesg; if it stays hung, restart this member",
         ),
-        (of([Hung, Hung, Hung]), super::outage::HUNG_WITHOUT_QUORUM),
+        (
+            of([Hung, Hung, Hung]),
+            "start the stopped members: without a quorum, a started member hangs; then check systemctl status etcd, dmesg",
+        ),
         (of([Refused, Hung, Hung]), "start the refused members: the others may wait for a quorum"),
         (
             of([NoLeader, Refused, Refused]),
@@ -340,8 +356,8 @@ fn first_next_step_depends_on_the_member_states() {
         ),
     ] {
         let found = diagnosed(&view);
-        assert_eq!(found[0].next, next, "{found:#?}");
-        assert!(!found.iter().any(|f| f.next.starts_with("promote")), "{found:#?}");
+        assert_eq!(found[0].next.to_string(), next, "{found:#?}");
+        assert!(!found.iter().any(|f| f.next.to_string().starts_with("promote")), "{found:#?}");
     }
 }
 
@@ -353,7 +369,7 @@ fn tls_error_is_one_finding_with_its_remedy() {
     let found = diagnosed(&view);
     let critical: Vec<_> = found.iter().filter(|f| f.severity == Severity::Critical).collect();
     assert_eq!(critical.len(), 1, "{critical:#?}");
-    assert_eq!(critical[0].next, "use --cacert with the right CA");
+    assert_eq!(critical[0].next.to_string(), "use --cacert with the right CA");
     assert!(critical[0].line.ends_with("signed by an unknown authority"), "{critical:#?}");
 }
 
@@ -361,7 +377,7 @@ fn tls_error_is_one_finding_with_its_remedy() {
 fn only_defragmentation_by_another_client_is_a_warning() {
     let view = with_state(clean(), 1, MemberState::Defragmenting, "being defragmented for 3 s");
     let found = diagnosed(&view);
-    assert_eq!(assess_cluster(&view, &found).reason, "m2 does not respond: another client defragments it");
+    assert_eq!(verdict(&view, &found).reason, "m2 does not respond: another client defragments it");
     let history = ClusterHistory::default();
     let ours =
         DiagnosisInput { defragmented_by_us: view.members[1].id, ..DiagnosisInput::new(&view, &history) };
@@ -374,7 +390,7 @@ fn response_slower_than_the_election_timeout_is_a_finding() {
     let took = |millis| {
         let mut view = with_state(clean(), 1, MemberState::Slow, "Status took long");
         view.members[1].latency = Some(Duration::from_millis(millis));
-        assess_cluster(&view, &diagnosed(&view)).kind
+        verdict(&view, &diagnosed(&view)).kind
     };
     assert_eq!((took(700), took(1_500)), (VerdictKind::Healthy, VerdictKind::Warning));
 }
@@ -384,9 +400,9 @@ fn running_removed_member_is_reported() {
     let mut view = with_state(clean(), 2, MemberState::Removed, "not in the member list");
     view.members[2].listed = false;
     let found = diagnosed(&view);
-    let removed = found.iter().find(|f| f.key.rule == "stray_endpoint").unwrap();
-    assert_eq!(removed.next, "stop it, and remove it from --endpoints");
-    assert_eq!(assess_cluster(&view, &found).kind, VerdictKind::Warning);
+    let removed = found.iter().find(|f| f.key.rule.as_str() == "stray_endpoint").unwrap();
+    assert_eq!(removed.next.to_string(), "stop it, and remove it from --endpoints");
+    assert_eq!(verdict(&view, &found).kind, VerdictKind::Warning);
 }
 
 /// The dashboard must have a key for every action of a finding.
@@ -399,9 +415,9 @@ fn each_action_of_a_finding_has_a_key() {
         changed(|v| size(v, 0, 900 << 20, 600 << 20)),
     ];
     let found: Vec<_> = views.iter().flat_map(diagnosed).collect();
-    let offered: Vec<_> = found.iter().filter_map(|f| f.action).collect();
-    for action in ["snapshot", "compact", "rolling_defrag", "alarms"] {
-        assert!(offered.contains(&action), "{action}: {offered:?}");
+    let offered: Vec<_> = found.iter().filter_map(|f| f.next.action()).collect();
+    for action in [&Action::SaveSnapshot, &Action::Compact, &Action::Defragment, &Action::Disarm] {
+        assert!(offered.contains(&action), "{action:?}: {offered:?}");
     }
 }
 
@@ -409,7 +425,7 @@ fn each_action_of_a_finding_has_a_key() {
 fn host_rules_find_full_disk_memory_limit_and_missing_compaction() {
     let found = |change: &dyn Fn(&mut MemberHost)| {
         let view = with_host(changed(|view| size(view, 0, 300 << 20, 300 << 20)), 0, change);
-        diagnosed(&view).iter().map(|f| (f.key.rule, f.severity)).collect::<Vec<_>>()
+        diagnosed(&view).iter().map(|f| (f.key.rule.as_str(), f.severity)).collect::<Vec<_>>()
     };
     assert_eq!(found(&free_disk(364)), []);
     assert_eq!(found(&free_disk(363)), [("disk_nearly_full", Severity::Warning)]);

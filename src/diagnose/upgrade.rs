@@ -8,11 +8,12 @@ use itertools::Itertools;
 use serde::Serialize;
 
 pub use self::from_3_5::{MemberLists, MemberStores, V2Store, members_to_read};
-use super::{DiagnosisInput, LatestSnapshot, findings};
+use super::{DiagnosisInput, Finding, LatestSnapshot, RuleId, findings};
 use crate::model::known_defects::{Release, UPGRADE_TO_3_6, defects_of};
 use crate::model::member::join_labels;
+use crate::model::next_step::{Action, NextStep, Reader};
 use crate::model::upgrade::{MinorVersion, release_of};
-use crate::model::{ClusterView, Finding, Severity};
+use crate::model::{ClusterView, Severity};
 
 const V3_6: MinorVersion = MinorVersion(3, 6);
 const V3_7: MinorVersion = MinorVersion(3, 7);
@@ -47,8 +48,8 @@ impl UpgradeCheck {
         self.findings.push(UpgradeFinding { name, severity, line, next: next.into() });
     }
 
-    fn add_finding(&mut self, finding: Finding) {
-        self.add(finding.key.rule, finding.severity, finding.line, finding.next);
+    fn add_finding(&mut self, view: &ClusterView, f: Finding) {
+        self.add(f.key.rule.as_str(), f.severity, f.line, f.next.print(Reader::Shell, &view.connection));
     }
 
     pub fn severity(&self) -> Option<Severity> {
@@ -75,11 +76,16 @@ pub fn check_upgrade(
     }
     for f in findings(input) {
         match f.key.rule {
-            "no_backup" => backup.add(f.key.rule, Severity::Warning, f.line, "etcdtop snapshot save"),
+            RuleId::NoBackup => {
+                let next = NextStep::with_action("save a snapshot", Action::SaveSnapshot);
+                backup.add_finding(input.view, Finding { severity: Severity::Warning, next, ..f });
+            }
             _ if f.severity == Severity::Note => {}
-            "downgrade" => versions.add_finding(Finding { severity: Severity::Critical, ..f }),
-            "versions_differ" | "version_known_bad" => versions.add_finding(f),
-            _ => health.add_finding(f),
+            RuleId::Downgrade => {
+                versions.add_finding(input.view, Finding { severity: Severity::Critical, ..f })
+            }
+            RuleId::VersionsDiffer | RuleId::VersionKnownBad => versions.add_finding(input.view, f),
+            _ => health.add_finding(input.view, f),
         }
     }
     let mut checks = vec![health, versions, backup];
@@ -94,7 +100,9 @@ pub fn check_upgrade(
     } else {
         return checks;
     };
-    for f in checks.iter_mut().flat_map(|c| &mut c.findings).filter(|f| f.name == "versions_differ") {
+    for f in
+        checks.iter_mut().flat_map(|c| &mut c.findings).filter(|f| f.name == RuleId::VersionsDiffer.as_str())
+    {
         f.next = next.into();
     }
     checks
@@ -132,7 +140,8 @@ fn check_versions(view: &ClusterView, target: Option<MinorVersion>) -> UpgradeCh
             check.add("version_too_new", Severity::Critical, line, next);
         } else if minor.next() < target {
             let line = format!("{subject} cannot skip a minor version");
-            let next = format!("upgrade to {0} first: etcdtop upgrade-check --to {0}", minor.next());
+            let command = view.connection.etcdtop(&format!("upgrade-check --to {}", minor.next()));
+            let next = format!("upgrade to {} first: {command}", minor.next());
             check.add("version_skipped", Severity::Critical, line, next);
         } else if let Some(required) = required.filter(|required| release < *required) {
             // From 3.5.26 on, only the tools for v2 data are missing.

@@ -3,16 +3,17 @@
 use itertools::Itertools;
 
 use super::FlapPolicy::Immediate;
-use super::{DiagnosisInput, FindingCollector, Rule};
+use super::{Chart, DiagnosisInput, FindingCollector, Rule, RuleId};
 use crate::model::known_defects::{
     DefectCondition, Release, UPGRADE_TO_3_6, UPGRADE_TO_3_7, defects_of, is_supported,
 };
+use crate::model::next_step::{Action, Means, NextStep};
 use crate::model::upgrade::{MinorVersion, describe_order, members_below, release_of};
 use crate::model::{ClusterView, MemberView, Severity};
 
 pub(super) const RULES: &[Rule] = &[
     Rule {
-        name: "versions_differ",
+        id: RuleId::VersionsDiffer,
         when: "members run different versions: warning",
         source: "etcd's upgrade guides",
         from: "Status.version",
@@ -20,10 +21,11 @@ pub(super) const RULES: &[Rule] = &[
             features of the oldest version. Upgrade one member at a time, the leader last, and only while all voters are \
             healthy.",
         flap_policy: Immediate,
+        chart: Chart::MemberScreen,
         find: versions_differ,
     },
     Rule {
-        name: "version_known_bad",
+        id: RuleId::VersionKnownBad,
         when: "a later patch release of the same minor version fixes a known defect that can do harm here: note; \
             members can have different data (3.5.0 to 3.5.5): warning",
         source: "etcd's changelogs and security advisories, see the table at the end",
@@ -32,20 +34,22 @@ pub(super) const RULES: &[Rule] = &[
             whether it applies to your cluster. A patch release does not change the data format: update one member \
             at a time.",
         flap_policy: Immediate,
+        chart: Chart::MemberScreen,
         find: version_known_bad,
     },
     Rule {
-        name: "version_unsupported",
+        id: RuleId::VersionUnsupported,
         when: "a member runs a release without support: note",
         source: "etcd's support policy: the newest two minor versions, and 3.5 until 2027-07-08",
         from: "Status.version",
         meaning: "The etcd project no longer fixes these releases, not even security defects. Vendors may fix them \
             in their own builds.",
         flap_policy: Immediate,
+        chart: Chart::MemberScreen,
         find: version_unsupported,
     },
     Rule {
-        name: "upgrade_at_risk",
+        id: RuleId::UpgradeAtRisk,
         when: "a member runs a release of 3.5 before 3.5.26: note",
         source: "etcd#20967, etcd#19557, etcd#20793",
         from: "Status.version",
@@ -53,10 +57,11 @@ pub(super) const RULES: &[Rule] = &[
             removed members return, voters become learners, or 3.6 does not start. The command upgrade-check compares \
             them on each member.",
         flap_policy: Immediate,
+        chart: Chart::MemberScreen,
         find: upgrade_at_risk,
     },
     Rule {
-        name: "downgrade",
+        id: RuleId::Downgrade,
         when: "a downgrade is enabled: warning",
         source: "",
         from: "Status.downgradeInfo (3.6 and later)",
@@ -64,6 +69,7 @@ pub(super) const RULES: &[Rule] = &[
             release, so that you can replace one member at a time. The downgrade ends when all members run the older \
             release.",
         flap_policy: Immediate,
+        chart: Chart::MemberScreen,
         find: downgrade,
     },
 ];
@@ -76,7 +82,7 @@ fn versions_differ(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
             Some(_) => "finish or cancel the downgrade".into(),
             None => next_upgrade_step(input.view).unwrap_or_else(|| "finish the upgrade".into()),
         };
-        let f = found.add(Severity::Warning, None, line, &next);
+        let f = found.add(Severity::Warning, None, line, next);
         f.evidence.extend(version_of_each(input));
     }
 }
@@ -103,7 +109,8 @@ fn upgrade_at_risk(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     let releases = input.view.members.iter().filter_map(release_of);
     if let Some(release) = releases.filter(|r| defects_of(*r).any(|d| d.condition == UPGRADE_TO_3_6)).min() {
         let line = format!("an upgrade from {release} to 3.6 can bring back removed members");
-        let f = found.add(Severity::Note, None, line, "run etcdtop upgrade-check before you upgrade");
+        let next = NextStep::new("before you upgrade, run", Means::Etcdtop("upgrade-check".into()));
+        let f = found.add(Severity::Note, None, line, next);
         f.evidence.extend(version_of_each(input));
     }
 }
@@ -131,14 +138,12 @@ fn version_known_bad(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
                 "compare the data, then update to the newest {major}.{minor} patch release, not to a later minor \
                     version"
             );
-            let f = found.add(Severity::Warning, None, line, &next);
-            f.action = Some("hash_check");
-            f
+            found.add(Severity::Warning, None, line, NextStep::with_action(next, Action::HashCheck))
         } else {
             let defects = if count == 1 { "a known defect".into() } else { format!("{count} known defects") };
             let line = format!("etcd {version} has {defects}, fixed in {newest}");
             let next = format!("update to the newest {major}.{minor} patch release");
-            found.add(Severity::Note, None, line, &next)
+            found.add(Severity::Note, None, line, next)
         };
         f.key.subject = Some(version.to_string());
         f.evidence.extend(defects.iter().map(|d| d.describe(release)));
@@ -187,7 +192,10 @@ fn downgrade_target(input: &DiagnosisInput<'_>) -> Option<String> {
 fn downgrade(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     if let Some(target) = downgrade_target(input) {
         let line = format!("a downgrade to {target} is in progress");
-        let next = "finish it, one member at a time, or cancel it: etcdctl downgrade cancel";
+        let next = NextStep::new(
+            "finish it, one member at a time, or cancel it",
+            Means::Etcdctl("downgrade cancel".into()),
+        );
         found.add(Severity::Warning, None, line, next).evidence.extend(version_of_each(input));
     }
 }

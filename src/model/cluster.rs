@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::endpoint::Endpoint;
 use super::ids::{Bytes, ClusterId, MemberId, RaftIndex, Revision, Term};
 use super::member::{MemberState, MemberView, Quota, Role, join_labels};
+use super::next_step::ConnectionFlags;
 use super::status::{Alarm, AlarmKind};
 use super::text::UntrustedText;
 
@@ -58,6 +59,9 @@ pub struct ClusterView {
     pub conflicts: Vec<Conflict>,
     /// Why the member list is unknown: a responding member refused to return it.
     pub list_refused: Option<UntrustedText>,
+    /// The flags with which a printed command reaches this cluster. Recordings do not store them.
+    #[serde(skip)]
+    pub connection: ConnectionFlags,
 }
 
 /// Why the cluster can commit nothing, as far as this host can see it.

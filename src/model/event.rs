@@ -3,9 +3,9 @@
 use jiff::Timestamp;
 
 use super::cluster::ClusterView;
-use super::finding::Severity;
 use super::ids::MemberId;
 use super::member::{MemberState, MemberView};
+use super::severity::Severity;
 use super::verdict::{Verdict, VerdictKind};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -166,7 +166,7 @@ mod tests {
             let (before, mut after) = (healthy(1), healthy(1));
             (after.leader, after.members[0].state) = (None, state);
             let events =
-                diff_views(&before, &after, (&assess_cluster(&before, &[]), &assess_cluster(&after, &[])));
+                diff_views(&before, &after, (&assess_cluster(&before, None), &assess_cluster(&after, None)));
             assert_eq!(events.iter().any(|e| e.kind == EventKind::Leader), is_lost, "{events:#?}");
         }
     }

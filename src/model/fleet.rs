@@ -7,7 +7,7 @@ use itertools::Itertools;
 use jiff::Timestamp;
 
 use super::cluster::ClusterView;
-use super::finding::{Finding, Severity};
+
 use super::ids::{Bytes, Revision};
 use super::units::time_between;
 use super::verdict::{Verdict, VerdictKind, assess_cluster};
@@ -103,16 +103,16 @@ pub struct ClusterSummary {
 const MAX_RESPONSE_AGE: Duration = Duration::from_secs(3);
 
 impl ClusterSummary {
-    pub fn new(view: &ClusterView, findings: &[Finding]) -> Self {
+    pub fn new(view: &ClusterView, advice: Option<(String, String)>) -> Self {
         let share = |m: &super::MemberView| {
             m.db_size().zip(m.quota().bytes()).map_or(0.0, |(size, quota)| size.share_of(quota))
         };
         let known = view.members.iter().filter(|m| m.db_size().is_some());
         let fullest = known.max_by(|a, b| share(a).total_cmp(&share(b)).then(a.db_size().cmp(&b.db_size())));
-        let worst = findings.first().filter(|f| f.severity > Severity::Note && !f.next.is_empty());
+
         Self {
-            verdict: assess_cluster(view, findings),
-            advice: worst.map(|f| (f.line.clone(), f.next.clone())),
+            verdict: assess_cluster(view, advice.as_ref().map(|(line, _)| line.as_str())),
+            advice,
             healthy_count: view.healthy_count(),
             members: Some(view.member_count()).filter(|n| *n > 0),
             tolerated_failures: view.tolerated_failures(),
@@ -178,7 +178,7 @@ mod tests {
     use crate::testing::{healthy, with_state};
 
     fn row(context: &str, view: &ClusterView) -> ContextRow {
-        ContextRow { context: context.into(), summary: Ok(ClusterSummary::new(view, &[])) }
+        ContextRow { context: context.into(), summary: Ok(ClusterSummary::new(view, None)) }
     }
 
     #[test]

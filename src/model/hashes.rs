@@ -4,8 +4,8 @@ use itertools::Itertools;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::finding::Severity;
 use super::ids::{MemberId, Revision};
+use super::severity::Severity;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberHash {

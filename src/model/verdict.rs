@@ -5,7 +5,8 @@ use serde::Serialize;
 
 use super::cluster::{ClusterView, Conflict, Outage};
 use super::endpoint::Endpoint;
-use super::finding::{Finding, Severity};
+use super::severity::Severity;
+
 use super::member::{MemberState, MemberView, join_labels};
 use super::status::AlarmKind;
 
@@ -69,9 +70,8 @@ pub struct Verdict {
     pub reason: String,
 }
 
-/// `findings` are those of `diagnose` for the same view, worst first. They matter only if the view shows nothing
-/// worse.
-pub fn assess_cluster(view: &ClusterView, findings: &[Finding]) -> Verdict {
+/// `warning` is the line of the worst finding that is more than a note. It matters only if the view shows nothing worse.
+pub fn assess_cluster(view: &ClusterView, warning: Option<&str>) -> Verdict {
     let plain = |kind: VerdictKind, reason| Verdict { kind, headline: kind.as_str().to_owned(), reason };
 
     match view.outage() {
@@ -111,8 +111,8 @@ pub fn assess_cluster(view: &ClusterView, findings: &[Finding]) -> Verdict {
     if view.voter_count() == 0 || view.members.iter().any(|m| m.state == MemberState::Connecting) {
         return plain(VerdictKind::Connecting, waiting_for(view));
     }
-    if let Some(worst) = findings.first().filter(|f| f.severity >= Severity::Warning) {
-        return plain(VerdictKind::Warning, worst.line.clone());
+    if let Some(line) = warning {
+        return plain(VerdictKind::Warning, line.to_owned());
     }
     let hidden = view.out_of_reach_names();
     let reason = if hidden.is_empty() { hidden } else { format!("{hidden} not reachable from this host") };
@@ -216,6 +216,6 @@ mod tests {
     #[test]
     fn members_with_different_errors_are_called_failing() {
         let fail = |view, i| with_state(view, i, MemberState::Failing, &format!("error {i}"));
-        assert_eq!(assess_cluster(&(0..3).fold(healthy(3), fail), &[]).reason, "m1, m2, m3 failing");
+        assert_eq!(assess_cluster(&(0..3).fold(healthy(3), fail), None).reason, "m1, m2, m3 failing");
     }
 }

@@ -66,7 +66,7 @@ pub(super) fn build_cluster_view(
         compact_revision,
         alarms,
         conflicts,
-        list_refused: None,
+        ..ClusterView::default()
     }
 }
 

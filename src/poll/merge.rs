@@ -15,6 +15,7 @@ use super::endpoint_state::{EndpointState, ReportedMembers, client_endpoints};
 use super::report::{EndpointId, EndpointReport, ReportBody};
 use crate::etcd::{EtcdError, ListedMember};
 use crate::model::member::SLOW_AFTER;
+use crate::model::next_step::ConnectionFlags;
 use crate::model::{
     ClusterId, ClusterView, Conflict, Endpoint, MemberId, MemberState, MemberView, UntrustedText,
 };
@@ -38,6 +39,7 @@ pub struct Merger {
     new_members: BTreeSet<MemberId>,
     /// Never use `http://` URLs from the member list, so that no password is sent without TLS.
     pub(super) only_tls: bool,
+    pub(super) connection: ConnectionFlags,
 }
 
 impl Merger {
@@ -258,7 +260,7 @@ impl Merger {
         let list_refused = responding.find_map(|s| s.list_refused.as_ref()).filter(|_| list.is_none());
         let list_refused = list_refused.map(|error| UntrustedText::new(error.to_string()));
         let view = build_cluster_view(members, self.cluster_id(), self.conflicts(now), now);
-        ClusterView { list_refused, ..view }
+        ClusterView { list_refused, connection: self.connection.clone(), ..view }
     }
 
     /// The row of a listed member. `sources` lead to it.

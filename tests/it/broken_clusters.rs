@@ -23,7 +23,7 @@ async fn suspended_member_is_hung_until_it_is_resumed() {
     watch.wait_for_state("m2", MemberState::Hung).await;
     // If m2 was the leader, the others must elect a new one first.
     let view = watch.wait_for_verdict(VerdictKind::Degraded).await;
-    let verdict = assess_cluster(&view, &[]);
+    let verdict = assess_cluster(&view, None);
     assert_eq!(view.tolerated_failures(), Some(0), "{verdict:?}");
     assert!(verdict.reason.contains("m2 hung: accepts TCP, no response for"), "{}", verdict.reason);
     let m2 = view.members.iter().find(|m| m.label() == "m2").unwrap();
@@ -42,7 +42,7 @@ async fn quorum_is_lost_with_two_dead_members_and_returns() {
     cluster.kill(1);
     cluster.kill(2);
     let view = watch.wait_for_verdict(VerdictKind::QuorumLost).await;
-    let verdict = assess_cluster(&view, &[]);
+    let verdict = assess_cluster(&view, None);
     assert_eq!(verdict.headline, "QUORUM LOST 1/3");
     assert!(
         verdict.reason.contains("m2 refused") && verdict.reason.contains("m3 refused"),
@@ -69,7 +69,7 @@ async fn killed_leader_is_replaced_in_a_higher_term() {
             v.leader_view().is_some_and(|m| m.label() != leader) && v.term > term
         })
         .await;
-    assert_eq!(assess_cluster(&view, &[]).kind, VerdictKind::Degraded);
+    assert_eq!(assess_cluster(&view, None).kind, VerdictKind::Degraded);
 }
 
 /// Fills the database up to its quota. On 3.5, etcdtop reads the quota from `/metrics`, and on 3.7 from `Status`.
@@ -89,13 +89,13 @@ async fn check_nospace(version: &str) {
         .await;
     fill(&cluster, 64, 1, 1024);
     let view = watch.wait_for_verdict(VerdictKind::ReadOnly).await;
-    assert_eq!(assess_cluster(&view, &[]).headline, "READ-ONLY (NOSPACE)");
+    assert_eq!(assess_cluster(&view, None).headline, "READ-ONLY (NOSPACE)");
     let alarm = view.alarms.iter().find(|a| a.kind == AlarmKind::NoSpace).unwrap();
     let raiser = view.member(alarm.member).unwrap();
     assert!(
-        assess_cluster(&view, &[]).reason.contains(&raiser.label()),
+        assess_cluster(&view, None).reason.contains(&raiser.label()),
         "{}",
-        assess_cluster(&view, &[]).reason
+        assess_cluster(&view, None).reason
     );
     assert!(raiser.status.as_ref().unwrap().db_size.unwrap() >= Bytes(12 << 20));
     // `status` and etcdctl report the same.
@@ -211,9 +211,9 @@ async fn endpoints_of_two_clusters_are_an_error() {
     let view = watch.wait_until("the conflict", |v| !v.conflicts.is_empty()).await;
     assert_eq!(view.members.len(), 1);
     assert!(
-        assess_cluster(&view, &[]).reason.contains("another cluster"),
+        assess_cluster(&view, None).reason.contains("another cluster"),
         "{}",
-        assess_cluster(&view, &[]).reason
+        assess_cluster(&view, None).reason
     );
 }
 
@@ -253,7 +253,7 @@ async fn partitioned_cluster_is_not_shown_as_unreachable() {
     }
     let view = watch.wait_for_verdict(VerdictKind::NoLeader).await;
     assert_eq!((view.responding_voter_count(), view.tolerated_failures()), (3, Some(0)));
-    assert!(assess_cluster(&view, &[]).reason.starts_with("3 of 3 voters respond, none has a leader"));
+    assert!(assess_cluster(&view, None).reason.starts_with("3 of 3 voters respond, none has a leader"));
     for proxy in &proxies {
         proxy.set(ProxyFault::Pass);
     }
@@ -295,7 +295,7 @@ async fn responding_learner_does_not_hide_a_lost_quorum() {
     cluster.kill(index(&leader));
     cluster.kill(other);
     let view = watch.wait_for_verdict(VerdictKind::QuorumLost).await;
-    assert_eq!(assess_cluster(&view, &[]).headline, "QUORUM LOST 1/3");
+    assert_eq!(assess_cluster(&view, None).headline, "QUORUM LOST 1/3");
     assert_eq!((view.leader, view.tolerated_failures()), (None, Some(0)));
     // `health` reports the same, although the learner is healthy.
     let endpoints = format!("{},{}", cluster.endpoints_text(), learner.url);
@@ -306,7 +306,7 @@ async fn responding_learner_does_not_hide_a_lost_quorum() {
     cluster.kill(last);
     watch
         .wait_until("the verdict without a responding voter", |v| {
-            assess_cluster(v, &[]).headline == "QUORUM LOST 0/3"
+            assess_cluster(v, None).headline == "QUORUM LOST 0/3"
         })
         .await;
     let diagnosis = run_blocking(&["diagnose", "--for", "0s", "--endpoints", &endpoints]).await;

@@ -5,9 +5,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use etcd_client::{AlarmAction, AlarmOptions, AlarmType, Compare, Txn, TxnOp};
+use etcdtop::diagnose::Finding;
 use etcdtop::lab::{LabCluster, LabClusterOptions};
 use etcdtop::model::hashes::HashCheckResult;
-use etcdtop::model::{Bytes, Finding, Severity};
+use etcdtop::model::next_step::Action;
+use etcdtop::model::{Bytes, Severity};
 use etcdtop::poll::hash_check::run_hash_check;
 
 use crate::cli::{json, run, run_blocking};
@@ -59,9 +61,10 @@ async fn hung_and_dead_members_are_found_until_the_quorum_is_lost() {
         .await;
     cluster.kill(first);
     let lost = diagnosis_watch.wait_for_finding("quorum_lost", |_| true).await;
-    assert_eq!((lost.severity, lost.action), (Severity::Critical, Some("snapshot")));
+    assert_eq!((lost.severity, lost.next.action()), (Severity::Critical, Some(&Action::SaveSnapshot)));
     assert_eq!(
-        diagnosis_watch.findings[0].key.rule, "quorum_lost",
+        diagnosis_watch.findings[0].key.rule.as_str(),
+        "quorum_lost",
         "quorum_lost is not the first finding: {:#?}",
         diagnosis_watch.findings
     );
@@ -101,7 +104,7 @@ async fn full_quota_and_failed_requests_are_found() {
     let value = vec![b'x'; 100 << 10];
     while put_unless_full(&mut kv, "more", &value).await.is_some() {}
     let alarm = diagnosis_watch.wait_for_finding("alarm_nospace", |_| true).await;
-    assert_eq!((alarm.severity, alarm.action), (Severity::Critical, Some("recover")));
+    assert_eq!((alarm.severity, alarm.next.action()), (Severity::Critical, Some(&Action::Recover)));
     let failed =
         diagnosis_watch.wait_for_finding("requests_failed", |f| f.severity == Severity::Critical).await;
     assert!(failed.line.contains("KV/Put"), "{failed:?}");
@@ -217,7 +220,10 @@ async fn fragmented_and_skipped_members_are_found() {
     // etcd counts free pages as in use until the next writes.
     let _writer = BackgroundPuts::start(&client, 1);
     let fragmented = diagnosis_watch.wait_for_finding("fragmented", |f| f.line.contains("too")).await;
-    assert_eq!((fragmented.severity, fragmented.action), (Severity::Warning, Some("rolling_defrag")));
+    assert_eq!(
+        (fragmented.severity, fragmented.next.action()),
+        (Severity::Warning, Some(&Action::Defragment))
+    );
     let endpoint = cluster.endpoints()[0].raw().to_owned();
     let done = std::process::Command::new(&cluster.binaries().etcdctl)
         .args(["--endpoints", &endpoint, "--dial-timeout=60s", "--command-timeout=10m", "defrag"])
@@ -307,9 +313,9 @@ async fn slow_disk_is_found_before_its_member_fails() {
     // The real disk may be slow for the followers, too.
     let words = format!("{leader}, the leader");
     let is_about_leader =
-        |f: &Finding| f.severity >= Severity::Warning && f.line.contains(&words) && f.action.is_some();
+        |f: &Finding| f.severity >= Severity::Warning && f.line.contains(&words) && f.next.action().is_some();
     let slow = diagnosis_watch.wait_for_finding("fsync_slow", is_about_leader).await;
-    assert_eq!(slow.action, Some("move_leader"), "{slow:?}");
+    assert!(matches!(slow.next.action(), Some(Action::MoveLeader(_))), "{slow:?}");
     // It is a note until there are enough samples.
     let is_expected = |f: &Finding| f.severity == Severity::Critical && f.line.contains("KV/Put");
     diagnosis_watch.wait_for_finding("requests_slow", is_expected).await;
@@ -397,7 +403,11 @@ async fn many_revisions_are_found_until_a_compaction() {
     puts(&client, 101_000, 100, 10).await;
     let finding = diagnosis_watch.wait_for_finding("revisions_pile_up", |_| true).await;
     // The history is still too short for a warning.
-    assert_eq!((finding.severity, finding.action), (Severity::Note, Some("compact")), "{finding:?}");
+    assert_eq!(
+        (finding.severity, finding.next.action()),
+        (Severity::Note, Some(&Action::Compact)),
+        "{finding:?}"
+    );
     cluster.etcdctl(&["compact", "100000"]);
     diagnosis_watch.wait_resolved("revisions_pile_up").await;
 }
@@ -418,7 +428,7 @@ async fn failed_transaction_comparison_is_not_a_failed_request() {
         diagnosis_watch.next_view().await;
     }
     assert!(
-        !diagnosis_watch.findings.iter().any(|f| f.key.rule == "requests_failed"),
+        !diagnosis_watch.findings.iter().any(|f| f.key.rule.as_str() == "requests_failed"),
         "{:#?}",
         diagnosis_watch.findings
     );

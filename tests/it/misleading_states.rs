@@ -49,7 +49,7 @@ async fn member_with_a_small_quota_and_the_name_of_another_is_named_by_its_addre
     watch.wait_for_finding("quotas_differ", |f| f.line.contains(&format!("{address} has 16 MiB"))).await;
     fill(&cluster, 128, 1, 256);
     let advice = format!("set --quota-backend-bytes of {address} to 2.00 GiB");
-    watch.wait_for_finding("alarm_nospace", |f| f.next.starts_with(&advice)).await;
+    watch.wait_for_finding("alarm_nospace", |f| f.next.to_string().starts_with(&advice)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -87,7 +87,7 @@ async fn member_that_is_cut_off_keeps_neither_its_alarm_nor_its_membership() {
 
     etcdctl(&["member", "remove", &id(2)]);
     let mut watch = DiagnosisWatch::start(cluster.access(), &cluster.endpoints());
-    watch.wait_for_finding("stray_endpoint", |f| f.next.starts_with("stop it")).await;
+    watch.wait_for_finding("stray_endpoint", |f| f.next.to_string().starts_with("stop it")).await;
 }
 
 fn single_member() -> LabClusterOptions {

@@ -5,12 +5,12 @@
 
 use std::io::Read;
 
-use etcdtop::diagnose::{DiagnosisInput, findings};
+use etcdtop::diagnose::{DiagnosisInput, Finding, findings};
 use etcdtop::etcd::metrics::parse;
 use etcdtop::model::metrics::{GrpcMethod, LatencySummary};
 use etcdtop::model::{
-    ClusterId, ClusterView, Finding, MemberId, MemberState, MemberStatus, MemberView, RaftIndex, Revision,
-    Role, Severity, Term,
+    ClusterId, ClusterView, MemberId, MemberState, MemberStatus, MemberView, RaftIndex, Revision, Role,
+    Severity, Term,
 };
 use etcdtop::poll::history::ClusterHistory;
 use etcdtop::poll::scrapes::{MIXIN_WINDOW, ScrapeWindow};
@@ -136,11 +136,11 @@ fn findings_match_the_alerts_that_fire() {
     ] {
         let (view, history) = history(name);
         let describe = |f: &Finding| match f.key.member {
-            Some(id) => format!("{:?} {} {}", f.severity, f.key.rule, view.name_of(id)),
-            None => format!("{:?} {}", f.severity, f.key.rule),
+            Some(id) => format!("{:?} {} {}", f.severity, f.key.rule.as_str(), view.name_of(id)),
+            None => format!("{:?} {}", f.severity, f.key.rule.as_str()),
         };
         // The mixin has no notes.
-        let is_alert = |f: &&Finding| f.severity > Severity::Note && RULES.contains(&f.key.rule);
+        let is_alert = |f: &&Finding| f.severity > Severity::Note && RULES.contains(&f.key.rule.as_str());
         let found = findings(&DiagnosisInput::new(&view, &history));
         assert_eq!(
             found.iter().filter(is_alert).map(describe).sorted().dedup().join(", "),

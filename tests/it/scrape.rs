@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use etcd_client::proto::{PbMember, PbMemberListResponse, PbStatusResponse};
 use etcdtop::etcd::{ConnectionOptions, Dialer};
 use etcdtop::model::Endpoint;
+use etcdtop::model::next_step::ConnectionFlags;
 use etcdtop::poll::{ClusterPoller, PollOptions};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
@@ -103,6 +104,7 @@ async fn scrape(access: ConnectionOptions, address: &str) -> Result<etcdtop::mod
         hung_timeout: Duration::from_secs(2),
         known_members: Vec::new(),
         configured_members: Vec::new(),
+        connection: ConnectionFlags::default(),
     });
     let mut views = poll.views();
     let is_scraped = |v: &std::sync::Arc<etcdtop::model::ClusterView>| {
@@ -239,7 +241,7 @@ async fn clock_differences_of_seconds_are_found() {
         let line = diagnosis_watch
             .findings
             .iter()
-            .find(|f| f.key.rule == "clocks_differ")
+            .find(|f| f.key.rule.as_str() == "clocks_differ")
             .map(|f| f.line.clone())
             .unwrap();
         let difference: f64 = line.split(' ').find_map(|w| w.parse().ok()).unwrap();

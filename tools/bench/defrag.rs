@@ -12,6 +12,7 @@ use color_eyre::{Report, Result};
 use etcd_client::{Client, CompactionOptions};
 use etcdtop::etcd::Dialer;
 use etcdtop::lab::{LabCluster, LabClusterOptions};
+use etcdtop::model::next_step::ConnectionFlags;
 use etcdtop::model::{Bytes, ClusterView};
 use etcdtop::ops::journal::{Journal, OperationOutcome};
 use etcdtop::ops::live_cluster::LiveCluster;
@@ -238,6 +239,7 @@ pub async fn main() -> Result<()> {
         hung_timeout: HUNG_TIMEOUT,
         known_members: Vec::new(),
         configured_members: Vec::new(),
+        connection: ConnectionFlags::default(),
     };
     let poll = ClusterPoller::start(options);
     if std::env::args().any(|a| a == "--overhead") {

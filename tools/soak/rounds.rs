@@ -1,7 +1,8 @@
 //! The rounds of a soak test, and the findings above a note that each one allows.
 
+use etcdtop::diagnose::Finding;
 use etcdtop::lab::LoadKind;
-use etcdtop::model::{Finding, Severity};
+use etcdtop::model::Severity;
 
 /// A change of the cluster during the round.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,7 +35,7 @@ pub struct Allowed {
 
 impl Allowed {
     pub fn covers(&self, finding: &Finding) -> bool {
-        finding.key.rule == self.rule
+        finding.key.rule.as_str() == self.rule
             && finding.line.contains(self.text)
             && finding.severity <= self.max_severity
     }

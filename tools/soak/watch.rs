@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use color_eyre::Result;
-use etcdtop::diagnose::{DiagnosisInput, FlapFilter, findings};
+use etcdtop::diagnose::{DiagnosisInput, Finding, FindingKey, FlapFilter, findings};
 use etcdtop::etcd::{ConnectionOptions, Dialer};
-use etcdtop::model::finding::FindingKey;
-use etcdtop::model::{Endpoint, Finding, Severity};
+use etcdtop::model::next_step::ConnectionFlags;
+use etcdtop::model::{Endpoint, Severity};
 use etcdtop::poll::history::ClusterHistory;
 use etcdtop::poll::{ClusterPoller, HUNG_TIMEOUT, PollOptions};
 use tokio::time::{Instant, timeout};
@@ -80,6 +80,7 @@ pub async fn watch(
         hung_timeout: HUNG_TIMEOUT,
         known_members: Vec::new(),
         configured_members: Vec::new(),
+        connection: ConnectionFlags::default(),
     });
     poll.wait_complete(Duration::from_secs(10)).await;
     let (mut history, mut flap_filter, mut report) =

@@ -15,9 +15,10 @@ use crate::cli::exit::Exit;
 use crate::cli::output::{print, print_result};
 use crate::config::{OutputFormat, Settings};
 use crate::dashboard::state::Keymap;
-use crate::diagnose::{self, FlapFilter};
+use crate::diagnose::{self, Finding, FlapFilter, RuleId};
 use crate::etcd::ConnectionOptions;
-use crate::model::{Finding, VerdictKind};
+use crate::model::VerdictKind;
+use crate::model::next_step::Reader;
 use crate::ops::SnapshotLister;
 use crate::poll::history::ClusterHistory;
 use crate::poll::{ClusterPoller, HostDemand, PollOptions};
@@ -72,8 +73,10 @@ pub(super) async fn watch(settings: &Settings, access: ConnectionOptions, keys: 
             print(&format!("{time}  {}\n", verdict_line(&verdict)))?;
         }
         for (event, finding) in changes_between(&shown, &findings) {
-            let has_next = event != FindingChange::Over && !finding.next.is_empty();
-            let next = if has_next { format!("  -> {}", finding.next) } else { String::new() };
+            let next = match event {
+                FindingChange::Over => String::new(),
+                _ => format!("  -> {}", finding.next.print(Reader::Shell, &view.connection)),
+            };
             let text =
                 format!("{time}  {event:<7}  {:<8}  {}{next}\n", finding.severity.as_str(), finding.line);
             let finding = FindingJson::new(&view, finding, keys);
@@ -87,7 +90,7 @@ pub(super) async fn watch(settings: &Settings, access: ConnectionOptions, keys: 
 }
 
 /// Only the worst of these is printed, because they replace each other.
-const OUTAGES: [&str; 3] = ["unreachable", "quorum_lost", "no_leader"];
+const OUTAGES: [RuleId; 3] = [RuleId::Unreachable, RuleId::QuorumLost, RuleId::NoLeader];
 
 /// The new, changed and resolved findings. A finding is changed if its severity is; a new value is not a change.
 fn changes_between<'a>(before: &'a [Finding], after: &'a [Finding]) -> Vec<(FindingChange, &'a Finding)> {

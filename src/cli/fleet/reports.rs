@@ -67,7 +67,7 @@ pub(super) fn status(contexts: FleetContexts) -> Result<Exit> {
     run_for_all(contexts, &format, |s| Some(context_timeout(s)), &async |settings: &Settings, access| {
         let status = status::fetch(settings, access).await?;
         let summary =
-            ClusterSummary { verdict: status.verdict.clone(), ..ClusterSummary::new(&status.view, &[]) };
+            ClusterSummary { verdict: status.verdict.clone(), ..ClusterSummary::new(&status.view, None) };
         let cells = vec![
             or_dash(summary.members.map(|n| format!("{}/{n}", summary.healthy_count))),
             or_dash(summary.tolerated_failures),

@@ -13,8 +13,10 @@ use crate::dashboard::state::Keymap;
 use crate::dashboard::state::dashboard_state::{DisplayStyle, SymbolSet};
 use crate::dashboard::state::replay_seeker::ReplaySeeker;
 use crate::dashboard::state::update::replay::new_state;
+use crate::diagnose::Finding;
+use crate::model::next_step::{ConnectionFlags, Reader};
 use crate::model::units::{latency, percent, span};
-use crate::model::{Bytes, ClusterId, Finding, MemberId, MemberView, Severity, VerdictKind};
+use crate::model::{Bytes, ClusterId, MemberId, MemberView, Severity, VerdictKind};
 use crate::ops::journal::{OperationOutcome, StepOutcome, StepStats};
 use crate::ops::operation::{Operation, StepState};
 use crate::ops::plan::Step;
@@ -71,12 +73,12 @@ struct EventSummary {
 #[derive(Debug, Serialize)]
 struct OperationSummary {
     title: String,
-    #[serde(rename = "began")]
+
     started_at: Timestamp,
-    #[serde(rename = "ended")]
+
     finished_at: Option<Timestamp>,
     result: Option<OperationOutcome>,
-    #[serde(rename = "told")]
+
     outcome: String,
     steps: Vec<StepSummary>,
 }
@@ -85,7 +87,7 @@ struct OperationSummary {
 struct StepSummary {
     title: String,
     result: Option<StepOutcome>,
-    #[serde(rename = "told")]
+
     outcome: String,
     before: Option<Bytes>,
     after: Option<Bytes>,
@@ -168,8 +170,11 @@ pub(super) fn summarise(recording: &Recording) -> RecordingSummary {
         share: time.as_secs_f64() / seconds.max(1e-9),
     });
     let state = seeker.state();
-    let finding =
-        |f: &Finding| FindingSummary { severity: f.severity, line: f.line.clone(), next: f.next.clone() };
+    let finding = |f: &Finding| FindingSummary {
+        severity: f.severity,
+        line: f.line.clone(),
+        next: f.next.print(Reader::Dashboard { key: None }, &ConnectionFlags::unknown()),
+    };
     let gap = |(at, length): &(Duration, Duration)| GapSummary {
         from: recording.time_at(*at),
         seconds: length.as_secs_f64(),

@@ -66,7 +66,7 @@ pub async fn show(terminal: &mut Terminal, contexts: FleetContexts) -> Result<Ex
 /// Returns the row of a context that has not been polled yet.
 fn first_row(context: &FleetContext, now: Timestamp) -> ContextRow {
     let summary = match &context.settings {
-        Ok(_) => Ok(ClusterSummary::new(&ClusterView::empty(now), &[])),
+        Ok(_) => Ok(ClusterSummary::new(&ClusterView::empty(now), None)),
         Err(error) => Err(printable(&error.to_string()).into_owned()),
     };
     ContextRow { context: printable(&context.name).into_owned(), summary }

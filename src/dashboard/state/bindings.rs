@@ -7,6 +7,8 @@ use thiserror::Error;
 use super::key::Key;
 use super::keymap::{ACTIONS, Action};
 use super::message::ActionId;
+use super::screen::Screen;
+use crate::model::next_step::{self, NextStep};
 
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum KeymapError {
@@ -18,6 +20,22 @@ pub enum KeymapError {
     Conflict { key: String, first: &'static str, second: &'static str },
     #[error("[keys] {0} has no key left: give it one")]
     NoKey(&'static str),
+}
+
+/// Returns the action of the dashboard that does a next step.
+pub fn action_of(next: &NextStep) -> Option<ActionId> {
+    Some(match next.action()? {
+        next_step::Action::Compact => ActionId::Compact,
+        next_step::Action::Defragment => ActionId::RollingDefrag,
+        next_step::Action::Disarm => ActionId::Disarm,
+        next_step::Action::HashCheck => ActionId::HashCheck,
+        next_step::Action::MoveLeader(_) => ActionId::MoveLeader,
+        next_step::Action::Recover => ActionId::Recover,
+        next_step::Action::Resume => ActionId::Resume,
+        next_step::Action::SaveSnapshot => ActionId::Snapshot,
+        next_step::Action::ShowWriters => ActionId::Show(Screen::Keys),
+        next_step::Action::VerifySnapshot(_) => ActionId::Show(Screen::Snapshots),
+    })
 }
 
 #[derive(Clone, Debug)]
@@ -95,10 +113,9 @@ impl Keymap {
         self.keys(id).iter().map(ToString::to_string).min_by_key(String::len).unwrap_or_default()
     }
 
-    /// Returns the shortest key of an action by its name. The result is `None` if the action or its key does not exist.
-    pub fn of_name(&self, name: &str) -> Option<String> {
-        let action = ACTIONS.iter().find(|a| a.name == name)?;
-        Some(self.first(action.id)).filter(|key| !key.is_empty())
+    /// Returns the shortest key of a next step, if it has one.
+    pub fn of_step(&self, next: &NextStep) -> Option<String> {
+        Some(self.first(action_of(next)?)).filter(|key| !key.is_empty())
     }
 
     /// Returns all keys of an action, such as `up k`.

@@ -23,9 +23,12 @@ use super::replay::Replay;
 use super::screen::Screen;
 use super::toast::ToastQueue;
 use crate::config::ThemeName;
+use crate::diagnose::Finding;
+use crate::diagnose::RuleId;
 use crate::model::event::EventKind;
 use crate::model::ids::cluster_name;
-use crate::model::{ClusterId, ClusterView, Finding, Revision, Severity};
+use crate::model::next_step::{Means, NextStep};
+use crate::model::{ClusterId, ClusterView, Revision, Severity};
 use crate::ops::delete::DeleteTarget;
 use crate::ops::operation::Operation;
 use crate::poll::history::{COARSE_SPAN, FINE_SPAN};
@@ -251,9 +254,9 @@ impl State {
 
     pub fn add_notice(&mut self, line: &str) {
         let meaning = "Other users can read a key or a password, or this user cannot read a certificate.";
-        let next = "etcdtop config show";
+        let next = NextStep::new("check the settings", Means::Etcdtop("config show".into()));
         self.session.notices.push(Finding::new(
-            "settings",
+            RuleId::Settings,
             None,
             Severity::Note,
             line.to_owned(),

@@ -4,9 +4,7 @@ use jiff::Timestamp;
 
 use super::list::RowKey;
 use super::screen::Screen;
-use crate::diagnose;
-use crate::diagnose::thresholds::{IN_USE_NOTE, IN_USE_WARNING, QUOTA_CRITICAL, QUOTA_WARNING};
-use crate::model::{Finding, Severity};
+use crate::diagnose::{Chart, Finding, SizeThreshold};
 
 /// The chart of this finding is on screen. Esc returns to the origin.
 #[derive(Clone, Debug)]
@@ -38,43 +36,21 @@ pub enum EvidenceChart {
     Sizes(SizeThreshold),
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum SizeThreshold {
-    None,
-    PercentOfQuota(u8),
-    PercentOfDbSize(u8),
-}
-
-/// Returns `None` for notes about settings and files, which no screen explains.
-pub(super) fn evidence_of(finding: &Finding) -> Option<(Screen, EvidenceChart)> {
-    diagnose::rule(finding.key.rule)?;
-    let sizes = |threshold| (Screen::Storage, EvidenceChart::Sizes(threshold));
-    Some(match finding.key.rule {
-        "alarm_nospace" | "quota_soon" => sizes(SizeThreshold::PercentOfQuota(100)),
-        "quota_nearly_full" if finding.severity == Severity::Critical => {
-            sizes(SizeThreshold::PercentOfQuota(QUOTA_CRITICAL))
-        }
-        "quota_nearly_full" => sizes(SizeThreshold::PercentOfQuota(QUOTA_WARNING)),
-        "fragmented" if finding.severity == Severity::Note => {
-            sizes(SizeThreshold::PercentOfDbSize(IN_USE_NOTE))
-        }
-        "fragmented" => sizes(SizeThreshold::PercentOfDbSize(IN_USE_WARNING)),
-        "sizes_differ" | "sizes_contradict" | "revisions_pile_up" => sizes(SizeThreshold::None),
-        "quotas_differ" | "quota_large" => (Screen::Storage, EvidenceChart::None),
-        _ if diagnose::is_about_keys(finding) => (Screen::Keys, EvidenceChart::None),
-        // The values of the host are not recorded, so an earlier time does not have them.
-        "disk_nearly_full" | "memory_near_limit" | "compaction_off" => return None,
-        "no_backup" | "never_restored" => (Screen::Snapshots, EvidenceChart::None),
-        "fsync_slow" => (Screen::Raft, EvidenceChart::Fsync),
-        "commit_slow" => (Screen::Raft, EvidenceChart::Commit),
-        "rtt_slow" => (Screen::Raft, EvidenceChart::RoundTrip),
-        "lag" => (Screen::Raft, EvidenceChart::Lag),
-        "quorum_lost" | "no_leader" | "leaders_differ" | "leader_changes" | "proposals_failed"
-        | "peer_cut" => (Screen::Raft, EvidenceChart::MemberStates),
-        "proposals_pending" | "slow_applies" | "requests_slow" | "requests_failed" => {
-            (Screen::Raft, EvidenceChart::None)
-        }
-        "member_not_serving" | "unreachable" => (Screen::Member, EvidenceChart::MemberStates),
-        _ => (Screen::Member, EvidenceChart::None),
+/// Returns `None` for findings that no screen explains.
+pub(super) const fn evidence_of(finding: &Finding) -> Option<(Screen, EvidenceChart)> {
+    Some(match finding.chart {
+        Chart::None => return None,
+        Chart::KeysScreen => (Screen::Keys, EvidenceChart::None),
+        Chart::MemberScreen => (Screen::Member, EvidenceChart::None),
+        Chart::RaftScreen => (Screen::Raft, EvidenceChart::None),
+        Chart::SnapshotsScreen => (Screen::Snapshots, EvidenceChart::None),
+        Chart::StorageScreen => (Screen::Storage, EvidenceChart::None),
+        Chart::MemberStates => (Screen::Member, EvidenceChart::MemberStates),
+        Chart::RaftStates => (Screen::Raft, EvidenceChart::MemberStates),
+        Chart::Fsync => (Screen::Raft, EvidenceChart::Fsync),
+        Chart::Commit => (Screen::Raft, EvidenceChart::Commit),
+        Chart::RoundTrip => (Screen::Raft, EvidenceChart::RoundTrip),
+        Chart::Lag => (Screen::Raft, EvidenceChart::Lag),
+        Chart::Sizes(threshold) => (Screen::Storage, EvidenceChart::Sizes(threshold)),
     })
 }

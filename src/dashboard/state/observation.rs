@@ -9,15 +9,14 @@ use jiff::{SignedDuration, Timestamp};
 use super::keys::KeyData;
 use super::operations::OperationsState;
 use super::snapshot_folder::SnapshotFolder;
-use crate::diagnose::FlapFilter;
+use crate::diagnose::{Finding, FindingKey, FlapFilter};
 use crate::model::coach::CoachView;
 use crate::model::event::EventKind;
-use crate::model::finding::FindingKey;
 use crate::model::hashes::HashCheck;
 use crate::model::revisions::RevisionRange;
 use crate::model::units::{age, time_between};
 use crate::model::verdict::assess_cluster;
-use crate::model::{ClusterView, Event, Finding, MemberId, MemberView, Severity, Verdict};
+use crate::model::{ClusterView, Event, MemberId, MemberView, Severity, Verdict};
 use crate::poll::history::ClusterHistory;
 
 /// `+` and `-` select these poll intervals, in milliseconds.
@@ -57,7 +56,7 @@ pub struct Observation {
 impl Observation {
     pub(super) fn new(view: Arc<ClusterView>, interval: Duration) -> Self {
         Self {
-            verdict: assess_cluster(&view, &[]),
+            verdict: assess_cluster(&view, None),
             findings: Vec::new(),
             findings_since: BTreeMap::new(),
             recent_findings: BTreeMap::new(),

@@ -5,7 +5,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 
 use super::screen::Screen;
-use crate::model::finding::FindingKey;
+use crate::diagnose::{FindingKey, RuleId};
 use crate::ops::Plan;
 use crate::ops::operation::Operation;
 use crate::ops::operation_history::{OperationHistory, PastOperation};
@@ -26,7 +26,14 @@ pub struct OperationsState {
 /// Returns whether members or the cluster fail. Other critical findings, such as slow disks or failing requests, can be a consequence of
 /// the problem that an operation repairs.
 pub fn is_outage(finding: &FindingKey) -> bool {
-    ["member_not_serving", "unreachable", "quorum_lost", "no_leader", "alarm_corrupt"].contains(&finding.rule)
+    [
+        RuleId::MemberNotServing,
+        RuleId::Unreachable,
+        RuleId::QuorumLost,
+        RuleId::NoLeader,
+        RuleId::AlarmCorrupt,
+    ]
+    .contains(&finding.rule)
 }
 
 /// The dashboard knows this after the last operation, and about the next one.

@@ -199,7 +199,7 @@ impl ContextTracker {
         };
         let found = diagnose::findings(&input);
         let found = self.flap_filter.settle(found, view);
-        ClusterSummary { rate: self.rate(view), ..ClusterSummary::new(view, &found) }
+        ClusterSummary { rate: self.rate(view), ..diagnose::summary(view, &found) }
     }
 
     /// Returns the revisions per second, over at least [`MIN_RATE_TIME`].

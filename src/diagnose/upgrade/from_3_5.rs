@@ -58,7 +58,7 @@ pub(super) fn check_member_lists(stores: &[MemberStores]) -> UpgradeCheck {
                     let line =
                         format!("{label} runs 3.6, and its member list differs from that of the 3.5 members");
                     // `etcdtop member list` shows only the newest list.
-                    let next = "upgrade no other member; compare etcdctl member list of each endpoint, and read etcd#20967";
+                    let next = "upgrade no other member; compare etcdctl --endpoints=ENDPOINT member list of each member, and read etcd#20967";
                     check.add("upgraded_list_differs", Severity::Critical, line, next);
                 }
             }
@@ -120,7 +120,7 @@ pub(super) fn check_v2(stores: &[MemberStores]) -> UpgradeCheck {
     };
     if let Some(labels) = labels(&[V2Store::HasKeys]) {
         let line = format!("3.6 would refuse to start with the v2 keys on {labels}");
-        let next = "copy the keys that you need to v3, because no snapshot has them; then delete each: ETCDCTL_API=2 etcdctl rm --recursive KEY";
+        let next = "copy the keys that you need to v3, because no snapshot has them; then delete each: ETCDCTL_API=2 etcdctl --endpoints=CLIENT_URL rm --recursive KEY";
         check.add("v2_keys", Severity::Critical, line, next);
     }
     if let Some(labels) = labels(&[V2Store::HasKeys, V2Store::ApiOn]) {

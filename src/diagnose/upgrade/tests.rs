@@ -71,7 +71,7 @@ fn wrong_list_on_one_member_stops_a_running_upgrade() {
 fn next_member_is_a_follower_and_needs_a_healthy_cluster() {
     let next = |view: &ClusterView| {
         let all = findings(&DiagnosisInput::new(view, &ClusterHistory::default()));
-        all.into_iter().find(|f| f.key.rule == "versions_differ").unwrap().next
+        all.into_iter().find(|f| f.key.rule.as_str() == "versions_differ").unwrap().next.to_string()
     };
     let mut view = cluster(["3.6.9", "3.6.9", "3.6.17"]);
     assert_eq!(next(&view), "upgrade m2 next; left: m2, m1 (leader)");

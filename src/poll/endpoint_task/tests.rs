@@ -7,6 +7,7 @@ use super::*;
 use crate::config::Secret;
 use crate::etcd::{ConnectionOptions, Credentials};
 use crate::model::MemberState;
+use crate::model::next_step::ConnectionFlags;
 use crate::poll::{ClusterPoller, PollOptions};
 
 /// As etcd does while it is defragmented: `/metrics` respond, and no gRPC call does.
@@ -45,6 +46,7 @@ async fn defragmented_member_is_not_hung_for_a_user_who_cannot_log_in_meanwhile(
         hung_timeout: Duration::from_secs(1),
         known_members: Vec::new(),
         configured_members: Vec::new(),
+        connection: ConnectionFlags::default(),
     });
     let mut views = poller.views();
     let found = tokio::time::timeout(

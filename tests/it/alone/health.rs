@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use etcdtop::diagnose::Finding;
 use etcdtop::lab::{LabClusterOptions, Load, LoadKind};
-use etcdtop::model::{Finding, Severity};
+use etcdtop::model::Severity;
 
 use crate::cli::{json, run_blocking};
 use crate::diagnosis::diagnosis_watch;
@@ -50,7 +51,7 @@ async fn only_the_slow_peer_connections_are_found() {
     proxies[2].set(ProxyFault::Delay(Duration::from_millis(100)));
     let is_about_m3 = |f: &Finding| f.severity == Severity::Warning && f.line.contains("m3");
     diagnosis_watch.wait_for_finding("rtt_slow", is_about_m3).await;
-    let is_warning = |f: &&Finding| f.key.rule == "rtt_slow" && f.severity >= Severity::Warning;
+    let is_warning = |f: &&Finding| f.key.rule.as_str() == "rtt_slow" && f.severity >= Severity::Warning;
     for warning in diagnosis_watch.findings.iter().filter(is_warning) {
         assert!(!warning.line.contains("m1 to m2") && !warning.line.contains("m2 to m1"), "{warning:?}");
     }

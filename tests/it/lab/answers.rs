@@ -23,6 +23,7 @@ use etcdtop::lab::scenarios::{TABLE, find, mystery};
 use etcdtop::lab::session::{LabSession, SessionOptions};
 use etcdtop::lab::{free_ports, snapshot_folder, state_folder};
 use etcdtop::model::coach::{CoachView, ScenarioState};
+use etcdtop::model::next_step::ConnectionFlags;
 use etcdtop::model::{ClusterView, MemberView};
 use etcdtop::ops::journal::OperationOutcome;
 use etcdtop::ops::launch::{launch, prepare};
@@ -186,6 +187,7 @@ impl ScenarioPlayer {
             hung_timeout: HUNG_TIMEOUT,
             known_members: Vec::new(),
             configured_members: Vec::new(),
+            connection: ConnectionFlags::default(),
         });
         session.follow(poll.views());
         let coach = session.coach.clone();

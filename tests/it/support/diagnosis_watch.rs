@@ -3,9 +3,10 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use etcdtop::diagnose::{DiagnosisInput, FlapFilter, findings};
+use etcdtop::diagnose::{DiagnosisInput, Finding, FlapFilter, findings};
 use etcdtop::etcd::{ConnectionOptions, Dialer};
-use etcdtop::model::{ClusterView, Endpoint, Finding};
+use etcdtop::model::next_step::ConnectionFlags;
+use etcdtop::model::{ClusterView, Endpoint};
 use etcdtop::poll::history::ClusterHistory;
 use etcdtop::poll::{ClusterPoller, PollOptions};
 use tokio::sync::watch::Receiver;
@@ -33,6 +34,7 @@ impl DiagnosisWatch {
             hung_timeout: etcdtop::poll::HUNG_TIMEOUT,
             known_members: Vec::new(),
             configured_members: Vec::new(),
+            connection: ConnectionFlags::default(),
         });
         let views = poll.views();
         let (history, flap_filter) = (ClusterHistory::default(), FlapFilter::default());
@@ -53,11 +55,11 @@ impl DiagnosisWatch {
 
     /// Polls until the rule has a finding for which `is_expected` is true.
     pub async fn wait_for_finding(&mut self, rule: &str, is_expected: impl Fn(&Finding) -> bool) -> Finding {
-        assert!(etcdtop::diagnose::rule(rule).is_some(), "no rule {rule}");
+        assert!(rule.parse::<etcdtop::diagnose::RuleId>().is_ok(), "no rule {rule}");
         let deadline = Instant::now() + wait_timeout();
         loop {
             self.next_view().await;
-            if let Some(f) = self.findings.iter().find(|f| f.key.rule == rule && is_expected(f)) {
+            if let Some(f) = self.findings.iter().find(|f| f.key.rule.as_str() == rule && is_expected(f)) {
                 return f.clone();
             }
             assert!(
@@ -71,7 +73,7 @@ impl DiagnosisWatch {
     /// Polls until the rule has no finding.
     pub async fn wait_resolved(&mut self, rule: &str) {
         let deadline = Instant::now() + wait_timeout();
-        while self.findings.iter().any(|f| f.key.rule == rule) {
+        while self.findings.iter().any(|f| f.key.rule.as_str() == rule) {
             self.next_view().await;
             assert!(Instant::now() < deadline, "{rule} still has a finding: {:#?}", self.findings);
         }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use etcdtop::etcd::{ConnectionOptions, Dialer};
+use etcdtop::model::next_step::ConnectionFlags;
 use etcdtop::model::verdict::assess_cluster;
 use etcdtop::model::{ClusterView, Endpoint, MemberState, VerdictKind};
 use etcdtop::poll::{ClusterPoller, PollOptions};
@@ -34,6 +35,7 @@ impl PollWatch {
             hung_timeout: etcdtop::poll::HUNG_TIMEOUT,
             known_members: Vec::new(),
             configured_members: Vec::new(),
+            connection: ConnectionFlags::default(),
         };
         Self { poll: ClusterPoller::start(options) }
     }
@@ -65,7 +67,7 @@ impl PollWatch {
     }
 
     pub async fn wait_for_verdict(&self, kind: VerdictKind) -> Arc<ClusterView> {
-        self.wait_until(&format!("the verdict {kind:?}"), |v| assess_cluster(v, &[]).kind == kind).await
+        self.wait_until(&format!("the verdict {kind:?}"), |v| assess_cluster(v, None).kind == kind).await
     }
 
     pub async fn wait_for_state(&self, name: &str, state: MemberState) -> Arc<ClusterView> {

@@ -1,12 +1,11 @@
 //! `f`: from a finding to the screen with its evidence, at the time when it began.
 
 use super::replay;
-use crate::dashboard::state::evidence::{
-    Evidence, EvidenceChart, EvidenceOrigin, SizeThreshold, evidence_of,
-};
+use crate::dashboard::state::evidence::{Evidence, EvidenceChart, EvidenceOrigin, evidence_of};
 use crate::dashboard::state::list::{ListId, RowKey, SortColumn, SortValue};
 use crate::dashboard::state::list_rows::ListRow;
 use crate::dashboard::state::{Screen, State};
+use crate::diagnose::SizeThreshold;
 use crate::model::metrics::LatencySummary;
 use crate::model::{MemberId, MemberView};
 use crate::poll::scrapes::MIXIN_WINDOW;

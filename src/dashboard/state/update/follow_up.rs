@@ -7,15 +7,15 @@ use jiff::SignedDuration;
 use super::plan_dialog::recovery_plan;
 use crate::dashboard::state::State;
 use crate::dashboard::state::operations::is_outage;
+use crate::diagnose::{FindingKey, RuleId};
 use crate::model::event::EventKind;
-use crate::model::finding::FindingKey;
 use crate::model::units::{span, time_between};
 use crate::model::{AlarmKind, Bytes, Severity, VerdictKind};
 use crate::ops::journal::OperationOutcome;
 use crate::ops::operation::Operation;
 use crate::ops::plan::StepAction;
 
-const RULE: &str = "alarm_nospace";
+const RULE: RuleId = RuleId::AlarmNospace;
 /// A full database raises the alarm again with the next write.
 const WATCH_TIME: Duration = Duration::from_secs(5 * 60);
 /// A view may be older than the end of the recovery, and still have its alarm.
@@ -107,7 +107,7 @@ fn explain_return(state: &mut State) {
     let Some(finding) = state.shown.findings.iter_mut().find(|f| f.key.rule == RULE) else { return };
     finding.line = format!("NOSPACE returned after {}{}", after(since), describe_size(fullest));
     // The same recovery would not help for long.
-    finding.action = None;
+
     finding.next = match fullest {
         Some((in_use, _, quota)) if in_use.share_of(quota) > MAX_IN_USE => {
             "delete keys, or raise --quota-backend-bytes; then recover again".into()

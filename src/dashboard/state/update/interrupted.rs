@@ -1,12 +1,14 @@
 //! An interrupted operation from the journal, and how to resume it.
 
-use crate::dashboard::state::{ActionId, State};
+use crate::dashboard::state::State;
+use crate::diagnose::{Finding, RuleId};
 use crate::model::event::EventKind;
-use crate::model::{ClusterView, Finding, Severity};
+use crate::model::next_step::{Action, NextStep};
+use crate::model::{ClusterView, Severity};
 use crate::ops::operation_history::OperationHistory;
 use crate::ops::plan::PlanRequest;
 
-const RULE: &str = "interrupted";
+const RULE: RuleId = RuleId::Interrupted;
 
 /// Returns the request for the remaining steps, or why there are none.
 pub(super) fn remaining_request(
@@ -41,19 +43,19 @@ fn finding(state: &State) -> Option<Finding> {
         return None;
     }
     let open = history.resumable_operation()?;
-    let key = state.keymap.first(ActionId::Resume);
+    let resume = |text: &str| NextStep::with_action(text, Action::Resume);
     let (severity, left, next) = match history.remaining_request(open, &state.shown.view) {
         Ok(_) if open.is_record_missing => (
             Severity::Warning,
             ", here or on another cluster with the same id".to_owned(),
-            format!("{key}  resume it, if it was this cluster"),
+            resume("resume it, if it was this cluster"),
         ),
-        Ok(_) => (Severity::Warning, String::new(), format!("{key}  resume it")),
-        Err(reason) => (Severity::Note, format!("; nothing left to resume: {reason}"), "nothing".to_owned()),
+        Ok(_) => (Severity::Warning, String::new(), resume("resume it")),
+        Err(reason) => (Severity::Note, format!("; nothing left to resume: {reason}"), "nothing".into()),
     };
     let line = format!("{} was interrupted {}{left}", open.title, open.describe_position());
     let meaning = "The journal has the start of a step and no end: etcdtop was killed, or the host went down. etcd \
         finishes a call that was sent, and the dashboard shows the current state of the members. Nothing resumes by \
         itself: etcdtop makes a new plan for the remaining steps, and you confirm it.";
-    Some(Finding::new(RULE, None, severity, line, &next, meaning).with_subject(open.plan.to_string()))
+    Some(Finding::new(RULE, None, severity, line, next, meaning).with_subject(open.plan.to_string()))
 }

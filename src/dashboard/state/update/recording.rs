@@ -2,8 +2,9 @@
 
 use crate::dashboard::state::message::RecordingEvent;
 use crate::dashboard::state::{ActionId, State};
+use crate::diagnose::{Finding, RuleId};
+use crate::model::Severity;
 use crate::model::event::EventKind;
-use crate::model::{Finding, Severity};
 
 pub(super) fn on_event(state: &mut State, event: RecordingEvent) {
     match event {
@@ -28,7 +29,7 @@ pub(super) fn on_event(state: &mut State, event: RecordingEvent) {
             let meaning =
                 "The recording is valid up to that time. The dashboard and a running operation continue.";
             let next = "free disk space, then start a new recording";
-            let notice = Finding::new("recording", None, Severity::Note, line.clone(), next, meaning);
+            let notice = Finding::new(RuleId::Recording, None, Severity::Note, line.clone(), next, meaning);
             for findings in [&mut state.session.notices, &mut state.shown.findings] {
                 findings.retain(|n| n.key != notice.key);
                 findings.push(notice.clone());

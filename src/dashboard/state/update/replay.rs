@@ -14,9 +14,11 @@ use crate::dashboard::state::message::{ReplayEvent, ReplayMarker, SnapshotTask};
 use crate::dashboard::state::overlay::Overlay;
 use crate::dashboard::state::replay::Replay;
 use crate::dashboard::state::{ActionId, Effect, Key, KeyCode, Keymap, Message, Observation};
+use crate::diagnose::{Finding, RuleId};
 use crate::model::keys::{KeyGroup, KeyReport};
+use crate::model::next_step::{Means, NextStep};
 use crate::model::units::time_between;
-use crate::model::{ClusterView, Event, Finding, Severity};
+use crate::model::{ClusterView, Event, Severity};
 use crate::ops::operation_history::OperationHistory;
 use crate::recording::playback::SeekTarget;
 use crate::recording::{Cursor, Playback, Recording, RecordingEntry, RecordingMeta, UserAction, recent};
@@ -55,8 +57,15 @@ pub(crate) fn apply_settings(state: &mut State, meta: &RecordingMeta, notices: V
     }
     for line in notices {
         let meaning = "etcdtop replays the valid part of the recording. Lost data is shown as a gap.";
-        let next = "etcdtop replay FILE --summary";
-        state.session.notices.push(Finding::new("recording", None, Severity::Note, line, next, meaning));
+        let next = NextStep::new("for a summary", Means::Offline("replay FILE --summary".into()));
+        state.session.notices.push(Finding::new(
+            RuleId::Recording,
+            None,
+            Severity::Note,
+            line,
+            next,
+            meaning,
+        ));
     }
     state.shown.findings.clone_from(&state.session.notices);
 }

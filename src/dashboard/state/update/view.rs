@@ -7,13 +7,12 @@ use jiff::SignedDuration;
 
 use super::{follow_up, interrupted, list};
 use crate::dashboard::state::State;
-use crate::diagnose::{self, DiagnosisInput, FlapPolicy};
+use crate::diagnose::{self, DiagnosisInput, Finding, FindingKey, FlapPolicy, RuleId};
 use crate::model::event::{EventKind, diff_views};
-use crate::model::finding::FindingKey;
 use crate::model::hashes::{HashCheck, HashCheckResult};
 use crate::model::units::age;
-use crate::model::verdict::assess_cluster;
-use crate::model::{ClusterView, Event, Finding, MemberState, MemberView, Role, Severity};
+
+use crate::model::{ClusterView, Event, MemberState, MemberView, Role, Severity};
 use crate::ops::operation::Operation;
 use crate::ops::plan::StepAction;
 use crate::poll::history::MemberHistory;
@@ -82,7 +81,7 @@ fn apply_view(state: &mut State, view: Arc<ClusterView>) {
         ..DiagnosisInput::new(&view, &state.shown.history)
     };
     let findings = state.shown.flap_filter.settle(diagnose::findings(&case), &view);
-    let verdict = assess_cluster(&view, &findings);
+    let verdict = diagnose::verdict(&view, &findings);
     state.shown.time_to_quota = diagnose::forecast::time_to_quota(&view, &state.shown.history);
     let mut events = diff_views(&state.shown.view, &view, (&state.shown.verdict, &verdict));
     for event in finding_events(state, &view, &findings) {
@@ -121,14 +120,14 @@ fn apply_view(state: &mut State, view: Arc<ClusterView>) {
 /// A finding must be absent for this long before it counts as gone.
 const MIN_ABSENCE: Duration = Duration::from_secs(60);
 /// The timeline already shows the findings of these rules as changes of members, verdict or alarms.
-const RULES_WITH_OWN_EVENTS: [&str; 7] = [
-    "member_not_serving",
-    "member_defragmented",
-    "unreachable",
-    "quorum_lost",
-    "no_leader",
-    "alarm_nospace",
-    "alarm_corrupt",
+const RULES_WITH_OWN_EVENTS: [RuleId; 7] = [
+    RuleId::MemberNotServing,
+    RuleId::MemberDefragmented,
+    RuleId::Unreachable,
+    RuleId::QuorumLost,
+    RuleId::NoLeader,
+    RuleId::AlarmNospace,
+    RuleId::AlarmCorrupt,
 ];
 
 pub(super) fn on_hash_check(state: &mut State, outcome: Result<HashCheck, String>) {
@@ -165,13 +164,12 @@ fn finding_events(state: &mut State, view: &ClusterView, findings: &[Finding]) -
     }
     state.shown.recent_findings.retain(|key, (seen, finding)| {
         // The flap filter has delayed these already.
-        let is_delayed =
-            diagnose::rule(key.rule).is_some_and(|r| r.flap_policy == FlapPolicy::DelayShowAndHide);
+        let is_delayed = key.rule.rule().is_some_and(|r| r.flap_policy == FlapPolicy::DelayShowAndHide);
         let min_absence = if is_delayed { Duration::ZERO } else { MIN_ABSENCE };
         let is_gone = view.at.duration_since(*seen).unsigned_abs() > min_absence;
         // The finding about the alarm replaces that about the quota, whose problem has not ended.
-        let is_replaced =
-            key.rule == "quota_nearly_full" && findings.iter().any(|f| f.key.rule == "alarm_nospace");
+        let is_replaced = key.rule == RuleId::QuotaNearlyFull
+            && findings.iter().any(|f| f.key.rule == RuleId::AlarmNospace);
         if is_gone && !is_replaced {
             events.push(entry(Severity::Note, key.member, format!("ended: {}", finding.line)));
         }

@@ -36,14 +36,12 @@ fn lines(state: &State, theme: &Theme, columns: u16) -> Vec<StyledText> {
         for evidence in &f.evidence {
             indented(&mut lines, evidence, columns, theme.muted);
         }
-        if let Some(rule) = diagnose::rule(f.key.rule) {
+        if let Some(rule) = f.key.rule.rule() {
             let source = if rule.source.is_empty() { String::new() } else { format!(" ({})", rule.source) };
             indented(&mut lines, &format!("found when {}{source}", rule.when), columns, theme.muted);
             indented(&mut lines, &format!("from {}", rule.from), columns, theme.muted);
         }
-        if !f.next.is_empty() {
-            indented(&mut lines, &format!("next: {}", next_step(state, f)), columns, theme.accent);
-        }
+        indented(&mut lines, &format!("next: {}", next_step(state, f)), columns, theme.accent);
         lines.push((String::new(), theme.text));
     }
     lines.push(("VALUES ON THIS SCREEN".to_owned(), theme.strong));

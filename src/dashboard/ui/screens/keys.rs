@@ -11,6 +11,7 @@ use crate::dashboard::ui::canvas::{StyledText, ThemedBuffer, below, row, to_u16,
 use crate::dashboard::ui::widgets::bar;
 use crate::dashboard::ui::widgets::fields::{self, Field, FieldGroup};
 use crate::dashboard::ui::widgets::findings::explained_finding;
+use crate::dashboard::ui::widgets::findings::{connection, next_step};
 use crate::dashboard::ui::widgets::rows::{possible_key, scroll_keys};
 use crate::dashboard::ui::widgets::table::{Column, Table, TableRow, sortable};
 use crate::diagnose::is_about_keys;
@@ -159,8 +160,9 @@ fn draw_status(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, locatio
         .map(|_| warning("there are too many prefixes: the sizes of small ones may be too low".into()));
     let findings =
         state.shown.findings.iter().filter(|f| is_about_keys(f) && Some(*f) != explained_finding(state));
-    let findings = findings
-        .map(|f| (canvas.glyphs.severity(f.severity), format!("{}. Next: {}", f.line, f.next), theme.text));
+    let findings = findings.map(|f| {
+        (canvas.glyphs.severity(f.severity), format!("{}. Next: {}", f.line, next_step(state, f)), theme.text)
+    });
     let messages: Vec<_> = errors.chain(missed).chain(findings).chain(inexact).collect();
     let mut rest = below(area, 1);
     for (glyph, text, style) in messages {
@@ -259,7 +261,7 @@ fn draw_key(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, key: &KeyG
     }
     let fields =
         values.into_iter().map(|(label, value)| Field { label: label.into(), value, style: theme.text });
-    let note = "etcdtop get KEY --value prints the value".into();
+    let note = format!("{} prints the value", connection(state).etcdtop("get KEY --value"));
     let group = FieldGroup { note, ..FieldGroup::new("KEY", theme.muted, fields.collect()) };
     canvas.page(area, group.height(area.width), state.scroll, &scroll_keys(state), |canvas, area| {
         group.draw(canvas, area);

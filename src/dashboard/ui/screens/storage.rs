@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use ratatui::layout::Rect;
 
-use crate::dashboard::state::evidence::SizeThreshold;
 use crate::dashboard::state::{ActionId, Screen, State};
 use crate::dashboard::ui::canvas::{ThemedBuffer, below, row, to_u16};
 use crate::dashboard::ui::widgets::fields::{self, Field, FieldGroup};
@@ -12,6 +11,7 @@ use crate::dashboard::ui::widgets::rate::per_second;
 use crate::dashboard::ui::widgets::rows::{self, possible_key, scroll_keys};
 use crate::dashboard::ui::widgets::table::Column;
 use crate::dashboard::ui::widgets::{bar, evidence, members, size_chart, sizes, space_events, verification};
+use crate::diagnose::SizeThreshold;
 use crate::diagnose::forecast::{Confidence, ForecastResult, forecast};
 use crate::diagnose::{DiagnosisInput, kept_revisions};
 use crate::model::revisions::format_revision;

@@ -86,7 +86,7 @@ fn findings(s: &State) -> Vec<(&str, &str)> {
         .findings
         .iter()
         .filter(|f| crate::diagnose::is_about_keys(f))
-        .map(|f| (f.key.rule, f.line.as_str()))
+        .map(|f| (f.key.rule.as_str(), f.line.as_str()))
         .collect()
 }
 

@@ -80,12 +80,12 @@ fn latency_matches_stored_screens() {
 fn slow_disk_is_shown_with_its_latency_and_next_step() {
     let s = slow_disk();
     let worst = &s.shown.findings[0];
-    assert_eq!(worst.key.rule, "fsync_slow", "{:#?}", s.shown.findings);
-    let names: Vec<_> = s.shown.findings.iter().map(|f| f.key.rule).collect();
+    assert_eq!(worst.key.rule.as_str(), "fsync_slow", "{:#?}", s.shown.findings);
+    let names: Vec<_> = s.shown.findings.iter().map(|f| f.key.rule.as_str()).collect();
     for rule in ["requests_slow", "rtt_slow", "commit_slow"] {
         assert!(names.contains(&rule), "{names:?}");
     }
-    let fsync = s.shown.findings.iter().find(|f| f.key.rule == "fsync_slow").unwrap();
+    let fsync = s.shown.findings.iter().find(|f| f.key.rule.as_str() == "fsync_slow").unwrap();
     assert!(fsync.line.starts_with("m2: fsync of its log takes 1.0 s"), "{fsync:?}");
 }
 
@@ -122,7 +122,7 @@ fn chart_of_a_finding_has_its_threshold_on_a_small_terminal() {
     {
         let is_shown = (0..s.shown.findings.len()).any(|_| {
             press(&mut s, "f");
-            s.charts.evidence.as_ref().unwrap().finding.key.rule == rule
+            s.charts.evidence.as_ref().unwrap().finding.key.rule.as_str() == rule
         });
         let screen = text(&mut s, 80, 24);
         assert!(

@@ -4,16 +4,18 @@ use ratatui::layout::Rect;
 
 use super::rows::possible_key;
 use crate::dashboard::state::State;
-use crate::dashboard::state::keymap::ACTIONS;
+use crate::dashboard::state::action_of;
+use crate::dashboard::state::keymap::action;
 use crate::dashboard::ui::canvas::{ThemedBuffer, row, to_u16, width};
+use crate::diagnose::RuleId;
 use crate::model::AlarmKind;
 use crate::model::units::age;
 
 const TEXT_COLUMN: u16 = 10;
 
 /// Returns the raised alarms, the worst first, each with the rule that reports it.
-fn raised(state: &State) -> impl Iterator<Item = (AlarmKind, &'static str)> {
-    [(AlarmKind::Corrupt, "alarm_corrupt"), (AlarmKind::NoSpace, "alarm_nospace")]
+fn raised(state: &State) -> impl Iterator<Item = (AlarmKind, RuleId)> {
+    [(AlarmKind::Corrupt, RuleId::AlarmCorrupt), (AlarmKind::NoSpace, RuleId::AlarmNospace)]
         .into_iter()
         .filter(|(kind, _)| state.shown.view.alarm_member_ids(*kind).next().is_some())
 }
@@ -34,7 +36,7 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
         let line = row(area, y);
         canvas.shade(line, theme.band);
         let finding = state.shown.findings.iter().find(|f| f.key.rule == rule);
-        let action = finding.and_then(|f| ACTIONS.iter().find(|a| Some(a.name) == f.action));
+        let action = finding.and_then(|f| action(action_of(&f.next)?));
         let key = action.and_then(|a| Some(format!("  {} {} ", possible_key(state, a.id)?, a.footer?)));
         let line = Rect { width: canvas.right(line, &key.unwrap_or_default(), theme.accent), ..line };
         // etcd does not store when an alarm was raised.

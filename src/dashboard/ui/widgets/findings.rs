@@ -3,11 +3,14 @@
 use ratatui::layout::Rect;
 use ratatui::style::Style;
 
-use crate::dashboard::state::keymap::ACTIONS;
+use super::rows::possible_key;
+use crate::dashboard::state::action_of;
 use crate::dashboard::state::operations::is_outage;
 use crate::dashboard::state::{ActionId, State};
 use crate::dashboard::ui::canvas::{ThemedBuffer, below, row, to_u16, width, wrap};
-use crate::model::{Finding, Severity, VerdictKind};
+use crate::diagnose::Finding;
+use crate::model::next_step::{ConnectionFlags, Reader};
+use crate::model::{Severity, VerdictKind};
 
 const INDENT: u16 = 3;
 /// From this width on, all next steps stand in one column beside the findings.
@@ -52,14 +55,15 @@ pub fn min_height(state: &State, columns: u16) -> u16 {
     to_u16(1 + problems.map(|rows| rows.preferred_height()).sum::<usize>())
 }
 
-/// Returns the next step, with its key if the action is possible now: `press s: save a snapshot`.
+/// Returns the next step with its command, or with its key if the action is possible now.
 pub fn next_step(state: &State, finding: &Finding) -> String {
-    let action = ACTIONS.iter().find(|a| Some(a.name) == finding.action);
-    let possible = action.filter(|a| a.disabled_reason(state).is_none());
-    match possible.and_then(|a| state.keymap.keys(a.id).first()) {
-        Some(key) => format!("press {key}: {}", finding.next),
-        None => finding.next.clone(),
-    }
+    let key = action_of(&finding.next).and_then(|id| possible_key(state, id));
+    finding.next.print(Reader::Dashboard { key: key.as_deref() }, &connection(state))
+}
+
+/// Returns the flags for a command on screen. A recording does not say how to reach its cluster.
+pub fn connection(state: &State) -> ConnectionFlags {
+    if state.session.follower { ConnectionFlags::unknown() } else { state.newest().view.connection.clone() }
 }
 
 /// Returns the width of the next steps: as much as the longest one needs, up to half.
@@ -140,7 +144,7 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) -> u16 {
         canvas.text(rest, 1, canvas.glyphs.severity(severity), theme.severity(severity));
         draw_lines(canvas, rest, INDENT, &block.lines, theme.text);
         match block.next_column {
-            _ if rows < block.preferred_height() || block.next.is_empty() => {}
+            _ if rows < block.preferred_height() => {}
             Some(column) => draw_lines(canvas, rest, column, &block.next, theme.accent),
             None => {
                 let at = below(rest, to_u16(block.lines.len()));

@@ -2,6 +2,7 @@
 
 use ratatui::layout::Rect;
 
+use crate::dashboard::state::action_of;
 use crate::dashboard::state::fleet::FleetAccess;
 use crate::dashboard::state::frame::ClickTarget;
 use crate::dashboard::state::keymap::{ACTIONS, Action, Group, action};
@@ -73,8 +74,7 @@ fn filter(state: &State, canvas: &mut ThemedBuffer<'_>, line: Rect, has_message:
 /// of a replay, and those of the screen. Keys that do nothing now are only in the help.
 fn helpful_actions(state: &State) -> Vec<&'static Action> {
     let finding = findings::explained_finding(state);
-    let next_step = finding.and_then(|f| f.action);
-    let of_finding = ACTIONS.iter().filter(|a| Some(a.name) == next_step);
+    let of_finding = finding.and_then(|f| action(action_of(&f.next)?)).into_iter();
     let of_replay = ACTIONS.iter().filter(|a| a.group == Group::Replay && state.replay.is_some());
     let keys = screens::info(state.screen).keys;
     let (main_keys, other_keys) = keys.split_at(keys.len().min(MAIN_KEYS));

@@ -58,10 +58,8 @@ fn verdict_lines(state: &State, columns: u16) -> Vec<HeaderLine> {
     if let Some(finding) = explained_finding(state) {
         let next = findings::next_step(state, finding);
         let next = wrap_to(&next, room.saturating_sub(width(NEXT)), MAX_LINES);
-        let has_next = !finding.next.is_empty();
-        return cause(&finding.line)
-            .chain(next.into_iter().filter(|_| has_next).map(HeaderLine::NextStep))
-            .collect();
+
+        return cause(&finding.line).chain(next.into_iter().map(HeaderLine::NextStep)).collect();
     }
     if state.shown.operations.on_screen(state.screen).is_some() {
         return Vec::new();

@@ -5,8 +5,8 @@ use ratatui::layout::Rect;
 use super::cluster_charts::{size_scale, sizes};
 use super::time_chart::{TimeAxis, draw_layers, newest, peak, row_at_height};
 use crate::dashboard::state::State;
-use crate::dashboard::state::evidence::SizeThreshold;
 use crate::dashboard::ui::canvas::{ThemedBuffer, below, row};
+use crate::diagnose::SizeThreshold;
 use crate::model::MemberView;
 
 /// Without a threshold, the quota is drawn if it is near.

@@ -160,11 +160,11 @@ fn quit_during_an_operation_asks_and_interrupted_operation_is_shown() {
             ..OperationHistory::default()
         }))),
     );
-    let finding = s.shown.findings.iter().find(|f| f.key.rule == "interrupted").unwrap();
+    let finding = s.shown.findings.iter().find(|f| f.key.rule.as_str() == "interrupted").unwrap();
     assert!(finding.line.contains("was interrupted in step 2 of 2, defragment m2"), "{}", finding.line);
     update(&mut s, Message::Recorded(RecordingEntry::View(Arc::new(healthy(3)))));
     assert!(
-        s.shown.findings.iter().any(|f| f.key.rule == "interrupted"),
+        s.shown.findings.iter().any(|f| f.key.rule.as_str() == "interrupted"),
         "it stays until the next operation"
     );
     // The key opens the remaining steps and names the operation that it resumes.
@@ -186,7 +186,7 @@ fn quit_during_an_operation_asks_and_interrupted_operation_is_shown() {
     let running =
         OperationHistory { lock_holder: Some("process 7".into()), ..s.shown.operations.history.clone() };
     update(&mut s, Message::Recorded(RecordingEntry::Journal(Box::new(running))));
-    assert!(s.shown.findings.iter().all(|f| f.key.rule != "interrupted"), "{:?}", s.shown.findings);
+    assert!(s.shown.findings.iter().all(|f| f.key.rule.as_str() != "interrupted"), "{:?}", s.shown.findings);
     assert_eq!(s.shown.operations.elsewhere().unwrap().title, "Rolling defragmentation of prod");
 }
 

@@ -1,36 +1,46 @@
 //! Problems that a rule found: what is wrong, where, the evidence, and the next step.
 
-use serde::Serialize;
-use strum::IntoStaticStr;
-
-use super::ids::MemberId;
-
-/// Ordered: the worst is the greatest.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, IntoStaticStr)]
-#[serde(rename_all = "lowercase")]
-#[strum(serialize_all = "lowercase", const_into_str)]
-pub enum Severity {
-    /// The cluster is healthy with it.
-    Note,
-    Warning,
-    Critical,
-}
-
-impl Severity {
-    pub const fn as_str(self) -> &'static str {
-        self.into_str()
-    }
-}
+use super::RuleId;
+use crate::model::next_step::NextStep;
+use crate::model::{MemberId, Severity};
 
 /// Identifies a finding across polls. The same rule on the same member gives the same key when the values change.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct FindingKey {
-    /// Such as `quota_nearly_full`.
-    pub rule: &'static str,
+    pub rule: RuleId,
     /// `None` if the finding is about the whole cluster.
     pub member: Option<MemberId>,
     /// An endpoint, a version or an alarm, if one rule can find several problems on one member.
     pub subject: Option<String>,
+}
+
+/// The screen or chart on which the dashboard shows why a finding was raised.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Chart {
+    /// No screen explains the finding. Values of the host are not recorded, so an earlier time does not have them.
+    None,
+    KeysScreen,
+    MemberScreen,
+    RaftScreen,
+    SnapshotsScreen,
+    StorageScreen,
+    /// The states of the members over time, on the Member screen.
+    MemberStates,
+    /// The same chart on the Raft screen.
+    RaftStates,
+    Fsync,
+    Commit,
+    RoundTrip,
+    Lag,
+    Sizes(SizeThreshold),
+}
+
+/// The line in a chart of sizes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SizeThreshold {
+    None,
+    PercentOfQuota(u8),
+    PercentOfDbSize(u8),
 }
 
 /// All texts are safe to print.
@@ -40,13 +50,11 @@ pub struct Finding {
     pub severity: Severity,
     /// The problem with its values, in one line.
     pub line: String,
-    /// Empty if the user can only wait and watch.
-    pub next: String,
-    /// The name in the table of keys. `None` if etcdtop cannot do the next step.
-    pub action: Option<&'static str>,
+    pub next: NextStep,
+    pub chart: Chart,
     /// Values and thresholds, one line each.
     pub evidence: Vec<String>,
-    /// It happened a short time ago, and has ended.
+    /// Whether the problem has ended a short time ago.
     pub is_over: bool,
     /// The meaning, and the source of the threshold.
     pub meaning: &'static str,
@@ -54,23 +62,15 @@ pub struct Finding {
 
 impl Finding {
     pub fn new(
-        rule: &'static str,
+        rule: RuleId,
         member: Option<MemberId>,
         severity: Severity,
         line: String,
-        next: &str,
+        next: impl Into<NextStep>,
         meaning: &'static str,
     ) -> Self {
-        Self {
-            key: FindingKey { rule, member, subject: None },
-            severity,
-            line,
-            next: next.to_owned(),
-            action: None,
-            evidence: Vec::new(),
-            is_over: false,
-            meaning,
-        }
+        let (key, next) = (FindingKey { rule, member, subject: None }, next.into());
+        Self { key, severity, line, next, chart: Chart::None, evidence: Vec::new(), is_over: false, meaning }
     }
 
     #[must_use]

@@ -1,6 +1,6 @@
 //! The thresholds that etcdtop shares with etcd's mixin: `contrib/mixin/alerts/alerts.libsonnet` of etcd 3.6.10.
 
-use super::history_tests::{found, history_of, severities};
+use super::history::{found, history_of, severities};
 use crate::model::metrics::{GrpcMethod, Histogram, MethodStats};
 use crate::model::{Bytes, MemberId, MemberView, Severity};
 

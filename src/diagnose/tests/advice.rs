@@ -1,12 +1,11 @@
 //! The next step of a finding follows from its cause.
 
-use super::{DiagnosisInput, findings};
+use crate::diagnose::{DiagnosisInput, Finding, findings};
 use crate::model::member::{CertificateAuthority, PeerCertificate};
 use crate::model::metrics::{GrpcMethod, Histogram};
+use crate::model::next_step::Action;
 use crate::model::verdict::assess_cluster;
-use crate::model::{
-    Alarm, AlarmKind, Bytes, ClusterView, Endpoint, Finding, MemberState, Revision, Role, Severity,
-};
+use crate::model::{Alarm, AlarmKind, Bytes, ClusterView, Endpoint, MemberState, Revision, Role, Severity};
 use crate::poll::history::ClusterHistory;
 use crate::testing::{cluster_without_findings, test_time};
 
@@ -32,7 +31,7 @@ fn raise_nospace(view: &mut ClusterView, index: usize) {
 
 fn found(view: &ClusterView, rule: &str) -> Finding {
     let all = findings(&DiagnosisInput::new(view, &ClusterHistory::default()));
-    let of_rule = all.iter().find(|f| f.key.rule == rule);
+    let of_rule = all.iter().find(|f| f.key.rule.as_str() == rule);
     of_rule.unwrap_or_else(|| panic!("no {rule}: {all:#?}")).clone()
 }
 
@@ -42,8 +41,8 @@ fn nospace_with_a_small_quota_recommends_raising_it() {
     let nearly_full = found(&view, "quota_nearly_full");
     raise_nospace(&mut view, 1);
     for f in [nearly_full, found(&view, "alarm_nospace")] {
-        assert!(f.next.contains("--quota-backend-bytes of m2 to 2.00 GiB"), "{f:?}");
-        assert_eq!(f.action, None, "no compaction helps: {f:?}");
+        assert!(f.next.to_string().contains("--quota-backend-bytes of m2 to 2.00 GiB"), "{f:?}");
+        assert_eq!(f.next.action(), None, "no compaction helps: {f:?}");
     }
     let critical = findings(&DiagnosisInput::new(&view, &ClusterHistory::default()));
     assert_eq!(critical.iter().filter(|f| f.severity == Severity::Critical).count(), 1, "{critical:#?}");
@@ -57,9 +56,9 @@ fn nospace_with_equal_quotas_recommends_recovery() {
         (0..3).for_each(|i| sizes(v, i, 18, 17, 16));
         raise_nospace(v, 1);
     });
-    assert_eq!(found(&full, "alarm_nospace").action, Some("recover"));
+    assert_eq!(found(&full, "alarm_nospace").next.action(), Some(&Action::Recover));
     let over = changed(|v| raise_nospace(v, 1));
-    assert_eq!(found(&over, "alarm_nospace").action, Some("alarms"));
+    assert_eq!(found(&over, "alarm_nospace").next.action(), Some(&Action::Disarm));
 }
 
 #[test]
@@ -69,9 +68,9 @@ fn nospace_of_a_member_that_is_down_is_not_over() {
         (v.members[1].state, v.members[1].status) = (MemberState::Refused, None);
     });
     let f = found(&view, "alarm_nospace");
-    assert_eq!(f.next, "start and defragment m2 first, then disarm the alarm");
-    assert_eq!(f.action, None, "it would be raised again");
-    let verdict = assess_cluster(&view, &[]);
+    assert_eq!(f.next.to_string(), "start and defragment m2 first, then disarm the alarm");
+    assert_eq!(f.next.action(), None, "it would be raised again");
+    let verdict = assess_cluster(&view, None);
     assert!(!verdict.reason.contains("below"), "{verdict:?}");
 }
 
@@ -81,15 +80,15 @@ fn revisions_that_pile_up_ask_for_the_cause_first() {
         v.members.iter_mut().for_each(|m| m.metrics_mut().compact_revision = Some(Revision(5)));
     });
     let f = found(&view, "revisions_pile_up");
-    assert!(f.next.starts_with("find out why the API server stopped compacting"), "{f:?}");
+    assert!(f.next.to_string().starts_with("find out why the API server stopped compacting"), "{f:?}");
 }
 
 #[test]
 fn next_step_for_a_full_quota_depends_on_its_contents() {
     // Db size 2,048 MiB, then: in use, kept revisions, live keys.
     for (size, in_use, kept, keys, next, action) in [
-        (1_900, 600, 50, 1_000, "defrag", Some("rolling_defrag")),
-        (1_900, 1_850, 900_000, 1_000, "compact, then defrag", Some("compact")),
+        (1_900, 600, 50, 1_000, "defrag", Some(&Action::Defragment)),
+        (1_900, 1_850, 900_000, 1_000, "compact, then defrag", Some(&Action::Compact)),
         (1_900, 1_850, 50, 1_000, "live keys fill it: raise the quota, or delete keys", None),
     ] {
         let view = changed(|v| {
@@ -101,7 +100,7 @@ fn next_step_for_a_full_quota_depends_on_its_contents() {
             }
         });
         let f = found(&view, "quota_nearly_full");
-        assert!(f.next.starts_with(next) && f.action == action, "{f:?}");
+        assert!(f.next.to_string().starts_with(next) && f.next.action() == action, "{f:?}");
     }
 }
 
@@ -133,7 +132,7 @@ fn fragmented_learner_is_promoted_first() {
         })
     };
     let f = found(&learner(&[2]), "fragmented");
-    assert!(f.next.starts_with("promote it first") && f.action.is_none(), "{f:?}");
+    assert!(f.next.to_string().starts_with("promote it first") && f.next.action().is_none(), "{f:?}");
     assert_eq!(f.severity, Severity::Note);
     let f = found(&learner(&[1, 2]), "fragmented");
     assert!(f.line.starts_with("m2") && !f.line.contains("m3"), "etcd defragments no learner: {f:?}");
@@ -142,10 +141,10 @@ fn fragmented_learner_is_promoted_first() {
 #[test]
 fn no_defragmentation_is_recommended_while_a_member_is_hung() {
     let mut view = changed(|v| sizes(v, 0, 1_200, 300, 2_048));
-    for (state, action) in [(MemberState::Ok, Some("rolling_defrag")), (MemberState::Hung, None)] {
+    for (state, action) in [(MemberState::Ok, Some(&Action::Defragment)), (MemberState::Hung, None)] {
         view.members[1].state = state;
         for rule in ["fragmented", "sizes_differ"] {
-            assert_eq!(found(&view, rule).action, action, "{rule}, {state:?}");
+            assert_eq!(found(&view, rule).next.action(), action, "{rule}, {state:?}");
         }
     }
 }
@@ -158,7 +157,7 @@ fn large_file_with_little_data_gives_a_note_with_its_memory() {
         v.members[0].metrics_mut().resident_memory = Some(Bytes(1_690 << 20));
     });
     let f = found(&view, "fragmented");
-    assert_eq!((f.severity, f.action), (Severity::Note, Some("rolling_defrag")), "{f:?}");
+    assert_eq!((f.severity, f.next.action()), (Severity::Note, Some(&Action::Defragment)), "{f:?}");
     assert_eq!(f.line, "m1: 97% of the db size is reclaimable (1.41 GiB); its etcd uses 1.65 GiB of memory");
 }
 
@@ -168,7 +167,7 @@ fn moving_a_slow_leader_is_recommended_only_with_a_faster_disk() {
         let fast = if slow { 0 } else { count };
         Some(Histogram { buckets: vec![(0.004, fast), (0.6, count), (f64::INFINITY, count)], sum: 0.0 })
     };
-    for (followers_are_slow, action) in [(false, Some("move_leader")), (true, None)] {
+    for (followers_are_slow, moves_leader) in [(false, true), (true, false)] {
         let mut history = ClusterHistory::default();
         let mut view = cluster_without_findings(3);
         for second in 0..60_u32 {
@@ -180,9 +179,11 @@ fn moving_a_slow_leader_is_recommended_only_with_a_faster_disk() {
             history.push(&view);
         }
         let all = findings(&DiagnosisInput::new(&view, &history));
-        let leader =
-            all.iter().find(|f| f.key.rule == "fsync_slow" && f.line.contains("the leader")).unwrap();
-        assert_eq!(leader.action, action, "{leader:?}");
+        let leader = all
+            .iter()
+            .find(|f| f.key.rule.as_str() == "fsync_slow" && f.line.contains("the leader"))
+            .unwrap();
+        assert_eq!(matches!(leader.next.action(), Some(Action::MoveLeader(_))), moves_leader, "{leader:?}");
     }
 }
 
@@ -207,31 +208,33 @@ fn versions(versions: [&str; 3]) -> ClusterView {
 #[test]
 fn mixed_versions_finding_names_upgrade_or_downgrade() {
     let mut view = versions(["3.6.17", "3.7.4", "3.7.4"]);
-    assert!(found(&view, "versions_differ").next.starts_with("upgrade m1 next"));
+    assert!(found(&view, "versions_differ").next.to_string().starts_with("upgrade m1 next"));
     for m in &mut view.members {
         m.status.as_mut().unwrap().downgrade_target = Some("3.6.0".into());
     }
-    assert_eq!(found(&view, "versions_differ").next, "finish or cancel the downgrade");
+    assert_eq!(found(&view, "versions_differ").next.to_string(), "finish or cancel the downgrade");
     let downgrades = findings(&DiagnosisInput::new(&view, &ClusterHistory::default()));
     assert_eq!(
-        downgrades.iter().filter(|f| f.key.rule == "downgrade").count(),
+        downgrades.iter().filter(|f| f.key.rule.as_str() == "downgrade").count(),
         1,
         "it is one for all members"
     );
     // Early releases of 3.5 give 3.6 a wrong member list.
     let early = found(&versions(["3.5.16", "3.5.16", "3.6.17"]), "versions_differ");
-    assert!(early.next.starts_with("update the members of 3.5"), "{early:?}");
+    assert!(early.next.to_string().starts_with("update the members of 3.5"), "{early:?}");
 }
 
 #[test]
 fn known_defects_are_reported_only_if_they_apply() {
     let f = found(&versions(["3.5.4"; 3]), "version_known_bad");
-    assert!(f.severity == Severity::Warning && f.next.starts_with("compare the data"), "{f:?}");
-    assert!(f.next.contains("newest 3.5 patch release, not to a later minor version"), "{f:?}");
+    assert!(f.severity == Severity::Warning && f.next.to_string().starts_with("compare the data"), "{f:?}");
+    assert!(f.next.to_string().contains("newest 3.5 patch release, not to a later minor version"), "{f:?}");
 
     let has = |view: &ClusterView, source: &str| {
         let all = findings(&DiagnosisInput::new(view, &ClusterHistory::default()));
-        all.iter().any(|f| f.key.rule == "version_known_bad" && f.evidence.iter().any(|e| e.contains(source)))
+        all.iter().any(|f| {
+            f.key.rule.as_str() == "version_known_bad" && f.evidence.iter().any(|e| e.contains(source))
+        })
     };
     // `/metrics` contain only methods that clients have called.
     let mut view = versions(["3.7.0"; 3]);
@@ -262,7 +265,7 @@ fn expiring_ca_is_one_finding_for_all_members() {
     });
     let all = findings(&DiagnosisInput::new(&view, &ClusterHistory::default()));
     let [f] = all.as_slice() else { panic!("{all:#?}") };
-    assert_eq!((f.key.rule, f.severity), ("certificate_expires", Severity::Critical));
+    assert_eq!((f.key.rule.as_str(), f.severity), ("certificate_expires", Severity::Critical));
     assert_eq!(f.line, "the certificate authority CN=etcd-ca expires in 5 d");
 }
 
@@ -272,7 +275,10 @@ fn unstarted_member_does_not_turn_stopped_members_into_a_network_problem() {
         v.members.iter_mut().for_each(|m| m.state = MemberState::Refused);
         v.members[2].state = MemberState::Unstarted;
     });
-    assert_eq!(found(&view, "unreachable").next, "nothing listens there: start etcd, or correct --endpoints");
+    assert_eq!(
+        found(&view, "unreachable").next.to_string(),
+        "nothing listens there: start etcd, or correct --endpoints"
+    );
 }
 
 #[test]
@@ -289,7 +295,7 @@ fn advice_for_a_hung_member_names_its_host_and_not_a_tunnel() {
             (m.state, m.endpoint) = (MemberState::Hung, Some(Endpoint::parse(endpoint).unwrap()));
             (m.peer_urls, m.client_urls) = (vec![advertised.into()], Vec::new());
         });
-        let next = found(&view, "member_not_serving").next;
+        let next = found(&view, "member_not_serving").next.to_string();
         assert!(next.starts_with(start), "{advertised}, {endpoint}: {next}");
     }
 }
@@ -298,7 +304,7 @@ fn advice_for_a_hung_member_names_its_host_and_not_a_tunnel() {
 fn endpoint_of_a_replaced_member_may_belong_to_the_new_one() {
     let mut view = cluster_without_findings(4);
     (view.members[3].listed, view.members[3].state) = (false, MemberState::Refused);
-    assert_eq!(found(&view, "stray_endpoint").next, "correct --endpoints");
+    assert_eq!(found(&view, "stray_endpoint").next.to_string(), "correct --endpoints");
     (view.members[2].learner, view.members[2].state) = (true, MemberState::Unstarted);
-    assert!(found(&view, "stray_endpoint").next.starts_with("start the new member"));
+    assert!(found(&view, "stray_endpoint").next.to_string().starts_with("start the new member"));
 }

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
 
-use super::{DiagnosisInput, LatestSnapshot, findings};
+use crate::diagnose::{DiagnosisInput, Finding, LatestSnapshot, findings};
 use crate::model::hashes::{HashCheck, MemberHash};
 use crate::model::metrics::{GrpcMethod, Histogram, MethodStats};
-use crate::model::{Bytes, ClusterView, Finding, MemberState, MetricsSample, RaftIndex, Revision, Severity};
+use crate::model::{Bytes, ClusterView, MemberState, MetricsSample, RaftIndex, Revision, Severity};
 use crate::poll::history::ClusterHistory;
 use crate::testing::{healthy, test_time, with_state};
 
@@ -44,7 +44,7 @@ pub(super) fn found((view, history): &(ClusterView, ClusterHistory)) -> Vec<Find
 }
 
 pub(super) fn severities(found: &[Finding], rule: &str) -> Vec<Severity> {
-    found.iter().filter(|f| f.key.rule == rule).map(|f| f.severity).collect()
+    found.iter().filter(|f| f.key.rule.as_str() == rule).map(|f| f.severity).collect()
 }
 
 /// A histogram with `count` equal observations.
@@ -266,7 +266,7 @@ fn quota_forecast_needs_ten_minutes_of_data() {
     assert_eq!(severities(&found(&growing(9, 10 << 20)), rule), []);
     let found_at_20 = found(&growing(20, 10 << 20));
     assert_eq!(severities(&found_at_20, rule), [Severity::Warning], "{found_at_20:#?}");
-    let line = &found_at_20.iter().find(|f| f.key.rule == rule).unwrap().line;
+    let line = &found_at_20.iter().find(|f| f.key.rule.as_str() == rule).unwrap().line;
     assert!(line.contains("2 h") && line.contains("medium confidence"), "{line}");
     assert_eq!(severities(&found(&growing(20, 1 << 20)), rule), [], "full in a day is not soon");
     assert_eq!(severities(&found(&growing(20, 0)), rule), []);
@@ -480,7 +480,7 @@ fn another_failed_member_does_not_change_existing_findings() {
             |view, i| with_state(view, i, MemberState::Refused, &format!("nothing listens on 10.0.0.{i}"));
         let view = (0..count).fold(view.clone(), refused);
         let found = findings(&DiagnosisInput::new(&view, &history));
-        let of = found.into_iter().filter(|f| f.key.rule == "member_not_serving");
+        let of = found.into_iter().filter(|f| f.key.rule.as_str() == "member_not_serving");
         of.map(|f| (f.key.member, f.line)).collect::<Vec<_>>()
     };
     let (two, three) = (dead(2), dead(3));

@@ -1,6 +1,6 @@
 //! A finding stays as long as its cause, and a normal cluster has none.
 
-use super::history_tests::{at, found, history_of, severities};
+use super::history::{at, found, history_of, severities};
 use crate::model::metrics::{GrpcMethod, MethodStats};
 use crate::model::{Alarm, AlarmKind, Bytes, Revision, Severity};
 

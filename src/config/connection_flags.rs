@@ -1,0 +1,140 @@
+//! The flags with which a printed command reaches the cluster of this run.
+
+use std::path::Path;
+
+use itertools::Itertools;
+
+use super::file::default_path;
+use super::setting_table::SETTINGS;
+use super::settings::{Origin, Settings};
+use crate::model::Endpoint;
+use crate::model::next_step::{ConnectionFlag, ConnectionFlags};
+
+/// The settings that etcdctl needs besides the endpoints.
+const ETCDCTL_CREDENTIALS: [&str; 5] = ["cacert", "cert", "key", "insecure_skip_tls_verify", "user"];
+
+impl Settings {
+    /// `endpoints` are those after discovery. The flags contain no password: the command asks for it if it has to.
+    ///
+    /// Values of variables become flags, because a variable may have been set for this run only.
+    pub fn connection_flags(&self, endpoints: &[Endpoint]) -> ConnectionFlags {
+        let flag = |name, value| ConnectionFlag { name, value, is_variable: false };
+        let of_cluster = SETTINGS.iter().filter(|s| (s.is_of_cluster || s.etcdctl) && !s.is_secret);
+        let values: Vec<_> = of_cluster.filter_map(|s| self.connection_value(s.name)).collect();
+
+        // Beside other endpoints, `--context` would send the credentials of the context to them.
+        let uses_context = values.iter().any(|(name, _, origin)| {
+            matches!(origin, Origin::Context { .. })
+                && SETTINGS.iter().any(|s| s.name == *name && s.is_of_cluster)
+        });
+        let context = self.context.as_ref().filter(|c| uses_context || matches!(c.origin, Origin::Flag(_)));
+        // The default file depends on the user. A missing context is an error, but missing endpoints are not.
+        let needs_file = context.is_none() && values.iter().any(|(.., origin)| origin.is_config_file());
+        let is_other_file = self.config_file != default_path(&super::env);
+        let file = self.config_file.as_deref().filter(|_| needs_file || is_other_file);
+        let given = values.iter().filter(|(.., origin)| matches!(origin, Origin::Flag(_) | Origin::Env(_)));
+        let etcdtop = (file.map(|file| flag("config", absolute(file))).into_iter())
+            .chain(context.map(|context| flag("context", context.value.clone())))
+            .chain(given.map(|(name, value, _)| flag(name, value.clone())));
+
+        // etcdctl knows neither the config file nor the files of this host.
+        let endpoints = ("endpoints", endpoints.iter().map(Endpoint::raw).join(","), &self.endpoints.origin);
+        let credentials = values.iter().filter(|(name, ..)| ETCDCTL_CREDENTIALS.contains(name)).cloned();
+        let etcdctl = [endpoints].into_iter().chain(credentials).map(|(name, value, origin)| {
+            let is_variable = matches!(origin, Origin::Env(variable) if variable.starts_with("ETCDCTL_"));
+            ConnectionFlag { name, value, is_variable }
+        });
+        ConnectionFlags { etcdtop: etcdtop.collect(), etcdctl: etcdctl.collect() }
+    }
+
+    /// The name, value and origin of a setting. `None` if it has its default, or is not used.
+    fn connection_value(&self, name: &'static str) -> Option<(&'static str, String, &Origin)> {
+        let row = self.rows.iter().find(|row| row.setting == name && row.origin != Origin::Default)?;
+        let text = row.value.as_deref()?;
+        let value = match name {
+            // As flags they would win over the endpoints.
+            "discovery_srv" | "discovery_srv_name" if !self.endpoints.value.is_empty() => return None,
+            "cacert" => absolute(&self.cacert.as_ref()?.value),
+            "cert" => absolute(&self.cert.as_ref()?.value),
+            "key" => absolute(&self.key.as_ref()?.value),
+            "password_file" if !text.starts_with('~') => absolute(Path::new(text)),
+            // The text after a colon is probably a password.
+            "user" => text.split(':').next()?.to_owned(),
+            _ => text.to_owned(),
+        };
+        Some((name, value, &row.origin))
+    }
+}
+
+/// The user may run the command in another directory.
+fn absolute(path: &Path) -> String {
+    std::path::absolute(path).as_deref().unwrap_or(path).display().to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::config::{HostFiles, Inputs, load};
+
+    type Pairs<'a> = &'a [(&'static str, &'a str)];
+
+    /// `FILE` stands for the path of the config file.
+    fn commands(toml: &str, flags: Pairs<'_>, variables: Pairs<'_>) -> [String; 2] {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, toml).unwrap();
+        let find = |list: Pairs<'_>, name: &str| list.iter().find(|p| p.0 == name).map(|p| p.1.to_owned());
+        let settings = load(&Inputs {
+            flags: flags.iter().map(|(name, value)| (*name, (*value).to_owned())).collect(),
+            context: find(flags, "context"),
+            config: (!toml.is_empty()).then(|| file.path().to_owned()),
+            env: &|name| find(variables, name),
+            host: HostFiles::tree("/nonexistent", "h"),
+        })
+        .unwrap();
+        let flags = settings.connection_flags(&settings.endpoints.value);
+        [flags.etcdtop("x"), flags.etcdctl("x")]
+            .map(|line| line.replace(file.path().to_str().unwrap(), "FILE"))
+    }
+
+    #[test]
+    fn flags_and_variables_are_repeated_without_passwords() {
+        let endpoints = ("endpoints", "a:1");
+        for flags in [
+            &[endpoints, ("user", "root:secret")][..],
+            &[endpoints, ("user", "root"), ("password", "secret")],
+            &[endpoints, ("user", "root:secret"), ("password", "secret")],
+        ] {
+            let expected =
+                ["etcdtop", "etcdctl"].map(|program| format!("{program} --endpoints=a:1 --user=root x"));
+            assert_eq!(commands("", flags, &[("ETCDCTL_DISCOVERY_SRV", "other.example")]), expected);
+        }
+        assert_eq!(
+            commands("", &[], &[("ETCDCTL_ENDPOINTS", "a:1"), ("ETCDTOP_USER", "root:secret")]),
+            ["etcdtop --endpoints=a:1 --user=root x", "ETCDCTL_ENDPOINTS=a:1 etcdctl --user=root x"]
+        );
+        assert_eq!(commands("", &[], &[]), ["etcdtop x", "etcdctl --endpoints=127.0.0.1:2379 x"]);
+    }
+
+    #[test]
+    fn context_is_named_only_for_its_own_cluster() {
+        let toml =
+            "current_context = \"my prod\"\n[contexts.\"my prod\"]\nendpoints = [\"a:1\"]\nuser = \"ops\"\n";
+        assert_eq!(
+            commands(toml, &[], &[]),
+            ["etcdtop --config=FILE --context='my prod' x", "etcdctl --endpoints=a:1 --user=ops x"]
+        );
+        assert_eq!(
+            commands(toml, &[("endpoints", "b:1")], &[]),
+            ["etcdtop --config=FILE --endpoints=b:1 x", "etcdctl --endpoints=b:1 x"]
+        );
+    }
+
+    #[test]
+    fn shell_reads_hostile_values_unchanged() {
+        for user in ["a b", "it's", "\"$(id)\"; id", "-x", "a\nb\u{1b}[2J"] {
+            let [line, _] = commands("", &[("user", user)], &[]);
+            let script = format!("etcdtop() {{ printf '%s|' \"$@\"; }}; {line}");
+            let read = std::process::Command::new("bash").args(["-c", &script]).output().unwrap();
+            assert_eq!(String::from_utf8(read.stdout).unwrap(), format!("--user={user}|x|"), "{line}");
+        }
+    }
+}

@@ -1,0 +1,54 @@
+//! Checks that apply to each entry in the table of rules.
+
+use std::collections::BTreeSet;
+
+use crate::diagnose::RULE_GROUPS;
+use crate::model::next_step::{Action, ConnectionFlags, NextStep, Reader};
+
+/// The dashboard prints `press KEY: ` before the text, so the text must start with what the key does. Each finding of a test is
+/// checked.
+pub(in crate::diagnose) fn assert_key_matches_text(next: &NextStep) {
+    let starts: &[&str] = match next.action() {
+        None => return,
+        Some(Action::Compact | Action::Recover) => &["compact"],
+        Some(Action::Defragment) => &["defragment"],
+        Some(Action::Disarm) => &["disarm"],
+        Some(Action::HashCheck) => &["compare the data", "find the member with different data"],
+        Some(Action::MoveLeader(_)) => &["move the leader"],
+        Some(Action::Resume) => &["resume"],
+        Some(Action::SaveSnapshot) => &["save a snapshot"],
+        Some(Action::ShowWriters) => &["see who writes"],
+        Some(Action::VerifySnapshot(_)) => &["verify"],
+    };
+    let text = next.print(Reader::Dashboard { key: Some("KEY") }, &ConnectionFlags::default());
+    assert!(starts.iter().any(|start| text.contains(&format!("press KEY: {start}"))), "{text}");
+}
+
+/// Runs the other tests of the rules again, and reads from their output which rules had a finding.
+#[test]
+fn each_rule_is_triggered_by_a_test() {
+    let other_tests = std::process::Command::new(std::env::current_exe().unwrap())
+        .args([
+            "diagnose::",
+            "ui::tests::keys::",
+            "--skip",
+            "each_rule_is_triggered_by_a_test",
+            "--show-output",
+        ])
+        .output()
+        .unwrap();
+    assert!(other_tests.status.success(), "another test of the rules has failed");
+    let output = String::from_utf8_lossy(&other_tests.stdout);
+    let mut names = BTreeSet::new();
+    for rule in RULE_GROUPS.iter().flat_map(|f| f.rules) {
+        assert!(names.insert(rule.id), "two rules have the id {:?}", rule.id);
+        assert!(
+            output.contains(&format!("triggered {:?};", rule.id)),
+            "no test triggers {:?}: add one below src/diagnose",
+            rule.id
+        );
+        for (what, text) in [("when", rule.when), ("from", rule.from), ("meaning", rule.meaning)] {
+            assert!(!text.is_empty(), "{:?}: `{what}` is empty", rule.id);
+        }
+    }
+}

@@ -1,0 +1,231 @@
+//! What the user should do next, and how it is printed.
+//!
+//! A printed command must reach the cluster that the message is about. So no message writes `etcdtop ...` or `etcdctl ...`
+//! itself: it uses a [`NextStep`], or the [`ConnectionFlags`] of its cluster view.
+
+use std::fmt;
+use std::sync::Arc;
+
+use super::ids::MemberId;
+use super::text::shell_quoted;
+
+/// One flag of a command line. The value is not quoted, and is never a password.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ConnectionFlag {
+    /// The name of the setting, such as `server_name`.
+    pub name: &'static str,
+    pub value: String,
+    /// Whether to print it as a variable `ETCDCTL_...`. etcdctl refuses a flag if the variable for it is set too.
+    pub is_variable: bool,
+}
+
+/// The flags with which another command reaches the cluster of this run. The default has none.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ConnectionFlags {
+    pub etcdtop: Arc<[ConnectionFlag]>,
+    pub etcdctl: Arc<[ConnectionFlag]>,
+}
+
+impl ConnectionFlags {
+    /// For a cluster that needs only its endpoints, separated by commas.
+    pub fn of_endpoints(endpoints: &str) -> Self {
+        let flags =
+            Arc::from([ConnectionFlag { name: "endpoints", value: endpoints.into(), is_variable: false }]);
+        Self { etcdtop: Arc::clone(&flags), etcdctl: flags }
+    }
+
+    /// For the cluster of a recording. Without a flag, a command would reach the default cluster of this host.
+    pub fn unknown() -> Self {
+        Self::of_endpoints("ENDPOINTS")
+    }
+
+    /// A command line of etcdtop. The caller quotes values in `arguments` with [`shell_quoted`].
+    pub fn etcdtop(&self, arguments: &str) -> String {
+        command_line("etcdtop", self.etcdtop.iter().cloned(), arguments)
+    }
+
+    /// A command line of etcdctl. The caller quotes values in `arguments` with [`shell_quoted`].
+    pub fn etcdctl(&self, arguments: &str) -> String {
+        command_line("etcdctl", self.etcdctl.iter().cloned(), arguments)
+    }
+
+    /// A command line of etcdctl for one member.
+    pub fn etcdctl_at(&self, endpoint: &str, arguments: &str) -> String {
+        let (all, others): (Vec<_>, Vec<_>) =
+            self.etcdctl.iter().cloned().partition(|f| f.name == "endpoints");
+        let is_variable = all.iter().any(|f| f.is_variable);
+        let one = ConnectionFlag { name: "endpoints", value: endpoint.into(), is_variable };
+        command_line("etcdctl", [one].into_iter().chain(others), arguments)
+    }
+}
+
+/// The flags come before the arguments, so that a line that was cut off or wrapped cannot run against another cluster.
+fn command_line(program: &str, flags: impl Iterator<Item = ConnectionFlag>, arguments: &str) -> String {
+    let (mut variables, mut line) = (String::new(), program.to_owned());
+    for ConnectionFlag { name, value, is_variable } in flags {
+        if is_variable {
+            variables += &format!("ETCDCTL_{}={} ", name.to_uppercase(), shell_quoted(&value));
+        } else {
+            line += &format!(" --{}={}", name.replace('_', "-"), shell_quoted(&value));
+        }
+    }
+    format!("{variables}{line} {arguments}")
+}
+
+/// Something that etcdtop does: with a key on the dashboard, or with a command.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Action {
+    Compact,
+    Defragment,
+    Disarm,
+    HashCheck,
+    MoveLeader(MemberId),
+    Recover,
+    /// Only the dashboard resumes an operation.
+    Resume,
+    SaveSnapshot,
+    ShowWriters,
+    /// Has the file, if it is known.
+    VerifySnapshot(Option<String>),
+}
+
+impl Action {
+    fn command(&self, flags: &ConnectionFlags) -> Option<String> {
+        Some(match self {
+            // The dialog of the dashboard has the same default.
+            Self::Compact => flags.etcdtop("compact --keep 1000"),
+            Self::Defragment => flags.etcdtop("defrag"),
+            Self::Disarm => flags.etcdtop("alarms disarm"),
+            Self::HashCheck => flags.etcdtop("diagnose --hashkv"),
+            Self::MoveLeader(to) => flags.etcdtop(&format!("move-leader {to}")),
+            Self::Recover => flags.etcdtop("recover nospace"),
+            Self::Resume => return None,
+            Self::SaveSnapshot => flags.etcdtop("snapshot save"),
+            Self::ShowWriters => flags.etcdtop("writers"),
+            Self::VerifySnapshot(file) => {
+                format!("etcdtop snapshot verify {}", shell_quoted(file.as_deref().unwrap_or("FILE")))
+            }
+        })
+    }
+}
+
+/// How the user does a step. Commands have their arguments, which are quoted for a shell.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Means {
+    /// The text says everything.
+    Advice,
+    Action(Action),
+    Etcdtop(String),
+    /// A command of etcdtop that connects to no cluster.
+    Offline(String),
+    Etcdctl(String),
+    /// The text is an instruction for the host of a member. Has the name of the host, if it is known.
+    OnHost(Option<String>),
+}
+
+/// The reader of a next step.
+#[derive(Clone, Copy, Debug)]
+pub enum Reader<'a> {
+    Shell,
+    /// `key` starts the action of the step. It is `None` if the action is not possible now.
+    Dashboard {
+        key: Option<&'a str>,
+    },
+}
+
+/// Its texts are safe to print. [`Display`](fmt::Display) shows them without the key or the command.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NextStep {
+    first: Option<String>,
+    text: String,
+    means: Means,
+}
+
+impl NextStep {
+    /// `text` must start with what `means` does, because a key is printed before it. See [`Self::after`].
+    pub fn new(text: impl Into<String>, means: Means) -> Self {
+        Self { first: None, text: text.into(), means }
+    }
+
+    pub fn with_action(text: impl Into<String>, action: Action) -> Self {
+        Self::new(text, Means::Action(action))
+    }
+
+    /// Adds what the user must do before this step.
+    #[must_use]
+    pub fn after(self, first: &str) -> Self {
+        Self { first: Some(first.to_owned()), ..self }
+    }
+
+    pub const fn action(&self) -> Option<&Action> {
+        if let Means::Action(action) = &self.means { Some(action) } else { None }
+    }
+
+    /// The command line that does this step, if there is one.
+    pub fn command(&self, flags: &ConnectionFlags) -> Option<String> {
+        match &self.means {
+            Means::Advice | Means::OnHost(_) => None,
+            Means::Action(action) => action.command(flags),
+            Means::Etcdtop(arguments) => Some(flags.etcdtop(arguments)),
+            Means::Offline(arguments) => Some(ConnectionFlags::default().etcdtop(arguments)),
+            Means::Etcdctl(arguments) => Some(flags.etcdctl(arguments)),
+        }
+    }
+
+    /// The whole step in one line. A command is at the end, so that the user can copy it.
+    pub fn print(&self, reader: Reader<'_>, flags: &ConnectionFlags) -> String {
+        match (self.action(), reader, self.command(flags)) {
+            (Some(_), Reader::Dashboard { key }, _) => self.sentence(key),
+            (Some(_), Reader::Shell, Some(command)) => format!("{self}. Run: {command}"),
+            (None, _, Some(command)) => format!("{self}: {command}"),
+            (.., None) => self.to_string(),
+        }
+    }
+
+    fn sentence(&self, key: Option<&str>) -> String {
+        let first = self.first.as_ref().map_or_else(String::new, |first| format!("{first}; then "));
+        match (&self.means, key) {
+            (Means::OnHost(host), _) => {
+                format!("{first}on {}: {}", host.as_deref().unwrap_or("its host"), self.text)
+            }
+            (_, Some(key)) => format!("{first}press {key}: {}", self.text),
+            (_, None) => format!("{first}{}", self.text),
+        }
+    }
+}
+
+impl fmt::Display for NextStep {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.sentence(None))
+    }
+}
+
+impl From<&str> for NextStep {
+    fn from(advice: &str) -> Self {
+        Self::new(advice, Means::Advice)
+    }
+}
+
+impl From<String> for NextStep {
+    fn from(advice: String) -> Self {
+        Self::new(advice, Means::Advice)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn key_stands_before_its_action_and_command_at_the_end() {
+        let flags = ConnectionFlags::of_endpoints("a:1");
+        let step = NextStep::with_action("defragment", Action::Defragment).after("wait");
+        for (reader, printed) in [
+            (Reader::Dashboard { key: Some("F5") }, "wait; then press F5: defragment"),
+            (Reader::Dashboard { key: None }, "wait; then defragment"),
+            (Reader::Shell, "wait; then defragment. Run: etcdtop --endpoints=a:1 defrag"),
+        ] {
+            assert_eq!(step.print(reader, &flags), printed);
+        }
+    }
+}
