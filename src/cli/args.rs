@@ -28,6 +28,8 @@ use super::replay::ReplayArgs;
 use super::short_help::with_short_help;
 use super::snapshot::SnapshotCommand;
 use super::upgrade_check::UpgradeCheckArgs;
+use crate::config::SETTINGS;
+use crate::model::next_step::{ConnectionFlag, ConnectionFlags};
 use crate::model::text::shell_quoted;
 
 #[derive(Debug, Parser)]
@@ -106,20 +108,45 @@ impl Cli {
     }
 }
 
+/// The flags in a wrong command line that select the cluster, without passwords. Its settings cannot be loaded.
+fn typed_connection_flags(arguments: &[String]) -> ConnectionFlags {
+    let names = SETTINGS
+        .iter()
+        .filter(|s| s.is_of_cluster && !s.is_secret)
+        .map(|s| s.name)
+        .chain(["config", "context"]);
+    let flags = arguments.iter().enumerate().filter_map(|(i, argument)| {
+        let (flag, value) = match argument.split_once('=') {
+            Some(pair) => pair,
+            None if argument == "--insecure-skip-tls-verify" => (argument.as_str(), "true"),
+            None => (argument.as_str(), arguments.get(i + 1)?.as_str()),
+        };
+        let flag =
+            if flag == "-d" { "discovery_srv".into() } else { flag.strip_prefix("--")?.replace('-', "_") };
+        let name = names.clone().find(|name| *name == flag)?;
+        let value = if name == "user" { value.split(':').next()? } else { value };
+        // An endpoint with `@` has a password, and is refused anyway.
+        let value = if name == "endpoints" && value.contains('@') { "ENDPOINTS" } else { value };
+        Some(ConnectionFlag { name, value: value.into(), is_variable: false })
+    });
+    ConnectionFlags { etcdtop: flags.collect(), ..ConnectionFlags::default() }
+}
+
 /// The command to suggest after a wrong one, which is often a command of etcdctl. `invalid` is the first argument that etcdtop
 /// does not know.
 fn suggest(invalid: &str, arguments: &[String]) -> Option<String> {
+    let flags = typed_connection_flags(arguments);
     if arguments.iter().any(|a| a == "defrag") && !invalid.starts_with('-') {
-        return Some(format!("etcdtop defrag --member {}", shell_quoted(invalid)));
+        return Some(flags.etcdtop(&format!("defrag --member {}", shell_quoted(invalid))));
     }
     let words = arguments.iter().map(String::as_str).skip_while(|a| *a != invalid);
     let words: Vec<_> = words.filter(|a| !a.starts_with('-')).collect();
     Some(match words.as_slice() {
-        ["endpoint", "status", ..] => "etcdtop status".into(),
-        ["endpoint", "health", ..] => "etcdtop health".into(),
-        ["endpoint", "hashkv", ..] => "etcdtop diagnose --hashkv".into(),
-        ["alarm", "disarm", ..] => "etcdtop alarms disarm".into(),
-        ["compaction", ..] => "etcdtop compact --revision R".into(),
+        ["endpoint", "status", ..] => flags.etcdtop("status"),
+        ["endpoint", "health", ..] => flags.etcdtop("health"),
+        ["endpoint", "hashkv", ..] => flags.etcdtop("diagnose --hashkv"),
+        ["alarm", "disarm", ..] => flags.etcdtop("alarms disarm"),
+        ["compaction", ..] => flags.etcdtop("compact --revision R"),
         ["put" | "watch" | "txn" | "lease" | "user" | "role" | "auth", ..] => {
             "etcdctl, which puts keys and changes users; etcdtop does not".into()
         }
@@ -253,6 +280,10 @@ mod tests {
             ("defrag --yes m1", "etcdtop defrag --member m1"),
             ("endpoint status -w table", "etcdtop status"),
             ("endpoint health --cluster", "etcdtop health"),
+            (
+                "alarm disarm --endpoints a:1 --user=root:secret --password secret",
+                "etcdtop --endpoints=a:1 --user=root alarms disarm",
+            ),
         ] {
             let arguments: Vec<_> = line.split(' ').map(str::to_owned).collect();
             let invalid = if arguments[0] == "defrag" { "m1" } else { &arguments[0] };

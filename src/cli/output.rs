@@ -15,6 +15,7 @@ pub(super) use self::threads::{
     write_stderr_last, write_stdout,
 };
 use crate::config::OutputFormat;
+use crate::model::next_step::has_connection_flags;
 pub(super) use crate::model::revisions::format_revision;
 use crate::model::text::{printable, printable_json, printable_lines, wrap};
 use crate::snapshot::PruneResult;
@@ -43,10 +44,10 @@ pub(super) fn terminal_width(stream: impl std::os::fd::AsFd) -> Option<u16> {
     rustix::termios::tcgetwinsize(stream).ok().map(|size| size.ws_col).filter(|width| *width > 0)
 }
 
-/// Breaks a line between its words. An indented line is a command or a flag, and stays whole so that it can be copied.
+/// Breaks a line between its words. A line that is indented or has a command with flags stays whole, so that it can be copied.
 pub(super) fn wrap_note(text: &str, width: Option<u16>) -> Vec<String> {
     width
-        .filter(|_| !text.starts_with(' '))
+        .filter(|_| !text.starts_with(' ') && !has_connection_flags(text))
         .map_or_else(|| vec![text.to_owned()], |width| wrap(&printable(text), width))
 }
 

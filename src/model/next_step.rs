@@ -72,6 +72,42 @@ fn command_line(program: &str, flags: impl Iterator<Item = ConnectionFlag>, argu
     format!("{variables}{line} {arguments}")
 }
 
+/// Whether a message has a command with connection flags.
+pub fn has_connection_flags(text: &str) -> bool {
+    without_connection_flags(text) != text
+}
+
+/// Removes the connection flags from the commands in a message, because they name hosts, users and files.
+pub fn without_connection_flags(text: &str) -> String {
+    let (mut out, mut rest) = (String::new(), text);
+    while !rest.is_empty() {
+        let is_flag = rest.starts_with("--") && (out.ends_with("etcdtop ") || out.ends_with("etcdctl "));
+        let (word, after) = rest.split_at(rest.find(' ').map_or(rest.len(), |space| space + 1));
+        if word.contains('=') && (is_flag || word.starts_with("ETCDCTL_")) {
+            rest = after_quoted_word(rest);
+        } else {
+            out += word;
+            rest = after;
+        }
+    }
+    out
+}
+
+/// Skips a word `name=value` and its space. [`shell_quoted`] has written the value.
+fn after_quoted_word(text: &str) -> &str {
+    let has_escapes = text.split_once('=').is_some_and(|(_, value)| value.starts_with("$'"));
+    let (mut is_quoted, mut chars) = (false, text.chars());
+    while let Some(c) = chars.next() {
+        match c {
+            '\\' if has_escapes || !is_quoted => _ = chars.next(),
+            '\'' => is_quoted = !is_quoted,
+            ' ' if !is_quoted => break,
+            _ => {}
+        }
+    }
+    chars.as_str()
+}
+
 /// Something that etcdtop does: with a key on the dashboard, or with a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
@@ -215,6 +251,16 @@ impl From<String> for NextStep {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn flags_are_removed_whatever_their_values_are() {
+        for value in ["a:1", "a b", "it's c", "a\\", "a\n' b"] {
+            let flag = |is_variable| ConnectionFlag { name: "user", value: value.into(), is_variable };
+            let line =
+                command_line("etcdctl", [flag(true), flag(false), flag(false)].into_iter(), "del --prefix=x");
+            assert_eq!(without_connection_flags(&format!("run: {line}")), "run: etcdctl del --prefix=x");
+        }
+    }
 
     #[test]
     fn key_stands_before_its_action_and_command_at_the_end() {

@@ -16,6 +16,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::etcd::lease::KEY as LOCK_KEY;
 use crate::model::keys::{KUBERNETES_ROOTS, KeyGroup, key_after_prefix, successor};
+use crate::model::next_step::ConnectionFlags;
 use crate::model::units::thousands;
 use crate::model::{AlarmKind, Bytes, ClusterView, Revision};
 
@@ -109,13 +110,13 @@ impl DeleteTarget {
         Err(format!("the {self} {reason}"))
     }
 
-    pub fn etcdctl(&self) -> String {
+    pub fn etcdctl(&self, flags: &ConnectionFlags) -> String {
         // A shell would cut the key there, and etcdctl would delete a shorter prefix.
         if self.key.contains(&0) {
             return "# etcdctl cannot take a key with a zero byte".into();
         }
         let key = KeyGroup::key(&self.key[..]).shell_quoted();
-        format!("etcdctl del {}-- {key}", if self.is_prefix { "--prefix " } else { "" })
+        flags.etcdctl(&format!("del {}-- {key}", if self.is_prefix { "--prefix " } else { "" }))
     }
 }
 
@@ -138,10 +139,14 @@ pub(super) fn format_keys(count: u64) -> String {
 /// The commands that free the space of deleted keys. `deleted_at` is the revision of the last batch, if it is known.
 pub(super) fn reclaim_commands(view: &ClusterView, deleted_at: Option<Revision>) -> String {
     if view.alarm_member_ids(AlarmKind::NoSpace).next().is_some() {
-        return "etcdtop recover nospace --keep 0".into();
+        return view.connection.etcdtop("recover nospace --keep 0");
     }
     let range = deleted_at.map_or_else(|| "--keep 0".into(), |at| format!("--revision {}", at.0));
-    format!("etcdtop compact {range} && etcdtop defrag")
+    format!(
+        "{} && {}",
+        view.connection.etcdtop(&format!("compact {range}")),
+        view.connection.etcdtop("defrag")
+    )
 }
 
 #[cfg(test)]
@@ -153,9 +158,10 @@ mod tests {
         let prefix = |key: &[u8]| DeleteTarget { key: key.into(), is_prefix: true };
         let target = prefix(b"-\xff\x1b\"'$(id)");
         assert_eq!(target.to_string(), r#"prefix "-\xff\x1b\x22\'$(id)""#);
-        let script = format!("etcdctl() {{ printf '%s|' \"$@\"; }}; {}", target.etcdctl());
+        let script =
+            format!("etcdctl() {{ printf '%s|' \"$@\"; }}; {}", target.etcdctl(&ConnectionFlags::default()));
         let read = std::process::Command::new("bash").args(["-c", &script]).output().unwrap();
         assert_eq!(read.stdout, b"del|--prefix|--|-\xff\x1b\"'$(id)|");
-        assert!(prefix(b"a\0b").etcdctl().starts_with('#'));
+        assert!(prefix(b"a\0b").etcdctl(&ConnectionFlags::default()).starts_with('#'));
     }
 }

@@ -14,6 +14,7 @@ use super::plan::PlanId;
 pub use crate::etcd::lease::KEY;
 use crate::etcd::lease::LOCK_TIMEOUT;
 use crate::etcd::{Connection, Dialer, EtcdError, LeaseId, LockResult, Permit};
+use crate::model::next_step::ConnectionFlags;
 use crate::model::text::printable;
 use crate::model::{ClusterId, ClusterView, MemberView, Revision};
 use crate::poll::PollHandle;
@@ -34,8 +35,11 @@ pub(super) fn boottime() -> Duration {
     Duration::try_from(now).unwrap_or_default()
 }
 
-pub(super) fn removal_advice() -> String {
-    format!("If that process is gone, wait until the lock expires, or run: etcdctl del {KEY}")
+pub(super) fn removal_advice(flags: &ConnectionFlags) -> String {
+    format!(
+        "If that process is gone, wait until the lock expires, or run: {}",
+        flags.etcdctl(&format!("del {KEY}"))
+    )
 }
 
 #[derive(Debug, Error)]
@@ -44,9 +48,9 @@ pub enum LockError {
     #[error(
         "another etcdtop is changing this cluster: {}. Wait until it has finished. {}",
         printable(.0),
-        removal_advice()
+        removal_advice(.1)
     )]
-    Held(String),
+    Held(String, ConnectionFlags),
     /// The cluster is read-only or has no quorum, or the user has no permission.
     #[error(
         "the cluster lock (key {KEY}) cannot be written: {0}. Make sure that no other process changes this cluster now"
@@ -125,7 +129,7 @@ impl ClusterLock {
             unwritten_step: watch::Sender::new(None),
         });
         let warning = match holder.write_key(&mut *holder.lease.lock().await, ttl).await {
-            Err(held @ LockError::Held(_)) => return Err(held),
+            Err(held @ LockError::Held(..)) => return Err(held),
             written => written.err(),
         };
         let mut renewal = JoinSet::new();
@@ -261,7 +265,7 @@ impl LockState {
             }
             (_, Some(LockResult::Theirs(value))) => {
                 *lease = None;
-                Err(LockError::Held(value))
+                Err(LockError::Held(value, self.poll.view().connection.clone()))
             }
         }
     }

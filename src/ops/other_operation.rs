@@ -14,6 +14,7 @@ use super::plan::PlanId;
 use crate::config::env;
 use crate::etcd::EtcdError;
 use crate::model::AlarmKind;
+use crate::model::next_step::ConnectionFlags;
 use crate::model::text::printable;
 use crate::poll::PollHandle;
 
@@ -99,10 +100,10 @@ impl OtherOperation {
     }
 
     /// The text for the check that blocks a plan.
-    pub fn describe_with_advice(&self) -> String {
+    pub fn describe_with_advice(&self, flags: &ConnectionFlags) -> String {
         let since = self.since.map(|at| at.strftime(", since %H:%M:%S UTC").to_string()).unwrap_or_default();
         let text = format!("{} by {}{since}. Wait until it has finished", self.title, self.by);
-        if self.has_lock { format!("{text}. {}", removal_advice()) } else { text }
+        if self.has_lock { format!("{text}. {}", removal_advice(flags)) } else { text }
     }
 }
 
@@ -160,7 +161,8 @@ mod tests {
     #[test]
     fn foreign_value_is_shortened_and_cannot_control_the_terminal() {
         let other = OtherOperation::parse(&format!("\x1b[2J\n\x1b[H{}", "x".repeat(100_000)));
-        let text = format!("{} {}", other.describe_with_advice(), other.step.unwrap());
+        let text =
+            format!("{} {}", other.describe_with_advice(&ConnectionFlags::default()), other.step.unwrap());
         assert!(!text.contains('\x1b') && text.len() < 1_000, "{text}");
     }
 

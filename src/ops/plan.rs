@@ -12,7 +12,7 @@ use super::properties::ClusterChange;
 use super::run_options::RunOptions;
 pub use super::snapshot::VerifyLevel;
 pub use super::table::{PlanRequest, StepAction};
-use crate::model::text::shell_quoted;
+
 use crate::model::{Bytes, ClusterId, ClusterView, MemberId};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -77,10 +77,10 @@ impl Step {
     }
 }
 
-/// The member's endpoint as an argument of a shell command.
-pub(super) fn endpoint_argument(view: &ClusterView, id: MemberId) -> String {
+/// A command line of etcdctl that asks only this member.
+pub(super) fn etcdctl_for_member(view: &ClusterView, id: MemberId, arguments: &str) -> String {
     let endpoint = view.member(id).and_then(|m| m.endpoint.as_ref());
-    endpoint.map_or_else(|| "ENDPOINT".to_owned(), |e| shell_quoted(e.raw()))
+    view.connection.etcdctl_at(endpoint.map_or("ENDPOINT", |e| e.raw()), arguments)
 }
 
 /// What happens to the other steps when one fails.

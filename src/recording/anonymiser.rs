@@ -11,6 +11,7 @@ use super::key_names::{hide_key_path, is_public_manager};
 use super::names::{
     HIDDEN_KEY, TokenKind, hide_tokens, members_in_title, replace_words, without_holder, without_keys,
 };
+use crate::model::next_step::without_connection_flags;
 use crate::model::{ClusterId, ClusterView, Conflict, MemberId};
 use crate::ops::outcome::CHECKSUM_PREFIX;
 
@@ -314,7 +315,7 @@ impl Anonymiser {
     fn anonymise(&mut self, text: &str) -> String {
         let mut out = text.to_owned();
         if self.style == ReplacementStyle::Valid {
-            out = without_holder(&without_keys(&out));
+            out = without_holder(&without_keys(&without_connection_flags(&out)));
             for (key, replacement) in &self.keys {
                 out = replace_words(&out, key, replacement);
             }

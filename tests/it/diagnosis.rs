@@ -139,7 +139,8 @@ async fn corrupt_alarm_is_critical() {
     .await;
     let diagnosis = json(&output);
     assert_eq!((output.code, &diagnosis["findings"][0]["key"]), (2, &"H".into()), "{diagnosis}");
-    assert_eq!(diagnosis["findings"][0]["command"], "etcdtop diagnose --hashkv", "{diagnosis}");
+    let command = format!("etcdtop --endpoints={} diagnose --hashkv", cluster.endpoints_text());
+    assert_eq!(diagnosis["findings"][0]["command"], command, "{diagnosis}");
     assert_eq!(diagnosis["hashes"]["answers"].as_array().unwrap().len(), 3, "{diagnosis}");
     client.alarm(AlarmAction::Deactivate, AlarmType::Corrupt, options_for_m3()).await.unwrap();
     diagnosis_watch.wait_resolved("alarm_corrupt").await;

@@ -43,6 +43,7 @@ mod other_clients;
 mod other_process;
 mod packaging;
 mod paste;
+mod printed_commands;
 mod replay;
 mod restart;
 mod restore;

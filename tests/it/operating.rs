@@ -170,7 +170,8 @@ fn plan_is_not_confirmed_by_accident() {
     p.keys("\x1bOP");
     let shown = p.wait("Details of the plan");
     assert!(
-        shown.contains("3 of 3 voters healthy") && shown.contains("etcdctl defrag --endpoints="),
+        shown.contains("3 of 3 voters healthy")
+            && shown.lines().any(|line| line.contains("etcdctl --endpoints=") && line.contains(" defrag")),
         "{shown}"
     );
     p.keys("\x1b");

@@ -156,7 +156,7 @@ async fn raise_quota(version: &str) {
         wait_until_restarted(&mut running).await;
     }
     let messages = finish(running).await;
-    for text in ["downtime", "--quota-backend-bytes=67108864", "etcdtop alarms disarm"] {
+    for text in ["downtime", "--quota-backend-bytes=67108864", &job.printed_command("alarms disarm")] {
         assert!(messages.contains(text), "{messages}");
     }
     job.expect_exit(0, &["alarms", "disarm", "--yes"]).await;

@@ -11,6 +11,7 @@ use super::latencies::format_perf;
 use super::report::{RunReport, RunResult, StepJson, planned_steps};
 use crate::cli::output::{self, or_dash, table};
 use crate::model::AlarmKind;
+use crate::model::next_step::ConnectionFlags;
 use crate::model::text::{printable_lines, shell_quoted, wrap};
 use crate::model::units::{age, bytes, latency};
 use crate::ops::member::MemberChange;
@@ -18,7 +19,12 @@ use crate::ops::plan::{CheckResult, Plan, PreflightCheck, Step, StepAction};
 use crate::ops::properties::Scope;
 
 /// The text that confirms the plan, from the flags or from the prompt. The error says why the plan is not confirmed.
-pub(super) async fn ask(plan: &Plan, args: &ChangeArgs, is_plan_shown: &mut bool) -> Result<String, String> {
+pub(super) async fn ask(
+    plan: &Plan,
+    flags: &ConnectionFlags,
+    args: &ChangeArgs,
+    is_plan_shown: &mut bool,
+) -> Result<String, String> {
     if !plan.changes_cluster() {
         return Ok(String::new());
     }
@@ -35,8 +41,8 @@ pub(super) async fn ask(plan: &Plan, args: &ChangeArgs, is_plan_shown: &mut bool
             |s: &Step| matches!(s.action, StepAction::Disarm { alarm: AlarmKind::Corrupt, .. });
         if plan.steps.iter().any(disarms_corrupt) {
             return Err(format!(
-                "--yes does not disarm CORRUPT: find the member with different data first (etcdtop diagnose \
-                    --hashkv), then use --confirm {}",
+                "--yes does not disarm CORRUPT: find the member with different data first ({}), then use --confirm {}",
+                flags.etcdtop("diagnose --hashkv"),
                 shell_quoted(name)
             ));
         }

@@ -18,6 +18,8 @@ use crate::cli::connect::{access, output_format, poll_cluster};
 use crate::cli::output::{print_json, warn_if_unwritten};
 use crate::cli::runtime::FOLDER_TIMEOUT;
 use crate::config::{OutputFormat, Settings, snapshot_dir, state_folder};
+use crate::dashboard::keymap;
+use crate::dashboard::state::ActionId;
 use crate::etcd::Dialer;
 use crate::model::ClusterView;
 use crate::model::units::short_duration;
@@ -78,7 +80,8 @@ pub(super) async fn confirm_plan(
             && !open.is_record_missing
             && history.remaining_request(open, &view).ok().is_none_or(|rest| rest == request)
     });
-    if let Some(warning) = interruption_warning(&history).filter(|_| !is_settled) {
+    let resume_key = keymap(settings).unwrap_or_default().first(ActionId::Resume);
+    if let Some(warning) = interruption_warning(&history, &resume_key).filter(|_| !is_settled) {
         print_note(&plan, &format!("etcdtop: warning: {warning}"));
     }
     if output_format(settings) == OutputFormat::Jsonl {
@@ -97,7 +100,7 @@ pub(super) async fn confirm_plan(
     if command.args.run.dry_run {
         return Err(NotStarted::DryRun);
     }
-    let typed = confirmation::ask(&plan, command.args, &mut run.is_plan_shown).await;
+    let typed = confirmation::ask(&plan, &view.connection, command.args, &mut run.is_plan_shown).await;
     let typed = typed.map_err(NotStarted::Refused)?;
     let confirmed = confirm(plan, &mode, &typed).map_err(|e| NotStarted::Refused(e.to_string()))?;
     Ok(ConfirmedRun { confirmed, folder, dialer, poll, history })
@@ -123,7 +126,7 @@ pub(super) async fn take_locks(run: ConfirmedRun) -> Result<(PreparedOperation, 
 }
 
 /// The warning about an operation that was interrupted and can be resumed.
-fn interruption_warning(history: &OperationHistory) -> Option<String> {
+fn interruption_warning(history: &OperationHistory, resume_key: &str) -> Option<String> {
     let open = history.resumable_operation().filter(|_| history.lock_holder.is_none())?;
     let place = if open.is_record_missing {
         ", here or on another cluster with the same id; if it was this cluster,"
@@ -131,9 +134,9 @@ fn interruption_warning(history: &OperationHistory) -> Option<String> {
         ";"
     };
     let next = if open.is_perf_check() {
-        "its keys expire by themselves"
+        "its keys expire by themselves".to_owned()
     } else {
-        "the dashboard can resume it (o)"
+        format!("the dashboard can resume it ({resume_key})")
     };
     Some(format!("{} was interrupted {}{place} {next}", open.title, open.describe_position()))
 }
@@ -231,7 +234,8 @@ async fn plan(
     let lock = if needs_lock { read_lock(poll).await.unwrap_or_default() } else { LockStatus::Unknown };
     let on_host =
         history.lock_holder.as_ref().map(|holder| format!("another etcdtop on this host ({holder})"));
-    let running = OtherOperation::find(&history, &lock).map(|other| other.describe_with_advice());
+    let running =
+        OtherOperation::find(&history, &lock).map(|other| other.describe_with_advice(&view.connection));
     let running = running.or(on_host).filter(|_| needs_lock);
     // Only a warning needs this folder, so a hung one must not block the plan.
     let newest = timeout(FOLDER_TIMEOUT, lister.newest(snapshot_dir(settings), &history)).await;
@@ -270,9 +274,9 @@ mod tests {
         ] {
             let past = PastOperation { title: "Roll".into(), is_record_missing, ..PastOperation::default() };
             let mut history = OperationHistory { operations: vec![past], ..OperationHistory::default() };
-            assert_eq!(interruption_warning(&history).as_deref(), Some(warning));
+            assert_eq!(interruption_warning(&history, "o").as_deref(), Some(warning));
             history.lock_holder = Some("it still runs".into());
-            assert_eq!(interruption_warning(&history), None);
+            assert_eq!(interruption_warning(&history, "o"), None);
         }
     }
 }

@@ -72,7 +72,7 @@ impl PlanBuilder<'_> {
         self.step(
             StepAction::Compact { revision },
             format!("compact to revision {}", format_revision(revision)),
-            format!("etcdctl compact {} --physical", revision.0),
+            self.input.view.connection.etcdctl(&format!("compact {} --physical", revision.0)),
         );
     }
 }

@@ -16,7 +16,7 @@ use crate::ops::conditions::{Condition, MAX_LAG, has_leader, is_raised, lag, no_
 use crate::ops::move_leader::plan::move_to_best_voter;
 use crate::ops::operation_history::{PastOperation, PastStep};
 use crate::ops::plan::{
-    CheckResult, OnStepFailure, PlanRequest, PreflightCheck, Step, StepAction, endpoint_argument,
+    CheckResult, OnStepFailure, PlanRequest, PreflightCheck, Step, StepAction, etcdctl_for_member,
 };
 use crate::ops::plan_builder::{PlanBuilder, labels, name_to_type};
 
@@ -236,7 +236,7 @@ impl<'a> PlanBuilder<'a> {
             }
             let (size, in_use) = m.status.as_ref().map_or((None, None), |s| (s.db_size, s.db_size_in_use));
             let title = format!("defragment {}", m.label());
-            let etcdctl = format!("etcdctl defrag --endpoints={}", endpoint_argument(self.input.view, id));
+            let etcdctl = etcdctl_for_member(self.input.view, id, "defrag");
             self.plan.steps.push(Step {
                 estimate: self.estimate(id, in_use),
                 before: size,

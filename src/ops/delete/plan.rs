@@ -51,7 +51,7 @@ impl PlanBuilder<'_> {
         }
         let action = StepAction::Delete { target: target.clone(), size };
         self.require(check_before(self.plan.cluster, self.input.view), "one leader, and no CORRUPT alarm");
-        self.step(action, format!("delete {target}"), target.etcdctl());
+        self.step(action, format!("delete {target}"), target.etcdctl(&self.input.view.connection));
         Ok(())
     }
 

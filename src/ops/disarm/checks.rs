@@ -48,7 +48,7 @@ pub(in crate::ops) fn recovery_command(view: &ClusterView) -> Option<String> {
         1.. => " --keep 0",
         _ => return None,
     };
-    Some(format!("etcdtop recover nospace{keep}"))
+    Some(view.connection.etcdtop(&format!("recover nospace{keep}")))
 }
 
 /// NOSPACE is disarmed only while every db is below the quota, because the next write would raise it again. Members that do not

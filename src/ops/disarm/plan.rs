@@ -44,16 +44,20 @@ impl PlanBuilder<'_> {
         let below = self.plan.options.disarm_below.unwrap_or_default();
         let view = self.input.view;
         let members: Vec<_> = view.alarm_member_ids(kind).collect();
-        let etcdctl = "etcdctl alarm disarm";
+        let etcdctl = view.connection.etcdctl("alarm disarm");
         if kind == AlarmKind::NoSpace && !members.is_empty() {
             let title = format!("disarm {kind} of {}", view.alarm_members(kind));
-            self.step(StepAction::Disarm { member: None, alarm: kind, below }, title, etcdctl.into());
+            self.step(StepAction::Disarm { member: None, alarm: kind, below }, title, etcdctl);
             self.assumption_checks();
             return;
         }
         for member in members {
             let title = format!("disarm {kind} of {}", view.name_of(member));
-            self.step(StepAction::Disarm { member: Some(member), alarm: kind, below }, title, etcdctl.into());
+            self.step(
+                StepAction::Disarm { member: Some(member), alarm: kind, below },
+                title,
+                etcdctl.clone(),
+            );
         }
     }
 

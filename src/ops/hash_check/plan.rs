@@ -15,7 +15,7 @@ impl PlanBuilder<'_> {
             "Compares the data of {order} at one revision, in this order, and names the member with different data. It changes nothing."
         ));
         self.add_consequence("Each member reads all its keys, and clients of that member wait with their writes until it has finished.");
-        let etcdctl = "etcdctl endpoint hashkv --cluster".into();
+        let etcdctl = self.input.view.connection.etcdctl("endpoint hashkv --cluster");
         self.step(StepAction::HashCheck, format!("compare {order}"), etcdctl);
         self.require(check_before(self.plan.cluster, self.input.view), "two voters or more respond");
         self.plan.skipped = down.iter().map(|m| format!("{}: {}", m.label(), m.state.label())).collect();

@@ -114,7 +114,8 @@ impl MemberPlanner<'_, '_> {
             let condition = check_before(self.builder.plan.cluster, &self.expected, &change);
             self.builder.require(condition, format!("{title} keeps the quorum"));
         }
-        self.builder.step(StepAction::Member { change }, title, format!("etcdctl member {arguments}"));
+        let etcdctl = self.builder.input.view.connection.etcdctl(&format!("member {arguments}"));
+        self.builder.step(StepAction::Member { change }, title, etcdctl);
         apply(&mut self.expected.members);
         if let Some(step) = self.builder.plan.steps.last_mut() {
             step.note = Some(format!("then {}", describe_quorum(&self.expected)));
@@ -298,7 +299,7 @@ impl MemberPlanner<'_, '_> {
         let mut releases = self.expected.members.iter().filter_map(release_of);
         if let Some(release) = releases.find(|r| (Release(3, 5, 1)..Release(3, 5, 20)).contains(r)) {
             self.builder.add_consequence(format!(
-                "etcd {release} does not store the promotion where 3.6 reads it (etcd#19557): run etcdtop upgrade-check before you upgrade."
+                "etcd {release} does not store the promotion where 3.6 reads it (etcd#19557): run {} before you upgrade.", self.builder.input.view.connection.etcdtop("upgrade-check")
             ));
         }
     }

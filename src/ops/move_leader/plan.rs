@@ -6,7 +6,7 @@ use super::checks::check_before;
 use crate::model::units::thousands;
 use crate::model::{ClusterView, MemberId, MemberView};
 use crate::ops::conditions::{MAX_LAG, lag};
-use crate::ops::plan::{PlanRequest, Step, StepAction, endpoint_argument};
+use crate::ops::plan::{PlanRequest, Step, StepAction, etcdctl_for_member};
 use crate::ops::plan_builder::PlanBuilder;
 
 impl PlanBuilder<'_> {
@@ -39,7 +39,7 @@ impl Step {
     /// A move of the leader from one member to another.
     pub(in crate::ops) fn move_leader(view: &ClusterView, from: MemberId, to: MemberId) -> Self {
         let title = format!("move leader {} to {}", view.name_of(from), view.name_of(to));
-        let etcdctl = format!("etcdctl move-leader {to} --endpoints={}", endpoint_argument(view, from));
+        let etcdctl = etcdctl_for_member(view, from, &format!("move-leader {to}"));
         Self::new(StepAction::MoveLeader { from, to }, title, etcdctl)
     }
 }

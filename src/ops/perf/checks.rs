@@ -21,8 +21,9 @@ pub(in crate::ops) fn check_before(
 
 /// Whether a performance check may continue. A lag is normal under its load.
 pub(super) fn can_keep_writing(view: &ClusterView, cluster: ClusterId) -> Condition {
-    let no_alarm =
-        view.alarms.first().map_or(Met, |a| Failed(format!("{} is raised: run etcdtop diagnose", a.kind)));
+    let no_alarm = view.alarms.first().map_or(Met, |a| {
+        Failed(format!("{} is raised: run {}", a.kind, view.connection.etcdtop("diagnose")))
+    });
     let voters = all(view.members.iter().filter(|m| m.is_voter()).map(is_healthy));
     all([no_alarm, voters, has_leader(view, cluster), can_grow(view, Bytes(0))])
 }

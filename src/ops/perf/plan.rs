@@ -50,7 +50,8 @@ impl PlanBuilder<'_> {
         }
         self.usage_checks(usage);
         let prefix = shell_quoted(&String::from_utf8_lossy(&prefix.key));
-        let etcdctl = format!("etcdctl check perf --load={load} --prefix={prefix}");
+        let etcdctl =
+            self.input.view.connection.etcdctl(&format!("check perf --load={load} --prefix={prefix}"));
         let step = Step::new(action, format!("write {rate} keys/s for {duration}"), etcdctl);
         self.plan.steps.push(Step { estimate: Some(options.duration()), ..step });
     }

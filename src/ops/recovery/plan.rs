@@ -66,7 +66,9 @@ impl<'a> PlanBuilder<'a> {
         self.disarm_steps(AlarmKind::NoSpace);
         let key = self.input.test_key.to_owned();
         let quoted = shell_quoted(&key);
-        let etcdctl = format!("etcdctl put {quoted} etcdtop && etcdctl del {quoted}");
+        let etcdctl = [format!("put {quoted} etcdtop"), format!("del {quoted}")]
+            .map(|arguments| self.input.view.connection.etcdctl(&arguments))
+            .join(" && ");
         self.step(StepAction::TestWrite { key }, "test that writes work".into(), etcdctl);
         let reason = if self.compacts() {
             COMPACTION_IS_FINAL

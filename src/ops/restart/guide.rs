@@ -88,7 +88,8 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
                 }
                 RestartState::Done(mut note) if is_repeated => {
                     if self.pending().is_empty() && is_raised(&view, None, AlarmKind::NoSpace) {
-                        note += "; NOSPACE is still raised: run etcdtop alarms disarm";
+                        note += "; NOSPACE is still raised: run ";
+                        note += &view.connection.etcdtop("alarms disarm");
                     }
                     self.restart_turn = RestartTurn::default();
                     let took = started_at.map(|at| self.cluster.clock().saturating_sub(at));
@@ -117,7 +118,10 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
         let steps =
             order(view, &self.steps[self.current..], turn.announced.or(request.announced), has_restarted);
         if self.current + steps.len() > self.plan.steps.len() + MAX_REORDERS {
-            return Err(WaitError::NotMet("the leader changes too often: run etcdtop diagnose".into()));
+            return Err(WaitError::NotMet(format!(
+                "the leader changes too often: run {}",
+                view.connection.etcdtop("diagnose")
+            )));
         }
         let next = steps.iter().find_map(|s| match s.action {
             StepAction::Restart { member, has_downtime } => Some((member, has_downtime)),

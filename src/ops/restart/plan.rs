@@ -102,27 +102,26 @@ impl PlanBuilder<'_> {
             return self.block("the versions of the members are unknown");
         };
         let (from, to) = (MinorVersion::from(oldest), goal.minor());
+        let check = self.input.view.connection.etcdtop("upgrade-check");
         // During an update, the members may have got a later patch release than the goal.
         let is_older_patch = goal.patch.is_some()
             && !is_resumed
             && members().all(|m| release_of(m).is_some_and(|r| r > goal.min_release()));
         if members().any(|m| m.status.as_ref().is_some_and(|s| s.downgrade_target.is_some())) {
-            self.block("a downgrade is running: finish or cancel it, then run etcdtop upgrade-check");
+            self.block(format!("a downgrade is running: finish or cancel it, then run {check}"));
         } else if MinorVersion::from(newest) > to || is_older_patch {
             self.block(format!(
-                "{newest} to {goal} is a downgrade: follow etcd's downgrade guide, or see etcdtop upgrade-check for the next version"
+                "{newest} to {goal} is a downgrade: follow etcd's downgrade guide, or see {check} for the next version"
             ));
         } else if from.next() < to {
             let next = from.next();
-            self.block(format!(
-                "{oldest} to {goal} skips {next}: start with etcdtop upgrade-check --to {next}"
-            ));
+            self.block(format!("{oldest} to {goal} skips {next}: start with {check} --to {next}"));
         } else if from < to {
-            self.add_consequence(format!("Run etcdtop upgrade-check --to {to} first."));
+            self.add_consequence(format!("Run {check} --to {to} first."));
             self.plan.confirm_reason =
                 Some(format!("when all members run {to}, etcd {from} cannot start with their data"));
             if defects_of(oldest).any(|defect| defect.condition == UPGRADE_TO_3_6) {
-                self.warn(format!("an upgrade from {oldest} can fail: etcdtop upgrade-check says why"));
+                self.warn(format!("an upgrade from {oldest} can fail: {check} says why"));
             }
             self.snapshot_check();
         }

@@ -9,7 +9,7 @@ use crate::model::units::{age, thousands, time_between};
 use crate::model::{AlarmKind, MemberId, MemberView, Role};
 use crate::ops::conditions::{MAX_LAG, lag};
 use crate::ops::operation_history::PastOperation;
-use crate::ops::plan::{PlanRequest, Step, StepAction, endpoint_argument};
+use crate::ops::plan::{PlanRequest, Step, StepAction, etcdctl_for_member};
 use crate::ops::plan_builder::{PlanBuilder, PlanError};
 use crate::ops::properties::SnapshotFirst;
 use crate::ops::table::StepKind;
@@ -145,8 +145,7 @@ impl<'a> PlanBuilder<'a> {
         let Some(id) = source.id else { return };
         let file = folder.join(name.map_or_else(|| self.snapshot_name(), str::to_owned));
         let path = shell_quoted(&file.display().to_string());
-        let endpoint = endpoint_argument(self.input.view, id);
-        let etcdctl = format!("etcdctl snapshot save {path} --endpoints={endpoint}");
+        let etcdctl = etcdctl_for_member(self.input.view, id, &format!("snapshot save {path}"));
         let action = StepAction::Snapshot { member: id, file, numbered: name.is_none(), verify };
         let title = format!("save a snapshot of {}", source.label());
         self.plan.steps.push(Step { before: source.db_size(), ..Step::new(action, title, etcdctl) });

@@ -119,7 +119,7 @@ async fn mistakes_write_nothing() {
         (3, &["--confirm", &test.name, "--prefix", ""], "overlaps"),
         (3, &["--confirm", &test.name, "--read-only"], "read-only"),
         (2, &["--timeout", "60s"], "longer than --duration"),
-        (2, &["--auto-compact", "--auto-defrag"], "etcdtop defrag"),
+        (2, &["--auto-compact", "--auto-defrag"], &test.job.printed_command("defrag")),
     ] {
         let output = test.job.expect_exit(exit, &[&["check", "perf"], args].concat()).await;
         assert!(output.all().contains(text), "{args:?}: {}", output.all());

@@ -44,6 +44,11 @@ impl JobHost {
         self.folder.path()
     }
 
+    /// A command as etcdtop prints it in a run of this job.
+    pub fn printed_command(&self, arguments: &str) -> String {
+        format!("etcdtop --endpoints={} {arguments}", self.endpoints)
+    }
+
     fn command(&self, args: &[&str]) -> Command {
         let mut command = Command::new(program());
         for (name, value) in clean_environment() {

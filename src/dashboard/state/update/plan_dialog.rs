@@ -148,7 +148,7 @@ fn dialog_context(state: &State, id: Option<ActionId>) -> DialogContext {
         running_operation: operations.running().map(|o| o.plan.title.clone()).or_else(|| {
             // A snapshot may run at the same time.
             let other = operations.elsewhere().filter(|_| id != Some(ActionId::Snapshot))?;
-            Some(other.describe_with_advice())
+            Some(other.describe_with_advice(&view.connection))
         }),
         is_lock_read: operations.lock != LockStatus::Unknown,
         snapshots: session.snapshot_path.clone(),

@@ -1,0 +1,43 @@
+//! Commands that etcdtop prints reach the same cluster when they are pasted unchanged.
+
+use std::process::Command;
+
+use etcdtop::lab::LabClusterOptions;
+
+use crate::cli::json;
+use crate::support::clean_environment;
+use crate::support::cluster::{TestCluster, program};
+use crate::support::job::JobHost;
+
+#[tokio::test]
+async fn compaction_after_a_deletion_does_not_reach_the_default_cluster() {
+    let one = || LabClusterOptions { members: 1, ..LabClusterOptions::default() };
+    let (meant, other) = TestCluster::start_two(one(), one()).await;
+    for cluster in [&meant, &other] {
+        for key in ["jobs/a", "jobs/b", "stays"].repeat(5) {
+            cluster.etcdctl(&["put", key, "x"]);
+        }
+    }
+    let job = JobHost::new(meant.endpoints_text());
+    let report = json(&job.expect_exit(0, &["delete", "jobs/", "--prefix", "--yes", "-o", "json"]).await);
+    let (_, printed) = report["steps"][1]["note"].as_str().unwrap().split_once("run: ").unwrap();
+
+    // The function stands for the user who confirms each plan.
+    let mut shell = Command::new("bash");
+    shell.args(["-c", &format!("etcdtop() {{ \"$0\" \"$@\" --yes; }}; {printed}")]).arg(program());
+    for (name, value) in clean_environment() {
+        match value {
+            Some(value) => shell.env(name, value),
+            None => shell.env_remove(name),
+        };
+    }
+    shell.env("XDG_STATE_HOME", job.folder()).env("ETCDCTL_ENDPOINTS", other.endpoints_text());
+    let output = shell.output().unwrap();
+    assert!(output.status.success(), "{printed}: {output:?}");
+
+    for (cluster, has_old_revision) in [(&meant, false), (&other, true)] {
+        let mut client = etcd_client::Client::connect([cluster.endpoints_text()], None).await.unwrap();
+        let old = client.get("jobs/a", Some(etcd_client::GetOptions::new().with_revision(2))).await;
+        assert_eq!(old.is_ok(), has_old_revision, "{printed}");
+    }
+}
