@@ -83,7 +83,7 @@ fn prune_with_the_same_id(version: &str) {
     let prune = ["snapshot", "prune", "--keep-last", "1"];
     let plan = host.run(&[&prune[..], &["--dry-run", "-o", "json"]].concat());
     for row in json(&plan).as_array().unwrap() {
-        assert_eq!(row["fate"], "keep: two clusters have its id");
+        assert_eq!(row["decision"], "keep: two clusters have its id");
     }
     let refused = host.run(&[&prune[..], &["--yes"]].concat());
     assert!(east_snapshots.iter().chain(&west_snapshots).all(|file| file.exists()), "{}", refused.all());

@@ -49,7 +49,7 @@ fn check_snapshot(file: &Path, versions: &[&str], what: &str) -> Value {
     let revision = status["revision"].as_i64().unwrap().max(1);
     assert_eq!((&drilled["revision"], &drilled["keys"]), (&json!(revision), &status["totalKey"]), "{what}");
     let verified = stdout_json(&run(&["snapshot", "verify", path, "-o", "json"]));
-    assert_eq!((&verified["whole"], &verified["damages"]), (&json!(true), &json!([])), "{what}");
+    assert_eq!((&verified["valid"], &verified["damages"]), (&json!(true), &json!([])), "{what}");
     assert_eq!(verified["status"], status, "{what}");
     status
 }

@@ -80,7 +80,7 @@ fn command_line_lists_and_prunes_snapshots() {
     let unconfirmed = run(&test, &keep);
     assert!(unconfirmed.code == 3 && unconfirmed.err.contains("--yes"), "{}", unconfirmed.all());
     let plan = rows(&run(&test, &[&keep[..], &["--dry-run", "-o", "json"]].concat()));
-    let decisions: Vec<_> = plan.iter().map(|r| r["fate"].as_str().unwrap()).collect();
+    let decisions: Vec<_> = plan.iter().map(|r| r["decision"].as_str().unwrap()).collect();
     assert_eq!(decisions, ["keep: newest verified, last", "remove", "remove"]);
     assert_eq!(test.snapshot_files().len(), 6, "three snapshots with their metadata files");
     let refused = run(&test, &[&keep[..], &["--yes", "--read-only"]].concat());

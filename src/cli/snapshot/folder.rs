@@ -52,7 +52,7 @@ struct SnapshotRow<'a> {
     verified: Option<&'a str>,
     problem: Option<&'a str>,
     /// In `prune`: why the snapshot is kept, or `remove`.
-    #[serde(rename = "fate", skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     decision: Option<String>,
     #[serde(skip)]
     is_damaged: bool,

@@ -61,7 +61,7 @@ fn format_status(snapshot: &Snapshot, s: &SnapshotStatus) -> String {
 #[derive(Serialize)]
 struct VerifyJson<'a> {
     file: String,
-    #[serde(rename = "whole")]
+    #[serde(rename = "valid")]
     is_valid: bool,
     /// Whether the file ends with a checksum. A raw `member/snap/db` does not.
     checksum: bool,
