@@ -82,7 +82,7 @@ pub fn check_upgrade(
             }
             _ if f.severity == Severity::Note => {}
             RuleId::Downgrade => {
-                versions.add_finding(input.view, Finding { severity: Severity::Critical, ..f })
+                versions.add_finding(input.view, Finding { severity: Severity::Critical, ..f });
             }
             RuleId::VersionsDiffer | RuleId::VersionKnownBad => versions.add_finding(input.view, f),
             _ => health.add_finding(input.view, f),
