@@ -39,7 +39,7 @@ pub use inspect::{BucketStats, KeyStats, PageStats, PrefixStats, SnapshotContent
 pub use key_groups::{KeyChanges, SnapshotGroups, diff, inspect_groups};
 pub use lookup::{compact_revision, needed_release};
 pub use members::stored_members;
-pub use metadata::{DRILL_FAILED, MetadataMember, SnapshotMetadata, check_trailer_and_metadata};
+pub use metadata::{MetadataMember, SnapshotMetadata, Verification, check_trailer_and_metadata};
 pub use page_map::{PageMap, PageMapSlot};
 pub use partial_file::{MIN_PARTIAL_FILE_AGE, remove_partial_file};
 pub use restore::{

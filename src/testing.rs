@@ -24,7 +24,9 @@ use crate::ops::planner::{self, PlanInput};
 use crate::ops::{OperationEvent, Plan, PlanRequest, Progress};
 use crate::poll::history::ClusterHistory;
 use crate::recording::{RecordingEntry, RecordingMeta, UserAction};
-use crate::snapshot::{FolderListing, FolderSpace, MetadataMember, SavedSnapshot, SnapshotMetadata};
+use crate::snapshot::{
+    FolderListing, FolderSpace, MetadataMember, SavedSnapshot, SnapshotMetadata, Verification,
+};
 
 /// The time of all test views: 2027-01-15 08:00 UTC.
 pub(crate) fn test_time() -> Timestamp {
@@ -175,7 +177,7 @@ pub(crate) fn contexts() -> Vec<ContextRow> {
 /// incomplete one.
 pub(crate) fn listing() -> FolderListing {
     let hours = |n: u64| test_time().checked_sub(Duration::from_secs(n * 3_600)).unwrap();
-    let saved = |name: &str, old: u64, cluster: Option<u64>, verified: &str| {
+    let saved = |name: &str, old: u64, cluster: Option<u64>, verified: Verification| {
         let side = cluster.map(|cluster| SnapshotMetadata {
             file: name.to_owned(),
             sha256: "5f2b8c0e9d".repeat(7)[..64].to_owned(),
@@ -197,7 +199,7 @@ pub(crate) fn listing() -> FolderListing {
                 .collect(),
             revision: Revision(1_285_000 - i64::try_from(old).unwrap()),
             status: None,
-            verified: verified.to_owned(),
+            verified,
         });
         let problem = side.is_none().then(|| "not verified: it has no metadata file".to_owned());
         let path = format!("/var/lib/etcdtop/{name}").into();
@@ -215,10 +217,25 @@ pub(crate) fn listing() -> FolderListing {
     };
     FolderListing {
         snapshots: vec![
-            saved("prod-eu1-20270115T020000Z-rev1284994.db", 6, Some(0xcdf8_1819_4e3a_8c32), "full"),
-            saved("prod-eu1-20270114T020000Z-rev1284970.db", 30, Some(0xcdf8_1819_4e3a_8c32), "fast"),
-            saved("staging-20270113T020000Z-rev1284946.db", 54, Some(0xacc8_406e_adb4_4fbd), "full"),
-            saved("before-the-upgrade.db", 700, None, ""),
+            saved(
+                "prod-eu1-20270115T020000Z-rev1284994.db",
+                6,
+                Some(0xcdf8_1819_4e3a_8c32),
+                Verification::Full,
+            ),
+            saved(
+                "prod-eu1-20270114T020000Z-rev1284970.db",
+                30,
+                Some(0xcdf8_1819_4e3a_8c32),
+                Verification::Fast,
+            ),
+            saved(
+                "staging-20270113T020000Z-rev1284946.db",
+                54,
+                Some(0xacc8_406e_adb4_4fbd),
+                Verification::Full,
+            ),
+            saved("before-the-upgrade.db", 700, None, Verification::Unknown),
         ],
         partial_files: vec!["/var/lib/etcdtop/prod-eu1-20270112T020000Z.db.part".into()],
     }

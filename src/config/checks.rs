@@ -10,7 +10,7 @@ use crate::model::endpoint::Transport;
 
 pub(super) type CredentialSettings = (Option<Sourced<String>>, Option<Sourced<Secret>>);
 
-/// `--user name:password` as in etcdctl. A separate `--password` wins over it, and over the password file.
+/// Reads `--user name:password` as etcdctl does. A separate `--password` wins over it, and over the password file.
 pub(super) fn credentials(
     user: Option<Sourced<String>>,
     password: Option<Sourced<Secret>>,
@@ -105,7 +105,7 @@ pub(super) fn without_password(text: &str) -> Cow<'_, str> {
     }
 }
 
-/// A warning if every user of the host can read the file.
+/// Returns a warning if every user of the host can read the file.
 pub(super) fn world_readable(path: &Path) -> Option<String> {
     use std::os::unix::fs::PermissionsExt;
     let mode = std::fs::metadata(path).ok()?.permissions().mode();

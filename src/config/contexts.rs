@@ -19,9 +19,9 @@ pub struct FleetContext {
 #[derive(Debug)]
 pub struct FleetContexts {
     pub file: PathBuf,
-    /// Settings that hold for all contexts: theme, keys, output and log. It contains nothing about a cluster.
+    /// These settings hold for all contexts: theme, keys, output and log. They contain nothing about a cluster.
     pub common: Settings,
-    /// In the order of their names.
+    /// The contexts are sorted by name.
     pub each: Vec<FleetContext>,
 }
 
@@ -38,7 +38,7 @@ pub fn reject_cluster_flags(inputs: &Inputs<'_>) -> Result<(), ConfigError> {
     refuse("--all-contexts", &Layers::new(inputs, None).contradictions())
 }
 
-/// The settings of every context. `current_context` does not matter.
+/// Returns the settings of every context. `current_context` does not matter.
 pub fn load_contexts(inputs: &Inputs<'_>) -> Result<FleetContexts, ConfigError> {
     reject_cluster_flags(inputs)?;
     let Some(path) = config_path(inputs.config.as_deref(), inputs.env) else {

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use super::settings::Settings;
 
-/// A variable of the environment, if it is text. Root has the folders of systemd's timers unless XDG variables name others:
+/// Returns a variable of the environment, if it is text. Root has the folders of systemd's timers unless XDG variables name others:
 /// `sudo etcdtop` must find the snapshots that a timer saved, and its journal and locks.
 pub fn env(name: &str) -> Option<String> {
     let set = std::env::var(name).ok();
@@ -17,18 +17,18 @@ pub fn env(name: &str) -> Option<String> {
     set.filter(|folder| !folder.is_empty()).or_else(|| is_root.then(|| of_root.to_owned()))
 }
 
-/// The folder that the variable `name` names, or `below_home` in the home folder.
+/// Returns the folder that the variable `name` names, or `below_home` in the home folder.
 fn xdg_folder(name: &str, below_home: &str) -> Option<PathBuf> {
     let folder = |name: &str| env(name).filter(|v| !v.is_empty()).map(PathBuf::from);
     folder(name).or_else(|| Some(folder("HOME")?.join(below_home)))
 }
 
-/// Where journals, locks and recordings are; none where neither `XDG_STATE_HOME` nor `HOME` is set.
+/// Returns the directory for journals, locks and recordings, or `None` if neither `XDG_STATE_HOME` nor `HOME` is set.
 pub fn state_folder() -> Option<PathBuf> {
     Some(xdg_folder("XDG_STATE_HOME", ".local/state")?.join("etcdtop"))
 }
 
-/// Where snapshots are saved: as set, else in the XDG data folder.
+/// Returns the snapshot directory of the settings, or else the one in the XDG data directory.
 pub fn snapshot_dir(settings: &Settings) -> PathBuf {
     if let Some(dir) = &settings.snapshot_dir {
         return dir.value.clone();

@@ -11,10 +11,10 @@ use super::setting_table::{SETTINGS, Setting};
 use super::settings::Rebinding;
 
 const VERSION: &str = "1";
-/// Keys at the top of the file that are not settings.
+/// These keys at the top of the file are not settings.
 const SPECIAL_KEYS: [&str; 4] = ["version", "current_context", "contexts", "keys"];
 
-/// Setting name, text of the value, and line number.
+/// Each setting has the text of its value and its line number.
 pub(super) type FileValues = BTreeMap<&'static str, (String, usize)>;
 
 #[derive(Debug, Default)]
@@ -26,7 +26,7 @@ pub(super) struct ConfigFile {
     pub(super) keys: Vec<Rebinding>,
 }
 
-/// `$XDG_CONFIG_HOME/etcdtop/config.toml`, or the same below `$HOME/.config`.
+/// Returns `$XDG_CONFIG_HOME/etcdtop/config.toml`, or the same below `$HOME/.config`.
 pub fn default_path(env: &dyn Fn(&str) -> Option<String>) -> Option<PathBuf> {
     let home = env("XDG_CONFIG_HOME")
         .filter(|h| h.starts_with('/'))

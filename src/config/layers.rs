@@ -8,7 +8,7 @@ use super::setting_table::{SETTINGS, Setting};
 use super::settings::Origin;
 use crate::host::HostFiles;
 
-/// The flags as text, by setting name.
+/// Each flag has its value as text, under the name of its setting.
 pub type Flags = BTreeMap<&'static str, String>;
 
 pub struct Inputs<'a> {
@@ -28,7 +28,7 @@ impl Inputs<'_> {
 
 pub(super) type SourcedText = (String, Origin);
 
-/// How the endpoints in use relate to the config file.
+/// Says how the endpoints in use relate to the config file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ContextMatch {
     /// They come from the config file, or the config file has none.
@@ -36,7 +36,7 @@ pub(super) enum ContextMatch {
     /// `--endpoints` was typed beside `--context`. The server must have a certificate from the CA of the context,
     /// otherwise it is another cluster.
     Tunnel,
-    /// Another cluster. The certificates and the user of the config file do not belong to it.
+    /// They are of another cluster. The certificates and the user of the config file do not belong to it.
     Other,
     /// The command uses no cluster.
     None,
@@ -56,7 +56,7 @@ impl<'a> Layers<'a> {
         Self { inputs, file, context: None, target, host: BTreeMap::new() }
     }
 
-    /// The value of the strongest layer: flag, `ETCDTOP_*`, `ETCDCTL_*`, context, file, this host. For a named
+    /// Returns the value of the strongest layer: flag, `ETCDTOP_*`, `ETCDCTL_*`, context, file, this host. For a named
     /// context, its own cluster settings win over the environment, which can only add the password.
     pub(super) fn find(&self, name: &'static str) -> Option<SourcedText> {
         let setting = SETTINGS.iter().find(|s| s.name == name)?;
@@ -78,14 +78,14 @@ impl<'a> Layers<'a> {
         Some((text.clone(), Origin::Flag(format!("--{}", name.replace('_', "-")))))
     }
 
-    /// The variables of a setting, the strongest first.
+    /// Returns the variables of a setting, the strongest first.
     pub(super) fn find_variables(&self, setting: &'static Setting) -> impl Iterator<Item = SourcedText> {
         let prefixes: &[&str] = if setting.etcdctl { &["ETCDTOP_", "ETCDCTL_"] } else { &["ETCDTOP_"] };
         let name = setting.name.to_uppercase();
         prefixes.iter().filter_map(move |prefix| self.inputs.variable(&format!("{prefix}{name}")))
     }
 
-    /// From the context, else from the top of the file.
+    /// Looks in the context, and then at the top of the file.
     pub(super) fn find_in_file(&self, name: &'static str) -> Option<SourcedText> {
         let is_of_cluster = || SETTINGS.iter().any(|s| s.name == name && s.is_of_cluster);
         let file = self.file.filter(|_| self.target != ContextMatch::Other || !is_of_cluster())?;
@@ -98,7 +98,7 @@ impl<'a> Layers<'a> {
         Some((text.clone(), Origin::File { line: *line }))
     }
 
-    /// Whether `--context` or `ETCDTOP_CONTEXT` named the context. `current_context` does not count.
+    /// Returns whether `--context` or `ETCDTOP_CONTEXT` named the context. `current_context` does not count.
     pub(super) fn is_context_named(&self) -> bool {
         self.context.as_ref().is_some_and(|(_, origin)| !matches!(origin, Origin::File { .. }))
     }

@@ -33,7 +33,7 @@ pub fn load(inputs: &Inputs<'_>) -> Result<Settings, ConfigError> {
     Ok(settings)
 }
 
-/// For commands that use no cluster. Certificates, users and passwords are not read.
+/// Loads the settings of a command that uses no cluster. Certificates, users and passwords are not read.
 pub fn load_without_cluster(inputs: &Inputs<'_>) -> Result<Settings, ConfigError> {
     let file = read_file(inputs)?;
     let mut layers = Layers::new(inputs, file.as_ref());
@@ -46,7 +46,7 @@ fn named_file(named: Option<&Path>, env: &dyn Fn(&str) -> Option<String>) -> Opt
     named.map(Path::to_owned).or_else(in_env)
 }
 
-/// The path of the config file: `named` is that of `--config`.
+/// Returns the path of the config file. `named` is the value of `--config`.
 pub fn config_path(named: Option<&Path>, env: &dyn Fn(&str) -> Option<String>) -> Option<PathBuf> {
     named_file(named, env).or_else(|| default_path(env))
 }
@@ -88,7 +88,7 @@ pub(super) fn resolve_without_cluster(mut layers: Layers<'_>) -> Result<Settings
 
 struct SettingsReader<'a> {
     layers: Layers<'a>,
-    /// For `config show`.
+    /// `config show` prints these rows.
     rows: Vec<SettingRow>,
 }
 
@@ -163,7 +163,7 @@ impl SettingsReader<'_> {
         Err(ConfigError::file(setting, &file, reason))
     }
 
-    /// A safety switch, such as read-only. If the config file turns it on, only a flag can turn it off. A variable of
+    /// Reads a safety switch, such as read-only. If the config file turns it on, only a flag can turn it off. A variable of
     /// the environment cannot.
     fn protection(
         &mut self,

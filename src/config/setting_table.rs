@@ -4,13 +4,13 @@
 #[derive(Debug)]
 #[allow(clippy::struct_excessive_bools)] // independent properties
 pub struct Setting {
-    /// The name in the config file. The flag has `-` for `_`. The variable is upper case after `ETCDTOP_`.
+    /// This is the name in the config file. The flag has `-` for `_`. The variable is upper case after `ETCDTOP_`.
     pub name: &'static str,
     /// etcdctl has the same setting, so `ETCDCTL_...` counts too.
     pub etcdctl: bool,
-    /// Allowed in a context.
+    /// A context can have the setting.
     pub in_context: bool,
-    /// Not allowed in the config file, and never shown.
+    /// The config file must not have the setting, and its value is never shown.
     pub is_secret: bool,
     /// It selects a cluster or its credentials. A named context brings its own, and the environment adds nothing.
     pub is_of_cluster: bool,

@@ -10,7 +10,7 @@ use serde::{Serialize, Serializer};
 use crate::model::ids::cluster_name;
 use crate::model::{ClusterId, Endpoint};
 
-/// Where a value comes from. `File` is the config file outside its contexts, and lines start at 1. `Host` names a distribution
+/// Says where a value comes from. `File` is the config file outside its contexts, and lines start at 1. `Host` names a distribution
 /// such as `kubeadm`, or a process.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Origin {
@@ -23,7 +23,7 @@ pub enum Origin {
 }
 
 impl Origin {
-    /// The layer. A lower number wins.
+    /// Returns the number of the layer. A lower number wins.
     pub fn rank(&self) -> u8 {
         match self {
             Self::Flag(_) => 0,
@@ -36,7 +36,7 @@ impl Origin {
         }
     }
 
-    /// Whether the value is from the config file, in a context or outside.
+    /// Returns whether the value is from the config file, in a context or outside.
     pub(super) const fn is_config_file(&self) -> bool {
         matches!(self, Self::Context { .. } | Self::File { .. })
     }
@@ -66,7 +66,7 @@ pub struct Sourced<T> {
     pub origin: Origin,
 }
 
-/// A password. It is never shown, logged or written.
+/// A secret is never shown, logged or written.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Secret(String);
 
@@ -75,7 +75,7 @@ impl Secret {
         Self(text.into())
     }
 
-    /// The password, for authentication only.
+    /// Only authentication may use the result.
     pub fn expose(&self) -> &str {
         &self.0
     }
@@ -89,7 +89,7 @@ impl fmt::Debug for Secret {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum ColorChoice {
-    /// Colour if the terminal supports it and `NO_COLOR` is not set.
+    /// The output has colour if the terminal supports it and `NO_COLOR` is not set.
     Auto,
     Always,
     Never,
@@ -107,11 +107,11 @@ pub enum ThemeName {
 pub enum OutputFormat {
     Table,
     Json,
-    /// One JSON document per line, for streams.
+    /// Each line has one JSON document, for streams.
     Jsonl,
 }
 
-/// What happens to a running operation when the terminal closes.
+/// Decides what happens to a running operation when the terminal closes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum OnHangup {
     /// Finish the running step, then stop.
@@ -132,19 +132,19 @@ pub struct Rebinding {
 pub struct Settings {
     pub context: Option<Sourced<String>>,
     pub config_file: Option<PathBuf>,
-    /// Empty only if `discovery_srv` is set.
+    /// The list is empty only if `discovery_srv` is set.
     pub endpoints: Sourced<Vec<Endpoint>>,
     pub discovery_srv: Option<Sourced<String>>,
     pub discovery_srv_name: Option<Sourced<String>>,
     pub cacert: Option<Sourced<PathBuf>>,
     pub cert: Option<Sourced<PathBuf>>,
     pub key: Option<Sourced<PathBuf>>,
-    /// The name that server certificates must contain, instead of the endpoint's host.
+    /// Server certificates must contain this name instead of the endpoint's host.
     pub server_name: Option<Sourced<String>>,
     pub insecure_transport: Sourced<bool>,
     pub insecure_skip_tls_verify: Sourced<bool>,
     pub user: Option<Sourced<String>>,
-    /// `None` if the user must be asked for it.
+    /// It is `None` if the user must be asked for the password.
     pub password: Option<Sourced<Secret>>,
     pub dial_timeout: Sourced<Duration>,
     pub command_timeout: Sourced<Duration>,
@@ -155,32 +155,32 @@ pub struct Settings {
     pub color: Sourced<ColorChoice>,
     pub theme: Sourced<ThemeName>,
     pub ascii: Sourced<bool>,
-    /// Whether the terminal shows the progress of an operation and a notification at its end.
+    /// The terminal shows the progress of an operation and a notification at its end.
     pub notifications: Sourced<bool>,
     pub log_file: Option<Sourced<PathBuf>>,
-    /// The URL of `/metrics`, if it is not the client URL.
+    /// `/metrics` is read from this URL instead of the client URL.
     pub metrics_url: Option<Sourced<String>>,
-    /// `None`: `/metrics` are not scraped.
+    /// Without an interval, `/metrics` is not scraped.
     pub metrics_interval: Sourced<Option<Duration>>,
-    /// `None`: a table.
+    /// The default is a table.
     pub output: Option<Sourced<OutputFormat>>,
     pub snapshot_dir: Option<Sourced<PathBuf>>,
     pub temp_dir: Option<Sourced<PathBuf>>,
     pub on_hangup: Sourced<OnHangup>,
-    /// The prefix of the test key, which proves that writes work.
+    /// The test key, which proves that writes work, has this prefix.
     pub test_key_prefix: Sourced<String>,
     pub keys: Vec<Rebinding>,
     pub has_contexts: bool,
-    /// Such as private keys that others can read, or certificates of this host that cannot be read.
+    /// Examples are private keys that others can read, and certificates of this host that cannot be read.
     pub warnings: Vec<String>,
-    /// For `config show`.
+    /// `config show` prints these rows.
     pub rows: Vec<SettingRow>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct SettingRow {
     pub setting: &'static str,
-    /// `***` for a secret. `None` if it is not set.
+    /// The value is `***` for a secret, and `None` if it is not set.
     pub value: Option<String>,
     pub origin: Origin,
 }
@@ -213,7 +213,7 @@ impl Settings {
         }
     }
 
-    /// `None` if the context does not select the cluster.
+    /// Returns `None` if the context does not select the cluster.
     pub fn context_name(&self) -> Option<&str> {
         if let Origin::Context { name, .. } = self.target_origin() { Some(name) } else { None }
     }
@@ -223,12 +223,12 @@ impl Settings {
         cluster_name(self.context_name().unwrap_or_default(), id, &self.given_endpoints())
     }
 
-    /// How the user has selected the cluster: the name of the context, or else [`Self::given_endpoints`].
+    /// Returns how the user has selected the cluster: the name of the context, or else [`Self::given_endpoints`].
     pub fn selector(&self) -> String {
         self.context_name().map_or_else(|| self.given_endpoints(), str::to_owned)
     }
 
-    /// The endpoints in short, such as `https://10.0.0.1:2379 +2`, or the domain that lists them. It is empty if a context selects
+    /// Returns the endpoints in short, such as `https://10.0.0.1:2379 +2`, or the domain that lists them. It is empty if a context selects
     /// the cluster.
     pub fn given_endpoints(&self) -> String {
         match self.endpoints.value.as_slice() {
@@ -239,7 +239,7 @@ impl Settings {
         }
     }
 
-    /// For the header: `from --endpoints`, `context prod`, `found kubeadm: /etc/kubernetes/pki/etcd`.
+    /// Returns a line for the header: `from --endpoints`, `context prod`, `found kubeadm: /etc/kubernetes/pki/etcd`.
     pub fn access_line(&self) -> String {
         match self.target_origin() {
             Origin::Context { name, .. } => format!("context {name}"),

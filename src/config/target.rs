@@ -15,11 +15,11 @@ use crate::model::Endpoint;
 use crate::model::endpoint::Transport;
 use crate::model::text::printable;
 
-/// Settings that select a cluster. In one layer, discovery wins over endpoints, as in etcdctl.
+/// These settings select a cluster. In one layer, discovery wins over endpoints, as in etcdctl.
 const CLUSTER_SELECTORS: [&str; 2] = ["discovery_srv", "endpoints"];
 
 impl Layers<'_> {
-    /// The context from `--context`, `ETCDTOP_CONTEXT` or the config file.
+    /// Chooses the context from `--context`, `ETCDTOP_CONTEXT` or the config file.
     pub(super) fn choose_context(&mut self) -> Result<(), ConfigError> {
         let flag = self.inputs.context.clone().map(|name| (name, Origin::Flag("--context".into())));
         let current = self.file.and_then(|file| file.current_context.clone());
@@ -43,13 +43,13 @@ impl Layers<'_> {
         Err(ConfigError(format!("no context \"{name}\" in {path}: it has {known}")))
     }
 
-    /// Whether `user` differs from the user of the config file. Then its password file does not apply.
+    /// Returns whether `user` differs from the user of the config file. Then its password file does not apply.
     pub(super) fn is_other_user(&self, user: &str) -> bool {
         let name = |text: &str| text.split(':').next().unwrap_or_default().to_owned();
         self.find_in_file("user").is_some_and(|(own, _)| name(&own) != name(user))
     }
 
-    /// Variables that contradict the context, unless a flag wins over them.
+    /// Returns the variables that contradict the context, unless a flag wins over them.
     pub(super) fn contradictions(&self) -> Vec<Origin> {
         let own = |name| self.find_in_file(name).map(|(text, _)| text);
         let lacks_password = self.inputs.flags.contains_key("user")
@@ -70,7 +70,7 @@ impl Layers<'_> {
             .collect()
     }
 
-    /// Whether the credentials at the top of the file may be used with endpoints that no context was chosen for. If the file has
+    /// Returns whether the credentials at the top of the file may be used with endpoints that no context was chosen for. If the file has
     /// contexts, the credentials belong to their clusters.
     fn may_share_credentials(&self, endpoints: &str) -> bool {
         let contexts = self.file.iter().flat_map(|file| &file.contexts);
@@ -128,7 +128,7 @@ fn strongest(find: impl Fn(&'static str) -> Option<SourcedText>) -> Option<(&'st
     found.min_by_key(|(_, (_, origin))| origin.rank())
 }
 
-/// Whether `own` contains every endpoint of the list. One endpoint is enough to reach a cluster. `http` and `https`
+/// Returns whether `own` contains every endpoint of the list. One endpoint is enough to reach a cluster. `http` and `https`
 /// differ.
 fn is_among(list: &str, own: &str) -> bool {
     let (Ok(list), Ok(own)) = (Endpoint::parse_list(list), Endpoint::parse_list(own)) else { return false };

@@ -65,7 +65,7 @@ pub(crate) fn clean_command(program: &Path) -> Command {
     command
 }
 
-/// A command for a program that stops with etcdtop, started by `launcher`.
+/// Returns a command for a program that stops with etcdtop, started by `launcher`.
 pub fn child_command(launcher: Option<&Path>, program: &Path) -> Command {
     let Some(launcher) = launcher else { return clean_command(program) };
     let mut command = clean_command(launcher);

@@ -25,7 +25,7 @@ const CONTAINERD_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub struct Etcdutl {
     pub path: PathBuf,
-    /// The path and the version as messages show them.
+    /// Messages show this text, which has the path and the version.
     pub label: String,
     /// `path` leads through this copy in memory or directory of a process. Unlike a process id, it cannot pass to another process.
     _handle: Option<File>,
@@ -163,7 +163,7 @@ fn find_installed(name: &str, cache: Option<PathBuf>) -> impl Iterator<Item = Re
     })
 }
 
-/// Whether only root and this user can change the file and its folders below `root`. A symbolic link is not accepted.
+/// Returns whether only root and this user can change the file and its folders below `root`. A symbolic link is not accepted.
 fn is_protected(root: &Path, file: &Path) -> bool {
     file.ancestors().take_while(|path| *path != root).enumerate().all(|(depth, path)| {
         path.symlink_metadata().is_ok_and(|stat| {

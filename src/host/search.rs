@@ -49,7 +49,7 @@ impl SoughtMember {
         addresses.map(inodes).filter(|inodes: &HashSet<u64>| !inodes.is_empty()).collect()
     }
 
-    /// Whether the process has the name of the member, and the start time that the member reports, to a hundredth of a second.
+    /// Returns whether the process has the name of the member, and the start time that the member reports, to a hundredth of a second.
     fn has_started_as(&self, process: &HostProcess, boot_time: i64) -> bool {
         let started_ms = boot_time * 1_000 + process.start_ticks.cast_signed() * 10;
         self.started_at.is_some_and(|at| at.as_millisecond().abs_diff(started_ms) < 5)

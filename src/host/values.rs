@@ -29,9 +29,9 @@ pub struct ValueReader {
     api_server: Option<HostProcess>,
     searched_at: Instant,
     file_system: Option<UntrustedText>,
-    /// Whether etcd can use the blocks that ext4 reserves for root, which df does not show as free.
+    /// etcd can use the blocks that ext4 reserves for root, which df does not show as free.
     has_reserve: bool,
-    /// How long the device had been busy since the boot, and when that was read.
+    /// The device had been busy for this long since the boot, at the time of the last reading.
     busy_time: Option<(Duration, Instant)>,
     busy: HostValue<f64>,
 }

@@ -67,7 +67,7 @@ pub(super) const WORDS: [&str; 19] = [
 ];
 /// Fields with a path or a file name.
 pub(super) const FILES: [&str; 7] =
-    ["file", "last_snapshot_file", "path", "parts", "snapshots", "folder", "swept"];
+    ["file", "last_snapshot_file", "path", "partial_files", "snapshots", "folder", "swept"];
 /// Paths that are not changed in texts: those of etcd's HTTP server.
 const ETCD_PATHS: [&str; 5] = ["/metrics", "/health", "/readyz", "/livez", "/version"];
 /// Fields with a SHA-256, which would identify the snapshot file.

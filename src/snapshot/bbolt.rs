@@ -19,11 +19,11 @@ impl fmt::Display for PageId {
     }
 }
 
-/// Bytes of a page header: `id u64, flags u16, count u16, overflow u32`.
+/// A page header has `id u64, flags u16, count u16, overflow u32`.
 pub const HEADER_SIZE: usize = 16;
-/// Bytes of an element header. Branch: `pos u32, ksize u32, pgid u64`; leaf: `flags u32, pos u32, ksize u32, vsize u32`.
+/// A branch element has `pos u32, ksize u32, pgid u64`. A leaf element has `flags u32, pos u32, ksize u32, vsize u32`.
 pub const ELEMENT_SIZE: usize = 16;
-/// Bytes of a bucket header, the start of a leaf value: `root u64, sequence u64`. The page of an inline bucket follows it.
+/// A bucket header starts a leaf value and has `root u64, sequence u64`. The page of an inline bucket follows it.
 pub const BUCKET_HEADER_SIZE: usize = 16;
 /// With two children in each branch, a deeper tree does not fit in a file. It ends the search in a hostile one.
 pub const MAX_TREE_DEPTH: usize = 64;
@@ -59,7 +59,7 @@ pub struct PageHeader {
     pub id: PageId,
     pub flags: u16,
     pub count: u16,
-    /// How many of the following pages belong to this one.
+    /// This many of the following pages belong to this one.
     pub overflow: u32,
 }
 
@@ -73,7 +73,7 @@ impl PageHeader {
         })
     }
 
-    /// `None` for flags that bbolt does not write.
+    /// Returns `None` for flags that bbolt does not write.
     pub const fn kind(&self) -> Option<PageKind> {
         match self.flags {
             0x01 => Some(PageKind::Branch),
@@ -88,13 +88,13 @@ impl PageHeader {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MetaPage {
     pub page_size: u32,
-    /// The root page of the bucket that contains all other buckets.
+    /// This is the root page of the bucket that contains all other buckets.
     pub root: PageId,
-    /// `None` if the file has no free list.
+    /// It is `None` if the file has no free list.
     pub freelist: Option<PageId>,
-    /// The first page that bbolt has never used.
+    /// This is the first page that bbolt has never used.
     pub high_water: PageId,
-    /// The transaction that wrote this meta page.
+    /// This transaction wrote the meta page.
     pub txid: u64,
 }
 
@@ -111,7 +111,7 @@ pub enum MetaPageError {
 }
 
 impl MetaPage {
-    /// Bytes after the page header: `magic, version, page size, flags` as `u32`; the root bucket header; `freelist, pgid, txid,
+    /// After the page header come `magic, version, page size, flags` as `u32`; the root bucket header; `freelist, pgid, txid,
     /// checksum` as `u64`.
     pub const SIZE: usize = 64;
 
@@ -138,7 +138,7 @@ impl MetaPage {
     }
 }
 
-/// The same as Go's `hash/fnv` with 64 bits (FNV-1a).
+/// Computes the same as Go's `hash/fnv` with 64 bits (FNV-1a).
 pub(super) fn fnv_64a(bytes: &[u8]) -> u64 {
     bytes.iter().fold(0xcbf2_9ce4_8422_2325, |hash, b| (hash ^ u64::from(*b)).wrapping_mul(0x0100_0000_01b3))
 }
@@ -148,18 +148,18 @@ pub struct LeafElement<'a> {
     pub is_bucket: bool,
     pub key: &'a [u8],
     pub value: &'a [u8],
-    /// Position of the key in the page.
+    /// The key starts at this byte of the page.
     pub key_offset: usize,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BranchElement<'a> {
-    /// The lowest key of the child page.
+    /// This is the lowest key of the child page.
     pub key: &'a [u8],
     pub child: PageId,
 }
 
-/// `None` if the element points outside its page.
+/// Returns `None` if the element points outside its page.
 pub fn leaf_element(page: &[u8], index: usize) -> Option<LeafElement<'_>> {
     let at = HEADER_SIZE + index * ELEMENT_SIZE;
     let flags = u32_at(page, at)?;
@@ -175,7 +175,7 @@ pub fn leaf_element(page: &[u8], index: usize) -> Option<LeafElement<'_>> {
     })
 }
 
-/// `None` if the element points outside its page.
+/// Returns `None` if the element points outside its page.
 pub fn branch_element(page: &[u8], index: usize) -> Option<BranchElement<'_>> {
     let at = HEADER_SIZE + index * ELEMENT_SIZE;
     let (pos, ksize) = (u32_at(page, at)? as usize, u32_at(page, at + 4)? as usize);
@@ -186,7 +186,7 @@ pub fn branch_element(page: &[u8], index: usize) -> Option<BranchElement<'_>> {
     })
 }
 
-/// The page ids in a free list page; `None` if the list is longer than its page. A list of more than 65,534 ids starts with its
+/// Returns the page ids in a free list page; `None` if the list is longer than its page. A list of more than 65,534 ids starts with its
 /// length.
 pub fn free_pages(page: &[u8], header: PageHeader) -> Option<impl Iterator<Item = PageId>> {
     let (first, count) = if header.count == u16::MAX {
@@ -199,7 +199,7 @@ pub fn free_pages(page: &[u8], header: PageHeader) -> Option<impl Iterator<Item 
     Some(ids.chunks_exact(8).filter_map(|id| u64_at(id, 0)).map(PageId))
 }
 
-/// The root page of the bucket that is stored in a leaf value; page 0 means that the bucket is inline.
+/// Returns the root page of the bucket that is stored in a leaf value; page 0 means that the bucket is inline.
 pub fn bucket_root(value: &[u8]) -> Option<PageId> {
     (value.len() >= BUCKET_HEADER_SIZE).then(|| u64_at(value, 0)).flatten().map(PageId)
 }

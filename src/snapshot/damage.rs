@@ -44,9 +44,8 @@ pub enum IntegrityCheck {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub struct Damage {
     pub check: IntegrityCheck,
-    /// `None` if the damage does not belong to one page.
+    /// It is `None` if the damage does not belong to one page.
     pub page: Option<PageId>,
-    #[serde(rename = "what")]
     pub description: String,
 }
 

@@ -7,15 +7,15 @@ use super::bbolt::{ELEMENT_SIZE, HEADER_SIZE};
 #[derive(Clone, Debug, Default)]
 pub(super) struct DefragEstimate {
     page_size: usize,
-    /// Bytes of the current leaf.
+    /// The current leaf has this many bytes.
     size: usize,
-    /// Elements of the current leaf.
+    /// The current leaf has this many elements.
     elements: usize,
     leaves: u64,
-    /// Pages of all finished leaves, overflow pages included.
+    /// The finished leaves have this many pages, overflow pages included.
     leaf_pages: u64,
     branch_bytes: u64,
-    /// Bytes of the unfinished leaves of appended parts.
+    /// The unfinished leaves of appended parts have this many bytes.
     unfinished_bytes: u64,
 }
 
@@ -49,7 +49,7 @@ impl DefragEstimate {
         self.unfinished_bytes += part.unfinished_bytes + (part.size - HEADER_SIZE) as u64;
     }
 
-    /// Leaves and branches. A small bucket is stored inline and needs no page.
+    /// Counts leaves and branches. A small bucket is stored inline and needs no page.
     pub(super) fn pages(&self) -> u64 {
         let usable = (self.page_size / 10 * 9).max(1) as u64;
         let unfinished = self.unfinished_bytes + (self.size - HEADER_SIZE) as u64;

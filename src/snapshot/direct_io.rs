@@ -14,7 +14,7 @@ pub const ALIGN: usize = 4096;
 #[derive(Debug)]
 pub struct AlignedBuffer {
     memory: Vec<u8>,
-    /// The position of the first aligned byte in `memory`.
+    /// The first aligned byte in `memory` has this position.
     start: usize,
     length: usize,
 }

@@ -14,19 +14,19 @@ use super::bbolt::{HEADER_SIZE, MetaPage, MetaPageError, PageId};
 use super::damage::{Damage, IntegrityCheck, SnapshotError};
 use crate::model::Bytes;
 
-/// Bytes of the trailer, the SHA-256 that etcd appends to each snapshot.
+/// The trailer is the SHA-256 that etcd appends to each snapshot. Its size is in bytes.
 pub const TRAILER_SIZE: usize = 32;
 const NOT_A_SNAPSHOT: &str = "this is not an etcd snapshot (nor a member/snap/db file)";
 const TRAILER_LENGTH: u64 = TRAILER_SIZE as u64;
 pub(super) const MAX_READ_SIZE: usize = 512 << 10;
-/// As powers of two: 1 KiB to 128 KiB. bbolt tries the same ones.
+/// These powers of two give 1 KiB to 128 KiB. bbolt tries the same ones.
 const PAGE_SIZES: std::ops::RangeInclusive<u32> = 10..=17;
 
 #[derive(Debug)]
 pub struct Snapshot {
     path: PathBuf,
     file: File,
-    /// Without the trailer.
+    /// The size does not include the trailer.
     size: u64,
     trailer: Option<[u8; TRAILER_SIZE]>,
     meta: MetaPage,
@@ -41,7 +41,7 @@ impl Snapshot {
         Self::open_cancellable(path, Arc::default())
     }
 
-    /// As [`Self::open`]. After `is_cancelled` is set, each read returns an error.
+    /// Works like [`Self::open`]. After `is_cancelled` is set, each read returns an error.
     pub fn open_cancellable(path: &Path, is_cancelled: Arc<AtomicBool>) -> Result<Self, SnapshotError> {
         let io = |reason| SnapshotError::Io { path: path.to_owned(), reason };
 
@@ -87,27 +87,27 @@ impl Snapshot {
         &self.path
     }
 
-    /// Without the trailer.
+    /// The size does not include the trailer.
     pub const fn size(&self) -> Bytes {
         Bytes(self.size)
     }
 
-    /// `None` for a copy of a member's own `member/snap/db`.
+    /// Returns `None` for a copy of a member's own `member/snap/db`.
     pub const fn trailer(&self) -> Option<&[u8; TRAILER_SIZE]> {
         self.trailer.as_ref()
     }
 
-    /// The valid meta page with the higher transaction id.
+    /// Returns the valid meta page with the higher transaction id.
     pub const fn meta(&self) -> &MetaPage {
         &self.meta
     }
 
-    /// All pages that were ever used.
+    /// Counts all pages that were ever used.
     pub const fn pages(&self) -> u64 {
         self.meta.high_water.0
     }
 
-    /// The size of all pages that were ever used: `totalSize` of etcdutl, and etcd's db size.
+    /// Returns the size of all pages that were ever used: `totalSize` of etcdutl, and etcd's db size.
     pub const fn used_size(&self) -> Bytes {
         Bytes(self.meta.high_water.0 * self.meta.page_size as u64)
     }
@@ -164,7 +164,7 @@ impl Snapshot {
 
 type MetaPages = (MetaPage, Result<MetaPage, MetaPageError>);
 
-/// The meta page with the higher transaction id, and the other one.
+/// Returns the meta page with the higher transaction id, and the other one.
 fn read_meta_pages(file: &File, size: u64) -> io::Result<Result<MetaPages, Damage>> {
     let read_at = |offset: u64| {
         let mut page = [0; HEADER_SIZE + MetaPage::SIZE];

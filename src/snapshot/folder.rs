@@ -2,7 +2,6 @@
 
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 use std::{fs, io};
 
 use jiff::Timestamp;
@@ -10,24 +9,21 @@ use serde::{Deserialize, Serialize};
 
 use super::file::TRAILER_SIZE;
 use super::hex;
-use super::metadata::{DRILL_FAILED, FOUND_DAMAGED, SnapshotMetadata};
+use super::metadata::{SnapshotMetadata, Verification, is_in_future};
 use crate::model::revisions::format_revision;
 use crate::model::{Bytes, ClusterId};
-
-/// The clocks of two hosts can differ by so much.
-const MAX_CLOCK_SKEW: Duration = Duration::from_secs(300);
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SavedSnapshot {
     pub path: PathBuf,
     pub size: Bytes,
-    /// From the metadata file. The modification time if there is none, or if its time is in the future.
+    /// The time comes from the metadata file. It is the modification time if there is none, or if its time is in the future.
     pub taken_at: Timestamp,
-    #[serde(rename = "side")]
+    #[serde(alias = "side")]
     pub metadata: Option<SnapshotMetadata>,
-    /// Why the snapshot does not count as verified.
+    /// This says why the snapshot does not count as verified.
     pub problem: Option<String>,
-    /// Whether `problem` proves that the file is damaged. Other files may be good, so that they are not removed.
+    /// `problem` proves that the file is damaged. Other files may be good, so they are not removed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_damaged: bool,
     /// A verified file is newer than its metadata file. It may still be good, so retention verifies it again.
@@ -35,23 +31,23 @@ pub struct SavedSnapshot {
     pub is_modified: bool,
     /// Shows later whether the file is still the same.
     pub stamp: FileStamp,
-    /// Whether another cluster has the same cluster id, and this snapshot is of that one: see `identity.rs`.
+    /// Another cluster has the same cluster id, and this snapshot is of that one: see `identity.rs`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_of_other_cluster: bool,
 }
 
-/// Device, inode, and modification time in nanoseconds.
+/// A stamp has the device, the inode, and the modification time in nanoseconds.
 pub type FileStamp = (u64, u64, i128);
 
 impl SavedSnapshot {
-    /// Why the user should not rely on the snapshot now.
+    /// Says why the user should not rely on the snapshot now.
     pub fn warning(&self) -> Option<&str> {
         self.problem
             .as_deref()
             .or(self.is_modified.then_some("changed after it was verified: verify it again"))
     }
 
-    /// Whether it was verified when it was saved or later, and has not changed since.
+    /// Returns whether the snapshot was verified when it was saved or later, and has not changed since.
     pub const fn is_verified(&self) -> bool {
         self.metadata.is_some() && self.problem.is_none()
     }
@@ -59,11 +55,11 @@ impl SavedSnapshot {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FolderListing {
-    /// The newest first.
-    #[serde(rename = "saved", default)]
+    /// The newest snapshot comes first.
+    #[serde(alias = "saved", default)]
     pub snapshots: Vec<SavedSnapshot>,
-    /// Unfinished snapshots: another process is writing them, or was killed.
-    #[serde(rename = "parts", default)]
+    /// These snapshots are unfinished: another process is writing them, or was killed.
+    #[serde(alias = "parts", default)]
     pub partial_files: Vec<PathBuf>,
 }
 
@@ -128,7 +124,7 @@ fn read_saved(path: PathBuf, stat: &fs::Metadata) -> SavedSnapshot {
     }
 }
 
-/// Why a snapshot does not count as verified, and whether that proves that the file is damaged.
+/// Says why a snapshot does not count as verified, and whether that proves that the file is damaged.
 fn find_problem(path: &Path, size: u64, metadata: &SnapshotMetadata) -> Option<(bool, String)> {
     let expected = metadata.size.0.saturating_add(TRAILER_SIZE as u64);
     if size != expected {
@@ -139,10 +135,10 @@ fn find_problem(path: &Path, size: u64, metadata: &SnapshotMetadata) -> Option<(
     if let Err(e) = read {
         return Some((false, format!("it cannot be read: {e}")));
     }
-    let damage = match metadata.verified.as_str() {
+    let damage = match metadata.verified {
         _ if hex(&trailer) != metadata.sha256 => "its checksum has changed since it was verified",
-        DRILL_FAILED => "its restore drill failed: the restored etcd had different contents",
-        FOUND_DAMAGED => "a full verification found damage",
+        Verification::DrillFailed => "its restore drill failed: the restored etcd had different contents",
+        Verification::Damaged => "a full verification found damage",
         _ if is_in_future(metadata.taken_at) => {
             let at = metadata.taken_at;
             let problem = format!("its metadata file says that it was taken at {at}, which is in the future");
@@ -153,11 +149,7 @@ fn find_problem(path: &Path, size: u64, metadata: &SnapshotMetadata) -> Option<(
     Some((true, damage.to_owned()))
 }
 
-pub(super) fn is_in_future(at: Timestamp) -> bool {
-    Timestamp::now().checked_add(MAX_CLOCK_SKEW).is_ok_and(|latest| at > latest)
-}
-
-/// A warning if a snapshot has a lower revision than the verified one before it with the same cluster id. `saved` must start with
+/// Returns a warning if a snapshot has a lower revision than the verified one before it with the same cluster id. `saved` must start with
 /// the newest.
 pub fn warn_of_lower_revision(saved: &[SavedSnapshot], file: &Path) -> Option<String> {
     let id_and_revision = |s: &SavedSnapshot| s.metadata.as_ref().map(|m| (m.cluster_id, m.revision));
@@ -176,13 +168,13 @@ pub fn warn_of_lower_revision(saved: &[SavedSnapshot], file: &Path) -> Option<St
     ))
 }
 
-/// The newest snapshot of a cluster that is not known to be damaged. `saved` must start with the newest.
+/// Returns the newest snapshot of a cluster that is not known to be damaged. `saved` must start with the newest.
 pub fn newest(saved: &[SavedSnapshot], cluster: ClusterId) -> Option<&SavedSnapshot> {
     let has_id = |s: &SavedSnapshot| s.metadata.as_ref().is_some_and(|m| m.cluster_id == Some(cluster));
     saved.iter().find(|s| has_id(s) && !s.is_of_other_cluster && !s.is_damaged)
 }
 
-/// When a snapshot of the cluster last passed a restore drill.
+/// Returns when a snapshot of the cluster last passed a restore drill.
 pub fn last_drill(saved: &[SavedSnapshot], cluster: ClusterId) -> Option<Timestamp> {
     let metadata = saved.iter().filter(|s| !s.is_of_other_cluster).filter_map(|s| s.metadata.as_ref());
     metadata.filter(|m| m.cluster_id == Some(cluster)).filter_map(SnapshotMetadata::drill_time).max()

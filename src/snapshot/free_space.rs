@@ -29,7 +29,7 @@ impl FolderSpace {
         Err(format!("{folder} has {free} free, {what} needs {size}, and {MIN_FREE_SPACE} must stay free"))
     }
 
-    /// The free space of the file system of an open file.
+    /// Returns the free space of the file system of an open file.
     pub fn from_file(file: &fs::File) -> io::Result<Self> {
         Ok(rustix::fs::fstatvfs(file)?.into())
     }
@@ -53,7 +53,7 @@ pub fn check_folder(folder: &Path) -> Result<FolderSpace, String> {
     rustix::fs::statvfs(existing).map(FolderSpace::from).map_err(|e| format!("{}: {e}", existing.display()))
 }
 
-/// Whether the files of a folder are in the memory of the host.
+/// Returns whether the files of a folder are in the memory of the host.
 pub fn is_in_memory(folder: &Path) -> bool {
     const TMPFS_MAGIC: u64 = 0x0102_1994;
     rustix::fs::statfs(folder).is_ok_and(|metadata| u64::try_from(metadata.f_type) == Ok(TMPFS_MAGIC))

@@ -12,11 +12,11 @@ use super::tree::{Leaf, LeafVisitor, TreeWalker};
 pub struct KvDigest {
     /// The count of a range request over all keys.
     pub keys: u64,
-    /// `HashKV`. `None` if there are no keys: etcd then also hashes the remains of a compaction, which differ between releases.
+    /// This is etcd's `HashKV`, or `None` without keys: etcd then also hashes the remains of a compaction, which differ between releases.
     pub hash: Option<u32>,
 }
 
-/// As in `server/storage/mvcc/hash.go`: CRC-32C over the name of the bucket `key`, and over its keys and values. Of the changes up
+/// As in `server/storage/mvcc/hash.go`, the hash is a CRC-32C over the name of the bucket `key`, its keys and its values. Of the changes up
 /// to the compact revision, only the newest one of each live key counts. Any damage is an error.
 pub fn kv_digest(snapshot: &Snapshot) -> Result<KvDigest, Damage> {
     let newest = NewestChanges::read(snapshot);

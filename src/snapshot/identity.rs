@@ -84,7 +84,7 @@ fn has_record(snapshot: &Snapshot, record: &KeyRecord) -> Result<bool, Damage> {
     Ok(if kv.key == record.key { kv.value == record.value } else { revision.sub > 0 })
 }
 
-/// A key between the records of a revision and those of the next one.
+/// Returns a key between the records of a revision and those of the next one.
 fn end_of(revision: Revision) -> Vec<u8> {
     [&revision.0.to_be_bytes()[..], &[u8::MAX]].concat()
 }

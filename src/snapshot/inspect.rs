@@ -20,36 +20,36 @@ use crate::model::{Bytes, Revision};
 
 /// A database can have a million prefixes. Those after the limit are counted together as `(other)`.
 const MAX_PREFIXES: usize = 10_000;
-/// The length of the lists of the largest keys and of those with the most changes.
+/// The lists of the largest keys and of those with the most changes have this length.
 const TOP_KEYS: usize = 10;
 
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct SnapshotContents {
     pub revision: Revision,
-    /// Keys that exist at the newest revision.
+    /// This many keys exist at the newest revision.
     pub live_keys: u64,
-    /// Entries of the bucket `key`, tombstones included.
+    /// The bucket `key` has this many entries, tombstones included.
     pub changes: u64,
     pub tombstones: u64,
     pub leases: u64,
-    /// Sorted by name.
+    /// The buckets are sorted by name.
     pub buckets: Vec<BucketStats>,
     pub page_size: u64,
     /// Pages in use.
     pub pages: Vec<PageStats>,
     pub free_pages: u64,
-    /// All pages that were ever used: etcd's db size.
+    /// This is etcd's db size, which counts all pages that were ever used.
     pub size: Bytes,
     pub in_use: Bytes,
-    /// The estimated db size after a defragmentation.
+    /// This estimates the db size after a defragmentation.
     pub after_defragmentation: Bytes,
-    /// The estimated size after a compaction at the newest revision and a defragmentation.
+    /// This estimates the db size after a compaction at the newest revision and a defragmentation.
     pub after_compaction: Bytes,
-    /// The largest first.
+    /// The largest prefix comes first.
     pub prefixes: Vec<PrefixStats>,
-    /// The largest live keys.
+    /// Only live keys are listed.
     pub largest: Vec<KeyStats>,
-    /// The keys with the most changes.
+    /// These keys have the most changes.
     pub most_revised: Vec<KeyStats>,
     #[serde(skip)]
     pub map: PageMap,
@@ -61,38 +61,38 @@ pub struct SnapshotContents {
 pub struct BucketStats {
     pub name: String,
     pub entries: u64,
-    /// Keys and values.
+    /// The size includes keys and values.
     pub bytes: Bytes,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct PageStats {
-    /// `leaf` or `branch`.
+    /// The kind is `leaf` or `branch`.
     pub kind: &'static str,
-    /// Overflow pages included.
+    /// The count includes overflow pages.
     pub pages: u64,
-    /// The part of the pages that is not empty.
+    /// This part of the pages is not empty.
     pub used: Bytes,
 }
 
-/// Keys with the same Kubernetes resource, or with the same first part of their path.
+/// The keys of a prefix have the same Kubernetes resource, or the same first part of their path.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct PrefixStats {
     pub prefix: String,
     pub live_keys: u64,
     pub live_bytes: Bytes,
-    /// All changes that were not compacted.
+    /// This counts all changes that were not compacted.
     pub changes: u64,
-    /// The size of all changes.
+    /// This is the size of all changes.
     pub bytes: Bytes,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct KeyStats {
-    /// Safe to print: control characters are escaped.
+    /// Control characters are escaped, so the key is safe to print.
     pub key: String,
     pub changes: u64,
-    /// The size of the newest value.
+    /// This is the size of the newest value.
     pub bytes: Bytes,
 }
 
@@ -103,7 +103,7 @@ pub fn inspect(snapshot: &Snapshot) -> Result<SnapshotContents, Damage> {
     let branches = PageSet::new(snapshot.pages());
     let page_size = snapshot.meta().page_size;
     let mut buckets = Vec::new();
-    // The two meta pages and the root.
+    // The count starts with the two meta pages and the root.
     let (mut defragmented, mut compacted) = (3, 3);
     let mut total = BucketPart::new(&branches, None, page_size);
     for bucket in walker.buckets() {
@@ -145,7 +145,7 @@ pub fn inspect(snapshot: &Snapshot) -> Result<SnapshotContents, Damage> {
     })
 }
 
-/// The Kubernetes resource of a key (`pods`, `leases.coordination.k8s.io`), or the first part of its path.
+/// Returns the Kubernetes resource of a key (`pods`, `leases.coordination.k8s.io`), or the first part of its path.
 fn prefix_of(key: &[u8]) -> String {
     if key.is_empty() {
         // Clients cannot write an empty key, but `etcdutl snapshot restore --bump-revision` does.
@@ -201,7 +201,7 @@ impl SnapshotContents {
 struct BucketPart<'a> {
     /// Receives the branch pages.
     branches: &'a PageSet,
-    /// Only for the bucket `key`.
+    /// Only the bucket `key` needs this.
     newest: Option<&'a NewestChanges>,
     contents: SnapshotContents,
     bytes: u64,

@@ -14,7 +14,7 @@ use super::tree::{Leaf, LeafVisitor, TreeWalker};
 use crate::model::keys::{GroupSizes, GroupSums, LargestSums, Summable};
 use crate::model::{Bytes, Revision};
 
-/// Enough for 20 resources in each of 2,000 namespaces.
+/// This is enough for 20 resources in each of 2,000 namespaces.
 const MAX_PREFIXES: usize = 40_000;
 const MAX_KEYS: usize = 4_000;
 const MAX_TOP_KEYS: usize = 2_000;
@@ -23,14 +23,14 @@ const MAX_TOP_KEYS: usize = 2_000;
 pub struct SnapshotGroups {
     pub revision: Revision,
     pub sums: GroupSums<GroupSizes>,
-    /// The size of the live value.
+    /// This is the size of the live value.
     pub largest: LargestSums<Vec<u8>, u64>,
     pub most_revised: LargestSums<Vec<u8>, u64>,
-    /// Of the whole snapshot.
+    /// This counts the leases of the whole snapshot.
     pub leases_without_keys: u64,
 }
 
-/// The sizes of the keys with this prefix.
+/// Returns the sizes of the keys with this prefix.
 pub fn inspect_groups(snapshot: &Snapshot, prefix: &[u8]) -> Result<SnapshotGroups, Damage> {
     let newest = NewestChanges::read(snapshot);
     // Each key is added once with its complete size. Otherwise the limit could drop a part of a key.
@@ -73,9 +73,9 @@ pub fn inspect_groups(snapshot: &Snapshot, prefix: &[u8]) -> Result<SnapshotGrou
 pub struct KeyChanges {
     pub added: u64,
     pub removed: u64,
-    /// Keys with another value.
+    /// These keys have another value.
     pub changed: u64,
-    /// The growth of live keys and values. Negative if they became smaller.
+    /// Live keys and values grew by this many bytes. The number is negative if they became smaller.
     pub bytes: i64,
 }
 

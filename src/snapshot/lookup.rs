@@ -10,13 +10,13 @@ use crate::model::known_defects::minor_release;
 
 type KeyAndValue = (Vec<u8>, Vec<u8>);
 
-/// The value of a key in a top-level bucket.
+/// Returns the value of a key in a top-level bucket.
 pub(super) fn value(snapshot: &Snapshot, bucket: &[u8], key: &[u8]) -> Result<Option<Vec<u8>>, Damage> {
     let entry = last_entry(snapshot, bucket, key)?;
     Ok(entry.and_then(|(found, value)| (found == key).then_some(value)))
 }
 
-/// The entry with the highest key that is not above `max_key`.
+/// Returns the entry with the highest key that is not above `max_key`.
 pub(super) fn last_entry(
     snapshot: &Snapshot,
     bucket: &[u8],
@@ -57,13 +57,13 @@ fn last_in_leaf(page: &[u8], max_key: &[u8]) -> Option<KeyAndValue> {
     elements.find(|e| e.key <= max_key).map(|e| (e.key.to_vec(), e.value.to_vec()))
 }
 
-/// The release that etcd 3.6 and later write into the file; empty for older releases and if it cannot be read.
+/// Returns the release that etcd 3.6 and later write into the file. It is empty for older releases and if it cannot be read.
 pub(super) fn storage_version(snapshot: &Snapshot) -> String {
     let version = value(snapshot, b"meta", b"storageVersion").ok().flatten().unwrap_or_default();
     String::from_utf8_lossy(&version).into_owned()
 }
 
-/// The minor release that a restore of the file needs, such as `(3, 6)`. `None`: etcd 3.5 or older.
+/// Returns the minor release that a restore of the file needs, such as `(3, 6)`, or `None` for etcd 3.5 and older.
 ///
 /// A new or upgraded cluster writes its storage version some seconds after its cluster version. So the higher one counts.
 pub fn needed_release(snapshot: &Snapshot) -> Option<(u32, u32)> {
@@ -72,7 +72,7 @@ pub fn needed_release(snapshot: &Snapshot) -> Option<(u32, u32)> {
     cluster.max(minor_release(&storage_version(snapshot)))
 }
 
-/// 0 if nothing was compacted. A compaction counts as soon as it is scheduled: a member completes it when it starts.
+/// Returns 0 if nothing was compacted. A compaction counts as soon as it is scheduled: a member completes it when it starts.
 pub fn compact_revision(snapshot: &Snapshot) -> Revision {
     let revision = |key: &[u8]| RevisionKey::read(&value(snapshot, b"meta", key).ok()??);
     let revisions = [&b"finishedCompactRev"[..], b"scheduledCompactRev"].into_iter().filter_map(revision);

@@ -19,7 +19,7 @@ struct StoredMember {
     is_learner: bool,
 }
 
-/// The member list that etcd 3.6 would start with.
+/// Returns the member list that etcd 3.6 would start with.
 pub fn stored_members(snapshot: &Snapshot) -> Result<Vec<MemberRecord>, Damage> {
     let invalid = || Damage::new(IntegrityCheck::Format, "the members bucket has an invalid entry");
     let (mut members, mut max_key) = (Vec::new(), vec![u8::MAX]);

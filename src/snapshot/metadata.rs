@@ -3,6 +3,7 @@
 use std::io::Write;
 use std::os::unix::fs::{MetadataExt, fchown};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use jiff::Timestamp;
 use rustix::process::geteuid;
@@ -17,34 +18,53 @@ use crate::model::{Bytes, ClusterId, MemberId, Revision};
 
 const MAX_FILE_SIZE: u64 = 1 << 20;
 
-/// The value of [`SnapshotMetadata::verified`] after a restore drill has failed. It is stored: do not change it.
-pub const DRILL_FAILED: &str = "drill failed";
-/// The same after a full verification has found damage.
-pub(super) const FOUND_DAMAGED: &str = "damaged";
+/// The clocks of two hosts can differ by so much.
+const MAX_CLOCK_SKEW: Duration = Duration::from_secs(300);
+
+/// The result of the last verification of a snapshot. Metadata files store these names.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, strum::Display, strum::IntoStaticStr)]
+#[serde(rename_all = "lowercase")]
+#[strum(serialize_all = "lowercase")]
+pub enum Verification {
+    Fast,
+    Full,
+    Drill,
+    #[serde(rename = "drill failed")]
+    #[strum(serialize = "drill failed")]
+    DrillFailed,
+    /// A full verification has found damage.
+    Damaged,
+    /// Another release of etcdtop has written a name that this one does not know.
+    #[serde(other)]
+    Unknown,
+}
+
+pub(super) fn is_in_future(at: Timestamp) -> bool {
+    Timestamp::now().checked_add(MAX_CLOCK_SKEW).is_ok_and(|latest| at > latest)
+}
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SnapshotMetadata {
-    /// The file name of the snapshot, without its folder.
+    /// This is the file name of the snapshot, without its folder.
     pub file: String,
-    /// The SHA-256 of the database in hex. The trailer of the snapshot has the same one.
+    /// This is the SHA-256 of the database in hex. The trailer of the snapshot has the same one.
     pub sha256: String,
-    /// The SHA-256 of the whole file, as `sha256sum` prints it.
+    /// This is the SHA-256 of the whole file, as `sha256sum` prints it.
     pub file_sha256: Option<String>,
-    /// Without the trailer.
+    /// The size does not include the trailer.
     pub size: Bytes,
     pub cluster_id: Option<ClusterId>,
     pub taken_from: MemberId,
-    /// When the member had sent the last byte.
+    /// The member had sent the last byte at this time.
     pub taken_at: Timestamp,
-    /// The etcd version of the member that sent the snapshot.
+    /// The member that sent the snapshot had this version.
     pub etcd_version: Option<String>,
     pub members: Vec<MetadataMember>,
     pub revision: Revision,
-    /// `None` after a fast verification, which does not read the whole file.
+    /// It is `None` after a fast verification, which does not read the whole file.
     pub status: Option<SnapshotStatus>,
-    /// `fast`, `full`, `drill`, `drill failed` or `damaged`.
-    pub verified: String,
-    /// When this snapshot passed a restore drill. Retention also moves the time of a removed snapshot to the newest one of its cluster.
+    pub verified: Verification,
+    /// The snapshot passed a restore drill at this time. Retention also moves the time of a removed snapshot to the newest one of its cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_drill_at: Option<Timestamp>,
 }
@@ -83,16 +103,16 @@ impl SnapshotMetadata {
     }
 
     /// Writes the metadata file again, with another value of `verified`. The old file is kept if that fails.
-    pub fn store_verified(mut self, snapshot: &Path, how: &str) -> std::io::Result<()> {
-        how.clone_into(&mut self.verified);
+    pub fn store_verified(mut self, snapshot: &Path, how: Verification) -> std::io::Result<()> {
+        self.verified = how;
         self.store(snapshot)
     }
 
     /// Files of earlier releases have no time of their drill. It was not before the snapshot.
     pub fn drill_time(&self) -> Option<Timestamp> {
-        let at = self.last_drill_at.or((self.verified == "drill").then_some(self.taken_at));
+        let at = self.last_drill_at.or((self.verified == Verification::Drill).then_some(self.taken_at));
         // A time from a wrong clock would hide missing drills for years.
-        at.filter(|at| !super::folder::is_in_future(*at))
+        at.filter(|at| !is_in_future(*at))
     }
 
     /// Creates or replaces the metadata file in one step.
@@ -113,18 +133,18 @@ impl SnapshotMetadata {
     /// Stores the result of a full verification, so that lists and retention use it.
     pub fn store_verify_result(snapshot: &Path, is_damaged: bool) {
         let Some(metadata) = Self::read_valid(snapshot) else { return };
-        let how = match (is_damaged, metadata.verified == FOUND_DAMAGED) {
-            (true, false) => FOUND_DAMAGED.to_owned(),
-            (false, true) => "full".to_owned(),
+        let how = match (is_damaged, metadata.verified == Verification::Damaged) {
+            (true, false) => Verification::Damaged,
+            (false, true) => Verification::Full,
             // Writes the same again, so that the metadata file is newer than the snapshot.
-            _ if Self::is_older_than(snapshot) => metadata.verified.clone(),
+            _ if Self::is_older_than(snapshot) => metadata.verified,
             _ => return,
         };
         // A user without write access to the folder still sees the result.
-        let _ = metadata.store_verified(snapshot, &how);
+        let _ = metadata.store_verified(snapshot, how);
     }
 
-    /// Whether the snapshot was modified after its metadata file, which each verification writes. This does not prove a change of
+    /// Returns whether the snapshot was modified after its metadata file, which each verification writes. This does not prove a change of
     /// the contents: a copy can have another time than its original.
     pub fn is_older_than(snapshot: &Path) -> bool {
         let modified_at = |path: &Path| std::fs::metadata(path).and_then(|stat| stat.modified()).ok();
@@ -153,7 +173,7 @@ impl SnapshotMetadata {
         Ok(Some(metadata))
     }
 
-    /// As [`Self::read`], but also `None` if the file cannot be read.
+    /// Works like [`Self::read`], but also returns `None` if the file cannot be read.
     pub fn read_valid(snapshot: &Path) -> Option<Self> {
         Self::read(snapshot).ok().flatten()
     }

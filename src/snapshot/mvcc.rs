@@ -2,19 +2,19 @@
 
 use crate::model::protobuf::{read_bytes, read_varint};
 
-/// Bytes of `main u64 big-endian, '_', sub u64 big-endian`. A tombstone has a `t` after it.
+/// A revision is stored as `main u64 big-endian, '_', sub u64 big-endian`. A tombstone has a `t` after it.
 const REVISION_SIZE: usize = 17;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RevisionKey {
     pub main: i64,
-    /// Number of the change within its transaction, from 0.
+    /// The changes of a transaction are numbered from 0.
     pub sub: i64,
     pub tombstone: bool,
 }
 
 impl RevisionKey {
-    /// `None` if the bytes are not a revision.
+    /// Returns `None` if the bytes are not a revision.
     pub fn read(key: &[u8]) -> Option<Self> {
         let number = |at: usize| Some(i64::from_be_bytes(key.get(at..at + 8)?.try_into().ok()?));
         let tombstone = match key.len() {
@@ -28,11 +28,11 @@ impl RevisionKey {
     }
 }
 
-/// etcd's `mvccpb.KeyValue`.
+/// This is etcd's `mvccpb.KeyValue`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct KeyValue<'a> {
     pub key: &'a [u8],
-    /// 0 in a tombstone.
+    /// It is 0 in a tombstone.
     pub mod_revision: u64,
     pub value: &'a [u8],
     pub create_revision: u64,

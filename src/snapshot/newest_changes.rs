@@ -17,13 +17,13 @@ pub(super) struct NewestChanges {
 pub(super) struct NewestChange {
     main: i64,
     sub: i64,
-    /// How many changes of the key the file has.
+    /// The file has this many changes of the key.
     pub(super) changes: u32,
     is_tombstone: bool,
 }
 
 impl NewestChange {
-    /// Whether the key exists at the newest revision.
+    /// Returns whether the key exists at the newest revision.
     pub(super) const fn is_live(&self) -> bool {
         self.changes > 0 && !self.is_tombstone
     }

@@ -11,7 +11,7 @@ pub struct PageMap {
     slots: Vec<PageMapSlot>,
 }
 
-/// The number of pages of each kind.
+/// A slot counts the pages of each kind.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PageMapSlot {
     pub leaf: u32,

@@ -6,7 +6,7 @@ use super::damage::{Damage, IntegrityCheck};
 use super::file::{MAX_READ_SIZE, Snapshot};
 use crate::model::Bytes;
 
-/// The largest page with its overflow pages. etcd limits a request, and with it a value, to 1.5 MiB by default.
+/// This limits a page with its overflow pages. etcd limits a request, and with it a value, to 1.5 MiB by default.
 const MAX_PAGE_SIZE: u64 = 64 << 20;
 const MIN_READ_SIZE: usize = 16 << 10;
 /// The leaves of a tree often lie in several sequences at different places, with branches between them.
@@ -18,16 +18,16 @@ pub(super) struct PageReader<'a> {
     snapshot: &'a Snapshot,
     /// The buffer that was used last is the first.
     buffers: Vec<ReadBuffer>,
-    /// Bytes of the next read.
+    /// The next read has this many bytes.
     read_size: usize,
 }
 
 #[derive(Debug)]
 struct ReadBuffer {
     bytes: Vec<u8>,
-    /// Position in the file.
+    /// The buffer starts at this byte of the file.
     start: u64,
-    /// How many of its bytes were requested.
+    /// Callers have requested this many bytes of the buffer.
     used: usize,
 }
 

@@ -18,13 +18,13 @@ use crate::model::revisions::format_revision;
 use crate::model::text::{printable, shell_quoted};
 use crate::model::units::thousands;
 
-/// The clients of the cluster. They decide which steps stop and start them.
+/// The clients of the cluster decide which steps stop and start them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Platform {
     Other,
     /// Has its objects below `/registry/`.
     Kubernetes,
-    /// k3s or RKE2, which start etcd themselves.
+    /// k3s and RKE2 start etcd themselves.
     K3s,
     /// Has its objects below `/kubernetes.io/` and `/openshift.io/`.
     OpenShift,
@@ -54,33 +54,33 @@ pub struct UnknownMembersError;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RestoreOptions<'a> {
-    /// `--data-dir` of each member.
+    /// This is the `--data-dir` of each member.
     pub data_dir: &'a str,
-    /// `--initial-cluster-token`. It must be new: otherwise a member with the old data can join, and become the leader.
+    /// The `--initial-cluster-token` must be new: otherwise a member with the old data can join, and become the leader.
     pub token: &'a str,
-    /// Part of the names of the folders for the old and the new data, so that they differ from those of earlier restores.
+    /// The directories for the old and the new data have this suffix, so that they differ from those of earlier restores.
     pub folder_suffix: &'a str,
-    /// Name and peer URL, with one entry for each URL. Empty: the members in the metadata file.
+    /// Each entry has a name and one peer URL. Without entries, the plan uses the members in the metadata file.
     pub members: Vec<(String, String)>,
     /// The file is a copy of `member/snap/db`, without a checksum.
     pub raw: bool,
     pub platform: Platform,
-    /// The newest revision in the file.
+    /// This is the newest revision in the file.
     pub revision: Revision,
-    /// `--bump-revision`, which Kubernetes needs so that its caches notice the restore. The value is the time in milliseconds since 1970:
+    /// Kubernetes needs `--bump-revision` so that its caches notice the restore. The value is the time in milliseconds since 1970:
     /// then a second restore has higher revisions than the first, unless the cluster writes more than 1,000 times a second.
     pub bump_revision: i64,
     /// It can be above `revision`: a compaction also removes tombstones.
     pub compact_revision: Revision,
-    /// The minor release that the file needs. `None`: 3.5 or older.
+    /// The file needs this minor release. It is `None` for 3.5 and older.
     pub release: Option<(u32, u32)>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct RestoreCommand {
-    /// Run the command on the host of this member. `None`: on each host.
+    /// The command is for the host of this member, or for each host if this is `None`.
     pub member: Option<String>,
-    /// Quoted for a shell.
+    /// The command is quoted for a shell.
     pub command: String,
 }
 
@@ -93,7 +93,7 @@ pub struct RestoreStep {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct RestorePlan {
-    /// To read before the first step.
+    /// The user reads these before the first step.
     pub notes: Vec<String>,
     pub steps: Vec<RestoreStep>,
     /// The revision of the restored cluster before any client writes.
@@ -133,7 +133,7 @@ fn step(text: impl Into<String>, commands: &[String]) -> RestoreStep {
     RestoreStep { text: text.into(), commands: commands.iter().map(line).collect() }
 }
 
-/// The manifests of etcd and of the API server in `/etc/kubernetes/manifests`.
+/// Returns the manifests of etcd and of the API server in `/etc/kubernetes/manifests`.
 const fn manifests(platform: Platform) -> [&'static str; 2] {
     match platform {
         Platform::OpenShift => ["etcd-pod.yaml", "kube-apiserver-pod.yaml"],
@@ -310,7 +310,7 @@ fn release_note(metadata: Option<&SnapshotMetadata>, options: &RestoreOptions<'_
     note
 }
 
-/// The learners and the members that were never started: etcdutl would restore them as voters.
+/// Returns the learners and the members that were never started: etcdutl would restore them as voters.
 fn skipped_members(metadata: Option<&SnapshotMetadata>, options: &RestoreOptions<'_>) -> Vec<String> {
     let listed = metadata.filter(|_| options.members.is_empty()).map_or(&[][..], |s| &s.members);
     let name = |m: &super::metadata::MetadataMember| match (m.name.as_str(), m.learner) {
@@ -321,7 +321,7 @@ fn skipped_members(metadata: Option<&SnapshotMetadata>, options: &RestoreOptions
     listed.iter().filter_map(name).collect()
 }
 
-/// Names and peer URLs. `named` is as [`RestoreOptions::members`].
+/// Returns names and peer URLs. `named` has the form of [`RestoreOptions::members`].
 pub fn restored_members(
     metadata: Option<&SnapshotMetadata>,
     named: &[(String, String)],

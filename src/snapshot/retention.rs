@@ -10,12 +10,12 @@ use itertools::Itertools;
 use super::damage::SnapshotError;
 use super::file::Snapshot;
 use super::folder::{SavedSnapshot, read_snapshot};
-use super::metadata::{FOUND_DAMAGED, SnapshotMetadata};
+use super::metadata::{SnapshotMetadata, Verification};
 use super::partial_file::{MIN_PARTIAL_FILE_AGE, remove_partial_file};
 use super::verify::{VerifyDepth, verify_file};
 use crate::model::ClusterId;
 
-// How many snapshots of each cluster to keep. The comments of the fields are the help texts of the flags.
+// The policy says how many snapshots of each cluster to keep. The comments of the fields are the help texts of the flags.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Args)]
 #[command(next_help_heading = "Retention")]
 pub struct RetentionPolicy {
@@ -34,7 +34,7 @@ pub struct RetentionPolicy {
 }
 
 impl RetentionPolicy {
-    /// Whether the user has not set any number.
+    /// Returns whether the user has not set any number.
     pub const fn is_empty(&self) -> bool {
         self.last == 0 && self.hourly == 0 && self.daily == 0 && self.weekly == 0
     }
@@ -104,7 +104,7 @@ fn keep_of_cluster(
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PruneResult {
     pub removed: Vec<PathBuf>,
-    /// A message for each file that should have been removed and was not.
+    /// Each message names a file that should have been removed and was not.
     pub kept: Vec<String>,
 }
 
@@ -162,11 +162,11 @@ fn is_unchanged(snapshot: &SavedSnapshot) -> bool {
     })
 }
 
-/// Damage that only a full verification has found can have been a read error that does not occur again: verifies the file again.
+/// Verifies the file again, because damage that only a full verification has found can have been a passing read error.
 /// The error says why the file may be good.
 fn check_damage(snapshot: &SavedSnapshot) -> Result<(), String> {
     let now = read_snapshot(snapshot.path.clone()).map_err(|e| format!("it cannot be read: {e}"))?;
-    if now.is_damaged && now.metadata.is_some_and(|m| m.verified != FOUND_DAMAGED) {
+    if now.is_damaged && now.metadata.is_some_and(|m| m.verified != Verification::Damaged) {
         return Ok(());
     }
     match Snapshot::open(&snapshot.path).and_then(|file| verify_file(&file, VerifyDepth::Full)) {
@@ -195,7 +195,7 @@ fn remove(snapshot: &SavedSnapshot, newest: &Path) -> Result<bool, String> {
     fs::remove_file(&snapshot.path).map_err(|e| e.to_string())?;
     if let Some(last_drill_at) = metadata.map(|m| m.drill_time()) {
         if let Some(kept) = SnapshotMetadata::read_valid(newest).filter(|m| m.drill_time() < last_drill_at) {
-            // After the removal, so that a full disk has space. If this fails, a finding asks for a drill too early.
+            // This comes after the removal, so that a full disk has space. If it fails, a finding asks for a drill too early.
             let _ = SnapshotMetadata { last_drill_at, ..kept }.store(newest);
         }
         // Without its snapshot the metadata file is useless, but also harmless.
@@ -213,7 +213,6 @@ mod tests {
 
     use super::*;
     use crate::model::{Bytes, MemberId, Revision};
-    use crate::snapshot::metadata::DRILL_FAILED;
     use crate::snapshot::{TRAILER_SIZE, hex, list};
     use crate::testing::test_time;
 
@@ -232,7 +231,7 @@ mod tests {
             members: Vec::new(),
             revision: Revision(1),
             status: None,
-            verified: "full".into(),
+            verified: Verification::Full,
         };
         let problem = (!is_verified).then(|| "damaged".to_owned());
         SavedSnapshot {
@@ -330,22 +329,22 @@ mod tests {
         assert_eq!(list_one(&metadata, &[0; TRAILER_SIZE]), (false, false));
         assert_eq!(list_one(&metadata, &[1; TRAILER_SIZE]), (true, true), "the checksum differs");
         assert_eq!(list_one(&metadata, &[0; TRAILER_SIZE + 1]), (true, true), "the size differs");
-        let drilled = SnapshotMetadata { verified: DRILL_FAILED.into(), ..metadata.clone() };
+        let drilled = SnapshotMetadata { verified: Verification::DrillFailed, ..metadata.clone() };
         assert_eq!(list_one(&drilled, &[0; TRAILER_SIZE]), (true, true), "its restore drill failed");
         metadata.taken_at = Timestamp::now().checked_add(Duration::from_secs(3_600)).unwrap();
         assert_eq!(list_one(&metadata, &[0; TRAILER_SIZE]), (true, false), "its time is in the future");
     }
 
     /// Two good snapshots with their metadata files. The metadata file of the older one has this value of `verified`.
-    fn folder_with_two_snapshots(verified: &str) -> tempfile::TempDir {
+    fn folder_with_two_snapshots(verified: Verification) -> tempfile::TempDir {
         let folder = tempfile::tempdir().unwrap();
         let bytes = include_bytes!("../../tests/data/snapshot-3.6.db");
         let trailer = bytes.len() - TRAILER_SIZE;
-        for (hours, name, verified) in [(0, "new.db", "full"), (1, "old.db", verified)] {
+        for (hours, name, verified) in [(0, "new.db", Verification::Full), (1, "old.db", verified)] {
             let mut metadata = snapshot(hours, 1, true).metadata.unwrap();
             metadata.taken_at = Timestamp::now().checked_sub(Duration::from_secs(hours * 3_600)).unwrap();
             (metadata.file, metadata.sha256) = (name.into(), hex(&bytes[trailer..]));
-            (metadata.size, metadata.verified) = (Bytes(trailer as u64), verified.into());
+            (metadata.size, metadata.verified) = (Bytes(trailer as u64), verified);
             let path = folder.path().join(name);
             fs::write(&path, bytes).unwrap();
             fs::write(SnapshotMetadata::path_of(&path), serde_json::to_vec(&metadata).unwrap()).unwrap();
@@ -357,7 +356,7 @@ mod tests {
 
     #[test]
     fn snapshot_without_damage_on_second_read_is_kept() {
-        let folder = folder_with_two_snapshots("full");
+        let folder = folder_with_two_snapshots(Verification::Full);
         let mut saved = list(folder.path()).unwrap().snapshots;
         assert_eq!(saved.iter().map(SavedSnapshot::is_verified).collect::<Vec<_>>(), [true, true]);
         // The dashboard marks a snapshot like this after a full verification has found damage.
@@ -370,7 +369,7 @@ mod tests {
 
     #[test]
     fn good_snapshot_whose_metadata_says_damaged_is_kept_and_counts_again() {
-        let folder = folder_with_two_snapshots(FOUND_DAMAGED);
+        let folder = folder_with_two_snapshots(Verification::Damaged);
         let saved = list(folder.path()).unwrap().snapshots;
         assert_eq!(saved.iter().map(SavedSnapshot::is_verified).collect::<Vec<_>>(), [true, false]);
         let result = prune(&apply_retention(&saved, TWO), &[]);
@@ -381,7 +380,7 @@ mod tests {
 
     #[test]
     fn snapshot_with_proven_damage_is_removed() {
-        let folder = folder_with_two_snapshots(FOUND_DAMAGED);
+        let folder = folder_with_two_snapshots(Verification::Damaged);
         let path = folder.path().join("old.db");
         let mut bytes = fs::read(&path).unwrap();
         let middle = bytes.len() / 2;

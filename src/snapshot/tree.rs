@@ -41,13 +41,13 @@ impl PageSet {
 }
 
 pub(super) trait LeafVisitor: Send {
-    /// Called for each branch and leaf page of a tree. `used` is in bytes.
+    /// The walk calls this for each branch and leaf page of a tree. `used` is in bytes.
     fn page(&mut self, _: &PageHeader, _used: usize) {}
-    /// Called after [`Self::page`].
+    /// The walk calls this after [`Self::page`].
     fn leaf(&mut self, _: &Leaf<'_>) {}
 }
 
-/// For checks of the tree itself.
+/// Checks of the tree itself need no visitor.
 impl LeafVisitor for () {}
 
 impl<F: FnMut(&Leaf<'_>) + Send> LeafVisitor for F {
@@ -63,7 +63,7 @@ pub(super) struct Leaf<'a> {
 }
 
 impl<'a> Leaf<'a> {
-    /// `None` in place of each element that points outside the page.
+    /// Yields `None` in place of each element that points outside the page.
     pub(super) fn elements(&self) -> impl Iterator<Item = Option<LeafElement<'a>>> + use<'a> {
         let page = self.page;
         (0..usize::from(self.header.count)).map(move |i| bbolt::leaf_element(page, i))
@@ -79,11 +79,11 @@ pub(super) struct Bucket {
 #[derive(Clone, Debug)]
 enum BucketRoot {
     Tree(PageId),
-    /// The page of a small bucket, which is stored in the value of the bucket's own element.
+    /// A small bucket has its page in the value of its own element.
     Inline(Vec<u8>),
 }
 
-/// A page with everything below it. All its keys are at least `low` and less than `high`.
+/// A subtree is a page with everything below it. All its keys are at least `low` and less than `high`.
 #[derive(Clone, Debug)]
 struct Subtree {
     page: PageId,
@@ -103,7 +103,7 @@ impl Subtree {
 
 pub(super) struct TreeWalker<'a> {
     pub(super) snapshot: &'a Snapshot,
-    /// Whether to check everything, such as the order of the keys.
+    /// A full walk checks everything, such as the order of the keys.
     pub(super) is_full: bool,
     pub(super) visited: PageSet,
     damages: Mutex<Vec<Damage>>,
@@ -113,7 +113,7 @@ pub(super) struct TreeWalker<'a> {
 impl<'a> TreeWalker<'a> {
     pub(super) fn new(snapshot: &'a Snapshot, is_full: bool) -> Self {
         let visited = PageSet::new(snapshot.pages());
-        // The meta pages.
+        // The first two pages are the meta pages.
         visited.insert(PageId(0));
         visited.insert(PageId(1));
         let has_max_damages = AtomicBool::new(false);
@@ -133,7 +133,7 @@ impl<'a> TreeWalker<'a> {
         self.add(Damage::at(check, page, what));
     }
 
-    /// The first [`MAX_DAMAGES`], sorted by page.
+    /// Returns the first [`MAX_DAMAGES`], sorted by page.
     pub(super) fn into_damages(self) -> Vec<Damage> {
         let mut damages = self.damages.into_inner().unwrap_or_else(PoisonError::into_inner);
         damages.sort_by(|a, b| (a.page, a).cmp(&(b.page, b)));
@@ -141,12 +141,12 @@ impl<'a> TreeWalker<'a> {
         damages
     }
 
-    /// For results that any damage makes useless.
+    /// Fails on any damage, for results that damage makes useless.
     pub(super) fn finish(self) -> Result<(), Damage> {
         self.into_damages().into_iter().next().map_or(Ok(()), Err)
     }
 
-    /// The top-level buckets, sorted by name.
+    /// Returns the top-level buckets, sorted by name.
     pub(super) fn buckets(&self) -> Vec<Bucket> {
         let mut buckets: Vec<Bucket> = Vec::new();
         let mut add_buckets = |leaf: &Leaf<'_>| {
@@ -196,7 +196,7 @@ impl<'a> TreeWalker<'a> {
         let groups: Vec<_> = subtrees.chunks(subtrees.len().div_ceil(GROUPS).max(1)).collect();
         let threads = std::thread::available_parallelism().map_or(1, NonZero::get).min(MAX_THREADS);
         let next_group = AtomicUsize::new(0);
-        // The next group to collect, and the visitors of later groups that are already finished.
+        // This holds the next group to collect, and the visitors of later groups that are already finished.
         let finished = Mutex::new((0, BTreeMap::new(), collect));
         let visit_groups = || {
             let mut reader = self.snapshot.reader();
@@ -345,7 +345,7 @@ impl<'a> TreeWalker<'a> {
         visitor.leaf(&leaf);
     }
 
-    /// The subtrees below a branch page, which must have been entered.
+    /// Returns the subtrees below a branch page, which must have been entered.
     fn children(
         &self,
         reader: &mut PageReader<'_>,
@@ -362,7 +362,7 @@ impl<'a> TreeWalker<'a> {
             return Vec::new();
         }
         self.enter_overflow(&header);
-        // As in `visit_leaf`: each key is copied below.
+        // Each key is copied below, as in `visit_leaf`.
         let keys = (0..usize::from(header.count)).filter_map(|i| bbolt::branch_element(page, i));
         let used = keys.map(|e| ELEMENT_SIZE + e.key.len()).sum::<usize>() + HEADER_SIZE;
         if used > page.len() {
@@ -413,7 +413,7 @@ impl<'a> TreeWalker<'a> {
     }
 }
 
-/// The number of branch pages above each leaf of a tree.
+/// Returns the number of branch pages above each leaf of a tree.
 fn branch_levels(reader: &mut PageReader<'_>, root: PageId) -> usize {
     let (mut levels, mut id) = (0, root);
     while levels < bbolt::MAX_TREE_DEPTH {

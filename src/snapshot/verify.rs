@@ -24,29 +24,29 @@ pub enum VerifyDepth {
 /// The output of `etcdutl snapshot status`, with the fields of all releases.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SnapshotStatus {
-    /// CRC-32C over the name, keys and values of each bucket.
+    /// The hash is a CRC-32C over the name, keys and values of each bucket.
     pub hash: u32,
     pub revision: Revision,
-    /// Keys that exist at the newest revision: `totalKey` of etcdutl 3.6 and later.
+    /// This many keys exist at the newest revision. It is `totalKey` of etcdutl 3.6 and later.
     #[serde(rename = "totalKey")]
     pub total_key: u64,
-    /// Entries of all buckets: `totalKey` of etcdutl up to 3.5.
+    /// All buckets have this many entries. It is `totalKey` of etcdutl up to 3.5.
     #[serde(rename = "totalEntries")]
     pub total_entries: u64,
-    /// The size of all pages that were ever used.
+    /// This is the size of all pages that were ever used.
     #[serde(rename = "totalSize")]
     pub total_size: Bytes,
-    /// The storage version. Empty before etcd 3.6, as in etcdutl.
+    /// The storage version is empty before etcd 3.6, as in etcdutl.
     pub version: String,
 }
 
 #[derive(Clone, Debug)]
 pub struct VerifyReport {
-    /// Without the parts of the file that are damaged.
+    /// The status does not count the parts of the file that are damaged.
     pub status: SnapshotStatus,
-    /// Sorted by page.
+    /// The damages are sorted by page.
     pub damages: Vec<Damage>,
-    /// `None` if the checksum was not checked, is missing or does not match.
+    /// It is `None` if the checksum was not checked, is missing or does not match.
     pub sha256: Option<[u8; 32]>,
 }
 
@@ -75,7 +75,7 @@ pub fn verify_file(snapshot: &Snapshot, depth: VerifyDepth) -> Result<VerifyRepo
 #[derive(Clone, Debug)]
 pub struct FastVerifyReport {
     pub revision: Revision,
-    /// Sorted by page.
+    /// The damages are sorted by page.
     pub damages: Vec<Damage>,
 }
 
@@ -140,14 +140,14 @@ fn check_buckets(walker: &TreeWalker<'_>, buckets: &[Bucket]) {
 struct StatusPart<'w, 'a> {
     walker: &'w TreeWalker<'a>,
     hasher: &'w RandomState,
-    /// True for the bucket `key`.
+    /// Only the bucket `key` has revisions.
     has_revisions: bool,
     crc: u32,
-    /// Bytes in `crc`.
+    /// `crc` covers this many bytes.
     length: usize,
     entries: u64,
     revision: i64,
-    /// Whether each key exists after its last change. Keys are stored as hashes, so that the memory does not depend on their length.
+    /// This says whether each key exists after its last change. Keys are stored as hashes, so that the memory does not depend on their length.
     is_live: HashMap<u64, bool>,
 }
 

@@ -180,5 +180,5 @@ async fn passed_drill_is_remembered_after_its_snapshot_is_removed() {
         host.expect("snapshot prune @/first --keep-last=1 --yes", 0, "removed");
     }
     let kept = SnapshotMetadata::read_valid(&host.path("first/d.db")).unwrap();
-    assert_eq!((kept.last_drill_at, kept.verified.as_str()), (last_drill_at, "full"));
+    assert_eq!((kept.last_drill_at, kept.verified.into()), (last_drill_at, "full"));
 }

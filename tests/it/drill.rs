@@ -59,7 +59,7 @@ async fn drill_that_cannot_run_leaves_the_snapshot_verified() {
     let output = save(cluster, home.path(), "drill", &env);
     assert!(output.code == 1 && output.err.contains("no etcd on this machine"), "{}", output.all());
     let metadata = SnapshotMetadata::read(Path::new(output.out.trim())).unwrap().unwrap();
-    assert_eq!(metadata.verified, "full");
+    assert_eq!(metadata.verified.to_string(), "full");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -70,7 +70,7 @@ async fn drill_that_finds_damage_marks_the_snapshot() {
     bytes[10_000] ^= 1;
     std::fs::write(&file, bytes).unwrap();
     assert_eq!(run(&["snapshot", "drill", file.to_str().unwrap()]).code, 1);
-    assert_eq!(SnapshotMetadata::read_valid(&file).unwrap().verified, "damaged");
+    assert_eq!(SnapshotMetadata::read_valid(&file).unwrap().verified.to_string(), "damaged");
 }
 
 #[test]

@@ -198,7 +198,7 @@ impl MetricsText {
         let help =
             "1 if the newest snapshot was verified, and how: fast, full, or drill (restored and started).";
         self.add_help("etcdtop_snapshot_verified", help);
-        let how = saved.metadata.as_ref().map_or("no", |metadata| metadata.verified.as_str());
+        let how = saved.metadata.as_ref().map_or("no", |metadata| metadata.verified.into());
         self.add_series("etcdtop_snapshot_verified", "how", how, u8::from(saved.is_verified()));
     }
 }

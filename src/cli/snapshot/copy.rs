@@ -23,7 +23,7 @@ use crate::config::{OutputFormat, parse_positive_duration};
 use crate::dashboard::terminal::Signals;
 use crate::host::is_same_file;
 use crate::ops::snapshot::copy::copy_snapshot;
-use crate::snapshot::{DRILL_FAILED, SnapshotMetadata, check_trailer_and_metadata};
+use crate::snapshot::{SnapshotMetadata, Verification, check_trailer_and_metadata};
 
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(3_600);
 
@@ -116,7 +116,9 @@ async fn verify_and_copy(file: &Path, target: &CopyTarget) -> Result<String> {
     if let Some(damage) = report.damages.iter().chain(&check_trailer_and_metadata(&snapshot, false)).next() {
         bail!("it is damaged: {damage}");
     }
-    if SnapshotMetadata::read_valid(&file).is_some_and(|metadata| metadata.verified == DRILL_FAILED) {
+    if SnapshotMetadata::read_valid(&file)
+        .is_some_and(|metadata| metadata.verified == Verification::DrillFailed)
+    {
         stderr_line!("etcdtop: warning: a restore drill of this snapshot has failed: save a new one");
     }
     let name = file.file_name().and_then(|name| name.to_str()).ok_or_eyre("its name is not UTF-8")?;

@@ -21,7 +21,7 @@ use crate::dashboard::terminal::Signals;
 use crate::lab::LabError;
 use crate::lab::drill::{DrillReport, drill};
 use crate::model::units::thousands;
-use crate::snapshot::{DRILL_FAILED, SnapshotMetadata, list};
+use crate::snapshot::{SnapshotMetadata, Verification, list};
 
 #[derive(Args, Debug)]
 pub struct DrillArgs {
@@ -63,8 +63,8 @@ pub(super) fn run(file: &Path, format: OutputFormat, time_left: Option<Duration>
     };
     let Some(report) = report? else { return Ok(Exit::Failed) };
     match &report {
-        Ok(_) => store_result(file, "drill"),
-        Err(LabError::DataDiffers(_)) => store_result(file, DRILL_FAILED),
+        Ok(_) => store_result(file, Verification::Drill),
+        Err(LabError::DataDiffers(_)) => store_result(file, Verification::DrillFailed),
         // A drill that could not run says nothing about the file.
         Err(_) => {}
     }
@@ -92,9 +92,9 @@ async fn verify_and_drill(file: &Path) -> Result<Option<Result<DrillReport, LabE
     Ok(Some(Box::pin(drill(Arc::new(snapshot), &report.status, std::env::current_exe().ok())).await))
 }
 
-fn store_result(file: &Path, result: &str) {
+fn store_result(file: &Path, result: Verification) {
     let Some(mut metadata) = SnapshotMetadata::read_valid(file) else { return };
-    if result != DRILL_FAILED {
+    if result != Verification::DrillFailed {
         metadata.last_drill_at = Some(Timestamp::now());
     }
     if let Err(e) = metadata.store_verified(file, result) {

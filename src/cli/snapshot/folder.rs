@@ -70,7 +70,7 @@ impl<'a> SnapshotRow<'a> {
             keys: metadata.and_then(|m| m.status.as_ref()).map(|s| s.total_key),
             verified: metadata
                 .filter(|_| saved.is_verified() && !saved.is_modified)
-                .map(|m| m.verified.as_str()),
+                .map(|m| m.verified.into()),
             problem: saved.warning(),
             decision: None,
             is_damaged: saved.is_damaged,

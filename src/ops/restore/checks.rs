@@ -12,7 +12,7 @@ use crate::model::Bytes;
 use crate::model::known_defects::{Release, minor_release};
 use crate::ops::plan::CheckResult::{self, Block, Pass, Warn};
 use crate::ops::plan::PreflightCheck;
-use crate::snapshot::{DRILL_FAILED, Platform, RESTORE_WAL_SIZE, Snapshot, check_folder, stored_members};
+use crate::snapshot::{Platform, RESTORE_WAL_SIZE, Snapshot, Verification, check_folder, stored_members};
 
 pub struct RestoreChecks {
     pub all: Vec<PreflightCheck>,
@@ -71,7 +71,7 @@ impl RestoreChecks {
                 "k3s, RKE2 and OpenShift have their own restore: see etcdtop snapshot restore-plan",
             );
         }
-        if restore.metadata.as_ref().is_some_and(|metadata| metadata.verified == DRILL_FAILED) {
+        if restore.metadata.as_ref().is_some_and(|metadata| metadata.verified == Verification::DrillFailed) {
             self.add(Warn, "a restore drill of this snapshot has failed: use another one if you can");
         }
         if restore.file.starts_with(restore.data.member()) {

@@ -28,7 +28,7 @@ use crate::ops::outcome::CHECKSUM_PREFIX;
 use crate::ops::plan::{StepAction, VerifyLevel};
 use crate::snapshot::{
     MIN_PARTIAL_FILE_AGE, MetadataMember, Snapshot, SnapshotError, SnapshotMetadata, TRAILER_SIZE,
-    VerifyDepth, check_folder, remove_partial_file, verify_fast, verify_file,
+    Verification, VerifyDepth, check_folder, remove_partial_file, verify_fast, verify_file,
 };
 
 /// A stream without a message for this time is broken.
@@ -162,7 +162,7 @@ pub async fn save(
         members: members.collect(),
         revision: Revision(0),
         status: None,
-        verified: String::new(),
+        verified: Verification::Unknown,
         last_drill_at: None,
     };
     let is_cancelled = Arc::clone(&handle.is_cancelled);
@@ -281,12 +281,12 @@ fn finalize(
     let damages = match verify {
         VerifyLevel::Fast => {
             let report = verify_fast(&snapshot);
-            (metadata.revision, metadata.verified) = (report.revision, "fast".into());
+            (metadata.revision, metadata.verified) = (report.revision, Verification::Fast);
             report.damages
         }
         VerifyLevel::Full => {
             let report = verify_file(&snapshot, VerifyDepth::Full).map_err(failed)?;
-            (metadata.revision, metadata.verified) = (report.status.revision, "full".into());
+            (metadata.revision, metadata.verified) = (report.status.revision, Verification::Full);
             metadata.status = Some(report.status);
             report.damages
         }

@@ -13,7 +13,7 @@ use crate::dashboard::ui::widgets::table::{Column, Table, sortable};
 use crate::dashboard::ui::widgets::{inspected, verification};
 use crate::model::text::{printable, shell_quoted};
 use crate::model::units::{age, thousands, time_between};
-use crate::snapshot::{SavedSnapshot, SnapshotContents};
+use crate::snapshot::{SavedSnapshot, SnapshotContents, Verification};
 
 const COLUMNS: &[Column<SavedSnapshot>] = &[
     Column::left("AGE", 10, 0, |r| r.value(Some(age(r.state.shown.time_since(r.row.taken_at))))),
@@ -134,11 +134,11 @@ fn details(state: &State, canvas: &ThemedBuffer<'_>, saved: &SavedSnapshot) -> F
             let from = printable(&from).into_owned();
             let version = metadata.etcd_version.as_ref().map_or_else(String::new, |v| format!(", etcd {v}"));
             lines.push(("taken", format!("{time} from {from}{version}"), theme.text));
-            let how = match metadata.verified.as_str() {
-                "fast" => "fast, when it was saved; next: etcdtop snapshot drill",
-                "full" => "full, when it was saved: every byte; next: etcdtop snapshot drill",
-                "drill" => "restore drill: a real etcd started from it",
-                other => other,
+            let how = match metadata.verified {
+                Verification::Fast => "fast, when it was saved; next: etcdtop snapshot drill",
+                Verification::Full => "full, when it was saved: every byte; next: etcdtop snapshot drill",
+                Verification::Drill => "restore drill: a real etcd started from it",
+                other => other.into(),
             };
             if result.is_none() && !saved.is_damaged {
                 lines.push(("verified", how.to_owned(), theme.text));

@@ -25,7 +25,7 @@ pub fn describe<'a>(
     }
     match &saved.metadata {
         Some(_) if saved.is_damaged => (glyphs.critical, "damaged", theme.critical),
-        Some(metadata) if saved.warning().is_none() => (glyphs.done, metadata.verified.as_str(), theme.ok),
+        Some(metadata) if saved.warning().is_none() => (glyphs.done, metadata.verified.into(), theme.ok),
         Some(_) => (glyphs.warning, "verify again", theme.warning),
         None => (glyphs.warning, "never", theme.warning),
     }
