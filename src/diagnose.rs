@@ -64,7 +64,7 @@ pub enum LatestSnapshot {
 #[derive(Clone, Copy, Debug)]
 pub struct DiagnosisInput<'a> {
     pub view: &'a ClusterView,
-    /// Contains the view too.
+    /// The history must contain the view too.
     pub history: &'a ClusterHistory,
     pub backup: LatestSnapshot,
     /// The file of that snapshot.
@@ -77,7 +77,7 @@ pub struct DiagnosisInput<'a> {
     pub defragmented_by_us: Option<MemberId>,
     /// An older scrape does not count as current. Where the history has scrapes, their interval decides instead.
     pub max_scrape_age: Duration,
-    /// For callers that keep no history.
+    /// Callers that keep no history pass these peaks instead.
     pub reclaimable_peaks: Option<&'a ReclaimablePeaks>,
 }
 
@@ -118,11 +118,11 @@ pub enum FlapPolicy {
     Immediate,
     /// It appears after it lasted a while, and disappears at once.
     DelayShow,
-    /// For values that may cross their threshold often: it appears and disappears with a delay, see [`FlapFilter`].
+    /// It appears and disappears with a delay, because its value may cross the threshold often. See [`FlapFilter`].
     DelayShowAndHide,
 }
 
-/// The kind of a finding. JSON and the documentation use these names in snake case, so they must not change.
+/// Names the kind of a finding. JSON and the documentation use these names in snake case, so they must not change.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, strum::EnumString, strum::IntoStaticStr,
 )]
@@ -306,7 +306,7 @@ fn worst_first(list: &mut [Finding]) {
     list.sort_by_key(|f| std::cmp::Reverse(f.severity));
 }
 
-/// Such as `p50 1.2 ms, p99 14 ms (1,204 samples in 5 min)`.
+/// Returns a text such as `p50 1.2 ms, p99 14 ms (1,204 samples in 5 min)`.
 fn describe_latency(spread: &LatencySummary) -> String {
     let (p50, p99) = (latency(spread.p50), latency(spread.p99));
     format!("p50 {p50}, p99 {p99} ({} samples in {})", thousands(spread.count), age(spread.span))
@@ -322,7 +322,7 @@ fn details<'a>(members: impl IntoIterator<Item = &'a MemberView>) -> Vec<String>
     members.into_iter().filter_map(|m| Some(format!("{}: {}", m.label(), m.detail.as_ref()?))).collect()
 }
 
-/// Such as `; m2, m3 too` after the line about the worst member.
+/// Returns a text such as `; m2, m3 too`, which follows the line about the worst member.
 fn others<T>(over: &[T], label: impl Fn(&T) -> String) -> String {
     match over.iter().skip(1).map(label).collect::<Vec<_>>() {
         names if names.is_empty() => String::new(),

@@ -52,10 +52,10 @@ const COMPARE_INTERVAL: Duration = Duration::from_secs(60);
 #[derive(Clone, Debug)]
 pub struct PollOptions {
     pub dialer: Dialer,
-    /// Typed by the user or found on this host.
+    /// The user has typed these endpoints, or etcdtop has found them on this host.
     pub endpoints: Vec<Endpoint>,
     pub interval: Duration,
-    /// `None`: no scrapes.
+    /// Without an interval, `/metrics` are not scraped.
     pub metrics_interval: Option<Duration>,
     /// How long [`ClusterPoller::wait_complete`] waits for a member that accepts TCP and does not respond.
     pub hung_timeout: Duration,

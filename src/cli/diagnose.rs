@@ -107,7 +107,7 @@ pub(super) struct DiagnosisJson<'a> {
 }
 
 pub(super) struct Diagnosis<'k> {
-    /// For the keys of next steps.
+    /// The output names the key of each next step.
     keys: &'k Keymap,
     view: Arc<ClusterView>,
     history: ClusterHistory,

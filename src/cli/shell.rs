@@ -65,7 +65,7 @@ const FILES: &[(&str, &str)] = &[
 pub(super) fn print_completions(shell: Shell) -> Result<Exit> {
     let mut out = Vec::new();
     clap_complete::generate(shell, &mut Cli::grammar(), "etcdtop", &mut out);
-    // Not escaped, because a shell reads it.
+    // The text is not escaped, because a shell reads it.
     output::write_stdout(&String::from_utf8_lossy(&out))?;
     Ok(Exit::Done)
 }

@@ -159,7 +159,7 @@ const LEFT_COLUMNS: [&str; 6] = ["NAME", "ID", "ENDPOINT", "ROLE", "STATE", "VER
 /// A narrow terminal loses these columns, in this order. A pipe gets all of them.
 const OPTIONAL_COLUMNS: [&str; 6] = ["TERM", "ID", "ENDPOINT", "PING", "VERSION", "OF QUOTA"];
 
-/// Such as `NOSPACE (m1, m2)`.
+/// Returns a text such as `NOSPACE (m1, m2)`.
 fn describe_alarms(view: &ClusterView) -> String {
     let kinds = view.alarms.iter().map(|alarm| alarm.kind).sorted().dedup();
     let raised = kinds.map(|kind| format!("{kind} ({})", view.alarm_members(kind))).join(", ");

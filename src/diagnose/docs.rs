@@ -4,7 +4,7 @@ use super::{FlapPolicy, RULE_GROUPS, Rule};
 use crate::glossary::GLOSSARY;
 use crate::model::known_defects::DEFECTS;
 
-/// For `docs/reference/findings.md`: every rule, and the known defects of etcd.
+/// Lists every rule and the known defects of etcd, for `docs/reference/findings.md`.
 pub fn findings() -> String {
     let mut out = String::new();
     for groups in RULE_GROUPS.chunk_by(|a, b| a.title == b.title) {
@@ -39,7 +39,7 @@ pub fn findings() -> String {
     out
 }
 
-/// For `docs/reference/values.md`: every value on the screens.
+/// Lists every value on the screens, for `docs/reference/values.md`.
 pub fn values() -> String {
     let mut out = String::new();
     for entry in GLOSSARY {

@@ -35,7 +35,7 @@ pub struct Forecast {
     pub known: Duration,
     /// Zero if it has reached the quota already.
     pub full_in: Duration,
-    /// With the steepest slope that the samples allow (two standard errors).
+    /// This estimate uses the steepest slope that the samples allow (two standard errors).
     pub earliest: Duration,
     /// Whether it reaches the quota in four hours, as `predict_linear` of the mixin computes it.
     pub is_full_soon: bool,
@@ -129,7 +129,7 @@ impl Forecast {
         }
     }
 
-    /// Such as `in about 3 h 20 min at 3.2 MiB a minute, not before 3 h; medium confidence: known for 25 min`.
+    /// Returns a text such as `in about 3 h 20 min at 3.2 MiB a minute, not before 3 h; medium confidence: known for 25 min`.
     pub fn describe(&self) -> String {
         // A time that is more than a year away is not credible.
         let when = if self.full_in > Duration::from_secs(365 * 86_400) {

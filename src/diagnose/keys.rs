@@ -72,7 +72,7 @@ pub(super) const RULES: &[Rule] = &[
     },
 ];
 
-/// Writes per second. Below that, a large share does no harm.
+/// Below this number of writes a second, a large share does no harm.
 const MIN_RATE: f64 = 20.0;
 const MAX_EVENT_SHARE: f64 = 0.4;
 
@@ -84,7 +84,7 @@ fn current_sizes<'a>(input: &DiagnosisInput<'a>) -> Option<&'a KeySizes> {
     input.key_sizes.filter(|sizes| time_between(sizes.at, input.view.at) <= Duration::from_secs(15 * 60))
 }
 
-/// Such as ` (3 min ago)`. The user may have deleted keys since then.
+/// Returns the age of a measurement, such as ` (3 min ago)`. The user may have deleted keys since then.
 fn measured(input: &DiagnosisInput<'_>, at: Timestamp) -> String {
     let old = time_between(at, input.view.at);
     if old < Duration::from_secs(60) { String::new() } else { format!(" ({} ago)", age(old)) }
@@ -94,7 +94,7 @@ fn is_resource(group: &KeyGroup, name: &str) -> bool {
     group.resource().is_some_and(|resource| resource == name)
 }
 
-/// Such as `72% of the writes (310/s)`. `None` if the share or the rate is too low.
+/// Returns a text such as `72% of the writes (310/s)`, unless the share or the rate is too low.
 fn describe_share(report: &WriteReport, writes: u64, min_share: f64) -> Option<String> {
     let part = share(writes, report.total.writes());
     let bound = if report.missed > 0 { "at least " } else { "" };

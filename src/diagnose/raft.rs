@@ -104,7 +104,7 @@ fn describe_growth(input: &DiagnosisInput<'_>, m: &MemberView, now: u64) -> Opti
     let samples: Vec<_> = fine.iter().rev().filter_map(|s| Some((s.at, s.lag?))).collect();
     let recent = samples.iter().take_while(|(at, _)| ago(*at) <= SPAN).count();
     let samples = samples.get(..recent.max(9))?;
-    // Newest first.
+    // The newest sample is first.
     let median = |third: &[(_, u64)]| third.iter().map(|(_, lag)| *lag).sorted().nth(third.len() / 2);
     let (c, b, a) = samples.chunks(samples.len().div_ceil(3)).filter_map(median).next_tuple()?;
     let span = ago(samples.last()?.0).as_secs();

@@ -8,7 +8,7 @@ use crate::model::{Bytes, ClusterView, MemberId};
 /// Three compactions of the Kubernetes API server.
 const KEPT_MINUTES: i64 = 15;
 
-/// By member and minute: the largest reclaimable space, and the db size at that time.
+/// Stores the largest reclaimable space of each member in each minute, and the db size at that time.
 #[derive(Debug, Default)]
 pub struct ReclaimablePeaks(BTreeMap<(MemberId, i64), (Bytes, Bytes)>);
 

@@ -14,7 +14,7 @@ pub const QUOTA_CRITICAL: u8 = 95;
 pub const IN_USE_NOTE: u8 = 75;
 pub const IN_USE_WARNING: u8 = 50;
 
-/// In entries. A lag that grows is a warning earlier.
+/// Lags are counted in entries. A lag that grows is a warning earlier.
 pub const GROWING_LAG_WARNING: u64 = 100;
 pub const LAG_WARNING: u64 = 1_000;
 pub const LAG_CRITICAL: u64 = 10_000;

@@ -8,7 +8,7 @@ use crate::etcd::{Connection, Dialer, EtcdError};
 use crate::model::{Bytes, MemberId, MemberView};
 use crate::poll::PollHandle;
 
-/// Safe to print.
+/// The messages are safe to print.
 #[derive(Clone, Debug, Error)]
 pub enum KeysError {
     #[error("no voter responds")]
@@ -33,7 +33,7 @@ pub struct MemberReader {
     pub name: String,
     pub db_size: Option<Bytes>,
     pub connection: Box<Connection>,
-    /// For each call.
+    /// The limit applies to each call.
     pub timeout: Duration,
 }
 

@@ -21,7 +21,7 @@ pub const REPORT_SPAN: Duration = Duration::from_secs(10);
 const MAX_BYTES: u64 = 16 << 20;
 /// A smaller write counts with this size, which limits the watch to 32,768 writes a second.
 const MIN_WRITE_COST: u64 = 512;
-/// Of each kind: resources, longer prefixes, keys and writers.
+/// The limit applies to each kind: resources, longer prefixes, keys and writers.
 const MAX_NAMES: usize = 400;
 
 /// The writes of some time.
@@ -124,7 +124,7 @@ impl WriteWatcher {
                 Err(error) => return Err(member.error(error)),
             };
             for write in batch.writes() {
-                // Only between revisions: the delete of a prefix is one revision, and the number of its remaining keys is unknown.
+                // This happens only between revisions: the delete of a prefix is one revision, and the number of its remaining keys is unknown.
                 is_at_limit =
                     cost >= self.max_bytes && self.position.is_some_and(|(_, last)| last != write.revision);
                 if is_at_limit {

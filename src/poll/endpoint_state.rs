@@ -36,7 +36,7 @@ pub(super) struct EndpointState {
     pub(super) list_refused: Option<EtcdError>,
     /// Since when its list differs from the list on screen.
     pub(super) list_differs_since: Option<Timestamp>,
-    /// From the last scrape: the member that answered and its peers, and whether each of them runs.
+    /// The last scrape has named the member that answered and its peers, and whether each of them runs.
     pub(super) connections: Vec<(MemberId, bool)>,
     /// Since the last successful scrape.
     failed_scrapes: u8,

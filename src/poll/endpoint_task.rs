@@ -28,7 +28,7 @@ const CERTIFICATE_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// The poll waits for the check.
 const CERTIFICATE_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Stops when dropped.
+/// The task stops when this value is dropped.
 #[derive(Debug)]
 pub(super) struct EndpointTask {
     tasks: Vec<JoinHandle<()>>,

@@ -12,7 +12,7 @@ use crate::etcd::ListedMember;
 use crate::host::HostFiles;
 use crate::model::{ClusterView, Endpoint};
 
-/// In the folder of etcdtop's state.
+/// The path is relative to the state directory of etcdtop.
 const FILE: &str = "members.json";
 
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -57,7 +57,7 @@ struct TrendTracker {
     /// Where the current trend started.
     start: TurningPoint,
     reached: TurningPoint,
-    /// `None`: no trend yet, and `start` and `reached` are the lowest and the highest size.
+    /// This is `None` while there is no trend. Then `start` and `reached` are the lowest and the highest size.
     up: Option<bool>,
 }
 
@@ -170,7 +170,7 @@ impl PageEvent {
         Self { change, from: before.last, to: after.first, in_use, size, is_reported: false }
     }
 
-    /// Such as `in use -12 MiB in 3 s: compacted, pages became free`.
+    /// Returns a text such as `in use -12 MiB in 3 s: compacted, pages became free`.
     pub fn describe(&self) -> String {
         let took = age(time_between(self.from, self.to).max(Duration::from_secs(1)));
         let (in_use, size) = (signed(self.in_use), signed(self.size));
@@ -184,7 +184,7 @@ impl PageEvent {
         }
     }
 
-    /// For narrow places: `in use -12 MiB: compacted`.
+    /// Returns a short text, such as `in use -12 MiB: compacted`.
     pub fn describe_briefly(&self) -> String {
         let (in_use, size) = (signed(self.in_use), signed(self.size));
         match (self.change, self.is_reported) {

@@ -205,7 +205,7 @@ async fn save(
     let child = Command::new(program)
         .arg(format!("--context={name}"))
         .args(arguments)
-        // In its own process group, so that a signal from the terminal arrives only here. It is forwarded.
+        // The child has its own process group, so that a signal from the terminal arrives only here. It is forwarded.
         .process_group(0)
         .stdin(Stdio::null())
         .stdout(Stdio::piped())

@@ -29,7 +29,7 @@ struct OutputThreads {
 /// How long the exit waits for blocked readers.
 #[derive(Default)]
 struct ExitWait {
-    /// `None`: without a limit.
+    /// `None` means that there is no limit.
     until: Option<Instant>,
     /// These signals end the wait. Without them, a signal ends the program immediately.
     signals: Option<Signals>,

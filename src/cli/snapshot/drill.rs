@@ -34,7 +34,7 @@ pub struct DrillArgs {
 }
 
 impl DrillArgs {
-    /// Also if the newest snapshot is damaged: the drill of an older one would hide that.
+    /// The newest snapshot is used even if it is damaged: the drill of an older one would hide that.
     pub(super) fn file(&self, settings: &Settings) -> Result<PathBuf> {
         let folder = match &self.path {
             Some(file) if !file.is_dir() => return Ok(file.clone()),

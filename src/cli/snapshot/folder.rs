@@ -51,7 +51,7 @@ struct SnapshotRow<'a> {
     keys: Option<u64>,
     verified: Option<&'a str>,
     problem: Option<&'a str>,
-    /// In `prune`: why the snapshot is kept, or `remove`.
+    /// `prune` sets this to `remove`, or to the reason to keep the snapshot.
     #[serde(skip_serializing_if = "Option::is_none")]
     decision: Option<String>,
     #[serde(skip)]

@@ -18,7 +18,7 @@ use crate::ops::snapshot::copy::{COPY_DIFFERS, NAME_IS_TAKEN, checksum, file_che
 use crate::snapshot::SnapshotMetadata;
 
 const EXIT_FOLDER_NOT_FOUND: i32 = 3;
-/// For the list of a folder, and for a metadata file.
+/// The limit applies to listings and to metadata files.
 const MAX_TEXT_SIZE: u64 = 64 << 20;
 
 /// An existing copy is only compared, and gets its metadata file if that is missing.
@@ -96,7 +96,7 @@ impl Drop for RcloneProcess {
 
 /// rclone gets no input and no credentials of etcd, and dies with etcdtop.
 async fn run(args: &[&str], read: impl AsyncFnOnce(ChildStdout) -> io::Result<String>) -> Result<String> {
-    // In memory, because a container may have no writable /tmp.
+    // The file is in memory, because a container may have no writable /tmp.
     let mut errors = File::from(memfd_create("rclone", MemfdFlags::CLOEXEC)?);
     let mut command = Command::from(child_command(Some(Path::new("/proc/self/exe")), Path::new("rclone")));
     command.args(args).env("RCLONE_ASK_PASSWORD", "false").env_remove("RCLONE_PROGRESS").process_group(0);

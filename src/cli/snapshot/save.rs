@@ -92,7 +92,7 @@ pub(super) fn run(settings: &Settings, args: &SaveArgs) -> Result<Exit> {
     if let Some(file) = &file {
         warn_of_lost_data(&folder, file);
         if format == OutputFormat::Table {
-            // Not escaped, because scripts read this path. It contains only what the user typed, and safe characters.
+            // The path is not escaped, because scripts read it. It contains only what the user typed, and safe characters.
             warn_if_unwritten(write_stdout(&format!("{}\n", file.display())).map_err(Into::into));
         }
         // The copy comes first, because a slow drill can use up the timeout.

@@ -114,7 +114,7 @@ pub(super) fn print_damages(file: &Path, damages: &[Damage]) {
     }
 }
 
-/// For commands that read values. Only the checksum shows a changed byte in a value.
+/// Commands that read values need this check, because only the checksum shows a changed byte in a value.
 pub(super) fn open_verified(file: &Path) -> Result<Snapshot> {
     let snapshot = Snapshot::open(file)?;
     if let Some(damage) = verify_file(&snapshot, VerifyDepth::Full)?.damages.first() {

@@ -26,9 +26,9 @@ pub struct MemberStores {
 
 #[derive(Debug)]
 pub struct MemberLists {
-    /// From `MemberList` of a 3.5 member.
+    /// A 3.5 member returns this list for `MemberList`.
     pub current: Vec<MemberRecord>,
-    /// From a snapshot, or from `MemberList` of an upgraded member.
+    /// This list comes from a snapshot, or from `MemberList` of an upgraded member.
     pub stored: Vec<MemberRecord>,
 }
 
