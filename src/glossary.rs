@@ -10,8 +10,6 @@ pub enum Topic {
     Keys,
     Internals,
     Fleet,
-    /// A step of a plan.
-    Step,
 }
 
 #[derive(Debug)]
@@ -23,6 +21,7 @@ pub struct GlossaryEntry {
     /// The threshold and its source. Empty if there is none.
     pub threshold: &'static str,
     pub etcdctl: &'static str,
+    /// The screens that explain it. A step of a plan has none: its entry is in the file of its operation.
     pub topics: &'static [Topic],
 }
 
@@ -391,99 +390,6 @@ pub static GLOSSARY: &[GlossaryEntry] = &[
         etcdctl: STATUS,
         topics: &[Topic::Internals],
     },
-    GlossaryEntry {
-        term: "step: compact",
-        meaning: "Removes all revisions below the given one, except the newest version of each key. It goes through \
-            Raft, so every member does it. With --physical, etcd responds when the called member is done; the others \
-            may still be compacting. Watchers that need a removed revision are cancelled. The file does not shrink, \
-            but gets free pages.",
-        source: "KV.Compact (physical)",
-        threshold: "",
-        etcdctl: "etcdctl compact --physical REVISION",
-        topics: &[Topic::Step],
-    },
-    GlossaryEntry {
-        term: "step: defragment",
-        meaning: "The member copies its data into a new file without free pages. Meanwhile it answers no read, no \
-            write and no Status, but it still takes part in Raft. A leader renews no lease meanwhile, so short \
-            leases expire in the whole cluster. It waits for any snapshot that is being saved from this member. \
-            Each member must be defragmented on its own. If the connection breaks, the member continues.",
-        source: "Maintenance.Defragment",
-        threshold: "",
-        etcdctl: "etcdctl defrag --endpoints ENDPOINT",
-        topics: &[Topic::Step],
-    },
-    GlossaryEntry {
-        term: "step: move leader",
-        meaning: "The leader asks another member to start an election, as soon as that member has the whole log. \
-            Writes wait for some milliseconds, and running proposals may fail.",
-        source: "Maintenance.MoveLeader, sent to the leader",
-        threshold: "",
-        etcdctl: "etcdctl move-leader ID",
-        topics: &[Topic::Step],
-    },
-    GlossaryEntry {
-        term: "step: disarm",
-        meaning: "Removes the alarm on every member. NOSPACE returns with the next write if the file is still above \
-            the quota. Disarming CORRUPT does not repair the data.",
-        source: "Maintenance.Alarm DEACTIVATE",
-        threshold: "NOSPACE only below 90% of the quota on every member",
-        etcdctl: "etcdctl alarm disarm",
-        topics: &[Topic::Step],
-    },
-    GlossaryEntry {
-        term: "step: snapshot",
-        meaning: "The member sends its complete database file and its SHA-256. etcdtop writes a partial file, \
-            verifies it, and then gives it its final name. It needs no quorum.",
-        source: "Maintenance.Snapshot",
-        threshold: "",
-        etcdctl: "etcdctl snapshot save FILE",
-        topics: &[Topic::Step],
-    },
-    GlossaryEntry {
-        term: "step: hash check",
-        meaning: "Each voter computes a hash of its keys and values at one revision, one member at a time, the \
-            leader last. Different hashes at the same revision mean different data. A member applies nothing while \
-            it computes the hash.",
-        source: "Maintenance.HashKV",
-        threshold: "",
-        etcdctl: "etcdctl endpoint hashkv --cluster",
-        topics: &[Topic::Step],
-    },
-    GlossaryEntry {
-        term: "step: delete",
-        meaning: "Deletes keys in small batches. Their values use space until a compaction and a defragmentation.",
-        source: "KV.Range, KV.Txn, KV.DeleteRange",
-        threshold: "",
-        etcdctl: "etcdctl del --prefix KEY",
-        topics: &[Topic::Step],
-    },
-    GlossaryEntry {
-        term: "step: change members",
-        meaning: "Adds, promotes, updates or removes one member. A new member starts as a learner, which does not \
-            count for the quorum until it is promoted.",
-        source: "Cluster.MemberAdd, MemberPromote, MemberUpdate, MemberRemove",
-        threshold: "",
-        etcdctl: "etcdctl member",
-        topics: &[Topic::Step],
-    },
-    GlossaryEntry {
-        term: "step: restart",
-        meaning: "You restart the member on its host. etcdtop checks the quorum meanwhile, and waits until the new \
-            process has caught up.",
-        source: "Status, process_start_time_seconds",
-        threshold: "",
-        etcdctl: "etcdctl endpoint status --cluster",
-        topics: &[Topic::Step],
-    },
-    GlossaryEntry {
-        term: "step: test write",
-        meaning: "Puts a test key and deletes it. This proves that writes work.",
-        source: "KV.Put, KV.DeleteRange",
-        threshold: "",
-        etcdctl: "etcdctl put KEY VALUE; etcdctl del KEY",
-        topics: &[Topic::Step],
-    },
 ];
 
 #[cfg(test)]
@@ -492,8 +398,8 @@ mod tests {
 
     #[test]
     fn each_topic_has_entries_and_each_term_is_unique() {
-        use Topic::{Cluster, Internals, Keys, Member, Raft, Snapshots, Step, Storage};
-        for topic in [Cluster, Member, Storage, Raft, Snapshots, Keys, Internals, Step] {
+        use Topic::{Cluster, Internals, Keys, Member, Raft, Snapshots, Storage};
+        for topic in [Cluster, Member, Storage, Raft, Snapshots, Keys, Internals] {
             assert!(GLOSSARY.iter().any(|e| e.topics.contains(&topic)), "{topic:?}");
         }
         let mut terms: Vec<_> = GLOSSARY.iter().map(|e| e.term).collect();

@@ -167,6 +167,15 @@ fn with_program_name(grammar: clap::Command, program: Option<&OsStr>) -> clap::C
     grammar.bin_name("kubectl etcdtop").after_help(hint.unwrap_or_default())
 }
 
+/// Each command is in one group of `etcdtop -h`.
+pub(super) const GROUPS: [(&str, &[&str]); 5] = [
+    ("Look", &["status", "health", "diagnose", "keys", "writers", "get", "upgrade-check"]),
+    ("Maintain", &["compact", "defrag", "snapshot", "alarms", "recover", "delete", "check"]),
+    ("Members", &["member", "move-leader"]),
+    ("Learn", &["lab", "record", "replay"]),
+    ("Set up", &["config", "completions", "man"]),
+];
+
 #[derive(Debug, Subcommand)]
 pub enum Command {
     /// Show all members, one row each (exit: 0, or 4 if no member responds)

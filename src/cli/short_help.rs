@@ -2,14 +2,7 @@
 
 use clap::Command;
 
-/// Each command is in one group.
-const GROUPS: [(&str, &[&str]); 5] = [
-    ("Look", &["status", "health", "diagnose", "keys", "writers", "get", "upgrade-check"]),
-    ("Maintain", &["compact", "defrag", "snapshot", "alarms", "recover", "delete", "check"]),
-    ("Members", &["member", "move-leader"]),
-    ("Learn", &["lab", "record", "replay"]),
-    ("Set up", &["config", "completions", "man"]),
-];
+use super::args::GROUPS;
 
 /// Each pair has the flags and their description.
 const CONNECTION: [(&str, &str); 5] = [

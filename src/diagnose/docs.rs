@@ -1,7 +1,7 @@
 //! Generates the sections of two pages from the tables of rules and values. The dashboard shows the same texts with `e`.
 
 use super::{FlapPolicy, RULE_GROUPS, Rule};
-use crate::glossary::GLOSSARY;
+use crate::glossary::{GLOSSARY, GlossaryEntry};
 use crate::model::known_defects::DEFECTS;
 
 /// Lists every rule and the known defects of etcd, for `docs/reference/findings.md`.
@@ -39,10 +39,10 @@ pub fn findings() -> String {
     out
 }
 
-/// Lists every value on the screens, for `docs/reference/values.md`.
-pub fn values() -> String {
+/// Lists every value on the screens and the `steps` of plans, for `docs/reference/values.md`.
+pub fn values(steps: impl Iterator<Item = &'static GlossaryEntry>) -> String {
     let mut out = String::new();
-    for entry in GLOSSARY {
+    for entry in GLOSSARY.iter().chain(steps) {
         out.push_str(&format!("\n## {}\n\n{}\n\n- from: {}\n", entry.term, entry.meaning, entry.source));
         if !entry.threshold.is_empty() {
             out.push_str(&format!("- threshold: {}\n", entry.threshold));

@@ -8,10 +8,10 @@ use serde::{Deserialize, Serialize};
 #[serde(rename_all = "snake_case")]
 pub enum ScenarioState {
     /// The lab is causing the fault. The text says what it does now.
-    #[serde(rename = "prepares")]
+    #[serde(alias = "prepares")]
     Preparing(String),
     #[default]
-    #[serde(rename = "runs")]
+    #[serde(alias = "runs")]
     Running,
     Solved,
     /// The goal cannot be reached any more. The text says why.
@@ -62,11 +62,11 @@ pub struct CoachView {
     /// What a pager or a colleague reports.
     pub symptom: String,
     pub step: usize,
-    #[serde(rename = "of")]
+    #[serde(alias = "of")]
     pub step_count: usize,
     pub task: String,
     /// Such as `4 Raft: leader and term`.
-    #[serde(rename = "look")]
+    #[serde(alias = "look")]
     pub where_to_look: String,
     /// What is still missing for the goal. `None` when it is reached.
     pub missing: Option<String>,
@@ -76,17 +76,17 @@ pub struct CoachView {
     /// Changes since the start of the scenario, oldest first.
     pub changed: Vec<CoachEvent>,
     pub choices: Vec<ActionChoice>,
-    #[serde(rename = "doing")]
+    #[serde(alias = "doing")]
     pub running_action: Option<String>,
     pub mistakes: Vec<String>,
-    #[serde(rename = "stand")]
+    #[serde(alias = "stand")]
     pub state: ScenarioState,
     /// 100 at most. Hints, mistakes and extra time reduce it.
     pub score: u32,
     /// When the user could start to work on it.
-    #[serde(rename = "began")]
+    #[serde(alias = "began")]
     pub started_at: Option<Timestamp>,
-    #[serde(rename = "ended")]
+    #[serde(alias = "ended")]
     pub finished_at: Option<Timestamp>,
     /// What etcd did internally, one paragraph each. Shown after the end.
     pub debrief: Vec<String>,

@@ -213,7 +213,7 @@ pub struct MemberView {
     pub endpoint: Option<Endpoint>,
     /// More endpoints from the command line that lead to the same member.
     #[serde(default)]
-    #[serde(rename = "also_at")]
+    #[serde(alias = "also_at")]
     pub other_endpoints: Vec<Endpoint>,
     #[serde(default)]
     pub client_urls: Vec<UntrustedText>,
@@ -241,15 +241,15 @@ pub struct MemberView {
     /// The last `Status` response. It stays when the member stops responding.
     pub status: Option<MemberStatus>,
     pub status_at: Option<Timestamp>,
-    #[serde(rename = "status_asked")]
+    #[serde(alias = "status_asked")]
     pub status_requested_at: Option<Timestamp>,
     pub metrics: Option<Arc<MetricsSample>>,
     pub metrics_at: Option<Timestamp>,
     /// When the last successful scrape was requested.
-    #[serde(rename = "metrics_asked")]
+    #[serde(alias = "metrics_asked")]
     pub metrics_requested_at: Option<Timestamp>,
     /// When the last scrape was requested, successful or not.
-    #[serde(rename = "scrape_asked")]
+    #[serde(alias = "scrape_asked")]
     pub scrape_requested_at: Option<Timestamp>,
     pub metrics_error: Option<UntrustedText>,
     /// How far the member's clock is ahead of ours, from the `Date` headers of its responses.

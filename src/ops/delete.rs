@@ -15,10 +15,20 @@ use itertools::Itertools;
 use serde::{Deserialize, Serialize};
 
 use crate::etcd::lease::KEY as LOCK_KEY;
+use crate::glossary::GlossaryEntry;
 use crate::model::keys::{KUBERNETES_ROOTS, KeyGroup, key_after_prefix, successor};
 use crate::model::next_step::ConnectionFlags;
 use crate::model::units::thousands;
 use crate::model::{AlarmKind, Bytes, ClusterView, Revision};
+
+pub(super) const EXPLANATION: GlossaryEntry = GlossaryEntry {
+    term: "step: delete",
+    meaning: "Deletes keys in small batches. Their values use space until a compaction and a defragmentation.",
+    source: "KV.Range, KV.Txn, KV.DeleteRange",
+    threshold: "",
+    etcdctl: "etcdctl del --prefix KEY",
+    topics: &[],
+};
 
 /// etcd applies nothing else during a batch, and a watcher gets it as one message.
 const MAX_BATCH_KEYS: u64 = 1_000;
@@ -34,6 +44,7 @@ pub struct DeleteRequest {
     /// `None` until the keys are measured. A plan needs it.
     pub size: Option<DeleteSize>,
     /// For the snapshot. None: no snapshot.
+    #[serde(rename = "directory", alias = "folder")]
     pub folder: Option<PathBuf>,
     /// Whether an interrupted operation may have deleted some of the keys.
     pub is_resumed: bool,

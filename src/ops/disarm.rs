@@ -3,3 +3,15 @@
 pub(super) mod call;
 pub(super) mod checks;
 pub(super) mod plan;
+
+use crate::glossary::GlossaryEntry;
+
+pub(super) const EXPLANATION: GlossaryEntry = GlossaryEntry {
+    term: "step: disarm",
+    meaning: "Removes the alarm on every member. NOSPACE returns with the next write if the file is still above \
+        the quota. Disarming CORRUPT does not repair the data.",
+    source: "Maintenance.Alarm DEACTIVATE",
+    threshold: "NOSPACE only below 90% of the quota on every member",
+    etcdctl: "etcdctl alarm disarm",
+    topics: &[],
+};

@@ -23,10 +23,10 @@ use crate::poll::PollHandle;
 pub async fn observe(request: &mut PlanRequest, dialer: &Dialer, poll: &PollHandle) -> Result<(), String> {
     match request {
         PlanRequest::Delete(request) => {
-            request.size = Some(delete::call::measure(dialer, poll, &request.target).await?)
+            request.size = Some(delete::call::measure(dialer, poll, &request.target).await?);
         }
         PlanRequest::CheckPerf { options, usage } => {
-            *usage = Some(perf::call::observe(dialer, &poll.view(), options).await?)
+            *usage = Some(perf::call::observe(dialer, &poll.view(), options).await?);
         }
         PlanRequest::Compact(_)
         | PlanRequest::Defragment(_)

@@ -27,7 +27,7 @@ pub enum Progress {
         per_second: Option<Bytes>,
     },
     /// All bytes of a snapshot are in the file. It is verified before it gets its final name.
-    #[serde(rename = "verifies")]
+    #[serde(alias = "verifies")]
     Verifying,
     /// How many keys of a deletion are gone, or how many a performance check has written.
     Keys { done: u64, of: u64 },
@@ -66,7 +66,7 @@ pub enum OperationEvent {
     /// The engine waits for a condition before or after a step.
     Waiting {
         step: usize,
-        #[serde(rename = "why")]
+        #[serde(alias = "why")]
         reason: String,
     },
     /// Only a rolling restart has it.
@@ -74,7 +74,7 @@ pub enum OperationEvent {
         step: usize,
         instruction: Instruction,
     },
-    #[serde(rename = "began")]
+    #[serde(alias = "began")]
     StepStarted {
         step: usize,
         /// Right before the call is sent.
@@ -83,17 +83,19 @@ pub enum OperationEvent {
     /// The leader has changed, or another client saves a snapshot of a member. These are all steps in their new order.
     Reordered(Vec<Step>),
     /// The call of a step is over. The engine still waits for the condition after it.
-    #[serde(rename = "answered")]
+    #[serde(alias = "answered")]
     StepAnswered {
         step: usize,
+        #[serde(rename = "outcome", alias = "end")]
         end: StepOutcome,
         /// Milliseconds; none if the response was lost.
         took_ms: Option<u64>,
     },
     StepEnded {
         step: usize,
+        #[serde(rename = "outcome", alias = "end")]
         end: StepOutcome,
-        #[serde(rename = "figures")]
+        #[serde(alias = "figures")]
         stats: StepStats,
     },
     Ended(OperationOutcome),

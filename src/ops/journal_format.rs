@@ -1,5 +1,5 @@
 //! Turns plans and [`OperationEvent`]s into lines of the journal, and back. Other versions of etcdtop read and write the same
-//! file, so the stored form must not change.
+//! file, so a renamed field keeps its old name as an alias.
 
 use jiff::Timestamp;
 use serde::de::DeserializeOwned;
@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use super::event::OperationEvent;
 use super::outcome::{OperationOutcome, StepOutcome, StepStats};
-use super::plan::{Plan, PlanId, Step, StepAction};
+use super::plan::{Plan, PlanId, Step, StepAction, Subject};
 use crate::model::RecordMark;
 
 #[derive(Serialize, Deserialize)]
@@ -45,6 +45,8 @@ pub(super) struct JournalPlan<P> {
 pub(super) struct JournalStep {
     pub(super) title: String,
     #[serde(deserialize_with = "if_readable")]
+    pub(super) subject: Subject,
+    #[serde(deserialize_with = "if_readable")]
     pub(super) action: Option<StepAction>,
 }
 
@@ -53,13 +55,14 @@ pub(super) struct JournalStep {
 #[serde(tag = "event", rename_all = "snake_case")]
 enum StoredContent<P, S> {
     Confirmed(JournalPlan<P>),
-    #[serde(rename = "step_begins")]
+    #[serde(alias = "step_begins")]
     StepStarted {
         step: usize,
         body: S,
     },
     StepAnswered {
         step: usize,
+        #[serde(rename = "outcome", alias = "end")]
         end: StepOutcome,
         took_ms: Option<u64>,
     },
@@ -67,11 +70,13 @@ enum StoredContent<P, S> {
         step: usize,
         #[serde(default, deserialize_with = "if_readable")]
         action: Option<StepAction>,
+        #[serde(rename = "outcome", alias = "end")]
         end: StepOutcome,
-        #[serde(default, rename = "figures")]
+        #[serde(default, alias = "figures")]
         stats: StepStats,
     },
     Ended {
+        #[serde(rename = "outcome", alias = "end")]
         end: OperationOutcome,
     },
 }
@@ -146,7 +151,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lines_of_the_first_version_are_read_and_written_unchanged() {
+    fn lines_of_the_first_version_are_read_and_written_with_new_names() {
+        let stop = r#""stopped":{"cause":"program_ends","place":"before defragment m3"}"#;
+        let names = [
+            ("as_leader", "can_be_leader"),
+            ("danger", "confirm_reason"),
+            ("do", "kind"),
+            ("end", "outcome"),
+            ("figures", "stats"),
+            ("folder", "directory"),
+            ("name_to_type", "confirm_name"),
+            ("step_begins", "step_started"),
+            ("terms", "options"),
+            ("verdict", "result"),
+        ];
         let mut steps = Vec::new();
         for stored in include_str!("../../tests/data/first-version/8cd2d2c321664890.jsonl").lines() {
             let JournalLine { at, plan, content } = decode::<Plan>(stored.as_bytes()).unwrap();
@@ -157,7 +175,11 @@ mod tests {
                 }
                 LineContent::Event(event, _) => encode_event(at.unwrap(), &plan, &steps, &event).unwrap(),
             };
-            assert_eq!(written.unwrap(), stored);
+            let stored = stored.replace(r#""cancelled":"the program ends, before defragment m3""#, stop);
+            let expected = names
+                .iter()
+                .fold(stored, |line, (old, new)| line.replace(&format!("{old:?}"), &format!("{new:?}")));
+            assert_eq!(written.unwrap(), expected);
         }
     }
 }

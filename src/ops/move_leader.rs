@@ -2,3 +2,15 @@
 
 pub(super) mod checks;
 pub(super) mod plan;
+
+use crate::glossary::GlossaryEntry;
+
+pub(super) const EXPLANATION: GlossaryEntry = GlossaryEntry {
+    term: "step: move leader",
+    meaning: "The leader asks another member to start an election, as soon as that member has the whole log. \
+        Writes wait for some milliseconds, and running proposals may fail.",
+    source: "Maintenance.MoveLeader, sent to the leader",
+    threshold: "",
+    etcdctl: "etcdctl move-leader ID",
+    topics: &[],
+};

@@ -16,7 +16,7 @@ use super::journal::{host_id, lock_of, path_of, snapshot_lock_of};
 use super::journal_format::{JournalLine, JournalPlan, LineContent, decode, if_readable};
 use super::operation::StepState;
 use super::outcome::{OperationOutcome, StepOutcome, StepStats};
-use super::plan::{PlanId, PlanRequest, StepAction};
+use super::plan::{PlanId, PlanRequest, StepAction, Subject};
 use super::run_options::RunOptions;
 use super::table::StepKind;
 use crate::model::text::printable;
@@ -33,6 +33,8 @@ pub struct PastOperation {
     /// When it was confirmed.
     pub at: Option<Timestamp>,
     pub title: String,
+    #[serde(deserialize_with = "if_readable")]
+    pub subject: Subject,
     pub cluster_name: String,
     /// See [`Plan::endpoints`](super::Plan::endpoints).
     #[serde(skip_serializing_if = "String::is_empty")]
@@ -49,13 +51,14 @@ pub struct PastOperation {
     /// None if a later version wrote it in another way.
     #[serde(deserialize_with = "if_readable")]
     pub request: Option<PlanRequest>,
-    #[serde(rename = "terms", deserialize_with = "if_readable")]
+    #[serde(alias = "terms", deserialize_with = "if_readable")]
     pub options: RunOptions,
     /// The interrupted operation that this one resumed.
     pub continues: Option<PlanId>,
     /// In the order in which they were done.
     pub steps: Vec<PastStep>,
     /// None while it runs, and if its process was killed.
+    #[serde(rename = "outcome", alias = "end")]
     pub end: Option<OperationOutcome>,
 }
 
@@ -64,9 +67,12 @@ pub struct PastOperation {
 pub struct PastStep {
     pub title: String,
     #[serde(deserialize_with = "if_readable")]
+    pub subject: Subject,
+    #[serde(deserialize_with = "if_readable")]
     pub action: Option<StepAction>,
-    #[serde(rename = "began")]
+    #[serde(alias = "began")]
     pub is_started: bool,
+    #[serde(rename = "outcome", alias = "end")]
     pub end: Option<StepOutcome>,
 }
 
@@ -183,13 +189,13 @@ pub struct OperationHistory {
     #[serde(skip)]
     pub different_data_by_selector: BTreeMap<String, Vec<MemberId>>,
     /// The process that holds the lock now. It runs the last operation.
-    #[serde(rename = "held_by")]
+    #[serde(alias = "held_by")]
     pub lock_holder: Option<String>,
     /// The id of the host that has read the journal, see [`host_id`].
     #[serde(skip)]
     pub this_host: String,
     /// Partial files of interrupted snapshots that were removed when the journal was read.
-    #[serde(rename = "swept")]
+    #[serde(alias = "swept")]
     pub removed_parts: Vec<String>,
 }
 
@@ -238,6 +244,7 @@ impl OperationHistory {
         match new_state {
             StepState::Running(_) => {
                 (step.title, step.action, step.is_started) = (named.title, named.action, true);
+                step.subject = named.subject;
             }
             StepState::Ended(StepOutcome::Done, stats) => {
                 let selector = past.selector().to_owned();

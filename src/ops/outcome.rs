@@ -24,21 +24,20 @@ pub enum StepOutcome {
     /// Nothing was sent, because a condition was not met.
     Skipped(String),
     /// Nothing was sent, because there was nothing left to do.
-    #[serde(rename = "needless")]
+    #[serde(alias = "needless")]
     NotNeeded(String),
 }
 
 /// The texts say why.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, strum::Display)]
-#[serde(rename_all = "snake_case")]
+#[serde(remote = "Self", rename_all = "snake_case")]
 pub enum OperationOutcome {
     #[strum(to_string = "done")]
     Done,
-    #[serde(rename = "cancelled")]
+    #[serde(rename = "stopped")]
     #[strum(to_string = "stopped: {0}")]
     StoppedByUser(StopPoint),
     /// A condition before or after a step was not met.
-    #[serde(rename = "stopped")]
     #[strum(to_string = "stopped: {0}")]
     CheckFailed(String),
     #[strum(to_string = "failed: {0}")]
@@ -94,7 +93,8 @@ pub struct StepStats {
     pub perf: Option<Box<PerfReport>>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
 pub enum StopReason {
     User,
     CtrlC,
@@ -104,40 +104,43 @@ pub enum StopReason {
     ProgramEnds,
 }
 
-/// Journals store this text: it must not change.
-const PROGRAM_ENDS: &str = "the program ends";
-
 impl fmt::Display for StopReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::User => f.write_str("by the user"),
             Self::CtrlC => f.write_str("ctrl-c was pressed"),
             Self::Timeout(timeout) => write!(f, "timed out after {} (--timeout)", short_duration(*timeout)),
-            Self::ProgramEnds => f.write_str(PROGRAM_ENDS),
+            Self::ProgramEnds => f.write_str("the program ends"),
         }
     }
 }
 
-/// Why and where an operation was stopped, such as `the program ends, before defragment m2`. Journals and recordings store
-/// this text.
+/// Why and where an operation was stopped.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct StopPoint(String);
+pub struct StopPoint {
+    /// `None` in old files, unless the program ended. Their `place` also has the reason.
+    pub cause: Option<StopReason>,
+    /// It is relative to a step, such as `before defragment m2`.
+    pub place: String,
+}
 
 impl StopPoint {
-    /// `place` is relative to a step, such as `before defragment m2`.
     pub(crate) fn new(reason: StopReason, place: &str) -> Self {
-        Self(format!("{reason}, {place}"))
+        Self { cause: Some(reason), place: place.to_owned() }
     }
 
-    /// Whether the program ended, and no user decided to stop. No other [`StopReason`] has this text.
+    /// Whether the program ended, and no user decided to stop.
     pub fn is_resumable(&self) -> bool {
-        self.0.starts_with(PROGRAM_ENDS)
+        self.cause == Some(StopReason::ProgramEnds)
     }
 }
 
 impl fmt::Display for StopPoint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
+        match self.cause {
+            Some(cause) => write!(f, "{cause}, {}", self.place),
+            None => f.write_str(&self.place),
+        }
     }
 }
 
@@ -160,9 +163,5 @@ mod tests {
             };
             assert_eq!(point.is_resumable(), is_resumable, "{stored}");
         }
-        let old = r#"{"cancelled":"the program ends, before defragment m2"}"#;
-        let end =
-            OperationOutcome::StoppedByUser(StopPoint::new(StopReason::ProgramEnds, "before defragment m2"));
-        assert_eq!(serde_json::to_string(&end).unwrap(), old, "other versions read this text");
     }
 }

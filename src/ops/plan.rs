@@ -15,11 +15,36 @@ pub use super::table::{PlanRequest, StepAction};
 
 use crate::model::{Bytes, ClusterId, ClusterView, MemberId};
 
+/// What the title of a plan or a step is about. The anonymiser learns from it the names of members that no cluster view has any more.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "kind", rename_all = "snake_case")]
+pub enum Subject {
+    /// The title names no member.
+    Cluster,
+    /// The names are spelled as in the title.
+    Members { names: Vec<String> },
+    /// Old files have only the title.
+    #[default]
+    Unknown,
+}
+
+impl Subject {
+    pub(super) fn members(names: impl IntoIterator<Item = String>) -> Self {
+        Self::Members { names: names.into_iter().collect() }
+    }
+
+    pub(super) fn is_unknown(&self) -> bool {
+        *self == Self::Unknown
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Step {
     pub action: StepAction,
     /// For example `defragment m1`.
     pub title: String,
+    #[serde(default, skip_serializing_if = "Subject::is_unknown")]
+    pub subject: Subject,
     /// From the last defragmentation of the member.
     pub estimate: Option<Duration>,
     /// The db size when the plan was made.
@@ -27,7 +52,7 @@ pub struct Step {
     /// The expected db size after the step.
     pub after: Option<Bytes>,
     /// Whether the member may be defragmented while it is the leader.
-    #[serde(rename = "as_leader")]
+    #[serde(alias = "as_leader")]
     pub can_be_leader: bool,
     /// The same as a shell command.
     pub etcdctl: String,
@@ -48,7 +73,7 @@ pub enum CheckResult {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PreflightCheck {
-    #[serde(rename = "verdict")]
+    #[serde(alias = "verdict")]
     pub result: CheckResult,
     pub line: String,
     /// Whether it blocks the plan because too few voters are healthy. No file stores a blocked plan.
@@ -63,10 +88,11 @@ impl PreflightCheck {
 }
 
 impl Step {
-    pub(super) fn new(action: StepAction, title: String, etcdctl: String) -> Self {
+    pub(super) fn new(action: StepAction, subject: Subject, title: String, etcdctl: String) -> Self {
         Self {
             action,
             title,
+            subject,
             estimate: None,
             before: None,
             after: None,
@@ -89,7 +115,7 @@ pub(super) fn etcdctl_for_member(view: &ClusterView, id: MemberId, arguments: &s
 pub enum OnStepFailure {
     Stop,
     /// The other steps run if their own conditions are met.
-    #[serde(rename = "go_on")]
+    #[serde(alias = "go_on")]
     Continue,
 }
 
@@ -117,6 +143,8 @@ pub struct Plan {
     pub endpoints: String,
     /// `Rolling defragmentation of prod-eu1`.
     pub title: String,
+    #[serde(default, skip_serializing_if = "Subject::is_unknown")]
+    pub subject: Subject,
     /// What it does to the cluster, one sentence each.
     pub consequences: Vec<String>,
     pub steps: Vec<Step>,
@@ -130,12 +158,12 @@ pub struct Plan {
     pub missing: Vec<String>,
     pub checks: Vec<PreflightCheck>,
     /// Why the name must be typed although no check warns.
-    #[serde(rename = "danger")]
+    #[serde(alias = "danger")]
     pub confirm_reason: Option<String>,
-    #[serde(rename = "name_to_type")]
+    #[serde(alias = "name_to_type")]
     pub confirm_name: String,
     pub after_failure: OnStepFailure,
-    #[serde(rename = "terms", default)]
+    #[serde(alias = "terms", default)]
     pub options: RunOptions,
 }
 

@@ -9,7 +9,9 @@ use jiff::tz::TimeZone;
 use thiserror::Error;
 
 use super::conditions::Condition;
-use super::plan::{CheckResult, OnStepFailure, Plan, PlanId, PlanRequest, PreflightCheck, Step, StepAction};
+use super::plan::{
+    CheckResult, OnStepFailure, Plan, PlanId, PlanRequest, PreflightCheck, Step, StepAction, Subject,
+};
 use super::run_options::RunOptions;
 use crate::model::{ClusterId, ClusterView, MemberId, MemberView};
 use crate::snapshot::FolderSpace;
@@ -108,6 +110,7 @@ impl<'a> PlanBuilder<'a> {
             cluster_name: input.cluster_name.to_owned(),
             endpoints: input.endpoints.to_owned(),
             title: String::new(),
+            subject: Subject::Cluster,
             consequences: Vec::new(),
             steps: Vec::new(),
             instructions: Vec::new(),
@@ -170,8 +173,8 @@ impl<'a> PlanBuilder<'a> {
         self.plan.consequences.push(consequence.into());
     }
 
-    pub(super) fn step(&mut self, action: StepAction, title: String, etcdctl: String) {
-        self.plan.steps.push(Step::new(action, title, etcdctl));
+    pub(super) fn step(&mut self, action: StepAction, subject: Subject, title: String, etcdctl: String) {
+        self.plan.steps.push(Step::new(action, subject, title, etcdctl));
     }
 
     pub(super) fn compacts(&self) -> bool {

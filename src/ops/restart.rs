@@ -13,9 +13,20 @@ use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use crate::config::parse_size;
+use crate::glossary::GlossaryEntry;
 use crate::model::known_defects::Release;
 use crate::model::upgrade::{MinorVersion, release_of};
 use crate::model::{Bytes, ClusterView, MemberId, MemberView};
+
+pub(super) const EXPLANATION: GlossaryEntry = GlossaryEntry {
+    term: "step: restart",
+    meaning: "You restart the member on its host. etcdtop checks the quorum meanwhile, and waits until the new \
+        process has caught up.",
+    source: "Status, process_start_time_seconds",
+    threshold: "",
+    etcdctl: "etcdctl endpoint status --cluster",
+    topics: &[],
+};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RestartRequest {

@@ -5,7 +5,9 @@
 
 use std::path::{Path, PathBuf};
 
+use itertools::Itertools;
 use serde::{Deserialize, Serialize};
+use strum::IntoEnumIterator;
 
 use super::compact::KeepRevisions;
 use super::defrag::DefragOptions;
@@ -19,6 +21,7 @@ use super::properties::{
 use super::restart::RestartRequest;
 use super::run_options::Permille;
 use super::snapshot::VerifyLevel;
+use crate::glossary::GlossaryEntry;
 use crate::model::{AlarmKind, MemberId, Revision};
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -34,6 +37,7 @@ pub enum PlanRequest {
     Snapshot {
         /// None: the healthiest follower.
         member: Option<MemberId>,
+        #[serde(rename = "directory", alias = "folder")]
         folder: PathBuf,
         /// The name of the file. None: cluster, time and revision.
         name: Option<String>,
@@ -44,6 +48,7 @@ pub enum PlanRequest {
     /// Snapshot, compact, defragment, disarm, and a test write.
     RecoverNoSpace {
         /// For the snapshot. None: no snapshot.
+        #[serde(rename = "directory", alias = "folder")]
         folder: Option<PathBuf>,
         /// Number of revisions.
         keep: u64,
@@ -59,11 +64,10 @@ pub enum PlanRequest {
 }
 
 /// What a step does.
-#[derive(
-    Clone, Debug, PartialEq, Eq, Serialize, Deserialize, strum::IntoStaticStr, strum::EnumDiscriminants,
-)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(remote = "Self", tag = "kind", rename_all = "snake_case")]
+#[derive(strum::IntoStaticStr, strum::EnumDiscriminants)]
 #[strum_discriminants(name(StepKind), derive(strum::EnumIter))]
-#[serde(tag = "do", rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case")]
 pub enum StepAction {
     /// `KV.Compact` with `physical`, so that the member responds when it has finished.
@@ -103,8 +107,7 @@ pub enum StepAction {
     /// `Maintenance.HashKV`, one voter at a time.
     HashCheck,
     /// A put and a delete of a key of etcdtop.
-    #[serde(rename = "prove_write")]
-    #[strum(serialize = "prove_write")]
+    #[serde(alias = "prove_write")]
     TestWrite {
         /// `etcdtop/proof`, or with another prefix by `--test-key-prefix`.
         key: String,
@@ -125,6 +128,7 @@ pub enum StepAction {
 
 impl PlanRequest {
     #[rustfmt::skip]
+    #[allow(clippy::match_same_arms)] // Each request has its own row.
     pub const fn properties(&self) -> RequestProperties {
         use {Scope::{Cluster, Load, Members, Space}, SnapshotFirst::{ByDefault, Never, Offered}};
         let                               (scope,   snapshot_first, needs_lock, reads_disks, can_resume, risk) = match self {
@@ -190,10 +194,30 @@ impl StepKind {
         };
         StepProperties { label, change, clients, route, lost_response, safe_point, needs_metrics }
     }
+
+    pub const fn explanation(self) -> &'static GlossaryEntry {
+        match self {
+            Self::Compact => &super::compact::EXPLANATION,
+            Self::Defragment => &super::defrag::EXPLANATION,
+            Self::MoveLeader => &super::move_leader::EXPLANATION,
+            Self::Disarm => &super::disarm::EXPLANATION,
+            Self::Snapshot => &super::snapshot::EXPLANATION,
+            Self::HashCheck => &super::hash_check::EXPLANATION,
+            Self::Delete => &super::delete::EXPLANATION,
+            Self::Member => &super::member::EXPLANATION,
+            Self::Restart => &super::restart::EXPLANATION,
+            Self::TestWrite | Self::CheckPerf => &super::recovery::EXPLANATION,
+        }
+    }
+
+    /// The explanations of the kinds that `is_wanted`, each once.
+    pub fn explanations(is_wanted: impl Fn(&Self) -> bool) -> impl Iterator<Item = &'static GlossaryEntry> {
+        Self::iter().filter(is_wanted).map(Self::explanation).unique_by(|entry| entry.term)
+    }
 }
 
 impl StepAction {
-    /// The value of `do` in JSON reports.
+    /// The value of `action` in JSON reports.
     pub fn name(&self) -> &'static str {
         self.member_change().map_or_else(|| self.into(), Into::into)
     }

@@ -3,17 +3,19 @@
 
 use std::collections::BTreeMap;
 
+use serde::Deserialize;
 use serde_json::Value;
 
 use super::entry::{RecordingEntry, RecordingMeta};
 use super::frame::kind;
 use super::key_names::{hide_key_path, is_public_manager};
 use super::names::{
-    HIDDEN_KEY, TokenKind, hide_tokens, members_in_title, replace_words, without_holder, without_keys,
+    HIDDEN_KEY, TokenKind, hide_tokens, members_in_old_title, replace_words, without_holder, without_keys,
 };
 use crate::model::next_step::without_connection_flags;
 use crate::model::{ClusterId, ClusterView, Conflict, MemberId};
 use crate::ops::outcome::CHECKSUM_PREFIX;
+use crate::ops::plan::Subject;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum ReplacementStyle {
@@ -44,15 +46,15 @@ pub struct Anonymiser {
 }
 
 /// Fields with a word of etcdtop or a number, which are not changed: a member can have the name `ok`.
-pub(super) const WORDS: [&str; 19] = [
+pub(super) const WORDS: [&str; 18] = [
     "state",
     "role",
     "kind",
-    "do",
-    "end",
+    "cause",
+    "outcome",
     "request",
     "verify",
-    "verdict",
+    "result",
     "after_failure",
     "alarm",
     "alarms",
@@ -62,12 +64,11 @@ pub(super) const WORDS: [&str; 19] = [
     "downgrade_target",
     "etcdtop",
     "verified",
-    "stand",
     "scenario",
 ];
 /// Fields with a path or a file name.
 pub(super) const FILES: [&str; 7] =
-    ["file", "last_snapshot_file", "path", "partial_files", "snapshots", "folder", "swept"];
+    ["file", "last_snapshot_file", "path", "partial_files", "snapshots", "directory", "removed_parts"];
 /// Paths that are not changed in texts: those of etcd's HTTP server.
 const ETCD_PATHS: [&str; 5] = ["/metrics", "/health", "/readyz", "/livez", "/version"];
 /// Fields with a SHA-256, which would identify the snapshot file.
@@ -77,7 +78,7 @@ const SHORT_SUM: usize = 12;
 /// The default key of test writes, which is not changed.
 const DEFAULT_KEY: &str = "etcdtop/proof";
 /// Fields with a user or a host.
-pub(super) const PEOPLE: [&str; 3] = ["by", "host", "held_by"];
+pub(super) const PEOPLE: [&str; 3] = ["by", "host", "lock_holder"];
 
 impl Anonymiser {
     /// For a report. Replaces the names in the view, and `names`.
@@ -183,7 +184,7 @@ impl Anonymiser {
         match value {
             Value::Array(list) => list.iter().for_each(|v| self.learn_from_json(v)),
             Value::Object(map) => {
-                if map.get("do").is_some_and(|what| what == "prove_write")
+                if map.get("kind").is_some_and(|kind| kind == "test_write")
                     && let Some(Value::String(key)) = map.get("key")
                 {
                     self.learn_key(key);
@@ -191,8 +192,16 @@ impl Anonymiser {
                 let text = |field: &str| map.get(field).and_then(Value::as_str).unwrap_or_default();
                 self.add_name(text("cluster_name"), "cluster-name", false);
                 self.add_name(text("endpoints"), "cluster-name", false);
-                for name in members_in_title(text("title")) {
-                    self.add_name_elsewhere(name, "member");
+                let subject = map.get("subject").and_then(|subject| Subject::deserialize(subject).ok());
+                let names = match subject.unwrap_or_default() {
+                    Subject::Cluster => Vec::new(),
+                    Subject::Members { names } => names,
+                    Subject::Unknown => {
+                        members_in_old_title(text("title")).into_iter().map(str::to_owned).collect()
+                    }
+                };
+                for name in names {
+                    self.add_name_elsewhere(&name, "member");
                 }
                 // A member in the metadata of a snapshot, or in a hash check.
                 if map.contains_key("peer_urls") || map.contains_key("hash") {
@@ -300,9 +309,9 @@ impl Anonymiser {
                 let has_names_as_keys = field == "rates";
                 let old = std::mem::take(map);
                 // In a request for a snapshot, the name is that of a file.
-                let has_folder = old.contains_key("folder");
+                let has_directory = old.contains_key("directory");
                 for (key, mut v) in old {
-                    let field = if has_folder && key == "name" { "file" } else { &key };
+                    let field = if has_directory && key == "name" { "file" } else { &key };
                     self.anonymise_entry(&mut v, field);
                     let key = if has_names_as_keys { self.anonymise(&key) } else { key };
                     map.insert(key, v);

@@ -54,9 +54,16 @@ impl Encoder {
     /// Returns `None` if the entry is skipped: its state has not changed, it is too large, or it cannot be anonymised.
     pub fn encode(&mut self, at: Timestamp, entry: &RecordingEntry) -> Result<Option<Vec<u8>>, String> {
         if let RecordingEntry::Started(operation) = entry {
-            self.needs_1_2 = matches!(
+            // These are the requests of version 1.1, so a new one never belongs here.
+            self.needs_1_2 = !matches!(
                 operation.plan.request,
-                PlanRequest::Delete(_) | PlanRequest::Member(_) | PlanRequest::Restart(_)
+                PlanRequest::Compact(_)
+                    | PlanRequest::Defragment(_)
+                    | PlanRequest::MoveLeader { .. }
+                    | PlanRequest::Disarm
+                    | PlanRequest::Snapshot { .. }
+                    | PlanRequest::HashCheck
+                    | PlanRequest::RecoverNoSpace { .. }
             );
         }
         let mut unchanged = Vec::new();

@@ -1,7 +1,7 @@
 //! The file format: a line with the version, then the records.
 //!
 //! ```text
-//! etcdtop-recording 1.2\n
+//! etcdtop-recording 1.3\n
 //! [u32 length of the payload][u8 kind][i64 time, ns since 1970][payload][u32 CRC-32C of all of that]
 //! ```
 //!
@@ -10,7 +10,7 @@
 use jiff::Timestamp;
 
 /// This is the major and the minor version. A reader can open all files of its major version.
-pub const VERSION: (u16, u16) = (1, 2);
+pub const VERSION: (u16, u16) = (1, 3);
 pub const MAGIC: &str = "etcdtop-recording ";
 pub const MAX_FIRST_LINE: usize = 40;
 pub const HEADER_SIZE: usize = 13;

@@ -2,9 +2,8 @@
 
 use std::net::{IpAddr, Ipv4Addr};
 
-/// Returns the members in the title of a plan or a step. For a member that was removed or renamed, no view has this name,
-/// and journals store it only in titles.
-pub(super) fn members_in_title(title: &str) -> Vec<&str> {
+/// Returns the members in the title of a plan or a step from a file without subjects. These titles are history: never add one.
+pub(super) fn members_in_old_title(title: &str) -> Vec<&str> {
     const PREFIXES: [&str; 19] = [
         "add learner ",
         "add voter ",
@@ -121,11 +120,11 @@ pub(super) fn hide_tokens(text: &str, mut replacement: impl FnMut(&str, TokenKin
 mod tests {
     use super::*;
     use crate::model::{Alarm, AlarmKind};
-    use crate::ops::plan::{DefragOptions, PlanRequest, VerifyLevel};
+    use crate::ops::plan::{DefragOptions, PlanRequest, Subject, VerifyLevel};
     use crate::testing::{defrag_plan, healthy};
 
     #[test]
-    fn members_are_found_in_all_titles_that_the_planner_writes() {
+    fn subjects_have_the_members_of_all_titles() {
         let mut view = healthy(3);
         let member = view.members[1].id.unwrap();
         let snapshot = PlanRequest::Snapshot {
@@ -147,8 +146,18 @@ mod tests {
         ] {
             view.alarms = alarm.map(|kind| Alarm { member, kind }).into_iter().collect();
             let plan = defrag_plan(&view, &request);
-            assert!(members_in_title(&plan.steps[0].title).contains(&"m2"), "{plan:?}");
-            assert_eq!(members_in_title(&plan.title).contains(&"m2"), plan.title.contains("m2"), "{plan:?}");
+            let steps = plan.steps.iter().map(|step| (&step.title, &step.subject));
+            for (title, subject) in steps.chain([(&plan.title, &plan.subject)]) {
+                let has_member =
+                    matches!(subject, Subject::Members { names } if names.iter().any(|name| name == "m2"));
+                assert_eq!(has_member, title.contains("m2"), "{title}");
+            }
+            assert!(members_in_old_title(&plan.steps[0].title).contains(&"m2"), "{plan:?}");
+            assert_eq!(
+                members_in_old_title(&plan.title).contains(&"m2"),
+                plan.title.contains("m2"),
+                "{plan:?}"
+            );
         }
     }
 

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use etcdtop::dashboard::state::ActionId;
 use etcdtop::dashboard::state::keymap::ACTIONS;
+use etcdtop::ops::table::StepKind;
 
 /// Each module and the modules that it can use. `dashboard` means its files that are not in one of its modules below.
 const MODULES: &[(&str, &[&str])] = &[
@@ -196,7 +197,13 @@ fn generated_pages_are_current() {
             "reference/findings.md",
             with_sections("reference/findings.md", &etcdtop::diagnose::docs::findings()),
         ),
-        ("reference/values.md", with_sections("reference/values.md", &etcdtop::diagnose::docs::values())),
+        (
+            "reference/values.md",
+            with_sections(
+                "reference/values.md",
+                &etcdtop::diagnose::docs::values(StepKind::explanations(|_| true)),
+            ),
+        ),
         ("guides/lab.md", with_sections("guides/lab.md", &etcdtop::lab::docs::scenarios())),
         ("reference/states.md", with_table("reference/states.md", &crate::states::table())),
         (

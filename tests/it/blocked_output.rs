@@ -56,7 +56,7 @@ async fn paused_reader_gets_the_whole_output() {
     // The pipe contains both streams: JSON events, and other messages.
     let events: Vec<Value> = output.lines().filter_map(|l| serde_json::from_str(l).ok()).collect();
     let count = |name: &str| events.iter().filter(|e| e["event"] == name).count();
-    assert_eq!((count("planned"), count("step_begins"), count("ended")), (1, 3, 1), "{output}");
+    assert_eq!((count("planned"), count("step_started"), count("ended")), (1, 3, 1), "{output}");
     assert_eq!(events.last().unwrap()["result"], "done", "{output}");
 }
 
@@ -80,7 +80,7 @@ async fn blocked_output_delays_neither_timeout_nor_signal() {
         wait_for_async("the end of the first step", is_first_step_finished).await;
         send(child.id().unwrap().cast_signed(), Signal::TERM);
         assert_eq!(exit_code(&mut child).await, Some(143), "{format}");
-        assert!(job.last_outcome().contains("cancelled"), "{format}: {}", job.last_outcome());
+        assert!(job.last_outcome().contains("\"stopped\""), "{format}: {}", job.last_outcome());
         drop(reader);
         // A signal after the end of the operation.
         let before = job.finished_operations();

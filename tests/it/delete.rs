@@ -69,7 +69,7 @@ impl DeleteTest {
     /// Returns when the first batch is deleted. A slow network delays the others.
     async fn start_deleting(&self) -> RunningProgram {
         let mut running = self.job.start(&DELETE_JOBS);
-        running.wait_for_event("the snapshot", |e| e["event"] == "step_begins").await;
+        running.wait_for_event("the snapshot", |e| e["event"] == "step_started").await;
         self.proxy.set(ProxyFault::Delay(Duration::from_millis(100)));
         let first_batch = async {
             while self.count(&job_key(0)).await > 0 {

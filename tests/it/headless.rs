@@ -19,7 +19,7 @@ use crate::support::pty::Pty;
 use crate::support::wait_timeout;
 
 fn is_step_start(event: &Value) -> bool {
-    event["event"] == "step_begins"
+    event["event"] == "step_started"
 }
 
 pub fn leader_name(cluster: &TestCluster) -> String {
@@ -225,11 +225,11 @@ async fn failed_defragmentation_exits_1() {
     );
     let stopped_states = states(&json(&stopped_run));
     assert!(stopped_states.contains(&failed), "{stopped_states:?}");
-    assert_eq!(stopped_states.last().unwrap().1, "not_begun", "the leader comes last: {stopped_states:?}");
+    assert_eq!(stopped_states.last().unwrap().1, "not_started", "the leader comes last: {stopped_states:?}");
     let continued_states = states(&json(&continued_run));
     assert!(continued_states.contains(&failed), "{continued_states:?}");
     assert_eq!(continued_states.iter().filter(|(_, s)| s == "done").count(), 2, "{}", continued_run.all());
-    assert!(job.last_outcome().contains("failed"), "{}", job.last_outcome());
+    assert!(job.last_outcome().contains("\"failed\""), "{}", job.last_outcome());
 }
 
 /// The response of the member is lost, and --timeout limits the wait for the outcome.
@@ -288,9 +288,9 @@ async fn sigterm_stops_rolling_defragmentation_after_the_step() {
     assert_eq!((code, &last["result"]), (143, &"stopped".into()), "{last}\n{err}");
     let states: Vec<_> =
         last["steps"].as_array().unwrap().iter().map(|s| s["state"].as_str().unwrap()).collect();
-    assert_eq!(states, ["done", "not_begun", "not_begun"], "{last}");
+    assert_eq!(states, ["done", "not_started", "not_started"], "{last}");
     let outcome = job.last_outcome();
-    assert!(outcome.contains("cancelled") && outcome.contains("the program ends"), "{outcome}");
+    assert!(outcome.contains("\"stopped\"") && outcome.contains("program_ends"), "{outcome}");
 }
 
 /// Runs a command until it calls `method`. Then blocks all connections to the members and sends SIGTERM. The command must end
@@ -346,7 +346,8 @@ async fn sigterm_ends_leader_move_within_its_timeout() {
 async fn sigterm_ends_snapshot_and_leaves_no_file() {
     let (_cluster, proxies) = behind_proxies(single_member()).await;
     let job =
-        check_sigterm_during_outage(&proxies, (&["snapshot", "save"], "Snapshot"), (143, "cancelled")).await;
+        check_sigterm_during_outage(&proxies, (&["snapshot", "save"], "Snapshot"), (143, "\"stopped\""))
+            .await;
     assert_eq!(std::fs::read_dir(job.folder().join("data/etcdtop/snapshots")).unwrap().count(), 0);
 }
 
@@ -414,10 +415,10 @@ async fn recovery_from_nospace_runs_without_a_terminal() {
     );
     let report = json(&ran);
     let done: Vec<_> =
-        report["steps"].as_array().unwrap().iter().map(|s| s["do"].as_str().unwrap()).collect();
+        report["steps"].as_array().unwrap().iter().map(|s| s["action"].as_str().unwrap()).collect();
     assert_eq!(
         done,
-        ["snapshot", "compact", "defragment", "defragment", "defragment", "disarm", "prove_write"],
+        ["snapshot", "compact", "defragment", "defragment", "defragment", "disarm", "test_write"],
         "{report}"
     );
     cluster.etcdctl(&["put", "it", "writes"]);
@@ -476,8 +477,8 @@ async fn closed_terminal_stops_rolling_defragmentation_after_the_step() {
     run.await.unwrap();
     let ended_entry = || job.journal().last().filter(|e| e["event"] == "ended").cloned();
     let ended = crate::support::wait_for_async("the end of the operation", ended_entry).await;
-    assert!(ended["end"].to_string().contains("the program ends"), "{ended}");
+    assert!(ended["outcome"].to_string().contains("program_ends"), "{ended}");
     let journal = job.journal();
-    let done = journal.iter().filter(|e| e["event"] == "step_ended" && e["end"] == "done").count();
+    let done = journal.iter().filter(|e| e["event"] == "step_ended" && e["outcome"] == "done").count();
     assert_eq!(done, 1, "{journal:#?}");
 }

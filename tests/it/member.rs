@@ -44,7 +44,7 @@ fn follow_instructions(cluster: &mut TestCluster, index: usize, output: &str) {
 }
 
 fn has_started(job: &JobHost, action: &str) -> bool {
-    job.journal().iter().any(|e| e["event"] == "step_begins" && e.to_string().contains(action))
+    job.journal().iter().any(|e| e["event"] == "step_started" && e.to_string().contains(action))
 }
 
 async fn kill_when(job: &JobHost, args: &[&str], is_reached: impl Fn() -> bool) {
@@ -198,7 +198,7 @@ async fn learner_is_promoted_although_it_accepts_no_password() {
     let messages = run_until_waiting(&job, &add).await;
     follow_instructions(&mut cluster, new, &messages);
     let (code, report, messages) = job.start(&add).wait_for_exit().await;
-    assert_eq!((code, report["steps"][0]["do"].as_str()), (0, Some("promote_learner")), "{messages}");
+    assert_eq!((code, report["steps"][0]["action"].as_str()), (0, Some("promote_learner")), "{messages}");
 }
 
 /// Clients and peers need certificates.

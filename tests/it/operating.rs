@@ -258,12 +258,12 @@ fn closed_terminal_ends_operation_after_the_step() {
     wait_for("etcdtop to exit", || (!is_alive(etcdtop)).then_some(()));
     let journal = test.journal();
     assert_eq!(
-        ["\"step_begins\"", "\"step_ended\""].map(|event| journal.matches(event).count()),
+        ["\"step_started\"", "\"step_ended\""].map(|event| journal.matches(event).count()),
         [1, 1],
         "{journal}"
     );
     let last = journal.lines().last().unwrap();
-    assert!(last.contains("\"ended\"") && last.contains("cancelled"), "{journal}");
+    assert!(last.contains("\"ended\"") && last.contains("\"stopped\""), "{journal}");
 }
 
 #[test]
@@ -282,7 +282,7 @@ fn quit_right_after_confirmation_does_not_drop_the_plan() {
     test.set_fault(ProxyFault::Pass);
     p.keys("w");
     assert!(p.exit().success());
-    assert!(test.journal().lines().last().unwrap().contains("\"end\":\"done\""), "{}", test.journal());
+    assert!(test.journal().lines().last().unwrap().contains("\"outcome\":\"done\""), "{}", test.journal());
     // After a signal no step starts, and the journal says so.
     let mut p = test.etcdtop();
     open(&mut p);
@@ -313,7 +313,7 @@ fn blocked_terminal_does_not_keep_operation_from_ending() {
     test.cluster.resume(follower).unwrap();
     let journal = test.journal();
     assert!(
-        journal.lines().last().unwrap().contains("cancelled") && !journal.contains("step_begins"),
+        journal.lines().last().unwrap().contains("\"stopped\"") && !journal.contains("step_started"),
         "{journal}"
     );
 }
@@ -329,11 +329,11 @@ fn signal_during_a_step_ends_operation_after_it() {
         drop(stalled);
         p.exit();
         let journal = test.journal();
-        let started = journal.matches("\"step_begins\"").count();
+        let started = journal.matches("\"step_started\"").count();
         assert_eq!(journal.matches("\"step_ended\"").count(), started, "{journal}");
         let lines: Vec<_> = journal.lines().collect();
-        assert!(lines[lines.len() - 1].contains("cancelled"), "{journal}");
-        assert!(lines[lines.len() - 2].contains("\"end\":\"done\""), "{journal}");
+        assert!(lines[lines.len() - 1].contains("\"stopped\""), "{journal}");
+        assert!(lines[lines.len() - 2].contains("\"outcome\":\"done\""), "{journal}");
     }
 }
 

@@ -29,8 +29,11 @@ async fn defragmentation_continues_after_an_overtaken_compaction() {
     assert_eq!(terminal.exit().exit_code(), 0, "{}", terminal.screen());
     let journal = job.journal();
     let outcomes: Vec<_> =
-        journal.iter().filter(|e| e["event"] == "step_ended").map(|e| e["end"].clone()).collect();
-    assert_eq!(outcomes[0]["needless"], "another client has already compacted this revision", "{outcomes:?}");
+        journal.iter().filter(|e| e["event"] == "step_ended").map(|e| e["outcome"].clone()).collect();
+    assert_eq!(
+        outcomes[0]["not_needed"], "another client has already compacted this revision",
+        "{outcomes:?}"
+    );
     assert_eq!(outcomes[1..], ["done"; 3]);
 }
 

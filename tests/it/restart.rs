@@ -14,7 +14,7 @@ async fn instruction(running: &mut RunningProgram, kind: &str, text: &str) -> St
     let what = format!("the instruction {kind} {text}");
     let event = running
         .wait_for_event(&what, |e| {
-            e["event"] == "instruction" && e["do"] == kind && e["reason"].as_str().unwrap().contains(text)
+            e["event"] == "instruction" && e["action"] == kind && e["reason"].as_str().unwrap().contains(text)
         })
         .await;
     event["member_id"].as_str().unwrap().to_owned()
@@ -26,7 +26,9 @@ async fn next_member(running: &mut RunningProgram, ids: &[String]) -> usize {
 }
 
 async fn wait_until_restarted(running: &mut RunningProgram) {
-    running.wait_for_event("the end of a restart", |e| e["do"] == "restart" && e["state"] == "done").await;
+    running
+        .wait_for_event("the end of a restart", |e| e["action"] == "restart" && e["state"] == "done")
+        .await;
 }
 
 fn ids(cluster: &TestCluster) -> Vec<String> {
@@ -90,7 +92,7 @@ async fn restart_with_interruptions(from: &str, to: &str) {
     wait_until_restarted(&mut running).await;
 
     // This is the move of the leader, unless there was an election.
-    running.wait_for_event("the next step", |e| e["event"] == "step_begins").await;
+    running.wait_for_event("the next step", |e| e["event"] == "step_started").await;
     interrupt(running, Signal::KILL).await;
     let mut running = job.start(args);
     let last = next_member(&mut running, &ids).await;

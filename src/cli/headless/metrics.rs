@@ -148,7 +148,7 @@ impl MetricsText {
     }
 
     fn add_steps(&mut self, report: &RunReport<'_>) {
-        let states = ["done", "failed", "unknown", "skipped", "needless", "not_begun"];
+        let states = ["done", "failed", "unknown", "skipped", "not_needed", "not_started"];
         let mut counts: BTreeMap<&str, usize> = states.into_iter().map(|state| (state, 0)).collect();
         for step in &report.steps {
             *counts.entry(step.state.as_ref()).or_default() += 1;

@@ -45,9 +45,7 @@ pub(in crate::cli) struct RunReport<'a> {
     /// The id of the plan in the journal.
     pub(in crate::cli) plan: Option<&'a PlanId>,
     pub(in crate::cli) title: Option<&'a str>,
-    #[serde(rename = "began_at")]
     pub(in crate::cli) started_at: Timestamp,
-    #[serde(rename = "ended_at")]
     pub(in crate::cli) finished_at: Timestamp,
     pub(in crate::cli) seconds: f64,
     /// The sum over all members.
@@ -69,13 +67,13 @@ pub(in crate::cli) struct RunReport<'a> {
 #[strum(serialize_all = "snake_case")]
 pub(super) enum ReportedState {
     Planned,
-    NotBegun,
-    Begun,
+    NotStarted,
+    Running,
     Done,
     Failed,
     Unknown,
     Skipped,
-    Needless,
+    NotNeeded,
 }
 
 #[derive(Debug, Serialize)]
@@ -84,7 +82,7 @@ pub(in crate::cli) struct StepJson<'a> {
     pub(super) step: usize,
     #[serde(skip)]
     pub(super) action: &'a StepAction,
-    #[serde(rename = "do")]
+    #[serde(rename = "action")]
     action_name: &'static str,
     pub(super) title: &'a str,
     member_id: Option<MemberId>,
@@ -139,11 +137,11 @@ pub(super) enum RunEvent<'a> {
     Instruction {
         step: usize,
         member_id: MemberId,
-        #[serde(rename = "do")]
+        #[serde(rename = "action")]
         kind: InstructionKind,
         reason: &'a str,
     },
-    StepBegins {
+    StepStarted {
         step: usize,
         title: &'a str,
         member_id: Option<MemberId>,
@@ -194,8 +192,8 @@ fn operation_step<'a>(i: usize, step: &'a Step, state: &'a StepState) -> StepJso
     let planned = planned_step(i, step);
     let mut json = StepJson { before: None, after: None, took_ms: None, file: None, ..planned };
     let outcome = match state {
-        StepState::Pending => return StepJson { state: ReportedState::NotBegun, ..json },
-        StepState::Running(_) => return StepJson { state: ReportedState::Begun, ..json },
+        StepState::Pending => return StepJson { state: ReportedState::NotStarted, ..json },
+        StepState::Running(_) => return StepJson { state: ReportedState::Running, ..json },
         StepState::Settling(outcome, took_ms) => {
             json.took_ms = *took_ms;
             outcome
@@ -220,7 +218,7 @@ fn operation_step<'a>(i: usize, step: &'a Step, state: &'a StepState) -> StepJso
         StepOutcome::Failed(reason) => (ReportedState::Failed, Some(reason.as_str())),
         StepOutcome::Unknown(reason) => (ReportedState::Unknown, Some(reason.as_str())),
         StepOutcome::Skipped(reason) => (ReportedState::Skipped, Some(reason.as_str())),
-        StepOutcome::NotNeeded(reason) => (ReportedState::Needless, Some(reason.as_str())),
+        StepOutcome::NotNeeded(reason) => (ReportedState::NotNeeded, Some(reason.as_str())),
     };
     json
 }
@@ -245,7 +243,11 @@ impl<'a> RunEvent<'a> {
             OperationEvent::Waiting { step, reason } => Self::Waiting { step: step + 1, reason },
             OperationEvent::StepStarted { step, .. } => {
                 let (started, _) = operation.steps.get(*step)?;
-                Self::StepBegins { step: step + 1, title: &started.title, member_id: started.action.member() }
+                Self::StepStarted {
+                    step: step + 1,
+                    title: &started.title,
+                    member_id: started.action.member(),
+                }
             }
             OperationEvent::Instructed { step, instruction } => Self::Instruction {
                 step: step + 1,

@@ -73,12 +73,9 @@ struct EventSummary {
 #[derive(Debug, Serialize)]
 struct OperationSummary {
     title: String,
-
     started_at: Timestamp,
-
     finished_at: Option<Timestamp>,
     result: Option<OperationOutcome>,
-
     outcome: String,
     steps: Vec<StepSummary>,
 }
@@ -87,7 +84,6 @@ struct OperationSummary {
 struct StepSummary {
     title: String,
     result: Option<StepOutcome>,
-
     outcome: String,
     before: Option<Bytes>,
     after: Option<Bytes>,

@@ -6,7 +6,7 @@ use crate::model::revisions::format_revision;
 use crate::model::units::thousands;
 use crate::model::{ClusterView, MemberState, MemberView, Revision};
 use crate::ops::operation_history::PastOperation;
-use crate::ops::plan::{PlanRequest, StepAction};
+use crate::ops::plan::{PlanRequest, StepAction, Subject};
 use crate::ops::plan_builder::{PlanBuilder, PlanError, labels};
 
 /// The reason to type a name before a compaction.
@@ -71,6 +71,7 @@ impl PlanBuilder<'_> {
     pub(in crate::ops) fn compact_step(&mut self, revision: Revision) {
         self.step(
             StepAction::Compact { revision },
+            Subject::Cluster,
             format!("compact to revision {}", format_revision(revision)),
             self.input.view.connection.etcdctl(&format!("compact {} --physical", revision.0)),
         );

@@ -16,7 +16,7 @@ use crate::ops::conditions::{Condition, MAX_LAG, has_leader, is_raised, lag, no_
 use crate::ops::move_leader::plan::move_to_best_voter;
 use crate::ops::operation_history::{PastOperation, PastStep};
 use crate::ops::plan::{
-    CheckResult, OnStepFailure, PlanRequest, PreflightCheck, Step, StepAction, etcdctl_for_member,
+    CheckResult, OnStepFailure, PlanRequest, PreflightCheck, Step, StepAction, Subject, etcdctl_for_member,
 };
 use crate::ops::plan_builder::{PlanBuilder, labels, name_to_type};
 
@@ -69,6 +69,7 @@ impl<'a> PlanBuilder<'a> {
             [one] if options.members.len() == 1 => {
                 let id = one.id.map_or_else(String::new, |id| id.to_string());
                 self.plan.confirm_name = name_to_type(&one.label(), &id);
+                self.plan.subject = Subject::members([one.label()]);
                 format!("Defragmentation of {}", one.label())
             }
             _ => format!("Rolling defragmentation of {}", self.input.cluster_name),
@@ -242,7 +243,12 @@ impl<'a> PlanBuilder<'a> {
                 before: size,
                 after: in_use,
                 can_be_leader: as_leader,
-                ..Step::new(StepAction::Defragment { member: id }, title, etcdctl)
+                ..Step::new(
+                    StepAction::Defragment { member: id },
+                    Subject::members([m.label()]),
+                    title,
+                    etcdctl,
+                )
             });
         }
     }

@@ -5,7 +5,7 @@ use super::{DeleteRequest, DeleteSize, DeleteTarget, format_keys, reclaim_comman
 use crate::model::Bytes;
 use crate::model::revisions::format_revision;
 use crate::ops::operation_history::PastOperation;
-use crate::ops::plan::{PlanRequest, StepAction};
+use crate::ops::plan::{PlanRequest, StepAction, Subject};
 use crate::ops::plan_builder::{PlanBuilder, PlanError};
 use crate::ops::snapshot::VerifyLevel;
 use crate::ops::table::StepKind;
@@ -51,7 +51,12 @@ impl PlanBuilder<'_> {
         }
         let action = StepAction::Delete { target: target.clone(), size };
         self.require(check_before(self.plan.cluster, self.input.view), "one leader, and no CORRUPT alarm");
-        self.step(action, format!("delete {target}"), target.etcdctl(&self.input.view.connection));
+        self.step(
+            action,
+            Subject::Cluster,
+            format!("delete {target}"),
+            target.etcdctl(&self.input.view.connection),
+        );
         Ok(())
     }
 

@@ -3,7 +3,7 @@
 use super::checks::check_before;
 use crate::model::{AlarmKind, ClusterView, MemberState, Quota};
 use crate::ops::conditions::Condition;
-use crate::ops::plan::{PlanRequest, Step, StepAction};
+use crate::ops::plan::{PlanRequest, Step, StepAction, Subject};
 use crate::ops::plan_builder::{PlanBuilder, PlanError, labels};
 
 impl PlanBuilder<'_> {
@@ -47,17 +47,15 @@ impl PlanBuilder<'_> {
         let etcdctl = view.connection.etcdctl("alarm disarm");
         if kind == AlarmKind::NoSpace && !members.is_empty() {
             let title = format!("disarm {kind} of {}", view.alarm_members(kind));
-            self.step(StepAction::Disarm { member: None, alarm: kind, below }, title, etcdctl);
+            let subject = Subject::members(members.iter().map(|id| view.name_of(*id)));
+            self.step(StepAction::Disarm { member: None, alarm: kind, below }, subject, title, etcdctl);
             self.assumption_checks();
             return;
         }
         for member in members {
             let title = format!("disarm {kind} of {}", view.name_of(member));
-            self.step(
-                StepAction::Disarm { member: Some(member), alarm: kind, below },
-                title,
-                etcdctl.clone(),
-            );
+            let action = StepAction::Disarm { member: Some(member), alarm: kind, below };
+            self.step(action, Subject::members([view.name_of(member)]), title, etcdctl.clone());
         }
     }
 

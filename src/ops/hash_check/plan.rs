@@ -1,7 +1,7 @@
 //! Plans a hash check.
 
 use super::checks::check_before;
-use crate::ops::plan::StepAction;
+use crate::ops::plan::{StepAction, Subject};
 use crate::ops::plan_builder::{PlanBuilder, labels};
 
 impl PlanBuilder<'_> {
@@ -16,7 +16,8 @@ impl PlanBuilder<'_> {
         ));
         self.add_consequence("Each member reads all its keys, and clients of that member wait with their writes until it has finished.");
         let etcdctl = self.input.view.connection.etcdctl("endpoint hashkv --cluster");
-        self.step(StepAction::HashCheck, format!("compare {order}"), etcdctl);
+        let subject = Subject::members(responding.iter().map(|m| m.label()));
+        self.step(StepAction::HashCheck, subject, format!("compare {order}"), etcdctl);
         self.require(check_before(self.plan.cluster, self.input.view), "two voters or more respond");
         self.plan.skipped = down.iter().map(|m| format!("{}: {}", m.label(), m.state.label())).collect();
     }

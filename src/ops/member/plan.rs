@@ -14,7 +14,7 @@ use crate::model::{AlarmKind, ClusterView, MemberId, MemberState, MemberView};
 use crate::ops::conditions::{Condition, check_member};
 use crate::ops::operation_history::{PastOperation, PastStep};
 use crate::ops::outcome::{OperationOutcome, StepOutcome};
-use crate::ops::plan::{PlanRequest, Step, StepAction};
+use crate::ops::plan::{PlanRequest, Step, StepAction, Subject};
 use crate::ops::plan_builder::{PlanBuilder, PlanError, name_to_type};
 
 struct MemberPlanner<'a, 'b> {
@@ -62,6 +62,7 @@ impl PlanBuilder<'_> {
         };
         let quorum = format!("Now {}.", describe_quorum(view));
         self.plan.title = format!("{title} of member {}", printable(&name));
+        self.plan.subject = Subject::members([printable(&name).into_owned()]);
         self.plan.consequences.splice(..0, [effect, quorum]);
         if view.alarm_member_ids(AlarmKind::Corrupt).next().is_some() {
             self.warn(
@@ -115,7 +116,8 @@ impl MemberPlanner<'_, '_> {
             self.builder.require(condition, format!("{title} keeps the quorum"));
         }
         let etcdctl = self.builder.input.view.connection.etcdctl(&format!("member {arguments}"));
-        self.builder.step(StepAction::Member { change }, title, etcdctl);
+        let subject = Subject::members([printable(name).into_owned()]);
+        self.builder.step(StepAction::Member { change }, subject, title, etcdctl);
         apply(&mut self.expected.members);
         if let Some(step) = self.builder.plan.steps.last_mut() {
             step.note = Some(format!("then {}", describe_quorum(&self.expected)));

@@ -6,13 +6,14 @@ use super::checks::check_before;
 use crate::model::units::thousands;
 use crate::model::{ClusterView, MemberId, MemberView};
 use crate::ops::conditions::{MAX_LAG, lag};
-use crate::ops::plan::{PlanRequest, Step, StepAction, etcdctl_for_member};
+use crate::ops::plan::{PlanRequest, Step, StepAction, Subject, etcdctl_for_member};
 use crate::ops::plan_builder::PlanBuilder;
 
 impl PlanBuilder<'_> {
     pub(in crate::ops) fn move_leader(&mut self, to: MemberId) {
         let name = self.input.view.name_of(to);
         self.plan.title = format!("Moving the leader to {name}");
+        self.plan.subject = Subject::members([name.clone()]);
         self.add_consequence("Writes wait during the election, usually 10 to 300 ms.");
         let Some(from) = self.input.view.leader else {
             self.block("no leader, so it cannot be moved");
@@ -40,7 +41,8 @@ impl Step {
     pub(in crate::ops) fn move_leader(view: &ClusterView, from: MemberId, to: MemberId) -> Self {
         let title = format!("move leader {} to {}", view.name_of(from), view.name_of(to));
         let etcdctl = etcdctl_for_member(view, from, &format!("move-leader {to}"));
-        Self::new(StepAction::MoveLeader { from, to }, title, etcdctl)
+        let subject = Subject::members([from, to].map(|id| view.name_of(id)));
+        Self::new(StepAction::MoveLeader { from, to }, subject, title, etcdctl)
     }
 }
 

@@ -7,7 +7,7 @@ use crate::model::text::shell_quoted;
 use crate::model::units::{percent, span, thousands};
 use crate::ops::delete::format_keys;
 use crate::ops::operation_history::PastOperation;
-use crate::ops::plan::{Step, StepAction};
+use crate::ops::plan::{Step, StepAction, Subject};
 use crate::ops::plan_builder::{PlanBuilder, labels};
 
 impl PlanBuilder<'_> {
@@ -52,7 +52,8 @@ impl PlanBuilder<'_> {
         let prefix = shell_quoted(&String::from_utf8_lossy(&prefix.key));
         let etcdctl =
             self.input.view.connection.etcdctl(&format!("check perf --load={load} --prefix={prefix}"));
-        let step = Step::new(action, format!("write {rate} keys/s for {duration}"), etcdctl);
+        let step =
+            Step::new(action, Subject::Cluster, format!("write {rate} keys/s for {duration}"), etcdctl);
         self.plan.steps.push(Step { estimate: Some(options.duration()), ..step });
     }
 

@@ -10,7 +10,7 @@ use crate::ops::conditions::is_raised;
 use crate::ops::defrag::DefragOptions;
 use crate::ops::disarm::checks::recovery_command;
 use crate::ops::operation_history::PastOperation;
-use crate::ops::plan::{OnStepFailure, PlanRequest, StepAction};
+use crate::ops::plan::{OnStepFailure, PlanRequest, StepAction, Subject};
 use crate::ops::plan_builder::{PlanBuilder, PlanError};
 use crate::ops::snapshot::VerifyLevel;
 use crate::ops::table::StepKind;
@@ -69,7 +69,7 @@ impl<'a> PlanBuilder<'a> {
         let etcdctl = [format!("put {quoted} etcdtop"), format!("del {quoted}")]
             .map(|arguments| self.input.view.connection.etcdctl(&arguments))
             .join(" && ");
-        self.step(StepAction::TestWrite { key }, "test that writes work".into(), etcdctl);
+        self.step(StepAction::TestWrite { key }, Subject::Cluster, "test that writes work".into(), etcdctl);
         let reason = if self.compacts() {
             COMPACTION_IS_FINAL
         } else {

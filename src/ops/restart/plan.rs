@@ -7,7 +7,7 @@ use crate::model::member::join_labels;
 use crate::model::upgrade::{MinorVersion, release_of};
 use crate::model::{AlarmKind, Bytes, MemberState, MemberView, Quota};
 use crate::ops::conditions::{Condition, check_member, is_raised};
-use crate::ops::plan::StepAction;
+use crate::ops::plan::{StepAction, Subject};
 use crate::ops::plan_builder::{PlanBuilder, PlanError};
 
 /// etcd logs a warning above it (`MaxQuotaBytes`).
@@ -41,7 +41,8 @@ impl PlanBuilder<'_> {
         members.sort_by_key(|m| (m.state.is_responding(), problem_of(view, m).is_none()));
         for (member, m) in members.iter().filter_map(|m| Some((m.id?, m))) {
             let action = StepAction::Restart { member, has_downtime: m.is_voter() && view.voter_count() < 3 };
-            self.step(action, format!("restart {}", m.label()), "systemctl restart etcd".into());
+            let title = format!("restart {}", m.label());
+            self.step(action, Subject::members([m.label()]), title, "systemctl restart etcd".into());
             if let Some(step) = self.plan.steps.last_mut() {
                 step.note = proof(request, m).map(|_| "has restarted: only a check is left".into());
             }

@@ -9,7 +9,7 @@ use crate::model::units::{age, thousands, time_between};
 use crate::model::{AlarmKind, MemberId, MemberView, Role};
 use crate::ops::conditions::{MAX_LAG, lag};
 use crate::ops::operation_history::PastOperation;
-use crate::ops::plan::{PlanRequest, Step, StepAction, etcdctl_for_member};
+use crate::ops::plan::{PlanRequest, Step, StepAction, Subject, etcdctl_for_member};
 use crate::ops::plan_builder::{PlanBuilder, PlanError};
 use crate::ops::properties::SnapshotFirst;
 use crate::ops::table::StepKind;
@@ -148,7 +148,8 @@ impl<'a> PlanBuilder<'a> {
         let etcdctl = etcdctl_for_member(self.input.view, id, &format!("snapshot save {path}"));
         let action = StepAction::Snapshot { member: id, file, numbered: name.is_none(), verify };
         let title = format!("save a snapshot of {}", source.label());
-        self.plan.steps.push(Step { before: source.db_size(), ..Step::new(action, title, etcdctl) });
+        let step = Step::new(action, Subject::members([source.label()]), title, etcdctl);
+        self.plan.steps.push(Step { before: source.db_size(), ..step });
         self.space_check(source, folder);
     }
 }

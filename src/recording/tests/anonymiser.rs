@@ -11,7 +11,7 @@ use crate::ops::journal::{OperationOutcome, StepOutcome, StepStats};
 use crate::ops::member::{MemberRequest, NewMember};
 use crate::ops::operation::{Operation, StepState};
 use crate::ops::operation_history::{OperationHistory, PastOperation, PastStep};
-use crate::ops::plan::{Step, StepAction, VerifyLevel};
+use crate::ops::plan::{Step, StepAction, Subject, VerifyLevel};
 use crate::ops::{OperationEvent, PlanRequest};
 use crate::recording::encoder::Encoder;
 use crate::recording::frame::{RecordHeader, kind};
@@ -85,6 +85,7 @@ fn test_write(key: &str) -> Step {
     Step {
         action: StepAction::TestWrite { key: key.into() },
         title: "prove that writes go through".into(),
+        subject: Subject::Cluster,
         estimate: None,
         before: None,
         after: None,
@@ -240,9 +241,11 @@ fn anonymised_recording_has_no_names_of_other_clusters() {
     metadata.members[0].client_urls = vec!["https://etcd.globex.example:2379".into()];
     metadata.members[0].peer_urls = vec!["https://peer.globex.example:2380".into()];
     let step = |title: &str| PastStep { title: title.into(), ..PastStep::default() };
+    let subject = Subject::Members { names: vec!["initech-6".into()] };
+    let new_step = PastStep { subject, ..step("a title of a later version for initech-6") };
     let past = PastOperation {
         title: "Leadership to initech-9".into(),
-        steps: vec![step("defragment initech-7"), step("move leader initech-8 to initech-9")],
+        steps: vec![step("defragment initech-7"), step("move leader initech-8 to initech-9"), new_step],
         by: "mallory".into(),
         ..PastOperation::default()
     };
@@ -278,11 +281,11 @@ fn anonymised_recording_has_no_names_of_other_clusters() {
 #[test]
 fn members_are_found_in_titles_of_plans() {
     for step in crate::testing::running_defrag().plan.steps {
-        let members = crate::recording::names::members_in_title(&step.title);
+        let members = crate::recording::names::members_in_old_title(&step.title);
         assert_eq!(members.is_empty(), step.action.member().is_none(), "{}", step.title);
         assert!(members.iter().all(|m| m.starts_with('m') && m.len() == 2), "{}: {members:?}", step.title);
     }
-    assert_eq!(crate::recording::names::members_in_title("compare m1, m3, m2"), ["m1", "m3", "m2"]);
+    assert_eq!(crate::recording::names::members_in_old_title("compare m1, m3, m2"), ["m1", "m3", "m2"]);
 }
 
 #[test]

@@ -61,7 +61,7 @@ impl PerfTest {
     /// Returns when the check has written keys.
     async fn start_writing(&self, duration: &str) -> RunningProgram {
         let mut running = self.job.start(&["check", "perf", "--duration", duration, "--confirm", &self.name]);
-        running.wait_for_event("the start of the check", |e| e["event"] == "step_begins").await;
+        running.wait_for_event("the start of the check", |e| e["event"] == "step_started").await;
         wait_for("the first keys", || (self.key_count() > 0).then_some(()));
         running
     }

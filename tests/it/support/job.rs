@@ -163,7 +163,7 @@ impl JobHost {
         let journal = self.journal();
         let last = journal.last().unwrap();
         assert_eq!(last["event"], "ended", "{last}");
-        last["end"].to_string()
+        last["outcome"].to_string()
     }
 }
 

@@ -8,8 +8,8 @@ use crate::dashboard::ui::canvas::StyledText;
 use crate::dashboard::ui::theme::{Glyphs, Theme};
 use crate::dashboard::ui::widgets::fields::wrap_all;
 use crate::dashboard::ui::widgets::operation::instructions::wrap_instruction;
-use crate::glossary::GLOSSARY;
-use crate::ops::plan::{CheckResult, Step, StepAction};
+use crate::ops::plan::{CheckResult, Step};
+use crate::ops::table::StepKind;
 
 /// Wrapped to `columns`.
 pub fn lines(dialog: &PlanDialog, theme: &Theme, glyphs: &Glyphs, columns: u16) -> Vec<StyledText> {
@@ -40,8 +40,7 @@ pub fn lines(dialog: &PlanDialog, theme: &Theme, glyphs: &Glyphs, columns: u16) 
     let commands = commands.into_iter().flat_map(|c| wrap_all(&format!("$ {c}"), columns.saturating_sub(2)));
     let commands = commands.map(|line| (format!("  {line}"), theme.key)).collect();
     let mut meanings = Vec::new();
-    let terms: Vec<_> = plan.steps.iter().map(|s| term(&s.action)).collect();
-    for entry in GLOSSARY.iter().filter(|e| terms.contains(&e.term)) {
+    for entry in StepKind::explanations(|kind| plan.steps.iter().any(|s| s.action.kind() == *kind)) {
         indented(&mut meanings, &format!("{}: {}", entry.term, entry.meaning), columns, theme.text);
     }
     let instructions =
@@ -67,19 +66,4 @@ fn describe(step: &Step, glyphs: &Glyphs) -> String {
     };
     let estimate = step.estimate.map_or_else(String::new, |d| format!(", {}", about(d)));
     format!("{}{sizes}{estimate}", step.title)
-}
-
-const fn term(action: &StepAction) -> &'static str {
-    match action {
-        StepAction::Compact { .. } => "step: compact",
-        StepAction::Restart { .. } => "step: restart",
-        StepAction::Defragment { .. } => "step: defragment",
-        StepAction::MoveLeader { .. } => "step: move leader",
-        StepAction::Disarm { .. } => "step: disarm",
-        StepAction::Snapshot { .. } => "step: snapshot",
-        StepAction::Member { .. } => "step: change members",
-        StepAction::HashCheck => "step: hash check",
-        StepAction::TestWrite { .. } | StepAction::CheckPerf { .. } => "step: test write",
-        StepAction::Delete { .. } => "step: delete",
-    }
 }

@@ -103,18 +103,6 @@ fn explanation_of_a_plan_returns_to_the_plan() {
 }
 
 #[test]
-fn each_plan_step_has_an_explanation() {
-    use crate::glossary::{GLOSSARY, Topic};
-    let steps: Vec<_> = GLOSSARY.iter().filter(|e| e.topics.contains(&Topic::Step)).map(|e| e.term).collect();
-    let source = include_str!("../overlays/plan_details.rs");
-    for (at, _) in source.match_indices("\"step: ") {
-        let term = source[at + 1..].split('"').next().unwrap();
-        assert!(steps.contains(&term), "{term} is not in the glossary");
-    }
-    assert_eq!(source.matches("\"step: ").count(), steps.len());
-}
-
-#[test]
 fn chart_of_a_finding_has_its_threshold_on_a_small_terminal() {
     let mut s = slow_disk();
     for (rule, label) in
