@@ -80,7 +80,7 @@ impl Cli {
     pub fn read() -> Self {
         let grammar = || {
             let grammar = with_program_name(Self::grammar(), std::env::args_os().next().as_deref());
-            if std::env::args_os().any(|a| a == "-h") { with_short_help(grammar) } else { grammar }
+            if std::env::args_os().any(|a| a == "-h") { with_short_help(grammar, &GROUPS) } else { grammar }
         };
         let exit_with = |e: clap::Error| -> ! {
             if !e.use_stderr() {

@@ -2,7 +2,8 @@
 
 use clap::Command;
 
-use super::args::GROUPS;
+/// Each group has its heading and its commands.
+type CommandGroups<'a> = &'a [(&'a str, &'a [&'a str])];
 
 /// Each pair has the flags and their description.
 const CONNECTION: [(&str, &str); 5] = [
@@ -17,8 +18,8 @@ const CONNECTION: [(&str, &str); 5] = [
 const MAIN_FLAGS: [&str; 3] = ["endpoints", "context", "output"];
 
 /// Changes the help of the program and of its commands. The arguments that they accept stay the same.
-pub(super) fn with_short_help(grammar: Command) -> Command {
-    let help = short_help(grammar.get_bin_name().unwrap_or("etcdtop"));
+pub(super) fn with_short_help(grammar: Command, groups: CommandGroups<'_>) -> Command {
+    let help = short_help(grammar.get_bin_name().unwrap_or("etcdtop"), groups);
     grammar.override_help(help).mut_args(|flag| {
         let is_main = MAIN_FLAGS.contains(&flag.get_id().as_str());
         flag.hide(!is_main).help_heading("Global flags (--help shows all)")
@@ -26,10 +27,10 @@ pub(super) fn with_short_help(grammar: Command) -> Command {
 }
 
 /// `program` is `etcdtop` or `kubectl etcdtop`.
-fn short_help(program: &str) -> String {
+fn short_help(program: &str, groups: CommandGroups<'_>) -> String {
     let mut out = format!("Usage: {program} [FLAGS] [COMMAND]\n");
     out.push_str("The terminal cockpit for etcd. Without a command, it shows the live dashboard.\n\n");
-    for (group, commands) in GROUPS {
+    for (group, commands) in groups {
         out.push_str(&format!("{:<11}{}\n", format!("{group}:"), commands.join(", ")));
     }
     out.push_str("\nConnection (as in etcdctl; on a control-plane host, none is needed):\n");
@@ -49,10 +50,11 @@ mod tests {
 
     use super::*;
     use crate::cli::Cli;
+    use crate::cli::args::GROUPS;
 
     #[test]
     fn help_fits_on_80x24() {
-        for help in ["etcdtop", "kubectl etcdtop"].map(short_help) {
+        for help in ["etcdtop", "kubectl etcdtop"].map(|program| short_help(program, &GROUPS)) {
             assert!(help.lines().count() < 24 && help.lines().all(|line| line.len() <= 80), "{help}");
         }
     }
@@ -60,9 +62,12 @@ mod tests {
     #[test]
     fn help_of_a_command_has_its_own_flags_and_few_others() {
         let help = |line: &str| {
-            with_short_help(Cli::grammar()).try_get_matches_from(line.split(' ')).unwrap_err().to_string()
+            with_short_help(Cli::grammar(), &GROUPS)
+                .try_get_matches_from(line.split(' '))
+                .unwrap_err()
+                .to_string()
         };
-        assert_eq!(help("etcdtop --read-only -h"), short_help("etcdtop"));
+        assert_eq!(help("etcdtop --read-only -h"), short_help("etcdtop", &GROUPS));
         let compact = help("etcdtop compact -h");
         assert!(compact.contains("--revision") && compact.contains("--endpoints"), "{compact}");
         assert!(!compact.contains("--keepalive-time"), "{compact}");
@@ -70,7 +75,7 @@ mod tests {
 
     #[test]
     fn help_has_every_command_and_only_real_flags() {
-        let (grammar, help) = (Cli::grammar(), short_help("etcdtop"));
+        let (grammar, help) = (Cli::grammar(), short_help("etcdtop", &GROUPS));
         let listed = GROUPS.iter().flat_map(|(_, commands)| commands.iter().copied()).sorted().collect_vec();
         assert_eq!(listed, grammar.get_subcommands().map(Command::get_name).sorted().collect_vec());
         for flag in CONNECTION
