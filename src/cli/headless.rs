@@ -93,9 +93,9 @@ pub(super) struct CommandRun {
     plan: Option<Plan>,
     is_plan_shown: bool,
     operation: Option<Operation>,
-    /// For `snapshot save` with `--keep` flags.
+    /// Only `snapshot save` with `--keep` flags has them.
     old_snapshots: OldSnapshots,
-    /// Whether all of them could be removed.
+    /// It is false if an old snapshot could not be removed.
     pub(super) is_pruned: bool,
 }
 
@@ -204,7 +204,7 @@ impl CommandRun {
     }
 }
 
-/// The width of messages on standard error. Those of other plans have commands and paths, which a line feed would break.
+/// Returns the width of messages on standard error. Those of other plans have commands and paths, which a line feed would break.
 fn note_width(plan: &Plan) -> Option<u16> {
     output::terminal_width(std::io::stderr()).filter(|_| plan.request.is_member_operation())
 }
@@ -334,7 +334,7 @@ async fn run_operation(
     run.set_result(exit, result, reason);
 }
 
-/// The exit code, the result and the reason for it. `missing` are members that were asked for and are down.
+/// Returns the exit code, the result and the reason for it. `missing` are members that were asked for and are down.
 fn result_of(
     outcome: &OperationOutcome,
     signal: Option<u8>,

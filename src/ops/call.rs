@@ -10,7 +10,7 @@ use crate::etcd::{Connection, Dialer, Permit};
 use crate::model::ClusterId;
 use crate::poll::PollHandle;
 
-/// For calls that a healthy cluster answers at once: moving the leader, disarming, a put.
+/// A healthy cluster answers these calls at once: a move of the leader, a disarming, a put.
 pub(super) const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) struct CallContext<'a> {
@@ -20,7 +20,7 @@ pub(super) struct CallContext<'a> {
     pub(super) cluster: ClusterId,
     pub(super) dialer: &'a Dialer,
     pub(super) poll: &'a PollHandle,
-    /// For a call that can take minutes. The others use [`CALL_TIMEOUT`].
+    /// Calls that can take minutes use it. The others use [`CALL_TIMEOUT`].
     pub(super) timeout: Duration,
     pub(super) progress: &'a watch::Sender<Progress>,
     pub(super) stop: Option<&'a watch::Receiver<Option<StopRequest>>>,

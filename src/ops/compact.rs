@@ -24,8 +24,8 @@ pub(super) const EXPLANATION: GlossaryEntry = GlossaryEntry {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum KeepRevisions {
-    /// The newest revisions, by number.
+    /// This number of the newest revisions stays.
     Last(u64),
-    /// This revision and all newer ones.
+    /// This revision and all newer ones stay.
     From(Revision),
 }

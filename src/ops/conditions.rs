@@ -16,7 +16,7 @@ pub enum Condition {
     Failed(String),
 }
 
-/// The first condition that is not met.
+/// Returns the first condition that is not met.
 pub(super) fn all(conditions: impl IntoIterator<Item = Condition>) -> Condition {
     conditions.into_iter().find(|c| *c != Met).unwrap_or(Met)
 }
@@ -31,7 +31,7 @@ pub(super) fn same_cluster(view: &ClusterView, cluster: ClusterId) -> Condition 
     }
 }
 
-/// The right cluster with exactly one leader.
+/// Checks that the view is of the right cluster, and has exactly one leader.
 pub(super) fn has_leader(view: &ClusterView, cluster: ClusterId) -> Condition {
     let differ = view.conflicts.iter().any(|c| matches!(c, Conflict::LeadersDiffer { .. }));
     let leader = match view.leader {
@@ -53,7 +53,7 @@ pub(super) fn no_corrupt(view: &ClusterView) -> Condition {
     }
 }
 
-/// Whether there is a leader and every voter is healthy. If this is [`NotYet`], a plan that is blocked now may be possible soon.
+/// Returns whether there is a leader and every voter is healthy. If this is [`NotYet`], a plan that is blocked now may be possible soon.
 pub fn is_steady(view: &ClusterView) -> Condition {
     let voters = view.members.iter().filter(|m| m.is_voter() && m.state != MemberState::Unstarted);
     let leader = view.cluster_id.map(|id| has_leader(view, id));
@@ -95,7 +95,7 @@ pub(super) fn is_healthy(m: &MemberView) -> Condition {
     }
 }
 
-/// Whether a member is healthy and has caught up.
+/// Returns whether a member is healthy and has caught up.
 pub(super) fn check_member(view: &ClusterView, m: &MemberView) -> Condition {
     let caught_up = match lag(view, m) {
         Some(lag) if lag > MAX_LAG => {
@@ -122,7 +122,7 @@ pub(super) fn is_raised(view: &ClusterView, member: Option<MemberId>, alarm: Ala
     view.alarms.iter().any(|a| member.is_none_or(|m| a.member == m) && a.kind == alarm)
 }
 
-/// Whether the member of a step is healthy again, and has caught up.
+/// Returns whether the member of a step is healthy again, and has caught up.
 pub fn is_back(cluster: ClusterId, view: &ClusterView, member: MemberId) -> Condition {
     all([has_leader(view, cluster), view.member(member).map_or(Met, |m| check_member(view, m))])
 }

@@ -27,7 +27,7 @@ pub(super) const EXPLANATION: GlossaryEntry = GlossaryEntry {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct DefragOptions {
-    /// Empty: every voter.
+    /// An empty list means every voter.
     pub members: Vec<MemberId>,
     #[serde(alias = "without", skip_serializing_if = "Vec::is_empty")]
     pub excluded: Vec<MemberId>,

@@ -43,7 +43,7 @@ pub struct DeleteRequest {
     pub target: DeleteTarget,
     /// `None` until the keys are measured. A plan needs it.
     pub size: Option<DeleteSize>,
-    /// For the snapshot. None: no snapshot.
+    /// The snapshot is saved there. Without a directory the plan has no snapshot.
     #[serde(rename = "directory", alias = "folder")]
     pub folder: Option<PathBuf>,
     /// Whether an interrupted operation may have deleted some of the keys.
@@ -61,7 +61,7 @@ pub struct DeleteTarget {
 pub struct DeleteSize {
     pub revision: Revision,
     pub keys: u64,
-    /// For a prefix without a slash at its end: the keys that it would have with one.
+    /// A prefix without a slash at its end would have this many keys with one.
     pub below_slash: u64,
     /// The sample consists of the first keys.
     pub sample_keys: u64,
@@ -84,7 +84,7 @@ impl DeleteTarget {
         if self.is_prefix { key.starts_with(&self.key) } else { key == self.key }
     }
 
-    /// The `range_end` for etcd, where a single zero byte means no end.
+    /// Returns the `range_end` for etcd, where a single zero byte means no end.
     pub(super) fn end(&self) -> Vec<u8> {
         if self.is_prefix {
             key_after_prefix(&self.key).unwrap_or_else(|| vec![0])
@@ -97,7 +97,7 @@ impl DeleteTarget {
         self.is_prefix && !self.key.ends_with(b"/")
     }
 
-    /// The part after the root, such as `pods/default/`. `None` if these are not keys of Kubernetes.
+    /// Returns the part after the root, such as `pods/default/`. `None` if these are not keys of Kubernetes.
     pub fn kubernetes_path(&self) -> Option<&[u8]> {
         KUBERNETES_ROOTS.iter().find_map(|root| self.key.strip_prefix(root.as_bytes()))
     }
@@ -131,7 +131,7 @@ impl DeleteTarget {
     }
 }
 
-/// `key "a"` or `prefix "a/"`, in ASCII and without a quote between the two. The anonymiser finds keys in texts by this form.
+/// Writes `key "a"` or `prefix "a/"`, in ASCII and without a quote between the two. The anonymiser finds keys in texts by this form.
 impl fmt::Display for DeleteTarget {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut key = self.key.split(|byte| *byte == b'"').map(<[u8]>::escape_ascii).join("\\x22");
@@ -142,12 +142,12 @@ impl fmt::Display for DeleteTarget {
     }
 }
 
-/// `1 key`, `1,200 keys`.
+/// Returns a text such as `1 key` or `1,200 keys`.
 pub(super) fn format_keys(count: u64) -> String {
     format!("{} {}", thousands(count), if count == 1 { "key" } else { "keys" })
 }
 
-/// The commands that free the space of deleted keys. `deleted_at` is the revision of the last batch, if it is known.
+/// Returns the commands that free the space of deleted keys. `deleted_at` is the revision of the last batch, if it is known.
 pub(super) fn reclaim_commands(view: &ClusterView, deleted_at: Option<Revision>) -> String {
     if view.alarm_member_ids(AlarmKind::NoSpace).next().is_some() {
         return view.connection.etcdtop("recover nospace --keep 0");

@@ -62,7 +62,7 @@ pub(super) fn add_steps(builder: &mut PlanBuilder<'_>, request: &PlanRequest) ->
     Ok(())
 }
 
-/// The title of the dialog that asks for the confirmation.
+/// Returns the title of the dialog that asks for the confirmation.
 pub fn dialog_title(plan: &Plan) -> String {
     let cluster = &plan.cluster_name;
     match &plan.request {
@@ -85,7 +85,7 @@ pub fn dialog_title(plan: &Plan) -> String {
     }
 }
 
-/// Whether `later` operations did the rest of an interrupted one.
+/// Returns whether `later` operations did the rest of an interrupted one.
 pub(super) fn is_superseded(past: &PastOperation, later: &[PastOperation]) -> bool {
     let Some(request) = &past.request else { return past.is_repeated(later) };
     match request {
@@ -103,7 +103,7 @@ pub(super) fn is_superseded(past: &PastOperation, later: &[PastOperation]) -> bo
     }
 }
 
-/// The request that resumes an interrupted operation. The error tells the user why nothing is left.
+/// Returns the request that resumes an interrupted operation. The error tells the user why nothing is left.
 pub(super) fn remaining_request(
     past: &PastOperation,
     later: &[PastOperation],
@@ -124,7 +124,7 @@ pub(super) fn remaining_request(
     }
 }
 
-/// What must be true right before the call of a step.
+/// Returns what must be true right before the call of a step.
 pub(super) fn check_before(cluster: ClusterId, action: &StepAction, view: &ClusterView) -> Condition {
     match action {
         StepAction::Compact { revision } => compact::checks::check_before(cluster, view, *revision),
@@ -145,7 +145,7 @@ pub(super) fn check_before(cluster: ClusterId, action: &StepAction, view: &Clust
     }
 }
 
-/// Why no call is needed any more. A change of members is checked later, with a member list that is known to be current.
+/// Returns why no call is needed any more. A change of members is checked later, with a member list that is known to be current.
 pub(super) fn already_done(action: &StepAction, view: &ClusterView) -> Option<&'static str> {
     match action {
         StepAction::MoveLeader { to, .. } => {
@@ -196,7 +196,7 @@ pub(super) async fn send(call: &CallContext<'_>, action: &StepAction) -> Result<
     Ok(CallOutput::default())
 }
 
-/// The outcome of a call whose response was lost, as soon as the members show it.
+/// Returns the outcome of a call whose response was lost, as soon as the members show it.
 pub(super) fn resolve(action: &StepAction, lost: &LostCall<'_>) -> Option<StepOutcome> {
     match action {
         StepAction::Compact { revision } => compact::checks::resolve(lost, *revision),
@@ -216,7 +216,7 @@ pub(super) fn resolve(action: &StepAction, lost: &LostCall<'_>) -> Option<StepOu
     }
 }
 
-/// What the user must clean up if the outcome stays unknown.
+/// Returns what the user must clean up if the outcome stays unknown.
 pub(super) fn leftovers(action: &StepAction) -> Option<String> {
     match action {
         StepAction::TestWrite { key } => Some(format!("the key {key} may still exist: delete it")),
@@ -233,7 +233,7 @@ pub(super) fn leftovers(action: &StepAction) -> Option<String> {
     }
 }
 
-/// What must be true after a step, before the next one starts.
+/// Returns what must be true after a step, before the next one starts.
 pub(super) fn check_after(cluster: ClusterId, action: &StepAction, view: &ClusterView) -> Condition {
     match action {
         StepAction::Defragment { member } | StepAction::Restart { member, .. } => {

@@ -27,7 +27,7 @@ pub enum PollScope {
 pub struct CallResult {
     /// The member that the call was sent to, if it is known.
     pub via: Option<MemberId>,
-    /// From sending until the response or the timeout.
+    /// It lasts from sending until the response or the timeout.
     pub duration: Duration,
     pub outcome: Result<CallOutput, EtcdError>,
 }
@@ -41,7 +41,7 @@ impl CallResult {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CallOutput {
     pub note: Option<String>,
-    /// A saved snapshot.
+    /// A snapshot was saved to this file.
     pub file: Option<PathBuf>,
     pub hashes: Option<HashCheck>,
     pub perf: Option<Box<PerfReport>>,
@@ -91,12 +91,12 @@ pub trait ClusterApi: Send {
     fn cancel(&mut self) -> impl Future<Output = Option<CallOutput>> + Send {
         std::future::ready(None)
     }
-    /// Is called once, after the last action.
+    /// The engine calls it once, after the last action.
     fn finish(&mut self, _: &OperationOutcome) -> impl Future<Output = ()> + Send {
         std::future::ready(())
     }
     fn sleep(&mut self, time: Duration) -> impl Future<Output = ()> + Send;
-    /// The time of day, for the journal.
+    /// Returns the time of day, for the journal.
     fn now(&self) -> Timestamp;
     /// A monotonic clock that also counts while the machine is suspended.
     fn clock(&self) -> Duration;

@@ -22,7 +22,7 @@ pub enum Progress {
     /// Bytes of a snapshot that are in the file.
     Bytes {
         done: Bytes,
-        /// The db size of the member until the stream starts, then the exact size.
+        /// It is the db size of the member until the stream starts, and then the exact size.
         of: Option<Bytes>,
         per_second: Option<Bytes>,
     },
@@ -102,7 +102,7 @@ pub enum OperationEvent {
 }
 
 impl OperationEvent {
-    /// The result of a hash check, if its step has ended.
+    /// Returns the result of a hash check, if its step has ended.
     pub const fn hashes(&self) -> Option<&HashCheck> {
         match self {
             Self::StepEnded { stats, .. } => stats.hashes.as_ref(),
@@ -114,18 +114,18 @@ impl OperationEvent {
 /// How long the engine waits, and for what.
 #[derive(Clone, Copy, Debug)]
 pub struct EngineTimeouts {
-    /// For a condition before or after a step.
+    /// The engine waits this long for a condition before or after a step.
     pub condition_timeout: Duration,
-    /// For the response to a call. etcd continues a defragmentation or a compaction after that.
+    /// The engine waits this long for the response to a call. etcd continues a defragmentation or a compaction after that.
     pub call_timeout: Duration,
-    /// For the outcome of a call whose response was lost. Without a `total_timeout` and a window also for the
+    /// The engine polls this long for the outcome of a lost response. Without a `total_timeout` and a window, it waits as long for the
     /// snapshot of another client.
     pub outcome_timeout: Duration,
-    /// Between two polls.
+    /// The engine sleeps this long between two polls.
     pub interval: Duration,
     /// Polls in a row that must meet the condition after a step.
     pub good_polls: u32,
-    /// For the whole operation. A step that is expected to take longer than what is left is not started.
+    /// It limits the whole operation. A step that is expected to take longer than what is left is not started.
     pub total_timeout: Option<Duration>,
 }
 
@@ -146,11 +146,11 @@ impl Default for EngineTimeouts {
 /// How soon an operation stops. A later variant is sooner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum StopMode {
-    /// After the running step, or the running batch of a deletion.
+    /// It stops after the running step, or the running batch of a deletion.
     SafePoint,
-    /// After the running step too, but a snapshot is cancelled and its partial file removed.
+    /// It stops after the running step too, but a snapshot is cancelled and its partial file removed.
     AtOnce,
-    /// Now. etcd may still carry out a call that was sent, and its outcome stays unknown.
+    /// It stops now. etcd may still carry out a call that was sent, and its outcome stays unknown.
     Abandon,
 }
 

@@ -9,7 +9,7 @@ use crate::etcd::Permit;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AccessMode {
     ReadWrite,
-    /// With the setting that forbids changes: `--read-only`, `context prod`.
+    /// The text names the setting that forbids changes: `--read-only`, `context prod`.
     ReadOnly(String),
 }
 
@@ -17,7 +17,7 @@ pub enum AccessMode {
 pub enum ConfirmError {
     #[error("etcdtop is read-only ({0})")]
     ReadOnly(String),
-    /// The line of a preflight check.
+    /// The text is the line of a preflight check.
     #[error("{0}")]
     Blocked(String),
     #[error("nothing to do: {0}")]
@@ -44,7 +44,7 @@ impl ConfirmedPlan {
     }
 }
 
-/// Why a plan cannot be confirmed at all.
+/// Returns why a plan cannot be confirmed at all.
 pub fn refusal(plan: &Plan, mode: &AccessMode) -> Option<ConfirmError> {
     if let AccessMode::ReadOnly(setting) = mode
         && plan.is_exclusive()

@@ -167,7 +167,7 @@ pub(super) fn host_name() -> String {
     rustix::system::uname().nodename().to_string_lossy().into_owned()
 }
 
-/// The name of this host and the id of its current boot: no process outlives a reboot.
+/// Returns the name of this host and the id of its current boot: no process outlives a reboot.
 pub fn host_id() -> String {
     let name = host_name();
     let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
@@ -182,7 +182,7 @@ fn end_last_line(mut file: &File) -> io::Result<()> {
     if last == *b"\n" { Ok(()) } else { file.write_all(b"\n") }
 }
 
-/// The user, and over SSH also the address of the client: `root from 10.0.0.7`.
+/// Returns the user, and over SSH also the address of the client: `root from 10.0.0.7`.
 pub fn current_user(env: &dyn Fn(&str) -> Option<String>) -> String {
     let user = ["SUDO_USER", "USER", "LOGNAME"].iter().find_map(|n| env(n).filter(|v| !v.is_empty()));
     let user = user.unwrap_or_else(|| format!("uid {}", rustix::process::getuid().as_raw()));

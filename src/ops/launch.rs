@@ -43,7 +43,7 @@ impl PreparedOperation {
     }
 }
 
-/// Whether changes are allowed, and which setting forbids them.
+/// Returns whether changes are allowed, and which setting forbids them.
 pub fn access_mode(settings: &Settings) -> AccessMode {
     if settings.read_only.value {
         AccessMode::ReadOnly(settings.read_only.origin.to_string())

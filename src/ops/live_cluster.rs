@@ -109,7 +109,7 @@ impl LiveCluster {
         Err(error.not_sent())
     }
 
-    /// The member that an action is sent to.
+    /// Returns the member that an action is sent to.
     fn target_member(&self, action: &StepAction) -> Result<MemberId, EtcdError> {
         let view = self.poll.view();
         let mut voters = reachable_voters(&view).into_iter().filter_map(|m| m.id);
@@ -129,7 +129,7 @@ impl LiveCluster {
     }
 }
 
-/// The view with only what members reported to requests after `since`. Members that did not respond count as hung: neither a condition
+/// Returns the view with only what members reported to requests after `since`. Members that did not respond count as hung: neither a condition
 /// nor an outcome may depend on old data.
 fn without_old_data(view: &ClusterView, since: Timestamp) -> ClusterView {
     let mut view = view.clone();
@@ -153,7 +153,7 @@ fn is_between(at: Option<Timestamp>, since: Timestamp, now: Timestamp) -> bool {
     at.is_some_and(|at| at >= since && at <= now)
 }
 
-/// Whether all responding members have been polled after `since`. A failed scrape counts too.
+/// Returns whether all responding members have been polled after `since`. A failed scrape counts too.
 fn is_poll_complete(view: &ClusterView, since: Timestamp, scope: PollScope) -> bool {
     let is_new = |at: Option<Timestamp>| is_between(at, since, view.at);
     // A member that never returned `/metrics` is not waited for.

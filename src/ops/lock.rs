@@ -62,7 +62,7 @@ pub enum LockError {
     OtherCluster,
 }
 
-/// The healthy voters that this host can reach, the leader first.
+/// Returns the healthy voters that this host can reach, the leader first.
 pub(super) fn reachable_voters(view: &ClusterView) -> Vec<&MemberView> {
     let is_reachable = |m: &&MemberView| m.is_voter() && m.state.is_healthy() && m.endpoint.is_some();
     let mut voters: Vec<_> = view.members.iter().filter(is_reachable).collect();

@@ -29,7 +29,7 @@ pub enum MemberRequest {
         new: NewMember,
         stays_learner: bool,
     },
-    /// Without a learner first.
+    /// The new member is not a learner first.
     AddVoter {
         new: NewMember,
     },
@@ -49,7 +49,7 @@ pub enum MemberRequest {
     Replace {
         /// Only the id tells the old member from the new one, which can have the same name and URLs.
         member: MemberId,
-        /// Of the old member.
+        /// This is the name of the old member.
         name: String,
         new: NewMember,
     },
@@ -71,7 +71,7 @@ pub struct NewMember {
 }
 
 impl NewMember {
-    /// A member with the same name and peer URLs.
+    /// Returns a member with the same name and peer URLs.
     pub fn from_view(m: &MemberView) -> Self {
         Self {
             name: m.name.raw().to_owned(),

@@ -18,7 +18,7 @@ use crate::model::MemberId;
 pub enum StepState {
     #[serde(alias = "ahead")]
     Pending,
-    /// Since this time.
+    /// It runs since this time.
     #[serde(alias = "runs")]
     Running(Timestamp),
     /// Its call is over, after this many milliseconds. The engine waits for the condition after it.
@@ -28,7 +28,7 @@ pub enum StepState {
 }
 
 impl StepState {
-    /// The step that an event changes, and its new state. Screen, reports and history all get the states of steps from here.
+    /// Returns the step that an event changes, and its new state. Screen, reports and history all get the states of steps from here.
     pub(super) fn from_event(event: &OperationEvent) -> Option<(usize, Self)> {
         match event {
             OperationEvent::StepStarted { step, at } => Some((*step, Self::Running(*at))),
@@ -56,7 +56,7 @@ impl StepState {
 /// When the call of a step was sent, and when it was over.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StepTime {
-    /// Counted from 0.
+    /// Steps are counted from 0.
     pub step: usize,
     pub started_at: Timestamp,
     pub finished_at: Option<Timestamp>,
@@ -65,7 +65,7 @@ pub struct StepTime {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Operation {
     pub plan: Plan,
-    /// In the order in which they are done, which can differ from the plan.
+    /// The steps are in the order in which they are done, which can differ from the plan.
     pub steps: Vec<(Step, StepState)>,
     /// What the engine waits for.
     pub waiting: Option<String>,
@@ -73,7 +73,7 @@ pub struct Operation {
     pub instruction: Option<Instruction>,
     pub progress: Progress,
     pub log: Vec<(Timestamp, String)>,
-    /// Of the steps that were started.
+    /// Only steps that were started have a time.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub times: Vec<StepTime>,
     /// Whether it stops at the next safe point.
@@ -104,7 +104,7 @@ impl Operation {
         self.log.first().map_or(self.plan.made_at, |(at, _)| *at)
     }
 
-    /// The times of a step, counted from 0. `None` if it was not started.
+    /// Returns the times of a step, counted from 0. `None` if it was not started.
     pub fn time_of(&self, step: usize) -> Option<StepTime> {
         self.times.iter().find(|t| t.step == step).copied()
     }
@@ -135,7 +135,7 @@ impl Operation {
         self.end.is_none()
     }
 
-    /// The running step: its number from 0, and when it started.
+    /// Returns the running step: its number from 0, and when it started.
     pub fn current(&self) -> Option<(usize, &Step, Timestamp)> {
         self.steps.iter().enumerate().find_map(|(i, (step, state))| match state {
             StepState::Running(since) => Some((i, step, *since)),
@@ -143,14 +143,14 @@ impl Operation {
         })
     }
 
-    /// The member that is being defragmented, or was and is not healthy again yet.
+    /// Returns the member that is being defragmented, or was and is not healthy again yet.
     pub fn defragmented_member(&self) -> Option<MemberId> {
         let is_current = |state: &StepState| matches!(state, StepState::Running(_) | StepState::Settling(..));
         let mut current = self.steps.iter().filter(|(_, state)| is_current(state));
         current.find_map(|(step, _)| step.action.defragmented_member())
     }
 
-    /// Whether the new member of the plan was added, and is not being promoted yet. The user must start it now.
+    /// Returns whether the new member of the plan was added, and is not being promoted yet. The user must start it now.
     pub fn has_new_learner(&self) -> bool {
         let is_in_place = |(step, state): &(Step, StepState)| match step.action.member_change() {
             Some(MemberChange::PromoteLearner { .. }) => *state == StepState::Pending,
@@ -161,13 +161,13 @@ impl Operation {
             && self.steps.iter().all(is_in_place)
     }
 
-    /// The running step and its start, if it runs on this member.
+    /// Returns the running step and its start, if it runs on this member.
     pub fn step_on_member(&self, member: MemberId) -> Option<(&Step, Timestamp)> {
         let (_, step, since) = self.current()?;
         (step.action.member() == Some(member)).then_some((step, since))
     }
 
-    /// When it would stop: `now`, or `after defragment m2`.
+    /// Returns when it would stop: `now`, or `after defragment m2`.
     pub fn safe_point(&self) -> String {
         let Some((_, step, _)) = self.current() else {
             let settling = self.steps.iter().find(|(_, s)| matches!(s, StepState::Settling(..)));
@@ -182,7 +182,7 @@ impl Operation {
         }
     }
 
-    /// What the last [`OperationEvent::Reordered`] means.
+    /// Returns what the last [`OperationEvent::Reordered`] means.
     pub fn describe_order(&self) -> String {
         if !self.plan.request.is_member_operation() {
             return "new order: the leader comes last; a member that is sending a snapshot comes later"

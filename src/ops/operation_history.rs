@@ -22,7 +22,7 @@ use super::table::StepKind;
 use crate::model::text::printable;
 use crate::model::{ClusterId, ClusterView, MemberId, RecordMark};
 
-/// For the disk of the last snapshot, which can be on a server that does not respond.
+/// It limits the wait for the disk of the last snapshot, which can be on a server that does not respond.
 pub(super) const FILE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// An operation as the journal and recordings store it.
@@ -48,16 +48,16 @@ pub struct PastOperation {
     pub by: String,
     /// The id of the host, see [`host_id`].
     pub host: String,
-    /// None if a later version wrote it in another way.
+    /// It is `None` if a later version wrote it in another way.
     #[serde(deserialize_with = "if_readable")]
     pub request: Option<PlanRequest>,
     #[serde(alias = "terms", deserialize_with = "if_readable")]
     pub options: RunOptions,
     /// The interrupted operation that this one resumed.
     pub continues: Option<PlanId>,
-    /// In the order in which they were done.
+    /// The steps are in the order in which they were done.
     pub steps: Vec<PastStep>,
-    /// None while it runs, and if its process was killed.
+    /// It is `None` while the operation runs, and if its process was killed.
     #[serde(rename = "outcome", alias = "end")]
     pub end: Option<OperationOutcome>,
 }
@@ -83,18 +83,18 @@ impl PastStep {
 }
 
 impl PastOperation {
-    /// How the user selected the cluster: by its context or by its endpoints. Clusters with the same id share a journal and a short
+    /// Returns how the user selected the cluster: by its context or by its endpoints. Clusters with the same id share a journal and a short
     /// name, and this tells them apart.
     pub fn selector(&self) -> &str {
         if self.endpoints.is_empty() { &self.cluster_name } else { &self.endpoints }
     }
 
-    /// Whether it has no outcome: it still runs, its process was killed, or the host went down.
+    /// Returns whether it has no outcome: it still runs, its process was killed, or the host went down.
     pub const fn is_interrupted(&self) -> bool {
         self.end.is_none()
     }
 
-    /// The operations of `later` on the same cluster. Clusters with one id share a journal. If their records differ, this operation
+    /// Returns the operations of `later` on the same cluster. Clusters with one id share a journal. If their records differ, this operation
     /// stays open: to resume it once more does less harm than to forget it.
     pub(super) fn same_cluster<'a>(&self, later: &'a [Self]) -> impl Iterator<Item = &'a Self> {
         later.iter().filter(|later| {
@@ -113,13 +113,13 @@ impl PastOperation {
         matches!(self.request, Some(PlanRequest::CheckPerf { .. }))
     }
 
-    /// The last step that was started and has no outcome, and its number from 1.
+    /// Returns the last step that was started and has no outcome, and its number from 1.
     pub fn interrupted_step(&self) -> Option<(usize, &PastStep)> {
         let at = self.steps.iter().rposition(|s| s.is_started && s.end.is_none())?;
         Some((at + 1, &self.steps[at]))
     }
 
-    /// `in step 2 of 3, defragment m2`, or `after step 1 of 3`.
+    /// Returns `in step 2 of 3, defragment m2`, or `after step 1 of 3`.
     pub fn describe_position(&self) -> String {
         if let Some((number, step)) = self.interrupted_step() {
             let title = if step.title.is_empty() { "a step" } else { &step.title };
@@ -148,14 +148,14 @@ impl PastOperation {
         self.steps.get_mut(index)
     }
 
-    /// The requests of later operations on the same cluster that are done.
+    /// Returns the requests of later operations on the same cluster that are done.
     pub(super) fn later_done<'a>(&self, later: &'a [Self]) -> impl Iterator<Item = &'a PlanRequest> {
         self.same_cluster(later)
             .filter(|p| p.end == Some(OperationOutcome::Done))
             .filter_map(|p| p.request.as_ref())
     }
 
-    /// Whether a later operation of the same kind is done.
+    /// Returns whether a later operation of the same kind is done.
     pub(super) fn is_repeated(&self, later: &[Self]) -> bool {
         let kind = |p: &Self| p.request.as_ref().map(std::mem::discriminant);
         self.same_cluster(later)
@@ -175,7 +175,7 @@ impl PastOperation {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct OperationHistory {
-    /// The oldest first.
+    /// The oldest one is first.
     pub operations: Vec<PastOperation>,
     /// Bytes a second that each member wrote in its last defragmentation.
     pub rates: BTreeMap<MemberId, f64>,
@@ -185,7 +185,7 @@ pub struct OperationHistory {
     /// Members with other data than the majority, from the newest hash check that could tell.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub different_data: Vec<MemberId>,
-    /// The same by [`PastOperation::selector`]. A check of another cluster with the same id must not clear them.
+    /// It has the same members, by [`PastOperation::selector`]. A check of another cluster with the same id must not clear them.
     #[serde(skip)]
     pub different_data_by_selector: BTreeMap<String, Vec<MemberId>>,
     /// The process that holds the lock now. It runs the last operation.
@@ -200,7 +200,7 @@ pub struct OperationHistory {
 }
 
 impl OperationHistory {
-    /// Whether keys were deleted within the last day, and no compaction has followed.
+    /// Returns whether keys were deleted within the last day, and no compaction has followed.
     pub fn has_uncompacted_deletion(&self, view: &ClusterView) -> bool {
         let is_recent =
             |past: &&PastOperation| past.at.is_some_and(|at| view.at.duration_since(at).as_hours() < 24);
@@ -213,7 +213,7 @@ impl OperationHistory {
         })
     }
 
-    /// The operation that another process runs now, and that process.
+    /// Returns the operation that another process runs now, and that process.
     pub fn running_elsewhere(&self) -> Option<(&PastOperation, &str)> {
         let holder = self.lock_holder.as_deref()?;
         Some((self.operations.iter().rfind(|p| !p.is_snapshot()).filter(|p| p.is_interrupted())?, holder))
@@ -283,7 +283,7 @@ impl OperationHistory {
     }
 }
 
-/// Whether a file surely does not exist. A disk that hangs does not tell.
+/// Returns whether a file surely does not exist. A disk that hangs does not tell.
 fn is_gone(file: &Path) -> bool {
     let file = file.to_owned();
     let check = move || file.is_absolute() && matches!(file.try_exists(), Ok(false));
@@ -341,7 +341,7 @@ pub fn journal_version(folder: &Path, cluster: ClusterId) -> JournalVersion {
     (length, lock_holder(&lock_of(folder, cluster)), lock_holder(&snapshot_lock_of(folder, cluster)))
 }
 
-/// The process that holds a lock.
+/// Returns the process that holds a lock.
 fn lock_holder(path: &Path) -> Option<String> {
     let lock = File::open(path).ok()?;
     // A shared lock, so that two processes that only check do not see each other. It is released at once.

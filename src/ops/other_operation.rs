@@ -37,15 +37,15 @@ pub enum LockStatus {
 /// All texts are safe to print.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OtherOperation {
-    /// Such as `Rolling defragmentation of prod`.
+    /// An example is `Rolling defragmentation of prod`.
     pub title: String,
     /// The step that was started last, such as `defragment m2`.
     pub step: Option<String>,
-    /// Such as `alice on cp1, process 7`.
+    /// An example is `alice on cp1, process 7`.
     pub by: String,
     pub since: Option<Timestamp>,
     pub plan: Option<PlanId>,
-    /// False if only the journal shows it.
+    /// It is false if only the journal shows the operation.
     has_lock: bool,
 }
 
@@ -74,7 +74,7 @@ impl OtherOperation {
         Self { title, step, by, since, plan, has_lock: true }
     }
 
-    /// The operation that runs now. A killed process leaves its lock, so a lock is ignored if the journal of this host shows that its
+    /// Returns the operation that runs now. A killed process leaves its lock, so a lock is ignored if the journal of this host shows that its
     /// process has ended.
     pub fn find(history: &OperationHistory, lock: &LockStatus) -> Option<Self> {
         let here = history.running_elsewhere();
@@ -99,7 +99,7 @@ impl OtherOperation {
         })
     }
 
-    /// The text for the check that blocks a plan.
+    /// Returns the text for the check that blocks a plan.
     pub fn describe_with_advice(&self, flags: &ConnectionFlags) -> String {
         let since = self.since.map(|at| at.strftime(", since %H:%M:%S UTC").to_string()).unwrap_or_default();
         let text = format!("{} by {}{since}. Wait until it has finished", self.title, self.by);

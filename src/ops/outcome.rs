@@ -12,7 +12,7 @@ use crate::model::Bytes;
 use crate::model::hashes::HashCheck;
 use crate::model::units::{latency, short_duration};
 
-/// The texts say why.
+/// Each text gives the reason for the outcome.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum StepOutcome {
@@ -28,7 +28,7 @@ pub enum StepOutcome {
     NotNeeded(String),
 }
 
-/// The texts say why.
+/// Each text gives the reason for the outcome.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, strum::Display)]
 #[serde(remote = "Self", rename_all = "snake_case")]
 pub enum OperationOutcome {
@@ -46,7 +46,7 @@ pub enum OperationOutcome {
     Unknown(String),
 }
 
-/// `defragment m1: done, 1.28 GiB to 281 MiB, 2.1 s`.
+/// Returns a line such as `defragment m1: done, 1.28 GiB to 281 MiB, 2.1 s`.
 pub fn step_line(step: &Step, end: &StepOutcome, stats: &StepStats) -> String {
     let duration = stats.took_ms.map(|ms| latency(Duration::from_millis(ms)));
     match end {
@@ -84,7 +84,7 @@ pub struct StepStats {
     /// Duration of the call in milliseconds; none if the response was lost.
     pub took_ms: Option<u64>,
     pub note: Option<String>,
-    /// A saved snapshot.
+    /// A snapshot was saved to this file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub file: Option<PathBuf>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -118,7 +118,7 @@ impl fmt::Display for StopReason {
 /// Why and where an operation was stopped.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StopPoint {
-    /// `None` in old files, unless the program ended. Their `place` also has the reason.
+    /// It is `None` in old files, unless the program ended. Their `place` also has the reason.
     pub cause: Option<StopReason>,
     /// It is relative to a step, such as `before defragment m2`.
     pub place: String,
@@ -129,7 +129,7 @@ impl StopPoint {
         Self { cause: Some(reason), place: place.to_owned() }
     }
 
-    /// Whether the program ended, and no user decided to stop.
+    /// Returns whether the program ended, and no user decided to stop.
     pub fn is_resumable(&self) -> bool {
         self.cause == Some(StopReason::ProgramEnds)
     }

@@ -59,7 +59,7 @@ impl PendingCall {
         self.responding_since = are_back.then(|| since.unwrap_or((at, view.leader)));
     }
 
-    /// Whether it cannot be carried out any more. The time between two attempts of TCP grows with the time that it tries: the next
+    /// Returns whether it cannot be carried out any more. The time between two attempts of TCP grows with the time that it tries: the next
     /// one comes within about as long as the member was away.
     pub(super) fn has_expired(&self, at: Duration) -> bool {
         self.responding_since.is_some_and(|(since, _)| {
@@ -68,7 +68,7 @@ impl PendingCall {
         })
     }
 
-    /// Whether a request to stop may end the wait for the outcome.
+    /// Returns whether a request to stop may end the wait for the outcome.
     pub(super) fn is_min_wait_over(&self, at: Duration) -> bool {
         at.saturating_sub(self.sent_at) >= MIN_WAIT
     }
@@ -94,7 +94,7 @@ impl LostCall<'_> {
     }
 }
 
-/// The `/metrics` of a member, if it returned them in this poll.
+/// Returns the `/metrics` of a member, if it returned them in this poll.
 pub(super) fn new_metrics(m: &MemberView) -> Option<&MetricsSample> {
     m.metrics.as_deref().filter(|_| m.metrics_requested_at.is_some())
 }

@@ -15,7 +15,7 @@ use crate::model::Bytes;
 /// How long etcdtop counts the writes of other clients before it makes the plan.
 const OBSERVATION_TIME: Duration = Duration::from_secs(2);
 
-/// Without the prefix.
+/// A key has this many bytes after the prefix.
 const KEY_BYTES: usize = 256;
 const VALUE_BYTES: usize = 1_024;
 const MAX_PREFIX_BYTES: usize = 128;
@@ -27,7 +27,7 @@ const DB_BYTES_PER_WRITE: u64 = 3 << 10;
 const KEYS_PER_LEASE: u64 = 100;
 /// A new leader restarts the time of all leases. If their times were equal, all would expire at once.
 const EXPIRIES_PER_SECOND: u64 = 50;
-/// For granting the leases, and for the last responses.
+/// This time covers the granting of the leases, and the last responses.
 const LEASE_MARGIN: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, strum::Display, strum::EnumString)]
@@ -80,7 +80,7 @@ impl PerfOptions {
         u64::from(self.load.writes_per_second()) * u64::from(self.seconds)
     }
 
-    /// Of the db size of each member.
+    /// The db size of each member grows by this much at most.
     pub fn max_growth(&self) -> Bytes {
         Bytes(self.max_writes() * DB_BYTES_PER_WRITE)
     }
@@ -114,9 +114,9 @@ impl PerfOptions {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterUsage {
     pub prefix_keys: u64,
-    /// Without the cluster lock. `None` if the user may not read all keys.
+    /// The cluster lock is not counted. It is `None` if the user may not read all keys.
     pub keys: Option<u64>,
     pub has_kubernetes_keys: bool,
-    /// New revisions while etcdtop observed the cluster.
+    /// Clients wrote this many revisions while etcdtop observed the cluster.
     pub writes: u64,
 }

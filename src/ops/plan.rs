@@ -41,11 +41,11 @@ impl Subject {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Step {
     pub action: StepAction,
-    /// For example `defragment m1`.
+    /// An example is `defragment m1`.
     pub title: String,
     #[serde(default, skip_serializing_if = "Subject::is_unknown")]
     pub subject: Subject,
-    /// From the last defragmentation of the member.
+    /// It comes from the last defragmentation of the member.
     pub estimate: Option<Duration>,
     /// The db size when the plan was made.
     pub before: Option<Bytes>,
@@ -54,9 +54,9 @@ pub struct Step {
     /// Whether the member may be defragmented while it is the leader.
     #[serde(alias = "as_leader")]
     pub can_be_leader: bool,
-    /// The same as a shell command.
+    /// This shell command does the same as the step.
     pub etcdctl: String,
-    /// Shown beside the title, such as the quorum after the step.
+    /// The note is shown beside the title. An example is the quorum after the step.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub note: Option<String>,
 }
@@ -141,7 +141,7 @@ pub struct Plan {
     /// The endpoints that the user gave, in short. It is empty if a context names the cluster.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub endpoints: String,
-    /// `Rolling defragmentation of prod-eu1`.
+    /// An example is `Rolling defragmentation of prod-eu1`.
     pub title: String,
     #[serde(default, skip_serializing_if = "Subject::is_unknown")]
     pub subject: Subject,
@@ -175,12 +175,12 @@ impl Plan {
         }
     }
 
-    /// The lines of the checks that block the plan.
+    /// Returns the lines of the checks that block the plan.
     pub fn blocking_checks(&self) -> impl Iterator<Item = &str> {
         self.checks.iter().filter(|c| c.result == CheckResult::Block).map(|c| c.line.as_str())
     }
 
-    /// The name that must be typed to confirm the plan. None if pressing the button is enough.
+    /// Returns the name that must be typed to confirm the plan. None if pressing the button is enough.
     pub fn required_name(&self) -> Option<&str> {
         let has_warning = || self.checks.iter().any(|c| c.result == CheckResult::Warn);
         let is_required = self.changes_cluster() && (self.confirm_reason.is_some() || has_warning());
@@ -195,12 +195,12 @@ impl Plan {
         self.steps.iter().any(|s| s.action.is_exclusive())
     }
 
-    /// Whether a step may only start when it is in the journal. Other plans are possible with a full disk.
+    /// Returns whether a step may only start when it is in the journal. Other plans are possible with a full disk.
     pub fn needs_journal(&self) -> bool {
         self.steps.iter().any(|s| s.action.properties().change == ClusterChange::Lasting)
     }
 
-    /// The sum over all steps. None if one is unknown.
+    /// Returns the sum over all steps, or `None` if one is unknown.
     pub fn estimate(&self) -> Option<Duration> {
         self.steps.iter().map(|s| s.estimate).sum()
     }

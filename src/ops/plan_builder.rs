@@ -39,7 +39,6 @@ pub struct PlanInput<'a> {
     pub running_operation: Option<&'a str>,
     /// Whether the cluster lock was read. Without it, operations of other hosts are unknown.
     pub is_lock_read: bool,
-    /// The key for the test write.
     pub test_key: &'a str,
     pub options: Option<&'a RunOptions>,
 }
@@ -84,7 +83,7 @@ impl From<&str> for PlanError {
 /// A dialog must have space for the name twice: in the text and in the input field.
 const MAX_NAME_CHARS: usize = 32;
 
-/// The name if it can be typed on any keyboard, else the id.
+/// Returns the name if it can be typed on any keyboard, else the id.
 pub(super) fn name_to_type(name: &str, id: &str) -> String {
     let is_on_keyboard = |c: char| c.is_ascii_graphic() || c == ' ';
     let can_be_typed =

@@ -81,7 +81,7 @@ pub enum Route {
 }
 
 impl Route {
-    /// Whether the call needs a leader, so that the engine tries another voter if one has refused it.
+    /// Returns whether the call needs a leader, so that the engine tries another voter if one has refused it.
     pub const fn can_retry_elsewhere(self) -> bool {
         match self {
             Self::CurrentLeader | Self::AnyVoter | Self::OtherVoter => true,

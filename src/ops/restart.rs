@@ -60,7 +60,7 @@ pub struct RestartTarget {
     pub member: MemberId,
     /// Whether an interrupted operation has checked its restart.
     pub is_done: bool,
-    /// `process_start_time_seconds`. None without `/metrics`.
+    /// It comes from `process_start_time_seconds`, and is `None` without `/metrics`.
     pub started_at: Option<Timestamp>,
     /// The time of the request, by the member's clock if that is known.
     requested_at: Timestamp,
@@ -84,7 +84,7 @@ impl RestartTarget {
         })
     }
 
-    /// When the member's process started, if it is a new one. Another start time alone proves nothing: it moves when the clock of
+    /// Returns when the member's process started, if it is a new one. Another start time alone proves nothing: it moves when the clock of
     /// the host is set.
     pub fn restarted_at(&self, m: &MemberView) -> Option<Timestamp> {
         let metrics = m.metrics.as_ref()?;
@@ -119,7 +119,7 @@ impl RestartGoal {
         self.version.is_none_or(has_version) && self.quota.is_none_or(|goal| m.quota().bytes() == Some(goal))
     }
 
-    /// The values that the member has for this goal, such as `etcd 3.5.30 and a quota of 2.00 GiB`.
+    /// Returns the values that the member has for this goal, such as `etcd 3.5.30 and a quota of 2.00 GiB`.
     pub fn describe_member(self, m: &MemberView) -> String {
         let version = release_of(m).map_or_else(|| "an unknown version".into(), |r| format!("etcd {r}"));
         let quota = m.quota().bytes().map_or_else(|| "no known quota".into(), |q| format!("a quota of {q}"));
@@ -134,7 +134,7 @@ impl fmt::Display for RestartGoal {
     }
 }
 
-/// `3.6` or `3.5.32`. A later patch release meets it too.
+/// A goal is a version such as `3.6` or `3.5.32`. A later patch release meets it too.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VersionGoal {
     major: u32,

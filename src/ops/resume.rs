@@ -8,7 +8,7 @@ use super::table::StepKind;
 use crate::model::ClusterView;
 
 impl PastOperation {
-    /// Whether a later operation resumed this one and was interrupted or stopped itself.
+    /// Returns whether a later operation resumed this one and was interrupted or stopped itself.
     fn is_abandoned(&self, later: &[Self]) -> bool {
         later.iter().any(|later| {
             later.continues.as_ref() == Some(&self.plan)
@@ -16,7 +16,7 @@ impl PastOperation {
         })
     }
 
-    /// Whether it ended although no user decided that: it was killed, or stopped because its terminal or host went away.
+    /// Returns whether it ended although no user decided that: it was killed, or stopped because its terminal or host went away.
     pub(super) fn is_resumable(&self) -> bool {
         match &self.end {
             None => true,
@@ -34,7 +34,7 @@ impl PastOperation {
 }
 
 impl OperationHistory {
-    /// The last operation that was interrupted, unless later ones did the rest, or a user resumed and then stopped it.
+    /// Returns the last operation that was interrupted, unless later ones did the rest, or a user resumed and then stopped it.
     pub fn resumable_operation(&self) -> Option<&PastOperation> {
         let operations = self.operations.iter().enumerate().rev();
         let can_resume = |at: usize, past: &PastOperation| {
@@ -46,7 +46,7 @@ impl OperationHistory {
         open.min_by_key(|past| past.is_perf_check())
     }
 
-    /// What is left to do of an interrupted operation. The error says why nothing is left.
+    /// Returns what is left to do of an interrupted operation. The error says why nothing is left.
     pub fn remaining_request(&self, past: &PastOperation, view: &ClusterView) -> Result<PlanRequest, String> {
         let at = self.operations.iter().position(|p| p.plan == past.plan);
         let later = at.map_or(&[][..], |at| &self.operations[at + 1..]);

@@ -33,14 +33,14 @@ pub struct RunOptions {
 pub struct Permille(pub u16);
 
 impl Default for Permille {
-    /// 90%, the default of etcd-defrag for NOSPACE.
+    /// etcd-defrag also disarms NOSPACE below 90% by default.
     fn default() -> Self {
         Self(900)
     }
 }
 
 impl Permille {
-    /// From 0 to 1.
+    /// Returns a value from 0 to 1.
     pub fn share(self) -> f64 {
         f64::from(self.0) / 1_000.0
     }

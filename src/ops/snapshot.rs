@@ -25,9 +25,9 @@ pub(super) const EXPLANATION: GlossaryEntry = GlossaryEntry {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum VerifyLevel {
-    /// The checksum of the stream, and every page.
+    /// It checks the checksum of the stream, and every page.
     Fast,
-    /// Also everything else that can be checked in the file.
+    /// It also checks everything else in the file.
     #[default]
     Full,
 }

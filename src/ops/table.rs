@@ -35,22 +35,22 @@ pub enum PlanRequest {
     },
     Disarm,
     Snapshot {
-        /// None: the healthiest follower.
+        /// Without a member, the plan chooses the healthiest follower.
         member: Option<MemberId>,
         #[serde(rename = "directory", alias = "folder")]
         folder: PathBuf,
-        /// The name of the file. None: cluster, time and revision.
+        /// Without a name, the file is named after the cluster, the time and the revision.
         name: Option<String>,
         #[serde(default)]
         verify: VerifyLevel,
     },
     HashCheck,
-    /// Snapshot, compact, defragment, disarm, and a test write.
+    /// It saves a snapshot, compacts, defragments, disarms, and tests a write.
     RecoverNoSpace {
-        /// For the snapshot. None: no snapshot.
+        /// The snapshot is saved there. Without a directory the plan has no snapshot.
         #[serde(rename = "directory", alias = "folder")]
         folder: Option<PathBuf>,
-        /// Number of revisions.
+        /// The compaction keeps this number of revisions.
         keep: u64,
     },
     Delete(DeleteRequest),
@@ -86,7 +86,7 @@ pub enum StepAction {
         to: MemberId,
     },
     Disarm {
-        /// None: all members that raise it at that time, as etcdctl does it. That is right for NOSPACE. A CORRUPT alarm that was raised
+        /// `None` means all members that raise it at that time, as etcdctl does it. That is right for NOSPACE. A CORRUPT alarm that was raised
         /// after the plan was made must stay.
         member: Option<MemberId>,
         alarm: AlarmKind,
@@ -109,7 +109,7 @@ pub enum StepAction {
     /// A put and a delete of a key of etcdtop.
     #[serde(alias = "prove_write")]
     TestWrite {
-        /// `etcdtop/proof`, or with another prefix by `--test-key-prefix`.
+        /// It is `etcdtop/proof`, unless `--test-key-prefix` sets another prefix.
         key: String,
     },
     /// `KV.DeleteRange` in batches, for the keys that no client has written since they were counted.
@@ -147,12 +147,12 @@ impl PlanRequest {
         RequestProperties { scope, snapshot_first, needs_lock, reads_disks, can_resume, risk }
     }
 
-    /// Whether it belongs to `etcdtop member`.
+    /// Returns whether it belongs to `etcdtop member`.
     pub const fn is_member_operation(&self) -> bool {
         matches!(self.properties().scope, Scope::Members)
     }
 
-    /// The directory into which the request saves a snapshot.
+    /// Returns the directory into which the request saves a snapshot.
     pub fn snapshot_directory(&self) -> Option<&Path> {
         match self {
             Self::Snapshot { folder, .. } => Some(folder),
@@ -210,14 +210,14 @@ impl StepKind {
         }
     }
 
-    /// The explanations of the kinds that `is_wanted`, each once.
+    /// Returns the explanations of the kinds that `is_wanted`, each once.
     pub fn explanations(is_wanted: impl Fn(&Self) -> bool) -> impl Iterator<Item = &'static GlossaryEntry> {
         Self::iter().filter(is_wanted).map(Self::explanation).unique_by(|entry| entry.term)
     }
 }
 
 impl StepAction {
-    /// The value of `action` in JSON reports.
+    /// Returns the value of `action` in JSON reports.
     pub fn name(&self) -> &'static str {
         self.member_change().map_or_else(|| self.into(), Into::into)
     }
@@ -229,7 +229,7 @@ impl StepAction {
         }
     }
 
-    /// The member that the step is shown at.
+    /// Returns the member that the step is shown at.
     pub const fn member(&self) -> Option<MemberId> {
         match self {
             Self::Defragment { member } | Self::Snapshot { member, .. } | Self::Restart { member, .. } => {
@@ -277,7 +277,7 @@ impl StepAction {
         self.properties().change != ClusterChange::Nothing
     }
 
-    /// Whether it needs the cluster lock and is refused in read-only mode, because it changes the cluster or makes writes wait.
+    /// Returns whether it needs the cluster lock and is refused in read-only mode, because it changes the cluster or makes writes wait.
     pub fn is_exclusive(&self) -> bool {
         self.changes_cluster() || self.blocks_clients()
     }

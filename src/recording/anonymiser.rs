@@ -19,9 +19,9 @@ use crate::ops::plan::Subject;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum ReplacementStyle {
-    /// For reports: `id-1`, `(address)`.
+    /// Reports get words: `id-1`, `(address)`.
     Words,
-    /// For recordings: an id is replaced by an id, so that the file can still be read.
+    /// In recordings an id is replaced by an id, so that the file can still be read.
     Valid,
 }
 
@@ -35,7 +35,7 @@ struct KnownName {
 #[derive(Clone, Debug)]
 pub struct Anonymiser {
     style: ReplacementStyle,
-    /// The longest first. A name from a view is before the same name from another source, so that its replacement is used.
+    /// The longest name is first. A name from a view is before the same name from another source, so that its replacement is used.
     names: Vec<KnownName>,
     /// The position is the number in the replacement.
     members: Vec<MemberId>,
@@ -81,14 +81,14 @@ const DEFAULT_KEY: &str = "etcdtop/proof";
 pub(super) const PEOPLE: [&str; 3] = ["by", "host", "lock_holder"];
 
 impl Anonymiser {
-    /// For a report. Replaces the names in the view, and `names`.
+    /// Replaces the names in the view, and `names`, in a report.
     pub fn for_report(view: &ClusterView, names: Vec<(String, String)>) -> Self {
         let mut anonymiser = Self::new(ReplacementStyle::Words, names);
         anonymiser.learn(view);
         anonymiser
     }
 
-    /// For a recording. Replaces the names in its entries, and `names`.
+    /// Replaces the names in the entries of a recording, and `names`.
     pub fn for_recording(names: Vec<(String, String)>) -> Self {
         Self::new(ReplacementStyle::Valid, names)
     }
@@ -337,7 +337,7 @@ impl Anonymiser {
         hide_tokens(&out, |token, what| self.token(token, what))
     }
 
-    /// The replacement for an address or an id that no view has.
+    /// Returns the replacement for an address or an id that no view has.
     fn token(&mut self, token: &str, what: TokenKind) -> String {
         if self.style == ReplacementStyle::Words {
             return format!("({what})");
@@ -369,14 +369,14 @@ impl Anonymiser {
         out
     }
 
-    /// The replacement for a SHA-256, or for its first digits.
+    /// Returns the replacement for a SHA-256, or for its first digits.
     fn sum(&mut self, digits: &str) -> String {
         let n = self.number("sum", &Value::from(digits.get(..SHORT_SUM).unwrap_or(digits)));
         // The first digits must also differ. Without a letter, `hide_tokens` does not take them for an id.
         format!("{:0<1$}", format!("9{n:05}"), digits.len())
     }
 
-    /// The replacement for a number that identifies a file or its contents.
+    /// Returns the replacement for a number that identifies a file or its contents.
     fn number(&mut self, what: &str, value: &Value) -> usize {
         self.replacement(format!("{what} {value}"), |n| n.to_string()).parse().unwrap_or_default()
     }
@@ -393,7 +393,7 @@ impl Anonymiser {
         out
     }
 
-    /// The replacement for a path. Only known extensions are kept: `etcd.acme` can be the name of a folder.
+    /// Returns the replacement for a path. Only known extensions are kept: `etcd.acme` can be the name of a folder.
     fn path(&mut self, path: &str) -> String {
         let extension = [".db", ".part", ".json", ".jsonl"].into_iter().find(|e| path.ends_with(e));
         self.replacement(path.to_owned(), |n| format!("/file-{n}{}", extension.unwrap_or_default()))

@@ -18,7 +18,7 @@ use crate::ops::member::MemberChange;
 use crate::ops::plan::{CheckResult, Plan, PreflightCheck, Step, StepAction};
 use crate::ops::properties::Scope;
 
-/// The text that confirms the plan, from the flags or from the prompt. The error says why the plan is not confirmed.
+/// Returns the text that confirms the plan, from the flags or from the prompt. The error says why the plan is not confirmed.
 pub(super) async fn ask(
     plan: &Plan,
     flags: &ConnectionFlags,
@@ -82,7 +82,7 @@ pub(super) async fn ask(
     }
 }
 
-/// Maximum width of a plan. A narrower terminal uses its own width.
+/// A plan has at most this many columns. A narrower terminal uses its own width.
 const MAX_WIDTH: u16 = 100;
 
 fn format_plan(plan: &Plan) -> String {
@@ -163,7 +163,7 @@ fn format_steps(steps: &[StepJson<'_>], is_plan: bool) -> String {
     }
 }
 
-/// The result as text: the plan of a dry run, otherwise the steps with their results.
+/// Returns the result as text: the plan of a dry run, otherwise the steps with their results.
 pub(super) fn format_result(run: &CommandRun, report: &RunReport<'_>) -> String {
     if let (Some(plan), None) = (&run.plan, &run.operation) {
         // Standard error already has the reason of a refusal. If there was nothing to do, no table is printed, so that

@@ -16,10 +16,10 @@ use crate::model::text::printable;
 use crate::ops::snapshot::save::folder_of;
 use crate::snapshot::SavedSnapshot;
 
-/// Maximum size of an existing file, in bytes.
+/// etcdtop reads at most this many bytes of an existing file.
 const MAX_FILE_SIZE: u64 = 1 << 20;
 
-/// Copied from the old file if the new run failed.
+/// This metric is copied from the old file if the new run failed.
 const LAST_SUCCESS: &str = "etcdtop_last_success_timestamp_seconds";
 
 /// Checks that the file can be written, before anything else starts.
@@ -101,7 +101,7 @@ fn read(file: &Path) -> io::Result<String> {
     Ok(text)
 }
 
-/// The old metrics with the time and the exit code of a failed run.
+/// Returns the old metrics with the time and the exit code of a failed run.
 fn set_failed(before: &str, at: i64, exit: u8) -> String {
     let set = |line: &str| {
         let (series, _) = line.rsplit_once(' ')?;
@@ -207,7 +207,7 @@ fn escape(value: &str) -> String {
     printable(value).replace('\\', "\\\\").replace('"', "\\\"")
 }
 
-/// The label of the cluster, which is the same on each of its hosts: the name of the context, or else the cluster id.
+/// Returns the label of the cluster, which is the same on each of its hosts: the name of the context, or else the cluster id.
 /// If no member responds, the label of the old file.
 fn cluster_label(report: &RunReport<'_>, before: &str) -> String {
     if let Some(name) = report.context {

@@ -21,7 +21,6 @@ use crate::snapshot::{
 pub(super) struct OldSnapshots {
     /// The snapshots of the cluster, each with the reason to keep it. `None`: it is removed.
     decisions: Vec<(SavedSnapshot, Option<String>)>,
-    /// Unfinished snapshots of the cluster.
     partial_files: Vec<PathBuf>,
     /// Why files stay although the policy does not keep them.
     problems: Vec<String>,
@@ -75,13 +74,13 @@ impl OldSnapshots {
         Self { decisions, partial_files, problems, ..none }
     }
 
-    /// The files that will be removed.
+    /// Returns the files that will be removed.
     pub(super) fn files(&self) -> Vec<&Path> {
         let snapshots = self.decisions.iter().filter(|(_, reason)| reason.is_none());
         snapshots.map(|(s, _)| s.path.as_path()).chain(self.partial_files.iter().map(AsRef::as_ref)).collect()
     }
 
-    /// The space that the removed snapshots free.
+    /// Returns the space that the removed snapshots free.
     pub(super) fn size(&self) -> Bytes {
         Bytes(self.decisions.iter().filter(|(_, reason)| reason.is_none()).map(|(s, _)| s.size.0).sum())
     }
@@ -96,7 +95,7 @@ impl OldSnapshots {
         report_removal(&prune(&decisions, &self.partial_files)) && self.problems.is_empty()
     }
 
-    /// The lines of a dry run. Empty if the user set no `--keep` flag.
+    /// Returns the lines of a dry run. Empty if the user set no `--keep` flag.
     pub(super) fn describe(&self) -> String {
         let mut out = String::new();
         for problem in &self.problems {

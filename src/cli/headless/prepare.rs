@@ -125,7 +125,7 @@ pub(super) async fn take_locks(run: ConfirmedRun) -> Result<(PreparedOperation, 
     Ok((prepared, poll))
 }
 
-/// The warning about an operation that was interrupted and can be resumed.
+/// Returns the warning about an operation that was interrupted and can be resumed.
 fn interruption_warning(history: &OperationHistory, resume_key: &str) -> Option<String> {
     let open = history.resumable_operation().filter(|_| history.lock_holder.is_none())?;
     let place = if open.is_record_missing {
@@ -190,7 +190,7 @@ async fn plan_when_steady(
     }
 }
 
-/// A reason without its numbers, such as the seconds since the last response. Names like `m2` stay.
+/// Returns a reason without its numbers, such as the seconds since the last response. Names like `m2` stay.
 pub(super) fn without_numbers(reason: &str) -> String {
     reason.split(' ').filter(|word| !word.starts_with(|c: char| c.is_ascii_digit())).join(" ")
 }

@@ -25,15 +25,14 @@ use crate::ops::outcome::step_line;
 use crate::ops::restart::{Instruction, InstructionKind};
 use crate::ops::{OperationEvent, Progress, StopMode, StopReason, StopRequest};
 
-/// The numbers of SIGHUP and SIGINT.
 const HANGUP: u8 = 1;
 const INTERRUPT: u8 = 2;
 /// Within this time, a repeated signal is not a second request. For example, `timeout` sends SIGTERM twice.
 const REPEAT_TIME: Duration = Duration::from_secs(1);
 const REDRAW_INTERVAL: Duration = Duration::from_millis(250);
-/// Minimum time between two progress lines of `-o jsonl`.
+/// `-o jsonl` prints at most one progress line in this time.
 const JSON_INTERVAL: Duration = Duration::from_secs(1);
-/// How long to wait after the last request to stop.
+/// The command waits this long after the last request to stop.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 const BAR_WIDTH: usize = 20;
 
@@ -247,7 +246,7 @@ impl<'a> ProgressPrinter<'a> {
     }
 }
 
-/// Whether a repeated signal asks to abandon the running step. When a terminal is closed, the kernel and the shell both send
+/// Returns whether a repeated signal asks to abandon the running step. When a terminal is closed, the kernel and the shell both send
 /// SIGHUP.
 fn is_second_request(number: u8, since_first: Duration) -> bool {
     match number {
@@ -264,7 +263,7 @@ fn request_stop(stop: &watch::Sender<Option<StopRequest>>, request: StopRequest)
     }
 }
 
-/// For example `[████████············] 1/3  defragment m2  4 s of ~6 s`.
+/// Returns a line such as `[████████············] 1/3  defragment m2  4 s of ~6 s`.
 fn format_bar(operation: &Operation, step_time: Duration, ascii: bool) -> String {
     let total = operation.steps.len().max(1);
     let ended = operation.steps.iter().filter(|(_, s)| matches!(s, StepState::Ended(..))).count();

@@ -24,7 +24,7 @@ pub(in crate::cli) enum RunResult {
     Refused,
     /// A step or one of its conditions failed. `steps` has the result of each step.
     Failed,
-    /// Stopped by the user at a safe point.
+    /// A signal or `--timeout` stopped it at a safe point.
     Stopped,
     Unknown,
     Unreachable,
@@ -48,7 +48,7 @@ pub(in crate::cli) struct RunReport<'a> {
     pub(in crate::cli) started_at: Timestamp,
     pub(in crate::cli) finished_at: Timestamp,
     pub(in crate::cli) seconds: f64,
-    /// The sum over all members.
+    /// This is the sum over all members.
     pub(in crate::cli) reclaimed_bytes: u64,
     pub(in crate::cli) steps: Vec<StepJson<'a>>,
     /// Skipped members, each with the reason.
@@ -88,11 +88,11 @@ pub(in crate::cli) struct StepJson<'a> {
     member_id: Option<MemberId>,
     pub(super) state: ReportedState,
     reason: Option<&'a str>,
-    /// The db size in bytes. In a plan, the current one.
+    /// In a plan this is the current db size.
     pub(super) before: Option<Bytes>,
-    /// The db size in bytes. In a plan, an estimate.
+    /// In a plan this db size is an estimate.
     pub(super) after: Option<Bytes>,
-    /// Duration of the call in milliseconds. In a plan, an estimate.
+    /// In a plan this duration of the call is an estimate.
     pub(super) took_ms: Option<u64>,
     note: Option<&'a str>,
     file: Option<&'a Path>,
@@ -104,7 +104,7 @@ impl StepJson<'_> {
         self.file.filter(|_| self.state == ReportedState::Done)
     }
 
-    /// The defragmented member, if this is a finished defragmentation.
+    /// Returns the defragmented member, if this is a finished defragmentation.
     pub(super) fn defragmented_member(&self) -> Option<MemberId> {
         self.action.defragmented_member().filter(|_| self.state == ReportedState::Done)
     }

@@ -27,7 +27,7 @@ pub(in crate::ops) fn resolve(lost: &LostCall<'_>, revision: Revision) -> Option
     lost.fail_if_expired(&format!("the compact revision is still {}", format_revision(compacted)))
 }
 
-/// Whether every voter has deleted the old revisions after a compaction. A call with `physical` waits only for the member that responds
+/// Returns whether every voter has deleted the old revisions after a compaction. A call with `physical` waits only for the member that responds
 /// to it, and a defragmentation that starts earlier reclaims less. The count of
 /// `etcd_debugging_mvcc_db_compaction_total_duration_milliseconds` shows it; members without `/metrics` are ignored.
 pub(in crate::ops) fn check_compacted(before: &ClusterView, now: &ClusterView) -> Condition {
@@ -59,7 +59,7 @@ pub(in crate::ops) fn check_compacted(before: &ClusterView, now: &ClusterView) -
 /// can be that of the deletions themselves. etcd commits ten times a second while clients write, and otherwise never.
 const COMMITS_UNTIL_UPDATED: u64 = 3;
 
-/// Whether `dbSizeInUse` excludes what a compaction has freed. `compacted` is the member when the compaction had ended. True without
+/// Returns whether `dbSizeInUse` excludes what a compaction has freed. `compacted` is the member when the compaction had ended. True without
 /// `/metrics`.
 pub(in crate::ops) fn is_in_use_updated(compacted: &MemberView, now: &MemberView) -> bool {
     let Some((old, new)) = compacted.metrics.as_ref().zip(now.metrics.as_ref()) else { return true };
@@ -69,7 +69,7 @@ pub(in crate::ops) fn is_in_use_updated(compacted: &MemberView, now: &MemberView
         || commits.is_none_or(|(old, new)| new.count().saturating_sub(old.count()) >= COMMITS_UNTIL_UPDATED)
 }
 
-/// Whether [`is_in_use_updated`] is true of each responding voter for which it `is_needed`.
+/// Returns whether [`is_in_use_updated`] is true of each responding voter for which it `is_needed`.
 pub(in crate::ops) fn check_in_use(
     compacted: &ClusterView,
     now: &ClusterView,

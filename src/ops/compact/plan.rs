@@ -9,7 +9,7 @@ use crate::ops::operation_history::PastOperation;
 use crate::ops::plan::{PlanRequest, StepAction, Subject};
 use crate::ops::plan_builder::{PlanBuilder, PlanError, labels};
 
-/// The reason to type a name before a compaction.
+/// The user must type a name before a compaction for this reason.
 pub(in crate::ops) const COMPACTION_IS_FINAL: &str = "removed revisions cannot be restored";
 
 impl PlanBuilder<'_> {

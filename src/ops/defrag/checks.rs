@@ -13,7 +13,7 @@ pub(in crate::ops) fn check_before(cluster: ClusterId, view: &ClusterView, membe
     all([has_leader(view, cluster), no_corrupt(view), can_defragment(view, member), no_snapshot])
 }
 
-/// Whether the cluster still has a healthy quorum while this voter is unavailable. Under NOSPACE the member itself counts: it votes
+/// Returns whether the cluster still has a healthy quorum while this voter is unavailable. Under NOSPACE the member itself counts: it votes
 /// while it is defragmented, clients cannot write anyway, and the defragmentation is the way out.
 fn can_spare(view: &ClusterView, member: MemberId) -> Condition {
     let (mut healthy, mut missing) = (0, Met);
@@ -30,7 +30,7 @@ fn can_spare(view: &ClusterView, member: MemberId) -> Condition {
     if view.quorum().is_some_and(|quorum| healthy + itself >= quorum) { Met } else { missing }
 }
 
-/// Whether the health of the members allows to defragment this voter.
+/// Returns whether the health of the members allows to defragment this voter.
 pub(in crate::ops) fn can_defragment(view: &ClusterView, member: MemberId) -> Condition {
     match voter(view, member) {
         Ok(m) => all([check_member(view, m), can_spare(view, member)]),
@@ -45,7 +45,7 @@ fn running_snapshot(view: &ClusterView, member: MemberId) -> Option<String> {
     (m.metrics.as_ref()?.open_snapshots() > 0).then(|| format!("a snapshot of {} is being saved", m.label()))
 }
 
-/// Why the disk does not allow this action. A member exits if the copy of its database leaves no space for its log.
+/// Returns why the disk does not allow this action. A member exits if the copy of its database leaves no space for its log.
 pub(in crate::ops) fn find_full_disk(action: &StepAction, view: &ClusterView) -> Option<String> {
     let m = view.member(action.defragmented_member()?)?;
     if m.known_host().is_some_and(|host| host.disk == Err(TIMED_OUT)) {
@@ -58,7 +58,7 @@ pub(super) fn advise_disk_space(shortage: &str) -> String {
     format!("{shortage}: free space on that disk, or delete keys and compact, so that less is in use")
 }
 
-/// Why the member of this step cannot be defragmented yet, if another client saves a snapshot of it.
+/// Returns why the member of this step cannot be defragmented yet, if another client saves a snapshot of it.
 pub(in crate::ops) fn snapshot_of(step: &Step, view: &ClusterView) -> Option<String> {
     running_snapshot(view, step.action.defragmented_member()?)
 }

@@ -21,7 +21,7 @@ use crate::ops::plan::{
 use crate::ops::plan_builder::{PlanBuilder, labels, name_to_type};
 
 impl<'a> PlanBuilder<'a> {
-    /// The voters to defragment, in order: the smallest file first, the leader last.
+    /// Returns the voters to defragment, in order: the smallest file first, the leader last.
     pub(in crate::ops) fn targets(&mut self, options: &DefragOptions) -> Vec<&'a MemberView> {
         let (mut targets, mut down) = (Vec::new(), Vec::new());
         // A compaction changes the sizes that the rule depends on. Then only the engine evaluates it, right before each step.
@@ -156,7 +156,7 @@ impl<'a> PlanBuilder<'a> {
         self.require(no_corrupt(view), "no CORRUPT alarm");
     }
 
-    /// The expected reclaimed bytes, and the db size, of all members together.
+    /// Returns the expected reclaimed bytes, and the db size, of all members together.
     fn reclaimable(&self) -> (Bytes, Bytes) {
         let steps = &self.plan.steps;
         let reclaimable = steps.iter().filter_map(|s| Some(s.before?.saturating_sub(s.after?).0)).sum();
@@ -253,7 +253,7 @@ impl<'a> PlanBuilder<'a> {
         }
     }
 
-    /// From the rate of the last defragmentation of this member, or else of any.
+    /// Estimates the time from the rate of the last defragmentation of this member, or else of any.
     fn estimate(&self, id: MemberId, in_use: Option<Bytes>) -> Option<Duration> {
         let rates = self.input.rates;
         let rate = rates.get(&id).or_else(|| rates.values().next()).filter(|r| **r > 0.0)?;
@@ -281,7 +281,7 @@ impl PastOperation {
         self.steps.iter().filter(|s| !s.is_done()).filter_map(|s| s.action.as_ref()?.defragmented_member())
     }
 
-    /// Whether the operation had no alarm to disarm, or it or a later one disarmed it.
+    /// Returns whether the operation had no alarm to disarm, or it or a later one disarmed it.
     fn is_disarmed(&self, later: &[Self]) -> bool {
         let disarms = |a: &StepAction| matches!(a, StepAction::Disarm { .. });
         let is_planned = self.steps.iter().filter_map(|s| s.action.as_ref()).any(disarms);

@@ -20,7 +20,7 @@ pub struct DefragRule(String);
 struct Variables {
     size: f64,
     in_use: f64,
-    /// Infinite without a quota.
+    /// It is infinite without a quota.
     quota: f64,
 }
 
@@ -61,7 +61,7 @@ fn apply_operator(left: RuleValue, operator: &str, right: RuleValue) -> Option<R
 
 /// Limits the recursion, so that no text can overflow the stack.
 const MAX_DEPTH: usize = 64;
-/// In bytes. A recording can have any rule, and the engine evaluates it often.
+/// The limit is in bytes. A recording can have any rule, and the engine evaluates it often.
 const MAX_LENGTH: usize = 1_000;
 
 /// Computes the value while it reads the text. Whether a text is a rule does not depend on the variables.

@@ -23,7 +23,6 @@ pub(in crate::ops) struct RollingState {
     pub(in crate::ops) has_started: bool,
     /// Whether no further step that blocks clients may start. NOSPACE is still disarmed.
     is_finished: bool,
-    /// The worst outcome so far.
     pub(in crate::ops) worst: Option<OperationOutcome>,
 }
 
@@ -136,7 +135,7 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
         Err(WaitError::TooLate(format!("it takes about {estimate}, and only {left} of --timeout are left")))
     }
 
-    /// The error if the current step made its member unavailable for longer than the plan allows.
+    /// Returns the error if the current step made its member unavailable for longer than the plan allows.
     pub(in crate::ops) fn check_stall(&self, unavailable: Duration) -> Option<String> {
         let max = self.plan.options.max_stall.filter(|max| unavailable > *max)?;
         let Step { action: StepAction::Defragment { .. }, title, .. } = self.step() else { return None };
@@ -147,7 +146,7 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
         })
     }
 
-    /// The outcome of a step that is not needed any more, or whose rule cannot be evaluated.
+    /// Returns the outcome of a step that is not needed any more, or whose rule cannot be evaluated.
     pub(in crate::ops) fn skip_by_rule(&self, step: &Step, view: &ClusterView) -> Option<StepOutcome> {
         let (plan, after_compaction) = (&self.plan, self.after_compaction.as_deref());
         if let (StepAction::MoveLeader { .. }, PlanRequest::Defragment(_), Some(leader)) =
@@ -191,7 +190,7 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
         }
     }
 
-    /// A new order of the remaining steps, if the current one defragments the leader too early: the leader must be the last. If the plan moves
+    /// Returns a new order of the remaining steps, if the current one defragments the leader too early: the leader must be the last. If the plan moves
     /// the leader, that comes right before it.
     pub(in crate::ops) fn move_leader_last(&self, view: &ClusterView) -> Option<Vec<Step>> {
         let (plan, first, pending) = (&self.plan, self.step(), self.pending());
@@ -214,7 +213,7 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
         Some(steps)
     }
 
-    /// The remaining steps, with the first follower in front that can be defragmented now.
+    /// Returns the remaining steps, with the first follower in front that can be defragmented now.
     fn defragment_another_first(&self, view: &ClusterView) -> Option<Vec<Step>> {
         let can_start = |step: &Step| {
             step.action.defragmented_member().is_some_and(|id| {
@@ -228,13 +227,13 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
     }
 }
 
-/// The rule that decides which members are defragmented, and the quota of members that do not report theirs.
+/// Returns the rule that decides which members are defragmented, and the quota of members that do not report theirs.
 pub(in crate::ops) fn defrag_rule(plan: &Plan) -> Option<(&DefragRule, Option<Bytes>)> {
     let PlanRequest::Defragment(options) = &plan.request else { return None };
     Some((options.rule.as_ref()?, options.quota))
 }
 
-/// Whether the plan's rule would have another result for this member if less of its file was in use. It tries 100 values.
+/// Returns whether the plan's rule would have another result for this member if less of its file was in use. It tries 100 values.
 pub(in crate::ops) fn depends_on_in_use(plan: &Plan, m: &MemberView) -> bool {
     let Some((rule, quota)) = defrag_rule(plan) else { return false };
     let is_true = |m: &MemberView| matches!(rule.evaluate(m, quota), RuleResult::True);

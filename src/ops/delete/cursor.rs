@@ -11,7 +11,7 @@ const MAX_WINDOW_PAGES: u64 = 16;
 const MAX_ADDED_BYTES: usize = 256;
 
 pub(super) struct PageCursor {
-    /// `None` after the last page.
+    /// It is `None` after the last page.
     start: Option<Vec<u8>>,
     window: DeleteTarget,
     target: DeleteTarget,
@@ -22,7 +22,7 @@ impl PageCursor {
         Self { start: Some(target.key.clone()), window: target.clone(), target: target.clone() }
     }
 
-    /// `key` and `range_end` of the next request.
+    /// Returns `key` and `range_end` of the next request.
     pub(super) fn range(&self) -> Option<(&[u8], Vec<u8>)> {
         Some((self.start.as_deref()?, self.window.end()))
     }

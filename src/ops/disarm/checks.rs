@@ -38,7 +38,7 @@ pub(in crate::ops) fn resolve(
     Some(StepOutcome::Done)
 }
 
-/// The command that removes more old revisions than the last recovery did. None if there are none.
+/// Returns the command that removes more old revisions than the last recovery did. None if there are none.
 pub(in crate::ops) fn recovery_command(view: &ClusterView) -> Option<String> {
     let revision = |r: Option<Revision>| r.map_or(0, |r| r.0);
     let keep = match revision(view.revision).saturating_sub(revision(view.compact_revision)) {

@@ -39,7 +39,7 @@ impl PlanBuilder<'_> {
         Some(check_before(self.plan.cluster, self.input.view, member, alarm, below))
     }
 
-    /// One step for NOSPACE, whichever members raise it then. One step for each member that raises CORRUPT now.
+    /// Adds one step for NOSPACE, whichever members raise it then, or one step for each member that raises CORRUPT now.
     pub(in crate::ops) fn disarm_steps(&mut self, kind: AlarmKind) {
         let below = self.plan.options.disarm_below.unwrap_or_default();
         let view = self.input.view;

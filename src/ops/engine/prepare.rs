@@ -21,7 +21,7 @@ use crate::ops::plan::{Plan, Step};
 pub(super) struct PreparedStep<Target> {
     /// The error means that nothing can be sent.
     pub(super) target: Result<Target, EtcdError>,
-    /// The members before the step.
+    /// This view is from before the step.
     pub(super) view: Arc<ClusterView>,
     /// When the last poll is too old, by [`ClusterApi::clock`].
     pub(super) until: Duration,
@@ -53,7 +53,7 @@ impl From<WaitError> for Obstacle {
     }
 }
 
-/// How old a view may be when a call is sent: less than an election takes, but longer where members respond slowly. A poll
+/// Returns how old a view may be when a call is sent: less than an election takes, but longer where members respond slowly. A poll
 /// waits until the one before it and the member list have been answered.
 fn max_view_age(view: &ClusterView) -> Duration {
     let slowest = view.members.iter().filter_map(|m| m.latency).max().unwrap_or_default();

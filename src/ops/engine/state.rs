@@ -34,7 +34,7 @@ pub struct Engine<C, J, F> {
     pub(in crate::ops) timeouts: EngineTimeouts,
     pub(in crate::ops) stop: watch::Receiver<Option<StopRequest>>,
     pub(in crate::ops) progress: watch::Sender<Progress>,
-    /// The time of the start, by [`ClusterApi::clock`].
+    /// The operation started at this time, by [`ClusterApi::clock`].
     pub(in crate::ops) started_at: Duration,
     /// The members when the plan's compaction had ended.
     pub(in crate::ops) after_compaction: Option<Arc<ClusterView>>,
@@ -98,7 +98,7 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
         &self.steps[self.current]
     }
 
-    /// The steps after the current one.
+    /// Returns the steps after the current one.
     pub(in crate::ops) fn pending(&self) -> &[Step] {
         &self.steps[self.current + 1..]
     }

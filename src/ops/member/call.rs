@@ -10,7 +10,7 @@ use crate::ops::call::{CALL_TIMEOUT, CallContext};
 use crate::ops::engine_api::CallOutput;
 use crate::poll::PollHandle;
 
-/// The view, if its member list is the current one. The poller's list can be some seconds old, and the quorum is computed from it.
+/// Returns the view, if its member list is the current one. The poller's list can be some seconds old, and the quorum is computed from it.
 pub(in crate::ops) async fn verify_member_list(
     poll: &PollHandle,
     connection: &Connection,

@@ -13,12 +13,12 @@ use crate::ops::conditions::{MAX_LAG, all, check_member, has_leader, lag};
 use crate::ops::outcome::StepOutcome;
 use crate::ops::pending_call::LostCall;
 
-/// The member with this id, unless it was removed. A view keeps the row of a removed member while its endpoint is polled.
+/// Returns the member with this id, unless it was removed. A view keeps the row of a removed member while its endpoint is polled.
 pub fn listed(view: &ClusterView, id: MemberId) -> Option<&MemberView> {
     view.member(id).filter(|m| m.listed)
 }
 
-/// The member that has one of these peer URLs. etcd gives no URL to two members.
+/// Returns the member that has one of these peer URLs. etcd gives no URL to two members.
 pub fn member_at<'a>(view: &'a ClusterView, peer_urls: &[String]) -> Option<&'a MemberView> {
     let has_url = |m: &MemberView| m.peer_urls.iter().any(|own| peer_urls.iter().any(|url| url == own.raw()));
     view.members.iter().find(|m| m.listed && has_url(m))
@@ -34,7 +34,7 @@ pub enum LearnerState {
     /// A member reports its name only after it has loaded the leader's snapshot. Until then it seems to have never started.
     NeverStarted,
     Unhealthy(MemberState),
-    /// In entries. None if it is unknown.
+    /// The lag is in entries, and `None` if it is unknown.
     Lagging(Option<u64>),
     Ready,
 }
@@ -65,7 +65,7 @@ impl fmt::Display for LearnerState {
     }
 }
 
-/// Whether the member list shows the change.
+/// Returns whether the member list shows the change.
 pub(in crate::ops) fn is_applied(change: &MemberChange, view: &ClusterView) -> bool {
     match change {
         MemberChange::AddLearner { peer_urls } => member_at(view, peer_urls).is_some_and(|m| m.learner),
@@ -79,7 +79,7 @@ pub(in crate::ops) fn is_applied(change: &MemberChange, view: &ClusterView) -> b
     }
 }
 
-/// Whether at least `needed` voters other than `except` are healthy and have caught up.
+/// Returns whether at least `needed` voters other than `except` are healthy and have caught up.
 fn has_voters(view: &ClusterView, except: Option<MemberId>, needed: usize, advice: &str) -> Condition {
     let voters = view.members.iter().filter(|m| m.is_voter() && m.id != except);
     let (healthy, others): (Vec<_>, Vec<_>) = voters.map(|m| check_member(view, m)).partition(|c| *c == Met);
@@ -91,7 +91,7 @@ fn has_voters(view: &ClusterView, except: Option<MemberId>, needed: usize, advic
     }
 }
 
-/// Whether the change keeps a quorum of healthy voters.
+/// Returns whether the change keeps a quorum of healthy voters.
 pub(in crate::ops) fn check_before(
     cluster: ClusterId,
     view: &ClusterView,
@@ -223,7 +223,7 @@ pub(in crate::ops) fn resolve(lost: &LostCall<'_>, change: &MemberChange) -> Opt
         .then(|| lost.fail("the member list has not changed"))
 }
 
-/// Why nothing is left to do. None if something is.
+/// Returns why nothing is left to do. None if something is.
 pub(super) fn finished_reason(request: &MemberRequest, view: &ClusterView) -> Option<String> {
     let voter = |m: &MemberView| m.is_voter().then(|| format!("{} is already a voter", m.label()));
     let joined = |new: &NewMember| {

@@ -73,7 +73,7 @@ impl PlanBuilder<'_> {
     }
 }
 
-/// None for a learner, and for a voter that is known to be down.
+/// Returns `None` for a learner, and for a voter that is known to be down.
 fn removal_warning(m: &MemberView) -> Option<String> {
     let name = m.label();
     match m.state {
@@ -320,12 +320,12 @@ impl MemberPlanner<'_, '_> {
     }
 }
 
-/// Whether a shell, a YAML file and `--initial-cluster` all take it as it is.
+/// Returns whether a shell, a YAML file and `--initial-cluster` all take it as it is.
 fn is_plain_name(name: &str) -> bool {
     !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c))
 }
 
-/// Only the form that etcd stores unchanged, because the engine finds the new member by this text.
+/// Accepts only the form that etcd stores unchanged, because the engine finds the new member by this text.
 fn is_peer_url(url: &str) -> bool {
     let address = url.strip_prefix("https://").or_else(|| url.strip_prefix("http://")).unwrap_or_default();
     if let Ok(address) = address.parse::<std::net::SocketAddr>() {
@@ -336,7 +336,7 @@ fn is_peer_url(url: &str) -> bool {
     })
 }
 
-/// How to start the new member, which `view` already lists. Empty if it has started: it must keep its data then.
+/// Says how to start the new member, which `view` already lists. It is empty if it has started: it must keep its data then.
 fn instructions(view: &ClusterView, new: &NewMember) -> Vec<String> {
     let Some(learner) = member_at(view, &new.peer_urls).filter(|m| !has_started(m)) else {
         return Vec::new();
@@ -381,7 +381,7 @@ fn instructions(view: &ClusterView, new: &NewMember) -> Vec<String> {
 }
 
 impl PastOperation {
-    /// Whether it has promoted the learner with these peer URLs.
+    /// Returns whether it has promoted the learner with these peer URLs.
     pub fn has_promoted(&self, peer_urls: &[String]) -> bool {
         let promotion = MemberChange::PromoteLearner { peer_urls: peer_urls.to_vec() };
         self.has_done(|action| action.member_change() == Some(&promotion))

@@ -37,7 +37,6 @@ impl PlanBuilder<'_> {
 }
 
 impl Step {
-    /// A move of the leader from one member to another.
     pub(in crate::ops) fn move_leader(view: &ClusterView, from: MemberId, to: MemberId) -> Self {
         let title = format!("move leader {} to {}", view.name_of(from), view.name_of(to));
         let etcdctl = etcdctl_for_member(view, from, &format!("move-leader {to}"));
@@ -46,7 +45,7 @@ impl Step {
     }
 }
 
-/// The step that moves the leader from a member to a healthy voter. It prefers members that are defragmented before (`is_done`),
+/// Returns the step that moves the leader from a member to a healthy voter. It prefers members that are defragmented before (`is_done`),
 /// have caught up and respond fast. None if no other voter is healthy.
 pub(in crate::ops) fn move_to_best_voter(
     view: &ClusterView,

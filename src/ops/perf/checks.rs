@@ -19,7 +19,7 @@ pub(in crate::ops) fn check_before(
     all([can_keep_writing(view, cluster), is_steady(view), can_grow(view, options.max_growth())])
 }
 
-/// Whether a performance check may continue. A lag is normal under its load.
+/// Returns whether a performance check may continue. A lag is normal under its load.
 pub(super) fn can_keep_writing(view: &ClusterView, cluster: ClusterId) -> Condition {
     let no_alarm = view.alarms.first().map_or(Met, |a| {
         Failed(format!("{} is raised: run {}", a.kind, view.connection.etcdtop("diagnose")))

@@ -31,7 +31,7 @@ pub struct PerfReport {
 pub struct LatencyBucket {
     /// `None` in the last bucket, which has no bound.
     pub up_to_us: Option<u64>,
-    /// Without those of earlier buckets.
+    /// The writes of earlier buckets are not counted.
     pub writes: u64,
 }
 
@@ -40,7 +40,7 @@ pub fn format_micros(micros: u64) -> String {
 }
 
 impl PerfReport {
-    /// `None` without latencies.
+    /// Returns `None` without latencies.
     #[allow(clippy::cast_precision_loss, clippy::cast_possible_truncation, clippy::cast_sign_loss)] // small and positive
     pub(super) fn new(load: PerfLoad, mut micros: Vec<u64>, elapsed: Duration) -> Option<Self> {
         micros.sort_unstable();
@@ -69,7 +69,7 @@ impl PerfReport {
         })
     }
 
-    /// Whether each criterion is met, and its value and limit in words.
+    /// Returns whether each criterion is met, and its value and limit in words.
     pub fn criteria(&self) -> [(bool, String); 3] {
         let (rate, min_rate) = (self.writes_per_second, self.target_per_second / 10 * 9);
         let at_most = |name: &str, value: u64, max: u64| {
@@ -85,7 +85,7 @@ impl PerfReport {
         ]
     }
 
-    /// Why the cluster has not passed.
+    /// Returns why the cluster has not passed.
     pub fn failure(&self) -> Option<String> {
         let missed =
             self.criteria().into_iter().filter(|(is_met, _)| !is_met).map(|(_, line)| line).join(", ");

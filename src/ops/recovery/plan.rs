@@ -43,7 +43,7 @@ impl<'a> PlanBuilder<'a> {
         }
     }
 
-    /// A size and the quota of each responding member, if both are known.
+    /// Returns a size and the quota of each responding member, if both are known.
     fn sizes(&self, size: impl Fn(&MemberView) -> Option<Bytes>) -> Vec<(&'a MemberView, Bytes, Bytes)> {
         let responding = self.input.view.members.iter().filter(|m| m.listed && m.state.is_responding());
         responding.filter_map(|m| Some((m, size(m)?, m.quota().bytes()?))).collect()

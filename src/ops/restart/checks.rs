@@ -7,7 +7,7 @@ use crate::ops::conditions::{all, check_member, has_leader};
 use crate::ops::member::checks::listed;
 use crate::ops::plan::{Step, StepAction};
 
-/// Why a member does not count for the quorum. Unlike the detail of its state, this text does not change every second.
+/// Returns why a member does not count for the quorum. Unlike the detail of its state, this text does not change every second.
 pub(super) fn problem_of(view: &ClusterView, m: &MemberView) -> Option<String> {
     match check_member(view, m) {
         Met => None,
@@ -16,7 +16,7 @@ pub(super) fn problem_of(view: &ClusterView, m: &MemberView) -> Option<String> {
     }
 }
 
-/// Whether the other voters are a healthy quorum. If the user has confirmed a downtime, it is enough that all of them are healthy.
+/// Returns whether the other voters are a healthy quorum. If the user has confirmed a downtime, it is enough that all of them are healthy.
 pub(in crate::ops) fn can_stop(
     cluster: ClusterId,
     view: &ClusterView,
@@ -41,7 +41,7 @@ pub(in crate::ops) fn can_stop(
     all([has_quorum, has_leader(view, cluster)])
 }
 
-/// What shows that the member needs no further restart. A process cannot change its version or quota, so a goal is a proof too.
+/// Returns what shows that the member needs no further restart. A process cannot change its version or quota, so a goal is a proof too.
 pub(super) fn proof(request: &RestartRequest, m: &MemberView) -> Option<String> {
     let goal = request.goal;
     if goal.is_empty() {
@@ -51,7 +51,7 @@ pub(super) fn proof(request: &RestartRequest, m: &MemberView) -> Option<String> 
     goal.is_met_by(m).then(|| format!("it has {}", goal.describe_member(m)))
 }
 
-/// Why a plan needs no step for this member.
+/// Returns why a plan needs no step for this member.
 pub(super) fn skip_reason(
     request: &RestartRequest,
     target: &RestartTarget,
@@ -67,7 +67,7 @@ pub(super) fn skip_reason(
         .then(|| format!("{} already has {}", m.label(), request.goal.describe_member(m)))
 }
 
-/// The restarts among `steps` with the leader last, after a move of the leader. An `announced` member stays the first, also as the
+/// Returns the restarts among `steps` with the leader last, after a move of the leader. An `announced` member stays the first, also as the
 /// leader: if the user got another name now, two members could be down at once.
 pub(super) fn order(
     view: &ClusterView,

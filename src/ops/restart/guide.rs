@@ -23,7 +23,7 @@ enum RestartState {
     Waiting(InstructionKind, String),
     /// Only a move of the leader is missing before the restart.
     Leader,
-    /// With the proof.
+    /// The text is the proof of the restart.
     Done(String),
 }
 
@@ -152,7 +152,7 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
     }
 }
 
-/// Whether neither a goal nor `/metrics` can show the restart of this member.
+/// Returns whether neither a goal nor `/metrics` can show the restart of this member.
 fn has_no_proof(request: &RestartRequest, m: &MemberView) -> bool {
     request.goal.is_empty()
         && m.id.and_then(|id| request.target(id)?.started_at).is_none()

@@ -58,7 +58,7 @@ impl PastOperation {
 }
 
 impl OperationHistory {
-    /// The start and the rest of the last rolling restart, if it is not done and `wanted` repeats it. After a day, the same command
+    /// Returns the start and the rest of the last rolling restart, if it is not done and `wanted` repeats it. After a day, the same command
     /// probably has another purpose.
     pub fn unfinished_restart(
         &self,

@@ -17,7 +17,7 @@ const CHUNK_SIZE: usize = 1 << 20;
 pub const NAME_IS_TAKEN: &str = "another file has this name, and etcdtop never overwrites it";
 pub const COPY_DIFFERS: &str = "the copy was read back, and differs from the original";
 
-/// What `sha256sum` prints.
+/// Returns what `sha256sum` prints.
 pub async fn checksum(mut reader: impl AsyncRead + Unpin) -> io::Result<String> {
     let (mut digest, mut chunk) = (Context::new(&SHA256), vec![0; CHUNK_SIZE]);
     while let length @ 1.. = reader.read(&mut chunk).await? {

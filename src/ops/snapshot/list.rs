@@ -40,7 +40,7 @@ impl SnapshotLister {
         listing.await.unwrap_or_else(|e| Err(io::Error::other(e)))
     }
 
-    /// The newest known snapshot of the polled cluster: from `folder`, or the last one that this host saved in another folder.
+    /// Returns the newest known snapshot of the polled cluster: from `folder`, or the last one that this host saved in another folder.
     pub async fn newest(
         &self,
         folder: PathBuf,
@@ -114,14 +114,14 @@ fn read_elsewhere(file: PathBuf) -> Option<SavedSnapshot> {
     call_with_timeout(FILE_TIMEOUT, move || read_snapshot(file).ok()).flatten()
 }
 
-/// The last snapshot of each cluster that this host saved, if it is not in `folder`. `journals` is the folder of the journals.
+/// Returns the last snapshot of each cluster that this host saved, if it is not in `folder`. `journals` is the folder of the journals.
 pub fn last_snapshots_elsewhere(journals: &Path, folder: &Path) -> Vec<SavedSnapshot> {
     let files = operation_history::read_all(journals).into_iter().filter_map(|(_, h)| h.last_snapshot_file);
     let elsewhere = files.filter(|file| !is_in_folder(file, folder));
     elsewhere.filter_map(read_elsewhere).collect()
 }
 
-/// The time of the last snapshot of a cluster that still exists. `saved` are the snapshots in `folder`. The journal knows snapshots in
+/// Returns the time of the last snapshot of a cluster that still exists. `saved` are the snapshots in `folder`. The journal knows snapshots in
 /// other folders; it is ignored if `folder` has snapshots of another cluster with the same id, because the clusters share it.
 pub fn last_snapshot(
     journal: &OperationHistory,

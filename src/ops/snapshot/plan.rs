@@ -23,7 +23,7 @@ fn safe_name(cluster: &str) -> String {
     cluster.chars().map(safe_char).collect()
 }
 
-/// Whether etcdtop made the name of this file, for a snapshot of a cluster with this name.
+/// Returns whether etcdtop made the name of this file, for a snapshot of a cluster with this name.
 pub fn is_generated_name(file: &Path, cluster: &str) -> bool {
     let name = file.file_name().unwrap_or_default().to_string_lossy();
     let rest = name.strip_prefix(&safe_name(cluster)).and_then(|rest| rest.strip_prefix('-'));
@@ -53,13 +53,13 @@ impl<'a> PlanBuilder<'a> {
         }
     }
 
-    /// Whether the last hash check of etcdtop, or of etcd (a CORRUPT alarm), found different data in a member.
+    /// Returns whether the last hash check of etcdtop, or of etcd (a CORRUPT alarm), found different data in a member.
     pub(in crate::ops) fn has_different_data(&self, m: &MemberView) -> bool {
         let corrupt = self.input.view.alarm_member_ids(AlarmKind::Corrupt);
         self.input.different_data.iter().copied().chain(corrupt).any(|id| m.id == Some(id))
     }
 
-    /// The healthiest follower that has caught up, or else any member that responds. Members with different data come last.
+    /// Returns the healthiest follower that has caught up, or else any member that responds. Members with different data come last.
     pub(in crate::ops) fn snapshot_source(&self) -> Option<&'a MemberView> {
         let responding =
             self.input.view.members.iter().filter(|m| m.listed && m.state.is_responding() && m.id.is_some());
@@ -166,7 +166,7 @@ mod tests {
     use crate::ops::planner::plan;
     use crate::testing::healthy;
 
-    /// The member that the plan saves a snapshot of, and whether it warns of its data.
+    /// Returns the member that the plan saves a snapshot of, and whether it warns of its data.
     fn source(view: &ClusterView, different_data: &[MemberId]) -> (MemberId, bool) {
         let input = PlanInput { different_data, ..PlanInput::new(view, "prod", "k") };
         let request = PlanRequest::Snapshot {

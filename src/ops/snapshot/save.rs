@@ -33,10 +33,10 @@ use crate::snapshot::{
 
 /// A stream without a message for this time is broken.
 const STREAM_TIMEOUT: Duration = Duration::from_secs(30);
-/// For removing the partial file after an error: the disk may hang.
+/// It limits the removal of the partial file after an error, because the disk may hang.
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Device and inode.
+/// Device and inode identify a file.
 type FileId = (u64, u64);
 
 fn file_id(metadata: &fs::Metadata) -> FileId {
@@ -183,7 +183,7 @@ async fn run_blocking<T: Send + 'static>(
     tokio::task::spawn_blocking(work).await.map_err(internal_error)?
 }
 
-/// The folder of a file. A name without a folder is in the current one.
+/// Returns the folder of a file. A name without a folder is in the current one.
 pub fn folder_of(file: &Path) -> &Path {
     file.parent().filter(|p| !p.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
@@ -247,7 +247,7 @@ fn clear_metadata_file(file: &Path) -> Result<(), EtcdError> {
     Err(EtcdError::LocalFile { reason })
 }
 
-/// `x-rev1285023.db` for `x.db`, or `x-rev1285023-2.db` if that exists.
+/// Returns `x-rev1285023.db` for `x.db`, or `x-rev1285023-2.db` if that exists.
 fn with_revision(file: &Path, revision: Revision) -> PathBuf {
     let with_suffix = |suffix: String| {
         let mut name = file.file_stem().unwrap_or_default().to_owned();
@@ -461,7 +461,7 @@ impl TransferRate {
         true
     }
 
-    /// None in the first half second, when the rate says little.
+    /// Returns `None` in the first half second, when the rate says little.
     fn per_second(&self) -> Option<Bytes> {
         let ((since, then), (now, done)) = (self.samples.front()?, self.samples.back()?);
         let micros = now.duration_since(*since).as_micros();

@@ -28,7 +28,7 @@ pub(super) struct DiskLimits {
     pub(super) spare: Bytes,
     /// The longest time without any progress of the disk. etcd keeps a read transaction open for the stream, and its file grows meanwhile.
     pub(super) stall: Duration,
-    /// For the last `fsync`, which writes most of the file if the file system does not support direct I/O.
+    /// It limits the last `fsync`, which writes most of the file if the file system does not support direct I/O.
     pub(super) sync: Duration,
 }
 
@@ -44,7 +44,7 @@ pub(super) struct WrittenSnapshot {
     pub(super) sha256: String,
     /// The SHA-256 of the file including the trailer, as `sha256sum` prints it.
     pub(super) file_sha256: String,
-    /// In bytes, without the trailer.
+    /// The size is in bytes, without the trailer.
     pub(super) size: u64,
     /// Holds the lock of the file.
     pub(super) file: File,
