@@ -140,7 +140,7 @@ fn types() -> BTreeMap<String, Vec<String>> {
             let Some(declared) = declared else {
                 // The derive attribute is above the type, perhaps with comments between them.
                 is_deserialized =
-                    line.contains("Deserialize") || is_deserialized && line.starts_with(['#', '/']);
+                    line.contains("Deserialize") || is_deserialized && line.starts_with(['#', '/', ')']);
                 continue;
             };
             let name = declared.split(|c: char| !c.is_alphanumeric()).next().unwrap();
