@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use etcdtop::lab::LabClusterOptions;
 use etcdtop::model::Bytes;
+use rustix::fs::{CWD, RenameFlags, renameat_with};
 use rustix::process::Signal;
 use serde_json::Value;
 
@@ -189,7 +190,7 @@ async fn unreachable_cluster_exits_4() {
     assert_eq!(json(&ran)["alarms"], Value::Null, "unknown alarms are null, not an empty list");
 }
 
-/// One member cannot be defragmented, because the folder for its new file is missing. Without --continue-on-error, the
+/// One member cannot be defragmented, because it cannot create its new file. Without --continue-on-error, the
 /// members after it are not defragmented.
 #[tokio::test(flavor = "multi_thread")]
 async fn failed_defragmentation_exits_1() {
@@ -200,16 +201,19 @@ async fn failed_defragmentation_exits_1() {
     let at = cluster.follower();
     let name = cluster.members()[at].name.clone();
     let snap = cluster.folder().join(&name).join("member/snap");
-    let renamed = cluster.folder().join(&name).join("member/renamed");
-    std::fs::rename(&snap, &renamed).unwrap();
+    // etcd exits if it cannot list this directory. In /proc it can list files, but not even root can create one.
+    let read_only = snap.with_file_name("read-only");
+    std::os::unix::fs::symlink("/proc/sys", &read_only).unwrap();
+    let exchange = || renameat_with(CWD, &snap, CWD, &read_only, RenameFlags::EXCHANGE).unwrap();
+    exchange();
     let stopped_run = job.run(&["defrag", "--yes", "-o", "json"]).await;
-    std::fs::rename(&renamed, &snap).unwrap();
+    exchange();
     // After a failed defragmentation, some releases of etcd crash on the next write.
     cluster.restart(at).unwrap();
     wait_healthy(&cluster).await;
-    std::fs::rename(&snap, &renamed).unwrap();
+    exchange();
     let continued_run = job.run(&["defrag", "--yes", "-o", "json", "--continue-on-error"]).await;
-    std::fs::rename(&renamed, &snap).unwrap();
+    exchange();
     let states = |report: &Value| {
         let state =
             |s: &Value| (s["title"].as_str().unwrap().to_owned(), s["state"].as_str().unwrap().to_owned());

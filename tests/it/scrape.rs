@@ -88,7 +88,8 @@ fn http(status: &str, head: &str, body: &[u8]) -> Vec<u8> {
 fn access(metrics_url: Option<&str>) -> ConnectionOptions {
     ConnectionOptions {
         metrics_url: metrics_url.map(|address| format!("http://{address}")),
-        command_timeout: Duration::from_secs(2),
+        command_timeout: wait_timeout(),
+        dial_timeout: wait_timeout(),
         ..ConnectionOptions::default()
     }
 }
@@ -101,7 +102,7 @@ async fn scrape(access: ConnectionOptions, address: &str) -> Result<etcdtop::mod
         endpoints: vec![endpoint],
         interval: Duration::from_millis(250),
         metrics_interval: Some(Duration::from_secs(1)),
-        hung_timeout: Duration::from_secs(2),
+        hung_timeout: wait_timeout(),
         known_members: Vec::new(),
         configured_members: Vec::new(),
         connection: ConnectionFlags::default(),
@@ -142,7 +143,11 @@ async fn invalid_metrics_bodies_are_reported() {
     for (what, reply, words) in cases {
         let member = member().await;
         let metrics = FixedReplyServer::at("127.0.0.1:0", move || reply.clone()).await;
-        let reason = scrape(access(Some(&metrics.address)), &member.address).await.unwrap_err();
+        let mut access = access(Some(&metrics.address));
+        if what == "silent" {
+            access.command_timeout = Duration::from_secs(10);
+        }
+        let reason = scrape(access, &member.address).await.unwrap_err();
         assert!(reason.contains(words) && !reason.contains('\u{1b}'), "{what}: {reason}");
     }
     // An invalid line does not affect others, and a hostile name is escaped.

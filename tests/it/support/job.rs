@@ -74,7 +74,8 @@ impl JobHost {
     }
 
     pub async fn run(&self, args: &[&str]) -> RunOutput {
-        let output = self.command(args).output().await.unwrap();
+        let output = tokio::time::timeout(super::wait_timeout(), self.command(args).output()).await;
+        let output = output.unwrap_or_else(|_| panic!("timed out waiting for etcdtop {args:?}")).unwrap();
         let text = |bytes| String::from_utf8(bytes).unwrap();
         let code = output.status.code().unwrap_or(-1);
         let output = RunOutput { code, out: text(output.stdout), err: text(output.stderr) };
