@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use procfs::{Current, Meminfo};
 use tokio::task::spawn_blocking;
 
 use super::binaries::{Binaries, TESTED_VERSIONS};
@@ -161,17 +162,14 @@ fn check_space(folder: &Path, size: Bytes) -> Result<(), LabError> {
     let no_space = |reason| LabError::Host(format!("{reason}: set TMPDIR to a folder with more free space"));
     let mut found = check_folder(folder).map_err(no_space)?;
     if is_in_memory(folder) {
-        let meminfo = std::fs::read_to_string("/proc/meminfo").unwrap_or_default();
-        found.free = found.free.min(available_memory(&meminfo).unwrap_or_default());
+        found.free = found.free.min(available_memory().unwrap_or_default());
     }
     let needed = Bytes(size.0.saturating_add(RESTORE_WAL_SIZE.0));
     found.check(folder, needed, "the drill").map_err(no_space)
 }
 
-/// `meminfo` is the text of `/proc/meminfo`.
-fn available_memory(meminfo: &str) -> Option<Bytes> {
-    let line = meminfo.lines().find_map(|line| line.strip_prefix("MemAvailable:"))?;
-    Some(Bytes(line.trim().strip_suffix(" kB")?.parse::<u64>().ok()? << 10))
+fn available_memory() -> Option<Bytes> {
+    Meminfo::current().ok()?.mem_available.map(Bytes)
 }
 
 /// The reason in the last lines of the log.
@@ -190,11 +188,8 @@ mod tests {
     /// Restored data in a tmpfs takes the memory of a live control plane.
     #[test]
     fn folder_in_memory_has_at_most_the_available_memory() {
-        assert_eq!(available_memory("MemTotal:  9 kB\nMemAvailable:   2048 kB\n"), Some(Bytes(2 << 20)));
-        assert_eq!(available_memory(""), None);
         let shared_memory = Path::new("/dev/shm");
         assert!(is_in_memory(shared_memory) && !is_in_memory(Path::new("/proc")));
-        let meminfo = std::fs::read_to_string("/proc/meminfo").unwrap();
-        assert!(check_space(shared_memory, available_memory(&meminfo).unwrap()).is_err());
+        assert!(check_space(shared_memory, available_memory().unwrap()).is_err());
     }
 }

@@ -171,11 +171,9 @@ impl LabProcess {
     }
 }
 
-/// In ticks of the kernel.
+/// Returns the start of a process, in ticks of the kernel since the boot.
 fn start_time(pid: u32) -> Option<String> {
-    let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
-    // The program name is in parentheses and may contain spaces. The start time is the 20th field after it.
-    stat.rsplit_once(") ")?.1.split(' ').nth(19).map(str::to_owned)
+    Some(procfs::process::Process::new(pid.cast_signed()).ok()?.stat().ok()?.starttime.to_string())
 }
 
 /// Members that are being killed may still write to the folder, so the removal is repeated.

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use strum::IntoStaticStr;
 
 use super::endpoint::Endpoint;
-use super::host::{HostValue, MemberHost};
+use super::host::{DataDisk, HostValue, MemberHost, WAL_SEGMENT};
 use super::ids::{Bytes, MemberId};
 use super::metrics::MetricsSample;
 use super::status::{AlarmKind, MemberStatus};
@@ -353,7 +353,32 @@ impl MemberView {
         }
     }
 
-    #[cfg(test)]
+    impl MemberView {
+    pub fn known_host(&self) -> Option<&MemberHost> {
+        self.host.as_deref()?.as_ref().ok()
+    }
+
+    pub fn data_disk(&self) -> Option<&DataDisk> {
+        self.known_host()?.disk.as_ref().ok()
+    }
+
+    /// The disk space for a defragmentation: a copy of what is in use, and a reserve for the next segment of the log. A small
+    /// copy needs a smaller reserve, because it takes only a moment and may be the way to free a full disk.
+    pub fn space_to_defragment(&self) -> Option<Bytes> {
+        let in_use = self.status.as_ref()?.db_size_in_use?;
+        Some(Bytes(in_use.0.saturating_add(in_use.min(WAL_SEGMENT).0)))
+    }
+
+    /// The problem in words, if the disk is known to be too full for a defragmentation.
+    pub fn disk_shortage(&self) -> Option<String> {
+        let (free, needed) = (self.data_disk()?.free, self.space_to_defragment()?);
+        (free < needed).then(|| {
+            format!("the disk of {} has {free} free, and a defragmentation needs {needed}", self.label())
+        })
+    }
+}
+
+#[cfg(test)]
     pub(crate) fn metrics_mut(&mut self) -> &mut MetricsSample {
         Arc::make_mut(self.metrics.get_or_insert_default())
     }
