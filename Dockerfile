@@ -20,7 +20,7 @@ RUN target=$(rustc -vV | sed -n 's/^host: //p') \
  && RUSTFLAGS="-C target-feature=+crt-static" cargo build --profile dist --locked --bin etcdtop --target "$target" \
  && install -D -m 0755 "target/$target/dist/etcdtop" /image/usr/bin/etcdtop \
  && ldd /image/usr/bin/etcdtop 2>&1 | grep -q "statically linked"
-# kubectl-etcdtop for users who copy it out of the image, a folder for journal and snapshots that the user may write to,
+# kubectl-etcdtop for users who copy it out of the image, a directory for journal and snapshots that the user may write to,
 # and /tmp.
 RUN ln -s etcdtop /image/usr/bin/kubectl-etcdtop \
  && install -D -m 0644 /etc/ssl/certs/ca-certificates.crt /image/etc/ssl/certs/ca-certificates.crt \

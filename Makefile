@@ -4,7 +4,7 @@ CARGO ?= cargo
 # The minimum Rust version. It must match rust-version in Cargo.toml.
 RUST_NEEDED := 1.89
 
-# The build folder of cargo.
+# The build directory of cargo.
 TARGET := $(or $(CARGO_TARGET_DIR),target)
 BUILD_DIST := $(CARGO) build --profile dist --locked
 BUILD_TOOLS := $(CARGO) build --release --locked --bin etcdtop --example tools
@@ -118,5 +118,5 @@ rust:
 	[ "$$(printf '%s\n%s\n' $(RUST_NEEDED) "$$found" | sort -V | head -n 1)" = $(RUST_NEEDED) ] || \
 	{ echo "etcdtop needs Rust $(RUST_NEEDED) or later, this is $$found: rustup update" >&2; exit 1; }
 
-clean: ## remove the build folder, but not the cache of tools
+clean: ## remove the build directory, but not the cache of tools
 	@$(CARGO) clean

@@ -10,5 +10,5 @@ FROM etcdtop:0.1.0
 COPY --from=etcd /usr/local/bin/etcd /usr/local/bin/etcdutl /usr/local/bin/
 # The image has no libraries. This fails if the programs are not static.
 RUN ["/usr/local/bin/etcdutl", "version"]
-# The pod can write only to this folder.
+# The pod can write only to this directory.
 ENV PATH=/usr/local/bin:/usr/bin TMPDIR=/var/lib/etcdtop

@@ -51,7 +51,7 @@ use crate::poll::scrapes::{MIN_SCRAPE_AGE, ScrapeHistory, ScrapeWindow};
 pub enum LatestSnapshot {
     #[default]
     Unknown,
-    /// The snapshot folder has no snapshot of this cluster.
+    /// The snapshot directory has no snapshot of this cluster.
     None,
     Taken {
         age: Duration,

@@ -321,7 +321,7 @@ pub static GLOSSARY: &[GlossaryEntry] = &[
             time in which the device had a request of any program. An SSD can do more even at 100%.",
         source: "the open database file of the process, /sys/dev/block",
         threshold: "warning below 256 MiB, or below what a defragmentation needs; critical below 64 MiB",
-        etcdctl: "df -hT FOLDER; iostat -x 5",
+        etcdctl: "df -hT DIRECTORY; iostat -x 5",
         topics: &[Topic::Member],
     },
     GlossaryEntry {

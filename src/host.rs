@@ -7,7 +7,7 @@
 
 mod access;
 pub mod child;
-pub mod data_folder;
+pub mod data_dir;
 mod distribution;
 mod etcdutl;
 mod files;

@@ -7,5 +7,5 @@ mod writes;
 
 pub use count::{KeyLister, count_keys};
 pub use reader::{KeyReader, KeysError, MemberReader};
-pub use sizes::{TempFolders, read_sizes, read_temporary_snapshot};
+pub use sizes::{TempDirectories, read_sizes, read_temporary_snapshot};
 pub use writes::{REPORT_SPAN, WriteTally, WriteWatcher};

@@ -1,4 +1,4 @@
-//! Real etcd clusters on loopback in a temporary folder, for training, for experiments and for tests. Never a
+//! Real etcd clusters on loopback in a temporary directory, for training, for experiments and for tests. Never a
 //! configured cluster.
 
 pub mod actions;
@@ -27,9 +27,9 @@ pub use cluster::{LabCluster, LabClusterOptions, LabMember, free_ports};
 pub use error::LabError;
 pub use fill_data::fill_for_maintenance;
 pub use load::{Load, LoadKind};
-pub use scratch::{LabProcess, cleanup_main, running, snapshot_folder, state_folder, temp_dir};
+pub use scratch::{LabProcess, cleanup_main, running, snapshot_directory, state_directory, temp_dir};
 
 pub use crate::host::child::{MEMBER_ARGUMENT, member_main};
 
-/// The hidden first argument for the process that removes the lab's folder.
+/// The hidden first argument for the process that removes the lab's directory.
 pub const CLEANUP_ARGUMENT: &str = "__lab-janitor";

@@ -1,13 +1,13 @@
-//! Reads snapshot files without etcd: status, verification, contents, the snapshot folder with its retention, and restore plans. It
+//! Reads snapshot files without etcd: status, verification, contents, the snapshot directory with its retention, and restore plans. It
 //! uses a fixed amount of memory, and a few bytes for each distinct key.
 
 mod bbolt;
 mod damage;
 mod defrag_estimate;
 pub mod direct_io;
+mod directory;
 mod file;
 mod find_key;
-mod folder;
 mod free_space;
 mod hash;
 mod identity;
@@ -27,12 +27,13 @@ mod tree;
 mod verify;
 
 pub use damage::{Damage, IntegrityCheck, SnapshotError};
+pub use directory::{
+    DirectoryListing, FileStamp, SavedSnapshot, last_drill, list, newest, read_snapshot,
+    warn_of_lower_revision,
+};
 pub use file::{Snapshot, TRAILER_SIZE};
 pub use find_key::{KeySearchResult, find_key};
-pub use folder::{
-    FileStamp, FolderListing, SavedSnapshot, last_drill, list, newest, read_snapshot, warn_of_lower_revision,
-};
-pub use free_space::{FolderSpace, MIN_FREE_SPACE, RESTORE_WAL_SIZE, check_folder, is_in_memory};
+pub use free_space::{DirectorySpace, MIN_FREE_SPACE, RESTORE_WAL_SIZE, check_directory, is_in_memory};
 pub use hash::{KvDigest, kv_digest};
 pub use identity::{mark_other_clusters, mark_shared_ids};
 pub use inspect::{BucketStats, KeyStats, PageStats, PrefixStats, SnapshotContents, inspect};

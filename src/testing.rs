@@ -25,7 +25,7 @@ use crate::ops::{OperationEvent, Plan, PlanRequest, Progress};
 use crate::poll::history::ClusterHistory;
 use crate::recording::{RecordingEntry, RecordingMeta, UserAction};
 use crate::snapshot::{
-    FolderListing, FolderSpace, MetadataMember, SavedSnapshot, SnapshotMetadata, Verification,
+    DirectoryListing, DirectorySpace, MetadataMember, SavedSnapshot, SnapshotMetadata, Verification,
 };
 
 /// The time of all test views: 2027-01-15 08:00 UTC.
@@ -173,9 +173,9 @@ pub(crate) fn contexts() -> Vec<ContextRow> {
     ]
 }
 
-/// A folder with two snapshots of the healthy cluster, one of another cluster, one without a metadata file, and an
+/// A directory with two snapshots of the healthy cluster, one of another cluster, one without a metadata file, and an
 /// incomplete one.
-pub(crate) fn listing() -> FolderListing {
+pub(crate) fn listing() -> DirectoryListing {
     let hours = |n: u64| test_time().checked_sub(Duration::from_secs(n * 3_600)).unwrap();
     let saved = |name: &str, old: u64, cluster: Option<u64>, verified: Verification| {
         let side = cluster.map(|cluster| SnapshotMetadata {
@@ -215,7 +215,7 @@ pub(crate) fn listing() -> FolderListing {
             is_modified: false,
         }
     };
-    FolderListing {
+    DirectoryListing {
         snapshots: vec![
             saved(
                 "prod-eu1-20270115T020000Z-rev1284994.db",
@@ -303,7 +303,7 @@ pub(crate) fn solved_coach_view() -> CoachView {
 }
 
 /// Three minutes of a cluster, as entries of a recording: growing values, a hung member, an operation, a snapshot
-/// folder, a journal, and actions of the user.
+/// directory, a journal, and actions of the user.
 pub(crate) fn sample_recording() -> Vec<(Timestamp, RecordingEntry)> {
     let at = |s: u64| test_time().checked_add(Duration::from_secs(s)).unwrap();
     let meta = RecordingMeta {
@@ -312,7 +312,7 @@ pub(crate) fn sample_recording() -> Vec<(Timestamp, RecordingEntry)> {
         interval_ms: 1_000,
         ..RecordingMeta::default()
     };
-    let listed = RecordingEntry::Listed(Ok(listing()), Ok(FolderSpace { free: Bytes(9 << 30) }));
+    let listed = RecordingEntry::Listed(Ok(listing()), Ok(DirectorySpace { free: Bytes(9 << 30) }));
     let mut entries = vec![(at(0), RecordingEntry::Meta(Box::new(meta))), (at(0), listed)];
     for s in 0..180 {
         let view = sample_view_at(s);
@@ -433,7 +433,7 @@ pub(crate) fn running_defrag() -> Operation {
 }
 
 pub(crate) fn defrag_plan(view: &ClusterView, request: &PlanRequest) -> Plan {
-    let space = Ok(FolderSpace { free: Bytes(9 << 30) });
+    let space = Ok(DirectorySpace { free: Bytes(9 << 30) });
     let input = PlanInput::new(view, "prod-eu1", "etcdtop/proof");
     planner::plan(request, PlanInput { snapshot_space: Some(&space), ..input }).unwrap()
 }
@@ -448,7 +448,7 @@ pub(crate) fn delete_request(prefix: &[u8]) -> DeleteRequest {
         sample_bytes: Bytes(128 << 10),
     };
     let target = DeleteTarget { key: prefix.into(), is_prefix: true };
-    DeleteRequest { target, size: Some(size), folder: Some("/backups".into()), is_resumed: false }
+    DeleteRequest { target, size: Some(size), directory: Some("/backups".into()), is_resumed: false }
 }
 
 /// The new member has the same name and peer URLs.
@@ -469,7 +469,7 @@ pub(crate) fn with_host(
     let mut host = MemberHost {
         pid: 812,
         disk: Ok(DataDisk {
-            folder: "/var/lib/etcd".into(),
+            directory: "/var/lib/etcd".into(),
             free: Bytes(20 << 30),
             size: Bytes(50 << 30),
             file_system: Some("ext4".into()),

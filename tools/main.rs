@@ -19,7 +19,7 @@ use color_eyre::eyre::bail;
 
 const USAGE: &str = "usage: tools bench dashboard|defrag|fleet|keys|snapshot
        tools soak [MINUTES [VERSION | ROUND]...]
-       tools screenshots FOLDER [PART]
+       tools screenshots DIRECTORY [PART]
        tools incident FILE";
 
 fn main() -> Result<ExitCode> {
@@ -31,8 +31,8 @@ fn main() -> Result<ExitCode> {
         ["bench", "keys"] => bench::keys::main()?,
         ["bench", "snapshot"] => bench::snapshot::main()?,
         ["soak", ..] => return soak::main(&args[1..]),
-        ["screenshots", folder] => screenshots::main(folder, None)?,
-        ["screenshots", folder, part] => screenshots::main(folder, Some(part))?,
+        ["screenshots", directory] => screenshots::main(directory, None)?,
+        ["screenshots", directory, part] => screenshots::main(directory, Some(part))?,
         ["incident", file] => screenshots::incident(file)?,
         _ => bail!(USAGE),
     }

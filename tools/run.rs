@@ -34,10 +34,10 @@ impl Run {
         command.env("TERM", "xterm-256color");
         command.env("TZ", "UTC");
         command.env_remove("NO_COLOR");
-        // Settings, snapshots and journals must not go into the user's folders.
+        // Settings, snapshots and journals must not go into the user's directories.
         let home = tempfile::tempdir()?;
-        for folder in ["XDG_CONFIG_HOME", "XDG_DATA_HOME", "XDG_STATE_HOME"] {
-            command.env(folder, home.path());
+        for directory in ["XDG_CONFIG_HOME", "XDG_DATA_HOME", "XDG_STATE_HOME"] {
+            command.env(directory, home.path());
         }
         let chunks = Arc::new(Mutex::new(Chunks::new()));
         let reader_chunks = Arc::clone(&chunks);
@@ -150,10 +150,10 @@ pub fn quantile_of(mut values: Vec<f64>, quantile: f64) -> f64 {
     values[at]
 }
 
-/// The path of etcdtop. cargo builds it in the folder above this program.
+/// The path of etcdtop. cargo builds it in the directory above this program.
 pub fn program() -> Result<String> {
     let example = std::env::current_exe()?;
-    let folder =
-        example.parent().and_then(std::path::Path::parent).ok_or_eyre("no folder above the example")?;
-    Ok(folder.join("etcdtop").display().to_string())
+    let directory =
+        example.parent().and_then(std::path::Path::parent).ok_or_eyre("no directory above the example")?;
+    Ok(directory.join("etcdtop").display().to_string())
 }

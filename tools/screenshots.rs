@@ -73,13 +73,13 @@ pub fn incident(file: &str) -> Result<()> {
 }
 
 /// Screenshots of the internals during a scenario, and of a replay.
-fn lab(folder: &Path) -> Result<()> {
+fn lab(directory: &Path) -> Result<()> {
     let mut s = Session::start(120, 40, &["lab", "watcher", "--seed", "1"])?;
     s.wait("3 hints left", 60)?;
     s.keys("9")?;
     s.wait("REVISIONS", 5)?;
     pause(3);
-    s.save_screenshot(folder, "internals")?;
+    s.save_screenshot(directory, "internals")?;
     s.quit()?;
     let mut s = Session::start(120, 40, &["replay"])?;
     s.wait("REPLAY", 10)?;
@@ -89,7 +89,7 @@ fn lab(folder: &Path) -> Result<()> {
     }
     s.keys(" ")?;
     pause(1);
-    s.save_screenshot(folder, "replay")?;
+    s.save_screenshot(directory, "replay")?;
     s.quit()
 }
 
@@ -130,7 +130,7 @@ impl Drop for Lab {
 
 /// Six contexts: a full cluster, a cluster with a hung member, an unreachable cluster, and healthy clusters of several
 /// versions.
-fn fleet(folder: &Path) -> Result<()> {
+fn fleet(directory: &Path) -> Result<()> {
     let labs = [
         ("payments", Lab::start(&["--members", "3", "--load", "kubernetes", "--quota", "2MiB"])?),
         ("prod-eu1", Lab::start(&["--members", "3", "--load", "kubernetes"])?),
@@ -155,13 +155,13 @@ fn fleet(folder: &Path) -> Result<()> {
     signal(member, Signal::STOP)?;
     s.wait("hung", 20)?;
     pause(5);
-    s.save_screenshot(folder, "fleet")?;
+    s.save_screenshot(directory, "fleet")?;
     s.keys("q")?;
     s.run.wait_for_exit()
 }
 
 /// A member hangs and recovers.
-fn hung_member(folder: &Path) -> Result<()> {
+fn hung_member(directory: &Path) -> Result<()> {
     let mut s = Session::start(120, 34, &["lab", "--members", "3", "--load", "kubernetes", "--seed", "1"])?;
     s.wait("HEALTHY", 60)?;
     pause(HISTORY_SECONDS - 30);
@@ -174,12 +174,12 @@ fn hung_member(folder: &Path) -> Result<()> {
     signal(member, Signal::CONT)?;
     s.wait("3 of 3 members healthy", 20)?;
     pause(2);
-    s.save_animation(folder, "hung-animated", from)?;
+    s.save_animation(directory, "hung-animated", from)?;
     pause(20);
     s.keys(",,,")?;
     s.wait("back to now", 10)?;
     pause(1);
-    s.save_screenshot(folder, "look-back")?;
+    s.save_screenshot(directory, "look-back")?;
     s.keys("q")?;
     s.run.wait_for_exit()
 }
@@ -204,7 +204,7 @@ fn fragmented_lab() -> Result<Lab> {
 }
 
 /// Before, during and after a rolling defragmentation.
-fn rolling_defragmentation(folder: &Path) -> Result<()> {
+fn rolling_defragmentation(directory: &Path) -> Result<()> {
     let lab = fragmented_lab()?;
     let mut s = Session::start(120, 34, &["--endpoints", &lab.endpoints])?;
     s.wait("is reclaimable", 60)?;
@@ -212,7 +212,7 @@ fn rolling_defragmentation(folder: &Path) -> Result<()> {
     let name = s.text().split_whitespace().nth(1).ok_or_eyre("the screen has no name")?.to_owned();
     s.keys("D")?;
     s.wait("f1 checks", 10)?;
-    s.save_screenshot(folder, "plan")?;
+    s.save_screenshot(directory, "plan")?;
     s.keys(&name)?;
     pause(1);
     let from = Instant::now();
@@ -220,8 +220,8 @@ fn rolling_defragmentation(folder: &Path) -> Result<()> {
     s.keys("\t\r")?;
     s.wait("esc close", 120)?;
     pause(1);
-    s.save_animation(folder, "defragmentation-animated", from)?;
-    s.save_screenshot(folder, "defragmentation")?;
+    s.save_animation(directory, "defragmentation-animated", from)?;
+    s.save_screenshot(directory, "defragmentation")?;
     s.quit()
 }
 
@@ -229,7 +229,7 @@ fn rolling_defragmentation(folder: &Path) -> Result<()> {
 const HISTORY_SECONDS: u64 = 110;
 
 /// The cluster of `make demo`.
-fn cluster(folder: &Path) -> Result<()> {
+fn cluster(directory: &Path) -> Result<()> {
     let mut s = Session::start(120, 40, &["lab", "--members", "3", "--load", "kubernetes", "--fragmented"])?;
     s.wait("HEALTHY", 60)?;
     pause(HISTORY_SECONDS - 40);
@@ -247,37 +247,37 @@ fn cluster(folder: &Path) -> Result<()> {
     s.keys("\x1b")?;
     pause(25);
     s.save_screens(
-        folder,
+        directory,
         &[("1", "overview"), ("2", "member"), ("3", "storage"), ("4", "raft"), ("7", "timeline")],
     )?;
     s.show("8")?;
     pause(11);
     s.keys("u")?;
     s.wait("LARGEST KEYS", 60)?;
-    s.save_screenshot(folder, "keys")?;
+    s.save_screenshot(directory, "keys")?;
     s.show("6")?;
     s.keys("\r")?;
     s.wait("KEYS BY PREFIX", 10)?;
-    s.save_screenshot(folder, "snapshot")?;
+    s.save_screenshot(directory, "snapshot")?;
     s.quit()
 }
 
-fn no_space(folder: &Path) -> Result<()> {
+fn no_space(directory: &Path) -> Result<()> {
     let mut s =
         Session::start(80, 24, &["lab", "--members", "3", "--load", "kubernetes", "--quota", "4MiB"])?;
     s.wait("RECOVERY PLAN", 600)?;
     pause(15);
-    s.save_screenshot(folder, "nospace")?;
+    s.save_screenshot(directory, "nospace")?;
     s.keys("f")?;
     s.wait("back to now", 10)?;
     pause(1);
-    s.save_screenshot(folder, "finding-chart")?;
+    s.save_screenshot(directory, "finding-chart")?;
     s.quit()
 }
 
 type Part = fn(&Path) -> Result<()>;
 
-/// `screenshots FOLDER NAME` runs only one of them.
+/// `screenshots DIRECTORY NAME` runs only one of them.
 const PARTS: [(&str, Part); 6] = [
     ("cluster", cluster),
     ("nospace", no_space),
@@ -287,12 +287,12 @@ const PARTS: [(&str, Part); 6] = [
     ("fleet", fleet),
 ];
 
-/// Writes all pictures into `folder`, or only those of the part `wanted`.
-pub fn main(folder: &str, wanted: Option<&str>) -> Result<()> {
-    let folder = PathBuf::from(folder);
-    std::fs::create_dir_all(&folder)?;
-    let Some(wanted) = wanted else { return PARTS.iter().try_for_each(|(_, part)| part(&folder)) };
-    let usage = format!("usage: screenshots FOLDER [{}]", PARTS.map(|(name, _)| name).join("|"));
+/// Writes all pictures into `directory`, or only those of the part `wanted`.
+pub fn main(directory: &str, wanted: Option<&str>) -> Result<()> {
+    let directory = PathBuf::from(directory);
+    std::fs::create_dir_all(&directory)?;
+    let Some(wanted) = wanted else { return PARTS.iter().try_for_each(|(_, part)| part(&directory)) };
+    let usage = format!("usage: screenshots DIRECTORY [{}]", PARTS.map(|(name, _)| name).join("|"));
     let (_, part) = PARTS.iter().find(|(name, _)| *name == wanted).ok_or_eyre(usage)?;
-    part(&folder)
+    part(&directory)
 }

@@ -7,10 +7,10 @@ use std::sync::LazyLock;
 
 use etcdtop::config::{Flags, HostFiles, Inputs, load, load_contexts, load_without_cluster};
 use etcdtop::dashboard::state::Keymap;
-use etcdtop_fuzz::{folder, write_seeds};
+use etcdtop_fuzz::{directory, write_seeds};
 use libfuzzer_sys::fuzz_target;
 
-static FILE: LazyLock<PathBuf> = LazyLock::new(|| folder().join("config.toml"));
+static FILE: LazyLock<PathBuf> = LazyLock::new(|| directory().join("config.toml"));
 
 fn seeds() -> [Vec<u8>; 2] {
     let template = include_str!("../../assets/config.toml");

@@ -6,7 +6,7 @@ use std::fs;
 use std::path::Path;
 
 use etcdtop::host::HostFiles;
-use etcdtop_fuzz::{folder, write_seeds};
+use etcdtop_fuzz::{directory, write_seeds};
 use libfuzzer_sys::fuzz_target;
 
 const SEEDS: [&str; 5] = [
@@ -25,7 +25,7 @@ fn write(root: &Path, name: &str, data: &[u8]) {
 
 fuzz_target!(init: write_seeds("host", SEEDS.map(Into::into)), |data: &[u8]| {
     let (control_plane, package, process) =
-        (folder().join("control-plane"), folder().join("package"), folder().join("process"));
+        (directory().join("control-plane"), directory().join("package"), directory().join("process"));
     write(&control_plane, "etc/kubernetes/pki/etcd/ca.crt", b"");
     write(&control_plane, "etc/kubernetes/manifests/etcd.yaml", data);
     write(&package, "etc/default/etcd", data);

@@ -8,7 +8,7 @@ use etcdtop::model::{ClusterId, ClusterView};
 use etcdtop::ops::operation_history;
 use etcdtop::recording::{Recording, RecordingEntry};
 use etcdtop_fuzz::dashboard::{Dashboard, healthy};
-use etcdtop_fuzz::{folder, write_seeds};
+use etcdtop_fuzz::{directory, write_seeds};
 use libfuzzer_sys::fuzz_target;
 
 static CLUSTER: LazyLock<(Recording, ClusterView)> = LazyLock::new(healthy);
@@ -21,9 +21,9 @@ const SEED: &str = r#"{"at":"2026-12-17T02:00:00Z","plan":"p1","event":"confirme
 "#;
 
 fuzz_target!(init: write_seeds("journal", [SEED.into()]), |data: &[u8]| {
-    let (folder, cluster) = (folder(), ClusterId(1));
-    fs::write(folder.join(format!("{cluster}.jsonl")), data).unwrap();
-    let history = operation_history::read(&folder, cluster);
+    let (directory, cluster) = (directory(), ClusterId(1));
+    fs::write(directory.join(format!("{cluster}.jsonl")), data).unwrap();
+    let history = operation_history::read(&directory, cluster);
     let (recording, view) = &*CLUSTER;
     if let Some(open) = history.resumable_operation() {
         let _ = (open.describe_position(), history.remaining_request(open, view));

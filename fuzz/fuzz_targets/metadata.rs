@@ -5,27 +5,27 @@ use std::fs;
 use std::path::PathBuf;
 use std::sync::LazyLock;
 
-use etcdtop_fuzz::{FuzzCommand, folder, write_seeds};
+use etcdtop_fuzz::{FuzzCommand, directory, write_seeds};
 use libfuzzer_sys::fuzz_target;
 
 const SNAPSHOT: &[u8] = include_bytes!("../../tests/data/snapshot-3.6.db");
 
-static FOLDER: LazyLock<PathBuf> = LazyLock::new(|| {
-    let folder = folder().join("snapshots");
-    fs::create_dir_all(&folder).unwrap();
+static DIRECTORY: LazyLock<PathBuf> = LazyLock::new(|| {
+    let directory = directory().join("snapshots");
+    fs::create_dir_all(&directory).unwrap();
     for name in ["a.db", "b.db"] {
-        fs::write(folder.join(name), SNAPSHOT).unwrap();
-        fs::write(folder.join(format!("{name}.json")), metadata(name)).unwrap();
+        fs::write(directory.join(name), SNAPSHOT).unwrap();
+        fs::write(directory.join(format!("{name}.json")), metadata(name)).unwrap();
     }
-    folder
+    directory
 });
 static COMMANDS: LazyLock<[FuzzCommand; 5]> = LazyLock::new(|| {
-    let (folder, file) = (FOLDER.to_str().unwrap(), FOLDER.join("a.db"));
+    let (directory, file) = (DIRECTORY.to_str().unwrap(), DIRECTORY.join("a.db"));
     let file = file.to_str().unwrap();
     [
-        FuzzCommand::new(&["snapshot", "list", folder]),
-        FuzzCommand::new(&["snapshot", "list", folder, "-o", "json"]),
-        FuzzCommand::new(&["snapshot", "prune", folder, "--keep-daily", "1", "--dry-run"]),
+        FuzzCommand::new(&["snapshot", "list", directory]),
+        FuzzCommand::new(&["snapshot", "list", directory, "-o", "json"]),
+        FuzzCommand::new(&["snapshot", "prune", directory, "--keep-daily", "1", "--dry-run"]),
         FuzzCommand::new(&["snapshot", "restore-plan", file]),
         FuzzCommand::new(&["snapshot", "verify", file]),
     ]
@@ -44,7 +44,7 @@ fn metadata(name: &str) -> String {
 }
 
 fuzz_target!(init: write_seeds("metadata", [metadata("a.db").into()]), |data: &[u8]| {
-    fs::write(FOLDER.join("a.db.json"), data).unwrap();
+    fs::write(DIRECTORY.join("a.db.json"), data).unwrap();
     for command in &*COMMANDS {
         command.run();
     }

@@ -8,11 +8,11 @@ use std::sync::LazyLock;
 use etcdtop::cli::Exit;
 use etcdtop::recording::{Cursor, Recording, RecordingEntry};
 use etcdtop_fuzz::dashboard::{Dashboard, INCLUDED_RECORDING};
-use etcdtop_fuzz::{FuzzCommand, folder, plain_recording, write_seeds};
+use etcdtop_fuzz::{FuzzCommand, directory, plain_recording, write_seeds};
 use libfuzzer_sys::fuzz_target;
 
-static FILE: LazyLock<PathBuf> = LazyLock::new(|| folder().join("recording.etcdtop"));
-static COPY: LazyLock<PathBuf> = LazyLock::new(|| folder().join("copy.etcdtop"));
+static FILE: LazyLock<PathBuf> = LazyLock::new(|| directory().join("recording.etcdtop"));
+static COPY: LazyLock<PathBuf> = LazyLock::new(|| directory().join("copy.etcdtop"));
 static SUMMARY: LazyLock<FuzzCommand> =
     LazyLock::new(|| FuzzCommand::new(&["replay", FILE.to_str().unwrap(), "--summary"]));
 static ANONYMISE: LazyLock<FuzzCommand> = LazyLock::new(|| {

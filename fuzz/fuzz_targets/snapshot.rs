@@ -6,10 +6,10 @@ use std::path::PathBuf;
 use std::sync::LazyLock;
 
 use etcdtop::snapshot::{Snapshot, kv_digest, verify_fast};
-use etcdtop_fuzz::{FuzzCommand, bbolt_file, folder, write_seeds};
+use etcdtop_fuzz::{FuzzCommand, bbolt_file, directory, write_seeds};
 use libfuzzer_sys::fuzz_target;
 
-static FILE: LazyLock<PathBuf> = LazyLock::new(|| folder().join("snapshot.db"));
+static FILE: LazyLock<PathBuf> = LazyLock::new(|| directory().join("snapshot.db"));
 static COMMANDS: LazyLock<[FuzzCommand; 4]> = LazyLock::new(|| {
     let file = FILE.to_str().unwrap();
     [

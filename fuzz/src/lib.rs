@@ -10,20 +10,20 @@ use std::path::{Path, PathBuf};
 use clap::Parser;
 use etcdtop::cli::{self, Cli, Exit};
 
-/// Writes the first inputs of a target into its corpus folder.
+/// Writes the first inputs of a target into its corpus directory.
 pub fn write_seeds(target: &str, seeds: impl IntoIterator<Item = Vec<u8>>) {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("corpus").join(target);
-    fs::create_dir_all(&folder).unwrap();
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("corpus").join(target);
+    fs::create_dir_all(&directory).unwrap();
     for (i, seed) in seeds.into_iter().enumerate() {
-        fs::write(folder.join(format!("seed-{i}")), seed).unwrap();
+        fs::write(directory.join(format!("seed-{i}")), seed).unwrap();
     }
 }
 
-/// Creates a temporary folder for the files that etcdtop reads. `scripts/fuzz` removes it.
-pub fn folder() -> PathBuf {
-    let folder = std::env::temp_dir().join(format!("etcdtop-fuzz-{}", std::process::id()));
-    fs::create_dir_all(&folder).unwrap();
-    folder
+/// Creates a temporary directory for the files that etcdtop reads. `scripts/fuzz` removes it.
+pub fn directory() -> PathBuf {
+    let directory = std::env::temp_dir().join(format!("etcdtop-fuzz-{}", std::process::id()));
+    fs::create_dir_all(&directory).unwrap();
+    directory
 }
 
 /// A command of etcdtop that runs for each input.
@@ -32,7 +32,7 @@ pub struct FuzzCommand(Cli);
 impl FuzzCommand {
     /// Parses the arguments. The command uses an empty config file.
     pub fn new(arguments: &[&str]) -> Self {
-        let config = folder().join("empty.toml");
+        let config = directory().join("empty.toml");
         fs::write(&config, "").unwrap();
         let program = ["etcdtop", "--config", config.to_str().unwrap()];
         Self(Cli::parse_from(program.iter().chain(arguments)))

@@ -242,7 +242,7 @@ pub enum Command {
     Completions { shell: Shell },
     /// Print the manual page, or write one for each command with --dir
     Man {
-        /// Write etcdtop.1 and a page for each command (etcdtop-snapshot-save.1) into this folder
+        /// Write etcdtop.1 and a page for each command (etcdtop-snapshot-save.1) into this directory
         #[arg(long, value_name = "DIR", value_hint = ValueHint::DirPath)]
         dir: Option<PathBuf>,
     },

@@ -32,7 +32,7 @@ pub(super) fn run(global: &GlobalArgs, command: &ConfigCommand) -> Result<Exit> 
     match command {
         ConfigCommand::Path => {
             let path = config_path(global.config.as_deref(), &env).ok_or_else(|| {
-                usage_error!("no folder for a config file: set XDG_CONFIG_HOME or HOME, or use --config")
+                usage_error!("no directory for a config file: set XDG_CONFIG_HOME or HOME, or use --config")
             })?;
             print(&format!("{}\n", path.display()))?;
         }

@@ -11,7 +11,7 @@ use super::exit::Exit;
 use super::global_args::GlobalArgs;
 use super::headless::args::ChangeArgs;
 use super::headless::{self, PlanCommand};
-use super::recover::snapshot_folder;
+use super::recover::snapshot_directory;
 use crate::ops::delete::{DeleteRequest, DeleteTarget};
 use crate::ops::plan::PlanRequest;
 
@@ -41,9 +41,9 @@ pub(super) fn run(global: &GlobalArgs, args: &DeleteArgs) -> Result<Exit> {
             .ok_or_else(|| usage_error!("--hex-key needs two hex digits for each byte, such as 2f00ff"))?;
     }
     let settings = settings(global)?;
-    let folder = if args.no_snapshot { None } else { Some(snapshot_folder(&settings)?) };
+    let directory = if args.no_snapshot { None } else { Some(snapshot_directory(&settings)?) };
     let target = DeleteTarget { key, is_prefix: args.prefix };
-    let request = DeleteRequest { target, size: None, folder, is_resumed: false };
+    let request = DeleteRequest { target, size: None, directory, is_resumed: false };
     let command = PlanCommand { name: "delete", args: &args.change, options: args.change.options() };
     headless::run(&settings, &command, |_| Ok(PlanRequest::Delete(request)))
 }

@@ -23,8 +23,8 @@ use super::connect::{
 use super::exit::{Exit, PluginStatus};
 use super::global_args::GlobalArgs;
 use super::output::print_result;
-use super::runtime::{FOLDER_TIMEOUT, run_async};
-use crate::config::{Settings, parse_duration, snapshot_dir, state_folder};
+use super::runtime::{DIRECTORY_TIMEOUT, run_async};
+use crate::config::{Settings, parse_duration, snapshot_dir, state_directory};
 use crate::dashboard::keymap;
 use crate::dashboard::state::Keymap;
 use crate::diagnose::{self, DiagnosisInput, Finding, LatestSnapshot};
@@ -33,7 +33,7 @@ use crate::model::hashes::HashCheck;
 use crate::model::next_step::ConnectionFlags;
 use crate::model::units::{age, time_between};
 use crate::model::{ClusterId, ClusterView, MemberId, Severity, Verdict, VerdictKind};
-use crate::ops::snapshot::save::folder_of;
+use crate::ops::snapshot::save::directory_of;
 use crate::ops::{SnapshotLister, operation_history};
 use crate::poll::PollOptions;
 use crate::poll::hash_check::run_hash_check;
@@ -213,7 +213,7 @@ impl KnownSnapshot {
     }
 }
 
-/// Looks in the snapshot folder and in the journal, as the checks of a plan do.
+/// Looks in the snapshot directory and in the journal, as the checks of a plan do.
 pub(super) async fn latest_snapshot(
     settings: &Settings,
     view: &ClusterView,
@@ -222,16 +222,16 @@ pub(super) async fn latest_snapshot(
     let Some(cluster) = view.cluster_id else { return KnownSnapshot::default() };
     let search = async {
         let reading = spawn_blocking(move || {
-            state_folder().map(|journals| operation_history::read(&journals, cluster))
+            state_directory().map(|journals| operation_history::read(&journals, cluster))
         });
         let history = reading.await.ok().flatten().unwrap_or_default();
-        let folder = snapshot_dir(settings);
-        let Some(newest) = lister.newest(folder.clone(), &history).await.ok()? else {
+        let directory = snapshot_dir(settings);
+        let Some(newest) = lister.newest(directory.clone(), &history).await.ok()? else {
             return Some(KnownSnapshot { latest: LatestSnapshot::None, file: None });
         };
         let mut drilled_at = None;
-        for folder in BTreeSet::from([folder, folder_of(&newest.path).to_owned()]) {
-            let saved = lister.list(folder).await.unwrap_or_default().snapshots;
+        for directory in BTreeSet::from([directory, directory_of(&newest.path).to_owned()]) {
+            let saved = lister.list(directory).await.unwrap_or_default().snapshots;
             drilled_at = drilled_at.max(last_drill(&saved, cluster));
         }
         let latest = LatestSnapshot::Taken {
@@ -241,7 +241,7 @@ pub(super) async fn latest_snapshot(
         };
         Some(KnownSnapshot { latest, file: Some(newest.path) })
     };
-    timeout(FOLDER_TIMEOUT, search).await.ok().flatten().unwrap_or_default()
+    timeout(DIRECTORY_TIMEOUT, search).await.ok().flatten().unwrap_or_default()
 }
 
 impl Diagnosis<'_> {

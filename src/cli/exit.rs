@@ -55,7 +55,7 @@ impl Exit {
             (false, false) if error.is::<DiscoveryError>() => Self::Unreachable,
             (false, false) => match error.downcast_ref() {
                 Some(KeysError::NoMember) => Self::Unreachable,
-                Some(KeysError::NoFolder(_)) => Self::Refused,
+                Some(KeysError::NoDirectory(_)) => Self::Refused,
                 _ => Self::Failed,
             },
         }

@@ -80,10 +80,10 @@ pub struct GlobalArgs {
     /// Refuse every change
     #[arg(long, global = true, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub read_only: Option<String>,
-    /// Folder for snapshots [default: etcdtop/snapshots in the XDG data folder]
+    /// Directory for snapshots [default: etcdtop/snapshots in the XDG data directory]
     #[arg(long, global = true, value_name = "DIR", value_hint = ValueHint::DirPath)]
     pub snapshot_dir: Option<String>,
-    /// Folder for the temporary snapshots of key sizes and of upgrade-check [default: one that is neither in memory nor on the disk of etcd]
+    /// Directory for the temporary snapshots of key sizes and of upgrade-check [default: one that is neither in memory nor on the disk of etcd]
     #[arg(long, global = true, value_name = "DIR", value_hint = ValueHint::DirPath)]
     pub temp_dir: Option<String>,
     /// If the terminal closes during an operation: finish its step or the whole plan [default: step]

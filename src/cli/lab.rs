@@ -57,7 +57,7 @@ pub struct LabArgs {
     /// Start with 90 MiB of old revisions and free pages, for a compaction and a defragmentation
     #[arg(long, conflicts_with = "quota")]
     fragmented: bool,
-    /// Keep the temporary folder
+    /// Keep the temporary directory
     #[arg(long)]
     keep: bool,
     /// Follow a lab that runs in another terminal
@@ -131,7 +131,7 @@ async fn run_cluster(
     } else {
         Load::start(&cluster, args.load)
     };
-    let kept_folder = args.keep.then(|| cluster.keep_folder());
+    let kept_directory = args.keep.then(|| cluster.keep_directory());
     let exit = if args.no_dashboard {
         print_endpoints(&cluster);
         // Ctrl-C is the normal way to stop a lab without a dashboard.
@@ -142,16 +142,16 @@ async fn run_cluster(
         let options = poll_options(cluster.access(), cluster.endpoints(), interval, metrics_interval)?;
         let version = &cluster.binaries().version;
         let origin = format!("{} members of etcd {version} on this machine", args.members);
-        let folder = cluster.folder();
-        let mut options = ClusterOptions::of_lab(settings, options, origin, folder);
-        options.recorder = recorder.with_lab(folder);
+        let directory = cluster.directory();
+        let mut options = ClusterOptions::of_lab(settings, options, origin, directory);
+        options.recorder = recorder.with_lab(directory);
         let display = DisplayOptions::from_settings(settings)?;
         screen::show(show_cluster(display, options, screen::print_last_line)).await
     };
     drop(load);
     drop(cluster);
-    if let Some(folder) = kept_folder {
-        stderr_line!("etcdtop: the lab's folder is kept: {}", folder.display());
+    if let Some(directory) = kept_directory {
+        stderr_line!("etcdtop: the lab's directory is kept: {}", directory.display());
     }
     exit
 }
@@ -198,7 +198,7 @@ fn random_seed() -> u64 {
 
 fn print_endpoints(cluster: &LabCluster) {
     let endpoints: Vec<_> = cluster.endpoints().iter().map(ToString::to_string).collect();
-    stderr_line!("etcdtop: lab of etcd {} in {}", cluster.binaries().version, cluster.folder().display());
+    stderr_line!("etcdtop: lab of etcd {} in {}", cluster.binaries().version, cluster.directory().display());
     for (member, endpoint) in cluster.members().iter().zip(&endpoints) {
         stderr_line!("  {}  {endpoint}  process {}", member.name, member.pid().unwrap_or_default());
     }

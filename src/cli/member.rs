@@ -12,9 +12,9 @@ use super::headless::args::ChangeArgs;
 use super::headless::{self, PlanCommand};
 use super::members::find_member;
 use super::output::{or_dash, print_result, table, terminal_width, wrap_note};
-use super::runtime::{FOLDER_TIMEOUT, run_async};
+use super::runtime::{DIRECTORY_TIMEOUT, run_async};
 use super::status;
-use crate::config::{Settings, parse_size, state_folder};
+use crate::config::{Settings, parse_size, state_directory};
 use crate::model::units::{age, time_between};
 use crate::model::{Bytes, ClusterView, MemberView};
 use crate::ops::member::checks::{LearnerState, listed, member_at};
@@ -174,9 +174,10 @@ pub(super) fn run(global: &GlobalArgs, command: &MemberCommand) -> Result<Exit> 
 }
 
 fn read_history(view: &ClusterView) -> Result<OperationHistory> {
-    let journal = state_folder().zip(view.cluster_id);
-    let read = move || journal.map(|(folder, id)| operation_history::read(&folder, id)).unwrap_or_default();
-    call_with_timeout(FOLDER_TIMEOUT, read).ok_or_else(|| {
+    let journal = state_directory().zip(view.cluster_id);
+    let read =
+        move || journal.map(|(directory, id)| operation_history::read(&directory, id)).unwrap_or_default();
+    call_with_timeout(DIRECTORY_TIMEOUT, read).ok_or_else(|| {
         color_eyre::eyre::eyre!("the disk of the journal does not respond: nothing was changed")
     })
 }

@@ -24,7 +24,7 @@ use crate::keys::{KeyReader, REPORT_SPAN, WriteTally, WriteWatcher};
 use crate::model::Bytes;
 use crate::model::keys::KeyReport;
 use crate::model::verdict::assess_cluster;
-use crate::ops::snapshot::save::folder_of;
+use crate::ops::snapshot::save::directory_of;
 use crate::poll::{ClusterPoller, PollOptions};
 use crate::recording::anonymiser::host_of;
 use crate::recording::recorder::RecorderError;
@@ -74,7 +74,9 @@ pub(super) fn names(settings: &Settings) -> Vec<(String, String)> {
 /// Creates the recording. An error must be reported before the dashboard starts.
 pub(super) fn create(file: &Path, anonymiser: Option<Anonymiser>) -> Result<Recorder> {
     Recorder::create(file, anonymiser).map_err(|e| match e {
-        RecorderError::Io { .. } if !folder_of(file).is_dir() => usage_error!("{e}: create the folder first"),
+        RecorderError::Io { .. } if !directory_of(file).is_dir() => {
+            usage_error!("{e}: create the directory first")
+        }
         _ => eyre!(e),
     })
 }

@@ -11,7 +11,7 @@ use super::exit::Exit;
 use super::global_args::GlobalArgs;
 use super::headless::args::{ChangeArgs, parse_share};
 use super::headless::{self, PlanCommand};
-use super::snapshot::missing_folder;
+use super::snapshot::missing_directory;
 use crate::config::{Settings, parse_positive_duration, snapshot_dir};
 use crate::ops::plan::PlanRequest;
 use crate::ops::run_options::{Permille, RunOptions};
@@ -49,19 +49,19 @@ pub(super) fn run(global: &GlobalArgs, command: &RecoverCommand) -> Result<Exit>
         ..args.change.options()
     };
     let command = PlanCommand { name: "recover nospace", args: &args.change, options };
-    let folder = if args.no_snapshot { None } else { Some(snapshot_folder(&settings)?) };
-    headless::run(&settings, &command, |_| Ok(PlanRequest::RecoverNoSpace { folder, keep: args.keep }))
+    let directory = if args.no_snapshot { None } else { Some(snapshot_directory(&settings)?) };
+    headless::run(&settings, &command, |_| Ok(PlanRequest::RecoverNoSpace { directory, keep: args.keep }))
 }
 
-/// The folder for the snapshot of a command that has `--no-snapshot`.
-pub(super) fn snapshot_folder(settings: &Settings) -> Result<PathBuf> {
-    // The current folder may have been removed.
-    let folder = std::env::current_dir()?.join(snapshot_dir(settings));
-    if let Some(missing) = missing_folder(&folder, true, settings.snapshot_dir.is_none()) {
+/// The directory for the snapshot of a command that has `--no-snapshot`.
+pub(super) fn snapshot_directory(settings: &Settings) -> Result<PathBuf> {
+    // The current directory may have been removed.
+    let directory = std::env::current_dir()?.join(snapshot_dir(settings));
+    if let Some(missing) = missing_directory(&directory, true, settings.snapshot_dir.is_none()) {
         return Err(usage_error!(
-            "the folder {} for the snapshot does not exist: create it first, or use --no-snapshot",
+            "the directory {} for the snapshot does not exist: create it first, or use --no-snapshot",
             missing.display()
         ));
     }
-    Ok(folder)
+    Ok(directory)
 }

@@ -61,7 +61,7 @@ pub(super) fn run(global: &GlobalArgs, args: &ReplayArgs) -> Result<Exit> {
     }
 }
 
-/// Shows a recording on the dashboard. `lab` is the folder of the lab that writes it, which may restart.
+/// Shows a recording on the dashboard. `lab` is the directory of the lab that writes it, which may restart.
 pub(super) fn show(
     settings: &Settings,
     recording: Recording,

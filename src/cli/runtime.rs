@@ -8,8 +8,8 @@ use tokio::time::{Instant, sleep_until};
 use crate::dashboard::terminal::signals::stop_job;
 use crate::dashboard::terminal::{Signal, Signals};
 
-/// Timeout for a folder that is only needed for a warning. A network disk may hang.
-pub(super) const FOLDER_TIMEOUT: Duration = Duration::from_secs(5);
+/// Timeout for a directory that is only needed for a warning. A network disk may hang.
+pub(super) const DIRECTORY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Runs a command. Its own code runs on the calling thread and all tasks on two others, so that drawing, the journal and polling
 /// do not wait for each other.

@@ -70,15 +70,15 @@ pub(super) fn print_completions(shell: Shell) -> Result<Exit> {
     Ok(Exit::Done)
 }
 
-/// Prints the main page, or writes all pages into a folder.
-pub(super) fn man(folder: Option<&Path>) -> Result<Exit> {
-    let Some(folder) = folder else {
+/// Prints the main page, or writes all pages into a directory.
+pub(super) fn man(directory: Option<&Path>) -> Result<Exit> {
+    let Some(directory) = directory else {
         print(&String::from_utf8_lossy(&main_page()?))?;
         return Ok(Exit::Done);
     };
-    fs::create_dir_all(folder).map_err(|e| eyre!("{}: {e}", folder.display()))?;
+    fs::create_dir_all(directory).map_err(|e| eyre!("{}: {e}", directory.display()))?;
     for (name, page) in pages()? {
-        let file = folder.join(name);
+        let file = directory.join(name);
         fs::write(&file, page).map_err(|e| eyre!("{}: {e}", file.display()))?;
     }
     Ok(Exit::Done)

@@ -2,8 +2,8 @@
 
 mod copy;
 mod diff;
+mod directory;
 mod drill;
-mod folder;
 mod get;
 mod inspect;
 mod rclone;
@@ -19,13 +19,13 @@ use color_eyre::Result;
 
 use self::copy::CopyArgs;
 use self::diff::DiffArgs;
+use self::directory::PruneArgs;
 use self::drill::DrillArgs;
-use self::folder::PruneArgs;
 use self::get::SnapshotGetArgs;
 use self::restore::MemberRestoreArgs;
 use self::restore_plan::RestorePlanArgs;
 pub use self::save::SaveArgs;
-pub(super) use self::save::{is_folder, missing_folder};
+pub(super) use self::save::{is_directory, missing_directory};
 use super::connect::{output_format, settings, settings_without_cluster};
 use super::exit::Exit;
 use super::global_args::GlobalArgs;
@@ -34,13 +34,13 @@ use super::global_args::GlobalArgs;
 pub enum SnapshotCommand {
     /// Save a snapshot of a member and verify it. It gets its final name only when it is valid
     Save(SaveArgs),
-    /// Copy a snapshot to a second folder or through rclone, read the copy back, and compare it
+    /// Copy a snapshot to a second directory or through rclone, read the copy back, and compare it
     Copy(CopyArgs),
-    /// List the snapshots of a folder
+    /// List the snapshots of a directory
     List {
-        /// The folder [default: --snapshot-dir, and the last snapshots that were saved elsewhere]
+        /// The directory [default: --snapshot-dir, and the last snapshots that were saved elsewhere]
         #[arg(value_hint = ValueHint::DirPath)]
-        folder: Option<PathBuf>,
+        directory: Option<PathBuf>,
     },
     /// Remove old snapshots; the newest verified one of each cluster always stays
     Prune(PruneArgs),
@@ -50,7 +50,7 @@ pub enum SnapshotCommand {
     RestorePlan(RestorePlanArgs),
     /// Print one key of a snapshot, also a deleted one; by default as a manifest for kubectl
     Get(SnapshotGetArgs),
-    /// Restore drill: restore a snapshot into a temporary folder, start etcd from it, and compare the data
+    /// Restore drill: restore a snapshot into a temporary directory, start etcd from it, and compare the data
     Drill(DrillArgs),
     /// Show the keys that were added, removed and changed between two snapshots, by resource
     Diff(DiffArgs),
@@ -83,9 +83,9 @@ pub(super) fn run(global: &GlobalArgs, command: &SnapshotCommand) -> Result<Exit
     let format = output_format(&settings);
     match command {
         SnapshotCommand::Save(args) => save::run(&settings, args),
-        SnapshotCommand::List { folder } => folder::run_list(&settings, folder.as_deref()),
+        SnapshotCommand::List { directory } => directory::run_list(&settings, directory.as_deref()),
         SnapshotCommand::Diff(args) => diff::run(args, format),
-        SnapshotCommand::Prune(args) => folder::run_prune(&settings, args),
+        SnapshotCommand::Prune(args) => directory::run_prune(&settings, args),
         SnapshotCommand::Restore(args) => restore::run(&settings, args),
         SnapshotCommand::RestorePlan(args) => restore_plan::run(args, format),
         SnapshotCommand::Get(args) => get::run(args, format),

@@ -17,7 +17,7 @@ use super::global_args::GlobalArgs;
 use super::output::{print_result, table};
 use super::runtime::run_async;
 use crate::diagnose::upgrade::{UpgradeCheck, check_upgrade, default_target, members_to_read, not_visible};
-use crate::keys::{KeyReader, TempFolders};
+use crate::keys::{KeyReader, TempDirectories};
 use crate::model::known_defects::Release;
 use crate::model::upgrade::{MinorVersion, members_below};
 use crate::model::{ClusterId, MemberView, Severity, UntrustedText};
@@ -62,8 +62,9 @@ pub(super) fn run(global: &GlobalArgs, args: &UpgradeCheckArgs) -> Result<Exit> 
         let target = args.to.or_else(|| default_target(&view));
         let backup = latest_snapshot(&settings, &view, &SnapshotLister::new(poller.handle())).await;
         let reader = KeyReader { poll: poller.handle(), dialer };
-        let folders = (!args.no_snapshots).then(|| TempFolders::from_settings(&settings));
-        let stores = stores::read_stores(&reader, &members_to_read(&view, target), folders.as_ref()).await;
+        let directories = (!args.no_snapshots).then(|| TempDirectories::from_settings(&settings));
+        let stores =
+            stores::read_stores(&reader, &members_to_read(&view, target), directories.as_ref()).await;
         let checks = check_upgrade(&backup.input(&view, &ClusterHistory::default()), target, &stores);
         let left = target.into_iter().flat_map(|to| members_below(&view, Release(to.0, to.1, 0)));
         Ok(UpgradeReport {

@@ -42,7 +42,7 @@ pub fn reject_cluster_flags(inputs: &Inputs<'_>) -> Result<(), ConfigError> {
 pub fn load_contexts(inputs: &Inputs<'_>) -> Result<FleetContexts, ConfigError> {
     reject_cluster_flags(inputs)?;
     let Some(path) = config_path(inputs.config.as_deref(), inputs.env) else {
-        let reason = "there is no folder for a config file: neither XDG_CONFIG_HOME nor HOME is set";
+        let reason = "there is no directory for a config file: neither XDG_CONFIG_HOME nor HOME is set";
         return Err(ConfigError(format!("--all-contexts: {reason}; use --config FILE")));
     };
     let fail =

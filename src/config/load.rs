@@ -136,7 +136,7 @@ impl SettingsReader<'_> {
         }
     }
 
-    /// A relative path in the config file starts at that file's folder.
+    /// A relative path in the config file starts at that file's directory.
     fn path(&mut self, setting: &'static str) -> Result<Option<Sourced<PathBuf>>, ConfigError> {
         let Some(found) = self.optional(setting, parse_text)? else { return Ok(None) };
         let path = PathBuf::from(found.value);
@@ -144,7 +144,7 @@ impl SettingsReader<'_> {
         let file = self.layers.file.filter(|_| found.origin.is_config_file());
         let value = match (path.strip_prefix("~"), home, file.and_then(|file| file.path.parent())) {
             (Ok(below), Some(home), _) => Path::new(&home).join(below),
-            (_, _, Some(folder)) => folder.join(path),
+            (_, _, Some(directory)) => directory.join(path),
             _ => path,
         };
         Ok(Some(Sourced { value, origin: found.origin }))

@@ -23,7 +23,7 @@ pub mod prune;
 pub mod replay;
 pub mod replay_seeker;
 pub mod screen;
-pub mod snapshot_folder;
+pub mod snapshot_directory;
 mod toast;
 pub mod update;
 

@@ -14,10 +14,10 @@ pub(super) const RULES: &[Rule] = &[
         id: RuleId::NoBackup,
         when: "the newest known snapshot of this cluster is older than 24 h, was never verified, or there is none: note",
         source: "backup practice: every 1 to 24 h",
-        from: "the snapshot folder (--snapshot-dir) and the journal of etcdtop on this host",
+        from: "the snapshot directory (--snapshot-dir) and the journal of etcdtop on this host",
         meaning: "You need a snapshot if all members lose their data, or if a client overwrites or deletes data by mistake. \
         A restore loses all writes after the snapshot. A snapshot that was never verified may be damaged. etcdtop looks \
-        in the snapshot folder. It also finds the last snapshot that it saved from this host into another folder.",
+        in the snapshot directory. It also finds the last snapshot that it saved from this host into another directory.",
         flap_policy: Immediate,
         chart: Chart::SnapshotsScreen,
         find: no_backup,
@@ -28,7 +28,7 @@ pub(super) const RULES: &[Rule] = &[
         source: "backup practice: a weekly drill, of which a few may be missed",
         from: "the metadata files of the snapshots on this host",
         meaning: "Only a restore proves that etcd starts from a snapshot. `etcdtop snapshot drill` restores the newest one into a \
-        temporary folder, starts etcd from it, and compares the data. It does not touch the cluster. The timer \
+        temporary directory, starts etcd from it, and compares the data. It does not touch the cluster. The timer \
         etcdtop-drill does that every week. etcdtop does not know of drills on other hosts.",
         flap_policy: Immediate,
         chart: Chart::SnapshotsScreen,

@@ -54,7 +54,7 @@ fn disk_space(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
             (disk.free < LOW_SPACE).then(|| format!("the disk of {} has only {} free", m.label(), disk.free));
         let Some(line) = shortage.or(low) else { continue };
         let severity = if disk.free < WAL_SEGMENT { Severity::Critical } else { Severity::Warning };
-        let next = "free space on that disk, or enlarge it; delete nothing in etcd's data folder";
+        let next = "free space on that disk, or enlarge it; delete nothing in etcd's data directory";
         found
             .add(severity, m.id, line, next)
             .evidence

@@ -72,7 +72,7 @@ pub fn check_upgrade(
     let mut versions = check_versions(input.view, target);
     let mut backup = UpgradeCheck::new("backup", "a verified snapshot of the last 24 h on this host");
     if input.backup == LatestSnapshot::Unknown {
-        backup.not_checked.push("the cluster id is unknown, or the snapshot folder cannot be read".into());
+        backup.not_checked.push("the cluster id is unknown, or the snapshot directory cannot be read".into());
     }
     for f in findings(input) {
         match f.key.rule {

@@ -58,7 +58,7 @@ impl HostFiles {
 
     /// Returns `None` if this host does not belong to the distribution.
     fn distribution_access(&self, d: &Distribution, processes: &[HostProcess]) -> Option<ClientAccess> {
-        let cacert = Path::new(d.folder).join(d.cacert);
+        let cacert = Path::new(d.directory).join(d.cacert);
         let mut access =
             ClientAccess { label: d.name.into(), path: cacert.parent()?.into(), ..ClientAccess::default() };
         let has_authority = self.add_files(&mut access, &[("cacert", cacert.clone())]);
@@ -100,7 +100,7 @@ impl HostFiles {
 
     /// Returns the client certificates that may exist, the best first.
     fn key_pairs(&self, d: &Distribution, settings: &[EtcdSettings]) -> Vec<KeyPair> {
-        let file = |name: &str| Path::new(d.folder).join(name.replace("{host}", &self.host_name));
+        let file = |name: &str| Path::new(d.directory).join(name.replace("{host}", &self.host_name));
         // The key of `client.crt` is `client.key`, and the key of `admin.pem` is `admin-key.pem`.
         let usual = d.certs.iter().map(|cert| {
             [("cert", file(cert)), ("key", file(&cert.replace(".crt", ".key").replace(".pem", "-key.pem")))]

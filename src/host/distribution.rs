@@ -3,7 +3,7 @@
 pub(super) struct Distribution {
     pub(super) name: &'static str,
     /// The paths of `cacert` and `certs` are relative to this one.
-    pub(super) folder: &'static str,
+    pub(super) directory: &'static str,
     pub(super) cacert: &'static str,
     /// The best client certificate comes first. `{host}` stands for the host name.
     pub(super) certs: &'static [&'static str],
@@ -20,35 +20,35 @@ const OPENSHIFT_CERTS: &[&str] =
 pub(super) const DISTRIBUTIONS: &[Distribution] = &[
     Distribution {
         name: "kubeadm",
-        folder: "/etc/kubernetes/pki",
+        directory: "/etc/kubernetes/pki",
         cacert: "etcd/ca.crt",
         certs: &["etcd/healthcheck-client.crt", "apiserver-etcd-client.crt", "etcd/server.crt"],
         env_file: None,
     },
     Distribution {
         name: "kubespray",
-        folder: "/etc/ssl/etcd/ssl",
+        directory: "/etc/ssl/etcd/ssl",
         cacert: "ca.pem",
         certs: &["admin-{host}.pem", "member-{host}.pem", "node-{host}.pem"],
         env_file: Some(KUBESPRAY_ENV_FILE),
     },
     Distribution {
         name: "RKE2",
-        folder: "/var/lib/rancher/rke2/server/tls/etcd",
+        directory: "/var/lib/rancher/rke2/server/tls/etcd",
         cacert: "server-ca.crt",
         certs: &["client.crt", "server-client.crt"],
         env_file: None,
     },
     Distribution {
         name: "k3s",
-        folder: "/var/lib/rancher/k3s/server/tls/etcd",
+        directory: "/var/lib/rancher/k3s/server/tls/etcd",
         cacert: "server-ca.crt",
         certs: &["client.crt", "server-client.crt"],
         env_file: None,
     },
     Distribution {
         name: "k0s",
-        folder: "/var/lib/k0s/pki",
+        directory: "/var/lib/k0s/pki",
         cacert: "etcd/ca.crt",
         certs: &["apiserver-etcd-client.crt", "etcd/server.crt"],
         env_file: None,
@@ -56,14 +56,14 @@ pub(super) const DISTRIBUTIONS: &[Distribution] = &[
     // OpenShift has one CA bundle since 4.16. Earlier releases have the CA of etcd.
     Distribution {
         name: "OpenShift",
-        folder: "/etc/kubernetes/static-pod-resources/etcd-certs",
+        directory: "/etc/kubernetes/static-pod-resources/etcd-certs",
         cacert: "configmaps/etcd-all-bundles/server-ca-bundle.crt",
         certs: OPENSHIFT_CERTS,
         env_file: None,
     },
     Distribution {
         name: "OpenShift",
-        folder: "/etc/kubernetes/static-pod-resources/etcd-certs",
+        directory: "/etc/kubernetes/static-pod-resources/etcd-certs",
         cacert: "configmaps/etcd-serving-ca/ca-bundle.crt",
         certs: OPENSHIFT_CERTS,
         env_file: None,

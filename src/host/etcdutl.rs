@@ -15,7 +15,7 @@ use rustix::process::geteuid;
 use tokio::time::timeout;
 
 use super::child::{self, child_command};
-use super::data_folder::DataFolder;
+use super::data_dir::DataDir;
 use super::files::{entries, is_same_file};
 use super::manifest::PodManifest;
 use super::process::HostProcess;
@@ -43,7 +43,7 @@ impl Etcdutl {
     pub async fn find(
         needed: Release,
         cache: &Path,
-        data: &DataFolder,
+        data: &DataDir,
         manifest: Option<&PodManifest>,
         warn: impl Fn(&str),
     ) -> Result<Self, Vec<String>> {
@@ -72,8 +72,8 @@ impl Etcdutl {
 
     /// Finds the etcdutl next to the etcd of this member, also in a container. Any process can have the name etcd. So the process must run
     /// as this user, and have the database of this member open for writing.
-    fn from_process(folder: &Path, data: &DataFolder) -> Option<Self> {
-        let handle = File::open(folder).ok()?;
+    fn from_process(directory: &Path, data: &DataDir) -> Option<Self> {
+        let handle = File::open(directory).ok()?;
         let process = PathBuf::from(format!("/proc/{}/fd/{}", std::process::id(), handle.as_raw_fd()));
         let user = geteuid().as_raw();
         let status = fs::read_to_string(process.join("status")).ok()?;
@@ -88,7 +88,7 @@ impl Etcdutl {
         let program = process.join("exe").read_link().ok()?.with_file_name("etcdutl");
         let root = process.join("root");
         let path = root.join(program.strip_prefix("/").ok()?);
-        let label = format!("{}/root{}", folder.display(), program.display());
+        let label = format!("{}/root{}", directory.display(), program.display());
         is_protected(&root, &path).then_some(Self { path, label, _handle: Some(handle) })
     }
 
@@ -153,21 +153,23 @@ fn stored_name(image: &str) -> String {
 /// Returns the programs with this name in `PATH`, then in `cache`.
 fn find_installed(name: &str, cache: Option<PathBuf>) -> impl Iterator<Item = Result<PathBuf, String>> {
     let path = std::env::var_os("PATH").unwrap_or_default();
-    let folders: Vec<_> = std::env::split_paths(&path).chain(cache).filter(|f| f.is_absolute()).collect();
-    folders.into_iter().filter_map(move |folder| folder.join(name).canonicalize().ok()).map(|path| {
-        if is_protected(Path::new("/"), &path) {
-            Ok(path)
-        } else {
-            Err(format!("{} was not run, because another user can change it", path.display()))
-        }
-    })
+    let directories: Vec<_> = std::env::split_paths(&path).chain(cache).filter(|f| f.is_absolute()).collect();
+    directories.into_iter().filter_map(move |directory| directory.join(name).canonicalize().ok()).map(
+        |path| {
+            if is_protected(Path::new("/"), &path) {
+                Ok(path)
+            } else {
+                Err(format!("{} was not run, because another user can change it", path.display()))
+            }
+        },
+    )
 }
 
-/// Returns whether only root and this user can change the file and its folders below `root`. A symbolic link is not accepted.
+/// Returns whether only root and this user can change the file and its directories below `root`. A symbolic link is not accepted.
 fn is_protected(root: &Path, file: &Path) -> bool {
     file.ancestors().take_while(|path| *path != root).enumerate().all(|(depth, path)| {
         path.symlink_metadata().is_ok_and(|stat| {
-            // In a folder such as /tmp, another user can add a hard link, but cannot replace a folder.
+            // In a directory such as /tmp, another user can add a hard link, but cannot replace a directory.
             let is_sticky = depth > 1 && stat.mode() & 0o1000 != 0;
             [0, geteuid().as_raw()].contains(&stat.uid()) && (stat.mode() & 0o022 == 0 || is_sticky)
         })

@@ -157,8 +157,8 @@ mod tests {
 
     #[test]
     fn process_cannot_choose_a_fifo_a_device_or_the_file_of_another_user() {
-        let folder = tempfile::tempdir().unwrap();
-        let (file, fifo) = (folder.path().join("log"), folder.path().join("fifo"));
+        let directory = tempfile::tempdir().unwrap();
+        let (file, fifo) = (directory.path().join("log"), directory.path().join("fifo"));
         fs::write(&file, "secret").unwrap();
         rustix::fs::mkfifoat(rustix::fs::CWD, &fifo, Mode::RWXU).unwrap();
         let own = HostProcess::from_directory("/proc/self".into()).unwrap();

@@ -1,10 +1,10 @@
-//! The control plane of a kubeadm host. The kubelet runs a static pod while its manifest is in the manifest folder.
+//! The control plane of a kubeadm host. The kubelet runs a static pod while its manifest is in the manifest directory.
 
 use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
-use super::data_folder::move_durably;
+use super::data_dir::move_durably;
 use super::files::{HostFiles, entries};
 use super::manifest::PodManifest;
 use super::settings::SettingsError;
@@ -17,7 +17,7 @@ pub const MANIFESTS: [&str; 4] = ["kube-scheduler.yaml", "kube-controller-manage
 
 pub struct StaticPods {
     pub running: PathBuf,
-    /// Only etcdtop uses this folder, so that it never starts an old copy of a manifest.
+    /// Only etcdtop uses this directory, so that it never starts an old copy of a manifest.
     pub stopped: PathBuf,
 }
 

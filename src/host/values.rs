@@ -83,7 +83,7 @@ impl ValueReader {
         let blocks =
             space.f_bavail.max(if self.has_reserve { space.f_bfree.saturating_sub(4096) } else { 0 });
         Ok(DataDisk {
-            folder: db.target.trim_end_matches(DB_FILE).into(),
+            directory: db.target.trim_end_matches(DB_FILE).into(),
             free: Bytes(blocks.saturating_mul(space.f_frsize)),
             size: Bytes(space.f_blocks.saturating_mul(space.f_frsize)),
             file_system: self.file_system.clone(),

@@ -15,8 +15,8 @@ pub enum KeysError {
     NoMember,
     #[error("{0}: {1}")]
     Member(String, EtcdError),
-    #[error("no folder for the temporary snapshot: {0}")]
-    NoFolder(String),
+    #[error("no directory for the temporary snapshot: {0}")]
+    NoDirectory(String),
     #[error("the temporary snapshot cannot be read: {0}")]
     Snapshot(String),
 }

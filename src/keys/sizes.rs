@@ -19,39 +19,39 @@ use crate::model::keys::{KeyGroup, KeySizes};
 use crate::model::text::printable;
 use crate::ops::Progress;
 use crate::ops::snapshot::save::download;
-use crate::snapshot::{Snapshot, check_folder, inspect_groups, is_in_memory};
+use crate::snapshot::{Snapshot, check_directory, inspect_groups, is_in_memory};
 
 /// Where the snapshot may be written. It never goes into memory, which etcd on this host may need.
 #[derive(Clone, Debug)]
-pub enum TempFolders {
-    /// The choice of the user, or the folder of a lab. It may be on the disk of etcd.
+pub enum TempDirectories {
+    /// The choice of the user, or the directory of a lab. It may be on the disk of etcd.
     Named(PathBuf),
     /// The first suitable one is used.
     Candidates(Vec<PathBuf>),
 }
 
-impl TempFolders {
+impl TempDirectories {
     pub fn from_settings(settings: &Settings) -> Self {
         match &settings.temp_dir {
-            Some(folder) => Self::Named(folder.value.clone()),
+            Some(directory) => Self::Named(directory.value.clone()),
             None => Self::Candidates(vec![std::env::temp_dir(), "/var/tmp".into(), snapshot_dir(settings)]),
         }
     }
 
     /// The file has no name, so no other user can open it, and it is gone even if etcdtop is killed.
     pub fn create_file(&self, size: Bytes) -> Result<(PathBuf, File), String> {
-        let (folders, etcd_devices, advice) = match self {
-            Self::Named(folder) => (vec![folder], Vec::new(), "Use --temp-dir with another folder"),
-            Self::Candidates(folders) => (
-                folders.iter().filter(|folder| folder.is_dir()).unique().collect(),
+        let (directories, etcd_devices, advice) = match self {
+            Self::Named(directory) => (vec![directory], Vec::new(), "Use --temp-dir with another directory"),
+            Self::Candidates(directories) => (
+                directories.iter().filter(|directory| directory.is_dir()).unique().collect(),
                 HostFiles::this().etcd_devices(),
-                "Use --temp-dir DIR to choose a folder. On the disk of etcd, the snapshot can slow down writes",
+                "Use --temp-dir DIR to choose a directory. On the disk of etcd, the snapshot can slow down writes",
             ),
         };
         let mut reasons = Vec::new();
-        for folder in folders {
-            match create_in(folder, size, &etcd_devices) {
-                Ok(file) => return Ok((folder.clone(), file)),
+        for directory in directories {
+            match create_in(directory, size, &etcd_devices) {
+                Ok(file) => return Ok((directory.clone(), file)),
                 Err(reason) => reasons.push(reason),
             }
         }
@@ -59,16 +59,16 @@ impl TempFolders {
     }
 }
 
-fn create_in(folder: &Path, size: Bytes, etcd_devices: &[u64]) -> Result<File, String> {
-    let name = folder.display();
-    if is_in_memory(folder) {
+fn create_in(directory: &Path, size: Bytes, etcd_devices: &[u64]) -> Result<File, String> {
+    let name = directory.display();
+    if is_in_memory(directory) {
         return Err(format!("{name} is in memory"));
     }
-    if folder.metadata().is_ok_and(|metadata| etcd_devices.contains(&metadata.dev())) {
+    if directory.metadata().is_ok_and(|metadata| etcd_devices.contains(&metadata.dev())) {
         return Err(format!("{name} is on the disk of etcd"));
     }
-    check_folder(folder)?.check(folder, size, "the snapshot")?;
-    tempfile::tempfile_in(folder).map_err(|e| format!("{name}: {e}"))
+    check_directory(directory)?.check(directory, size, "the snapshot")?;
+    tempfile::tempfile_in(directory).map_err(|e| format!("{name}: {e}"))
 }
 
 /// Stops the threads that read the snapshot.
@@ -84,7 +84,7 @@ impl Drop for CancelOnDrop {
 /// The sizes of the keys with this prefix. The member always sends its whole db.
 pub async fn read_sizes(
     member: &MemberReader,
-    folders: TempFolders,
+    directories: TempDirectories,
     prefix: Vec<u8>,
     progress: &watch::Sender<Progress>,
 ) -> Result<KeySizes, KeysError> {
@@ -110,26 +110,26 @@ pub async fn read_sizes(
             leases_without_keys: found.leases_without_keys,
         })
     };
-    read_temporary_snapshot(member, folders, progress, read).await
+    read_temporary_snapshot(member, directories, progress, read).await
 }
 
 /// Downloads a snapshot, and runs `read` on a thread. The file is gone afterwards.
 pub async fn read_temporary_snapshot<T: Send + 'static, E: std::fmt::Display>(
     member: &MemberReader,
-    folders: TempFolders,
+    directories: TempDirectories,
     progress: &watch::Sender<Progress>,
     read: impl FnOnce(&Snapshot) -> Result<T, E> + Send + 'static,
 ) -> Result<T, KeysError> {
     let size = member.db_size.unwrap_or_default();
-    let created = spawn_blocking(move || folders.create_file(size)).await.map_err(unreadable)?;
-    let (folder, file) = created.map_err(KeysError::NoFolder)?;
+    let created = spawn_blocking(move || directories.create_file(size)).await.map_err(unreadable)?;
+    let (directory, file) = created.map_err(KeysError::NoDirectory)?;
     let file =
-        download(&member.connection, file, folder.clone(), progress).await.map_err(|e| member.error(e))?;
+        download(&member.connection, file, directory.clone(), progress).await.map_err(|e| member.error(e))?;
     progress.send_replace(Progress::Verifying);
     let cancel = CancelOnDrop::default();
     let is_cancelled = Arc::clone(&cancel.0);
     let read = move || {
-        let snapshot = Snapshot::from_file(file, &folder, is_cancelled).map_err(unreadable)?;
+        let snapshot = Snapshot::from_file(file, &directory, is_cancelled).map_err(unreadable)?;
         read(&snapshot).map_err(unreadable)
     };
     spawn_blocking(read).await.map_err(unreadable)?
@@ -145,8 +145,8 @@ mod tests {
 
     #[test]
     fn file_has_no_name_and_needs_free_space() {
-        let folders = TempFolders::Named("/var/tmp".into());
-        assert_eq!(folders.create_file(Bytes(1)).unwrap().1.metadata().unwrap().nlink(), 0);
-        assert!(folders.create_file(Bytes(1 << 60)).unwrap_err().contains("must stay free"));
+        let directories = TempDirectories::Named("/var/tmp".into());
+        assert_eq!(directories.create_file(Bytes(1)).unwrap().1.metadata().unwrap().nlink(), 0);
+        assert!(directories.create_file(Bytes(1 << 60)).unwrap_err().contains("must stay free"));
     }
 }

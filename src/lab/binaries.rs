@@ -18,8 +18,8 @@ pub struct Binaries {
 /// The versions that the tests use.
 pub const TESTED_VERSIONS: [&str; 4] = ["3.4", "3.5", "3.6", "3.7"];
 
-/// `$ETCDTOP_CACHE`, else `etcdtop` in the XDG cache folder.
-pub fn cache_folder() -> PathBuf {
+/// `$ETCDTOP_CACHE`, else `etcdtop` in the XDG cache directory.
+pub fn cache_directory() -> PathBuf {
     let env = |name| std::env::var_os(name).filter(|v| !v.is_empty()).map(PathBuf::from);
     env("ETCDTOP_CACHE").unwrap_or_else(|| {
         env("XDG_CACHE_HOME")
@@ -32,16 +32,16 @@ pub fn cache_folder() -> PathBuf {
 impl Binaries {
     /// `wanted` is a minor version such as `3.6`. `None`: the newest installed release.
     pub fn find(wanted: Option<&str>) -> Result<Self, LabError> {
-        let cache = cache_folder();
+        let cache = cache_directory();
         for version in wanted.map_or(TESTED_VERSIONS.to_vec(), |version| vec![version]).into_iter().rev() {
-            let folder = cache.join("etcd").join(version);
-            if folder.join("etcd").is_file() {
-                return Self::in_folder(&folder);
+            let directory = cache.join("etcd").join(version);
+            if directory.join("etcd").is_file() {
+                return Self::in_directory(&directory);
             }
         }
         let in_path = std::env::var_os("PATH")
-            .and_then(|path| std::env::split_paths(&path).find(|folder| folder.join("etcd").is_file()));
-        let found = in_path.map(|folder| Self::in_folder(&folder)).transpose()?;
+            .and_then(|path| std::env::split_paths(&path).find(|directory| directory.join("etcd").is_file()));
+        let found = in_path.map(|directory| Self::in_directory(&directory)).transpose()?;
         if let Some(found) = found.filter(|found| wanted.is_none_or(|wanted| found.is(wanted))) {
             return Ok(found);
         }
@@ -59,16 +59,16 @@ impl Binaries {
         Err(LabError::Host(format!("no {version} on this machine (looked in {cache} and in PATH): {remedy}")))
     }
 
-    pub fn in_folder(folder: &Path) -> Result<Self, LabError> {
-        let etcd = folder.join("etcd");
+    pub fn in_directory(directory: &Path) -> Result<Self, LabError> {
+        let etcd = directory.join("etcd");
         let broken = |reason: String| LabError::Host(format!("{} does not run: {reason}", etcd.display()));
         let output = clean_command(&etcd).arg("--version").output().map_err(|e| broken(e.to_string()))?;
         let text = String::from_utf8_lossy(&output.stdout);
         let version = text.lines().find_map(|line| line.strip_prefix("etcd Version: "));
         let version =
             version.ok_or_else(|| broken("it does not print its version".into()))?.trim().to_owned();
-        let etcdutl = Some(folder.join("etcdutl")).filter(|p| p.is_file());
-        Ok(Self { etcdctl: folder.join("etcdctl"), etcdutl, version, etcd })
+        let etcdutl = Some(directory.join("etcdutl")).filter(|p| p.is_file());
+        Ok(Self { etcdctl: directory.join("etcdctl"), etcdutl, version, etcd })
     }
 
     /// `minor` is a version such as `3.6`.

@@ -38,39 +38,39 @@ impl LabTls {
 }
 
 pub(super) struct CertAuthority {
-    folder: PathBuf,
+    directory: PathBuf,
     issuer: Issuer<'static, KeyPair>,
 }
 
 impl std::fmt::Debug for CertAuthority {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         // The private key must not appear in logs.
-        f.debug_struct("CertAuthority").field("folder", &self.folder).finish_non_exhaustive()
+        f.debug_struct("CertAuthority").field("directory", &self.directory).finish_non_exhaustive()
     }
 }
 
 impl CertAuthority {
-    pub(super) fn new(folder: PathBuf) -> io::Result<Self> {
-        std::fs::create_dir_all(&folder)?;
+    pub(super) fn new(directory: PathBuf) -> io::Result<Self> {
+        std::fs::create_dir_all(&directory)?;
         let key = KeyPair::generate().map_err(io::Error::other)?;
         let mut params = CertificateParams::default();
         params.distinguished_name.push(DnType::CommonName, "etcdtop lab");
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         let cert = params.self_signed(&key).map_err(io::Error::other)?;
-        write(&folder.join("ca.pem"), &cert.pem())?;
-        Ok(Self { folder, issuer: Issuer::new(params, key) })
+        write(&directory.join("ca.pem"), &cert.pem())?;
+        Ok(Self { directory, issuer: Issuer::new(params, key) })
     }
 
     /// The paths of a certificate and its key. etcd reads them at every handshake.
     fn files(&self, name: &str) -> (PathBuf, PathBuf) {
-        (self.folder.join(format!("{name}.pem")), self.folder.join(format!("{name}-key.pem")))
+        (self.directory.join(format!("{name}.pem")), self.directory.join(format!("{name}-key.pem")))
     }
 
     /// Creates a valid certificate, and returns the settings with which a member uses it.
     pub(super) fn issue_tls(&self, name: &str, client_auth: bool) -> io::Result<LabTls> {
         self.issue(name, true)?;
         let (cert, key) = self.files(name);
-        Ok(LabTls { ca: self.folder.join("ca.pem"), cert, key, client_auth })
+        Ok(LabTls { ca: self.directory.join("ca.pem"), cert, key, client_auth })
     }
 
     /// Creates a certificate: valid for ten years, or expired in 2024.

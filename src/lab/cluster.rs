@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep};
 use super::binaries::Binaries;
 use super::certs::{CertAuthority, LabTls};
 use super::error::LabError;
-use super::scratch::ScratchFolder;
+use super::scratch::ScratchDirectory;
 use crate::etcd::{ConnectionOptions, Dialer, EtcdError, TlsFiles};
 use crate::host::child;
 use crate::model::{Bytes, Endpoint};
@@ -33,7 +33,7 @@ pub struct LabClusterOptions {
     pub tls: Option<LabTls>,
     /// Clients use TLS, and each member has a certificate of its own. [`LabCluster::issue_cert`] replaces it.
     pub has_member_certs: bool,
-    /// Only this process can use the cluster: clients and peers need a certificate from the temporary folder. With
+    /// Only this process can use the cluster: clients and peers need a certificate from the temporary directory. With
     /// authentication on, etcd takes this process for the user `root`.
     pub is_private: bool,
     pub extra_args: Vec<String>,
@@ -50,14 +50,14 @@ pub struct LabMember {
     pub name: String,
     pub client: Endpoint,
     pub peer_url: String,
-    folder: PathBuf,
+    directory: PathBuf,
     args: Vec<String>,
     child: Option<Child>,
     /// Set if the member runs another etcd than the cluster was started with.
     etcd: Option<PathBuf>,
 }
 
-/// Dropping it kills all members and removes the folder.
+/// Dropping it kills all members and removes the directory.
 #[derive(Debug)]
 pub struct LabCluster {
     members: Vec<LabMember>,
@@ -66,7 +66,7 @@ pub struct LabCluster {
     authority: Option<CertAuthority>,
     launcher: Option<PathBuf>,
     // Dropped last, after the members have exited.
-    folder: ScratchFolder,
+    directory: ScratchDirectory,
 }
 
 impl LabCluster {
@@ -89,10 +89,11 @@ impl LabCluster {
             Some(binaries) => binaries.clone(),
             None => Binaries::find(options.version.as_deref())?,
         };
-        let folder = ScratchFolder::create(options.launcher.as_deref())
-            .map_err(LabError::host("cannot make a scratch folder"))?;
+        let directory = ScratchDirectory::create(options.launcher.as_deref())
+            .map_err(LabError::host("cannot make a scratch directory"))?;
         let needs_authority = options.is_private || options.has_member_certs;
-        let authority = needs_authority.then(|| CertAuthority::new(folder.path().join("certs"))).transpose();
+        let authority =
+            needs_authority.then(|| CertAuthority::new(directory.path().join("certs"))).transpose();
         let authority = authority.map_err(LabError::host("cannot make certificates"))?;
         let mut tls = options.tls.clone();
         let scheme = if needs_authority || tls.is_some() { "https" } else { "http" };
@@ -106,7 +107,7 @@ impl LabCluster {
         let mut members = Vec::with_capacity(count);
         for (i, port) in ports[..count].iter().enumerate() {
             let client = format!("{scheme}://127.0.0.1:{port}");
-            let mut member = LabMember::new(folder.path(), i, &client, &peer_url(i))?;
+            let mut member = LabMember::new(directory.path(), i, &client, &peer_url(i))?;
             member.set_flag("--initial-cluster", &initial_cluster);
             if let Some((port, _)) = options.peers.get(i) {
                 member.set_flag("--listen-peer-urls", &format!("{peer_scheme}://127.0.0.1:{port}"));
@@ -137,7 +138,7 @@ impl LabCluster {
         let endpoints = members.iter().map(|m| m.client.clone()).collect_vec();
         let dialer = Dialer::new(access, &endpoints).map_err(LabError::host("certificates"))?;
         let launcher = options.launcher.clone();
-        let mut cluster = Self { members, binaries, dialer, authority, launcher, folder };
+        let mut cluster = Self { members, binaries, dialer, authority, launcher, directory };
         for i in 0..count {
             cluster.spawn(i)?;
         }
@@ -177,14 +178,14 @@ impl LabCluster {
         &self.binaries
     }
 
-    pub fn folder(&self) -> &Path {
-        self.folder.path()
+    pub fn directory(&self) -> &Path {
+        self.directory.path()
     }
 
-    /// Keeps the temporary folder after the end, and returns its path.
-    pub fn keep_folder(&mut self) -> PathBuf {
-        self.folder.keep();
-        self.folder.path().to_owned()
+    /// Keeps the temporary directory after the end, and returns its path.
+    pub fn keep_directory(&mut self) -> PathBuf {
+        self.directory.keep();
+        self.directory.path().to_owned()
     }
 
     /// Waits until every running member responds and has a leader.
@@ -282,11 +283,11 @@ impl LabCluster {
 
 impl LabMember {
     /// A member that listens on the URLs that it advertises. It is not started.
-    fn new(folder: &Path, index: usize, client: &str, peer_url: &str) -> Result<Self, LabError> {
+    fn new(directory: &Path, index: usize, client: &str, peer_url: &str) -> Result<Self, LabError> {
         let name = format!("m{}", index + 1);
         let args = vec![
             format!("--name={name}"),
-            format!("--data-dir={}", folder.join(&name).display()),
+            format!("--data-dir={}", directory.join(&name).display()),
             format!("--listen-client-urls={client}"),
             format!("--advertise-client-urls={client}"),
             format!("--listen-peer-urls={peer_url}"),
@@ -298,7 +299,7 @@ impl LabMember {
             name,
             client,
             peer_url: peer_url.to_owned(),
-            folder: folder.to_owned(),
+            directory: directory.to_owned(),
             args,
             child: None,
             etcd: None,
@@ -338,7 +339,7 @@ impl LabMember {
     }
 
     fn log_path(&self) -> PathBuf {
-        self.folder.join(format!("{}.log", self.name))
+        self.directory.join(format!("{}.log", self.name))
     }
 
     fn log_end(&self) -> String {

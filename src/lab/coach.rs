@@ -37,7 +37,7 @@ pub struct LabObservation {
     pub write_probes: WriteProbeStates,
     /// `None` if the scenario has no watching client.
     pub consumer: Option<WatcherView>,
-    /// The snapshots in the folder of the lab, newest first.
+    /// The snapshots in the directory of the lab, newest first.
     pub snapshots: Vec<LabSnapshot>,
 }
 

@@ -18,7 +18,7 @@ use crate::model::known_defects::minor_release;
 use crate::model::text::printable;
 use crate::model::{Bytes, Revision};
 use crate::snapshot::{
-    KvDigest, RESTORE_WAL_SIZE, Snapshot, SnapshotStatus, check_folder, compact_revision, is_in_memory,
+    KvDigest, RESTORE_WAL_SIZE, Snapshot, SnapshotStatus, check_directory, compact_revision, is_in_memory,
     kv_digest, needed_release,
 };
 
@@ -35,7 +35,7 @@ pub struct DrillReport {
 /// How long the restored etcd may need to respond.
 const READY_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Restores a snapshot into a temporary folder, starts etcd on loopback, compares revision and keys with the file,
+/// Restores a snapshot into a temporary directory, starts etcd on loopback, compares revision and keys with the file,
 /// and removes everything. Only this process can connect to that etcd. `launcher` is this program, see `process`.
 pub async fn drill(
     snapshot: Arc<Snapshot>,
@@ -157,15 +157,16 @@ fn find_binaries(release: Option<(u32, u32)>) -> Result<Binaries, LabError> {
     Ok(found)
 }
 
-/// Whether the folder has space for the restored copy. A live etcd may use the same disk, or the same memory.
-fn check_space(folder: &Path, size: Bytes) -> Result<(), LabError> {
-    let no_space = |reason| LabError::Host(format!("{reason}: set TMPDIR to a folder with more free space"));
-    let mut found = check_folder(folder).map_err(no_space)?;
-    if is_in_memory(folder) {
+/// Whether the directory has space for the restored copy. A live etcd may use the same disk, or the same memory.
+fn check_space(directory: &Path, size: Bytes) -> Result<(), LabError> {
+    let no_space =
+        |reason| LabError::Host(format!("{reason}: set TMPDIR to a directory with more free space"));
+    let mut found = check_directory(directory).map_err(no_space)?;
+    if is_in_memory(directory) {
         found.free = found.free.min(available_memory().unwrap_or_default());
     }
     let needed = Bytes(size.0.saturating_add(RESTORE_WAL_SIZE.0));
-    found.check(folder, needed, "the drill").map_err(no_space)
+    found.check(directory, needed, "the drill").map_err(no_space)
 }
 
 fn available_memory() -> Option<Bytes> {
@@ -187,7 +188,7 @@ mod tests {
 
     /// Restored data in a tmpfs takes the memory of a live control plane.
     #[test]
-    fn folder_in_memory_has_at_most_the_available_memory() {
+    fn directory_in_memory_has_at_most_the_available_memory() {
         let shared_memory = Path::new("/dev/shm");
         assert!(is_in_memory(shared_memory) && !is_in_memory(Path::new("/proc")));
         assert!(check_space(shared_memory, available_memory().unwrap()).is_err());

@@ -6,7 +6,7 @@ use thiserror::Error;
 
 #[derive(Debug, Error)]
 pub enum LabError {
-    /// No etcd, or a problem with a folder, a port or a process.
+    /// No etcd, or a problem with a directory, a port or a process.
     #[error("{0}")]
     Host(String),
     /// A member did not start to respond.

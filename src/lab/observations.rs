@@ -1,5 +1,5 @@
 //! What happened in a lab since the user could start. Goals are checked with it. All data comes from responses of
-//! members, from clients, and from the snapshot folder.
+//! members, from clients, and from the snapshot directory.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

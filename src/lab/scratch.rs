@@ -1,4 +1,4 @@
-//! The folder of a lab. It is removed at the end. If etcdtop is killed, a separate process removes it, or the next lab.
+//! The directory of a lab. It is removed at the end. If etcdtop is killed, a separate process removes it, or the next lab.
 
 use std::ffi::OsString;
 use std::fs;
@@ -21,25 +21,25 @@ const PREFIX: &str = "etcdtop-lab-";
 const OWNER: &str = "owner";
 const MAX_MARK_SIZE: u64 = 64;
 
-/// The folder for the folders of labs: `TMPDIR`, else `/tmp`. If `/tmp` is in memory, it is `/var/tmp`, because the data of a
+/// The directory for the directories of labs: `TMPDIR`, else `/tmp`. If `/tmp` is in memory, it is `/var/tmp`, because the data of a
 /// member can be larger than the memory that a live etcd on this host leaves free.
 pub fn temp_dir() -> PathBuf {
     let on_disk = Path::new("/var/tmp");
     let is_default = std::env::var_os("TMPDIR").is_none();
-    let folder = std::env::temp_dir();
-    if is_default && is_in_memory(&folder) && on_disk.is_dir() { on_disk.to_owned() } else { folder }
+    let directory = std::env::temp_dir();
+    if is_default && is_in_memory(&directory) && on_disk.is_dir() { on_disk.to_owned() } else { directory }
 }
 
 #[derive(Debug)]
-pub(super) struct ScratchFolder {
+pub(super) struct ScratchDirectory {
     dir: TempDir,
-    // Dropped after the folder, when nothing is left to remove.
+    // Dropped after the directory, when nothing is left to remove.
     _cleanup: Option<CleanupProcess>,
 }
 
-impl ScratchFolder {
-    /// Creates a folder below the temporary folder of the system, with a mark that names this process. `launcher` is
-    /// this program. Without it, only the next lab removes the folder if this process is killed.
+impl ScratchDirectory {
+    /// Creates a directory below the temporary directory of the system, with a mark that names this process. `launcher` is
+    /// this program. Without it, only the next lab removes the directory if this process is killed.
     pub(super) fn create(launcher: Option<&Path>) -> io::Result<Self> {
         let below = temp_dir();
         remove_stale(&below);
@@ -56,17 +56,17 @@ impl ScratchFolder {
         self.dir.path()
     }
 
-    /// Removes the mark, so that no lab removes the folder.
+    /// Removes the mark, so that no lab removes the directory.
     pub(super) fn keep(&mut self) {
         self.dir.disable_cleanup(true);
-        // If the mark cannot be removed, the next lab removes the folder.
+        // If the mark cannot be removed, the next lab removes the directory.
         let _ = fs::remove_file(self.dir.path().join(OWNER));
     }
 }
 
-impl Drop for ScratchFolder {
+impl Drop for ScratchDirectory {
     fn drop(&mut self) {
-        // A folder that is kept has no mark any more.
+        // A directory that is kept has no mark any more.
         if is_removable(self.dir.path()) {
             // The cleanup process and the next lab try again.
             let _ = remove(self.dir.path());
@@ -74,51 +74,55 @@ impl Drop for ScratchFolder {
     }
 }
 
-pub fn snapshot_folder(lab: &Path) -> PathBuf {
+pub fn snapshot_directory(lab: &Path) -> PathBuf {
     lab.join("snapshots")
 }
 
-pub fn state_folder(lab: &Path) -> PathBuf {
+pub fn state_directory(lab: &Path) -> PathBuf {
     lab.join("state")
 }
 
-/// Whether this is a folder of this user with the name of a lab folder, and not a link.
-fn is_lab_folder(folder: &Path) -> bool {
-    let own =
-        folder.symlink_metadata().is_ok_and(|m| m.is_dir() && m.uid() == rustix::process::getuid().as_raw());
-    own && folder.file_name().and_then(|n| n.to_str()).is_some_and(|n| n.starts_with(PREFIX))
+/// Whether this is a directory of this user with the name of a lab directory, and not a link.
+fn is_lab_directory(directory: &Path) -> bool {
+    let own = directory
+        .symlink_metadata()
+        .is_ok_and(|m| m.is_dir() && m.uid() == rustix::process::getuid().as_raw());
+    own && directory.file_name().and_then(|n| n.to_str()).is_some_and(|n| n.starts_with(PREFIX))
 }
 
-/// Whether the folder has a mark and is in the right place. Only such folders are removed.
-fn is_removable(folder: &Path) -> bool {
-    is_lab_folder(folder) && folder.parent() == Some(temp_dir().as_path()) && folder.join(OWNER).is_file()
+/// Whether the directory has a mark and is in the right place. Only such directories are removed.
+fn is_removable(directory: &Path) -> bool {
+    is_lab_directory(directory)
+        && directory.parent() == Some(temp_dir().as_path())
+        && directory.join(OWNER).is_file()
 }
 
 /// The mark is removed last, so that another process can finish an interrupted removal.
-fn remove(folder: &Path) -> io::Result<()> {
-    for entry in fs::read_dir(folder)?.flatten().filter(|e| e.file_name() != OWNER) {
+fn remove(directory: &Path) -> io::Result<()> {
+    for entry in fs::read_dir(directory)?.flatten().filter(|e| e.file_name() != OWNER) {
         if entry.file_type()?.is_dir() {
             fs::remove_dir_all(entry.path())?;
         } else {
             fs::remove_file(entry.path())?;
         }
     }
-    fs::remove_dir_all(folder)
+    fs::remove_dir_all(directory)
 }
 
-/// The lab folders of this user, with the processes in their marks.
-fn list_folders(below: &Path) -> Vec<(LabProcess, PathBuf)> {
+/// The lab directories of this user, with the processes in their marks.
+fn list_directories(below: &Path) -> Vec<(LabProcess, PathBuf)> {
     let Ok(entries) = fs::read_dir(below) else { return Vec::new() };
-    let folders = entries.flatten().map(|entry| entry.path()).filter(|folder| is_lab_folder(folder));
-    // No mark: the folder is being created, or is kept.
-    folders.filter_map(|folder| Some((LabProcess::read_mark(&folder)?, folder))).collect()
+    let directories =
+        entries.flatten().map(|entry| entry.path()).filter(|directory| is_lab_directory(directory));
+    // No mark: the directory is being created, or is kept.
+    directories.filter_map(|directory| Some((LabProcess::read_mark(&directory)?, directory))).collect()
 }
 
-/// Removes the folders of labs that were killed.
+/// Removes the directories of labs that were killed.
 fn remove_stale(below: &Path) {
-    for (_, folder) in list_folders(below).iter().filter(|(process, _)| !process.is_running()) {
+    for (_, directory) in list_directories(below).iter().filter(|(process, _)| !process.is_running()) {
         // The next lab tries again.
-        let _ = remove(folder);
+        let _ = remove(directory);
     }
 }
 
@@ -127,8 +131,8 @@ pub fn running() -> Vec<(u32, PathBuf)> {
 }
 
 fn running_below(below: &Path) -> Vec<(u32, PathBuf)> {
-    let running = list_folders(below).into_iter().filter(|(process, _)| process.is_running());
-    running.map(|(process, folder)| (process.pid, folder)).sorted().collect()
+    let running = list_directories(below).into_iter().filter(|(process, _)| process.is_running());
+    running.map(|(process, directory)| (process.pid, directory)).sorted().collect()
 }
 
 /// The process of a lab. The start time is needed because the kernel reuses process ids.
@@ -140,15 +144,15 @@ pub struct LabProcess {
 
 impl LabProcess {
     /// `None` if the process does not run any more.
-    pub fn read(folder: &Path) -> Option<Self> {
-        Self::read_mark(folder).filter(Self::is_running)
+    pub fn read(directory: &Path) -> Option<Self> {
+        Self::read_mark(directory).filter(Self::is_running)
     }
 
     /// The mark contains a process id and its start time. Links, pipes, long files and files of other users are
-    /// ignored, because any user can write to the temporary folder.
-    fn read_mark(folder: &Path) -> Option<Self> {
+    /// ignored, because any user can write to the temporary directory.
+    fn read_mark(directory: &Path) -> Option<Self> {
         let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
-        let file = fs::File::from(rustix::fs::open(folder.join(OWNER), flags, Mode::empty()).ok()?);
+        let file = fs::File::from(rustix::fs::open(directory.join(OWNER), flags, Mode::empty()).ok()?);
         let metadata = file.metadata().ok()?;
         let is_own = metadata.is_file() && metadata.uid() == rustix::process::getuid().as_raw();
         if !is_own || metadata.len() > MAX_MARK_SIZE {
@@ -164,10 +168,10 @@ impl LabProcess {
         start_time(self.pid).is_some_and(|now| now == self.started)
     }
 
-    /// After a restart, the lab has another folder.
-    pub fn folders(&self) -> Vec<PathBuf> {
-        let all = list_folders(&temp_dir()).into_iter();
-        all.filter(|(process, _)| process == self).map(|(_, folder)| folder).collect()
+    /// After a restart, the lab has another directory.
+    pub fn directories(&self) -> Vec<PathBuf> {
+        let all = list_directories(&temp_dir()).into_iter();
+        all.filter(|(process, _)| process == self).map(|(_, directory)| directory).collect()
     }
 }
 
@@ -176,35 +180,36 @@ fn start_time(pid: u32) -> Option<String> {
     Some(procfs::process::Process::new(pid.cast_signed()).ok()?.stat().ok()?.starttime.to_string())
 }
 
-/// Members that are being killed may still write to the folder, so the removal is repeated.
+/// Members that are being killed may still write to the directory, so the removal is repeated.
 const REMOVAL_TRIES: u32 = 50;
 
-/// Waits for the end of standard input, then removes the folder in `args`.
+/// Waits for the end of standard input, then removes the directory in `args`.
 pub fn cleanup_main(mut args: impl Iterator<Item = OsString>) -> io::Result<()> {
-    let folder = args.next().map(PathBuf::from).ok_or_else(|| io::Error::other("the folder is missing"))?;
+    let directory =
+        args.next().map(PathBuf::from).ok_or_else(|| io::Error::other("the directory is missing"))?;
     // The pipe closes when its last holder exits, for any reason.
     let _ = io::stdin().read_to_end(&mut Vec::new());
     let mut outcome = Ok(());
     for _ in 0..REMOVAL_TRIES {
-        // The folder was removed already, is kept on purpose, or does not belong to a lab.
-        if !is_removable(&folder) {
+        // The directory was removed already, is kept on purpose, or does not belong to a lab.
+        if !is_removable(&directory) {
             return Ok(());
         }
-        outcome = remove(&folder);
+        outcome = remove(&directory);
         std::thread::sleep(Duration::from_millis(100));
     }
     outcome
 }
 
-/// The process that removes the folder if etcdtop is killed. It waits until a pipe closes that only etcdtop holds open, so it
+/// The process that removes the directory if etcdtop is killed. It waits until a pipe closes that only etcdtop holds open, so it
 /// also exits when this value is dropped.
 #[derive(Debug)]
 struct CleanupProcess(Child);
 
 impl CleanupProcess {
-    fn spawn(folder: &Path, launcher: &Path) -> io::Result<Self> {
+    fn spawn(directory: &Path, launcher: &Path) -> io::Result<Self> {
         let mut command = clean_command(launcher);
-        command.arg(CLEANUP_ARGUMENT).arg(folder);
+        command.arg(CLEANUP_ARGUMENT).arg(directory);
         // Ctrl-C and SIGHUP from the terminal must not reach it.
         command.process_group(0).stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
         command.spawn().map(Self)
@@ -224,9 +229,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_folders_of_dead_processes_are_removed() {
+    fn only_directories_of_dead_processes_are_removed() {
         let below = TempDir::new().unwrap();
-        let folder = |name: &str, owner: Option<String>| {
+        let directory = |name: &str, owner: Option<String>| {
             let path = below.path().join(format!("{PREFIX}{name}"));
             fs::create_dir(&path).unwrap();
             if let Some(owner) = owner {
@@ -235,53 +240,53 @@ mod tests {
             path
         };
         let pid = std::process::id();
-        let living = folder("living", Some(format!("{pid} {}", start_time(pid).unwrap())));
-        let reused = folder("reused", Some(format!("{pid} 1")));
-        let dead = folder("dead", Some(format!("{} 5", u32::MAX)));
-        let unmarked = folder("unmarked", None);
+        let living = directory("living", Some(format!("{pid} {}", start_time(pid).unwrap())));
+        let reused = directory("reused", Some(format!("{pid} 1")));
+        let dead = directory("dead", Some(format!("{} 5", u32::MAX)));
+        let unmarked = directory("unmarked", None);
         assert_eq!(running_below(below.path()), [(pid, living.clone())]);
         remove_stale(below.path());
         assert!(living.exists() && unmarked.exists());
         assert!(!reused.exists() && !dead.exists());
     }
 
-    /// Any user can write to the temporary folder.
+    /// Any user can write to the temporary directory.
     #[test]
     fn invalid_owner_file_is_ignored() {
         let below = TempDir::new().unwrap();
-        let folder = below.path().join(format!("{PREFIX}x"));
-        fs::create_dir(&folder).unwrap();
-        let (mark, own) = (folder.join(OWNER), below.path().join("own"));
+        let directory = below.path().join(format!("{PREFIX}x"));
+        fs::create_dir(&directory).unwrap();
+        let (mark, own) = (directory.join(OWNER), below.path().join("own"));
         let pid = std::process::id();
         let text = format!("{pid} {}", start_time(pid).unwrap());
         fs::write(&own, &text).unwrap();
         fs::write(&mark, &text).unwrap();
-        assert_eq!(running_below(below.path()), [(pid, folder.clone())]);
-        assert!(LabProcess::read(&folder).unwrap().is_running());
+        assert_eq!(running_below(below.path()), [(pid, directory.clone())]);
+        assert!(LabProcess::read(&directory).unwrap().is_running());
         fs::write(&mark, "1".repeat(65)).unwrap();
-        assert_eq!(LabProcess::read_mark(&folder), None, "too long");
+        assert_eq!(LabProcess::read_mark(&directory), None, "too long");
         fs::remove_file(&mark).unwrap();
         std::os::unix::fs::symlink(&own, &mark).unwrap();
-        assert_eq!(LabProcess::read_mark(&folder), None, "a link");
+        assert_eq!(LabProcess::read_mark(&directory), None, "a link");
         fs::remove_file(&mark).unwrap();
         // Opening a pipe for reading would block.
         rustix::fs::mknodat(rustix::fs::CWD, &mark, rustix::fs::FileType::Fifo, 0o600.into(), 0).unwrap();
-        assert_eq!(LabProcess::read_mark(&folder), None, "a pipe");
+        assert_eq!(LabProcess::read_mark(&directory), None, "a pipe");
         assert_eq!(running_below(below.path()), []);
     }
 
     #[test]
-    fn other_folders_are_not_removed() {
+    fn other_directories_are_not_removed() {
         let elsewhere = TempDir::new().unwrap();
-        let folder = elsewhere.path().join(format!("{PREFIX}x"));
-        fs::create_dir(&folder).unwrap();
-        fs::write(folder.join(OWNER), "1 1").unwrap();
-        assert!(!is_removable(&folder), "not in the place of labs");
+        let directory = elsewhere.path().join(format!("{PREFIX}x"));
+        fs::create_dir(&directory).unwrap();
+        fs::write(directory.join(OWNER), "1 1").unwrap();
+        assert!(!is_removable(&directory), "not in the place of labs");
         let (scratch, link) =
-            (ScratchFolder::create(None).unwrap(), temp_dir().join(format!("{PREFIX}link")));
+            (ScratchDirectory::create(None).unwrap(), temp_dir().join(format!("{PREFIX}link")));
         assert!(is_removable(scratch.path()));
         let _ = fs::remove_file(&link);
-        std::os::unix::fs::symlink(&folder, &link).unwrap();
+        std::os::unix::fs::symlink(&directory, &link).unwrap();
         assert!(!is_removable(&link), "a link leads anywhere");
         fs::remove_file(&link).unwrap();
         let path = scratch.path().to_owned();

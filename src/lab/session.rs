@@ -15,7 +15,7 @@ use super::controller::LabController;
 use super::error::{ActionError, LabError};
 use super::observations::LabSnapshot;
 use super::scenario::Scenario;
-use super::scratch::snapshot_folder;
+use super::scratch::snapshot_directory;
 use super::write_probe::WriteProbeStates;
 use crate::etcd::ConnectionOptions;
 use crate::model::coach::{CoachView, WatcherView};
@@ -62,7 +62,7 @@ pub struct LabSession {
     pub access: ConnectionOptions,
     pub version: String,
     /// Snapshots, journal and recording of the dashboard go here and are removed with the lab.
-    pub folder: PathBuf,
+    pub directory: PathBuf,
     pub slots: SlotAssignment,
     /// The actions that the user can choose, in the order of [`CoachView::choices`].
     pub actions: Vec<LabAction>,
@@ -84,7 +84,7 @@ impl LabSession {
         let coach = Coach::new(scenario, slots.clone(), options.mystery);
         let (endpoints, cluster) = (controller.endpoints.clone(), &controller.cluster);
         let (access, version) = (cluster.access().clone(), cluster.binaries().version.clone());
-        let folder = cluster.folder().to_owned();
+        let directory = cluster.directory().to_owned();
         let actions = coach.actions();
         let (commands, incoming_commands) = mpsc::unbounded_channel();
         let (requests, incoming_requests) = mpsc::unbounded_channel();
@@ -93,7 +93,7 @@ impl LabSession {
         let sources = ObservationSources {
             write_probes: controller.write_probes.as_ref().map(|probes| probes.states.clone()),
             consumer: controller.consumer.as_ref().map(|consumer| consumer.view.clone()),
-            folder: folder.clone(),
+            directory: directory.clone(),
         };
         let mut tasks = JoinSet::new();
         tasks.spawn(run_coach(coach, incoming_commands, requests, sources, coach_view, progress));
@@ -102,7 +102,7 @@ impl LabSession {
             endpoints,
             access,
             version,
-            folder,
+            directory,
             slots,
             actions,
             coach: coach_views,
@@ -155,24 +155,24 @@ impl LabSession {
 struct ObservationSources {
     write_probes: Option<watch::Receiver<WriteProbeStates>>,
     consumer: Option<watch::Receiver<WatcherView>>,
-    folder: PathBuf,
+    directory: PathBuf,
 }
 
 impl ObservationSources {
     async fn observe(&self) -> LabObservation {
-        let folder = snapshot_folder(&self.folder);
+        let directory = snapshot_directory(&self.directory);
         LabObservation {
             write_probes: self.write_probes.as_ref().map(|f| f.borrow().clone()).unwrap_or_default(),
             consumer: self.consumer.as_ref().map(|c| c.borrow().clone()),
             // A slow disk must not block the coach.
-            snapshots: spawn_blocking(move || list_snapshots(&folder)).await.unwrap_or_default(),
+            snapshots: spawn_blocking(move || list_snapshots(&directory)).await.unwrap_or_default(),
         }
     }
 }
 
 /// The snapshots with a metadata file, newest first.
-fn list_snapshots(folder: &Path) -> Vec<LabSnapshot> {
-    let Ok(listing) = snapshot::list(folder) else { return Vec::new() };
+fn list_snapshots(directory: &Path) -> Vec<LabSnapshot> {
+    let Ok(listing) = snapshot::list(directory) else { return Vec::new() };
     let with_metadata = listing.snapshots.iter().filter_map(|s| {
         Some(LabSnapshot { revision: s.metadata.as_ref()?.revision, verified: s.is_verified() })
     });

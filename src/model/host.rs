@@ -29,7 +29,7 @@ pub struct MemberHost {
 #[derive(Clone, Debug, PartialEq)]
 pub struct DataDisk {
     /// As etcd sees it, which differs in a container.
-    pub folder: UntrustedText,
+    pub directory: UntrustedText,
     pub free: Bytes,
     pub size: Bytes,
     pub file_system: Option<UntrustedText>,
@@ -100,7 +100,7 @@ impl MemberHost {
             rows.extend([
                 ("disk kind", file_system + &describe(&disk.kind, ToString::to_string)),
                 ("disk load", describe(&disk.busy, |share| format!("{} busy", percent(*share)))),
-                ("data folder", disk.folder.to_string()),
+                ("data directory", disk.directory.to_string()),
             ]);
         }
         rows.push(("memory free", describe(&self.memory, |m| format!("{} of {}", m.available, m.total))));

@@ -353,7 +353,6 @@ impl MemberView {
         }
     }
 
-    impl MemberView {
     pub fn known_host(&self) -> Option<&MemberHost> {
         self.host.as_deref()?.as_ref().ok()
     }
@@ -376,9 +375,8 @@ impl MemberView {
             format!("the disk of {} has {free} free, and a defragmentation needs {needed}", self.label())
         })
     }
-}
 
-#[cfg(test)]
+    #[cfg(test)]
     pub(crate) fn metrics_mut(&mut self) -> &mut MetricsSample {
         Arc::make_mut(self.metrics.get_or_insert_default())
     }

@@ -47,11 +47,11 @@ pub(super) fn add_steps(builder: &mut PlanBuilder<'_>, request: &PlanRequest) ->
         PlanRequest::Defragment(options) => builder.defragment(options),
         PlanRequest::MoveLeader { to } => builder.move_leader(*to),
         PlanRequest::Disarm => builder.disarm()?,
-        PlanRequest::Snapshot { member, folder, name, verify } => {
-            builder.snapshot(*member, folder, name.as_deref(), *verify)?;
+        PlanRequest::Snapshot { member, directory, name, verify } => {
+            builder.snapshot(*member, directory, name.as_deref(), *verify)?;
         }
         PlanRequest::HashCheck => builder.hash_check(),
-        PlanRequest::RecoverNoSpace { folder, keep } => builder.recover(folder.as_deref(), *keep)?,
+        PlanRequest::RecoverNoSpace { directory, keep } => builder.recover(directory.as_deref(), *keep)?,
         PlanRequest::Delete(request) => builder.delete(request)?,
         PlanRequest::Member(request) => builder.change_members(request)?,
         PlanRequest::CheckPerf { options, usage } => {
@@ -116,7 +116,9 @@ pub(super) fn remaining_request(
         PlanRequest::Disarm => disarm::plan::remaining(view),
         request @ PlanRequest::Snapshot { .. } => snapshot::plan::remaining(past, request),
         PlanRequest::HashCheck => Ok(PlanRequest::HashCheck),
-        PlanRequest::RecoverNoSpace { folder, keep } => recovery::plan::remaining(past, view, folder, keep),
+        PlanRequest::RecoverNoSpace { directory, keep } => {
+            recovery::plan::remaining(past, view, directory, keep)
+        }
         PlanRequest::Delete(request) => delete::plan::remaining(past, request),
         PlanRequest::Member(request) => member::plan::remaining(view, request),
         PlanRequest::CheckPerf { .. } => Err("its keys expire by themselves".into()),

@@ -38,34 +38,34 @@ pub struct Journal {
     _lock: Option<File>,
 }
 
-pub(super) fn path_of(folder: &Path, cluster: ClusterId) -> PathBuf {
-    folder.join(format!("{cluster}.jsonl"))
+pub(super) fn path_of(directory: &Path, cluster: ClusterId) -> PathBuf {
+    directory.join(format!("{cluster}.jsonl"))
 }
 
-pub(super) fn lock_of(folder: &Path, cluster: ClusterId) -> PathBuf {
-    folder.join(format!("{cluster}.lock"))
+pub(super) fn lock_of(directory: &Path, cluster: ClusterId) -> PathBuf {
+    directory.join(format!("{cluster}.lock"))
 }
 
 /// Saving a snapshot has its own lock: it does not change the cluster and may run beside an operation.
-pub(super) fn snapshot_lock_of(folder: &Path, cluster: ClusterId) -> PathBuf {
-    folder.join(format!("{cluster}.snapshot.lock"))
+pub(super) fn snapshot_lock_of(directory: &Path, cluster: ClusterId) -> PathBuf {
+    directory.join(format!("{cluster}.snapshot.lock"))
 }
 
 impl Journal {
     /// Opens the journal for a plan that changes the cluster.
-    pub fn open(folder: &Path, cluster: ClusterId) -> Result<Self, JournalError> {
-        Self::open_with(folder, cluster, &lock_of(folder, cluster))
+    pub fn open(directory: &Path, cluster: ClusterId) -> Result<Self, JournalError> {
+        Self::open_with(directory, cluster, &lock_of(directory, cluster))
     }
 
     /// Opens the journal for a plan that only saves a snapshot: one at a time, but also beside an operation.
-    pub fn open_for_snapshot(folder: &Path, cluster: ClusterId) -> Result<Self, JournalError> {
-        Self::open_with(folder, cluster, &snapshot_lock_of(folder, cluster))
+    pub fn open_for_snapshot(directory: &Path, cluster: ClusterId) -> Result<Self, JournalError> {
+        Self::open_with(directory, cluster, &snapshot_lock_of(directory, cluster))
     }
 
-    fn open_with(folder: &Path, cluster: ClusterId, lock_path: &Path) -> Result<Self, JournalError> {
-        let path = path_of(folder, cluster);
+    fn open_with(directory: &Path, cluster: ClusterId, lock_path: &Path) -> Result<Self, JournalError> {
+        let path = path_of(directory, cluster);
         let failed = |reason| JournalError::Io { path: path.clone(), reason };
-        fs::create_dir_all(folder).map_err(failed)?;
+        fs::create_dir_all(directory).map_err(failed)?;
         let mut private = OpenOptions::new();
         private.create(true).mode(0o600);
         let mut lock =
@@ -79,7 +79,7 @@ impl Journal {
         let host = host_name();
         let _ = lock.set_len(0).and_then(|()| writeln!(lock, "process {} on {host}", std::process::id()));
         let file = private.read(true).append(true).open(&path).map_err(failed)?;
-        File::open(folder).and_then(|folder| folder.sync_all()).map_err(failed)?;
+        File::open(directory).and_then(|directory| directory.sync_all()).map_err(failed)?;
         Ok(Self { path, file: Some(Arc::new(file)), _lock: Some(lock) })
     }
 

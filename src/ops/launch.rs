@@ -59,7 +59,7 @@ pub fn access_mode(settings: &Settings) -> AccessMode {
 /// Why the plan cannot start: a lock that is held, or a journal that cannot be written.
 pub async fn prepare(
     confirmed: ConfirmedPlan,
-    folder: PathBuf,
+    directory: PathBuf,
     dialer: Dialer,
     poll: PollHandle,
     snapshot_timeout: Duration,
@@ -68,13 +68,13 @@ pub async fn prepare(
     let plan = confirmed.plan();
     let (cluster, needs_journal, is_exclusive) = (plan.cluster, plan.needs_journal(), plan.is_exclusive());
     let deadline = Instant::now() + snapshot_timeout;
-    let open = move |folder: &Path| {
+    let open = move |directory: &Path| {
         if is_exclusive {
-            return Journal::open(folder, cluster);
+            return Journal::open(directory, cluster);
         }
         let mut is_reported = false;
         loop {
-            match Journal::open_for_snapshot(folder, cluster) {
+            match Journal::open_for_snapshot(directory, cluster) {
                 Err(JournalError::Locked { holder }) if Instant::now() < deadline => {
                     if !std::mem::replace(&mut is_reported, true) {
                         on_wait(&holder);
@@ -86,15 +86,15 @@ pub async fn prepare(
         }
     };
     let opened = spawn_blocking(move || {
-        let journal = match open(&folder) {
+        let journal = match open(&directory) {
             Err(JournalError::Io { path, reason }) if !needs_journal => {
                 let warning = format!("the journal {} cannot be written: {reason}", path.display());
                 return Ok((Journal::without_file(), Vec::new(), Some(warning)));
             }
             opened => opened?,
         };
-        // No other process of this host writes it now: all its operations have ended. Other hosts may share the folder.
-        let history = operation_history::read(&folder, cluster);
+        // No other process of this host writes it now: all its operations have ended. Other hosts may share the directory.
+        let history = operation_history::read(&directory, cluster);
         let of_host = history.operations.into_iter().filter(|past| past.host == history.this_host);
         Ok((journal, of_host.map(|past| past.plan).collect(), None))
     });

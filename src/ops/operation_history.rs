@@ -301,21 +301,21 @@ pub fn call_with_timeout<T: Send + 'static>(
 }
 
 /// Reads the journals of all clusters.
-pub fn read_all(folder: &Path) -> Vec<(ClusterId, OperationHistory)> {
+pub fn read_all(directory: &Path) -> Vec<(ClusterId, OperationHistory)> {
     let cluster = |entry: fs::DirEntry| {
         let name = entry.file_name().into_string().ok()?;
         u64::from_str_radix(name.strip_suffix(".jsonl")?, 16).ok().map(ClusterId)
     };
-    let entries = fs::read_dir(folder).into_iter().flatten().flatten();
-    entries.filter_map(cluster).map(|cluster| (cluster, read(folder, cluster))).collect()
+    let entries = fs::read_dir(directory).into_iter().flatten().flatten();
+    entries.filter_map(cluster).map(|cluster| (cluster, read(directory, cluster))).collect()
 }
 
 /// Reads a cluster's journal. Lines that cannot be read are ignored: they are incomplete, or of a later version.
-pub fn read(folder: &Path, cluster: ClusterId) -> OperationHistory {
+pub fn read(directory: &Path, cluster: ClusterId) -> OperationHistory {
     let mut history = OperationHistory { this_host: host_id(), ..OperationHistory::default() };
-    let Ok(file) = File::open(path_of(folder, cluster)) else { return history };
-    history.lock_holder = lock_holder(&lock_of(folder, cluster));
-    let is_saving = lock_holder(&snapshot_lock_of(folder, cluster)).is_some();
+    let Ok(file) = File::open(path_of(directory, cluster)) else { return history };
+    history.lock_holder = lock_holder(&lock_of(directory, cluster));
+    let is_saving = lock_holder(&snapshot_lock_of(directory, cluster)).is_some();
     for line in BufReader::new(file).split(b'\n').map_while(Result::ok) {
         if let Some(line) = decode(&line) {
             history.apply(line);
@@ -336,9 +336,9 @@ pub fn read(folder: &Path, cluster: ClusterId) -> OperationHistory {
 /// Length of the file, and the processes that hold its locks. While this is the same, the journal need not be read again.
 pub type JournalVersion = (u64, Option<String>, Option<String>);
 
-pub fn journal_version(folder: &Path, cluster: ClusterId) -> JournalVersion {
-    let length = fs::metadata(path_of(folder, cluster)).map_or(0, |m| m.len());
-    (length, lock_holder(&lock_of(folder, cluster)), lock_holder(&snapshot_lock_of(folder, cluster)))
+pub fn journal_version(directory: &Path, cluster: ClusterId) -> JournalVersion {
+    let length = fs::metadata(path_of(directory, cluster)).map_or(0, |m| m.len());
+    (length, lock_holder(&lock_of(directory, cluster)), lock_holder(&snapshot_lock_of(directory, cluster)))
 }
 
 /// Returns the process that holds a lock.

@@ -14,7 +14,7 @@ use super::plan::{
 };
 use super::run_options::RunOptions;
 use crate::model::{ClusterId, ClusterView, MemberId, MemberView};
-use crate::snapshot::FolderSpace;
+use crate::snapshot::DirectorySpace;
 
 /// What a plan is made from.
 #[derive(Clone, Copy, Debug)]
@@ -29,12 +29,12 @@ pub struct PlanInput<'a> {
     /// The last snapshot of this cluster that is known on this host.
     pub last_snapshot: Option<Timestamp>,
     pub last_snapshot_file: Option<&'a Path>,
-    /// Save a snapshot into this folder first.
+    /// Save a snapshot into this directory first.
     pub snapshot_first: Option<&'a Path>,
     /// Members whose data differed from that of the majority in the last hash check. No snapshot is saved from them.
     pub different_data: &'a [MemberId],
-    /// The space in the snapshot folder, or why no snapshot can be saved there. None if it is unknown.
-    pub snapshot_space: Option<&'a Result<FolderSpace, String>>,
+    /// The space in the snapshot directory, or why no snapshot can be saved there. None if it is unknown.
+    pub snapshot_space: Option<&'a Result<DirectorySpace, String>>,
     /// The title of the running operation.
     pub running_operation: Option<&'a str>,
     /// Whether the cluster lock was read. Without it, operations of other hosts are unknown.

@@ -37,8 +37,8 @@ pub enum PlanRequest {
     Snapshot {
         /// Without a member, the plan chooses the healthiest follower.
         member: Option<MemberId>,
-        #[serde(rename = "directory", alias = "folder")]
-        folder: PathBuf,
+        #[serde(alias = "folder")]
+        directory: PathBuf,
         /// Without a name, the file is named after the cluster, the time and the revision.
         name: Option<String>,
         #[serde(default)]
@@ -48,8 +48,8 @@ pub enum PlanRequest {
     /// It saves a snapshot, compacts, defragments, disarms, and tests a write.
     RecoverNoSpace {
         /// The snapshot is saved there. Without a directory the plan has no snapshot.
-        #[serde(rename = "directory", alias = "folder")]
-        folder: Option<PathBuf>,
+        #[serde(alias = "folder")]
+        directory: Option<PathBuf>,
         /// The compaction keeps this number of revisions.
         keep: u64,
     },
@@ -155,9 +155,9 @@ impl PlanRequest {
     /// Returns the directory into which the request saves a snapshot.
     pub fn snapshot_directory(&self) -> Option<&Path> {
         match self {
-            Self::Snapshot { folder, .. } => Some(folder),
-            Self::RecoverNoSpace { folder, .. } | Self::Delete(DeleteRequest { folder, .. }) => {
-                folder.as_deref()
+            Self::Snapshot { directory, .. } => Some(directory),
+            Self::RecoverNoSpace { directory, .. } | Self::Delete(DeleteRequest { directory, .. }) => {
+                directory.as_deref()
             }
             Self::Compact(_)
             | Self::Defragment(_)

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
-use crate::config::{Origin, Settings, state_folder};
+use crate::config::{Origin, Settings, state_directory};
 use crate::etcd::ListedMember;
 use crate::host::HostFiles;
 use crate::model::{ClusterView, Endpoint};
@@ -61,7 +61,7 @@ fn authority(settings: &Settings) -> Option<String> {
 }
 
 fn file() -> Option<PathBuf> {
-    Some(state_folder()?.join(FILE))
+    Some(state_directory()?.join(FILE))
 }
 
 fn read(file: &Path) -> Option<KnownMembers> {
@@ -69,9 +69,9 @@ fn read(file: &Path) -> Option<KnownMembers> {
 }
 
 fn write(file: &Path, known: &KnownMembers) -> std::io::Result<()> {
-    let folder = file.parent().unwrap_or(Path::new("/"));
-    fs::create_dir_all(folder)?;
-    let mut new = tempfile::NamedTempFile::new_in(folder)?;
+    let directory = file.parent().unwrap_or(Path::new("/"));
+    fs::create_dir_all(directory)?;
+    let mut new = tempfile::NamedTempFile::new_in(directory)?;
     new.write_all(&serde_json::to_vec(known)?)?;
     new.persist(file)?;
     Ok(())

@@ -393,7 +393,7 @@ impl Anonymiser {
         out
     }
 
-    /// Returns the replacement for a path. Only known extensions are kept: `etcd.acme` can be the name of a folder.
+    /// Returns the replacement for a path. Only known extensions are kept: `etcd.acme` can be the name of a directory.
     fn path(&mut self, path: &str) -> String {
         let extension = [".db", ".part", ".json", ".jsonl"].into_iter().find(|e| path.ends_with(e));
         self.replacement(path.to_owned(), |n| format!("/file-{n}{}", extension.unwrap_or_default()))

@@ -16,7 +16,7 @@ use crate::model::keys::KeyReport;
 use crate::ops::operation::Operation;
 use crate::ops::operation_history::OperationHistory;
 use crate::ops::{OperationEvent, Progress};
-use crate::snapshot::{FolderListing, FolderSpace};
+use crate::snapshot::{DirectoryListing, DirectorySpace};
 
 /// Only the newest operations of the journal are recorded: it can cover years.
 const MAX_JOURNAL_OPERATIONS: usize = 200;
@@ -83,7 +83,7 @@ pub enum RecordingEntry {
     Refused(String),
     Journal(Box<OperationHistory>),
     /// The snapshot directory has these contents and this free space.
-    Listed(Result<FolderListing, String>, Result<FolderSpace, String>),
+    Listed(Result<DirectoryListing, String>, Result<DirectorySpace, String>),
     /// This snapshot was verified and has these damages.
     Verified(PathBuf, Vec<String>),
     Compared(Result<HashCheck, String>),

@@ -129,7 +129,7 @@ mod tests {
         let member = view.members[1].id.unwrap();
         let snapshot = PlanRequest::Snapshot {
             member: Some(member),
-            folder: "/x".into(),
+            directory: "/x".into(),
             name: None,
             verify: VerifyLevel::Fast,
         };

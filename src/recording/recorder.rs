@@ -288,8 +288,8 @@ mod tests {
     /// A process that is killed while the disk hangs must lose no record.
     #[test]
     fn records_are_written_while_sync_hangs() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("slow");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("slow");
         let (start, started) = channel();
         let (release, released) = channel::<()>();
         let sync = move |_: &File| {
@@ -312,8 +312,8 @@ mod tests {
 
     #[test]
     fn each_record_is_synced_once() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("synced");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("synced");
         let (syncs, synced) = channel();
         let sync = move |file: &File| {
             let _ = syncs.send(file.metadata().unwrap().len());
@@ -335,8 +335,8 @@ mod tests {
 
     #[test]
     fn failed_sync_ends_the_recording() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("fails");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("fails");
         let mut recorder =
             Recorder::with_sync(&path, None, |_: &File| Err(io::Error::other("I/O error"))).unwrap();
         let mut second = 0;
@@ -351,8 +351,8 @@ mod tests {
 
     #[test]
     fn recording_without_views_is_removed() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("x");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("x");
         let create = || Recorder::create(&path, None).unwrap();
         let meta = || RecordingEntry::Meta(Box::default());
         drop(create());

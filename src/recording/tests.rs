@@ -210,8 +210,8 @@ fn file_of_the_first_version_is_read() {
 fn new_records_of_a_growing_file_are_read() {
     let entries = sample_recording();
     let whole = encode(&entries);
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("grows");
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("grows");
     let mut written = whole.len() / 2;
     std::fs::write(&path, &whole[..written]).unwrap();
     let mut recording = Recording::open(&path).unwrap();

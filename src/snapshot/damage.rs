@@ -75,7 +75,7 @@ impl fmt::Display for Damage {
 pub enum SnapshotError {
     #[error("{}: {reason}", path.display())]
     Io { path: PathBuf, reason: io::Error },
-    /// It is a folder, a device, a pipe or a socket.
+    /// It is a directory, a device, a pipe or a socket.
     #[error("{}: not a file", path.display())]
     NotAFile { path: PathBuf },
     #[error("{}: {damage}", path.display())]

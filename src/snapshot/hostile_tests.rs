@@ -36,11 +36,11 @@ fn open(pages: &[Vec<u8>]) -> (tempfile::TempDir, Snapshot) {
         file.extend(page);
         file.resize(file.len().next_multiple_of(PAGE), 0);
     }
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("hostile.db");
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("hostile.db");
     std::fs::write(&path, file).unwrap();
     let snapshot = Snapshot::open(&path).unwrap();
-    (folder, snapshot)
+    (directory, snapshot)
 }
 
 /// The name and the value of a bucket with this root.
@@ -53,7 +53,7 @@ fn bucket(name: &str, root: u64) -> Vec<u8> {
 fn duplicate_bucket_is_skipped() {
     let elements = [[IS_BUCKET, 32, 4, 16], [IS_BUCKET, 36, 4, 16]];
     let root = page(2, LEAF, 0, &elements, &[bucket("meta", 3), bucket("meta", 3)].concat());
-    let (_folder, snapshot) = open(&[root, page(3, LEAF, 0, &[], &[])]);
+    let (_directory, snapshot) = open(&[root, page(3, LEAF, 0, &[], &[])]);
     assert_eq!(TreeWalker::new(&snapshot, false).buckets().len(), 1);
     let damages = verify_file(&snapshot, VerifyDepth::Full).unwrap().damages;
     let expected = "buckets: page 2: the bucket \"meta\" is a duplicate or not in order";
@@ -77,7 +77,7 @@ fn reading_ends_after_the_last_reported_damage() {
     pages.extend(branch.chunks(PAGE).map(<[u8]>::to_vec));
     let leaf = |i: u32| page(u64::from(FIRST_LEAF + i), LEAF, u32::from(i + 1 < LEAVES), &[], &[]);
     pages.extend((0..LEAVES).map(leaf));
-    let (_folder, snapshot) = open(&pages);
+    let (_directory, snapshot) = open(&pages);
     let walker = TreeWalker::new(&snapshot, false);
     let mut leaves = 0;
     for bucket in walker.buckets() {

@@ -10,8 +10,8 @@ use std::collections::BTreeMap;
 use itertools::Itertools;
 
 use super::damage::{Damage, SnapshotError};
+use super::directory::SavedSnapshot;
 use super::file::Snapshot;
-use super::folder::SavedSnapshot;
 use super::lookup::last_entry;
 use super::metadata::SnapshotMetadata;
 use super::mvcc::{KeyValue, RevisionKey};
@@ -50,7 +50,7 @@ pub fn mark_shared_ids(saved: &mut [SavedSnapshot]) -> Vec<String> {
             messages.push(format!(
                 "{} and {} have the same cluster id, {id}, but different data: they come from two clusters, a restore lies between \
                  them, or one is damaged or from a member with different data. No snapshot with this id will be removed: move the \
-                 snapshots of one cluster to another folder",
+                 snapshots of one cluster to another directory",
                 path(*older),
                 path(*newer)
             ));
@@ -96,10 +96,10 @@ mod tests {
     const FILE: &[u8] = include_bytes!("../../tests/data/snapshot-3.6.db");
 
     /// Two snapshots with the same cluster id: the test file, and `other`.
-    fn pair(folder: &std::path::Path, other: &[u8]) -> [SavedSnapshot; 2] {
+    fn pair(directory: &std::path::Path, other: &[u8]) -> [SavedSnapshot; 2] {
         [("a.db", FILE), ("b.db", other)].map(|(name, bytes)| {
             let mut saved = crate::testing::listing().snapshots.remove(0);
-            saved.path = folder.join(name);
+            saved.path = directory.join(name);
             std::fs::write(&saved.path, bytes).unwrap();
             saved.metadata.as_mut().unwrap().revision = super::super::verify_fast(&open(&saved)).revision;
             saved
@@ -125,8 +125,8 @@ mod tests {
 
     #[test]
     fn same_id_with_different_data_is_reported() {
-        let folder = tempfile::tempdir().unwrap();
-        let mut saved = pair(folder.path(), FILE);
+        let directory = tempfile::tempdir().unwrap();
+        let mut saved = pair(directory.path(), FILE);
         assert_eq!(mark_shared_ids(&mut saved), Vec::<String>::new());
         assert!(!saved[0].is_of_other_cluster);
         let (at, record) = newest(&saved[0]);
@@ -136,7 +136,7 @@ mod tests {
         let value = &record.value;
         let place = other.windows(value.len()).rposition(|bytes| bytes == value).unwrap();
         other[place + value.len() - 1] ^= 1;
-        let mut saved = pair(folder.path(), &other);
+        let mut saved = pair(directory.path(), &other);
         let messages = mark_shared_ids(&mut saved);
         let [message] = &messages[..] else { panic!("{messages:?}") };
         assert!(message.contains("a.db") && message.contains("b.db"), "{message}");
@@ -148,8 +148,8 @@ mod tests {
 
     #[test]
     fn snapshots_without_the_record_of_the_cluster_are_marked() {
-        let folder = tempfile::tempdir().unwrap();
-        let mut saved = pair(folder.path(), FILE);
+        let directory = tempfile::tempdir().unwrap();
+        let mut saved = pair(directory.path(), FILE);
         let (_, record) = newest(&saved[0]);
         let mut marked = |record: KeyRecord| {
             mark_other_clusters(&mut saved, &record);

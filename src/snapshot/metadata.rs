@@ -45,7 +45,7 @@ pub(super) fn is_in_future(at: Timestamp) -> bool {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SnapshotMetadata {
-    /// This is the file name of the snapshot, without its folder.
+    /// This is the file name of the snapshot, without its directory.
     pub file: String,
     /// This is the SHA-256 of the database in hex. The trailer of the snapshot has the same one.
     pub sha256: String,
@@ -118,8 +118,8 @@ impl SnapshotMetadata {
     /// Creates or replaces the metadata file in one step.
     pub fn store(&self, snapshot: &Path) -> std::io::Result<()> {
         let path = Self::path_of(snapshot);
-        let folder = path.parent().filter(|p| !p.as_os_str().is_empty()).unwrap_or(Path::new("."));
-        let mut new = tempfile::NamedTempFile::new_in(folder)?;
+        let directory = path.parent().filter(|p| !p.as_os_str().is_empty()).unwrap_or(Path::new("."));
+        let mut new = tempfile::NamedTempFile::new_in(directory)?;
         new.write_all(printable_json(&serde_json::to_string_pretty(self)?).as_bytes())?;
         if let Some(old) = path.symlink_metadata().ok().filter(|old| old.uid() != geteuid().as_raw()) {
             // After a run of root, the user of the backup job must still be able to read the file.
@@ -140,7 +140,7 @@ impl SnapshotMetadata {
             _ if Self::is_older_than(snapshot) => metadata.verified,
             _ => return,
         };
-        // A user without write access to the folder still sees the result.
+        // A user without write access to the directory still sees the result.
         let _ = metadata.store_verified(snapshot, how);
     }
 

@@ -1,8 +1,8 @@
 //! Makes a plan to restore a cluster from a snapshot, with all commands.
 //!
-//! The restored data replaces the old data in the same folder, so that the configuration of etcd does not change. The manifest of a
+//! The restored data replaces the old data in the same directory, so that the configuration of etcd does not change. The manifest of a
 //! static pod must not change: the next `kubeadm upgrade` writes it again (`CreateLocalEtcdStaticPodManifestFile`), and etcd would
-//! start with the old data. The old data stays in the same folder, which can be a disk of its own, so that nothing has to be copied.
+//! start with the old data. The old data stays in the same directory, which can be a disk of its own, so that nothing has to be copied.
 
 use std::fmt;
 use std::path::Path;
@@ -59,7 +59,7 @@ pub struct RestoreOptions<'a> {
     /// The `--initial-cluster-token` must be new: otherwise a member with the old data can join, and become the leader.
     pub token: &'a str,
     /// The directories for the old and the new data have this suffix, so that they differ from those of earlier restores.
-    pub folder_suffix: &'a str,
+    pub directory_suffix: &'a str,
     /// Each entry has a name and one peer URL. Without entries, the plan uses the members in the metadata file.
     pub members: Vec<(String, String)>,
     /// The file is a copy of `member/snap/db`, without a checksum.
@@ -234,19 +234,19 @@ fn restore_commands(
 }
 
 fn new_data(options: &RestoreOptions<'_>) -> String {
-    format!("{}/new-{}", options.data_dir, options.folder_suffix)
+    format!("{}/new-{}", options.data_dir, options.directory_suffix)
 }
 
 /// This is one command, because a shell continues after a line that fails: without the new data, the old data must not be moved. `mv -T`
-/// never moves a folder into another one.
+/// never moves a directory into another one.
 fn replace_data(options: &RestoreOptions<'_>) -> RestoreStep {
     let (dir, new) = (options.data_dir, new_data(options));
-    let old = format!("{dir}/old-{}", options.folder_suffix);
+    let old = format!("{dir}/old-{}", options.directory_suffix);
     let kept_in = printable(&old);
     let text = format!(
         "Replace the old data with the new data. The old data is kept in {kept_in}, so that you can go back."
     );
-    let [member, new_member] = [dir, &new].map(|folder| shell_quoted(&format!("{folder}/member")));
+    let [member, new_member] = [dir, &new].map(|directory| shell_quoted(&format!("{directory}/member")));
     let [dir, old, new] = [dir, &old, &new].map(shell_quoted);
     let command = format!(
         "chown -R --reference={dir} {new} && {{ [ ! -e {member} ] || mv -T {member} {old}; }} && mv -T {new_member} {member} && rmdir {new}"
@@ -277,10 +277,10 @@ fn notes(metadata: Option<&SnapshotMetadata>, options: &RestoreOptions<'_>, memb
         notes.push(format!("Not restored: {}. Add them again afterwards.", skipped.join(", ")));
     }
     notes.push(format!(
-        "The plan expects the data of etcd in {}. Check --data-dir of the running etcd, or hostPath in the manifest of its static pod. If it is another folder, make the plan again with --data-dir.",
+        "The plan expects the data of etcd in {}. Check --data-dir of the running etcd, or hostPath in the manifest of its static pod. If it is another directory, make the plan again with --data-dir.",
         printable(options.data_dir)
     ));
-    notes.push("If etcd runs with --wal-dir: before you start etcd, move the old *.wal files out of that folder, and those of member/wal into it.".into());
+    notes.push("If etcd runs with --wal-dir: before you start etcd, move the old *.wal files out of that directory, and those of member/wal into it.".into());
     if matches!(options.platform, Platform::Other | Platform::Kubernetes) {
         notes.push("Instead of these steps, you can run `etcdtop snapshot restore FILE` on each host. Use the same method on all hosts.".into());
     }
@@ -373,7 +373,7 @@ mod tests {
         RestoreOptions {
             data_dir: "/var/lib/etcd",
             token: "t1",
-            folder_suffix: "s1",
+            directory_suffix: "s1",
             members: Vec::new(),
             raw: false,
             platform,
@@ -456,7 +456,7 @@ mod tests {
     }
 
     #[test]
-    fn plan_names_the_host_path_and_a_separate_wal_folder() {
+    fn plan_names_the_host_path_and_a_separate_wal_directory() {
         let text = printed(&metadata(), &options_for(Platform::Kubernetes));
         assert!(text.contains("hostPath") && text.contains("--wal-dir"), "{text}");
     }

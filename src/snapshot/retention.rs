@@ -1,4 +1,4 @@
-//! Decides which snapshots of a folder to keep, and removes the others.
+//! Decides which snapshots of a directory to keep, and removes the others.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -8,8 +8,8 @@ use clap::Args;
 use itertools::Itertools;
 
 use super::damage::SnapshotError;
+use super::directory::{SavedSnapshot, read_snapshot};
 use super::file::Snapshot;
-use super::folder::{SavedSnapshot, read_snapshot};
 use super::metadata::{SnapshotMetadata, Verification};
 use super::partial_file::{MIN_PARTIAL_FILE_AGE, remove_partial_file};
 use super::verify::{VerifyDepth, verify_file};
@@ -126,7 +126,7 @@ pub fn prune(decisions: &[PruneDecision<'_>], partial_files: &[PathBuf]) -> Prun
     for file in partial_files {
         match remove_partial_file(file, MIN_PARTIAL_FILE_AGE) {
             Ok(true) => result.removed.push(file.clone()),
-            // Another process is writing it, or has finished it since the folder was listed.
+            // Another process is writing it, or has finished it since the directory was listed.
             Ok(false) => {}
             Err(e) if e.kind() == io::ErrorKind::NotFound => {}
             Err(e) => result.kept.push(format!("{} was not removed: {e}", file.display())),
@@ -314,15 +314,15 @@ mod tests {
 
     #[test]
     fn file_that_changed_after_verification_is_damaged() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("x.db");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("x.db");
         let mut metadata = snapshot(0, 1, true).metadata.unwrap();
         (metadata.file, metadata.sha256) = ("x.db".into(), "00".repeat(TRAILER_SIZE));
         metadata.taken_at = Timestamp::now();
         let list_one = |metadata: &SnapshotMetadata, bytes: &[u8]| {
             fs::write(&path, bytes).unwrap();
             fs::write(SnapshotMetadata::path_of(&path), serde_json::to_vec(metadata).unwrap()).unwrap();
-            let saved = list(folder.path()).unwrap().snapshots.remove(0);
+            let saved = list(directory.path()).unwrap().snapshots.remove(0);
             assert!(saved.taken_at <= Timestamp::now(), "it would be the newest snapshot until then");
             (saved.problem.is_some(), saved.is_damaged)
         };
@@ -336,8 +336,8 @@ mod tests {
     }
 
     /// Two good snapshots with their metadata files. The metadata file of the older one has this value of `verified`.
-    fn folder_with_two_snapshots(verified: Verification) -> tempfile::TempDir {
-        let folder = tempfile::tempdir().unwrap();
+    fn directory_with_two_snapshots(verified: Verification) -> tempfile::TempDir {
+        let directory = tempfile::tempdir().unwrap();
         let bytes = include_bytes!("../../tests/data/snapshot-3.6.db");
         let trailer = bytes.len() - TRAILER_SIZE;
         for (hours, name, verified) in [(0, "new.db", Verification::Full), (1, "old.db", verified)] {
@@ -345,19 +345,19 @@ mod tests {
             metadata.taken_at = Timestamp::now().checked_sub(Duration::from_secs(hours * 3_600)).unwrap();
             (metadata.file, metadata.sha256) = (name.into(), hex(&bytes[trailer..]));
             (metadata.size, metadata.verified) = (Bytes(trailer as u64), verified);
-            let path = folder.path().join(name);
+            let path = directory.path().join(name);
             fs::write(&path, bytes).unwrap();
             fs::write(SnapshotMetadata::path_of(&path), serde_json::to_vec(&metadata).unwrap()).unwrap();
         }
-        folder
+        directory
     }
 
     const TWO: RetentionPolicy = RetentionPolicy { last: 2, ..LAST };
 
     #[test]
     fn snapshot_without_damage_on_second_read_is_kept() {
-        let folder = folder_with_two_snapshots(Verification::Full);
-        let mut saved = list(folder.path()).unwrap().snapshots;
+        let directory = directory_with_two_snapshots(Verification::Full);
+        let mut saved = list(directory.path()).unwrap().snapshots;
         assert_eq!(saved.iter().map(SavedSnapshot::is_verified).collect::<Vec<_>>(), [true, true]);
         // The dashboard marks a snapshot like this after a full verification has found damage.
         (saved[1].problem, saved[1].is_damaged) = (Some("damaged".into()), true);
@@ -369,24 +369,24 @@ mod tests {
 
     #[test]
     fn good_snapshot_whose_metadata_says_damaged_is_kept_and_counts_again() {
-        let folder = folder_with_two_snapshots(Verification::Damaged);
-        let saved = list(folder.path()).unwrap().snapshots;
+        let directory = directory_with_two_snapshots(Verification::Damaged);
+        let saved = list(directory.path()).unwrap().snapshots;
         assert_eq!(saved.iter().map(SavedSnapshot::is_verified).collect::<Vec<_>>(), [true, false]);
         let result = prune(&apply_retention(&saved, TWO), &[]);
         assert!(result.removed.is_empty() && result.kept[0].contains("found no damage"), "{result:?}");
-        let saved = list(folder.path()).unwrap().snapshots;
+        let saved = list(directory.path()).unwrap().snapshots;
         assert_eq!(saved.iter().map(SavedSnapshot::is_verified).collect::<Vec<_>>(), [true, true]);
     }
 
     #[test]
     fn snapshot_with_proven_damage_is_removed() {
-        let folder = folder_with_two_snapshots(Verification::Damaged);
-        let path = folder.path().join("old.db");
+        let directory = directory_with_two_snapshots(Verification::Damaged);
+        let path = directory.path().join("old.db");
         let mut bytes = fs::read(&path).unwrap();
         let middle = bytes.len() / 2;
         bytes[middle] ^= 1;
         fs::write(&path, bytes).unwrap();
-        let saved = list(folder.path()).unwrap().snapshots;
+        let saved = list(directory.path()).unwrap().snapshots;
         let result = prune(&apply_retention(&saved, TWO), &[]);
         assert_eq!(result, PruneResult { removed: vec![path], kept: Vec::new() });
     }

@@ -14,17 +14,17 @@ use super::*;
 const FILE: &[u8] = include_bytes!("../../tests/data/snapshot-3.6.db");
 const PAGE: usize = 4096;
 
-/// The file is removed with the folder.
+/// The file is removed with the directory.
 fn write_file(bytes: &[u8]) -> (TempDir, PathBuf) {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("snapshot.db");
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("snapshot.db");
     std::fs::write(&path, bytes).unwrap();
-    (folder, path)
+    (directory, path)
 }
 
 /// The damages that a full verification finds.
 fn damages(bytes: &[u8]) -> Vec<String> {
-    let (_folder, path) = write_file(bytes);
+    let (_directory, path) = write_file(bytes);
     match Snapshot::open(&path).and_then(|s| verify_file(&s, VerifyDepth::Full)) {
         Ok(found) => found.damages.iter().map(ToString::to_string).collect(),
         Err(SnapshotError::Damaged { damage, .. }) => vec![damage.to_string()],
@@ -48,7 +48,7 @@ fn meta() -> (usize, MetaPage) {
 }
 
 fn pages_in_use() -> Vec<u64> {
-    let (_folder, path) = write_file(FILE);
+    let (_directory, path) = write_file(FILE);
     let snapshot = Snapshot::open(&path).unwrap();
     let walker = tree::TreeWalker::new(&snapshot, false);
     for bucket in walker.buckets() {
@@ -86,7 +86,7 @@ fn with_free_list() -> (Vec<u8>, usize) {
 
 #[test]
 fn status_is_the_same_as_of_etcdutl() {
-    let (_folder, path) = write_file(FILE);
+    let (_directory, path) = write_file(FILE);
     let snapshot = Snapshot::open(&path).unwrap();
     for depth in [VerifyDepth::Status, VerifyDepth::Full] {
         let found = verify_file(&snapshot, depth).unwrap();
@@ -243,15 +243,15 @@ fn branch_with_keys_below_its_range_is_damaged() {
 }
 
 #[test]
-fn folder_and_missing_file_are_errors() {
-    let folder = tempfile::tempdir().unwrap();
-    assert!(matches!(Snapshot::open(folder.path()), Err(SnapshotError::NotAFile { .. })));
-    assert!(matches!(Snapshot::open(&folder.path().join("none")), Err(SnapshotError::Io { .. })));
+fn directory_and_missing_file_are_errors() {
+    let directory = tempfile::tempdir().unwrap();
+    assert!(matches!(Snapshot::open(directory.path()), Err(SnapshotError::NotAFile { .. })));
+    assert!(matches!(Snapshot::open(&directory.path().join("none")), Err(SnapshotError::Io { .. })));
 }
 
 #[test]
 fn pages_can_be_read_in_any_order() {
-    let (_folder, path) = write_file(FILE);
+    let (_directory, path) = write_file(FILE);
     let snapshot = Snapshot::open(&path).unwrap();
     let mut reader = snapshot.reader();
     let ids: Vec<_> = pages().map(|(_, h)| h.id).filter(|id| id.0 > 1).collect();
@@ -296,14 +296,14 @@ fn overlapping_elements_are_not_read() {
 /// Machines with other memory page sizes write files with other page sizes.
 #[test]
 fn files_with_other_page_sizes_are_read() {
-    let (_folder, path) = write_file(FILE);
+    let (_directory, path) = write_file(FILE);
     let expected = verify_file(&Snapshot::open(&path).unwrap(), VerifyDepth::Status).unwrap().status;
     for (bytes, page_size) in [
         (include_bytes!("../../tests/data/pages-1k.db").as_slice(), 1 << 10),
         (include_bytes!("../../tests/data/pages-64k.db").as_slice(), 1 << 16),
     ] {
         assert_eq!(damages(bytes), Vec::<String>::new());
-        let (_folder, path) = write_file(bytes);
+        let (_directory, path) = write_file(bytes);
         let snapshot = Snapshot::open(&path).unwrap();
         assert_eq!(snapshot.meta().page_size, page_size);
         let status = verify_file(&snapshot, VerifyDepth::Status).unwrap().status;
@@ -325,7 +325,7 @@ fn files_with_other_page_sizes_are_read() {
 
 #[test]
 fn failed_read_is_an_error_and_no_damage() {
-    let (_folder, path) = write_file(FILE);
+    let (_directory, path) = write_file(FILE);
     let is_cancelled = Arc::new(AtomicBool::new(false));
     let snapshot = Snapshot::open_cancellable(&path, Arc::clone(&is_cancelled)).unwrap();
     assert_eq!(verify_file(&snapshot, VerifyDepth::Full).unwrap().damages, []);
@@ -340,7 +340,7 @@ fn failed_read_is_an_error_and_no_damage() {
 /// Another process can truncate the file after it was opened.
 #[test]
 fn file_that_becomes_shorter_is_not_valid() {
-    let (_folder, path) = write_file(FILE);
+    let (_directory, path) = write_file(FILE);
     let snapshot = Snapshot::open(&path).unwrap();
     std::fs::write(&path, &FILE[..PAGE]).unwrap();
     assert!(verify_file(&snapshot, VerifyDepth::Status).is_err());
@@ -348,14 +348,14 @@ fn file_that_becomes_shorter_is_not_valid() {
 
 /// The damages that a fast verification finds.
 fn fast_damages(bytes: &[u8]) -> Vec<String> {
-    let (_folder, path) = write_file(bytes);
+    let (_directory, path) = write_file(bytes);
     let report = verify_fast(&Snapshot::open(&path).unwrap());
     report.damages.iter().map(ToString::to_string).collect()
 }
 
 #[test]
 fn fast_verification_finds_damaged_branches() {
-    let (_folder, path) = write_file(FILE);
+    let (_directory, path) = write_file(FILE);
     let snapshot = Snapshot::open(&path).unwrap();
     let (report, status) =
         (verify_fast(&snapshot), verify_file(&snapshot, VerifyDepth::Status).unwrap().status);
@@ -411,10 +411,10 @@ proptest! {
 
 #[test]
 fn listing_with_the_field_names_of_old_recordings_is_read() {
-    let listing = FolderListing { partial_files: vec!["a.db.part".into()], ..crate::testing::listing() };
+    let listing = DirectoryListing { partial_files: vec!["a.db.part".into()], ..crate::testing::listing() };
     let mut json = serde_json::to_string(&listing).unwrap();
     for (new, old) in [("snapshots", "saved"), ("metadata", "side"), ("partial_files", "parts")] {
         json = json.replace(&format!("\"{new}\":"), &format!("\"{old}\":"));
     }
-    assert_eq!(serde_json::from_str::<FolderListing>(&json).unwrap(), listing);
+    assert_eq!(serde_json::from_str::<DirectoryListing>(&json).unwrap(), listing);
 }

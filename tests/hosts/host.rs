@@ -17,7 +17,7 @@ pub fn repository_file(path: &str) -> PathBuf {
 
 /// Returns the path of a download of `scripts/fetch-hosts-tools`.
 pub fn downloaded(path: &str) -> PathBuf {
-    std::path::absolute(etcdtop::lab::binaries::cache_folder().join("hosts").join(path)).unwrap()
+    std::path::absolute(etcdtop::lab::binaries::cache_directory().join("hosts").join(path)).unwrap()
 }
 
 /// A script that keeps namespaces alive until its standard input closes. The kernel also closes it if the test program is

@@ -82,7 +82,7 @@ fn check_detection_at_rest(nodes: &[Host]) {
         assert_eq!(report["measured"], true, "{report:#}");
         assert!(!column(&report["findings"], "name").contains(&"metrics_missing"), "{report:#}");
         assert_eq!(column(&report["hosts"], "member"), [&node.name], "{report:#}");
-        assert_eq!(report["hosts"][0]["data_folder"], "/var/lib/etcd");
+        assert_eq!(report["hosts"][0]["data_dir"], "/var/lib/etcd");
         assert!(report["hosts"][0]["log_warnings"].is_array(), "the pod log was not found: {report:#}");
     }
 }

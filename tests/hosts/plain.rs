@@ -31,7 +31,7 @@ fn each_host_finds_three_healthy_members_without_flags() {
 
         let member = local_member(host);
         assert_eq!(member["pid"].to_string(), host.run("cat /run/etcd.pid"));
-        assert_eq!(member["data_folder"], "/var/lib/etcd");
+        assert_eq!(member["data_dir"], "/var/lib/etcd");
         assert!(member["log_warnings"].is_array(), "the log was not found: {member:#}");
     }
 }

@@ -166,8 +166,8 @@ fn only_one_module_uses_crossterm_and_one_etcd_client() {
 
 #[test]
 fn files_are_below_the_line_limit() {
-    for folder in ["src", "tests", "tools"] {
-        for file in sources(&root().join(folder)) {
+    for directory in ["src", "tests", "tools"] {
+        for file in sources(&root().join(directory)) {
             let lines = fs::read_to_string(&file).unwrap().lines().count();
             assert!(lines <= 520, "{} has {lines} lines: split it", file.display());
         }

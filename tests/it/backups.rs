@@ -1,4 +1,4 @@
-//! Copies of snapshots, in a folder and through a real rclone, and the record of restore drills.
+//! Copies of snapshots, in a directory and through a real rclone, and the record of restore drills.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -19,9 +19,9 @@ use crate::support::wait_for;
 
 const REMOTE: &str = "rclone::local:@/second";
 
-/// A folder with the folders `first` and `second`. `@` in commands is its path.
+/// A directory with the directories `first` and `second`. `@` in commands is its path.
 struct BackupHost {
-    folder: TempDir,
+    directory: TempDir,
     endpoints: String,
 }
 
@@ -29,9 +29,9 @@ impl BackupHost {
     /// Has the snapshot `first/a.db`.
     async fn new() -> Self {
         let endpoints = TestCluster::shared_single().await.endpoints_text();
-        let host = Self { folder: tempfile::tempdir().unwrap(), endpoints };
-        for folder in ["first", "second"] {
-            fs::create_dir(host.path(folder)).unwrap();
+        let host = Self { directory: tempfile::tempdir().unwrap(), endpoints };
+        for directory in ["first", "second"] {
+            fs::create_dir(host.path(directory)).unwrap();
         }
         host.expect("snapshot save @/first/a.db", 0, "");
         host
@@ -44,11 +44,11 @@ impl BackupHost {
     }
 
     fn path(&self, name: &str) -> PathBuf {
-        self.folder.path().join(name)
+        self.directory.path().join(name)
     }
 
     fn expand(&self, text: &str) -> String {
-        text.replace('@', self.folder.path().to_str().unwrap())
+        text.replace('@', self.directory.path().to_str().unwrap())
     }
 
     /// Each call of rclone runs this shell command first.
@@ -64,7 +64,7 @@ impl BackupHost {
         let env = [
             ("XDG_STATE_HOME", &*home),
             ("XDG_DATA_HOME", &home),
-            // rclone creates its folder there.
+            // rclone creates its directory there.
             ("XDG_CONFIG_HOME", &home),
             ("PATH", &path),
             ("ETCDCTL_ENDPOINTS", &self.endpoints),
@@ -125,7 +125,7 @@ async fn failed_copy_fails_the_job_and_keeps_the_snapshots() {
     assert!(host.path("first/b.db").exists() && !host.path("unmounted").exists());
     host.expect("snapshot copy @/first/b.db @/first", 1, "the snapshot itself");
     host.expect("snapshot copy @/first/b.db rclone:unknown:x", 1, "rclone lsf failed");
-    host.expect("snapshot copy @/first/b.db rclone:bucket", 2, "REMOTE:FOLDER");
+    host.expect("snapshot copy @/first/b.db rclone:bucket", 2, "REMOTE:DIRECTORY");
 
     let mut bytes = fs::read(host.path("first/a.db")).unwrap();
     bytes[10_000] ^= 1;

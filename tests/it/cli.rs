@@ -76,10 +76,10 @@ fn wrong_usage_exits_2_and_names_the_argument() {
 
 #[test]
 fn other_errors_do_not_exit_2() {
-    let folder = tempfile::tempdir().unwrap();
-    let metrics = folder.path().join("m.prom");
+    let directory = tempfile::tempdir().unwrap();
+    let metrics = directory.path().join("m.prom");
     std::fs::write(&metrics, "etcdtop_run_exit_code{cluster=\"a\"} 0\n").unwrap();
-    let state = [("XDG_STATE_HOME", folder.path().to_str().unwrap())];
+    let state = [("XDG_STATE_HOME", directory.path().to_str().unwrap())];
     let nowhere = ["--discovery-srv", "nowhere.invalid", "--dial-timeout", "2s"];
     let metrics = metrics.to_str().unwrap();
     for (args, code) in [
@@ -172,7 +172,7 @@ fn password_in_endpoint_is_not_printed() {
 }
 
 #[test]
-fn config_path_is_in_the_xdg_folder() {
+fn config_path_is_in_the_xdg_directory() {
     let output = run_with(&["config", "path"], &[("XDG_CONFIG_HOME", "/x")]);
     assert_eq!(output.out, "/x/etcdtop/config.toml\n");
 }

@@ -151,9 +151,9 @@ fn unknown_variable_is_refused_and_the_nearest_is_named() {
 #[test]
 fn commands_without_a_cluster_do_not_need_its_settings() {
     let dir = tempfile::tempdir().unwrap();
-    let folder = dir.path().display().to_string();
+    let directory = dir.path().display().to_string();
     for args in [
-        &["snapshot", "list", &folder][..],
+        &["snapshot", "list", &directory][..],
         &["replay", "--summary"],
         &["lab", "--list"],
         &["config", "path"],

@@ -13,7 +13,7 @@ use crate::support::process::{is_alive, members, send};
 use crate::support::pty::Pty;
 use crate::support::wait_for;
 
-fn lab_folders(pid: i32) -> usize {
+fn lab_directories(pid: i32) -> usize {
     let is_owned = |path: std::path::PathBuf| {
         std::fs::read_to_string(path.join("owner")).is_ok_and(|o| o.starts_with(&format!("{pid} ")))
     };
@@ -32,7 +32,7 @@ fn lab_shows_a_cluster_and_removes_it_on_quit() {
     );
     let members = members(p.pid());
     assert_eq!(members.len(), 3);
-    assert_eq!(lab_folders(p.pid()), 1);
+    assert_eq!(lab_directories(p.pid()), 1);
     send(members[1], Signal::STOP);
     p.wait("DEGRADED");
     p.wait("accepts TCP, no response for");
@@ -55,7 +55,7 @@ fn lab_shows_a_cluster_and_removes_it_on_quit() {
     assert!(p.exit().success());
     assert!(p.is_restored(), "{}", p.screen());
     assert!(members.iter().all(|m| !is_alive(*m)), "a member is still running");
-    assert_eq!(lab_folders(pid), 0, "the temporary folder is left");
+    assert_eq!(lab_directories(pid), 0, "the temporary directory is left");
 }
 
 /// This test starts itself in a pseudo terminal, where it panics twice: in a background thread and in the drawing thread.
@@ -100,7 +100,7 @@ fn killed_lab_stops_its_members() {
     p.exit();
     wait_for("the member to stop", || (!is_alive(members[0])).then_some(()));
     let pid = p.pid();
-    wait_for("the removal of the temporary folder", || (lab_folders(pid) == 0).then_some(()));
+    wait_for("the removal of the temporary directory", || (lab_directories(pid) == 0).then_some(()));
 }
 
 /// Returns an address that never answers a TCP connect, because the queue of the listener is full.

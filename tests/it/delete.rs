@@ -82,7 +82,8 @@ impl DeleteTest {
 
     /// Confirms the plan that `key` opens on the dashboard, and waits for the text `result`.
     fn run_on_dashboard(&self, finding: &str, key: &str, plan_text: &str, result: &str) {
-        let [state, data] = ["state", "data"].map(|name| self.job.folder().join(name).display().to_string());
+        let [state, data] =
+            ["state", "data"].map(|name| self.job.directory().join(name).display().to_string());
         let env = [("XDG_STATE_HOME", state.as_str()), ("XDG_DATA_HOME", data.as_str())];
         let mut pty = Pty::with_env(120, 40, &["--endpoints", &self.proxy.address], &env);
         pty.wait(finding);

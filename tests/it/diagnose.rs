@@ -122,8 +122,8 @@ async fn bundle_has_the_evidence_and_can_be_anonymised() {
     cluster.etcdctl(&["user", "add", "root:s3cr3t-word"]);
     cluster.etcdctl(&["user", "grant-role", "root", "root"]);
     cluster.etcdctl(&["auth", "enable"]);
-    let folder = tempfile::tempdir().unwrap();
-    let config = folder.path().join("config.toml");
+    let directory = tempfile::tempdir().unwrap();
+    let config = directory.path().join("config.toml");
     let endpoints = cluster.endpoints_text();
     let text = format!(
         "version = 1\n[contexts.bigcorp-prod]\nendpoints = {:?}\nsnapshot_dir = \"/srv/bigcorp\"\nuser = \"root\"\n",
@@ -131,7 +131,7 @@ async fn bundle_has_the_evidence_and_can_be_anonymised() {
     );
     std::fs::write(&config, text).unwrap();
     let config = config.display().to_string();
-    let file = |name: &str| folder.path().join(name).display().to_string();
+    let file = |name: &str| directory.path().join(name).display().to_string();
     let bundle = |name: &str, more_args: &'static [&'static str]| {
         let (config, file) = (config.clone(), file(name));
         tokio::task::spawn_blocking(move || {

@@ -166,7 +166,7 @@ async fn member_with_different_data_is_found_by_majority() {
 
     // etcd writes to its file ten times a second, so the value is already there and is not read from the WAL again.
     cluster.kill(1);
-    let file = cluster.folder().join("m2/member/snap/db");
+    let file = cluster.directory().join("m2/member/snap/db");
     let mut bytes = std::fs::read(&file).unwrap();
     let value = b"the-truth-of-the-majority";
     let positions: Vec<_> =

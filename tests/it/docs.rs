@@ -17,7 +17,7 @@
 //! | `not-run: REASON` | one of `blocks::REASONS`; the command is still parsed |
 //!
 //! Names on a page are replaced by real ones: `10.0.0.1:2379` by the first member, `/var/backups/etcd` by a temporary
-//! folder (`host::DocsHost::replacements`).
+//! directory (`host::DocsHost::replacements`).
 
 mod blocks;
 mod facts;
@@ -34,14 +34,14 @@ mod words;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-fn folder() -> PathBuf {
+fn directory() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("docs")
 }
 
 /// The pages by their paths below `docs/`, such as `runbooks/triage.md`.
 fn pages() -> Vec<(String, String)> {
     let mut found = Vec::new();
-    add_pages(&folder(), &mut found);
+    add_pages(&directory(), &mut found);
     found.sort();
     assert!(found.len() >= 10, "{found:?}");
     found
@@ -53,12 +53,12 @@ fn add_pages(below: &Path, found: &mut Vec<(String, String)>) {
         if path.is_dir() {
             add_pages(&path, found);
         } else if path.extension().is_some_and(|e| e == "md") {
-            let name = path.strip_prefix(folder()).unwrap().to_str().unwrap().to_owned();
+            let name = path.strip_prefix(directory()).unwrap().to_str().unwrap().to_owned();
             found.push((name, fs::read_to_string(&path).unwrap()));
         }
     }
 }
 
 fn page(name: &str) -> String {
-    fs::read_to_string(folder().join(name)).unwrap()
+    fs::read_to_string(directory().join(name)).unwrap()
 }

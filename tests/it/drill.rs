@@ -45,8 +45,8 @@ async fn restored_kubernetes_cluster_is_saved_drilled_and_pruned() {
     let dialer = Dialer::new(cluster.access().clone(), &cluster.endpoints()).unwrap();
     let connection = dialer.connect(&cluster.endpoints()[0]).await.unwrap();
     expected.compare(&connection).await.unwrap();
-    let folder = first.parent().unwrap().to_str().unwrap();
-    let pruned = run(&["snapshot", "prune", folder, "--keep-last", "1", "--yes"]);
+    let directory = first.parent().unwrap().to_str().unwrap();
+    let pruned = run(&["snapshot", "prune", directory, "--keep-last", "1", "--yes"]);
     assert!(pruned.code == 0 && !first.exists() && second.exists(), "{}", pruned.all());
 }
 

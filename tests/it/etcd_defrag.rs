@@ -53,7 +53,7 @@ impl ComparedCluster {
 
     fn log(&self, i: usize) -> String {
         let name = format!("{}.log", self.cluster.members()[i].name);
-        std::fs::read_to_string(self.cluster.folder().join(name)).unwrap()
+        std::fs::read_to_string(self.cluster.directory().join(name)).unwrap()
     }
 
     /// Reads the log entries since the last call.

@@ -278,16 +278,16 @@ async fn invalid_snapshot_stream_is_an_error() {
     let running = cases.map(|(replies, words)| async move {
         let fake = FakeEtcd::start(replies).await;
         let home = tempfile::tempdir().unwrap();
-        let folder = home.path().join("snapshots");
-        let folder_arg = format!("{}/", folder.display());
+        let directory = home.path().join("snapshots");
+        let directory_arg = format!("{}/", directory.display());
         let (address, state) = (fake.address.clone(), home.path().join("state").display().to_string());
         let output = tokio::task::spawn_blocking(move || {
-            let args = ["snapshot", "save", &folder_arg, "--endpoints", &address];
+            let args = ["snapshot", "save", &directory_arg, "--endpoints", &address];
             crate::cli::run_with(&args, &[("XDG_STATE_HOME", &state)])
         });
         let output = output.await.unwrap();
         assert!(output.code == 1 && output.err.contains(words), "{words}: {}", output.all());
-        assert_eq!(std::fs::read_dir(&folder).unwrap().count(), 0, "{words}");
+        assert_eq!(std::fs::read_dir(&directory).unwrap().count(), 0, "{words}");
     });
     futures_util::future::join_all(running).await;
 }

@@ -55,7 +55,7 @@ enum FaultTime {
     Defragmenting,
     /// When the member at this endpoint removes the revisions up to this one.
     Compacting(Endpoint, Revision),
-    /// When a snapshot is being saved to this folder.
+    /// When a snapshot is being saved to this directory.
     SavingSnapshot(PathBuf),
 }
 
@@ -128,7 +128,7 @@ impl ProxiedCluster {
 
     /// How often the log of a member contains this text.
     fn log_count(&self, i: usize, words: &str) -> usize {
-        let log = self.cluster.folder().join(format!("{}.log", self.cluster.members()[i].name));
+        let log = self.cluster.directory().join(format!("{}.log", self.cluster.members()[i].name));
         std::fs::read_to_string(log).unwrap().matches(words).count()
     }
 
@@ -188,13 +188,13 @@ impl ProxiedCluster {
                     }
                 }
             }
-            FaultTime::SavingSnapshot(folder) => {
+            FaultTime::SavingSnapshot(directory) => {
                 let grows = |f: std::fs::DirEntry| {
                     f.path().extension().is_some_and(|e| e == "part")
                         && f.metadata().is_ok_and(|m| m.len() > 1 << 20)
                 };
                 let part =
-                    || std::fs::read_dir(&folder).into_iter().flatten().flatten().any(grows).then_some(());
+                    || std::fs::read_dir(&directory).into_iter().flatten().flatten().any(grows).then_some(());
                 wait_for_async("a partial file", part).await;
                 Box::new(())
             }
@@ -381,11 +381,11 @@ async fn faults_during_a_snapshot_leave_no_invalid_file() {
             let (name, member) = fault_members(&test, &view, target)[role];
             let what = format!("{fault:?} of the {name}");
             let scratch = tempfile::tempdir().unwrap();
-            let folder = scratch.path().join("snapshots");
+            let directory = scratch.path().join("snapshots");
             let new_plan = plan(
                 &PlanRequest::Snapshot {
                     member: Some(target),
-                    folder: folder.clone(),
+                    directory: directory.clone(),
                     name: None,
                     verify: VerifyLevel::Full,
                 },
@@ -398,7 +398,7 @@ async fn faults_during_a_snapshot_leave_no_invalid_file() {
             let ran = test
                 .run(
                     new_plan,
-                    FaultTime::SavingSnapshot(folder.clone()),
+                    FaultTime::SavingSnapshot(directory.clone()),
                     member,
                     (fault, OUTAGE),
                     scratch.path(),
@@ -408,7 +408,7 @@ async fn faults_during_a_snapshot_leave_no_invalid_file() {
             test.wait_healthy().await;
             check_journal(&ran, id, scratch.path(), &what);
             println!("{what}: {:?} {:?}", ran.outcome, ran.step_outcomes());
-            let left: Vec<_> = std::fs::read_dir(&folder).unwrap().flatten().map(|f| f.path()).collect();
+            let left: Vec<_> = std::fs::read_dir(&directory).unwrap().flatten().map(|f| f.path()).collect();
             match ran.step_outcomes()[..] {
                 [StepOutcome::Done] => {
                     let file = left.iter().find(|p| p.extension().is_some_and(|e| e == "db")).unwrap();
@@ -438,7 +438,7 @@ async fn faults_during_a_recovery_give_a_known_outcome() {
             let view = test.wait_healthy().await;
             let leader = test.index(&view, view.leader.unwrap());
             let journals = tempfile::tempdir().unwrap();
-            let new_plan = plan(&PlanRequest::RecoverNoSpace { folder: None, keep: 2 }, &view).unwrap();
+            let new_plan = plan(&PlanRequest::RecoverNoSpace { directory: None, keep: 2 }, &view).unwrap();
             let (id, call) = (new_plan.cluster, HeldCall::with_text(&test.clients, method, text));
             let what = format!("{fault:?} of the leader at {method}");
             let ran =
@@ -461,8 +461,10 @@ async fn faults_during_a_recovery_give_a_known_outcome() {
             assert!(key.is_empty() || is_reported, "{what}: the test key is left: {key:?}, {:?}", ran.events);
             if ran.outcome != OperationOutcome::Done {
                 // The remaining steps succeed when the cluster is healthy.
-                let second_plan =
-                    plan(&PlanRequest::RecoverNoSpace { folder: None, keep: 2 }, &test.wait_healthy().await);
+                let second_plan = plan(
+                    &PlanRequest::RecoverNoSpace { directory: None, keep: 2 },
+                    &test.wait_healthy().await,
+                );
                 if let Ok(second_plan) = second_plan {
                     let limits = EngineTimeouts::default();
                     let poll = test.poll_watch.poll().handle();

@@ -115,9 +115,9 @@ async fn all_contexts_are_reported_worst_first() {
 #[tokio::test(flavor = "multi_thread")]
 async fn failed_context_does_not_stop_snapshots_of_others() {
     let fleet = TwoClusters::start(INVALID_CONTEXTS).await;
-    let folder = fleet.dir.path().join("backups");
-    let folder_arg = format!("{}/", folder.display());
-    let saved = fleet.run(&["snapshot", "save", "--all-contexts", "-o", "json", &folder_arg]);
+    let directory = fleet.dir.path().join("backups");
+    let directory_arg = format!("{}/", directory.display());
+    let saved = fleet.run(&["snapshot", "save", "--all-contexts", "-o", "json", &directory_arg]);
     assert_eq!(saved.code, 4, "{}", saved.all());
     let report = json(&saved);
     let names =
@@ -128,15 +128,15 @@ async fn failed_context_does_not_stop_snapshots_of_others() {
     );
     for context in report["contexts"].as_array().unwrap().iter().filter(|c| c["exit"] == 0) {
         let path = PathBuf::from(context["path"].as_str().unwrap());
-        assert_eq!((path.parent().unwrap(), path.is_file()), (folder.as_path(), true), "{context}");
+        assert_eq!((path.parent().unwrap(), path.is_file()), (directory.as_path(), true), "{context}");
         assert_eq!(context["snapshot"]["verified"], "full", "{context}");
         let verified = fleet.run(&["snapshot", "verify", context["path"].as_str().unwrap()]);
         assert_eq!(verified.code, 0, "{}", verified.all());
     }
     assert!(report["contexts"][0]["error"].as_str().unwrap().starts_with("no member responds"), "{report}");
-    let no_parent = format!("{folder_arg}a/b/");
+    let no_parent = format!("{directory_arg}a/b/");
     let refused = json(&fleet.run(&["snapshot", "save", "--all-contexts", "-o", "json", &no_parent]));
-    assert!(refused["contexts"][0]["error"].as_str().unwrap().starts_with("the folder"), "{refused}");
+    assert!(refused["contexts"][0]["error"].as_str().unwrap().starts_with("the directory"), "{refused}");
     // Each message starts with the name of its context.
     for line in ["big: ", "small: ", "gone: etcdtop: no member responds"] {
         assert!(saved.err.lines().any(|l| l.starts_with(line)), "{line}: {}", saved.err);
@@ -144,8 +144,12 @@ async fn failed_context_does_not_stop_snapshots_of_others() {
     let other = fleet.dir.path().join("others").display().to_string();
     let table = fleet.run(&["snapshot", "save", "--all-contexts", "--snapshot-dir", &other]);
     assert_eq!(table.out.lines().filter(|l| l.contains("  saved ")).count(), 2, "{}", table.all());
-    for folder in [folder, other.into()] {
-        assert_eq!(std::fs::read_dir(&folder).unwrap().count(), 4, "two snapshots with their metadata files");
+    for directory in [directory, other.into()] {
+        assert_eq!(
+            std::fs::read_dir(&directory).unwrap().count(),
+            4,
+            "two snapshots with their metadata files"
+        );
     }
 }
 
@@ -160,7 +164,7 @@ fn conflicting_flags_are_both_named() {
         (&["health", "--all-contexts", "--discovery-srv", "x"], 3, &["--all-contexts", "--discovery-srv"]),
         (&["diagnose", "--all-contexts", "--watch"], 3, &["--all-contexts", "--watch"]),
         (&["diagnose", "--all-contexts", "--bundle", "b"], 3, &["--all-contexts", "--bundle"]),
-        (&["snapshot", "save", "--all-contexts", "x.db"], 2, &["--all-contexts", "x.db", "folder"]),
+        (&["snapshot", "save", "--all-contexts", "x.db"], 2, &["--all-contexts", "x.db", "directory"]),
         (&["snapshot", "save", "--all-contexts", "--member", "m1"], 2, &["--all-contexts", "--member"]),
         (
             &["snapshot", "save", "--all-contexts", "--keep-last", "1"],
@@ -259,7 +263,7 @@ async fn signal_stops_all_snapshots_at_a_safe_point() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("c.toml");
     std::fs::write(&file, config).unwrap();
-    let folder = dir.path().join("backups");
+    let directory = dir.path().join("backups");
     let mut command = Command::new(program());
     for (name, value) in clean_environment() {
         match value {
@@ -271,7 +275,7 @@ async fn signal_stops_all_snapshots_at_a_safe_point() {
         .env("XDG_STATE_HOME", dir.path().join("state"))
         .args(["snapshot", "save", "--all-contexts", "-o", "json", "--config"])
         .arg(&file)
-        .arg(format!("{}/", folder.display()))
+        .arg(format!("{}/", directory.display()))
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
@@ -298,7 +302,7 @@ async fn signal_stops_all_snapshots_at_a_safe_point() {
         .iter()
         .filter(|c| c["error"].as_str().unwrap().contains("not started"));
     assert_eq!(not_started.count(), 1, "{report}");
-    assert_eq!(std::fs::read_dir(&folder).unwrap().count(), 0, "a file is left");
+    assert_eq!(std::fs::read_dir(&directory).unwrap().count(), 0, "a file is left");
 }
 
 /// The line of the screen with this context.
@@ -458,9 +462,9 @@ async fn commands_of_the_fleet_page_run() {
             continue;
         }
         let mut args: Vec<_> = args.into_iter().map(str::to_owned).collect();
-        // Save the snapshots in the temporary folder of the test.
-        if let Some(folder) = args.iter_mut().find(|a| a.ends_with('/')) {
-            *folder = fleet.dir.path().join(folder.as_str()).display().to_string() + "/";
+        // Save the snapshots in the temporary directory of the test.
+        if let Some(directory) = args.iter_mut().find(|a| a.ends_with('/')) {
+            *directory = fleet.dir.path().join(directory.as_str()).display().to_string() + "/";
         }
         let output = fleet.run(&args.iter().map(String::as_str).collect::<Vec<_>>());
         // `gone` is unreachable: exit code 4, or 2 for a monitoring plugin.

@@ -119,8 +119,8 @@ async fn printed_secret_equals_the_object_of_the_api_server() {
 async fn snapshot_has_a_deleted_object_until_the_compaction() {
     let cluster = start(1).await;
     let etcdctl = |args: &[&str]| wait_for("etcdctl", || cluster.try_etcdctl(args).ok());
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("a.db").display().to_string();
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("a.db").display().to_string();
     let from_file = |args: &[&str]| run(&[&["snapshot", "get", &file], args].concat());
     let deployment = real_object("Deployment");
     let key = deployment.key.as_str();

@@ -31,7 +31,7 @@ async fn run_each_command(version: &str) {
     let cluster = TestCluster::with_version(version).await;
     fill(&cluster, 4, 12, 100);
     let job = JobHost::new(cluster.endpoints_text());
-    let metrics = job.folder().join("etcdtop.prom").display().to_string();
+    let metrics = job.directory().join("etcdtop.prom").display().to_string();
     let other = ["m1", "m2", "m3"].into_iter().find(|m| *m != leader_name(&cluster)).unwrap();
     job.expect_exit(0, &["compact", "--keep", "10", "--yes"]).await;
     let defrag = job.expect_exit(0, &["defrag", "--yes", "-o", "json", "--metrics-file", &metrics]).await;
@@ -111,7 +111,7 @@ async fn wrong_usage_exits_2_and_changes_nothing() {
         (&["defrag", "--yes", "--timeout", "0s"], "greater than 0"),
         (&["defrag", "--yes", "--rule", "dbSize - dbSizeInUse"], "a comparison is missing"),
         (&["defrag", "--yes", "--disarm-threshold", "90%"], "0.9"),
-        (&["defrag", "--yes", "--metrics-file", "/no/where/x.prom"], "no folder /no/where"),
+        (&["defrag", "--yes", "--metrics-file", "/no/where/x.prom"], "no directory /no/where"),
         (&["compact", "--yes"], "--revision"),
         (&["compact", "--yes", "--keep", "1", "--revision", "2"], "cannot be used with"),
         (&["move-leader", "--yes"], "TARGET"),
@@ -151,7 +151,7 @@ async fn blocked_plan_exits_3_and_changes_nothing() {
     let words =
         format!("the connection to {} is refused (2 of 3 voters healthy)", cluster.members()[down].name);
     cluster.kill(down);
-    let metrics = job.folder().join("etcdtop.prom").display().to_string();
+    let metrics = job.directory().join("etcdtop.prom").display().to_string();
     let commands = [
         &["defrag", "--yes", "-o", "json", "--metrics-file", &metrics][..],
         &["defrag", "--yes", "--dry-run", "-o", "json"],
@@ -200,7 +200,7 @@ async fn failed_defragmentation_exits_1() {
     let job = JobHost::new(cluster.endpoints_text());
     let at = cluster.follower();
     let name = cluster.members()[at].name.clone();
-    let snap = cluster.folder().join(&name).join("member/snap");
+    let snap = cluster.directory().join(&name).join("member/snap");
     // etcd exits if it cannot list this directory. In /proc it can list files, but not even root can create one.
     let read_only = snap.with_file_name("read-only");
     std::os::unix::fs::symlink("/proc/sys", &read_only).unwrap();
@@ -352,7 +352,7 @@ async fn sigterm_ends_snapshot_and_leaves_no_file() {
     let job =
         check_sigterm_during_outage(&proxies, (&["snapshot", "save"], "Snapshot"), (143, "\"stopped\""))
             .await;
-    assert_eq!(std::fs::read_dir(job.folder().join("data/etcdtop/snapshots")).unwrap().count(), 0);
+    assert_eq!(std::fs::read_dir(job.directory().join("data/etcdtop/snapshots")).unwrap().count(), 0);
 }
 
 async fn full_cluster_behind_proxies() -> (TestCluster, Vec<FaultProxy>) {
@@ -443,8 +443,8 @@ async fn terminal_run_asks_for_confirmation_and_shows_progress() {
     let endpoints = cluster.endpoints_text();
     let name = cluster.short_name();
     tokio::task::spawn_blocking(move || {
-        let folder = tempfile::tempdir().unwrap();
-        let state = folder.path().display().to_string();
+        let directory = tempfile::tempdir().unwrap();
+        let state = directory.path().display().to_string();
         let env = [("XDG_STATE_HOME", state.as_str())];
         let args = ["defrag", "--endpoints", &endpoints, "--wait", "1s"];
         let mut refused = Pty::with_env(100, 40, &args, &env);
@@ -470,7 +470,7 @@ async fn closed_terminal_stops_rolling_defragmentation_after_the_step() {
     let cluster = TestCluster::new().await;
     fill(&cluster, 4, 12, 100);
     let job = JobHost::new(cluster.endpoints_text());
-    let state = job.folder().join("state").display().to_string();
+    let state = job.directory().join("state").display().to_string();
     let endpoints = cluster.endpoints_text();
     let run = tokio::task::spawn_blocking(move || {
         let args = ["defrag", "--endpoints", &endpoints, "--yes", "--wait", "30s"];

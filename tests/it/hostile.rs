@@ -82,7 +82,7 @@ async fn hostile_cluster() -> FakeEtcd {
 async fn hostile_cluster_controls_neither_terminal_nor_shell() {
     let fake = hostile_cluster().await;
     let job = JobHost::new(&fake.address);
-    let file = |name: &str| job.folder().join(name).to_str().unwrap().to_owned();
+    let file = |name: &str| job.directory().join(name).to_str().unwrap().to_owned();
     let (log, bundle, recording, snapshot) = (file("log"), file("bundle"), file("recording"), file("x.db"));
     let limits = ["--dial-timeout", "1s", "--command-timeout", "1s"];
     let (mut hostile_endpoints, mut outputs) = (0, String::new());
@@ -174,7 +174,7 @@ fn replace(bytes: &mut [u8], old: &[u8], new: &[u8]) {
 }
 
 /// A snapshot of a real etcd whose storage version and keys are hostile, with a metadata file and a name of the same kind.
-fn hostile_snapshot(folder: &Path) -> String {
+fn hostile_snapshot(directory: &Path) -> String {
     let mut bytes = std::fs::read("tests/data/snapshot-3.6.db").unwrap();
     replace(&mut bytes, b"storageVersion3.6.0", b"storageVersion\x1b[2J\n");
     replace(&mut bytes, b"/big", b"\n\x1b[J");
@@ -189,25 +189,25 @@ fn hostile_snapshot(folder: &Path) -> String {
         "taken_from": "0000000000000001", "taken_at": "2026-01-01T00:00:00Z", "etcd_version": HOSTILE_TEXT, "members": [member],
         "revision": 5, "status": null, "verified": format!("full{HOSTILE_TEXT}")
     });
-    std::fs::write(folder.join(&name), bytes).unwrap();
-    std::fs::write(folder.join(format!("{name}.json")), metadata.to_string()).unwrap();
-    std::fs::write(folder.join(format!("{name}.part")), "").unwrap();
-    std::fs::write(folder.join(format!("other{name}")), "no snapshot").unwrap();
-    folder.join(name).to_str().unwrap().to_owned()
+    std::fs::write(directory.join(&name), bytes).unwrap();
+    std::fs::write(directory.join(format!("{name}.json")), metadata.to_string()).unwrap();
+    std::fs::write(directory.join(format!("{name}.part")), "").unwrap();
+    std::fs::write(directory.join(format!("other{name}")), "no snapshot").unwrap();
+    directory.join(name).to_str().unwrap().to_owned()
 }
 
 #[test]
 fn hostile_snapshot_controls_neither_terminal_nor_shell() {
-    let folder = tempfile::tempdir().unwrap();
-    let file = hostile_snapshot(folder.path());
-    let folder_path = folder.path().to_str().unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let file = hostile_snapshot(directory.path());
+    let directory_path = directory.path().to_str().unwrap();
     for (args, code) in [
         (&["snapshot", "status", &file][..], 0),
         (&["snapshot", "inspect", &file], 0),
         (&["snapshot", "verify", &file], 1),
         (&["snapshot", "drill", &file], 1),
-        (&["snapshot", "list", folder_path], 0),
-        (&["snapshot", "prune", folder_path, "--keep-last", "1", "--dry-run"], 0),
+        (&["snapshot", "list", directory_path], 0),
+        (&["snapshot", "prune", directory_path, "--keep-last", "1", "--dry-run"], 0),
         (&["snapshot", "restore-plan", &file], 0),
         (&["replay", &file, "--summary"], 1),
     ] {
@@ -235,20 +235,20 @@ fn hostile_snapshot_controls_neither_terminal_nor_shell() {
 /// A drill uses the storage version in the snapshot to select an etcd binary. The version must not contain a path.
 #[test]
 fn snapshot_cannot_make_a_drill_run_another_program() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let mut bytes = std::fs::read("tests/data/snapshot-3.6.db").unwrap();
     replace(&mut bytes, b"storageVersion3.6.0", b"storageVersion../x.");
     let end = bytes.len() - 32;
     let sum = ring::digest::digest(&ring::digest::SHA256, &bytes[..end]);
     bytes[end..].copy_from_slice(sum.as_ref());
     let (file, program, ran) =
-        (folder.path().join("x.db"), folder.path().join("x/etcd"), folder.path().join("ran"));
+        (directory.path().join("x.db"), directory.path().join("x/etcd"), directory.path().join("ran"));
     std::fs::write(&file, bytes).unwrap();
     std::fs::create_dir_all(program.parent().unwrap()).unwrap();
-    std::fs::create_dir(folder.path().join("etcd")).unwrap();
+    std::fs::create_dir(directory.path().join("etcd")).unwrap();
     std::fs::write(&program, format!("#!/bin/sh\ntouch {}\n", ran.display())).unwrap();
     std::fs::set_permissions(&program, std::fs::Permissions::from_mode(0o755)).unwrap();
-    let env = [("ETCDTOP_CACHE", folder.path().to_str().unwrap()), ("PATH", "/usr/bin:/bin")];
+    let env = [("ETCDTOP_CACHE", directory.path().to_str().unwrap()), ("PATH", "/usr/bin:/bin")];
     let drill = run_with(&["snapshot", "drill", file.to_str().unwrap()], &env);
     assert!(!ran.exists(), "{}", drill.all());
     assert!(drill.code == 1 && drill.err.contains("no etcd on this machine"), "{}", drill.all());
@@ -256,8 +256,8 @@ fn snapshot_cannot_make_a_drill_run_another_program() {
 
 #[test]
 fn hostile_names_in_files_control_no_terminal() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = |name: String| folder.path().join(name).to_str().unwrap().to_owned();
+    let directory = tempfile::tempdir().unwrap();
+    let path = |name: String| directory.path().join(name).to_str().unwrap().to_owned();
     let (recording, copy, config, metrics) = (
         path(format!("r{HOSTILE_TEXT}")),
         path(format!("copy{HOSTILE_TEXT}")),
@@ -270,7 +270,10 @@ fn hostile_names_in_files_control_no_terminal() {
     let context = format!("prod{HOSTILE_TEXT}");
     let run_in_context = |args: &[&str]| {
         let args = [args, &["--config", &config, "--context", &context]].concat();
-        check_output(run_with(&args, &[("XDG_STATE_HOME", folder.path().to_str().unwrap())]), &args.join(" "))
+        check_output(
+            run_with(&args, &[("XDG_STATE_HOME", directory.path().to_str().unwrap())]),
+            &args.join(" "),
+        )
     };
     for output in [
         check_output(run(&["replay", &recording, "--summary"]), "summary"),

@@ -136,8 +136,8 @@ async fn temporary_snapshot_goes_neither_into_memory_nor_to_the_disk_of_etcd() {
     let host = JobHost::new(cluster.endpoints_text());
     let refused = host.expect_exit(3, &["keys", "--sizes", "--temp-dir", "/dev/shm"]).await;
     assert!(refused.err.contains("/dev/shm is in memory"), "{}", refused.err);
-    let folders = etcdtop::keys::TempFolders::Candidates(vec![etcdtop::lab::temp_dir()]);
-    let reason = folders.create_file(Bytes(1)).unwrap_err();
+    let directories = etcdtop::keys::TempDirectories::Candidates(vec![etcdtop::lab::temp_dir()]);
+    let reason = directories.create_file(Bytes(1)).unwrap_err();
     assert!(reason.contains("is on the disk of etcd. Use --temp-dir"), "{reason}");
 }
 
@@ -145,7 +145,7 @@ async fn temporary_snapshot_goes_neither_into_memory_nor_to_the_disk_of_etcd() {
 async fn diff_leads_from_the_resource_to_the_removed_key() {
     let cluster = TestCluster::start(options(NEWEST, 1)).await;
     let (mut client, host) = (client(&cluster).await, JobHost::new(cluster.endpoints_text()));
-    let [before, after] = ["a.db", "b.db"].map(|name| host.folder().join(name).display().to_string());
+    let [before, after] = ["a.db", "b.db"].map(|name| host.directory().join(name).display().to_string());
     let pods = |names: &[&str]| names.iter().map(|name| format!("/registry/pods/shop/{name}")).collect_vec();
     put_all(&client, pods(&["same", "changed", "removed"]), b"1").await;
     run(&host, &["snapshot", "save", &before]).await;

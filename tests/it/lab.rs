@@ -34,13 +34,13 @@ async fn certificate_is_not_renewed_in_a_lab_without_certificates() {
     assert_eq!(error, "this lab uses no certificates");
 }
 
-/// A running lab, and the processes, ports and folders that must be gone when it has ended.
+/// A running lab, and the processes, ports and directories that must be gone when it has ended.
 struct StartedLab {
     lab: Pty,
     _reservation: Reservation,
     members: Vec<i32>,
     ports: Vec<String>,
-    folders: Vec<PathBuf>,
+    directories: Vec<PathBuf>,
 }
 
 impl StartedLab {
@@ -50,17 +50,19 @@ impl StartedLab {
         let pid = lab.pid();
         let members = wait_for("three members", || Some(members(pid)).filter(|m| m.len() == 3));
         let ports = members.iter().flat_map(|m| ports(*m)).collect();
-        let folders = folders(pid);
-        assert!(!folders.is_empty());
-        Self { lab, _reservation: reservation, members, ports, folders }
+        let directories = directories(pid);
+        assert!(!directories.is_empty());
+        Self { lab, _reservation: reservation, members, ports, directories }
     }
 
     fn check_cleanup(mut self) {
         self.lab.exit();
         wait_for("the members to stop", || self.members.iter().all(|m| !is_alive(*m)).then_some(()));
-        wait_for("the removal of the folders", || self.folders.iter().all(|f| !f.exists()).then_some(()));
+        wait_for("the removal of the directories", || {
+            self.directories.iter().all(|f| !f.exists()).then_some(())
+        });
         wait_for("all processes of the lab to exit", || {
-            lab_processes(&self.folders).is_empty().then_some(())
+            lab_processes(&self.directories).is_empty().then_some(())
         });
         for port in &self.ports {
             assert!(TcpStream::connect(port).is_err(), "{port} still accepts connections");
@@ -77,18 +79,18 @@ fn ports(pid: i32) -> Vec<String> {
         .collect()
 }
 
-/// The command lines of all processes that use one of these folders: members and cleanup processes.
-fn lab_processes(folders: &[PathBuf]) -> Vec<String> {
-    let uses_folder = |args: &String| folders.iter().any(|f| args.contains(&f.display().to_string()));
+/// The command lines of all processes that use one of these directories: members and cleanup processes.
+fn lab_processes(directories: &[PathBuf]) -> Vec<String> {
+    let uses_directory = |args: &String| directories.iter().any(|f| args.contains(&f.display().to_string()));
     let processes = std::fs::read_dir("/proc").unwrap().flatten();
     processes
         .filter_map(|p| std::fs::read_to_string(p.path().join("cmdline")).ok())
-        .filter(uses_folder)
+        .filter(uses_directory)
         .collect()
 }
 
-/// The temporary folders of a lab.
-fn folders(pid: i32) -> Vec<PathBuf> {
+/// The temporary directories of a lab.
+fn directories(pid: i32) -> Vec<PathBuf> {
     let is_owned = |path: &PathBuf| {
         std::fs::read_to_string(path.join("owner")).is_ok_and(|o| o.starts_with(&format!("{pid} ")))
     };
@@ -101,8 +103,8 @@ fn folders(pid: i32) -> Vec<PathBuf> {
 }
 
 #[test]
-fn killed_scenario_leaves_no_process_and_no_folder() {
-    // This scenario has certificates, which are in a separate folder.
+fn killed_scenario_leaves_no_process_and_no_directory() {
+    // This scenario has certificates, which are in a separate directory.
     let started_lab = StartedLab::start("certificate");
     send(started_lab.lab.pid(), Signal::KILL);
     started_lab.check_cleanup();
@@ -115,13 +117,13 @@ fn scenario_killed_during_preparation_leaves_nothing() {
     let mut p = Pty::etcdtop(120, 40, &["lab", "fragmentation"]);
     p.wait("preparing");
     let pid = p.pid();
-    let (members, folders) = (members(pid), folders(pid));
-    assert_eq!((members.len(), folders.len()), (3, 1));
+    let (members, directories) = (members(pid), directories(pid));
+    assert_eq!((members.len(), directories.len()), (3, 1));
     send(pid, Signal::KILL);
     p.exit();
     wait_for("the members to stop", || members.iter().all(|m| !is_alive(*m)).then_some(()));
-    wait_for("the removal of the folder", || (!folders[0].exists()).then_some(()));
-    wait_for("all processes of the lab to exit", || lab_processes(&folders).is_empty().then_some(()));
+    wait_for("the removal of the directory", || (!directories[0].exists()).then_some(()));
+    wait_for("all processes of the lab to exit", || lab_processes(&directories).is_empty().then_some(()));
 }
 
 #[test]
@@ -131,7 +133,7 @@ fn terminated_scenario_leaves_nothing() {
     started_lab.check_cleanup();
 }
 
-/// A user takes a hint, uses an action and solves the scenario. Afterwards all ports and folders are free.
+/// A user takes a hint, uses an action and solves the scenario. Afterwards all ports and directories are free.
 #[test]
 fn scenario_can_be_solved_in_the_dashboard() {
     let _reservation = reserve_blocking(3);
@@ -153,16 +155,16 @@ fn scenario_can_be_solved_in_the_dashboard() {
     p.wait("SOLVED");
     p.keys("C");
     p.wait_words("The leader sends a heartbeat every 100 ms");
-    let (members, folders) = (members(pid), folders(pid));
-    assert_eq!((members.len(), folders.len()), (3, 1));
+    let (members, directories) = (members(pid), directories(pid));
+    assert_eq!((members.len(), directories.len()), (3, 1));
     p.keys("\x1b");
     p.wait_until("the closed text of the coach", |s| !s.contains("The leader sends"));
     p.keys("q");
     assert!(p.exit().success());
     let screen = p.screen();
     assert!(screen.contains("leader-crash: solved in") && screen.contains("90 points of 100"), "{screen}");
-    assert!(members.iter().all(|m| !is_alive(*m)) && folders.iter().all(|f| !f.exists()));
-    assert!(lab_processes(&folders).is_empty(), "{:?}", lab_processes(&folders));
+    assert!(members.iter().all(|m| !is_alive(*m)) && directories.iter().all(|f| !f.exists()));
+    assert!(lab_processes(&directories).is_empty(), "{:?}", lab_processes(&directories));
 }
 
 /// A restart creates a new cluster with new roles and removes the old one.
@@ -171,7 +173,7 @@ fn scenario_can_be_restarted() {
     let _reservation = reserve_blocking(3);
     let mut p = Pty::etcdtop(120, 40, &["lab", "tour"]);
     p.wait("2 hints left");
-    let (first, before) = (members(p.pid()), folders(p.pid()));
+    let (first, before) = (members(p.pid()), directories(p.pid()));
     p.keys("A");
     p.wait("restart the scenario");
     // Select the last entry of the menu.

@@ -242,7 +242,7 @@ async fn snapshot_waits_until_another_one_is_saved() {
     let job = JobHost::new(cluster.endpoints_text());
     let status = json(&job.expect_exit(0, &["status", "-o", "json"]).await);
     let id = u64::from_str_radix(status["cluster_id"].as_str().unwrap(), 16).unwrap();
-    let other = Journal::open_for_snapshot(&job.folder().join("state/etcdtop"), ClusterId(id)).unwrap();
+    let other = Journal::open_for_snapshot(&job.directory().join("state/etcdtop"), ClusterId(id)).unwrap();
     let mut save = job.start(&["snapshot", "save"]);
     let mut messages = BufReader::new(save.child.stderr.take().unwrap()).lines();
     loop {

@@ -52,7 +52,7 @@ mod revision_limits;
 mod same_id;
 mod scrape;
 mod snapshot;
-mod snapshot_folder;
+mod snapshot_directory;
 mod states;
 mod stored_formats;
 mod support;

@@ -43,7 +43,7 @@ fn run(hosts: &Hosts, line: &str) -> String {
     String::from_utf8(output.stdout).unwrap()
 }
 
-/// Lists the snapshots in the folder, the newest first. Panics if one of them has a problem.
+/// Lists the snapshots in the directory, the newest first. Panics if one of them has a problem.
 fn snapshots(hosts: &Hosts) -> Vec<Value> {
     let listed: Vec<Value> = serde_json::from_str(&run(hosts, "etcdtop snapshot list -o json")).unwrap();
     assert!(listed.iter().all(|s| s["problem"].is_null()), "{listed:?}");
@@ -97,10 +97,10 @@ fn back_up(hosts: &Hosts, night: i64) {
     let line = CRONTAB.lines().find(|l| l.contains("etcdtop snapshot save")).unwrap();
     assert!(line.contains(KEEP), "{line}");
     let (_, command) = line.split_once(" root ").unwrap();
-    let folder = hosts.folder.path().to_str().unwrap();
-    let output = run(hosts, &command.replace("/var/lib/etcdtop", folder));
+    let directory = hosts.directory.path().to_str().unwrap();
+    let output = run(hosts, &command.replace("/var/lib/etcdtop", directory));
     assert_eq!(output, "", "cron would send this output as a mail");
-    let metrics = fs::read_to_string(hosts.folder.path().join("snapshot.prom")).unwrap();
+    let metrics = fs::read_to_string(hosts.directory.path().join("snapshot.prom")).unwrap();
     let value = |name: &str| {
         let line =
             metrics.lines().find(|l| l.starts_with(name)).unwrap_or_else(|| panic!("{name}: {metrics}"));
@@ -124,7 +124,7 @@ fn drill_and_prune(hosts: &Hosts) {
 async fn lose_and_restore_cluster_twice(version: &str) {
     let mut hosts = Hosts::start(version).await;
     let clock = MovedClock::new();
-    let data_home = ("XDG_DATA_HOME", hosts.folder.path().display().to_string());
+    let data_home = ("XDG_DATA_HOME", hosts.directory.path().display().to_string());
     hosts.cluster.etcdctl(&["put", NAMESPACE, "a"]);
     // The snapshots of a lost cluster are kept, because etcdtop does not remove snapshots of another cluster.
     let mut nights_of_lost_clusters = BTreeSet::new();
@@ -163,8 +163,8 @@ async fn lose_and_restore_cluster_twice(version: &str) {
             run(&hosts, &format!("etcdtop snapshot verify {}", snapshot["file"]));
         }
         // There is one metadata file for each snapshot, and no other file.
-        let folder = fs::read_dir(hosts.folder.path().join("etcdtop/snapshots")).unwrap();
-        assert_eq!(folder.count(), 2 * kept.len());
+        let directory = fs::read_dir(hosts.directory.path().join("etcdtop/snapshots")).unwrap();
+        assert_eq!(directory.count(), 2 * kept.len());
     }
 }
 

@@ -20,7 +20,7 @@ use crate::support::pty::Pty;
 use crate::support::stalled_defragmentation::StalledDefragmentation;
 use crate::support::wait_for;
 
-/// A cluster, and a folder for the journal and snapshots of etcdtop.
+/// A cluster, and a directory for the journal and snapshots of etcdtop.
 pub struct OperationTest {
     home: TempDir,
     pub cluster: TestCluster,
@@ -81,14 +81,14 @@ impl OperationTest {
         Pty::with_env(120, 40, &["--endpoints", &self.endpoints], &env)
     }
 
-    /// Runs etcdtop in its own mount namespace, where `folder` is a file system of this size. The shell command `prepare` runs
-    /// in the folder before etcdtop starts.
-    fn etcdtop_on_a_small_disk(&self, folder: &std::path::Path, size: &str, prepare: &str) -> Pty {
-        std::fs::create_dir_all(folder).unwrap();
+    /// Runs etcdtop in its own mount namespace, where `directory` is a file system of this size. The shell command `prepare` runs
+    /// in the directory before etcdtop starts.
+    fn etcdtop_on_a_small_disk(&self, directory: &std::path::Path, size: &str, prepare: &str) -> Pty {
+        std::fs::create_dir_all(directory).unwrap();
         let script = format!(
             "cd {0} && mount -t tmpfs -o size={size} none {0} && cd {0} && {{ {prepare}; }} && exec {1} \
                 --endpoints {2}",
-            folder.display(),
+            directory.display(),
             crate::support::cluster::program().display(),
             self.endpoints
         );
@@ -113,8 +113,9 @@ impl OperationTest {
     }
 
     fn journal(&self) -> String {
-        let folder = std::fs::read_dir(self.home.path().join("etcdtop")).into_iter().flatten().flatten();
-        let mut journals = folder.map(|e| e.path()).filter(|p| p.extension().is_some_and(|e| e == "jsonl"));
+        let directory = std::fs::read_dir(self.home.path().join("etcdtop")).into_iter().flatten().flatten();
+        let mut journals =
+            directory.map(|e| e.path()).filter(|p| p.extension().is_some_and(|e| e == "jsonl"));
         journals.next().map_or_else(String::new, |j| std::fs::read_to_string(j).unwrap())
     }
 
@@ -123,8 +124,8 @@ impl OperationTest {
     }
 
     pub fn snapshot_files(&self) -> Vec<String> {
-        let folder = std::fs::read_dir(self.snapshots()).into_iter().flatten().flatten();
-        folder.map(|e| e.file_name().to_string_lossy().into_owned()).collect()
+        let directory = std::fs::read_dir(self.snapshots()).into_iter().flatten().flatten();
+        directory.map(|e| e.file_name().to_string_lossy().into_owned()).collect()
     }
 
     fn has_partial_file(&self) -> bool {
@@ -159,7 +160,7 @@ fn plan_is_not_confirmed_by_accident() {
     let _reservation = reserve_blocking(3);
     let state = tempfile::tempdir().unwrap();
     let home = state.path().display().to_string();
-    // The journal of a lab is in its temporary folder.
+    // The journal of a lab is in its temporary directory.
     let env = [("TMPDIR", home.as_str())];
     // Each wait for a slow member adds a line to the log, which must fit on the screen.
     let etcd = StableEtcd::new();
@@ -453,8 +454,8 @@ fn full_disk_fails_the_snapshot_and_leaves_no_file() {
     p.open_plan("s", " passed");
     p.keys("\x1b[Z\r");
     p.wait_words("256 MiB must stay free");
-    let folder = PathBuf::from(format!("/proc/{}/root{}", p.pid(), test.snapshots().display()));
-    let left: Vec<_> = std::fs::read_dir(folder).unwrap().flatten().map(|e| e.file_name()).collect();
+    let directory = PathBuf::from(format!("/proc/{}/root{}", p.pid(), test.snapshots().display()));
+    let left: Vec<_> = std::fs::read_dir(directory).unwrap().flatten().map(|e| e.file_name()).collect();
     assert_eq!(left, ["junk"], "a file of the snapshot is left");
     assert!(test.journal().lines().last().unwrap().contains("failed"), "{}", test.journal());
     test.set_fault(ProxyFault::Pass);
@@ -476,7 +477,7 @@ fn no_step_starts_while_the_disk_of_the_journal_is_full() {
     p.keys("q");
     assert!(p.exit().success());
     let is_defragmented = ["m1", "m2", "m3"].iter().any(|m| {
-        let log = std::fs::read_to_string(test.cluster.folder().join(format!("{m}.log"))).unwrap();
+        let log = std::fs::read_to_string(test.cluster.directory().join(format!("{m}.log"))).unwrap();
         log.contains("defragment")
     });
     assert!(!is_defragmented, "a member was defragmented");

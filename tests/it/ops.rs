@@ -140,10 +140,11 @@ async fn recover_from_nospace(version: &str) {
     // How much of the size is in use differs between runs, and so does the next step.
     let has_next = refusal.contains("etcdtop recover nospace") || refusal.contains("compact and defragment");
     assert!(refusal.contains("of its quota") && has_next, "{version}: {refusal}");
-    let folder = tempfile::tempdir().unwrap();
-    let request = PlanRequest::RecoverNoSpace { folder: Some(folder.path().join("snapshots")), keep: 2 };
+    let directory = tempfile::tempdir().unwrap();
+    let request =
+        PlanRequest::RecoverNoSpace { directory: Some(directory.path().join("snapshots")), keep: 2 };
     let new_plan = plan(&request, &view).unwrap();
-    let ran = run(&dialer(&cluster), &watch, new_plan, EngineTimeouts::default(), folder.path()).await;
+    let ran = run(&dialer(&cluster), &watch, new_plan, EngineTimeouts::default(), directory.path()).await;
     assert_eq!(ran.outcome, OperationOutcome::Done, "{version}: {:#?}", ran.events);
     watch.wait_for_verdict(VerdictKind::Healthy).await;
     cluster.etcdctl(&["put", "/after", "it"]);
@@ -153,7 +154,7 @@ async fn recover_from_nospace(version: &str) {
     );
     assert!(ran.history.last_snapshot.is_some());
     let saved: Vec<_> =
-        std::fs::read_dir(folder.path().join("snapshots")).unwrap().map(|e| e.unwrap().path()).collect();
+        std::fs::read_dir(directory.path().join("snapshots")).unwrap().map(|e| e.unwrap().path()).collect();
     assert_eq!(saved.len(), 2, "the snapshot and its metadata file: {saved:?}");
 }
 
@@ -170,7 +171,8 @@ async fn recovery_is_refused_if_live_data_fills_the_quota() {
     for _ in 0..12 {
         fill(&cluster, 600, 1, 40);
         let view = watch.wait_for_verdict(VerdictKind::ReadOnly).await;
-        let new_plan = plan(&PlanRequest::RecoverNoSpace { folder: None, keep: 1_000_000 }, &view).unwrap();
+        let new_plan =
+            plan(&PlanRequest::RecoverNoSpace { directory: None, keep: 1_000_000 }, &view).unwrap();
         let block = new_plan.blocking_checks().next().map(str::to_owned);
         if let Some(block) = block {
             assert!(block.contains("are in use") && block.contains("--quota-backend-bytes"), "{block}");
@@ -232,11 +234,11 @@ async fn interrupted_snapshot_leaves_no_file() {
     let typed = [etcdtop::model::Endpoint::parse(&proxy.address).unwrap()];
     let watch = PollWatch::start(cluster.access(), &typed);
     let view = watch.wait_for_verdict(VerdictKind::Healthy).await;
-    let folder = tempfile::tempdir().unwrap();
-    let snapshots = folder.path().join("snapshots");
+    let directory = tempfile::tempdir().unwrap();
+    let snapshots = directory.path().join("snapshots");
     let request = PlanRequest::Snapshot {
         member: None,
-        folder: snapshots.clone(),
+        directory: snapshots.clone(),
         name: None,
         verify: VerifyLevel::Full,
     };
@@ -251,8 +253,10 @@ async fn interrupted_snapshot_leaves_no_file() {
     };
     let new_plan = plan(&request, &view).unwrap();
     let cluster_dialer = dialer(&cluster);
-    let (ran, ()) =
-        tokio::join!(run(&cluster_dialer, &watch, new_plan, EngineTimeouts::default(), folder.path()), cut);
+    let (ran, ()) = tokio::join!(
+        run(&cluster_dialer, &watch, new_plan, EngineTimeouts::default(), directory.path()),
+        cut
+    );
     assert!(
         matches!(&ran.outcome, OperationOutcome::Failed(_) | OperationOutcome::Unknown(_)),
         "{:?}",
@@ -268,7 +272,7 @@ async fn interrupted_snapshot_leaves_no_file() {
         &watch,
         plan(&request, &view).unwrap(),
         EngineTimeouts::default(),
-        folder.path(),
+        directory.path(),
     )
     .await;
     assert_eq!(ran.outcome, OperationOutcome::Done, "{:?}", ran.events);
@@ -284,7 +288,7 @@ async fn interrupted_snapshot_leaves_no_file() {
         .args(["snapshot", "restore"])
         .arg(&file)
         .arg("--data-dir")
-        .arg(folder.path().join("restored"))
+        .arg(directory.path().join("restored"))
         .output()
         .unwrap();
     assert!(restored.status.success(), "{}", String::from_utf8_lossy(&restored.stderr));
@@ -307,29 +311,29 @@ async fn snapshot_needs_no_quorum_with_authentication() {
     cluster.kill(1);
     cluster.kill(2);
     let view = watch.wait_for_verdict(VerdictKind::QuorumLost).await;
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let request = PlanRequest::Snapshot {
         member: None,
-        folder: folder.path().join("snapshots"),
+        directory: directory.path().join("snapshots"),
         name: None,
         verify: VerifyLevel::Full,
     };
     let dialer = Dialer::new(access, &cluster.endpoints()).unwrap();
     let new_plan = plan(&request, &view).unwrap();
-    let ran = run(&dialer, &watch, new_plan, EngineTimeouts::default(), folder.path()).await;
+    let ran = run(&dialer, &watch, new_plan, EngineTimeouts::default(), directory.path()).await;
     assert_eq!(ran.outcome, OperationOutcome::Done, "{:?}", ran.events);
 }
 
 #[tokio::test]
 async fn journal_has_one_writer_and_shows_interrupted_operation() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let id = etcdtop::model::ClusterId(0xabc);
-    let first = Journal::open(folder.path(), id).unwrap();
-    let refused = Journal::open(folder.path(), id).unwrap_err();
+    let first = Journal::open(directory.path(), id).unwrap();
+    let refused = Journal::open(directory.path(), id).unwrap_err();
     let holder = format!("process {}", std::process::id());
     assert!(matches!(&refused, JournalError::Locked { holder: h } if h.starts_with(&holder)), "{refused}");
     assert!(
-        Journal::open(folder.path(), etcdtop::model::ClusterId(1)).is_ok(),
+        Journal::open(directory.path(), etcdtop::model::ClusterId(1)).is_ok(),
         "the journal of another cluster must not be locked"
     );
     drop(first);
@@ -337,14 +341,14 @@ async fn journal_has_one_writer_and_shows_interrupted_operation() {
     let line = r#"{"at":"2026-11-21T08:00:00Z","plan":"p1","event":"confirmed","by":"me","body":{"title":"Roll","steps":[{"title":"defragment m1"}]}}
 {"at":"2026-11-21T08:00:01Z","plan":"p1","event":"step_begins","step":1,"body":{}}
 {"at":"2026-11-21T08:00"#;
-    std::fs::write(folder.path().join("abc.jsonl"), line).unwrap();
-    let history = operation_history::read(folder.path(), id);
+    std::fs::write(directory.path().join("abc.jsonl"), line).unwrap();
+    let history = operation_history::read(directory.path(), id);
     assert!(history.operations[0].is_interrupted());
     assert!(history.operations[0].interrupted_step().is_some());
     // The next line starts after the incomplete one.
-    let mut journal = Journal::open(folder.path(), id).unwrap();
+    let mut journal = Journal::open(directory.path(), id).unwrap();
     let plan = etcdtop::ops::plan::PlanId("p1".into());
     let event = OperationEvent::Ended(OperationOutcome::Done);
     journal.write_event(jiff::Timestamp::now(), &plan, &[], &event).await.unwrap();
-    assert!(!operation_history::read(folder.path(), id).operations[0].is_interrupted());
+    assert!(!operation_history::read(directory.path(), id).operations[0].is_interrupted());
 }

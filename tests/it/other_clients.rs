@@ -19,7 +19,7 @@ async fn defragmentation_continues_after_an_overtaken_compaction() {
     let cluster = TestCluster::new().await;
     fill(&cluster, 4, 12, 1);
     let job = JobHost::new("");
-    let state = job.folder().join("state").display().to_string();
+    let state = job.directory().join("state").display().to_string();
     let args = ["defrag", "--compaction", "--keep", "10", "--endpoints", &cluster.endpoints_text()];
     let mut terminal = Pty::with_env(120, 50, &args, &[("XDG_STATE_HOME", &state)]);
     terminal.wait("and press Enter:");

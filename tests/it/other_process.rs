@@ -13,7 +13,7 @@ async fn operation_of_another_host_is_visible_and_blocks_plans_until_it_ends() {
     let cluster = TestCluster::new().await;
     // Each host has its own journal and knows only one member.
     let [here, there] = [0, 1].map(|i| JobHost::new(cluster.endpoints()[i].to_string()));
-    let state = here.folder().join("state").display().to_string();
+    let state = here.directory().join("state").display().to_string();
     let endpoint = cluster.endpoints()[0].to_string();
     let mut p = Pty::with_env(80, 24, &["--endpoints", &endpoint], &[("XDG_STATE_HOME", &state)]);
     let name = cluster.short_name();

@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
 use etcdtop::cli::Cli;
-use etcdtop::lab::binaries::cache_folder;
+use etcdtop::lab::binaries::cache_directory;
 
 use crate::support::{clean_environment, require_test_rest};
 
@@ -27,15 +27,15 @@ fn read(path: impl AsRef<Path>) -> String {
     fs::read_to_string(&path).unwrap_or_else(|e| panic!("{}: {e}", path.display()))
 }
 
-/// The files in a folder of the repository, sorted by name.
-fn files(folder: &str) -> Vec<PathBuf> {
-    let mut found: Vec<_> = fs::read_dir(root().join(folder))
+/// The files in a directory of the repository, sorted by name.
+fn files(directory: &str) -> Vec<PathBuf> {
+    let mut found: Vec<_> = fs::read_dir(root().join(directory))
         .unwrap()
         .map(|e| e.unwrap().path())
         .filter(|p| p.is_file())
         .collect();
     found.sort();
-    assert!(!found.is_empty(), "{folder} is empty");
+    assert!(!found.is_empty(), "{directory} is empty");
     found
 }
 
@@ -46,13 +46,13 @@ fn name(path: &Path) -> &str {
 /// Searches for a program in `PATH`.
 fn in_path(program: &str) -> Option<PathBuf> {
     let path = std::env::var_os("PATH")?;
-    std::env::split_paths(&path).map(|folder| folder.join(program)).find(|p| p.is_file())
+    std::env::split_paths(&path).map(|directory| directory.join(program)).find(|p| p.is_file())
 }
 
 /// A program from the cache of `scripts/fetch-tools`, or else from `PATH`.
 pub fn tool(program: &str) -> PathBuf {
     require_test_rest(program);
-    let fetched = cache_folder().join(program).join("bin").join(program);
+    let fetched = cache_directory().join(program).join("bin").join(program);
     if fetched.is_file() {
         return fetched;
     }
@@ -138,18 +138,19 @@ fn invalid_command_lines_fail_the_check() {
 /// Each packaging file is on the install pages, and each file on these pages exists.
 #[test]
 fn install_pages_name_existing_files() {
-    for (page, folders) in [
+    for (page, directories) in [
         ("docs/start/install.md", &["assets/kubectl"][..]),
         ("docs/start/kubernetes.md", &["assets/kubernetes/base", "assets/kubernetes/secret"]),
         ("docs/guides/automation.md", &["assets/systemd", "assets/cron"]),
     ] {
         let text = read(page);
-        for file in folders.iter().flat_map(|folder| files(folder)) {
+        for file in directories.iter().flat_map(|directory| files(directory)) {
             assert!(text.contains(name(&file)), "{page} does not name {}", file.display());
         }
         for word in text.split(|c: char| c.is_whitespace() || "`()[],;".contains(c)) {
-            let is_path =
-                ["assets/", "scripts/", "packaging/", "docs/"].iter().any(|folder| word.starts_with(folder));
+            let is_path = ["assets/", "scripts/", "packaging/", "docs/"]
+                .iter()
+                .any(|directory| word.starts_with(directory));
             assert!(
                 !is_path || root().join(word.trim_end_matches(['.', ':'])).exists(),
                 "{word} does not exist"

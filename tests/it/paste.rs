@@ -40,8 +40,8 @@ fn bracketed_paste_runs_no_command() {
 
 #[test]
 fn pasted_runbook_reaches_neither_the_dashboard_nor_the_shell() {
-    let folder = tempfile::tempdir().unwrap();
-    let marker = folder.path().join("deleted");
+    let directory = tempfile::tempdir().unwrap();
+    let marker = directory.path().join("deleted");
     let runbook = format!("# check the quota\rtouch {}\r", marker.display());
     // crossterm reads 1 KiB at a time, and the terminal buffers 4 KiB.
     for bytes in [100, 3_000, 20_000] {

@@ -31,7 +31,7 @@ async fn compaction_after_a_deletion_does_not_reach_the_default_cluster() {
             None => shell.env_remove(name),
         };
     }
-    shell.env("XDG_STATE_HOME", job.folder()).env("ETCDCTL_ENDPOINTS", other.endpoints_text());
+    shell.env("XDG_STATE_HOME", job.directory()).env("ETCDCTL_ENDPOINTS", other.endpoints_text());
     let output = shell.output().unwrap();
     assert!(output.status.success(), "{printed}: {output:?}");
 

@@ -67,8 +67,8 @@ fn killed_record_command_loses_no_view() {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let cluster = runtime.block_on(TestCluster::shared());
     let endpoints = cluster.endpoints_text();
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("killed.etcdtop");
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("killed.etcdtop");
     let name = file.to_str().unwrap();
     let child = etcdtop(&["record", name, "--endpoints", &endpoints]).spawn().unwrap();
     let views_before_kill = wait_for_views(&file, 4);
@@ -95,7 +95,7 @@ fn killed_record_command_loses_no_view() {
     assert!(std::fs::read(&file).unwrap() == before);
     // A recording that ends with a signal or with --for is complete.
     for (end_reason, args) in [("signal", &[][..]), ("time", &["--for", "3s"][..])] {
-        let file = folder.path().join(end_reason);
+        let file = directory.path().join(end_reason);
         let all = [&["record", file.to_str().unwrap(), "--endpoints", &endpoints], args].concat();
         let child = etcdtop(&all).spawn().unwrap();
         if end_reason == "signal" {
@@ -123,8 +123,8 @@ fn killed_record_command_loses_no_view() {
 fn anonymised_recording_has_no_names() {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let cluster = runtime.block_on(TestCluster::shared());
-    let folder = tempfile::tempdir().unwrap();
-    let (file, again) = (folder.path().join("hidden"), folder.path().join("again"));
+    let directory = tempfile::tempdir().unwrap();
+    let (file, again) = (directory.path().join("hidden"), directory.path().join("again"));
     let name = file.to_str().unwrap();
     let child =
         etcdtop(&["record", name, "--anonymise", "--for", "8s", "--endpoints", &cluster.endpoints_text()]);
@@ -140,7 +140,7 @@ fn anonymised_recording_has_no_names() {
         let text: String = entries.map(|(_, e)| e.to_json().unwrap().1.to_string()).collect();
         let ids = views(&recording).last().unwrap().members.iter().filter_map(|m| m.id).count();
         assert_eq!(ids, 3);
-        for name in ["127.0.0.1", "\"m1\"", "localhost", folder.path().to_str().unwrap()] {
+        for name in ["127.0.0.1", "\"m1\"", "localhost", directory.path().to_str().unwrap()] {
             assert!(!text.contains(name), "{name}: {text}");
         }
     }
@@ -202,9 +202,9 @@ fn key_w_starts_and_stops_a_recording() {
     p.keys("w");
     p.wait(" REC ");
     p.wait("press w to stop");
-    let folder = home.path().join("etcdtop/recordings");
-    let file: PathBuf = std::fs::read_dir(&folder).unwrap().next().unwrap().unwrap().path();
-    assert_eq!(folder.metadata().unwrap().permissions().mode() & 0o777, 0o700);
+    let directory = home.path().join("etcdtop/recordings");
+    let file: PathBuf = std::fs::read_dir(&directory).unwrap().next().unwrap().unwrap().path();
+    assert_eq!(directory.metadata().unwrap().permissions().mode() & 0o777, 0o700);
     wait_for_views(&file, 3);
     p.keys("w");
     p.wait("recorded ");
@@ -229,8 +229,8 @@ fn key_w_starts_and_stops_a_recording() {
 
 #[test]
 fn anonymised_copy_reports_missing_data_of_the_original() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = |name: &str| folder.path().join(name).to_str().unwrap().to_owned();
+    let directory = tempfile::tempdir().unwrap();
+    let path = |name: &str| directory.path().join(name).to_str().unwrap().to_owned();
     let original = std::fs::read(STORED).unwrap();
     let (cut, damaged) = (path("cut"), path("damaged"));
     std::fs::write(&cut, &original[..original.len() - 20_000]).unwrap();
@@ -262,8 +262,8 @@ fn anonymised_copy_reports_missing_data_of_the_original() {
 /// After a typo in an endpoint, the user can use the same file name again.
 #[test]
 fn recording_without_a_view_is_removed() {
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("x.etcdtop");
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("x.etcdtop");
     let name = file.to_str().unwrap();
     let nowhere = ["--discovery-srv", "nowhere.invalid"];
     for _ in 0..2 {
@@ -408,8 +408,8 @@ fn repeat_minutes() -> Option<u64> {
 #[tokio::test(flavor = "multi_thread")]
 async fn replay_draws_the_same_screens_as_the_live_dashboard() {
     let cluster = TestCluster::new().await;
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("roll.etcdtop");
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("roll.etcdtop");
     fill(&cluster, 3, 8, 256);
     let watch = PollWatch::start(cluster.access(), &cluster.endpoints());
     let mut live = watch.poll().views();
@@ -437,7 +437,7 @@ async fn replay_draws_the_same_screens_as_the_live_dashboard() {
     let end_time = Instant::now() + Duration::from_secs(60 * repeat_minutes().unwrap_or_default());
     let load = repeat_minutes().map(|_| Load::start(&cluster, LoadKind::Kubernetes));
     loop {
-        dashboard.defragment(&cluster, &watch, folder.path()).await;
+        dashboard.defragment(&cluster, &watch, directory.path()).await;
         for _ in 0..3 {
             dashboard.handle_next_view(&mut live).await;
         }

@@ -17,7 +17,7 @@ pub const NAMESPACE: &str = "/registry/namespaces/default";
 
 pub struct Hosts {
     pub cluster: TestCluster,
-    pub folder: TempDir,
+    pub directory: TempDir,
     /// Additional variables for each command.
     pub env: Vec<(&'static str, String)>,
     /// `PATH` of each command.
@@ -35,8 +35,8 @@ impl Hosts {
         let programs = [&own.etcdctl, &program(), &etcdutl].map(|p| p.parent().unwrap().to_owned());
         let path = std::env::var_os("PATH").unwrap();
         let path = std::env::join_paths(programs.into_iter().chain(std::env::split_paths(&path))).unwrap();
-        let folder = tempfile::tempdir().unwrap();
-        let this = Self { cluster, folder, env: Vec::new(), path, api_servers: [true; 3] };
+        let directory = tempfile::tempdir().unwrap();
+        let this = Self { cluster, directory, env: Vec::new(), path, api_servers: [true; 3] };
         for host in 0..3 {
             fs::create_dir_all(this.kubernetes(host).join("manifests")).unwrap();
             for manifest in ["etcd.yaml", "kube-apiserver.yaml"] {
@@ -47,8 +47,8 @@ impl Hosts {
     }
 
     pub fn save(&self, name: &str) -> String {
-        let file = self.folder.path().join(name).display().to_string();
-        let state = [("XDG_STATE_HOME", self.folder.path().to_str().unwrap())];
+        let file = self.directory.path().join(name).display().to_string();
+        let state = [("XDG_STATE_HOME", self.directory.path().to_str().unwrap())];
         let endpoints = self.cluster.endpoints_text();
         let saved = run_with(&["snapshot", "save", &file, "--endpoints", &endpoints], &state);
         assert_eq!(saved.code, 0, "{}", saved.all());
@@ -56,11 +56,11 @@ impl Hosts {
     }
 
     fn kubernetes(&self, host: usize) -> PathBuf {
-        self.folder.path().join(format!("host{host}"))
+        self.directory.path().join(format!("host{host}"))
     }
 
     fn data(&self, host: usize) -> PathBuf {
-        self.cluster.folder().join(&self.cluster.members()[host].name)
+        self.cluster.directory().join(&self.cluster.members()[host].name)
     }
 
     /// Runs a command of the plan on a host.
@@ -79,7 +79,7 @@ impl Hosts {
             .args(["-c", &command])
             .env("PATH", &self.path)
             .env("ETCDCTL_ENDPOINTS", self.cluster.endpoints_text())
-            .env("XDG_STATE_HOME", self.folder.path())
+            .env("XDG_STATE_HOME", self.directory.path())
             .envs(self.env.iter().map(|(name, value)| (name, value)))
             .output()
             .unwrap()
@@ -180,8 +180,8 @@ async fn printed_plan_restores_kubernetes() {
 #[ignore = "make test-rest: older etcd"]
 fn older_etcdutl_reports_success_but_its_etcd_does_not_start() {
     let (older, file) = (binaries("3.6"), "tests/data/snapshot-3.7.db");
-    let folder = tempfile::tempdir().unwrap();
-    let data = format!("--data-dir={}", folder.path().join("older").display());
+    let directory = tempfile::tempdir().unwrap();
+    let data = format!("--data-dir={}", directory.path().join("older").display());
     let restored =
         Command::new(older.etcdutl.unwrap()).args(["snapshot", "restore", file, &data]).output().unwrap();
     assert!(restored.status.success(), "{restored:?}");

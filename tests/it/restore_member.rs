@@ -24,15 +24,15 @@ use crate::support::{wait_for, wait_timeout};
 
 const POD: &str = include_str!("../data/etcd-pod.yaml");
 
-/// A folder with `prod.db`, `manifests` and `bin`, which is the only folder in `PATH`.
+/// A directory with `prod.db`, `manifests` and `bin`, which is the only directory in `PATH`.
 struct RestoreHost(TempDir);
 
 impl RestoreHost {
     fn new() -> Self {
         let host = Self(tempfile::tempdir().unwrap());
-        for folder in ["", "manifests", "bin"] {
-            fs::create_dir_all(host.path(folder)).unwrap();
-            set_mode(host.path(folder), 0o755);
+        for directory in ["", "manifests", "bin"] {
+            fs::create_dir_all(host.path(directory)).unwrap();
+            set_mode(host.path(directory), 0o755);
         }
         host
     }
@@ -63,13 +63,13 @@ impl RestoreHost {
         install(&self.path("script"), &self.path("bin/etcdutl"));
     }
 
-    /// `@` in `flags` is the folder of the host.
+    /// `@` in `flags` is the directory of the host.
     fn with_command<T>(&self, flags: &str, run: impl FnOnce(&[&str], &[(&str, &str)]) -> T) -> T {
-        let (folder, bin) = (self.0.path().to_str().unwrap(), self.path("bin"));
+        let (directory, bin) = (self.0.path().to_str().unwrap(), self.path("bin"));
         let line =
-            format!("snapshot restore @/prod.db --manifest-dir=@/manifests {flags}").replace('@', folder);
+            format!("snapshot restore @/prod.db --manifest-dir=@/manifests {flags}").replace('@', directory);
         let args: Vec<_> = line.split_whitespace().collect();
-        run(&args, &[("PATH", bin.to_str().unwrap()), ("ETCDTOP_CACHE", folder)])
+        run(&args, &[("PATH", bin.to_str().unwrap()), ("ETCDTOP_CACHE", directory)])
     }
 
     #[track_caller]
@@ -92,7 +92,7 @@ fn set_mode(path: PathBuf, mode: u32) {
     fs::set_permissions(path, Permissions::from_mode(mode)).unwrap();
 }
 
-fn restore_folders(data: &Path) -> Vec<PathBuf> {
+fn restore_directories(data: &Path) -> Vec<PathBuf> {
     fs::read_dir(data).unwrap().map(|e| e.unwrap().path()).filter(|p| !p.ends_with("member")).collect()
 }
 
@@ -175,7 +175,7 @@ async fn static_pods_are_restored_despite_kills() {
     let binaries = Some(Binaries { etcd: image.path("bin/etcd"), ..cached });
     let mut cluster =
         TestCluster::start(LabClusterOptions { members: 1, binaries, ..LabClusterOptions::default() }).await;
-    let data = cluster.folder().join("m1");
+    let data = cluster.directory().join("m1");
     let others =
         ["scheduler", "controller-manager"].map(|pod| host.path(&format!("manifests/kube-{pod}.yaml")));
     for manifest in &others {
@@ -212,7 +212,7 @@ async fn static_pods_are_restored_despite_kills() {
     wait_for("the manifest of etcd to move", || (!etcd.exists()).then_some(()));
     host.expect(&flags, 3, "another restore");
     kill(program);
-    assert!(!api_server.exists() && !restore_folders(&data)[0].join("old-1").exists());
+    assert!(!api_server.exists() && !restore_directories(&data)[0].join("old-1").exists());
 
     let program = host.start(&flags);
     program.wait("step 1 of 4");
@@ -227,7 +227,7 @@ async fn static_pods_are_restored_despite_kills() {
             CWD,
             data.join("member"),
             CWD,
-            restore_folders(&data)[0].join("old-1"),
+            restore_directories(&data)[0].join("old-1"),
             RenameFlags::EXCHANGE,
         )
         .unwrap();
@@ -241,14 +241,14 @@ async fn static_pods_are_restored_despite_kills() {
     cluster.restart(0).unwrap();
     assert!(program.exit().success() && api_server.exists(), "{}", program.screen());
     assert_eq!(retry(&cluster, &["get", NAMESPACE, "--print-value-only"]), "saved\n");
-    assert!(restore_folders(&data)[0].join("old-1/snap/db").exists());
+    assert!(restore_directories(&data)[0].join("old-1/snap/db").exists());
     host.expect(&flags, 3, "already restored");
     assert!(others.iter().all(|manifest| manifest.exists()));
 
     // The same id must not take a running member back, also after the user has deleted the old data.
-    let folder = restore_folders(&data).remove(0);
-    fs::remove_dir_all(&folder).unwrap();
-    let id = folder.to_str().unwrap().rsplit("restore-").next().unwrap();
+    let directory = restore_directories(&data).remove(0);
+    fs::remove_dir_all(&directory).unwrap();
+    let id = directory.to_str().unwrap().rsplit("restore-").next().unwrap();
     host.expect(&format!("{flags} --restore-id={id}"), 0, "nothing was changed");
 }
 
@@ -287,7 +287,7 @@ fn refused_restore_changes_nothing() {
     *bytes.last_mut().unwrap() ^= 1;
     fs::write(host.path("prod.db"), bytes).unwrap();
     host.expect(&flags, 3, "the snapshot is not valid");
-    assert!(restore_folders(&host.path("data")).is_empty() && host.path("data/member/wal/old").exists());
+    assert!(restore_directories(&host.path("data")).is_empty() && host.path("data/member/wal/old").exists());
 }
 
 #[test]
@@ -316,11 +316,13 @@ fn interrupted_restore_continues_and_keeps_old_data_owner_and_mode() {
     drop(wal);
 
     // The state after a kill between the two renames, and a start of etcd without data.
-    let [folder] = &restore_folders(&host.path("data"))[..] else { panic!("a second restore has started") };
-    fs::rename(&member, folder.join("old-1")).unwrap();
+    let [directory] = &restore_directories(&host.path("data"))[..] else {
+        panic!("a second restore has started")
+    };
+    fs::rename(&member, directory.join("old-1")).unwrap();
     fs::create_dir_all(member.join("wal")).unwrap();
     let report = json(&host.expect(&format!("{flags} -o json"), 0, "step 1 of 1"));
-    assert!(folder.join("old-1/wal/old").exists() && folder.join("old-2/wal").exists());
+    assert!(directory.join("old-1/wal/old").exists() && directory.join("old-2/wal").exists());
     assert_eq!(member.join("snap/db").metadata().unwrap().uid(), owner);
     assert_eq!(member.metadata().unwrap().mode() & 0o777, 0o750);
 

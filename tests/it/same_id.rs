@@ -26,10 +26,10 @@ use crate::support::watch::PollWatch;
 /// A single member never connects to its peer URL.
 const PEER: &str = "127.0.0.1:1";
 
-/// The folders for the journal and for snapshots.
-struct HostFolder(TempDir);
+/// The directories for the journal and for snapshots.
+struct HostDirectory(TempDir);
 
-impl HostFolder {
+impl HostDirectory {
     fn new() -> Self {
         Self(tempfile::tempdir().unwrap())
     }
@@ -68,7 +68,7 @@ fn cluster_id(snapshot: &std::path::Path) -> String {
 }
 
 fn prune_with_the_same_id(version: &str) {
-    let (runtime, host) = (Runtime::new().unwrap(), HostFolder::new());
+    let (runtime, host) = (Runtime::new().unwrap(), HostDirectory::new());
     let east = start(&runtime, version);
     let east_snapshots = ["east 1", "east 2"].map(|value| host.save(&east, value));
     drop(east);
@@ -87,8 +87,8 @@ fn prune_with_the_same_id(version: &str) {
     }
     let refused = host.run(&[&prune[..], &["--yes"]].concat());
     assert!(east_snapshots.iter().chain(&west_snapshots).all(|file| file.exists()), "{}", refused.all());
-    assert!(refused.code == 3 && refused.err.contains("to another folder"), "{}", refused.all());
-    // Do what the message says: move the snapshots of the other cluster to another folder.
+    assert!(refused.code == 3 && refused.err.contains("to another directory"), "{}", refused.all());
+    // Do what the message says: move the snapshots of the other cluster to another directory.
     let elsewhere = tempfile::tempdir().unwrap();
     for file in &east_snapshots {
         for file in [file.clone(), SnapshotMetadata::path_of(file)] {
@@ -114,7 +114,7 @@ fn prune_keeps_snapshots_of_another_cluster_with_the_same_id_on_3_4() {
 
 #[test]
 fn dashboard_does_not_count_or_remove_snapshots_of_another_cluster_with_the_same_id() {
-    let (runtime, host) = (Runtime::new().unwrap(), HostFolder::new());
+    let (runtime, host) = (Runtime::new().unwrap(), HostDirectory::new());
     let east = start(&runtime, NEWEST);
     let east_snapshots = ["east 1", "east 2"].map(|value| host.save(&east, value));
     drop(east);
@@ -146,7 +146,7 @@ fn dashboard_does_not_count_or_remove_snapshots_of_another_cluster_with_the_same
 /// A tunnel first leads to one cluster and later to the other one. Endpoint, name, cluster id and member id are the same.
 #[test]
 fn interrupted_operation_of_another_cluster_with_the_same_id_is_not_resumed() {
-    let (runtime, host) = (Runtime::new().unwrap(), HostFolder::new());
+    let (runtime, host) = (Runtime::new().unwrap(), HostDirectory::new());
     let address_of = |site: &TestCluster| site.endpoints_text().trim_start_matches("http://").to_owned();
     let east = start(&runtime, NEWEST);
     east.etcdctl(&["put", "site", "east"]);

@@ -61,9 +61,9 @@ async fn check_release(version: &str) {
         ..LabClusterOptions::default()
     })
     .await;
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let save = |name: &str, user: &[&str]| {
-        let file = folder.path().join(name);
+        let file = directory.path().join(name);
         let mut args = vec!["snapshot", "save", file.to_str().unwrap()];
         args.extend(user);
         cluster.etcdctl(&args);
@@ -108,8 +108,8 @@ async fn check_release(version: &str) {
     }
     check_snapshot(&save("auth.db", &["--user", "root:pw"]), &TESTED_VERSIONS, &format!("{version}, auth"));
     // The db file of a running member has no checksum.
-    let raw = cluster.folder().join("m1/member/snap/db");
-    let copy = folder.path().join("raw");
+    let raw = cluster.directory().join("m1/member/snap/db");
+    let copy = directory.path().join("raw");
     std::fs::copy(&raw, &copy).unwrap();
     let shown = run(&["snapshot", "status", copy.to_str().unwrap()]);
     assert!(shown.all().contains("raw db file, no checksum"), "{}", shown.all());
@@ -151,8 +151,8 @@ async fn million_changes_are_counted_as_in_etcdutl() {
         done.unwrap();
     }
     cluster.etcdctl(&["del", "--prefix", "/k/000"]);
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("million.db");
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("million.db");
     cluster.etcdctl(&["snapshot", "save", file.to_str().unwrap()]);
     let status = check_snapshot(&file, &TESTED_VERSIONS, "a million changes");
     assert_eq!(status["totalKey"], json!(9_900), "{status}");
@@ -185,8 +185,8 @@ async fn status_of_3_7_snapshots_is_the_same_as_of_etcdutl() {
 
 #[test]
 fn damaged_file_exits_1_and_names_the_page() {
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("x.db");
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("x.db");
     let original = std::fs::read(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/snapshot-3.6.db")).unwrap();
     let mut bytes = original.clone();
     bytes[5 * 4096] ^= 1;
@@ -212,7 +212,7 @@ fn damaged_file_exits_1_and_names_the_page() {
 #[tokio::test(flavor = "multi_thread")]
 async fn inspect_estimates_size_after_compaction_and_defragmentation() {
     let cluster = TestCluster::start(LabClusterOptions { members: 1, ..LabClusterOptions::default() }).await;
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     for round in 0..30 {
         let puts: Vec<_> = (0..120)
             .map(|i| {
@@ -226,7 +226,7 @@ async fn inspect_estimates_size_after_compaction_and_defragmentation() {
     }
     cluster.etcdctl(&["del", "/registry/configmaps/ns/c1", "/registry/configmaps/ns/c2"]);
     let inspect = |name: &str| {
-        let file = folder.path().join(name);
+        let file = directory.path().join(name);
         cluster.etcdctl(&["snapshot", "save", file.to_str().unwrap()]);
         stdout_json(&run(&["snapshot", "inspect", file.to_str().unwrap(), "-o", "json"]))
     };
@@ -281,16 +281,16 @@ async fn save_prints_the_path_and_writes_a_metadata_file() {
         "{metadata}"
     );
     check_snapshot(&file, &[NEWEST], "saved by etcdtop");
-    // Errors: an existing file, an unknown member, a path below a file, a missing folder, a full disk, an unreachable cluster.
+    // Errors: an existing file, an unknown member, a path below a file, a missing directory, a full disk, an unreachable cluster.
     let again = save(&[file.to_str().unwrap()]);
     assert!(again.code == 3 && again.err.contains("exists already"), "{}", again.all());
     let none = save(&["--member", "m9"]);
     assert!(none.code == 2 && none.err.contains("no member \"m9\": there are m1, m2, m3"), "{}", none.all());
     let bad = save(&[file.join("x.db").to_str().unwrap()]);
-    assert!(bad.code == 3 && bad.err.contains("is not a folder"), "{}", bad.all());
+    assert!(bad.code == 3 && bad.err.contains("is not a directory"), "{}", bad.all());
     let missing = save(&["/nowhere/x.db"]);
     assert!(
-        missing.code == 3 && missing.err.contains("the folder /nowhere does not exist"),
+        missing.code == 3 && missing.err.contains("the directory /nowhere does not exist"),
         "{}",
         missing.all()
     );
@@ -310,8 +310,8 @@ type FileEdit = Box<dyn Fn(&mut Vec<u8>)>;
 fn verify_finds_damage_that_etcdutl_misses() {
     const PAGE: usize = 4096;
     let original = std::fs::read(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/snapshot-3.6.db")).unwrap();
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("x.db");
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("x.db");
     // Returns the position of an element, and the lengths of its key and value.
     let element = |bytes: &[u8], page: usize, i: usize| {
         let at = page * PAGE + 16 + i * 16;

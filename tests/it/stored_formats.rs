@@ -11,12 +11,12 @@ use serde_json::Value;
 
 use crate::replay::{STORED, views};
 
-const FOLDER: &str = "tests/data/first-version";
+const DIRECTORY: &str = "tests/data/first-version";
 
 /// A snapshot, a compaction, and a rolling defragmentation whose terminal was closed after the first member.
 #[test]
 fn journal_of_the_first_version_is_read_and_can_be_resumed() {
-    let (_, history) = operation_history::read_all(Path::new(FOLDER)).remove(0);
+    let (_, history) = operation_history::read_all(Path::new(DIRECTORY)).remove(0);
     assert_eq!((history.operations.len(), history.rates.len()), (3, 1), "{history:?}");
     for past in &history.operations {
         assert!(past.request.is_some() && past.steps.iter().all(|s| s.action.is_some()), "{past:?}");
@@ -29,9 +29,9 @@ fn journal_of_the_first_version_is_read_and_can_be_resumed() {
 
 #[test]
 fn metadata_of_the_first_version_is_read_and_written_unchanged() {
-    let saved = list(Path::new(FOLDER)).unwrap().snapshots.remove(0);
+    let saved = list(Path::new(DIRECTORY)).unwrap().snapshots.remove(0);
     assert!(!saved.is_damaged, "{saved:?}");
-    let stored = std::fs::read(format!("{FOLDER}/prod.db.json")).unwrap();
+    let stored = std::fs::read(format!("{DIRECTORY}/prod.db.json")).unwrap();
     assert_eq!(
         serde_json::to_value(saved.metadata).unwrap(),
         serde_json::from_slice::<Value>(&stored).unwrap()

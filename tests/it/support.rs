@@ -55,7 +55,7 @@ pub fn require_test_rest(tool: &str) {
 /// Environment variables to set (`Some`) or to remove (`None`). With them, a test does not use the configuration of this
 /// machine.
 pub fn clean_environment() -> Vec<(String, Option<String>)> {
-    // ETCDTOP_CACHE must stay: it is the folder with the etcd binaries.
+    // ETCDTOP_CACHE must stay: it is the directory with the etcd binaries.
     let is_setting = |name: &String| {
         (name.starts_with("ETCDCTL_") || name.starts_with("ETCDTOP_")) && name != "ETCDTOP_CACHE"
     };

@@ -23,7 +23,7 @@ use crate::support::watch::PollWatch;
 /// One member in its own mount namespace. Its disk, config file and log do not exist outside, as in a container.
 struct ContainedMember {
     cluster: TestCluster,
-    folder: TempDir,
+    directory: TempDir,
 }
 
 const START: &str = r#"#!/usr/bin/env -S unshare -Urm sh
@@ -42,9 +42,9 @@ exec "$(dirname "$0")/etcd" --config-file "$disk/config" --quota-backend-bytes=1
 
 impl ContainedMember {
     async fn start(version: &str) -> Self {
-        let folder = tempfile::tempdir().unwrap();
-        let (real, script) = (binaries(version), folder.path().join("start"));
-        symlink(&real.etcd, folder.path().join("etcd")).unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        let (real, script) = (binaries(version), directory.path().join("start"));
+        symlink(&real.etcd, directory.path().join("etcd")).unwrap();
         // A child of another test could inherit a file that this process writes, and the kernel would refuse to run it.
         let mut write = std::process::Command::new("sh");
         assert!(
@@ -57,12 +57,12 @@ impl ContainedMember {
             quota: Some(Bytes(16 << 20)),
             ..LabClusterOptions::default()
         };
-        Self { cluster: TestCluster::start(options).await, folder }
+        Self { cluster: TestCluster::start(options).await, directory }
     }
 
     fn disk(&self) -> PathBuf {
         let pid = self.cluster.members()[0].pid().unwrap();
-        format!("/proc/{pid}/root{}/disk", self.folder.path().display()).into()
+        format!("/proc/{pid}/root{}/disk", self.directory.path().display()).into()
     }
 
     fn leave_free(&self, kib: u64) {
@@ -106,7 +106,8 @@ async fn check_full_disk(version: &str) {
     // The disk fills after the plan was made.
     let plan = operate::plan(&PlanRequest::Defragment(DefragOptions::default()), &view).unwrap();
     member.leave_free(4 << 10);
-    let result = operate::run(&dialer(cluster), &watch, plan, EngineTimeouts::default(), job.folder()).await;
+    let result =
+        operate::run(&dialer(cluster), &watch, plan, EngineTimeouts::default(), job.directory()).await;
     assert!(result.outcome.to_string().contains("and a defragmentation needs"), "{}", result.outcome);
 
     let refused = job.expect_exit(3, &["defrag", "--yes", LONG_TIMEOUT]).await;
@@ -143,7 +144,7 @@ async fn full_disk_with_other_versions() {
 async fn each_member_gets_its_own_process_and_bundles_have_no_log() {
     let (cluster, _other) = (TestCluster::shared().await, TestCluster::shared_single().await);
     let job = JobHost::new(cluster.endpoints_text());
-    let file = job.folder().join("bundle.json").display().to_string();
+    let file = job.directory().join("bundle.json").display().to_string();
     let args =
         ["diagnose", "--for=0s", "--explain", "--anonymise", "--bundle", &file, "-o", "json", LONG_TIMEOUT];
     let printed = json(&job.run(&args).await);
@@ -151,9 +152,9 @@ async fn each_member_gets_its_own_process_and_bundles_have_no_log() {
     for (i, member) in cluster.members().iter().enumerate() {
         let (host, bundled) = (&printed["hosts"][i], &bundle["diagnosis"]["hosts"][i]);
         assert_eq!(host["pid"], member.pid().unwrap(), "{printed}");
-        assert!(host["data_folder"].is_string() && host["log_warnings"].is_array(), "{host}");
+        assert!(host["data_dir"].is_string() && host["log_warnings"].is_array(), "{host}");
         assert!(bundled["disk_free"].is_u64(), "{bundled}");
-        assert!(bundled["data_folder"].is_null() && bundled["log_warnings"].is_null(), "{bundled}");
+        assert!(bundled["data_dir"].is_null() && bundled["log_warnings"].is_null(), "{bundled}");
     }
 
     let mut dashboard = Pty::etcdtop(120, 70, &["--endpoints", &cluster.endpoints_text()]);
@@ -168,13 +169,13 @@ async fn each_member_gets_its_own_process_and_bundles_have_no_log() {
 async fn process_that_only_claims_the_endpoint_is_not_the_member() {
     let cluster = TestCluster::shared_single().await;
     let tunnel = FaultProxy::to(cluster.endpoints_text().replace("http://", "")).await;
-    let folder = tempfile::tempdir().unwrap();
-    symlink("/bin/sh", folder.path().join("etcd")).unwrap();
-    let _impostor = tokio::process::Command::new(folder.path().join("etcd"))
+    let directory = tempfile::tempdir().unwrap();
+    symlink("/bin/sh", directory.path().join("etcd")).unwrap();
+    let _impostor = tokio::process::Command::new(directory.path().join("etcd"))
         .args(["-c", "read line", "--name=m1"])
         .arg(format!("--listen-client-urls=http://{}", tunnel.address))
         .stdin(Stdio::piped())
-        .stdout(fs::File::create(folder.path().join("0.wal")).unwrap())
+        .stdout(fs::File::create(directory.path().join("0.wal")).unwrap())
         .kill_on_drop(true)
         .spawn()
         .unwrap();

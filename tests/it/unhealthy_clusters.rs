@@ -175,7 +175,7 @@ async fn snapshot_and_defragmentation_run_at_the_same_time() {
     assert_eq!(defrag_all.wait_for_exit().await.0, 143);
     // The snapshot of a follower stalls.
     let follower = cluster.follower();
-    let saved = format!("{}/slow.db", job.folder().display());
+    let saved = format!("{}/slow.db", job.directory().display());
     let mut call = HeldCall::new(&proxies, "Snapshot");
     let save = job.start(&["snapshot", "save", &saved, "--member", &cluster.members()[follower].name]);
     call.wait().await;

@@ -183,10 +183,10 @@ async fn run_etcdtop(cluster: &LabCluster, poll: &ClusterPoller, move_leader: bo
     let plan = planner::plan(&request, input)?;
     let id = plan.cluster;
     let confirmed = confirm(plan, &AccessMode::ReadWrite, "bench")?;
-    let folder = tempfile::tempdir()?;
+    let directory = tempfile::tempdir()?;
     let dialer = Dialer::new(cluster.access().clone(), &cluster.endpoints())?;
     let live_cluster = LiveCluster::new(dialer, id, poll.handle());
-    let journal = Journal::open(folder.path(), id)?;
+    let journal = Journal::open(directory.path(), id)?;
     let (_stop, stop) = watch::channel(None);
     let (event_sender, mut events) = tokio::sync::mpsc::unbounded_channel();
     let on_event = move |event| {

@@ -85,8 +85,8 @@ pub fn main() -> Result<()> {
         }
         Ok::<_, Report>(())
     })?;
-    let folder = tempfile::tempdir()?;
-    let file = folder.path().join("config.toml");
+    let directory = tempfile::tempdir()?;
+    let file = directory.path().join("config.toml");
     std::fs::write(&file, config)?;
     eprintln!("fleet: {clusters} clusters of {MEMBERS} members, {seconds} s");
 

@@ -112,9 +112,9 @@ fn best_of_three(command: &str, client: &Client) -> Result<Measurement> {
     let home = tempfile::tempdir()?;
     for _ in 0..3 {
         let started_at = Instant::now();
-        let folders = ["XDG_STATE_HOME", "XDG_CONFIG_HOME"].map(|name| (name, home.path()));
+        let directories = ["XDG_STATE_HOME", "XDG_CONFIG_HOME"].map(|name| (name, home.path()));
         let mut child =
-            Command::new("bash").args(["-c", command]).envs(folders).stdout(Stdio::piped()).spawn()?;
+            Command::new("bash").args(["-c", command]).envs(directories).stdout(Stdio::piped()).spawn()?;
         while child.try_wait()?.is_none() {
             let status = std::fs::read_to_string(format!("/proc/{}/status", child.id())).unwrap_or_default();
             let peak = status

@@ -136,8 +136,8 @@ pub async fn main() -> Result<()> {
             .await?;
     eprintln!("snapshot: etcd {}, {PUTS} puts of {VALUE_SIZE} bytes", cluster.binaries().version);
     fill(&cluster).await?;
-    let folder = tempfile::tempdir()?;
-    let home = folder.path().display().to_string();
+    let directory = tempfile::tempdir()?;
+    let home = directory.path().display().to_string();
     let env = [
         ("XDG_STATE_HOME", home.as_str()),
         ("XDG_DATA_HOME", home.as_str()),
@@ -146,7 +146,7 @@ pub async fn main() -> Result<()> {
     let endpoint = cluster.endpoints()[0].raw().to_owned();
     let etcdctl = cluster.binaries().etcdctl.clone();
     let offline_tool = cluster.binaries().etcdutl.clone().ok_or_eyre("no etcdutl")?;
-    let file = |name: &str| folder.path().join(name).display().to_string();
+    let file = |name: &str| directory.path().join(name).display().to_string();
     let (etcdctl_file, etcdtop_file) = (file("etcdctl.db"), file("etcdtop.db"));
     let save_with_etcdctl = || {
         remove(&etcdctl_file);

@@ -80,23 +80,23 @@ impl Session {
     }
 
     /// Saves each screen by its key and name, and returns to the Overview.
-    pub fn save_screens(&mut self, folder: &Path, screens: &[(&str, &str)]) -> Result<()> {
+    pub fn save_screens(&mut self, directory: &Path, screens: &[(&str, &str)]) -> Result<()> {
         for (key, name) in screens {
             self.show(key)?;
-            self.save_screenshot(folder, name)?;
+            self.save_screenshot(directory, name)?;
         }
         self.show("1")
     }
 
-    pub fn save_screenshot(&self, folder: &Path, name: &str) -> Result<()> {
-        let path = folder.join(format!("{name}-{}x{}.svg", self.columns, self.rows));
+    pub fn save_screenshot(&self, directory: &Path, name: &str) -> Result<()> {
+        let path = directory.join(format!("{name}-{}x{}.svg", self.columns, self.rows));
         std::fs::write(&path, svg::picture(self.screen().screen()))?;
         eprintln!("{}", path.display());
         Ok(())
     }
 
     /// Saves what the screen has shown since `from`, with at most two frames per second.
-    pub fn save_animation(&self, folder: &Path, name: &str, from: Instant) -> Result<()> {
+    pub fn save_animation(&self, directory: &Path, name: &str, from: Instant) -> Result<()> {
         const STEP: Duration = Duration::from_millis(500);
         /// The last frame stays, so that it can be read.
         const PAUSE: Duration = Duration::from_secs(5);
@@ -111,7 +111,7 @@ impl Session {
             parser.process(&bytes);
         }
         frames.push((from.elapsed(), svg::frame(parser.screen())));
-        let path = folder.join(format!("{name}.svg"));
+        let path = directory.join(format!("{name}.svg"));
         std::fs::write(&path, svg::animation((self.rows, self.columns), &frames, from.elapsed() + PAUSE))?;
         eprintln!("{}", path.display());
         Ok(())

@@ -105,7 +105,7 @@ spec:
                 - name: state
                   mountPath: /var/lib/etcdtop
           volumes:
-            # Mount only these three files, because the folder also contains the key of the CA.
+            # Mount only these three files, because the directory also contains the key of the CA.
             - name: ca
               hostPath:
                 path: /etc/kubernetes/pki/etcd/ca.crt

@@ -1,4 +1,4 @@
-# If Pod Security is enforced, pods need this level for the host network and host folders. The variant in ../secret/ needs
+# If Pod Security is enforced, pods need this level for the host network and host directories. The variant in ../secret/ needs
 # neither of them and has the level `restricted`.
 apiVersion: v1
 kind: Namespace

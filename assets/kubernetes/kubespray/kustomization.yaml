@@ -26,7 +26,7 @@ patches:
       - op: replace
         path: /spec/jobTemplate/spec/template/spec/containers/0/volumeMounts
         value:
-          # These three files and no other: the folder holds the key of the authority, too.
+          # These three files and no other: the directory holds the key of the authority, too.
           - name: certificates
             mountPath: /etc/ssl/etcd/ssl/ca.pem
             subPath: ca.pem

@@ -1,4 +1,4 @@
-# This variant needs no root, no host network and no host folders. The certificates are in a Secret, and journal and snapshots
+# This variant needs no root, no host network and no host directories. The certificates are in a Secret, and journal and snapshots
 # are in a volume. The pods can run on any node. Set these three things:
 #
 #   kubectl -n etcdtop create secret generic etcdtop-certificates \

@@ -16,7 +16,7 @@ use crate::config::Settings;
 use crate::model::metrics::LatencySummary;
 use crate::model::text::printable_json;
 use crate::model::{ClusterView, MemberView};
-use crate::ops::snapshot::save::folder_of;
+use crate::ops::snapshot::save::directory_of;
 use crate::poll::history::ClusterHistory;
 use crate::poll::scrapes::MIXIN_WINDOW;
 use crate::recording::Anonymiser;
@@ -35,8 +35,8 @@ fn create(file: &Path) -> Result<File> {
     let created = File::options().write(true).create_new(true).mode(0o600).open(file);
     created.map_err(|e| match e.kind() {
         ErrorKind::AlreadyExists => eyre!("{} exists already: use another file", file.display()),
-        _ if !folder_of(file).is_dir() => {
-            eyre!("{}: {} is not a folder", file.display(), folder_of(file).display())
+        _ if !directory_of(file).is_dir() => {
+            eyre!("{}: {} is not a directory", file.display(), directory_of(file).display())
         }
         _ => eyre!("{} cannot be written: {e}", file.display()),
     })
@@ -67,7 +67,7 @@ fn bundle_json(diagnosis: &Diagnosis<'_>, settings: &Settings, anonymise: bool) 
     for host in &mut report.hosts {
         // etcd logs parts of requests.
         host.log_warnings = None;
-        host.data_folder.take_if(|_| anonymise);
+        host.data_dir.take_if(|_| anonymise);
     }
     let view = &diagnosis.view;
     let metrics = view.members.iter().map(|m| {

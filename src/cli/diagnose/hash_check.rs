@@ -5,8 +5,8 @@ use color_eyre::eyre::OptionExt;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
-use crate::cli::runtime::FOLDER_TIMEOUT;
-use crate::config::{Settings, env, state_folder};
+use crate::cli::runtime::DIRECTORY_TIMEOUT;
+use crate::config::{Settings, env, state_directory};
 use crate::model::hashes::HashCheck;
 use crate::model::{ClusterView, MemberState};
 use crate::ops::event::OperationEvent;
@@ -30,25 +30,27 @@ pub(super) async fn store(settings: &Settings, view: &ClusterView, check: &HashC
     let different = check.different_members();
     let is_decided = check.all_same() || !different.is_empty();
     let Some(cluster) = view.cluster_id.filter(|_| is_decided) else { return Ok(()) };
-    let folder = state_folder().ok_or_eyre("no folder for the journal: set XDG_STATE_HOME or HOME")?;
+    let directory =
+        state_directory().ok_or_eyre("no directory for the journal: set XDG_STATE_HOME or HOME")?;
     let selector = settings.selector();
     let opening = spawn_blocking(move || {
-        let stored = operation_history::read(&folder, cluster).different_data_by_selector.remove(&selector);
+        let stored =
+            operation_history::read(&directory, cluster).different_data_by_selector.remove(&selector);
         let is_new = stored.unwrap_or_default() != different;
-        is_new.then(|| Journal::open(&folder, cluster)).transpose()
+        is_new.then(|| Journal::open(&directory, cluster)).transpose()
     });
-    let Some(mut journal) = timeout(FOLDER_TIMEOUT, opening).await??? else { return Ok(()) };
+    let Some(mut journal) = timeout(DIRECTORY_TIMEOUT, opening).await??? else { return Ok(()) };
     let (name, endpoints) = (settings.cluster_name(view.cluster_id), settings.given_endpoints());
     let input = PlanInput { endpoints: &endpoints, ..PlanInput::new(view, &name, "") };
     let plan = planner::plan(&PlanRequest::HashCheck, input)?;
     let stats = StepStats { hashes: Some(check.clone()), ..StepStats::default() };
     let by = current_user(&env);
-    timeout(FOLDER_TIMEOUT, journal.write_plan(check.at, &plan, &by, None)).await??;
+    timeout(DIRECTORY_TIMEOUT, journal.write_plan(check.at, &plan, &by, None)).await??;
     for event in [
         OperationEvent::StepEnded { step: 0, end: StepOutcome::Done, stats },
         OperationEvent::Ended(OperationOutcome::Done),
     ] {
-        timeout(FOLDER_TIMEOUT, journal.write_event(check.at, &plan.id, &plan.steps, &event)).await??;
+        timeout(DIRECTORY_TIMEOUT, journal.write_event(check.at, &plan.id, &plan.steps, &event)).await??;
     }
     Ok(())
 }

@@ -10,7 +10,7 @@ pub(super) struct HostJson<'a> {
     member_id: Option<MemberId>,
     member: String,
     pid: Option<u32>,
-    pub(super) data_folder: Option<&'a UntrustedText>,
+    pub(super) data_dir: Option<&'a UntrustedText>,
     disk_free: Option<Bytes>,
     disk_size: Option<Bytes>,
     file_system: Option<&'a UntrustedText>,
@@ -34,7 +34,7 @@ impl<'a> HostJson<'a> {
         json.pid = Some(host.pid);
         if let Some(disk) = json.known("disk", &host.disk) {
             (json.disk_free, json.disk_size) = (Some(disk.free), Some(disk.size));
-            (json.data_folder, json.file_system) = (Some(&disk.folder), disk.file_system.as_ref());
+            (json.data_dir, json.file_system) = (Some(&disk.directory), disk.file_system.as_ref());
             json.disk_kind = json.known("disk_kind", &disk.kind).copied();
             json.disk_busy = json.known("disk_busy", &disk.busy).map(|share| (share * 100.0).round() / 100.0);
         }

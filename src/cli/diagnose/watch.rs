@@ -23,7 +23,7 @@ use crate::ops::SnapshotLister;
 use crate::poll::history::ClusterHistory;
 use crate::poll::{ClusterPoller, HostDemand, PollOptions};
 
-/// How often the snapshot folder is read.
+/// How often the snapshot directory is read.
 const SNAPSHOT_INTERVAL: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, strum::Display)]

@@ -21,7 +21,7 @@ use crate::cli::exit::Exit;
 use crate::cli::global_args::GlobalArgs;
 use crate::cli::output::{self, format_revision, or_dash, print, print_json, table};
 use crate::cli::runtime::{run_async, wait_for_end};
-use crate::cli::snapshot::{SaveArgs, is_folder};
+use crate::cli::snapshot::{SaveArgs, is_directory};
 use crate::config::OutputFormat;
 use crate::dashboard::terminal::Signals;
 use crate::etcd::ConnectionOptions;
@@ -72,9 +72,9 @@ impl SaveResult {
 
 /// Returns an error for arguments that make sense for one cluster only.
 fn check(args: &SaveArgs) -> Result<()> {
-    if let Some(file) = args.path.as_deref().filter(|path| !is_folder(path)) {
+    if let Some(file) = args.path.as_deref().filter(|path| !is_directory(path)) {
         return Err(usage_error!(
-            "--all-contexts saves a snapshot for each context, but {} is a single file: use a folder, or a new one \
+            "--all-contexts saves a snapshot for each context, but {} is a single file: use a directory, or a new one \
                 with a / at the end",
             file.display()
         ));

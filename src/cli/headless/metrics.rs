@@ -13,7 +13,7 @@ use color_eyre::Result;
 use super::report::{RunReport, RunResult, StepJson};
 use crate::cli::exit::Exit;
 use crate::model::text::printable;
-use crate::ops::snapshot::save::folder_of;
+use crate::ops::snapshot::save::directory_of;
 use crate::snapshot::SavedSnapshot;
 
 /// etcdtop reads at most this many bytes of an existing file.
@@ -24,28 +24,28 @@ const LAST_SUCCESS: &str = "etcdtop_last_success_timestamp_seconds";
 
 /// Checks that the file can be written, before anything else starts.
 pub(in crate::cli) fn check(file: &Path) -> Result<()> {
-    let folder = folder_of(file);
+    let directory = directory_of(file);
     let problem = if file.is_dir() || file.file_name().is_none() {
-        "this is a folder; use a file in it".to_owned()
+        "this is a directory; use a file in it".to_owned()
     } else if fs::symlink_metadata(file).is_ok_and(|metadata| !metadata.is_file()) {
         // The file will be replaced, which would destroy a device, a pipe or a link.
         "this is not a regular file".to_owned()
-    } else if !folder.is_dir() {
-        format!("there is no folder {}", folder.display())
-    } else if rustix::fs::access(folder, rustix::fs::Access::WRITE_OK).is_err() {
-        format!("{} is not writable", folder.display())
+    } else if !directory.is_dir() {
+        format!("there is no directory {}", directory.display())
+    } else if rustix::fs::access(directory, rustix::fs::Access::WRITE_OK).is_err() {
+        format!("{} is not writable", directory.display())
     } else {
         return Ok(());
     };
     Err(usage_error!("--metrics-file {}: {problem}", file.display()))
 }
 
-/// The newest snapshot of the cluster in its snapshot folder.
+/// The newest snapshot of the cluster in its snapshot directory.
 #[derive(Debug)]
 pub(in crate::cli) enum NewestSnapshot {
     Saved(Box<SavedSnapshot>),
     Missing,
-    /// The folder or the cluster cannot be read, or the command has nothing to do with snapshots.
+    /// The directory or the cluster cannot be read, or the command has nothing to do with snapshots.
     Unknown,
 }
 
@@ -83,7 +83,7 @@ fn update(file: &Path, text: impl FnOnce(&str) -> String) {
         let text = text(&read(file).unwrap_or_default());
         // The name is random, so that another user cannot create a link with this name first. The collector ignores this
         // file, because it only reads names that end in `.prom`.
-        let mut part = tempfile::Builder::new().prefix(".etcdtop").tempfile_in(folder_of(file))?;
+        let mut part = tempfile::Builder::new().prefix(".etcdtop").tempfile_in(directory_of(file))?;
         part.write_all(text.as_bytes())?;
         part.as_file().set_permissions(fs::Permissions::from_mode(0o644))?;
         part.as_file().sync_all()?;

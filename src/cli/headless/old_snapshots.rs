@@ -1,5 +1,5 @@
 //! The old snapshots that `snapshot save` removes first, so that the new one has space. Snapshots of other clusters in the
-//! same folder are never removed.
+//! same directory are never removed.
 
 use std::path::{Path, PathBuf};
 
@@ -7,13 +7,13 @@ use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use crate::cli::output::report_removal;
-use crate::cli::runtime::FOLDER_TIMEOUT;
+use crate::cli::runtime::DIRECTORY_TIMEOUT;
 use crate::config::Settings;
 use crate::model::text::printable;
 use crate::model::{Bytes, ClusterView};
 use crate::ops::{SnapshotLister, is_generated_name};
 use crate::snapshot::{
-    FolderListing, PruneDecision, RetentionPolicy, SavedSnapshot, apply_retention, mark_shared_ids, prune,
+    DirectoryListing, PruneDecision, RetentionPolicy, SavedSnapshot, apply_retention, mark_shared_ids, prune,
 };
 
 /// What retention decided about the snapshots of one cluster.
@@ -29,12 +29,12 @@ pub(super) struct OldSnapshots {
 }
 
 impl OldSnapshots {
-    /// Decides which snapshots of the polled cluster to remove from a folder. Removes nothing.
+    /// Decides which snapshots of the polled cluster to remove from a directory. Removes nothing.
     pub(super) async fn find(
         settings: &Settings,
         view: &ClusterView,
         lister: &SnapshotLister,
-        folder: &Path,
+        directory: &Path,
         policy: RetentionPolicy,
     ) -> Self {
         let none = Self { is_requested: !policy.is_empty(), ..Self::default() };
@@ -45,12 +45,12 @@ impl OldSnapshots {
         }
         let keep_all =
             |reason| Self { problems: vec![format!("no old snapshot is removed: {reason}")], ..none.clone() };
-        let listing = timeout(FOLDER_TIMEOUT, lister.list(folder.to_owned())).await;
-        let FolderListing { mut snapshots, mut partial_files } = match listing {
+        let listing = timeout(DIRECTORY_TIMEOUT, lister.list(directory.to_owned())).await;
+        let DirectoryListing { mut snapshots, mut partial_files } = match listing {
             Ok(Ok(listing)) => listing,
             Ok(Err(e)) if e.kind() == std::io::ErrorKind::NotFound => return none,
-            Ok(Err(e)) => return keep_all(format!("{}: {e}", folder.display())),
-            Err(_) => return keep_all(format!("{} does not respond", folder.display())),
+            Ok(Err(e)) => return keep_all(format!("{}: {e}", directory.display())),
+            Err(_) => return keep_all(format!("{} does not respond", directory.display())),
         };
         snapshots.retain(|s| s.metadata.as_ref().is_some_and(|m| m.cluster_id == Some(cluster)));
         // Without any key, the data of the cluster cannot be compared with that of its snapshots.

@@ -16,8 +16,8 @@ use super::report::{self, EventJson, RunEvent};
 use super::{CommandRun, NotStarted, PlanCommand, confirmation, print_note};
 use crate::cli::connect::{access, output_format, poll_cluster};
 use crate::cli::output::{print_json, warn_if_unwritten};
-use crate::cli::runtime::FOLDER_TIMEOUT;
-use crate::config::{OutputFormat, Settings, snapshot_dir, state_folder};
+use crate::cli::runtime::DIRECTORY_TIMEOUT;
+use crate::config::{OutputFormat, Settings, snapshot_dir, state_directory};
 use crate::dashboard::keymap;
 use crate::dashboard::state::ActionId;
 use crate::etcd::Dialer;
@@ -43,7 +43,7 @@ const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(600);
 /// A confirmed plan, and what it needs to take its locks.
 pub(super) struct ConfirmedRun {
     pub(super) confirmed: ConfirmedPlan,
-    folder: PathBuf,
+    directory: PathBuf,
     dialer: Dialer,
     poll: ClusterPoller,
     history: OperationHistory,
@@ -69,10 +69,10 @@ pub(super) async fn confirm_plan(
     }
     let mut request = request(&view)?;
     dispatch::observe(&mut request, &dialer, &poll.handle()).await.map_err(NotStarted::Refused)?;
-    let folder = state_folder()
-        .ok_or_else(|| usage_error!("no folder for the journal: set XDG_STATE_HOME or HOME"))?;
+    let directory = state_directory()
+        .ok_or_else(|| usage_error!("no directory for the journal: set XDG_STATE_HOME or HOME"))?;
     let (plan, history, old_snapshots) =
-        plan_when_steady(settings, command, &poll, &request, &folder).await?;
+        plan_when_steady(settings, command, &poll, &request, &directory).await?;
     run.old_snapshots = old_snapshots;
     // A member operation needs no warning if this command resumes it, or if nothing is left of it.
     let is_settled = history.resumable_operation().is_some_and(|open| {
@@ -103,22 +103,22 @@ pub(super) async fn confirm_plan(
     let typed = confirmation::ask(&plan, &view.connection, command.args, &mut run.is_plan_shown).await;
     let typed = typed.map_err(NotStarted::Refused)?;
     let confirmed = confirm(plan, &mode, &typed).map_err(|e| NotStarted::Refused(e.to_string()))?;
-    Ok(ConfirmedRun { confirmed, folder, dialer, poll, history })
+    Ok(ConfirmedRun { confirmed, directory, dialer, poll, history })
 }
 
 /// Opens the journal and takes the locks. The poller must run until the operation has ended.
 pub(super) async fn take_locks(run: ConfirmedRun) -> Result<(PreparedOperation, ClusterPoller), String> {
-    let ConfirmedRun { confirmed, folder, dialer, poll, history } = run;
+    let ConfirmedRun { confirmed, directory, dialer, poll, history } = run;
     let on_wait =
         |holder: &str| stderr_line!("etcdtop: waiting: {holder} is saving a snapshot of this cluster");
-    let prepared = launch::prepare(confirmed, folder, dialer, poll.handle(), SNAPSHOT_TIMEOUT, on_wait);
+    let prepared = launch::prepare(confirmed, directory, dialer, poll.handle(), SNAPSHOT_TIMEOUT, on_wait);
     let prepared = Box::pin(prepared).await?;
     if let Some(warning) = &prepared.warning {
         print_note(prepared.confirmed.plan(), &format!("etcdtop: warning: {warning}"));
     }
     // This process holds the lock, so partial files of interrupted snapshots are not in use.
     let removing = spawn_blocking(move || remove_stale_parts(&history));
-    let removed = timeout(FOLDER_TIMEOUT, removing).await;
+    let removed = timeout(DIRECTORY_TIMEOUT, removing).await;
     for part in removed.map(Result::unwrap_or_default).unwrap_or_default() {
         stderr_line!("etcdtop: removed the partial file {part} of an interrupted snapshot");
     }
@@ -162,7 +162,7 @@ async fn plan_when_steady(
     command: &PlanCommand<'_>,
     poll: &ClusterPoller,
     request: &PlanRequest,
-    folder: &Path,
+    directory: &Path,
 ) -> Result<(Plan, OperationHistory, OldSnapshots), PlanError> {
     let mut views = poll.views();
     let lister = SnapshotLister::new(poll.handle());
@@ -173,7 +173,7 @@ async fn plan_when_steady(
         if request.properties().reads_disks {
             view = poll.handle().read_host(view, false).await;
         }
-        let made = plan(settings, command, &view, &poll.handle(), &lister, request, folder).await;
+        let made = plan(settings, command, &view, &poll.handle(), &lister, request, directory).await;
         let is_refused = match &made {
             Ok((plan, ..)) => plan.blocking_checks().next().is_some(),
             Err(error) => matches!(error, PlanError::Impossible(_)),
@@ -202,28 +202,28 @@ async fn plan(
     poll: &PollHandle,
     lister: &SnapshotLister,
     request: &PlanRequest,
-    folder: &Path,
+    directory: &Path,
 ) -> Result<(Plan, OperationHistory, OldSnapshots), PlanError> {
     let (name, endpoints) = (settings.cluster_name(view.cluster_id), settings.given_endpoints());
     let mut history = match view.cluster_id {
         Some(cluster) => {
-            let folder = folder.to_owned();
-            spawn_blocking(move || operation_history::read(&folder, cluster)).await.unwrap_or_default()
+            let directory = directory.to_owned();
+            spawn_blocking(move || operation_history::read(&directory, cluster)).await.unwrap_or_default()
         }
         None => OperationHistory::default(),
     };
     lister.look_for_records(&mut history).await;
     let test_key = format!("{}proof", settings.test_key_prefix.value);
     let mut old_snapshots = OldSnapshots::default();
-    if let (PlanRequest::Snapshot { folder, .. }, Some(policy)) = (request, command.args.retention) {
-        old_snapshots = OldSnapshots::find(settings, view, lister, folder, policy).await;
+    if let (PlanRequest::Snapshot { directory, .. }, Some(policy)) = (request, command.args.retention) {
+        old_snapshots = OldSnapshots::find(settings, view, lister, directory, policy).await;
     }
     let mut space = match request.snapshot_directory() {
-        Some(folder) => {
-            let folder = folder.to_owned();
-            let timed_out = format!("{} does not respond", folder.display());
-            let checking = spawn_blocking(move || snapshot::check_folder(&folder));
-            timeout(FOLDER_TIMEOUT, checking).await.map_or(Some(Err(timed_out)), Result::ok)
+        Some(directory) => {
+            let directory = directory.to_owned();
+            let timed_out = format!("{} does not respond", directory.display());
+            let checking = spawn_blocking(move || snapshot::check_directory(&directory));
+            timeout(DIRECTORY_TIMEOUT, checking).await.map_or(Some(Err(timed_out)), Result::ok)
         }
         None => None,
     };
@@ -237,8 +237,8 @@ async fn plan(
     let running =
         OtherOperation::find(&history, &lock).map(|other| other.describe_with_advice(&view.connection));
     let running = running.or(on_host).filter(|_| needs_lock);
-    // Only a warning needs this folder, so a hung one must not block the plan.
-    let newest = timeout(FOLDER_TIMEOUT, lister.newest(snapshot_dir(settings), &history)).await;
+    // Only a warning needs this directory, so a hung one must not block the plan.
+    let newest = timeout(DIRECTORY_TIMEOUT, lister.newest(snapshot_dir(settings), &history)).await;
     let newest = newest.ok().and_then(Result::ok).flatten();
     let input = PlanInput {
         view,

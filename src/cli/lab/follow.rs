@@ -15,19 +15,19 @@ use crate::recording::Recording;
 pub(super) fn run(global: &GlobalArgs) -> Result<Exit> {
     let settings = settings_without_cluster(global)?;
     let mut labs = lab::running();
-    labs.retain(|(_, folder)| folder.join(LAB_RECORDING).exists());
+    labs.retain(|(_, directory)| directory.join(LAB_RECORDING).exists());
     match labs.as_slice() {
-        [(_, folder)] => {
-            let recording = Recording::open(&folder.join(LAB_RECORDING))?;
-            replay::show(&settings, recording, true, LabFollower::new(folder))
+        [(_, directory)] => {
+            let recording = Recording::open(&directory.join(LAB_RECORDING))?;
+            replay::show(&settings, recording, true, LabFollower::new(directory))
         }
         [] => Err(eyre!(
             "there is no lab to follow: start one with etcdtop lab in another terminal; for a lab with \
                 --no-dashboard use etcdtop --endpoints"
         )),
         several => {
-            let named = several.iter().map(|(pid, folder)| {
-                let file = shell_quoted(&folder.join(LAB_RECORDING).display().to_string());
+            let named = several.iter().map(|(pid, directory)| {
+                let file = shell_quoted(&directory.join(LAB_RECORDING).display().to_string());
                 format!("etcdtop replay {file} --follow (process {pid})")
             });
             let named = named.collect::<Vec<_>>().join(", ");

@@ -77,10 +77,10 @@ async fn show(settings: &Settings, session: &LabSession, recorder: SessionRecord
         settings.metrics_interval.value.map_or(MAX_METRICS_INTERVAL, |i| i.min(MAX_METRICS_INTERVAL));
     let options = poll_options(&session.access, session.endpoints.clone(), interval, Some(metrics_interval))?;
     let origin = format!("etcd {} on this machine", session.version);
-    let folder = session.folder.as_path();
-    let mut options = ClusterOptions::of_lab(settings, options, origin, folder);
+    let directory = session.directory.as_path();
+    let mut options = ClusterOptions::of_lab(settings, options, origin, directory);
     options.scenario = Some(session);
-    options.recorder = recorder.with_lab(folder);
+    options.recorder = recorder.with_lab(directory);
     let display = DisplayOptions::from_settings(settings)?;
     screen::show(show_cluster(display, options, screen::print_last_line)).await
 }

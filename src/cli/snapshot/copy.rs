@@ -17,7 +17,7 @@ use super::verify::verify_and_store;
 use crate::cli::exit::Exit;
 use crate::cli::output::print_json;
 use crate::cli::runtime::{
-    FOLDER_TIMEOUT, Interruption, deadline_after, run_async, unless_interrupted, wait_for_end,
+    DIRECTORY_TIMEOUT, Interruption, deadline_after, run_async, unless_interrupted, wait_for_end,
 };
 use crate::config::{OutputFormat, parse_positive_duration};
 use crate::dashboard::terminal::Signals;
@@ -32,7 +32,7 @@ pub struct CopyArgs {
     /// The snapshot to copy
     #[arg(value_hint = ValueHint::FilePath)]
     pub(super) file: PathBuf,
-    /// An existing folder, or rclone:REMOTE:FOLDER
+    /// An existing directory, or rclone:REMOTE:DIRECTORY
     #[arg(value_parser = CopyTarget::parse, value_hint = ValueHint::DirPath)]
     pub(super) target: CopyTarget,
     /// Fail after this time [default: 1h]
@@ -42,7 +42,7 @@ pub struct CopyArgs {
 
 #[derive(Clone, Debug)]
 pub enum CopyTarget {
-    Folder(PathBuf),
+    Directory(PathBuf),
     /// Ends with `:` or `/`, so that a file name can follow.
     Rclone(String),
 }
@@ -50,9 +50,9 @@ pub enum CopyTarget {
 impl CopyTarget {
     pub(super) fn parse(text: &str) -> Result<Self, &'static str> {
         match text.strip_prefix("rclone:") {
-            None => Ok(Self::Folder(text.into())),
-            // rclone would take it for a local folder.
-            Some(remote) if !remote.contains(':') => Err("use rclone:REMOTE:FOLDER"),
+            None => Ok(Self::Directory(text.into())),
+            // rclone would take it for a local directory.
+            Some(remote) if !remote.contains(':') => Err("use rclone:REMOTE:DIRECTORY"),
             Some(remote) if remote.ends_with([':', '/']) => Ok(Self::Rclone(remote.into())),
             Some(remote) => Ok(Self::Rclone(format!("{remote}/"))),
         }
@@ -62,7 +62,7 @@ impl CopyTarget {
 impl fmt::Display for CopyTarget {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Folder(folder) => folder.display().fmt(f),
+            Self::Directory(directory) => directory.display().fmt(f),
             Self::Rclone(remote) => write!(f, "rclone:{remote}"),
         }
     }
@@ -89,7 +89,7 @@ pub(super) fn run(args: &CopyArgs, format: OutputFormat) -> Result<Exit> {
         if outcome.is_err() {
             // The thread removes its partial file, or kills rclone.
             drop(cancel);
-            let _ = timeout(FOLDER_TIMEOUT, copying).await;
+            let _ = timeout(DIRECTORY_TIMEOUT, copying).await;
         }
         Ok(outcome)
     })?;
@@ -123,14 +123,14 @@ async fn verify_and_copy(file: &Path, target: &CopyTarget) -> Result<String> {
     }
     let name = file.file_name().and_then(|name| name.to_str()).ok_or_eyre("its name is not UTF-8")?;
     match target {
-        CopyTarget::Folder(folder) => {
+        CopyTarget::Directory(directory) => {
             ensure!(
-                folder.is_dir(),
-                "there is no such folder: mount or create it, or use rclone:REMOTE:FOLDER"
+                directory.is_dir(),
+                "there is no such directory: mount or create it, or use rclone:REMOTE:DIRECTORY"
             );
-            let (copy, original) = (folder.join(name), file.metadata()?);
+            let (copy, original) = (directory.join(name), file.metadata()?);
             let is_original = copy.metadata().is_ok_and(|found| is_same_file(&found, &original));
-            ensure!(!is_original, "the file there is the snapshot itself: use another folder");
+            ensure!(!is_original, "the file there is the snapshot itself: use another directory");
             copy_snapshot(&file, &copy).await?;
             Ok(copy.display().to_string())
         }

@@ -25,7 +25,7 @@ use crate::snapshot::{SnapshotMetadata, Verification, list};
 
 #[derive(Args, Debug)]
 pub struct DrillArgs {
-    /// A snapshot, or a folder for its newest snapshot [default: --snapshot-dir]
+    /// A snapshot, or a directory for its newest snapshot [default: --snapshot-dir]
     #[arg(value_hint = ValueHint::AnyPath)]
     path: Option<PathBuf>,
     /// Fail after this time
@@ -36,20 +36,20 @@ pub struct DrillArgs {
 impl DrillArgs {
     /// The newest snapshot is used even if it is damaged: the drill of an older one would hide that.
     pub(super) fn file(&self, settings: &Settings) -> Result<PathBuf> {
-        let folder = match &self.path {
+        let directory = match &self.path {
             Some(file) if !file.is_dir() => return Ok(file.clone()),
-            folder => folder.clone().unwrap_or_else(|| snapshot_dir(settings)),
+            directory => directory.clone().unwrap_or_else(|| snapshot_dir(settings)),
         };
-        let missing = format!("no snapshot in {}", folder.display());
-        let newest = list(&folder).map_err(|e| eyre!("{missing}: {e}"))?.snapshots.into_iter().next();
-        Ok(newest.ok_or_else(|| eyre!("{missing}: save one, or name another folder"))?.path)
+        let missing = format!("no snapshot in {}", directory.display());
+        let newest = list(&directory).map_err(|e| eyre!("{missing}: {e}"))?.snapshots.into_iter().next();
+        Ok(newest.ok_or_else(|| eyre!("{missing}: save one, or name another directory"))?.path)
     }
 }
 
 /// The result goes to standard error, unless `format` is JSON. `time_left` is the rest of `--timeout`.
 pub(super) fn run(file: &Path, format: OutputFormat, time_left: Option<Duration>) -> Result<Exit> {
     let outcome = run_async(async {
-        // A signal drops the cluster, which stops its processes and removes its folder.
+        // A signal drops the cluster, which stops its processes and removes its directory.
         // The started etcd would go on running while this program is suspended.
         let mut signals = Signals::listen()?;
         let signal = wait_for_end_without_suspend(&mut signals);

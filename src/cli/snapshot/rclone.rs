@@ -1,4 +1,4 @@
-//! Copies a snapshot through rclone. The path of a remote file is `folder` plus its name, without a further separator.
+//! Copies a snapshot through rclone. The path of a remote file is `directory` plus its name, without a further separator.
 
 use std::fs::File;
 use std::io::{self, Seek};
@@ -17,46 +17,46 @@ use crate::host::child::child_command;
 use crate::ops::snapshot::copy::{COPY_DIFFERS, NAME_IS_TAKEN, checksum, file_checksum};
 use crate::snapshot::SnapshotMetadata;
 
-const EXIT_FOLDER_NOT_FOUND: i32 = 3;
+const EXIT_DIRECTORY_NOT_FOUND: i32 = 3;
 /// The limit applies to listings and to metadata files.
 const MAX_TEXT_SIZE: u64 = 64 << 20;
 
 /// An existing copy is only compared, and gets its metadata file if that is missing.
-pub(super) async fn copy(file: &Path, folder: &str, name: &str) -> Result<()> {
+pub(super) async fn copy(file: &Path, directory: &str, name: &str) -> Result<()> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     ensure!(
         std::env::split_paths(&path).any(|p| p.join("rclone").is_file()),
         "rclone is not in PATH: install it"
     );
-    let (names, metadata_name) = (list(folder).await?, format!("{name}.json"));
+    let (names, metadata_name) = (list(directory).await?, format!("{name}.json"));
     let (metadata, has_metadata) = (SnapshotMetadata::read_valid(file), names.contains(&metadata_name));
     if has_metadata {
-        let text = run(&["cat", "--", &format!("{folder}{metadata_name}")], read_text).await?;
+        let text = run(&["cat", "--", &format!("{directory}{metadata_name}")], read_text).await?;
         // A later drill changes the metadata file, so only the checksums must agree.
         let found = serde_json::from_str::<SnapshotMetadata>(&text).ok();
         let is_same = found.zip(metadata.as_ref()).is_some_and(|(found, own)| found.sha256 == own.sha256);
         ensure!(is_same, "{metadata_name}: {NAME_IS_TAKEN}");
     }
     if names.iter().any(|found| found == name) {
-        ensure!(is_equal(file, &format!("{folder}{name}")).await?, NAME_IS_TAKEN);
+        ensure!(is_equal(file, &format!("{directory}{name}")).await?, NAME_IS_TAKEN);
     } else {
-        upload(file, folder, name).await?;
+        upload(file, directory, name).await?;
     }
     if metadata.is_some() && !has_metadata {
-        upload(&SnapshotMetadata::path_of(file), folder, &metadata_name).await?;
+        upload(&SnapshotMetadata::path_of(file), directory, &metadata_name).await?;
     }
     Ok(())
 }
 
-async fn upload(file: &Path, folder: &str, name: &str) -> Result<()> {
+async fn upload(file: &Path, directory: &str, name: &str) -> Result<()> {
     let part_name = format!("{name}.{}.part", Timestamp::now().as_nanosecond());
-    let part = format!("{folder}{part_name}");
+    let part = format!("{directory}{part_name}");
     let uploading = async {
         run(&["copyto", "--", &file.to_string_lossy(), &part], read_text).await?;
         ensure!(is_equal(file, &part).await?, COPY_DIFFERS);
-        run(&["moveto", "--ignore-existing", "--", &part, &format!("{folder}{name}")], read_text).await?;
+        run(&["moveto", "--ignore-existing", "--", &part, &format!("{directory}{name}")], read_text).await?;
         // rclone also reports success if it has not moved the file.
-        let names = list(folder).await?;
+        let names = list(directory).await?;
         ensure!(names.iter().any(|found| found == name), "rclone does not list {name} after the upload");
         ensure!(!names.contains(&part_name), NAME_IS_TAKEN);
         Ok(())
@@ -73,8 +73,12 @@ async fn is_equal(file: &Path, copy: &str) -> Result<bool> {
     Ok(run(&["cat", "--", copy], checksum).await? == file_checksum(file).await?)
 }
 
-async fn list(folder: &str) -> Result<Vec<String>> {
-    Ok(run(&["lsf", "--dir-slash=false", "--", folder], read_text).await?.lines().map(Into::into).collect())
+async fn list(directory: &str) -> Result<Vec<String>> {
+    Ok(run(&["lsf", "--dir-slash=false", "--", directory], read_text)
+        .await?
+        .lines()
+        .map(Into::into)
+        .collect())
 }
 
 async fn read_text(output: ChildStdout) -> io::Result<String> {
@@ -104,7 +108,7 @@ async fn run(args: &[&str], read: impl AsyncFnOnce(ChildStdout) -> io::Result<St
     let mut process = RcloneProcess(command.spawn()?);
     let output = read(process.0.stdout.take().ok_or_eyre("rclone has no output")?).await?;
     let status = process.0.wait().await?;
-    if status.success() || (args[0] == "lsf" && status.code() == Some(EXIT_FOLDER_NOT_FOUND)) {
+    if status.success() || (args[0] == "lsf" && status.code() == Some(EXIT_DIRECTORY_NOT_FOUND)) {
         return Ok(output);
     }
     errors.rewind()?;

@@ -15,7 +15,7 @@ use crate::cli::output::{print_result, write_stderr};
 use crate::cli::runtime::run_async;
 use crate::config::Settings;
 use crate::host::static_pods::{MANIFEST_DIRECTORY, StaticPods};
-use crate::lab::binaries::cache_folder;
+use crate::lab::binaries::cache_directory;
 use crate::model::text::{printable, shell_quoted, wrap};
 use crate::ops::plan::CheckResult;
 use crate::ops::restore::{
@@ -34,7 +34,7 @@ pub struct MemberRestoreArgs {
     /// The member of this host [default: from etcd's static pod, or the only member]
     #[arg(long, value_name = "NAME", value_hint = ValueHint::Other)]
     name: Option<String>,
-    /// etcd's data folder on this host [default: the folder that etcd's static pod mounts]
+    /// etcd's data directory on this host [default: the directory that etcd's static pod mounts]
     #[arg(long, value_name = "DIR", value_hint = ValueHint::DirPath)]
     data_dir: Option<PathBuf>,
     /// All members of the new cluster as `NAME=PEER_URL`, comma-separated [default: from the metadata file]
@@ -46,7 +46,7 @@ pub struct MemberRestoreArgs {
     /// Stop and start the control plane of kubeadm on this host, by moving its manifests
     #[arg(long)]
     static_pods: bool,
-    /// The folder with the manifests of the static pods
+    /// The directory with the manifests of the static pods
     #[arg(long, value_name = "DIR", default_value = MANIFEST_DIRECTORY, value_hint = ValueHint::DirPath)]
     manifest_dir: PathBuf,
     /// The etcdutl to run [default: from PATH, the cache, the running etcd of this member, or its image]
@@ -93,7 +93,7 @@ pub(super) fn run(settings: &Settings, args: &MemberRestoreArgs) -> Result<Exit>
         pods,
         moves_pods: args.static_pods,
         etcdutl: args.etcdutl.clone(),
-        cache: cache_folder(),
+        cache: cache_directory(),
     })?;
     if let Some(progress) = restore.earlier_progress() {
         stderr_line!("etcdtop: an earlier run has not finished: {progress}");

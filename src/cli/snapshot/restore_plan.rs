@@ -23,7 +23,7 @@ pub struct RestorePlanArgs {
     /// Members as `NAME=PEER_URL`, comma-separated [default: from the metadata file]
     #[arg(long, value_name = "LIST", value_delimiter = ',')]
     initial_cluster: Vec<String>,
-    /// etcd's data folder on each host: its --data-dir, or the hostPath of its static pod
+    /// etcd's data directory on each host: its --data-dir, or the hostPath of its static pod
     #[arg(long, value_name = "DIR", default_value = "/var/lib/etcd")]
     data_dir: String,
     /// A new cluster token, so that no old member can join [default: generated]
@@ -49,7 +49,7 @@ pub(super) fn run(args: &RestorePlanArgs, format: OutputFormat) -> Result<Exit> 
     let options = RestoreOptions {
         data_dir: args.data_dir.trim_end_matches('/'),
         token: &token,
-        folder_suffix: &suffix,
+        directory_suffix: &suffix,
         members: parse_members(&args.initial_cluster)?,
         raw: snapshot.trailer().is_none(),
         platform: Platform::from_contents(&contents),

@@ -16,7 +16,7 @@ use crate::cli::headless::report::RunResult;
 use crate::cli::headless::{CommandRun, PlanCommand, run_plan};
 use crate::cli::members::find_member;
 use crate::cli::output::{print_json, warn_if_unwritten, write_stdout};
-use crate::cli::runtime::{FOLDER_TIMEOUT, run_async};
+use crate::cli::runtime::{DIRECTORY_TIMEOUT, run_async};
 use crate::config::{OutputFormat, Settings, snapshot_dir};
 use crate::dashboard::terminal::Signals;
 use crate::model::{ClusterId, ClusterView};
@@ -31,7 +31,7 @@ const COMMAND: &str = "snapshot save";
 
 #[derive(Args, Debug)]
 pub struct SaveArgs {
-    /// A file, or a folder for a generated name [default: --snapshot-dir]
+    /// A file, or a directory for a generated name [default: --snapshot-dir]
     #[arg(value_hint = ValueHint::AnyPath)]
     pub(in crate::cli) path: Option<PathBuf>,
     /// The member, by name, id or endpoint [default: a healthy follower without a lag]
@@ -41,7 +41,7 @@ pub struct SaveArgs {
     /// restores it
     #[arg(long, value_name = "HOW", default_value = "full", value_parser = ["fast", "full", "drill"])]
     pub(in crate::cli) verify: String,
-    /// Then make a verified copy in an existing folder, or in rclone:REMOTE:FOLDER; nothing is removed there
+    /// Then make a verified copy in an existing directory, or in rclone:REMOTE:DIRECTORY; nothing is removed there
     #[arg(long, value_name = "TARGET", value_parser = CopyTarget::parse, value_hint = ValueHint::DirPath)]
     pub(in crate::cli) copy_to: Option<CopyTarget>,
     #[command(flatten)]
@@ -58,20 +58,20 @@ pub(super) fn run(settings: &Settings, args: &SaveArgs) -> Result<Exit> {
     if let Some(Err(e)) = metrics_file.map(metrics::check) {
         stderr_line!("etcdtop: warning: {e}; monitoring will not see this run");
     }
-    let (folder, name) = target(settings, args.path.as_deref())?;
+    let (directory, name) = target(settings, args.path.as_deref())?;
     let not_started = |exit| {
         if let Some(file) = metrics_file {
             metrics::write_failed_start(file, COMMAND, settings.context_name(), exit);
         }
         Ok(exit)
     };
-    // A folder that the user typed with a / at its end, or set, may be a new one.
+    // A directory that the user typed with a / at its end, or set, may be a new one.
     let is_default = args.path.is_none() && settings.snapshot_dir.is_none();
-    if let Some(missing) = missing_folder(&folder, name.is_none(), is_default) {
-        stderr_line!("etcdtop: the folder {} does not exist: create it first", missing.display());
+    if let Some(missing) = missing_directory(&directory, name.is_none(), is_default) {
+        stderr_line!("etcdtop: the directory {} does not exist: create it first", missing.display());
         return not_started(Exit::Refused);
     }
-    if let Some(file) = name.as_ref().map(|name| folder.join(name)).filter(|file| file.exists()) {
+    if let Some(file) = name.as_ref().map(|name| directory.join(name)).filter(|file| file.exists()) {
         stderr_line!("etcdtop: {} exists already, and etcdtop never overwrites a snapshot", file.display());
         return not_started(Exit::Refused);
     }
@@ -80,7 +80,7 @@ pub(super) fn run(settings: &Settings, args: &SaveArgs) -> Result<Exit> {
     let verify = if args.verify == "fast" { VerifyLevel::Fast } else { VerifyLevel::Full };
     let request = |view: &ClusterView| {
         let member = args.member.as_ref().map(|m| find_member(view, m)).transpose()?;
-        Ok(PlanRequest::Snapshot { member, folder: folder.clone(), name, verify })
+        Ok(PlanRequest::Snapshot { member, directory: directory.clone(), name, verify })
     };
     let mut run = run_async(async {
         let args = &ChangeArgs::for_snapshot(args.run.clone(), args.keep);
@@ -90,7 +90,7 @@ pub(super) fn run(settings: &Settings, args: &SaveArgs) -> Result<Exit> {
     let format = output_format(settings);
     let file = run.report().steps.iter().find_map(|s| s.saved_file().map(Path::to_owned));
     if let Some(file) = &file {
-        warn_of_lost_data(&folder, file);
+        warn_of_lost_data(&directory, file);
         if format == OutputFormat::Table {
             // The path is not escaped, because scripts read it. It contains only what the user typed, and safe characters.
             warn_if_unwritten(write_stdout(&format!("{}\n", file.display())).map_err(Into::into));
@@ -119,8 +119,9 @@ pub(super) fn run(settings: &Settings, args: &SaveArgs) -> Result<Exit> {
     run.print_last_line();
     if let Some(metrics_file) = metrics_file {
         let cluster = run.report().cluster_id;
-        let newest =
-            call_with_timeout(FOLDER_TIMEOUT, move || newest_snapshot(&folder, file.as_deref(), cluster));
+        let newest = call_with_timeout(DIRECTORY_TIMEOUT, move || {
+            newest_snapshot(&directory, file.as_deref(), cluster)
+        });
         metrics::write(metrics_file, &run.report(), &newest.unwrap_or(NewestSnapshot::Unknown));
     }
     Ok(run.exit)
@@ -141,10 +142,10 @@ fn add_outcome(run: &mut CommandRun, step: &str, outcome: Result<Exit>) {
 }
 
 /// A cluster that lost its data and started empty can have the same id as before.
-fn warn_of_lost_data(folder: &Path, file: &Path) {
-    let (folder, file) = (folder.to_owned(), file.to_owned());
-    let warning = call_with_timeout(FOLDER_TIMEOUT, move || {
-        warn_of_lower_revision(&list(&folder).ok()?.snapshots, &file)
+fn warn_of_lost_data(directory: &Path, file: &Path) {
+    let (directory, file) = (directory.to_owned(), file.to_owned());
+    let warning = call_with_timeout(DIRECTORY_TIMEOUT, move || {
+        warn_of_lower_revision(&list(&directory).ok()?.snapshots, &file)
     });
     if let Some(warning) = warning.flatten() {
         stderr_line!("etcdtop: warning: {warning}");
@@ -152,9 +153,13 @@ fn warn_of_lost_data(folder: &Path, file: &Path) {
 }
 
 /// The newest snapshot of a cluster for the metrics file. `just_saved` is the newest one. Without it, the result is
-/// unknown if the folder has snapshots of two clusters with this id.
-fn newest_snapshot(folder: &Path, just_saved: Option<&Path>, cluster: Option<ClusterId>) -> NewestSnapshot {
-    let mut saved = match list(folder) {
+/// unknown if the directory has snapshots of two clusters with this id.
+fn newest_snapshot(
+    directory: &Path,
+    just_saved: Option<&Path>,
+    cluster: Option<ClusterId>,
+) -> NewestSnapshot {
+    let mut saved = match list(directory) {
         Ok(found) => found.snapshots,
         Err(e) if e.kind() == std::io::ErrorKind::NotFound => Vec::new(),
         Err(_) => return NewestSnapshot::Unknown,
@@ -172,28 +177,32 @@ fn newest_snapshot(folder: &Path, just_saved: Option<&Path>, cluster: Option<Clu
     newest(&saved, cluster).cloned().map_or(NewestSnapshot::Missing, found)
 }
 
-/// The folder that the user must create before a snapshot can be saved in `folder`. etcdtop creates its default folder. Of another
-/// folder it creates only the last part: a missing parent folder is mostly a typing error.
-pub(in crate::cli) fn missing_folder(folder: &Path, may_be_new: bool, is_default: bool) -> Option<PathBuf> {
+/// The directory that the user must create before a snapshot can be saved in `directory`. etcdtop creates its default directory. Of another
+/// directory it creates only the last part: a missing parent directory is mostly a typing error.
+pub(in crate::cli) fn missing_directory(
+    directory: &Path,
+    may_be_new: bool,
+    is_default: bool,
+) -> Option<PathBuf> {
     if is_default {
         return None;
     }
-    let needed = if may_be_new { folder.parent()? } else { folder }.to_owned();
+    let needed = if may_be_new { directory.parent()? } else { directory }.to_owned();
     // A network disk may hang. Then the checks of the plan say so.
-    call_with_timeout(FOLDER_TIMEOUT, move || (!needed.exists()).then_some(needed)).flatten()
+    call_with_timeout(DIRECTORY_TIMEOUT, move || (!needed.exists()).then_some(needed)).flatten()
 }
 
-/// A path with a / at its end can be a new folder.
-pub(in crate::cli) fn is_folder(path: &Path) -> bool {
+/// A path with a / at its end can be a new directory.
+pub(in crate::cli) fn is_directory(path: &Path) -> bool {
     path.is_dir() || path.as_os_str().as_encoded_bytes().ends_with(b"/")
 }
 
-/// The folder, and the file name if the user gave one.
+/// The directory, and the file name if the user gave one.
 fn target(settings: &Settings, path: Option<&Path>) -> Result<(PathBuf, Option<String>)> {
     let here = std::env::current_dir()?;
     let Some(path) = path else { return Ok((here.join(snapshot_dir(settings)), None)) };
     let path = here.join(path);
-    if is_folder(&path) {
+    if is_directory(&path) {
         return Ok((path, None));
     }
     let name = path.file_name().and_then(|n| n.to_str());

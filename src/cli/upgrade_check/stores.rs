@@ -6,21 +6,21 @@ use tokio::sync::watch;
 use crate::diagnose::upgrade::{MemberLists, MemberStores, V2Store};
 use crate::etcd::http::HttpConnection;
 use crate::etcd::{Dialer, ListedMember};
-use crate::keys::{KeyReader, KeysError, MemberReader, TempFolders, read_temporary_snapshot};
+use crate::keys::{KeyReader, KeysError, MemberReader, TempDirectories, read_temporary_snapshot};
 use crate::model::known_defects::Release;
 use crate::model::text::printable;
 use crate::model::upgrade::{MemberRecord, release_of};
 use crate::model::{Bytes, ClusterView, MemberView};
 use crate::snapshot::stored_members;
 
-/// Without `folders`, no snapshot is read.
+/// Without `directories`, no snapshot is read.
 pub(super) async fn read_stores(
     reader: &KeyReader,
     members: &[&MemberView],
-    folders: Option<&TempFolders>,
+    directories: Option<&TempDirectories>,
 ) -> Vec<MemberStores> {
     let sizes = || members.iter().filter_map(|m| m.db_size());
-    if let Some(largest) = folders.and(sizes().max()) {
+    if let Some(largest) = directories.and(sizes().max()) {
         stderr_line!(
             "etcdtop: each 3.5 member will send a snapshot, one at a time: {} in total, up to {largest} in a \
              temporary file. Ctrl-C stops this; --no-snapshots leaves it out",
@@ -30,9 +30,9 @@ pub(super) async fn read_stores(
     let mut stores = Vec::new();
     for m in members {
         let label = m.label();
-        let lists = match folders {
+        let lists = match directories {
             _ if !m.state.is_responding() => Err(m.describe_state()),
-            Some(folders) => read_lists(reader, m, folders).await.map_err(|e| e.to_string()),
+            Some(directories) => read_lists(reader, m, directories).await.map_err(|e| e.to_string()),
             None => {
                 let size = m.db_size().map_or_else(String::new, |size| format!(" ({size})"));
                 Err(format!("--no-snapshots leaves out the snapshot of {label}{size}"))
@@ -58,13 +58,13 @@ pub(super) async fn read_stores(
 async fn read_lists(
     reader: &KeyReader,
     m: &MemberView,
-    folders: &TempFolders,
+    directories: &TempDirectories,
 ) -> Result<MemberLists, KeysError> {
     let member = reader.connect_to(m).await?;
     let current = current_list(&member, &reader.poll.view()).await?;
     stderr_line!("etcdtop: reading a snapshot of {}", member.name);
     let progress = watch::Sender::default();
-    let stored = read_temporary_snapshot(&member, folders.clone(), &progress, stored_members).await?;
+    let stored = read_temporary_snapshot(&member, directories.clone(), &progress, stored_members).await?;
     if current != current_list(&member, &reader.poll.view()).await? {
         return Err(KeysError::Snapshot("the member list changed meanwhile; run the check again".into()));
     }

@@ -11,7 +11,7 @@ use crate::config::{Flags, HostFiles, SETTINGS, ThemeName};
 
 mod target;
 
-/// A config file, an environment and the files of a host, in a temporary folder.
+/// A config file, an environment and the files of a host, in a temporary directory.
 struct ConfigCase {
     dir: TempDir,
     env: HashMap<String, String>,

@@ -33,9 +33,9 @@ use crate::dashboard::tasks::operation_runner::OperationRunner;
 use crate::dashboard::tasks::session_recorder::SessionRecorder;
 use crate::dashboard::tasks::snapshot_tasks::SnapshotTasks;
 use crate::etcd::ConnectionOptions;
-use crate::keys::{KeyReader, TempFolders};
+use crate::keys::{KeyReader, TempDirectories};
 use crate::lab::session::LabSession;
-use crate::lab::snapshot_folder;
+use crate::lab::snapshot_directory;
 use crate::model::coach::CoachView;
 use crate::model::text::printable;
 use crate::model::{ClusterId, ClusterView};
@@ -47,7 +47,7 @@ use crate::recording::RecordingEntry;
 /// The journal is checked this often for changes by another etcdtop.
 const JOURNAL_INTERVAL: Duration = Duration::from_secs(3);
 /// The snapshots are listed this often while their screen is not open.
-const FOLDER_INTERVAL: Duration = Duration::from_secs(60);
+const DIRECTORY_INTERVAL: Duration = Duration::from_secs(60);
 /// The program waits this long for the end of a recording.
 const RECORDING_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -63,7 +63,7 @@ pub struct ClusterOptions<'a> {
     pub session: SessionInfo,
     pub recorder: SessionRecorder,
     /// Only a lab has this directory. Its snapshots and its journal are removed with it.
-    pub lab_folder: Option<&'a Path>,
+    pub lab_directory: Option<&'a Path>,
     pub scenario: Option<&'a LabSession>,
     pub fleet_access: FleetAccess,
     /// This function reads the contexts of the config file. It is `None` if the fleet is open already.
@@ -87,9 +87,9 @@ impl<'a> ClusterOptions<'a> {
     }
 
     /// Creates the options for the cluster of a lab.
-    pub fn of_lab(settings: &'a Settings, poll: PollOptions, origin: String, folder: &'a Path) -> Self {
+    pub fn of_lab(settings: &'a Settings, poll: PollOptions, origin: String, directory: &'a Path) -> Self {
         let mut options = Self::with_target(settings, PollTarget::Ready(poll), "lab".into(), origin);
-        (options.session.lab, options.lab_folder) = (true, Some(folder));
+        (options.session.lab, options.lab_directory) = (true, Some(directory));
         options
     }
 
@@ -100,7 +100,7 @@ impl<'a> ClusterOptions<'a> {
             target,
             session: SessionInfo { name, origin, read_only, ..SessionInfo::default() },
             recorder: SessionRecorder::new(None),
-            lab_folder: None,
+            lab_directory: None,
             scenario: None,
             fleet_access: FleetAccess::default(),
             load_fleet: None,
@@ -120,7 +120,8 @@ impl<'a> ClusterOptions<'a> {
         for warning in &settings.warnings {
             state.add_notice(warning);
         }
-        state.session.snapshot_path = self.lab_folder.map_or_else(|| snapshot_dir(settings), snapshot_folder);
+        state.session.snapshot_path =
+            self.lab_directory.map_or_else(|| snapshot_dir(settings), snapshot_directory);
         state.session.proof_key = format!("{}proof", settings.test_key_prefix.value);
         state.display.mouse = display.mouse;
         state.display.notifies = settings.notifications.value;
@@ -168,15 +169,15 @@ struct ClusterSource<'a> {
     load_fleet: Option<&'a dyn Fn() -> Result<FleetContexts>>,
     clock: HostClock,
     journal_read_at: Instant,
-    folder_listed_at: Instant,
+    directory_listed_at: Instant,
 }
 
 impl<'a> ClusterSource<'a> {
     fn new(options: ClusterOptions<'a>, state: &State) -> Self {
         let settings = options.settings;
-        let folders = match options.lab_folder {
-            Some(lab) if settings.temp_dir.is_none() => TempFolders::Named(lab.into()),
-            _ => TempFolders::from_settings(settings),
+        let directories = match options.lab_directory {
+            Some(lab) if settings.temp_dir.is_none() => TempDirectories::Named(lab.into()),
+            _ => TempDirectories::from_settings(settings),
         };
         let mut this = Self {
             discovery: None,
@@ -188,9 +189,9 @@ impl<'a> ClusterSource<'a> {
             lock: None,
             lock_task: JoinSet::new(),
             deletion: DeleteMeasurement::default(),
-            operations: OperationRunner::new(settings, options.lab_folder),
+            operations: OperationRunner::new(settings, options.lab_directory),
             snapshots: SnapshotTasks::new(state.session.snapshot_path.clone()),
-            keys: KeyTasks::new(folders),
+            keys: KeyTasks::new(directories),
             recorder: options.recorder,
             look_back: LookBack::default(),
             scenario: options.scenario,
@@ -198,7 +199,7 @@ impl<'a> ClusterSource<'a> {
             load_fleet: options.load_fleet,
             clock: HostClock::default(),
             journal_read_at: Instant::now(),
-            folder_listed_at: Instant::now(),
+            directory_listed_at: Instant::now(),
         };
         this.recorder.start(state);
         match options.target {
@@ -292,7 +293,7 @@ impl<'a> ClusterSource<'a> {
         }
     }
 
-    /// Reads the journal and lists the snapshot folder from time to time: another etcdtop may have changed them.
+    /// Reads the journal and lists the snapshot directory from time to time: another etcdtop may have changed them.
     fn check_files(&mut self, state: &State, cluster_id: Option<ClusterId>) {
         let Some(id) = cluster_id else { return };
         if state.newest().view.cluster_id != cluster_id {
@@ -301,8 +302,8 @@ impl<'a> ClusterSource<'a> {
         } else if self.journal_read_at.elapsed() >= JOURNAL_INTERVAL {
             self.journal_read_at = Instant::now();
             self.operations.read_if_changed(id);
-            if state.screen == Screen::Snapshots || self.folder_listed_at.elapsed() >= FOLDER_INTERVAL {
-                self.folder_listed_at = Instant::now();
+            if state.screen == Screen::Snapshots || self.directory_listed_at.elapsed() >= DIRECTORY_INTERVAL {
+                self.directory_listed_at = Instant::now();
                 self.snapshots.start(SnapshotTask::List);
             }
         }

@@ -353,10 +353,10 @@ impl PlanDialog {
             }
             (PlanField::SnapshotFirst, request) => {
                 self.snapshot_first = !self.snapshot_first;
-                if let PlanRequest::RecoverNoSpace { folder, .. }
-                | PlanRequest::Delete(DeleteRequest { folder, .. }) = request
+                if let PlanRequest::RecoverNoSpace { directory, .. }
+                | PlanRequest::Delete(DeleteRequest { directory, .. }) = request
                 {
-                    *folder = self.snapshot_first.then(|| self.context.snapshots.clone());
+                    *directory = self.snapshot_first.then(|| self.context.snapshots.clone());
                 }
             }
             (PlanField::Verify, PlanRequest::Snapshot { verify, .. }) => {

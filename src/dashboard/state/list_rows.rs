@@ -8,7 +8,7 @@ use super::dashboard_state::State;
 use super::keys::{KeyRow, KeyTable};
 use super::list::{ListId, RowKey, SortColumn, SortValue};
 use super::screen::Screen;
-use super::snapshot_folder::name_of;
+use super::snapshot_directory::name_of;
 use crate::model::fleet::ContextRow;
 use crate::model::keys::KeyGroup;
 use crate::model::text::shell_quoted;

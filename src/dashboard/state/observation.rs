@@ -8,7 +8,7 @@ use jiff::{SignedDuration, Timestamp};
 
 use super::keys::KeyData;
 use super::operations::OperationsState;
-use super::snapshot_folder::SnapshotFolder;
+use super::snapshot_directory::SnapshotDirectory;
 use crate::diagnose::{Finding, FindingKey, FlapFilter};
 use crate::model::coach::CoachView;
 use crate::model::event::EventKind;
@@ -42,7 +42,7 @@ pub struct Observation {
     pub pings: BTreeMap<MemberId, Duration>,
     pub interval: Duration,
     pub operations: OperationsState,
-    pub snapshots: SnapshotFolder,
+    pub snapshots: SnapshotDirectory,
     pub keys: KeyData,
     pub coach: Option<Box<CoachView>>,
     /// Ages on screen are computed with this time.
@@ -68,7 +68,7 @@ impl Observation {
             pings: BTreeMap::new(),
             interval,
             operations: OperationsState::default(),
-            snapshots: SnapshotFolder::default(),
+            snapshots: SnapshotDirectory::default(),
             keys: KeyData::default(),
             coach: None,
             display_time: view.at,

@@ -71,7 +71,7 @@ impl PruneDialog {
             None => Some("enter how many to keep"),
             Some(keep) if keep.is_empty() => Some("keep at least one snapshot"),
             Some(_) if self.snapshots.iter().any(|s| s.is_of_other_cluster) => {
-                Some("another cluster has the same id: move its snapshots to another folder")
+                Some("another cluster has the same id: move its snapshots to another directory")
             }
             Some(_) if self.removal_total().0 == 0 => Some("nothing to remove"),
             Some(_) => None,

@@ -33,7 +33,7 @@ impl Screen {
             Self::Storage => (&["3"], "sizes, quota, growth, revisions", None),
             Self::Raft => (&["4"], "term, index, lag, round trips", None),
             Self::Operations => (&["5"], "running and past operations", Some("all steps")),
-            Self::Snapshots => (&["6"], "the snapshot folder and its contents", None),
+            Self::Snapshots => (&["6"], "the snapshot directory and its contents", None),
             Self::Timeline => (&["7"], "events since the start", None),
             Self::Keys => (&["8"], "what fills etcd, and who writes", Some("keys")),
             Self::Internals => (&["9"], "revisions, pages and log of etcd", None),

@@ -14,7 +14,7 @@ mod overlay;
 mod plan_dialog;
 mod recording;
 pub mod replay;
-mod snapshot_folder;
+mod snapshot_directory;
 mod view;
 
 use std::time::Duration;
@@ -69,12 +69,12 @@ pub fn update(state: &mut State, msg: Message) -> Vec<Effect> {
 fn on_change(state: &mut State, msg: Message) {
     match msg {
         Message::Recorded(entry) => on_entry(state, entry),
-        Message::Inspected(path, found) => snapshot_folder::on_contents(state, &path, found),
+        Message::Inspected(path, found) => snapshot_directory::on_contents(state, &path, found),
         Message::NotVerified(reason) => {
             state.shown.snapshots.verifying = None;
             state.show_message(format!("not verified: {reason}"), true);
         }
-        Message::Removed(count, failed) => snapshot_folder::on_removal(state, count, &failed),
+        Message::Removed(count, failed) => snapshot_directory::on_removal(state, count, &failed),
         Message::DeletionMeasured(target, size) => delete::on_size(state, &target, size),
         Message::Recording(event) => recording::on_event(state, event),
         Message::Keys(event) => keys::on_event(state, event),
@@ -114,7 +114,7 @@ fn on_entry(state: &mut State, entry: RecordingEntry) {
             state.shown.snapshots.listing = Some(listing);
             state.shown.snapshots.free_space = Some(free_space);
         }
-        RecordingEntry::Verified(path, damages) => snapshot_folder::on_verified(state, path, damages),
+        RecordingEntry::Verified(path, damages) => snapshot_directory::on_verified(state, path, damages),
         RecordingEntry::Compared(outcome) => view::on_hash_check(state, outcome),
         RecordingEntry::Keys(report) => keys::on_event(state, KeysEvent::Report(report)),
         RecordingEntry::Coach(view) => coach::on_event(state, view),
@@ -216,9 +216,9 @@ fn perform(state: &mut State, id: ActionId) {
         }
         ActionId::ReadSizes => keys::toggle_sizes(state),
         ActionId::Delete => delete::request_selected(state),
-        ActionId::Verify => snapshot_folder::verify(state),
-        ActionId::Prune => snapshot_folder::prune(state),
-        ActionId::Back if snapshot_folder::close(state) => state.scroll = 0,
+        ActionId::Verify => snapshot_directory::verify(state),
+        ActionId::Prune => snapshot_directory::prune(state),
+        ActionId::Back if snapshot_directory::close(state) => state.scroll = 0,
         ActionId::Back if keys::close(state) => {}
         ActionId::Back if evidence::close(state) => {}
         ActionId::Back => back(state),
@@ -312,7 +312,7 @@ fn show(state: &mut State, screen: Screen) {
 fn open(state: &mut State) {
     match state.screen.list() {
         ListId::Members => show(state, Screen::Member),
-        ListId::Snapshots => snapshot_folder::open(state),
+        ListId::Snapshots => snapshot_directory::open(state),
         ListId::Keys => keys::open(state),
         ListId::Contexts => fleet::open(state),
         ListId::Events => {

@@ -12,7 +12,7 @@ use tokio::time::{interval, sleep};
 use crate::dashboard::state::keys::{KeyQuery, KeysEvent};
 use crate::dashboard::state::{Screen, State};
 use crate::keys::{
-    KeyReader, KeysError, REPORT_SPAN, TempFolders, WriteTally, WriteWatcher, count_keys, read_sizes,
+    KeyReader, KeysError, REPORT_SPAN, TempDirectories, WriteTally, WriteWatcher, count_keys, read_sizes,
 };
 use crate::kubernetes::KeyDetails;
 use crate::model::keys::{KeyCounts, KeyGroup, KeyReport};
@@ -32,7 +32,7 @@ type EventSender = mpsc::Sender<KeysEvent>;
 pub(crate) struct KeyTasks {
     /// The reader is `None` until the cluster is polled.
     pub(crate) reader: Option<KeyReader>,
-    folders: TempFolders,
+    directories: TempDirectories,
     location: Option<(KeyGroup, JoinSet<()>)>,
     watch: Option<JoinSet<()>>,
     sizes: JoinSet<()>,
@@ -43,11 +43,11 @@ pub(crate) struct KeyTasks {
 }
 
 impl KeyTasks {
-    pub(crate) fn new(folders: TempFolders) -> Self {
+    pub(crate) fn new(directories: TempDirectories) -> Self {
         let (sender, events) = mpsc::channel(4);
         Self {
             reader: None,
-            folders,
+            directories,
             location: None,
             watch: None,
             sizes: JoinSet::new(),
@@ -84,7 +84,8 @@ impl KeyTasks {
 
     pub(crate) fn read_sizes(&mut self) {
         if let Some(reader) = self.reader.clone() {
-            self.sizes = JoinSet::from_iter([send_sizes(reader, self.folders.clone(), self.sender.clone())]);
+            self.sizes =
+                JoinSet::from_iter([send_sizes(reader, self.directories.clone(), self.sender.clone())]);
         }
     }
 
@@ -156,10 +157,11 @@ async fn watch_writes(reader: KeyReader, events: EventSender) {
     }
 }
 
-async fn send_sizes(reader: KeyReader, folders: TempFolders, events: EventSender) {
+async fn send_sizes(reader: KeyReader, directories: TempDirectories, events: EventSender) {
     let progress = watch::Sender::default();
-    let mut sizes =
-        std::pin::pin!(async { read_sizes(&reader.connect().await?, folders, Vec::new(), &progress).await });
+    let mut sizes = std::pin::pin!(async {
+        read_sizes(&reader.connect().await?, directories, Vec::new(), &progress).await
+    });
     let mut ticks = interval(PROGRESS_INTERVAL);
     let sizes = loop {
         tokio::select! {

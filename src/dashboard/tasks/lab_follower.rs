@@ -1,4 +1,4 @@
-//! Finds the recording of a lab that was restarted. A restarted scenario is another lab of the same process, in a new folder.
+//! Finds the recording of a lab that was restarted. A restarted scenario is another lab of the same process, in a new directory.
 
 use std::path::{Path, PathBuf};
 
@@ -10,7 +10,7 @@ pub const LAB_RECORDING: &str = "recording";
 /// Follows a lab of another process.
 pub struct LabFollower {
     owner: LabProcess,
-    folder: PathBuf,
+    directory: PathBuf,
 }
 
 pub(crate) enum NextRecording {
@@ -24,21 +24,21 @@ pub(crate) enum NextRecording {
 
 impl LabFollower {
     /// Follows the lab in this directory. Returns `None` if its process is unknown.
-    pub fn new(folder: &Path) -> Option<Self> {
-        Some(Self { owner: LabProcess::read(folder)?, folder: folder.to_owned() })
+    pub fn new(directory: &Path) -> Option<Self> {
+        Some(Self { owner: LabProcess::read(directory)?, directory: directory.to_owned() })
     }
 
     pub(crate) fn next(&mut self) -> NextRecording {
         // The process is checked first: if it ends between the two calls, it has no directory either.
         let is_running = self.owner.is_running();
-        let mut others = self.owner.folders();
-        others.retain(|folder| *folder != self.folder);
+        let mut others = self.owner.directories();
+        others.retain(|directory| *directory != self.directory);
         // Without a poll there is nothing to show yet.
         let found = others.into_iter().find(|f| Recording::open(&f.join(LAB_RECORDING)).is_ok());
         match found {
-            Some(folder) => {
-                let file = folder.join(LAB_RECORDING);
-                self.folder = folder;
+            Some(directory) => {
+                let file = directory.join(LAB_RECORDING);
+                self.directory = directory;
                 NextRecording::Restarted(file)
             }
             None if is_running => NextRecording::Nothing,

@@ -10,7 +10,7 @@ use tokio::task::{JoinError, JoinHandle, spawn_blocking};
 use tokio::time::timeout;
 
 use super::join;
-use crate::config::{OnHangup, Settings, state_folder};
+use crate::config::{OnHangup, Settings, state_directory};
 use crate::dashboard::display::Terminal;
 use crate::dashboard::terminal::Signal;
 use crate::etcd::Dialer;
@@ -56,7 +56,7 @@ impl OperationRunner {
     /// `lab` is the directory of a lab, which has a journal of its own.
     pub(crate) fn new(settings: &Settings, lab: Option<&Path>) -> Self {
         let on_hangup = settings.on_hangup.value;
-        let journals = lab.map(lab::state_folder).or_else(state_folder);
+        let journals = lab.map(lab::state_directory).or_else(state_directory);
         Self {
             mode: access_mode(settings),
             journals,
@@ -81,9 +81,10 @@ impl OperationRunner {
             return Err("another operation runs: one at a time".into());
         }
         let confirmed = confirm(plan, &self.mode, typed).map_err(|e| e.to_string())?;
-        let folder = self.journals.clone().ok_or("no folder for the journal: set XDG_STATE_HOME or HOME")?;
+        let directory =
+            self.journals.clone().ok_or("no directory for the journal: set XDG_STATE_HOME or HOME")?;
         self.early_stop = None;
-        let prepared = prepare(confirmed, folder, dialer, poller, Duration::ZERO, |_| ());
+        let prepared = prepare(confirmed, directory, dialer, poller, Duration::ZERO, |_| ());
         self.starting = Some(tokio::spawn(prepared));
         Ok(())
     }
@@ -112,14 +113,14 @@ impl OperationRunner {
     /// Works like [`Self::read`], but a journal that has not changed is not returned.
     pub(crate) fn read_if_changed(&mut self, cluster: ClusterId) {
         // Only one read runs at a time, because the disk may hang.
-        let (Some(folder), None) = (self.journals.clone(), &self.reading) else { return };
+        let (Some(directory), None) = (self.journals.clone(), &self.reading) else { return };
         let (known, lister) = (self.known.clone(), self.cluster.clone());
         let read = spawn_blocking(move || {
-            let state = operation_history::journal_version(&folder, cluster);
+            let state = operation_history::journal_version(&directory, cluster);
             if known.as_ref() == Some(&state) {
                 return None;
             }
-            let mut history = operation_history::read(&folder, cluster);
+            let mut history = operation_history::read(&directory, cluster);
             history.removed_parts = remove_stale_parts(&history);
             Some((state, history))
         });

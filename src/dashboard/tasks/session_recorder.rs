@@ -9,7 +9,7 @@ use tokio::task::{JoinHandle, spawn_blocking};
 
 use super::join;
 use super::lab_follower::LAB_RECORDING;
-use crate::config::state_folder;
+use crate::config::state_directory;
 use crate::dashboard::state::keys::KeysEvent;
 use crate::dashboard::state::message::RecordingEvent;
 use crate::dashboard::state::update::replay;
@@ -19,7 +19,7 @@ use crate::model::Bytes;
 use crate::model::keys::KeyReport;
 use crate::recording::recorder::RecordedSize;
 use crate::recording::{RecentRecording, Recorder, RecordingEntry, RecordingMeta, file_name};
-use crate::snapshot::FolderSpace;
+use crate::snapshot::DirectorySpace;
 
 /// Returns what the dashboard already knows, with the time of each entry.
 fn start_entries(state: &State) -> impl Iterator<Item = (Timestamp, RecordingEntry)> {
@@ -36,19 +36,23 @@ fn write_start(recorder: &mut Recorder, state: &State) {
 fn is_known_listing(state: &State, entry: &RecordingEntry) -> bool {
     let RecordingEntry::Listed(listing, Ok(space)) = entry else { return false };
     let known = &state.newest().snapshots;
-    let is_same_space = |old: &FolderSpace| old.free.to_string() == space.free.to_string();
+    let is_same_space = |old: &DirectorySpace| old.free.to_string() == space.free.to_string();
     known.listing.as_ref() == Some(listing)
         && matches!(&known.free_space, Some(Ok(old)) if is_same_space(old))
 }
 
-/// Returns the folder of recordings that the user starts with a key.
-fn folder() -> Result<PathBuf, String> {
-    let state =
-        state_folder().ok_or("no folder for recordings: set XDG_STATE_HOME or HOME, or use --record FILE")?;
-    let folder = state.join("recordings");
+/// Returns the directory of recordings that the user starts with a key.
+fn directory() -> Result<PathBuf, String> {
+    let state = state_directory()
+        .ok_or("no directory for recordings: set XDG_STATE_HOME or HOME, or use --record FILE")?;
+    let directory = state.join("recordings");
     let mut private = fs::DirBuilder::new();
-    private.recursive(true).mode(0o700).create(&folder).map_err(|e| format!("{}: {e}", folder.display()))?;
-    Ok(folder)
+    private
+        .recursive(true)
+        .mode(0o700)
+        .create(&directory)
+        .map_err(|e| format!("{}: {e}", directory.display()))?;
+    Ok(directory)
 }
 
 pub struct SessionRecorder {
@@ -79,10 +83,10 @@ impl SessionRecorder {
         }
     }
 
-    /// Writes a second recording in the folder of a lab.
+    /// Writes a second recording in the directory of a lab.
     #[must_use]
-    pub fn with_lab(mut self, folder: &Path) -> Self {
-        let lab = Recorder::create(&folder.join(LAB_RECORDING), None);
+    pub fn with_lab(mut self, directory: &Path) -> Self {
+        let lab = Recorder::create(&directory.join(LAB_RECORDING), None);
         self.lab = lab.inspect_err(|e| tracing::warn!("this lab cannot be followed: {e}")).ok();
         self
     }
@@ -161,7 +165,7 @@ impl SessionRecorder {
             let cluster = state.session.cluster_name(state.newest().view.cluster_id);
             let name = file_name(&cluster, state.newest().data_time, &state.display.zone);
             self.starting = Some(spawn_blocking(move || {
-                Recorder::create(&folder()?.join(name), None).map_err(|e| e.to_string())
+                Recorder::create(&directory()?.join(name), None).map_err(|e| e.to_string())
             }));
         }
     }

@@ -1,4 +1,4 @@
-//! Lists, verifies, inspects and removes snapshots on threads of their own: a folder may hang, and a file may have gigabytes.
+//! Lists, verifies, inspects and removes snapshots on threads of their own: a directory may hang, and a file may have gigabytes.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -11,12 +11,12 @@ use crate::dashboard::state::message::SnapshotTask;
 use crate::ops::SnapshotLister;
 use crate::recording::RecordingEntry;
 use crate::snapshot::{
-    Snapshot, SnapshotError, SnapshotMetadata, VerifyDepth, check_folder, check_trailer_and_metadata,
+    Snapshot, SnapshotError, SnapshotMetadata, VerifyDepth, check_directory, check_trailer_and_metadata,
     inspect, list, mark_shared_ids, prune, verify_file,
 };
 
 pub(crate) struct SnapshotTasks {
-    folder: PathBuf,
+    directory: PathBuf,
     /// The lister knows the cluster on screen. It is `None` until that is polled.
     pub(crate) cluster: Option<Arc<SnapshotLister>>,
     tasks: JoinSet<Message>,
@@ -26,8 +26,8 @@ pub(crate) struct SnapshotTasks {
 }
 
 impl SnapshotTasks {
-    pub(crate) fn new(folder: PathBuf) -> Self {
-        Self { folder, cluster: None, tasks: JoinSet::new(), listing: false, again: false }
+    pub(crate) fn new(directory: PathBuf) -> Self {
+        Self { directory, cluster: None, tasks: JoinSet::new(), listing: false, again: false }
     }
 
     /// Starts a task; [`Self::next`] returns its result.
@@ -36,8 +36,8 @@ impl SnapshotTasks {
             self.again = true;
             return;
         }
-        let (folder, cluster) = (self.folder.clone(), self.cluster.clone());
-        self.tasks.spawn_blocking(move || run_task(&folder, cluster.as_deref(), work));
+        let (directory, cluster) = (self.directory.clone(), self.cluster.clone());
+        self.tasks.spawn_blocking(move || run_task(&directory, cluster.as_deref(), work));
     }
 
     /// Returns the next result. Never returns while no task runs.
@@ -65,21 +65,21 @@ impl SnapshotTasks {
     }
 }
 
-fn run_task(folder: &Path, cluster: Option<&SnapshotLister>, work: SnapshotTask) -> Message {
+fn run_task(directory: &Path, cluster: Option<&SnapshotLister>, work: SnapshotTask) -> Message {
     match work {
         SnapshotTask::List => {
             let listed = match cluster {
-                Some(cluster) => Runtime::current().block_on(cluster.list(folder.to_owned())),
-                None => list(folder),
+                Some(cluster) => Runtime::current().block_on(cluster.list(directory.to_owned())),
+                None => list(directory),
             };
             let listing = match listed {
                 // Nothing was ever saved.
                 Err(e) if e.kind() == std::io::ErrorKind::NotFound => {
-                    Ok(crate::snapshot::FolderListing::default())
+                    Ok(crate::snapshot::DirectoryListing::default())
                 }
-                other => other.map_err(|e| format!("{}: {e}", folder.display())),
+                other => other.map_err(|e| format!("{}: {e}", directory.display())),
             };
-            Message::Recorded(RecordingEntry::Listed(listing, check_folder(folder)))
+            Message::Recorded(RecordingEntry::Listed(listing, check_directory(directory)))
         }
         SnapshotTask::Inspect(path) => {
             let found = Snapshot::open(&path).map_err(|e| e.to_string()).and_then(|snapshot| {
@@ -124,8 +124,9 @@ mod tests {
     /// `P` removes damaged snapshots.
     #[test]
     fn snapshot_that_cannot_be_read_is_not_reported_as_damaged() {
-        let folder = tempfile::tempdir().unwrap();
-        let message = run_task(folder.path(), None, SnapshotTask::Verify(folder.path().join("unmounted.db")));
+        let directory = tempfile::tempdir().unwrap();
+        let message =
+            run_task(directory.path(), None, SnapshotTask::Verify(directory.path().join("unmounted.db")));
         assert!(matches!(message, Message::NotVerified(_)), "{message:?}");
     }
 }

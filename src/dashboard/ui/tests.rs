@@ -29,7 +29,7 @@ mod operation;
 mod overview;
 mod replay;
 mod sizes;
-mod snapshot_folder;
+mod snapshot_directory;
 
 fn state(views: &[ClusterView]) -> State {
     let access =
@@ -395,7 +395,7 @@ proptest! {
         s.display.style.symbols = if ascii { SymbolSet::Ascii } else { SymbolSet::Unicode };
         s.display.size = (width, height);
         if ascii {
-            snapshot_folder::fill(&mut s);
+            snapshot_directory::fill(&mut s);
         }
         if coached {
             update(&mut s, Message::Recorded(RecordingEntry::Coach(Box::new(crate::testing::sample_coach_view()))));

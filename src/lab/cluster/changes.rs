@@ -41,7 +41,7 @@ impl LabCluster {
 
     pub fn delete_data(&mut self, index: usize) -> Result<(), LabError> {
         let Some(member) = self.members.get(index) else { return Ok(()) };
-        match fs::remove_dir_all(self.folder.path().join(&member.name)) {
+        match fs::remove_dir_all(self.directory.path().join(&member.name)) {
             Err(e) if e.kind() != std::io::ErrorKind::NotFound => {
                 Err(LabError::host("cannot remove a member's data")(e))
             }
@@ -66,7 +66,7 @@ impl LabCluster {
     pub fn add_member_slot(&mut self) -> Result<usize, LabError> {
         let ports = free_ports(2).map_err(LabError::host("cannot find free ports"))?;
         let [client, peer] = [0, 1].map(|i| format!("http://127.0.0.1:{}", ports[i]));
-        self.members.push(LabMember::new(self.folder.path(), self.members.len(), &client, &peer)?);
+        self.members.push(LabMember::new(self.directory.path(), self.members.len(), &client, &peer)?);
         Ok(self.members.len() - 1)
     }
 

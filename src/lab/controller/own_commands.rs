@@ -8,7 +8,7 @@ use super::LabController;
 use crate::host::child;
 use crate::lab::binaries::Binaries;
 use crate::lab::error::ActionResult;
-use crate::lab::scratch::{snapshot_folder, state_folder};
+use crate::lab::scratch::{snapshot_directory, state_directory};
 use crate::snapshot;
 
 impl LabController {
@@ -16,23 +16,27 @@ impl LabController {
     fn etcdtop(&self) -> ActionResult<Command> {
         let mut command =
             self.cluster.command(self.cluster.launcher().ok_or("the path of etcdtop is unknown")?);
-        let folder = self.cluster.folder();
-        command.arg("--config=/dev/null").env("XDG_STATE_HOME", state_folder(folder));
-        command.env("ETCDTOP_SNAPSHOT_DIR", snapshot_folder(folder));
+        let directory = self.cluster.directory();
+        command.arg("--config=/dev/null").env("XDG_STATE_HOME", state_directory(directory));
+        command.env("ETCDTOP_SNAPSHOT_DIR", snapshot_directory(directory));
         command.env("ETCDTOP_ENDPOINTS", self.endpoints.iter().join(","));
         Ok(command)
     }
 
     pub(super) async fn restore_member(&mut self, index: usize) -> ActionResult<String> {
-        let (folder, name) = (self.cluster.folder(), self.cluster.members()[index].name.clone());
-        let listing = snapshot::list(&snapshot_folder(folder))?;
+        let (directory, name) = (self.cluster.directory(), self.cluster.members()[index].name.clone());
+        let listing = snapshot::list(&snapshot_directory(directory))?;
         let newest = listing.snapshots.first().ok_or("there is no snapshot to restore")?;
         let mut command = self.etcdtop()?;
         command
             .args(["snapshot", "restore", "-o", "json", "--name", &name, "--confirm", &name])
             .arg(&newest.path);
-        // The host of the lab can be a control-plane host, so the default folder of manifests must not be read.
-        command.arg("--data-dir").arg(folder.join(&name)).arg("--manifest-dir").arg(folder.join("manifests"));
+        // The host of the lab can be a control-plane host, so the default directory of manifests must not be read.
+        command
+            .arg("--data-dir")
+            .arg(directory.join(&name))
+            .arg("--manifest-dir")
+            .arg(directory.join("manifests"));
         // 3.4 has no etcdutl.
         let etcdutl = match &self.cluster.binaries().etcdutl {
             Some(path) => Some(path.clone()),

@@ -226,7 +226,7 @@ impl LabController {
     async fn start_or_join(&mut self, slot: MemberSlot) -> ActionResult<String> {
         self.check_not_running(slot)?;
         let member = &self.cluster.members()[self.slots.index(slot)];
-        if !self.cluster.folder().join(&member.name).exists()
+        if !self.cluster.directory().join(&member.name).exists()
             && let Some((url, others)) = self.find_unstarted().await
             && url == member.peer_url
         {

@@ -69,7 +69,7 @@ pub(super) static SCENARIO: Scenario = Scenario {
     ],
     lost: lost_reason,
     debrief: &[
-        "A snapshot is the database of one member. A restore writes it into an empty data folder, with a new log \
+        "A snapshot is the database of one member. A restore writes it into an empty data directory, with a new log \
             and a new member list. The result is a new cluster with the old keys. Restore every member from the \
             same file, with the same --initial-cluster and the same new --initial-cluster-token. With the old \
             token, a member that still has its old data could join, become the leader, and bring that data back.",

@@ -68,8 +68,8 @@ impl KeyGroup {
 
     /// The resource, or the rest of the path after the last separator of `parent`.
     pub fn label_below(&self, parent: &[u8]) -> String {
-        let folder = parent.iter().rposition(|b| b"/:".contains(b)).map_or(0, |at| at + 1);
-        let rest = self.path.strip_prefix(&parent[..folder]).filter(|rest| !rest.is_empty());
+        let directory = parent.iter().rposition(|b| b"/:".contains(b)).map_or(0, |at| at + 1);
+        let rest = self.path.strip_prefix(&parent[..directory]).filter(|rest| !rest.is_empty());
         self.resource().unwrap_or_else(|| escape(rest.unwrap_or(&self.path)))
     }
 }
@@ -99,7 +99,7 @@ fn resource_length(key: &[u8]) -> Option<usize> {
     let root = root_of(key)?.len();
     let mut parts = key[root..].split_inclusive(|b| *b == b'/').filter(|part| part.ends_with(b"/"));
     let first = parts.next()?;
-    // The name of an API group has a dot. Services and endpoints share a folder.
+    // The name of an API group has a dot. Services and endpoints share a directory.
     let has_two_parts = first.contains(&b'.') || first == b"services/";
     Some(root + first.len() + if has_two_parts { parts.next()?.len() } else { 0 })
 }

@@ -110,9 +110,9 @@ mod tests {
         }
     }
 
-    /// Otherwise a delete of this row would remove the whole folder.
+    /// Otherwise a delete of this row would remove the whole directory.
     #[test]
-    fn key_with_the_name_of_its_folder_is_a_single_key() {
+    fn key_with_the_name_of_its_directory_is_a_single_key() {
         assert_eq!(KeyLevel::new(b"/app/").group_of(b"/app/"), KeyGroup::key("/app/"));
     }
 

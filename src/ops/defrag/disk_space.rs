@@ -104,7 +104,7 @@ mod tests {
             if let Some(status) = view.members[0].status.as_mut().filter(|_| is_over_quota) {
                 status.db_size = status.db_quota;
             }
-            let result = disk_check(&view, &PlanRequest::RecoverNoSpace { folder: None, keep });
+            let result = disk_check(&view, &PlanRequest::RecoverNoSpace { directory: None, keep });
             assert_eq!(result, Some(expected), "{members} members, keep {keep}");
         }
     }

@@ -40,12 +40,12 @@ impl PlanBuilder<'_> {
         }
         self.plan.confirm_reason = Some("only a snapshot can bring deleted keys back".into());
         self.target_checks(target, &size);
-        if request.is_resumed && request.folder.is_some() {
+        if request.is_resumed && request.directory.is_some() {
             self.warn("keep the snapshot of the first run: only it has the keys that are deleted already");
         }
-        if let Some(folder) = &request.folder {
+        if let Some(directory) = &request.directory {
             let source = self.snapshot_source().ok_or("no member responds, so no snapshot can be saved")?;
-            self.snapshot_step(source, folder, None, VerifyLevel::Full);
+            self.snapshot_step(source, directory, None, VerifyLevel::Full);
         } else {
             self.warn("no snapshot is saved first, and an older one may lack these keys");
         }

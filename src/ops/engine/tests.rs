@@ -82,7 +82,7 @@ proptest! {
     fn recovery_is_safe_with_any_faults(
         faults in prop::collection::vec((1_u32..60, fault()), 0..6),
     ) {
-        let request = PlanRequest::RecoverNoSpace { folder: None, keep: 1_000 };
+        let request = PlanRequest::RecoverNoSpace { directory: None, keep: 1_000 };
         let (end, log, events) = run_plan(&request, full_cluster(), faults);
         prop_assert!(log.violations.is_empty(), "{:?}\n{:?}", log.violations, log.journal);
         prop_assert_eq!(events.last(), Some(&OperationEvent::Ended(end)));
@@ -144,7 +144,7 @@ proptest! {
         let can_defragment = has_leader && can_spare && !alarms.contains(&AlarmKind::Corrupt);
         let (request, is_possible) = match request {
             0 => (PlanRequest::Defragment(DefragOptions::default()), can_defragment),
-            1 => (PlanRequest::RecoverNoSpace { folder: None, keep: 1_000 }, can_defragment && is_full),
+            1 => (PlanRequest::RecoverNoSpace { directory: None, keep: 1_000 }, can_defragment && is_full),
             2 => (PlanRequest::Disarm, has_leader && !alarms.is_empty()),
             3 => (
                 PlanRequest::MoveLeader { to: last.id.unwrap() },
@@ -152,7 +152,7 @@ proptest! {
             ),
             4 => (PlanRequest::Compact(KeepRevisions::Last(1_000)), has_leader),
             _ => (
-                PlanRequest::Snapshot { member: None, folder: "/x".into(), name: None, verify: VerifyLevel::Full },
+                PlanRequest::Snapshot { member: None, directory: "/x".into(), name: None, verify: VerifyLevel::Full },
                 view.members.iter().any(|m| m.state.is_responding()),
             ),
         };
@@ -435,7 +435,7 @@ fn outcome_of_abandoned_call_is_unknown() {
 
 #[test]
 fn recovery_ends_if_its_snapshot_fails() {
-    let request = PlanRequest::RecoverNoSpace { folder: Some("/nowhere".into()), keep: 1_000 };
+    let request = PlanRequest::RecoverNoSpace { directory: Some("/nowhere".into()), keep: 1_000 };
     let (end, log, _) = run_plan(&request, full_cluster(), vec![(2, SimFault::RefusedCall)]);
     assert!(
         matches!(&end, OperationOutcome::Failed(reason) if reason.starts_with("save a snapshot")),
@@ -447,7 +447,7 @@ fn recovery_ends_if_its_snapshot_fails() {
 
 #[test]
 fn recovery_continues_after_one_member_failed() {
-    let request = PlanRequest::RecoverNoSpace { folder: None, keep: 1_000 };
+    let request = PlanRequest::RecoverNoSpace { directory: None, keep: 1_000 };
     // Poll, compaction and polls, then the call for the first member.
     let (end, log, _) = run_plan(&request, full_cluster(), vec![(6, SimFault::RefusedCall)]);
     assert!(

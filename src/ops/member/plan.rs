@@ -369,7 +369,7 @@ fn instructions(view: &ClusterView, new: &NewMember) -> Vec<String> {
     lines.extend(flags.iter().map(|(flag, value)| format!("  --{flag}={value}")));
     lines.extend([
         "Use the quota of the other members. Listen URLs, client URLs and certificates must have the address of that host.",
-        "Static pod: move /etc/kubernetes/manifests/etcd.yaml out of its folder to stop etcd. Set the flags under command, and move the file back.",
+        "Static pod: move /etc/kubernetes/manifests/etcd.yaml out of its directory to stop etcd. Set the flags under command, and move the file back.",
         "kubeadm join adds its own member: to use it, stop any running plan and remove this member.",
         "systemd: set the flags in ExecStart and run systemctl daemon-reload.",
         "Or put these lines into its EnvironmentFile (/etc/default/etcd), without the flags:",

@@ -9,10 +9,10 @@ use crate::ops::run_options::Permille;
 use crate::testing::{healthy, replace_request};
 
 fn read_journal(view: &ClusterView, lines: &[String]) -> OperationHistory {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let cluster = view.cluster_id.unwrap();
-    fs::write(path_of(folder.path(), cluster), lines.join("\n")).unwrap();
-    read(folder.path(), cluster)
+    fs::write(path_of(directory.path(), cluster), lines.join("\n")).unwrap();
+    read(directory.path(), cluster)
 }
 
 /// A rolling defragmentation in another order than planned, whose process was killed in the second step.
@@ -265,8 +265,8 @@ fn member_with_different_data_is_known_until_a_check_finds_all_equal() {
 #[test]
 fn last_snapshot_counts_only_while_its_file_exists() {
     let view = healthy(3);
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("x.db");
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("x.db");
     let mut journal = interrupted_journal(&view);
     let action = format!(r#"{{"do":"snapshot","member":"{}","file":{file:?}}}"#, view.members[0].id.unwrap());
     journal.push(done_step(1, &action, &format!(r#""file":{file:?}"#)));

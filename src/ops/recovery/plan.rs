@@ -49,14 +49,14 @@ impl<'a> PlanBuilder<'a> {
         responding.filter_map(|m| Some((m, size(m)?, m.quota().bytes()?))).collect()
     }
 
-    pub(in crate::ops) fn recover(&mut self, folder: Option<&Path>, keep: u64) -> Result<(), PlanError> {
+    pub(in crate::ops) fn recover(&mut self, directory: Option<&Path>, keep: u64) -> Result<(), PlanError> {
         if self.input.view.alarm_members(AlarmKind::NoSpace).is_empty() {
             return Err(PlanError::NothingToDo("no NOSPACE alarm is raised".into()));
         }
         self.plan.title = format!("Recovery of {} from NOSPACE", self.input.cluster_name);
         self.plan.after_failure = OnStepFailure::Continue;
-        if let Some((folder, source)) = folder.zip(self.snapshot_source()) {
-            self.snapshot_step(source, folder, None, VerifyLevel::Full);
+        if let Some((directory, source)) = directory.zip(self.snapshot_source()) {
+            self.snapshot_step(source, directory, None, VerifyLevel::Full);
         } else {
             self.snapshot_check();
         }
@@ -124,14 +124,14 @@ impl<'a> PlanBuilder<'a> {
 pub(in crate::ops) fn remaining(
     past: &PastOperation,
     view: &ClusterView,
-    folder: Option<PathBuf>,
+    directory: Option<PathBuf>,
     keep: u64,
 ) -> Result<PlanRequest, String> {
     if !is_raised(view, None, AlarmKind::NoSpace) {
         return Err("no NOSPACE alarm is raised".into());
     }
     Ok(PlanRequest::RecoverNoSpace {
-        folder: folder.filter(|_| !past.has_done_kind(StepKind::Snapshot)),
+        directory: directory.filter(|_| !past.has_done_kind(StepKind::Snapshot)),
         keep,
     })
 }
@@ -157,14 +157,14 @@ mod tests {
         view
     }
 
-    const RECOVER: PlanRequest = PlanRequest::RecoverNoSpace { folder: None, keep: 1_000 };
+    const RECOVER: PlanRequest = PlanRequest::RecoverNoSpace { directory: None, keep: 1_000 };
 
     #[test]
     fn full_backup_disk_names_the_recovery_without_a_snapshot() {
         let view = with_alarms(healthy(3), &[AlarmKind::NoSpace]);
         let space = Err("/backups is full".to_owned());
         let input = PlanInput { snapshot_space: Some(&space), ..PlanInput::new(&view, "prod", "k") };
-        let request = PlanRequest::RecoverNoSpace { folder: Some("/backups".into()), keep: 1_000 };
+        let request = PlanRequest::RecoverNoSpace { directory: Some("/backups".into()), keep: 1_000 };
         assert!(plan(&request, input).unwrap().blocking_checks().any(|line| line.contains("--no-snapshot")));
         assert_eq!(plan(&RECOVER, input).unwrap().blocking_checks().next(), None);
     }
@@ -244,7 +244,7 @@ mod tests {
             view
         };
         let refusal = |revisions, keep| {
-            let plan = plan_for(&PlanRequest::RecoverNoSpace { folder: None, keep }, &full(revisions));
+            let plan = plan_for(&PlanRequest::RecoverNoSpace { directory: None, keep }, &full(revisions));
             plan.blocking_checks().next().map(str::to_owned)
         };
         for (revisions, advice) in [

@@ -167,8 +167,8 @@ fn instructions(goal: RestartGoal) -> Vec<String> {
         format!("systemd: {unit}, then run:"),
         "  systemctl daemon-reload && systemctl restart etcd".into(),
         format!(
-            "Static pod: move /etc/kubernetes/manifests/etcd.yaml out of its folder, {pod}, and move it back when etcd has stopped."
+            "Static pod: move /etc/kubernetes/manifests/etcd.yaml out of its directory, {pod}, and move it back when etcd has stopped."
         ),
-        "Leave the data folder as it is.".into(),
+        "Leave the data directory as it is.".into(),
     ]
 }

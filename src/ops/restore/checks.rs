@@ -6,13 +6,13 @@ use itertools::Itertools;
 
 use super::target::MemberRestore;
 use crate::host::Etcdutl;
-use crate::host::data_folder::RestoreStage;
+use crate::host::data_dir::RestoreStage;
 use crate::host::static_pods::{API_SERVER, ETCD, MANIFESTS};
 use crate::model::Bytes;
 use crate::model::known_defects::{Release, minor_release};
 use crate::ops::plan::CheckResult::{self, Block, Pass, Warn};
 use crate::ops::plan::PreflightCheck;
-use crate::snapshot::{Platform, RESTORE_WAL_SIZE, Snapshot, Verification, check_folder, stored_members};
+use crate::snapshot::{Platform, RESTORE_WAL_SIZE, Snapshot, Verification, check_directory, stored_members};
 
 pub struct RestoreChecks {
     pub all: Vec<PreflightCheck>,
@@ -29,13 +29,13 @@ impl RestoreChecks {
         checks.check_static_pods(restore);
         if restore.stage < RestoreStage::Replaced {
             checks.check_etcd_is_stopped(restore);
-            checks.check_data_folder(restore);
+            checks.check_data_dir(restore);
             checks.check_same_cluster(restore);
         }
         if restore.stage == RestoreStage::NotPrepared {
-            let (folder, size) =
+            let (directory, size) =
                 (&restore.data.path, Bytes(restore.size.0.saturating_add(RESTORE_WAL_SIZE.0)));
-            match check_folder(folder).and_then(|space| space.check(folder, size, "the restore")) {
+            match check_directory(directory).and_then(|space| space.check(directory, size, "the restore")) {
                 Ok(()) => checks.add(Pass, format!("the disk has space for {size}")),
                 Err(reason) if restore.data.restore_ids().next().is_some() => {
                     checks.add(
@@ -120,18 +120,18 @@ impl RestoreChecks {
 
     fn check_etcd_is_stopped(&mut self, restore: &MemberRestore) {
         match restore.data.is_in_use() {
-            Ok(false) => self.add(Pass, "no etcd uses the data folder"),
+            Ok(false) => self.add(Pass, "no etcd uses the data directory"),
             Ok(true) if restore.request.moves_pods => {
-                self.add(Warn, "etcd runs on this data folder, and will be stopped. If only this member is broken, use etcdtop member replace instead");
+                self.add(Warn, "etcd runs on this data directory, and will be stopped. If only this member is broken, use etcdtop member replace instead");
             }
-            Ok(true) => self.add(Block, "etcd runs on this data folder: stop it on every host, or use --static-pods on a kubeadm host"),
+            Ok(true) => self.add(Block, "etcd runs on this data directory: stop it on every host, or use --static-pods on a kubeadm host"),
             Err(e) => self.add(Block, format!("cannot check whether etcd uses {}: {e}", restore.data.path.display())),
         }
     }
 
-    fn check_data_folder(&mut self, restore: &MemberRestore) {
+    fn check_data_dir(&mut self, restore: &MemberRestore) {
         let (data, member) = (&restore.data.path, restore.data.member());
-        let folder = data.display();
+        let directory = data.display();
         let device = data.metadata().map(|stat| stat.dev()).ok();
         for path in [member.clone(), member.join("wal"), member.join("snap")] {
             if path.symlink_metadata().is_ok_and(|stat| !stat.is_dir() || Some(stat.dev()) != device) {
@@ -145,22 +145,25 @@ impl RestoreChecks {
             }
         }
         if data.join("snap/db").exists() {
-            self.add(Block, format!("{folder} is inside a data folder: use its parent as --data-dir"));
+            self.add(Block, format!("{directory} is inside a data directory: use its parent as --data-dir"));
         } else if !data.parent().is_some_and(std::path::Path::exists) {
             self.add(
                 Block,
                 format!(
-                    "the parent of {folder} does not exist: check the path, and that its disk is mounted"
+                    "the parent of {directory} does not exist: check the path, and that its disk is mounted"
                 ),
             );
         } else if !data.exists() {
-            self.add(Warn, format!("{folder} does not exist, and gets the owner of its parent: check the path. If etcd runs as another user, first create the folder for that user"));
+            self.add(Warn, format!("{directory} does not exist, and gets the owner of its parent: check the path. If etcd runs as another user, first create the directory for that user"));
         } else if !member.exists() {
             if restore.stage == RestoreStage::NotPrepared {
-                self.add(Warn, format!("{folder} has no data of etcd: check that it is etcd's --data-dir"));
+                self.add(
+                    Warn,
+                    format!("{directory} has no data of etcd: check that it is etcd's --data-dir"),
+                );
             }
         } else if !member.join("wal").exists() {
-            self.add(Warn, "the old data has no WAL. If etcd runs with --wal-dir: before you start it, move the old *.wal files out of that folder, and those of member/wal into it");
+            self.add(Warn, "the old data has no WAL. If etcd runs with --wal-dir: before you start it, move the old *.wal files out of that directory, and those of member/wal into it");
         }
         if let Ok(owner) = restore.data.owner() {
             let (uid, gid) = (owner.uid(), owner.gid());
@@ -205,7 +208,7 @@ impl RestoreChecks {
             self.add(
                 Block,
                 format!(
-                    "the kubelet also reads {}, so its pod would not stop: move it out of that folder",
+                    "the kubelet also reads {}, so its pod would not stop: move it out of that directory",
                     copy.display()
                 ),
             );

@@ -8,7 +8,7 @@ use thiserror::Error;
 
 use super::checks::RestoreChecks;
 use super::target::MemberRestore;
-use crate::host::data_folder::{RestoreFolder, RestoreStage};
+use crate::host::data_dir::{RestoreDirectory, RestoreStage};
 use crate::host::static_pods::{ETCD, MANIFESTS};
 use crate::host::{Etcdutl, child};
 use crate::snapshot::{Damage, Snapshot, SnapshotError, VerifyDepth, verify_file};
@@ -55,7 +55,7 @@ impl RestoreAction {
 
 #[derive(Debug, Error)]
 pub enum RestoreRunError {
-    #[error("another restore uses this data folder")]
+    #[error("another restore uses this data directory")]
     Locked,
     #[error("{}: {reason}", path.display())]
     DataDirectory { path: PathBuf, reason: io::Error },
@@ -78,7 +78,7 @@ pub enum RestoreRunError {
 /// A restore that holds the lock of the data directory.
 pub struct RestoreRun<'a> {
     restore: &'a MemberRestore,
-    folder: RestoreFolder<'a>,
+    directory: RestoreDirectory<'a>,
     etcdutl: Option<Etcdutl>,
 }
 
@@ -86,7 +86,7 @@ impl<'a> RestoreRun<'a> {
     /// The caller must have refused blocking checks, and the user must have confirmed the plan.
     pub fn start(restore: &'a MemberRestore, checks: RestoreChecks) -> Result<Self, RestoreRunError> {
         match restore.data.start_restore(&restore.id.to_string()) {
-            Ok(folder) => Ok(Self { restore, folder, etcdutl: checks.etcdutl }),
+            Ok(directory) => Ok(Self { restore, directory, etcdutl: checks.etcdutl }),
             Err(e) if e.kind() == ErrorKind::WouldBlock => Err(RestoreRunError::Locked),
             Err(reason) => Err(RestoreRunError::DataDirectory { path: restore.data.path.clone(), reason }),
         }
@@ -100,7 +100,7 @@ impl<'a> RestoreRun<'a> {
                 request.pods.stop()?;
                 wait_for_kubelet("etcd still runs", || Ok(!data.is_in_use()?)).await
             }
-            RestoreAction::Replace => Ok(self.folder.replace_data()?),
+            RestoreAction::Replace => Ok(self.directory.replace_data()?),
             RestoreAction::StartEtcd => {
                 request.pods.start(&[ETCD])?;
                 // An API server must never start on an empty etcd. The revision cannot be read before other hosts complete the quorum.
@@ -115,18 +115,18 @@ impl<'a> RestoreRun<'a> {
 
     /// Records that the user has seen the result.
     pub fn finish(self) -> io::Result<()> {
-        self.folder.finish()
+        self.directory.finish()
     }
 
     async fn prepare(&self) -> Result<(), RestoreRunError> {
-        let Self { restore, folder, etcdutl } = self;
+        let Self { restore, directory, etcdutl } = self;
         let etcdutl = etcdutl.as_ref().ok_or_else(|| RestoreRunError::Etcdutl("it was not found".into()))?;
-        let partial = folder.unused_name("partial");
+        let partial = directory.unused_name("partial");
         let mut command = child::child_command(std::env::current_exe().ok().as_deref(), &etcdutl.path);
-        command.current_dir(folder.path()).args(["snapshot", "restore"]).arg(&restore.file);
+        command.current_dir(directory.path()).args(["snapshot", "restore"]).arg(&restore.file);
         command.args(restore.etcdutl_flags()).arg(format!("--data-dir={partial}"));
         child::run(command).await.map_err(RestoreRunError::Etcdutl)?;
-        let database = Snapshot::open(&folder.path().join(&partial).join("member/snap/db"))?;
+        let database = Snapshot::open(&directory.path().join(&partial).join("member/snap/db"))?;
         let report = verify_file(&database, VerifyDepth::Full)?;
         if let Some(damage) = report.damages.into_iter().next() {
             return Err(RestoreRunError::Damaged(damage));
@@ -135,7 +135,7 @@ impl<'a> RestoreRun<'a> {
         if found != expected {
             return Err(RestoreRunError::WrongRevision { found, expected });
         }
-        Ok(folder.mark_prepared(&partial, &restore.id.to_string(), &restore.name)?)
+        Ok(directory.mark_prepared(&partial, &restore.id.to_string(), &restore.name)?)
     }
 }
 

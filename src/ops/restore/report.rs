@@ -88,15 +88,17 @@ impl RestoreReport {
                 }
             };
             vec![
-                "If etcd runs with --wal-dir, move the old *.wal files out of that folder, and those of member/wal into it.".into(),
+                "If etcd runs with --wal-dir, move the old *.wal files out of that directory, and those of member/wal into it.".into(),
                 "Start etcd on every restored host. Do not change its configuration.".into(),
                 check,
                 clients.into(),
             ]
         };
-        let folder = restore.data.restore_folder(&id);
-        self.next
-            .push(format!("Any old data is in {}. Delete that folder when you are sure.", folder.display()));
+        let directory = restore.data.restore_directory(&id);
+        self.next.push(format!(
+            "Any old data is in {}. Delete that directory when you are sure.",
+            directory.display()
+        ));
         (self.restore_id, self.revision) = (Some(id), Some(restore.revision()));
     }
 }

@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use thiserror::Error;
 
 use super::request::{RestoreId, RestoreRequest};
-use crate::host::data_folder::{DataFolder, RestoreStage};
+use crate::host::data_dir::{DataDir, RestoreStage};
 use crate::host::static_pods::{ETCD, MANIFEST_DIRECTORY, StaticPods};
 use crate::host::{EtcdSettings, HostFiles, PodManifest, SettingsError};
 use crate::model::text::shell_quoted;
@@ -22,9 +22,9 @@ use crate::snapshot::{
 /// The reason why a request does not describe a restore. Nothing was changed.
 #[derive(Debug, Error)]
 pub enum RestoreError {
-    #[error("the data folder is unknown: use --data-dir, as etcd does")]
+    #[error("the data directory is unknown: use --data-dir, as etcd does")]
     UnknownDataDirectory,
-    #[error("the data folder is unknown, because {0}")]
+    #[error("the data directory is unknown, because {0}")]
     Manifest(SettingsError),
     #[error(transparent)]
     UnknownMembers(#[from] UnknownMembersError),
@@ -88,7 +88,7 @@ pub struct MemberRestore {
     pub(super) initial_cluster: String,
     pub name: String,
     pub(super) peer_urls: String,
-    pub(super) data: DataFolder,
+    pub(super) data: DataDir,
     /// It is `Ok(None)` if etcd has no manifest.
     pub(super) etcd_pod: Result<Option<EtcdPod>, SettingsError>,
     pub(super) id: RestoreId,
@@ -105,7 +105,7 @@ impl MemberRestore {
         let Some(path) = request.data_dir.as_deref().map(resolve).or_else(|| pod?.data_directory()) else {
             return Err(etcd_pod.err().map_or(RestoreError::UnknownDataDirectory, RestoreError::Manifest));
         };
-        let data = DataFolder { path };
+        let data = DataDir { path };
 
         let snapshot = Snapshot::open(&request.file)?;
         let report = verify_file(&snapshot, VerifyDepth::Full)?;
@@ -158,7 +158,7 @@ impl MemberRestore {
 
     /// Says how far an earlier run of this restore got, if it has not finished.
     pub fn earlier_progress(&self) -> Option<&'static str> {
-        let has_started = self.data.restore_folder(&self.id.to_string()).exists();
+        let has_started = self.data.restore_directory(&self.id.to_string()).exists();
         match self.stage {
             RestoreStage::NotPrepared => has_started.then_some("it has not changed the old data"),
             RestoreStage::Prepared if self.data.member().exists() => {
@@ -232,7 +232,7 @@ impl MemberRestore {
     }
 }
 
-/// Returns the absolute path of a folder that may not exist.
+/// Returns the absolute path of a directory that may not exist.
 fn resolve(path: &Path) -> PathBuf {
     path.canonicalize().or_else(|_| std::path::absolute(path)).unwrap_or_else(|_| path.to_owned())
 }

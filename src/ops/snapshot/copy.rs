@@ -1,4 +1,4 @@
-//! Copies a snapshot into a second folder. As with a save, the file gets its final name only when it is complete and verified.
+//! Copies a snapshot into a second directory. As with a save, the file gets its final name only when it is complete and verified.
 
 use std::io;
 use std::path::Path;
@@ -8,7 +8,7 @@ use rustix::fs::{Advice, fadvise};
 use tokio::fs::File;
 use tokio::io::{AsyncRead, AsyncReadExt};
 
-use super::save::{SAFE_RENAMES, folder_of, open, rename_part};
+use super::save::{SAFE_RENAMES, directory_of, open, rename_part};
 use super::writer::{DiskLimits, SnapshotWriter};
 use crate::model::Bytes;
 use crate::snapshot::{SnapshotMetadata, hex};
@@ -49,8 +49,8 @@ pub async fn copy_snapshot(original: &Path, copy: &Path) -> io::Result<()> {
             return Err(io::Error::other(format!("{}: {NAME_IS_TAKEN}", path.display())));
         }
     }
-    // Some file systems cannot sync a folder.
-    let _ = std::fs::File::open(folder_of(copy)).and_then(|folder| folder.sync_all());
+    // Some file systems cannot sync a directory.
+    let _ = std::fs::File::open(directory_of(copy)).and_then(|directory| directory.sync_all());
     Ok(())
 }
 

@@ -11,7 +11,7 @@ use tokio::task::spawn_blocking;
 use crate::model::{ClusterId, KeyRecord, RecordMark};
 use crate::ops::operation_history::{self, FILE_TIMEOUT, OperationHistory, call_with_timeout};
 use crate::poll::PollHandle;
-use crate::snapshot::{FolderListing, SavedSnapshot, list, mark_other_clusters, newest, read_snapshot};
+use crate::snapshot::{DirectoryListing, SavedSnapshot, list, mark_other_clusters, newest, read_snapshot};
 
 const RECORD_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -26,12 +26,12 @@ impl SnapshotLister {
         Self { poll, record: Mutex::default() }
     }
 
-    /// Lists a folder, and marks the snapshots of another cluster with the same id.
-    pub async fn list(&self, folder: PathBuf) -> io::Result<FolderListing> {
+    /// Lists a directory, and marks the snapshots of another cluster with the same id.
+    pub async fn list(&self, directory: PathBuf) -> io::Result<DirectoryListing> {
         let record = self.record().await;
         // On a thread of its own: while the disk hangs, the members are still polled.
         let listing = spawn_blocking(move || {
-            let mut listing = list(&folder)?;
+            let mut listing = list(&directory)?;
             if let Some(record) = record {
                 mark_other_clusters(&mut listing.snapshots, &record);
             }
@@ -40,16 +40,16 @@ impl SnapshotLister {
         listing.await.unwrap_or_else(|e| Err(io::Error::other(e)))
     }
 
-    /// Returns the newest known snapshot of the polled cluster: from `folder`, or the last one that this host saved in another folder.
+    /// Returns the newest known snapshot of the polled cluster: from `directory`, or the last one that this host saved in another directory.
     pub async fn newest(
         &self,
-        folder: PathBuf,
+        directory: PathBuf,
         history: &OperationHistory,
     ) -> io::Result<Option<SavedSnapshot>> {
         let Some(cluster) = self.poll.view().cluster_id else { return Ok(None) };
-        let elsewhere = history.last_snapshot_file.clone().filter(|file| !is_in_folder(file, &folder));
-        let mut saved = match self.list(folder).await {
-            // The folder does not exist before the first snapshot.
+        let elsewhere = history.last_snapshot_file.clone().filter(|file| !is_in_directory(file, &directory));
+        let mut saved = match self.list(directory).await {
+            // The directory does not exist before the first snapshot.
             Err(e) if e.kind() == io::ErrorKind::NotFound => Vec::new(),
             listing => listing?.snapshots,
         };
@@ -104,33 +104,34 @@ impl SnapshotLister {
     }
 }
 
-fn is_in_folder(file: &Path, folder: &Path) -> bool {
+fn is_in_directory(file: &Path, directory: &Path) -> bool {
     let parent = std::path::absolute(file).ok().and_then(|file| file.parent().map(Path::to_owned));
-    parent.is_some() && parent == std::path::absolute(folder).ok()
+    parent.is_some() && parent == std::path::absolute(directory).ok()
 }
 
-/// Reads a snapshot in another folder. `None` if its disk hangs: the snapshots in the snapshot folder are still useful.
+/// Reads a snapshot in another directory. `None` if its disk hangs: the snapshots in the snapshot directory are still useful.
 fn read_elsewhere(file: PathBuf) -> Option<SavedSnapshot> {
     call_with_timeout(FILE_TIMEOUT, move || read_snapshot(file).ok()).flatten()
 }
 
-/// Returns the last snapshot of each cluster that this host saved, if it is not in `folder`. `journals` is the folder of the journals.
-pub fn last_snapshots_elsewhere(journals: &Path, folder: &Path) -> Vec<SavedSnapshot> {
+/// Returns the last snapshot of each cluster that this host saved, if it is not in `directory`. `journals` is the directory of the journals.
+pub fn last_snapshots_elsewhere(journals: &Path, directory: &Path) -> Vec<SavedSnapshot> {
     let files = operation_history::read_all(journals).into_iter().filter_map(|(_, h)| h.last_snapshot_file);
-    let elsewhere = files.filter(|file| !is_in_folder(file, folder));
+    let elsewhere = files.filter(|file| !is_in_directory(file, directory));
     elsewhere.filter_map(read_elsewhere).collect()
 }
 
-/// Returns the time of the last snapshot of a cluster that still exists. `saved` are the snapshots in `folder`. The journal knows snapshots in
-/// other folders; it is ignored if `folder` has snapshots of another cluster with the same id, because the clusters share it.
+/// Returns the time of the last snapshot of a cluster that still exists. `saved` are the snapshots in `directory`. The journal knows snapshots in
+/// other directories; it is ignored if `directory` has snapshots of another cluster with the same id, because the clusters share it.
 pub fn last_snapshot(
     journal: &OperationHistory,
-    folder: &Path,
+    directory: &Path,
     saved: &[SavedSnapshot],
     cluster: Option<ClusterId>,
 ) -> Option<Timestamp> {
     let here = cluster.and_then(|cluster| newest(saved, cluster)).map(|s| s.taken_at);
-    let is_elsewhere = journal.last_snapshot_file.as_ref().is_none_or(|file| !is_in_folder(file, folder));
+    let is_elsewhere =
+        journal.last_snapshot_file.as_ref().is_none_or(|file| !is_in_directory(file, directory));
     let is_unique = !saved.iter().any(|s| s.is_of_other_cluster);
     here.max(journal.last_snapshot.filter(|_| is_elsewhere && is_unique))
 }
@@ -160,15 +161,15 @@ mod tests {
 
     #[test]
     fn snapshot_whose_file_is_gone_does_not_count() {
-        let folder = Path::new("/var/lib/etcdtop");
-        let file = Some(folder.join("gone.db"));
+        let directory = Path::new("/var/lib/etcdtop");
+        let file = Some(directory.join("gone.db"));
         let journal = OperationHistory {
             last_snapshot: Some(test_time()),
             last_snapshot_file: file,
             ..OperationHistory::default()
         };
         let (cluster, saved) = (healthy(3).cluster_id, listing().snapshots);
-        assert_eq!(last_snapshot(&journal, folder, &saved, cluster), Some(saved[0].taken_at));
-        assert_eq!(last_snapshot(&journal, folder, &[], cluster), None);
+        assert_eq!(last_snapshot(&journal, directory, &saved, cluster), Some(saved[0].taken_at));
+        assert_eq!(last_snapshot(&journal, directory, &[], cluster), None);
     }
 }

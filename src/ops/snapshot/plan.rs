@@ -1,4 +1,4 @@
-//! Plans a snapshot: the member, the file and its folder. Also warns before a dangerous plan if the last snapshot is old.
+//! Plans a snapshot: the member, the file and its directory. Also warns before a dangerous plan if the last snapshot is old.
 
 use std::path::Path;
 use std::time::Duration;
@@ -33,8 +33,8 @@ pub fn is_generated_name(file: &Path, cluster: &str) -> bool {
 
 impl<'a> PlanBuilder<'a> {
     pub(in crate::ops) fn snapshot_check(&mut self) {
-        if let Some((folder, source)) = self.input.snapshot_first.zip(self.snapshot_source()) {
-            self.snapshot_step(source, folder, None, VerifyLevel::Full);
+        if let Some((directory, source)) = self.input.snapshot_first.zip(self.snapshot_source()) {
+            self.snapshot_step(source, directory, None, VerifyLevel::Full);
             self.plan.steps.rotate_right(1);
             self.pass("a snapshot is saved first");
             return;
@@ -78,7 +78,7 @@ impl<'a> PlanBuilder<'a> {
     pub(in crate::ops) fn snapshot(
         &mut self,
         member: Option<MemberId>,
-        folder: &Path,
+        directory: &Path,
         name: Option<&str>,
         verify: VerifyLevel,
     ) -> Result<(), PlanError> {
@@ -89,7 +89,7 @@ impl<'a> PlanBuilder<'a> {
         let source = source.ok_or("no member responds, so no snapshot can be saved")?;
         self.plan.title = format!("Snapshot of {}", self.input.cluster_name);
         self.add_consequence("Changes nothing in the cluster. The member reads its whole file once and sends it over the network.");
-        self.snapshot_step(source, folder, name, verify);
+        self.snapshot_step(source, directory, name, verify);
         if !source.state.is_responding() {
             self.block(source.describe_state());
             return Ok(());
@@ -112,8 +112,8 @@ impl<'a> PlanBuilder<'a> {
         Ok(())
     }
 
-    /// Checks that the snapshot folder can be written and has enough space.
-    fn space_check(&mut self, source: &MemberView, folder: &Path) {
+    /// Checks that the snapshot directory can be written and has enough space.
+    fn space_check(&mut self, source: &MemberView, directory: &Path) {
         let without = match self.plan.request.properties().snapshot_first {
             SnapshotFirst::Never => "",
             SnapshotFirst::Offered => ", or run without a snapshot",
@@ -121,8 +121,8 @@ impl<'a> PlanBuilder<'a> {
         };
         match (self.input.snapshot_space, source.db_size()) {
             (Some(Err(reason)), _) => self.block(format!("{reason}: set --snapshot-dir{without}")),
-            (Some(Ok(space)), Some(size)) => match space.check(folder, size, "the snapshot") {
-                Ok(()) => self.pass(format!("{} free in {}", space.free, folder.display())),
+            (Some(Ok(space)), Some(size)) => match space.check(directory, size, "the snapshot") {
+                Ok(()) => self.pass(format!("{} free in {}", space.free, directory.display())),
                 Err(reason) => self.block(format!("{reason}: free space there, set --snapshot-dir{without}")),
             },
             _ => {}
@@ -138,19 +138,19 @@ impl<'a> PlanBuilder<'a> {
     pub(in crate::ops) fn snapshot_step(
         &mut self,
         source: &MemberView,
-        folder: &Path,
+        directory: &Path,
         name: Option<&str>,
         verify: VerifyLevel,
     ) {
         let Some(id) = source.id else { return };
-        let file = folder.join(name.map_or_else(|| self.snapshot_name(), str::to_owned));
+        let file = directory.join(name.map_or_else(|| self.snapshot_name(), str::to_owned));
         let path = shell_quoted(&file.display().to_string());
         let etcdctl = etcdctl_for_member(self.input.view, id, &format!("snapshot save {path}"));
         let action = StepAction::Snapshot { member: id, file, numbered: name.is_none(), verify };
         let title = format!("save a snapshot of {}", source.label());
         let step = Step::new(action, Subject::members([source.label()]), title, etcdctl);
         self.plan.steps.push(Step { before: source.db_size(), ..step });
-        self.space_check(source, folder);
+        self.space_check(source, directory);
     }
 }
 
@@ -171,7 +171,7 @@ mod tests {
         let input = PlanInput { different_data, ..PlanInput::new(view, "prod", "k") };
         let request = PlanRequest::Snapshot {
             member: None,
-            folder: "/x".into(),
+            directory: "/x".into(),
             name: None,
             verify: VerifyLevel::Full,
         };

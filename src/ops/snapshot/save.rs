@@ -28,7 +28,7 @@ use crate::ops::outcome::CHECKSUM_PREFIX;
 use crate::ops::plan::{StepAction, VerifyLevel};
 use crate::snapshot::{
     MIN_PARTIAL_FILE_AGE, MetadataMember, Snapshot, SnapshotError, SnapshotMetadata, TRAILER_SIZE,
-    Verification, VerifyDepth, check_folder, remove_partial_file, verify_fast, verify_file,
+    Verification, VerifyDepth, check_directory, remove_partial_file, verify_fast, verify_file,
 };
 
 /// A stream without a message for this time is broken.
@@ -89,7 +89,7 @@ impl SaveHandle {
     }
 }
 
-/// Snapshots of the same second in one folder.
+/// Snapshots of the same second in one directory.
 const MAX_SAVES: u32 = 20;
 
 #[derive(Clone, Copy, Debug)]
@@ -116,7 +116,7 @@ pub async fn save(
     // On a thread of its own: while the disk hangs, the members are still polled.
     let requested = file.to_owned();
     let (file, part, opened) = run_blocking(move || {
-        // Another host, or another cluster with this name, may save into the same folder in the same second.
+        // Another host, or another cluster with this name, may save into the same directory in the same second.
         let mut file = requested.clone();
         for n in 2..=MAX_SAVES {
             if !numbered || !part_of(&file).exists() {
@@ -183,8 +183,8 @@ async fn run_blocking<T: Send + 'static>(
     tokio::task::spawn_blocking(work).await.map_err(internal_error)?
 }
 
-/// Returns the folder of a file. A name without a folder is in the current one.
-pub fn folder_of(file: &Path) -> &Path {
+/// Returns the directory of a file. A name without a directory is in the current one.
+pub fn directory_of(file: &Path) -> &Path {
     file.parent().filter(|p| !p.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
@@ -202,14 +202,14 @@ fn check_absent(file: &Path) -> Result<(), EtcdError> {
     Err(EtcdError::LocalFile { reason })
 }
 
-/// Checks the folder and creates the partial file.
+/// Checks the directory and creates the partial file.
 pub(super) fn open(file: &Path, size: Option<Bytes>) -> Result<(PartFile, fs::File), EtcdError> {
-    let folder = folder_of(file);
-    fs::create_dir_all(folder).map_err(|e| disk_error("cannot create", folder, &e))?;
+    let directory = directory_of(file);
+    fs::create_dir_all(directory).map_err(|e| disk_error("cannot create", directory, &e))?;
     check_absent(file)?;
-    let space = check_folder(folder).map_err(|reason| EtcdError::LocalFile { reason })?;
+    let space = check_directory(directory).map_err(|reason| EtcdError::LocalFile { reason })?;
     if let Some(size) = size {
-        space.check(folder, size, "the snapshot").map_err(|reason| EtcdError::LocalFile { reason })?;
+        space.check(directory, size, "the snapshot").map_err(|reason| EtcdError::LocalFile { reason })?;
     }
     let path = part_of(file);
     // A killed process may have left it.
@@ -317,10 +317,10 @@ fn finalize(
     rename_part(&part.path, file, &SAFE_RENAMES).map_err(|e| disk_error("cannot name", file, &e))?;
     metadata_path.disable_cleanup(true);
     drop(part);
-    // Some file systems cannot sync a folder. The snapshot is complete anyway.
-    let synced = fs::File::open(folder_of(file)).and_then(|f| f.sync_all());
+    // Some file systems cannot sync a directory. The snapshot is complete anyway.
+    let synced = fs::File::open(directory_of(file)).and_then(|f| f.sync_all());
     let sync_error =
-        synced.err().map_or_else(String::new, |e| format!(" (its folder could not be synced: {e})"));
+        synced.err().map_or_else(String::new, |e| format!(" (its directory could not be synced: {e})"));
     let keys =
         metadata.status.as_ref().map_or_else(String::new, |s| format!(", {} keys", thousands(s.total_key)));
     let note = format!(
@@ -362,7 +362,7 @@ pub fn remove_stale_parts(history: &OperationHistory) -> Vec<String> {
     if history.lock_holder.is_some() {
         return Vec::new();
     }
-    // The journal's lock only shows operations of this host. Others may share the folder.
+    // The journal's lock only shows operations of this host. Others may share the directory.
     let host = crate::ops::journal::host_id();
     let interrupted = history.operations.iter().filter(|p| p.is_interrupted() && p.host == host);
     let steps = interrupted.flat_map(|p| &p.steps).filter(|s| s.is_started && s.end.is_none());
@@ -382,7 +382,7 @@ pub fn remove_stale_parts(history: &OperationHistory) -> Vec<String> {
 /// Removes metadata files whose snapshot never got its final name.
 fn remove_stale_metadata(file: &Path) {
     let stem = format!("{}-rev", file.file_stem().unwrap_or_default().to_string_lossy());
-    for entry in fs::read_dir(folder_of(file)).into_iter().flatten().flatten() {
+    for entry in fs::read_dir(directory_of(file)).into_iter().flatten().flatten() {
         let (path, name) = (entry.path(), entry.file_name());
         let is_of_file = name.to_string_lossy().strip_prefix(&stem).is_some_and(|n| {
             n.strip_suffix(".db.json").is_some_and(|n| n.bytes().all(|b| b.is_ascii_digit()))

@@ -15,7 +15,7 @@ use crate::etcd::EtcdError;
 use crate::model::Bytes;
 use crate::model::units::age;
 use crate::snapshot::direct_io::{ALIGN, AlignedBuffer, set_direct_io};
-use crate::snapshot::{FolderSpace, MIN_FREE_SPACE, TRAILER_SIZE, hex};
+use crate::snapshot::{DirectorySpace, MIN_FREE_SPACE, TRAILER_SIZE, hex};
 
 /// Bytes of one write.
 const BLOCK: usize = 1 << 20;
@@ -148,7 +148,7 @@ pub(super) fn disk_error(action: &str, path: &Path, e: &io::Error) -> EtcdError 
 
 fn disk_hangs(time: Duration) -> EtcdError {
     EtcdError::LocalFile {
-        reason: format!("the disk of the snapshot folder has not written anything for {}", age(time)),
+        reason: format!("the disk of the snapshot directory has not written anything for {}", age(time)),
     }
 }
 
@@ -173,7 +173,7 @@ fn write_blocks(
             file.sync_all().map_err(|e| disk_error("cannot sync", path, &e))?;
             return Ok(file);
         }
-        let free = FolderSpace::from_file(&file).ok().map(|space| space.free);
+        let free = DirectorySpace::from_file(&file).ok().map(|space| space.free);
         if let Some(free) = free.filter(|free| *free < spare) {
             let reason =
                 format!("{} was cancelled: {free} are free, and {spare} must stay free", path.display());

@@ -102,7 +102,7 @@ fn operation_with_test_write(key: &str) -> Operation {
     let mut operation = *started.unwrap();
     operation.plan.request = PlanRequest::Snapshot {
         member: None,
-        folder: "/srv/acme".into(),
+        directory: "/srv/acme".into(),
         name: Some("acme-weekly.db".into()),
         verify: VerifyLevel::Full,
     };

@@ -111,8 +111,8 @@ const IGNORED_TYPES: &[&str] = &[
     "usize",
 ];
 
-fn sources(folder: &Path, found: &mut Vec<PathBuf>) {
-    for entry in fs::read_dir(folder).unwrap().flatten() {
+fn sources(directory: &Path, found: &mut Vec<PathBuf>) {
+    for entry in fs::read_dir(directory).unwrap().flatten() {
         let path = entry.path();
         if path.is_dir() {
             sources(&path, found);
@@ -126,8 +126,8 @@ fn sources(folder: &Path, found: &mut Vec<PathBuf>) {
 fn types() -> BTreeMap<String, Vec<String>> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
     let mut files = Vec::new();
-    for folder in ["model", "ops", "snapshot", "recording"] {
-        sources(&root.join(folder), &mut files);
+    for directory in ["model", "ops", "snapshot", "recording"] {
+        sources(&root.join(directory), &mut files);
     }
     let mut types: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for file in files {

@@ -48,7 +48,7 @@ async fn wait_healthy(cluster: &TestCluster) {
 /// Stops the first member, and starts 3.6 with a copy of its data. The next start uses the original again.
 async fn try_3_6(cluster: &mut TestCluster) {
     cluster.shut_down(0).await;
-    let [data, copy] = ["m1", "copy"].map(|name| cluster.folder().join(name).display().to_string());
+    let [data, copy] = ["m1", "copy"].map(|name| cluster.directory().join(name).display().to_string());
     run(Command::new("cp").args(["-a", &data, &copy]));
     cluster.set_flag(0, "--data-dir", &copy);
     cluster.restart_as(0, binaries("3.6")).unwrap();
@@ -57,7 +57,7 @@ async fn try_3_6(cluster: &mut TestCluster) {
 
 /// The members get new ids, and etcdctl 3.4 leaves the old ones in the database.
 async fn restore_with_3_4(cluster: &mut TestCluster) {
-    let file = cluster.folder().join("old.db").display().to_string();
+    let file = cluster.directory().join("old.db").display().to_string();
     let endpoint = cluster.members()[0].client.raw();
     run(Command::new(&cluster.binaries().etcdctl).args([
         "snapshot",

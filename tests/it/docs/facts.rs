@@ -92,9 +92,9 @@ async fn transactions_with_a_put_fail_under_nospace(cluster: &TestCluster) {
 /// `docs/runbooks/restore.md`: without a new token, a restored member gets the old data from a member that was not restored.
 /// `restore` of the lab uses the old token.
 async fn restore_with_old_token_returns_old_data(cluster: &mut TestCluster) {
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("x.db");
-    let state = [("XDG_STATE_HOME", folder.path().to_str().unwrap())];
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("x.db");
+    let state = [("XDG_STATE_HOME", directory.path().to_str().unwrap())];
     let endpoints = cluster.endpoints_text();
     let saved = run_with(&["snapshot", "save", file.to_str().unwrap(), "--endpoints", &endpoints], &state);
     assert_eq!(saved.code, 0, "{}", saved.all());

@@ -124,8 +124,9 @@ async fn json_fields_and_metrics_match_the_tables() {
         all.extend(["-o", "json"]);
         document(&host.etcdtop(&all))
     };
-    let folder = "/var/lib/prometheus/node-exporter";
-    let prom = |name: &str| std::fs::read_to_string(host.folder().join("node-exporter").join(name)).unwrap();
+    let directory = "/var/lib/prometheus/node-exporter";
+    let prom =
+        |name: &str| std::fs::read_to_string(host.directory().join("node-exporter").join(name)).unwrap();
     compare_fields("health", &paths(&[run(&["health"])]));
     let pod = real_object("Pod");
     put(&cluster, &pod.key, &pod.value).await;
@@ -136,12 +137,13 @@ async fn json_fields_and_metrics_match_the_tables() {
         documents = vec![Value::Array(documents)];
         paths(&documents)
     };
-    let save = ["snapshot", "save", "/var/backups/etcd/a.db", "--metrics-file", &format!("{folder}/s.prom")];
+    let save =
+        ["snapshot", "save", "/var/backups/etcd/a.db", "--metrics-file", &format!("{directory}/s.prom")];
     compare_fields("save", &paths(&[run(&save)]));
     let mut listed = list(&["snapshot", "list", "/var/backups/etcd"]);
     listed.extend(list(&["snapshot", "prune", "/var/backups/etcd", "--keep-last", "1", "--dry-run"]));
     compare_fields("list", &listed);
-    std::fs::write(host.folder().join("backups/broken.db"), "no snapshot").unwrap();
+    std::fs::write(host.directory().join("backups/broken.db"), "no snapshot").unwrap();
     let valid = run(&["snapshot", "verify", "/var/backups/etcd/a.db"]);
     assert_eq!(
         paths(&[valid["status"].clone()]),
@@ -150,7 +152,7 @@ async fn json_fields_and_metrics_match_the_tables() {
     compare_fields("verify", &paths(&[valid, verify_damaged(&host)]));
 
     let healthy = run(&["diagnose", "--for", "1s", "--hashkv", "--explain"]);
-    let defrag = ["defrag", "--yes", "--metrics-file", &format!("{folder}/d.prom")];
+    let defrag = ["defrag", "--yes", "--metrics-file", &format!("{directory}/d.prom")];
     let ran = run(&defrag);
     let events = lines(&host.etcdtop(&["defrag", "--yes", "--wait", "1s", "-o", "jsonl"]));
     let saving = lines(&host.etcdtop(&["snapshot", "save", "/var/backups/etcd/b.db", "-o", "jsonl"]));
@@ -174,11 +176,11 @@ async fn json_fields_and_metrics_match_the_tables() {
 
 /// Verifies a copy of the snapshot with a changed byte, and returns the report.
 fn verify_damaged(host: &DocsHost) -> Value {
-    let folder = host.folder().join("backups");
-    let mut bytes = std::fs::read(folder.join("a.db")).unwrap();
+    let directory = host.directory().join("backups");
+    let mut bytes = std::fs::read(directory.join("a.db")).unwrap();
     let middle = bytes.len() / 2;
     bytes[middle] ^= 1;
-    std::fs::write(folder.join("damaged.db"), bytes).unwrap();
+    std::fs::write(directory.join("damaged.db"), bytes).unwrap();
     let output = host.etcdtop(&["snapshot", "verify", "/var/backups/etcd/damaged.db", "-o", "json"]);
     assert_eq!(output.code, 1, "{}", output.all());
     document(&output)

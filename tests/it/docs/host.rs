@@ -1,4 +1,4 @@
-//! Runs the commands of a page on a real cluster, with real addresses and folders instead of those on the page.
+//! Runs the commands of a page on a real cluster, with real addresses and directories instead of those on the page.
 
 use std::fs;
 use std::io::{BufRead, BufReader, Read};
@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Instant;
 
-use etcdtop::lab::binaries::cache_folder;
+use etcdtop::lab::binaries::cache_directory;
 use rustix::process::Signal;
 use tempfile::TempDir;
 
@@ -25,7 +25,7 @@ pub const STATES: &[&str] = &[
     "member-hung",
     "member-down",
     "no-quorum",
-    "snapshot-folder",
+    "snapshot-directory",
     "nospace",
     "nospace-full",
     "auth",
@@ -33,9 +33,9 @@ pub const STATES: &[&str] = &[
     "tunnel",
 ];
 
-/// A folder, an environment and a cluster for the commands of the pages.
+/// A directory, an environment and a cluster for the commands of the pages.
 pub struct DocsHost {
-    folder: TempDir,
+    directory: TempDir,
     programs: PathBuf,
     env: Vec<(String, String)>,
     replacements: Vec<(String, String)>,
@@ -47,16 +47,16 @@ pub struct DocsHost {
 
 impl DocsHost {
     pub fn new(cluster: &TestCluster) -> Self {
-        let folder = tempfile::tempdir().unwrap();
-        let path = |name: &str| folder.path().join(name).display().to_string();
+        let directory = tempfile::tempdir().unwrap();
+        let path = |name: &str| directory.path().join(name).display().to_string();
         let programs = cluster.binaries().etcdctl.parent().unwrap().to_owned();
         let mut env: Vec<(String, String)> = [
             ("XDG_STATE_HOME", path("state")),
             ("XDG_DATA_HOME", path("data")),
             ("XDG_CONFIG_HOME", path("config")),
             ("HOME", path("home")),
-            // A restore drill starts an etcd from this folder.
-            ("ETCDTOP_CACHE", cache_folder().display().to_string()),
+            // A restore drill starts an etcd from this directory.
+            ("ETCDTOP_CACHE", cache_directory().display().to_string()),
             // Without a context, file names contain the first endpoint.
             ("ETCDCTL_ENDPOINTS", cluster.endpoints_text()),
         ]
@@ -76,18 +76,18 @@ impl DocsHost {
             ("/var/lib/prometheus/node-exporter", "node-exporter"),
             ("/var/tmp", "tmp"),
         ] {
-            fs::create_dir_all(folder.path().join(name)).unwrap();
+            fs::create_dir_all(directory.path().join(name)).unwrap();
             replacements.push((on_page.to_owned(), path(name)));
         }
         for name in ["etc", "home"] {
-            fs::create_dir_all(folder.path().join(name)).unwrap();
+            fs::create_dir_all(directory.path().join(name)).unwrap();
         }
         replacements.push(("/etc/etcdtop".to_owned(), path("etc")));
         // Use a time window that contains the current time.
         let hour = jiff::Timestamp::now().to_zoned(jiff::tz::TimeZone::UTC).hour();
         replacements.push(("02:00-04:00Z".to_owned(), format!("{hour:02}:00-{:02}:00Z", (hour + 2) % 24)));
         Self {
-            folder,
+            directory,
             programs,
             env,
             replacements,
@@ -97,8 +97,8 @@ impl DocsHost {
         }
     }
 
-    pub fn folder(&self) -> &Path {
-        self.folder.path()
+    pub fn directory(&self) -> &Path {
+        self.directory.path()
     }
 
     /// Adds a replacement: the commands use `real` instead of `on_page`.
@@ -165,7 +165,7 @@ impl DocsHost {
 
     /// Replaces real names in the output with those on the page, and keeps the columns aligned.
     fn restore_page_names(&self, printed: &str) -> String {
-        let data = self.folder().join("data/etcdtop").display().to_string();
+        let data = self.directory().join("data/etcdtop").display().to_string();
         let as_file_name = |text: &str| text.replace(['.', ':'], "_");
         let renamed = |cell: &str| {
             self.replacements.iter().fold(cell.replace(&data, "/var/lib/etcdtop"), |cell, (on_page, real)| {
@@ -206,7 +206,7 @@ impl DocsHost {
         command
             .args(&words[1..])
             .envs(self.env.iter().chain(&self.exported).map(|(n, v)| (n, v)))
-            .current_dir(self.folder())
+            .current_dir(self.directory())
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped());

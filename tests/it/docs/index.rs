@@ -1,6 +1,6 @@
 //! The index of the pages, and links between them.
 
-use super::{folder, page, pages};
+use super::{directory, page, pages};
 
 #[test]
 fn each_page_is_in_the_index() {
@@ -18,7 +18,7 @@ fn each_page_is_in_the_index() {
 #[test]
 fn security_claims_name_tests_that_exist() {
     let source = |below: &str| {
-        let files = crate::architecture::sources(&folder().join("..").join(below)).into_iter();
+        let files = crate::architecture::sources(&directory().join("..").join(below)).into_iter();
         files.map(|f| std::fs::read_to_string(f).unwrap()).collect::<String>()
     };
     let code = source("src") + &source("tests/it");
@@ -57,7 +57,7 @@ fn links_have_existing_targets() {
             }
             checked += 1;
             let (file, heading) = target.split_once('#').unwrap_or((target, ""));
-            let page = folder().join(&name);
+            let page = directory().join(&name);
             let path = if file.is_empty() { page } else { page.parent().unwrap().join(file) };
             assert!(path.exists(), "docs/{name}: {target} does not exist");
             if !heading.is_empty() {
@@ -77,7 +77,7 @@ fn links_have_existing_targets() {
 #[test]
 fn each_screenshot_is_on_a_page() {
     let all: String = pages().into_iter().map(|(_, text)| text).chain([page("../README.md")]).collect();
-    for file in std::fs::read_dir(folder().join("../screenshots")).unwrap() {
+    for file in std::fs::read_dir(directory().join("../screenshots")).unwrap() {
         let name = file.unwrap().file_name().into_string().unwrap();
         assert!(all.contains(&format!("screenshots/{name})")), "no page shows screenshots/{name}: remove it");
     }

@@ -3,7 +3,7 @@
 use std::fs;
 use std::sync::Mutex;
 
-use super::folder;
+use super::directory;
 
 /// Locked during an update, because several tests can write to the same page.
 static PAGES: Mutex<()> = Mutex::new(());
@@ -13,7 +13,7 @@ const MAX_COLUMNS: usize = 140;
 /// Replaces the output in a fence. `start` is the comment before the fence and its first command.
 pub fn store(name: &str, start: &str, printed: &[String]) {
     let _guard = PAGES.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
-    let file = folder().join(name);
+    let file = directory().join(name);
     let page = fs::read_to_string(&file).unwrap();
     let (before, rest) = page.split_once(start).unwrap_or_else(|| panic!("{name}: no {start}"));
     let (old, after) = rest.split_once("```").unwrap();

@@ -14,15 +14,15 @@ use crate::support::job::JobHost;
 /// Checks which alerts fire `after` seconds after runs that wrote these files. Each host was scraped in each minute of the last hour.
 #[track_caller]
 fn expect_alerts(hosts: &[(&str, &[String])], after: i64, alerts: &[&str]) {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let guide = page("guides/automation.md");
     let rules = guide.split("```yaml\n").nth(1).and_then(|t| t.split("```").next()).unwrap();
-    fs::write(folder.path().join("rules.yaml"), rules).unwrap();
+    fs::write(directory.path().join("rules.yaml"), rules).unwrap();
     // The clock of promtool starts at 0.
     let start = jiff::Timestamp::now().as_second() + after - 3_600;
     let mut series = Vec::new();
     for (host, files) in hosts {
-        // The textfile collector exports all files of its folder.
+        // The textfile collector exports all files of its directory.
         for line in shift_back(&files.concat(), start).lines().filter(|line| !line.starts_with('#')) {
             let (name, value) = line.rsplit_once(' ').unwrap();
             let name = name.replacen('{', &format!("{{instance=\"{host}\","), 1);
@@ -38,12 +38,12 @@ fn expect_alerts(hosts: &[(&str, &[String])], after: i64, alerts: &[&str]) {
     });
     let test = json!({"interval": "1m", "input_series": series, "promql_expr_test": [firing]});
     fs::write(
-        folder.path().join("test.yaml"),
+        directory.path().join("test.yaml"),
         json!({"rule_files": ["rules.yaml"], "tests": [test]}).to_string(),
     )
     .unwrap();
     run_successfully(
-        Command::new(tool("promtool")).args(["test", "rules", "test.yaml"]).current_dir(folder.path()),
+        Command::new(tool("promtool")).args(["test", "rules", "test.yaml"]).current_dir(directory.path()),
     );
 }
 
@@ -64,7 +64,7 @@ async fn alerts_fire_for_old_and_failed_runs() {
     let cluster = TestCluster::new().await;
     let job = JobHost::new(cluster.endpoints_text());
     let run = async |code, args: &[&str]| {
-        let file = job.folder().join(format!("{}.prom", args[0]));
+        let file = job.directory().join(format!("{}.prom", args[0]));
         job.expect_exit(code, &[args, &["--metrics-file", file.to_str().unwrap()]].concat()).await;
         let valid = Command::new(tool("promtool"))
             .args(["check", "metrics"])

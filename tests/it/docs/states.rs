@@ -32,8 +32,9 @@ async fn commands_run_on_healthy_and_failed_clusters() {
     put(&cluster, &service.key, &service.value).await;
     let mut host = DocsHost::new(&cluster);
     host.run_all("healthy");
-    let folder = host.folder().join("backups");
-    let clear = || std::fs::remove_dir_all(&folder).and_then(|()| std::fs::create_dir(&folder)).unwrap();
+    let directory = host.directory().join("backups");
+    let clear =
+        || std::fs::remove_dir_all(&directory).and_then(|()| std::fs::create_dir(&directory)).unwrap();
     clear();
     let save = |args: &[&str]| {
         let output = host.etcdtop(args);
@@ -44,10 +45,10 @@ async fn commands_run_on_healthy_and_failed_clusters() {
     cluster.etcdctl(&["del", &service.key]);
     save(&["snapshot", "save", "/var/backups/etcd/prod.db"]);
     // A snapshot without a metadata file.
-    std::fs::copy(folder.join("prod.db"), folder.join("foreign.db")).unwrap();
+    std::fs::copy(directory.join("prod.db"), directory.join("foreign.db")).unwrap();
     // These commands must work without a cluster.
     host.set("ETCDCTL_ENDPOINTS", "http://127.0.0.1:1");
-    host.run_all("snapshot-folder");
+    host.run_all("snapshot-directory");
     host.set("ETCDCTL_ENDPOINTS", cluster.endpoints_text());
     clear();
     cluster.suspend(2).unwrap();
@@ -120,7 +121,7 @@ async fn commands_run_on_a_cluster_full_of_keys() {
 /// Writes a password file with the name on the pages.
 fn write_password(host: &DocsHost, name: &str, password: &str) {
     use std::os::unix::fs::PermissionsExt;
-    let file = host.folder().join("etc").join(name);
+    let file = host.directory().join("etc").join(name);
     std::fs::write(&file, password).unwrap();
     std::fs::set_permissions(&file, std::fs::Permissions::from_mode(0o600)).unwrap();
 }
@@ -141,10 +142,10 @@ async fn commands_run_on_a_cluster_with_authentication() {
     eprintln!("{} commands", host.command_count);
 }
 
-/// Puts the client certificate into the folder of kubeadm, and removes it from the environment.
+/// Puts the client certificate into the directory of kubeadm, and removes it from the environment.
 fn use_kubeadm_certificates(host: &mut DocsHost, certs: &TestCerts) {
     let client = certs.issue("client", &["healthcheck"], 2099);
-    let pki = host.folder().join("pki");
+    let pki = host.directory().join("pki");
     std::fs::create_dir(&pki).unwrap();
     for (from, to) in [
         (&certs.ca(), "ca.crt"),

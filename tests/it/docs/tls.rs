@@ -18,12 +18,12 @@ fn messages() -> Vec<String> {
 }
 
 /// Writes the certificate of an authority with this name. All authorities of `TestCerts` have the same name.
-fn authority(folder: &Path, name: &str) -> PathBuf {
+fn authority(directory: &Path, name: &str) -> PathBuf {
     let mut params = rcgen::CertificateParams::default();
     params.distinguished_name.push(rcgen::DnType::CommonName, name);
     params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
     let certificate = params.self_signed(&rcgen::KeyPair::generate().unwrap()).unwrap();
-    let file = folder.join("another.pem");
+    let file = directory.join("another.pem");
     std::fs::write(&file, certificate.pem()).unwrap();
     file
 }

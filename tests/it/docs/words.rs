@@ -47,7 +47,7 @@ pub fn split(line: &str) -> Result<Vec<String>, String> {
                 return Err(format!("quote {c}, or do not use it: {line}"));
             }
             '~' if word.is_none() => {
-                return Err(format!("do not use ~, because each user has another home folder: {line}"));
+                return Err(format!("do not use ~, because each user has another home directory: {line}"));
             }
             c => word.get_or_insert_default().push(c),
         }

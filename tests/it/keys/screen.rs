@@ -27,8 +27,8 @@ pub(super) fn wait_for_watchers(cluster: &TestCluster, count: u32) {
 async fn screen_leads_to_the_hot_key_and_watches_only_while_it_is_open() {
     let cluster = TestCluster::start(options(NEWEST, 1)).await;
     let _load = hot_loop(client(&cluster).await);
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("recording").display().to_string();
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("recording").display().to_string();
     let mut p = Pty::etcdtop(
         80,
         24,
@@ -65,8 +65,8 @@ async fn nospace_screen_leads_to_the_delete_of_one_resource() {
     while client.put(format!("/registry/events/shop/{events}"), vec![0; 50_000], None).await.is_ok() {
         events += 1;
     }
-    let (folder, endpoint) = (tempfile::tempdir().unwrap(), cluster.endpoints_text());
-    let env = ["XDG_STATE_HOME", "XDG_DATA_HOME"].map(|name| (name, folder.path().to_str().unwrap()));
+    let (directory, endpoint) = (tempfile::tempdir().unwrap(), cluster.endpoints_text());
+    let env = ["XDG_STATE_HOME", "XDG_DATA_HOME"].map(|name| (name, directory.path().to_str().unwrap()));
     let mut p = Pty::with_env(120, 40, &["--endpoints", &endpoint], &env);
     p.wait("press 8 to find and delete them");
     p.keys("8");

@@ -128,7 +128,8 @@ async fn hot_controller_is_named_and_recorded_without_its_keys() {
     let cluster = TestCluster::start(options(NEWEST, 1)).await;
     let host = JobHost::new(cluster.endpoints_text());
     let _load = hot_loop(client(&cluster).await);
-    let [plain, named, hidden] = ["a", "b", "c"].map(|name| host.folder().join(name).display().to_string());
+    let [plain, named, hidden] =
+        ["a", "b", "c"].map(|name| host.directory().join(name).display().to_string());
     let recordings = [
         (&plain, host.start(&["record", &plain, "--writers"])),
         (&named, host.start(&["record", &named, "--writers", "--key-names"])),

@@ -21,7 +21,7 @@ use etcdtop::lab::actions::{LabAction, MemberSlot, UPGRADE_TO};
 use etcdtop::lab::scenario::{AnswerStep, Scenario};
 use etcdtop::lab::scenarios::{TABLE, find, mystery};
 use etcdtop::lab::session::{LabSession, SessionOptions};
-use etcdtop::lab::{free_ports, snapshot_folder, state_folder};
+use etcdtop::lab::{free_ports, snapshot_directory, state_directory};
 use etcdtop::model::coach::{CoachView, ScenarioState};
 use etcdtop::model::next_step::ConnectionFlags;
 use etcdtop::model::{ClusterView, MemberView};
@@ -255,7 +255,7 @@ impl ScenarioPlayer {
         let id = |slot: MemberSlot| {
             slots.id(slot, &view).ok_or_else(|| format!("{} is not in the member list", slots.name(slot)))
         };
-        let folder = snapshot_folder(&self.session.folder);
+        let directory = snapshot_directory(&self.session.directory);
         let request = match step {
             AnswerStep::WaitForGoal => {
                 self.steps += 1;
@@ -277,11 +277,11 @@ impl ScenarioPlayer {
                 PlanRequest::Defragment(DefragOptions { move_leader, ..DefragOptions::default() })
             }
             AnswerStep::Snapshot => {
-                PlanRequest::Snapshot { member: None, folder, name: None, verify: VerifyLevel::Full }
+                PlanRequest::Snapshot { member: None, directory, name: None, verify: VerifyLevel::Full }
             }
             AnswerStep::Disarm => PlanRequest::Disarm,
             AnswerStep::MoveLeader(slot) => PlanRequest::MoveLeader { to: id(slot)? },
-            AnswerStep::Recover => PlanRequest::RecoverNoSpace { folder: Some(folder), keep: 1_000 },
+            AnswerStep::Recover => PlanRequest::RecoverNoSpace { directory: Some(directory), keep: 1_000 },
             AnswerStep::AddMember => {
                 let port = free_ports(1).map_err(|e| e.to_string())?[0];
                 let new = NewMember {
@@ -357,9 +357,9 @@ impl ScenarioPlayer {
         };
         let typed = plan.confirm_name.clone();
         let confirmed = confirm(plan, &AccessMode::ReadWrite, &typed).map_err(|e| e.to_string())?;
-        let folder = state_folder(&self.session.folder);
+        let directory = state_directory(&self.session.directory);
         let running =
-            prepare(confirmed, folder, self.dialer.clone(), self.poll.handle(), Duration::ZERO, |_| ());
+            prepare(confirmed, directory, self.dialer.clone(), self.poll.handle(), Duration::ZERO, |_| ());
         let running = launch(Box::pin(running).await?, EngineTimeouts::default());
         // If the sender of stop requests were dropped, the operation would stop.
         let (mut events, _progress, _stop) = (running.events, running.progress, running.stop);
@@ -399,8 +399,8 @@ impl ScenarioPlayer {
         };
         let view = handle.refresh(true, Duration::from_secs(3), is_fresh).await;
         let view = view.unwrap_or_else(|| handle.view());
-        let folder = snapshot_folder(&self.session.folder);
-        let space = tokio::task::spawn_blocking(move || snapshot::check_folder(&folder)).await.ok();
+        let directory = snapshot_directory(&self.session.directory);
+        let space = tokio::task::spawn_blocking(move || snapshot::check_directory(&directory)).await.ok();
         let input = PlanInput { snapshot_space: space.as_ref(), ..PlanInput::new(&view, "lab", "lab/proof") };
         let plan = planner::plan(request, input).map_err(|e| e.to_string())?;
         // A blocked plan can be shown, but not confirmed.

@@ -1,4 +1,4 @@
-//! Builds the Debian package, installs it into a temporary folder, runs its programs and removes it.
+//! Builds the Debian package, installs it into a temporary directory, runs its programs and removes it.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -8,12 +8,12 @@ use super::{command, files, in_path, name, read, root, run_successfully};
 use crate::support::cluster::program;
 
 /// Builds the package with fast compression.
-fn build(folder: &Path) -> PathBuf {
+fn build(directory: &Path) -> PathBuf {
     let package = run_successfully(
         Command::new(root().join("scripts/build-deb"))
             .arg("--binary")
             .arg(program())
-            .arg(folder)
+            .arg(directory)
             .env_remove("SOURCE_DATE_EPOCH")
             .env("DPKG_DEB_COMPRESSOR_TYPE", "gzip")
             .env("DPKG_DEB_COMPRESSOR_LEVEL", "1"),
@@ -29,8 +29,8 @@ fn field(package: &Path, name: &str) -> String {
 #[test]
 #[ignore = "make test-rest: dpkg"]
 fn package_has_all_files() {
-    let folder = tempfile::tempdir().unwrap();
-    let package = build(folder.path());
+    let directory = tempfile::tempdir().unwrap();
+    let package = build(directory.path());
     let version = field(&package, "Version");
     assert_eq!(version.rsplit_once('-').unwrap().0, env!("CARGO_PKG_VERSION"), "packaging/debian/changelog");
     assert!(name(&package).starts_with(&format!("etcdtop_{version}_")), "{}", package.display());
@@ -90,8 +90,8 @@ fn package_has_all_files() {
 #[test]
 #[ignore = "make test-rest: dpkg"]
 fn package_depends_on_linked_libraries() {
-    let folder = tempfile::tempdir().unwrap();
-    let package = build(folder.path());
+    let directory = tempfile::tempdir().unwrap();
+    let package = build(directory.path());
     let depends = field(&package, "Depends");
     let version_of = |library: &str| {
         depends.split(", ").find_map(|d| d.strip_prefix(&format!("{library} (>= "))?.strip_suffix(')'))
@@ -120,12 +120,12 @@ fn package_depends_on_linked_libraries() {
 #[test]
 #[ignore = "make test-rest: dpkg"]
 fn package_build_is_reproducible() {
-    let folders = [tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap()];
-    let [one, two] = folders.each_ref().map(|f| fs::read(build(f.path())).unwrap());
+    let directories = [tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap()];
+    let [one, two] = directories.each_ref().map(|f| fs::read(build(f.path())).unwrap());
     assert!(one == two, "two builds differ");
 }
 
-/// The files below a folder, without those in `var`, which belong to dpkg.
+/// The files below a directory, without those in `var`, which belong to dpkg.
 fn installed_files(root: &Path) -> Vec<String> {
     let found = run_successfully(Command::new("find").arg(root).args([
         "-mindepth",
@@ -144,11 +144,11 @@ fn installed_files(root: &Path) -> Vec<String> {
 #[test]
 #[ignore = "make test-rest: dpkg"]
 fn package_installs_runs_and_is_removed_completely() {
-    let folder = tempfile::tempdir().unwrap();
-    let package = build(folder.path());
-    let scratch = folder.path().join("scratch");
-    for folder in ["var/lib/dpkg/info", "var/lib/dpkg/updates", "var/lib/dpkg/triggers", "var/log"] {
-        fs::create_dir_all(scratch.join(folder)).unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let package = build(directory.path());
+    let scratch = directory.path().join("scratch");
+    for directory in ["var/lib/dpkg/info", "var/lib/dpkg/updates", "var/lib/dpkg/triggers", "var/log"] {
+        fs::create_dir_all(scratch.join(directory)).unwrap();
     }
     for file in ["status", "available"] {
         fs::write(scratch.join("var/lib/dpkg").join(file), "").unwrap();
@@ -157,7 +157,7 @@ fn package_installs_runs_and_is_removed_completely() {
         run_successfully(
             Command::new("dpkg")
                 .arg(format!("--root={}", scratch.display()))
-                // The folder has no libc and no programs for dpkg and its scripts. The test can also run without root.
+                // The directory has no libc and no programs for dpkg and its scripts. The test can also run without root.
                 .args([
                     "--force-depends",
                     "--force-script-chrootless",
@@ -222,14 +222,14 @@ fn package_installs_runs_and_is_removed_completely() {
 #[test]
 #[ignore = "make test-rest: dpkg"]
 fn package_build_refuses_another_program() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let output = Command::new(root().join("scripts/build-deb"))
         .args(["--binary", "/bin/true"])
-        .arg(folder.path())
+        .arg(directory.path())
         .output()
         .unwrap();
     assert!(
-        !output.status.success() && installed_files(folder.path()).is_empty(),
+        !output.status.success() && installed_files(directory.path()).is_empty(),
         "{}",
         super::output_text(&output)
     );

@@ -73,7 +73,7 @@ fn kubeadm(cluster: &TestCluster, certs: &TestCerts, client: &crate::support::ce
     let manifest =
         format!("spec:\n  containers:\n  - command:\n    - etcd\n    - --listen-client-urls={endpoint}\n");
     host.write_file("/etc/kubernetes/manifests/etcd.yaml", manifest, 0o600, 0);
-    // systemd creates this folder (StateDirectory=). For cron, the install page says to create it.
+    // systemd creates this directory (StateDirectory=). For cron, the install page says to create it.
     std::fs::create_dir(host.path("/var/lib/etcdtop")).unwrap();
     host
 }
@@ -107,7 +107,7 @@ async fn backup_jobs_run_on_a_control_plane() {
 
     // A metrics file that cannot be written does not prevent a backup.
     let third = service(&host, "etcdtop-snapshot.service", &[("SNAPSHOT_METRICS", "/no/where.prom")]);
-    assert!(third.code == 0 && third.err.contains("there is no folder /no"), "{}", third.all());
+    assert!(third.code == 0 && third.err.contains("there is no directory /no"), "{}", third.all());
     assert_eq!(saved().len(), 3);
 
     // On a full disk the plan cannot be printed, but old snapshots are still removed.
@@ -165,7 +165,7 @@ async fn drill_jobs_run_with_only_etcd_and_etcdutl() {
     assert!(job.code == 0 && json(&job)["verified"] == "drill", "{}", job.all());
 }
 
-/// For each distribution: the folder with the certificates, the names of CA, certificate and key, and the user id of their owner.
+/// For each distribution: the directory with the certificates, the names of CA, certificate and key, and the user id of their owner.
 const DISTRIBUTIONS: [(&str, &str, [&str; 3], u32); 4] = [
     ("base", PKI, ["ca.crt", "healthcheck-client.crt", "healthcheck-client.key"], 0),
     ("rke2", "/var/lib/rancher/rke2/server/tls/etcd", ["server-ca.crt", "client.crt", "client.key"], 0),
@@ -177,10 +177,10 @@ const DISTRIBUTIONS: [(&str, &str, [&str; 3], u32); 4] = [
 #[test]
 #[ignore = "make test-rest: user namespaces"]
 fn cronjobs_find_and_read_the_certificates_of_their_distribution() {
-    for (distribution, folder, names, owner) in DISTRIBUTIONS {
+    for (distribution, directory, names, owner) in DISTRIBUTIONS {
         let node = TestHost::new();
         for name in names {
-            node.write_file(&format!("{folder}/{name}"), name, 0o600, owner);
+            node.write_file(&format!("{directory}/{name}"), name, 0o600, owner);
         }
         for container in manifests::containers_of(distribution) {
             let pod = TestHost::new();

@@ -51,7 +51,7 @@ fn image_matches_the_manifests() {
     ] {
         assert!(build.contains(part), "{part} is missing in: {build}");
     }
-    // The manifests without root use this user, which must be able to write to the state folder.
+    // The manifests without root use this user, which must be able to write to the state directory.
     assert_eq!(last_stage("USER"), "65532:65532");
     assert!(build.contains("-o 65532 -g 65532 /image/var/lib/etcdtop"), "{build}");
     assert!(read("assets/kubernetes/secret/unprivileged.yaml").contains("runAsUser: 65532"));
@@ -92,6 +92,6 @@ fn docker_build_context_has_all_sources() {
     }
     assert!(
         ignored.lines().any(|l| l == "target"),
-        "the build folder of the host must not be copied into the image"
+        "the build directory of the host must not be copied into the image"
     );
 }

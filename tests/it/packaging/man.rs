@@ -7,9 +7,9 @@ use super::{command, name, output_text, run_successfully, tool};
 use crate::support::cluster::program;
 
 fn pages() -> Vec<(String, String)> {
-    let folder = tempfile::tempdir().unwrap();
-    run_successfully(command(program()).arg("man").arg("--dir").arg(folder.path().join("new")));
-    let mut found: Vec<_> = fs::read_dir(folder.path().join("new"))
+    let directory = tempfile::tempdir().unwrap();
+    run_successfully(command(program()).arg("man").arg("--dir").arg(directory.path().join("new")));
+    let mut found: Vec<_> = fs::read_dir(directory.path().join("new"))
         .unwrap()
         .map(|entry| entry.unwrap().path())
         .map(|path| (name(&path).to_owned(), fs::read_to_string(&path).unwrap()))
@@ -66,14 +66,14 @@ fn each_man_page_has_its_sections() {
 }
 
 #[test]
-fn man_without_a_folder_prints_the_main_page() {
+fn man_without_a_directory_prints_the_main_page() {
     let page = run_successfully(command(program()).arg("man"));
     assert!(pages().contains(&("etcdtop.1".into(), page)));
 }
 
 /// This is not wrong usage, so the exit code is 1.
 #[test]
-fn man_with_an_invalid_folder_fails() {
+fn man_with_an_invalid_directory_fails() {
     let file = tempfile::NamedTempFile::new().unwrap();
     let output = command(program()).arg("man").arg("--dir").arg(file.path()).output().unwrap();
     assert_eq!(output.status.code(), Some(1), "{}", output_text(&output));

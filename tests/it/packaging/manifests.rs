@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::OnceLock;
 
-use etcdtop::lab::binaries::cache_folder;
+use etcdtop::lab::binaries::cache_directory;
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -23,7 +23,7 @@ struct ManifestReport {
 
 /// Validates files. Returns the result for each of them.
 fn check(files: &[PathBuf]) -> BTreeMap<String, ManifestReport> {
-    let schemas = cache_folder().join("manifests/python");
+    let schemas = cache_directory().join("manifests/python");
     assert!(
         schemas.is_dir(),
         "the schemas of Kubernetes are missing: install them with scripts/fetch-tools manifests"
@@ -48,10 +48,10 @@ fn objects(files: &[PathBuf]) -> Vec<Value> {
     checked.into_values().flat_map(|c| c.documents).collect()
 }
 
-/// The output of kustomize for a folder.
-fn kustomize(folder: &Path) -> Vec<Value> {
+/// The output of kustomize for a directory.
+fn kustomize(directory: &Path) -> Vec<Value> {
     let output = tempfile::NamedTempFile::with_suffix(".yaml").unwrap();
-    fs::write(output.path(), run_successfully(Command::new(tool("kubectl")).arg("kustomize").arg(folder)))
+    fs::write(output.path(), run_successfully(Command::new(tool("kubectl")).arg("kustomize").arg(directory)))
         .unwrap();
     objects(&[output.path().to_owned()])
 }
@@ -246,7 +246,7 @@ fn containers_have_minimal_rights() {
             );
             assert_eq!(context["readOnlyRootFilesystem"], true);
             assert!(container["resources"]["limits"]["memory"].is_string());
-            // The only writable mount is the state folder.
+            // The only writable mount is the state directory.
             for mount in container["volumeMounts"].as_array().unwrap() {
                 let is_writable = mount["readOnly"] != true;
                 assert_eq!(is_writable, mount["mountPath"] == "/var/lib/etcdtop", "{mount}");

@@ -9,28 +9,28 @@ use tempfile::TempDir;
 use super::{command, output_text, root, run_successfully, tool};
 use crate::support::cluster::program;
 
-/// Creates a folder with the plugin files.
+/// Creates a directory with the plugin files.
 fn installed() -> TempDir {
-    let folder = tempfile::tempdir().unwrap();
-    symlink(program(), folder.path().join("kubectl-etcdtop")).unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    symlink(program(), directory.path().join("kubectl-etcdtop")).unwrap();
     let script = "kubectl_complete-etcdtop";
-    symlink(root().join("assets/kubectl").join(script), folder.path().join(script)).unwrap();
-    folder
+    symlink(root().join("assets/kubectl").join(script), directory.path().join(script)).unwrap();
+    directory
 }
 
-/// A command with this folder at the start of its `PATH`.
-fn with_path(program: &Path, folder: &Path) -> Command {
+/// A command with this directory at the start of its `PATH`.
+fn with_path(program: &Path, directory: &Path) -> Command {
     let mut command = command(program);
     let rest = std::env::var_os("PATH").unwrap_or_default();
-    let path = std::iter::once(folder.to_owned()).chain(std::env::split_paths(&rest));
-    command.env("PATH", std::env::join_paths(path).unwrap()).env("HOME", folder).env_remove("KUBECONFIG");
+    let path = std::iter::once(directory.to_owned()).chain(std::env::split_paths(&rest));
+    command.env("PATH", std::env::join_paths(path).unwrap()).env("HOME", directory).env_remove("KUBECONFIG");
     command
 }
 
 #[test]
 fn help_of_the_plugin_names_kubectl() {
-    let folder = installed();
-    let plugin = folder.path().join("kubectl-etcdtop");
+    let directory = installed();
+    let plugin = directory.path().join("kubectl-etcdtop");
     let help = run_successfully(command(&plugin).args(["snapshot", "save", "--help"]));
     assert!(help.contains("Usage: kubectl etcdtop snapshot save"), "{help}");
     let help = run_successfully(command(&plugin).arg("--help"));
@@ -44,8 +44,8 @@ fn help_of_the_plugin_names_kubectl() {
 
 #[test]
 fn plugin_output_matches_etcdtop() {
-    let folder = installed();
-    let plugin = folder.path().join("kubectl-etcdtop");
+    let directory = installed();
+    let plugin = directory.path().join("kubectl-etcdtop");
     for args in
         [&["--version"][..], &["completions", "bash"], &["man"], &["replay", "--summary", "-o", "json"]]
     {
@@ -63,8 +63,8 @@ fn plugin_output_matches_etcdtop() {
 }
 
 /// The output of the completion script: candidates and directive.
-fn candidates(folder: &Path, typed: &[&str]) -> (Vec<String>, String) {
-    let out = run_successfully(with_path(&folder.join("kubectl_complete-etcdtop"), folder).args(typed));
+fn candidates(directory: &Path, typed: &[&str]) -> (Vec<String>, String) {
+    let out = run_successfully(with_path(&directory.join("kubectl_complete-etcdtop"), directory).args(typed));
     let mut lines: Vec<_> = out.lines().map(str::to_owned).collect();
     let last = lines.pop().unwrap();
     (lines, last)
@@ -72,8 +72,8 @@ fn candidates(folder: &Path, typed: &[&str]) -> (Vec<String>, String) {
 
 #[test]
 fn kubectl_gets_completions() {
-    let folder = installed();
-    let complete = |typed: &[&str]| candidates(folder.path(), typed);
+    let directory = installed();
+    let complete = |typed: &[&str]| candidates(directory.path(), typed);
     assert_eq!(complete(&["sta"]), (vec!["status".into()], ":4".into()));
     let (commands, _) = complete(&["snapshot", ""]);
     assert!(
@@ -97,10 +97,10 @@ fn kubectl_gets_completions() {
 #[test]
 #[ignore = "make test-rest: kubectl"]
 fn kubectl_runs_the_plugin() {
-    let (folder, kubectl) = (installed(), tool("kubectl"));
-    let version = run_successfully(with_path(&kubectl, folder.path()).args(["etcdtop", "--version"]));
+    let (directory, kubectl) = (installed(), tool("kubectl"));
+    let version = run_successfully(with_path(&kubectl, directory.path()).args(["etcdtop", "--version"]));
     assert_eq!(version, format!("etcdtop {}\n", env!("CARGO_PKG_VERSION")));
-    let words = run_successfully(with_path(&kubectl, folder.path()).args([
+    let words = run_successfully(with_path(&kubectl, directory.path()).args([
         "__complete",
         "etcdtop",
         "snapshot",

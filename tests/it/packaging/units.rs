@@ -285,18 +285,18 @@ fn each_service_has_a_timer() {
     }
 }
 
-/// Copies the units to a temporary folder, with `change` and the path of the program of this build.
+/// Copies the units to a temporary directory, with `change` and the path of the program of this build.
 fn copy_units(change: impl Fn(&str) -> String) -> (tempfile::TempDir, Vec<PathBuf>) {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let mut units = Vec::new();
     for file in files("assets/systemd").iter().filter(|f| f.extension().is_some()) {
         let text = fs::read_to_string(file).unwrap();
         let text = text.replace("=/usr/bin/etcdtop ", &format!("={} ", program().display()));
-        let target = folder.path().join(name(file));
+        let target = directory.path().join(name(file));
         fs::write(&target, change(&text)).unwrap();
         units.push(target);
     }
-    (folder, units)
+    (directory, units)
 }
 
 #[test]
@@ -308,9 +308,10 @@ fn systemd_accepts_each_unit() {
         let output = Command::new(&analyze).args(["verify", "--man=no"]).args(units).output().unwrap();
         (output.status.success(), output_text(&output))
     };
-    let (_folder, copied) = copy_units(str::to_owned);
+    let (_directory, copied) = copy_units(str::to_owned);
     assert_eq!(verify(&copied), (true, String::new()));
-    let (_folder, broken) = copy_units(|text| text.replace("ProtectSystem=strict", "ProtectSystem=rather"));
+    let (_directory, broken) =
+        copy_units(|text| text.replace("ProtectSystem=strict", "ProtectSystem=rather"));
     assert!(!verify(&broken).1.is_empty(), "systemd-analyze does not report an invalid value");
     for unit in copied.iter().filter(|u| u.extension().is_some_and(|e| e == "service")) {
         // The score is 2.2 of 10 with systemd 252. The comments in the units explain the rest.

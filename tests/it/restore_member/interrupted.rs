@@ -5,7 +5,7 @@ use std::fs;
 use etcdtop::lab::LabClusterOptions;
 use rustix::process::Signal;
 
-use super::{POD, RestoreHost, restore_folders, retry};
+use super::{POD, RestoreHost, restore_directories, retry};
 use crate::restore::NAMESPACE;
 use crate::support::cluster::{NEWEST, TestCluster};
 use crate::support::process::compile_library;
@@ -42,7 +42,7 @@ async fn interrupt_each_step(version: &str, signal: Signal) {
         ..LabClusterOptions::default()
     };
     let mut cluster = TestCluster::start(options).await;
-    let data = cluster.folder().join("m1");
+    let data = cluster.directory().join("m1");
     retry(&cluster, &["put", NAMESPACE, "saved"]);
     retry(&cluster, &["snapshot", "save", host.path("prod.db").to_str().unwrap()]);
     retry(&cluster, &["put", NAMESPACE, "later"]);
@@ -78,8 +78,8 @@ async fn interrupt_each_step(version: &str, signal: Signal) {
     host.expect(&flags, 0, "m1 is restored");
     assert_eq!(retry(&cluster, &["get", "--prefix", "", "--print-value-only"]), "saved\nkept\n");
     assert!(manifests.iter().all(|manifest| fs::read_to_string(manifest).unwrap() == text));
-    let [folder] = &restore_folders(&data)[..] else { panic!("a second restore has started") };
-    assert!(fs::read(folder.join("old-1/snap/db")).unwrap() == old_database);
+    let [directory] = &restore_directories(&data)[..] else { panic!("a second restore has started") };
+    assert!(fs::read(directory.join("old-1/snap/db")).unwrap() == old_database);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -9,18 +9,18 @@ use super::process::compile_library;
 
 /// A library that etcdtop loads with `LD_PRELOAD`, and that replaces `clock_gettime`.
 pub struct MovedClock {
-    folder: TempDir,
+    directory: TempDir,
 }
 
 impl MovedClock {
     pub fn new() -> Self {
-        let this = Self { folder: tempfile::tempdir().unwrap() };
+        let this = Self { directory: tempfile::tempdir().unwrap() };
         compile_library("clock.c", &this.library());
         this
     }
 
     fn library(&self) -> PathBuf {
-        self.folder.path().join("clock.so")
+        self.directory.path().join("clock.so")
     }
 
     /// The environment of a program that should start at the time `now`.

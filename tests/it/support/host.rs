@@ -1,4 +1,4 @@
-//! A container for packaging tests: a root folder with the files, owners and permissions of a real host.
+//! A container for packaging tests: a root directory with the files, owners and permissions of a real host.
 
 use std::os::unix::fs::{PermissionsExt, chown};
 use std::path::{Path, PathBuf};
@@ -9,18 +9,18 @@ use tempfile::TempDir;
 use super::cluster::program;
 use crate::cli::RunOutput;
 
-/// A shell script that mounts the system folders into the root folder, changes to it and runs `setpriv`. The first three
-/// arguments are the root folder, the path of etcdtop in it, and the real path of etcdtop. `setpriv` gets the others.
+/// A shell script that mounts the system directories into the root directory, changes to it and runs `setpriv`. The first three
+/// arguments are the root directory, the path of etcdtop in it, and the real path of etcdtop. `setpriv` gets the others.
 const ENTER: &str = r#"
 set -e
 root=$1 installed=$2 etcdtop=$3
 shift 3
-for folder in usr/lib usr/lib64 lib lib64 proc dev; do
-  if [ -L /$folder ]; then
-    [ -e $root/$folder ] || cp -P /$folder $root/$folder
-  elif [ -d /$folder ]; then
-    mkdir -p $root/$folder
-    mount --rbind /$folder $root/$folder
+for directory in usr/lib usr/lib64 lib lib64 proc dev; do
+  if [ -L /$directory ]; then
+    [ -e $root/$directory ] || cp -P /$directory $root/$directory
+  elif [ -d /$directory ]; then
+    mkdir -p $root/$directory
+    mount --rbind /$directory $root/$directory
   fi
 done
 mount_file() { mkdir -p "$(dirname "$2")"; : >>"$2"; mount --bind "$1" "$2"; }
@@ -46,8 +46,8 @@ pub struct HostCommand<'a> {
 impl TestHost {
     pub fn new() -> Self {
         let host = Self { root: tempfile::tempdir().unwrap() };
-        for folder in ["etc", "root", "tmp", "var/lib"] {
-            std::fs::create_dir_all(host.path(folder)).unwrap();
+        for directory in ["etc", "root", "tmp", "var/lib"] {
+            std::fs::create_dir_all(host.path(directory)).unwrap();
         }
         host
     }

@@ -29,19 +29,19 @@ pub struct UnreadProgram {
     pub filled: usize,
 }
 
-/// A folder for the journal and snapshots of etcdtop, and the endpoints of its cluster.
+/// A directory for the journal and snapshots of etcdtop, and the endpoints of its cluster.
 pub struct JobHost {
-    folder: TempDir,
+    directory: TempDir,
     endpoints: String,
 }
 
 impl JobHost {
     pub fn new(endpoints: impl Into<String>) -> Self {
-        Self { folder: tempfile::tempdir().unwrap(), endpoints: endpoints.into() }
+        Self { directory: tempfile::tempdir().unwrap(), endpoints: endpoints.into() }
     }
 
-    pub fn folder(&self) -> &Path {
-        self.folder.path()
+    pub fn directory(&self) -> &Path {
+        self.directory.path()
     }
 
     /// A command as etcdtop prints it in a run of this job.
@@ -59,8 +59,8 @@ impl JobHost {
         }
         command
             .args(args)
-            .env("XDG_STATE_HOME", self.folder().join("state"))
-            .env("XDG_DATA_HOME", self.folder().join("data"))
+            .env("XDG_STATE_HOME", self.directory().join("state"))
+            .env("XDG_DATA_HOME", self.directory().join("data"))
             // etcdtop must use no colors without a terminal, even if TERM has them.
             .env("TERM", "xterm-256color")
             .stdin(Stdio::null())
@@ -149,8 +149,8 @@ impl JobHost {
 
     /// All entries of all journals.
     pub fn journal(&self) -> Vec<Value> {
-        let folder = self.folder().join("state/etcdtop");
-        let files = std::fs::read_dir(folder).into_iter().flatten().flatten().map(|e| e.path());
+        let directory = self.directory().join("state/etcdtop");
+        let files = std::fs::read_dir(directory).into_iter().flatten().flatten().map(|e| e.path());
         let journals: Vec<PathBuf> = files.filter(|p| p.extension().is_some_and(|e| e == "jsonl")).collect();
         let texts = journals.iter().map(|p| std::fs::read_to_string(p).unwrap());
         // The last line can be incomplete while etcdtop writes it.

@@ -17,14 +17,14 @@ pub struct StableEtcd(TempDir);
 impl StableEtcd {
     pub fn new() -> Self {
         let (cache, real) = (tempfile::tempdir().unwrap(), binaries(NEWEST));
-        let folder = cache.path().join("etcd").join(NEWEST);
-        fs::create_dir_all(&folder).unwrap();
-        symlink(&real.etcdctl, folder.join("etcdctl")).unwrap();
-        symlink(real.etcdutl.unwrap(), folder.join("etcdutl")).unwrap();
+        let directory = cache.path().join("etcd").join(NEWEST);
+        fs::create_dir_all(&directory).unwrap();
+        symlink(&real.etcdctl, directory.join("etcdctl")).unwrap();
+        symlink(real.etcdutl.unwrap(), directory.join("etcdutl")).unwrap();
         let flags = stable_leader_args().iter().map(String::as_str).chain(DEFAULT_ARGS).join(" ");
         let script = format!("#!/bin/sh\nexec '{}' \"$@\" {flags}\n", real.etcd.display());
-        fs::write(folder.join("script"), script).unwrap();
-        install(&folder.join("script"), &folder.join("etcd"));
+        fs::write(directory.join("script"), script).unwrap();
+        install(&directory.join("script"), &directory.join("etcd"));
         Self(cache)
     }
 

@@ -11,7 +11,7 @@ use super::proxy::free_port;
 pub struct Learner {
     pub url: String,
     child: Child,
-    _folder: TempDir,
+    _directory: TempDir,
 }
 
 impl Learner {
@@ -30,14 +30,14 @@ impl Learner {
         });
         // etcdctl prints the settings for the new member.
         let initial = added.lines().find_map(|l| l.strip_prefix("ETCD_INITIAL_CLUSTER=")).unwrap();
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         let url = format!("http://127.0.0.1:{client}");
         let child = Command::new(&cluster.binaries().etcd)
             .args(["--name=m4", "--initial-cluster-state=existing", "--log-level=error"])
             .args(DEFAULT_ARGS)
             .args(flags)
             .arg(format!("--initial-cluster={}", initial.trim_matches('"')))
-            .arg(format!("--data-dir={}", folder.path().join("data").display()))
+            .arg(format!("--data-dir={}", directory.path().join("data").display()))
             .arg(format!("--listen-client-urls={url}"))
             .arg(format!("--advertise-client-urls={url}"))
             .arg(format!("--listen-peer-urls={peer_url}"))
@@ -45,7 +45,7 @@ impl Learner {
             .stderr(Stdio::null())
             .spawn()
             .unwrap();
-        Self { url, child, _folder: folder }
+        Self { url, child, _directory: directory }
     }
 }
 

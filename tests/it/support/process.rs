@@ -30,7 +30,7 @@ pub fn is_alive(pid: i32) -> bool {
     std::fs::read_to_string(format!("/proc/{pid}/stat")).is_ok_and(|s| !s.contains(") Z "))
 }
 
-/// Compiles a file of this folder for `LD_PRELOAD`, with the C compiler that Rust links with.
+/// Compiles a file of this directory for `LD_PRELOAD`, with the C compiler that Rust links with.
 pub fn compile_library(name: &str, library: &Path) {
     let source = format!("{}/tests/it/support/{name}", env!("CARGO_MANIFEST_DIR"));
     let compiled = Command::new("cc").args(["-shared", "-fPIC", &source, "-o"]).arg(library).status();

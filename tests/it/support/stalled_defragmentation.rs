@@ -27,9 +27,9 @@ impl StalledDefragmentation {
             snapshots.push(snapshot);
         }
         let temp_files = || {
-            let folders =
-                cluster.members().iter().map(|m| cluster.folder().join(&m.name).join("member/snap"));
-            let files = folders.flat_map(|folder| std::fs::read_dir(folder).unwrap().flatten());
+            let directories =
+                cluster.members().iter().map(|m| cluster.directory().join(&m.name).join("member/snap"));
+            let files = directories.flat_map(|directory| std::fs::read_dir(directory).unwrap().flatten());
             files
                 .map(|f| f.path())
                 .filter(|path| path.to_string_lossy().contains("db.tmp"))

@@ -61,11 +61,11 @@ fn each_metric_has_one_help_line_above_its_series() {
 
 #[test]
 fn metrics_file_is_replaced_atomically_and_is_world_readable() {
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("etcdtop.prom");
-    assert!(check(&file).is_ok() && check(folder.path()).is_err());
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("etcdtop.prom");
+    assert!(check(&file).is_ok() && check(directory.path()).is_err());
     // A device or a link would be replaced by a file.
-    let link = folder.path().join("link.prom");
+    let link = directory.path().join("link.prom");
     std::os::unix::fs::symlink("/dev/null", &link).unwrap();
     for other in [link.as_path(), Path::new("/dev/full"), Path::new("/dev/null")] {
         let refused = check(other).unwrap_err().to_string();
@@ -74,11 +74,11 @@ fn metrics_file_is_replaced_atomically_and_is_world_readable() {
     }
     assert!(fs::symlink_metadata(&link).unwrap().is_symlink());
     fs::remove_file(&link).unwrap();
-    assert!(check(&folder.path().join("no/where.prom")).unwrap_err().to_string().contains("no folder"));
+    assert!(check(&directory.path().join("no/where.prom")).unwrap_err().to_string().contains("no directory"));
     write(&file, &report(RunResult::Done, 0, test_time()), &NewestSnapshot::Unknown);
     write(&file, &report(RunResult::Failed, 1, test_time()), &NewestSnapshot::Unknown);
     let mode = fs::metadata(&file).unwrap().permissions().mode() & 0o777;
-    let left: Vec<_> = fs::read_dir(folder.path()).unwrap().flatten().map(|e| e.file_name()).collect();
+    let left: Vec<_> = fs::read_dir(directory.path()).unwrap().flatten().map(|e| e.file_name()).collect();
     assert_eq!((mode, left), (0o644, vec!["etcdtop.prom".into()]));
 }
 
@@ -100,8 +100,8 @@ fn run_that_could_not_start_is_a_failure() {
 
 #[test]
 fn first_run_that_cannot_begin_writes_a_failure() {
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("etcdtop.prom");
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("etcdtop.prom");
     write_failed_start(&file, "snapshot save", None, Exit::Usage);
     let page = fs::read_to_string(&file).unwrap();
     assert!(page.contains("\netcdtop_run_success{command=\"snapshot save\"} 0\n"), "{page}");

@@ -10,7 +10,7 @@ use crate::model::{ClusterView, MemberId};
 use crate::ops::operation_history::PastOperation;
 use crate::ops::plan::{CheckResult, Plan, PlanRequest, PreflightCheck};
 use crate::ops::planner::{self, PlanError, PlanInput};
-use crate::snapshot::FolderSpace;
+use crate::snapshot::DirectorySpace;
 
 #[derive(Clone, Debug)]
 pub struct DialogContext {
@@ -24,7 +24,7 @@ pub struct DialogContext {
     /// These members had different data in the last hash check.
     pub different_data: Vec<MemberId>,
     /// The error says why no snapshot can be saved.
-    pub snapshot_space: Option<Result<FolderSpace, String>>,
+    pub snapshot_space: Option<Result<DirectorySpace, String>>,
     pub running_operation: Option<String>,
     pub is_lock_read: bool,
     pub snapshots: PathBuf,

@@ -53,8 +53,8 @@ pub(super) fn on_size(state: &mut State, target: &DeleteTarget, size: Result<Del
         Err(reason) => state.show_message(reason, true),
         Ok(_) if state.overlay.is_some() || state.lists.is_editing => state.show_message(CANCELLED, false),
         Ok(size) => {
-            let folder = Some(state.session.snapshot_path.clone());
-            let request = DeleteRequest { target, size: Some(size), folder, is_resumed: false };
+            let directory = Some(state.session.snapshot_path.clone());
+            let request = DeleteRequest { target, size: Some(size), directory, is_resumed: false };
             plan_dialog::open_request(state, None, PlanRequest::Delete(request));
         }
     }

@@ -2,7 +2,7 @@
 
 use tui_input::{Input, InputRequest};
 
-use super::{coach, operation, perform, plan_dialog, replay, snapshot_folder};
+use super::{coach, operation, perform, plan_dialog, replay, snapshot_directory};
 use crate::dashboard::state::list::ListId;
 use crate::dashboard::state::list_rows::ListRow;
 use crate::dashboard::state::overlay::Overlay;
@@ -36,7 +36,7 @@ pub(super) fn on_key(state: &mut State, key: Key) {
         // All letters are for the name that confirms the plan.
         Some(Overlay::Plan(_)) if key.code == KeyCode::F(1) => explain(state),
         Some(Overlay::Plan(_)) => plan_dialog::on_key(state, key),
-        Some(Overlay::Prune(_)) => snapshot_folder::on_prune_key(state, key),
+        Some(Overlay::Prune(_)) => snapshot_directory::on_prune_key(state, key),
         Some(Overlay::LabMenu(_)) => coach::on_menu_key(state, key),
         Some(Overlay::ConfirmQuit) => operation::on_quit_key(state, key),
         Some(Overlay::GoToTime { .. }) => replay::on_time_key(state, key),

@@ -22,7 +22,7 @@ pub(super) fn open(state: &mut State, id: ActionId) {
     let Observation { view, operations, .. } = state.newest();
     let selected = state.members().selected().and_then(|m| view.member(m.id?));
     let selected = selected.and_then(|m| Some((m.role, m.id?)));
-    let (history, folder) = (&operations.history, state.session.snapshot_path.clone());
+    let (history, directory) = (&operations.history, state.session.snapshot_path.clone());
     let request = match (id, selected) {
         (ActionId::Compact, _) => Ok(PlanRequest::Compact(KeepRevisions::Last(revisions_to_keep(view)))),
         (
@@ -40,7 +40,7 @@ pub(super) fn open(state: &mut State, id: ActionId) {
         }
         (ActionId::RollingDefrag, _) => Ok(PlanRequest::Defragment(DefragOptions::default())),
         (ActionId::Snapshot, _) => {
-            Ok(PlanRequest::Snapshot { member: None, folder, name: None, verify: VerifyLevel::Full })
+            Ok(PlanRequest::Snapshot { member: None, directory, name: None, verify: VerifyLevel::Full })
         }
         (ActionId::RollingRestart, _) => {
             Ok(PlanRequest::Restart(RestartRequest::new(view, &[], RestartGoal::default())))
@@ -71,10 +71,10 @@ pub(super) fn open(state: &mut State, id: ActionId) {
             .map(PlanRequest::Member)
             .ok_or("it is not in the member list"),
         (ActionId::Resume, _) => match interrupted::remaining_request(history, view) {
-            // The dashboard knows the free space only of its own folder.
+            // The dashboard knows the free space only of its own directory.
             Some(Ok(PlanRequest::Delete(rest))) => {
-                let folder = rest.folder.map(|_| state.session.snapshot_path.clone());
-                Ok(PlanRequest::Delete(DeleteRequest { folder, ..rest }))
+                let directory = rest.directory.map(|_| state.session.snapshot_path.clone());
+                Ok(PlanRequest::Delete(DeleteRequest { directory, ..rest }))
             }
             Some(Ok(rest)) => Ok(rest),
             Some(Err(reason)) => {
@@ -82,9 +82,10 @@ pub(super) fn open(state: &mut State, id: ActionId) {
             }
             None => Err("there is no interrupted operation"),
         },
-        (ActionId::Recover, _) => {
-            Ok(PlanRequest::RecoverNoSpace { folder: Some(folder), keep: recovery_keep(state.newest()) })
-        }
+        (ActionId::Recover, _) => Ok(PlanRequest::RecoverNoSpace {
+            directory: Some(directory),
+            keep: recovery_keep(state.newest()),
+        }),
         _ => return,
     };
     match request {
@@ -127,8 +128,8 @@ fn recovery_keep(Observation { view, operations, .. }: &Observation) -> u64 {
 
 /// Returns what a recovery from NOSPACE would do now.
 pub(super) fn recovery_plan(state: &State) -> Option<Plan> {
-    let folder = Some(state.session.snapshot_path.clone());
-    let request = PlanRequest::RecoverNoSpace { folder, keep: recovery_keep(state.newest()) };
+    let directory = Some(state.session.snapshot_path.clone());
+    let request = PlanRequest::RecoverNoSpace { directory, keep: recovery_keep(state.newest()) };
     PlanDialog::open(request, dialog_context(state, None)).ok().map(|dialog| dialog.plan)
 }
 

@@ -17,7 +17,7 @@ use crate::model::{Bytes, ClusterView, MemberState};
 use crate::ops::OperationEvent;
 use crate::ops::journal::OperationOutcome;
 use crate::recording::RecordingEntry;
-use crate::snapshot::FolderSpace;
+use crate::snapshot::DirectorySpace;
 use crate::testing::{healthy, listing, running_defrag, test_time, with_state};
 
 /// A dashboard with its recorder, without a cluster.
@@ -277,7 +277,7 @@ fn listing_is_recorded_again_only_if_the_screen_changes() {
     let records = |d: &Dashboard| d.recorder.recent().open().unwrap().records().len();
     let before = records(&d);
     for (free, added) in [(9 << 30, 1), ((9 << 30) + 4_096, 1), (8 << 30, 2)] {
-        d.record(RecordingEntry::Listed(Ok(listing()), Ok(FolderSpace { free: Bytes(free) })));
+        d.record(RecordingEntry::Listed(Ok(listing()), Ok(DirectorySpace { free: Bytes(free) })));
         assert_eq!(records(&d) - before, added, "{free}");
     }
 }

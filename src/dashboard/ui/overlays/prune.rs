@@ -6,7 +6,7 @@ use super::plan::input;
 use super::{draw_buttons, draw_keys, draw_more};
 use crate::dashboard::state::State;
 use crate::dashboard::state::prune::{KINDS, PruneDialog, PruneField};
-use crate::dashboard::state::snapshot_folder::name_of;
+use crate::dashboard::state::snapshot_directory::name_of;
 use crate::dashboard::ui::canvas::{StyledText, ThemedBuffer, below, row, to_u16, width};
 use crate::model::units::{age, time_between};
 

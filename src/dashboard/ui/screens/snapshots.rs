@@ -1,10 +1,10 @@
-//! Screen 6: the snapshot folder, and the contents of one snapshot.
+//! Screen 6: the snapshot directory, and the contents of one snapshot.
 
 use ratatui::layout::Rect;
 use ratatui::style::Style;
 
 use crate::dashboard::state::list::SortColumn;
-use crate::dashboard::state::snapshot_folder::name_of;
+use crate::dashboard::state::snapshot_directory::name_of;
 use crate::dashboard::state::{ActionId, State};
 use crate::dashboard::ui::canvas::{ThemedBuffer, below, row, wrap};
 use crate::dashboard::ui::widgets::fields::{Field, FieldGroup};
@@ -74,16 +74,16 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
 }
 
 fn draw_list(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
-    let (theme, folder) = (canvas.theme, &state.shown.snapshots);
-    let free = match &folder.free_space {
+    let (theme, directory) = (canvas.theme, &state.shown.snapshots);
+    let free = match &directory.free_space {
         Some(Ok(space)) => format!(", {} free", space.free),
         _ => String::new(),
     };
     canvas.text(area, 1, &format!("{}{free}", state.session.snapshot_path.display()), theme.muted);
     let save = possible_key(state, ActionId::Snapshot)
         .map_or_else(|| "no snapshots".to_owned(), |key| format!("no snapshots; {key} save a snapshot"));
-    let if_empty = match &folder.listing {
-        None => "reading the folder",
+    let if_empty = match &directory.listing {
+        None => "reading the directory",
         Some(Err(reason)) => reason,
         Some(Ok(_)) => &save,
     };
@@ -92,7 +92,7 @@ fn draw_list(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     // The last row is left for a partial file.
     let end = table.draw(state, canvas, below(Rect { height: area.height.saturating_sub(1), ..area }, 1));
     let rest = below(area, end.y - area.y);
-    if matches!(folder.listing, Some(Err(_))) {
+    if matches!(directory.listing, Some(Err(_))) {
         canvas.shade(row(area, 2), theme.critical);
     }
     let reason = if state.shown.operations.running().is_some() {
@@ -100,7 +100,7 @@ fn draw_list(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     } else {
         "partial file of a running or interrupted save"
     };
-    for (y, part) in (0..rest.height).zip(folder.parts()) {
+    for (y, part) in (0..rest.height).zip(directory.parts()) {
         canvas.text(row(rest, y), 1, &format!("{} {reason}", name_of(part)), theme.warning);
     }
 }

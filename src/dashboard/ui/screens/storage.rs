@@ -210,9 +210,9 @@ fn time_to_quota(m: &MemberView, ring: &MemberHistory) -> Option<String> {
 
 /// Returns the newest snapshots of this cluster.
 fn snapshots(state: &State, canvas: &ThemedBuffer<'_>) -> FieldGroup {
-    let folder = &state.shown.snapshots;
+    let directory = &state.shown.snapshots;
     let cluster = state.shown.view.cluster_id;
-    let ours = folder.saved().iter().filter(|s| {
+    let ours = directory.saved().iter().filter(|s| {
         cluster.is_some()
             && !s.is_of_other_cluster
             && s.metadata.as_ref().is_some_and(|m| m.cluster_id == cluster)
@@ -226,7 +226,7 @@ fn snapshots(state: &State, canvas: &ThemedBuffer<'_>) -> FieldGroup {
         })
         .collect();
     if fields.is_empty() {
-        let is_known = matches!(folder.listing, Some(Ok(_)));
+        let is_known = matches!(directory.listing, Some(Ok(_)));
         let save = possible_key(state, ActionId::Snapshot)
             .map_or_else(|| "none".to_owned(), |key| format!("none: {key} save a snapshot"));
         fields.push(field(canvas, "newest", is_known.then_some(save)));

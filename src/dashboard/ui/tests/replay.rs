@@ -323,10 +323,10 @@ fn cluster_actions_are_disabled_in_a_replay() {
 
 #[test]
 fn clock_change_does_not_lengthen_a_recording_and_is_an_event() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     for (hours, words) in [(2, "set 2 h ahead"), (-2, "set 2 h back")] {
         let by = SignedDuration::from_hours(hours);
-        let file = folder.path().join(hours.to_string());
+        let file = directory.path().join(hours.to_string());
         let mut recorder = Recorder::create(&file, None).unwrap();
         let mut at = test_time();
         for second in 0..25 {

@@ -13,7 +13,7 @@ use crate::recording::RecordingEntry;
 const MAX_SIZE: (u16, u16) = (220, 70);
 
 /// Seven members with ten minutes of history, and names that are long, wide, hostile or missing. Also findings, an
-/// alarm, a learner, a hung member and a full snapshot folder.
+/// alarm, a learner, a hung member and a full snapshot directory.
 fn full() -> State {
     let names = [
         "prod-eu-central-1a-control-plane-node-01.k8s.example.internal",
@@ -43,7 +43,7 @@ fn full() -> State {
     });
     s.session.name = "a-cluster-with-a-long-name.prod.eu-central-1.example.internal".into();
     s.recording = Some("/var/lib/etcdtop/a.recording".into());
-    snapshot_folder::fill(&mut s);
+    snapshot_directory::fill(&mut s);
     s.add_notice("the password file can be read by everybody on this host");
     s
 }
@@ -144,7 +144,7 @@ fn overlays_are_drawn_at_any_size() {
     s.overlay = None;
     s.display.size = (80, 24);
     press(&mut s, "6");
-    snapshot_folder::open(&mut s);
+    snapshot_directory::open(&mut s);
     draw_at_every_size("an open snapshot", &mut s);
 }
 

@@ -171,7 +171,7 @@ fn tabs(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
         Screen::Overview if state.session.fleet_access == FleetAccess::OpenedFromFleet => "fleet",
         Screen::Overview | Screen::Fleet => return,
         Screen::Keys if !state.keys.opened.is_empty() => "up",
-        _ if inside => "folder",
+        _ if inside => "list",
         _ => "overview",
     };
     let back = format!(" {} {to} ", state.keymap.first(ActionId::Back));

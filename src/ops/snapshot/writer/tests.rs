@@ -17,11 +17,11 @@ fn limits() -> DiskLimits {
 }
 
 async fn write_stream(
-    folder: &Path,
+    directory: &Path,
     stream: &[u8],
     message: usize,
 ) -> Result<(WrittenSnapshot, Vec<u8>), EtcdError> {
-    let path = folder.join("x.db.part");
+    let path = directory.join("x.db.part");
     let mut writer = SnapshotWriter::start(File::create(&path).unwrap(), path.clone(), limits());
     for message in stream.chunks(message) {
         writer.write_chunk(message).await?;
@@ -32,11 +32,11 @@ async fn write_stream(
 
 #[tokio::test]
 async fn file_equals_stream_for_all_lengths() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     for size in [512, 4096, BLOCK - 512, BLOCK, BLOCK + 512, 3 * BLOCK, 5 * BLOCK + 1536] {
         for message in [32 << 10, 1000, BLOCK + 7] {
             let stream = streamed(size);
-            let (written, file) = write_stream(folder.path(), &stream, message).await.unwrap();
+            let (written, file) = write_stream(directory.path(), &stream, message).await.unwrap();
             assert!(file == stream, "{size} bytes in messages of {message}");
             assert_eq!(written.size, size as u64);
             let bytes = written.sha256.as_bytes().chunks(2);
@@ -48,17 +48,17 @@ async fn file_equals_stream_for_all_lengths() {
 
 #[tokio::test]
 async fn stream_without_right_checksum_fails() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     for size in [4096, BLOCK, BLOCK + 4096] {
         let stream = streamed(size);
         for length in [0, 1, 31, 32, 512, size - 512, size - 512 + 32, size - 1, size, size + 1, size + 31] {
-            let error = write_stream(folder.path(), &stream[..length], 32 << 10).await.err().unwrap();
+            let error = write_stream(directory.path(), &stream[..length], 32 << 10).await.err().unwrap();
             assert!(matches!(&error, EtcdError::ConnectionLost { .. }), "{length} of {size}: {error}");
         }
         for byte in [0, size / 2, size - 1, size, size + 31] {
             let mut other = stream.clone();
             other[byte] ^= 0x10;
-            let error = write_stream(folder.path(), &other, 32 << 10).await.err().unwrap();
+            let error = write_stream(directory.path(), &other, 32 << 10).await.err().unwrap();
             assert!(error.to_string().contains("checksum"), "byte {byte} of {size}: {error}");
         }
     }
@@ -77,8 +77,8 @@ async fn write_error(file: File, limits: DiskLimits) -> String {
 
 #[tokio::test]
 async fn stream_ends_before_the_disk_is_full() {
-    let folder = tempfile::tempdir().unwrap();
-    let file = File::create(folder.path().join("x")).unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let file = File::create(directory.path().join("x")).unwrap();
     let error = write_error(file, DiskLimits { spare: Bytes(u64::MAX), ..limits() }).await;
     assert!(error.starts_with("x.db.part was cancelled") && error.contains("must stay free"), "{error}");
 }

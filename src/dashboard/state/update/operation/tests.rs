@@ -13,7 +13,7 @@ use crate::dashboard::state::update::tests::{press, state_with};
 use crate::dashboard::state::update::update;
 use crate::model::{Alarm, AlarmKind, Bytes};
 use crate::recording::RecordingEntry;
-use crate::snapshot::FolderSpace;
+use crate::snapshot::DirectorySpace;
 use crate::testing::healthy;
 
 /// The plan on screen is the plan that runs, whatever changes meanwhile.
@@ -91,7 +91,7 @@ fn recovery_can_skip_its_snapshot() {
     let mut view = healthy(3);
     view.alarms = vec![Alarm { member: view.members[0].id.unwrap(), kind: AlarmKind::NoSpace }];
     let mut s = state_with(view);
-    s.shown.snapshots.free_space = Some(Ok(FolderSpace { free: Bytes(1 << 20) }));
+    s.shown.snapshots.free_space = Some(Ok(DirectorySpace { free: Bytes(1 << 20) }));
     let planned = |s: &State| match &s.overlay {
         Some(Overlay::Plan(d)) => {
             (d.plan.steps[0].title.clone(), d.plan.blocking_checks().map(str::to_owned).collect())

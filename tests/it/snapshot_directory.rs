@@ -1,4 +1,4 @@
-//! The snapshot folder on the command line and in the dashboard, with snapshots of a real cluster.
+//! The snapshot directory on the command line and in the dashboard, with snapshots of a real cluster.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -16,7 +16,7 @@ use crate::support::process::{children, is_alive, send};
 use crate::support::proxy::ProxyFault;
 use crate::support::wait_for;
 
-/// Runs etcdtop without a terminal, with the home folder of the test.
+/// Runs etcdtop without a terminal, with the home directory of the test.
 fn run(test: &OperationTest, args: &[&str]) -> RunOutput {
     let env = test.env();
     let env = env.each_ref().map(|(name, value)| (*name, value.as_str()));
@@ -108,19 +108,19 @@ fn command_line_lists_and_prunes_snapshots() {
     assert!(!SnapshotMetadata::path_of(&old).exists());
 }
 
-/// Two clusters save their snapshots into the same folder, each with its own cron job.
+/// Two clusters save their snapshots into the same directory, each with its own cron job.
 #[tokio::test(flavor = "multi_thread")]
 async fn save_removes_only_old_snapshots_of_its_own_cluster() {
     let (own, other) = (TestCluster::shared().await, TestCluster::shared_single().await);
-    let (home, folder) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let (home, folder_path) = (home.path().to_str().unwrap(), folder.path().to_str().unwrap());
+    let (home, directory) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let (home, directory_path) = (home.path().to_str().unwrap(), directory.path().to_str().unwrap());
     let run = |cluster: &TestCluster, args: &[&str]| {
         let endpoints = format!("--endpoints={}", cluster.endpoints_text());
         let env = [("XDG_STATE_HOME", home), ("XDG_DATA_HOME", home)];
         tokio::task::block_in_place(|| run_with(&[args, &[&endpoints]].concat(), &env))
     };
     let save = |cluster: &TestCluster| {
-        let saved = run(cluster, &["snapshot", "save", folder_path, "--verify", "fast"]);
+        let saved = run(cluster, &["snapshot", "save", directory_path, "--verify", "fast"]);
         assert_eq!(saved.code, 0, "{}", saved.all());
         PathBuf::from(saved.out.trim())
     };
@@ -131,7 +131,7 @@ async fn save_removes_only_old_snapshots_of_its_own_cluster() {
     assert!(has_backup_finding(own) && has_backup_finding(other), "there is no snapshot yet");
     let other_snapshots = [save(other), save(other)];
     let [old, newest] = [save(own), save(own)];
-    let keep = ["snapshot", "save", folder_path, "--keep-last", "1"];
+    let keep = ["snapshot", "save", directory_path, "--keep-last", "1"];
     let plan = run(own, &[&keep[..], &["--dry-run"]].concat());
     let lists = |file: &Path| plan.out.contains(file.to_str().unwrap());
     assert!(
@@ -152,7 +152,7 @@ async fn save_removes_only_old_snapshots_of_its_own_cluster() {
         saved.all()
     );
 
-    // Every command knows the last snapshot, although it is not in the snapshot folder.
+    // Every command knows the last snapshot, although it is not in the snapshot directory.
     let last = saved.out.trim();
     let listed = run(own, &["snapshot", "list"]);
     assert!(listed.out.contains(last), "{}", listed.all());
@@ -168,15 +168,15 @@ async fn save_removes_only_old_snapshots_of_its_own_cluster() {
 #[tokio::test(flavor = "multi_thread")]
 async fn list_shows_damaged_and_changed_snapshots() {
     let cluster = TestCluster::shared_single().await;
-    let folder = tempfile::tempdir().unwrap();
-    let folder_path = folder.path().to_str().unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let directory_path = directory.path().to_str().unwrap();
     let run = |args: &[&str]| tokio::task::block_in_place(|| crate::cli::run(args));
-    let file = folder.path().join("x.db");
+    let file = directory.path().join("x.db");
     let name = file.to_str().unwrap();
     let saved = run(&["snapshot", "save", name, "--endpoints", &cluster.endpoints_text()]);
     assert_eq!(saved.code, 0, "{}", saved.all());
     let good = std::fs::read(&file).unwrap();
-    let list = || run(&["snapshot", "list", folder_path]).out;
+    let list = || run(&["snapshot", "list", directory_path]).out;
     assert!(list().contains(" full "), "{}", list());
     // Change one byte of a value. The size and the checksum at the end stay the same.
     let mut damaged = good.clone();
@@ -200,15 +200,15 @@ async fn list_shows_damaged_and_changed_snapshots() {
 }
 
 #[test]
-fn save_does_not_create_a_mistyped_folder() {
-    let folder = tempfile::tempdir().unwrap();
-    let missing = folder.path().join("nope/dir");
+fn save_does_not_create_a_mistyped_directory() {
+    let directory = tempfile::tempdir().unwrap();
+    let missing = directory.path().join("nope/dir");
     for path in [missing.join("x.db").display().to_string(), format!("{}/", missing.display())] {
         let refused = crate::cli::run(&["snapshot", "save", &path, "--endpoints", "127.0.0.1:1"]);
         assert_eq!(refused.code, 3, "{}", refused.all());
         assert!(refused.err.contains("does not exist: create it first"), "{}", refused.all());
     }
-    assert!(!folder.path().join("nope").exists());
+    assert!(!directory.path().join("nope").exists());
 }
 
 #[test]
@@ -358,14 +358,14 @@ fn sigterm_ends_save_during_the_removal_of_old_snapshots() {
     assert_eq!(test.snapshot_files().len(), 4, "{:?}", test.snapshot_files());
 }
 
-/// The temporary folders of drills.
-fn drill_folders(below: &Path) -> Vec<PathBuf> {
+/// The temporary directories of drills.
+fn drill_directories(below: &Path) -> Vec<PathBuf> {
     std::fs::read_dir(below).unwrap().flatten().map(|e| e.path()).collect()
 }
 
-/// A drill that is killed cannot remove its folder, but the next drill does.
+/// A drill that is killed cannot remove its directory, but the next drill does.
 #[test]
-fn interrupted_drill_leaves_no_process_and_no_folder() {
+fn interrupted_drill_leaves_no_process_and_no_directory() {
     let test = OperationTest::new();
     fill(&test.cluster, 120, 1, 512);
     let file = save(&test, "fast");
@@ -393,9 +393,9 @@ fn interrupted_drill_leaves_no_process_and_no_folder() {
         let ended = drill.wait().unwrap();
         assert!(!ended.success(), "{name} {signal:?}");
         wait_for("the child process to exit", || (!is_alive(child)).then_some(()));
-        let left = drill_folders(tmp.path());
+        let left = drill_directories(tmp.path());
         assert!(left.len() <= usize::from(signal == Signal::KILL), "{name} {signal:?}: {left:?}");
     }
     assert!(start().wait().unwrap().success());
-    assert_eq!(drill_folders(tmp.path()), Vec::<PathBuf>::new());
+    assert_eq!(drill_directories(tmp.path()), Vec::<PathBuf>::new());
 }

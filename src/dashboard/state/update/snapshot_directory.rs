@@ -1,4 +1,4 @@
-//! Selects, opens, verifies and removes snapshots of the folder.
+//! Selects, opens, verifies and removes snapshots of the directory.
 
 use std::path::{Path, PathBuf};
 
@@ -6,7 +6,7 @@ use crate::dashboard::state::dialog::DialogResult;
 use crate::dashboard::state::message::{ContentsResult, SnapshotTask};
 use crate::dashboard::state::overlay::Overlay;
 use crate::dashboard::state::prune::PruneDialog;
-use crate::dashboard::state::snapshot_folder::{VerifyResult, name_of};
+use crate::dashboard::state::snapshot_directory::{VerifyResult, name_of};
 use crate::dashboard::state::{Effect, Key, Screen, State};
 
 pub(super) fn open(state: &mut State) {

@@ -7,10 +7,10 @@ use crate::dashboard::state::message::SnapshotTask;
 use crate::recording::RecordingEntry;
 use crate::snapshot::{Snapshot, inspect};
 
-/// A typical snapshot folder.
+/// A typical snapshot directory.
 pub(super) fn fill(s: &mut State) {
     s.session.snapshot_path = "/var/lib/etcdtop".into();
-    let place = crate::snapshot::FolderSpace { free: Bytes(60 << 30) };
+    let place = crate::snapshot::DirectorySpace { free: Bytes(60 << 30) };
     update(s, Message::Recorded(RecordingEntry::Listed(Ok(crate::testing::listing()), Ok(place))));
 }
 
@@ -30,7 +30,7 @@ fn snapshot_list_and_contents_match_stored_screens() {
         s.display.size = (width, height);
         fill(&mut s);
         press(&mut s, "6");
-        insta::assert_snapshot!(format!("folder_{width}x{height}"), text(&mut s, width, height));
+        insta::assert_snapshot!(format!("directory_{width}x{height}"), text(&mut s, width, height));
         open(&mut s);
         insta::assert_snapshot!(format!("opened_{width}x{height}"), text(&mut s, width, height));
         press(&mut s, "G");

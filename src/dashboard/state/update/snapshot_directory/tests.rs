@@ -1,4 +1,4 @@
-//! Keys and events of the snapshot folder.
+//! Keys and events of the snapshot directory.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use crate::dashboard::state::update::update;
 use crate::dashboard::state::{Key, Keymap, Message};
 use crate::model::Bytes;
 use crate::recording::RecordingEntry;
-use crate::snapshot::{FolderListing, FolderSpace, SavedSnapshot};
+use crate::snapshot::{DirectoryListing, DirectorySpace, SavedSnapshot};
 use crate::testing::{healthy, listing};
 
 fn state() -> State {
@@ -19,7 +19,7 @@ fn state() -> State {
     s.display.size = (120, 40);
     update(
         &mut s,
-        Message::Recorded(RecordingEntry::Listed(Ok(listing()), Ok(FolderSpace { free: Bytes(1 << 40) }))),
+        Message::Recorded(RecordingEntry::Listed(Ok(listing()), Ok(DirectorySpace { free: Bytes(1 << 40) }))),
     );
     s
 }
@@ -115,7 +115,7 @@ fn prune_needs_explicit_confirmation() {
 #[test]
 fn prune_touches_only_the_cluster_on_screen() {
     let mut s = state();
-    // The folder also has two snapshots of another cluster.
+    // The directory also has two snapshots of another cluster.
     let mut both = listing();
     let staging = both.snapshots.iter_mut().find(|s| s.path.to_string_lossy().contains("staging")).unwrap();
     let mut older = staging.clone();
@@ -131,7 +131,7 @@ fn prune_touches_only_the_cluster_on_screen() {
     let ours = listing().snapshots;
     assert_eq!(named, [(&ours[0].path, false), (&ours[1].path, true)]);
     // Without a snapshot of this cluster there is nothing to remove.
-    let others = FolderListing { snapshots: ours[2..].to_vec(), partial_files: Vec::new() };
+    let others = DirectoryListing { snapshots: ours[2..].to_vec(), partial_files: Vec::new() };
     update(&mut s, Message::Recorded(RecordingEntry::Listed(Ok(others), Err("full".into()))));
     press(&mut s, "P");
     assert!(s.overlay.is_none(), "{:?}", s.overlay);

@@ -1,4 +1,4 @@
-//! The snapshot folder on the dashboard: files, contents and results of verification.
+//! The snapshot directory on the dashboard: files, contents and results of verification.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -9,7 +9,7 @@ use jiff::Timestamp;
 use crate::diagnose::LatestSnapshot;
 use crate::model::units::time_between;
 use crate::model::{Bytes, ClusterId};
-use crate::snapshot::{FileStamp, FolderListing, FolderSpace, SavedSnapshot, last_drill, newest};
+use crate::snapshot::{DirectoryListing, DirectorySpace, FileStamp, SavedSnapshot, last_drill, newest};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VerifyResult {
@@ -20,18 +20,18 @@ pub struct VerifyResult {
 }
 
 #[derive(Clone, Debug, Default)]
-pub struct SnapshotFolder {
+pub struct SnapshotDirectory {
     /// The listing is `None` until it was read.
-    pub listing: Option<Result<FolderListing, String>>,
+    pub listing: Option<Result<DirectoryListing, String>>,
     /// The error says why nothing can be saved.
-    pub free_space: Option<Result<FolderSpace, String>>,
+    pub free_space: Option<Result<DirectorySpace, String>>,
     /// This snapshot has been under verification since this time.
     pub verifying: Option<(PathBuf, Timestamp)>,
     pub verify_results: BTreeMap<PathBuf, VerifyResult>,
 }
 
-impl SnapshotFolder {
-    /// Returns all snapshots of the folder, the newest first.
+impl SnapshotDirectory {
+    /// Returns all snapshots of the directory, the newest first.
     pub fn saved(&self) -> &[SavedSnapshot] {
         match &self.listing {
             Some(Ok(listing)) => &listing.snapshots,
@@ -80,7 +80,7 @@ impl SnapshotFolder {
     }
 }
 
-/// Returns the file name without its folder, safe to print.
+/// Returns the file name without its directory, safe to print.
 pub fn name_of(path: &Path) -> String {
     let name = path.file_name().unwrap_or(path.as_os_str()).to_string_lossy();
     crate::model::text::printable(&name).into_owned()

@@ -16,21 +16,21 @@ use crate::cli::exit::Exit;
 use crate::cli::output::{
     format_revision, or_dash, print, print_json, report_removal, table, warn_if_unwritten, write_stderr,
 };
-use crate::config::{OutputFormat, Settings, snapshot_dir, state_folder};
+use crate::config::{OutputFormat, Settings, snapshot_dir, state_directory};
 use crate::model::units::{age, thousands, time_between};
 use crate::model::{Bytes, ClusterId, Revision};
 use crate::ops::last_snapshots_elsewhere;
 use crate::ops::operation_history::read_all;
 use crate::snapshot::{
-    FolderListing, PruneDecision, RetentionPolicy, SavedSnapshot, apply_retention, list, mark_shared_ids,
+    DirectoryListing, PruneDecision, RetentionPolicy, SavedSnapshot, apply_retention, list, mark_shared_ids,
     prune,
 };
 
 #[derive(Args, Debug)]
 pub struct PruneArgs {
-    /// The folder with the snapshots, which can be of several clusters [default: --snapshot-dir]
+    /// The directory with the snapshots, which can be of several clusters [default: --snapshot-dir]
     #[arg(value_hint = ValueHint::DirPath)]
-    folder: Option<PathBuf>,
+    directory: Option<PathBuf>,
     #[command(flatten)]
     keep: RetentionPolicy,
     /// Only show which snapshots would be removed
@@ -102,17 +102,17 @@ impl<'a> SnapshotRow<'a> {
 
 /// The names under which this host knows the clusters, from their journals. A name that two clusters have is ignored.
 fn cluster_names() -> BTreeMap<ClusterId, String> {
-    let journals = state_folder().map(|folder| read_all(&folder)).unwrap_or_default();
+    let journals = state_directory().map(|directory| read_all(&directory)).unwrap_or_default();
     let names =
         journals.iter().filter_map(|(id, history)| Some((&history.operations.last()?.cluster_name, *id)));
     let unique = names.into_group_map().into_iter().filter(|(name, ids)| !name.is_empty() && ids.len() == 1);
     unique.map(|(name, ids)| (ids[0], name.clone())).collect()
 }
 
-fn print_rows(rows: &[SnapshotRow<'_>], folder: &Path, format: OutputFormat) -> Result<()> {
+fn print_rows(rows: &[SnapshotRow<'_>], directory: &Path, format: OutputFormat) -> Result<()> {
     let head = ["PLAN", "CLUSTER", "AGE", "REVISION", "KEYS", "SIZE", "VERIFIED", "FILE"];
     match (format, rows.first()) {
-        (OutputFormat::Table, None) => stderr_line!("etcdtop: no snapshot in {}", folder.display()),
+        (OutputFormat::Table, None) => stderr_line!("etcdtop: no snapshot in {}", directory.display()),
         (OutputFormat::Table, Some(first)) => {
             let (now, names) = (Timestamp::now(), cluster_names());
             let (head, right) =
@@ -125,27 +125,29 @@ fn print_rows(rows: &[SnapshotRow<'_>], folder: &Path, format: OutputFormat) -> 
     Ok(())
 }
 
-/// Lists the folder that the user named, or the default one, which does not have to exist.
-fn read_folder(settings: &Settings, named: Option<&Path>) -> Result<(PathBuf, FolderListing)> {
-    let folder = named.map_or_else(|| snapshot_dir(settings), Path::to_owned);
-    match list(&folder) {
-        Ok(listing) => Ok((folder, listing)),
+/// Lists the directory that the user named, or the default one, which does not have to exist.
+fn read_directory(settings: &Settings, named: Option<&Path>) -> Result<(PathBuf, DirectoryListing)> {
+    let directory = named.map_or_else(|| snapshot_dir(settings), Path::to_owned);
+    match list(&directory) {
+        Ok(listing) => Ok((directory, listing)),
         Err(e) if e.kind() == ErrorKind::NotFound && named.is_none() => {
-            Ok((folder, FolderListing::default()))
+            Ok((directory, DirectoryListing::default()))
         }
-        Err(e) => Err(eyre!("{}: {e}", folder.display())),
+        Err(e) => Err(eyre!("{}: {e}", directory.display())),
     }
 }
 
-/// Without a named folder, the list also has the last snapshot of each cluster that was saved in another folder.
+/// Without a named directory, the list also has the last snapshot of each cluster that was saved in another directory.
 pub(super) fn run_list(settings: &Settings, named: Option<&Path>) -> Result<Exit> {
-    let (folder, mut listing) = read_folder(settings, named)?;
+    let (directory, mut listing) = read_directory(settings, named)?;
     if named.is_none() {
-        listing.snapshots.extend(last_snapshots_elsewhere(&state_folder().unwrap_or_default(), &folder));
+        listing
+            .snapshots
+            .extend(last_snapshots_elsewhere(&state_directory().unwrap_or_default(), &directory));
         listing.snapshots.sort_by_key(|s| std::cmp::Reverse(s.taken_at));
     }
     let rows: Vec<_> = listing.snapshots.iter().map(SnapshotRow::new).collect();
-    print_rows(&rows, &folder, output_format(settings))?;
+    print_rows(&rows, &directory, output_format(settings))?;
     for part in &listing.partial_files {
         stderr_line!(
             "etcdtop: {} is incomplete: another process is writing it, or was killed; if no process writes it, \
@@ -166,12 +168,12 @@ pub(super) fn run_prune(settings: &Settings, args: &PruneArgs) -> Result<Exit> {
             "set how many snapshots to keep: --keep-last N, --keep-hourly N, --keep-daily N, --keep-weekly N"
         ));
     }
-    let (folder, mut listing) = read_folder(settings, args.folder.as_deref())?;
+    let (directory, mut listing) = read_directory(settings, args.directory.as_deref())?;
     let shared_ids = mark_shared_ids(&mut listing.snapshots);
     let decisions = apply_retention(&listing.snapshots, args.keep);
     let rows: Vec<_> = decisions.iter().map(SnapshotRow::with_decision).collect();
     // Pruning helps on a full disk, so it continues if the plan cannot be printed.
-    warn_if_unwritten(print_rows(&rows, &folder, output_format(settings)));
+    warn_if_unwritten(print_rows(&rows, &directory, output_format(settings)));
     for part in &listing.partial_files {
         stderr_line!(
             "etcdtop: {} is incomplete and will be removed, unless another process is writing it",

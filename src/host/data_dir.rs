@@ -33,11 +33,11 @@ pub enum RestoreStage {
 
 /// The `--data-dir` of a member, as an absolute path. It does not need to exist.
 #[derive(Clone, Debug)]
-pub struct DataFolder {
+pub struct DataDir {
     pub path: PathBuf,
 }
 
-impl DataFolder {
+impl DataDir {
     pub fn member(&self) -> PathBuf {
         self.path.join("member")
     }
@@ -46,7 +46,7 @@ impl DataFolder {
         self.path.join("member/snap/db")
     }
 
-    pub fn restore_folder(&self, id: &str) -> PathBuf {
+    pub fn restore_directory(&self, id: &str) -> PathBuf {
         self.path.join(format!("restore-{id}"))
     }
 
@@ -56,7 +56,7 @@ impl DataFolder {
     }
 
     pub fn stage(&self, id: &str) -> RestoreStage {
-        let has = |name| self.restore_folder(id).join(name).exists();
+        let has = |name| self.restore_directory(id).join(name).exists();
         match (has("new"), has("new/member"), has("finished")) {
             // The user has deleted the old data.
             (false, ..) if marked_name(&self.path, id).is_some() => RestoreStage::Finished,
@@ -69,10 +69,10 @@ impl DataFolder {
 
     /// Returns the member that the data of this restore was made for, or `None` if the data is not where its stage says.
     pub fn restored_name(&self, id: &str) -> Option<String> {
-        marked_name(&self.restore_folder(id).join("new"), id).or_else(|| marked_name(&self.path, id))
+        marked_name(&self.restore_directory(id).join("new"), id).or_else(|| marked_name(&self.path, id))
     }
 
-    /// The new data gets the owner of the old data, or of the nearest folder that exists.
+    /// The new data gets the owner of the old data, or of the nearest directory that exists.
     pub fn owner(&self) -> io::Result<Metadata> {
         self.member().ancestors().find_map(|p| p.metadata().ok()).ok_or(ErrorKind::NotFound.into())
     }
@@ -91,19 +91,21 @@ impl DataFolder {
         let own = self.path.metadata().ok();
         HostProcess::find(|name| name == "etcd").iter().any(|process| {
             process.open_files().any(|file| {
-                let folder = file.target.strip_suffix("/member/snap/db (deleted)");
-                folder.is_some_and(|folder| match process.path(&format!("root{folder}")).metadata() {
-                    Ok(theirs) if theirs.nlink() > 0 => {
-                        own.as_ref().is_some_and(|o| is_same_file(o, &theirs))
+                let directory = file.target.strip_suffix("/member/snap/db (deleted)");
+                directory.is_some_and(|directory| {
+                    match process.path(&format!("root{directory}")).metadata() {
+                        Ok(theirs) if theirs.nlink() > 0 => {
+                            own.as_ref().is_some_and(|o| is_same_file(o, &theirs))
+                        }
+                        _ => Path::new(directory) == self.path,
                     }
-                    _ => Path::new(folder) == self.path,
                 })
             })
         })
     }
 
-    /// Creates the folders, and locks them against a second restore.
-    pub fn start_restore(&self, id: &str) -> io::Result<RestoreFolder<'_>> {
+    /// Creates the directories, and locks them against a second restore.
+    pub fn start_restore(&self, id: &str) -> io::Result<RestoreDirectory<'_>> {
         let open = |path: &Path| -> io::Result<File> {
             DirBuilder::new().recursive(true).mode(0o700).create(path)?;
             let flags = OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
@@ -116,27 +118,27 @@ impl DataFolder {
             sync_parent(&self.path)?;
         }
         flock(&lock, FlockOperation::NonBlockingLockExclusive)?;
-        let folder = open(&self.restore_folder(id))?;
-        let stat = folder.metadata()?;
+        let directory = open(&self.restore_directory(id))?;
+        let stat = directory.metadata()?;
         if stat.uid() != rustix::process::geteuid().as_raw() || stat.mode() & 0o077 != 0 {
             return Err(io::Error::other(format!("restore-{id} must belong to you and have the mode 700")));
         }
         lock.sync_all()?;
-        Ok(RestoreFolder { data: self, folder, _lock: lock })
+        Ok(RestoreDirectory { data: self, directory, _lock: lock })
     }
 }
 
 #[derive(Debug)]
-pub struct RestoreFolder<'a> {
-    data: &'a DataFolder,
-    folder: File,
+pub struct RestoreDirectory<'a> {
+    data: &'a DataDir,
+    directory: File,
     _lock: File,
 }
 
-impl RestoreFolder<'_> {
-    /// The user of etcd owns the data folder. With an ordinary path, it could replace this folder by a link while root works in it.
+impl RestoreDirectory<'_> {
+    /// The user of etcd owns the data directory. With an ordinary path, it could replace this directory by a link while root works in it.
     pub fn path(&self) -> PathBuf {
-        format!("/proc/self/fd/{}", self.folder.as_raw_fd()).into()
+        format!("/proc/self/fd/{}", self.directory.as_raw_fd()).into()
     }
 
     pub fn unused_name(&self, prefix: &str) -> String {
@@ -157,7 +159,7 @@ impl RestoreFolder<'_> {
 
     pub fn replace_data(&self) -> io::Result<()> {
         let (member, new) = (self.data.member(), self.path().join("new/member"));
-        let in_use = || io::Error::other("etcd has started on this data folder: stop it");
+        let in_use = || io::Error::other("etcd has started on this data directory: stop it");
         // Without the new data, the old data must stay.
         new.metadata()?;
         if self.data.is_in_use()? {
@@ -173,18 +175,19 @@ impl RestoreFolder<'_> {
             }
         }
         move_durably(&new, &member)?;
-        self.folder.sync_all()
+        self.directory.sync_all()
     }
 
     pub fn finish(&self) -> io::Result<()> {
         fs::write(self.path().join("finished"), "")?;
-        self.folder.sync_all()
+        self.directory.sync_all()
     }
 }
 
-fn marked_name(folder: &Path, id: &str) -> Option<String> {
-    let text =
-        fs::read_to_string(folder.join(MARKER)).ok().filter(|_| folder.join("member/snap/db").exists())?;
+fn marked_name(directory: &Path, id: &str) -> Option<String> {
+    let text = fs::read_to_string(directory.join(MARKER))
+        .ok()
+        .filter(|_| directory.join("member/snap/db").exists())?;
     Some(text.strip_prefix(id)?.strip_prefix(' ')?.to_owned())
 }
 

@@ -1,4 +1,4 @@
-//! Lists the snapshots in a folder.
+//! Lists the snapshots in a directory.
 
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
@@ -54,7 +54,7 @@ impl SavedSnapshot {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct FolderListing {
+pub struct DirectoryListing {
     /// The newest snapshot comes first.
     #[serde(alias = "saved", default)]
     pub snapshots: Vec<SavedSnapshot>,
@@ -68,9 +68,9 @@ fn has_extension(path: &Path, extension: &str) -> bool {
 }
 
 /// Reads only the last bytes of each snapshot: as long as its size and checksum have not changed, its metadata file is trusted.
-pub fn list(folder: &Path) -> io::Result<FolderListing> {
-    let mut listing = FolderListing::default();
-    for entry in fs::read_dir(folder)? {
+pub fn list(directory: &Path) -> io::Result<DirectoryListing> {
+    let mut listing = DirectoryListing::default();
+    for entry in fs::read_dir(directory)? {
         let path = entry?.path();
         let Some(stat) = fs::metadata(&path).ok().filter(fs::Metadata::is_file) else { continue };
         // Browsers and other programs also write `.part` files.
@@ -85,7 +85,7 @@ pub fn list(folder: &Path) -> io::Result<FolderListing> {
     Ok(listing)
 }
 
-/// Reads the state of a single snapshot, as [`list`] does for all of a folder.
+/// Reads the state of a single snapshot, as [`list`] does for all of a directory.
 pub fn read_snapshot(path: PathBuf) -> io::Result<SavedSnapshot> {
     let stat = fs::metadata(&path)?;
     Ok(read_saved(path, &stat))
@@ -161,7 +161,7 @@ pub fn warn_of_lower_revision(saved: &[SavedSnapshot], file: &Path) -> Option<St
     let (_, newest) = id_and_revision(before).filter(|(_, newest)| *newest > revision)?;
     Some(format!(
         "the revision went back from {} to {}: the cluster has lost data, or this is another cluster with the same id. Keep the old \
-         snapshots. To get the data back, restore {}. If this is another cluster, move them to a folder of their own",
+         snapshots. To get the data back, restore {}. If this is another cluster, move them to a directory of their own",
         format_revision(newest),
         format_revision(revision),
         before.path.display()
