@@ -5,7 +5,7 @@ mod display;
 mod event_loop;
 mod sources;
 pub mod state;
-pub mod tasks;
+pub(crate) mod tasks;
 pub mod terminal;
 pub mod ui;
 
@@ -38,7 +38,7 @@ pub fn keymap(settings: &Settings) -> Result<Keymap, KeymapError> {
 impl DisplayOptions {
     /// Reads keys and colours from the settings. Without a setting, the environment decides about colours.
     /// Fails when the keys of the config file cannot be used.
-    pub fn from_settings(settings: &Settings) -> Result<Self, KeymapError> {
+    pub(crate) fn from_settings(settings: &Settings) -> Result<Self, KeymapError> {
         let color = match settings.color.value {
             ColorChoice::Auto => None,
             ColorChoice::Always => Some(true),
@@ -60,7 +60,7 @@ impl DisplayOptions {
 
 /// Shows a cluster, and the fleet if the user opens it, until the user leaves.
 /// Fails when the terminal cannot be used, or the cluster cannot be polled.
-pub async fn show_cluster(
+pub(crate) async fn show_cluster(
     display: DisplayOptions,
     options: ClusterOptions<'_>,
     print: PrintLine,
@@ -74,14 +74,14 @@ pub async fn show_cluster(
 
 /// Shows all contexts of the config file, and each one that the user opens, until the user leaves.
 /// Fails when the terminal or the keys of the config file cannot be used.
-pub async fn show_fleet(contexts: FleetContexts, print: PrintLine) -> Result<ExitReason> {
+pub(crate) async fn show_fleet(contexts: FleetContexts, print: PrintLine) -> Result<ExitReason> {
     let mut terminal = Terminal::acquire(print)?;
     Box::pin(fleet::show(&mut terminal, contexts)).await
 }
 
 /// Shows a recording until the user leaves.
 /// Fails when the terminal cannot be used, or the recording cannot be read.
-pub async fn show_recording(
+pub(crate) async fn show_recording(
     display: DisplayOptions,
     options: ReplayOptions,
     print: PrintLine,

@@ -9,7 +9,7 @@ mod disk;
 pub mod docs;
 mod finding;
 mod flap_filter;
-pub mod forecast;
+pub(crate) mod forecast;
 mod hashes;
 mod host;
 mod keys;
@@ -23,8 +23,8 @@ mod reclaimable;
 mod requests;
 mod revisions;
 mod space;
-pub mod thresholds;
-pub mod upgrade;
+pub(crate) mod thresholds;
+pub(crate) mod upgrade;
 mod versions;
 
 pub use finding::{Chart, Finding, FindingKey, SizeThreshold};
@@ -251,7 +251,7 @@ pub struct RuleGroup {
 }
 
 /// Findings of the same severity are sorted by this order. Neighbours with the same title share a section of the documentation.
-pub static RULE_GROUPS: &[RuleGroup] = &[
+pub(crate) static RULE_GROUPS: &[RuleGroup] = &[
     RuleGroup { title: "Outage", rules: outage::RULES },
     RuleGroup { title: "Data that differs", rules: hashes::RULES },
     RuleGroup { title: "Alarms and space", rules: space::RULES },
@@ -298,7 +298,7 @@ pub fn summary(view: &ClusterView, findings: &[Finding]) -> ClusterSummary {
 }
 
 /// Whether a finding belongs to the Keys screen.
-pub fn is_about_keys(finding: &Finding) -> bool {
+pub(crate) fn is_about_keys(finding: &Finding) -> bool {
     finding.chart == Chart::KeysScreen
 }
 

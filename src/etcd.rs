@@ -3,18 +3,18 @@
 //! [`Dialer`] knows how to reach a cluster. [`Dialer::connect`] returns a [`Connection`] to exactly one member. Each
 //! call has its own timeout. An [`EtcdError`] knows the reason and the member state that it means.
 
-pub mod connection;
-pub mod connection_options;
-pub mod discovery;
-pub mod error;
+pub(crate) mod connection;
+pub(crate) mod connection_options;
+pub(crate) mod discovery;
+pub(crate) mod error;
 pub mod http;
 pub(crate) mod lab_client;
-pub mod lease;
+pub(crate) mod lease;
 pub mod metrics;
-pub mod mutate;
-pub mod permit;
-pub mod probe;
-pub mod ranges;
+pub(crate) mod mutate;
+pub(crate) mod permit;
+pub(crate) mod probe;
+pub(crate) mod ranges;
 mod stream;
 mod tls;
 

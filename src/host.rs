@@ -6,8 +6,8 @@
 //! Any user can start a program with the name `etcd`, so a process is not trusted for its name.
 
 mod access;
-pub mod child;
-pub mod data_dir;
+pub(crate) mod child;
+pub(crate) mod data_dir;
 mod distribution;
 mod etcdutl;
 mod files;
@@ -17,7 +17,7 @@ mod manifest;
 mod process;
 mod search;
 mod settings;
-pub mod static_pods;
+pub(crate) mod static_pods;
 mod unit;
 mod values;
 

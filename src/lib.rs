@@ -1,13 +1,13 @@
 //! etcdtop: the terminal cockpit for etcd.
 //!
-//! CONTRIBUTING.md lists the modules and which of them may use which. `tests/it/architecture.rs` checks that.
+//! docs/ARCHITECTURE.md lists the modules and which of them may use which. `tests/it/architecture.rs` checks that.
 
 pub mod cli;
 pub mod config;
 pub mod dashboard;
 pub mod diagnose;
 pub mod etcd;
-pub mod glossary;
+mod glossary;
 pub mod host;
 pub mod keys;
 pub mod kubernetes;

@@ -1,17 +1,17 @@
 //! Plain data about a cluster, and pure functions on it. No I/O.
 
-pub mod cluster;
+pub(crate) mod cluster;
 pub mod coach;
-pub mod endpoint;
-pub mod event;
-pub mod fleet;
+pub(crate) mod endpoint;
+pub(crate) mod event;
+pub(crate) mod fleet;
 pub mod hashes;
-pub mod host;
-pub mod ids;
+pub(crate) mod host;
+pub(crate) mod ids;
 pub mod keys;
-pub mod known_defects;
-pub mod linear_fit;
-pub mod member;
+pub(crate) mod known_defects;
+pub(crate) mod linear_fit;
+pub(crate) mod member;
 pub mod metrics;
 mod nanos;
 pub mod next_step;
@@ -19,11 +19,11 @@ pub mod protobuf;
 mod record;
 pub mod revisions;
 mod severity;
-pub mod status;
+pub(crate) mod status;
 pub mod stored_key;
 pub mod text;
-pub mod units;
-pub mod upgrade;
+pub(crate) mod units;
+pub(crate) mod upgrade;
 pub mod verdict;
 
 pub use cluster::{ClusterView, Conflict, Outage};

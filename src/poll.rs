@@ -11,11 +11,11 @@ mod former_leader;
 pub mod hash_check;
 pub mod history;
 mod host;
-pub mod known_members;
+pub(crate) mod known_members;
 pub mod merge;
 pub(crate) mod metrics_scraper;
-pub mod pages;
-pub mod phases;
+pub(crate) mod pages;
+pub(crate) mod phases;
 mod report;
 mod restart;
 mod same_cluster;
@@ -69,13 +69,13 @@ pub struct PollOptions {
 
 impl PollOptions {
     /// Looks up the endpoints of `--discovery-srv` if the settings use it.
-    pub async fn discover(settings: &Settings, access: ConnectionOptions) -> color_eyre::Result<Self> {
+    pub(crate) async fn discover(settings: &Settings, access: ConnectionOptions) -> color_eyre::Result<Self> {
         let endpoints = discovery::endpoints(settings).await?;
         Ok(Self::from_settings(settings, access, endpoints)?)
     }
 
     /// Polls `endpoints` as the settings say, and the members that the last run on this host found.
-    pub fn from_settings(
+    pub(crate) fn from_settings(
         settings: &Settings,
         access: ConnectionOptions,
         endpoints: Vec<Endpoint>,
@@ -175,7 +175,7 @@ impl PollHandle {
     }
 
     /// Reads the host until the returned task is dropped.
-    pub fn follow_host(&self, demand: HostDemand) -> JoinSet<()> {
+    pub(crate) fn follow_host(&self, demand: HostDemand) -> JoinSet<()> {
         let mut poll = self.clone();
         JoinSet::from_iter([async move {
             let interval = Duration::from_secs(if demand == HostDemand::Findings { 30 } else { 5 });
@@ -268,7 +268,7 @@ impl ClusterPoller {
         self.handle.clone()
     }
 
-    pub fn set_interval(&self, interval: Duration) {
+    pub(crate) fn set_interval(&self, interval: Duration) {
         let _ = self.handle.commands.send(PollCommand::Interval(interval));
     }
 

@@ -1,18 +1,18 @@
 //! Recordings: files with all cluster views and operation events of a session, without the values of keys and without passwords. A
 //! replay shows them on the same screens. `docs/reference/recording-format.md` describes the format.
 
-pub mod anonymiser;
+pub(crate) mod anonymiser;
 pub mod delta;
 pub mod encoder;
-pub mod entry;
+pub(crate) mod entry;
 pub mod frame;
 mod key_names;
 mod memory;
 mod names;
 pub mod playback;
-pub mod reader;
-pub mod recent;
-pub mod recorder;
+pub(crate) mod reader;
+pub(crate) mod recent;
+pub(crate) mod recorder;
 
 #[cfg(test)]
 mod tests;

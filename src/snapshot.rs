@@ -4,7 +4,7 @@
 mod bbolt;
 mod damage;
 mod defrag_estimate;
-pub mod direct_io;
+pub(crate) mod direct_io;
 mod directory;
 mod file;
 mod find_key;

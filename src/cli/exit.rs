@@ -88,7 +88,7 @@ impl Exit {
         }
     }
 
-    pub fn worst(exits: impl IntoIterator<Item = Self>) -> Self {
+    pub(crate) fn worst(exits: impl IntoIterator<Item = Self>) -> Self {
         exits.into_iter().max_by_key(|e| e.rank()).unwrap_or(Self::Done)
     }
 }

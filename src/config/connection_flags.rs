@@ -17,7 +17,7 @@ impl Settings {
     /// `endpoints` are those after discovery. The flags contain no password: the command asks for it if it has to.
     ///
     /// Values of variables become flags, because a variable may have been set for this run only.
-    pub fn connection_flags(&self, endpoints: &[Endpoint]) -> ConnectionFlags {
+    pub(crate) fn connection_flags(&self, endpoints: &[Endpoint]) -> ConnectionFlags {
         let flag = |name, value| ConnectionFlag { name, value, is_variable: false };
         let of_cluster = SETTINGS.iter().filter(|s| (s.is_of_cluster || s.etcdctl) && !s.is_secret);
         let values: Vec<_> = of_cluster.filter_map(|s| self.connection_value(s.name)).collect();

@@ -24,7 +24,7 @@ pub enum Origin {
 
 impl Origin {
     /// Returns the number of the layer. A lower number wins.
-    pub fn rank(&self) -> u8 {
+    pub(crate) fn rank(&self) -> u8 {
         match self {
             Self::Flag(_) => 0,
             Self::Env(name) if name.starts_with("ETCDTOP_") => 1,
@@ -76,7 +76,7 @@ impl Secret {
     }
 
     /// Only authentication may use the result.
-    pub fn expose(&self) -> &str {
+    pub(crate) fn expose(&self) -> &str {
         &self.0
     }
 }
@@ -187,7 +187,7 @@ pub struct SettingRow {
 
 impl Settings {
     /// Raises a keep-alive interval below `min`, with a warning.
-    pub fn raise_keepalive(&mut self, min: Duration) {
+    pub(crate) fn raise_keepalive(&mut self, min: Duration) {
         let keepalive = &mut self.keepalive_time;
         if keepalive.value >= min {
             return;
@@ -214,12 +214,12 @@ impl Settings {
     }
 
     /// Returns `None` if the context does not select the cluster.
-    pub fn context_name(&self) -> Option<&str> {
+    pub(crate) fn context_name(&self) -> Option<&str> {
         if let Origin::Context { name, .. } = self.target_origin() { Some(name) } else { None }
     }
 
     /// See [`cluster_name`].
-    pub fn cluster_name(&self, id: Option<ClusterId>) -> String {
+    pub(crate) fn cluster_name(&self, id: Option<ClusterId>) -> String {
         cluster_name(self.context_name().unwrap_or_default(), id, &self.given_endpoints())
     }
 
@@ -230,7 +230,7 @@ impl Settings {
 
     /// Returns the endpoints in short, such as `https://10.0.0.1:2379 +2`, or the domain that lists them. It is empty if a context selects
     /// the cluster.
-    pub fn given_endpoints(&self) -> String {
+    pub(crate) fn given_endpoints(&self) -> String {
         match self.endpoints.value.as_slice() {
             _ if self.context_name().is_some() => String::new(),
             [] => self.discovery_srv.as_ref().map(|domain| domain.value.clone()).unwrap_or_default(),

@@ -14,7 +14,7 @@ use super::display::{Display, Terminal};
 use super::state::burst::{InputBatch, KeyBurst};
 use super::state::update::next_deadline;
 use super::state::{Effect, Message, State, update};
-use super::terminal::{Signal, clipboard, progress, signals};
+use super::terminal::{Signal, TerminalInput, clipboard, progress, signals};
 use crate::config::FleetContexts;
 use crate::model::units::time_between;
 
@@ -102,7 +102,7 @@ pub(super) async fn run<S: Source>(
                 }
                 let batch = this.burst.push(this.state, messages, now.into_std());
                 if this.burst.is_paste() {
-                    input.discard_unread();
+                    TerminalInput::discard_unread();
                 }
                 if let Some(reason) = this.handle_input(batch)? {
                     return Ok(reason);

@@ -1,5 +1,5 @@
 //! What the dashboard can show.
 
-pub mod fleet;
-pub mod live_cluster;
-pub mod replay;
+pub(crate) mod fleet;
+pub(crate) mod live_cluster;
+pub(crate) mod replay;

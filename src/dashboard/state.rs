@@ -1,29 +1,29 @@
 //! The state of the dashboard, and how messages change it. No I/O and no widgets.
 
 mod bindings;
-pub mod burst;
+pub(crate) mod burst;
 pub mod dashboard_state;
-pub mod dialog;
+pub(crate) mod dialog;
 mod disabled_reason;
-pub mod evidence;
-pub mod fleet;
-pub mod frame;
-pub mod key;
+pub(crate) mod evidence;
+pub(crate) mod fleet;
+pub(crate) mod frame;
+pub(crate) mod key;
 pub mod keymap;
-pub mod keys;
-pub mod list;
-pub mod list_rows;
+pub(crate) mod keys;
+pub(crate) mod list;
+pub(crate) mod list_rows;
 pub mod message;
 mod observation;
-pub mod operation_progress;
-pub mod operations;
-pub mod overlay;
-pub mod palette;
-pub mod prune;
+pub(crate) mod operation_progress;
+pub(crate) mod operations;
+pub(crate) mod overlay;
+pub(crate) mod palette;
+pub(crate) mod prune;
 pub mod replay;
 pub mod replay_seeker;
 pub mod screen;
-pub mod snapshot_directory;
+pub(crate) mod snapshot_directory;
 mod toast;
 pub mod update;
 

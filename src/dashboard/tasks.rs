@@ -7,14 +7,14 @@ use tokio::task::{JoinError, JoinHandle};
 pub(super) mod delete_measurement;
 pub(super) mod endpoint_lookup;
 pub(super) mod fleet_poller;
-pub mod host_clock;
+pub(crate) mod host_clock;
 pub(super) mod key_tasks;
-pub mod lab_follower;
+pub(crate) mod lab_follower;
 pub(super) mod lock_reader;
 pub(super) mod look_back;
 pub(super) mod operation_runner;
 pub(super) mod replay_thread;
-pub mod session_recorder;
+pub(crate) mod session_recorder;
 pub(super) mod snapshot_tasks;
 
 /// Waits for a task and forgets it. Never returns while there is none.

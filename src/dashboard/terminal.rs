@@ -1,13 +1,13 @@
 //! The only user of crossterm: terminal modes, output, input, signals and clipboard.
 
-pub mod clipboard;
-pub mod color;
-pub mod guard;
-pub mod input;
-pub mod output;
-pub mod paint;
-pub mod progress;
-pub mod signals;
+pub(crate) mod clipboard;
+pub(crate) mod color;
+pub(crate) mod guard;
+pub(crate) mod input;
+pub(crate) mod output;
+pub(crate) mod paint;
+pub(crate) mod progress;
+pub(crate) mod signals;
 
 pub use guard::TerminalGuard;
 pub use input::TerminalInput;

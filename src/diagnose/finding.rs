@@ -74,7 +74,7 @@ impl Finding {
     }
 
     #[must_use]
-    pub fn with_subject(mut self, subject: impl Into<String>) -> Self {
+    pub(crate) fn with_subject(mut self, subject: impl Into<String>) -> Self {
         self.key.subject = Some(subject.into());
         self
     }

@@ -145,15 +145,3 @@ impl Forecast {
         format!("{when}; {} confidence: known for {}", self.confidence, age(self.known))
     }
 }
-
-impl ForecastResult {
-    pub fn describe(&self) -> String {
-        match self {
-            Self::Unknown => "unknown: no size, or no quota".into(),
-            Self::TooShort(known) => format!("a forecast needs 10 min of history; there are {}", age(*known)),
-            Self::Steady(known) => format!("not expected: no growth over {}", age(*known)),
-            Self::Regrows(before) => format!("not expected: smaller than {before}, the size before"),
-            Self::Grows(forecast) => forecast.describe(),
-        }
-    }
-}

@@ -43,7 +43,7 @@ impl ListedMember {
         Some(Self { id, name: m.name.clone(), peer_urls, client_urls, learner: m.learner })
     }
 
-    pub fn unstarted(&self) -> bool {
+    pub(crate) fn unstarted(&self) -> bool {
         self.name.is_empty() && self.client_urls.is_empty()
     }
 }
@@ -178,7 +178,7 @@ impl Connection {
     /// Reads a key that does not exist, and returns the duration. A linearizable read goes through the leader and a
     /// quorum, as in `etcdctl endpoint health`. "Permission denied" counts as success, because the read reached the
     /// store.
-    pub async fn time_read(&self, linearizable: bool, limit: Duration) -> Result<Duration, EtcdError> {
+    pub(crate) async fn time_read(&self, linearizable: bool, limit: Duration) -> Result<Duration, EtcdError> {
         let mut options = GetOptions::new().with_keys_only().with_limit(1);
         if !linearizable {
             options = options.with_serializable();
@@ -201,7 +201,7 @@ impl Connection {
 
     /// `Status` right after a linearizable read. By then the member has applied everything that its cluster had
     /// committed before. Fails with [`EtcdError::WrongMember`] behind a proxy that sends each call to another member.
-    pub async fn status_after_read(&self, limit: Duration) -> Result<MemberStatus, EtcdError> {
+    pub(crate) async fn status_after_read(&self, limit: Duration) -> Result<MemberStatus, EtcdError> {
         let options = GetOptions::new().with_keys_only();
         let read = self.call(limit, self.kv().get("health", Some(options))).await?;
         let status = self.status(limit).await?;
@@ -212,7 +212,7 @@ impl Connection {
     }
 
     /// The number of keys at a revision, by a linearizable count.
-    pub async fn count_keys(&self, at: Revision, limit: Duration) -> Result<u64, EtcdError> {
+    pub(crate) async fn count_keys(&self, at: Revision, limit: Duration) -> Result<u64, EtcdError> {
         let options = GetOptions::new().with_all_keys().with_count_only().with_revision(at.0);
         let reply = self.call(limit, self.kv().get([0_u8], Some(options))).await?;
         Ok(u64::try_from(reply.count()).unwrap_or_default())
@@ -220,7 +220,7 @@ impl Connection {
 
     /// The oldest record among the first 16 keys without a lease, from this member's own copy. `None` if there is none.
     /// It distinguishes clusters with the same id, see `snapshot/identity.rs`. Reads only `known` if that still exists.
-    pub async fn oldest_record(
+    pub(crate) async fn oldest_record(
         &self,
         known: Option<&KeyRecord>,
         limit: Duration,
@@ -257,7 +257,7 @@ impl Connection {
     }
 
     /// Reads from this member's own copy (serializable), so it works without a quorum.
-    pub async fn get_key(&self, key: &[u8], limit: Duration) -> Result<Option<StoredKey>, EtcdError> {
+    pub(crate) async fn get_key(&self, key: &[u8], limit: Duration) -> Result<Option<StoredKey>, EtcdError> {
         let mut client = self.kv().max_decoding_message_size(MAX_VALUE_RESPONSE);
         let reply = self.call(limit, client.get(key, Some(GetOptions::new().with_serializable()))).await?;
         Ok(reply.kvs().first().map(|kv| StoredKey {
@@ -284,7 +284,7 @@ impl Connection {
 
     /// Checks that `member` of `cluster` responds here. The address may belong to another member now. A gRPC proxy
     /// sends each call to another member, so a second call shows it.
-    pub async fn verify_member(
+    pub(crate) async fn verify_member(
         mut self,
         cluster: ClusterId,
         member: MemberId,

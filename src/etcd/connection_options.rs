@@ -68,7 +68,7 @@ pub const NO_PASSWORD: &str = "etcdtop does not send a password over plain http 
 
 impl ConnectionOptions {
     /// How to reach the cluster of these settings.
-    pub fn from_settings(settings: &Settings) -> Result<Self, ConfigError> {
+    pub(crate) fn from_settings(settings: &Settings) -> Result<Self, ConfigError> {
         // With several clusters, a prompt would not say which password is meant.
         Self::with_prompt(settings, |user| {
             Err(ConfigError(format!(
@@ -80,7 +80,7 @@ impl ConnectionOptions {
     }
 
     /// The same, but `prompt` asks for a password that the settings do not have.
-    pub fn with_prompt<E: From<ConfigError>>(
+    pub(crate) fn with_prompt<E: From<ConfigError>>(
         settings: &Settings,
         prompt: impl FnOnce(&Sourced<String>) -> Result<String, E>,
     ) -> Result<Self, E> {
@@ -125,7 +125,7 @@ impl ConnectionOptions {
     }
 
     /// The scheme decides. Without one, see [`Self::has_tls`].
-    pub const fn uses_tls(&self, endpoint: &Endpoint) -> bool {
+    pub(crate) const fn uses_tls(&self, endpoint: &Endpoint) -> bool {
         match endpoint.transport() {
             Transport::Tls => true,
             Transport::Plain => false,
@@ -134,12 +134,12 @@ impl ConnectionOptions {
     }
 
     /// Whether a password that is sent to `endpoint` is safe from others on the network.
-    pub fn can_send_password(&self, endpoint: &Endpoint) -> bool {
+    pub(crate) fn can_send_password(&self, endpoint: &Endpoint) -> bool {
         self.uses_tls(endpoint) || endpoint.is_loopback()
     }
 
     /// Whether any TLS setting exists. Then an endpoint without a scheme means `https`, as in etcdctl.
-    pub const fn has_tls(&self) -> bool {
+    pub(crate) const fn has_tls(&self) -> bool {
         self.tls.cacert.is_some()
             || self.tls.cert.is_some()
             || self.insecure_skip_verify

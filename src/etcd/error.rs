@@ -87,7 +87,7 @@ impl EtcdError {
     }
 
     /// What to do about a TLS error. The text of the error ends with it.
-    pub fn remedy(&self) -> Option<&'static str> {
+    pub(crate) fn remedy(&self) -> Option<&'static str> {
         match self {
             Self::NotSent(error) => error.remedy(),
             Self::Tls { remedy, .. } => *remedy,
@@ -128,7 +128,7 @@ impl EtcdError {
     }
 
     /// How long the member has accepted TCP and not responded. `None` for other errors.
-    pub const fn silent_for(&self) -> Option<Duration> {
+    pub(crate) const fn silent_for(&self) -> Option<Duration> {
         match self {
             Self::Hung { after }
             | Self::Starting { after }
@@ -141,7 +141,7 @@ impl EtcdError {
     /// Whether the server may have carried out the call. After a request was sent, only a clear refusal proves that
     /// nothing happened: after `etcdserver: request timed out`, the proposal may still be committed, and an error of
     /// a proxy proves nothing.
-    pub const fn is_outcome_unknown(&self) -> bool {
+    pub(crate) const fn is_outcome_unknown(&self) -> bool {
         match self {
             Self::Rpc { code, .. } => !matches!(
                 code,
@@ -171,7 +171,7 @@ impl EtcdError {
     }
 
     /// Whether the call changed nothing and another member may accept it.
-    pub fn can_retry_elsewhere(&self) -> bool {
+    pub(crate) fn can_retry_elsewhere(&self) -> bool {
         match self {
             Self::NotSent(_) | Self::NoLeader | Self::NotReady { .. } => true,
             // `MoveLeader` right after an election.
@@ -181,16 +181,16 @@ impl EtcdError {
     }
 
     /// Whether a call was refused because CORRUPT is raised.
-    pub const fn is_corrupt(&self) -> bool {
+    pub(crate) const fn is_corrupt(&self) -> bool {
         matches!(self, Self::Rpc { code: Code::DataLoss, .. })
     }
 
-    pub const fn is_unavailable(&self) -> bool {
+    pub(crate) const fn is_unavailable(&self) -> bool {
         matches!(self, Self::Rpc { code: Code::Unavailable, .. })
     }
 
     /// Whether a retry may succeed: after a lost connection yes, after a wrong password no.
-    pub fn is_transient(&self) -> bool {
+    pub(crate) fn is_transient(&self) -> bool {
         match self {
             Self::NotSent(error) => error.is_transient(),
             Self::Auth { .. }
@@ -204,12 +204,12 @@ impl EtcdError {
     }
 
     /// Whether a read was refused because the cluster has not reached the revision.
-    pub fn is_future_revision(&self) -> bool {
+    pub(crate) fn is_future_revision(&self) -> bool {
         matches!(self, Self::Rpc { code: Code::OutOfRange, message } if message.contains("future revision"))
     }
 
     /// Whether a write was refused because of the quota.
-    pub fn is_no_space(&self) -> bool {
+    pub(crate) fn is_no_space(&self) -> bool {
         matches!(self, Self::Rpc { message, .. } if message.contains("space exceeded"))
     }
 
@@ -218,7 +218,7 @@ impl EtcdError {
         matches!(self, Self::Rpc { code: Code::OutOfRange, message } if message.contains("has been compacted"))
     }
 
-    pub const fn breaks_connection(&self) -> bool {
+    pub(crate) const fn breaks_connection(&self) -> bool {
         !matches!(
             self,
             Self::NoLeader
@@ -230,7 +230,7 @@ impl EtcdError {
     }
 
     /// Converts a gRPC status. The messages are those of etcd (`api/v3rpc/rpctypes`).
-    pub fn from_grpc(code: Code, message: &str) -> Self {
+    pub(crate) fn from_grpc(code: Code, message: &str) -> Self {
         let auth = |reason: String| Self::Auth { reason };
         match (code, message) {
             (_, m) if m.contains("user name is empty") => auth("authentication is on: use --user".into()),

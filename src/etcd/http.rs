@@ -15,7 +15,7 @@ use super::stream::{Dialer, Protocol};
 use crate::model::Endpoint;
 
 /// A real `/metrics` response has about 170 KiB.
-pub const MAX_BODY: usize = 8 << 20;
+pub(crate) const MAX_BODY: usize = 8 << 20;
 /// Each open connection keeps its buffer, which would grow to 400 KiB by default.
 const READ_BUFFER: usize = 32 << 10;
 

@@ -60,7 +60,7 @@ impl Connection {
 
     /// Puts the key with a new lease, if the key does not exist or if `may_replace` accepts its value.
     /// After an error, the put may have succeeded all the same. Then the key expires with its lease.
-    pub async fn acquire_lock(
+    pub(crate) async fn acquire_lock(
         &self,
         permit: &Permit,
         holder: &str,
@@ -106,7 +106,7 @@ impl Connection {
     }
 
     /// Adds the running step to the lock. Does nothing if the key is not on this lease any more.
-    pub async fn announce_step(
+    pub(crate) async fn announce_step(
         &self,
         permit: &Permit,
         lease: LeaseId,
@@ -122,7 +122,7 @@ impl Connection {
         Ok(self.lock_value().await?.as_deref().map(holder_of))
     }
 
-    pub async fn lock_value(&self) -> Result<Option<String>, EtcdError> {
+    pub(crate) async fn lock_value(&self) -> Result<Option<String>, EtcdError> {
         let reply = self.call(LOCK_TIMEOUT, self.kv().get(KEY, None)).await?;
         Ok(reply.kvs().first().map(|kv| String::from_utf8_lossy(kv.value()).into_owned()))
     }
@@ -139,7 +139,7 @@ impl Connection {
     }
 
     /// Whether the lease has expired although etcd still has the key. (Under CORRUPT etcd removes no expired keys.)
-    pub async fn is_lock_expired(&self) -> Result<bool, EtcdError> {
+    pub(crate) async fn is_lock_expired(&self) -> Result<bool, EtcdError> {
         let (mut kv, mut leases) = (self.kv(), self.leases());
         let seconds_left = async move {
             let reply = kv.get(KEY, None).await?;
@@ -150,7 +150,7 @@ impl Connection {
     }
 
     /// Returns whether the lease still existed.
-    pub async fn renew_lock(&self, permit: &Permit, lease: LeaseId) -> Result<bool, EtcdError> {
+    pub(crate) async fn renew_lock(&self, permit: &Permit, lease: LeaseId) -> Result<bool, EtcdError> {
         let mut leases = self.leases();
         let renewed = async move {
             // This call already waits for the first response.
@@ -164,7 +164,7 @@ impl Connection {
     }
 
     /// Deletes the keys of the lease. A lease that is gone already is no error.
-    pub async fn revoke_lease(&self, permit: &Permit, lease: LeaseId) -> Result<(), EtcdError> {
+    pub(crate) async fn revoke_lease(&self, permit: &Permit, lease: LeaseId) -> Result<(), EtcdError> {
         match self.call_with_permit(permit, LOCK_TIMEOUT, self.leases().revoke(lease.0)).await {
             Ok(_) | Err(EtcdError::Rpc { code: tonic::Code::NotFound, .. }) => Ok(()),
             Err(error) => Err(error),

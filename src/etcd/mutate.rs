@@ -105,7 +105,7 @@ impl Connection {
     }
 
     /// `Cluster.MemberAdd`. The member counts for the quorum before it has started.
-    pub async fn add_voter(
+    pub(crate) async fn add_voter(
         &self,
         permit: &Permit,
         peer_urls: &[String],
@@ -117,7 +117,7 @@ impl Connection {
     }
 
     /// `Cluster.MemberPromote`. A follower forwards it to the leader.
-    pub async fn promote_learner(
+    pub(crate) async fn promote_learner(
         &self,
         permit: &Permit,
         id: MemberId,
@@ -127,7 +127,7 @@ impl Connection {
     }
 
     /// `Cluster.MemberUpdate`. etcd does not check whether the quorum survives it.
-    pub async fn update_member(
+    pub(crate) async fn update_member(
         &self,
         permit: &Permit,
         id: MemberId,
@@ -140,7 +140,7 @@ impl Connection {
     }
 
     /// `Cluster.MemberRemove`. etcd never accepts this id again.
-    pub async fn remove_member(
+    pub(crate) async fn remove_member(
         &self,
         permit: &Permit,
         id: MemberId,
@@ -166,7 +166,12 @@ impl Connection {
     /// Puts a test key and deletes it, which proves that writes work. The value marks the key as ours, so a repeated
     /// test may replace a key that an earlier one left behind.
     /// A key with another value stays unchanged, and the error is `AlreadyExists`.
-    pub async fn test_write(&self, permit: &Permit, key: &str, limit: Duration) -> Result<(), EtcdError> {
+    pub(crate) async fn test_write(
+        &self,
+        permit: &Permit,
+        key: &str,
+        limit: Duration,
+    ) -> Result<(), EtcdError> {
         let absent = Compare::create_revision(key, CompareOp::Equal, 0);
         let has_our_value = Compare::value(key, CompareOp::Equal, TEST_VALUE);
         let put = Txn::new()
@@ -286,12 +291,12 @@ pub struct SnapshotStream {
 pub struct SnapshotChunk(etcd_client::SnapshotResponse);
 
 impl SnapshotChunk {
-    pub fn blob(&self) -> &[u8] {
+    pub(crate) fn blob(&self) -> &[u8] {
         self.0.blob()
     }
 
     /// The remaining bytes that the member announces.
-    pub fn remaining(&self) -> Bytes {
+    pub(crate) fn remaining(&self) -> Bytes {
         Bytes(self.0.remaining_bytes())
     }
 }

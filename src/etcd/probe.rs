@@ -26,7 +26,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_millis(800);
 impl Dialer {
     /// Checks whether only one side uses TLS, or whether the port does not belong to etcd v3. Returns the better
     /// explanation, or `error` itself.
-    pub async fn explain(&self, endpoint: &Endpoint, error: EtcdError) -> EtcdError {
+    pub(crate) async fn explain(&self, endpoint: &Endpoint, error: EtcdError) -> EtcdError {
         use EtcdError::{ConnectionLost, NotEtcd, Tls};
         let better = match (self.uses_tls(endpoint), &error) {
             // If plain HTTP is forbidden, the probe does not use it either.

@@ -24,7 +24,7 @@ pub struct KeyPage {
 impl Connection {
     /// etcd visits every key of the range, whatever `max_keys` is, and writes wait meanwhile. Before 3.7 it also reads the
     /// values of the keys that it returns.
-    pub async fn key_page(
+    pub(crate) async fn key_page(
         &self,
         range: KeyRange,
         max_keys: u16,
@@ -42,7 +42,7 @@ impl Connection {
     }
 
     /// Watches all keys. Also returns the revision after which the watch starts.
-    pub async fn watch_writes(&self, limit: Duration) -> Result<(WriteStream, Revision), EtcdError> {
+    pub(crate) async fn watch_writes(&self, limit: Duration) -> Result<(WriteStream, Revision), EtcdError> {
         // Without fragments, the delete of a large prefix is one message with all its keys.
         let options = WatchOptions::new().with_all_keys().with_fragment();
         let mut client = self.watch().max_decoding_message_size(MAX_MESSAGE);

@@ -55,12 +55,12 @@ impl Dialer {
         &self.options
     }
 
-    pub fn uses_tls(&self, endpoint: &Endpoint) -> bool {
+    pub(crate) fn uses_tls(&self, endpoint: &Endpoint) -> bool {
         self.options.uses_tls(endpoint)
     }
 
     /// Opens a TCP connection and closes it at once, to see whether the port accepts.
-    pub async fn accepts(&self, endpoint: &Endpoint, limit: Duration) -> Result<(), EtcdError> {
+    pub(crate) async fn accepts(&self, endpoint: &Endpoint, limit: Duration) -> Result<(), EtcdError> {
         open_socket(endpoint, limit).await.map(drop)
     }
 

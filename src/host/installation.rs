@@ -43,7 +43,7 @@ impl HostFiles {
     }
 
     /// Reads the static pod of kubeadm. It needs no running etcd.
-    pub fn static_pod(&self) -> Option<Installation> {
+    pub(crate) fn static_pod(&self) -> Option<Installation> {
         self.read_installation(
             "etcd's static pod",
             &Path::new(MANIFEST_DIRECTORY).join(ETCD),
@@ -91,7 +91,7 @@ impl HostFiles {
     }
 
     /// Returns the client URLs of the other members that the static pod names. Some of them may have been removed since.
-    pub fn other_members(&self) -> Vec<String> {
+    pub(crate) fn other_members(&self) -> Vec<String> {
         let settings = self.static_pod().and_then(|pod| pod.settings.ok()).unwrap_or_default();
         let url = settings.client_url().unwrap_or_default();
         let port = url.rsplit_once(':').map_or("2379", |(_, port)| port);
@@ -105,7 +105,7 @@ impl HostFiles {
 
     /// Returns the devices with data of an etcd. Only root can see the files of another user's process, so the usual directories
     /// count too.
-    pub fn etcd_devices(&self) -> Vec<u64> {
+    pub(crate) fn etcd_devices(&self) -> Vec<u64> {
         let processes = HostProcess::find_in(&self.path("/proc"), is_server_name);
         let open = processes.iter().flat_map(HostProcess::open_files);
         let data = open.filter(|file| file.is_database() || file.is_wal()).map(|file| file.link);

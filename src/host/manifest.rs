@@ -82,7 +82,7 @@ impl PodManifest {
     }
 
     /// Translates a path in the container to one on the host. It is `None` for other volumes than `hostPath`, and with `subPath`.
-    pub fn host_path(&self, inside: &Path) -> Option<PathBuf> {
+    pub(crate) fn host_path(&self, inside: &Path) -> Option<PathBuf> {
         let mounts = self.mounts().filter_map(|(mount, at)| Some((mount, inside.strip_prefix(at).ok()?)));
         let (mount, below) = mounts.min_by_key(|(_, below)| below.components().count())?;
         let volume = items(&self.pod["spec"]["volumes"]).find(|volume| volume["name"] == mount["name"])?;

@@ -82,7 +82,7 @@ impl EtcdSettings {
     }
 
     /// Returns a URL at which a client on this host reaches etcd. It is `None` if the settings name none.
-    pub fn client_url(&self) -> Option<String> {
+    pub(crate) fn client_url(&self) -> Option<String> {
         // A config file is complete, so etcd's default applies. Flags may lack a variable that only root can read.
         let default = self.config_file.as_ref().map(|_| "http://127.0.0.1:2379");
         let urls =

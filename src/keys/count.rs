@@ -167,7 +167,7 @@ impl KeyLister {
     }
 
     /// At most `max_keys`, but at least one. Empty after the last key.
-    pub async fn next_page(
+    pub(crate) async fn next_page(
         &mut self,
         member: &MemberReader,
         max_keys: u64,

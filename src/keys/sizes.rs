@@ -31,7 +31,7 @@ pub enum TempDirectories {
 }
 
 impl TempDirectories {
-    pub fn from_settings(settings: &Settings) -> Self {
+    pub(crate) fn from_settings(settings: &Settings) -> Self {
         match &settings.temp_dir {
             Some(directory) => Self::Named(directory.value.clone()),
             None => Self::Candidates(vec![std::env::temp_dir(), "/var/tmp".into(), snapshot_dir(settings)]),

@@ -34,7 +34,7 @@ pub struct SlotAssignment {
 
 impl SlotAssignment {
     /// Assigns the members. The same `seed` gives the same result.
-    pub fn assign(count: usize, seed: u64) -> Self {
+    pub(crate) fn assign(count: usize, seed: u64) -> Self {
         let mut members: Vec<usize> = (0..count).collect();
         let shift = usize::try_from(seed % count.max(1) as u64).unwrap_or_default();
         members.rotate_left(shift);
@@ -55,7 +55,7 @@ impl SlotAssignment {
     }
 
     /// Operators get their slots in the same way as members.
-    pub fn operator(&self, slot: MemberSlot) -> &'static str {
+    pub(crate) fn operator(&self, slot: MemberSlot) -> &'static str {
         OPERATORS[self.index(slot) % OPERATORS.len()]
     }
 
@@ -65,7 +65,7 @@ impl SlotAssignment {
     }
 
     /// Replaces `{A}`, `{B}`, `{C}` and `{New}` by member names.
-    pub fn fill_in_names(&self, text: &str) -> String {
+    pub(crate) fn fill_in_names(&self, text: &str) -> String {
         [("{A}", MemberSlot::A), ("{B}", MemberSlot::B), ("{C}", MemberSlot::C), ("{New}", MemberSlot::New)]
             .into_iter()
             .fold(text.to_owned(), |text, (mark, slot)| text.replace(mark, &self.name(slot)))

@@ -59,7 +59,7 @@ impl Binaries {
         Err(LabError::Host(format!("no {version} on this machine (looked in {cache} and in PATH): {remedy}")))
     }
 
-    pub fn in_directory(directory: &Path) -> Result<Self, LabError> {
+    pub(crate) fn in_directory(directory: &Path) -> Result<Self, LabError> {
         let etcd = directory.join("etcd");
         let broken = |reason: String| LabError::Host(format!("{} does not run: {reason}", etcd.display()));
         let output = clean_command(&etcd).arg("--version").output().map_err(|e| broken(e.to_string()))?;

@@ -183,7 +183,7 @@ impl LabCluster {
     }
 
     /// Keeps the temporary directory after the end, and returns its path.
-    pub fn keep_directory(&mut self) -> PathBuf {
+    pub(crate) fn keep_directory(&mut self) -> PathBuf {
         self.directory.keep();
         self.directory.path().to_owned()
     }

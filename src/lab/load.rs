@@ -52,7 +52,7 @@ impl Load {
     }
 
     /// The same, but a Kubernetes load compacts as rarely as the real API server. This leaves the old revisions to the user.
-    pub fn with_rare_compactions(cluster: &LabCluster, kind: LoadKind) -> Self {
+    pub(crate) fn with_rare_compactions(cluster: &LabCluster, kind: LoadKind) -> Self {
         Self::with_compact_interval(cluster, kind, Duration::from_secs(300))
     }
 

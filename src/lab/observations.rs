@@ -81,7 +81,7 @@ impl ScenarioHistory {
         self.last_view = before.last_view;
     }
 
-    pub fn add_view(&mut self, view: &ClusterView) {
+    pub(crate) fn add_view(&mut self, view: &ClusterView) {
         let listed = || view.members.iter().filter(|m| m.listed);
         let is_healthy =
             view.leader.is_some() && listed().count() > 0 && listed().all(|m| m.state.is_healthy());
@@ -177,7 +177,7 @@ impl<'a> GoalContext<'a> {
     }
 
     /// Met if all listed members have been healthy for `span`, with one leader.
-    pub fn check_healthy_for(&self, span: Duration) -> GoalResult {
+    pub(crate) fn check_healthy_for(&self, span: Duration) -> GoalResult {
         if self.has_lasted(self.history.healthy_since, span) {
             return Ok(());
         }
@@ -194,7 +194,7 @@ impl<'a> GoalContext<'a> {
     }
 
     /// Met if there was no alarm for `span`.
-    pub fn check_no_alarm_for(&self, span: Duration) -> GoalResult {
+    pub(crate) fn check_no_alarm_for(&self, span: Duration) -> GoalResult {
         if self.has_lasted(self.history.no_alarm_since, span) {
             return Ok(());
         }
@@ -205,7 +205,7 @@ impl<'a> GoalContext<'a> {
     }
 
     /// Met if clients could write through every member for `span`.
-    pub fn check_writes_for(&self, span: Duration) -> GoalResult {
+    pub(crate) fn check_writes_for(&self, span: Duration) -> GoalResult {
         if let Some((name, probe)) = self.write_probes.iter().find(|(_, probe)| !probe.works) {
             let reason = probe.error.as_deref().unwrap_or("no response");
             return Err(format!("writes through {name} fail: {reason}"));
@@ -215,12 +215,12 @@ impl<'a> GoalContext<'a> {
         require(are_stable, "writes work now, wait some seconds")
     }
 
-    pub fn is_any_write_working(&self) -> bool {
+    pub(crate) fn is_any_write_working(&self) -> bool {
         self.write_probes.values().any(|probe| probe.works)
     }
 
     /// Met if no member has a lag above `max_lag` entries.
-    pub fn check_lag(&self, max_lag: u64) -> GoalResult {
+    pub(crate) fn check_lag(&self, max_lag: u64) -> GoalResult {
         match self.now.members.iter().find(|m| m.lag.is_none_or(|lag| lag > max_lag)) {
             Some(m) => Err(format!("{} has not caught up yet", m.label())),
             None => Ok(()),
@@ -233,42 +233,42 @@ impl<'a> GoalContext<'a> {
         require(newest.verified, "the snapshot was not verified")
     }
 
-    pub fn defrags(&self) -> &'a [ObservedDefrag] {
+    pub(crate) fn defrags(&self) -> &'a [ObservedDefrag] {
         self.history.defrags.get(self.step_defrags..).unwrap_or_default()
     }
 
     /// Whether the user did this successfully.
-    pub fn has_done(&self, is: impl Fn(&LabAction) -> bool) -> bool {
+    pub(crate) fn has_done(&self, is: impl Fn(&LabAction) -> bool) -> bool {
         self.history.actions.iter().any(|(action, refused, _)| refused.is_none() && is(action))
     }
 
     /// The same, and the current view is at least a second newer.
-    pub fn has_done_before(&self, is: impl Fn(&LabAction) -> bool) -> bool {
+    pub(crate) fn has_done_before(&self, is: impl Fn(&LabAction) -> bool) -> bool {
         let is_later = |at: Timestamp| self.now.at.duration_since(at).as_secs() >= 1;
         let mut actions = self.history.actions.iter();
         actions.any(|(action, refused, at)| refused.is_none() && is(action) && is_later(*at))
     }
 
     /// Whether the user has stopped or restarted a member that had no problem.
-    pub fn has_stopped_other_than(&self, slot: MemberSlot) -> bool {
+    pub(crate) fn has_stopped_other_than(&self, slot: MemberSlot) -> bool {
         self.has_done(
             |a| matches!(a, LabAction::Restart(other) | LabAction::ShutDown(other) if *other != slot),
         )
     }
 
     /// The actions of the user that failed.
-    pub fn failed_actions(&self) -> impl Iterator<Item = (LabAction, &'a ActionError)> {
+    pub(crate) fn failed_actions(&self) -> impl Iterator<Item = (LabAction, &'a ActionError)> {
         self.history.actions.iter().filter_map(|(action, error, _)| Some((*action, error.as_ref()?)))
     }
 
     /// Members that recovered since the step started.
-    pub fn finished_downtimes(&self) -> impl Iterator<Item = &'a ObservedDowntime> {
+    pub(crate) fn finished_downtimes(&self) -> impl Iterator<Item = &'a ObservedDowntime> {
         let since = self.step.at;
         self.history.downtimes.iter().filter(move |d| d.is_over && d.since >= since)
     }
 
     /// Whether a member of the first view is not in the member list any more.
-    pub fn is_removed(&self, slot: MemberSlot) -> bool {
+    pub(crate) fn is_removed(&self, slot: MemberSlot) -> bool {
         self.slots.id(slot, self.start).is_some_and(|id| !self.now.member(id).is_some_and(|m| m.listed))
     }
 }

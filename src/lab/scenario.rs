@@ -32,7 +32,7 @@ pub struct ScenarioCluster {
 
 impl ScenarioCluster {
     /// Three members with writing clients. Most scenarios use it.
-    pub const DEFAULT: Self = Self {
+    pub(crate) const DEFAULT: Self = Self {
         members: 3,
         quota: None,
         tls: false,
@@ -124,11 +124,11 @@ pub struct Scenario {
 }
 
 /// The name for a scenario that is kept secret.
-pub const MYSTERY: &str = "mystery";
+pub(crate) const MYSTERY: &str = "mystery";
 
 impl Scenario {
     /// The defaults of optional fields. A test checks that every scenario sets all other fields.
-    pub const DEFAULT: Self = Self {
+    pub(crate) const DEFAULT: Self = Self {
         name: "",
         title: "",
         teaches: "",

@@ -114,11 +114,11 @@ impl LabSession {
     }
 
     /// Restarts the scenario. The caller of the session checks [`Self::is_restart_requested`].
-    pub fn request_restart(&self) {
+    pub(crate) fn request_restart(&self) {
         self.needs_restart.store(true, Ordering::Relaxed);
     }
 
-    pub fn is_restart_requested(&self) -> bool {
+    pub(crate) fn is_restart_requested(&self) -> bool {
         self.needs_restart.load(Ordering::Relaxed)
     }
 
@@ -131,7 +131,7 @@ impl LabSession {
         self.send(SessionMessage::AddHashCheck(check));
     }
 
-    pub fn show_hint(&self) {
+    pub(crate) fn show_hint(&self) {
         self.send(SessionMessage::ShowHint);
     }
 

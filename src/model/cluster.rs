@@ -135,7 +135,7 @@ impl ClusterView {
     }
 
     /// A name for the cluster of a [`Conflict::OtherCluster`]. Two clusters can have the same id.
-    pub fn other_cluster(&self, id: ClusterId) -> String {
+    pub(crate) fn other_cluster(&self, id: ClusterId) -> String {
         if self.cluster_id == Some(id) {
             "another cluster with the same id".into()
         } else {
@@ -148,7 +148,7 @@ impl ClusterView {
     }
 
     /// The members that responded to the last poll.
-    pub fn responding(&self) -> impl Iterator<Item = &MemberView> {
+    pub(crate) fn responding(&self) -> impl Iterator<Item = &MemberView> {
         self.members.iter().filter(|m| m.state.is_responding())
     }
 
@@ -180,7 +180,7 @@ impl ClusterView {
     }
 
     /// The votes that a commit needs: voters / 2 + 1. `None` while the member list is unknown.
-    pub fn quorum(&self) -> Option<usize> {
+    pub(crate) fn quorum(&self) -> Option<usize> {
         (self.voter_count() > 0).then(|| self.voter_count() / 2 + 1)
     }
 
@@ -196,7 +196,7 @@ impl ClusterView {
     }
 
     /// The gRPC proxy that hides all members from this host.
-    pub fn blocking_proxy(&self) -> Option<&Endpoint> {
+    pub(crate) fn blocking_proxy(&self) -> Option<&Endpoint> {
         let is_hidden = !self.responding().any(|m| m.listed);
         self.conflicts.iter().find_map(|c| match c {
             Conflict::Proxy { endpoint } if is_hidden => Some(endpoint),
@@ -205,7 +205,7 @@ impl ClusterView {
     }
 
     /// The names of members that run but cannot be reached from this host. Empty if all can be reached.
-    pub fn out_of_reach_names(&self) -> String {
+    pub(crate) fn out_of_reach_names(&self) -> String {
         join_labels(self.members.iter().filter(|m| m.state == MemberState::OutOfReach))
     }
 
@@ -214,7 +214,7 @@ impl ClusterView {
     }
 
     /// A healthy follower, or else the best voter that responds. A learner refuses watches.
-    pub fn member_for_reads(&self) -> Option<&MemberView> {
+    pub(crate) fn member_for_reads(&self) -> Option<&MemberView> {
         self.responding().filter(|m| !m.learner && m.id.is_some()).min_by_key(|m| {
             let is_corrupt = m.alarms.contains(&AlarmKind::Corrupt);
             (!m.state.is_healthy(), is_corrupt, m.state.has_problem(), m.is_lagging(), m.id == self.leader)
@@ -234,26 +234,26 @@ impl ClusterView {
     }
 
     /// The leader's commit index. The lag of each member is measured against it.
-    pub fn leader_index(&self) -> Option<RaftIndex> {
+    pub(crate) fn leader_index(&self) -> Option<RaftIndex> {
         Some(self.leader_view().filter(|m| m.state.is_responding())?.status.as_ref()?.raft_index)
     }
 
-    pub fn alarm_member_ids(&self, kind: AlarmKind) -> impl Iterator<Item = MemberId> + '_ {
+    pub(crate) fn alarm_member_ids(&self, kind: AlarmKind) -> impl Iterator<Item = MemberId> + '_ {
         self.alarms.iter().filter(move |a| a.kind == kind).map(|a| a.member)
     }
 
     /// The members that raised the alarm. etcd keeps alarms of removed members, which are left out.
-    pub fn alarm_raisers(&self, kind: AlarmKind) -> impl Iterator<Item = &MemberView> {
+    pub(crate) fn alarm_raisers(&self, kind: AlarmKind) -> impl Iterator<Item = &MemberView> {
         self.alarm_member_ids(kind).filter_map(|id| self.member(id)).filter(|m| m.listed)
     }
 
     /// The names of the members that raised the alarm, or an empty string.
-    pub fn alarm_members(&self, kind: AlarmKind) -> String {
+    pub(crate) fn alarm_members(&self, kind: AlarmKind) -> String {
         self.alarm_member_ids(kind).map(|id| self.name_of(id)).sorted().join(", ")
     }
 
     /// What an empty list of alarms means. Without a quorum, a member may not know the newest alarms.
-    pub fn describe_no_alarms(&self) -> &'static str {
+    pub(crate) fn describe_no_alarms(&self) -> &'static str {
         if self.responding().next().is_none() {
             "unknown: no member responds"
         } else if self.outage().is_some() {
@@ -264,7 +264,7 @@ impl ClusterView {
     }
 
     /// Unhealthy members, grouped by state, because members in the same state often have the same cause.
-    pub fn problem_groups(&self) -> Vec<Vec<&MemberView>> {
+    pub(crate) fn problem_groups(&self) -> Vec<Vec<&MemberView>> {
         let mut groups: Vec<Vec<&MemberView>> = Vec::new();
         for m in self.members.iter().filter(|m| m.state.has_problem() && !self.is_unmatched_endpoint(m)) {
             match groups.iter_mut().find(|g| g[0].state == m.state && g[0].learner == m.learner) {
@@ -281,18 +281,18 @@ impl ClusterView {
 
     /// Whether this row is an endpoint that belongs to no listed member. Such an endpoint says something about the
     /// command line, not about the cluster.
-    pub fn is_unmatched_endpoint(&self, m: &MemberView) -> bool {
+    pub(crate) fn is_unmatched_endpoint(&self, m: &MemberView) -> bool {
         !m.listed && !m.state.is_responding() && self.member_count() > 0
     }
 
     /// Db size and quota of the member with the highest share of its quota in use. `None` if no quota is known.
-    pub fn fullest_db(&self) -> Option<(Bytes, Bytes)> {
+    pub(crate) fn fullest_db(&self) -> Option<(Bytes, Bytes)> {
         let known = self.members.iter().filter_map(|m| Some((m.db_size()?, m.quota().bytes()?)));
         known.max_by(|a, b| a.0.share_of(a.1).total_cmp(&b.0.share_of(b.1)))
     }
 
     /// Whether a NOSPACE alarm is out of date: every db is below its quota, also those of the members that raised it.
-    pub fn is_below_quota_again(&self) -> bool {
+    pub(crate) fn is_below_quota_again(&self) -> bool {
         let is_known =
             |m: &MemberView| m.state.is_responding() && m.db_size().is_some() && m.quota() != Quota::Unknown;
         self.alarm_raisers(AlarmKind::NoSpace).all(is_known)
@@ -300,7 +300,7 @@ impl ClusterView {
     }
 
     /// The advice to raise the quotas that are smaller than others. None if a file of this size fills 80% of the largest quota, too.
-    pub fn advise_larger_quota(&self, size: Bytes) -> Option<String> {
+    pub(crate) fn advise_larger_quota(&self, size: Bytes) -> Option<String> {
         let largest = self.responding().filter_map(|m| m.quota().bytes()).max()?;
         let labels =
             join_labels(self.responding().filter(|m| m.quota().bytes().is_some_and(|q| q < largest)));
@@ -309,7 +309,7 @@ impl ClusterView {
         })
     }
 
-    pub fn has_ever_responded(&self) -> bool {
+    pub(crate) fn has_ever_responded(&self) -> bool {
         self.members.iter().any(|m| m.status.is_some())
     }
 

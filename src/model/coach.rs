@@ -38,16 +38,16 @@ pub struct CoachEvent {
 }
 
 impl CoachEvent {
-    pub const fn from_change(at: Timestamp, line: String) -> Self {
+    pub(crate) const fn from_change(at: Timestamp, line: String) -> Self {
         Self { at, line, is_action: Some(false) }
     }
 
-    pub const fn from_action(at: Timestamp, line: String) -> Self {
+    pub(crate) const fn from_action(at: Timestamp, line: String) -> Self {
         Self { at, line, is_action: Some(true) }
     }
 
     /// Whether it is an action of the user or its refusal, and not a change in the cluster.
-    pub fn is_action(&self) -> bool {
+    pub(crate) fn is_action(&self) -> bool {
         const OLD_PREFIXES: [&str; 2] = ["you: ", "refused: "];
         self.is_action.unwrap_or_else(|| OLD_PREFIXES.iter().any(|prefix| self.line.starts_with(prefix)))
     }

@@ -139,14 +139,14 @@ impl Endpoint {
         }
     }
 
-    pub fn is_loopback(&self) -> bool {
+    pub(crate) fn is_loopback(&self) -> bool {
         matches!(self.address, Address::Unix(_))
             || self.host().eq_ignore_ascii_case("localhost")
             || self.host().parse::<std::net::IpAddr>().is_ok_and(|ip| ip.is_loopback())
     }
 
     /// Whether this is what etcd advertises if nothing else is configured: port 2379 of whatever host uses the URL.
-    pub fn is_default_client_url(&self) -> bool {
+    pub(crate) fn is_default_client_url(&self) -> bool {
         let is_any = self.host().parse::<std::net::IpAddr>().is_ok_and(|ip| ip.is_unspecified());
         matches!(self.address, Address::Tcp { port: DEFAULT_CLIENT_PORT, .. })
             && (is_any || self.is_loopback())
@@ -157,7 +157,7 @@ impl Endpoint {
     }
 
     /// Ignores spelling and scheme.
-    pub fn same_address(&self, other: &Self) -> bool {
+    pub(crate) fn same_address(&self, other: &Self) -> bool {
         self.address == other.address
     }
 }

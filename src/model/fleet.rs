@@ -21,7 +21,7 @@ pub enum ContextStatus {
 
 impl ContextStatus {
     /// The higher, the worse. A context without usable settings comes after all clusters with a known problem.
-    pub const fn rank(self) -> u8 {
+    pub(crate) const fn rank(self) -> u8 {
         match self {
             Self::Polled(VerdictKind::Healthy) => 0,
             Self::Polled(VerdictKind::Connecting) => 1,
@@ -46,13 +46,13 @@ pub struct FleetSummary {
 }
 
 impl FleetSummary {
-    pub fn from_statuses(statuses: impl Iterator<Item = ContextStatus>) -> Self {
+    pub(crate) fn from_statuses(statuses: impl Iterator<Item = ContextStatus>) -> Self {
         let counts = statuses.counts();
         let total = counts.values().sum();
         Self { total, counts: counts.into_iter().sorted_by_key(|(s, _)| s.rank()).rev().collect() }
     }
 
-    pub fn describe_total(&self) -> String {
+    pub(crate) fn describe_total(&self) -> String {
         format!("{} {}", self.total, if self.total == 1 { "cluster" } else { "clusters" })
     }
 }
@@ -129,7 +129,7 @@ impl ClusterSummary {
     }
 
     /// The age of the last response, if the next one is late.
-    pub fn late(&self, now: Timestamp) -> Option<Duration> {
+    pub(crate) fn late(&self, now: Timestamp) -> Option<Duration> {
         let old = time_between(self.answered?, now);
         Some(old).filter(|old| *old > MAX_RESPONSE_AGE.max(self.interval * 2))
     }

@@ -43,7 +43,7 @@ pub enum HashCheckResult {
 }
 
 /// Of equally frequent values, the greatest one.
-pub fn most_frequent<T: Ord>(values: impl Iterator<Item = T>) -> Option<T> {
+pub(crate) fn most_frequent<T: Ord>(values: impl Iterator<Item = T>) -> Option<T> {
     values.sorted().dedup_with_count().max().map(|(_, value)| value)
 }
 
@@ -116,7 +116,7 @@ impl HashCheck {
         }
     }
 
-    pub fn all_same(&self) -> bool {
+    pub(crate) fn all_same(&self) -> bool {
         matches!(self.agreement(), HashCheckResult::Same { members, .. } if members == self.answers.len())
     }
 }

@@ -60,7 +60,7 @@ pub fn is_zero(value: &UntrustedText) -> bool {
 }
 
 impl StorageFlags {
-    pub fn has_auto_compaction(&self) -> bool {
+    pub(crate) fn has_auto_compaction(&self) -> bool {
         !self.compaction_retention.as_ref().is_none_or(is_zero)
     }
 
@@ -121,7 +121,7 @@ impl MemberHost {
     }
 
     /// At least one line.
-    pub fn log_lines(&self) -> Vec<String> {
+    pub(crate) fn log_lines(&self) -> Vec<String> {
         match &self.log_warnings {
             Ok(warnings) if !warnings.is_empty() => warnings.iter().map(ToString::to_string).collect(),
             other => vec![describe(other, |_| "no warning at the end of the log".into())],

@@ -11,13 +11,6 @@ macro_rules! hex_id {
         #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
         pub struct $name(pub u64);
 
-        impl $name {
-            /// `None` for 0. etcd uses 0 for "none" and "unknown".
-            pub const fn non_zero(raw: u64) -> Option<Self> {
-                if raw == 0 { None } else { Some(Self(raw)) }
-            }
-        }
-
         impl fmt::Display for $name {
             fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
                 write!(f, "{:x}", self.0)
@@ -55,6 +48,13 @@ hex_id!(
     ClusterId
 );
 
+impl MemberId {
+    /// Returns `None` for 0, which etcd uses for "none" and "unknown".
+    pub(crate) const fn non_zero(raw: u64) -> Option<Self> {
+        if raw == 0 { None } else { Some(Self(raw)) }
+    }
+}
+
 impl ClusterId {
     /// The name of a cluster without a context, such as `etcd-d90b`. It is the same on each host. Two clusters can have the same
     /// name, so it must not be used to tell them apart.
@@ -85,7 +85,7 @@ pub struct RaftIndex(pub u64);
 
 impl RaftIndex {
     /// The number of entries between `self` and `ahead`. 0 if `self` is not behind.
-    pub const fn behind(self, ahead: Self) -> u64 {
+    pub(crate) const fn behind(self, ahead: Self) -> u64 {
         ahead.0.saturating_sub(self.0)
     }
 }
@@ -101,13 +101,13 @@ impl Bytes {
 
     /// `None` for zero and negative values, which mean "unknown": the db of a started member is never empty, and
     /// early releases of 3.6 report a quota of 0.
-    pub fn non_zero(raw: i64) -> Option<Self> {
+    pub(crate) fn non_zero(raw: i64) -> Option<Self> {
         u64::try_from(raw).ok().filter(|&n| n > 0).map(Self)
     }
 
     /// 0.0 if `whole` is 0. May be above 1.
     #[allow(clippy::cast_precision_loss)] // a share for a bar or a threshold; 2^53 bytes are 8 PiB
-    pub fn share_of(self, whole: Self) -> f64 {
+    pub(crate) fn share_of(self, whole: Self) -> f64 {
         if whole.0 == 0 { 0.0 } else { self.0 as f64 / whole.0 as f64 }
     }
 

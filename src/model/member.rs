@@ -96,7 +96,7 @@ impl MemberState {
         }
     }
 
-    pub const fn has_problem(self) -> bool {
+    pub(crate) const fn has_problem(self) -> bool {
         !matches!(self, Self::Ok | Self::Defragmenting | Self::Connecting | Self::OutOfReach)
     }
 
@@ -154,7 +154,7 @@ pub struct ClockOffset {
 
 impl ClockOffset {
     /// The range from one response with this `date`, requested at `requested_at` and received at `at`.
-    pub fn from_http_date(date: Timestamp, requested_at: Timestamp, at: Timestamp) -> Self {
+    pub(crate) fn from_http_date(date: Timestamp, requested_at: Timestamp, at: Timestamp) -> Self {
         Self {
             low: date.duration_since(at).as_secs_f64(),
             high: date.duration_since(requested_at).as_secs_f64() + 1.0,
@@ -163,13 +163,13 @@ impl ClockOffset {
 
     /// The range that fits both. If they contradict each other, a clock was set in between, and the newer one wins.
     #[must_use]
-    pub fn intersect(self, newer: Self) -> Self {
+    pub(crate) fn intersect(self, newer: Self) -> Self {
         let both = Self { low: self.low.max(newer.low), high: self.high.min(newer.high) };
         if both.low <= both.high { both } else { newer }
     }
 
     /// The smallest possible difference between two clocks.
-    pub fn min_difference(self, other: Self) -> f64 {
+    pub(crate) fn min_difference(self, other: Self) -> f64 {
         (self.low - other.high).max(other.low - self.high).max(0.0)
     }
 }
@@ -193,7 +193,7 @@ pub const EXPIRES_SOON: Duration = Duration::from_secs(30 * 86_400);
 
 impl PeerCertificate {
     /// Whether the certificate or its authority has expired or expires soon.
-    pub fn expires_soon(&self, now: Timestamp) -> bool {
+    pub(crate) fn expires_soon(&self, now: Timestamp) -> bool {
         let ends = self.authority.iter().map(|a| a.not_after).chain([self.not_after]);
         ends.min().is_some_and(|end| end.duration_since(now).as_secs() < EXPIRES_SOON.as_secs().cast_signed())
     }
@@ -279,7 +279,7 @@ impl MemberView {
     }
 
     /// Half way between request and response of the last `Status`.
-    pub fn status_time(&self) -> Option<Timestamp> {
+    pub(crate) fn status_time(&self) -> Option<Timestamp> {
         let (requested_at, at) = (self.status_requested_at?, self.status_at?);
         requested_at.checked_add(at.duration_since(requested_at) / 2).ok()
     }
@@ -318,13 +318,13 @@ impl MemberView {
     }
 
     /// Its state with the reason, such as `hung: accepts TCP, no response for 3 s`.
-    pub fn state_with_detail(&self) -> String {
+    pub(crate) fn state_with_detail(&self) -> String {
         let state = self.state.label();
         self.detail.as_ref().map_or_else(|| state.to_owned(), |detail| format!("{state}: {detail}"))
     }
 
     /// Its name and state as a clause, such as `m2 is hung`.
-    pub fn describe_state(&self) -> String {
+    pub(crate) fn describe_state(&self) -> String {
         let label = self.label();
         match self.state {
             MemberState::Refused => format!("the connection to {label} is refused"),
@@ -339,7 +339,7 @@ impl MemberView {
 
     /// Whether it may be healthy although it does not respond here: it was not polled yet, or this host cannot reach
     /// it.
-    pub const fn may_be_healthy(&self) -> bool {
+    pub(crate) const fn may_be_healthy(&self) -> bool {
         match self.state {
             MemberState::Connecting
             | MemberState::OutOfReach
@@ -357,19 +357,19 @@ impl MemberView {
         self.host.as_deref()?.as_ref().ok()
     }
 
-    pub fn data_disk(&self) -> Option<&DataDisk> {
+    pub(crate) fn data_disk(&self) -> Option<&DataDisk> {
         self.known_host()?.disk.as_ref().ok()
     }
 
     /// The disk space for a defragmentation: a copy of what is in use, and a reserve for the next segment of the log. A small
     /// copy needs a smaller reserve, because it takes only a moment and may be the way to free a full disk.
-    pub fn space_to_defragment(&self) -> Option<Bytes> {
+    pub(crate) fn space_to_defragment(&self) -> Option<Bytes> {
         let in_use = self.status.as_ref()?.db_size_in_use?;
         Some(Bytes(in_use.0.saturating_add(in_use.min(WAL_SEGMENT).0)))
     }
 
     /// The problem in words, if the disk is known to be too full for a defragmentation.
-    pub fn disk_shortage(&self) -> Option<String> {
+    pub(crate) fn disk_shortage(&self) -> Option<String> {
         let (free, needed) = (self.data_disk()?.free, self.space_to_defragment()?);
         (free < needed).then(|| {
             format!("the disk of {} has {free} free, and a defragmentation needs {needed}", self.label())
@@ -382,11 +382,11 @@ impl MemberView {
     }
 
     /// False for learners and for members that are not in the member list.
-    pub const fn is_voter(&self) -> bool {
+    pub(crate) const fn is_voter(&self) -> bool {
         self.listed && !self.learner
     }
 
-    pub fn is_lagging(&self) -> bool {
+    pub(crate) fn is_lagging(&self) -> bool {
         self.lag.is_some_and(|lag| lag > MAX_LAG)
     }
 
@@ -395,7 +395,7 @@ impl MemberView {
     }
 
     /// The age of its last `Status` response. `None` if it has never responded.
-    pub fn status_age(&self, now: Timestamp) -> Option<Duration> {
+    pub(crate) fn status_age(&self, now: Timestamp) -> Option<Duration> {
         Some(time_between(self.status_at?, now))
     }
 }

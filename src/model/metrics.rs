@@ -79,7 +79,7 @@ impl MetricsSample {
     }
 
     /// Whether both samples are of the same process. True if the start time is unknown.
-    pub fn same_process(&self, other: &Self) -> bool {
+    pub(crate) fn same_process(&self, other: &Self) -> bool {
         let distance = self.started_at.zip(other.started_at).map(|(a, b)| b.duration_since(a).unsigned_abs());
         distance.is_none_or(|distance| distance <= SAME_START)
     }

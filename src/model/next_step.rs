@@ -28,7 +28,7 @@ pub struct ConnectionFlags {
 
 impl ConnectionFlags {
     /// For a cluster that needs only its endpoints, separated by commas.
-    pub fn of_endpoints(endpoints: &str) -> Self {
+    pub(crate) fn of_endpoints(endpoints: &str) -> Self {
         let flags =
             Arc::from([ConnectionFlag { name: "endpoints", value: endpoints.into(), is_variable: false }]);
         Self { etcdtop: Arc::clone(&flags), etcdctl: flags }
@@ -50,7 +50,7 @@ impl ConnectionFlags {
     }
 
     /// A command line of etcdctl for one member.
-    pub fn etcdctl_at(&self, endpoint: &str, arguments: &str) -> String {
+    pub(crate) fn etcdctl_at(&self, endpoint: &str, arguments: &str) -> String {
         let (all, others): (Vec<_>, Vec<_>) =
             self.etcdctl.iter().cloned().partition(|f| f.name == "endpoints");
         let is_variable = all.iter().any(|f| f.is_variable);
@@ -73,12 +73,12 @@ fn command_line(program: &str, flags: impl Iterator<Item = ConnectionFlag>, argu
 }
 
 /// Whether a message has a command with connection flags.
-pub fn has_connection_flags(text: &str) -> bool {
+pub(crate) fn has_connection_flags(text: &str) -> bool {
     without_connection_flags(text) != text
 }
 
 /// Removes the connection flags from the commands in a message, because they name hosts, users and files.
-pub fn without_connection_flags(text: &str) -> String {
+pub(crate) fn without_connection_flags(text: &str) -> String {
     let (mut out, mut rest) = (String::new(), text);
     while !rest.is_empty() {
         let is_flag = rest.starts_with("--") && (out.ends_with("etcdtop ") || out.ends_with("etcdctl "));
@@ -183,7 +183,7 @@ impl NextStep {
         Self { first: None, text: text.into(), means }
     }
 
-    pub fn with_action(text: impl Into<String>, action: Action) -> Self {
+    pub(crate) fn with_action(text: impl Into<String>, action: Action) -> Self {
         Self::new(text, Means::Action(action))
     }
 

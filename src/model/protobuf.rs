@@ -35,7 +35,7 @@ fn read_field<'a>(message: &mut &'a [u8]) -> Option<(u64, WireValue<'a>)> {
     (tag >> 3 > 0).then_some((tag >> 3, value))
 }
 
-pub fn read_varint(bytes: &mut &[u8]) -> Option<u64> {
+pub(crate) fn read_varint(bytes: &mut &[u8]) -> Option<u64> {
     let mut value = 0_u64;
     for shift in (0..64).step_by(7) {
         let (byte, rest) = bytes.split_first()?;
@@ -48,7 +48,7 @@ pub fn read_varint(bytes: &mut &[u8]) -> Option<u64> {
     None
 }
 
-pub fn read_bytes<'a>(message: &mut &'a [u8]) -> Option<&'a [u8]> {
+pub(crate) fn read_bytes<'a>(message: &mut &'a [u8]) -> Option<&'a [u8]> {
     let length = usize::try_from(read_varint(message)?).ok()?;
     message.split_off(..length)
 }

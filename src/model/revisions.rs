@@ -25,11 +25,11 @@ pub enum RevisionZone {
 /// The part of the drawn line for compacted revisions, if there are any.
 const COMPACT_POSITION: f64 = 0.2;
 /// The position of the current revision on the drawn line. Future revisions follow.
-const CURRENT_POSITION: f64 = 0.9;
+pub(crate) const CURRENT_POSITION: f64 = 0.9;
 
 impl RevisionRange {
     /// The oldest revision that can be read and watched, as far as is known.
-    pub fn oldest(self) -> i64 {
+    pub(crate) fn oldest(self) -> i64 {
         self.compact_revision.map_or(1, |f| f.0.max(1)).min(self.current_revision.0.max(1))
     }
 
@@ -39,12 +39,12 @@ impl RevisionRange {
         Revision(self.current_revision.0.max(1).saturating_add((readable / 7).max(10)))
     }
 
-    pub fn compacted_count(self) -> u64 {
+    pub(crate) fn compacted_count(self) -> u64 {
         u64::try_from(self.oldest() - 1).unwrap_or_default()
     }
 
     /// The number of revisions that can be read and watched, the compact revision included.
-    pub fn readable(self) -> u64 {
+    pub(crate) fn readable(self) -> u64 {
         count(self.oldest(), self.current_revision.0)
     }
 
@@ -59,13 +59,8 @@ impl RevisionRange {
     }
 
     /// The position of the compact revision on the line, from 0 to 1.
-    pub fn compact_position(self) -> f64 {
+    pub(crate) fn compact_position(self) -> f64 {
         if self.oldest() > 1 { COMPACT_POSITION } else { 0.0 }
-    }
-
-    /// The position of the current revision on the line, from 0 to 1.
-    pub const fn current_position(self) -> f64 {
-        CURRENT_POSITION
     }
 
     /// The position of a revision on the line, from 0 to 1. Each zone has its own scale, because there may be
@@ -122,7 +117,7 @@ impl RevisionRange {
     }
 
     /// What a watcher receives that starts at this revision.
-    pub fn describe_watch(self, from: Revision) -> String {
+    pub(crate) fn describe_watch(self, from: Revision) -> String {
         match self.zone(from) {
             RevisionZone::Compacted => {
                 format!("is cancelled: compact_revision {}", format_revision(Revision(self.oldest())))
@@ -149,7 +144,7 @@ impl RevisionRange {
 }
 
 /// Such as `1,280,000`.
-pub fn format_revision(r: Revision) -> String {
+pub(crate) fn format_revision(r: Revision) -> String {
     thousands(u64::try_from(r.0).unwrap_or_default())
 }
 

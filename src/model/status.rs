@@ -27,12 +27,12 @@ pub enum AlarmKind {
 impl Alarm {
     /// etcd raises CORRUPT with this id (from 3.4.23 and 3.5.7 on) if the hashes of the members differ and no
     /// majority shows which member is wrong (`CompactHashCheck`).
-    pub const WHOLE_CLUSTER: MemberId = MemberId(0);
+    pub(crate) const WHOLE_CLUSTER: MemberId = MemberId(0);
 
     /// Reads a line of `Status.errors`: `memberID:<decimal> alarm:NOSPACE`. When the quorum is lost, `Alarm GET`
     /// times out, and this line is the only source. etcd does not print an id of 0, so a line without an id is an
     /// alarm for the whole cluster. `None` for other lines.
-    pub fn from_status_error(line: &str) -> Option<Self> {
+    pub(crate) fn from_status_error(line: &str) -> Option<Self> {
         let field = |prefix| line.split_whitespace().find_map(|word| word.strip_prefix(prefix));
         let member = match field("memberID:") {
             Some(id) => MemberId(id.parse().ok()?),

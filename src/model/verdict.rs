@@ -129,7 +129,7 @@ fn outage_reason(view: &ClusterView, outage: Outage) -> String {
 }
 
 /// Such as `tolerates 1 failure`.
-pub fn tolerated_failures_text(n: usize) -> String {
+pub(crate) fn tolerated_failures_text(n: usize) -> String {
     format!("tolerates {n} {}", if n == 1 { "failure" } else { "failures" })
 }
 
@@ -179,11 +179,11 @@ fn describe_group(group: &[&MemberView]) -> String {
     }
 }
 
-pub fn proxy_line(endpoint: &Endpoint) -> String {
+pub(crate) fn proxy_line(endpoint: &Endpoint) -> String {
     format!("{endpoint} is a gRPC proxy: use the members' own endpoints")
 }
 
-pub fn conflict_line(view: &ClusterView, conflict: &Conflict) -> String {
+pub(crate) fn conflict_line(view: &ClusterView, conflict: &Conflict) -> String {
     match conflict {
         Conflict::OtherCluster { endpoint, cluster_id } => {
             format!("{endpoint} belongs to {} and is ignored", view.other_cluster(*cluster_id))

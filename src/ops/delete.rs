@@ -3,7 +3,7 @@
 //! A deletion removes only keys that were last written at or before the revision of its plan. So a later snapshot contains every
 //! deleted value, and the deletion can be sent again or resumed at any time.
 
-pub mod call;
+pub(crate) mod call;
 pub(super) mod checks;
 mod cursor;
 pub(super) mod plan;
@@ -70,11 +70,11 @@ pub struct DeleteSize {
 }
 
 impl DeleteSize {
-    pub fn average_bytes(&self) -> u64 {
+    pub(crate) fn average_bytes(&self) -> u64 {
         self.sample_bytes.0 / self.sample_keys.max(1)
     }
 
-    pub fn batch_keys(&self) -> u64 {
+    pub(crate) fn batch_keys(&self) -> u64 {
         (MAX_BATCH_BYTES / self.average_bytes().max(1)).clamp(MIN_BATCH_KEYS, MAX_BATCH_KEYS)
     }
 }
@@ -93,12 +93,12 @@ impl DeleteTarget {
         }
     }
 
-    pub fn lacks_slash(&self) -> bool {
+    pub(crate) fn lacks_slash(&self) -> bool {
         self.is_prefix && !self.key.ends_with(b"/")
     }
 
     /// Returns the part after the root, such as `pods/default/`. `None` if these are not keys of Kubernetes.
-    pub fn kubernetes_path(&self) -> Option<&[u8]> {
+    pub(crate) fn kubernetes_path(&self) -> Option<&[u8]> {
         KUBERNETES_ROOTS.iter().find_map(|root| self.key.strip_prefix(root.as_bytes()))
     }
 

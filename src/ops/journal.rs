@@ -84,7 +84,7 @@ impl Journal {
     }
 
     /// A journal that stores nothing, for a plan that needs none if [`Self::open`] fails.
-    pub fn without_file() -> Self {
+    pub(crate) fn without_file() -> Self {
         Self { path: PathBuf::new(), file: None, _lock: None }
     }
 
@@ -168,7 +168,7 @@ pub(super) fn host_name() -> String {
 }
 
 /// Returns the name of this host and the id of its current boot: no process outlives a reboot.
-pub fn host_id() -> String {
+pub(crate) fn host_id() -> String {
     let name = host_name();
     let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
     format!("{name} {}", boot.trim()).trim().to_owned()
@@ -183,7 +183,7 @@ fn end_last_line(mut file: &File) -> io::Result<()> {
 }
 
 /// Returns the user, and over SSH also the address of the client: `root from 10.0.0.7`.
-pub fn current_user(env: &dyn Fn(&str) -> Option<String>) -> String {
+pub(crate) fn current_user(env: &dyn Fn(&str) -> Option<String>) -> String {
     let user = ["SUDO_USER", "USER", "LOGNAME"].iter().find_map(|n| env(n).filter(|v| !v.is_empty()));
     let user = user.unwrap_or_else(|| format!("uid {}", rustix::process::getuid().as_raw()));
     match env("SSH_CONNECTION").and_then(|c| c.split(' ').next().map(str::to_owned)) {

@@ -38,13 +38,13 @@ pub struct PreparedOperation {
 
 impl PreparedOperation {
     /// Cancels an operation that was not launched. Otherwise its lock would block others until it expires.
-    pub async fn cancel(mut self) {
+    pub(crate) async fn cancel(mut self) {
         self.live_cluster.release_lock().await;
     }
 }
 
 /// Returns whether changes are allowed, and which setting forbids them.
-pub fn access_mode(settings: &Settings) -> AccessMode {
+pub(crate) fn access_mode(settings: &Settings) -> AccessMode {
     if settings.read_only.value {
         AccessMode::ReadOnly(settings.read_only.origin.to_string())
     } else {

@@ -80,7 +80,7 @@ impl LiveCluster {
         }
     }
 
-    pub async fn release_lock(&mut self) {
+    pub(crate) async fn release_lock(&mut self) {
         if let Some(lock) = self.lock.take() {
             lock.release().await;
         }

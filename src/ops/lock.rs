@@ -168,7 +168,7 @@ impl ClusterLock {
 
     /// Tells other processes which step runs next. The operation does not depend on it, so after a failure the next renewal of the
     /// lock tries again.
-    pub async fn announce(&self, step: &str) {
+    pub(crate) async fn announce(&self, step: &str) {
         self.holder.unwritten_step.send_replace(Some(printable(step).into_owned()));
         let _ = timeout(ANNOUNCE_TIMEOUT, Box::pin(self.holder.write_step())).await;
     }

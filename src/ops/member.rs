@@ -1,7 +1,7 @@
 //! Changes of the member list. Journals and recordings store these types.
 
 pub(super) mod call;
-pub mod checks;
+pub(crate) mod checks;
 mod learner;
 pub(super) mod plan;
 
@@ -56,7 +56,7 @@ pub enum MemberRequest {
 }
 
 impl MemberRequest {
-    pub const fn new_member(&self) -> Option<&NewMember> {
+    pub(crate) const fn new_member(&self) -> Option<&NewMember> {
         match self {
             Self::Add { new, .. } | Self::Replace { new, .. } => Some(new),
             _ => None,

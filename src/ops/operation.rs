@@ -105,12 +105,12 @@ impl Operation {
     }
 
     /// Returns the times of a step, counted from 0. `None` if it was not started.
-    pub fn time_of(&self, step: usize) -> Option<StepTime> {
+    pub(crate) fn time_of(&self, step: usize) -> Option<StepTime> {
         self.times.iter().find(|t| t.step == step).copied()
     }
 
     /// The clock of this host was set. All times move with it, so that durations stay right.
-    pub fn set_clock(&mut self, by: SignedDuration) {
+    pub(crate) fn set_clock(&mut self, by: SignedDuration) {
         let shift = |at: &mut Timestamp| *at = at.checked_add(by).unwrap_or(*at);
         for (_, state) in &mut self.steps {
             if let StepState::Running(since) = state {
@@ -151,7 +151,7 @@ impl Operation {
     }
 
     /// Returns whether the new member of the plan was added, and is not being promoted yet. The user must start it now.
-    pub fn has_new_learner(&self) -> bool {
+    pub(crate) fn has_new_learner(&self) -> bool {
         let is_in_place = |(step, state): &(Step, StepState)| match step.action.member_change() {
             Some(MemberChange::PromoteLearner { .. }) => *state == StepState::Pending,
             _ => matches!(state, StepState::Ended(StepOutcome::Done, _)),
@@ -162,13 +162,13 @@ impl Operation {
     }
 
     /// Returns the running step and its start, if it runs on this member.
-    pub fn step_on_member(&self, member: MemberId) -> Option<(&Step, Timestamp)> {
+    pub(crate) fn step_on_member(&self, member: MemberId) -> Option<(&Step, Timestamp)> {
         let (_, step, since) = self.current()?;
         (step.action.member() == Some(member)).then_some((step, since))
     }
 
     /// Returns when it would stop: `now`, or `after defragment m2`.
-    pub fn safe_point(&self) -> String {
+    pub(crate) fn safe_point(&self) -> String {
         let Some((_, step, _)) = self.current() else {
             let settling = self.steps.iter().find(|(_, s)| matches!(s, StepState::Settling(..)));
             return settling.map_or_else(|| "now".into(), |(step, _)| format!("after {}", step.title));
@@ -183,7 +183,7 @@ impl Operation {
     }
 
     /// Returns what the last [`OperationEvent::Reordered`] means.
-    pub fn describe_order(&self) -> String {
+    pub(crate) fn describe_order(&self) -> String {
         if !self.plan.request.is_member_operation() {
             return "new order: the leader comes last; a member that is sending a snapshot comes later"
                 .into();

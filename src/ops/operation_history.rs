@@ -109,7 +109,7 @@ impl PastOperation {
     }
 
     /// An interrupted one is reported until the next operation, and is never resumed.
-    pub const fn is_perf_check(&self) -> bool {
+    pub(crate) const fn is_perf_check(&self) -> bool {
         matches!(self.request, Some(PlanRequest::CheckPerf { .. }))
     }
 
@@ -201,7 +201,7 @@ pub struct OperationHistory {
 
 impl OperationHistory {
     /// Returns whether keys were deleted within the last day, and no compaction has followed.
-    pub fn has_uncompacted_deletion(&self, view: &ClusterView) -> bool {
+    pub(crate) fn has_uncompacted_deletion(&self, view: &ClusterView) -> bool {
         let is_recent =
             |past: &&PastOperation| past.at.is_some_and(|at| view.at.duration_since(at).as_hours() < 24);
         let mut steps = self.operations.iter().filter(is_recent).flat_map(|past| &past.steps);
@@ -214,7 +214,7 @@ impl OperationHistory {
     }
 
     /// Returns the operation that another process runs now, and that process.
-    pub fn running_elsewhere(&self) -> Option<(&PastOperation, &str)> {
+    pub(crate) fn running_elsewhere(&self) -> Option<(&PastOperation, &str)> {
         let holder = self.lock_holder.as_deref()?;
         Some((self.operations.iter().rfind(|p| !p.is_snapshot()).filter(|p| p.is_interrupted())?, holder))
     }
@@ -291,7 +291,7 @@ fn is_gone(file: &Path) -> bool {
 }
 
 /// Calls a function that may hang, for example on a network disk. Returns `None` after `limit`.
-pub fn call_with_timeout<T: Send + 'static>(
+pub(crate) fn call_with_timeout<T: Send + 'static>(
     limit: Duration,
     call: impl FnOnce() -> T + Send + 'static,
 ) -> Option<T> {
@@ -336,7 +336,7 @@ pub fn read(directory: &Path, cluster: ClusterId) -> OperationHistory {
 /// Length of the file, and the processes that hold its locks. While this is the same, the journal need not be read again.
 pub type JournalVersion = (u64, Option<String>, Option<String>);
 
-pub fn journal_version(directory: &Path, cluster: ClusterId) -> JournalVersion {
+pub(crate) fn journal_version(directory: &Path, cluster: ClusterId) -> JournalVersion {
     let length = fs::metadata(path_of(directory, cluster)).map_or(0, |m| m.len());
     (length, lock_holder(&lock_of(directory, cluster)), lock_holder(&snapshot_lock_of(directory, cluster)))
 }

@@ -100,7 +100,7 @@ impl OtherOperation {
     }
 
     /// Returns the text for the check that blocks a plan.
-    pub fn describe_with_advice(&self, flags: &ConnectionFlags) -> String {
+    pub(crate) fn describe_with_advice(&self, flags: &ConnectionFlags) -> String {
         let since = self.since.map(|at| at.strftime(", since %H:%M:%S UTC").to_string()).unwrap_or_default();
         let text = format!("{} by {}{since}. Wait until it has finished", self.title, self.by);
         if self.has_lock { format!("{text}. {}", removal_advice(flags)) } else { text }

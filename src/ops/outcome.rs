@@ -130,7 +130,7 @@ impl StopPoint {
     }
 
     /// Returns whether the program ended, and no user decided to stop.
-    pub fn is_resumable(&self) -> bool {
+    pub(crate) fn is_resumable(&self) -> bool {
         self.cause == Some(StopReason::ProgramEnds)
     }
 }

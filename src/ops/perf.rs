@@ -1,9 +1,9 @@
 //! The performance check, with the loads of `etcdctl check perf`. Journals store these types.
 
-pub mod call;
+pub(crate) mod call;
 pub(super) mod checks;
 pub(super) mod plan;
-pub mod report;
+pub(crate) mod report;
 
 use std::time::Duration;
 
@@ -44,7 +44,7 @@ pub enum PerfLoad {
 }
 
 impl PerfLoad {
-    pub const fn writes_per_second(self) -> u32 {
+    pub(crate) const fn writes_per_second(self) -> u32 {
         match self {
             Self::Small => 150,
             Self::Medium => 1_000,
@@ -54,7 +54,7 @@ impl PerfLoad {
     }
 
     /// The number of clients in etcdctl.
-    pub const fn max_parallel_writes(self) -> u16 {
+    pub(crate) const fn max_parallel_writes(self) -> u16 {
         match self {
             Self::Small => 50,
             Self::Medium => 200,
@@ -76,12 +76,12 @@ impl PerfOptions {
         Duration::from_secs(self.seconds.into())
     }
 
-    pub fn max_writes(&self) -> u64 {
+    pub(crate) fn max_writes(&self) -> u64 {
         u64::from(self.load.writes_per_second()) * u64::from(self.seconds)
     }
 
     /// The db size of each member grows by this much at most.
-    pub fn max_growth(&self) -> Bytes {
+    pub(crate) fn max_growth(&self) -> Bytes {
         Bytes(self.max_writes() * DB_BYTES_PER_WRITE)
     }
 
@@ -93,7 +93,7 @@ impl PerfOptions {
         self.duration() + LEASE_MARGIN + Duration::from_secs(lease_number / EXPIRIES_PER_SECOND)
     }
 
-    pub fn max_ttl(&self) -> Duration {
+    pub(crate) fn max_ttl(&self) -> Duration {
         self.ttl(self.lease_count())
     }
 

@@ -168,7 +168,7 @@ pub struct Plan {
 }
 
 impl Plan {
-    pub const fn instructions_heading(&self) -> &'static str {
+    pub(crate) const fn instructions_heading(&self) -> &'static str {
         match self.request {
             PlanRequest::Restart(_) => "When etcdtop names a member",
             _ => "When the member has been added",
@@ -181,22 +181,22 @@ impl Plan {
     }
 
     /// Returns the name that must be typed to confirm the plan. None if pressing the button is enough.
-    pub fn required_name(&self) -> Option<&str> {
+    pub(crate) fn required_name(&self) -> Option<&str> {
         let has_warning = || self.checks.iter().any(|c| c.result == CheckResult::Warn);
         let is_required = self.changes_cluster() && (self.confirm_reason.is_some() || has_warning());
         is_required.then_some(self.confirm_name.as_str())
     }
 
-    pub fn changes_cluster(&self) -> bool {
+    pub(crate) fn changes_cluster(&self) -> bool {
         self.steps.iter().any(|s| s.action.changes_cluster())
     }
 
-    pub fn is_exclusive(&self) -> bool {
+    pub(crate) fn is_exclusive(&self) -> bool {
         self.steps.iter().any(|s| s.action.is_exclusive())
     }
 
     /// Returns whether a step may only start when it is in the journal. Other plans are possible with a full disk.
-    pub fn needs_journal(&self) -> bool {
+    pub(crate) fn needs_journal(&self) -> bool {
         self.steps.iter().any(|s| s.action.properties().change == ClusterChange::Lasting)
     }
 

@@ -82,7 +82,7 @@ pub enum Route {
 
 impl Route {
     /// Returns whether the call needs a leader, so that the engine tries another voter if one has refused it.
-    pub const fn can_retry_elsewhere(self) -> bool {
+    pub(crate) const fn can_retry_elsewhere(self) -> bool {
         match self {
             Self::CurrentLeader | Self::AnyVoter | Self::OtherVoter => true,
             Self::OwnMember | Self::RespondingVoter | Self::NoCall => false,

@@ -49,7 +49,7 @@ impl RestartRequest {
         self.targets.iter().find(|t| t.member == member)
     }
 
-    pub fn has_members_of(&self, other: &Self) -> bool {
+    pub(crate) fn has_members_of(&self, other: &Self) -> bool {
         other.targets.iter().all(|t| self.target(t.member).is_some())
     }
 }
@@ -86,7 +86,7 @@ impl RestartTarget {
 
     /// Returns when the member's process started, if it is a new one. Another start time alone proves nothing: it moves when the clock of
     /// the host is set.
-    pub fn restarted_at(&self, m: &MemberView) -> Option<Timestamp> {
+    pub(crate) fn restarted_at(&self, m: &MemberView) -> Option<Timestamp> {
         let metrics = m.metrics.as_ref()?;
         let started_at = metrics.started_at.filter(|at| Some(*at) != self.started_at)?;
         let is_reset = metrics.client_received.zip(self.client_received).is_some_and(|(new, old)| new < old);
@@ -112,7 +112,7 @@ impl RestartGoal {
         self.version.is_none() && self.quota.is_none()
     }
 
-    pub fn is_met_by(self, m: &MemberView) -> bool {
+    pub(crate) fn is_met_by(self, m: &MemberView) -> bool {
         let has_version = |goal: VersionGoal| {
             release_of(m).is_some_and(|r| MinorVersion::from(r) == goal.minor() && r >= goal.min_release())
         };
@@ -120,7 +120,7 @@ impl RestartGoal {
     }
 
     /// Returns the values that the member has for this goal, such as `etcd 3.5.30 and a quota of 2.00 GiB`.
-    pub fn describe_member(self, m: &MemberView) -> String {
+    pub(crate) fn describe_member(self, m: &MemberView) -> String {
         let version = release_of(m).map_or_else(|| "an unknown version".into(), |r| format!("etcd {r}"));
         let quota = m.quota().bytes().map_or_else(|| "no known quota".into(), |q| format!("a quota of {q}"));
         self.version.map(|_| version).into_iter().chain(self.quota.map(|_| quota)).join(" and ")
@@ -143,11 +143,11 @@ pub struct VersionGoal {
 }
 
 impl VersionGoal {
-    pub const fn minor(self) -> MinorVersion {
+    pub(crate) const fn minor(self) -> MinorVersion {
         MinorVersion(self.major, self.minor)
     }
 
-    pub fn min_release(self) -> Release {
+    pub(crate) fn min_release(self) -> Release {
         Release(self.major, self.minor, self.patch.unwrap_or(0))
     }
 }
@@ -191,7 +191,7 @@ pub enum InstructionKind {
 }
 
 impl InstructionKind {
-    pub const fn needs_user(self) -> bool {
+    pub(crate) const fn needs_user(self) -> bool {
         matches!(self, Self::Restart | Self::Start)
     }
 }

@@ -1,10 +1,10 @@
 //! Saves, copies and lists snapshots. The file format is in [`crate::snapshot`].
 
 pub(super) mod checks;
-pub mod copy;
+pub(crate) mod copy;
 pub(super) mod list;
 pub(super) mod plan;
-pub mod save;
+pub(crate) mod save;
 mod writer;
 
 use serde::{Deserialize, Serialize};

@@ -129,7 +129,7 @@ pub enum StepAction {
 impl PlanRequest {
     #[rustfmt::skip]
     #[allow(clippy::match_same_arms)] // Each request has its own row.
-    pub const fn properties(&self) -> RequestProperties {
+    pub(crate) const fn properties(&self) -> RequestProperties {
         use {Scope::{Cluster, Load, Members, Space}, SnapshotFirst::{ByDefault, Never, Offered}};
         let                               (scope,   snapshot_first, needs_lock, reads_disks, can_resume, risk) = match self {
             Self::Compact(_)            => (Space,   Offered,   true,  false, true,  None),
@@ -148,7 +148,7 @@ impl PlanRequest {
     }
 
     /// Returns whether it belongs to `etcdtop member`.
-    pub const fn is_member_operation(&self) -> bool {
+    pub(crate) const fn is_member_operation(&self) -> bool {
         matches!(self.properties().scope, Scope::Members)
     }
 
@@ -173,7 +173,7 @@ impl PlanRequest {
 
 impl StepKind {
     #[rustfmt::skip]
-    pub const fn properties(self) -> StepProperties {
+    pub(crate) const fn properties(self) -> StepProperties {
         use ClientImpact::{Rolling, Unaffected, Wait};
         use ClusterChange::{Lasting, Leader, Nothing};
         use LostResponse::{CheckAndResend, Fail, Poll, Resend};
@@ -195,7 +195,7 @@ impl StepKind {
         StepProperties { label, change, clients, route, lost_response, safe_point, needs_metrics }
     }
 
-    pub const fn explanation(self) -> &'static GlossaryEntry {
+    pub(crate) const fn explanation(self) -> &'static GlossaryEntry {
         match self {
             Self::Compact => &super::compact::EXPLANATION,
             Self::Defragment => &super::defrag::EXPLANATION,
@@ -222,7 +222,7 @@ impl StepAction {
         self.member_change().map_or_else(|| self.into(), Into::into)
     }
 
-    pub const fn member_change(&self) -> Option<&MemberChange> {
+    pub(crate) const fn member_change(&self) -> Option<&MemberChange> {
         match self {
             Self::Member { change } => Some(change),
             _ => None,
@@ -253,7 +253,7 @@ impl StepAction {
         }
     }
 
-    pub const fn restarted_member(&self) -> Option<MemberId> {
+    pub(crate) const fn restarted_member(&self) -> Option<MemberId> {
         match self {
             Self::Restart { member, .. } => Some(*member),
             _ => None,
@@ -264,7 +264,7 @@ impl StepAction {
         self.into()
     }
 
-    pub fn properties(&self) -> StepProperties {
+    pub(crate) fn properties(&self) -> StepProperties {
         self.kind().properties()
     }
 
@@ -273,20 +273,20 @@ impl StepAction {
         self.member_change().map_or(self.properties().label, MemberChange::label)
     }
 
-    pub fn changes_cluster(&self) -> bool {
+    pub(crate) fn changes_cluster(&self) -> bool {
         self.properties().change != ClusterChange::Nothing
     }
 
     /// Returns whether it needs the cluster lock and is refused in read-only mode, because it changes the cluster or makes writes wait.
-    pub fn is_exclusive(&self) -> bool {
+    pub(crate) fn is_exclusive(&self) -> bool {
         self.changes_cluster() || self.blocks_clients()
     }
 
-    pub fn is_rolling(&self) -> bool {
+    pub(crate) fn is_rolling(&self) -> bool {
         self.properties().clients == ClientImpact::Rolling
     }
 
-    pub fn blocks_clients(&self) -> bool {
+    pub(crate) fn blocks_clients(&self) -> bool {
         self.properties().clients != ClientImpact::Unaffected
     }
 }

@@ -33,23 +33,23 @@ pub struct MemberHistory {
     coarse: VecDeque<Sample>,
 }
 
-pub const FINE_SPAN: Duration = Duration::from_secs(15 * 60);
+pub(crate) const FINE_SPAN: Duration = Duration::from_secs(15 * 60);
 /// Samples in the fine ring are at least this far apart.
 const FINE_STEP: Duration = Duration::from_millis(900);
 
 /// An older sample does not count as current.
 const MAX_SAMPLE_AGE: Duration = Duration::from_secs(5);
 /// The window for leader changes, as in the etcd mixin.
-pub const LEADERS_SPAN: Duration = Duration::from_secs(15 * 60);
+pub(crate) const LEADERS_SPAN: Duration = Duration::from_secs(15 * 60);
 const COARSE_STEP: Duration = Duration::from_secs(60);
 
 impl MemberHistory {
     /// The last 15 minutes.
-    pub const fn fine(&self) -> &VecDeque<Sample> {
+    pub(crate) const fn fine(&self) -> &VecDeque<Sample> {
         &self.fine
     }
 
-    pub const fn coarse(&self) -> &VecDeque<Sample> {
+    pub(crate) const fn coarse(&self) -> &VecDeque<Sample> {
         &self.coarse
     }
 
@@ -89,7 +89,7 @@ impl MemberHistory {
     }
 
     /// The median of the last round trips. One slow response does not change it.
-    pub fn ping(&self) -> Option<Duration> {
+    pub(crate) fn ping(&self) -> Option<Duration> {
         let mut last: Vec<_> = self.fine.iter().rev().take(9).filter_map(|s| s.latency).collect();
         last.sort_unstable();
         last.get(last.len() / 2).copied()
@@ -132,7 +132,7 @@ pub struct ClusterHistory {
 
 impl ClusterHistory {
     /// The host's clock was set. All samples move with it, so that their age and the rates stay right.
-    pub fn set_clock(&mut self, by: SignedDuration) {
+    pub(crate) fn set_clock(&mut self, by: SignedDuration) {
         let Some(latest) = self.latest else { return };
         self.clock_set = Some((by, shift_time(latest, by / 2)));
         let samples = self.rings.values_mut().flat_map(|r| r.fine.iter_mut().chain(&mut r.coarse));
@@ -180,7 +180,7 @@ impl ClusterHistory {
     }
 
     /// Corrects the start of each member's state if it was taken before the clock was set.
-    pub fn correct_since(&self, view: Arc<ClusterView>) -> Arc<ClusterView> {
+    pub(crate) fn correct_since(&self, view: Arc<ClusterView>) -> Arc<ClusterView> {
         if self.clock_set.is_none() {
             return view;
         }
@@ -241,11 +241,11 @@ impl ClusterHistory {
     }
 
     /// The histories of all members.
-    pub fn rings(&self) -> impl Iterator<Item = &MemberHistory> {
+    pub(crate) fn rings(&self) -> impl Iterator<Item = &MemberHistory> {
         self.rings.values()
     }
 
-    pub const fn phases(&self) -> &PhaseHistory {
+    pub(crate) const fn phases(&self) -> &PhaseHistory {
         &self.phases
     }
 
@@ -279,7 +279,7 @@ impl ClusterHistory {
 
     /// Whether the member was started or did not respond within `span`. Older measurements of its peers are then out of
     /// date.
-    pub fn came_back(&self, m: &MemberView, span: Duration) -> bool {
+    pub(crate) fn came_back(&self, m: &MemberView, span: Duration) -> bool {
         let (Some(began), Some(latest)) = (self.started_at, self.latest) else { return false };
         let silent_at = m.id.and_then(|id| self.silent_at.get(&id).copied());
         let started_at = m.metrics.as_ref().and_then(|x| x.started_at).filter(|at| *at > began);
@@ -287,7 +287,7 @@ impl ClusterHistory {
     }
 
     /// The time since a NOSPACE alarm was last raised. Zero while it is.
-    pub fn time_since_nospace(&self) -> Option<Duration> {
+    pub(crate) fn time_since_nospace(&self) -> Option<Duration> {
         Some(time_between(self.nospace_at?, self.latest?))
     }
 
@@ -302,7 +302,7 @@ impl ClusterHistory {
     }
 
     /// How long ago the cluster had this revision, at least, and whether that is exact.
-    pub fn age_of(&self, revision: Revision) -> Option<(Duration, bool)> {
+    pub(crate) fn age_of(&self, revision: Revision) -> Option<(Duration, bool)> {
         let latest = self.latest?;
         let mut oldest: Option<(Duration, bool)> = None;
         for ring in self.rings.values() {
@@ -319,12 +319,12 @@ impl ClusterHistory {
     }
 
     /// Changes per second over the last minute, from the responding member with the highest revision.
-    pub fn revision_rate(&self) -> Option<f64> {
+    pub(crate) fn revision_rate(&self) -> Option<f64> {
         self.revision_rate_over(Duration::from_secs(60))
     }
 
     /// The same for the Overview. In the first 20 s it is the rate of the last seconds, which is too unsteady for a finding.
-    pub fn early_revision_rate(&self) -> Option<f64> {
+    pub(crate) fn early_revision_rate(&self) -> Option<f64> {
         self.revision_rate().or_else(|| self.revision_rate_over(Duration::from_secs(15)))
     }
 
@@ -340,7 +340,7 @@ impl ClusterHistory {
     }
 
     /// The number of leader changes within [`LEADERS_SPAN`].
-    pub fn leader_changes(&self) -> usize {
+    pub(crate) fn leader_changes(&self) -> usize {
         self.leader_changes.len()
     }
 }

@@ -67,7 +67,7 @@ impl PhaseHistory {
     }
 
     /// The most important phase between two times. `None` if nothing is known.
-    pub fn worst(&self, id: MemberId, from: Timestamp, to: Timestamp) -> Option<MemberPhase> {
+    pub(crate) fn worst(&self, id: MemberId, from: Timestamp, to: Timestamp) -> Option<MemberPhase> {
         let changes = self.0.get(&id)?;
         let next = changes.iter().skip(1).map(|(at, _)| Some(*at)).chain([None]);
         changes

@@ -11,13 +11,13 @@ use crate::model::units::time_between;
 use crate::model::{MemberId, Revision};
 
 /// The longest window of the etcd mixin (failed proposals).
-pub const SCRAPES_SPAN: Duration = Duration::from_secs(15 * 60);
+pub(crate) const SCRAPES_SPAN: Duration = Duration::from_secs(15 * 60);
 /// How long values for charts are kept.
 pub const COARSE_SPAN: Duration = Duration::from_secs(24 * 3600);
 /// The window of the etcd mixin for latencies and requests.
 pub const MIXIN_WINDOW: Duration = Duration::from_secs(5 * 60);
 /// An older scrape does not count as current, unless the scrape interval is long.
-pub const MIN_SCRAPE_AGE: Duration = Duration::from_secs(20);
+pub(crate) const MIN_SCRAPE_AGE: Duration = Duration::from_secs(20);
 
 #[derive(Clone, Debug)]
 struct Scrape {
@@ -154,12 +154,12 @@ impl ScrapeHistory {
     }
 
     /// The largest age of a scrape that counts as current.
-    pub fn max_age(&self) -> Duration {
+    pub(crate) fn max_age(&self) -> Duration {
         (self.interval() * 3).clamp(MIN_SCRAPE_AGE, Duration::from_secs(180))
     }
 
     /// All points, the oldest first.
-    pub fn points(&self) -> &[LatencyPoint] {
+    pub(crate) fn points(&self) -> &[LatencyPoint] {
         &self.points
     }
 
@@ -206,7 +206,7 @@ impl<'a> ScrapeWindow<'a> {
     }
 
     /// After a restart of the process, the counter starts at 0 again.
-    pub fn increase(&self, counter: impl Fn(&MetricsSample) -> Option<u64>) -> Option<u64> {
+    pub(crate) fn increase(&self, counter: impl Fn(&MetricsSample) -> Option<u64>) -> Option<u64> {
         let mut values = self.scrapes.iter().filter_map(|s| counter(&s.sample));
         let mut last = values.next()?;
         let mut grown = None;
@@ -223,15 +223,6 @@ impl<'a> ScrapeWindow<'a> {
         let grown = self.increase(counter)? as f64;
         let span = self.span().as_secs_f64();
         (span > 0.0).then(|| grown / span)
-    }
-
-    /// The change of a gauge per second.
-    #[allow(clippy::cast_precision_loss)] // rates for people
-    pub fn slope(&self, gauge: impl Fn(&MetricsSample) -> Option<u64>) -> Option<f64> {
-        let mut values = self.scrapes.iter().filter_map(|s| Some((s.at, gauge(&s.sample)? as f64)));
-        let ((from, before), (to, now)) = (values.next()?, values.next_back()?);
-        let span = time_between(from, to).as_secs_f64();
-        (span > 0.0).then(|| (now - before) / span)
     }
 
     /// `None` if nothing was observed.

@@ -82,14 +82,14 @@ pub(super) const PEOPLE: [&str; 3] = ["by", "host", "lock_holder"];
 
 impl Anonymiser {
     /// Replaces the names in the view, and `names`, in a report.
-    pub fn for_report(view: &ClusterView, names: Vec<(String, String)>) -> Self {
+    pub(crate) fn for_report(view: &ClusterView, names: Vec<(String, String)>) -> Self {
         let mut anonymiser = Self::new(ReplacementStyle::Words, names);
         anonymiser.learn(view);
         anonymiser
     }
 
     /// Replaces the names in the entries of a recording, and `names`.
-    pub fn for_recording(names: Vec<(String, String)>) -> Self {
+    pub(crate) fn for_recording(names: Vec<(String, String)>) -> Self {
         Self::new(ReplacementStyle::Valid, names)
     }
 
@@ -122,7 +122,7 @@ impl Anonymiser {
     }
 
     /// Adds the names of a view. Known members keep their replacement.
-    pub fn learn(&mut self, view: &ClusterView) {
+    pub(crate) fn learn(&mut self, view: &ClusterView) {
         for m in &view.members {
             let id = m.id.unwrap_or(MemberId(0));
             let known = self.members.iter().position(|known| *known == id && m.id.is_some());
@@ -166,7 +166,7 @@ impl Anonymiser {
 
     /// Adds the names of an entry. For a copy, call this for all entries first: an early entry can have a name that only a later one
     /// explains.
-    pub fn learn_from(&mut self, entry: &RecordingEntry) {
+    pub(crate) fn learn_from(&mut self, entry: &RecordingEntry) {
         match entry {
             RecordingEntry::View(view) => self.learn(view),
             RecordingEntry::Meta(meta) => self.learn_key(&meta.proof_key),
@@ -233,7 +233,7 @@ impl Anonymiser {
     }
 
     /// Replaces names in all texts and field names: latencies have the names of peers as field names.
-    pub fn hide(&mut self, value: &mut Value) {
+    pub(crate) fn hide(&mut self, value: &mut Value) {
         match value {
             Value::String(text) => *text = self.anonymise(text),
             Value::Array(list) => list.iter_mut().for_each(|v| self.hide(v)),

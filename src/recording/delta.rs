@@ -23,7 +23,7 @@ pub fn pack(value: Value) -> Value {
 }
 
 /// Returns the reverse of [`pack`], except for the fields with `null`.
-pub fn unpack(value: &Value) -> Value {
+pub(crate) fn unpack(value: &Value) -> Value {
     match value {
         Value::Object(map) => match map.get(LENGTH).and_then(Value::as_u64) {
             // A hostile length must not allocate memory: the list ends at the first missing index.

@@ -18,7 +18,7 @@ use crate::model::{ClusterView, MetricsSample};
 use crate::ops::PlanRequest;
 
 /// To seek, a reader starts at the last full view before the wanted time.
-pub const FULL_VIEW_INTERVAL: Duration = Duration::from_secs(60);
+pub(crate) const FULL_VIEW_INTERVAL: Duration = Duration::from_secs(60);
 
 #[derive(Debug)]
 pub struct Encoder {

@@ -122,7 +122,7 @@ impl RecordingEntry {
     }
 
     /// Returns `None` for an unknown kind, which a later version has written.
-    pub fn from_json(kind: u8, value: Value) -> serde_json::Result<Option<Self>> {
+    pub(crate) fn from_json(kind: u8, value: Value) -> serde_json::Result<Option<Self>> {
         use serde_json::from_value;
         Ok(Some(match kind {
             kind::META => Self::Meta(from_value(value)?),

@@ -10,15 +10,15 @@
 use jiff::Timestamp;
 
 /// This is the major and the minor version. A reader can open all files of its major version.
-pub const VERSION: (u16, u16) = (1, 3);
+pub(crate) const VERSION: (u16, u16) = (1, 3);
 pub const MAGIC: &str = "etcdtop-recording ";
-pub const MAX_FIRST_LINE: usize = 40;
-pub const HEADER_SIZE: usize = 13;
-pub const CHECKSUM_SIZE: usize = 4;
-pub const MAX_PAYLOAD: u32 = 32 << 20;
+pub(crate) const MAX_FIRST_LINE: usize = 40;
+pub(crate) const HEADER_SIZE: usize = 13;
+pub(crate) const CHECKSUM_SIZE: usize = 4;
+pub(crate) const MAX_PAYLOAD: u32 = 32 << 20;
 /// A record as JSON values, or a view with all its changes, uses at most this many bytes. A listing of 7,000 snapshots is about
 /// as large. Without the limit, a compressed file of 24 KB could need gigabytes.
-pub const MAX_MEMORY: usize = 64 << 20;
+pub(crate) const MAX_MEMORY: usize = 64 << 20;
 
 /// Each [`super::RecordingEntry`] has a kind of record. Readers skip kinds that they do not know.
 pub mod kind {
@@ -27,22 +27,22 @@ pub mod kind {
     pub const FULL_VIEW: u8 = 2;
     /// The payload is the difference from the previous view, as a JSON merge patch.
     pub const DELTA: u8 = 3;
-    pub const STARTED: u8 = 4;
-    pub const OPERATION: u8 = 5;
-    pub const PROGRESS: u8 = 6;
-    pub const REFUSED: u8 = 7;
-    pub const JOURNAL: u8 = 8;
-    pub const LISTED: u8 = 9;
-    pub const VERIFIED: u8 = 10;
-    pub const COMPARED: u8 = 11;
-    pub const COACH: u8 = 12;
-    pub const USER_ACTION: u8 = 13;
-    pub const END: u8 = 14;
+    pub(crate) const STARTED: u8 = 4;
+    pub(crate) const OPERATION: u8 = 5;
+    pub(crate) const PROGRESS: u8 = 6;
+    pub(crate) const REFUSED: u8 = 7;
+    pub(crate) const JOURNAL: u8 = 8;
+    pub(crate) const LISTED: u8 = 9;
+    pub(crate) const VERIFIED: u8 = 10;
+    pub(crate) const COMPARED: u8 = 11;
+    pub(crate) const COACH: u8 = 12;
+    pub(crate) const USER_ACTION: u8 = 13;
+    pub(crate) const END: u8 = 14;
     /// These replace [`STARTED`], [`OPERATION`] and [`PROGRESS`] for a deletion or a change of members. A reader of version 1.1
     /// cannot read its plan, and would apply its events to the operation before it.
-    pub const STARTED_1_2: u8 = 15;
-    pub const OPERATION_1_2: u8 = 16;
-    pub const PROGRESS_1_2: u8 = 17;
+    pub(crate) const STARTED_1_2: u8 = 15;
+    pub(crate) const OPERATION_1_2: u8 = 16;
+    pub(crate) const PROGRESS_1_2: u8 = 17;
     pub const KEYS: u8 = 18;
 }
 
@@ -51,7 +51,7 @@ pub fn first_line() -> Vec<u8> {
 }
 
 /// Returns the version and the length of the line. The result is `None` if the file is not a recording.
-pub fn read_first_line(start: &[u8]) -> Option<((u16, u16), usize)> {
+pub(crate) fn read_first_line(start: &[u8]) -> Option<((u16, u16), usize)> {
     let line = &start[..start.iter().take(MAX_FIRST_LINE).position(|b| *b == b'\n')?];
     let (major, minor) = std::str::from_utf8(line).ok()?.strip_prefix(MAGIC)?.split_once('.')?;
     Some(((major.parse().ok()?, minor.parse().ok()?), line.len() + 1))
@@ -72,7 +72,7 @@ pub fn record(kind: u8, at: Timestamp, payload: &[u8]) -> Option<Vec<u8>> {
 }
 
 /// Returns an upper bound for the memory of a JSON text as values. An object with one field already allocates eleven.
-pub fn memory_of(text: &[u8]) -> usize {
+pub(crate) fn memory_of(text: &[u8]) -> usize {
     let memory_of_byte = |byte: &u8| match byte {
         b'{' => 700,
         b'[' | b',' => 64,
@@ -99,12 +99,12 @@ impl RecordHeader {
     }
 
     /// Returns the bytes of header, payload and checksum.
-    pub const fn total_size(&self) -> usize {
+    pub(crate) const fn total_size(&self) -> usize {
         HEADER_SIZE + self.length as usize + CHECKSUM_SIZE
     }
 }
 
 /// Checks the checksum of a record.
-pub fn is_valid(record: &[u8]) -> bool {
+pub(crate) fn is_valid(record: &[u8]) -> bool {
     record.split_last_chunk().is_some_and(|(body, checksum)| *checksum == crc32c::crc32c(body).to_le_bytes())
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::model::units;
 
 /// Each speed is a fraction. The slowest comes first.
-pub const SPEEDS: [(u32, u32); 9] =
+pub(crate) const SPEEDS: [(u32, u32); 9] =
     [(1, 4), (1, 2), (1, 1), (2, 1), (4, 1), (8, 1), (16, 1), (32, 1), (64, 1)];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,16 +33,16 @@ pub enum SeekTarget {
 }
 
 impl Playback {
-    pub fn paused_at(at: Duration) -> Self {
+    pub(crate) fn paused_at(at: Duration) -> Self {
         Self { at, playing: false, ..Self::default() }
     }
 
-    pub fn speed(&self) -> (u32, u32) {
+    pub(crate) fn speed(&self) -> (u32, u32) {
         SPEEDS[self.speed.min(SPEEDS.len() - 1)]
     }
 
     /// Returns `x1`, `x1/4` or `x64`.
-    pub fn speed_label(&self) -> String {
+    pub(crate) fn speed_label(&self) -> String {
         match self.speed() {
             (n, 1) => format!("x{n}"),
             (n, d) => format!("x{n}/{d}"),
@@ -50,7 +50,7 @@ impl Playback {
     }
 
     /// Goes one step in [`SPEEDS`]. Returns false if there is none.
-    pub fn change_speed(&mut self, faster: bool) -> bool {
+    pub(crate) fn change_speed(&mut self, faster: bool) -> bool {
         let next = if faster { self.speed + 1 } else { self.speed.wrapping_sub(1) };
         if next >= SPEEDS.len() {
             return false;
@@ -60,7 +60,7 @@ impl Playback {
     }
 
     /// Moves the position by the elapsed real time, but not beyond `end`.
-    pub fn advance(&mut self, elapsed: Duration, end: Duration) {
+    pub(crate) fn advance(&mut self, elapsed: Duration, end: Duration) {
         if self.playing {
             let (n, d) = self.speed();
             self.at = (self.at + elapsed * n / d).min(end.max(self.at));
@@ -68,7 +68,7 @@ impl Playback {
     }
 
     /// Returns the real time until the replay reaches a position. The result is `None` if it is paused or has passed it.
-    pub fn until(&self, position: Duration) -> Option<Duration> {
+    pub(crate) fn until(&self, position: Duration) -> Option<Duration> {
         let (n, d) = self.speed();
         let left = position.checked_sub(self.at).filter(|_| self.playing)?;
         Some(left.saturating_mul(d) / n)

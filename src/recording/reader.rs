@@ -146,7 +146,7 @@ impl Recording {
     }
 
     /// Reads the records that were written since the last call. Returns whether there are any.
-    pub fn read_new(&mut self) -> io::Result<bool> {
+    pub(crate) fn read_new(&mut self) -> io::Result<bool> {
         let before = self.records.len();
         let mut buffer = Vec::new();
         let mut checked = 0;
@@ -224,7 +224,7 @@ impl Recording {
         &self.path
     }
 
-    pub fn records(&self) -> &[RecordInfo] {
+    pub(crate) fn records(&self) -> &[RecordInfo] {
         &self.records
     }
 
@@ -237,7 +237,7 @@ impl Recording {
     }
 
     /// Returns the time on the clock of the host that recorded it.
-    pub fn time_at(&self, from_start: Duration) -> Timestamp {
+    pub(crate) fn time_at(&self, from_start: Duration) -> Timestamp {
         let Some(last) = self.records.get(self.index_at(from_start).saturating_sub(1)) else {
             return self.start_time();
         };
@@ -250,7 +250,7 @@ impl Recording {
     }
 
     /// Returns the time of the first view since the start. A replay cannot show anything before it.
-    pub fn first_view(&self) -> Duration {
+    pub(crate) fn first_view(&self) -> Duration {
         self.records.iter().find(|r| r.kind == kind::FULL_VIEW).map_or(Duration::ZERO, |r| r.from_start)
     }
 
@@ -269,7 +269,7 @@ impl Recording {
     }
 
     /// Returns the notices without that of a missing end record, which is normal while etcdtop is still recording.
-    pub fn lost_data(&self) -> Vec<String> {
+    pub(crate) fn lost_data(&self) -> Vec<String> {
         let mut notices = self.meta.lost.clone();
         if self.version.1 > VERSION.1 {
             let (major, minor) = self.version;
@@ -360,7 +360,11 @@ impl Cursor {
     }
 
     /// Works like [`Self::next`], but stops before the record with the index `end`.
-    pub fn next_before(&mut self, recording: &Recording, end: usize) -> Option<(RecordInfo, RecordingEntry)> {
+    pub(crate) fn next_before(
+        &mut self,
+        recording: &Recording,
+        end: usize,
+    ) -> Option<(RecordInfo, RecordingEntry)> {
         loop {
             let (record, value) = self.step(recording, end)?;
             let view = || self.view.as_ref().filter(|view| member_count(view) <= MAX_MEMBERS).map(unpack);

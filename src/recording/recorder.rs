@@ -112,7 +112,7 @@ impl Recorder {
     }
 
     /// Call this when the clock of the host was changed, so that the recording does not become longer.
-    pub fn adjust_clock(&mut self, by: SignedDuration) {
+    pub(crate) fn adjust_clock(&mut self, by: SignedDuration) {
         self.clock_ahead = self.clock_ahead.saturating_add(by);
     }
 
@@ -128,7 +128,7 @@ impl Recorder {
     }
 
     /// Waits while too many entries are waiting for the disk. A copy of a recording uses this.
-    pub fn record_blocking(&mut self, at: Timestamp, entry: RecordingEntry) {
+    pub(crate) fn record_blocking(&mut self, at: Timestamp, entry: RecordingEntry) {
         let at = at.checked_sub(self.clock_ahead).unwrap_or(at);
         if let Some(queue) = &self.queue {
             let _ = queue.send((at, entry));
@@ -152,7 +152,7 @@ impl Recorder {
     }
 
     /// Works like [`Self::finish`], but without the mark. A copy of an incomplete recording uses this.
-    pub fn finish_incomplete(mut self) -> Result<RecordedSize, String> {
+    pub(crate) fn finish_incomplete(mut self) -> Result<RecordedSize, String> {
         self.queue = None;
         if let Some(thread) = self.thread.take() {
             thread.join().map_err(|_| "internal error: the recording thread panicked".to_owned())?;

@@ -113,7 +113,7 @@ pub enum MetaPageError {
 impl MetaPage {
     /// After the page header come `magic, version, page size, flags` as `u32`; the root bucket header; `freelist, pgid, txid,
     /// checksum` as `u64`.
-    pub const SIZE: usize = 64;
+    pub(crate) const SIZE: usize = 64;
 
     pub fn read(page: &[u8]) -> Result<Self, MetaPageError> {
         let meta = page.get(HEADER_SIZE..HEADER_SIZE + Self::SIZE).ok_or(MetaPageError::Missing)?;

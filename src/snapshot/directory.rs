@@ -48,7 +48,7 @@ impl SavedSnapshot {
     }
 
     /// Returns whether the snapshot was verified when it was saved or later, and has not changed since.
-    pub const fn is_verified(&self) -> bool {
+    pub(crate) const fn is_verified(&self) -> bool {
         self.metadata.is_some() && self.problem.is_none()
     }
 }

@@ -42,7 +42,10 @@ impl Snapshot {
     }
 
     /// Works like [`Self::open`]. After `is_cancelled` is set, each read returns an error.
-    pub fn open_cancellable(path: &Path, is_cancelled: Arc<AtomicBool>) -> Result<Self, SnapshotError> {
+    pub(crate) fn open_cancellable(
+        path: &Path,
+        is_cancelled: Arc<AtomicBool>,
+    ) -> Result<Self, SnapshotError> {
         let io = |reason| SnapshotError::Io { path: path.to_owned(), reason };
 
         // Opening a named pipe could block for ever.
@@ -108,7 +111,7 @@ impl Snapshot {
     }
 
     /// Returns the size of all pages that were ever used: `totalSize` of etcdutl, and etcd's db size.
-    pub const fn used_size(&self) -> Bytes {
+    pub(crate) const fn used_size(&self) -> Bytes {
         Bytes(self.meta.high_water.0 * self.meta.page_size as u64)
     }
 

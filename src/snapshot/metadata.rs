@@ -103,13 +103,13 @@ impl SnapshotMetadata {
     }
 
     /// Writes the metadata file again, with another value of `verified`. The old file is kept if that fails.
-    pub fn store_verified(mut self, snapshot: &Path, how: Verification) -> std::io::Result<()> {
+    pub(crate) fn store_verified(mut self, snapshot: &Path, how: Verification) -> std::io::Result<()> {
         self.verified = how;
         self.store(snapshot)
     }
 
     /// Files of earlier releases have no time of their drill. It was not before the snapshot.
-    pub fn drill_time(&self) -> Option<Timestamp> {
+    pub(crate) fn drill_time(&self) -> Option<Timestamp> {
         let at = self.last_drill_at.or((self.verified == Verification::Drill).then_some(self.taken_at));
         // A time from a wrong clock would hide missing drills for years.
         at.filter(|at| !is_in_future(*at))
@@ -131,7 +131,7 @@ impl SnapshotMetadata {
     }
 
     /// Stores the result of a full verification, so that lists and retention use it.
-    pub fn store_verify_result(snapshot: &Path, is_damaged: bool) {
+    pub(crate) fn store_verify_result(snapshot: &Path, is_damaged: bool) {
         let Some(metadata) = Self::read_valid(snapshot) else { return };
         let how = match (is_damaged, metadata.verified == Verification::Damaged) {
             (true, false) => Verification::Damaged,
@@ -146,7 +146,7 @@ impl SnapshotMetadata {
 
     /// Returns whether the snapshot was modified after its metadata file, which each verification writes. This does not prove a change of
     /// the contents: a copy can have another time than its original.
-    pub fn is_older_than(snapshot: &Path) -> bool {
+    pub(crate) fn is_older_than(snapshot: &Path) -> bool {
         let modified_at = |path: &Path| std::fs::metadata(path).and_then(|stat| stat.modified()).ok();
         modified_at(snapshot)
             .zip(modified_at(&Self::path_of(snapshot)))

@@ -54,7 +54,7 @@ impl PageMap {
     }
 
     /// Merges the slots into at most `cells` slots.
-    pub fn in_cells(&self, cells: usize) -> Vec<PageMapSlot> {
+    pub(crate) fn in_cells(&self, cells: usize) -> Vec<PageMapSlot> {
         let cells = cells.min(self.slots.len());
         let mut merged = vec![PageMapSlot::default(); cells];
         for (i, slot) in self.slots.iter().enumerate() {

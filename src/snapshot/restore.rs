@@ -31,7 +31,7 @@ pub enum Platform {
 }
 
 impl Platform {
-    pub fn from_contents(contents: &SnapshotContents) -> Self {
+    pub(crate) fn from_contents(contents: &SnapshotContents) -> Self {
         // The API server always stores keys with one of these prefixes.
         let has = |prefix| contents.prefixes.iter().any(|p| p.prefix == prefix);
         if contents.is_openshift {

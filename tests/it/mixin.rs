@@ -1,7 +1,7 @@
 //! Compares findings and quantiles with the alerts of etcd's mixin, on scrapes of real clusters.
 //!
 //! The expected values are those of Prometheus 3.13 for `contrib/mixin` of etcd 3.6.10, at the end of each recording.
-//! `src/diagnose/mixin_tests.rs` has the thresholds.
+//! `src/diagnose/tests/mixin.rs` has the thresholds.
 
 use std::io::Read;
 

@@ -87,7 +87,12 @@ impl<'a> ClusterOptions<'a> {
     }
 
     /// Creates the options for the cluster of a lab.
-    pub fn of_lab(settings: &'a Settings, poll: PollOptions, origin: String, directory: &'a Path) -> Self {
+    pub(crate) fn of_lab(
+        settings: &'a Settings,
+        poll: PollOptions,
+        origin: String,
+        directory: &'a Path,
+    ) -> Self {
         let mut options = Self::with_target(settings, PollTarget::Ready(poll), "lab".into(), origin);
         (options.session.lab, options.lab_directory) = (true, Some(directory));
         options

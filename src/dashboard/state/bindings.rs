@@ -114,12 +114,12 @@ impl Keymap {
     }
 
     /// Returns the shortest key of a next step, if it has one.
-    pub fn of_step(&self, next: &NextStep) -> Option<String> {
+    pub(crate) fn of_step(&self, next: &NextStep) -> Option<String> {
         Some(self.first(action_of(next)?)).filter(|key| !key.is_empty())
     }
 
     /// Returns all keys of an action, such as `up k`.
-    pub fn key_label(&self, id: ActionId) -> String {
+    pub(crate) fn key_label(&self, id: ActionId) -> String {
         self.keys(id).iter().map(ToString::to_string).collect::<Vec<_>>().join(" ")
     }
 }

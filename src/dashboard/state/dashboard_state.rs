@@ -85,7 +85,7 @@ pub struct SessionInfo {
 }
 
 impl SessionInfo {
-    pub fn cluster_name(&self, id: Option<ClusterId>) -> String {
+    pub(crate) fn cluster_name(&self, id: Option<ClusterId>) -> String {
         cluster_name(&self.name, id, &self.endpoints)
     }
 }
@@ -232,7 +232,7 @@ impl State {
     }
 
     /// Shows a message at the bottom for a few seconds.
-    pub fn show_message(&mut self, text: impl Into<String>, is_error: bool) {
+    pub(crate) fn show_message(&mut self, text: impl Into<String>, is_error: bool) {
         // A replay can run faster than messages are read.
         self.toasts.push(text.into(), is_error, self.wall_time, self.replay.is_none());
     }
@@ -248,11 +248,11 @@ impl State {
         self.shown.add_event(severity, kind, line);
     }
 
-    pub fn format_time(&self, at: Timestamp, format: &str) -> String {
+    pub(crate) fn format_time(&self, at: Timestamp, format: &str) -> String {
         at.to_zoned(self.display.zone.clone()).strftime(format).to_string()
     }
 
-    pub fn add_notice(&mut self, line: &str) {
+    pub(crate) fn add_notice(&mut self, line: &str) {
         let meaning = "Other users can read a key or a password, or this user cannot read a certificate.";
         let next = NextStep::new("check the settings", Means::Etcdtop("config show".into()));
         self.session.notices.push(Finding::new(
@@ -277,19 +277,19 @@ impl State {
     }
 
     /// Returns the operation that runs now, whatever is on screen. An operation in a recording does not run now.
-    pub fn running_now(&self) -> Option<&Operation> {
+    pub(crate) fn running_now(&self) -> Option<&Operation> {
         let is_recording = self.replay.is_some() && self.live.is_none();
         self.newest().operations.running().filter(|_| !is_recording)
     }
 
     /// Returns the number of events since the time on screen.
-    pub fn new_event_count(&self) -> usize {
+    pub(crate) fn new_event_count(&self) -> usize {
         self.newest().timeline.iter().rev().take_while(|e| e.at > self.shown.display_time).count()
     }
 
     /// Until the user zooms, the time axis grows with the history up to 15 minutes. On the Storage screen it grows
     /// further, because sizes change slowly.
-    pub fn chart_span(&self) -> Duration {
+    pub(crate) fn chart_span(&self) -> Duration {
         self.charts.zoom.unwrap_or_else(|| self.growing_span())
     }
 

@@ -183,7 +183,7 @@ impl PlanDialog {
         fields
     }
 
-    pub fn view_time(&self) -> Timestamp {
+    pub(crate) fn view_time(&self) -> Timestamp {
         self.context.view.at
     }
 
@@ -221,7 +221,7 @@ impl PlanDialog {
         DialogResult::Open
     }
 
-    pub const fn is_text_field(&self) -> bool {
+    pub(crate) const fn is_text_field(&self) -> bool {
         matches!(
             self.focus,
             PlanField::Name
@@ -234,7 +234,7 @@ impl PlanDialog {
     }
 
     /// Returns whether a typed letter goes into a field now.
-    pub fn takes_text(&self) -> bool {
+    pub(crate) fn takes_text(&self) -> bool {
         self.is_text_field() || self.required_name().is_some()
     }
 
@@ -297,12 +297,12 @@ impl PlanDialog {
     }
 
     /// Returns the name that confirms the plan. The result is `None` if no name is needed, or if a check blocks the plan.
-    pub fn required_name(&self) -> Option<&str> {
+    pub(crate) fn required_name(&self) -> Option<&str> {
         self.plan.required_name().filter(|_| self.plan.blocking_checks().next().is_none())
     }
 
     /// Returns why the plan cannot start now, in at most [`MAX_REASON`] columns and the name. The checks say more.
-    pub fn blocked_reason(&self) -> Option<String> {
+    pub(crate) fn blocked_reason(&self) -> Option<String> {
         if self.keep.as_ref().is_some_and(|k| k.value().parse::<u64>().is_err()) {
             return Some("enter how many revisions to keep".into());
         }
@@ -342,7 +342,7 @@ impl PlanDialog {
     }
 
     /// Returns how many revisions a compaction to this one removes. The result is `None` if the compact revision is unknown.
-    pub fn removed_revisions(&self, to: Revision) -> Option<u64> {
+    pub(crate) fn removed_revisions(&self, to: Revision) -> Option<u64> {
         u64::try_from(to.0.saturating_sub(self.context.view.compact_revision?.0)).ok()
     }
 

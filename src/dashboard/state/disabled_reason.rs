@@ -12,7 +12,7 @@ use crate::model::coach::ScenarioState;
 
 impl Action {
     /// Returns `None` if the action is possible now.
-    pub fn disabled_reason(&self, state: &State) -> Option<&'static str> {
+    pub(crate) fn disabled_reason(&self, state: &State) -> Option<&'static str> {
         let reason = match (&state.live, &state.replay) {
             (Some(_), _) => reason_at_earlier_time(self),
             (None, Some(_)) => reason_in_replay(self, state),

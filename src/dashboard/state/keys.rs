@@ -75,23 +75,23 @@ pub struct KeyRow {
 }
 
 impl KeyRow {
-    pub fn write_count(&self) -> Option<u64> {
+    pub(crate) fn write_count(&self) -> Option<u64> {
         self.writes.as_ref().map(|counts| counts.writes().saturating_add(self.missed))
     }
 }
 
 impl KeysState {
-    pub fn location(&self) -> KeyGroup {
+    pub(crate) fn location(&self) -> KeyGroup {
         self.opened.last().cloned().unwrap_or_else(|| KeyGroup::prefix(""))
     }
 }
 
 impl KeyData {
-    pub fn counts_of(&self, parent: &KeyGroup) -> Option<&Arc<KeyCounts>> {
+    pub(crate) fn counts_of(&self, parent: &KeyGroup) -> Option<&Arc<KeyCounts>> {
         self.counts.iter().find(|counts| counts.level.parent == *parent)
     }
 
-    pub fn current_writes(&self, now: Timestamp) -> Option<&WriteReport> {
+    pub(crate) fn current_writes(&self, now: Timestamp) -> Option<&WriteReport> {
         self.writes.as_deref().filter(|writes| time_between(writes.at, now) <= WriteReport::MAX_AGE)
     }
 

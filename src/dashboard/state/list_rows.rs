@@ -50,7 +50,7 @@ pub struct ShownRows<'a, R: ?Sized> {
 }
 
 impl<'a, R: ?Sized> ShownRows<'a, R> {
-    pub fn selected(&self) -> Option<&'a R> {
+    pub(crate) fn selected(&self) -> Option<&'a R> {
         self.rows.get(self.position).copied().filter(|_| self.has_selection)
     }
 }
@@ -86,12 +86,12 @@ impl State {
         ShownRows::new(self, ListId::Members, members)
     }
 
-    pub fn past_operations(&self) -> ShownRows<'_, PastOperation> {
+    pub(crate) fn past_operations(&self) -> ShownRows<'_, PastOperation> {
         ShownRows::new(self, ListId::Operations, self.shown.operations.history.operations.iter().rev())
     }
 
     /// Returns false without a metadata file, because the cluster is unknown then.
-    pub fn is_of_other_cluster(&self, saved: &SavedSnapshot) -> bool {
+    pub(crate) fn is_of_other_cluster(&self, saved: &SavedSnapshot) -> bool {
         saved.is_of_other_cluster
             || saved.metadata.as_ref().is_some_and(|m| m.cluster_id != self.shown.view.cluster_id)
     }
@@ -110,16 +110,16 @@ impl State {
         ShownRows::new(self, ListId::Contexts, self.fleet.iter().flat_map(|fleet| fleet.rows()))
     }
 
-    pub fn key_rows(&self) -> ShownRows<'_, KeyRow> {
+    pub(crate) fn key_rows(&self) -> ShownRows<'_, KeyRow> {
         ShownRows::new(self, ListId::Keys, &self.keys.table.rows)
     }
 
     /// Returns the opened key, or else the selected row of the Keys screen.
-    pub fn selected_key_group(&self) -> Option<&KeyGroup> {
+    pub(crate) fn selected_key_group(&self) -> Option<&KeyGroup> {
         self.opened_key().or_else(|| self.key_rows().selected()?.group.as_ref())
     }
 
-    pub fn opened_key(&self) -> Option<&KeyGroup> {
+    pub(crate) fn opened_key(&self) -> Option<&KeyGroup> {
         self.keys.opened.last().filter(|group| !group.is_prefix)
     }
 
@@ -148,12 +148,12 @@ impl State {
         self.lists.filter(self.screen.list())
     }
 
-    pub fn sort_column(&self) -> Option<SortColumn> {
+    pub(crate) fn sort_column(&self) -> Option<SortColumn> {
         self.lists.sorted_by.get(&self.screen).copied()
     }
 
     /// The filter does not hide an open snapshot.
-    pub fn selected_snapshot(&self) -> Option<&SavedSnapshot> {
+    pub(crate) fn selected_snapshot(&self) -> Option<&SavedSnapshot> {
         match &self.opened_snapshot {
             Some((open, _)) => self.shown.snapshots.saved().iter().find(|s| s.path == *open),
             None => self.snapshots().selected(),
@@ -161,7 +161,7 @@ impl State {
     }
 
     /// Returns one word for the end of an operation.
-    pub fn outcome_of(&self, past: &PastOperation) -> &'static str {
+    pub(crate) fn outcome_of(&self, past: &PastOperation) -> &'static str {
         match past.end {
             Some(OperationOutcome::Done) => "done",
             Some(OperationOutcome::StoppedByUser(_) | OperationOutcome::CheckFailed(_)) => "stopped",

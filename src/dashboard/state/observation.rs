@@ -94,24 +94,24 @@ impl Observation {
     }
 
     /// Formats the poll interval, such as `500 ms` or `10 s`.
-    pub fn format_interval(&self) -> String {
+    pub(crate) fn format_interval(&self) -> String {
         let ms = self.interval.as_millis();
         if ms < 1_000 { format!("{ms} ms") } else { age(self.interval) }
     }
 
     /// Returns the age of `at` as the screen shows it.
-    pub fn time_since(&self, at: Timestamp) -> Duration {
+    pub(crate) fn time_since(&self, at: Timestamp) -> Duration {
         time_between(at, self.display_time)
     }
 
     /// Returns the round trip that the screen shows for a member.
-    pub fn ping(&self, m: &MemberView) -> Option<Duration> {
+    pub(crate) fn ping(&self, m: &MemberView) -> Option<Duration> {
         let latency = m.latency?;
         Some(m.id.and_then(|id| self.pings.get(&id).copied()).unwrap_or(latency))
     }
 
     /// Converts a time of this observation to the clock of recordings, which does not change when the host's clock is set.
-    pub fn recorded_time(&self, at: Timestamp) -> Timestamp {
+    pub(crate) fn recorded_time(&self, at: Timestamp) -> Timestamp {
         at.checked_sub(self.clock_ahead).unwrap_or(at)
     }
 

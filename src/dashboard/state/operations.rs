@@ -73,7 +73,7 @@ impl OperationsState {
     }
 
     /// Returns the operation that the header shows: the running one on every screen, and the last one until its result was read.
-    pub fn on_screen(&self, screen: Screen) -> Option<&Operation> {
+    pub(crate) fn on_screen(&self, screen: Screen) -> Option<&Operation> {
         let shows_result = matches!(screen, Screen::Overview | Screen::Operations) && !self.follow_up.is_read;
         self.operation.as_ref().filter(|o| o.is_running() || shows_result)
     }

@@ -61,12 +61,12 @@ impl PruneDialog {
         self.snapshots.iter().zip(&self.reasons).map(|(s, reason)| (s, reason.as_deref()))
     }
 
-    pub fn removal_total(&self) -> (usize, Bytes) {
+    pub(crate) fn removal_total(&self) -> (usize, Bytes) {
         let removed = self.decisions().filter(|(_, reason)| reason.is_none());
         removed.fold((0, Bytes(0)), |(n, bytes), (s, _)| (n + 1, Bytes(bytes.0 + s.size.0)))
     }
 
-    pub fn disabled_reason(&self) -> Option<&'static str> {
+    pub(crate) fn disabled_reason(&self) -> Option<&'static str> {
         match self.keep() {
             None => Some("enter how many to keep"),
             Some(keep) if keep.is_empty() => Some("keep at least one snapshot"),

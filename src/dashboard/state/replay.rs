@@ -31,14 +31,14 @@ impl Replay {
     }
 
     /// Returns the previous event, without those at the current time.
-    pub fn previous_event(&self) -> Option<&ReplayMarker> {
+    pub(crate) fn previous_event(&self) -> Option<&ReplayMarker> {
         // While the replay plays, a second press of the key must go back further.
         let grace = if self.player.playing { Duration::from_secs(2) } else { Duration::ZERO };
         let at = self.target().saturating_sub(grace);
         self.marks.iter().rev().find(|m| m.at < at)
     }
 
-    pub fn next_event(&self) -> Option<&ReplayMarker> {
+    pub(crate) fn next_event(&self) -> Option<&ReplayMarker> {
         self.marks.iter().find(|m| m.at > self.target())
     }
 
@@ -54,7 +54,7 @@ impl Replay {
         self.seeking.unwrap_or(self.player.at)
     }
 
-    pub fn at_end(&self) -> bool {
+    pub(crate) fn at_end(&self) -> bool {
         self.target() >= self.length
     }
 }

@@ -13,7 +13,7 @@ use crate::recording::{Cursor, Recording, RecordingEntry};
 /// nearest one.
 const CHECKPOINTS: usize = 64;
 /// All stored states together use at most this many bytes. Each has the listing of the snapshots, which can be long.
-pub const MAX_MEMORY: usize = 512 << 20;
+pub(crate) const MAX_MEMORY: usize = 512 << 20;
 /// The history of a member over a day needs this many bytes.
 const MEMBER_HISTORY: usize = 350 << 10;
 /// Two stored states are at least this many entries apart. Applying them takes a few milliseconds.
@@ -49,7 +49,7 @@ impl ReplaySeeker {
 
     /// With less memory for stored states, a seek takes longer.
     #[must_use]
-    pub fn with_max_memory(self, max_memory: usize) -> Self {
+    pub(crate) fn with_max_memory(self, max_memory: usize) -> Self {
         Self { max_memory, ..self }
     }
 
@@ -67,7 +67,7 @@ impl ReplaySeeker {
     }
 
     /// Works like [`Self::step`], and calls `inspect` with the entry first.
-    pub fn step_with(
+    pub(crate) fn step_with(
         &mut self,
         recording: &Recording,
         inspect: impl FnOnce(&RecordInfo, &RecordingEntry),

@@ -53,7 +53,7 @@ impl Screen {
     }
 
     /// Returns the columns in the order in which `S` selects them.
-    pub const fn sort_columns(self) -> &'static [SortColumn] {
+    pub(crate) const fn sort_columns(self) -> &'static [SortColumn] {
         use SortColumn::{
             Fsync, InUse, Keys, Lag, Live, Name, Outcome, Ping, Quota, Reclaimable, Revision, Size, State,
             Writes, WrittenBytes,

@@ -47,14 +47,14 @@ impl SnapshotDirectory {
     }
 
     /// Returns the result of the verification, if the file has not changed since.
-    pub fn verify_result(&self, saved: &SavedSnapshot) -> Option<&VerifyResult> {
+    pub(crate) fn verify_result(&self, saved: &SavedSnapshot) -> Option<&VerifyResult> {
         self.verify_results
             .get(&saved.path)
             .filter(|result| (result.size, result.stamp) == (saved.size, saved.stamp))
     }
 
     /// Returns whether the snapshot was verified, when it was saved or later, without a damage.
-    pub fn is_verified(&self, saved: &SavedSnapshot) -> bool {
+    pub(crate) fn is_verified(&self, saved: &SavedSnapshot) -> bool {
         self.verify_result(saved)
             .map_or_else(|| saved.is_verified() && !saved.is_modified, |result| result.damages.is_empty())
     }

@@ -1,7 +1,7 @@
 //! Changes the state: `update(&mut State, Message) -> Vec<Effect>`.
 
-pub mod coach;
-pub mod delete;
+pub(crate) mod coach;
+pub(crate) mod delete;
 mod evidence;
 mod fleet;
 mod follow_up;
@@ -124,7 +124,7 @@ fn on_entry(state: &mut State, entry: RecordingEntry) {
 }
 
 /// Returns the next time at which the screen changes without a message. The result is `None` if it does not.
-pub fn next_deadline(state: &State) -> Option<Timestamp> {
+pub(crate) fn next_deadline(state: &State) -> Option<Timestamp> {
     let toast = state.toasts.deadline();
     if state.replay.is_some() || state.is_paused() {
         return toast;
@@ -146,7 +146,7 @@ pub fn next_deadline(state: &State) -> Option<Timestamp> {
 }
 
 /// With a longer poll interval, ages on screen change in steps of this length.
-pub const AGE_STEP: Duration = Duration::from_secs(5);
+pub(crate) const AGE_STEP: Duration = Duration::from_secs(5);
 
 fn on_key(state: &mut State, key: Key) {
     let action = state.keymap.action(key);
@@ -190,7 +190,7 @@ fn suspend(state: &mut State) {
 }
 
 /// On a smaller terminal only a message is shown.
-pub const MIN_SIZE: (u16, u16) = (40, 12);
+pub(crate) const MIN_SIZE: (u16, u16) = (40, 12);
 
 fn perform(state: &mut State, id: ActionId) {
     if let Some(reason) = action(id).and_then(|a| a.disabled_reason(state)) {

@@ -85,7 +85,7 @@ impl SessionRecorder {
 
     /// Writes a second recording in the directory of a lab.
     #[must_use]
-    pub fn with_lab(mut self, directory: &Path) -> Self {
+    pub(crate) fn with_lab(mut self, directory: &Path) -> Self {
         let lab = Recorder::create(&directory.join(LAB_RECORDING), None);
         self.lab = lab.inspect_err(|e| tracing::warn!("this lab cannot be followed: {e}")).ok();
         self

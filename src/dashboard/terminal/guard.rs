@@ -27,7 +27,7 @@ pub struct TerminalGuard(());
 
 impl TerminalGuard {
     /// The error says why no full screen can be drawn.
-    pub fn check_terminal() -> Result<(), &'static str> {
+    pub(crate) fn check_terminal() -> Result<(), &'static str> {
         if !io::stdout().is_terminal() || !io::stdin().is_terminal() {
             return Err(
                 "the dashboard needs a terminal; in scripts use `etcdtop status` or `etcdtop health`",
@@ -65,11 +65,13 @@ impl TerminalGuard {
     }
 
     /// Changes the modes again, after [`release`](Self::release) or after another program changed them.
-    pub fn reacquire(&self) -> io::Result<()> {
+    #[allow(clippy::unused_self)] // only the owner of the guard may change the terminal
+    pub(crate) fn reacquire(&self) -> io::Result<()> {
         enter()
     }
 
-    pub fn set_mouse(&self, on: bool) {
+    #[allow(clippy::unused_self)] // only the owner of the guard may change the terminal
+    pub(crate) fn set_mouse(&self, on: bool) {
         let mut text = Vec::new();
         // Writing to a `Vec` cannot fail.
         let _ = if on { queue!(text, EnableMouseCapture) } else { queue!(text, DisableMouseCapture) };

@@ -44,7 +44,7 @@ impl TerminalInput {
     }
 
     /// crossterm reads 1 KiB each time that new input arrives. So the rest of a longer paste would come with the next key.
-    pub fn discard_unread(&self) {
+    pub(crate) fn discard_unread() {
         // A closed terminal has no input.
         let _ = tcflush(rustix::stdio::stdin(), QueueSelector::IFlush);
     }

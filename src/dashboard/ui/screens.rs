@@ -1,6 +1,6 @@
 //! The screens. A new one needs a file, a line in the table below, and a variant in `state/screen.rs`.
 
-pub mod fleet;
+pub(crate) mod fleet;
 mod internals;
 mod keys;
 mod member;

@@ -67,7 +67,7 @@ impl KeyGroup {
     }
 
     /// The resource, or the rest of the path after the last separator of `parent`.
-    pub fn label_below(&self, parent: &[u8]) -> String {
+    pub(crate) fn label_below(&self, parent: &[u8]) -> String {
         let directory = parent.iter().rposition(|b| b"/:".contains(b)).map_or(0, |at| at + 1);
         let rest = self.path.strip_prefix(&parent[..directory]).filter(|rest| !rest.is_empty());
         self.resource().unwrap_or_else(|| escape(rest.unwrap_or(&self.path)))

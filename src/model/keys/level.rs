@@ -20,7 +20,7 @@ impl KeyLevel {
     }
 
     /// The level below `parent`, expanded as far as that gives a more useful table.
-    pub fn from_sums<T: Summable>(parent: &[u8], groups: &[(KeyGroup, T)], total: &T) -> Self {
+    pub(crate) fn from_sums<T: Summable>(parent: &[u8], groups: &[(KeyGroup, T)], total: &T) -> Self {
         let mut level = Self::new(parent);
         while let Some((largest, weight)) = level.dominant_row(groups, total) {
             if !Self::new(&largest.path).is_overview(groups, weight) {
@@ -32,7 +32,11 @@ impl KeyLevel {
     }
 
     /// The prefix that has nearly all data, and its weight. Kubernetes resources are always useful rows.
-    pub fn dominant_row<T: Summable>(&self, groups: &[(KeyGroup, T)], total: &T) -> Option<(KeyGroup, u64)> {
+    pub(crate) fn dominant_row<T: Summable>(
+        &self,
+        groups: &[(KeyGroup, T)],
+        total: &T,
+    ) -> Option<(KeyGroup, u64)> {
         let (group, sum) = self.rows(groups).next()?;
         let is_deeper = group.is_prefix && group.path.starts_with(&self.expanded.path);
         let is_dominant =
@@ -41,13 +45,13 @@ impl KeyLevel {
     }
 
     /// Whether a few prefixes have most of `weight`. That is not so for single keys, or with one prefix for each user.
-    pub fn is_overview<T: Summable>(&self, groups: &[(KeyGroup, T)], weight: u64) -> bool {
+    pub(crate) fn is_overview<T: Summable>(&self, groups: &[(KeyGroup, T)], weight: u64) -> bool {
         let largest = self.rows(groups).filter(|(group, _)| group.is_prefix).take(20);
         largest.map(|(_, sum)| share(sum.weight(), weight)).sum::<f64>() >= 0.8
     }
 
     /// The row that contains a key below `parent`.
-    pub fn group_of(&self, key: &[u8]) -> KeyGroup {
+    pub(crate) fn group_of(&self, key: &[u8]) -> KeyGroup {
         self.prefix_of(key).map_or_else(|| KeyGroup::key(key), KeyGroup::prefix)
     }
 

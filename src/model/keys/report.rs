@@ -124,7 +124,7 @@ impl WriteCounts {
     }
 
     /// The most active writer. `None` if it makes less than a quarter of the puts: its name would mislead.
-    pub fn main_writer(&self) -> Option<&UntrustedText> {
+    pub(crate) fn main_writer(&self) -> Option<&UntrustedText> {
         let (name, puts) = self.managers.first()?;
         (*puts >= self.creates.saturating_add(self.updates) / 4).then_some(name)
     }
@@ -167,11 +167,11 @@ impl Summable for WriteCounts {
 
 impl WriteReport {
     /// An older report does not show the current writes. A recording has one every 10 s.
-    pub const MAX_AGE: Duration = Duration::from_secs(15);
+    pub(crate) const MAX_AGE: Duration = Duration::from_secs(15);
 
     /// Only the most written resources, longer prefixes and keys.
     #[must_use]
-    pub fn shortened(&self) -> Self {
+    pub(crate) fn shortened(&self) -> Self {
         let all = self.groups.iter();
         let deeper = all
             .clone()
@@ -194,7 +194,7 @@ impl WriteReport {
 
     /// Such as `0.8` or `1,204`.
     #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss)] // a rate is not negative
-    pub fn format_rate(&self, count: u64) -> String {
+    pub(crate) fn format_rate(&self, count: u64) -> String {
         match self.rate(count) {
             _ if count == 0 => "0".into(),
             ..0.05 => "<0.1".into(),
@@ -204,7 +204,7 @@ impl WriteReport {
     }
 
     #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss)] // a rate is not negative
-    pub fn byte_rate(&self, counts: &WriteCounts) -> Bytes {
+    pub(crate) fn byte_rate(&self, counts: &WriteCounts) -> Bytes {
         Bytes(self.rate(counts.bytes.0) as u64)
     }
 }
@@ -212,7 +212,7 @@ impl WriteReport {
 impl KeyReport {
     /// Only the largest resources, or first parts of keys. Longer prefixes can contain private names.
     #[must_use]
-    pub fn by_resource(&self) -> Self {
+    pub(crate) fn by_resource(&self) -> Self {
         match self {
             Self::Counts(all) => Self::Counts(Arc::new(KeyCounts {
                 groups: resources(&all.groups),

@@ -89,7 +89,7 @@ impl<K: Hash + Eq + Clone, T: Summable> LargestSums<K, T> {
     }
 
     /// The largest first.
-    pub fn into_sorted(self) -> std::vec::IntoIter<(K, T)>
+    pub(crate) fn into_sorted(self) -> std::vec::IntoIter<(K, T)>
     where
         K: Ord,
     {
@@ -134,16 +134,16 @@ impl<T: Summable> GroupSums<T> {
         self.keys.append(&other.keys);
     }
 
-    pub const fn has_all_prefixes(&self) -> bool {
+    pub(crate) const fn has_all_prefixes(&self) -> bool {
         self.resources.is_exact && self.prefixes.is_exact
     }
 
-    pub const fn has_all_keys(&self) -> bool {
+    pub(crate) const fn has_all_keys(&self) -> bool {
         self.keys.is_exact
     }
 
     /// Resources, longer prefixes, then keys; of each kind the largest first.
-    pub fn into_groups(self) -> Vec<(KeyGroup, T)> {
+    pub(crate) fn into_groups(self) -> Vec<(KeyGroup, T)> {
         let prefixes = self.resources.into_sorted().chain(self.prefixes.into_sorted());
         let keys = self.keys.into_sorted().map(|(path, sum)| (KeyGroup::key(path), sum));
         prefixes.map(|(path, sum)| (KeyGroup::prefix(path), sum)).chain(keys).collect()

@@ -188,7 +188,7 @@ impl DefragRule {
     }
 
     /// `quota` is assumed for a member that does not report its own.
-    pub fn evaluate(&self, m: &MemberView, quota: Option<Bytes>) -> RuleResult {
+    pub(crate) fn evaluate(&self, m: &MemberView, quota: Option<Bytes>) -> RuleResult {
         let sizes = m.status.as_ref().and_then(|s| s.db_size.zip(s.db_size_in_use));
         let Some((size, in_use)) = sizes else {
             return RuleResult::Unknown(format!("the rule {self} needs its sizes, which are unknown"));

@@ -382,7 +382,7 @@ fn instructions(view: &ClusterView, new: &NewMember) -> Vec<String> {
 
 impl PastOperation {
     /// Returns whether it has promoted the learner with these peer URLs.
-    pub fn has_promoted(&self, peer_urls: &[String]) -> bool {
+    pub(crate) fn has_promoted(&self, peer_urls: &[String]) -> bool {
         let promotion = MemberChange::PromoteLearner { peer_urls: peer_urls.to_vec() };
         self.has_done(|action| action.member_change() == Some(&promotion))
     }

@@ -70,7 +70,7 @@ impl PerfReport {
     }
 
     /// Returns whether each criterion is met, and its value and limit in words.
-    pub fn criteria(&self) -> [(bool, String); 3] {
+    pub(crate) fn criteria(&self) -> [(bool, String); 3] {
         let (rate, min_rate) = (self.writes_per_second, self.target_per_second / 10 * 9);
         let at_most = |name: &str, value: u64, max: u64| {
             (value <= max, format!("{name} {} (limit {})", format_micros(value), format_micros(max)))
@@ -86,7 +86,7 @@ impl PerfReport {
     }
 
     /// Returns why the cluster has not passed.
-    pub fn failure(&self) -> Option<String> {
+    pub(crate) fn failure(&self) -> Option<String> {
         let missed =
             self.criteria().into_iter().filter(|(is_met, _)| !is_met).map(|(_, line)| line).join(", ");
         (!missed.is_empty()).then(|| format!("too slow for this load: {missed}"))

@@ -60,7 +60,7 @@ impl PastOperation {
 impl OperationHistory {
     /// Returns the start and the rest of the last rolling restart, if it is not done and `wanted` repeats it. After a day, the same command
     /// probably has another purpose.
-    pub fn unfinished_restart(
+    pub(crate) fn unfinished_restart(
         &self,
         wanted: &RestartRequest,
         view: &ClusterView,

@@ -70,7 +70,7 @@ impl SnapshotLister {
     }
 
     /// Checks whether the cluster still has the records from the time when its operations were started.
-    pub async fn look_for_records(&self, history: &mut OperationHistory) {
+    pub(crate) async fn look_for_records(&self, history: &mut OperationHistory) {
         // Only an operation that can be resumed is worth a read.
         if history.resumable_operation().is_none_or(|past| past.record.is_none()) {
             return;

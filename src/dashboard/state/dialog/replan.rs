@@ -29,19 +29,19 @@ impl PlanDialog {
     }
 
     /// Returns whether newer data may replace the plan. A plan that can start does not change once the user has begun to confirm it.
-    pub fn is_waiting_for_checks(&self) -> bool {
+    pub(crate) fn is_waiting_for_checks(&self) -> bool {
         let is_confirming = !self.typed.value().is_empty() || self.focus == PlanField::Run;
         count(&self.plan, CheckResult::Block) > 0
             || count(&self.plan, CheckResult::Warn) > 0 && !is_confirming
     }
 
-    pub const fn is_resume(&self) -> bool {
+    pub(crate) const fn is_resume(&self) -> bool {
         self.context.continues.is_some()
     }
 
     /// Plans the same request with newer data. A blocked plan is always replaced, so that its reason stays current. Any other plan is
     /// replaced only if a warning has gone. Returns whether a check has cleared.
-    pub fn update_checks(&mut self, context: DialogContext) -> bool {
+    pub(crate) fn update_checks(&mut self, context: DialogContext) -> bool {
         let resumed = |context: &DialogContext| context.continues.as_ref().map(|past| past.plan.clone());
         if context.view.cluster_id != Some(self.plan.cluster) || resumed(&context) != resumed(&self.context) {
             return false;

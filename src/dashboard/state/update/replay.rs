@@ -24,7 +24,7 @@ use crate::recording::playback::SeekTarget;
 use crate::recording::{Cursor, Playback, Recording, RecordingEntry, RecordingMeta, UserAction, recent};
 
 /// A smaller difference between the wall clock and the monotonic clock is not a clock that was set.
-pub const MIN_CLOCK_JUMP: SignedDuration = SignedDuration::from_secs(2);
+pub(crate) const MIN_CLOCK_JUMP: SignedDuration = SignedDuration::from_secs(2);
 
 /// Returns the state at the start of a recording.
 pub fn new_state(
@@ -71,7 +71,7 @@ pub(crate) fn apply_settings(state: &mut State, meta: &RecordingMeta, notices: V
 }
 
 /// Returns the state at the start of the last hour of a live cluster. The charts already show the time before it.
-pub fn start_of_last_hour(state: &State, recording: &Recording) -> State {
+pub(crate) fn start_of_last_hour(state: &State, recording: &Recording) -> State {
     let (live, meta) = (state.newest(), recording.meta());
     let mut start =
         new_state(meta, recording.start_time(), Vec::new(), state.display.style, (*state.keymap).clone());
@@ -110,7 +110,7 @@ pub(super) fn on_event(state: &mut State, event: ReplayEvent) {
 }
 
 /// Shows the state at another position of the recording.
-pub fn finish_seek(state: &mut State, found: State, at: Duration, clock: Timestamp) {
+pub(crate) fn finish_seek(state: &mut State, found: State, at: Duration, clock: Timestamp) {
     // The user may have returned to the current time of a live cluster.
     let Some(replay) = &mut state.replay else { return };
     (replay.player.at, replay.clock, replay.seeking) = (at, clock, None);
@@ -166,7 +166,7 @@ pub(super) fn pause(state: &mut State) {
 }
 
 /// Shows the current time of a live cluster again.
-pub fn back_to_live(state: &mut State) {
+pub(crate) fn back_to_live(state: &mut State) {
     if let Some(live) = state.live.take() {
         state.shown = *live;
         state.update_key_table();
@@ -241,7 +241,7 @@ pub(super) fn apply_action(state: &mut State, action: UserAction) {
 }
 
 /// Returns the entry for an effect that a viewer of the recording should see.
-pub fn recorded_action(effect: &Effect) -> Option<RecordingEntry> {
+pub(crate) fn recorded_action(effect: &Effect) -> Option<RecordingEntry> {
     Some(RecordingEntry::UserAction(match effect {
         Effect::StopOperation => UserAction::Stop,
         Effect::Snapshots(SnapshotTask::Verify(path)) => UserAction::Verify(path.clone()),
@@ -253,7 +253,7 @@ pub fn recorded_action(effect: &Effect) -> Option<RecordingEntry> {
 }
 
 /// Returns the entries for data that exists when a recording starts. The result is empty before the first view.
-pub fn initial_entries(newest: &Observation) -> Vec<RecordingEntry> {
+pub(crate) fn initial_entries(newest: &Observation) -> Vec<RecordingEntry> {
     let mut entries = Vec::new();
     if let (Some(listing), Some(place)) = (&newest.snapshots.listing, &newest.snapshots.free_space) {
         entries.push(RecordingEntry::Listed(listing.clone(), place.clone()));

@@ -2,7 +2,7 @@
 
 mod chart;
 mod header;
-pub mod instructions;
+pub(crate) mod instructions;
 mod log;
 mod steps;
 

@@ -11,6 +11,7 @@ use crate::dashboard::ui::theme::{Glyphs, Theme};
 use crate::dashboard::ui::widgets::bar::cell;
 use crate::dashboard::ui::widgets::rate::revision_rate;
 use crate::model::coach::WatcherView;
+use crate::model::revisions::CURRENT_POSITION;
 use crate::model::revisions::{RevisionRange, RevisionZone, format_revision};
 use crate::model::units::{age, thousands};
 use crate::model::{Outage, Revision};
@@ -50,7 +51,7 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
 fn numbers(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, line: RevisionRange) {
     let theme = canvas.theme;
     let current = format!("current {}{}", format_revision(line.current_revision), revision_rate(state));
-    let end = cell(line.current_position(), area.width) + 1;
+    let end = cell(CURRENT_POSITION, area.width) + 1;
     let x = end.saturating_sub(width(&current));
     canvas.text(area, x, &current, theme.strong);
     let room = Rect { width: x.saturating_sub(2), ..area };
@@ -76,8 +77,7 @@ fn numbers(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, line: Revis
 
 fn zones(canvas: &mut ThemedBuffer<'_>, area: Rect, line: RevisionRange) {
     let (theme, glyphs) = (canvas.theme, canvas.glyphs);
-    let (compact, current) =
-        (cell(line.compact_position(), area.width), cell(line.current_position(), area.width));
+    let (compact, current) = (cell(line.compact_position(), area.width), cell(CURRENT_POSITION, area.width));
     for x in 0..area.width {
         let (glyph, style) = match x {
             _ if x == current => (glyphs.block, theme.strong),
