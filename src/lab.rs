@@ -31,5 +31,5 @@ pub use scratch::{LabProcess, cleanup_main, running, snapshot_directory, state_d
 
 pub use crate::host::child::{MEMBER_ARGUMENT, member_main};
 
-/// The hidden first argument for the process that removes the lab's directory.
+/// This hidden first argument starts the process that removes the lab's directory.
 pub const CLEANUP_ARGUMENT: &str = "__lab-janitor";

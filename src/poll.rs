@@ -44,9 +44,9 @@ use report::{EndpointId, EndpointReport, PollMode, PollTriggers, ReportSender};
 use restart::RestartDetector;
 use same_cluster::{ComparedEndpoint, find_others};
 
-/// The minimum wait for members that have not responded in this tick.
+/// A tick waits at least this long for members that have not responded.
 const MIN_TICK_TIMEOUT: Duration = Duration::from_millis(60);
-/// How often it is checked whether all endpoints lead to one cluster, while the same endpoints are healthy.
+/// While the same endpoints are healthy, the poller checks at this interval whether they all lead to one cluster.
 const COMPARE_INTERVAL: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Debug)]
@@ -57,24 +57,24 @@ pub struct PollOptions {
     pub interval: Duration,
     /// Without an interval, `/metrics` are not scraped.
     pub metrics_interval: Option<Duration>,
-    /// How long [`ClusterPoller::wait_complete`] waits for a member that accepts TCP and does not respond.
+    /// [`ClusterPoller::wait_complete`] waits this long for a member that accepts TCP and does not respond.
     pub hung_timeout: Duration,
-    /// Members from an earlier run. They are polled too until a member returns its list.
+    /// These members are from an earlier run. They are polled too until a member returns its list.
     pub known_members: Vec<ListedMember>,
-    /// Other members that the configuration of this host names. They are polled while no endpoint responds and no list is known.
+    /// The configuration of this host names these members. They are polled while nothing responds and no list is known.
     pub configured_members: Vec<Endpoint>,
     /// Each view gets these flags for the commands in its messages.
     pub connection: ConnectionFlags,
 }
 
 impl PollOptions {
-    /// Looks up the endpoints of `--discovery-srv` if the settings use it.
+    /// Looks up the endpoints if the settings use `--discovery-srv`. Fails if that fails, or if a TLS file is unusable.
     pub(crate) async fn discover(settings: &Settings, access: ConnectionOptions) -> color_eyre::Result<Self> {
         let endpoints = discovery::endpoints(settings).await?;
         Ok(Self::from_settings(settings, access, endpoints)?)
     }
 
-    /// Polls `endpoints` as the settings say, and the members that the last run on this host found.
+    /// Polls `endpoints`, and the members that the last run on this host found. Fails if a TLS file is unusable.
     pub(crate) fn from_settings(
         settings: &Settings,
         access: ConnectionOptions,
@@ -108,7 +108,7 @@ pub struct ClusterPoller {
     supervisor: JoinHandle<()>,
 }
 
-/// The open connections, by endpoint text.
+/// The key is the text of the endpoint.
 #[derive(Clone, Debug, Default)]
 struct OpenConnections(Arc<Mutex<HashMap<String, Connection>>>);
 
@@ -126,7 +126,7 @@ impl OpenConnections {
     }
 }
 
-/// Access to a running [`ClusterPoller`] for other tasks. When the poller has ended, the view does not change any
+/// Other tasks use a running [`ClusterPoller`] through this handle. When the poller has ended, the view does not change any
 /// more.
 #[derive(Clone, Debug)]
 pub struct PollHandle {
@@ -137,7 +137,7 @@ pub struct PollHandle {
 }
 
 impl PollHandle {
-    /// For tests: a handle without a poller.
+    /// Creates a handle without a poller, for tests.
     #[cfg(test)]
     pub(crate) fn still(view: ClusterView) -> Self {
         let (commands, _) = mpsc::unbounded_channel();
@@ -153,8 +153,8 @@ impl PollHandle {
         Arc::clone(&self.views.borrow())
     }
 
-    /// Polls every member and waits for a view for which `fresh` is true. `None` after `limit`. With `with_metrics`,
-    /// `/metrics` are scraped too.
+    /// Polls every member and waits for a view for which `fresh` is true. The result is `None` after `limit`. With
+    /// `with_metrics`, `/metrics` are scraped too.
     pub async fn refresh(
         &mut self,
         with_metrics: bool,
@@ -192,14 +192,14 @@ impl PollHandle {
         }])
     }
 
-    /// The open connection to the member. With authentication on it has a token, and without a quorum etcd issues no
+    /// Returns the open connection to the member. With authentication on it has a token, and without a quorum etcd issues no
     /// new one.
     pub fn connection(&self, endpoint: &Endpoint) -> Option<Connection> {
         self.open.get(endpoint)
     }
 }
 
-/// What the values of this host are needed for. It decides how often they are read.
+/// The purpose of this host's values decides how often they are read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum HostDemand {
     Findings,
@@ -214,7 +214,7 @@ enum PollCommand {
 }
 
 impl ClusterPoller {
-    /// Must be called inside a tokio runtime. Returns before anything is connected.
+    /// This must be called inside a tokio runtime. It returns before anything is connected.
     pub fn start(options: PollOptions) -> Self {
         let mut merger = Merger::new(&options.endpoints);
         merger.only_tls =
@@ -258,7 +258,7 @@ impl ClusterPoller {
         self.handle.views.clone()
     }
 
-    /// Does not wait for the next tick.
+    /// Starts a poll without waiting for the next tick.
     pub fn poll_now(&self) {
         // The supervisor lives as long as `self`.
         let _ = self.handle.commands.send(PollCommand::Poll { with_metrics: false });
@@ -272,7 +272,7 @@ impl ClusterPoller {
         let _ = self.handle.commands.send(PollCommand::Interval(interval));
     }
 
-    /// The first view in which every member has responded or failed, metrics included. After `limit`, the newest
+    /// Returns the first view in which every member has responded or failed, metrics included. After `limit`, the newest
     /// view.
     pub async fn wait_complete(&self, limit: Duration) -> Arc<ClusterView> {
         let mut complete = self.complete.clone();
@@ -301,9 +301,9 @@ struct Supervisor {
     complete: watch::Sender<bool>,
     publish_at: Option<Instant>,
     former_leaders: FormerLeaderDetector,
-    /// The endpoints that were compared last, and when.
+    /// These endpoints were compared last, at this time.
     compared: (BTreeSet<EndpointId>, Instant),
-    /// The comparison that runs: see [`find_others`].
+    /// This holds the running comparison, see [`find_others`].
     comparison: JoinSet<BTreeMap<EndpointId, bool>>,
 }
 

@@ -6,11 +6,11 @@ use crate::model::Severity;
 use crate::model::metrics::LatencySummary;
 use crate::model::units::latency;
 
-/// The db size, in percent of the quota.
+/// These limit the db size, in percent of the quota. 80 is from etcd-defrag, 95 from `etcdDatabaseQuotaLowSpace`.
 pub const QUOTA_WARNING: u8 = 80;
 pub const QUOTA_CRITICAL: u8 = 95;
 
-/// The size in use, in percent of the db size. Less is worse.
+/// Less in use, in percent of the db size, is worse. 50 is from etcd's alert `etcdDatabaseHighFragmentationRatio`.
 pub const IN_USE_NOTE: u8 = 75;
 pub const IN_USE_WARNING: u8 = 50;
 
@@ -23,25 +23,28 @@ pub(super) fn to_share(percent: u8) -> f64 {
     f64::from(percent) / 100.0
 }
 
+/// The note is from the etcd docs, the other limits are from etcd's alert `etcdHighFsyncDurations`.
 pub const FSYNC: LatencyThresholds = LatencyThresholds {
     note: Duration::from_millis(10),
     warning: Duration::from_millis(500),
     critical: Duration::from_secs(1),
 };
 
+/// The note is from the etcd docs, the warning is from etcd's alert `etcdHighCommitDurations`.
 pub const COMMIT: LatencyThresholds = LatencyThresholds {
     note: Duration::from_millis(25),
     warning: Duration::from_millis(250),
     critical: Duration::MAX,
 };
 
+/// The note is from the etcd docs, the warning is from etcd's alert `etcdMemberCommunicationSlow`.
 pub const RTT: LatencyThresholds = LatencyThresholds {
     note: Duration::from_millis(10),
     warning: Duration::from_millis(150),
     critical: Duration::MAX,
 };
 
-/// Limits of a p99. `Duration::MAX` means that the severity is never reached.
+/// These limits apply to a p99. `Duration::MAX` means that the severity is never reached.
 #[derive(Debug)]
 pub struct LatencyThresholds {
     pub note: Duration,
@@ -50,7 +53,7 @@ pub struct LatencyThresholds {
 }
 
 impl LatencyThresholds {
-    /// `None` if the latency is good. More than a note needs a minute of history or a hundred observations, and at
+    /// Returns `None` if the latency is good. More than a note needs a minute of history or a hundred observations, and at
     /// least three slow ones. On a quiet cluster the p99 is one single stall.
     pub(super) fn severity(&self, spread: &LatencySummary) -> Option<Severity> {
         let known_well = spread.count >= 100 || spread.span >= Duration::from_secs(60);

@@ -27,16 +27,16 @@ use crate::model::{
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ListedMember {
     pub id: MemberId,
-    /// Empty if the member was never started.
+    /// This is empty if the member was never started.
     pub name: UntrustedText,
     pub peer_urls: Vec<UntrustedText>,
-    /// Empty if the member was never started.
+    /// This is empty if the member was never started.
     pub client_urls: Vec<UntrustedText>,
     pub learner: bool,
 }
 
 impl ListedMember {
-    /// `None` if the view does not have it from a member list.
+    /// Returns `None` if the view does not have it from a member list.
     pub fn from_view(m: &MemberView) -> Option<Self> {
         let id = m.id.filter(|_| m.listed)?;
         let (peer_urls, client_urls) = (m.peer_urls.clone(), m.client_urls.clone());
@@ -51,11 +51,10 @@ impl ListedMember {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct KvHash {
     pub member: MemberId,
-    /// The current revision when the hash was taken.
     pub revision: Revision,
-    /// CRC-32C over keys and values.
+    /// The hash is a CRC-32C over keys and values.
     pub hash: u32,
-    /// The compact revision when the hash was taken. Hashes with different compact revisions cannot be compared.
+    /// Hashes with different compact revisions cannot be compared.
     pub compact_revision: Revision,
 }
 
@@ -65,7 +64,7 @@ pub struct Connection {
     client: Client,
     last_error: LastError,
     certificate: Option<PeerCertificate>,
-    /// Set after [`Self::verify_member`].
+    /// [`Self::verify_member`] sets this.
     cluster: Option<ClusterId>,
 }
 
@@ -75,10 +74,10 @@ impl std::fmt::Debug for Connection {
     }
 }
 
-/// The HTTP/2 flow-control window.
+/// The HTTP/2 flow-control window has this many bytes.
 const WINDOW: u32 = 4 << 20;
 
-/// Bytes. tonic accepts 4 MiB by default, but `--max-request-bytes` can allow larger values.
+/// The limit is in bytes. tonic accepts 4 MiB by default, but `--max-request-bytes` can allow larger values.
 const MAX_VALUE_RESPONSE: usize = 256 << 20;
 
 impl Dialer {
@@ -134,7 +133,7 @@ impl Connection {
         self.certificate.as_ref()
     }
 
-    /// `Maintenance.Status`. The member answers it without Raft.
+    /// Calls `Maintenance.Status`, which the member answers without Raft.
     pub async fn status(&self, limit: Duration) -> Result<MemberStatus, EtcdError> {
         let reply = self.call(limit, self.maintenance().status()).await?;
         let header = reply
@@ -161,7 +160,7 @@ impl Connection {
         })
     }
 
-    /// `Cluster.MemberList` from this member's own copy (not linearizable), so it works without a quorum.
+    /// Reads `Cluster.MemberList` from this member's own copy (not linearizable), so it works without a quorum.
     pub async fn members(&self, limit: Duration) -> Result<Vec<ListedMember>, EtcdError> {
         let reply = self.call(limit, self.client.cluster_client().member_list()).await?;
         let texts = |urls: &[String]| urls.iter().map(|u| UntrustedText::from(u.as_str())).collect();
@@ -199,7 +198,7 @@ impl Connection {
         }
     }
 
-    /// `Status` right after a linearizable read. By then the member has applied everything that its cluster had
+    /// Returns `Status` right after a linearizable read. By then the member has applied everything that its cluster had
     /// committed before. Fails with [`EtcdError::WrongMember`] behind a proxy that sends each call to another member.
     pub(crate) async fn status_after_read(&self, limit: Duration) -> Result<MemberStatus, EtcdError> {
         let options = GetOptions::new().with_keys_only();
@@ -211,15 +210,15 @@ impl Connection {
         Ok(status)
     }
 
-    /// The number of keys at a revision, by a linearizable count.
+    /// Returns the number of keys at a revision, by a linearizable count.
     pub(crate) async fn count_keys(&self, at: Revision, limit: Duration) -> Result<u64, EtcdError> {
         let options = GetOptions::new().with_all_keys().with_count_only().with_revision(at.0);
         let reply = self.call(limit, self.kv().get([0_u8], Some(options))).await?;
         Ok(u64::try_from(reply.count()).unwrap_or_default())
     }
 
-    /// The oldest record among the first 16 keys without a lease, from this member's own copy. `None` if there is none.
-    /// It distinguishes clusters with the same id, see `snapshot/identity.rs`. Reads only `known` if that still exists.
+    /// Returns the oldest record among the first 16 keys without a lease, if any, from this member's own copy. It
+    /// distinguishes clusters with the same id, see `snapshot/identity.rs`. Reads only `known` if that still exists.
     pub(crate) async fn oldest_record(
         &self,
         known: Option<&KeyRecord>,
@@ -270,7 +269,7 @@ impl Connection {
         }))
     }
 
-    /// `Maintenance.HashKV` up to `revision` (0: the newest). The member reads all of its keys.
+    /// Calls `Maintenance.HashKV` up to `revision`, where 0 means the newest. The member reads all of its keys.
     pub async fn hash_kv(&self, revision: Revision, limit: Duration) -> Result<KvHash, EtcdError> {
         let reply = self.call(limit, self.maintenance().hash_kv(revision.0)).await?;
         let header = reply.header();

@@ -15,7 +15,7 @@ pub struct Credentials {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TlsFiles {
-    /// `--cacert`. `None`: the roots of the system.
+    /// `--cacert` sets this. Without it, the roots of the system are trusted.
     pub cacert: Option<PathBuf>,
     pub cert: Option<PathBuf>,
     pub key: Option<PathBuf>,
@@ -24,20 +24,20 @@ pub struct TlsFiles {
 #[derive(Clone, Debug)]
 pub struct ConnectionOptions {
     pub tls: TlsFiles,
-    /// Accept any server certificate (`--insecure-skip-tls-verify`).
+    /// With `--insecure-skip-tls-verify`, any server certificate is accepted.
     pub insecure_skip_verify: bool,
-    /// `--insecure-transport=false`: nothing is sent without TLS.
+    /// With `--insecure-transport=false`, nothing is sent without TLS.
     pub require_tls: bool,
-    /// The name that server certificates must contain, instead of the endpoint's host. For tunnels.
+    /// Server certificates must contain this name instead of the endpoint's host. Tunnels need that.
     pub server_name: Option<String>,
     pub user: Option<Credentials>,
-    /// For one attempt, from DNS to TLS.
+    /// This limits one attempt to connect, from DNS to TLS.
     pub dial_timeout: Duration,
     pub command_timeout: Duration,
-    /// The interval of keep-alive pings, at least [`MIN_KEEPALIVE`].
+    /// Keep-alive pings are sent at this interval, which is at least [`MIN_KEEPALIVE`].
     pub keepalive_time: Duration,
     pub keepalive_timeout: Duration,
-    /// The URL of `/metrics`, if it is not the client URL. A host of `*` stands for the member's own host.
+    /// This is the URL of `/metrics`, if it is not the client URL. A host of `*` stands for the member's own host.
     pub metrics_url: Option<String>,
 }
 
@@ -62,12 +62,12 @@ impl Default for ConnectionOptions {
     }
 }
 
-/// The reason if [`ConnectionOptions::can_send_password`] is false.
+/// The user sees this reason if [`ConnectionOptions::can_send_password`] is false.
 pub const NO_PASSWORD: &str = "etcdtop does not send a password over plain http to another host: use https://, or a \
     tunnel to 127.0.0.1";
 
 impl ConnectionOptions {
-    /// How to reach the cluster of these settings.
+    /// Fails if the settings have only a user or only a password, or if the password would travel without protection.
     pub(crate) fn from_settings(settings: &Settings) -> Result<Self, ConfigError> {
         // With several clusters, a prompt would not say which password is meant.
         Self::with_prompt(settings, |user| {
@@ -79,7 +79,7 @@ impl ConnectionOptions {
         })
     }
 
-    /// The same, but `prompt` asks for a password that the settings do not have.
+    /// Works like [`Self::from_settings`], but `prompt` asks for a password that the settings do not have.
     pub(crate) fn with_prompt<E: From<ConfigError>>(
         settings: &Settings,
         prompt: impl FnOnce(&Sourced<String>) -> Result<String, E>,
@@ -124,7 +124,7 @@ impl ConnectionOptions {
         Ok(options)
     }
 
-    /// The scheme decides. Without one, see [`Self::has_tls`].
+    /// The scheme of the endpoint decides. Without a scheme, [`Self::has_tls`] decides.
     pub(crate) const fn uses_tls(&self, endpoint: &Endpoint) -> bool {
         match endpoint.transport() {
             Transport::Tls => true,
@@ -133,12 +133,12 @@ impl ConnectionOptions {
         }
     }
 
-    /// Whether a password that is sent to `endpoint` is safe from others on the network.
+    /// Returns whether a password that is sent to `endpoint` is safe from others on the network.
     pub(crate) fn can_send_password(&self, endpoint: &Endpoint) -> bool {
         self.uses_tls(endpoint) || endpoint.is_loopback()
     }
 
-    /// Whether any TLS setting exists. Then an endpoint without a scheme means `https`, as in etcdctl.
+    /// Returns whether any TLS setting exists. Then an endpoint without a scheme means `https`, as in etcdctl.
     pub(crate) const fn has_tls(&self) -> bool {
         self.tls.cacert.is_some()
             || self.tls.cert.is_some()

@@ -11,19 +11,19 @@ use crate::config::Settings;
 use crate::model::Endpoint;
 use crate::model::text::printable;
 
-/// `--discovery-srv` found no endpoint. Safe to print.
+/// `--discovery-srv` found no endpoint. The text is safe to print.
 #[derive(Debug, Error)]
 #[error("{0}")]
 pub struct DiscoveryError(pub String);
 
-/// The SRV names, the one for TLS first, as in etcdctl.
+/// Returns the SRV names, the one for TLS first, as in etcdctl.
 fn names(domain: &str, service_name: Option<&str>) -> [String; 2] {
     let suffix = service_name.filter(|n| !n.is_empty()).map_or_else(String::new, |n| format!("-{n}"));
     let domain = domain.trim_end_matches('.');
     [format!("_etcd-client-ssl{suffix}._tcp.{domain}."), format!("_etcd-client{suffix}._tcp.{domain}.")]
 }
 
-/// The endpoints of the settings: as set, or from SRV records.
+/// Returns the endpoints that are set, or those from SRV records. Fails if DNS fails or has no such record.
 pub async fn endpoints(settings: &Settings) -> Result<Vec<Endpoint>, DiscoveryError> {
     let Some(domain) = settings.discovery_srv.as_ref().filter(|_| settings.endpoints.value.is_empty()) else {
         return Ok(settings.endpoints.value.clone());
@@ -101,10 +101,10 @@ mod tests {
         assert_eq!(names("example.com", Some("a"))[0], "_etcd-client-ssl-a._tcp.example.com.");
     }
 
-    /// Host, priority and port for each target. `None`: the name server fails.
+    /// An answer has priority, host and port for each target. With `None`, the name server fails.
     type SrvAnswer = (&'static str, Option<&'static [(u16, &'static str, u16)]>);
 
-    /// A resolver with its own name server on loopback.
+    /// Returns a resolver with its own name server on loopback.
     async fn resolver(known: &'static [SrvAnswer]) -> TokioResolver {
         let socket = UdpSocket::bind("127.0.0.1:0").await.unwrap();
         let port = socket.local_addr().unwrap().port();

@@ -10,18 +10,18 @@ use crate::model::text::printable;
 use crate::model::units;
 use crate::model::{ClusterId, MemberId, MemberState};
 
-/// Why a call to a member failed. The text contains the reason and the remedy, is safe to print, and does not repeat
-/// the endpoint.
+/// This says why a call to a member failed. The text contains the reason and the remedy, is safe to print, and does not
+/// repeat the endpoint.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum EtcdError {
     #[error("cannot resolve {}: {}", printable(.host), printable(.reason))]
     Resolve { host: String, reason: String },
     #[error("nothing listens on {address}")]
     Refused { address: SocketAddr },
-    /// No route, no such socket file, and similar.
+    /// The endpoint cannot be reached, for example because there is no route or no such socket file.
     #[error("cannot connect: {}", printable(.reason))]
     Unreachable { reason: String },
-    /// No response to the TCP handshake. A firewall may drop the packets.
+    /// The TCP handshake got no response. A firewall may drop the packets.
     #[error("no response to a TCP connect within {}: the host is down, or packets are dropped", units::latency(*.after))]
     ConnectTimeout { after: Duration },
     #[error("{reason}{}", .remedy.map_or_else(String::new, |remedy| format!(": {remedy}")))]
@@ -29,10 +29,10 @@ pub enum EtcdError {
     /// The member accepts TCP and does not respond.
     #[error("accepts TCP, no response for {}", units::age(*.after))]
     Hung { after: Duration },
-    /// The same as `Hung`, but the process is new.
+    /// The member accepts TCP and does not respond, and its process is new.
     #[error("its process started {} ago and does not respond yet", units::age(*.after))]
     Starting { after: Duration },
-    /// The same as `Hung`, but the process ended several times since the last response.
+    /// The member accepts TCP and does not respond, and its process ended several times since the last response.
     #[error("its process restarts again and again, without a response for {}", units::age(*.after))]
     Restarting { after: Duration },
     /// An open connection stopped responding, and new connections fail too.
@@ -41,7 +41,7 @@ pub enum EtcdError {
     /// The server may have carried out the call all the same.
     #[error("no response within {}", units::latency(*.after))]
     Timeout { after: Duration },
-    /// No response to the authentication, which needs a quorum.
+    /// The authentication, which needs a quorum, got no response.
     #[error("no response to the authentication within {}: the member is hung, or there is no quorum", units::latency(*.after))]
     AuthTimeout { after: Duration },
     #[error("the connection broke ({}): the member restarts, or it is not etcd", printable(.reason))]
@@ -76,7 +76,7 @@ pub enum EtcdError {
     /// A change of members was not made, for a reason that usually passes within seconds.
     #[error("{reason}")]
     NotReady { reason: &'static str },
-    /// Any other error of the server.
+    /// The server returned an error that fits no other variant.
     #[error("etcd returned {code:?}: {}", printable(.message))]
     Rpc { code: Code, message: String },
 }
@@ -86,7 +86,7 @@ impl EtcdError {
         Self::Tls { reason: reason.into(), remedy }
     }
 
-    /// What to do about a TLS error. The text of the error ends with it.
+    /// Returns what to do about a TLS error. The text of the error ends with it.
     pub(crate) fn remedy(&self) -> Option<&'static str> {
         match self {
             Self::NotSent(error) => error.remedy(),
@@ -127,7 +127,7 @@ impl EtcdError {
         }
     }
 
-    /// How long the member has accepted TCP and not responded. `None` for other errors.
+    /// Returns how long the member has accepted TCP and not responded. The result is `None` for other errors.
     pub(crate) const fn silent_for(&self) -> Option<Duration> {
         match self {
             Self::Hung { after }
@@ -138,9 +138,9 @@ impl EtcdError {
         }
     }
 
-    /// Whether the server may have carried out the call. After a request was sent, only a clear refusal proves that
-    /// nothing happened: after `etcdserver: request timed out`, the proposal may still be committed, and an error of
-    /// a proxy proves nothing.
+    /// Returns whether the server may have carried out the call. After a request was sent, only a clear refusal proves that
+    /// nothing happened: after `etcdserver: request timed out`, the proposal may still be committed, and an error of a proxy
+    /// proves nothing.
     pub(crate) const fn is_outcome_unknown(&self) -> bool {
         match self {
             Self::Rpc { code, .. } => !matches!(
@@ -170,7 +170,7 @@ impl EtcdError {
         }
     }
 
-    /// Whether the call changed nothing and another member may accept it.
+    /// Returns whether the call changed nothing and another member may accept it.
     pub(crate) fn can_retry_elsewhere(&self) -> bool {
         match self {
             Self::NotSent(_) | Self::NoLeader | Self::NotReady { .. } => true,
@@ -180,7 +180,7 @@ impl EtcdError {
         }
     }
 
-    /// Whether a call was refused because CORRUPT is raised.
+    /// Returns whether a call was refused because CORRUPT is raised.
     pub(crate) const fn is_corrupt(&self) -> bool {
         matches!(self, Self::Rpc { code: Code::DataLoss, .. })
     }
@@ -189,7 +189,7 @@ impl EtcdError {
         matches!(self, Self::Rpc { code: Code::Unavailable, .. })
     }
 
-    /// Whether a retry may succeed: after a lost connection yes, after a wrong password no.
+    /// Returns whether a retry may succeed: after a lost connection yes, after a wrong password no.
     pub(crate) fn is_transient(&self) -> bool {
         match self {
             Self::NotSent(error) => error.is_transient(),
@@ -203,17 +203,17 @@ impl EtcdError {
         }
     }
 
-    /// Whether a read was refused because the cluster has not reached the revision.
+    /// Returns whether a read was refused because the cluster has not reached the revision.
     pub(crate) fn is_future_revision(&self) -> bool {
         matches!(self, Self::Rpc { code: Code::OutOfRange, message } if message.contains("future revision"))
     }
 
-    /// Whether a write was refused because of the quota.
+    /// Returns whether a write was refused because of the quota.
     pub(crate) fn is_no_space(&self) -> bool {
         matches!(self, Self::Rpc { message, .. } if message.contains("space exceeded"))
     }
 
-    /// Whether a compaction was refused because the revision is already compacted.
+    /// Returns whether a compaction was refused because the revision is already compacted.
     pub fn is_compacted(&self) -> bool {
         matches!(self, Self::Rpc { code: Code::OutOfRange, message } if message.contains("has been compacted"))
     }

@@ -27,13 +27,13 @@ pub struct HttpConnection {
 #[derive(Debug)]
 pub struct HttpReply {
     pub status: StatusCode,
-    /// The member's time, in whole seconds.
+    /// This is the member's time, in whole seconds.
     pub date: Option<Timestamp>,
     pub body: Bytes,
 }
 
 impl HttpConnection {
-    /// `GET path`, on the open connection or on a new one.
+    /// Sends `GET path` on the open connection or on a new one.
     pub async fn get(
         &mut self,
         dialer: &Dialer,

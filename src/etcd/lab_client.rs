@@ -50,7 +50,6 @@ pub(crate) enum LabWatchEvent {
     Ended,
 }
 
-/// A watch on all keys with a prefix.
 pub(crate) struct LabWatch {
     // The watch ends when its client is dropped.
     _client: WatchClient,

@@ -16,7 +16,7 @@ pub const KEY: &str = "etcdtop/lock";
 
 /// An operation runs without a lock that cannot be written within this time.
 pub const LOCK_TIMEOUT: Duration = Duration::from_secs(5);
-/// Longer than etcd's own timeout of 7 s, whose error says more.
+/// This is longer than etcd's own timeout of 7 s, whose error says more.
 const PUT_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -127,7 +127,7 @@ impl Connection {
         Ok(reply.kvs().first().map(|kv| String::from_utf8_lossy(kv.value()).into_owned()))
     }
 
-    /// Whether the history of the cluster has this value of the lock key at `revision`. True if etcd has compacted that revision.
+    /// Returns whether the lock key had this value at `revision`. It is also true if etcd has compacted that revision.
     pub async fn had_lock(&self, holder: &str, revision: Revision) -> Result<bool, EtcdError> {
         let then = GetOptions::new().with_revision(revision.0);
         match self.call(LOCK_TIMEOUT, self.kv().get(KEY, Some(then))).await {
@@ -138,7 +138,7 @@ impl Connection {
         }
     }
 
-    /// Whether the lease has expired although etcd still has the key. (Under CORRUPT etcd removes no expired keys.)
+    /// Returns whether the lease has expired although etcd still has the key. (Under CORRUPT etcd removes no expired keys.)
     pub(crate) async fn is_lock_expired(&self) -> Result<bool, EtcdError> {
         let (mut kv, mut leases) = (self.kv(), self.leases());
         let seconds_left = async move {

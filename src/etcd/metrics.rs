@@ -16,7 +16,7 @@ const MAX_BUCKETS: usize = 64;
 const MAX_PEERS: usize = 64;
 /// etcd has about 40 methods.
 const MAX_METHODS: usize = 64;
-/// The codes that the etcd mixin counts as failed.
+/// The etcd mixin counts these codes as failed.
 const FAILED: [&[u8]; 7] = [
     b"Unknown",
     b"FailedPrecondition",
@@ -27,7 +27,7 @@ const FAILED: [&[u8]; 7] = [
     b"DeadlineExceeded",
 ];
 
-/// A last line without a line feed is ignored, because the body was cut off there.
+/// Fails if the body has no metric of etcd. A last line without a line feed was cut off, and is ignored.
 pub fn parse(body: &[u8]) -> Result<MetricsSample, &'static str> {
     let mut sample = MetricsSample::default();
     let mut is_etcd = false;
@@ -166,7 +166,7 @@ fn calls(rest: &[u8], methods: &mut Vec<(GrpcMethod, MethodStats)>) -> Option<()
     bucket(method(methods, rest)?.handling.get_or_insert_default(), rest)
 }
 
-/// The entry for the method in the labels, such as `KV/Put`.
+/// Returns the entry for the method in the labels, such as `KV/Put`.
 fn method<'a>(methods: &'a mut Vec<(GrpcMethod, MethodStats)>, rest: &[u8]) -> Option<&'a mut MethodStats> {
     let (service, name) = (label(rest, b"grpc_service")?, label(rest, b"grpc_method")?);
     let service = service.rsplit(|b| *b == b'.').next()?;
@@ -201,7 +201,7 @@ fn peer(peers: &mut Vec<(MemberId, Histogram)>, to: MemberId) -> Option<&mut His
     peers.iter_mut().find(|(id, _)| *id == to).map(|(_, histogram)| histogram)
 }
 
-/// The value of a label in `{a="x",b="y"} 1`. The labels that we need contain no escaped quotes.
+/// Returns the value of a label in `{a="x",b="y"} 1`. The labels that we need contain no escaped quotes.
 fn label<'a>(rest: &'a [u8], key: &[u8]) -> Option<&'a [u8]> {
     let mut left = rest.strip_prefix(b"{")?;
     loop {
@@ -217,14 +217,14 @@ fn label<'a>(rest: &'a [u8], key: &[u8]) -> Option<&'a [u8]> {
     }
 }
 
-/// The number after the labels. A timestamp may follow.
+/// Returns the number after the labels. A timestamp may follow.
 fn value(rest: &[u8]) -> Option<f64> {
     let after = rest.rsplit(|&b| b == b'}').next()?;
     let text = std::str::from_utf8(after).ok()?;
     text.split_ascii_whitespace().next()?.parse().ok()
 }
 
-/// A finite number that is not negative. Large numbers look like `1.2345e+06`.
+/// Reads a finite number that is not negative. Large numbers look like `1.2345e+06`.
 #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss)] // checked before
 fn count(rest: &[u8]) -> Option<u64> {
     value(rest).filter(|v| v.is_finite() && *v >= 0.0 && *v < 1.8e19).map(|v| v as u64)

@@ -14,12 +14,12 @@ use super::permit::Permit;
 use super::stream::Dialer;
 use crate::model::{AlarmKind, Bytes, ClusterId, Endpoint, MemberId, Revision};
 
-/// The value of the test key. Other versions of etcdtop recognise it.
+/// Other versions of etcdtop recognise the test key by this value.
 const TEST_VALUE: &str = "etcdtop: proof that the cluster takes writes";
 
 const VERIFY_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// For each call of a deletion. Counting millions of keys takes seconds.
+/// This limits each call of a deletion. Counting millions of keys takes seconds.
 const DELETE_TIMEOUT: Duration = Duration::from_secs(30);
 /// gRPC's default of 4 MiB is less than three large values.
 const MAX_PAGE_BYTES: usize = 256 << 20;
@@ -31,19 +31,18 @@ pub(crate) struct ListedKey {
     pub(crate) modified_at: Revision,
 }
 
-/// The first keys of a range.
 pub(crate) struct StoredKeys {
     pub(crate) keys: Vec<ListedKey>,
-    /// Of the names and values in the response.
+    /// This is the size of the names and values in the response.
     pub(crate) bytes: Bytes,
-    /// Of the whole range.
+    /// This counts the keys of the whole range.
     pub(crate) count: u64,
     pub(crate) has_more: bool,
-    /// The current revision.
+    /// This is the current revision.
     pub(crate) revision: Revision,
 }
 
-/// The arguments of `Maintenance.Alarm` for one alarm of one member.
+/// Returns the arguments of `Maintenance.Alarm` for one alarm of one member.
 pub(super) fn alarm_arguments(member: MemberId, kind: AlarmKind) -> (AlarmType, AlarmOptions) {
     let kind = match kind {
         AlarmKind::NoSpace => AlarmType::Nospace,
@@ -68,8 +67,8 @@ impl Dialer {
 }
 
 impl Connection {
-    /// `KV.Compact` with `physical`: returns when the old revisions are removed from this member's file.
-    /// After [`EtcdError::Timeout`] and [`EtcdError::ConnectionLost`] etcd may have compacted all the same.
+    /// Calls `KV.Compact` with `physical`, which returns when the old revisions are removed from this member's file. After
+    /// [`EtcdError::Timeout`] and [`EtcdError::ConnectionLost`] etcd may have compacted all the same.
     pub async fn compact(
         &self,
         permit: &Permit,
@@ -80,18 +79,18 @@ impl Connection {
         self.call_with_permit(permit, limit, self.kv().compact(revision.0, Some(options))).await.map(drop)
     }
 
-    /// `Maintenance.Defragment`. The member answers no other call until it is done.
-    /// After [`EtcdError::Timeout`] and [`EtcdError::ConnectionLost`] the member goes on.
+    /// Calls `Maintenance.Defragment`. The member answers no other call until it is done. After [`EtcdError::Timeout`] and
+    /// [`EtcdError::ConnectionLost`] the member goes on.
     pub async fn defragment(&self, permit: &Permit, limit: Duration) -> Result<(), EtcdError> {
         self.call_with_permit(permit, limit, self.maintenance().defragment()).await.map(drop)
     }
 
-    /// `Maintenance.MoveLeader`. This member must be the leader. etcd has no timeout of its own for it.
+    /// Calls `Maintenance.MoveLeader`. This member must be the leader. etcd has no timeout of its own for it.
     pub async fn move_leader(&self, permit: &Permit, to: MemberId, limit: Duration) -> Result<(), EtcdError> {
         self.call_with_permit(permit, limit, self.maintenance().move_leader(to.0)).await.map(drop)
     }
 
-    /// `Cluster.MemberAdd`. A learner does not count for the quorum, so a wrong URL can be taken back.
+    /// Calls `Cluster.MemberAdd`. A learner does not count for the quorum, so a wrong URL can be taken back.
     pub async fn add_learner(
         &self,
         permit: &Permit,
@@ -104,7 +103,7 @@ impl Connection {
             .map(drop)
     }
 
-    /// `Cluster.MemberAdd`. The member counts for the quorum before it has started.
+    /// Calls `Cluster.MemberAdd`. The member counts for the quorum before it has started.
     pub(crate) async fn add_voter(
         &self,
         permit: &Permit,
@@ -116,7 +115,7 @@ impl Connection {
             .map(drop)
     }
 
-    /// `Cluster.MemberPromote`. A follower forwards it to the leader.
+    /// Calls `Cluster.MemberPromote`. A follower forwards it to the leader.
     pub(crate) async fn promote_learner(
         &self,
         permit: &Permit,
@@ -126,7 +125,7 @@ impl Connection {
         self.call_with_permit(permit, limit, self.cluster_client().member_promote(id.0)).await.map(drop)
     }
 
-    /// `Cluster.MemberUpdate`. etcd does not check whether the quorum survives it.
+    /// Calls `Cluster.MemberUpdate`. etcd does not check whether the quorum survives it.
     pub(crate) async fn update_member(
         &self,
         permit: &Permit,
@@ -139,7 +138,7 @@ impl Connection {
             .map(drop)
     }
 
-    /// `Cluster.MemberRemove`. etcd never accepts this id again.
+    /// Calls `Cluster.MemberRemove`. etcd never accepts this id again.
     pub(crate) async fn remove_member(
         &self,
         permit: &Permit,
@@ -149,7 +148,7 @@ impl Connection {
         self.call_with_permit(permit, limit, self.cluster_client().member_remove(id.0)).await.map(drop)
     }
 
-    /// `Maintenance.Alarm DEACTIVATE` for one alarm of one member. It needs a quorum.
+    /// Calls `Maintenance.Alarm DEACTIVATE` for one alarm of one member. It needs a quorum.
     pub async fn disarm(
         &self,
         permit: &Permit,
@@ -210,7 +209,7 @@ impl Connection {
         })
     }
 
-    /// A linearizable count of a range, and the current revision.
+    /// Returns a linearizable count of a range, and the current revision.
     pub(crate) async fn count_range(
         &self,
         start: &[u8],
@@ -222,7 +221,7 @@ impl Connection {
         self.read_to_delete(start, options).await.map(|page| (page.count, page.revision))
     }
 
-    /// A linearizable read of the current names, or of names and values at the revision `values_at`.
+    /// Reads the current names, or names and values at the revision `values_at`. The read is linearizable.
     pub(crate) async fn list_to_delete(
         &self,
         start: &[u8],
@@ -255,7 +254,7 @@ impl Connection {
         })
     }
 
-    /// Deletes a range and returns the number of its keys. `None`: one of them was written after `since`, and all stay.
+    /// Deletes a range and returns the number of its keys. If one was written after `since`, all stay and it returns `None`.
     pub(crate) async fn delete_unchanged(
         &self,
         permit: &Permit,
@@ -274,7 +273,7 @@ impl Connection {
         })
     }
 
-    /// `Maintenance.Snapshot`. It changes nothing, so it needs no permit.
+    /// Calls `Maintenance.Snapshot`. It changes nothing, so it needs no permit.
     pub async fn snapshot(&self, limit: Duration) -> Result<SnapshotStream, EtcdError> {
         let stream = self.call(limit, self.maintenance().snapshot()).await?;
         Ok(SnapshotStream { stream, from: self.clone() })
@@ -295,14 +294,14 @@ impl SnapshotChunk {
         self.0.blob()
     }
 
-    /// The remaining bytes that the member announces.
+    /// Returns the remaining bytes that the member announces.
     pub(crate) fn remaining(&self) -> Bytes {
         Bytes(self.0.remaining_bytes())
     }
 }
 
 impl SnapshotStream {
-    /// `None` after the last message.
+    /// Returns `None` after the last message.
     pub async fn next(&mut self, limit: Duration) -> Result<Option<SnapshotChunk>, EtcdError> {
         Ok(self.from.call(limit, self.stream.message()).await?.map(SnapshotChunk))
     }

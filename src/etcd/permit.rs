@@ -3,24 +3,24 @@
 
 use crate::model::ClusterId;
 
-/// It cannot be copied, and no other crate can create one.
+/// A permit cannot be copied, and no other crate can create one.
 #[derive(Debug)]
 pub struct Permit {
     cluster: Option<ClusterId>,
 }
 
 impl Permit {
-    /// For a confirmed plan. Only `ops::guard` calls it.
+    /// Creates the permit for a confirmed plan. Only `ops::guard` calls it.
     pub(crate) const fn granted(cluster: ClusterId) -> Self {
         Self { cluster: Some(cluster) }
     }
 
-    /// For a cluster that the lab started. Only the load of the lab calls it.
+    /// Creates the permit for a cluster that the lab started. Only the load of the lab calls it.
     pub(crate) const fn for_lab() -> Self {
         Self { cluster: None }
     }
 
-    /// `None` is a cluster that was not verified.
+    /// A `cluster` of `None` is one that was not verified.
     pub fn covers(&self, cluster: Option<ClusterId>) -> bool {
         self.cluster.is_none() || self.cluster == cluster
     }

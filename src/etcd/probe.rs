@@ -16,11 +16,11 @@ use crate::model::endpoint::{Address, Transport};
 use crate::model::known_defects::minor_release;
 use crate::model::text::printable;
 
-/// The message for the port of `--listen-metrics-urls`.
+/// The user sees this message for the port of `--listen-metrics-urls`.
 const METRICS_PORT: &str =
     "this is etcd's metrics port, which does not serve clients: use the client URL, usually port 2379";
 
-/// This comes on top of the failed attempt.
+/// A probe adds up to this time to the failed attempt.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(800);
 
 impl Dialer {
@@ -40,7 +40,7 @@ impl Dialer {
         better.unwrap_or(error)
     }
 
-    /// After a failed TLS handshake: does the port speak plain HTTP?
+    /// Checks after a failed TLS handshake whether the port speaks plain HTTP.
     async fn probe_plain_http(&self, endpoint: &Endpoint) -> Option<EtcdError> {
         let reply = self.plain_reply(endpoint, "/version").await?;
         if !reply.starts_with("HTTP/") {
@@ -64,22 +64,21 @@ impl Dialer {
         Some(EtcdError::tls(reason, Some(remedy)))
     }
 
-    /// After a broken TLS connection. With TLS 1.3 the client learns only after the handshake that its certificate is
-    /// missing or rejected. A client that writes first may see a broken pipe instead of the reason, so this one only
-    /// reads.
+    /// Runs after a TLS connection broke. With TLS 1.3 the client learns only after the handshake that its certificate is
+    /// missing or rejected. A client that writes first may see a broken pipe instead of the reason, so this one only reads.
     async fn probe_client_certificate(&self, endpoint: &Endpoint) -> Option<EtcdError> {
         let mut stream = timeout(PROBE_TIMEOUT, self.stream(endpoint, Protocol::Http2)).await.ok()?.ok()?;
         let _ = timeout(PROBE_TIMEOUT, stream.read(&mut [0; 64])).await;
         stream.last_error.take().filter(|f| matches!(f, EtcdError::Tls { .. }))
     }
 
-    /// After a TLS server without gRPC: is it etcd's metrics port?
+    /// Checks whether a TLS server without gRPC is etcd's metrics port.
     async fn probe_tls_metrics(&self, endpoint: &Endpoint) -> Option<EtcdError> {
         let reply = HttpConnection::default().get(self, endpoint, "/metrics", PROBE_TIMEOUT).await.ok()?;
         metrics::parse(&reply.body).ok().map(|_| EtcdError::NotEtcd { reason: METRICS_PORT.into() })
     }
 
-    /// After a plain response to `GET /version`: is it etcd's metrics port, which does not have that path?
+    /// Checks whether a plain response to `GET /version` comes from etcd's metrics port, which does not have that path.
     async fn metrics_port(&self, endpoint: &Endpoint, reply: &str) -> Option<EtcdError> {
         if !reply.starts_with("HTTP/1.1 404") {
             return None;
@@ -88,7 +87,7 @@ impl Dialer {
         metrics.contains("# HELP etcd_").then(|| EtcdError::NotEtcd { reason: METRICS_PORT.into() })
     }
 
-    /// After a failed plain gRPC connection: does the port speak TLS, or is it not etcd v3?
+    /// Checks after a failed plain gRPC connection whether the port speaks TLS, or is not etcd v3.
     async fn probe_tls(&self, endpoint: &Endpoint) -> Option<EtcdError> {
         let speaks_tls =
             EtcdError::tls("the server uses TLS on this port", Some("use https:// and --cacert"));
@@ -113,7 +112,7 @@ impl Dialer {
         }
     }
 
-    /// The first kilobyte of the response to a plain `GET`. `None` if it is not text.
+    /// Returns the first kilobyte of the response to a plain `GET`. The result is `None` if it is not text.
     async fn plain_reply(&self, endpoint: &Endpoint, path: &str) -> Option<String> {
         let Address::Tcp { host, .. } = endpoint.address() else { return None };
         let mut io = open_socket(endpoint, PROBE_TIMEOUT).await.ok()?;

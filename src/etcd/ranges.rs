@@ -9,14 +9,14 @@ use super::connection::Connection;
 use super::error::EtcdError;
 use crate::model::Revision;
 
-/// Bytes. A single write can be as large as `--max-request-bytes`, for which etcd suggests at most 10 MiB.
+/// The limit is in bytes. One write can be as large as `--max-request-bytes`, for which etcd suggests at most 10 MiB.
 const MAX_MESSAGE: usize = 64 << 20;
 
 pub type KeyRange = Range<Vec<u8>>;
 
 #[derive(Debug)]
 pub struct KeyPage {
-    /// All keys in the range.
+    /// This counts all keys in the range.
     pub count: u64,
     pub first_keys: Vec<Vec<u8>>,
 }

@@ -21,7 +21,7 @@ use crate::model::Endpoint;
 use crate::model::endpoint::{Address, Transport};
 use crate::model::member::PeerCertificate;
 
-/// Connects to the members of one cluster. Cheap to clone.
+/// A dialer connects to the members of one cluster. It is cheap to clone.
 #[derive(Clone)]
 pub struct Dialer {
     pub(super) options: Arc<ConnectionOptions>,
@@ -41,7 +41,7 @@ pub(super) enum Protocol {
 }
 
 impl Dialer {
-    /// Reads certificates and keys. If no endpoint is `https` and there is no TLS setting, no file is read.
+    /// Reads certificates and keys if an endpoint is `https` or there is a TLS setting. Fails if they cannot be used.
     pub fn new(options: ConnectionOptions, endpoints: &[Endpoint]) -> Result<Self, ConfigError> {
         let wants_tls = options.has_tls() || endpoints.iter().any(|e| e.transport() == Transport::Tls);
         let tls = ReloadingTls::default();
@@ -64,12 +64,12 @@ impl Dialer {
         open_socket(endpoint, limit).await.map(drop)
     }
 
-    /// The certificate that the server presents now. etcd reads its certificate files for each connection.
+    /// Returns the certificate that the server presents now. etcd reads its certificate files for each connection.
     pub async fn certificate(&self, endpoint: &Endpoint) -> Result<Option<PeerCertificate>, EtcdError> {
         Ok(self.stream(endpoint, Protocol::Http1).await?.certificate)
     }
 
-    /// A stream with TLS if the endpoint needs it, within the dial timeout.
+    /// Opens a stream with TLS if the endpoint needs it, within the dial timeout.
     pub(super) async fn stream(
         &self,
         endpoint: &Endpoint,
@@ -120,7 +120,7 @@ impl Dialer {
     }
 }
 
-/// A stream without TLS, whatever the settings say.
+/// Opens a stream without TLS, whatever the settings say.
 pub(super) async fn open_socket(endpoint: &Endpoint, limit: Duration) -> Result<BoxedStream, EtcdError> {
     match endpoint.address() {
         Address::Tcp { host, port } => Ok(Box::new(connect_tcp(host, *port, limit).await?)),
@@ -159,13 +159,13 @@ async fn connect_tcp(host: &str, port: u16, limit: Duration) -> Result<TcpStream
     Err(error)
 }
 
-/// The message of the system without Rust's `(os error 111)`.
+/// Returns the message of the system without Rust's `(os error 111)`.
 fn describe_io_error(error: &io::Error) -> String {
     let text = error.to_string();
     text.split(" (os error").next().unwrap_or(&text).to_lowercase()
 }
 
-/// The error of an open stream to the server `name`.
+/// Returns the error of an open stream to the server `name`.
 fn stream_error(error: &io::Error, name: &str) -> EtcdError {
     match error.get_ref().and_then(|e| e.downcast_ref()) {
         Some(tls) => tls::explain(tls, name),
@@ -177,8 +177,8 @@ pub(super) trait ReadWrite: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> ReadWrite for T {}
 type BoxedStream = Box<dyn ReadWrite>;
 
-/// The last I/O error of a stream. HTTP/2 wraps errors so deeply that the difference between "no client certificate"
-/// and "connection lost" disappears.
+/// This keeps the last I/O error of a stream. HTTP/2 wraps errors so deeply that the difference between "no client
+/// certificate" and "connection lost" disappears.
 #[derive(Clone, Debug, Default)]
 pub(super) struct LastError(Arc<Mutex<Option<EtcdError>>>);
 
@@ -192,7 +192,7 @@ impl LastError {
     }
 }
 
-/// A connected stream that remembers its last error.
+/// This stream remembers its last error.
 pub(super) struct MemberStream {
     io: BoxedStream,
     pub(super) certificate: Option<PeerCertificate>,

@@ -30,7 +30,7 @@ fn no_roots(reason: impl Display) -> ConfigError {
     ConfigError(format!("no certificate authority: use --cacert ({reason})"))
 }
 
-/// Client configurations for gRPC (h2) and for HTTP/1.1 (`/metrics`).
+/// gRPC (h2) and `/metrics` (HTTP/1.1) each have their own client configuration.
 #[derive(Clone)]
 pub(super) struct TlsConfigs {
     pub(super) h2: Arc<ClientConfig>,
@@ -76,7 +76,7 @@ impl TlsConfigs {
         Ok(Self { h2: Arc::new(config), http1: Arc::new(http1), authorities })
     }
 
-    /// Accepts any certificate and sends none. Only for finding out whether the port speaks TLS.
+    /// Accepts any certificate and sends none. It only serves to find out whether the port speaks TLS.
     pub(super) fn probe() -> Option<Arc<ClientConfig>> {
         let any = ConnectionOptions { insecure_skip_verify: true, ..ConnectionOptions::default() };
         Self::load(&any).ok().map(|configs| configs.http1)
@@ -90,12 +90,12 @@ fn file_times(files: &TlsFiles) -> CertFileTimes {
     [&files.cacert, &files.cert, &files.key].map(written)
 }
 
-/// Configurations that follow the files. A renewed client certificate is used from the next connection on.
+/// The configurations follow the files. A renewed client certificate is used from the next connection on.
 #[derive(Clone, Default)]
 pub(super) struct ReloadingTls(Arc<Mutex<Option<(CertFileTimes, TlsConfigs)>>>);
 
 impl ReloadingTls {
-    /// The configurations of the current files. If a renewal is incomplete, the last good ones stay in use.
+    /// Returns the configurations of the current files. If a renewal is incomplete, the last good ones stay in use.
     pub(super) fn current(&self, options: &ConnectionOptions) -> Result<TlsConfigs, ConfigError> {
         let now = file_times(&options.tls);
         let mut loaded = self.0.lock().unwrap_or_else(PoisonError::into_inner);
@@ -180,8 +180,8 @@ fn expiry(certificate: &X509Certificate<'_>) -> Option<jiff::Timestamp> {
     jiff::Timestamp::from_second(certificate.validity().not_after.timestamp()).ok()
 }
 
-/// The authority that expires first, from the certificate up to its root. rustls ignores the expiry of a root, but Go
-/// does not: etcdctl, API servers and other members will refuse the connection.
+/// Returns the authority that expires first, from the certificate up to its root. rustls ignores the expiry of a root, but
+/// Go does not: etcdctl, API servers and other members will refuse the connection.
 fn first_to_expire(own: &X509Certificate<'_>, known: &[X509Certificate<'_>]) -> Option<CertificateAuthority> {
     let mut chain = vec![own];
     // A bundle may contain the old and the new certificate of one authority. It is trusted until the later one
@@ -213,7 +213,7 @@ fn has_issued(issuer: &X509Certificate<'_>, certificate: &X509Certificate<'_>) -
     issuer.subject() == certificate.issuer() && key_of_issuer.zip(signed_by).is_none_or(|(a, b)| a == b)
 }
 
-/// The reason and the remedy in plain words.
+/// Returns the reason and the remedy in plain words.
 pub(super) fn explain(error: &RustlsError, expected_name: &str) -> EtcdError {
     match error {
         RustlsError::InvalidCertificate(reason) => explain_certificate(reason, expected_name),

@@ -21,9 +21,9 @@ use crate::model::keys::{
     KUBERNETES_ROOTS, KeyCounts, KeyGroup, KeyLevel, LARGE_RESOURCES, prefix_end, successor,
 };
 
-/// Keys of one response while counting. It saves requests for small groups.
+/// A response has at most this many keys while counting. That saves requests for small groups.
 const COUNT_PAGE: u16 = 32;
-/// Keys of one response while listing, as in the pages of the API server.
+/// A response has at most this many keys while listing, as in the pages of the API server.
 const LIST_PAGE: u16 = 500;
 /// To visit this many keys takes about as long as the requests for the parts of their range.
 const LARGE_RANGE: u64 = 10_000;
@@ -33,7 +33,7 @@ const MAX_PARALLEL_REQUESTS: usize = 4;
 /// A range is divided at no more than this many bytes of its first key.
 const MAX_CUTS: usize = 24;
 
-/// The groups below a prefix, at a useful depth.
+/// Returns the groups below a prefix, at a useful depth.
 pub async fn count_keys(member: &MemberReader, parent: &[u8]) -> Result<KeyCounts, KeysError> {
     let fetch = |range, max_keys| member.connection.key_page(range, max_keys, member.timeout);
     let started_at = Instant::now();
@@ -109,7 +109,7 @@ where
     Ok((counts.into_iter().collect(), total))
 }
 
-/// All keys with a prefix: the resources that are often large, and the gaps between them.
+/// Divides all keys with a prefix into the resources that are often large and the gaps between them.
 fn first_ranges(prefix: &[u8]) -> Vec<KeyRange> {
     let resources = KUBERNETES_ROOTS.into_iter().cartesian_product(LARGE_RESOURCES);
     let resources = resources.map(|(root, name)| format!("{root}{name}/").into_bytes());
@@ -166,7 +166,7 @@ impl KeyLister {
         Self { ranges: first_ranges(prefix).into_iter().rev().collect() }
     }
 
-    /// At most `max_keys`, but at least one. Empty after the last key.
+    /// Returns at most `max_keys` keys, but at least one. The page is empty after the last key.
     pub(crate) async fn next_page(
         &mut self,
         member: &MemberReader,

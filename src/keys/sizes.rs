@@ -21,12 +21,12 @@ use crate::ops::Progress;
 use crate::ops::snapshot::save::download;
 use crate::snapshot::{Snapshot, check_directory, inspect_groups, is_in_memory};
 
-/// Where the snapshot may be written. It never goes into memory, which etcd on this host may need.
+/// This says where the snapshot may be written. It never goes into memory, which etcd on this host may need.
 #[derive(Clone, Debug)]
 pub enum TempDirectories {
-    /// The choice of the user, or the directory of a lab. It may be on the disk of etcd.
+    /// The user chose this directory, or it is that of a lab. It may be on the disk of etcd.
     Named(PathBuf),
-    /// The first suitable one is used.
+    /// The first suitable directory is used.
     Candidates(Vec<PathBuf>),
 }
 
@@ -38,7 +38,7 @@ impl TempDirectories {
         }
     }
 
-    /// The file has no name, so no other user can open it, and it is gone even if etcdtop is killed.
+    /// Creates a file without a name, so no other user can open it and it cannot remain. Fails if no directory is suitable.
     pub fn create_file(&self, size: Bytes) -> Result<(PathBuf, File), String> {
         let (directories, etcd_devices, advice) = match self {
             Self::Named(directory) => (vec![directory], Vec::new(), "Use --temp-dir with another directory"),
@@ -81,7 +81,7 @@ impl Drop for CancelOnDrop {
     }
 }
 
-/// The sizes of the keys with this prefix. The member always sends its whole db.
+/// Returns the sizes of the keys with this prefix. The member always sends its whole db.
 pub async fn read_sizes(
     member: &MemberReader,
     directories: TempDirectories,

@@ -24,7 +24,6 @@ const MIN_WRITE_COST: u64 = 512;
 /// The limit applies to each kind: resources, longer prefixes, keys and writers.
 const MAX_NAMES: usize = 400;
 
-/// The writes of some time.
 #[derive(Clone, Debug)]
 pub struct WriteTally {
     pub span: Duration,
@@ -85,15 +84,15 @@ impl WriteTally {
 /// The watch ends when this is dropped.
 #[derive(Debug)]
 pub struct WriteWatcher {
-    /// The limit for keys and values in each second.
+    /// At most this many bytes of keys and values are read in each second.
     pub max_bytes: u64,
     reader: KeyReader,
     /// Other keys are not counted. They are still watched, because only then does a gap in the revisions mean missed writes.
     prefix: Vec<u8>,
     watch: Option<(MemberReader, WriteStream)>,
-    /// The writes since the last result.
+    /// These are the writes since the last result.
     tally: WriteTally,
-    /// The start of `tally`, and the last revision that it accounts for. `None` before the first watch.
+    /// This is the start of `tally`, and the last revision that it accounts for. `None` before the first watch.
     position: Option<(Instant, Revision)>,
 }
 

@@ -27,7 +27,7 @@ impl<'a> Envelope<'a> {
     }
 }
 
-/// The strings or messages with these field numbers. A missing one is empty. `None` if the message is damaged.
+/// Returns the strings or messages with these field numbers, or `None` for a damaged message. A missing field is empty.
 pub(super) fn select_fields<const N: usize>(message: &[u8], numbers: [u64; N]) -> Option<[&[u8]; N]> {
     let mut selected: [&[u8]; N] = [&[]; N];
     for field in fields(message) {
@@ -40,7 +40,7 @@ pub(super) fn select_fields<const N: usize>(message: &[u8], numbers: [u64; N]) -
     Some(selected)
 }
 
-/// A `Time` or `MicroTime`. `None` if it is not set or damaged.
+/// Reads a `Time` or `MicroTime`. The result is `None` if it is not set or damaged.
 pub(super) fn read_time(message: &[u8]) -> Option<Timestamp> {
     let (mut seconds, mut nanos) = (None, 0);
     for field in fields(message) {

@@ -12,7 +12,7 @@ use crate::model::{Bytes, Revision, UntrustedText, units};
 /// [`KeyDetails::fields`] shows this many items of a list, and counts the others.
 const MAX_SHOWN_ITEMS: usize = 8;
 
-/// The metadata of a key and of its Kubernetes object. It contains neither the value nor the annotations of an object.
+/// Of a key and its Kubernetes object, this holds only metadata: neither the value nor the annotations.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct KeyDetails {
     pub key: UntrustedText,
@@ -20,9 +20,9 @@ pub struct KeyDetails {
     pub create_revision: Revision,
     pub mod_revision: Revision,
     pub version: i64,
-    /// The id of the lease in hex, as `etcdctl lease` takes it.
+    /// This is the id of the lease in hex, as `etcdctl lease` takes it.
     pub lease: Option<String>,
-    /// The provider and the name of its key, if the API server has encrypted the value.
+    /// This names the provider and the name of its key, if the API server has encrypted the value.
     pub encryption: Option<UntrustedText>,
     pub object: Option<Box<ObjectMetadata>>,
 }
@@ -46,7 +46,7 @@ impl KeyDetails {
         }
     }
 
-    /// Labels and texts that are safe to print. Each text is one line. What the key does not have is omitted.
+    /// Returns labels and texts that are safe to print. Each text is one line. What the key does not have is omitted.
     pub fn fields(&self) -> Vec<(&'static str, String)> {
         let number = |n: i64| units::thousands(n.unsigned_abs());
         let mut fields = vec![

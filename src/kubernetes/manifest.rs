@@ -42,8 +42,8 @@ fn remove(object: &mut Value, pointer: &str, names: &[&str]) {
     }
 }
 
-/// The API server stores two kinds as `v1beta1`, which it has not accepted from clients since 1.22. `None` if the object
-/// is damaged, or if a part of it would be copied more than `max_copies` times.
+/// The API server stores two kinds as `v1beta1`, which it has not accepted from clients since 1.22. The result is `None` if
+/// the object is damaged, or if a part of it would be copied more than `max_copies` times.
 pub(super) fn upgrade(object: &mut Value, max_copies: usize) -> Option<()> {
     match object["apiVersion"].as_str()? {
         "apiregistration.k8s.io/v1beta1" => object["apiVersion"] = "apiregistration.k8s.io/v1".into(),

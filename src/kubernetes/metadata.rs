@@ -12,9 +12,9 @@ use super::envelope::{Envelope, read_time, select_fields};
 use crate::model::UntrustedText;
 use crate::model::protobuf::{WireValue, fields};
 
-/// Bytes. Longer texts are cut. The longest valid ones are names (253) and finalizers (317).
+/// Longer texts are cut to this many bytes. The longest valid ones are names (253) and finalizers (317).
 const MAX_TEXT: usize = 320;
-/// Characters. The API server has the same limit for the name of a manager.
+/// The limit is in characters. The API server has the same limit for the name of a manager.
 const MAX_MANAGER: usize = 128;
 /// A value with more managers, owners or finalizers counts as unknown.
 const MAX_ITEMS: usize = 10_000;
@@ -27,7 +27,7 @@ pub enum DecodedValue {
     Unknown,
 }
 
-/// Has no annotations, because `kubectl apply` copies the data of a Secret into one.
+/// The annotations are left out, because `kubectl apply` copies the data of a Secret into one.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct ObjectMetadata {
     pub api_version: UntrustedText,
@@ -36,20 +36,20 @@ pub struct ObjectMetadata {
     pub name: UntrustedText,
     pub uid: Option<UntrustedText>,
     pub created_at: Option<Timestamp>,
-    /// Set while the object waits for its grace period or its finalizers.
+    /// This is set while the object waits for its grace period or its finalizers.
     pub deletion_timestamp: Option<Timestamp>,
-    /// Each is `Kind/name`.
+    /// Each owner has the form `Kind/name`.
     pub owners: Vec<UntrustedText>,
     pub finalizers: Vec<UntrustedText>,
-    /// The newest first.
+    /// The newest entry comes first.
     pub managers: Vec<FieldManager>,
 }
 
-/// An entry of `managedFields`.
+/// This is an entry of `managedFields`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct FieldManager {
     pub name: UntrustedText,
-    /// When this client last changed a field, in whole seconds.
+    /// This client last changed a field at this time, which has whole seconds.
     pub time: Option<Timestamp>,
 }
 
@@ -61,13 +61,13 @@ pub fn decode(value: &[u8]) -> DecodedValue {
     read_metadata(value).map_or(DecodedValue::Unknown, |object| DecodedValue::Object(Box::new(object)))
 }
 
-/// See [`ObjectMetadata::manager`]. `None` also for encrypted and unknown values.
+/// Returns [`ObjectMetadata::manager`] of a stored value, or `None` if the value is encrypted or unknown.
 pub fn manager(value: &[u8]) -> Option<String> {
     read_metadata(value)?.manager()
 }
 
 impl ObjectMetadata {
-    /// The client that last changed a field. Safe to print, and at most 128 characters long.
+    /// Returns the client that last changed a field. Safe to print, and at most 128 characters long.
     ///
     /// The API server sorts entries of the same second by name, so it is unknown which of them wrote last. The result
     /// then names all of them: `kube-scheduler or kubelet`. A write that only removes fields updates no entry.

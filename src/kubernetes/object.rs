@@ -13,11 +13,11 @@ use super::manifest::upgrade;
 use super::schema::{FieldShape, MESSAGES, SchemaField};
 use crate::model::protobuf::{WireValue, fields};
 
-/// Bytes. By default, etcd accepts 1.5 MiB.
+/// The limit is in bytes. By default, etcd accepts 1.5 MiB.
 const MAX_SIZE: usize = 16 << 20;
 /// A value of 4 bytes can take 700 bytes of memory.
 const MAX_VALUES: usize = 300_000;
-/// Messages inside each other. Real objects have about 12.
+/// This limits messages inside each other. Real objects have a depth of about 12.
 const MAX_DEPTH: usize = 64;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -30,7 +30,7 @@ pub enum ObjectError {
 
 pub struct DecodedObject {
     pub json: Value,
-    /// What the value has and `json` lacks, as in `spec.template.spec.#57`. Protobuf stores only the number of a field.
+    /// The value has these fields and `json` lacks them, as in `spec.template.spec.#57`. Protobuf stores only their numbers.
     pub unknown_fields: BTreeSet<String>,
 }
 
@@ -55,12 +55,12 @@ pub fn decode_object(value: &[u8]) -> Result<DecodedObject, ObjectError> {
     Ok(DecodedObject { json, unknown_fields: reader.unknown_fields })
 }
 
-/// Their paths can be long.
+/// The number of unknown fields is limited, because their paths can be long.
 const MAX_UNKNOWN_FIELDS: usize = 100;
 
 struct ObjectReader {
     values_left: usize,
-    /// The names of the fields around the current message.
+    /// These are the names of the fields around the current message.
     path: Vec<&'static str>,
     unknown_fields: BTreeSet<String>,
 }

@@ -5,8 +5,8 @@ use jiff::Timestamp;
 use super::envelope::MAGIC;
 use crate::model::protobuf::{bytes_field, varint_field};
 
-/// An object that has only metadata, and that `manager` changed at `time`. An annotation fills it to `size` bytes, or
-/// rarely up to 4 fewer. The smallest object has about 200 bytes.
+/// Returns an object that has only metadata, and that `manager` changed at `time`. An annotation fills it to `size` bytes,
+/// or rarely up to 4 fewer. The smallest object has about 200 bytes.
 pub fn sample_object(
     kind: &str,
     namespace: &str,

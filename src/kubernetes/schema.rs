@@ -11,7 +11,7 @@ pub(super) static MESSAGES: LazyLock<HashMap<&str, Vec<SchemaField>>> =
 
 pub(super) struct SchemaField {
     pub number: u64,
-    /// Empty if JSON has the fields of this message in the surrounding object.
+    /// The name is empty if JSON has the fields of this message in the surrounding object.
     pub name: &'static str,
     pub shape: FieldShape,
     pub type_name: &'static str,

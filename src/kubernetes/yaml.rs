@@ -8,9 +8,9 @@ use serde_json::Value;
 use super::object::ObjectError;
 use crate::model::text::is_dangerous;
 
-/// Bytes. Indentation can make a hostile value a hundred times larger.
+/// The limit is in bytes. Indentation can make a hostile value a hundred times larger.
 const MAX_SIZE: usize = 64 << 20;
-/// Bytes. YAML allows 1,024 characters for a key without `?`.
+/// The limit is in bytes. YAML allows 1,024 characters for a key without `?`.
 const MAX_SIMPLE_KEY: usize = 1_000;
 /// Without quotes, these are not strings.
 const KEYWORDS: [&str; 9] = ["y", "n", "yes", "no", "on", "off", "true", "false", "null"];

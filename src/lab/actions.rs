@@ -6,29 +6,29 @@ use std::time::Duration;
 use crate::model::coach::ActionChoice;
 use crate::model::{Bytes, ClusterView, MemberId};
 
-/// The Kubernetes operators of [`InjectedFault::HotLoop`].
+/// These Kubernetes operators run in [`InjectedFault::HotLoop`].
 const OPERATORS: [&str; 3] = ["backup-operator", "cert-operator", "dns-operator"];
-/// The address of [`InjectedFault::AddMistypedLearner`]. It is on loopback, so the members call no other host.
+/// [`InjectedFault::AddMistypedLearner`] uses this address. It is on loopback, so the members call no other host.
 pub(super) const MISTYPED_ADDRESS: &str = "127.0.0.11";
-/// The versions of a scenario with [`LabAction::Upgrade`].
+/// A scenario with [`LabAction::Upgrade`] uses these versions.
 pub const UPGRADE_FROM: &str = "3.6";
 pub const UPGRADE_TO: &str = "3.7";
 
-/// A member in the texts of a scenario. The lab assigns real members at random for each run, so that users do not learn
-/// the names by heart.
+/// A slot stands for a member in the texts of a scenario. The lab assigns real members at random for each run, so that users
+/// do not learn the names by heart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MemberSlot {
-    /// The leader at the start of the scenario.
+    /// This member is the leader at the start of the scenario.
     A,
     B,
     C,
-    /// The member that the user adds.
+    /// The user adds this member.
     New,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SlotAssignment {
-    /// The index of the member in slot A, then B, then C.
+    /// This holds the index of the member in slot A, then B, then C.
     members: Vec<usize>,
 }
 
@@ -44,7 +44,7 @@ impl SlotAssignment {
         Self { members }
     }
 
-    /// Starts at 0.
+    /// The index starts at 0.
     pub fn index(&self, slot: MemberSlot) -> usize {
         let index = if slot == MemberSlot::New { None } else { self.members.get(slot as usize).copied() };
         index.unwrap_or(self.members.len())
@@ -72,7 +72,6 @@ impl SlotAssignment {
     }
 }
 
-/// An action that the user can choose.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LabAction {
     Put,

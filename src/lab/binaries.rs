@@ -8,17 +8,17 @@ use crate::host::child::clean_command;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Binaries {
     pub etcd: PathBuf,
-    /// In 3.4 it also has the offline snapshot commands.
+    /// In 3.4, etcdctl also has the offline snapshot commands.
     pub etcdctl: PathBuf,
-    /// 3.5 and later.
+    /// etcdutl exists from 3.5 on.
     pub etcdutl: Option<PathBuf>,
     pub version: String,
 }
 
-/// The versions that the tests use.
+/// The tests use these versions.
 pub const TESTED_VERSIONS: [&str; 4] = ["3.4", "3.5", "3.6", "3.7"];
 
-/// `$ETCDTOP_CACHE`, else `etcdtop` in the XDG cache directory.
+/// Returns `$ETCDTOP_CACHE`, else `etcdtop` in the XDG cache directory.
 pub fn cache_directory() -> PathBuf {
     let env = |name| std::env::var_os(name).filter(|v| !v.is_empty()).map(PathBuf::from);
     env("ETCDTOP_CACHE").unwrap_or_else(|| {
@@ -30,7 +30,7 @@ pub fn cache_directory() -> PathBuf {
 }
 
 impl Binaries {
-    /// `wanted` is a minor version such as `3.6`. `None`: the newest installed release.
+    /// Finds the minor version `wanted` (such as `3.6`) or else the newest. Fails if it is missing or does not run.
     pub fn find(wanted: Option<&str>) -> Result<Self, LabError> {
         let cache = cache_directory();
         for version in wanted.map_or(TESTED_VERSIONS.to_vec(), |version| vec![version]).into_iter().rev() {
@@ -59,6 +59,7 @@ impl Binaries {
         Err(LabError::Host(format!("no {version} on this machine (looked in {cache} and in PATH): {remedy}")))
     }
 
+    /// Fails if `etcd` in this directory does not run or does not print its version.
     pub(crate) fn in_directory(directory: &Path) -> Result<Self, LabError> {
         let etcd = directory.join("etcd");
         let broken = |reason: String| LabError::Host(format!("{} does not run: {reason}", etcd.display()));

@@ -10,15 +10,15 @@ use rcgen::{BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose
 #[derive(Clone, Debug)]
 pub struct LabTls {
     pub ca: PathBuf,
-    /// Valid for localhost and 127.0.0.1.
+    /// The certificate is valid for localhost and 127.0.0.1.
     pub cert: PathBuf,
     pub key: PathBuf,
-    /// Whether clients need a certificate.
+    /// This is true if clients need a certificate.
     pub client_auth: bool,
 }
 
 impl LabTls {
-    /// `for_peers`: peers need a certificate too.
+    /// With `for_peers`, peers need a certificate too.
     pub(super) fn flags(&self, for_peers: bool) -> Vec<String> {
         let flags = |prefix: &str, is_mutual: bool| {
             let pair = [("cert-file", &self.cert), ("key-file", &self.key)];
@@ -61,7 +61,7 @@ impl CertAuthority {
         Ok(Self { directory, issuer: Issuer::new(params, key) })
     }
 
-    /// The paths of a certificate and its key. etcd reads them at every handshake.
+    /// Returns the paths of a certificate and its key. etcd reads them at every handshake.
     fn files(&self, name: &str) -> (PathBuf, PathBuf) {
         (self.directory.join(format!("{name}.pem")), self.directory.join(format!("{name}-key.pem")))
     }

@@ -23,12 +23,12 @@ use crate::model::{Bytes, Endpoint};
 
 #[derive(Clone, Debug, Default)]
 pub struct LabClusterOptions {
-    /// 1 to 9. 0 means 3.
+    /// A lab has 1 to 9 members, and 0 means 3.
     pub members: usize,
-    /// A minor version such as `3.6`. `None`: the newest installed release.
+    /// This is a minor version such as `3.6`. `None` means the newest installed release.
     pub version: Option<String>,
     pub quota: Option<Bytes>,
-    /// `None`: chosen by `version`.
+    /// With `None`, `version` chooses the programs.
     pub binaries: Option<Binaries>,
     pub tls: Option<LabTls>,
     /// Clients use TLS, and each member has a certificate of its own. [`LabCluster::issue_cert`] replaces it.
@@ -37,11 +37,11 @@ pub struct LabClusterOptions {
     /// authentication on, etcd takes this process for the user `root`.
     pub is_private: bool,
     pub extra_args: Vec<String>,
-    /// The program that starts the members, see `process`. It is etcdtop itself. `None`: etcd is started directly.
+    /// This program, etcdtop itself, starts the members (see `process`). With `None`, etcd is started directly.
     pub launcher: Option<PathBuf>,
-    /// For each member: its peer port, and the peer address that it advertises (a proxy).
+    /// Each member has a peer port, and a peer address that it advertises (a proxy).
     pub peers: Vec<(u16, String)>,
-    /// Client URLs that the members advertise instead of their own, such as proxies.
+    /// The members advertise these client URLs, such as those of proxies, instead of their own.
     pub advertised: Vec<String>,
 }
 
@@ -53,11 +53,11 @@ pub struct LabMember {
     directory: PathBuf,
     args: Vec<String>,
     child: Option<Child>,
-    /// Set if the member runs another etcd than the cluster was started with.
+    /// This is set if the member runs another etcd than the cluster was started with.
     etcd: Option<PathBuf>,
 }
 
-/// Dropping it kills all members and removes the directory.
+/// Dropping the cluster kills all members and removes the directory.
 #[derive(Debug)]
 pub struct LabCluster {
     members: Vec<LabMember>,
@@ -75,7 +75,7 @@ impl LabCluster {
         Self::start_from(options, async |_| Ok(()), Duration::from_secs(180)).await
     }
 
-    /// The same with data that `prepare` creates for each member.
+    /// Works like [`Self::start`], with data that `prepare` creates for each member.
     pub async fn start_from(
         options: &LabClusterOptions,
         prepare: impl AsyncFn(&LabMember) -> Result<(), String>,
@@ -146,7 +146,7 @@ impl LabCluster {
         Ok(cluster)
     }
 
-    /// Sorted by name.
+    /// The members are sorted by name.
     pub fn members(&self) -> &[LabMember] {
         &self.members
     }
@@ -163,7 +163,7 @@ impl LabCluster {
         &self.dialer
     }
 
-    /// A command for etcdctl or etcdutl. The process stops with etcdtop.
+    /// Returns a command for etcdctl or etcdutl. The process stops with etcdtop.
     pub(super) fn command(&self, program: &Path) -> Command {
         let mut command = child::child_command(self.launcher.as_deref(), program);
         command.env("ETCDCTL_API", "3");
@@ -188,7 +188,7 @@ impl LabCluster {
         self.directory.path().to_owned()
     }
 
-    /// Waits until every running member responds and has a leader.
+    /// Waits until every running member responds and has a leader. Fails after `timeout`, or if a member exits.
     pub async fn wait_ready(&self, timeout: Duration) -> Result<(), LabError> {
         let deadline = Instant::now() + timeout;
         for member in self.members.iter().filter(|m| m.child.is_some()) {
@@ -249,7 +249,7 @@ impl LabCluster {
         kill_process(Pid::from_child(child), signal).map_err(LabError::host("cannot signal a member"))
     }
 
-    /// SIGSTOP: the member accepts TCP and does not respond.
+    /// Sends SIGSTOP. The member then accepts TCP and does not respond.
     pub fn suspend(&self, index: usize) -> Result<(), LabError> {
         self.send(index, Signal::STOP)
     }
@@ -259,7 +259,7 @@ impl LabCluster {
         self.send(index, Signal::CONT)
     }
 
-    /// SIGKILL. Waits until the process has exited.
+    /// Sends SIGKILL and waits until the process has exited.
     pub fn kill(&mut self, index: usize) {
         if let Some(member) = self.members.get_mut(index) {
             member.reap();
@@ -282,7 +282,7 @@ impl LabCluster {
 }
 
 impl LabMember {
-    /// A member that listens on the URLs that it advertises. It is not started.
+    /// Creates a member that listens on the URLs that it advertises. It is not started.
     fn new(directory: &Path, index: usize, client: &str, peer_url: &str) -> Result<Self, LabError> {
         let name = format!("m{}", index + 1);
         let args = vec![
@@ -315,7 +315,7 @@ impl LabMember {
         self.args.push(format!("{flag}={value}"));
     }
 
-    /// Flags for `etcdutl snapshot restore`, which needs some of the flags of the new member.
+    /// Returns flags for `etcdutl snapshot restore`, which needs some of the flags of the new member.
     pub fn restore_flags(&self) -> Vec<&String> {
         const SHARED: [&str; 5] = [
             "--name",
@@ -328,12 +328,12 @@ impl LabMember {
         self.args.iter().filter(is_shared).collect()
     }
 
-    /// False also if the process exited by itself.
+    /// Returns false also if the process exited by itself.
     fn is_running(&self) -> bool {
         self.child.as_ref().is_some_and(|child| !child::has_exited(child))
     }
 
-    /// `None` if it does not run.
+    /// Returns `None` if the member does not run.
     pub fn pid(&self) -> Option<u32> {
         self.child.as_ref().map(Child::id)
     }

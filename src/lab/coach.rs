@@ -18,12 +18,12 @@ use crate::model::units::span;
 use crate::model::verdict::assess_cluster;
 use crate::model::{ClusterView, Outage};
 
-/// The price of a hint, out of 100 points.
+/// A hint costs this many of the 100 points.
 const HINT_COST: usize = 10;
 const MISTAKE_COST: usize = 15;
-/// The most points that a slow solution costs.
+/// A slow solution costs at most this many points.
 const MAX_TIME_COST: usize = 30;
-/// One point for each of these beyond the expected time.
+/// Beyond the expected time, this many seconds cost one point.
 const SECONDS_PER_POINT: u64 = 10;
 
 /// After this time without a symptom the scenario has failed. A busy host needs minutes.
@@ -31,13 +31,13 @@ const SYMPTOM_TIMEOUT: Duration = Duration::from_secs(180);
 
 const MAX_CHANGES: usize = 200;
 
-/// Observations besides the responses of the members.
+/// The coach observes this besides the responses of the members.
 #[derive(Clone, Debug, Default)]
 pub struct LabObservation {
     pub write_probes: WriteProbeStates,
-    /// `None` if the scenario has no watching client.
+    /// This is `None` if the scenario has no watching client.
     pub consumer: Option<WatcherView>,
-    /// The snapshots in the directory of the lab, newest first.
+    /// These are the snapshots in the directory of the lab, newest first.
     pub snapshots: Vec<LabSnapshot>,
 }
 
@@ -49,7 +49,7 @@ pub struct Coach {
     state: ScenarioState,
     injected_at: Option<Timestamp>,
     step: usize,
-    /// The number of shown hints, by step.
+    /// This counts the shown hints of each step.
     hints: Vec<usize>,
     mistakes: Vec<String>,
     changes: Vec<CoachEvent>,
@@ -57,7 +57,7 @@ pub struct Coach {
     missing: Option<String>,
     observation: LabObservation,
     history: ScenarioHistory,
-    /// The views at the start of the user's work and at the start of the current step.
+    /// These are the views at the start of the user's work and at the start of the current step.
     start: Option<Arc<ClusterView>>,
     step_start: Option<Arc<ClusterView>>,
     step_defrags: usize,
@@ -67,7 +67,7 @@ pub struct Coach {
 }
 
 impl Coach {
-    /// `is_mystery`: the coach hides the name of the scenario.
+    /// With `is_mystery`, the coach hides the name of the scenario.
     pub fn new(scenario: &Scenario, slots: SlotAssignment, is_mystery: bool) -> Self {
         Self {
             scenario: if is_mystery { scenario.as_mystery() } else { *scenario },
@@ -111,12 +111,12 @@ impl Coach {
         self.step
     }
 
-    /// Whether the user can work on the scenario now.
+    /// Returns whether the user can work on the scenario now.
     pub fn is_running(&self) -> bool {
         self.state == ScenarioState::Running
     }
 
-    /// One action at a time, and only while the user can work.
+    /// Only one action runs at a time, and only while the user can work.
     pub fn can_start_action(&self) -> bool {
         self.is_running() && self.running_action.is_none()
     }
@@ -295,7 +295,7 @@ impl Coach {
         }
     }
 
-    /// The time since the user could start.
+    /// Returns the time since the user could start.
     fn elapsed(&self) -> Option<Duration> {
         let until = self.finished_at.or(self.now.as_ref().map(|v| v.at))?;
         Duration::try_from(until.duration_since(self.start.as_ref()?.at)).ok()

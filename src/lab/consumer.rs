@@ -11,13 +11,13 @@ use crate::etcd::lab_client::{LabWatch, LabWatchEvent};
 use crate::model::Endpoint;
 use crate::model::coach::WatcherView;
 
-/// The prefix of the light load.
+/// The light load writes below this prefix.
 const PREFIX: &str = "lab/";
 
-/// Stops when dropped.
+/// The client stops when this value is dropped.
 #[derive(Debug)]
 pub(super) struct Consumer {
-    /// While it sleeps, it has no connection.
+    /// While the client sleeps, it has no connection.
     pub(super) awake: watch::Sender<bool>,
     pub(super) view: watch::Receiver<WatcherView>,
     _task: JoinSet<()>,

@@ -35,10 +35,10 @@ pub(super) struct LabController {
     network: Option<LabNetwork>,
     pub(super) cluster: LabCluster,
     slots: SlotAssignment,
-    /// The members, or the proxies in front of them.
+    /// These lead to the members, or to the proxies in front of them.
     pub(super) endpoints: Vec<Endpoint>,
     suspended: BTreeSet<usize>,
-    /// From the restore of the first member, for the other members.
+    /// The restore of the first member gives this id, and the other members use it.
     restore_id: Option<String>,
 }
 
@@ -150,7 +150,7 @@ impl LabController {
         Ok(child::run(command).await?)
     }
 
-    /// The hex id of a member from `etcdctl member list`.
+    /// Returns the hex id of a member from `etcdctl member list`.
     async fn listed_id(&self, slot: MemberSlot) -> ActionResult<String> {
         let list = self.run_etcdctl(&["member", "list"]).await?;
         let name = self.slots.name(slot);

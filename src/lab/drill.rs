@@ -24,15 +24,15 @@ use crate::snapshot::{
 
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
 pub struct DrillReport {
-    /// The release of the started etcd.
+    /// This is the release of the started etcd.
     pub version: String,
-    /// The same as in the file.
+    /// The restored etcd and the file both have this revision.
     pub revision: Revision,
-    /// The same number as in the file, with the same hash.
+    /// The restored etcd and the file both have this many keys, with the same hash.
     pub keys: u64,
 }
 
-/// How long the restored etcd may need to respond.
+/// The restored etcd may need this long to respond.
 const READY_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Restores a snapshot into a temporary directory, starts etcd on loopback, compares revision and keys with the file,
@@ -157,7 +157,7 @@ fn find_binaries(release: Option<(u32, u32)>) -> Result<Binaries, LabError> {
     Ok(found)
 }
 
-/// Whether the directory has space for the restored copy. A live etcd may use the same disk, or the same memory.
+/// Returns whether the directory has space for the restored copy. A live etcd may use the same disk, or the same memory.
 fn check_space(directory: &Path, size: Bytes) -> Result<(), LabError> {
     let no_space =
         |reason| LabError::Host(format!("{reason}: set TMPDIR to a directory with more free space"));
@@ -173,7 +173,7 @@ fn available_memory() -> Option<Bytes> {
     Meminfo::current().ok()?.mem_available.map(Bytes)
 }
 
-/// The reason in the last lines of the log.
+/// Returns the reason in the last lines of the log.
 fn find_reason(log: &str) -> Option<String> {
     let line: serde_json::Value = serde_json::from_str(log.lines().next()?).ok()?;
     let text = |name: &str| line.get(name).and_then(serde_json::Value::as_str);

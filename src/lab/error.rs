@@ -6,7 +6,7 @@ use thiserror::Error;
 
 #[derive(Debug, Error)]
 pub enum LabError {
-    /// No etcd, or a problem with a directory, a port or a process.
+    /// etcd is missing, or there is a problem with a directory, a port or a process.
     #[error("{0}")]
     Host(String),
     /// A member did not start to respond.
@@ -14,7 +14,7 @@ pub enum LabError {
     NotReady {
         member: String,
         reason: String,
-        /// The last lines of its log.
+        /// These are the last lines of the member's log.
         log: String,
     },
     /// The data of a member could not be restored.
@@ -31,10 +31,10 @@ impl LabError {
     }
 }
 
-/// The result of a fault or an action. The coach shows the error as text.
+/// The coach shows the error of a fault or an action as text.
 pub(super) type ActionResult<T = ()> = Result<T, Box<dyn std::error::Error + Send + Sync>>;
 
-/// Why an action of the user failed. Scenarios recognise mistakes by the variant. The text is for the user.
+/// This says why an action of the user failed. Scenarios recognise mistakes by the variant. The text is for the user.
 #[derive(Clone, Debug, Error)]
 pub enum ActionError {
     /// A member exited right after its start.

@@ -12,23 +12,23 @@ use super::load::{object, operator_object, permit};
 use crate::etcd::{Connection, EtcdError};
 use crate::model::{AlarmKind, Revision};
 
-/// Bytes. Well below etcd's limit of 1.5 MiB for a request.
+/// The size is in bytes, and well below etcd's limit of 1.5 MiB for a request.
 const LARGE_VALUE: usize = 256 << 10;
 
-/// Bytes. Such a value fits into one page of the db file.
+/// A value of this many bytes fits into one page of the db file.
 const SMALL_VALUE: usize = 512;
 
 /// After this many puts, the quota of a lab must be full.
 const MAX_PUTS: usize = 2_000;
 
-/// How long the lab waits for a member. Several members share one disk, which can stall for many seconds.
+/// The lab waits this long for a member. Several members share one disk, which can stall for many seconds.
 pub(super) const WAIT_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// A little more than a compaction keeps by default.
+/// These are a few more revisions than a compaction keeps by default.
 const SMALL_PUTS: usize = 1_100;
 
-/// Fills the quota with old revisions. First large values, then enough small ones that a default compaction removes
-/// the large ones, then large ones again.
+/// Fills the quota with old revisions. It writes large values, then enough small ones that a default compaction removes the
+/// large ones, then large ones again.
 pub(super) async fn fill_with_history(connection: &Connection) -> ActionResult {
     for i in 0..44 {
         put(connection, &format!("lab/state/{}", i % 4), LARGE_VALUE).await?;

@@ -34,7 +34,7 @@ pub enum LoadKind {
     },
 }
 
-/// Stops when dropped.
+/// The clients stop when this value is dropped.
 #[derive(Debug, Default)]
 pub struct Load {
     _task: JoinSet<()>,
@@ -46,12 +46,12 @@ const COMPACT_INTERVAL: Duration = Duration::from_secs(30);
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 impl Load {
-    /// Goes on when members stop or the quorum is lost.
+    /// The load goes on when members stop or the quorum is lost.
     pub fn start(cluster: &LabCluster, kind: LoadKind) -> Self {
         Self::with_compact_interval(cluster, kind, COMPACT_INTERVAL)
     }
 
-    /// The same, but a Kubernetes load compacts as rarely as the real API server. This leaves the old revisions to the user.
+    /// Works like [`Self::start`], but compacts as rarely as the real API server. This leaves old revisions to the user.
     pub(crate) fn with_rare_compactions(cluster: &LabCluster, kind: LoadKind) -> Self {
         Self::with_compact_interval(cluster, kind, Duration::from_secs(300))
     }
@@ -100,12 +100,12 @@ async fn write_keys(
     }
 }
 
-/// The right to change the cluster of the lab. It cannot reach a configured cluster.
+/// Returns the right to change the cluster of the lab. It cannot reach a configured cluster.
 pub(super) const fn permit() -> Permit {
     Permit::for_lab()
 }
 
-/// The key and the value of a Kubernetes object that `manager` writes now.
+/// Returns the key and the value of a Kubernetes object that `manager` writes now.
 pub(super) fn object(kind: &str, namespace: &str, name: &str, manager: &str, size: u64) -> (String, Vec<u8>) {
     let size = usize::try_from(size).unwrap_or_default();
     let key = format!("/registry/{}s/{namespace}/{name}", kind.to_lowercase());
@@ -118,7 +118,6 @@ pub(super) fn operator_object(operator: &str, size: u64) -> (String, Vec<u8>) {
     object("ConfigMap", "operators", &name, operator, size)
 }
 
-/// Repeatable keys and sizes.
 struct KeyGenerator {
     kind: LoadKind,
     random: u64,
@@ -126,7 +125,7 @@ struct KeyGenerator {
 }
 
 impl KeyGenerator {
-    /// xorshift64: good enough to spread keys and sizes, and the same in every run.
+    /// xorshift64 is good enough to spread keys and sizes, and gives the same numbers in every run.
     const fn random(&mut self, below: u64) -> u64 {
         self.random ^= self.random << 13;
         self.random ^= self.random >> 7;

@@ -17,7 +17,7 @@ use tokio::task::JoinSet;
 
 use crate::model::MemberId;
 
-/// The index in the lab, and the id that the member sends.
+/// A peer has an index in the lab and an id that it sends.
 type PeerId = (usize, MemberId);
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -28,9 +28,9 @@ struct NetworkFaults {
 }
 
 struct ProxiedConnection {
-    /// The member behind the proxy.
+    /// This is the index of the member behind the proxy.
     to: usize,
-    /// The member that dialled, as soon as it is known. Clients never send an id.
+    /// This is the member that dialled, as soon as it is known. Clients never send an id.
     from: OnceLock<MemberId>,
     peers: bool,
 }
@@ -62,7 +62,7 @@ pub(super) struct PortProxy {
 #[derive(Debug)]
 pub(super) struct LabNetwork {
     pub(super) peers: Vec<PortProxy>,
-    /// Empty if there are no proxies for clients.
+    /// This is empty if there are no proxies for clients.
     pub(super) clients: Vec<PortProxy>,
     faults: watch::Sender<NetworkFaults>,
 }
@@ -120,7 +120,7 @@ impl PortProxy {
         Ok(Self { address, target, _task: JoinSet::from_iter([task]) })
     }
 
-    /// The real port of the member. It is set once.
+    /// Sets the real address of the member. It is set only once.
     pub(super) fn set_target(&self, address: &str) {
         let _ = self.target.set(address.to_owned());
     }
@@ -149,7 +149,7 @@ async fn forward(
     }
 }
 
-/// From `X-Server-From` in a request of `rafthttp`.
+/// Reads `X-Server-From` in a request of `rafthttp`.
 fn sender_id(head: &[u8]) -> Option<MemberId> {
     let text = String::from_utf8_lossy(head);
     let mut headers = text.lines().filter_map(|line| line.split_once(':'));

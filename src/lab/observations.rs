@@ -22,19 +22,19 @@ pub fn require(is_met: bool, missing: &str) -> GoalResult {
     if is_met { Ok(()) } else { Err(missing.to_owned()) }
 }
 
-/// A defragmentation, seen as a smaller file in two consecutive views.
+/// A defragmentation shows as a smaller file in two consecutive views.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ObservedDefrag {
     pub member: MemberId,
-    /// Whether the member was the leader before and after.
+    /// This is true if the member was the leader before and after.
     pub was_leader: bool,
     pub before: Bytes,
     pub after: Bytes,
-    /// The last view with the old size and the first one with the new size.
+    /// These are the times of the last view with the old size and of the first one with the new size.
     pub period: (Timestamp, Timestamp),
 }
 
-/// A period in which a member did not respond.
+/// A member did not respond in this period.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ObservedDowntime {
     pub member: MemberId,
@@ -51,20 +51,20 @@ pub struct LabSnapshot {
 
 #[derive(Clone, Debug, Default)]
 pub struct ScenarioHistory {
-    /// Since when all members are healthy and there is one leader.
+    /// Since this time, all members are healthy and there is one leader.
     healthy_since: Option<Timestamp>,
     no_alarm_since: Option<Timestamp>,
     pub lost_quorum: bool,
-    /// The members that were learners in some view.
+    /// These members were learners in some view.
     pub learners: BTreeSet<MemberId>,
-    /// The most voters without a response in two consecutive views. One view is not enough, because of elections.
+    /// At most this many voters did not respond in two consecutive views. One view is not enough, because of elections.
     pub max_members_down: usize,
     pub downtimes: Vec<ObservedDowntime>,
     pub defrags: Vec<ObservedDefrag>,
-    /// For each hash check, whether all members had the same data.
+    /// Each entry says whether all members had the same data in one hash check.
     pub hash_checks: Vec<bool>,
     pub disarmed_unchecked: bool,
-    /// Each action, the reason if it was refused, and when it ended.
+    /// Each entry has an action, the reason if it was refused, and the time when it ended.
     pub actions: Vec<(LabAction, Option<ActionError>, Timestamp)>,
     pub are_disks_lost: bool,
     pub snapshot_at_loss: Option<LabSnapshot>,
@@ -73,7 +73,7 @@ pub struct ScenarioHistory {
 }
 
 impl ScenarioHistory {
-    /// Earlier events do not count.
+    /// Events before this call do not count.
     pub fn start(&mut self) {
         let before = std::mem::take(self);
         self.healthy_since = before.healthy_since;
@@ -123,7 +123,7 @@ impl ScenarioHistory {
     }
 }
 
-/// A file that is smaller by a fifth and by a megabyte. Only a defragmentation does that.
+/// Finds a file that is smaller by a fifth and by a megabyte. Only a defragmentation does that.
 fn find_defrag(before: &ClusterView, view: &ClusterView, m: &MemberView) -> Option<ObservedDefrag> {
     let (member, after) = (m.id?, m.db_size().filter(|_| m.state.is_responding())?);
     let old = before.member(member)?;
@@ -138,19 +138,19 @@ fn find_defrag(before: &ClusterView, view: &ClusterView, m: &MemberView) -> Opti
 
 #[derive(Clone, Copy, Debug)]
 pub struct GoalContext<'a> {
-    /// The view when the user could start.
+    /// This is the view when the user could start.
     pub start: &'a ClusterView,
-    /// The view at the start of the current step.
+    /// This is the view at the start of the current step.
     pub step: &'a ClusterView,
-    /// Starts at 1.
+    /// The first step has the number 1.
     pub step_number: usize,
     pub step_defrags: usize,
     pub now: &'a ClusterView,
     pub history: &'a ScenarioHistory,
     pub write_probes: &'a WriteProbeStates,
-    /// `None` if there is no watching client.
+    /// This is `None` if there is no watching client.
     pub consumer: Option<&'a WatcherView>,
-    /// Snapshots of this cluster that were saved since the user could start, newest first.
+    /// These snapshots of this cluster were saved since the user could start. The newest comes first.
     pub snapshots: &'a [LabSnapshot],
     pub slots: &'a SlotAssignment,
 }
@@ -176,7 +176,7 @@ impl<'a> GoalContext<'a> {
         require(self.state(slot) == Some(state), missing)
     }
 
-    /// Met if all listed members have been healthy for `span`, with one leader.
+    /// The goal is met if all listed members have been healthy for `span`, with one leader.
     pub(crate) fn check_healthy_for(&self, span: Duration) -> GoalResult {
         if self.has_lasted(self.history.healthy_since, span) {
             return Ok(());
@@ -193,7 +193,7 @@ impl<'a> GoalContext<'a> {
         })
     }
 
-    /// Met if there was no alarm for `span`.
+    /// The goal is met if there was no alarm for `span`.
     pub(crate) fn check_no_alarm_for(&self, span: Duration) -> GoalResult {
         if self.has_lasted(self.history.no_alarm_since, span) {
             return Ok(());
@@ -204,7 +204,7 @@ impl<'a> GoalContext<'a> {
         })
     }
 
-    /// Met if clients could write through every member for `span`.
+    /// The goal is met if clients could write through every member for `span`.
     pub(crate) fn check_writes_for(&self, span: Duration) -> GoalResult {
         if let Some((name, probe)) = self.write_probes.iter().find(|(_, probe)| !probe.works) {
             let reason = probe.error.as_deref().unwrap_or("no response");
@@ -219,7 +219,7 @@ impl<'a> GoalContext<'a> {
         self.write_probes.values().any(|probe| probe.works)
     }
 
-    /// Met if no member has a lag above `max_lag` entries.
+    /// The goal is met if no member has a lag above `max_lag` entries.
     pub(crate) fn check_lag(&self, max_lag: u64) -> GoalResult {
         match self.now.members.iter().find(|m| m.lag.is_none_or(|lag| lag > max_lag)) {
             Some(m) => Err(format!("{} has not caught up yet", m.label())),
@@ -227,7 +227,7 @@ impl<'a> GoalContext<'a> {
         }
     }
 
-    /// Met if the newest snapshot is verified. `missing` is the error if there is none.
+    /// The goal is met if the newest snapshot is verified. `missing` is the error if there is none.
     pub fn check_snapshot(&self, missing: &str) -> GoalResult {
         let newest = self.snapshots.first().ok_or(missing)?;
         require(newest.verified, "the snapshot was not verified")
@@ -237,37 +237,37 @@ impl<'a> GoalContext<'a> {
         self.history.defrags.get(self.step_defrags..).unwrap_or_default()
     }
 
-    /// Whether the user did this successfully.
+    /// Returns whether the user did this successfully.
     pub(crate) fn has_done(&self, is: impl Fn(&LabAction) -> bool) -> bool {
         self.history.actions.iter().any(|(action, refused, _)| refused.is_none() && is(action))
     }
 
-    /// The same, and the current view is at least a second newer.
+    /// Works like [`Self::has_done`], but the current view must be at least a second newer than the action.
     pub(crate) fn has_done_before(&self, is: impl Fn(&LabAction) -> bool) -> bool {
         let is_later = |at: Timestamp| self.now.at.duration_since(at).as_secs() >= 1;
         let mut actions = self.history.actions.iter();
         actions.any(|(action, refused, at)| refused.is_none() && is(action) && is_later(*at))
     }
 
-    /// Whether the user has stopped or restarted a member that had no problem.
+    /// Returns whether the user has stopped or restarted a member that had no problem.
     pub(crate) fn has_stopped_other_than(&self, slot: MemberSlot) -> bool {
         self.has_done(
             |a| matches!(a, LabAction::Restart(other) | LabAction::ShutDown(other) if *other != slot),
         )
     }
 
-    /// The actions of the user that failed.
+    /// Returns the actions of the user that failed.
     pub(crate) fn failed_actions(&self) -> impl Iterator<Item = (LabAction, &'a ActionError)> {
         self.history.actions.iter().filter_map(|(action, error, _)| Some((*action, error.as_ref()?)))
     }
 
-    /// Members that recovered since the step started.
+    /// Returns members that recovered since the step started.
     pub(crate) fn finished_downtimes(&self) -> impl Iterator<Item = &'a ObservedDowntime> {
         let since = self.step.at;
         self.history.downtimes.iter().filter(move |d| d.is_over && d.since >= since)
     }
 
-    /// Whether a member of the first view is not in the member list any more.
+    /// Returns whether a member of the first view is not in the member list any more.
     pub(crate) fn is_removed(&self, slot: MemberSlot) -> bool {
         self.slots.id(slot, self.start).is_some_and(|id| !self.now.member(id).is_some_and(|m| m.listed))
     }

@@ -10,7 +10,7 @@ use crate::model::Bytes;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ProxyMode {
     Direct,
-    /// Between the members.
+    /// The proxies are between the members.
     Peers,
     PeersAndClients,
 }
@@ -20,7 +20,7 @@ pub enum ProxyMode {
 pub struct ScenarioCluster {
     pub members: usize,
     pub quota: Option<Bytes>,
-    /// TLS for clients, with certificates of the lab.
+    /// Clients use TLS, with certificates of the lab.
     pub tls: bool,
     pub proxies: ProxyMode,
     /// Clients write through every member several times per second, and the result is visible.
@@ -31,7 +31,7 @@ pub struct ScenarioCluster {
 }
 
 impl ScenarioCluster {
-    /// Three members with writing clients. Most scenarios use it.
+    /// Most scenarios use these three members with writing clients.
     pub(crate) const DEFAULT: Self = Self {
         members: 3,
         quota: None,
@@ -48,26 +48,25 @@ impl ScenarioCluster {
 pub struct ScenarioStep {
     pub task: &'static str,
     pub where_to_look: &'static str,
-    /// From a small help to the full answer.
+    /// The hints go from a small help to the full answer.
     pub hints: &'static [&'static str],
     pub goal: fn(&GoalContext<'_>) -> GoalResult,
 }
 
-/// An action that the user can choose.
 #[derive(Clone, Copy, Debug)]
 pub enum OfferedAction {
     One(LabAction),
-    /// The same action for each member of the start.
+    /// The action is offered for each member that exists at the start.
     Each(fn(MemberSlot) -> LabAction),
 }
 
-/// A step of an answer for the tests: a key of the dashboard with its plan confirmed, or an action.
+/// In the tests, a step of an answer is a key of the dashboard with its plan confirmed, or an action.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AnswerStep {
-    /// Key `c`, with the number of revisions to keep.
+    /// The user presses `c` and keeps this number of revisions.
     Compact(u64),
     Defragment(MemberSlot),
-    /// A rolling defragmentation, with key `D`.
+    /// The user starts a rolling defragmentation with `D`.
     RollingDefrag {
         move_leader: bool,
     },
@@ -76,28 +75,28 @@ pub enum AnswerStep {
     MoveLeader(MemberSlot),
     Recover,
     HashCheck,
-    /// Key `I`, and [`LabAction::StartNew`] while the plan waits.
+    /// The user presses `I`, and runs [`LabAction::StartNew`] while the plan waits.
     AddMember,
-    /// Key `M`, and [`LabAction::StartNew`] while the plan waits.
+    /// The user presses `M`, and runs [`LabAction::StartNew`] while the plan waits.
     ReplaceMember(MemberSlot),
-    /// Key `E` on the only learner.
+    /// The user presses `E` on the only learner.
     RemoveLearner,
-    /// Key `B`, and [`LabAction::Upgrade`] for each member that the plan names.
+    /// The user presses `B`, and runs [`LabAction::Upgrade`] for each member that the plan names.
     RollingUpgrade,
     RunAction(LabAction),
     /// Wait until the goal of this step is reached.
     WaitForGoal,
 }
 
-/// A condition and its text.
+/// A mistake has a condition and a text.
 pub type ScenarioMistake = (fn(&GoalContext<'_>) -> bool, &'static str);
 
 #[derive(Clone, Copy, Debug)]
 pub struct Scenario {
-    /// The name on the command line.
+    /// The command line selects the scenario by this name.
     pub name: &'static str,
     pub title: &'static str,
-    /// What the user learns, for the list.
+    /// The list of scenarios shows this as what the user learns.
     pub teaches: &'static str,
     pub symptom: &'static str,
     /// The scenario starts with a problem, so it can be the mystery.
@@ -107,27 +106,27 @@ pub struct Scenario {
     pub check_symptom: fn(&GoalContext<'_>) -> GoalResult,
     pub steps: &'static [ScenarioStep],
     pub offers: &'static [OfferedAction],
-    /// Mistakes of the user. Each costs points once.
+    /// Each mistake of the user costs points once.
     pub mistakes: &'static [ScenarioMistake],
-    /// Why the scenario cannot be solved any more.
+    /// Returns why the scenario cannot be solved any more.
     pub lost: fn(&GoalContext<'_>) -> Option<String>,
-    /// What etcd did internally, one paragraph each.
+    /// These paragraphs say what etcd did internally.
     pub debrief: &'static [&'static str],
-    /// How long an expert needs.
+    /// An expert needs this long.
     pub expected_time: Duration,
     pub right: &'static [AnswerStep],
     pub wrong: &'static [AnswerStep],
     /// The last step of the wrong answer is refused, by etcd or because no member responds.
     pub is_wrong_refused: bool,
-    /// A part of the text that the coach must show after the wrong answer.
+    /// The coach must show this text after the wrong answer.
     pub wrong_message: &'static str,
 }
 
-/// The name for a scenario that is kept secret.
+/// A scenario that is kept secret has this name.
 pub(crate) const MYSTERY: &str = "mystery";
 
 impl Scenario {
-    /// The defaults of optional fields. A test checks that every scenario sets all other fields.
+    /// These are the defaults of optional fields. A test checks that every scenario sets all other fields.
     pub(crate) const DEFAULT: Self = Self {
         name: "",
         title: "",
@@ -149,7 +148,7 @@ impl Scenario {
         wrong_message: "",
     };
 
-    /// The actions that the user can choose, sorted by member name, so that the order gives nothing away.
+    /// Returns the actions that the user can choose, sorted by member name, so that the order gives nothing away.
     pub fn actions(&self, slots: &SlotAssignment) -> Vec<LabAction> {
         let mut members = [MemberSlot::A, MemberSlot::B, MemberSlot::C][..self.cluster.members].to_vec();
         members.sort_by_key(|slot| slots.index(*slot));
@@ -160,7 +159,7 @@ impl Scenario {
         self.offers.iter().flat_map(each).collect()
     }
 
-    /// The same scenario with the actions of all scenarios that can be the mystery.
+    /// Returns the same scenario with the actions of all scenarios that can be the mystery.
     #[must_use]
     pub(super) fn as_mystery(&self) -> Self {
         let offers = &[

@@ -23,7 +23,6 @@ mod watcher;
 
 use prelude::*;
 
-/// The names that scenarios use.
 mod prelude {
     pub(super) use std::time::Duration;
 
@@ -52,7 +51,7 @@ mod prelude {
     pub(super) use crate::model::{AlarmKind, Bytes, MemberState, MemberView, Outage, Role};
 }
 
-/// All scenarios, in a good order for learning.
+/// The scenarios are in a good order for learning.
 pub static TABLE: &[&Scenario] = &[
     &tour::SCENARIO,
     &nospace::SCENARIO,
@@ -80,7 +79,7 @@ pub fn find(name: &str) -> Option<&'static Scenario> {
     TABLE.iter().find(|s| s.name == name).copied()
 }
 
-/// A random scenario with a problem. The same `seed` gives the same one.
+/// Returns a random scenario with a problem. The same `seed` gives the same one.
 pub fn mystery(seed: u64) -> &'static Scenario {
     let possible: Vec<_> = TABLE.iter().filter(|s| s.is_incident).collect();
     // A test checks that the list is not empty.

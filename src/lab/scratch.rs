@@ -21,8 +21,8 @@ const PREFIX: &str = "etcdtop-lab-";
 const OWNER: &str = "owner";
 const MAX_MARK_SIZE: u64 = 64;
 
-/// The directory for the directories of labs: `TMPDIR`, else `/tmp`. If `/tmp` is in memory, it is `/var/tmp`, because the data of a
-/// member can be larger than the memory that a live etcd on this host leaves free.
+/// Returns the directory for the directories of labs: `TMPDIR`, else `/tmp`. If `/tmp` is in memory, it is `/var/tmp`,
+/// because the data of a member can be larger than the memory that a live etcd on this host leaves free.
 pub fn temp_dir() -> PathBuf {
     let on_disk = Path::new("/var/tmp");
     let is_default = std::env::var_os("TMPDIR").is_none();
@@ -82,7 +82,7 @@ pub fn state_directory(lab: &Path) -> PathBuf {
     lab.join("state")
 }
 
-/// Whether this is a directory of this user with the name of a lab directory, and not a link.
+/// Returns whether this is a directory of this user with the name of a lab directory, and not a link.
 fn is_lab_directory(directory: &Path) -> bool {
     let own = directory
         .symlink_metadata()
@@ -90,7 +90,7 @@ fn is_lab_directory(directory: &Path) -> bool {
     own && directory.file_name().and_then(|n| n.to_str()).is_some_and(|n| n.starts_with(PREFIX))
 }
 
-/// Whether the directory has a mark and is in the right place. Only such directories are removed.
+/// Returns whether the directory has a mark and is in the right place. Only such directories are removed.
 fn is_removable(directory: &Path) -> bool {
     is_lab_directory(directory)
         && directory.parent() == Some(temp_dir().as_path())
@@ -109,7 +109,7 @@ fn remove(directory: &Path) -> io::Result<()> {
     fs::remove_dir_all(directory)
 }
 
-/// The lab directories of this user, with the processes in their marks.
+/// Returns the lab directories of this user, with the processes in their marks.
 fn list_directories(below: &Path) -> Vec<(LabProcess, PathBuf)> {
     let Ok(entries) = fs::read_dir(below) else { return Vec::new() };
     let directories =
@@ -135,7 +135,7 @@ fn running_below(below: &Path) -> Vec<(u32, PathBuf)> {
     running.map(|(process, directory)| (process.pid, directory)).sorted().collect()
 }
 
-/// The process of a lab. The start time is needed because the kernel reuses process ids.
+/// The start time is part of the identity of a process, because the kernel reuses process ids.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LabProcess {
     pid: u32,
@@ -143,7 +143,7 @@ pub struct LabProcess {
 }
 
 impl LabProcess {
-    /// `None` if the process does not run any more.
+    /// Returns `None` if the process does not run any more.
     pub fn read(directory: &Path) -> Option<Self> {
         Self::read_mark(directory).filter(Self::is_running)
     }
@@ -201,7 +201,7 @@ pub fn cleanup_main(mut args: impl Iterator<Item = OsString>) -> io::Result<()> 
     outcome
 }
 
-/// The process that removes the directory if etcdtop is killed. It waits until a pipe closes that only etcdtop holds open, so it
+/// This process removes the directory if etcdtop is killed. It waits until a pipe closes that only etcdtop holds open, so it
 /// also exits when this value is dropped.
 #[derive(Debug)]
 struct CleanupProcess(Child);

@@ -28,11 +28,11 @@ pub struct SessionOptions {
     pub scenario: &'static Scenario,
     /// The coach hides the name of the scenario.
     pub mystery: bool,
-    /// For the assignment of the members.
+    /// The seed decides which member gets which slot.
     pub seed: u64,
-    /// A minor version such as `3.6`. `None`: the newest installed release.
+    /// This is a minor version such as `3.6`. `None` means the newest installed release.
     pub version: Option<String>,
-    /// The program that starts the members, see `process`. It is etcdtop itself. `None`: etcd is started directly.
+    /// This program, etcdtop itself, starts the members (see `process`). With `None`, etcd is started directly.
     pub launcher: Option<PathBuf>,
 }
 
@@ -47,7 +47,7 @@ enum SessionMessage {
     ActionFinished(LabAction, Result<String, ActionError>),
 }
 
-/// Known also if the coach hides it.
+/// The progress is known even if the coach hides it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SessionProgress {
     pub finished_steps: usize,
@@ -64,9 +64,9 @@ pub struct LabSession {
     /// Snapshots, journal and recording of the dashboard go here and are removed with the lab.
     pub directory: PathBuf,
     pub slots: SlotAssignment,
-    /// The actions that the user can choose, in the order of [`CoachView::choices`].
+    /// The user can choose these actions. They are in the order of [`CoachView::choices`].
     pub actions: Vec<LabAction>,
-    /// The newest texts of the coach.
+    /// This receives the newest texts of the coach.
     pub coach: watch::Receiver<CoachView>,
     pub progress: watch::Receiver<SessionProgress>,
     commands: mpsc::UnboundedSender<SessionMessage>,
@@ -151,7 +151,6 @@ impl LabSession {
     }
 }
 
-/// Sources besides the views.
 struct ObservationSources {
     write_probes: Option<watch::Receiver<WriteProbeStates>>,
     consumer: Option<watch::Receiver<WatcherView>>,
@@ -170,7 +169,7 @@ impl ObservationSources {
     }
 }
 
-/// The snapshots with a metadata file, newest first.
+/// Returns the snapshots with a metadata file, newest first.
 fn list_snapshots(directory: &Path) -> Vec<LabSnapshot> {
     let Ok(listing) = snapshot::list(directory) else { return Vec::new() };
     let with_metadata = listing.snapshots.iter().filter_map(|s| {

@@ -12,21 +12,21 @@ use super::load::permit;
 use crate::etcd::{Dialer, EtcdError};
 use crate::model::Endpoint;
 
-/// The puts through one member.
+/// This describes the puts through one member.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct WriteProbeState {
     pub works: bool,
     pub since: Option<Timestamp>,
     pub error: Option<String>,
-    /// Finished puts, oldest first: start and duration.
+    /// Each finished put has its start and its duration here, the oldest first.
     pub recent: VecDeque<(Timestamp, Duration)>,
 }
 
-/// About a minute.
+/// This many puts cover about a minute.
 const MAX_RECENT: usize = 600;
 
 impl WriteProbeState {
-    /// The longest put that was running between these times. `None` while such a put may still be running.
+    /// Returns the longest put that was running between these times, or `None` while such a put may still be running.
     pub fn longest(&self, from: Timestamp, until: Timestamp) -> Option<Duration> {
         // Puts run one after the other, so a later one proves that the earlier ones have finished.
         self.recent.back().filter(|(start, _)| *start > until)?;
@@ -37,12 +37,12 @@ impl WriteProbeState {
     }
 }
 
-/// By member name.
+/// The key is the name of the member.
 pub type WriteProbeStates = BTreeMap<String, WriteProbeState>;
 
 const PUT_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Stops when dropped.
+/// The clients stop when this value is dropped.
 #[derive(Debug)]
 pub(super) struct WriteProbes {
     pub(super) states: watch::Receiver<WriteProbeStates>,

@@ -13,7 +13,7 @@ use super::next_step::ConnectionFlags;
 use super::status::{Alarm, AlarmKind};
 use super::text::UntrustedText;
 
-/// Replies that contradict each other. One healthy cluster cannot give them.
+/// Replies contradict each other in a way that one healthy cluster cannot cause.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Conflict {
@@ -27,7 +27,7 @@ pub enum Conflict {
         endpoint: Endpoint,
     },
     MemberListsDiffer {
-        /// The member whose list differs from the newest list.
+        /// The list of this member differs from the newest list.
         member: MemberId,
     },
     LeadersDiffer {
@@ -35,36 +35,35 @@ pub enum Conflict {
     },
 }
 
-/// The state of a cluster, as far as this host can see it.
+/// This is the state of a cluster, as far as this host can see it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct ClusterView {
     pub at: Timestamp,
-    /// `None` until a member has responded.
+    /// This is `None` until a member has responded.
     pub cluster_id: Option<ClusterId>,
-    /// Sorted by name, id and endpoint. A member keeps its row when its state changes.
+    /// The members are sorted by name, id and endpoint. A member keeps its row when its state changes.
     #[serde(default)]
     pub members: Vec<MemberView>,
-    /// The leader that most voters with the highest term report, unless that member says that it is not the leader.
+    /// This is the leader that most voters with the highest term report, unless that member says that it is not the leader.
     pub leader: Option<MemberId>,
-    /// The highest term of the voters that have a leader. Without such a voter, the highest term of the responding
-    /// members.
+    /// This is the highest term of the voters that have a leader, or without such a voter that of the responding members.
     pub term: Option<Term>,
-    /// The highest revision of the responding members. When no member responds, the last known revision.
+    /// This is the highest revision of the responding members, or the last known revision when no member responds.
     pub revision: Option<Revision>,
-    /// From `/metrics`, so it may be unknown.
+    /// This comes from `/metrics`, so it may be unknown.
     pub compact_revision: Option<Revision>,
     #[serde(default)]
     pub alarms: Vec<Alarm>,
     #[serde(default)]
     pub conflicts: Vec<Conflict>,
-    /// Why the member list is unknown: a responding member refused to return it.
+    /// A responding member refused to return the member list for this reason.
     pub list_refused: Option<UntrustedText>,
-    /// The flags with which a printed command reaches this cluster. Recordings do not store them.
+    /// A printed command reaches this cluster with these flags. Recordings do not store them.
     #[serde(skip)]
     pub connection: ConnectionFlags,
 }
 
-/// Why the cluster can commit nothing, as far as this host can see it.
+/// This says why the cluster can commit nothing, as far as this host can see it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outage {
     /// No member responds, or only a learner that returns no member list.
@@ -74,7 +73,7 @@ pub enum Outage {
     /// Enough voters respond for a quorum, and none of them has a leader.
     NoLeader {
         responding: usize,
-        /// 0 if the member list is unknown.
+        /// This is 0 if the member list is unknown.
         voters: usize,
     },
 }
@@ -96,7 +95,7 @@ impl fmt::Display for Outage {
 }
 
 impl ClusterView {
-    /// Why the cluster can commit nothing. `None` while a voter has a leader.
+    /// Returns why the cluster can commit nothing. The result is `None` while a voter has a leader.
     ///
     /// The quorum counts as lost only if no responding voter has a leader and too few of the other voters can be
     /// healthy. A voter that this host has never reached may be reachable for the other members.
@@ -134,7 +133,7 @@ impl ClusterView {
         })
     }
 
-    /// A name for the cluster of a [`Conflict::OtherCluster`]. Two clusters can have the same id.
+    /// Returns a name for the cluster of a [`Conflict::OtherCluster`]. Two clusters can have the same id.
     pub(crate) fn other_cluster(&self, id: ClusterId) -> String {
         if self.cluster_id == Some(id) {
             "another cluster with the same id".into()
@@ -147,28 +146,28 @@ impl ClusterView {
         Self { at, ..Self::default() }
     }
 
-    /// The members that responded to the last poll.
+    /// Returns the members that responded to the last poll.
     pub(crate) fn responding(&self) -> impl Iterator<Item = &MemberView> {
         self.members.iter().filter(|m| m.state.is_responding())
     }
 
-    /// The number of voters in the member list, with voters that were never started and without learners.
+    /// Returns the number of voters in the member list, with voters that were never started and without learners.
     pub fn voter_count(&self) -> usize {
         self.members.iter().filter(|m| m.is_voter()).count()
     }
 
-    /// The number of members in the member list, with learners.
+    /// Returns the number of members in the member list, with learners.
     pub fn member_count(&self) -> usize {
         self.members.iter().filter(|m| m.listed).count()
     }
 
-    /// The number of healthy members. When the member list is known, only members in it count.
+    /// Returns the number of healthy members. When the member list is known, only members in it count.
     pub fn healthy_count(&self) -> usize {
         let known = self.member_count() > 0;
         self.members.iter().filter(|m| (m.listed || !known) && m.state.is_healthy()).count()
     }
 
-    /// The number of healthy voters. A member that is being defragmented counts, because it still takes part in Raft.
+    /// Counts the healthy voters. A member that is being defragmented counts, because it still takes part in Raft.
     pub fn healthy_voter_count(&self) -> usize {
         let is_healthy = |m: &MemberView| m.state.is_healthy() || m.state == MemberState::Defragmenting;
         self.members.iter().filter(|m| m.is_voter() && is_healthy(m)).count()
@@ -179,13 +178,13 @@ impl ClusterView {
         self.members.iter().filter(|m| m.is_voter() && responds(m)).count()
     }
 
-    /// The votes that a commit needs: voters / 2 + 1. `None` while the member list is unknown.
+    /// Returns the votes that a commit needs: voters / 2 + 1. The result is `None` while the member list is unknown.
     pub(crate) fn quorum(&self) -> Option<usize> {
         (self.voter_count() > 0).then(|| self.voter_count() / 2 + 1)
     }
 
-    /// How many more voters may fail before the quorum is lost. `None` if this host cannot tell: a quorum exists, but
-    /// some of its voters cannot be reached from here.
+    /// Returns how many more voters may fail before the quorum is lost. The result is `None` if this host cannot tell: a
+    /// quorum exists, but some of its voters cannot be reached from here.
     pub fn tolerated_failures(&self) -> Option<usize> {
         let (healthy, quorum) = (self.healthy_voter_count(), self.quorum()?);
         let can_reach_all = !self.members.iter().any(|m| m.is_voter() && m.state == MemberState::OutOfReach);
@@ -195,7 +194,7 @@ impl ClusterView {
         Some(healthy.saturating_sub(quorum))
     }
 
-    /// The gRPC proxy that hides all members from this host.
+    /// Returns the gRPC proxy that hides all members from this host.
     pub(crate) fn blocking_proxy(&self) -> Option<&Endpoint> {
         let is_hidden = !self.responding().any(|m| m.listed);
         self.conflicts.iter().find_map(|c| match c {
@@ -204,7 +203,7 @@ impl ClusterView {
         })
     }
 
-    /// The names of members that run but cannot be reached from this host. Empty if all can be reached.
+    /// Returns the names of members that run but cannot be reached from this host, or an empty string.
     pub(crate) fn out_of_reach_names(&self) -> String {
         join_labels(self.members.iter().filter(|m| m.state == MemberState::OutOfReach))
     }
@@ -213,7 +212,7 @@ impl ClusterView {
         self.members.iter().find(|m| m.id == Some(id))
     }
 
-    /// A healthy follower, or else the best voter that responds. A learner refuses watches.
+    /// Returns a healthy follower, or else the best voter that responds. A learner refuses watches.
     pub(crate) fn member_for_reads(&self) -> Option<&MemberView> {
         self.responding().filter(|m| !m.learner && m.id.is_some()).min_by_key(|m| {
             let is_corrupt = m.alarms.contains(&AlarmKind::Corrupt);
@@ -225,7 +224,7 @@ impl ClusterView {
         self.members.iter().find(|m| m.role == Role::Leader)
     }
 
-    /// The name of a member, or its id if it has no name.
+    /// Returns the name of a member, or its id if it has no name.
     pub fn name_of(&self, id: MemberId) -> String {
         if id == Alarm::WHOLE_CLUSTER {
             return "the whole cluster".into();
@@ -233,7 +232,7 @@ impl ClusterView {
         self.member(id).map_or_else(|| id.to_string(), MemberView::label)
     }
 
-    /// The leader's commit index. The lag of each member is measured against it.
+    /// Returns the leader's commit index. The lag of each member is measured against it.
     pub(crate) fn leader_index(&self) -> Option<RaftIndex> {
         Some(self.leader_view().filter(|m| m.state.is_responding())?.status.as_ref()?.raft_index)
     }
@@ -242,17 +241,17 @@ impl ClusterView {
         self.alarms.iter().filter(move |a| a.kind == kind).map(|a| a.member)
     }
 
-    /// The members that raised the alarm. etcd keeps alarms of removed members, which are left out.
+    /// Returns the members that raised the alarm. etcd keeps alarms of removed members, which are left out.
     pub(crate) fn alarm_raisers(&self, kind: AlarmKind) -> impl Iterator<Item = &MemberView> {
         self.alarm_member_ids(kind).filter_map(|id| self.member(id)).filter(|m| m.listed)
     }
 
-    /// The names of the members that raised the alarm, or an empty string.
+    /// Returns the names of the members that raised the alarm, or an empty string.
     pub(crate) fn alarm_members(&self, kind: AlarmKind) -> String {
         self.alarm_member_ids(kind).map(|id| self.name_of(id)).sorted().join(", ")
     }
 
-    /// What an empty list of alarms means. Without a quorum, a member may not know the newest alarms.
+    /// Returns what an empty list of alarms means. Without a quorum, a member may not know the newest alarms.
     pub(crate) fn describe_no_alarms(&self) -> &'static str {
         if self.responding().next().is_none() {
             "unknown: no member responds"
@@ -263,7 +262,7 @@ impl ClusterView {
         }
     }
 
-    /// Unhealthy members, grouped by state, because members in the same state often have the same cause.
+    /// Returns unhealthy members, grouped by state, because members in the same state often have the same cause.
     pub(crate) fn problem_groups(&self) -> Vec<Vec<&MemberView>> {
         let mut groups: Vec<Vec<&MemberView>> = Vec::new();
         for m in self.members.iter().filter(|m| m.state.has_problem() && !self.is_unmatched_endpoint(m)) {
@@ -279,19 +278,19 @@ impl ClusterView {
             .collect()
     }
 
-    /// Whether this row is an endpoint that belongs to no listed member. Such an endpoint says something about the
+    /// Returns whether this row is an endpoint that belongs to no listed member. Such an endpoint says something about the
     /// command line, not about the cluster.
     pub(crate) fn is_unmatched_endpoint(&self, m: &MemberView) -> bool {
         !m.listed && !m.state.is_responding() && self.member_count() > 0
     }
 
-    /// Db size and quota of the member with the highest share of its quota in use. `None` if no quota is known.
+    /// Returns db size and quota of the member with the highest share of its quota in use, if any quota is known.
     pub(crate) fn fullest_db(&self) -> Option<(Bytes, Bytes)> {
         let known = self.members.iter().filter_map(|m| Some((m.db_size()?, m.quota().bytes()?)));
         known.max_by(|a, b| a.0.share_of(a.1).total_cmp(&b.0.share_of(b.1)))
     }
 
-    /// Whether a NOSPACE alarm is out of date: every db is below its quota, also those of the members that raised it.
+    /// Returns whether a NOSPACE alarm is out of date: every db is below its quota, even where the alarm was raised.
     pub(crate) fn is_below_quota_again(&self) -> bool {
         let is_known =
             |m: &MemberView| m.state.is_responding() && m.db_size().is_some() && m.quota() != Quota::Unknown;
@@ -299,7 +298,7 @@ impl ClusterView {
             && self.fullest_db().is_some_and(|(size, quota)| size.share_of(quota) < 0.9)
     }
 
-    /// The advice to raise the quotas that are smaller than others. None if a file of this size fills 80% of the largest quota, too.
+    /// Advises to raise quotas that are smaller than others, unless a file of this size fills 80% of the largest one too.
     pub(crate) fn advise_larger_quota(&self, size: Bytes) -> Option<String> {
         let largest = self.responding().filter_map(|m| m.quota().bytes()).max()?;
         let labels =

@@ -18,19 +18,19 @@ pub enum ScenarioState {
     Lost(String),
 }
 
-/// An action on the lab that has no key on the dashboard, such as starting a member on its host.
+/// This action on the lab has no key on the dashboard. An example is the start of a member on its host.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ActionChoice {
-    /// Such as `start m2 again`.
+    /// The title is a text such as `start m2 again`.
     pub title: String,
-    /// The same on a real host, such as `systemctl start etcd   (on m2)`.
+    /// This command does the same on a real host, such as `systemctl start etcd   (on m2)`.
     pub command: String,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CoachEvent {
     pub at: Timestamp,
-    /// Such as `m2 is the new leader, term 3 (before: m1)`.
+    /// The line is a text such as `m2 is the new leader, term 3 (before: m1)`.
     pub line: String,
     /// Old recordings do not have this field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -46,7 +46,7 @@ impl CoachEvent {
         Self { at, line, is_action: Some(true) }
     }
 
-    /// Whether it is an action of the user or its refusal, and not a change in the cluster.
+    /// Returns whether it is an action of the user or its refusal, and not a change in the cluster.
     pub(crate) fn is_action(&self) -> bool {
         const OLD_PREFIXES: [&str; 2] = ["you: ", "refused: "];
         self.is_action.unwrap_or_else(|| OLD_PREFIXES.iter().any(|prefix| self.line.starts_with(prefix)))
@@ -56,24 +56,24 @@ impl CoachEvent {
 /// All texts are safe to print.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CoachView {
-    /// The name on the command line. `mystery` while the name is a secret.
+    /// This is the name on the command line, or `mystery` while the name is a secret.
     pub scenario: String,
     pub title: String,
-    /// What a pager or a colleague reports.
+    /// A pager or a colleague reports this.
     pub symptom: String,
     pub step: usize,
     #[serde(alias = "of")]
     pub step_count: usize,
     pub task: String,
-    /// Such as `4 Raft: leader and term`.
+    /// This names a screen and a place on it, such as `4 Raft: leader and term`.
     #[serde(alias = "look")]
     pub where_to_look: String,
-    /// What is still missing for the goal. `None` when it is reached.
+    /// This says what is still missing for the goal. It is `None` when it is reached.
     pub missing: Option<String>,
-    /// The hints of this step that the user has asked for.
+    /// The user has asked for these hints of the current step.
     pub hints: Vec<String>,
     pub hints_left: usize,
-    /// Changes since the start of the scenario, oldest first.
+    /// These are the changes since the start of the scenario, oldest first.
     pub changed: Vec<CoachEvent>,
     pub choices: Vec<ActionChoice>,
     #[serde(alias = "doing")]
@@ -81,16 +81,16 @@ pub struct CoachView {
     pub mistakes: Vec<String>,
     #[serde(alias = "stand")]
     pub state: ScenarioState,
-    /// 100 at most. Hints, mistakes and extra time reduce it.
+    /// The score is at most 100. Hints, mistakes and extra time reduce it.
     pub score: u32,
-    /// When the user could start to work on it.
+    /// The user could start to work on the scenario at this time.
     #[serde(alias = "began")]
     pub started_at: Option<Timestamp>,
     #[serde(alias = "ended")]
     pub finished_at: Option<Timestamp>,
-    /// What etcd did internally, one paragraph each. Shown after the end.
+    /// These paragraphs say what etcd did internally. They are shown after the end.
     pub debrief: Vec<String>,
-    /// A watching client of the lab, for the Internals screen.
+    /// The Internals screen shows this watching client of the lab.
     pub watcher: Option<WatcherView>,
 }
 
@@ -100,6 +100,6 @@ pub struct WatcherView {
     pub next_revision: i64,
     /// The client sleeps. It will continue at `next_revision`.
     pub paused: bool,
-    /// The compact revision at which etcd cancelled the watch.
+    /// etcd cancelled the watch at this compact revision.
     pub cancelled_at: Option<i64>,
 }

@@ -10,7 +10,7 @@ use super::text::printable;
 
 pub const DEFAULT_CLIENT_PORT: u16 = 2379;
 
-/// Displayed as it was typed. Compared by scheme, host and port.
+/// An endpoint is displayed as it was typed, and compared by scheme, host and port.
 #[derive(Clone, Debug)]
 pub struct Endpoint {
     text: String,
@@ -36,7 +36,7 @@ pub enum Address {
     Unix(String),
 }
 
-/// Why a text is not an endpoint. The message names the text, the reason and the remedy.
+/// The message names the text that is not an endpoint, the reason and the remedy.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("endpoint \"{}\": {}", printable(.text), self.advice())]
 pub struct EndpointError {
@@ -63,7 +63,7 @@ impl EndpointError {
 }
 
 impl Endpoint {
-    /// A missing port becomes 2379. (etcdctl fails without a port.)
+    /// Fails if the text is no address of a member. A missing port becomes 2379, whereas etcdctl fails without a port.
     pub fn parse(text: &str) -> Result<Self, EndpointError> {
         let text = text.trim();
         let fail = |reason: &str| EndpointError::new(text, reason);
@@ -131,7 +131,7 @@ impl Endpoint {
         &self.address
     }
 
-    /// The path if the endpoint is a Unix socket.
+    /// For a Unix socket, this returns the path.
     pub fn host(&self) -> &str {
         match &self.address {
             Address::Tcp { host, .. } => host,
@@ -145,7 +145,7 @@ impl Endpoint {
             || self.host().parse::<std::net::IpAddr>().is_ok_and(|ip| ip.is_loopback())
     }
 
-    /// Whether this is what etcd advertises if nothing else is configured: port 2379 of whatever host uses the URL.
+    /// Returns whether this is what etcd advertises if nothing else is configured: port 2379 of whatever host uses the URL.
     pub(crate) fn is_default_client_url(&self) -> bool {
         let is_any = self.host().parse::<std::net::IpAddr>().is_ok_and(|ip| ip.is_unspecified());
         matches!(self.address, Address::Tcp { port: DEFAULT_CLIENT_PORT, .. })
@@ -156,7 +156,7 @@ impl Endpoint {
         &self.text
     }
 
-    /// Ignores spelling and scheme.
+    /// The comparison ignores spelling and scheme.
     pub(crate) fn same_address(&self, other: &Self) -> bool {
         self.address == other.address
     }

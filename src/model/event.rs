@@ -10,12 +10,12 @@ use super::verdict::{Verdict, VerdictKind};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Event {
-    /// When etcdtop noticed it.
+    /// etcdtop noticed the event at this time.
     pub at: Timestamp,
     pub severity: Severity,
     pub kind: EventKind,
     pub member: Option<MemberId>,
-    /// Safe to print.
+    /// The line is safe to print.
     pub line: String,
 }
 
@@ -33,7 +33,7 @@ pub enum EventKind {
     Clock(jiff::SignedDuration),
 }
 
-/// Changes from `before` to `after`, the verdict first. `verdicts` belong to the two views.
+/// Returns the changes from `before` to `after`, the verdict first. `verdicts` belong to the two views.
 pub fn diff_views(before: &ClusterView, after: &ClusterView, verdicts: (&Verdict, &Verdict)) -> Vec<Event> {
     let mut events = Vec::new();
     let mut push =

@@ -20,7 +20,7 @@ pub enum ContextStatus {
 }
 
 impl ContextStatus {
-    /// The higher, the worse. A context without usable settings comes after all clusters with a known problem.
+    /// A higher rank is worse. A context without usable settings comes after all clusters with a known problem.
     pub(crate) const fn rank(self) -> u8 {
         match self {
             Self::Polled(VerdictKind::Healthy) => 0,
@@ -41,7 +41,7 @@ impl ContextStatus {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FleetSummary {
     pub total: usize,
-    /// The number of contexts for each status, the worst first.
+    /// This counts the contexts of each status, the worst first.
     pub counts: Vec<(ContextStatus, usize)>,
 }
 
@@ -65,7 +65,7 @@ pub fn describe_count(status: ContextStatus, n: usize) -> String {
     format!("{n} {}", word.to_lowercase())
 }
 
-/// Such as `12 clusters: 1 quorum lost, 2 degraded, 9 healthy`.
+/// Writes a text such as `12 clusters: 1 quorum lost, 2 degraded, 9 healthy`.
 impl fmt::Display for FleetSummary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let counts: Vec<_> = self.counts.iter().map(|(s, n)| describe_count(*s, *n)).collect();
@@ -76,25 +76,24 @@ impl fmt::Display for FleetSummary {
 #[derive(Clone, Debug, PartialEq)]
 pub struct ClusterSummary {
     pub verdict: Verdict,
-    /// The worst finding and its next step, if it is more than a note.
+    /// This is the worst finding and its next step, if it is more than a note.
     pub advice: Option<(String, String)>,
     pub healthy_count: usize,
-    /// `None` while the member list is unknown.
+    /// This is `None` while the member list is unknown.
     pub members: Option<usize>,
-    /// How many more voters may fail.
+    /// This many more voters may fail.
     pub tolerated_failures: Option<usize>,
     pub leader: Option<String>,
-    /// The versions in use, safe to print. More than one during an upgrade.
+    /// The versions in use are safe to print. During an upgrade there is more than one.
     pub versions: String,
-    /// The db size of the member with the highest share of its quota in use. Without a known quota, the largest db
-    /// size.
+    /// This is the db size of the member with the highest share of its quota in use, or without a known quota the largest.
     pub db: Option<Bytes>,
     pub in_use: Option<Bytes>,
     pub quota: Option<Bytes>,
     pub revision: Option<Revision>,
-    /// Revisions per second, measured over the last polls.
+    /// The rate is in revisions per second, measured over the last polls.
     pub rate: Option<f64>,
-    /// When a member last responded.
+    /// A member last responded at this time.
     pub answered: Option<Timestamp>,
     pub interval: Duration,
 }
@@ -128,7 +127,7 @@ impl ClusterSummary {
         }
     }
 
-    /// The age of the last response, if the next one is late.
+    /// Returns the age of the last response, if the next one is late.
     pub(crate) fn late(&self, now: Timestamp) -> Option<Duration> {
         let old = time_between(self.answered?, now);
         Some(old).filter(|old| *old > MAX_RESPONSE_AGE.max(self.interval * 2))
@@ -137,7 +136,7 @@ impl ClusterSummary {
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct ContextRow {
-    /// Safe to print.
+    /// The name is safe to print.
     pub context: String,
     /// The error explains why the cluster cannot be polled.
     pub summary: Result<ClusterSummary, String>,
@@ -151,12 +150,12 @@ impl ContextRow {
         }
     }
 
-    /// Such as `QUORUM LOST 1/3`.
+    /// Returns a text such as `QUORUM LOST 1/3`.
     pub fn headline(&self) -> &str {
         self.summary.as_ref().map_or(self.status().as_str(), |summary| &summary.verdict.headline)
     }
 
-    /// Empty if the cluster is healthy.
+    /// The reason is empty if the cluster is healthy.
     pub fn reason(&self) -> &str {
         match &self.summary {
             Ok(summary) => &summary.verdict.reason,

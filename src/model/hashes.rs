@@ -10,9 +10,9 @@ use super::severity::Severity;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberHash {
     pub member: MemberId,
-    /// Safe to print.
+    /// The name is safe to print.
     pub name: String,
-    /// CRC-32C over keys and values up to the revision. `None` if the member did not return it.
+    /// This is a CRC-32C over keys and values up to the revision, or `None` if the member did not return it.
     pub hash: Option<u32>,
     /// Hashes with different compact revisions cannot be compared.
     pub compact_revision: Option<Revision>,
@@ -33,8 +33,8 @@ pub enum HashCheckResult {
         members: usize,
         hash: u32,
     },
-    /// The members outside the majority of all members. It is empty if there is no majority. Members
-    /// without a hash count as members.
+    /// This lists the members outside the majority of all members. It is empty if there is no majority. Members without a
+    /// hash count as members.
     Differ {
         different_members: Vec<MemberId>,
     },
@@ -42,7 +42,7 @@ pub enum HashCheckResult {
     TooFew,
 }
 
-/// Of equally frequent values, the greatest one.
+/// Of equally frequent values, this returns the greatest one.
 pub(crate) fn most_frequent<T: Ord>(values: impl Iterator<Item = T>) -> Option<T> {
     values.sorted().dedup_with_count().max().map(|(_, value)| value)
 }

@@ -11,7 +11,7 @@ pub type HostValue<T> = Result<T, &'static str>;
 
 pub const TIMED_OUT: &str = "the read timed out; a disk may hang";
 
-/// A member that runs on the host of etcdtop.
+/// This describes a member that runs on the host of etcdtop.
 #[derive(Clone, Debug, PartialEq)]
 pub struct MemberHost {
     pub pid: u32,
@@ -19,22 +19,22 @@ pub struct MemberHost {
     pub memory: HostValue<HostMemory>,
     pub memory_limit: HostValue<Option<Bytes>>,
     pub flags: HostValue<StorageFlags>,
-    /// `--etcd-compaction-interval` of an API server on this host that is connected to the member.
+    /// This is `--etcd-compaction-interval` of an API server on this host that is connected to the member.
     pub api_server_interval: HostValue<UntrustedText>,
-    /// The newest first. They can contain the names of keys.
+    /// The newest warning comes first. Warnings can contain the names of keys.
     pub log_warnings: HostValue<Vec<UntrustedText>>,
 }
 
-/// The file system with the database file.
+/// This describes the file system with the database file.
 #[derive(Clone, Debug, PartialEq)]
 pub struct DataDisk {
-    /// As etcd sees it, which differs in a container.
+    /// This is the path as etcd sees it, which differs in a container.
     pub directory: UntrustedText,
     pub free: Bytes,
     pub size: Bytes,
     pub file_system: Option<UntrustedText>,
     pub kind: HostValue<&'static str>,
-    /// The share of the time since the last reading in which the device had a request of any program.
+    /// This is the share of the time since the last reading in which the device had a request of any program.
     pub busy: HostValue<f64>,
 }
 
@@ -42,11 +42,11 @@ pub struct DataDisk {
 pub struct HostMemory {
     pub total: Bytes,
     pub available: Bytes,
-    /// Of etcd, without the mapped database file, whose pages the kernel can drop.
+    /// This is the memory of etcd without the mapped database file, whose pages the kernel can drop.
     pub anonymous: Bytes,
 }
 
-/// `None`: the flag is not set.
+/// A field is `None` if its flag is not set.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StorageFlags {
     pub quota: Option<UntrustedText>,
@@ -54,7 +54,7 @@ pub struct StorageFlags {
     pub compaction_retention: Option<UntrustedText>,
 }
 
-/// Whether a count or a duration of Go is zero, such as `0` or `0m0s`.
+/// Returns whether a count or a duration of Go is zero, such as `0` or `0m0s`.
 pub fn is_zero(value: &UntrustedText) -> bool {
     !value.raw().contains(|c| matches!(c, '1'..='9'))
 }
@@ -92,7 +92,7 @@ fn describe<T>(value: &HostValue<T>, text: impl FnOnce(&T) -> String) -> String 
 }
 
 impl MemberHost {
-    /// Labels and values for people.
+    /// Returns labels and values for people.
     pub fn disk_rows(&self) -> Vec<(&'static str, String)> {
         let mut rows = vec![("disk free", describe(&self.disk, |d| format!("{} of {}", d.free, d.size)))];
         if let Ok(disk) = &self.disk {
@@ -120,7 +120,7 @@ impl MemberHost {
         ]
     }
 
-    /// At least one line.
+    /// Returns at least one line.
     pub(crate) fn log_lines(&self) -> Vec<String> {
         match &self.log_warnings {
             Ok(warnings) if !warnings.is_empty() => warnings.iter().map(ToString::to_string).collect(),

@@ -23,7 +23,7 @@ macro_rules! hex_id {
             }
         }
 
-        /// A hex string, because JSON numbers lose precision above 2^53.
+        /// The id is written as a hex string, because JSON numbers lose precision above 2^53.
         impl Serialize for $name {
             fn serialize<S: Serializer>(&self, s: S) -> Result<S::Ok, S::Error> {
                 s.collect_str(self)
@@ -40,11 +40,11 @@ macro_rules! hex_id {
 }
 
 hex_id!(
-    /// Printed as etcdctl does: lower-case hex without leading zeros.
+    /// It is printed as etcdctl prints it: in lower-case hex without leading zeros.
     MemberId
 );
 hex_id!(
-    /// Part of the header of every response.
+    /// The header of every response contains this id.
     ClusterId
 );
 
@@ -56,14 +56,14 @@ impl MemberId {
 }
 
 impl ClusterId {
-    /// The name of a cluster without a context, such as `etcd-d90b`. It is the same on each host. Two clusters can have the same
-    /// name, so it must not be used to tell them apart.
+    /// Returns the name of a cluster without a context, such as `etcd-d90b`. It is the same on each host. Two clusters can
+    /// have the same name, so it must not be used to tell them apart.
     pub fn short_name(self) -> String {
         format!("etcd-{:.4}", self.to_string())
     }
 }
 
-/// The name of the context, or else the short name of the cluster. While its id is unknown, the endpoints are the name.
+/// Returns the name of the context, or else the short name of the cluster, or the endpoints while its id is unknown.
 pub fn cluster_name(context: &str, id: Option<ClusterId>, endpoints: &str) -> String {
     match id {
         _ if !context.is_empty() => context.to_owned(),
@@ -72,11 +72,11 @@ pub fn cluster_name(context: &str, id: Option<ClusterId>, endpoints: &str) -> St
     }
 }
 
-/// The cluster-wide counter of changes to the store.
+/// The revision counts the changes to the store of the whole cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Revision(pub i64);
 
-/// Grows by at least one with each election.
+/// The term grows by at least one with each election.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Term(pub u64);
 
@@ -84,7 +84,7 @@ pub struct Term(pub u64);
 pub struct RaftIndex(pub u64);
 
 impl RaftIndex {
-    /// The number of entries between `self` and `ahead`. 0 if `self` is not behind.
+    /// Returns the number of entries between `self` and `ahead`. The result is 0 if `self` is not behind.
     pub(crate) const fn behind(self, ahead: Self) -> u64 {
         ahead.0.saturating_sub(self.0)
     }
@@ -99,13 +99,13 @@ impl Bytes {
         self.0 as f64
     }
 
-    /// `None` for zero and negative values, which mean "unknown": the db of a started member is never empty, and
+    /// Returns `None` for zero and negative values, which mean "unknown": the db of a started member is never empty, and
     /// early releases of 3.6 report a quota of 0.
     pub(crate) fn non_zero(raw: i64) -> Option<Self> {
         u64::try_from(raw).ok().filter(|&n| n > 0).map(Self)
     }
 
-    /// 0.0 if `whole` is 0. May be above 1.
+    /// Returns 0.0 if `whole` is 0. The share may be above 1.
     #[allow(clippy::cast_precision_loss)] // a share for a bar or a threshold; 2^53 bytes are 8 PiB
     pub(crate) fn share_of(self, whole: Self) -> f64 {
         if whole.0 == 0 { 0.0 } else { self.0 as f64 / whole.0 as f64 }
@@ -117,7 +117,7 @@ impl Bytes {
     }
 }
 
-/// Binary units as in etcdctl's tables: `1.28 GiB`, `281 MiB`, `20 KiB`.
+/// Uses binary units as in etcdctl's tables: `1.28 GiB`, `281 MiB`, `20 KiB`.
 impl fmt::Display for Bytes {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(&crate::model::units::bytes(self.0))

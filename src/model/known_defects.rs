@@ -18,7 +18,7 @@ impl Release {
     }
 }
 
-/// The first two numbers: `3.6` of `3.6.0`. `None` for any other text, because a file can contain anything.
+/// Returns the first two numbers, `3.6` of `3.6.0`, or `None` for any other text, because a file can contain anything.
 pub fn minor_release(version: &str) -> Option<(u32, u32)> {
     let mut parts = version.split('.').map(|part| part.parse().ok());
     Some((parts.next()??, parts.next()??))
@@ -30,7 +30,7 @@ impl fmt::Display for Release {
     }
 }
 
-/// The condition under which a defect does harm.
+/// A defect does harm under this condition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DefectCondition {
     Always,
@@ -41,14 +41,14 @@ pub enum DefectCondition {
     Learners,
     Leases,
     Defragmentation,
-    /// A condition that etcd does not report.
+    /// etcd does not report this condition.
     Unreported(&'static str),
-    /// A rare action of the operator.
+    /// The defect needs a rare action of the operator.
     Action(&'static str),
 }
 
 impl DefectCondition {
-    /// Empty if the defect has no condition.
+    /// The result is empty if the defect has no condition.
     pub const fn describe(self) -> &'static str {
         match self {
             Self::Always | Self::AlwaysDataLoss => "",
@@ -65,28 +65,28 @@ impl DefectCondition {
 #[derive(Clone, Copy, Debug)]
 pub struct Defect {
     pub what: &'static str,
-    /// The first release with the defect.
+    /// This is the first release with the defect.
     pub since: Release,
-    /// The first release without it, of each minor version that got a fix.
+    /// For each minor version that got a fix, this has the first release without the defect.
     pub fixed_in: &'static [Release],
     pub condition: DefectCondition,
-    /// The advisory, the issue or the changelog.
+    /// This names the advisory, the issue or the changelog.
     pub source: &'static str,
 }
 
 impl Defect {
-    /// Whether a release has the defect. A minor version without a fix has it if a later one got the fix.
+    /// Returns whether a release has the defect. A minor version without a fix has it if a later one got the fix.
     pub fn affects(&self, release: Release) -> bool {
         let fixed = self.fix_for(release).or_else(|| self.fixed_in.iter().max().copied());
         release >= self.since && fixed.is_some_and(|fixed| release < fixed)
     }
 
-    /// The first patch release of the same minor version without the defect.
+    /// Returns the first patch release of the same minor version without the defect.
     pub fn fix_for(&self, release: Release) -> Option<Release> {
         self.fixed_in.iter().copied().find(|fixed| fixed.minor() == release.minor())
     }
 
-    /// One line with the condition, the source and the fixed release.
+    /// Returns one line with the condition, the source and the fixed release.
     pub fn describe(&self, release: Release) -> String {
         let when = match self.condition.describe() {
             "" => String::new(),
@@ -102,18 +102,18 @@ pub fn defects_of(release: Release) -> impl Iterator<Item = &'static Defect> {
     DEFECTS.iter().filter(move |d| d.affects(release))
 }
 
-/// The minor versions without support, and since when (UTC). The etcd project supports the newest two; 3.5 for one year after
-/// the release of 3.7.0.
+/// These are the minor versions without support, and since when (UTC). The etcd project supports the newest two; 3.5 for one
+/// year after the release of 3.7.0.
 const SUPPORT_ENDS: &[((u32, u32), &str)] =
     &[((3, 4), "2026-06-01T00:00:00Z"), ((3, 5), "2027-07-08T00:00:00Z")];
 
-/// Whether the etcd project supports a release at this time.
+/// Returns whether the etcd project supports a release at this time.
 pub fn is_supported(release: Release, at: jiff::Timestamp) -> bool {
     let ended = |end: &str| end.parse::<jiff::Timestamp>().is_ok_and(|end| end <= at);
     !SUPPORT_ENDS.iter().any(|(minor, end)| release.minor() <= *minor && ended(end))
 }
 
-/// Every known defect, the most harmful first.
+/// The most harmful defect comes first.
 pub const DEFECTS: &[Defect] = &[
     Defect {
         what: "members can have different data after a crash",
@@ -250,7 +250,7 @@ pub const DEFECTS: &[Defect] = &[
     },
 ];
 
-/// The upgrade that early releases of 3.5 are not ready for.
+/// Early releases of 3.5 are not ready for this upgrade.
 pub const UPGRADE_TO_3_6: DefectCondition = DefectCondition::Action("when you upgrade to 3.6");
 pub const UPGRADE_TO_3_7: DefectCondition = DefectCondition::Action("when you upgrade to 3.7");
 

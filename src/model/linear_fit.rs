@@ -3,9 +3,9 @@
 pub struct LinearFit {
     pub slope: f64,
     pub at_zero: f64,
-    /// The standard error of the slope. It is infinite for two points.
+    /// This is the standard error of the slope. It is infinite for two points.
     pub error: f64,
-    /// The explained share of the variance, 0 to 1.
+    /// This is the explained share of the variance, 0 to 1.
     pub fit: f64,
 }
 

@@ -20,12 +20,12 @@ use super::units::time_between;
 #[serde(rename_all = "lowercase")]
 #[strum(serialize_all = "lowercase", const_into_str)]
 pub enum Role {
-    /// The member that most voters with the newest term report as leader.
+    /// Most voters with the newest term report this member as leader.
     Leader,
     Follower,
-    /// Receives the log and has no vote.
+    /// The member receives the log and has no vote.
     Learner,
-    /// In the member list, but never started. It has no name yet.
+    /// The member is in the member list, but never started. It has no name yet.
     Unstarted,
     /// The member does not respond, or was removed.
     #[default]
@@ -33,7 +33,7 @@ pub enum Role {
 }
 
 impl Role {
-    /// The word for the screen. It is `None` for a member without a role.
+    /// Returns the word for the screen, or `None` for a member without a role.
     pub fn label(self) -> Option<&'static str> {
         (self != Self::Unknown).then(|| self.as_str())
     }
@@ -43,23 +43,23 @@ impl Role {
     }
 }
 
-/// The state of a member as this host sees it.
+/// This is the state of a member as this host sees it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize, IntoStaticStr)]
 #[serde(rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case", const_into_str)]
 pub enum MemberState {
-    /// No response yet, and no error.
+    /// There is no response yet, and no error.
     #[default]
     Connecting,
-    /// Responds in time and has a leader.
+    /// The member responds in time and has a leader.
     Ok,
-    /// Responds, but needs more than [`SLOW_AFTER`].
+    /// The member responds, but needs more than [`SLOW_AFTER`].
     Slow,
-    /// Accepts TCP and does not respond.
+    /// The member accepts TCP and does not respond.
     Hung,
-    /// Accepts TCP and does not respond, because its process is new: it loads data or waits for a quorum.
+    /// The member accepts TCP and does not respond, because its process is new: it loads data or waits for a quorum.
     Starting,
-    /// The same, but its process ended several times since the last response.
+    /// The member accepts TCP and does not respond, and its process ended several times since the last response.
     Restarting,
     /// The host responds, and nothing listens on the port.
     Refused,
@@ -71,13 +71,13 @@ pub enum MemberState {
     Tls,
     /// etcd rejects the user, password, token or client certificate, or the call needs root.
     Auth,
-    /// Responds and has no leader.
+    /// The member responds and has no leader.
     NoLeader,
     /// etcdtop is defragmenting it, so it does not respond.
     Defragmenting,
-    /// In the member list, never started.
+    /// The member is in the member list, but was never started.
     Unstarted,
-    /// Not in the member list any more, but its process still runs.
+    /// The member is not in the member list any more, but its process still runs.
     Removed,
     /// The endpoint is not an etcd v3 member, or etcd returns an error that fits no other state.
     Failing,
@@ -109,7 +109,7 @@ impl MemberState {
     }
 }
 
-/// About half of etcd's default election timeout (1 s), and far above the latency of a network that is fit for etcd.
+/// This is half of etcd's default election timeout (1 s), and far above the latency of a network that is fit for etcd.
 pub const SLOW_AFTER: Duration = Duration::from_millis(500);
 
 /// A member that accepts TCP and does not respond for this time is hung. With one poll per second it is reported at
@@ -125,7 +125,7 @@ pub enum Quota {
 }
 
 impl Quota {
-    /// None if it is unlimited or unknown.
+    /// Returns `None` if it is unlimited or unknown.
     pub const fn bytes(self) -> Option<Bytes> {
         match self {
             Self::Limited(bytes, _) => Some(bytes),
@@ -141,8 +141,8 @@ pub enum QuotaSource {
     Metrics,
 }
 
-/// The smallest and the largest possible difference between a member's clock and ours, in seconds. Negative: the
-/// member's clock is behind.
+/// These are the smallest and the largest possible difference between a member's clock and ours, in seconds. They are
+/// negative if the member's clock is behind.
 ///
 /// The `Date` header of an HTTP response has whole seconds, so one response leaves a range of more than a second.
 /// Each further response makes the range smaller.
@@ -153,7 +153,7 @@ pub struct ClockOffset {
 }
 
 impl ClockOffset {
-    /// The range from one response with this `date`, requested at `requested_at` and received at `at`.
+    /// Returns the range from one response with this `date`, requested at `requested_at` and received at `at`.
     pub(crate) fn from_http_date(date: Timestamp, requested_at: Timestamp, at: Timestamp) -> Self {
         Self {
             low: date.duration_since(at).as_secs_f64(),
@@ -161,14 +161,14 @@ impl ClockOffset {
         }
     }
 
-    /// The range that fits both. If they contradict each other, a clock was set in between, and the newer one wins.
+    /// Returns the range that fits both. If they contradict each other, a clock was set in between, and the newer one wins.
     #[must_use]
     pub(crate) fn intersect(self, newer: Self) -> Self {
         let both = Self { low: self.low.max(newer.low), high: self.high.min(newer.high) };
         if both.low <= both.high { both } else { newer }
     }
 
-    /// The smallest possible difference between two clocks.
+    /// Returns the smallest possible difference between two clocks.
     pub(crate) fn min_difference(self, other: Self) -> f64 {
         (self.low - other.high).max(other.low - self.high).max(0.0)
     }
@@ -178,11 +178,11 @@ impl ClockOffset {
 pub struct PeerCertificate {
     pub subject: UntrustedText,
     pub not_after: Timestamp,
-    /// The certificate of the authorities (in the handshake or in `--cacert`) that expires first.
+    /// Of the authorities in the handshake and in `--cacert`, this one expires first.
     pub authority: Option<CertificateAuthority>,
 }
 
-/// An intermediate or root certificate.
+/// This is an intermediate or root certificate.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct CertificateAuthority {
     pub subject: UntrustedText,
@@ -192,26 +192,26 @@ pub struct CertificateAuthority {
 pub const EXPIRES_SOON: Duration = Duration::from_secs(30 * 86_400);
 
 impl PeerCertificate {
-    /// Whether the certificate or its authority has expired or expires soon.
+    /// Returns whether the certificate or its authority has expired or expires soon.
     pub(crate) fn expires_soon(&self, now: Timestamp) -> bool {
         let ends = self.authority.iter().map(|a| a.not_after).chain([self.not_after]);
         ends.min().is_some_and(|end| end.duration_since(now).as_secs() < EXPIRES_SOON.as_secs().cast_signed())
     }
 }
 
-/// One member, or an endpoint that has never responded.
+/// This describes one member, or an endpoint that has never responded.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct MemberView {
     pub id: Option<MemberId>,
-    /// Empty if unknown or never started.
+    /// The name is empty if it is unknown or the member was never started.
     #[serde(default)]
     pub name: UntrustedText,
-    /// Host and port of its client URL, or its id, if another member has the same name. Otherwise `None`.
+    /// If another member has the same name, this is host and port of the client URL, or the id. Otherwise it is `None`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub distinct_name: Option<UntrustedText>,
-    /// `None` for a member that was never started, because it has no client URL.
+    /// This is `None` for a member that was never started, because it has no client URL.
     pub endpoint: Option<Endpoint>,
-    /// More endpoints from the command line that lead to the same member.
+    /// These further endpoints from the command line lead to the same member.
     #[serde(default)]
     #[serde(alias = "also_at")]
     pub other_endpoints: Vec<Endpoint>,
@@ -221,54 +221,54 @@ pub struct MemberView {
     pub peer_urls: Vec<UntrustedText>,
     #[serde(default)]
     pub learner: bool,
-    /// Whether it is in the member list. False for an endpoint that has never reported an id.
+    /// This is true if it is in the member list. It is false for an endpoint that has never reported an id.
     #[serde(default)]
     pub listed: bool,
     pub role: Role,
     pub state: MemberState,
-    /// The reason for the state, such as `accepts TCP, no response for 3 s`.
+    /// This is the reason for the state, such as `accepts TCP, no response for 3 s`.
     pub detail: Option<UntrustedText>,
-    /// The end of `detail` that says what to do about a TLS error, such as `use https://`.
+    /// This is the end of `detail` that says what to do about a TLS error, such as `use https://`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub remedy: Option<UntrustedText>,
-    /// Whether other members report a connection to it. Known only if it has never responded to this host.
+    /// This says whether other members report a connection to it. It is known only if it has never responded to this host.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub has_peers: Option<bool>,
     pub since: Timestamp,
-    /// The duration of the last `Status` call.
+    /// This is the duration of the last `Status` call.
     #[serde(default, with = "super::nanos")]
     pub latency: Option<Duration>,
-    /// The last `Status` response. It stays when the member stops responding.
+    /// This is the last `Status` response. It stays when the member stops responding.
     pub status: Option<MemberStatus>,
     pub status_at: Option<Timestamp>,
     #[serde(alias = "status_asked")]
     pub status_requested_at: Option<Timestamp>,
     pub metrics: Option<Arc<MetricsSample>>,
     pub metrics_at: Option<Timestamp>,
-    /// When the last successful scrape was requested.
+    /// The last successful scrape was requested at this time.
     #[serde(alias = "metrics_asked")]
     pub metrics_requested_at: Option<Timestamp>,
-    /// When the last scrape was requested, successful or not.
+    /// The last scrape, successful or not, was requested at this time.
     #[serde(alias = "scrape_asked")]
     pub scrape_requested_at: Option<Timestamp>,
     pub metrics_error: Option<UntrustedText>,
-    /// How far the member's clock is ahead of ours, from the `Date` headers of its responses.
+    /// This says how far the member's clock is ahead of ours, from the `Date` headers of its responses.
     pub clock: Option<ClockOffset>,
     pub certificate: Option<PeerCertificate>,
-    /// The alarms that this member raised itself.
+    /// This member raised these alarms itself.
     #[serde(default)]
     pub alarms: Vec<AlarmKind>,
-    /// Entries between its applied index and the leader's commit index. `None` if one of them is unknown or too old.
+    /// This counts the entries from its applied index to the leader's commit index, if both are known and recent.
     pub lag: Option<u64>,
-    /// `None` for a member on another host, and until a caller has read the host. It has paths and key names, so it is not recorded.
+    /// This is `None` for a member on another host, and until the host was read. Its paths and key names are not recorded.
     #[serde(skip)]
     pub host: Option<Arc<HostValue<MemberHost>>>,
 }
 
-/// In entries. etcd itself calls an apply gap of 5,000 slow; the lag of a healthy follower under load is a few hundred.
+/// The limit is in entries. etcd calls an apply gap of 5,000 slow; a healthy follower under load lags by a few hundred.
 pub const MAX_LAG: u64 = 1_000;
 
-/// Such as `m1, m3`. Empty if there is no member.
+/// Returns a text such as `m1, m3`. The result is empty if there is no member.
 pub fn join_labels<'a>(members: impl IntoIterator<Item = &'a MemberView>) -> String {
     members.into_iter().map(MemberView::label).join(", ")
 }
@@ -278,7 +278,7 @@ impl MemberView {
         Self { since, ..Self::default() }
     }
 
-    /// Half way between request and response of the last `Status`.
+    /// Returns the time half way between request and response of the last `Status`.
     pub(crate) fn status_time(&self) -> Option<Timestamp> {
         let (requested_at, at) = (self.status_requested_at?, self.status_at?);
         requested_at.checked_add(at.duration_since(requested_at) / 2).ok()
@@ -298,7 +298,7 @@ impl MemberView {
         }
     }
 
-    /// Its name if no other member has the same name. Otherwise its endpoint, its host or its id.
+    /// Returns its name if no other member has the same name. Otherwise its endpoint, its host or its id.
     pub fn label(&self) -> String {
         if let Some(name) = &self.distinct_name {
             name.to_string()
@@ -317,13 +317,13 @@ impl MemberView {
         }
     }
 
-    /// Its state with the reason, such as `hung: accepts TCP, no response for 3 s`.
+    /// Returns its state with the reason, such as `hung: accepts TCP, no response for 3 s`.
     pub(crate) fn state_with_detail(&self) -> String {
         let state = self.state.label();
         self.detail.as_ref().map_or_else(|| state.to_owned(), |detail| format!("{state}: {detail}"))
     }
 
-    /// Its name and state as a clause, such as `m2 is hung`.
+    /// Returns its name and state as a clause, such as `m2 is hung`.
     pub(crate) fn describe_state(&self) -> String {
         let label = self.label();
         match self.state {
@@ -337,7 +337,7 @@ impl MemberView {
         }
     }
 
-    /// Whether it may be healthy although it does not respond here: it was not polled yet, or this host cannot reach
+    /// Returns whether it may be healthy although it does not respond here: it was not polled yet, or this host cannot reach
     /// it.
     pub(crate) const fn may_be_healthy(&self) -> bool {
         match self.state {
@@ -361,14 +361,14 @@ impl MemberView {
         self.known_host()?.disk.as_ref().ok()
     }
 
-    /// The disk space for a defragmentation: a copy of what is in use, and a reserve for the next segment of the log. A small
-    /// copy needs a smaller reserve, because it takes only a moment and may be the way to free a full disk.
+    /// Returns the disk space for a defragmentation: a copy of what is in use, and a reserve for the next segment of the
+    /// log. A small copy needs a smaller reserve, because it takes only a moment and may be the way to free a full disk.
     pub(crate) fn space_to_defragment(&self) -> Option<Bytes> {
         let in_use = self.status.as_ref()?.db_size_in_use?;
         Some(Bytes(in_use.0.saturating_add(in_use.min(WAL_SEGMENT).0)))
     }
 
-    /// The problem in words, if the disk is known to be too full for a defragmentation.
+    /// Returns the problem in words, if the disk is known to be too full for a defragmentation.
     pub(crate) fn disk_shortage(&self) -> Option<String> {
         let (free, needed) = (self.data_disk()?.free, self.space_to_defragment()?);
         (free < needed).then(|| {
@@ -381,7 +381,7 @@ impl MemberView {
         Arc::make_mut(self.metrics.get_or_insert_default())
     }
 
-    /// False for learners and for members that are not in the member list.
+    /// Returns false for learners and for members that are not in the member list.
     pub(crate) const fn is_voter(&self) -> bool {
         self.listed && !self.learner
     }
@@ -394,7 +394,7 @@ impl MemberView {
         self.status.as_ref()?.db_size
     }
 
-    /// The age of its last `Status` response. `None` if it has never responded.
+    /// Returns the age of its last `Status` response. The result is `None` if it has never responded.
     pub(crate) fn status_age(&self, now: Timestamp) -> Option<Duration> {
         Some(time_between(self.status_at?, now))
     }

@@ -7,23 +7,23 @@ use serde::{Deserialize, Deserializer, Serialize};
 
 use super::ids::{Bytes, MemberId, Revision};
 
-/// The part of `/metrics` that screens and rules use. Counters start with the process. `None`: the member does not
-/// export the metric.
+/// This is the part of `/metrics` that screens and rules use. Counters start with the process. A field is `None` if the
+/// member does not export the metric.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct MetricsSample {
-    /// `etcd_server_id`: the member that exports the metrics.
+    /// `etcd_server_id` names the member that exports the metrics.
     pub server_id: Option<MemberId>,
     pub quota: Option<Bytes>,
     /// The quota is negative: etcd has no limit.
     pub has_unlimited_quota: bool,
     pub db_size: Option<Bytes>,
     pub db_size_in_use: Option<Bytes>,
-    /// `etcd_debugging_mvcc_compact_revision`. 0 if nothing was ever compacted (etcd exports -1 then).
+    /// This is `etcd_debugging_mvcc_compact_revision`, or 0 if nothing was ever compacted (etcd exports -1 then).
     pub compact_revision: Option<Revision>,
     pub keys: Option<u64>,
     pub watchers: Option<u64>,
-    /// `etcd_debugging_mvcc_slow_watcher_total`: watchers that have not received all events.
+    /// `etcd_debugging_mvcc_slow_watcher_total` counts the watchers that have not received all events.
     pub slow_watchers: Option<u64>,
     pub leader_changes: Option<u64>,
     pub proposals_committed: Option<u64>,
@@ -35,27 +35,27 @@ pub struct MetricsSample {
     pub heartbeat_failures: Option<u64>,
     pub wal_fsync: Option<Histogram>,
     pub backend_commit: Option<Histogram>,
-    /// `etcd_network_peer_round_trip_time_seconds`, by label `To`. etcd measures it every 30 s (`rafthttp`).
+    /// This is `etcd_network_peer_round_trip_time_seconds` by label `To`. etcd measures it every 30 s (`rafthttp`).
     pub peer_rtt: Vec<(MemberId, Histogram)>,
-    /// `etcd_network_peer_sent_failures_total`, by label `To`.
+    /// This is `etcd_network_peer_sent_failures_total`, by label `To`.
     pub send_failures: Vec<(MemberId, u64)>,
-    /// `etcd_network_active_peers`, by label `Remote`: whether the member is connected to the peer.
+    /// `etcd_network_active_peers` says for each label `Remote` whether the member is connected to that peer.
     pub active_peers: Vec<(MemberId, bool)>,
     pub client_received: Option<u64>,
     pub client_sent: Option<u64>,
-    /// Calls of clients, by method. Methods without a call are missing.
+    /// This counts the calls of clients by method. Methods without a call are missing.
     pub methods: Vec<(GrpcMethod, MethodStats)>,
     pub resident_memory: Option<Bytes>,
     pub open_fds: Option<u64>,
     pub max_fds: Option<u64>,
     pub started_at: Option<Timestamp>,
     pub defragmentations: Option<u64>,
-    /// `etcd_debugging_mvcc_db_compaction_last` (3.5 and later). `None` if there was no compaction since the start.
+    /// This is `etcd_debugging_mvcc_db_compaction_last` (from 3.5 on), or `None` without a compaction since the start.
     pub compacted_at: Option<Timestamp>,
-    /// `etcd_debugging_mvcc_db_compaction_total_duration_milliseconds_count`: finished compactions of the file.
+    /// `etcd_debugging_mvcc_db_compaction_total_duration_milliseconds_count` counts finished compactions of the file.
     pub compactions: Option<u64>,
     pub defrag_inflight: Option<bool>,
-    /// `grpc_server_started_total` of `Maintenance/Snapshot`, running snapshots included.
+    /// This is `grpc_server_started_total` of `Maintenance/Snapshot`, running snapshots included.
     pub snapshots_started: Option<u64>,
 }
 
@@ -72,20 +72,20 @@ impl MetricsSample {
         self.methods.iter().find(|(m, _)| m == method).map(|(_, calls)| calls)
     }
 
-    /// The number of snapshots that clients are saving from the member now.
+    /// Returns the number of snapshots that clients are saving from the member now.
     pub fn open_snapshots(&self) -> u64 {
         let ended = self.methods.iter().find(|(method, _)| &*method.0 == "Maintenance/Snapshot");
         self.snapshots_started.unwrap_or(0).saturating_sub(ended.map_or(0, |(_, calls)| calls.handled))
     }
 
-    /// Whether both samples are of the same process. True if the start time is unknown.
+    /// Returns whether both samples are of the same process. The result is true if the start time is unknown.
     pub(crate) fn same_process(&self, other: &Self) -> bool {
         let distance = self.started_at.zip(other.started_at).map(|(a, b)| b.duration_since(a).unsigned_abs());
         distance.is_none_or(|distance| distance <= SAME_START)
     }
 }
 
-/// Service and method, such as `KV/Put`. It contains letters, digits and dots only, so it is safe to print.
+/// The name has service and method, as in `KV/Put`. Both have only letters, digits and dots, so it is safe to print.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct GrpcMethod(pub Box<str>);
 
@@ -93,16 +93,16 @@ pub struct GrpcMethod(pub Box<str>);
 #[serde(default)]
 pub struct MethodStats {
     pub handled: u64,
-    /// Calls that ended with a code that the etcd mixin counts as failed: `Unknown`, `FailedPrecondition`,
+    /// This counts the calls that ended with a code that the etcd mixin counts as failed: `Unknown`, `FailedPrecondition`,
     /// `ResourceExhausted`, `Internal`, `Unavailable`, `DataLoss`, `DeadlineExceeded`.
     pub failed: u64,
     /// A stream counts when it ends, and its duration says nothing.
     pub stream: bool,
-    /// `grpc_server_handling_seconds` of a unary method. Only with `--metrics=extensive`.
+    /// This is `grpc_server_handling_seconds` of a unary method. etcd exports it only with `--metrics=extensive`.
     pub handling: Option<Histogram>,
 }
 
-/// Upper bounds in seconds (the last one is infinite) and cumulative counts, as Prometheus exports them.
+/// Buckets have upper bounds in seconds (the last one is infinite) and cumulative counts, as Prometheus exports them.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Histogram {
@@ -128,16 +128,16 @@ fn read_bounds<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<(f64, u64)>, D:
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct LatencySummary {
     pub p50: Duration,
-    /// A minimum if it lies above the last finite bound of the histogram.
+    /// The value is only a minimum if the true p99 lies above the last finite bound of the histogram.
     pub p99: Duration,
-    /// One or two slow calls do not change it. `None` with fewer than three calls.
+    /// One or two slow calls do not change it. It is `None` with fewer than three calls.
     pub third_slowest: Option<Duration>,
     pub count: u64,
     pub span: Duration,
 }
 
 impl Histogram {
-    /// The observations since `earlier`. All of them if the process was restarted in between.
+    /// Returns the observations since `earlier`. All of them if the process was restarted in between.
     #[must_use]
     pub fn since(&self, earlier: &Self) -> Self {
         let mut pairs = self.buckets.iter().zip(&earlier.buckets);
@@ -163,7 +163,7 @@ impl Histogram {
         self.sum += other.sum;
     }
 
-    /// Whether the last, infinite bucket exists. Without it the scrape was cut off.
+    /// Returns whether the last, infinite bucket exists. Without it the scrape was cut off.
     pub fn is_complete(&self) -> bool {
         self.buckets.last().is_some_and(|(le, _)| le.is_infinite())
     }
@@ -172,8 +172,8 @@ impl Histogram {
         self.buckets.last().map_or(0, |(_, n)| *n)
     }
 
-    /// The quantile `q` (0 to 1), interpolated inside the bucket as Prometheus' `histogram_quantile` does. In the
-    /// last bucket it is the highest finite bound, which is a minimum. `None` without observations.
+    /// Returns the quantile `q` (0 to 1), interpolated inside the bucket as Prometheus' `histogram_quantile` does. In the
+    /// last bucket it is the highest finite bound, which is a minimum. The result is `None` without observations.
     #[allow(clippy::cast_precision_loss)] // counts of observations
     pub fn quantile(&self, q: f64) -> Option<Duration> {
         let total = self.count() as f64;
@@ -196,7 +196,7 @@ impl Histogram {
         None
     }
 
-    /// `None` if nothing was observed within `span`.
+    /// Returns `None` if nothing was observed within `span`.
     pub fn spread(&self, span: Duration) -> Option<LatencySummary> {
         #[allow(clippy::cast_precision_loss)] // counts of observations
         let slowest = |nth: u64| {

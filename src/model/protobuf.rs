@@ -3,13 +3,13 @@
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WireValue<'a> {
     Varint(u64),
-    /// A string, bytes, or a message.
+    /// The value is a string, bytes, or a message.
     Bytes(&'a [u8]),
-    /// A number of 4 or 8 bytes.
+    /// The value is a number of 4 or 8 bytes.
     Fixed(&'a [u8]),
 }
 
-/// The number and the value of each field. If the message is damaged, the last item is `None`.
+/// Returns the number and the value of each field. If the message is damaged, the last item is `None`.
 pub fn fields(mut message: &[u8]) -> impl Iterator<Item = Option<(u64, WireValue<'_>)>> {
     std::iter::from_fn(move || {
         if message.is_empty() {

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::ids::{ClusterId, Revision};
 
-/// It has no `Debug`, so that the contents of a cluster never reach a log.
+/// A record has no `Debug`, so that the contents of a cluster never reach a log.
 #[derive(Clone, PartialEq, Eq)]
 pub struct KeyRecord {
     pub cluster: ClusterId,
@@ -13,12 +13,12 @@ pub struct KeyRecord {
     pub value: Vec<u8>,
 }
 
-/// Recognises a [`KeyRecord`] later without telling what is in it.
+/// A mark recognises a [`KeyRecord`] later without telling what is in it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecordMark {
-    /// The revision that wrote the record.
+    /// This revision wrote the record.
     pub revision: Revision,
-    /// Sixteen bits of a checksum over key and value: too few to find out either of them.
+    /// These sixteen bits of a checksum over key and value are too few to find out either of them.
     pub checksum: u16,
 }
 

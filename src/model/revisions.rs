@@ -8,32 +8,32 @@ use super::units::thousands;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RevisionRange {
-    /// 0 if nothing was compacted. `None` if unknown.
+    /// This is 0 if nothing was compacted, and `None` if it is unknown.
     pub compact_revision: Option<Revision>,
     pub current_revision: Revision,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RevisionZone {
-    /// Below the compact revision. Only the newest version of each key is left.
+    /// The revision is below the compact revision. Only the newest version of each key is left.
     Compacted,
-    /// From the compact revision to the current revision.
+    /// The revision lies between the compact revision and the current revision, both included.
     Readable,
     Future,
 }
 
-/// The part of the drawn line for compacted revisions, if there are any.
+/// Compacted revisions, if there are any, take this share of the drawn line.
 const COMPACT_POSITION: f64 = 0.2;
-/// The position of the current revision on the drawn line. Future revisions follow.
+/// This is the position of the current revision on the drawn line. Future revisions follow.
 pub(crate) const CURRENT_POSITION: f64 = 0.9;
 
 impl RevisionRange {
-    /// The oldest revision that can be read and watched, as far as is known.
+    /// Returns the oldest revision that can be read and watched, as far as is known.
     pub(crate) fn oldest(self) -> i64 {
         self.compact_revision.map_or(1, |f| f.0.max(1)).min(self.current_revision.0.max(1))
     }
 
-    /// The last revision on the drawn line. It lies in the future.
+    /// Returns the last revision on the drawn line. It lies in the future.
     pub fn last(self) -> Revision {
         let readable = self.current_revision.0.saturating_sub(self.oldest());
         Revision(self.current_revision.0.max(1).saturating_add((readable / 7).max(10)))
@@ -43,7 +43,7 @@ impl RevisionRange {
         u64::try_from(self.oldest() - 1).unwrap_or_default()
     }
 
-    /// The number of revisions that can be read and watched, the compact revision included.
+    /// Returns the number of revisions that can be read and watched, the compact revision included.
     pub(crate) fn readable(self) -> u64 {
         count(self.oldest(), self.current_revision.0)
     }
@@ -58,12 +58,12 @@ impl RevisionRange {
         }
     }
 
-    /// The position of the compact revision on the line, from 0 to 1.
+    /// Returns the position of the compact revision on the line, from 0 to 1.
     pub(crate) fn compact_position(self) -> f64 {
         if self.oldest() > 1 { COMPACT_POSITION } else { 0.0 }
     }
 
-    /// The position of a revision on the line, from 0 to 1. Each zone has its own scale, because there may be
+    /// Returns the position of a revision on the line, from 0 to 1. Each zone has its own scale, because there may be
     /// millions of compacted and only a thousand readable revisions.
     pub fn share(self, r: Revision) -> f64 {
         let (oldest, compact) = (self.oldest(), self.compact_position());
@@ -79,7 +79,7 @@ impl RevisionRange {
         }
     }
 
-    /// The revision at a position on the line.
+    /// Returns the revision at a position on the line.
     #[allow(clippy::cast_precision_loss, clippy::cast_possible_truncation)] // a position on the drawn line
     fn at(self, share: f64) -> Revision {
         let (oldest, compact) = (self.oldest(), self.compact_position());
@@ -116,7 +116,7 @@ impl RevisionRange {
         Revision(to.clamp(1, self.last().0))
     }
 
-    /// What a watcher receives that starts at this revision.
+    /// Returns what a watcher receives that starts at this revision.
     pub(crate) fn describe_watch(self, from: Revision) -> String {
         match self.zone(from) {
             RevisionZone::Compacted => {
@@ -143,7 +143,7 @@ impl RevisionRange {
     }
 }
 
-/// Such as `1,280,000`.
+/// Returns a text such as `1,280,000`.
 pub(crate) fn format_revision(r: Revision) -> String {
     thousands(u64::try_from(r.0).unwrap_or_default())
 }

@@ -8,7 +8,7 @@ use strum::IntoStaticStr;
 #[serde(rename_all = "lowercase")]
 #[strum(serialize_all = "lowercase", const_into_str)]
 pub enum Severity {
-    /// The cluster is healthy with it.
+    /// The cluster is still healthy with a note.
     Note,
     Warning,
     Critical,

@@ -8,7 +8,7 @@ use super::text::UntrustedText;
 /// Alarms belong to the cluster: every member lists the alarms of all members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Alarm {
-    /// [`Alarm::WHOLE_CLUSTER`] if etcd names no member.
+    /// This is [`Alarm::WHOLE_CLUSTER`] if etcd names no member.
     pub member: MemberId,
     pub kind: AlarmKind,
 }
@@ -29,9 +29,9 @@ impl Alarm {
     /// majority shows which member is wrong (`CompactHashCheck`).
     pub(crate) const WHOLE_CLUSTER: MemberId = MemberId(0);
 
-    /// Reads a line of `Status.errors`: `memberID:<decimal> alarm:NOSPACE`. When the quorum is lost, `Alarm GET`
-    /// times out, and this line is the only source. etcd does not print an id of 0, so a line without an id is an
-    /// alarm for the whole cluster. `None` for other lines.
+    /// Reads a line of `Status.errors`: `memberID:<decimal> alarm:NOSPACE`. When the quorum is lost, `Alarm GET` times out,
+    /// and this line is the only source. etcd does not print an id of 0, so a line without an id is an alarm for the whole
+    /// cluster. The result is `None` for other lines.
     pub(crate) fn from_status_error(line: &str) -> Option<Self> {
         let field = |prefix| line.split_whitespace().find_map(|word| word.strip_prefix(prefix));
         let member = match field("memberID:") {
@@ -42,31 +42,31 @@ impl Alarm {
     }
 }
 
-/// How the member sees itself and its leader.
+/// This says how the member sees itself and its leader.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberStatus {
     pub member_id: MemberId,
     pub cluster_id: ClusterId,
     pub version: UntrustedText,
-    /// The schema of the db. 3.6 and later.
+    /// This is the version of the db schema. etcd reports it from 3.6 on.
     pub storage_version: Option<UntrustedText>,
     pub db_size: Option<Bytes>,
-    /// 3.4 and later. It may be larger than `db_size`, and is shown as reported.
+    /// etcd reports this from 3.4 on. It may be larger than `db_size`, and is shown as reported.
     pub db_size_in_use: Option<Bytes>,
-    /// 3.6 and later.
+    /// etcd reports the quota here from 3.6 on.
     pub db_quota: Option<Bytes>,
-    /// `None` if the member reports leader 0.
+    /// This is `None` if the member reports leader 0.
     pub leader: Option<MemberId>,
     pub raft_term: Term,
     pub raft_index: RaftIndex,
-    /// 3.4 and later.
+    /// etcd reports this from 3.4 on.
     pub raft_applied_index: RaftIndex,
     pub revision: Revision,
     #[serde(default)]
     pub is_learner: bool,
     #[serde(default)]
     pub errors: Vec<UntrustedText>,
-    /// The target of a running downgrade. 3.6 and later.
+    /// etcd reports the target of a running downgrade from 3.6 on.
     pub downgrade_target: Option<UntrustedText>,
 }
 
@@ -75,7 +75,7 @@ impl MemberStatus {
         self.errors.iter().filter_map(|line| Alarm::from_status_error(line.raw()))
     }
 
-    /// `None` if a size is unknown.
+    /// Returns `None` if a size is unknown.
     pub fn reclaimable(&self) -> Option<Bytes> {
         Some(self.db_size?.saturating_sub(self.db_size_in_use?))
     }

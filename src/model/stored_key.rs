@@ -4,16 +4,16 @@ use std::fmt;
 
 use super::Revision;
 
-/// etcd's `mvccpb.KeyValue`.
+/// This mirrors etcd's `mvccpb.KeyValue`.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct StoredKey {
     pub key: Vec<u8>,
     pub value: Vec<u8>,
     pub create_revision: Revision,
     pub mod_revision: Revision,
-    /// The number of writes since the key was created, the first included.
+    /// This counts the writes since the key was created, the first included.
     pub version: i64,
-    /// 0 if the key has no lease.
+    /// This is 0 if the key has no lease.
     pub lease: i64,
 }
 

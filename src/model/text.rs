@@ -55,12 +55,12 @@ pub fn printable(raw: &str) -> Cow<'_, str> {
     escaped(raw, is_dangerous)
 }
 
-/// The same for text with several lines. The caller has already escaped each part from outside, so line feeds stay.
+/// Works like [`printable`], but line feeds stay. The caller must have escaped each part from outside already.
 pub fn printable_lines(raw: &str) -> Cow<'_, str> {
     escaped(raw, |c| c != '\n' && is_dangerous(c))
 }
 
-/// The same JSON document, with JSON escapes for the characters that [`printable`] escapes.
+/// Returns the same JSON document, with JSON escapes for the characters that [`printable`] escapes.
 pub fn printable_json(json: &str) -> Cow<'_, str> {
     // Inside strings, line feeds are escaped already.
     replace_chars(
@@ -96,7 +96,7 @@ pub fn wrap(text: &str, columns: impl Into<usize>) -> Vec<String> {
     lines.into_iter().filter(|line| !line.is_empty()).map(Cow::into_owned).collect()
 }
 
-/// One argument of a shell command, quoted if necessary. bash and zsh understand the escapes.
+/// Returns one argument of a shell command, quoted if necessary. bash and zsh understand the escapes.
 pub fn shell_quoted(argument: &str) -> String {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_./:=,@%+".contains(c);
     // zsh replaces `=name` with the path of a program.

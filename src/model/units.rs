@@ -19,7 +19,7 @@ pub fn time_between(earlier: Timestamp, later: Timestamp) -> Duration {
     Duration::try_from(later.duration_since(earlier)).unwrap_or_default()
 }
 
-/// Two decimals from 1 GiB on, one below 10 MiB, else none: `1.28 GiB`, `281 MiB`, `2.8 MiB`, `20 KiB`, `512 B`.
+/// Shows two decimals from 1 GiB on, one below 10 MiB, else none: `1.28 GiB`, `281 MiB`, `2.8 MiB`, `20 KiB`, `512 B`.
 pub fn bytes(n: u64) -> String {
     const GIB: u64 = 1 << 30;
     const MIB: u64 = 1 << 20;
@@ -36,7 +36,7 @@ pub fn thousands(n: u64) -> String {
     n.to_string().as_bytes().rchunks(3).rev().map(String::from_utf8_lossy).join(",")
 }
 
-/// Two significant digits: `0.8 ms`, `1.2 ms`, `12 ms`, `250 ms`, `1.4 s`.
+/// Shows two significant digits: `0.8 ms`, `1.2 ms`, `12 ms`, `250 ms`, `1.4 s`.
 pub fn latency(d: Duration) -> String {
     let ms = d.as_secs_f64() * 1e3;
     match ms {
@@ -48,7 +48,7 @@ pub fn latency(d: Duration) -> String {
     }
 }
 
-/// The largest unit and the next one: `4 s`, `3 min`, `6 h 12 min`, `3 d 4 h`.
+/// Shows the largest unit and the next one: `4 s`, `3 min`, `6 h 12 min`, `3 d 4 h`.
 pub fn age(d: Duration) -> String {
     let s = d.as_secs();
     match (s / 86_400, s / 3_600 % 24, s / 60 % 60) {
@@ -61,7 +61,7 @@ pub fn age(d: Duration) -> String {
     }
 }
 
-/// For finished periods: minutes have seconds, as in `1 min 43 s`.
+/// Formats a finished period. Minutes have seconds, as in `1 min 43 s`.
 pub fn span(d: Duration) -> String {
     match (d.as_secs() / 60, d.as_secs() % 60) {
         (1..60, seconds @ 1..) => format!("{} {seconds} s", age(d)),
@@ -69,12 +69,12 @@ pub fn span(d: Duration) -> String {
     }
 }
 
-/// For periods that may be shorter than a second: `600 ms`, `4 s`, `1 min 43 s`.
+/// Formats a period that may be shorter than a second: `600 ms`, `4 s`, `1 min 43 s`.
 pub fn short_duration(d: Duration) -> String {
     if d < Duration::from_secs(1) { latency(d) } else { span(d) }
 }
 
-/// A whole percentage. It is 0% only for 0, and 100% only for everything.
+/// Formats a share, where 1 is everything, as a whole percentage. It is 0% only for 0, and 100% only for everything.
 #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss)] // clamped to 0..=100 where it matters
 pub fn percent(share: f64) -> String {
     if !share.is_finite() || share < 0.0 {

@@ -8,7 +8,7 @@ use itertools::Itertools;
 use super::known_defects::Release;
 use super::{ClusterView, MemberId, MemberView, UntrustedText};
 
-/// Such as `3.6`.
+/// A minor version has two numbers, as in `3.6`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct MinorVersion(pub u32, pub u32);
 
@@ -40,35 +40,35 @@ impl fmt::Display for MinorVersion {
     }
 }
 
-/// An entry of a member list. etcd 3.5 reads the list from its v2 store, 3.6 from the `members` bucket of the database.
+/// etcd 3.5 reads these entries of the member list from its v2 store, 3.6 from the `members` bucket of the database.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberRecord {
     pub id: MemberId,
-    /// Empty if the member was never started.
+    /// This is empty if the member was never started.
     pub name: UntrustedText,
     pub peer_urls: Vec<UntrustedText>,
     pub is_learner: bool,
 }
 
-/// With the id, because a removed member often has the name of its successor.
+/// The text has the id, because a removed member often has the name of its successor.
 impl fmt::Display for MemberRecord {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.name.is_empty() { self.id.fmt(f) } else { write!(f, "{} ({})", self.name, self.id) }
     }
 }
 
-/// From the last response of the member.
+/// The release comes from the last response of the member.
 pub fn release_of(member: &MemberView) -> Option<Release> {
     Release::parse(member.status.as_ref()?.version.raw())
 }
 
-/// The members that run an older release than `target`. The leader is last, so that it changes only once.
+/// Returns the members that run an older release than `target`. The leader is last, so that it changes only once.
 pub fn members_below(view: &ClusterView, target: Release) -> Vec<&MemberView> {
     let older = view.members.iter().filter(|m| m.listed && release_of(m).is_some_and(|r| r < target));
     older.sorted_by_key(|m| m.id == view.leader).collect()
 }
 
-/// Such as `m2, m3, m1 (leader)`.
+/// Returns a text such as `m2, m3, m1 (leader)`.
 pub fn describe_order(view: &ClusterView, members: &[&MemberView]) -> String {
     members.iter().map(|m| m.label() + if m.id == view.leader { " (leader)" } else { "" }).join(", ")
 }

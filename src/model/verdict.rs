@@ -10,11 +10,11 @@ use super::severity::Severity;
 use super::member::{MemberState, MemberView, join_labels};
 use super::status::AlarmKind;
 
-/// Ordered: the worst is the greatest.
+/// The worst verdict is the greatest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum VerdictKind {
-    /// No response and no error yet.
+    /// There is no response and no error yet.
     Connecting,
     /// All members are healthy, and there is no finding above a note.
     Healthy,
@@ -22,12 +22,12 @@ pub enum VerdictKind {
     Warning,
     /// A member is unhealthy, or the members contradict each other.
     Degraded,
-    /// NOSPACE alarm: puts fail, reads and deletes work.
+    /// The NOSPACE alarm is raised: puts fail, reads and deletes work.
     ReadOnly,
     Corrupt,
     /// Enough voters respond for a quorum, but none of them has a leader.
     NoLeader,
-    /// Too few healthy voters: the cluster can commit nothing.
+    /// Too few voters are healthy, so the cluster can commit nothing.
     QuorumLost,
     Unreachable,
 }
@@ -55,7 +55,7 @@ impl VerdictKind {
         }
     }
 
-    /// Whether writes work, as far as this verdict shows.
+    /// Returns whether writes work, as far as this verdict shows.
     pub const fn is_writable(self) -> bool {
         matches!(self, Self::Healthy | Self::Warning | Self::Degraded)
     }
@@ -66,7 +66,7 @@ impl VerdictKind {
 pub struct Verdict {
     pub kind: VerdictKind,
     pub headline: String,
-    /// Empty if the cluster is healthy and all members can be reached.
+    /// The reason is empty if the cluster is healthy and all members can be reached.
     pub reason: String,
 }
 
@@ -119,8 +119,8 @@ pub fn assess_cluster(view: &ClusterView, warning: Option<&str>) -> Verdict {
     plain(VerdictKind::Healthy, reason)
 }
 
-/// Such as `1 of 3 voters responds, 2 are needed`, with the state of the others. A member that only lacks a leader is
-/// not a cause.
+/// Returns a text such as `1 of 3 voters responds, 2 are needed`, with the state of the others. A member that only lacks a
+/// leader is not a cause.
 fn outage_reason(view: &ClusterView, outage: Outage) -> String {
     let groups = view.problem_groups();
     let is_cause = |g: &&Vec<&MemberView>| !matches!(g[0].state, MemberState::NoLeader | MemberState::Slow);
@@ -128,7 +128,7 @@ fn outage_reason(view: &ClusterView, outage: Outage) -> String {
     std::iter::once(outage.to_string()).chain(causes).join("; ")
 }
 
-/// Such as `tolerates 1 failure`.
+/// Returns a text such as `tolerates 1 failure`.
 pub(crate) fn tolerated_failures_text(n: usize) -> String {
     format!("tolerates {n} {}", if n == 1 { "failure" } else { "failures" })
 }
@@ -147,7 +147,7 @@ fn waiting_for(view: &ClusterView) -> String {
     }
 }
 
-/// One phrase for each unhealthy member, or for several members in the same state. Slow members are healthy. A
+/// Returns one phrase for each unhealthy member, or for several members in the same state. Slow members are healthy. A
 /// learner that was never started is not a problem.
 fn problems(view: &ClusterView) -> Vec<String> {
     let is_problem = |g: &&Vec<&MemberView>| match g[0].state {

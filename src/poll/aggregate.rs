@@ -70,8 +70,8 @@ pub(super) fn build_cluster_view(
     }
 }
 
-/// The alarms that the most up-to-date members report. etcd raises and disarms an alarm with a log entry, so a member
-/// without a connection to the others still lists alarms that they have disarmed.
+/// Returns the alarms that the most up-to-date members report. etcd raises and disarms an alarm with a log entry, so a
+/// member without a connection to the others still lists alarms that they have disarmed.
 fn alarms(members: &[MemberView]) -> Vec<Alarm> {
     let reported = members.iter().filter_map(|m| {
         let status = m.status.as_ref()?;

@@ -6,7 +6,7 @@ use tokio::time::Instant;
 
 const MAX_BACKOFF: Duration = Duration::from_secs(5);
 
-/// Grows from 250 ms to [`MAX_BACKOFF`]. A key press does not reset it.
+/// The delay grows from 250 ms to [`MAX_BACKOFF`]. A key press does not reset it.
 #[derive(Debug, Default)]
 pub(super) struct Backoff {
     failures: u32,

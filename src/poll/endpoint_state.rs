@@ -13,8 +13,8 @@ use crate::model::{
     ClusterId, Endpoint, MemberId, MemberState, MemberView, MetricsSample, RaftIndex, UntrustedText,
 };
 
-/// How long `defrag_inflight` stays valid when later scrapes fail. A member that does not respond is scraped every
-/// second or two, and one scrape may get lost on a busy host.
+/// `defrag_inflight` stays valid this long when later scrapes fail. A member that does not respond is scraped every second
+/// or two, and one scrape may get lost on a busy host.
 const MAX_SCRAPE_AGE: Duration = Duration::from_secs(3);
 
 /// After this number of failed scrapes in a row, the connections from the last scrape are out of date.
@@ -24,33 +24,33 @@ const MAX_FAILED_SCRAPES: u8 = 3;
 #[derive(Debug)]
 pub(super) struct EndpointState {
     pub(super) endpoint: Endpoint,
-    /// Typed by the user or found on this host. False for a URL from the member list.
+    /// This is true if the user typed the endpoint or it was found on this host, and false for a URL from the member list.
     pub(super) typed: bool,
-    /// The member as this endpoint shows it. What needs other endpoints is missing.
+    /// This is the member as this endpoint shows it, without the values that need other endpoints.
     pub(super) row: MemberView,
-    /// The age of the call that has no response yet.
+    /// This is the age of the call that has no response yet.
     pub(super) silent_for: Option<Duration>,
-    /// The member list as this member knows it.
+    /// This is the member list as this member knows it.
     pub(super) list: Option<ReportedMembers>,
-    /// Why the member returned no list.
+    /// The member returned no list for this reason.
     pub(super) list_refused: Option<EtcdError>,
-    /// Since when its list differs from the list on screen.
+    /// Since this time, its list differs from the list on screen.
     pub(super) list_differs_since: Option<Timestamp>,
     /// The last scrape has named the member that answered and its peers, and whether each of them runs.
     pub(super) connections: Vec<(MemberId, bool)>,
-    /// Since the last successful scrape.
+    /// This counts the failures since the last successful scrape.
     failed_scrapes: u8,
     /// Calls over one connection reach several members, or the member list has no ids. So a proxy listens here.
     pub(super) is_proxy: bool,
     /// It leads to another cluster with the same id as the one on screen, see `same_cluster`.
     pub(super) is_other: bool,
-    /// The cluster that responded here while the cluster on screen responded too. It never takes the place of that one.
+    /// This cluster responded here while the cluster on screen responded too. It never takes the place of that one.
     pub(super) neighbour: Option<ClusterId>,
-    /// Whether it has reported in this tick.
+    /// This is true if it has reported in this tick.
     pub(super) reported: bool,
 }
 
-/// A member list, and the applied index of the member that returned it. Membership changes are log entries, so a
+/// This is a member list, and the applied index of the member that returned it. Membership changes are log entries, so a
 /// higher index means a newer list.
 #[derive(Debug)]
 pub(super) struct ReportedMembers {
@@ -168,17 +168,17 @@ impl EndpointState {
         self.connections.clear();
     }
 
-    /// `None` behind a proxy.
+    /// Returns `None` behind a proxy.
     pub(super) fn member(&self) -> Option<MemberId> {
         self.row.status.as_ref().filter(|_| !self.is_proxy).map(|s| s.member_id)
     }
 
-    /// Everything that decides whether other endpoints are needed, except the member list.
+    /// Returns everything that decides whether other endpoints are needed, except the member list.
     pub(super) fn identity(&self) -> (MemberState, Option<MemberId>, Option<ClusterId>, bool) {
         (self.row.state, self.member(), self.cluster(), self.is_proxy)
     }
 
-    /// Whether these values belong to another member than `id`.
+    /// Returns whether these values belong to another member than `id`.
     fn is_not(&self, id: MemberId) -> bool {
         self.member().is_some_and(|ours| ours != id)
     }
@@ -188,7 +188,7 @@ impl EndpointState {
         (self.row.state.is_responding(), self.typed)
     }
 
-    /// Whether it leads to the member: the member responded there, or it is one of its URLs and no other member has
+    /// Returns whether it leads to the member: the member responded there, or it is one of its URLs and no other member has
     /// responded there. A proxy leads to no certain member.
     pub(super) fn leads_to(&self, member: MemberId, urls: &[Endpoint]) -> bool {
         match self.member() {
@@ -201,7 +201,7 @@ impl EndpointState {
         self.row.status.as_ref().map(|s| s.cluster_id)
     }
 
-    /// The state to show. A member whose `/metrics` report a running defragmentation is not hung. `/metrics` respond
+    /// Returns the state to show. A member whose `/metrics` report a running defragmentation is not hung. `/metrics` respond
     /// during the whole defragmentation. As soon as they do not, the member is hung.
     pub(super) fn effective_state(&self) -> (MemberState, Option<UntrustedText>) {
         let row = &self.row;

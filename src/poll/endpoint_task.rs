@@ -18,12 +18,12 @@ use crate::etcd::{Connection, Dialer, EtcdError};
 use crate::model::member::{HUNG_AFTER, SLOW_AFTER};
 use crate::model::{Endpoint, MemberId, MemberStatus};
 
-/// The longest interval between two member list requests.
+/// At most this time passes between two member list requests.
 const MEMBERS_INTERVAL: Duration = Duration::from_secs(5);
-/// The poll interval for an endpoint that is not needed, because another one leads to the same member.
+/// An endpoint is polled at this interval if it is not needed, because another one leads to the same member.
 const STANDBY_INTERVAL: Duration = Duration::from_secs(10);
 
-/// How often the certificate is checked while it expires soon. Each check is a TLS handshake.
+/// A certificate that expires soon is checked at this interval. Each check is a TLS handshake.
 const CERTIFICATE_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// The poll waits for the check.
 const CERTIFICATE_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
@@ -83,7 +83,7 @@ impl EndpointTask {
         Self { tasks, mode, endpoint, open }
     }
 
-    /// Whether the task has panicked. While the poller runs, it ends for no other reason.
+    /// Returns whether the task has panicked. While the poller runs, it ends for no other reason.
     pub(super) fn has_ended(&self) -> bool {
         self.tasks.iter().any(JoinHandle::is_finished)
     }
@@ -108,18 +108,18 @@ struct StatusPoller {
     reports: ReportSender,
     mode: watch::Receiver<PollMode>,
     reachability: watch::Sender<Reachability>,
-    /// Where other tasks find the connection.
+    /// Other tasks find the connection here.
     open: OpenConnections,
     connection: Option<Connection>,
-    /// The first member that responded on this connection.
+    /// This member responded first on this connection.
     first_member: Option<MemberId>,
     backoff: Backoff,
     members_requested_at: Option<Instant>,
-    /// Leader and term of the last response. If they change, the member list may have changed too.
+    /// These are leader and term of the last response. If they change, the member list may have changed too.
     last_leader: Option<(Option<MemberId>, crate::model::Term)>,
     silent_since: Option<Instant>,
     response_time: Duration,
-    /// The last error that was examined, and its explanation.
+    /// This is the last error that was examined, and its explanation.
     explained: Option<(EtcdError, EtcdError)>,
     certificate_checked_at: Option<Instant>,
     restart: RestartDetector,
@@ -157,7 +157,7 @@ impl StatusPoller {
         }
     }
 
-    /// Whether the server presents another certificate than on this connection. etcd presents a renewed one to new
+    /// Returns whether the server presents another certificate than on this connection. etcd presents a renewed one to new
     /// connections only, and this one can last for months. Checked only if the certificate expires soon.
     async fn has_new_certificate(&mut self) -> bool {
         let certificate = self.connection.as_ref().and_then(Connection::certificate);
@@ -215,14 +215,14 @@ impl StatusPoller {
         dialing.await
     }
 
-    /// How long the member has not responded, after an attempt to connect that waited for `after`.
+    /// Returns how long the member has not responded, after an attempt to connect that waited for `after`.
     fn silent_for(&mut self, after: Duration) -> Duration {
         // Each attempt opens a connection that etcd logs when it wakes up.
         self.backoff.failed();
         self.silent_since.get_or_insert_with(|| Instant::now() - after).elapsed()
     }
 
-    /// A better explanation of an error. It is looked for only once, because each probe leaves a line in etcd's log.
+    /// Returns a better explanation of an error. It is looked for only once, because each probe leaves a line in etcd's log.
     async fn explain(&mut self, error: EtcdError) -> EtcdError {
         if let Some((_, known)) = self.explained.as_ref().filter(|(seen, _)| *seen == error) {
             return known.clone();
@@ -247,8 +247,8 @@ impl StatusPoller {
         self.reachability.send_if_modified(|r| std::mem::replace(r, new) != new);
     }
 
-    /// One `Status` call, and the member list if it is due. Returns false if the connection broke. If the connection
-    /// worked before (`has_worked`), the error is not reported, because the next connection will show more.
+    /// Requests `Status`, and the member list if it is due. Returns false if the connection broke. If the connection worked
+    /// before (`has_worked`), the error is not reported, because the next connection will show more.
     async fn request_status(&mut self, has_worked: bool) -> bool {
         let Some(connection) = self.connection.clone() else { return false };
         let (requested_at, started) = (Timestamp::now(), Instant::now());
@@ -300,7 +300,7 @@ impl StatusPoller {
         }
     }
 
-    /// `answered`: the member that answered `Status`, and whether it is a learner.
+    /// `answered` has the member that answered `Status`, and says whether it is a learner.
     async fn request_members(&mut self, connection: &Connection, answered: (MemberId, bool)) {
         let is_first = self.members_requested_at.replace(Instant::now()).is_none();
         let limit = self.scaled_timeout(Duration::from_secs(1));
@@ -321,8 +321,8 @@ impl StatusPoller {
         }
     }
 
-    /// Longer for a member with slow responses. Otherwise a member behind a slow network would change between slow
-    /// and hung.
+    /// The timeout is longer for a member with slow responses. Otherwise a member behind a slow network would change between
+    /// slow and hung.
     fn scaled_timeout(&self, min_timeout: Duration) -> Duration {
         (self.response_time * 2).min(self.dialer.options().command_timeout).max(min_timeout)
     }
@@ -368,7 +368,7 @@ impl StatusPoller {
     }
 }
 
-/// Waits for a call. `None`: it did not end in time.
+/// Waits for a call, and returns `None` if it does not end in time.
 ///
 /// Time in which etcdtop itself did not run does not count: after Ctrl-Z, or while its virtual machine is paused, no
 /// member had a chance to respond.

@@ -15,7 +15,7 @@ const MAX_ELECTION: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Default)]
 pub(super) struct FormerLeaderDetector {
-    /// The voters that follow a former leader, and since when.
+    /// Each of these voters has followed a former leader since the given time.
     since: BTreeMap<MemberId, Timestamp>,
 }
 
@@ -35,7 +35,7 @@ impl FormerLeaderDetector {
         view
     }
 
-    /// Whether a voter follows a former leader, but not for long enough to be sure.
+    /// Returns whether a voter follows a former leader, but not for long enough to be sure.
     pub(super) fn is_undecided(&self, now: Timestamp) -> bool {
         self.since.values().any(|since| !lasts(*since, now))
     }

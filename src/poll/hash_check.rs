@@ -16,7 +16,7 @@ const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
 /// After a compaction in between, the hashes cannot be compared, and the check starts again at a newer revision.
 const ATTEMPTS: usize = 3;
 
-/// A member and the connection to it, or why there is none.
+/// A target is a member with its connection, or with the reason why there is none.
 type HashTarget<'a> = (&'a MemberView, Result<Connection, String>);
 
 /// Calls one voter at a time, the leader last. While etcd computes the hash, the member applies nothing and its
@@ -89,7 +89,7 @@ fn wrong_member(found: MemberId) -> String {
     format!("another member ({found}) responds at its address")
 }
 
-/// The newest revision that all members have. A member that does not return its revision is skipped.
+/// Returns the newest revision that all members have. A member that does not return its revision is skipped.
 async fn common_revision(targets: &mut [HashTarget<'_>]) -> Result<Revision, String> {
     let mut revisions = Vec::new();
     for (m, target) in targets {

@@ -26,7 +26,7 @@ pub struct Sample {
     pub revision: Option<Revision>,
 }
 
-/// Samples in the order of their time.
+/// The samples are in the order of their time.
 #[derive(Clone, Debug, Default)]
 pub struct MemberHistory {
     fine: VecDeque<Sample>,
@@ -39,12 +39,12 @@ const FINE_STEP: Duration = Duration::from_millis(900);
 
 /// An older sample does not count as current.
 const MAX_SAMPLE_AGE: Duration = Duration::from_secs(5);
-/// The window for leader changes, as in the etcd mixin.
+/// Leader changes are counted in this window, which is that of the etcd mixin.
 pub(crate) const LEADERS_SPAN: Duration = Duration::from_secs(15 * 60);
 const COARSE_STEP: Duration = Duration::from_secs(60);
 
 impl MemberHistory {
-    /// The last 15 minutes.
+    /// Returns the samples of the last 15 minutes.
     pub(crate) const fn fine(&self) -> &VecDeque<Sample> {
         &self.fine
     }
@@ -53,7 +53,7 @@ impl MemberHistory {
         &self.coarse
     }
 
-    /// The samples of both rings from a time on. One earlier sample of each ring says what the value was at that time.
+    /// Returns the samples of both rings from a time on. One earlier sample of each ring gives the value at that time.
     pub fn since(&self, from: Timestamp) -> impl Iterator<Item = &Sample> {
         let first = |ring: &VecDeque<Sample>| ring.partition_point(|s| s.at < from).saturating_sub(1);
         let first_fine = self.fine.front().map(|s| s.at);
@@ -70,8 +70,8 @@ impl MemberHistory {
         }
     }
 
-    /// Growth per second over `window`: the slope of the best-fitting line, so that neither one batch nor the last
-    /// two samples decide. `None` if less than a third of the window is known.
+    /// Returns growth per second over `window`: the slope of the best-fitting line, so that neither one batch nor the last
+    /// two samples decide. The result is `None` if less than a third of the window is known.
     #[allow(clippy::cast_precision_loss)] // rates for display and forecasts
     pub fn rate(&self, window: Duration, value: impl Fn(&Sample) -> Option<i128>) -> Option<f64> {
         let (newest, last) = self.fine.iter().rev().find_map(|s| Some((s.at, value(s)?)))?;
@@ -88,7 +88,7 @@ impl MemberHistory {
         LinearFit::through(&points).map(|line| line.slope)
     }
 
-    /// The median of the last round trips. One slow response does not change it.
+    /// Returns the median of the last round trips. One slow response does not change it.
     pub(crate) fn ping(&self) -> Option<Duration> {
         let mut last: Vec<_> = self.fine.iter().rev().take(9).filter_map(|s| s.latency).collect();
         last.sort_unstable();
@@ -111,7 +111,6 @@ fn push_into(ring: &mut VecDeque<Sample>, sample: Sample, step: Duration, span: 
     }
 }
 
-/// The histories of all members.
 #[derive(Clone, Debug, Default)]
 pub struct ClusterHistory {
     rings: BTreeMap<MemberId, MemberHistory>,
@@ -120,13 +119,13 @@ pub struct ClusterHistory {
     started_at: Option<Timestamp>,
     latest: Option<Timestamp>,
     leader: Option<MemberId>,
-    /// The times of leader changes within [`LEADERS_SPAN`].
+    /// These are the times of leader changes within [`LEADERS_SPAN`].
     leader_changes: VecDeque<Timestamp>,
-    /// The last view with a NOSPACE alarm.
+    /// This is the time of the last view with a NOSPACE alarm.
     nospace_at: Option<Timestamp>,
-    /// The last view in which a member did not respond.
+    /// Each member has the time of the last view in which it did not respond.
     silent_at: BTreeMap<MemberId, Timestamp>,
-    /// By how much the host's clock was last set, and a time that separates old times from new ones.
+    /// This says by how much the host's clock was last set, and a time that separates old times from new ones.
     clock_set: Option<(SignedDuration, Timestamp)>,
 }
 
@@ -146,7 +145,7 @@ impl ClusterHistory {
         self.phases.set_clock(by);
     }
 
-    /// The samples before a time, which is on a clock that was set ahead by `clock_ahead` since.
+    /// Returns the samples before a time, which is on a clock that was set ahead by `clock_ahead` since.
     #[must_use]
     pub fn before(&self, at: Timestamp, clock_ahead: SignedDuration) -> Self {
         let mut before = Self {
@@ -240,7 +239,6 @@ impl ClusterHistory {
         self.silent_at.retain(|id, _| view.member(*id).is_some());
     }
 
-    /// The histories of all members.
     pub(crate) fn rings(&self) -> impl Iterator<Item = &MemberHistory> {
         self.rings.values()
     }
@@ -257,28 +255,28 @@ impl ClusterHistory {
         self.scrapes.get(&id)
     }
 
-    /// The scrapes within `span` before the newest view. `None` if there are too few.
+    /// Returns the scrapes within `span` before the newest view. The result is `None` if there are too few.
     pub fn window(&self, id: MemberId, span: Duration) -> Option<ScrapeWindow<'_>> {
         self.scrapes.get(&id)?.window(self.latest?, span)
     }
 
-    /// The latency of the WAL fsync within `span`.
+    /// Returns the latency of the WAL fsync within `span`.
     pub fn fsync(&self, id: MemberId, span: Duration) -> Option<LatencySummary> {
         self.window(id, span)?.spread(|s| s.wal_fsync.as_ref())
     }
 
-    /// The latency of the backend commit within `span`.
+    /// Returns the latency of the backend commit within `span`.
     pub fn commit(&self, id: MemberId, span: Duration) -> Option<LatencySummary> {
         self.window(id, span)?.spread(|s| s.backend_commit.as_ref())
     }
 
-    /// The round trip between two members. etcd measures it twice a minute, so the window is that of the mixin.
+    /// Returns the round trip between two members. etcd measures it twice a minute, so the window is that of the mixin.
     pub fn rtt(&self, id: MemberId, to: MemberId) -> Option<LatencySummary> {
         self.window(id, MIXIN_WINDOW)?.spread(|s| s.rtt_to(to))
     }
 
-    /// Whether the member was started or did not respond within `span`. Older measurements of its peers are then out of
-    /// date.
+    /// Returns whether the member was started or did not respond within `span`. Older measurements of its peers are then out
+    /// of date.
     pub(crate) fn came_back(&self, m: &MemberView, span: Duration) -> bool {
         let (Some(began), Some(latest)) = (self.started_at, self.latest) else { return false };
         let silent_at = m.id.and_then(|id| self.silent_at.get(&id).copied());
@@ -286,22 +284,22 @@ impl ClusterHistory {
         silent_at.max(started_at).is_some_and(|at| time_between(at, latest) < span)
     }
 
-    /// The time since a NOSPACE alarm was last raised. Zero while it is.
+    /// Returns the time since a NOSPACE alarm was last raised. The result is zero while it is.
     pub(crate) fn time_since_nospace(&self) -> Option<Duration> {
         Some(time_between(self.nospace_at?, self.latest?))
     }
 
-    /// The time of the first view.
+    /// Returns the time of the first view.
     pub const fn started_at(&self) -> Option<Timestamp> {
         self.started_at
     }
 
-    /// The time since the first view.
+    /// Returns the time since the first view.
     pub fn span(&self) -> Duration {
         self.started_at.zip(self.latest).map_or(Duration::ZERO, |(a, b)| time_between(a, b))
     }
 
-    /// How long ago the cluster had this revision, at least, and whether that is exact.
+    /// Returns how long ago the cluster had this revision, at least, and whether that is exact.
     pub(crate) fn age_of(&self, revision: Revision) -> Option<(Duration, bool)> {
         let latest = self.latest?;
         let mut oldest: Option<(Duration, bool)> = None;
@@ -318,12 +316,12 @@ impl ClusterHistory {
         oldest
     }
 
-    /// Changes per second over the last minute, from the responding member with the highest revision.
+    /// Returns the changes per second over the last minute, from the responding member with the highest revision.
     pub(crate) fn revision_rate(&self) -> Option<f64> {
         self.revision_rate_over(Duration::from_secs(60))
     }
 
-    /// The same for the Overview. In the first 20 s it is the rate of the last seconds, which is too unsteady for a finding.
+    /// Returns the rate for the Overview. In the first 20 s it covers the last seconds, which is too unsteady for a finding.
     pub(crate) fn early_revision_rate(&self) -> Option<f64> {
         self.revision_rate().or_else(|| self.revision_rate_over(Duration::from_secs(15)))
     }
@@ -339,7 +337,7 @@ impl ClusterHistory {
             .and_then(|r| r.rate(window, |s| s.revision.map(|r| i128::from(r.0))))
     }
 
-    /// The number of leader changes within [`LEADERS_SPAN`].
+    /// Returns the number of leader changes within [`LEADERS_SPAN`].
     pub(crate) fn leader_changes(&self) -> usize {
         self.leader_changes.len()
     }
@@ -351,7 +349,7 @@ mod tests {
     use crate::model::Alarm;
     use crate::testing::{healthy, test_time, with_state};
 
-    /// One view per second. The revision grows by ten each time.
+    /// Adds one view per second. The revision grows by ten each time.
     fn seconds(history: &mut ClusterHistory, from: i64, count: i64) {
         for s in from..from + count {
             let at = test_time().checked_add(jiff::SignedDuration::from_secs(s)).unwrap();

@@ -73,7 +73,7 @@ impl HostPoller {
     }
 }
 
-/// The state of work that may never return. Such work holds one thread, however often it is requested.
+/// This is the state of work that may never return. Such work holds one thread, however often it is requested.
 #[derive(Debug, Default)]
 struct BlockingState<S>(Arc<tokio::sync::Mutex<S>>);
 
@@ -100,7 +100,7 @@ impl<S: Send + 'static> BlockingState<S> {
 #[derive(Debug, Default)]
 struct LocalMembers {
     sought: Vec<SoughtMember>,
-    /// In the order of `sought`. `None` for a member on another host.
+    /// The entries are in the order of `sought`. A member on another host has `None`.
     found: Vec<Option<HostValue<ValueReader>>>,
 }
 

@@ -17,19 +17,19 @@ const FILE: &str = "members.json";
 
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct KnownMembers {
-    /// The CA certificates. If the cluster was created again on this host, it has another CA, and its credentials must
-    /// not be sent to the old members.
+    /// These are the CA certificates. If the cluster was created again on this host, it has another CA, and its credentials
+    /// must not be sent to the old members.
     authority: String,
     members: Vec<ListedMember>,
 }
 
-/// The stored members. Empty if the user selected the cluster.
+/// Returns the stored members. The result is empty if the user selected the cluster.
 pub fn recall(settings: &Settings) -> Vec<ListedMember> {
     let Some((authority, file)) = authority(settings).zip(file()) else { return Vec::new() };
     read(&file).filter(|known| known.authority == authority).map(|known| known.members).unwrap_or_default()
 }
 
-/// The other members that the configuration of this host names, for its first run.
+/// Returns the other members that the configuration of this host names, for its first run.
 pub fn configured(settings: &Settings) -> Vec<Endpoint> {
     if authority(settings).is_none() {
         return Vec::new();
@@ -53,7 +53,7 @@ pub fn remember(settings: &Settings, view: &ClusterView) {
     }
 }
 
-/// The CA certificates, if the endpoint was found on this host.
+/// Returns the CA certificates, if the endpoint was found on this host.
 fn authority(settings: &Settings) -> Option<String> {
     let is_found = matches!(settings.endpoints.origin, Origin::Host { .. });
     let cacert = settings.cacert.as_ref().filter(|_| is_found && !settings.insecure_skip_tls_verify.value)?;

@@ -29,13 +29,13 @@ const MAX_ELECTION: Duration = Duration::from_secs(3);
 pub struct Merger {
     pub(super) sources: BTreeMap<EndpointId, EndpointState>,
     next: usize,
-    /// Since when members report different leaders.
+    /// Members have reported different leaders since this time.
     leaders_differ_since: Option<Timestamp>,
-    /// Used until a member returns its list.
+    /// These members are used until a member returns its list.
     pub(super) known_members: Vec<ListedMember>,
-    /// Used while there is no list at all, and no typed endpoint responds.
+    /// These endpoints are used while there is no list at all, and no typed endpoint responds.
     pub(super) configured_members: Vec<Endpoint>,
-    /// Members that started while the cluster was polled.
+    /// These members started while the cluster was polled.
     new_members: BTreeSet<MemberId>,
     /// Never use `http://` URLs from the member list, so that no password is sent without TLS.
     pub(super) only_tls: bool,
@@ -85,20 +85,20 @@ impl Merger {
         }
     }
 
-    /// How long to wait for slow members in this tick: as long as the slowest one needed last time. Otherwise its
+    /// Returns how long to wait for slow members in this tick: as long as the slowest one needed last time. Otherwise its
     /// values are of another time, and its lag is unknown.
     pub(super) fn tick_timeout(&self, min_timeout: Duration) -> Duration {
         let slowest = self.responding().filter_map(|s| s.row.latency).max().unwrap_or_default();
         (slowest * 3 / 2).clamp(min_timeout, SLOW_AFTER.max(min_timeout))
     }
 
-    /// Whether every endpoint that responded last time has reported in this tick.
+    /// Returns whether every endpoint that responded last time has reported in this tick.
     pub(super) fn is_tick_complete(&self) -> bool {
         self.responding().all(|s| s.reported)
             && !self.sources.values().any(|s| s.row.state == MemberState::Connecting)
     }
 
-    /// The active endpoints that respond.
+    /// Returns the active endpoints that respond.
     fn responding(&self) -> impl Iterator<Item = &EndpointState> {
         let active = self.active();
         let responding =
@@ -128,13 +128,13 @@ impl Merger {
         true
     }
 
-    /// The started members of the newest list.
+    /// Returns the started members of the newest list.
     fn started_members(&self) -> Option<BTreeSet<MemberId>> {
         let (_, list) = self.newest_list()?;
         Some(list.members.iter().filter(|m| !m.unstarted()).map(|m| m.id).collect())
     }
 
-    /// Whether the endpoint leads to a member that started while the cluster was polled. It may still load its data.
+    /// Returns whether the endpoint leads to a member that started while the cluster was polled. It may still load its data.
     pub(super) fn is_new_member(&self, endpoint: &Endpoint) -> bool {
         let mut new = self.list().into_iter().flatten().filter(|m| self.new_members.contains(&m.id));
         new.any(|m| client_endpoints(m).iter().any(|url| url.same_address(endpoint)))
@@ -157,7 +157,7 @@ impl Merger {
         }
     }
 
-    /// The cluster on screen: that of the first endpoint that responded, while any of its endpoints responds or no
+    /// Returns the cluster on screen: that of the first endpoint that responded, while any of its endpoints responds or no
     /// other cluster does. After a restore the members have a new cluster id.
     pub(super) fn cluster_id(&self) -> Option<ClusterId> {
         let first = self.sources.values().find_map(EndpointState::cluster);
@@ -172,7 +172,7 @@ impl Merger {
         !source.is_other && source.cluster().is_none_or(|c| Some(c) == self.cluster_id())
     }
 
-    /// The newest member list: the one from the member with the highest applied index, preferably one that responds
+    /// Returns the newest member list: the one from the member with the highest applied index, preferably one that responds
     /// and has a leader. Before the first list, the known members.
     pub(super) fn list(&self) -> Option<&[ListedMember]> {
         self.newest_list()
@@ -187,8 +187,8 @@ impl Merger {
         })
     }
 
-    /// Whether this member was removed from the cluster: it has no leader, and a more up-to-date member with a leader
-    /// does not list it. (A new member applies the entry that added it before it responds.)
+    /// Returns whether this member was removed from the cluster: it has no leader, and a more up-to-date member with a
+    /// leader does not list it. (A new member applies the entry that added it before it responds.)
     fn was_removed(&self, source: &EndpointState) -> bool {
         let Some(status) = source.row.status.as_ref().filter(|_| source.row.state == MemberState::NoLeader)
         else {
@@ -204,7 +204,7 @@ impl Merger {
         })
     }
 
-    /// The endpoints that give the rows. Others are second addresses of the same members.
+    /// Returns the endpoints that give the rows. Others are second addresses of the same members.
     pub(super) fn active(&self) -> BTreeSet<EndpointId> {
         // Stable: of equal endpoints, the first one wins.
         let mut sources = self.sources.iter().sorted_by_key(|(_, s)| Reverse(s.preference())).collect_vec();
@@ -213,8 +213,8 @@ impl Merger {
         sources.into_iter().map(|(id, _)| *id).collect()
     }
 
-    /// Whether every endpoint has responded or failed, and whether metrics have arrived (if wanted). An endpoint that
-    /// accepts TCP and does not respond has failed only after `hung_timeout`.
+    /// Returns whether every endpoint has responded or failed, and whether metrics have arrived (if wanted). An endpoint
+    /// that accepts TCP and does not respond has failed only after `hung_timeout`.
     pub(super) fn is_complete(&self, with_metrics: bool, hung_timeout: Duration) -> bool {
         let active = self.active();
         let all_reported = self.sources.iter().all(|(id, s)| {
@@ -263,7 +263,7 @@ impl Merger {
         ClusterView { list_refused, connection: self.connection.clone(), ..view }
     }
 
-    /// The row of a listed member. `sources` lead to it.
+    /// Returns the row of a listed member. `sources` lead to it.
     fn listed_row(
         &self,
         listed: &ListedMember,
@@ -292,7 +292,7 @@ impl Merger {
         row
     }
 
-    /// A row from the best of several endpoints of one member.
+    /// Returns a row from the best of several endpoints of one member.
     fn row(&self, sources: &[&EndpointState]) -> Option<MemberView> {
         let best = sources.iter().rev().max_by_key(|s| s.preference())?;
         let mut row = best.row.clone();
@@ -324,7 +324,7 @@ impl Merger {
         Some(row)
     }
 
-    /// Contradictions that one healthy cluster cannot have.
+    /// Returns contradictions that one healthy cluster cannot have.
     fn conflicts(&self, now: Timestamp) -> Vec<Conflict> {
         // From this host, an advertised URL may lead to another cluster. Only typed endpoints count here.
         let others = self.sources.values().filter(|s| s.typed && !self.in_cluster(s)).filter_map(|s| {

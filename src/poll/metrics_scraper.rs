@@ -11,7 +11,7 @@ use crate::etcd::http::HttpConnection;
 use crate::etcd::{Dialer, metrics};
 use crate::model::{Endpoint, MetricsSample};
 
-/// The scrape interval for a member that does not answer `Status`.
+/// A member that does not answer `Status` is scraped at this interval.
 const HUNG_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Each scrape comes this much earlier than the interval says, so at a different fraction of the second. The member's
@@ -102,7 +102,7 @@ async fn scrape(http: &mut HttpConnection, dialer: &Dialer, at: &Endpoint, limit
     }
 }
 
-/// The `/metrics` of the member at this client URL, on a new connection.
+/// Reads the `/metrics` of the member at this client URL, on a new connection.
 pub(crate) async fn scrape_once(
     dialer: &Dialer,
     client_url: &Endpoint,
@@ -113,7 +113,7 @@ pub(crate) async fn scrape_once(
     scrape(&mut HttpConnection::default(), dialer, &endpoint, limit).await.0.ok()
 }
 
-/// `url` with the host of the endpoint in the place of `*`.
+/// Returns `url` with the host of the endpoint in the place of `*`.
 fn on_host_of(endpoint: &Endpoint, url: &str) -> Option<Endpoint> {
     let host = endpoint.host();
     let host = if host.contains(':') { format!("[{host}]") } else { host.to_owned() };

@@ -22,17 +22,16 @@ pub enum PageChange {
     Rewritten,
 }
 
-/// A change between two samples.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PageEvent {
     pub change: PageChange,
-    /// The last sample before the change.
+    /// This is the time of the last sample before the change.
     pub from: Timestamp,
-    /// The first sample after the change.
+    /// This is the time of the first sample after the change.
     pub to: Timestamp,
-    /// The change of the size in use, in bytes.
+    /// The size in use changed by this many bytes.
     pub in_use: i128,
-    /// The change of the file size, in bytes.
+    /// The file size changed by this many bytes.
     pub size: i128,
     /// `/metrics` confirm that a compaction or a defragmentation ended at that time.
     pub is_reported: bool,
@@ -43,7 +42,7 @@ pub fn min_change(size: Bytes) -> Bytes {
     Bytes((size.0 / 200).max(128 << 10))
 }
 
-/// The lowest or highest size in use since the direction changed.
+/// This is the lowest or highest size in use since the direction changed.
 #[derive(Clone, Copy)]
 struct TurningPoint {
     in_use: i128,
@@ -54,7 +53,7 @@ struct TurningPoint {
 
 /// Follows the sizes from one turning point to the next.
 struct TrendTracker {
-    /// Where the current trend started.
+    /// The current trend started here.
     start: TurningPoint,
     reached: TurningPoint,
     /// This is `None` while there is no trend. Then `start` and `reached` are the lowest and the highest size.
@@ -66,7 +65,7 @@ impl TrendTracker {
         Self { start: at, reached: at, up: None }
     }
 
-    /// The change up to now, if there is a trend.
+    /// Returns the change up to now, if there is a trend.
     fn event(&self) -> Option<PageEvent> {
         let change = match (self.up?, self.reached.size > self.start.size) {
             (true, true) => PageChange::Grew,
@@ -107,7 +106,7 @@ fn extend(extreme: &mut TurningPoint, now: TurningPoint, up: bool) {
     }
 }
 
-/// All changes in these samples, oldest first. The last one may still go on.
+/// Returns all changes in these samples, oldest first. The last one may still go on.
 pub fn events(samples: &VecDeque<Sample>) -> Vec<PageEvent> {
     let mut events = Vec::new();
     let mut trend: Option<TrendTracker> = None;
@@ -138,7 +137,7 @@ pub fn events(samples: &VecDeque<Sample>) -> Vec<PageEvent> {
 /// Scrapes come between polls, and freed pages count as in use until a later write commits.
 const MAX_METRICS_DELAY: Duration = Duration::from_secs(20);
 
-/// The changes of the last 15 minutes, oldest first, with what `/metrics` confirm.
+/// Returns the changes of the last 15 minutes, oldest first, with what `/metrics` confirm.
 pub fn member_events(history: &ClusterHistory, id: MemberId) -> Vec<PageEvent> {
     let Some(ring) = history.ring(id) else { return Vec::new() };
     let mut events = events(ring.fine());

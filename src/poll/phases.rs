@@ -9,10 +9,10 @@ use super::scrapes::shift_time;
 use crate::model::units::time_between;
 use crate::model::{ClusterView, MemberId, MemberState, MemberView, Role};
 
-/// As long as the history keeps samples.
+/// Phases are kept as long as the history keeps samples.
 const MAX_AGE: Duration = Duration::from_secs(24 * 3600);
 
-/// Ordered by importance: a problem is the greatest.
+/// The phases are ordered by importance, and a problem is the greatest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum MemberPhase {
     Healthy,
@@ -21,7 +21,7 @@ pub enum MemberPhase {
 }
 
 impl MemberPhase {
-    /// `None` until the member has responded or failed.
+    /// Returns `None` until the member has responded or failed.
     fn from_member(m: &MemberView) -> Option<Self> {
         match m.state {
             MemberState::Connecting | MemberState::OutOfReach | MemberState::Unstarted => None,
@@ -32,7 +32,7 @@ impl MemberPhase {
     }
 }
 
-/// The changes of each member's phase, oldest first.
+/// This holds the changes of each member's phase, oldest first.
 #[derive(Clone, Debug, Default)]
 pub struct PhaseHistory(BTreeMap<MemberId, VecDeque<(Timestamp, Option<MemberPhase>)>>);
 
@@ -66,7 +66,7 @@ impl PhaseHistory {
         }
     }
 
-    /// The most important phase between two times. `None` if nothing is known.
+    /// Returns the most important phase between two times. The result is `None` if nothing is known.
     pub(crate) fn worst(&self, id: MemberId, from: Timestamp, to: Timestamp) -> Option<MemberPhase> {
         let changes = self.0.get(&id)?;
         let next = changes.iter().skip(1).map(|(at, _)| Some(*at)).chain([None]);

@@ -13,7 +13,7 @@ use crate::model::{MemberStatus, MetricsSample};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct EndpointId(pub(super) usize);
 
-/// Signals that make all endpoint tasks poll.
+/// These signals make all endpoint tasks poll.
 #[derive(Clone, Debug)]
 pub(super) struct PollTriggers {
     pub(super) tick: watch::Receiver<u64>,
@@ -27,11 +27,10 @@ pub(super) enum PollMode {
     Standby,
 }
 
-/// A message from an endpoint task to the supervisor.
 #[derive(Debug)]
 pub(super) struct EndpointReport {
     pub(super) source: EndpointId,
-    /// When the request was sent. The data may be as old as that.
+    /// The request was sent at this time. The data may be as old as that.
     pub(super) requested_at: Timestamp,
     pub(super) at: Timestamp,
     /// Another part of the program waits for it, so a new view is published at once.
@@ -41,22 +40,22 @@ pub(super) struct EndpointReport {
 
 #[derive(Debug)]
 pub(super) enum ReportBody {
-    /// A response and its duration.
+    /// The member responded after this duration.
     Status(Box<MemberStatus>, Duration),
     Failed(EtcdError),
-    /// The member list, or why the member does not return it.
+    /// The member returned its list, or refused with this error.
     Members(Result<Vec<ListedMember>, EtcdError>),
     /// The endpoint is a proxy that sends each call to any member.
     Proxy,
     Certificate(PeerCertificate),
-    /// A scrape, or why it failed.
+    /// A scrape succeeded, or failed for this reason.
     Metrics(Result<Box<MetricsSample>, String>),
-    /// The member's time, in whole seconds.
+    /// This is the member's time, in whole seconds.
     Date(Timestamp),
 }
 
 impl EndpointReport {
-    /// Whether the view can wait for the next tick.
+    /// Returns whether the view can wait for the next tick.
     pub(super) const fn is_background(&self) -> bool {
         !self.awaited
             && matches!(
@@ -87,7 +86,7 @@ impl ReportSender {
     }
 }
 
-/// What the scraper needs to know about the member.
+/// The scraper needs to know this about the member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Reachability {
     /// It cannot be reached, or is not etcd.

@@ -11,16 +11,16 @@ const MAX_START: Duration = Duration::from_secs(240);
 
 #[derive(Debug, Default)]
 pub(super) struct RestartDetector {
-    /// When the process behind the endpoint was last known to be gone, before its first start since the last response.
+    /// Before its first start since the last response, the process was last known to be gone at this time.
     gone_at: Option<Instant>,
-    /// Whether a new process was seen since then.
+    /// This is true if a new process was seen since then.
     has_started: bool,
-    /// Whether that process ended without a response.
+    /// This is true if that process ended without a response.
     has_restarted: bool,
 }
 
 impl RestartDetector {
-    /// `is_new_member`: the member has just started for the first time.
+    /// With `is_new_member`, the member has just started for the first time.
     pub(super) fn new(is_new_member: bool) -> Self {
         Self { gone_at: is_new_member.then(Instant::now), ..Self::default() }
     }
@@ -91,7 +91,7 @@ mod tests {
         assert_eq!(RestartDetector::new(false).interpret(HUNG, soon), HUNG);
     }
 
-    /// Out of memory every 30 s, or the startup probe of kubeadm.
+    /// A process that runs out of memory every 30 s does this, and so does one that the startup probe of kubeadm stops.
     #[test]
     fn process_that_ends_again_and_again_is_not_starting_for_ever() {
         let seen = Instant::now();

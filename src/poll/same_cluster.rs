@@ -14,18 +14,17 @@ use super::report::EndpointId;
 use crate::etcd::Connection;
 use crate::model::{Endpoint, RaftIndex};
 
-/// How long a read, and the `Status` after it, may take.
+/// A read, and the `Status` after it, may take this long.
 const READ_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// An endpoint that is compared with others.
 pub(super) struct ComparedEndpoint {
     pub(super) source: EndpointId,
     pub(super) connection: Connection,
-    /// The committed index of the member before the comparison.
+    /// This is the committed index of the member before the comparison.
     pub(super) committed: RaftIndex,
 }
 
-/// Whether each endpoint belongs to another cluster than the first one. Endpoints without a result are missing.
+/// Returns whether each endpoint belongs to another cluster than the first one. Endpoints without a result are missing.
 pub(super) async fn find_others(mut endpoints: Vec<ComparedEndpoint>) -> BTreeMap<EndpointId, bool> {
     let mut found = BTreeMap::new();
     // Twice: before 3.4.42, 3.5.28 and 3.6.9 a member whose process was paused may answer one read too early.
@@ -52,8 +51,8 @@ pub(super) async fn find_others(mut endpoints: Vec<ComparedEndpoint>) -> BTreeMa
 }
 
 impl Merger {
-    /// The endpoints of healthy voters with their committed index. The first one belongs to the cluster on screen.
-    /// Empty if there is none.
+    /// Returns the endpoints of healthy voters with their committed index. The first one belongs to the cluster on screen.
+    /// The result is empty if there is none.
     pub(super) fn comparable(&self) -> Vec<(EndpointId, Endpoint, RaftIndex)> {
         let shown = self.cluster_id();
         let healthy = self.sources.iter().filter(|(_, s)| s.row.state.is_healthy() && !s.is_proxy);

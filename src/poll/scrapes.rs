@@ -10,11 +10,11 @@ use crate::model::metrics::{Histogram, LatencySummary, MetricsSample};
 use crate::model::units::time_between;
 use crate::model::{MemberId, Revision};
 
-/// The longest window of the etcd mixin (failed proposals).
+/// This is the longest window of the etcd mixin (failed proposals).
 pub(crate) const SCRAPES_SPAN: Duration = Duration::from_secs(15 * 60);
-/// How long values for charts are kept.
+/// Values for charts are kept this long.
 pub const COARSE_SPAN: Duration = Duration::from_secs(24 * 3600);
-/// The window of the etcd mixin for latencies and requests.
+/// The etcd mixin uses this window for latencies and requests.
 pub const MIXIN_WINDOW: Duration = Duration::from_secs(5 * 60);
 /// An older scrape does not count as current, unless the scrape interval is long.
 pub(crate) const MIN_SCRAPE_AGE: Duration = Duration::from_secs(20);
@@ -25,20 +25,20 @@ struct Scrape {
     sample: Arc<MetricsSample>,
 }
 
-/// The p99 between two scrapes, for charts.
+/// Charts show these p99 values, each measured between two scrapes.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct LatencyPoint {
-    /// The time of the second scrape.
+    /// This is the time of the second scrape.
     pub at: Timestamp,
-    /// The p99 of the WAL fsync.
+    /// This is the p99 of the WAL fsync.
     pub fsync: Option<Duration>,
-    /// The p99 of the backend commit.
+    /// This is the p99 of the backend commit.
     pub commit: Option<Duration>,
-    /// The p99 of the round trip to each peer.
+    /// This is the p99 of the round trip to each peer.
     pub rtt: Vec<(MemberId, Duration)>,
 }
 
-/// All points, the oldest first. Old scrapes are kept at larger intervals.
+/// The oldest point comes first. Old scrapes are kept at larger intervals.
 #[derive(Clone, Debug, Default)]
 pub struct ScrapeHistory {
     kept: Vec<Scrape>,
@@ -46,17 +46,17 @@ pub struct ScrapeHistory {
     compact_revision: Option<CompactRevisionState>,
 }
 
-/// The compact revision of a member over time.
+/// This follows the compact revision of a member over time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CompactRevisionState {
     pub revision: Revision,
-    /// Since when the compact revision is known to have this value.
+    /// The compact revision is known to have had this value since this time.
     pub since: Timestamp,
-    /// Whether it had another value before, so a compaction was seen.
+    /// This is true if it had another value before, so a compaction was seen.
     pub moved: bool,
 }
 
-/// The distance between kept scrapes of this age.
+/// Returns the distance between kept scrapes of this age.
 const fn step(age: Duration) -> Duration {
     match age.as_secs() {
         0..60 => Duration::ZERO,
@@ -136,7 +136,7 @@ impl ScrapeHistory {
         }
     }
 
-    /// The scrapes within `window` before `now`. `None` with fewer than two, or if the last one is old.
+    /// Returns the scrapes within `window` before `now`, or `None` with fewer than two or if the last one is old.
     pub fn window(&self, now: Timestamp, window: Duration) -> Option<ScrapeWindow<'_>> {
         // With a long scrape interval, a short window would contain too few scrapes.
         let window = window.max(self.interval() * 5 / 2);
@@ -147,18 +147,18 @@ impl ScrapeHistory {
         (is_current && scrapes.len() > 1).then_some(ScrapeWindow { scrapes })
     }
 
-    /// The time between the last two scrapes. Zero with only one.
+    /// Returns the time between the last two scrapes. The result is zero with only one.
     pub fn interval(&self) -> Duration {
         let mut last = self.kept.iter().rev();
         last.next().zip(last.next()).map_or(Duration::ZERO, |(b, a)| time_between(a.at, b.at))
     }
 
-    /// The largest age of a scrape that counts as current.
+    /// Returns the largest age of a scrape that counts as current.
     pub(crate) fn max_age(&self) -> Duration {
         (self.interval() * 3).clamp(MIN_SCRAPE_AGE, Duration::from_secs(180))
     }
 
-    /// All points, the oldest first.
+    /// Returns all points, the oldest first.
     pub(crate) fn points(&self) -> &[LatencyPoint] {
         &self.points
     }
@@ -167,7 +167,7 @@ impl ScrapeHistory {
         self.compact_revision
     }
 
-    /// The time of the first scrape without a gap.
+    /// Returns the time of the first scrape without a gap.
     pub fn since(&self) -> Option<Timestamp> {
         self.kept.first().map(|s| s.at)
     }
@@ -187,7 +187,7 @@ fn point(before: &MetricsSample, now: &MetricsSample, at: Timestamp) -> LatencyP
     }
 }
 
-/// At least two scrapes in a row.
+/// A window has at least two scrapes in a row.
 #[derive(Clone, Copy, Debug)]
 pub struct ScrapeWindow<'a> {
     scrapes: &'a [Scrape],
@@ -225,7 +225,7 @@ impl<'a> ScrapeWindow<'a> {
         (span > 0.0).then(|| grown / span)
     }
 
-    /// `None` if nothing was observed.
+    /// Returns `None` if nothing was observed.
     pub fn spread(&self, histogram: impl Fn(&MetricsSample) -> Option<&Histogram>) -> Option<LatencySummary> {
         let mut values = self.scrapes.iter().filter_map(|s| histogram(&s.sample));
         let mut first = values.next()?;

@@ -11,7 +11,7 @@ use super::{LabCluster, LabMember, free_ports};
 use crate::host::child;
 use crate::lab::error::LabError;
 
-/// The time that a member gets after SIGTERM.
+/// A member gets this time to exit after SIGTERM.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl LabCluster {

@@ -27,7 +27,7 @@ fn healthy_view(seconds: i64) -> Arc<ClusterView> {
     Arc::new(view)
 }
 
-/// `leader-crash` with `m1` as leader, at the moment when the user can start.
+/// Starts `leader-crash` with `m1` as leader, at the moment when the user can start.
 fn running_coach(mystery: bool) -> Coach {
     let scenario = find("leader-crash").unwrap();
     let mut coach = Coach::new(scenario, SlotAssignment::assign(3, 0), mystery);

@@ -184,7 +184,7 @@ impl LabController {
         })
     }
 
-    /// Returns its index.
+    /// Returns the index of the new member.
     fn reserve_new_member(&mut self) -> ActionResult<usize> {
         let index = self.slots.index(MemberSlot::New);
         if index == self.cluster.members().len() {
@@ -193,7 +193,7 @@ impl LabController {
         Ok(index)
     }
 
-    /// The peer URL of a member that was added and never started, and the entries of the other members for `--initial-cluster`.
+    /// Returns the peer URL of an added member that never started, and the other members' `--initial-cluster` entries.
     pub(super) async fn find_unstarted(&self) -> Option<(String, String)> {
         for member in self.cluster.members().iter().filter(|m| m.pid().is_some()) {
             let list =

@@ -4,7 +4,7 @@ use super::prelude::*;
 
 const MAX_FREE_SHARE: f64 = 0.5;
 
-/// The share of free pages, by member.
+/// Returns the name of each member and its share of free pages.
 fn free_shares(lab: &GoalContext<'_>) -> Vec<(String, f64)> {
     let share = |m: &MemberView| {
         let status = m.status.as_ref()?;

@@ -2,10 +2,10 @@
 
 use super::prelude::*;
 
-/// Half of what the controller has written when the scenario starts.
+/// This is half of what the controller has written when the scenario starts.
 const MAX_DB_SIZE: Bytes = Bytes(4 << 20);
 
-/// The members whose db is too large, or of unknown size.
+/// Returns the members whose db is too large, or of unknown size.
 fn large_members(lab: &GoalContext<'_>) -> Vec<String> {
     let is_large = |m: &&MemberView| m.db_size().is_none_or(|size| size >= MAX_DB_SIZE);
     lab.now.members.iter().filter(is_large).map(MemberView::label).collect()

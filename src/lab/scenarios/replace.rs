@@ -3,7 +3,7 @@
 use super::prelude::*;
 use crate::lab::error::ActionError;
 
-/// Voter or learner: both are fine after the dead member was removed.
+/// A voter and a learner are both fine after the dead member was removed.
 fn check_new_member(lab: &GoalContext<'_>) -> GoalResult {
     let is_new = |m: &&MemberView| m.listed && m.id.is_some_and(|id| lab.start.member(id).is_none());
     match lab.now.members.iter().find(is_new) {

@@ -2,10 +2,10 @@
 
 use super::prelude::*;
 
-/// The most revisions that may remain above the compact revision.
+/// At most this many revisions may remain above the compact revision.
 const MAX_REVISIONS: i64 = 150;
 
-/// The consumer, and the current revision.
+/// Returns the consumer, and the current revision.
 fn consumer<'a>(lab: &GoalContext<'a>) -> Result<(&'a WatcherView, i64), String> {
     lab.consumer.zip(lab.now.revision).map(|(consumer, r)| (consumer, r.0)).ok_or("no client watches".into())
 }

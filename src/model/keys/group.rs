@@ -7,10 +7,10 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::model::text::{printable, shell_quoted};
 
-/// `--etcd-prefix` of the API server: the default, which k3s and RKE2 also use, and those of OpenShift.
+/// These are values of `--etcd-prefix` of the API server: the default, which k3s and RKE2 also use, and those of OpenShift.
 pub const KUBERNETES_ROOTS: [&str; 3] = ["/registry/", "/kubernetes.io/", "/openshift.io/"];
 
-/// Resources that often have many keys, with their names in etcd.
+/// These resources often have many keys. The names are those in etcd.
 pub const LARGE_RESOURCES: [&str; 12] = [
     "configmaps",
     "deployments",
@@ -29,7 +29,7 @@ pub const LARGE_RESOURCES: [&str; 12] = [
 /// Later parts of a key do not start a new group.
 const MAX_DEPTH: usize = 8;
 
-/// All keys with a prefix, or a single key. [`Display`](fmt::Display) is safe to print.
+/// A group is all keys with a prefix, or a single key. [`Display`](fmt::Display) is safe to print.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct KeyGroup {
     #[serde(rename = "key_path", serialize_with = "to_text", deserialize_with = "from_text")]
@@ -46,7 +46,7 @@ impl KeyGroup {
         Self { path: path.into(), is_prefix: false }
     }
 
-    /// The first key after the group.
+    /// Returns the first key after the group.
     pub fn end(&self) -> Vec<u8> {
         if self.is_prefix { prefix_end(&self.path) } else { successor(&self.path) }
     }
@@ -55,18 +55,18 @@ impl KeyGroup {
         str::from_utf8(&self.path).map_or_else(|_| format!("$'{}'", self.path.escape_ascii()), shell_quoted)
     }
 
-    /// The name in `kubectl get`, if the group is a whole Kubernetes resource.
+    /// Returns the name in `kubectl get`, if the group is a whole Kubernetes resource.
     pub fn resource(&self) -> Option<String> {
         let is_whole = self.is_prefix && resource_length(&self.path) == Some(self.path.len());
         is_whole.then(|| resource_name(&self.path)).flatten()
     }
 
-    /// The resource, or the path without `/registry/`.
+    /// Returns the resource, or the path without `/registry/`.
     pub fn label(&self) -> String {
         self.resource().unwrap_or_else(|| self.label_below(root_of(&self.path).unwrap_or_default()))
     }
 
-    /// The resource, or the rest of the path after the last separator of `parent`.
+    /// Returns the resource, or the rest of the path after the last separator of `parent`.
     pub(crate) fn label_below(&self, parent: &[u8]) -> String {
         let directory = parent.iter().rposition(|b| b"/:".contains(b)).map_or(0, |at| at + 1);
         let rest = self.path.strip_prefix(&parent[..directory]).filter(|rest| !rest.is_empty());
@@ -80,7 +80,7 @@ impl fmt::Display for KeyGroup {
     }
 }
 
-/// The prefixes of all groups that contain a key, the shortest first.
+/// Returns the prefixes of all groups that contain a key, the shortest first.
 pub(super) fn prefixes(key: &[u8]) -> impl Iterator<Item = &[u8]> {
     let (start, separators): (_, &[u8]) = match root_of(key) {
         // Names such as `system:node` contain colons.
@@ -94,7 +94,7 @@ pub(super) fn root_of(key: &[u8]) -> Option<&'static [u8]> {
     KUBERNETES_ROOTS.into_iter().map(str::as_bytes).find(|root| key.starts_with(root))
 }
 
-/// The length of `/registry/pods/` or `/registry/cilium.io/ciliumnodes/` at the start of a key.
+/// Returns the length of `/registry/pods/` or `/registry/cilium.io/ciliumnodes/` at the start of a key.
 fn resource_length(key: &[u8]) -> Option<usize> {
     let root = root_of(key)?.len();
     let mut parts = key[root..].split_inclusive(|b| *b == b'/').filter(|part| part.ends_with(b"/"));
@@ -104,7 +104,7 @@ fn resource_length(key: &[u8]) -> Option<usize> {
     Some(root + first.len() + if has_two_parts { parts.next()?.len() } else { 0 })
 }
 
-/// The Kubernetes resource of a key, as in `kubectl get`: `pods`, `ciliumnodes.cilium.io`. Safe to print.
+/// Returns the Kubernetes resource of a key, as in `kubectl get`: `pods`, `ciliumnodes.cilium.io`. It is safe to print.
 pub fn resource_name(key: &[u8]) -> Option<String> {
     let path = escape(&key[root_of(key)?.len()..resource_length(key)? - 1]);
     Some(match (path.as_str(), path.split_once('/')) {
@@ -117,18 +117,18 @@ pub fn resource_name(key: &[u8]) -> Option<String> {
     })
 }
 
-/// The smallest key after this one.
+/// Returns the smallest key after this one.
 pub fn successor(key: &[u8]) -> Vec<u8> {
     [key, &[0]].concat()
 }
 
-/// The first key after all keys with this prefix. `None` if the prefix is empty or has only bytes of 0xff.
+/// Returns the first key after all keys with this prefix, or `None` if the prefix is empty or has only bytes of 0xff.
 pub fn key_after_prefix(prefix: &[u8]) -> Option<Vec<u8>> {
     let at = prefix.iter().rposition(|b| *b < 0xff)?;
     Some([&prefix[..at], &[prefix[at] + 1]].concat())
 }
 
-/// As [`key_after_prefix`], with a very high key for `None`, so that ends can be compared.
+/// Works like [`key_after_prefix`], but returns a very high key for `None`, so that ends can be compared.
 pub fn prefix_end(prefix: &[u8]) -> Vec<u8> {
     key_after_prefix(prefix).unwrap_or_else(|| vec![0xff; prefix.len() + 256])
 }

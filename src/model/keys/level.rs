@@ -10,7 +10,7 @@ use super::sums::{Summable, share};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyLevel {
     pub parent: KeyGroup,
-    /// `parent`, or a longer prefix that has most of the data. The table shows the groups below it instead of one large row.
+    /// This is `parent`, or a longer prefix with most of the data. The table shows the groups below it, not one large row.
     pub expanded: KeyGroup,
 }
 
@@ -19,7 +19,7 @@ impl KeyLevel {
         Self { parent: KeyGroup::prefix(parent), expanded: KeyGroup::prefix(parent) }
     }
 
-    /// The level below `parent`, expanded as far as that gives a more useful table.
+    /// Returns the level below `parent`, expanded as far as that gives a more useful table.
     pub(crate) fn from_sums<T: Summable>(parent: &[u8], groups: &[(KeyGroup, T)], total: &T) -> Self {
         let mut level = Self::new(parent);
         while let Some((largest, weight)) = level.dominant_row(groups, total) {
@@ -31,7 +31,7 @@ impl KeyLevel {
         level
     }
 
-    /// The prefix that has nearly all data, and its weight. Kubernetes resources are always useful rows.
+    /// Returns the prefix that has nearly all data, and its weight. Kubernetes resources are always useful rows.
     pub(crate) fn dominant_row<T: Summable>(
         &self,
         groups: &[(KeyGroup, T)],
@@ -44,13 +44,13 @@ impl KeyLevel {
         is_dominant.then(|| (group.clone(), sum.weight()))
     }
 
-    /// Whether a few prefixes have most of `weight`. That is not so for single keys, or with one prefix for each user.
+    /// Returns whether a few prefixes have most of `weight`. That is not so for single keys, or with one prefix per user.
     pub(crate) fn is_overview<T: Summable>(&self, groups: &[(KeyGroup, T)], weight: u64) -> bool {
         let largest = self.rows(groups).filter(|(group, _)| group.is_prefix).take(20);
         largest.map(|(_, sum)| share(sum.weight(), weight)).sum::<f64>() >= 0.8
     }
 
-    /// The row that contains a key below `parent`.
+    /// Returns the row that contains a key below `parent`.
     pub(crate) fn group_of(&self, key: &[u8]) -> KeyGroup {
         self.prefix_of(key).map_or_else(|| KeyGroup::key(key), KeyGroup::prefix)
     }
@@ -59,7 +59,7 @@ impl KeyLevel {
         prefixes(key).find(|prefix| !self.expanded.path.starts_with(prefix))
     }
 
-    /// The groups that are rows of this level, the largest first.
+    /// Returns the groups that are rows of this level, the largest first.
     pub fn rows<'a, T: Summable>(
         &self,
         groups: &'a [(KeyGroup, T)],
@@ -72,7 +72,7 @@ impl KeyLevel {
         rows.sorted_by(|a, b| (b.1.weight(), &a.0).cmp(&(a.1.weight(), &b.0)))
     }
 
-    /// The title of the first column.
+    /// Returns the title of the first column.
     pub fn title<'a>(&self, rows: impl IntoIterator<Item = &'a KeyGroup>) -> &'static str {
         let prefixes = rows.into_iter().filter(|group| group.is_prefix).collect_vec();
         if prefixes.is_empty() {

@@ -11,9 +11,9 @@ use super::level::KeyLevel;
 use super::sums::Summable;
 use crate::model::{Bytes, MemberId, Revision, UntrustedText};
 
-/// Rows of each kind in a recording.
+/// A recording keeps this many rows of each kind.
 const RECORDED_ROWS: usize = 30;
-/// Writers that are counted for each group.
+/// This many writers are counted for each group.
 const WRITERS_PER_GROUP: usize = 8;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -24,7 +24,7 @@ pub enum KeyReport {
     Writes(Arc<WriteReport>),
 }
 
-/// The keys of one level.
+/// This counts the keys of one level.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyCounts {
     pub at: Timestamp,
@@ -35,14 +35,14 @@ pub struct KeyCounts {
     pub groups: Vec<(KeyGroup, u64)>,
 }
 
-/// The sizes of all levels, from a snapshot.
+/// This holds the sizes of all levels, from a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeySizes {
     pub at: Timestamp,
     pub member: MemberId,
     pub revision: Revision,
     pub total: GroupSizes,
-    /// Of single keys, only the largest ones.
+    /// Of single keys, only the largest ones are listed.
     pub groups: Vec<(KeyGroup, GroupSizes)>,
     /// If false, there were too many prefixes: the smallest ones are missing, or their sums are too low.
     pub is_exact: bool,
@@ -55,29 +55,29 @@ pub struct KeySizes {
 pub struct GroupSizes {
     pub keys: u64,
     pub live: Bytes,
-    /// Old revisions and tombstones, which a compaction removes.
+    /// This is the size of old revisions and tombstones, which a compaction removes.
     pub old: Bytes,
 }
 
-/// The writes of all levels, from a watch.
+/// This holds the writes of all levels, from a watch.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WriteReport {
-    /// The end of `span`.
+    /// `span` ends at this time.
     pub at: Timestamp,
     pub span: Duration,
     pub member: MemberId,
     pub total: WriteCounts,
-    /// Revisions that the watch did not receive, because it was at its limit or not connected. Each has at least one write.
-    /// They are not in `total`.
+    /// This counts the revisions that the watch did not receive, because it was at its limit or not connected. Each has at
+    /// least one write. They are not in `total`.
     pub missed: u64,
     pub groups: Vec<(KeyGroup, WriteCounts)>,
     /// If false, a group that is missing may still have writes.
     pub is_exact: bool,
-    /// The most active first.
+    /// The most active writer comes first.
     pub writers: Vec<(WriterName, WriteCounts)>,
 }
 
-/// A Kubernetes client and a resource that it writes.
+/// A writer is a Kubernetes client and a resource that it writes.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct WriterName {
     pub manager: UntrustedText,
@@ -89,9 +89,9 @@ pub struct WriteCounts {
     pub creates: u64,
     pub updates: u64,
     pub deletes: u64,
-    /// Keys and values.
+    /// This is the size of keys and values.
     pub bytes: Bytes,
-    /// The most active writers with their writes, the largest number first.
+    /// These are the most active writers with their writes, the largest number first.
     pub managers: Vec<(UntrustedText, u64)>,
 }
 
@@ -123,7 +123,7 @@ impl WriteCounts {
         self.creates.saturating_add(self.updates).saturating_add(self.deletes)
     }
 
-    /// The most active writer. `None` if it makes less than a quarter of the puts: its name would mislead.
+    /// Returns the most active writer, unless it makes less than a quarter of the puts: its name would mislead.
     pub(crate) fn main_writer(&self) -> Option<&UntrustedText> {
         let (name, puts) = self.managers.first()?;
         (*puts >= self.creates.saturating_add(self.updates) / 4).then_some(name)
@@ -169,7 +169,7 @@ impl WriteReport {
     /// An older report does not show the current writes. A recording has one every 10 s.
     pub(crate) const MAX_AGE: Duration = Duration::from_secs(15);
 
-    /// Only the most written resources, longer prefixes and keys.
+    /// Keeps only the most written resources, longer prefixes and keys.
     #[must_use]
     pub(crate) fn shortened(&self) -> Self {
         let all = self.groups.iter();
@@ -192,7 +192,7 @@ impl WriteReport {
         count as f64 / self.span.as_secs_f64().max(0.001)
     }
 
-    /// Such as `0.8` or `1,204`.
+    /// Returns a text such as `0.8` or `1,204`.
     #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss)] // a rate is not negative
     pub(crate) fn format_rate(&self, count: u64) -> String {
         match self.rate(count) {
@@ -210,7 +210,7 @@ impl WriteReport {
 }
 
 impl KeyReport {
-    /// Only the largest resources, or first parts of keys. Longer prefixes can contain private names.
+    /// Keeps only the largest resources, or first parts of keys. Longer prefixes can contain private names.
     #[must_use]
     pub(crate) fn by_resource(&self) -> Self {
         match self {

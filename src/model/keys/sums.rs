@@ -9,11 +9,11 @@ use itertools::Itertools;
 
 use super::group::{KeyGroup, prefixes};
 
-/// Bytes. A longer key or prefix only counts for the groups above it.
+/// A key or prefix with more bytes only counts for the groups above it.
 pub const MAX_PATH: usize = 512;
 
 pub trait Summable: Clone + Default {
-    /// Whether a sum grows in small steps over a long time. A new name then needs time to overtake old ones.
+    /// This says whether a sum grows in small steps over a long time. A new name then needs time to overtake old ones.
     const GROWS_OVER_TIME: bool = false;
 
     fn add(&mut self, other: &Self);
@@ -39,7 +39,7 @@ impl Summable for u64 {
     }
 }
 
-/// 0.0 if `whole` is 0.
+/// Returns 0.0 if `whole` is 0.
 #[allow(clippy::cast_precision_loss)] // for thresholds and percentages
 pub fn share(part: u64, whole: u64) -> f64 {
     if whole == 0 { 0.0 } else { part as f64 / whole as f64 }
@@ -48,9 +48,9 @@ pub fn share(part: u64, whole: u64) -> f64 {
 /// When it is full, it drops the smaller half. So a sum is never too high, and a large one is exact or nearly so.
 #[derive(Clone, Debug)]
 pub struct LargestSums<K, T> {
-    /// With the value of `dropped_weight` when the name was inserted.
+    /// Each sum is stored with the value that `dropped_weight` had when its name was inserted.
     sums: HashMap<K, (T, u64)>,
-    /// The most that a new name can have had before, as in the Space-Saving algorithm. It only decides which names stay.
+    /// A new name can have had at most this weight, as in the Space-Saving algorithm. It only decides which names stay.
     dropped_weight: u64,
     capacity: usize,
     is_exact: bool,
@@ -88,7 +88,7 @@ impl<K: Hash + Eq + Clone, T: Summable> LargestSums<K, T> {
         }
     }
 
-    /// The largest first.
+    /// The largest sum comes first.
     pub(crate) fn into_sorted(self) -> std::vec::IntoIter<(K, T)>
     where
         K: Ord,
@@ -142,7 +142,7 @@ impl<T: Summable> GroupSums<T> {
         self.keys.is_exact
     }
 
-    /// Resources, longer prefixes, then keys; of each kind the largest first.
+    /// Returns resources, longer prefixes, then keys; of each kind the largest first.
     pub(crate) fn into_groups(self) -> Vec<(KeyGroup, T)> {
         let prefixes = self.resources.into_sorted().chain(self.prefixes.into_sorted());
         let keys = self.keys.into_sorted().map(|(path, sum)| (KeyGroup::key(path), sum));

@@ -10,7 +10,7 @@ use crate::model::MemberState;
 use crate::model::next_step::ConnectionFlags;
 use crate::poll::{ClusterPoller, PollOptions};
 
-/// As etcd does while it is defragmented: `/metrics` respond, and no gRPC call does.
+/// The member acts as etcd does while it is defragmented: `/metrics` respond, and no gRPC call does.
 async fn defragmented_member() -> Endpoint {
     const BODY: &str = "etcd_disk_defrag_inflight 1\n";
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -57,7 +57,7 @@ async fn defragmented_member_is_not_hung_for_a_user_who_cannot_log_in_meanwhile(
     assert!(found, "{:#?}", poller.handle().view().members);
 }
 
-/// As after Ctrl-Z and `fg`: the member responded, but etcdtop did not run.
+/// This happens after Ctrl-Z and `fg`: the member responded, but etcdtop did not run.
 #[tokio::test]
 async fn time_in_which_etcdtop_did_not_run_does_not_count() {
     let (response, mut call) = tokio::sync::oneshot::channel();

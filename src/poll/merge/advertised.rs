@@ -7,11 +7,11 @@ use crate::poll::endpoint_state::{EndpointState, client_endpoints};
 
 /// Limits the endpoints from member lists. A hostile list may be very long.
 const MAX_ENDPOINTS: usize = 64;
-/// Advertised URLs that are tried for each member.
+/// At most this many advertised URLs are tried for each member.
 const MAX_MEMBER_ENDPOINTS: usize = 2;
 
 impl Merger {
-    /// The advertised URLs to use: those of members without a working typed endpoint. Typed endpoints win, because
+    /// Returns the advertised URLs to use: those of members without a working typed endpoint. Typed endpoints win, because
     /// advertised URLs do not work through a tunnel.
     pub(super) fn advertised_endpoints(&self) -> Vec<Endpoint> {
         let may_respond = |s: &EndpointState| {
@@ -39,8 +39,8 @@ impl Merger {
             && (!url.is_default_client_url() || self.has_local_member())
     }
 
-    /// Whether a member responded at a loopback URL that it advertises. Behind a tunnel none does, and `localhost:2379` from the
-    /// member list would lead to another etcd, on this host.
+    /// Returns whether a member responded at a loopback URL that it advertises. Behind a tunnel none does, and
+    /// `localhost:2379` from the member list would lead to another etcd, on this host.
     fn has_local_member(&self) -> bool {
         self.sources.values().filter(|s| s.endpoint.is_loopback()).any(|s| {
             let listed = self.list().into_iter().flatten().find(|m| Some(m.id) == s.member());
@@ -48,7 +48,7 @@ impl Merger {
         })
     }
 
-    /// Why no endpoint leads to a started member: its `--advertise-client-urls` are wrong.
+    /// Returns why no endpoint leads to a started member: its `--advertise-client-urls` are wrong.
     pub(super) fn unreachable_reason(&self, urls: &[Endpoint]) -> String {
         let mut others = self.sources.values().filter(|s| s.is_other);
         if let Some(other) = others.find(|s| urls.iter().any(|u| u.same_address(&s.endpoint))) {

@@ -6,13 +6,13 @@ use crate::model::{MemberId, MemberState, MemberView, UntrustedText};
 use crate::poll::endpoint_state::EndpointState;
 
 impl Merger {
-    /// Endpoints of healthy voters. A learner may still report a dead leader.
+    /// Returns the endpoints of healthy voters. A learner may still report a dead leader.
     fn healthy(&self) -> impl Iterator<Item = &EndpointState> {
         let votes = |s: &EndpointState| s.row.status.as_ref().is_some_and(|status| !status.is_learner);
         self.sources.values().filter(move |s| s.row.state.is_healthy() && votes(s) && self.in_cluster(s))
     }
 
-    /// Whether other members are connected to this member or follow it. `None` if they do not report it.
+    /// Returns whether other members are connected to this member or follow it, or `None` if they do not report it.
     fn is_connected(&self, id: MemberId) -> Option<bool> {
         let follows =
             |s: &EndpointState| s.row.status.as_ref().is_some_and(|status| status.leader == Some(id));

@@ -12,7 +12,7 @@ fn at(second: u64) -> Timestamp {
     test_time().checked_add(Duration::from_secs(second)).unwrap()
 }
 
-/// Seconds, MiB of the file, KiB in use.
+/// Each entry has the second, the file size in MiB and the size in use in KiB.
 fn page_events(sizes: &[(u64, u64, u64)]) -> Vec<PageEvent> {
     let sample = |(second, size, in_use): &(u64, u64, u64)| Sample {
         at: at(*second),
@@ -82,7 +82,7 @@ fn unknown_and_impossible_sizes_are_ignored() {
     assert_eq!(describe_events(&absurd), [""; 0], "more in use than the file has");
 }
 
-/// One view per second of one member with its counters.
+/// Adds one view per second of one member with its counters.
 fn fed(story: &[(u64, u64, u64, u64, u64)]) -> (ClusterHistory, MemberId) {
     let mut history = ClusterHistory::default();
     let mut id = None;

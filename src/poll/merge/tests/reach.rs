@@ -3,7 +3,7 @@
 use super::*;
 use crate::model::event;
 
-/// A scrape of `member` with its connections to peers.
+/// Returns a scrape of `member` with its connections to peers.
 fn scrape(member: u64, peers: &[(u64, bool)]) -> ReportBody {
     let active_peers = peers.iter().map(|(id, is_connected)| (MemberId(*id), *is_connected)).collect();
     let sample =
