@@ -49,6 +49,10 @@ pub(super) fn parse_switch(text: &str) -> Result<bool, String> {
 /// as in `ls -h`.
 pub fn parse_size(text: &str) -> Result<Bytes, String> {
     let size = text.trim();
+    // The library overflows on a number that starts with the digits of `u64::MAX`.
+    if size.bytes().filter(u8::is_ascii_digit).count() > u64::MAX.ilog10() as usize {
+        return Err(format!("{text:?} is too large"));
+    }
     let config = parse_size::Config::new();
     let config = if size.ends_with(['B', 'b']) { config } else { config.with_binary() };
     config.parse_size(size).map(Bytes).map_err(|error| match error {
@@ -86,6 +90,7 @@ mod tests {
             ("1h", 3_600_000),
             ("2000us", 2),
             ("2000µs", 2),
+            (".5s", 500),
             ("1.5h", 5_400_000),
             ("1 min 43 s", 103_000),
             ("3 d 4 h", 273_600_000),
@@ -111,7 +116,7 @@ mod tests {
         ] {
             assert_eq!(parse_size(text), Ok(Bytes(bytes)), "{text}");
         }
-        for wrong in ["", "MiB", "1XB", "1,5GiB", "99999999999GiB", "-1"] {
+        for wrong in ["", "MiB", "1XB", "1,5GiB", "99999999999GiB", "184467440737095516155", "-1"] {
             assert!(parse_size(wrong).is_err(), "{wrong}");
         }
     }

@@ -10,7 +10,9 @@ use jiff::{Span, SpanRelativeTo, Timestamp};
 /// Reads a duration such as `500ms`, `1m30s` or `3 d 4 h`. A day has 24 hours. Returns `None` for a negative duration, for
 /// months and years, and for a number without a unit.
 pub fn parse_duration(text: &str) -> Option<Duration> {
-    let span: Span = text.trim().parse().ok()?;
+    // Go, and therefore etcdctl, accepts `.5s`.
+    let zero = if text.trim().starts_with('.') { "0" } else { "" };
+    let span: Span = format!("{zero}{}", text.trim()).parse().ok()?;
     span.to_duration(SpanRelativeTo::days_are_24_hours()).ok()?.try_into().ok()
 }
 

@@ -352,7 +352,7 @@ fn signal_right_after_confirmation_keeps_the_plan() {
     p.exit();
     let journal = test.journal();
     assert!(journal.contains("\"confirmed\""), "{journal:?}");
-    assert!(journal.lines().last().is_some_and(|l| l.contains("the program ends")), "{journal}");
+    assert!(journal.lines().last().is_some_and(|l| l.contains(r#""cause":"program_ends""#)), "{journal}");
 }
 
 /// etcdtop is killed before the first step. At its next start it reports that, and a new operation can run.

@@ -228,6 +228,7 @@ fn key_w_starts_and_stops_a_recording() {
 }
 
 #[test]
+#[ignore = "make test-rest: slow"]
 fn anonymised_copy_reports_missing_data_of_the_original() {
     let directory = tempfile::tempdir().unwrap();
     let path = |name: &str| directory.path().join(name).to_str().unwrap().to_owned();

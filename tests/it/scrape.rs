@@ -109,7 +109,9 @@ async fn scrape(access: ConnectionOptions, address: &str) -> Result<etcdtop::mod
     });
     let mut views = poll.views();
     let is_scraped = |v: &std::sync::Arc<etcdtop::model::ClusterView>| {
-        v.members.iter().any(|m| m.metrics.is_some() || m.metrics_error.is_some())
+        // The first scrape can finish before the first call of Status.
+        let mut polled = v.members.iter().filter(|m| m.state != etcdtop::model::MemberState::Connecting);
+        polled.any(|m| m.metrics.is_some() || m.metrics_error.is_some())
     };
     let view =
         tokio::time::timeout(wait_timeout(), views.wait_for(is_scraped)).await.unwrap().unwrap().clone();
