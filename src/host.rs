@@ -23,7 +23,7 @@ mod values;
 
 pub(crate) use etcdutl::Etcdutl;
 pub use files::HostFiles;
-pub(crate) use files::is_same_file;
+pub(crate) use files::{host_name, is_same_file};
 pub use installation::Installation;
 pub(crate) use log::log_warnings;
 pub use manifest::PodManifest;

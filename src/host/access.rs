@@ -21,7 +21,7 @@ pub struct ClientAccess {
     /// Messages name the distribution or the installation by this label and path.
     pub label: String,
     pub path: PathBuf,
-    /// The keys are `endpoints`, `cacert`, `cert` and `key`. The map is empty if this host has no etcd.
+    /// The keys are `endpoints`, `cacert`, `cert` and `key`. The map is empty if this host has no etcd, or one with default URLs.
     pub values: BTreeMap<&'static str, String>,
     /// Each line names a file that exists but cannot be used, and the reason.
     pub warnings: Vec<String>,
@@ -32,6 +32,9 @@ impl HostFiles {
         let processes = self.etcd_processes();
         if let Some(access) = DISTRIBUTIONS.iter().find_map(|d| self.distribution_access(d, &processes)) {
             return access;
+        }
+        if processes.first().is_some_and(HostProcess::has_default_urls) {
+            return ClientAccess::default();
         }
         let running = processes.first().map(Installation::from_process);
         let mut warnings = Vec::new();

@@ -13,7 +13,7 @@ pub struct HostFiles {
 
 impl HostFiles {
     pub fn this() -> Self {
-        Self::tree("/", rustix::system::uname().nodename().to_string_lossy())
+        Self::tree("/", host_name())
     }
 
     /// Treats `root` as the root directory of a host.
@@ -30,6 +30,10 @@ impl HostFiles {
     pub(super) fn read(&self, file: impl AsRef<Path>) -> std::io::Result<String> {
         Ok(String::from_utf8_lossy(&fs::read(self.path(file))?).into_owned())
     }
+}
+
+pub(crate) fn host_name() -> String {
+    rustix::system::uname().nodename().to_string_lossy().into_owned()
 }
 
 /// Returns an empty text if the file cannot be read.

@@ -71,8 +71,14 @@ impl HostFiles {
     pub(super) fn settings_file(&self, label: &str, path: &str) -> Option<Installation> {
         let found =
             self.read_installation(label, Path::new(path), |path, text| match parse_variables(text) {
-                variables if variables.is_empty() => EtcdSettings::from_config_file(path, text),
-                variables => EtcdSettings::resolve(&[], &variables, |file| self.read(file)),
+                variables if variables.keys().any(|name| name.starts_with("ETCD_")) => {
+                    EtcdSettings::resolve(&[], &variables, |file| self.read(file))
+                }
+                // An environment file with only other variables is no YAML mapping, and no error.
+                variables if !variables.is_empty() => {
+                    Ok(EtcdSettings::from_config_file(path, text).unwrap_or_default())
+                }
+                _ => EtcdSettings::from_config_file(path, text),
             });
         found.filter(|found| !found.settings.as_ref().is_ok_and(EtcdSettings::is_empty))
     }

@@ -67,8 +67,14 @@ impl PodManifest {
     /// Fails if a script starts etcd, or if etcd has a config file that cannot be read through a `hostPath`.
     pub fn etcd_settings(&self, host: &HostFiles) -> Result<EtcdSettings, SettingsError> {
         let (command, words) = (&self.container()["command"], self.command_line());
-        let is_etcd = |word: &Value| Path::new(&as_text(word)).ends_with("etcd");
-        if words.iter().any(|word| word == "-c") || !(command[0].is_null() || items(command).any(is_etcd)) {
+        let is_etcd = |word: String| {
+            !word.starts_with('-')
+                && !word.contains(char::is_whitespace)
+                && Path::new(&word).ends_with("etcd")
+        };
+        if words.iter().any(|word| word == "-c")
+            || !(command[0].is_null() || items(command).map(as_text).any(is_etcd))
+        {
             return Err(SettingsError::Script { path: self.path.clone() });
         }
         EtcdSettings::resolve(&words, &self.environment(), |file| {
@@ -93,8 +99,13 @@ impl PodManifest {
 
     /// Returns the directory of the host that holds the data of etcd. It is `None` if another volume holds a part, such as the WAL.
     pub fn data_directory(&self, settings: &EtcdSettings) -> Option<PathBuf> {
-        let inside = Path::new(settings.get("data-dir")?);
-        let is_split = self.mounts().any(|(_, at)| at.starts_with(inside.join("member")));
-        self.host_path(inside).filter(|_| !is_split)
+        self.host_path(Path::new(settings.get("data-dir")?))
+            .filter(|_| self.mount_in_data(settings).is_none())
+    }
+
+    /// Returns the path in the container at which another volume holds a part of the data of etcd.
+    pub(crate) fn mount_in_data(&self, settings: &EtcdSettings) -> Option<&Path> {
+        let member = Path::new(settings.get("data-dir")?).join("member");
+        self.mounts().map(|(_, at)| at).find(|at| at.starts_with(&member))
     }
 }

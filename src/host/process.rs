@@ -118,6 +118,15 @@ impl HostProcess {
         })
     }
 
+    /// Returns whether this is a server that names no client URL. It is false if a part of its settings cannot be read.
+    pub(super) fn has_default_urls(&self) -> bool {
+        let is_proxy =
+            self.command_line().get(1).is_some_and(|word| word == "grpc-proxy" || word == "gateway");
+        !is_proxy
+            && fs::read(self.path("environ")).is_ok()
+            && self.etcd_settings().is_ok_and(|settings| settings.client_url().is_none())
+    }
+
     /// For a process of another user, or one with more capabilities, the kernel demands `CAP_SYS_PTRACE`.
     pub(super) fn is_protected(&self) -> bool {
         fs::read_link(self.path("root")).is_err_and(|e| e.kind() == io::ErrorKind::PermissionDenied)

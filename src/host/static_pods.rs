@@ -43,11 +43,11 @@ impl StaticPods {
         MANIFESTS.iter().any(|name| self.stopped.join(name).exists())
     }
 
-    /// Returns other manifests of the same pods or with the same data directory, such as `etcd.yaml.bak`. The kubelet ignores only
-    /// names that start with a dot.
-    pub fn copies(&self, data_directory: &Path) -> impl Iterator<Item = PathBuf> {
+    /// Returns other manifests of the pods in `files` or with the same data directory, such as `etcd.yaml.bak`. The kubelet ignores
+    /// only names that start with a dot.
+    pub fn copies(&self, files: &[&str], data_directory: &Path) -> impl Iterator<Item = PathBuf> {
         let is_copy = move |path: &Path, text: &str| {
-            let mut pods = MANIFESTS.iter().map(|file| file.trim_end_matches(".yaml"));
+            let mut pods = files.iter().map(|file| file.trim_end_matches(".yaml"));
             // The parser of the kubelet may accept a file that this one refuses.
             let Ok(pod) = PodManifest::parse(path, text) else { return pods.any(|name| text.contains(name)) };
             let data = pod.etcd_settings(&HostFiles::this()).ok().and_then(|s| pod.data_directory(&s));

@@ -6,8 +6,8 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use itertools::Itertools;
-use procfs::FromRead;
 use procfs::process::MountInfos;
+use procfs::{Current, FromRead, Meminfo};
 use rustix::fs::{major, minor, statvfs};
 
 use super::files::read_text;
@@ -135,12 +135,11 @@ fn device_kind(device: &Path) -> HostValue<&'static str> {
 }
 
 fn memory(process: &HostProcess) -> Option<HostMemory> {
-    let size = |text: &str, label| number_after(text, label).map(|kib: u64| Bytes(kib << 10));
-    let host = read_text("/proc/meminfo");
+    let host = Meminfo::current().ok()?;
     Some(HostMemory {
-        total: size(&host, "MemTotal:")?,
-        available: size(&host, "MemAvailable:")?,
-        anonymous: size(&process.read("status"), "RssAnon:")?,
+        total: Bytes(host.mem_total),
+        available: Bytes(host.mem_available?),
+        anonymous: Bytes(number_after::<u64>(&process.read("status"), "RssAnon:")? << 10),
     })
 }
 

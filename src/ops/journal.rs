@@ -14,6 +14,7 @@ use thiserror::Error;
 use super::event::OperationEvent;
 use super::journal_format::{JournalPlan, encode_event, encode_plan};
 use super::plan::{Plan, PlanId, Step};
+use crate::host::host_name;
 use crate::model::text::{printable, printable_json};
 use crate::model::{ClusterId, RecordMark};
 
@@ -161,10 +162,6 @@ fn try_lock(lock: &File) -> io::Result<bool> {
         }
     }
     Ok(false)
-}
-
-pub(super) fn host_name() -> String {
-    rustix::system::uname().nodename().to_string_lossy().into_owned()
 }
 
 /// Returns the name of this host and the id of its current boot: no process outlives a reboot.

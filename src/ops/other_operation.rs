@@ -13,6 +13,7 @@ use super::operation_history::OperationHistory;
 use super::plan::PlanId;
 use crate::config::env;
 use crate::etcd::EtcdError;
+use crate::host::host_name;
 use crate::model::AlarmKind;
 use crate::model::next_step::ConnectionFlags;
 use crate::model::text::printable;
@@ -51,7 +52,7 @@ pub struct OtherOperation {
 
 /// Describes this process and its operation for the value of the cluster lock. [`OtherOperation::parse`] reads the text.
 pub(super) fn describe_owner(title: &str) -> String {
-    let (user, host, process) = (journal::current_user(&env), journal::host_name(), std::process::id());
+    let (user, host, process) = (journal::current_user(&env), host_name(), std::process::id());
     let now = Timestamp::now().strftime("%Y-%m-%dT%H:%M:%SZ");
     format!("{user} on {host}, process {process}, {title} since {now}")
 }

@@ -136,8 +136,10 @@ impl SnapshotMetadata {
         let how = match (is_damaged, metadata.verified == Verification::Damaged) {
             (true, false) => Verification::Damaged,
             (false, true) => Verification::Full,
-            // Writes the same again, so that the metadata file is newer than the snapshot.
-            _ if Self::is_older_than(snapshot) => metadata.verified,
+            // Writes the same again, so that the metadata file is newer than the snapshot. An unknown name would be lost.
+            _ if metadata.verified != Verification::Unknown && Self::is_older_than(snapshot) => {
+                metadata.verified
+            }
             _ => return,
         };
         // A user without write access to the directory still sees the result.
@@ -176,5 +178,27 @@ impl SnapshotMetadata {
     /// Works like [`Self::read`], but also returns `None` if the file cannot be read.
     pub fn read_valid(snapshot: &Path) -> Option<Self> {
         Self::read(snapshot).ok().flatten()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+
+    #[test]
+    fn verification_keeps_the_name_that_a_newer_release_has_written() {
+        let directory = tempfile::tempdir().unwrap();
+        let metadata = crate::testing::listing().snapshots.remove(0).metadata.unwrap();
+        let mut json = serde_json::to_value(metadata).unwrap();
+        (json["file"], json["verified"]) = ("a.db".into(), "newer".into());
+        let (snapshot, path) = (directory.path().join("a.db"), directory.path().join("a.db.json"));
+        fs::write(&snapshot, "").unwrap();
+        fs::write(&path, json.to_string()).unwrap();
+        fs::File::open(&path).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
+        assert!(SnapshotMetadata::read_valid(&snapshot).is_some());
+        SnapshotMetadata::store_verify_result(&snapshot, false);
+        assert_eq!(fs::read_to_string(path).unwrap(), json.to_string());
     }
 }

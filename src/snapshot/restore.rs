@@ -133,7 +133,8 @@ fn step(text: impl Into<String>, commands: &[String]) -> RestoreStep {
     RestoreStep { text: text.into(), commands: commands.iter().map(line).collect() }
 }
 
-/// Returns the manifests of etcd and of the API server in `/etc/kubernetes/manifests`.
+/// Returns the file names of the manifests of etcd and of the API server. The plan moves only these two, and restarts scheduler and
+/// controller-manager in its last step. `snapshot restore --static-pods` moves all four.
 const fn manifests(platform: Platform) -> [&'static str; 2] {
     match platform {
         Platform::OpenShift => ["etcd-pod.yaml", "kube-apiserver-pod.yaml"],

@@ -194,7 +194,8 @@ fn remove(snapshot: &SavedSnapshot, newest: &Path) -> Result<bool, String> {
     let metadata = SnapshotMetadata::read_valid(&snapshot.path);
     fs::remove_file(&snapshot.path).map_err(|e| e.to_string())?;
     if let Some(last_drill_at) = metadata.map(|m| m.drill_time()) {
-        if let Some(kept) = SnapshotMetadata::read_valid(newest).filter(|m| m.drill_time() < last_drill_at) {
+        let kept = SnapshotMetadata::read_valid(newest).filter(|m| m.verified != Verification::Unknown);
+        if let Some(kept) = kept.filter(|m| m.drill_time() < last_drill_at) {
             // This comes after the removal, so that a full disk has space. If it fails, a finding asks for a drill too early.
             let _ = SnapshotMetadata { last_drill_at, ..kept }.store(newest);
         }

@@ -82,11 +82,13 @@ fn yaml_at_the_usual_paths_is_read_without_a_process() {
     let json = r#"{"listen-client-urls": "http://127.0.0.1:1111"}"#;
     let with_equals =
         format!("---\ninitial-cluster: m1=http://127.0.0.1:2380\nlisten-client-urls: a\n{CONFIG}");
+    let folded = format!("initial-cluster: >-\n  m1=http://127.0.0.1:2380\n{CONFIG}");
     for path in ["etc/etcd/etcd.conf", "etc/etcd/etcd.conf.yml"] {
-        for text in [CONFIG, json, &with_equals] {
+        for text in [CONFIG, json, &with_equals, &folded] {
             assert_eq!(endpoint(&[(path, text)]).unwrap(), "http://127.0.0.1:1111", "{text}");
         }
         assert_eq!(endpoint(&[(path, "#ETCD_NAME=m1\n")]), None);
+        assert!(host(&[(path, "DAEMON_ARGS=\n")]).1.client_access().warnings.is_empty());
     }
 }
 

@@ -261,6 +261,19 @@ fn flags_are_read_from_a_running_etcd() {
 }
 
 #[test]
+fn running_etcd_with_default_urls_beats_a_file_that_it_does_not_read() {
+    let endpoint = |case: ConfigCase| {
+        let case = case.host_file("etc/etcd/etcd.conf.yml", "listen-client-urls: http://127.0.0.1:4001");
+        case.load().unwrap().endpoints.value[0].raw().to_owned()
+    };
+    let running = |cmdline| ConfigCase::new().process(77, "etcd", cmdline);
+    assert_eq!(endpoint(running("etcd").host_file("proc/77/environ", "")), "127.0.0.1:2379");
+    // The file counts if the process is a proxy, or if its environment cannot be read.
+    assert_eq!(endpoint(running("etcd\0gateway").host_file("proc/77/environ", "")), "http://127.0.0.1:4001");
+    assert_eq!(endpoint(running("etcd")), "http://127.0.0.1:4001");
+}
+
+#[test]
 fn unreadable_certificates_are_reported() {
     let case = ConfigCase::new().host_file("etc/kubernetes/pki/etcd/ca.crt", "x");
     let locked = case.dir.path().join("etc/kubernetes/pki/etcd/ca.crt");

@@ -122,7 +122,7 @@ impl RestoreChecks {
         match restore.data.is_in_use() {
             Ok(false) => self.add(Pass, "no etcd uses the data directory"),
             Ok(true) if restore.request.moves_pods => {
-                self.add(Warn, "etcd runs on this data directory, and will be stopped. If only this member is broken, use etcdtop member replace instead");
+                self.add(Warn, "etcd runs on this data directory, and will be stopped. If only this member is broken, run etcdtop member replace on the host of a healthy member instead");
             }
             Ok(true) => self.add(Block, "etcd runs on this data directory: stop it on every host, or use --static-pods on a kubeadm host"),
             Err(e) => self.add(Block, format!("cannot check whether etcd uses {}: {e}", restore.data.path.display())),
@@ -178,6 +178,18 @@ impl RestoreChecks {
     fn check_static_pods(&mut self, restore: &MemberRestore) {
         let (pods, moves_pods) = (&restore.request.pods, restore.request.moves_pods);
         let path = pods.running.join(ETCD);
+        if moves_pods || restore.stage < RestoreStage::Replaced {
+            let must_stop: &[&str] = if moves_pods { &MANIFESTS } else { &[ETCD] };
+            for copy in pods.copies(must_stop, &restore.data.path) {
+                self.add(
+                    Block,
+                    format!(
+                        "the kubelet also reads {}, so its pod would not stop: move it out of that directory",
+                        copy.display()
+                    ),
+                );
+            }
+        }
         let pod = match &restore.etcd_pod {
             Ok(Some(pod)) => pod,
             Ok(None) if moves_pods => {
@@ -189,7 +201,15 @@ impl RestoreChecks {
                 return self.add(Block, format!("the settings of etcd's static pod are unknown, because {e}. Correct that, or restore by hand, with etcdtop snapshot restore-plan"));
             }
         };
-        if pod.data_directory().as_ref() != Some(&restore.data.path) {
+        let Some(directory) = pod.data_directory() else {
+            let reason = pod.manifest.mount_in_data(&pod.settings).map_or_else(
+                || "has no --data-dir in a hostPath without subPath. Correct that, or restore by hand".into(),
+                |at| format!("has a separate volume at {}, which would keep its old files. Replace them too in a restore by hand", at.display()),
+            );
+            return self
+                .add(Block, format!("etcd's static pod {reason}, with etcdtop snapshot restore-plan"));
+        };
+        if directory != restore.data.path {
             let line = format!(
                 "etcd's static pod does not use {}: check its --data-dir and hostPath",
                 restore.data.path.display()
@@ -204,22 +224,16 @@ impl RestoreChecks {
         {
             self.add(Block, format!("{name} is also in {}: move the older one away", pods.stopped.display()));
         }
-        for copy in pods.copies(&restore.data.path) {
-            self.add(
-                Block,
-                format!(
-                    "the kubelet also reads {}, so its pod would not stop: move it out of that directory",
-                    copy.display()
-                ),
-            );
-        }
         if pod.settings.get("wal-dir").is_some() {
             self.add(Block, "etcd runs with --wal-dir: restore by hand, with etcdtop snapshot restore-plan");
         }
         for (flag, value, result) in
             [("name", &restore.name, Block), ("initial-advertise-peer-urls", &restore.peer_urls, Warn)]
         {
-            if let Some(found) = pod.settings.get(flag).filter(|found| found != value) {
+            let Some(found) = pod.settings.get(flag).filter(|found| found != value) else { continue };
+            if found.contains("$(") {
+                self.add(Warn, format!("--{flag} of etcd's static pod is unknown, because the kubelet sets {found}: check that it is {value}"));
+            } else {
                 self.add(result, format!("etcd's static pod has --{flag}={found}, not {value}: check --name and --initial-cluster"));
             }
         }

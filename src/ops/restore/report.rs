@@ -75,7 +75,7 @@ impl RestoreReport {
         self.other_members =
             restore.names.iter().filter(|name| **name != restore.name).map(command).collect();
         let check = format!(
-            "When all members run, etcdtop status must show revision {} or a little more.",
+            "When all members run, check on this host: etcdtop status must show revision {} or a little more.",
             format_revision(restore.revision())
         );
         self.next = if restore.request.moves_pods {

@@ -47,12 +47,44 @@ fn each_way_to_set_a_wal_directory_blocks() {
         (NAME, "    - --config-file=/var/lib/etcd/config\n", "--wal-dir"),
         (NAME, "    - --config-file=/in/the/image\n", "no hostPath contains it"),
         ("    - etcd\n", "    - sh\n    - -c\n    - etcd --wal-dir=/wal $@\n", "through a script"),
-        ("mountPath: /etc/kubernetes/pki/etcd", "mountPath: /var/lib/etcd/member/wal", "does not use"),
+        (
+            "mountPath: /etc/kubernetes/pki/etcd",
+            "mountPath: /var/lib/etcd/member/wal",
+            "volume at /var/lib/etcd/member/wal",
+        ),
+        ("hostPath", "nfs", "no --data-dir in a hostPath"),
+        (
+            "    - etcd\n",
+            "    - sh\n    - -ec\n    - exec etcd --wal-dir=/wal --data-dir=/var/lib/etcd\n",
+            "through a script",
+        ),
+        ("    - etcd\n", "    - /start.sh\n", "through a script"),
         (NAME, "    args: [\n", "is not valid"),
     ] {
         fs::write(host.path("manifests/etcd.yaml"), pod(&host, from, to)).unwrap();
         expect(&host, 3, text);
+        host.expect(&format!("{ALONE} --name=m1 --dry-run"), 3, text);
     }
+}
+
+#[test]
+fn name_that_only_the_kubelet_knows_is_a_warning() {
+    let host = RestoreHost::without_cluster();
+    let text = pod(&host, NAME, "    env: [{name: ETCD_NAME, valueFrom: {fieldRef: {}}}]\n");
+    fs::write(host.path("manifests/etcd.yaml"), text).unwrap();
+    expect(&host, 0, "--name of etcd's static pod is unknown");
+}
+
+#[test]
+fn manifest_of_etcd_with_another_file_name_blocks() {
+    let host = RestoreHost::without_cluster();
+    let flags = format!("{ALONE} --name=m1 --dry-run");
+    fs::write(host.path("manifests/kube-apiserver.yml"), "metadata: {name: kube-apiserver}").unwrap();
+    host.expect(&flags, 0, "move the old data aside");
+    fs::write(host.path("manifests/etcd.yml"), pod(&host, NAME, NAME)).unwrap();
+    host.expect(&flags, 3, "the kubelet also reads");
+    fs::write(host.path("manifests/etcd.yaml"), pod(&host, "HOST_PATH", "/other")).unwrap();
+    host.expect(&flags, 3, "the kubelet also reads");
 }
 
 #[test]
