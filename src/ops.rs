@@ -19,7 +19,7 @@ pub(crate) mod restore;
 pub(crate) mod snapshot;
 
 // What all operations share.
-mod call;
+pub(crate) mod call;
 pub(crate) mod conditions;
 pub(crate) mod dispatch;
 pub(crate) mod engine;

@@ -79,6 +79,14 @@ pub(super) fn access(settings: &Settings) -> Result<ConnectionOptions> {
     })
 }
 
+/// Loads the settings of a command that connects to a cluster, prints their warnings, and returns them with [`access`].
+pub(super) fn settings_and_access(global: &GlobalArgs) -> Result<(Settings, ConnectionOptions)> {
+    let settings = settings(global)?;
+    warn(&settings);
+    let access = access(&settings)?;
+    Ok((settings, access))
+}
+
 /// How long the first poll may take: one connection, one call, and a second for member list and metrics.
 pub(super) fn first_poll_timeout(options: &PollOptions) -> Duration {
     let access = options.dialer.options();

@@ -8,7 +8,7 @@ use color_eyre::Result;
 use color_eyre::eyre::{bail, eyre};
 use itertools::Itertools;
 
-use super::connect::{access, first_verdict, output_format, poll_cluster, settings, verdict_line, warn};
+use super::connect::{first_verdict, output_format, poll_cluster, settings_and_access, verdict_line};
 use super::exit::Exit;
 use super::global_args::GlobalArgs;
 use super::key_output::{KeyForm, KeyOutputArgs};
@@ -35,9 +35,7 @@ pub(super) fn run(global: &GlobalArgs, args: &GetArgs) -> Result<Exit> {
             "the key is empty: use a whole key, such as /registry/deployments/shop/web"
         ));
     }
-    let settings = settings(global)?;
-    warn(&settings);
-    let access = access(&settings)?;
+    let (settings, access) = settings_and_access(global)?;
     run_async(async {
         let options = PollOptions::discover(&settings, access).await?;
         let dialer = options.dialer.clone();

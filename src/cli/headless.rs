@@ -32,7 +32,9 @@ use crate::model::text::printable;
 use crate::model::units::short_duration;
 use crate::model::{ClusterId, ClusterView};
 use crate::ops::EngineTimeouts;
-use crate::ops::launch::{PreparedOperation, launch};
+use crate::ops::call::ObserveError;
+use crate::ops::journal::JournalError;
+use crate::ops::launch::{LaunchError, PreparedOperation, launch};
 use crate::ops::operation::Operation;
 use crate::ops::outcome::OperationOutcome;
 use crate::ops::plan::{Plan, PlanRequest};
@@ -56,6 +58,7 @@ enum NotStarted {
     NothingToDo(String),
     DryRun,
     Refused(String),
+    Failed(String),
     Unreachable(String),
     Interrupted(Interruption),
     /// Old snapshots may have been removed already.
@@ -73,6 +76,25 @@ impl From<PlanError> for NotStarted {
         match error {
             PlanError::NothingToDo(reason) => Self::NothingToDo(reason),
             PlanError::Impossible(reason) => Self::Refused(reason),
+        }
+    }
+}
+
+impl From<ObserveError> for NotStarted {
+    fn from(error: ObserveError) -> Self {
+        match error {
+            ObserveError::Refused(reason) => Self::Refused(reason),
+            ObserveError::Unreachable(reason) => Self::Unreachable(reason),
+        }
+    }
+}
+
+impl From<LaunchError> for NotStarted {
+    fn from(error: LaunchError) -> Self {
+        let reason = error.to_string();
+        match error {
+            LaunchError::Journal(JournalError::Locked { .. }) | LaunchError::Lock(_) => Self::Refused(reason),
+            LaunchError::Journal(JournalError::Io { .. }) | LaunchError::Internal(_) => Self::Failed(reason),
         }
     }
 }
@@ -109,6 +131,9 @@ impl CommandRun {
 
     /// Sets the result of a plan that was not started.
     fn set_not_started(&mut self, cause: NotStarted, is_snapshot: bool) -> Result<()> {
+        // Old snapshots may have been removed already.
+        let effect = if is_snapshot { "no snapshot was saved" } else { "nothing was changed" };
+        let has_effect_line = matches!(cause, NotStarted::Refused(_) | NotStarted::Failed(_));
         let (exit, result, reason) = match cause {
             NotStarted::Error(error) => return Err(error),
             NotStarted::DryRun => (Exit::Done, RunResult::Planned, "--dry-run: nothing was done".to_owned()),
@@ -116,14 +141,8 @@ impl CommandRun {
                 stderr_line!("etcdtop: nothing to do: {reason}");
                 (Exit::Done, RunResult::NothingToDo, reason)
             }
-            NotStarted::Refused(reason) => {
-                // Old snapshots may have been removed already.
-                let result = if is_snapshot { "no snapshot was saved" } else { "nothing was changed" };
-                let line = format!("{result}: {reason}");
-                self.set_result(Exit::Refused, RunResult::Refused, reason);
-                self.last_line = Some(line);
-                return Ok(());
-            }
+            NotStarted::Refused(reason) => (Exit::Refused, RunResult::Refused, reason),
+            NotStarted::Failed(reason) => (Exit::Failed, RunResult::Failed, reason),
             NotStarted::Unreachable(reason) => (Exit::Unreachable, RunResult::Unreachable, reason),
             NotStarted::Interrupted(Interruption::Signal(number)) => {
                 let reason = "stopped by a signal before anything was started";
@@ -147,7 +166,10 @@ impl CommandRun {
                 (Exit::Failed, RunResult::Failed, reason)
             }
         };
-        self.set_result(exit, result, reason);
+        self.set_result(exit, result, &reason);
+        if has_effect_line {
+            self.last_line = Some(format!("{effect}: {reason}"));
+        }
         Ok(())
     }
 
@@ -291,7 +313,7 @@ async fn take_locks(
     let is_exclusive = run.confirmed.plan().is_exclusive();
     let mut locking = Box::pin(prepare::take_locks(run));
     let stopped = match unless_interrupted(wait_for_end(signals), deadline, &mut locking).await {
-        Ok(locked) => return locked.map_err(NotStarted::Refused),
+        Ok(locked) => return locked,
         Err(stopped) => stopped,
     };
     let release = async {
@@ -365,6 +387,14 @@ fn result_of(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn locked_journal_is_a_refusal_and_unwritable_journal_is_a_failure() {
+        let cause = |error| NotStarted::from(LaunchError::Journal(error));
+        assert!(matches!(cause(JournalError::Locked { holder: "process 7".into() }), NotStarted::Refused(_)));
+        let reason = std::io::ErrorKind::StorageFull.into();
+        assert!(matches!(cause(JournalError::Io { path: "/j".into(), reason }), NotStarted::Failed(_)));
+    }
 
     #[test]
     fn run_without_a_member_that_was_asked_for_is_done_in_part() {

@@ -6,7 +6,7 @@ use color_eyre::Result;
 use serde::Serialize;
 use tokio::task::JoinSet;
 
-use super::connect::{access, first_verdict, output_format, poll_cluster, settings, verdict_line, warn};
+use super::connect::{first_verdict, output_format, poll_cluster, settings_and_access, verdict_line};
 use super::exit::{Exit, PluginStatus};
 use super::global_args::GlobalArgs;
 use super::output::{or_dash, print_result, table};
@@ -50,9 +50,7 @@ pub(super) struct Health {
 }
 
 pub(super) fn run(global: &GlobalArgs) -> Result<Exit> {
-    let settings = settings(global)?;
-    warn(&settings);
-    let access = access(&settings)?;
+    let (settings, access) = settings_and_access(global)?;
     let health = run_async(fetch(&settings, access))?;
     print_result(output_format(&settings), &health.format_table(), &health.json())?;
     Ok(Exit::Plugin(health.status()))

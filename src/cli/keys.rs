@@ -11,7 +11,7 @@ use itertools::Itertools;
 use serde::Serialize;
 use tokio::sync::watch;
 
-use super::connect::{access, first_verdict, output_format, poll_cluster, settings, verdict_line, warn};
+use super::connect::{first_verdict, output_format, poll_cluster, settings_and_access, verdict_line};
 use super::exit::Exit;
 use super::global_args::GlobalArgs;
 use super::output::key_groups::GroupRows;
@@ -115,9 +115,7 @@ fn with_reader(
     global: &GlobalArgs,
     command: impl AsyncFnOnce(&Settings, KeyReader) -> Result<Exit>,
 ) -> Result<Exit> {
-    let settings = settings(global)?;
-    warn(&settings);
-    let access = access(&settings)?;
+    let (settings, access) = settings_and_access(global)?;
     run_async(async {
         let options =
             PollOptions { metrics_interval: None, ..PollOptions::discover(&settings, access).await? };

@@ -12,7 +12,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::connect::{access, settings, warn};
+use super::connect::settings_and_access;
 use super::exit::Exit;
 use super::global_args::GlobalArgs;
 use super::output;
@@ -82,9 +82,7 @@ pub(super) fn create(file: &Path, anonymiser: Option<Anonymiser>) -> Result<Reco
 }
 
 pub(super) fn run(global: &GlobalArgs, args: &RecordArgs) -> Result<Exit> {
-    let settings = settings(global)?;
-    warn(&settings);
-    let access = access(&settings)?;
+    let (settings, access) = settings_and_access(global)?;
     let anonymiser = args.anonymise.then(|| Anonymiser::for_recording(names(&settings)));
     let mut recorder = create(&args.file, anonymiser)?;
     let mut writes = WriteTally::default();

@@ -7,7 +7,7 @@ use itertools::Itertools;
 use serde::Serialize;
 use unicode_width::UnicodeWidthStr;
 
-use super::connect::{access, first_verdict, output_format, poll_cluster, settings, verdict_line, warn};
+use super::connect::{first_verdict, output_format, poll_cluster, settings_and_access, verdict_line};
 use super::exit::Exit;
 use super::global_args::GlobalArgs;
 use super::output::{or_dash, print_result, table, terminal_width};
@@ -69,9 +69,7 @@ pub(super) struct StatusReport {
 }
 
 pub(super) fn run(global: &GlobalArgs) -> Result<Exit> {
-    let settings = settings(global)?;
-    warn(&settings);
-    let access = access(&settings)?;
+    let (settings, access) = settings_and_access(global)?;
     let report = run_async(fetch(&settings, access))?;
     let StatusReport { view, verdict } = &report;
     let table = format_table(

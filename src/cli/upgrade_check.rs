@@ -10,7 +10,7 @@ use itertools::Itertools;
 use jiff::Timestamp;
 use serde::Serialize;
 
-use super::connect::{access, output_format, poll_cluster, settings, warn};
+use super::connect::{output_format, poll_cluster, settings_and_access};
 use super::diagnose::latest_snapshot;
 use super::exit::{Exit, PluginStatus};
 use super::global_args::GlobalArgs;
@@ -52,9 +52,7 @@ struct UpgradeReport {
 }
 
 pub(super) fn run(global: &GlobalArgs, args: &UpgradeCheckArgs) -> Result<Exit> {
-    let settings = settings(global)?;
-    warn(&settings);
-    let access = access(&settings)?;
+    let (settings, access) = settings_and_access(global)?;
     let report = run_async(async {
         let options = PollOptions::discover(&settings, access).await?;
         let dialer = options.dialer.clone();

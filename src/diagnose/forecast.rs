@@ -11,7 +11,7 @@ use crate::poll::history::{ClusterHistory, MemberHistory, Sample};
 
 /// With less history there is no forecast.
 pub const MIN_SPAN: Duration = Duration::from_secs(10 * 60);
-/// As in the etcd mixin.
+/// The forecast uses this much history, as the etcd mixin does.
 const WINDOW: Duration = Duration::from_secs(4 * 3600);
 /// The mixin predicts four hours.
 const AHEAD: f64 = 4.0 * 3600.0;

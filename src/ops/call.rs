@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
+use thiserror::Error;
 use tokio::sync::watch;
 
 use super::event::{Progress, StopRequest};
 use super::snapshot::save::SaveHandle;
-use crate::etcd::{Connection, Dialer, Permit};
-use crate::model::ClusterId;
+use crate::etcd::{Connection, Dialer, EtcdError, Permit};
+use crate::model::{ClusterId, MemberState};
 use crate::poll::PollHandle;
 
 /// A healthy cluster answers these calls at once: a move of the leader, a disarming, a put.
@@ -25,4 +26,43 @@ pub(super) struct CallContext<'a> {
     pub(super) progress: &'a watch::Sender<Progress>,
     pub(super) stop: Option<&'a watch::Receiver<Option<StopRequest>>>,
     pub(super) save: &'a SaveHandle,
+}
+
+/// Why the cluster could not be read for a plan. The texts are messages for the user.
+#[derive(Debug, Error)]
+pub enum ObserveError {
+    /// The request is not valid, or etcd does not serve it.
+    #[error("{0}")]
+    Refused(String),
+    /// The member that was asked did not respond.
+    #[error("{0}")]
+    Unreachable(String),
+}
+
+impl ObserveError {
+    pub(super) fn new(cause: &EtcdError, message: String) -> Self {
+        use MemberState::{Hung, Refused, Restarting, Starting, Tls, Unreachable};
+        match cause.state() {
+            Refused | Unreachable | Tls | Hung | Starting | Restarting => Self::Unreachable(message),
+            _ => Self::Refused(message),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lost_connection_is_no_refusal() {
+        for (cause, is_unreachable) in [
+            (EtcdError::ConnectionLost { reason: "reset".into() }, true),
+            (EtcdError::Timeout { after: CALL_TIMEOUT }.not_sent(), true),
+            (EtcdError::PermissionDenied, false),
+            (EtcdError::NoLeader, false),
+        ] {
+            let error = ObserveError::new(&cause, String::new());
+            assert_eq!(matches!(error, ObserveError::Unreachable(_)), is_unreachable, "{cause}");
+        }
+    }
 }

@@ -4,7 +4,6 @@
 //! deleted value, and the deletion can be sent again or resumed at any time.
 
 pub(crate) mod call;
-pub(super) mod checks;
 mod cursor;
 pub(super) mod plan;
 

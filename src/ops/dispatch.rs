@@ -2,7 +2,7 @@
 
 #![deny(clippy::wildcard_enum_match_arm)]
 
-use super::call::{CALL_TIMEOUT, CallContext};
+use super::call::{CALL_TIMEOUT, CallContext, ObserveError};
 use super::conditions::{Condition, has_leader, is_back, is_raised};
 use super::defrag::DefragOptions;
 use super::engine_api::CallOutput;
@@ -19,8 +19,12 @@ use crate::model::units::span;
 use crate::model::{ClusterId, ClusterView};
 use crate::poll::PollHandle;
 
-/// Adds to a request what only the cluster knows, such as the number of keys to delete. The error is a message for the user.
-pub async fn observe(request: &mut PlanRequest, dialer: &Dialer, poll: &PollHandle) -> Result<(), String> {
+/// Adds to a request what only the cluster knows, such as the number of keys to delete.
+pub async fn observe(
+    request: &mut PlanRequest,
+    dialer: &Dialer,
+    poll: &PollHandle,
+) -> Result<(), ObserveError> {
     match request {
         PlanRequest::Delete(request) => {
             request.size = Some(delete::call::measure(dialer, poll, &request.target).await?);
@@ -81,7 +85,9 @@ pub fn dialog_title(plan: &Plan) -> String {
         PlanRequest::Restart(_) | PlanRequest::CheckPerf { .. } => plan.title.clone(),
         PlanRequest::HashCheck => format!("Compare the data of all members of {cluster}"),
         PlanRequest::Disarm => format!("Disarm the alarms of {cluster}"),
-        PlanRequest::MoveLeader { .. } => plan.title.replacen("Moving", "Move", 1),
+        PlanRequest::MoveLeader { .. } => {
+            format!("Move the leader to {}", plan.subject.only_member().unwrap_or("another member"))
+        }
     }
 }
 
@@ -131,14 +137,14 @@ pub(super) fn check_before(cluster: ClusterId, action: &StepAction, view: &Clust
     match action {
         StepAction::Compact { revision } => compact::checks::check_before(cluster, view, *revision),
         StepAction::Defragment { member } => defrag::checks::check_before(cluster, view, *member),
-        StepAction::MoveLeader { to, .. } => move_leader::checks::check_before(cluster, view, *to),
+        StepAction::MoveLeader { to, .. } => move_leader::plan::check_before(cluster, view, *to),
         StepAction::Disarm { member, alarm, below } => {
             disarm::checks::check_before(cluster, view, *member, *alarm, *below)
         }
-        StepAction::Snapshot { member, .. } => snapshot::checks::check_before(view, *member),
-        StepAction::HashCheck => hash_check::checks::check_before(cluster, view),
+        StepAction::Snapshot { member, .. } => snapshot::plan::check_before(view, *member),
+        StepAction::HashCheck => hash_check::plan::check_before(cluster, view),
         StepAction::TestWrite { .. } => has_leader(view, cluster),
-        StepAction::Delete { .. } => delete::checks::check_before(cluster, view),
+        StepAction::Delete { .. } => delete::plan::check_before(cluster, view),
         StepAction::Member { change } => member::checks::check_before(cluster, view, change),
         StepAction::CheckPerf { options } => perf::checks::check_before(cluster, view, options),
         StepAction::Restart { member, has_downtime } => {
@@ -175,7 +181,7 @@ pub(super) async fn send(call: &CallContext<'_>, action: &StepAction) -> Result<
         StepAction::Compact { revision } => connection.compact(permit, *revision, *timeout).await?,
         StepAction::Defragment { .. } => connection.defragment(permit, *timeout).await?,
         StepAction::MoveLeader { to, .. } => connection.move_leader(permit, *to, CALL_TIMEOUT).await?,
-        StepAction::Disarm { member, alarm, .. } => return disarm::call::send(call, *member, *alarm).await,
+        StepAction::Disarm { member, alarm, .. } => return disarm::plan::send(call, *member, *alarm).await,
         StepAction::Snapshot { member, file, verify, numbered } => {
             let options = snapshot::save::SaveOptions { file, numbered: *numbered, verify: *verify };
             return snapshot::save::save(
@@ -188,8 +194,8 @@ pub(super) async fn send(call: &CallContext<'_>, action: &StepAction) -> Result<
             )
             .await;
         }
-        StepAction::HashCheck => return hash_check::call::send(call).await,
-        StepAction::TestWrite { key } => return recovery::call::send(call, key).await,
+        StepAction::HashCheck => return hash_check::plan::send(call).await,
+        StepAction::TestWrite { key } => return recovery::plan::send(call, key).await,
         StepAction::Delete { target, size } => return Box::pin(delete::call::send(call, target, size)).await,
         StepAction::Member { change } => return Box::pin(member::call::send(call, change)).await,
         StepAction::CheckPerf { options } => return Box::pin(perf::call::send(call, options)).await,
@@ -203,7 +209,7 @@ pub(super) fn resolve(action: &StepAction, lost: &LostCall<'_>) -> Option<StepOu
     match action {
         StepAction::Compact { revision } => compact::checks::resolve(lost, *revision),
         StepAction::Defragment { member } => defrag::checks::resolve(lost, *member),
-        StepAction::MoveLeader { to, .. } => move_leader::checks::resolve(lost, *to),
+        StepAction::MoveLeader { to, .. } => move_leader::plan::resolve(lost, *to),
         StepAction::Disarm { member, alarm, .. } => disarm::checks::resolve(lost, *member, *alarm),
         StepAction::Member { change } => member::checks::resolve(lost, change),
         StepAction::CheckPerf { options } => {
@@ -241,7 +247,7 @@ pub(super) fn check_after(cluster: ClusterId, action: &StepAction, view: &Cluste
         StepAction::Defragment { member } | StepAction::Restart { member, .. } => {
             is_back(cluster, view, *member)
         }
-        StepAction::MoveLeader { to, .. } => move_leader::checks::check_after(cluster, view, *to),
+        StepAction::MoveLeader { to, .. } => move_leader::plan::check_after(cluster, view, *to),
         StepAction::Disarm { member, alarm, .. } => disarm::checks::check_after(view, *member, *alarm),
         StepAction::Member { change } => member::checks::check_after(cluster, view, change),
         StepAction::Compact { .. }

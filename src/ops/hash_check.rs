@@ -1,8 +1,6 @@
 //! Compares the data of all voters.
 
-pub(super) mod call;
-pub(super) mod checks;
-mod plan;
+pub(super) mod plan;
 
 use crate::glossary::GlossaryEntry;
 

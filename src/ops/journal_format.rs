@@ -1,5 +1,5 @@
-//! Turns plans and [`OperationEvent`]s into lines of the journal, and back. Other versions of etcdtop read and write the same
-//! file, so a renamed field keeps its old name as an alias.
+//! Turns plans and [`OperationEvent`]s into lines of the journal, and back. A renamed field keeps its old name as an alias, so
+//! old journals stay readable. An older build cannot read the new names, and must not use this journal.
 
 use jiff::Timestamp;
 use serde::de::DeserializeOwned;

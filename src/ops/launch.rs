@@ -4,12 +4,13 @@ use std::path::{Path, PathBuf};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use thiserror::Error;
 use tokio::sync::{mpsc, watch};
-use tokio::task::{JoinHandle, spawn_blocking};
+use tokio::task::{JoinError, JoinHandle, spawn_blocking};
 
 use super::journal::{self, Journal, JournalError, OperationOutcome};
 use super::live_cluster::LiveCluster;
-use super::lock::{self, ClusterLock};
+use super::lock::{self, ClusterLock, LockError};
 use super::operation_history;
 use super::other_operation::describe_owner;
 use super::{AccessMode, ConfirmedPlan, Engine, EngineTimeouts, OperationEvent, Progress, StopRequest};
@@ -19,6 +20,17 @@ use crate::poll::PollHandle;
 
 /// The time between two attempts to get a lock that another process holds.
 const LOCK_INTERVAL: Duration = Duration::from_millis(200);
+
+/// Why a confirmed plan cannot start. Nothing was changed.
+#[derive(Debug, Error)]
+pub enum LaunchError {
+    #[error(transparent)]
+    Journal(#[from] JournalError),
+    #[error(transparent)]
+    Lock(#[from] LockError),
+    #[error("internal error while the journal was opened: {0}")]
+    Internal(JoinError),
+}
 
 pub struct RunningOperation {
     pub events: mpsc::UnboundedReceiver<OperationEvent>,
@@ -64,7 +76,7 @@ pub async fn prepare(
     poll: PollHandle,
     snapshot_timeout: Duration,
     on_wait: fn(&str),
-) -> Result<PreparedOperation, String> {
+) -> Result<PreparedOperation, LaunchError> {
     let plan = confirmed.plan();
     let (cluster, needs_journal, is_exclusive) = (plan.cluster, plan.needs_journal(), plan.is_exclusive());
     let deadline = Instant::now() + snapshot_timeout;
@@ -98,13 +110,13 @@ pub async fn prepare(
         let of_host = history.operations.into_iter().filter(|past| past.host == history.this_host);
         Ok((journal, of_host.map(|past| past.plan).collect(), None))
     });
-    let opened = opened.await.map_err(|e| format!("internal error while the journal was opened: {e}"))?;
-    let (journal, ended, mut warning) = opened.map_err(|e: JournalError| e.to_string())?;
+    let opened: Result<_, JournalError> = opened.await.map_err(LaunchError::Internal)?;
+    let (journal, ended, mut warning) = opened?;
     let mut lock = None;
     if is_exclusive {
         let owner = describe_owner(&confirmed.plan().title);
         let taken = ClusterLock::acquire(dialer.clone(), poll.clone(), &confirmed, &owner, ended, lock::TTL);
-        let (held, problem) = Box::pin(taken).await.map_err(|e| e.to_string())?;
+        let (held, problem) = Box::pin(taken).await?;
         lock = Some(held);
         warning = warning.or(problem.map(|e| e.to_string()));
     }

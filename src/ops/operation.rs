@@ -169,16 +169,21 @@ impl Operation {
 
     /// Returns when it would stop: `now`, or `after defragment m2`.
     pub(crate) fn safe_point(&self) -> String {
+        self.safe_point_with(|step| &step.title)
+    }
+
+    /// Returns the text of [`Self::safe_point`], with another name for the step.
+    pub(crate) fn safe_point_with(&self, name: fn(&Step) -> &str) -> String {
         let Some((_, step, _)) = self.current() else {
             let settling = self.steps.iter().find(|(_, s)| matches!(s, StepState::Settling(..)));
-            return settling.map_or_else(|| "now".into(), |(step, _)| format!("after {}", step.title));
+            return settling.map_or_else(|| "now".into(), |(step, _)| format!("after {}", name(step)));
         };
         match step.action.properties().safe_point {
             SafePoint::Now => "now".into(),
             SafePoint::NowWithoutFile => "now; its partial file is removed".into(),
             SafePoint::AfterBatch => "after this batch".into(),
             SafePoint::AfterCleanup => "after the test keys are removed".into(),
-            SafePoint::AfterStep => format!("after {}", step.title),
+            SafePoint::AfterStep => format!("after {}", name(step)),
         }
     }
 

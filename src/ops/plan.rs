@@ -33,6 +33,14 @@ impl Subject {
         Self::Members { names: names.into_iter().collect() }
     }
 
+    /// Returns the name of the member, if the title names exactly one.
+    pub(crate) fn only_member(&self) -> Option<&str> {
+        match self {
+            Self::Members { names } if names.len() == 1 => Some(&names[0]),
+            _ => None,
+        }
+    }
+
     pub(super) fn is_unknown(&self) -> bool {
         *self == Self::Unknown
     }

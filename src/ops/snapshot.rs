@@ -1,6 +1,5 @@
 //! Saves, copies and lists snapshots. The file format is in [`crate::snapshot`].
 
-pub(super) mod checks;
 pub(crate) mod copy;
 pub(super) mod list;
 pub(super) mod plan;

@@ -70,18 +70,18 @@ pub enum PlanRequest {
 #[strum_discriminants(name(StepKind), derive(strum::EnumIter))]
 #[strum(serialize_all = "snake_case")]
 pub enum StepAction {
-    /// `KV.Compact` with `physical`, so that the member responds when it has finished.
+    /// The step calls `KV.Compact` with `physical`, so that the member responds when it has finished.
     Compact {
         /// Older revisions are removed.
         revision: Revision,
     },
-    /// `Maintenance.Defragment` on one member.
+    /// The step calls `Maintenance.Defragment` on one member.
     Defragment {
-        /// A voter: learners cannot be defragmented.
+        /// The member is a voter, because learners cannot be defragmented.
         member: MemberId,
     },
     MoveLeader {
-        /// The leader when the plan was made. The call is sent to the current leader.
+        /// This member was the leader when the plan was made. The call is sent to the current leader.
         from: MemberId,
         to: MemberId,
     },

@@ -152,12 +152,23 @@ mod tests {
                     matches!(subject, Subject::Members { names } if names.iter().any(|name| name == "m2"));
                 assert_eq!(has_member, title.contains("m2"), "{title}");
             }
-            assert!(members_in_old_title(&plan.steps[0].title).contains(&"m2"), "{plan:?}");
-            assert_eq!(
-                members_in_old_title(&plan.title).contains(&"m2"),
-                plan.title.contains("m2"),
-                "{plan:?}"
-            );
+        }
+    }
+
+    #[test]
+    fn members_are_found_in_old_titles() {
+        for (title, members) in [
+            ("defragment m2", &["m2"][..]),
+            ("Defragmentation of m2", &["m2"]),
+            ("move leader m1 to m2", &["m1", "m2"]),
+            ("Moving the leader to m2", &["m2"]),
+            ("compare m1, m3, m2", &["m1", "m3", "m2"]),
+            ("save a snapshot of m2", &["m2"]),
+            ("disarm NOSPACE of m2", &["m2"]),
+            ("disarm CORRUPT of m2", &["m2"]),
+            ("Hash check of prod", &[]),
+        ] {
+            assert_eq!(members_in_old_title(title), members, "{title}");
         }
     }
 

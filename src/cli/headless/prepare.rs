@@ -68,7 +68,7 @@ pub(super) async fn confirm_plan(
         return Err(NotStarted::Unreachable(format!("no member responds: {}", reasons.join("; "))));
     }
     let mut request = request(&view)?;
-    dispatch::observe(&mut request, &dialer, &poll.handle()).await.map_err(NotStarted::Refused)?;
+    dispatch::observe(&mut request, &dialer, &poll.handle()).await?;
     let directory = state_directory()
         .ok_or_else(|| usage_error!("no directory for the journal: set XDG_STATE_HOME or HOME"))?;
     let (plan, history, old_snapshots) =
@@ -107,7 +107,7 @@ pub(super) async fn confirm_plan(
 }
 
 /// Opens the journal and takes the locks. The poller must run until the operation has ended.
-pub(super) async fn take_locks(run: ConfirmedRun) -> Result<(PreparedOperation, ClusterPoller), String> {
+pub(super) async fn take_locks(run: ConfirmedRun) -> Result<(PreparedOperation, ClusterPoller), NotStarted> {
     let ConfirmedRun { confirmed, directory, dialer, poll, history } = run;
     let on_wait =
         |holder: &str| stderr_line!("etcdtop: waiting: {holder} is saving a snapshot of this cluster");

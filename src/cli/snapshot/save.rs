@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use clap::{Args, ValueHint};
+use clap::{Args, ValueEnum, ValueHint};
 use color_eyre::Result;
 use tokio::time::Instant;
 
@@ -39,8 +39,8 @@ pub struct SaveArgs {
     pub(in crate::cli) member: Option<String>,
     /// How to verify it: fast checks the checksum and the most important pages, full every byte, drill also
     /// restores it
-    #[arg(long, value_name = "HOW", default_value = "full", value_parser = ["fast", "full", "drill"])]
-    pub(in crate::cli) verify: String,
+    #[arg(long, value_name = "HOW", default_value = "full")]
+    pub(in crate::cli) verify: VerifyChoice,
     /// Then make a verified copy in an existing directory, or in rclone:REMOTE:DIRECTORY; nothing is removed there
     #[arg(long, value_name = "TARGET", value_parser = CopyTarget::parse, value_hint = ValueHint::DirPath)]
     pub(in crate::cli) copy_to: Option<CopyTarget>,
@@ -48,6 +48,14 @@ pub struct SaveArgs {
     pub(in crate::cli) keep: RetentionPolicy,
     #[command(flatten)]
     pub(in crate::cli) run: RunArgs,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, strum::Display)]
+#[strum(serialize_all = "lowercase")]
+pub(in crate::cli) enum VerifyChoice {
+    Fast,
+    Full,
+    Drill,
 }
 
 pub(super) fn run(settings: &Settings, args: &SaveArgs) -> Result<Exit> {
@@ -77,7 +85,7 @@ pub(super) fn run(settings: &Settings, args: &SaveArgs) -> Result<Exit> {
     }
     let start = Instant::now();
     let time_left = || args.run.timeout.map(|limit| limit.saturating_sub(start.elapsed()));
-    let verify = if args.verify == "fast" { VerifyLevel::Fast } else { VerifyLevel::Full };
+    let verify = if args.verify == VerifyChoice::Fast { VerifyLevel::Fast } else { VerifyLevel::Full };
     let request = |view: &ClusterView| {
         let member = args.member.as_ref().map(|m| find_member(view, m)).transpose()?;
         Ok(PlanRequest::Snapshot { member, directory: directory.clone(), name, verify })
@@ -100,7 +108,7 @@ pub(super) fn run(settings: &Settings, args: &SaveArgs) -> Result<Exit> {
             let args = CopyArgs { file: file.clone(), target, timeout: time_left() };
             add_outcome(&mut run, "the copy", copy::run(&args, OutputFormat::Table));
         }
-        if args.verify == "drill" && !matches!(run.exit, Exit::Signal(_)) {
+        if args.verify == VerifyChoice::Drill && !matches!(run.exit, Exit::Signal(_)) {
             add_outcome(&mut run, "the restore drill", drill::run(file, OutputFormat::Table, time_left()));
         }
     }

@@ -23,7 +23,7 @@ impl DeleteMeasurement {
         }
         let task = tokio::spawn(async move {
             let (poll, dialer) = connection.ok_or("no member has responded yet")?;
-            measure(&dialer, &poll, &target).await
+            measure(&dialer, &poll, &target).await.map_err(|e| e.to_string())
         });
         if let Some(earlier) = self.task.replace(task) {
             earlier.abort();

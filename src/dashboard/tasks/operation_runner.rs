@@ -17,7 +17,7 @@ use crate::etcd::Dialer;
 use crate::lab;
 use crate::model::ClusterId;
 use crate::ops::journal::OperationOutcome;
-use crate::ops::launch::{PreparedOperation, RunningOperation, access_mode, launch, prepare};
+use crate::ops::launch::{LaunchError, PreparedOperation, RunningOperation, access_mode, launch, prepare};
 use crate::ops::operation::Operation;
 use crate::ops::operation_history::{self, OperationHistory};
 use crate::ops::snapshot::save::remove_stale_parts;
@@ -33,7 +33,7 @@ pub(crate) struct OperationRunner {
     journals: Option<PathBuf>,
     on_hangup: OnHangup,
     /// A confirmed plan waits in this task for its journal and the cluster lock, because disk and cluster may be slow.
-    starting: Option<JoinHandle<Result<PreparedOperation, String>>>,
+    starting: Option<JoinHandle<Result<PreparedOperation, LaunchError>>>,
     /// The user stopped the operation before it had started.
     early_stop: Option<StopRequest>,
     running: Option<RunningOperation>,
@@ -155,7 +155,10 @@ impl OperationRunner {
     }
 
     /// Launches the plan if it has its locks, and otherwise returns the refusal.
-    fn started(&mut self, prepared: Result<Result<PreparedOperation, String>, JoinError>) -> RecordingEntry {
+    fn started(
+        &mut self,
+        prepared: Result<Result<PreparedOperation, LaunchError>, JoinError>,
+    ) -> RecordingEntry {
         match prepared {
             Ok(Ok(prepared)) => {
                 let now = Timestamp::now();
@@ -171,7 +174,7 @@ impl OperationRunner {
                 self.running = Some(running);
                 RecordingEntry::Started(Box::new(shown))
             }
-            Ok(Err(reason)) => RecordingEntry::Refused(reason),
+            Ok(Err(error)) => RecordingEntry::Refused(error.to_string()),
             Err(e) => RecordingEntry::Refused(format!("internal error while the plan was started: {e}")),
         }
     }

@@ -11,7 +11,7 @@ use crate::etcd::{Connection, Dialer, EtcdError};
 use crate::model::keys::successor;
 use crate::model::units::thousands;
 use crate::model::{Bytes, Revision};
-use crate::ops::call::CallContext;
+use crate::ops::call::{CallContext, ObserveError};
 use crate::ops::engine_api::CallOutput;
 use crate::ops::event::Progress;
 use crate::ops::lock::reachable_voters;
@@ -27,26 +27,30 @@ pub(in crate::ops) const MAX_PAUSE: Duration = Duration::from_secs(1);
 
 pub(in crate::ops) const NO_PERMISSION: &str =
     "permission denied: use a user whose role may read and write these keys";
+const NO_VOTER: &str =
+    "the keys cannot be counted, because no voter is healthy: try again when there is a leader";
 /// See etcd#13435. A delete without the transaction could remove keys that the snapshot lacks.
 const OLD_RELEASE: &str = "above its quota, etcd before 3.4.20 and 3.5.7 refuses the transaction that protects newer keys: use etcdctl del";
 
-/// Counts the keys on a follower, if one is healthy, and reads the first values. The error is a message for the user.
+/// Counts the keys on a follower, if one is healthy, and reads the first values.
 pub async fn measure(
     dialer: &Dialer,
     poll: &PollHandle,
     target: &DeleteTarget,
-) -> Result<DeleteSize, String> {
-    target.check()?;
+) -> Result<DeleteSize, ObserveError> {
+    target.check().map_err(ObserveError::Refused)?;
     let view = poll.view();
     let voters = reachable_voters(&view);
     let (endpoint, cluster, member) = voters
         .last()
         .and_then(|m| Some((m.endpoint.as_ref()?, view.cluster_id?, m.id?)))
-        .ok_or("the keys cannot be counted, because no voter is healthy: try again when there is a leader")?;
+        .ok_or_else(|| ObserveError::Refused(NO_VOTER.into()))?;
     let measuring = async { measure_on(&dialer.connect_to(endpoint, cluster, member).await?, target).await };
     Box::pin(measuring).await.map_err(|error| match error {
-        EtcdError::PermissionDenied => NO_PERMISSION.into(),
-        error => format!("{} did not count the keys: {error}", view.name_of(member)),
+        EtcdError::PermissionDenied => ObserveError::Refused(NO_PERMISSION.into()),
+        error => {
+            ObserveError::new(&error, format!("{} did not count the keys: {error}", view.name_of(member)))
+        }
     })
 }
 

@@ -1,11 +1,12 @@
-//! Plans the deletion of a key or a prefix.
+//! Plans the deletion of a key or a prefix, and checks what must be true before it.
 
-use super::checks::check_before;
 use super::{DeleteRequest, DeleteSize, DeleteTarget, format_keys, reclaim_commands};
-use crate::model::Bytes;
 use crate::model::revisions::format_revision;
+use crate::model::{Bytes, ClusterId, ClusterView};
+use crate::ops::conditions::Condition::{self, Met, NotYet};
+use crate::ops::conditions::{all, has_leader, no_corrupt};
 use crate::ops::operation_history::PastOperation;
-use crate::ops::plan::{PlanRequest, StepAction, Subject};
+use crate::ops::plan::{Plan, PlanRequest, StepAction, Subject};
 use crate::ops::plan_builder::{PlanBuilder, PlanError};
 use crate::ops::snapshot::VerifyLevel;
 use crate::ops::table::StepKind;
@@ -106,13 +107,27 @@ pub(in crate::ops) fn remaining(past: &PastOperation, request: DeleteRequest) ->
     Ok(PlanRequest::Delete(DeleteRequest { is_resumed: true, ..request }))
 }
 
+pub(in crate::ops) fn check_before(cluster: ClusterId, view: &ClusterView) -> Condition {
+    all([has_leader(view, cluster), no_corrupt(view)])
+}
+
+/// The snapshot before a deletion must contain the counted keys, so its member must have applied their revision.
+pub(in crate::ops) fn has_keys_to_delete(plan: &Plan, action: &StepAction, view: &ClusterView) -> Condition {
+    let (PlanRequest::Delete(request), StepAction::Snapshot { member, .. }) = (&plan.request, action) else {
+        return Met;
+    };
+    let applied = view.member(*member).and_then(|m| Some(m.status.as_ref()?.revision));
+    request.size.filter(|size| applied < Some(size.revision)).map_or(Met, |size| {
+        let (name, revision) = (view.name_of(*member), format_revision(size.revision));
+        NotYet(format!("{name} has not reached revision {revision}, so its snapshot could lack the keys"))
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::model::{Alarm, AlarmKind};
-    use crate::ops::conditions::Condition;
-    use crate::ops::delete::checks::has_keys_to_delete;
-    use crate::ops::plan::{CheckResult, Plan};
+    use crate::ops::plan::CheckResult;
     use crate::ops::plan_builder::PlanInput;
     use crate::ops::planner::plan;
     use crate::testing::{defrag_plan, delete_request, healthy};

@@ -1,8 +1,11 @@
-//! Plans the disarming of alarms.
+//! Plans the disarming of alarms, and sends its call.
 
 use super::checks::check_before;
-use crate::model::{AlarmKind, ClusterView, MemberState, Quota};
+use crate::etcd::EtcdError;
+use crate::model::{AlarmKind, ClusterView, MemberId, MemberState, Quota};
+use crate::ops::call::{CALL_TIMEOUT, CallContext};
 use crate::ops::conditions::Condition;
+use crate::ops::engine_api::CallOutput;
 use crate::ops::plan::{PlanRequest, Step, StepAction, Subject};
 use crate::ops::plan_builder::{PlanBuilder, PlanError, labels};
 
@@ -76,4 +79,17 @@ impl PlanBuilder<'_> {
 
 pub(in crate::ops) fn remaining(view: &ClusterView) -> Result<PlanRequest, String> {
     if view.alarms.is_empty() { Err("no alarm is raised".into()) } else { Ok(PlanRequest::Disarm) }
+}
+
+/// Disarms an alarm for one member, or for all that raise it now.
+pub(in crate::ops) async fn send(
+    call: &CallContext<'_>,
+    member: Option<MemberId>,
+    kind: AlarmKind,
+) -> Result<CallOutput, EtcdError> {
+    let view = call.poll.view();
+    for alarm in view.alarms.iter().filter(|a| a.kind == kind && member.is_none_or(|m| a.member == m)) {
+        call.connection.disarm(call.permit, alarm.member, kind, CALL_TIMEOUT).await?;
+    }
+    Ok(CallOutput::default())
 }

@@ -9,7 +9,7 @@ use crate::model::ClusterView;
 use crate::model::units::age;
 use crate::ops::conditions::Condition;
 use crate::ops::defrag::checks::{find_full_disk, find_unplanned_leader, snapshot_of};
-use crate::ops::delete::checks::has_keys_to_delete;
+use crate::ops::delete::plan::has_keys_to_delete;
 use crate::ops::dispatch;
 use crate::ops::engine_api::{ClusterApi, PollScope};
 use crate::ops::event::OperationEvent;

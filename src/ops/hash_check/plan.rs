@@ -1,8 +1,14 @@
-//! Plans a hash check.
+//! Plans a hash check, and asks each voter for its hash.
 
-use super::checks::check_before;
+use crate::etcd::EtcdError;
+use crate::model::{ClusterId, ClusterView, MemberState};
+use crate::ops::call::CallContext;
+use crate::ops::conditions::Condition::{self, NotYet};
+use crate::ops::conditions::same_cluster;
+use crate::ops::engine_api::CallOutput;
 use crate::ops::plan::{StepAction, Subject};
 use crate::ops::plan_builder::{PlanBuilder, labels};
+use crate::poll::hash_check::run_hash_check;
 
 impl PlanBuilder<'_> {
     pub(in crate::ops) fn hash_check(&mut self) {
@@ -21,4 +27,23 @@ impl PlanBuilder<'_> {
         self.require(check_before(self.plan.cluster, self.input.view), "two voters or more respond");
         self.plan.skipped = down.iter().map(|m| format!("{}: {}", m.label(), m.state.label())).collect();
     }
+}
+
+/// A hash check needs no leader, only two voters. While a member is being defragmented it would make writes wait for two members at
+/// once.
+pub(in crate::ops) fn check_before(cluster: ClusterId, view: &ClusterView) -> Condition {
+    let voters = || view.members.iter().filter(|m| m.is_voter());
+    if let Some(m) = voters().find(|m| m.state == MemberState::Defragmenting) {
+        return NotYet(format!("{} is being defragmented", m.label()));
+    }
+    if voters().filter(|m| m.state.is_responding()).count() < 2 {
+        return NotYet("fewer than two voters respond: there is nothing to compare".into());
+    }
+    same_cluster(view, cluster)
+}
+
+pub(in crate::ops) async fn send(call: &CallContext<'_>) -> Result<CallOutput, EtcdError> {
+    let checked = run_hash_check(&call.poll.view(), call.poll, call.dialer).await;
+    let hashes = checked.map_err(|reason| EtcdError::Unreachable { reason }.not_sent())?;
+    Ok(CallOutput { note: Some(hashes.describe()), hashes: Some(hashes), ..CallOutput::default() })
 }

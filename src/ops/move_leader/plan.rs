@@ -1,11 +1,13 @@
-//! Plans a move of the leader.
+//! Plans a move of the leader, and checks what must be true before and after it.
 
 use std::time::Duration;
 
-use super::checks::check_before;
 use crate::model::units::thousands;
-use crate::model::{ClusterView, MemberId, MemberView};
-use crate::ops::conditions::{MAX_LAG, lag};
+use crate::model::{ClusterId, ClusterView, MemberId, MemberView};
+use crate::ops::conditions::Condition::{self, NotYet};
+use crate::ops::conditions::{MAX_LAG, all, has_leader, is_healthy, lag, voter};
+use crate::ops::outcome::StepOutcome;
+use crate::ops::pending_call::LostCall;
 use crate::ops::plan::{PlanRequest, Step, StepAction, Subject, etcdctl_for_member};
 use crate::ops::plan_builder::PlanBuilder;
 
@@ -63,6 +65,30 @@ pub(in crate::ops) fn remaining(view: &ClusterView, to: MemberId) -> Result<Plan
         return Err(format!("{} is already the leader", view.name_of(to)));
     }
     Ok(PlanRequest::MoveLeader { to })
+}
+
+/// The lag does not matter: the old leader waits until the new one has caught up.
+pub(in crate::ops) fn check_before(cluster: ClusterId, view: &ClusterView, to: MemberId) -> Condition {
+    match voter(view, to) {
+        Ok(m) => all([has_leader(view, cluster), is_healthy(m)]),
+        Err(reason) => reason,
+    }
+}
+
+pub(in crate::ops) fn check_after(cluster: ClusterId, view: &ClusterView, to: MemberId) -> Condition {
+    let follows = |m: &&MemberView| m.status.as_ref().is_some_and(|s| s.leader == Some(to));
+    let voters = view.members.iter().filter(|m| m.is_voter() && m.state.is_responding());
+    if voters.filter(follows).count() >= view.quorum().unwrap_or(1) {
+        return has_leader(view, cluster);
+    }
+    all([has_leader(view, cluster), NotYet("fewer members than a quorum report the new leader".into())])
+}
+
+pub(in crate::ops) fn resolve(lost: &LostCall<'_>, to: MemberId) -> Option<StepOutcome> {
+    match lost.now.leader? {
+        leader if leader == to => Some(StepOutcome::Done),
+        leader => lost.fail_if_expired(&format!("{} is the leader", lost.now.name_of(leader))),
+    }
 }
 
 #[cfg(test)]

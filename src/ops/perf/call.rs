@@ -17,7 +17,7 @@ use crate::etcd::{Connection, Dialer, EtcdError, LeaseId};
 use crate::model::keys::{KUBERNETES_ROOTS, prefix_end};
 use crate::model::units::{span, thousands};
 use crate::model::{ClusterId, ClusterView, Revision};
-use crate::ops::call::CallContext;
+use crate::ops::call::{CallContext, ObserveError};
 use crate::ops::conditions::Condition;
 use crate::ops::delete::call::{MAX_PAUSE, NO_PERMISSION};
 use crate::ops::delete::{format_keys, reclaim_commands};
@@ -45,13 +45,13 @@ async fn count(connection: &Connection, prefix: &[u8]) -> Result<(u64, Revision)
     connection.count_range(start, &prefix_end(prefix), None).await
 }
 
-/// Finds out whether clients use the cluster. The error is a message for the user.
+/// Finds out whether clients use the cluster.
 pub async fn observe(
     dialer: &Dialer,
     view: &ClusterView,
     options: &PerfOptions,
-) -> Result<ClusterUsage, String> {
-    options.check_prefix()?;
+) -> Result<ClusterUsage, ObserveError> {
+    options.check_prefix().map_err(ObserveError::Refused)?;
     let observing = async {
         let connection = connect(dialer, view, view.cluster_id.ok_or(EtcdError::NoLeader)?).await?;
         let (_, before) = count(&connection, &options.prefix.key).await?;
@@ -70,7 +70,8 @@ pub async fn observe(
         Ok(usage)
     };
     let observed = Box::pin(observing).await;
-    observed.map_err(|error| format!("cannot read the {}: {}", options.prefix, describe(&error)))
+    observed
+        .map_err(|e| ObserveError::new(&e, format!("cannot read the {}: {}", options.prefix, describe(&e))))
 }
 
 fn describe(error: &EtcdError) -> String {

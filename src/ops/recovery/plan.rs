@@ -1,14 +1,17 @@
-//! Plans the recovery from NOSPACE.
+//! Plans the recovery from NOSPACE, and sends its test write.
 
 use std::path::{Path, PathBuf};
 
+use crate::etcd::EtcdError;
 use crate::model::text::shell_quoted;
 use crate::model::units::{percent, thousands};
 use crate::model::{AlarmKind, Bytes, ClusterView, MemberView};
+use crate::ops::call::{CALL_TIMEOUT, CallContext};
 use crate::ops::compact::plan::COMPACTION_IS_FINAL;
 use crate::ops::conditions::is_raised;
 use crate::ops::defrag::DefragOptions;
 use crate::ops::disarm::checks::recovery_command;
+use crate::ops::engine_api::CallOutput;
 use crate::ops::operation_history::PastOperation;
 use crate::ops::plan::{OnStepFailure, PlanRequest, StepAction, Subject};
 use crate::ops::plan_builder::{PlanBuilder, PlanError};
@@ -134,6 +137,12 @@ pub(in crate::ops) fn remaining(
         directory: directory.filter(|_| !past.has_done_kind(StepKind::Snapshot)),
         keep,
     })
+}
+
+/// Sends the test write, which shows that the cluster accepts writes again.
+pub(in crate::ops) async fn send(call: &CallContext<'_>, key: &str) -> Result<CallOutput, EtcdError> {
+    call.connection.test_write(call.permit, key, CALL_TIMEOUT).await?;
+    Ok(CallOutput::with_note(format!("put and deleted {key}")))
 }
 
 #[cfg(test)]

@@ -6,7 +6,8 @@ use std::time::Duration;
 use super::VerifyLevel;
 use crate::model::text::shell_quoted;
 use crate::model::units::{age, thousands, time_between};
-use crate::model::{AlarmKind, MemberId, MemberView, Role};
+use crate::model::{AlarmKind, ClusterView, MemberId, MemberView, Role};
+use crate::ops::conditions::Condition::{self, Failed, Met, NotYet};
 use crate::ops::conditions::{MAX_LAG, lag};
 use crate::ops::operation_history::PastOperation;
 use crate::ops::plan::{PlanRequest, Step, StepAction, Subject, etcdctl_for_member};
@@ -156,6 +157,15 @@ impl<'a> PlanBuilder<'a> {
 
 pub(in crate::ops) fn remaining(past: &PastOperation, request: PlanRequest) -> Result<PlanRequest, String> {
     if past.has_done_kind(StepKind::Snapshot) { Err("the snapshot was saved".into()) } else { Ok(request) }
+}
+
+/// A snapshot needs neither a leader nor a quorum, and it is needed most without them.
+pub(in crate::ops) fn check_before(view: &ClusterView, member: MemberId) -> Condition {
+    match view.member(member) {
+        Some(m) if m.state.is_responding() => Met,
+        Some(m) => NotYet(m.describe_state()),
+        None => Failed(format!("member {member} was removed")),
+    }
 }
 
 #[cfg(test)]

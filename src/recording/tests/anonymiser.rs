@@ -277,17 +277,6 @@ fn anonymised_recording_has_no_names_of_other_clusters() {
     assert!(text.contains("on /metrics"), "{text}");
 }
 
-/// This fails if a planner changes its titles.
-#[test]
-fn members_are_found_in_titles_of_plans() {
-    for step in crate::testing::running_defrag().plan.steps {
-        let members = crate::recording::names::members_in_old_title(&step.title);
-        assert_eq!(members.is_empty(), step.action.member().is_none(), "{}", step.title);
-        assert!(members.iter().all(|m| m.starts_with('m') && m.len() == 2), "{}: {members:?}", step.title);
-    }
-    assert_eq!(crate::recording::names::members_in_old_title("compare m1, m3, m2"), ["m1", "m3", "m2"]);
-}
-
 #[test]
 fn deletion_is_recorded_without_its_key_in_kinds_that_older_readers_skip() {
     for key in [&b"acme/"[..], b"/a b/acme", b"key \"acme\" -- acme key ", b"\xff'acme\n", b"\0acme"] {

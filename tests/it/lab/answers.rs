@@ -360,7 +360,7 @@ impl ScenarioPlayer {
         let directory = state_directory(&self.session.directory);
         let running =
             prepare(confirmed, directory, self.dialer.clone(), self.poll.handle(), Duration::ZERO, |_| ());
-        let running = launch(Box::pin(running).await?, EngineTimeouts::default());
+        let running = launch(Box::pin(running).await.map_err(|e| e.to_string())?, EngineTimeouts::default());
         // If the sender of stop requests were dropped, the operation would stop.
         let (mut events, _progress, _stop) = (running.events, running.progress, running.stop);
         let mut old_members = vec![MemberSlot::A, MemberSlot::B, MemberSlot::C];

@@ -137,9 +137,11 @@ pub fn without_cluster(title: &str, cluster: &str) -> String {
     if cluster.is_empty() { title.to_owned() } else { title.replacen(&format!(" of {cluster}"), "", 1) }
 }
 
-/// Returns a text such as `after m2`. The title of a defragmentation has the member's name at its end.
+/// Returns a text such as `after m2`. A defragmentation is named by its member alone.
 fn stop_point(operation: &Operation) -> String {
-    let point = operation.safe_point().replacen("after defragment ", "after ", 1);
+    let point = operation.safe_point_with(|step| {
+        step.action.defragmented_member().and(step.subject.only_member()).unwrap_or(&step.title)
+    });
     point.split(';').next().unwrap_or_default().to_owned()
 }
 
