@@ -141,6 +141,7 @@ fn suggest(invalid: &str, arguments: &[String]) -> Option<String> {
     }
     let words = arguments.iter().map(String::as_str).skip_while(|a| *a != invalid);
     let words: Vec<_> = words.filter(|a| !a.starts_with('-')).collect();
+    let has_port = |word: &str| word.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());
     Some(match words.as_slice() {
         ["endpoint", "status", ..] => flags.etcdtop("status"),
         ["endpoint", "health", ..] => flags.etcdtop("health"),
@@ -150,7 +151,8 @@ fn suggest(invalid: &str, arguments: &[String]) -> Option<String> {
         ["put" | "watch" | "txn" | "lease" | "user" | "role" | "auth", ..] => {
             "etcdctl, which puts keys and changes users; etcdtop does not".into()
         }
-        [endpoint, ..] if endpoint.contains(':') => {
+        // Other words with a colon may have a password, such as `root:secret`.
+        [endpoint, ..] if has_port(endpoint) && !endpoint.contains('@') => {
             format!("etcdtop --endpoints {}", shell_quoted(endpoint))
         }
         _ => return None,
@@ -301,6 +303,7 @@ mod tests {
             assert!(parsed.is_ok(), "{command}: {parsed:?}");
         }
         assert_eq!(suggest("--nonsense", &["status".into(), "--nonsense".into()]), None);
+        assert_eq!(suggest("--usr", &["--usr", "root:secret", "status"].map(str::to_owned)), None);
     }
 
     #[test]

@@ -128,10 +128,14 @@ pub(super) fn run(global: &GlobalArgs, args: &DiagnoseArgs) -> Result<Exit> {
     if args.watch {
         return run_async(watch::watch(&settings, access, &keys));
     }
-    let diagnosis = run_async(observe(&settings, access, args, &keys, true))?;
+    let mut diagnosis = run_async(observe(&settings, access, args, &keys, true))?;
     let text = diagnosis.format_table(args.explain);
     print_result(output_format(&settings), &text, &diagnosis.json())?;
     if let Some(file) = &args.bundle {
+        if args.anonymise {
+            // The flags contain paths and names too.
+            Arc::make_mut(&mut diagnosis.view).connection = ConnectionFlags::unknown();
+        }
         bundle::write(file, &diagnosis, &settings, args.anonymise)?;
         stderr_line!("etcdtop: written to {}", file.display());
     }
@@ -187,10 +191,6 @@ pub(super) async fn observe<'k>(
     snapshot.file.take_if(|_| args.anonymise);
     let input = DiagnosisInput { hashes: compared, ..snapshot.input(&view, &history) };
     let findings = diagnose::findings(&input);
-    if args.anonymise {
-        // The flags contain paths and names too.
-        Arc::make_mut(&mut view).connection = ConnectionFlags::unknown();
-    }
     let verdict = final_verdict(&view, &findings);
     Ok(Diagnosis { keys, view, history, verdict, findings, hashes })
 }

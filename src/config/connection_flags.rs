@@ -18,6 +18,14 @@ impl Settings {
     ///
     /// Values of variables become flags, because a variable may have been set for this run only.
     pub(crate) fn connection_flags(&self, endpoints: &[Endpoint]) -> ConnectionFlags {
+        self.connection_flags_in(endpoints, &super::env)
+    }
+
+    fn connection_flags_in(
+        &self,
+        endpoints: &[Endpoint],
+        env: &dyn Fn(&str) -> Option<String>,
+    ) -> ConnectionFlags {
         let flag = |name, value| ConnectionFlag { name, value, is_variable: false };
         let of_cluster = SETTINGS.iter().filter(|s| (s.is_of_cluster || s.etcdctl) && !s.is_secret);
         let values: Vec<_> = of_cluster.filter_map(|s| self.connection_value(s.name)).collect();
@@ -33,18 +41,23 @@ impl Settings {
         let is_other_file = self.config_file != default_path(&super::env);
         let file = self.config_file.as_deref().filter(|_| needs_file || is_other_file);
         let given = values.iter().filter(|(.., origin)| matches!(origin, Origin::Flag(_) | Origin::Env(_)));
+        let snapshot_dir = self.snapshot_dir.as_ref().filter(|dir| matches!(dir.origin, Origin::Flag(_)));
         let etcdtop = (file.map(|file| flag("config", absolute(file))).into_iter())
             .chain(context.map(|context| flag("context", context.value.clone())))
-            .chain(given.map(|(name, value, _)| flag(name, value.clone())));
+            .chain(given.map(|(name, value, _)| flag(name, value.clone())))
+            .chain(snapshot_dir.map(|dir| flag("snapshot_dir", absolute(&dir.value))));
 
         // etcdctl knows neither the config file nor the files of this host.
-        let endpoints = ("endpoints", endpoints.iter().map(Endpoint::raw).join(","), &self.endpoints.origin);
-        let credentials = values.iter().filter(|(name, ..)| ETCDCTL_CREDENTIALS.contains(name)).cloned();
-        let etcdctl = [endpoints].into_iter().chain(credentials).map(|(name, value, origin)| {
-            let is_variable = matches!(origin, Origin::Env(variable) if variable.starts_with("ETCDCTL_"));
-            ConnectionFlag { name, value, is_variable }
-        });
-        ConnectionFlags { etcdtop: etcdtop.collect(), etcdctl: etcdctl.collect() }
+        let endpoints = ("endpoints", endpoints.iter().map(Endpoint::raw).join(","));
+        let credentials = values.iter().filter(|(name, ..)| ETCDCTL_CREDENTIALS.contains(name));
+        let is_set = |name: &str| env(&format!("ETCDCTL_{}", name.to_uppercase())).is_some();
+        // In etcdctl, discovery wins over endpoints. An empty variable turns it off.
+        let no_discovery = is_set("discovery_srv").then(|| ("discovery_srv", String::new()));
+        let etcdctl = (no_discovery.into_iter().chain([endpoints]))
+            .chain(credentials.map(|(name, value, _)| (*name, value.clone())))
+            .map(|(name, value)| ConnectionFlag { name, value, is_variable: is_set(name) });
+        let is_sudo = env("SUDO_USER").is_some_and(|user| !user.is_empty());
+        ConnectionFlags { etcdtop: etcdtop.collect(), etcdctl: etcdctl.collect(), is_sudo }
     }
 
     /// The name, value and origin of a setting. `None` if it has its default, or is not used.
@@ -90,7 +103,7 @@ mod tests {
             host: HostFiles::tree("/nonexistent", "h"),
         })
         .unwrap();
-        let flags = settings.connection_flags(&settings.endpoints.value);
+        let flags = settings.connection_flags_in(&settings.endpoints.value, &|name| find(variables, name));
         [flags.etcdtop("x"), flags.etcdctl("x")]
             .map(|line| line.replace(file.path().to_str().unwrap(), "FILE"))
     }
@@ -103,8 +116,8 @@ mod tests {
             &[endpoints, ("user", "root"), ("password", "secret")],
             &[endpoints, ("user", "root:secret"), ("password", "secret")],
         ] {
-            let expected =
-                ["etcdtop", "etcdctl"].map(|program| format!("{program} --endpoints=a:1 --user=root x"));
+            let expected = ["etcdtop", "ETCDCTL_DISCOVERY_SRV='' etcdctl"]
+                .map(|program| format!("{program} --endpoints=a:1 --user=root x"));
             assert_eq!(commands("", flags, &[("ETCDCTL_DISCOVERY_SRV", "other.example")]), expected);
         }
         assert_eq!(
@@ -112,6 +125,26 @@ mod tests {
             ["etcdtop --endpoints=a:1 --user=root x", "ETCDCTL_ENDPOINTS=a:1 etcdctl --user=root x"]
         );
         assert_eq!(commands("", &[], &[]), ["etcdtop x", "etcdctl --endpoints=127.0.0.1:2379 x"]);
+    }
+
+    #[test]
+    fn variables_of_the_shell_do_not_change_the_cluster() {
+        assert_eq!(
+            commands("", &[], &[("SUDO_USER", "alice")]),
+            ["sudo etcdtop x", "sudo etcdctl --endpoints=127.0.0.1:2379 x"]
+        );
+        assert_eq!(
+            commands("", &[("endpoints", "b:1")], &[("ETCDCTL_ENDPOINTS", "a:1")]),
+            ["etcdtop --endpoints=b:1 x", "ETCDCTL_ENDPOINTS=b:1 etcdctl x"]
+        );
+    }
+
+    #[test]
+    fn snapshot_directory_of_a_flag_is_repeated() {
+        assert_eq!(
+            commands("", &[("snapshot_dir", "/backups")], &[])[0],
+            "etcdtop --snapshot-dir=/backups x"
+        );
     }
 
     #[test]

@@ -24,6 +24,8 @@ pub struct ConnectionFlag {
 pub struct ConnectionFlags {
     pub etcdtop: Arc<[ConnectionFlag]>,
     pub etcdctl: Arc<[ConnectionFlag]>,
+    /// Whether commands start with `sudo`. Without it they would read the variables and the config file of the user.
+    pub is_sudo: bool,
 }
 
 impl ConnectionFlags {
@@ -31,7 +33,7 @@ impl ConnectionFlags {
     pub(crate) fn of_endpoints(endpoints: &str) -> Self {
         let flags =
             Arc::from([ConnectionFlag { name: "endpoints", value: endpoints.into(), is_variable: false }]);
-        Self { etcdtop: Arc::clone(&flags), etcdctl: flags }
+        Self { etcdtop: Arc::clone(&flags), etcdctl: flags, is_sudo: false }
     }
 
     /// For the cluster of a recording. Without a flag, a command would reach the default cluster of this host.
@@ -41,12 +43,12 @@ impl ConnectionFlags {
 
     /// A command line of etcdtop. The caller quotes values in `arguments` with [`shell_quoted`].
     pub fn etcdtop(&self, arguments: &str) -> String {
-        command_line("etcdtop", self.etcdtop.iter().cloned(), arguments)
+        self.command_line("etcdtop", self.etcdtop.iter().cloned(), arguments)
     }
 
     /// A command line of etcdctl. The caller quotes values in `arguments` with [`shell_quoted`].
     pub fn etcdctl(&self, arguments: &str) -> String {
-        command_line("etcdctl", self.etcdctl.iter().cloned(), arguments)
+        self.command_line("etcdctl", self.etcdctl.iter().cloned(), arguments)
     }
 
     /// A command line of etcdctl for one member.
@@ -55,39 +57,55 @@ impl ConnectionFlags {
             self.etcdctl.iter().cloned().partition(|f| f.name == "endpoints");
         let is_variable = all.iter().any(|f| f.is_variable);
         let one = ConnectionFlag { name: "endpoints", value: endpoint.into(), is_variable };
-        command_line("etcdctl", [one].into_iter().chain(others), arguments)
+        self.command_line("etcdctl", [one].into_iter().chain(others), arguments)
     }
-}
 
-/// The flags come before the arguments, so that a line that was cut off or wrapped cannot run against another cluster.
-fn command_line(program: &str, flags: impl Iterator<Item = ConnectionFlag>, arguments: &str) -> String {
-    let (mut variables, mut line) = (String::new(), program.to_owned());
-    for ConnectionFlag { name, value, is_variable } in flags {
-        if is_variable {
-            variables += &format!("ETCDCTL_{}={} ", name.to_uppercase(), shell_quoted(&value));
-        } else {
-            line += &format!(" --{}={}", name.replace('_', "-"), shell_quoted(&value));
+    /// The flags come before the arguments, so that a line that was cut off or wrapped cannot run against another cluster.
+    fn command_line(
+        &self,
+        program: &str,
+        flags: impl Iterator<Item = ConnectionFlag>,
+        arguments: &str,
+    ) -> String {
+        let (mut variables, mut line) = (String::new(), program.to_owned());
+        for ConnectionFlag { name, value, is_variable } in flags {
+            if is_variable {
+                variables += &format!("ETCDCTL_{}={} ", name.to_uppercase(), shell_quoted(&value));
+            } else {
+                line += &format!(" --{}={}", name.replace('_', "-"), shell_quoted(&value));
+            }
         }
+        let sudo = if self.is_sudo { "sudo " } else { "" };
+        format!("{sudo}{variables}{line} {arguments}")
     }
-    format!("{variables}{line} {arguments}")
 }
 
-/// Whether a message has a command with connection flags.
+/// Whether a message has a command with connection flags or `sudo`.
 pub(crate) fn has_connection_flags(text: &str) -> bool {
-    without_connection_flags(text) != text
+    replace_connection_flags(text, "") != text
 }
 
-/// Removes the connection flags from the commands in a message, because they name hosts, users and files.
-pub(crate) fn without_connection_flags(text: &str) -> String {
-    let (mut out, mut rest) = (String::new(), text);
+/// Removes `sudo`, the variables and the connection flags from the commands in a message. A command that had any of them gets
+/// `replacement` before its arguments. `replacement` is empty or ends with a space.
+pub(crate) fn replace_connection_flags(text: &str, replacement: &str) -> String {
+    let ends_with_program = |text: &str| text.ends_with("etcdtop ") || text.ends_with("etcdctl ");
+    let (mut out, mut rest, mut has_removed) = (String::new(), text, false);
     while !rest.is_empty() {
-        let is_flag = rest.starts_with("--") && (out.ends_with("etcdtop ") || out.ends_with("etcdctl "));
+        let is_flag = rest.starts_with("--") && ends_with_program(&out);
         let (word, after) = rest.split_at(rest.find(' ').map_or(rest.len(), |space| space + 1));
         if word.contains('=') && (is_flag || word.starts_with("ETCDCTL_")) {
-            rest = after_quoted_word(rest);
+            (rest, has_removed) = (after_quoted_word(rest), true);
+        } else if let Some(before) = word.strip_suffix("sudo ")
+            && ["etcdtop ", "etcdctl ", "ETCDCTL_"].iter().any(|start| after.starts_with(start))
+        {
+            out += before;
+            (rest, has_removed) = (after, true);
         } else {
+            if has_removed && ends_with_program(&out) {
+                out += replacement;
+            }
             out += word;
-            rest = after;
+            (rest, has_removed) = (after, has_removed && ends_with_program(word));
         }
     }
     out
@@ -256,9 +274,21 @@ mod tests {
     fn flags_are_removed_whatever_their_values_are() {
         for value in ["a:1", "a b", "it's c", "a\\", "a\n' b"] {
             let flag = |is_variable| ConnectionFlag { name: "user", value: value.into(), is_variable };
-            let line =
-                command_line("etcdctl", [flag(true), flag(false), flag(false)].into_iter(), "del --prefix=x");
-            assert_eq!(without_connection_flags(&format!("run: {line}")), "run: etcdctl del --prefix=x");
+            let etcdctl = [flag(true), flag(false), flag(false)].into();
+            let line = ConnectionFlags { etcdctl, ..ConnectionFlags::default() }.etcdctl("del --prefix=x");
+            assert_eq!(replace_connection_flags(&format!("run: {line}"), ""), "run: etcdctl del --prefix=x");
+        }
+    }
+
+    #[test]
+    fn only_commands_with_sudo_or_flags_get_the_replacement() {
+        for (text, expected) in [
+            ("first (sudo etcdtop defrag)", "first (etcdtop ... defrag)"),
+            ("sudo ETCDCTL_DISCOVERY_SRV='' etcdctl --endpoints=a:1 defrag", "etcdctl ... defrag"),
+            ("etcdtop --user=a defrag && etcdtop man", "etcdtop ... defrag && etcdtop man"),
+            ("use sudo if etcdtop cannot read it", "use sudo if etcdtop cannot read it"),
+        ] {
+            assert_eq!(replace_connection_flags(text, "... "), expected);
         }
     }
 

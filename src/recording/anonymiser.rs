@@ -12,7 +12,7 @@ use super::key_names::{hide_key_path, is_public_manager};
 use super::names::{
     HIDDEN_KEY, TokenKind, hide_tokens, members_in_old_title, replace_words, without_holder, without_keys,
 };
-use crate::model::next_step::without_connection_flags;
+use crate::model::next_step::replace_connection_flags;
 use crate::model::{ClusterId, ClusterView, Conflict, MemberId};
 use crate::ops::outcome::CHECKSUM_PREFIX;
 use crate::ops::plan::Subject;
@@ -324,7 +324,8 @@ impl Anonymiser {
     fn anonymise(&mut self, text: &str) -> String {
         let mut out = text.to_owned();
         if self.style == ReplacementStyle::Valid {
-            out = without_holder(&without_keys(&without_connection_flags(&out)));
+            // Without a flag, a command would reach the default cluster of the reader.
+            out = without_holder(&without_keys(&replace_connection_flags(&out, "--endpoints=ENDPOINTS ")));
             for (key, replacement) in &self.keys {
                 out = replace_words(&out, key, replacement);
             }

@@ -57,7 +57,9 @@ pub(super) const HIDDEN_KEY: &str = "hidden";
 
 /// Replaces the key of a deletion: in `key "a"`, in `prefix "a/"` and in the command for etcdctl.
 pub(super) fn without_keys(text: &str) -> String {
-    if let Some((command, _)) = text.split_once(" -- ").filter(|_| text.starts_with("etcdctl del ")) {
+    if let Some((command, _)) = text.split_once(" -- ")
+        && command.replace("--endpoints=ENDPOINTS ", "").starts_with("etcdctl del ")
+    {
         return format!("{command} -- {HIDDEN_KEY}");
     }
     let mut pieces: Vec<&str> = Vec::new();
@@ -187,6 +189,12 @@ mod tests {
         ] {
             assert_eq!(without_holder(text), expected);
         }
+    }
+
+    #[test]
+    fn key_is_removed_from_a_command_with_the_placeholder() {
+        let command = "etcdctl --endpoints=ENDPOINTS del --prefix --";
+        assert_eq!(without_keys(&format!("{command} acme/")), format!("{command} hidden"));
     }
 
     #[test]

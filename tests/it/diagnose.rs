@@ -154,6 +154,7 @@ async fn bundle_has_the_evidence_and_can_be_anonymised() {
     assert_eq!(buckets.last().unwrap()[0], "+Inf", "{buckets:?}");
 
     let output = bundle("anonymised.json", &["--anonymise"]).await.unwrap();
+    assert!(!output.out.contains("=ENDPOINTS"), "{}", output.all());
     assert_eq!(output.code, 0, "{}", output.all());
     let anonymised = std::fs::read_to_string(file("anonymised.json")).unwrap();
     let id = evidence["status"]["members"][0]["id"].as_str().unwrap();

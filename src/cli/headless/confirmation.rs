@@ -12,7 +12,7 @@ use super::report::{RunReport, RunResult, StepJson, planned_steps};
 use crate::cli::output::{self, or_dash, table};
 use crate::model::AlarmKind;
 use crate::model::next_step::ConnectionFlags;
-use crate::model::text::{printable_lines, shell_quoted, wrap};
+use crate::model::text::{printable_lines, shell_quoted};
 use crate::model::units::{age, bytes, latency};
 use crate::ops::member::MemberChange;
 use crate::ops::plan::{CheckResult, Plan, PreflightCheck, Step, StepAction};
@@ -92,7 +92,7 @@ fn format_plan(plan: &Plan) -> String {
         "" => format!("{}\n", plan.title),
         endpoints => format!("{} ({endpoints})\n", plan.title),
     };
-    for line in plan.consequences.iter().flat_map(|text| wrap(text, width - 2)) {
+    for line in plan.consequences.iter().flat_map(|text| output::wrap_note(text, Some(width - 2))) {
         out.push_str(&format!("  {line}\n"));
     }
     let has_no_sizes = matches!(plan.request.properties().scope, Scope::Members | Scope::Load);
@@ -130,7 +130,7 @@ pub(in crate::cli) fn format_checks(checks: &[PreflightCheck], width: u16) -> St
             CheckResult::Warn => "warning",
             CheckResult::Block => "blocked",
         };
-        for line in wrap(&check.line, width - 9) {
+        for line in output::wrap_note(&check.line, Some(width - 9)) {
             out.push_str(&format!("{result:>7}  {line}\n"));
             result = "";
         }
@@ -185,4 +185,16 @@ pub(super) fn format_result(run: &CommandRun, report: &RunReport<'_>) -> String 
         out.push_str(&format!("reclaimed {} in {duration}\n", bytes(report.reclaimed_bytes)));
     }
     out
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn command_in_a_check_stays_on_one_line() {
+        let line = "remove the lock: ETCDCTL_ENDPOINTS=https://10.0.0.1:2379 etcdctl del etcdtop/lock";
+        let checks = [PreflightCheck::new(CheckResult::Block, line)];
+        assert_eq!(format_checks(&checks, 40), format!("blocked  {line}\n"));
+    }
 }

@@ -37,8 +37,8 @@ pub fn lines(dialog: &PlanDialog, theme: &Theme, glyphs: &Glyphs, columns: u16) 
     }
     let mut commands: Vec<&str> = plan.steps.iter().map(|s| s.etcdctl.as_str()).collect();
     commands.dedup();
-    let commands = commands.into_iter().flat_map(|c| wrap_all(&format!("$ {c}"), columns.saturating_sub(2)));
-    let commands = commands.map(|line| (format!("  {line}"), theme.key)).collect();
+    let commands = commands.into_iter().flat_map(|command| wrap_command(command, columns));
+    let commands = commands.map(|line| (line, theme.key)).collect();
     let mut meanings = Vec::new();
     for entry in StepKind::explanations(|kind| plan.steps.iter().any(|s| s.action.kind() == *kind)) {
         indented(&mut meanings, &format!("{}: {}", entry.term, entry.meaning), columns, theme.text);
@@ -58,6 +58,22 @@ pub fn lines(dialog: &PlanDialog, theme: &Theme, glyphs: &Glyphs, columns: u16) 
     sections(parts, theme)
 }
 
+/// Each row but the last ends with a backslash, so that a shell reads one command. The rest of a broken word is not indented.
+fn wrap_command(command: &str, columns: u16) -> Vec<String> {
+    let text = format!("$ {command}");
+    let (mut rest, mut indent) = (text.as_str(), "  ");
+    let continued = |row: String| {
+        rest = rest.trim_start().strip_prefix(&row).unwrap_or_default();
+        let (end, next_indent) = match rest.chars().next() {
+            None => ("", ""),
+            Some(' ') => (" \\", "  "),
+            Some(_) => ("\\", ""),
+        };
+        format!("{}{row}{end}", std::mem::replace(&mut indent, next_indent))
+    };
+    wrap_all(&text, columns.saturating_sub(4)).into_iter().map(continued).collect()
+}
+
 fn describe(step: &Step, glyphs: &Glyphs) -> String {
     let sizes = match (step.before, step.after) {
         (Some(before), Some(after)) => format!(", {before} {} {after}", glyphs.arrow),
@@ -66,4 +82,15 @@ fn describe(step: &Step, glyphs: &Glyphs) -> String {
     };
     let estimate = step.estimate.map_or_else(String::new, |d| format!(", {}", about(d)));
     format!("{}{sizes}{estimate}", step.title)
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn wrapped_command_is_one_command_for_a_shell() {
+        assert_eq!(
+            super::wrap_command("etcdctl del -- 0123456789abcdefgh", 20),
+            ["  $ etcdctl del -- \\", "  0123456789abcdef\\", "gh"]
+        );
+    }
 }

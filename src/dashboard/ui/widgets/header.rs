@@ -11,6 +11,7 @@ use crate::dashboard::state::update::AGE_STEP;
 use crate::dashboard::state::{Observation, Screen, State};
 use crate::dashboard::ui::canvas::{ThemedBuffer, below, row, to_u16, width, wrap_to};
 use crate::model::VerdictKind;
+use crate::model::next_step::replace_connection_flags;
 use crate::model::units::{age, percent, time_between};
 use crate::model::verdict::tolerated_failures_text;
 use crate::ops::operation::Operation;
@@ -57,8 +58,8 @@ fn verdict_lines(state: &State, columns: u16) -> Vec<HeaderLine> {
     let cause = |text: &str| wrap_to(text, room, MAX_LINES).into_iter().map(HeaderLine::Cause);
     if let Some(finding) = explained_finding(state) {
         let next = findings::next_step(state, finding);
-        let next = wrap_to(&next, room.saturating_sub(width(NEXT)), MAX_LINES);
-
+        let command = finding.next.command(&findings::connection(state)).unwrap_or_default();
+        let next = wrap_next_step(&next, &command, room.saturating_sub(width(NEXT)));
         return cause(&finding.line).chain(next.into_iter().map(HeaderLine::NextStep)).collect();
     }
     if state.shown.operations.on_screen(state.screen).is_some() {
@@ -67,6 +68,15 @@ fn verdict_lines(state: &State, columns: u16) -> Vec<HeaderLine> {
     let reason = Some(state.shown.verdict.reason.as_str()).filter(|reason| !reason.is_empty());
     let has_facts = state.shown.verdict.kind == VerdictKind::Healthy;
     reason.into_iter().flat_map(cause).chain(has_facts.then_some(HeaderLine::Facts)).collect()
+}
+
+/// If `command` does not fit in one row, dots replace its flags, so that it cannot run. The explanation has the whole command.
+fn wrap_next_step(text: &str, command: &str, columns: u16) -> Vec<String> {
+    let rows = wrap_to(text, columns, MAX_LINES);
+    if rows.iter().any(|row| row.contains(command) && width(row) <= columns) {
+        return rows;
+    }
+    wrap_to(&replace_connection_flags(text, "... "), columns, MAX_LINES)
 }
 
 /// Draws badges and the clock at the right end, and returns the remaining area.
@@ -259,4 +269,15 @@ fn poll_age(state: &State) -> Option<String> {
     }
     let polled = format!("polled {} ago", age(age_of_view));
     Some(every.map_or(polled.clone(), |every| format!("{polled}, {every}")))
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn command_that_does_not_fit_keeps_its_arguments() {
+        let command = "etcdtop --endpoints=https://10.0.0.1:2379 config show";
+        let text = format!("check: {command}");
+        assert_eq!(super::wrap_next_step(&text, command, 40), ["check: etcdtop ... config show"]);
+        assert_eq!(super::wrap_next_step(&text, command, 70), [text]);
+    }
 }
