@@ -9,7 +9,7 @@ use crate::dashboard::state::operations::is_outage;
 use crate::dashboard::state::{ActionId, State};
 use crate::dashboard::ui::canvas::{ThemedBuffer, below, row, to_u16, width, wrap};
 use crate::diagnose::Finding;
-use crate::model::next_step::{ConnectionFlags, Reader};
+use crate::model::next_step::{ConnectionFlags, Reader, replace_connection_flags};
 use crate::model::{Severity, VerdictKind};
 
 const INDENT: u16 = 3;
@@ -66,9 +66,17 @@ pub fn connection(state: &State) -> ConnectionFlags {
     if state.session.follower { ConnectionFlags::unknown() } else { state.newest().view.connection.clone() }
 }
 
+/// Returns the next step for the pane. If it needs more than one row, dots replace the connection flags of its command.
+/// The explanation has the whole command.
+fn short_next_step(state: &State, finding: &Finding, columns: u16) -> String {
+    let next = next_step(state, finding);
+    let room = if columns >= WIDE { columns / 2 - 1 } else { columns.saturating_sub(INDENT + 3) };
+    if width(&next) <= room { next } else { replace_connection_flags(&next, "... ") }
+}
+
 /// Returns the width of the next steps: as much as the longest one needs, up to half.
 fn beside_columns(state: &State, columns: u16) -> u16 {
-    let longest = others(state).iter().map(|f| width(&next_step(state, f))).max().unwrap_or(0);
+    let longest = others(state).iter().map(|f| width(&short_next_step(state, f, columns))).max().unwrap_or(0);
     (longest + 1).clamp(columns / 4, columns / 2)
 }
 
@@ -82,7 +90,7 @@ struct FindingRows<'a> {
 
 impl<'a> FindingRows<'a> {
     fn new(state: &State, finding: &'a Finding, columns: u16, beside_columns: u16) -> Self {
-        let next = next_step(state, finding);
+        let next = short_next_step(state, finding, columns);
         let fits = width(&finding.line).saturating_add(width(&next)).saturating_add(INDENT + 3) < columns;
         let next_column = if columns >= WIDE {
             Some(columns - beside_columns)
