@@ -113,7 +113,16 @@ async fn commands_run_on_a_cluster_full_of_keys() {
     let cluster = start_with_small_quota(1).await;
     let mut host = DocsHost::new(&cluster);
     cluster.etcdctl(&["put", "settings/a", "1"]);
-    fill_up(&cluster, "reports/", 1_000_000, 500_000).await;
+    let mut client = Client::connect([cluster.endpoints()[0].raw()], None).await.unwrap();
+    // Free pages count for the quota too, and their number depends on the timing of etcd's commits.
+    for round in 1.. {
+        fill_up(&cluster, &format!("reports/{round}-"), 1_000_000, 500_000).await;
+        client.defragment().await.unwrap();
+        if client.status().await.unwrap().raft_used_db_size() > (16 << 20) * 95 / 100 {
+            break;
+        }
+        cluster.etcdctl(&["alarm", "disarm"]);
+    }
     host.run_all("nospace-full");
     eprintln!("{} commands", host.command_count);
 }
