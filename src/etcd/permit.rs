@@ -20,7 +20,7 @@ impl Permit {
         Self { cluster: None }
     }
 
-    /// A `cluster` of `None` is one that was not verified.
+    /// `cluster` is `None` if the cluster of the connection was not verified.
     pub fn covers(&self, cluster: Option<ClusterId>) -> bool {
         self.cluster.is_none() || self.cluster == cluster
     }

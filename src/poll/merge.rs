@@ -172,8 +172,8 @@ impl Merger {
         !source.is_other && source.cluster().is_none_or(|c| Some(c) == self.cluster_id())
     }
 
-    /// Returns the newest member list: the one from the member with the highest applied index, preferably one that responds
-    /// and has a leader. Before the first list, the known members.
+    /// Returns the member list of the member with the highest applied index. Members that respond and have a leader are
+    /// preferred. Until the first list arrives, it returns the known members.
     pub(super) fn list(&self) -> Option<&[ListedMember]> {
         self.newest_list()
             .map(|(_, list)| list.members.as_slice())

@@ -91,7 +91,7 @@ mod tests {
         assert_eq!(RestartDetector::new(false).interpret(HUNG, soon), HUNG);
     }
 
-    /// A process that runs out of memory every 30 s does this, and so does one that the startup probe of kubeadm stops.
+    /// This happens if etcd runs out of memory every 30 s, or if the startup probe of kubeadm stops it.
     #[test]
     fn process_that_ends_again_and_again_is_not_starting_for_ever() {
         let seen = Instant::now();

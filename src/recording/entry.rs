@@ -41,7 +41,7 @@ pub struct RecordingMeta {
     pub snapshots: PathBuf,
     pub proof_key: String,
     pub anonymised: bool,
-    /// An anonymised copy lists here what was missing in the original recording.
+    /// An anonymised copy lists here the missing data of the original recording.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub lost: Vec<String>,
 }

@@ -40,7 +40,7 @@ pub struct RecordedSize {
 }
 
 impl RecordedSize {
-    /// Returns what was recorded into this file, and the command that replays it.
+    /// Returns a summary of the recording in this file, and the command that replays it.
     pub fn describe(&self, path: &Path) -> String {
         if self.views == 0 {
             return format!("the recording was empty: {} was removed", path.display());

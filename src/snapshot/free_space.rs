@@ -43,7 +43,7 @@ impl From<rustix::fs::StatVfs> for DirectorySpace {
 
 /// The directory does not need to exist yet.
 pub fn check_directory(directory: &Path) -> Result<DirectorySpace, String> {
-    // A new directory will be on the same disk as the nearest one that exists.
+    // A new directory will be on the same disk as its nearest existing parent.
     let existing = directory.ancestors().find(|p| p.exists()).unwrap_or(Path::new("."));
     if !existing.is_dir() {
         return Err(format!("{} is not a directory", existing.display()));

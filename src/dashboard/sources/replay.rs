@@ -124,7 +124,7 @@ impl ReplayPlayer {
         messages
     }
 
-    /// Reads what was recorded since the last call. Returns `None` if nothing on screen changes.
+    /// Reads the entries that were recorded since the last call. Returns `None` if nothing on screen changes.
     fn read_growth(&mut self, state: &mut State) -> Result<Option<Vec<Message>>> {
         // The lab is checked before the file is read, so that the file has everything that an ended process wrote.
         let is_lab_over = self.lab.as_ref().is_some_and(LabFollower::is_over);

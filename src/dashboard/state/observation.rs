@@ -30,7 +30,7 @@ pub struct Observation {
     /// The worst finding comes first.
     pub findings: Vec<Finding>,
     pub findings_since: BTreeMap<FindingKey, Timestamp>,
-    /// A finding stays here for a minute, so that one that comes and goes gives only one event.
+    /// A finding stays here for a minute, so that it gives no second event if it returns.
     pub recent_findings: BTreeMap<FindingKey, (Timestamp, Finding)>,
     pub flap_filter: FlapFilter,
     /// The first member reaches its quota after this time. It is `None` without a reliable forecast.

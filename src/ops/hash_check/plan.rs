@@ -29,8 +29,8 @@ impl PlanBuilder<'_> {
     }
 }
 
-/// A hash check needs no leader, only two voters. While a member is being defragmented it would make writes wait for two members at
-/// once.
+/// A hash check needs no leader, only two voters. It must not run during a defragmentation,
+/// because writes would then wait for two members.
 pub(in crate::ops) fn check_before(cluster: ClusterId, view: &ClusterView) -> Condition {
     let voters = || view.members.iter().filter(|m| m.is_voter());
     if let Some(m) = voters().find(|m| m.state == MemberState::Defragmenting) {

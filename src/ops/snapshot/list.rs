@@ -40,7 +40,7 @@ impl SnapshotLister {
         listing.await.unwrap_or_else(|e| Err(io::Error::other(e)))
     }
 
-    /// Returns the newest known snapshot of the polled cluster: from `directory`, or the last one that this host saved in another directory.
+    /// Returns the newest known snapshot of the polled cluster. It is in `directory`, or this host saved it elsewhere.
     pub async fn newest(
         &self,
         directory: PathBuf,

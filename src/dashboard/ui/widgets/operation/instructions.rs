@@ -10,7 +10,7 @@ use crate::dashboard::ui::widgets::fields::wrap_all;
 use crate::ops::member::checks::has_started;
 use crate::ops::restart::{Instruction, InstructionKind};
 
-/// Returns the newest instruction, because a paused display must not show one that was withdrawn.
+/// Returns the newest instruction, because a paused display must not show a withdrawn instruction.
 pub(super) fn current(state: &State) -> Option<&Instruction> {
     state.newest().operations.running()?.instruction.as_ref()
 }
