@@ -72,7 +72,7 @@ pub(crate) async fn show_cluster(
     }
 }
 
-/// Shows all contexts of the config file, and each one that the user opens, until the user leaves.
+/// Shows all contexts of the config file, and each context that the user opens, until the user leaves.
 /// Fails when the terminal or the keys of the config file cannot be used.
 pub(crate) async fn show_fleet(contexts: FleetContexts, print: PrintLine) -> Result<ExitReason> {
     let mut terminal = Terminal::acquire(print)?;

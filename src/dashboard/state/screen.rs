@@ -1,4 +1,4 @@
-//! The screens. A new one needs a variant and an arm here, and a file and an arm in `ui/screens.rs`.
+//! The screens. A new screen needs a variant here, a file, and a line in the table of `ui/screens.rs`.
 
 use strum::VariantArray;
 
