@@ -34,7 +34,10 @@ impl Dialer {
             (false, Tls { .. } | ConnectionLost { .. } | NotEtcd { .. }) => self.probe_tls(endpoint).await,
             (true, Tls { .. }) => self.probe_plain_http(endpoint).await,
             (true, NotEtcd { .. }) => self.probe_tls_metrics(endpoint).await,
-            (true, ConnectionLost { .. }) => self.probe_client_certificate(endpoint).await,
+            (true, ConnectionLost { .. }) => match self.probe_client_certificate(endpoint).await {
+                None => self.probe_plain_http(endpoint).await,
+                found => found,
+            },
             _ => None,
         };
         better.unwrap_or(error)

@@ -107,13 +107,7 @@ impl Dialer {
                 let certificate = chain.and_then(|chain| tls::describe(chain, &configs.authorities));
                 Ok(MemberStream::new(Box::new(stream), certificate, name))
             }
-            Ok(Err(error)) => Err(match error.kind() {
-                io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset => EtcdError::Tls {
-                    reason: "the server closed the connection during the TLS handshake".into(),
-                    remedy: None,
-                },
-                _ => stream_error(&error, name),
-            }),
+            Ok(Err(error)) => Err(stream_error(&error, name)),
             // TCP was accepted, and the process does not respond.
             Err(_) => Err(EtcdError::Hung { after: limit }),
         }

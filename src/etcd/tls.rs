@@ -1,21 +1,24 @@
 //! TLS settings for rustls, and TLS errors in plain words.
 
+mod p521;
+mod verifier;
+
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::SystemTime;
 
-use rustls::client::Resumption;
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{CryptoProvider, ring, verify_tls12_signature, verify_tls13_signature};
+use rustls::client::{Resumption, WebPkiServerVerifier};
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::sign::{CertifiedKey, SigningKey, SingleCertAndKey};
 use rustls::{
-    AlertDescription, CertificateError, ClientConfig, DigitallySignedStruct, Error as RustlsError,
-    InvalidMessage, RootCertStore, SignatureScheme,
+    AlertDescription, CertificateError, ClientConfig, Error as RustlsError, InvalidMessage, RootCertStore,
 };
 use x509_parser::prelude::{FromDer, ParsedExtension, X509Certificate};
 
+use self::p521::P521Key;
+use self::verifier::MemberVerifier;
 use super::connection_options::{ConnectionOptions, TlsFiles};
 use super::error::EtcdError;
 use crate::config::ConfigError;
@@ -40,39 +43,38 @@ pub(super) struct TlsConfigs {
 
 impl TlsConfigs {
     pub(super) fn load(options: &ConnectionOptions) -> Result<Self, ConfigError> {
-        let provider = Arc::new(ring::default_provider());
-        let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))
-            .with_safe_default_protocol_versions()
-            .map_err(no_roots)?;
-        let builder = if options.insecure_skip_verify {
-            builder.dangerous().with_custom_certificate_verifier(Arc::new(AcceptAnyCertificate(provider)))
-        } else {
-            builder.with_root_certificates(roots(&options.tls)?)
+        let provider = p521::provider();
+        let authorities = match &options.tls.cacert {
+            Some(path) => Arc::new(certificates("--cacert", path)?),
+            None => Arc::default(),
         };
+        let chains = if options.insecure_skip_verify {
+            None
+        } else {
+            let roots = Arc::new(roots(&options.tls)?);
+            Some(
+                WebPkiServerVerifier::builder_with_provider(roots, Arc::clone(&provider))
+                    .build()
+                    .map_err(no_roots)?,
+            )
+        };
+        let algorithms = provider.signature_verification_algorithms;
+        let verifier = MemberVerifier { algorithms, chains, trusted: Arc::clone(&authorities) };
+        let builder = ClientConfig::builder_with_provider(provider)
+            .with_safe_default_protocol_versions()
+            .map_err(no_roots)?
+            .dangerous()
+            .with_custom_certificate_verifier(Arc::new(verifier));
         // The settings have both or none.
         let mut config = match options.tls.cert.as_ref().zip(options.tls.key.as_ref()) {
             None => builder.with_no_client_auth(),
-            Some((cert, key)) => {
-                let chain = certificates("--cert", cert)?;
-                builder.with_client_auth_cert(chain, private_key(key)?).map_err(|e| match e {
-                    RustlsError::InconsistentKeys(_) => ConfigError(format!(
-                        "--cert {} and --key {} do not match: use the key that belongs to the certificate",
-                        cert.display(),
-                        key.display()
-                    )),
-                    e => not_pem("--key", key, "key of a supported type", e),
-                })?
-            }
+            Some((cert, key)) => builder.with_client_cert_resolver(Arc::new(client_identity(cert, key)?)),
         };
         // In a resumed session the server sends no certificate, so a renewed one would not be noticed.
         config.resumption = Resumption::disabled();
         config.alpn_protocols = vec![b"h2".to_vec()];
         let mut http1 = config.clone();
         http1.alpn_protocols = vec![b"http/1.1".to_vec()];
-        let authorities = match &options.tls.cacert {
-            Some(path) => Arc::new(certificates("--cacert", path)?),
-            None => Arc::default(),
-        };
         Ok(Self { h2: Arc::new(config), http1: Arc::new(http1), authorities })
     }
 
@@ -154,8 +156,38 @@ fn roots(files: &TlsFiles) -> Result<RootCertStore, ConfigError> {
     Ok(store)
 }
 
-fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, ConfigError> {
-    PrivateKeyDer::from_pem_slice(&read("--key", path)?).map_err(|e| not_pem("--key", path, "private key", e))
+/// Compares key and certificate itself, because rustls refuses a certificate of X.509 version 1. `openssl x509 -req` makes one by default.
+fn client_identity(cert: &Path, key: &Path) -> Result<SingleCertAndKey, ConfigError> {
+    let chain = certificates("--cert", cert)?;
+    let der = PrivateKeyDer::from_pem_slice(&read("--key", key)?).map_err(|_| {
+        not_pem(
+            "--key",
+            key,
+            "private key",
+            "no PRIVATE KEY block in it; etcdctl cannot use an encrypted key either",
+        )
+    })?;
+    let signer = rustls::crypto::ring::sign::any_supported_type(&der).ok();
+    let signer = signer
+        .or_else(|| Some(Arc::new(P521Key::from_der(&der)?) as Arc<dyn SigningKey>))
+        .ok_or_else(|| {
+            not_pem(
+                "--key",
+                key,
+                "key of a supported type",
+                "use RSA with 2048 to 4096 bits, ECDSA or Ed25519",
+            )
+        })?;
+    let own = parse(&chain[0])
+        .ok_or_else(|| not_pem("--cert", cert, "certificate", "its first block is damaged"))?;
+    if signer.public_key().is_some_and(|public| public.as_ref() != own.public_key().raw) {
+        return Err(ConfigError(format!(
+            "--cert {} and --key {} do not match: use the key that belongs to the certificate",
+            cert.display(),
+            key.display()
+        )));
+    }
+    Ok(CertifiedKey::new(chain, signer).into())
 }
 
 /// Describes the server's certificate chain. `trusted` comes from `--cacert`.
@@ -225,7 +257,13 @@ pub(super) fn explain(error: &RustlsError, expected_name: &str) -> EtcdError {
             "the server does not offer HTTP/2 (ALPN h2), so this is not an etcd client port",
             None,
         ),
-        other => EtcdError::tls(format!("TLS failed: {other}"), None),
+        other => {
+            tracing::warn!("TLS failed: {other}");
+            EtcdError::tls(
+                "the server uses TLS in a way that etcdtop does not support",
+                Some("--log-file has the details"),
+            )
+        }
     }
 }
 
@@ -257,7 +295,17 @@ fn explain_certificate(reason: &CertificateError, expected_name: &str) -> EtcdEr
             Some("use --cacert with the right CA"),
         ),
         CertificateError::Revoked => EtcdError::tls("the server's certificate was revoked", None),
-        other => EtcdError::tls(format!("the server's certificate is not accepted: {other:?}"), None),
+        CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. } => EtcdError::tls(
+            "the server's certificate is not meant for a server",
+            Some("issue it again, with the key usage serverAuth"),
+        ),
+        other => {
+            tracing::warn!("the server's certificate is not accepted: {other}");
+            EtcdError::tls(
+                "the server's certificate is marked as a CA, or has a key, a signature or an extension that is not supported",
+                Some("--log-file has the details"),
+            )
+        }
     }
 }
 
@@ -273,47 +321,14 @@ fn explain_alert(alert: AlertDescription) -> EtcdError {
             None,
         ),
         AlertDescription::CertificateExpired => EtcdError::tls("the client certificate has expired", None),
-        other => EtcdError::tls(format!("the server refused the TLS handshake: {other:?}"), None),
-    }
-}
-
-/// `--insecure-skip-tls-verify` accepts any certificate. The signatures of the handshake are still checked, so the
-/// server must own the key of its certificate.
-#[derive(Debug)]
-struct AcceptAnyCertificate(Arc<CryptoProvider>);
-
-impl ServerCertVerifier for AcceptAnyCertificate {
-    fn verify_server_cert(
-        &self,
-        _end_entity: &CertificateDer<'_>,
-        _intermediates: &[CertificateDer<'_>],
-        _server_name: &ServerName<'_>,
-        _ocsp_response: &[u8],
-        _now: UnixTime,
-    ) -> Result<ServerCertVerified, RustlsError> {
-        Ok(ServerCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        dss: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, RustlsError> {
-        verify_tls12_signature(message, cert, dss, &self.0.signature_verification_algorithms)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        dss: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, RustlsError> {
-        verify_tls13_signature(message, cert, dss, &self.0.signature_verification_algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.0.signature_verification_algorithms.supported_schemes()
+        AlertDescription::HandshakeFailure | AlertDescription::ProtocolVersion => EtcdError::tls(
+            "the server and etcdtop have no TLS version, cipher suite or key type in common",
+            Some("check --cipher-suites and the certificate of etcd"),
+        ),
+        other => EtcdError::tls(
+            format!("the server refused the TLS handshake with alert {}", u8::from(other)),
+            Some("the log of etcd has the reason"),
+        ),
     }
 }
 
