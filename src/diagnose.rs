@@ -13,6 +13,8 @@ pub(crate) mod forecast;
 mod hashes;
 mod host;
 mod keys;
+mod local_member;
+mod lost_data;
 mod membership;
 mod metrics;
 mod network;
@@ -20,6 +22,7 @@ mod outage;
 mod process;
 mod raft;
 mod reclaimable;
+mod repair;
 mod requests;
 mod revisions;
 mod space;
@@ -131,7 +134,9 @@ pub enum RuleId {
     AlarmCorrupt,
     AlarmNospace,
     CertificateExpires,
+    CertificateFileExpires,
     ClocksDiffer,
+    ClusterChanged,
     CommitSlow,
     CompactionOff,
     DiskNearlyFull,
@@ -141,6 +146,7 @@ pub enum RuleId {
     Fragmented,
     FsyncSlow,
     GrpcProxy,
+    HandshakeFails,
     HashDiffers,
     Interrupted,
     Lag,
@@ -149,6 +155,7 @@ pub enum RuleId {
     LeadersDiffer,
     Learner,
     LeasesWithoutKeys,
+    LocalMemberDown,
     ManyEvents,
     ManyWrites,
     MemberDefragmented,
@@ -162,12 +169,14 @@ pub enum RuleId {
     NeverRestored,
     NoBackup,
     NoLeader,
+    NotRestored,
     OpenFiles,
     OtherCluster,
     PeerCut,
     ProposalsFailed,
     ProposalsPending,
     QuorumLost,
+    QuorumRecovery,
     QuotaLarge,
     QuotaNearlyFull,
     QuotaSoon,
@@ -175,13 +184,16 @@ pub enum RuleId {
     Recording,
     RequestsFailed,
     RequestsSlow,
+    RevisionsDiffer,
     RevisionsPileUp,
     RttSlow,
+    SeparateCluster,
     Settings,
     SingleVoter,
     SizesContradict,
     SizesDiffer,
     SlowApplies,
+    SlowWatchers,
     StrayEndpoint,
     Unreachable,
     UpgradeAtRisk,
@@ -252,6 +264,8 @@ pub struct RuleGroup {
 
 /// Findings of the same severity are sorted by this order. Neighbours with the same title share a section of the documentation.
 pub(crate) static RULE_GROUPS: &[RuleGroup] = &[
+    RuleGroup { title: "Lost data and split clusters", rules: lost_data::RULES },
+    RuleGroup { title: "The member of this host", rules: local_member::RULES },
     RuleGroup { title: "Outage", rules: outage::RULES },
     RuleGroup { title: "Data that differs", rules: hashes::RULES },
     RuleGroup { title: "Alarms and space", rules: space::RULES },

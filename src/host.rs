@@ -6,11 +6,14 @@
 //! Any user can start a program with the name `etcd`, so a process is not trusted for its name.
 
 mod access;
+mod certificates;
 pub(crate) mod child;
 pub(crate) mod data_dir;
+mod data_files;
 mod distribution;
 mod etcdutl;
 mod files;
+mod inspect;
 mod installation;
 mod log;
 mod manifest;
@@ -21,9 +24,11 @@ pub(crate) mod static_pods;
 mod unit;
 mod values;
 
+pub use data_files::DataReader;
 pub(crate) use etcdutl::Etcdutl;
 pub use files::HostFiles;
 pub(crate) use files::{host_name, is_same_file};
+pub use inspect::inspect_files;
 pub use installation::Installation;
 pub(crate) use log::log_warnings;
 pub use manifest::PodManifest;

@@ -1,6 +1,7 @@
 //! Plain data about a cluster, and pure functions on it. No I/O.
 
 pub(crate) mod cluster;
+pub(crate) mod cluster_change;
 pub mod coach;
 pub(crate) mod endpoint;
 pub(crate) mod event;
@@ -10,7 +11,9 @@ pub(crate) mod host;
 pub(crate) mod ids;
 pub mod keys;
 pub(crate) mod known_defects;
+pub(crate) mod known_errors;
 pub(crate) mod linear_fit;
+pub(crate) mod local_etcd;
 pub(crate) mod member;
 pub mod metrics;
 mod nanos;

@@ -5,6 +5,7 @@
 
 mod aggregate;
 mod backoff;
+mod divergence;
 mod endpoint_state;
 mod endpoint_task;
 mod former_leader;
@@ -12,6 +13,8 @@ pub mod hash_check;
 pub mod history;
 mod host;
 pub(crate) mod known_members;
+mod local;
+pub(crate) mod memory;
 pub mod merge;
 pub(crate) mod metrics_scraper;
 pub(crate) mod pages;
@@ -31,14 +34,17 @@ use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until};
 
 pub use aggregate::SAME_MOMENT;
+pub use local::LocalOptions;
 
 use crate::config::{ConfigError, Origin, Settings};
 use crate::etcd::{Connection, ConnectionOptions, Dialer, ListedMember, discovery};
 use crate::model::next_step::ConnectionFlags;
 use crate::model::{ClusterView, Endpoint, MemberState};
+use divergence::DivergenceDetector;
 use endpoint_task::EndpointTask;
 use former_leader::FormerLeaderDetector;
 use host::HostPoller;
+use local::LocalPoller;
 use merge::Merger;
 use report::{EndpointId, EndpointReport, PollMode, PollTriggers, ReportSender};
 use restart::RestartDetector;
@@ -65,6 +71,7 @@ pub struct PollOptions {
     pub configured_members: Vec<Endpoint>,
     /// Each view gets these flags for the commands in its messages.
     pub connection: ConnectionFlags,
+    pub local: LocalOptions,
 }
 
 impl PollOptions {
@@ -93,6 +100,7 @@ impl PollOptions {
             },
             known_members: known_members::recall(settings),
             configured_members: known_members::configured(settings),
+            local: LocalOptions::new(settings),
         })
     }
 }
@@ -134,6 +142,7 @@ pub struct PollHandle {
     commands: mpsc::UnboundedSender<PollCommand>,
     open: OpenConnections,
     host: HostPoller,
+    local: LocalPoller,
 }
 
 impl PollHandle {
@@ -146,6 +155,7 @@ impl PollHandle {
             commands,
             open: OpenConnections::default(),
             host: HostPoller::default(),
+            local: LocalPoller::default(),
         }
     }
 
@@ -174,22 +184,49 @@ impl PollHandle {
         view
     }
 
-    /// Reads the host until the returned task is dropped.
+    /// Collects the evidence about the etcd of this host, and adds it to `view`. This can take as long as reading its db.
+    pub(crate) async fn inspect_host(&self, mut view: Arc<ClusterView>) -> Arc<ClusterView> {
+        self.local.inspect(Arc::clone(&view)).await;
+        self.local.attach(Arc::make_mut(&mut view));
+        view
+    }
+
+    /// Compares the cluster with earlier runs, and adds a change to `view`. All later views have it too.
+    pub(crate) async fn check_memory(&self, mut view: Arc<ClusterView>) -> Arc<ClusterView> {
+        self.local.check_memory(self.views.clone()).await;
+        self.local.attach(Arc::make_mut(&mut view));
+        if view.change.is_some() {
+            // Plans read the published view.
+            self.clone().refresh(false, HUNG_TIMEOUT, |view| view.change.is_some()).await;
+        }
+        view
+    }
+
+    /// Reads the host, and compares the cluster with earlier runs, until the returned tasks are dropped.
     pub(crate) fn follow_host(&self, demand: HostDemand) -> JoinSet<()> {
         let mut poll = self.clone();
-        JoinSet::from_iter([async move {
+        let mut tasks = JoinSet::new();
+        tasks.spawn(self.local.clone().follow_memory(self.views.clone()));
+        tasks.spawn(async move {
             let interval = Duration::from_secs(if demand == HostDemand::Findings { 30 } else { 5 });
             let is_polled =
                 |view: &Arc<ClusterView>| view.members.iter().any(|m| m.state != MemberState::Connecting);
             drop(poll.views.wait_for(is_polled).await);
-            // The load of a disk needs a second reading, and the first view may lack members.
-            let mut pause = Duration::from_secs(1);
-            loop {
-                poll.host.read(&poll.view(), demand == HostDemand::Log).await;
-                tokio::time::sleep(pause).await;
-                pause = interval.min(pause * 4);
+            let read_values = async {
+                // The load of a disk needs a second reading, and the first view may lack members.
+                let mut pause = Duration::from_secs(1);
+                loop {
+                    poll.host.read(&poll.view(), demand == HostDemand::Log).await;
+                    tokio::time::sleep(pause).await;
+                    pause = interval.min(pause * 4);
+                }
+            };
+            tokio::select! {
+                () = read_values => {}
+                () = poll.local.clone().follow_etcd(poll.views.clone()) => {}
             }
-        }])
+        });
+        tasks
     }
 
     /// Returns the open connection to the member. With authentication on it has a token, and without a quorum etcd issues no
@@ -219,6 +256,7 @@ impl ClusterPoller {
         let mut merger = Merger::new(&options.endpoints);
         merger.only_tls =
             !options.endpoints.is_empty() && options.endpoints.iter().all(|e| options.dialer.uses_tls(e));
+        merger.local_peer_urls.clone_from(&options.local.peer_urls);
         merger.connection.clone_from(&options.connection);
         merger.known_members.clone_from(&options.known_members);
         merger.configured_members.clone_from(&options.configured_members);
@@ -230,6 +268,7 @@ impl ClusterPoller {
             commands,
             open: OpenConnections::default(),
             host: HostPoller::default(),
+            local: LocalPoller::new(options.local.clone()),
         };
         let (reports_tx, reports) = mpsc::channel(256);
         let complete_rx = complete.subscribe();
@@ -241,12 +280,14 @@ impl ClusterPoller {
             scrape: watch::Sender::new(0),
             open: handle.open.clone(),
             host: handle.host.clone(),
+            local: handle.local.clone(),
             reports_tx,
             reports,
             views,
             complete,
             publish_at: None,
             former_leaders: FormerLeaderDetector::default(),
+            divergence: DivergenceDetector::default(),
             compared: (BTreeSet::new(), Instant::now()),
             comparison: JoinSet::new(),
         };
@@ -295,12 +336,14 @@ struct Supervisor {
     scrape: watch::Sender<u64>,
     open: OpenConnections,
     host: HostPoller,
+    local: LocalPoller,
     reports_tx: mpsc::Sender<EndpointReport>,
     reports: mpsc::Receiver<EndpointReport>,
     views: watch::Sender<Arc<ClusterView>>,
     complete: watch::Sender<bool>,
     publish_at: Option<Instant>,
     former_leaders: FormerLeaderDetector,
+    divergence: DivergenceDetector,
     /// These endpoints were compared last, at this time.
     compared: (BTreeSet<EndpointId>, Instant),
     /// This holds the running comparison, see [`find_others`].
@@ -364,8 +407,10 @@ impl Supervisor {
         self.publish_at = None;
         self.compare_clusters();
         let mut view = self.former_leaders.correct(self.merger.view(Timestamp::now()));
+        self.divergence.add_conflicts(&mut view);
         self.host.attach(&mut view);
-        let is_undecided = self.former_leaders.is_undecided(view.at);
+        self.local.attach(&mut view);
+        let is_undecided = self.former_leaders.is_undecided(view.at) || self.divergence.is_undecided();
         self.views.send_replace(Arc::new(view));
         let complete = !is_undecided
             && self.comparison.is_empty()

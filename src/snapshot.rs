@@ -25,6 +25,7 @@ mod restore;
 mod retention;
 mod tree;
 mod verify;
+mod wal;
 
 pub use damage::{Damage, IntegrityCheck, SnapshotError};
 pub use directory::{
@@ -38,7 +39,7 @@ pub use hash::{KvDigest, kv_digest};
 pub use identity::{mark_other_clusters, mark_shared_ids};
 pub use inspect::{BucketStats, KeyStats, PageStats, PrefixStats, SnapshotContents, inspect};
 pub use key_groups::{KeyChanges, SnapshotGroups, diff, inspect_groups};
-pub use lookup::{compact_revision, needed_release};
+pub use lookup::{applied_index, compact_revision, needed_release};
 pub use members::stored_members;
 pub use metadata::{MetadataMember, SnapshotMetadata, Verification, check_trailer_and_metadata};
 pub use page_map::{PageMap, PageMapSlot};
@@ -49,6 +50,7 @@ pub use restore::{
 };
 pub use retention::{PruneDecision, PruneResult, RetentionPolicy, apply_retention, prune};
 pub use verify::{FastVerifyReport, SnapshotStatus, VerifyDepth, VerifyReport, verify_fast, verify_file};
+pub use wal::{WalError, read_wal};
 
 pub fn hex(bytes: &[u8]) -> String {
     bytes.iter().fold(String::new(), |hex, b| hex + &format!("{b:02x}"))

@@ -207,7 +207,7 @@ pub enum Command {
         #[command(subcommand)]
         command: SnapshotCommand,
     },
-    /// Recover from an alarm with one plan
+    /// Recover from NOSPACE or from a lost quorum
     Recover {
         #[command(subcommand)]
         command: RecoverCommand,

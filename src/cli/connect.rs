@@ -109,6 +109,7 @@ pub(super) async fn poll_cluster(
                 --endpoints HOST:2379"
         );
     }
+    let view = poll.handle().check_memory(view).await;
     known_members::remember(settings, &view);
     Ok((poll, view))
 }

@@ -1,6 +1,7 @@
 //! `etcdtop diagnose`: prints the findings, worst first. The exit codes are those of monitoring plugins.
 
 mod bundle;
+mod files;
 mod hash_check;
 mod hosts;
 mod watch;
@@ -12,6 +13,7 @@ use std::time::Duration;
 
 use clap::Args;
 use color_eyre::Result;
+use color_eyre::eyre::WrapErr;
 use jiff::Timestamp;
 use serde::Serialize;
 use tokio::task::spawn_blocking;
@@ -34,12 +36,16 @@ use crate::model::next_step::ConnectionFlags;
 use crate::model::units::{age, time_between};
 use crate::model::{ClusterId, ClusterView, MemberId, Severity, Verdict, VerdictKind};
 use crate::ops::snapshot::save::directory_of;
-use crate::ops::{SnapshotLister, operation_history};
+use crate::ops::{SnapshotLister, last_good_snapshot, operation_history};
 use crate::poll::PollOptions;
 use crate::poll::hash_check::run_hash_check;
 use crate::poll::history::ClusterHistory;
+use crate::poll::memory::MemoryFile;
 use crate::snapshot::last_drill;
 use hosts::HostJson;
+
+/// These flags need a cluster.
+const CLUSTER_FLAGS: [&str; 5] = ["duration", "watch", "hashkv", "bundle", "accept_change"];
 
 // The comments of fields are the help texts of flags.
 #[allow(clippy::doc_markdown)]
@@ -64,6 +70,15 @@ pub struct DiagnoseArgs {
     /// Replace names, hosts, ids and paths in the bundle
     #[arg(long, requires = "bundle")]
     pub anonymise: bool,
+    /// Accept that the cluster has a lower revision or another id than at earlier runs
+    #[arg(long, conflicts_with = "watch")]
+    pub accept_change: bool,
+    /// Check the WAL and the db in this data directory, without a connection
+    #[arg(long, value_name = "DIR", conflicts_with_all = CLUSTER_FLAGS)]
+    pub data_dir: Option<PathBuf>,
+    /// Find in this log of etcd why it exits or cannot join, without a connection
+    #[arg(long, value_name = "FILE", conflicts_with_all = CLUSTER_FLAGS)]
+    pub log: Option<PathBuf>,
 }
 
 fn parse_observation_time(text: &str) -> Result<Duration, String> {
@@ -118,6 +133,9 @@ pub(super) struct Diagnosis<'k> {
 }
 
 pub(super) fn run(global: &GlobalArgs, args: &DiagnoseArgs) -> Result<Exit> {
+    if args.data_dir.is_some() || args.log.is_some() {
+        return files::run(global, args);
+    }
     let settings = settings(global)?;
     let keys = keymap(&settings)?;
     warn(&settings);
@@ -150,6 +168,9 @@ pub(super) async fn observe<'k>(
     keys: &'k Keymap,
     reads_host: bool,
 ) -> Result<Diagnosis<'k>> {
+    if let Some(memory) = MemoryFile::new(settings).filter(|_| args.accept_change) {
+        memory.forget().wrap_err("the change cannot be accepted")?;
+    }
     let mut options = PollOptions::discover(settings, access).await?;
     // Rates need two scrapes within this time.
     options.metrics_interval = options
@@ -172,6 +193,13 @@ pub(super) async fn observe<'k>(
     require_one_cluster(&view)?;
     if reads_host {
         view = poll.handle().read_host(view, args.explain).await;
+    }
+    if args.anonymise {
+        // The anonymiser does not know the names in quotes from the log, and those of former members.
+        Arc::make_mut(&mut view).change =
+            view.change.as_deref().map(|change| Arc::new(change.without_members()));
+    } else if reads_host {
+        view = poll.handle().inspect_host(view).await;
     }
     let hashes = match (args.hashkv, hash_check::refusal(settings, &view)) {
         (false, _) => None,
@@ -219,6 +247,14 @@ pub(super) async fn latest_snapshot(
     view: &ClusterView,
     lister: &SnapshotLister,
 ) -> KnownSnapshot {
+    if let Some(cluster) = lost_cluster(view) {
+        let (directory, change) = (snapshot_dir(settings), view.alarming_change().cloned());
+        let search = spawn_blocking(move || {
+            last_good_snapshot(state_directory().as_deref(), &directory, cluster, change.as_ref())
+        });
+        let found = timeout(DIRECTORY_TIMEOUT, search).await.ok().and_then(Result::ok).flatten();
+        return KnownSnapshot { latest: LatestSnapshot::Unknown, file: found.map(|saved| saved.path) };
+    }
     let Some(cluster) = view.cluster_id else { return KnownSnapshot::default() };
     let search = async {
         let reading = spawn_blocking(move || {
@@ -242,6 +278,16 @@ pub(super) async fn latest_snapshot(
         Some(KnownSnapshot { latest, file: Some(newest.path) })
     };
     timeout(DIRECTORY_TIMEOUT, search).await.ok().flatten().unwrap_or_default()
+}
+
+/// Returns the id of a cluster that has lost its data or does not respond.
+fn lost_cluster(view: &ClusterView) -> Option<ClusterId> {
+    let wal = view
+        .local_etcd
+        .as_ref()
+        .and_then(|etcd| etcd.data.as_ref()?.wal)
+        .filter(|_| view.cluster_id.is_none());
+    view.alarming_change().map(|change| change.before.cluster_id).or(wal.map(|wal| wal.cluster_id))
 }
 
 impl Diagnosis<'_> {
@@ -293,39 +339,53 @@ impl Diagnosis<'_> {
             None => {}
         }
         let has_rates = self.has_rates();
+        let round_trips =
+            self.view.members.iter().filter_map(|m| m.metrics.as_ref()).flat_map(|m| &m.peer_rtt);
+        let has_round_trips = round_trips.into_iter().any(|(_, histogram)| histogram.count() > 0);
         if self.findings.is_empty() {
             out.push_str(&format!(
                 "no findings in {}: checked members, quorum, alarms, space, lag, versions{}\n",
                 age(self.history.span()),
-                if has_rates { ", disks, network, requests" } else { "" }
+                match (has_rates, has_round_trips) {
+                    (true, true) => ", disks, network, requests",
+                    (true, false) => ", disks, requests",
+                    (false, _) => "",
+                }
             ));
         }
         if !has_rates {
             out += "not checked: fsync, commit, round trips, requests (they need two scrapes of /metrics)\n";
+        } else if !has_round_trips && self.view.member_count() > 1 {
+            out += "not checked: round trips (etcd has not measured one yet)\n";
         }
-        for f in &self.findings {
-            out.push_str(&format!("\n{:<8}  {}\n", f.severity.as_str(), f.line));
-            out.push_str(&format!("          next: {}\n", f.next));
-            if let Some(command) = f.next.command(&self.view.connection) {
-                // As a comment of the shell, the key can be pasted with the command.
-                let key = self
-                    .keys
-                    .of_step(&f.next)
-                    .map_or_else(String::new, |key| format!("  # key {key} in the dashboard"));
-                out.push_str(&format!("          with: {command}{key}\n"));
-            }
-            if explain {
-                for line in f.evidence.iter().map(String::as_str).chain([f.meaning]) {
-                    out.push_str(&format!("          {line}\n"));
-                }
-                out.push_str(&format!("          name: {}\n", f.key.rule.as_str()));
-            }
-        }
+        out += &format_findings(&self.view, &self.findings, self.keys, explain);
         if explain {
             out += &hosts::format_table(&self.view);
         }
         out
     }
+}
+
+fn format_findings(view: &ClusterView, findings: &[Finding], keys: &Keymap, explain: bool) -> String {
+    let mut out = String::new();
+    for f in findings {
+        out.push_str(&format!("\n{:<8}  {}\n", f.severity.as_str(), f.line));
+        out.push_str(&format!("          next: {}\n", f.next));
+        if let Some(command) = f.next.command(&view.connection) {
+            // As a comment of the shell, the key can be pasted with the command.
+            let key = keys
+                .of_step(&f.next)
+                .map_or_else(String::new, |key| format!("  # key {key} in the dashboard"));
+            out.push_str(&format!("          with: {command}{key}\n"));
+        }
+        if explain {
+            for line in f.evidence.iter().map(String::as_str).chain([f.meaning]) {
+                out.push_str(&format!("          {line}\n"));
+            }
+            out.push_str(&format!("          name: {}\n", f.key.rule.as_str()));
+        }
+    }
+    out
 }
 
 impl<'a> FindingJson<'a> {

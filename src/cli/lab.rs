@@ -171,6 +171,7 @@ fn poll_options(
         hung_timeout: HUNG_TIMEOUT,
         known_members: Vec::new(),
         configured_members: Vec::new(),
+        local: crate::poll::LocalOptions::default(),
     })
 }
 

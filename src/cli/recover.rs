@@ -1,4 +1,6 @@
-//! `etcdtop recover`: recovers from an alarm with one plan.
+//! `etcdtop recover`: recovers from NOSPACE or from a lost quorum.
+
+mod quorum;
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -20,6 +22,8 @@ use crate::ops::run_options::{Permille, RunOptions};
 pub enum RecoverCommand {
     /// Recover from NOSPACE: snapshot, compaction, rolling defragmentation, disarm, test write
     Nospace(RecoverArgs),
+    /// Make the member of this host a new cluster, if a majority is gone for good or its WAL is damaged
+    Quorum(quorum::QuorumArgs),
 }
 
 #[derive(Args, Debug)]
@@ -41,8 +45,11 @@ pub struct RecoverArgs {
 }
 
 pub(super) fn run(global: &GlobalArgs, command: &RecoverCommand) -> Result<Exit> {
-    let RecoverCommand::Nospace(args) = command;
     let settings = settings(global)?;
+    let args = match command {
+        RecoverCommand::Nospace(args) => args,
+        RecoverCommand::Quorum(args) => return quorum::run(&settings, args),
+    };
     let options = RunOptions {
         disarm_below: Some(args.disarm_threshold),
         max_stall: args.max_stall,

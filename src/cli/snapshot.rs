@@ -7,7 +7,7 @@ mod drill;
 mod get;
 mod inspect;
 mod rclone;
-mod restore;
+pub(super) mod restore;
 mod restore_plan;
 mod save;
 mod verify;

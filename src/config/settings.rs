@@ -37,7 +37,7 @@ impl Origin {
     }
 
     /// Returns whether the value is from the config file, in a context or outside.
-    pub(super) const fn is_config_file(&self) -> bool {
+    pub(crate) const fn is_config_file(&self) -> bool {
         matches!(self, Self::Context { .. } | Self::File { .. })
     }
 }
@@ -206,7 +206,7 @@ impl Settings {
         }
     }
 
-    pub(super) fn target_origin(&self) -> &Origin {
+    pub(crate) fn target_origin(&self) -> &Origin {
         match &self.discovery_srv {
             Some(domain) if self.endpoints.value.is_empty() => &domain.origin,
             _ => &self.endpoints.origin,

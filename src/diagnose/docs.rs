@@ -1,8 +1,9 @@
-//! Generates the sections of two pages from the tables of rules and values. The dashboard shows the same texts with `e`.
+//! Generates the sections of three pages from the tables of rules and values. The dashboard shows the same texts with `e`.
 
 use super::{FlapPolicy, RULE_GROUPS, Rule};
 use crate::glossary::{GLOSSARY, GlossaryEntry};
 use crate::model::known_defects::DEFECTS;
+use crate::model::known_errors::{EXIT_ERRORS, JOIN_ERRORS, Repair};
 
 /// Lists every rule and the known defects of etcd, for `docs/reference/findings.md`.
 pub fn findings() -> String {
@@ -48,6 +49,21 @@ pub fn values(steps: impl Iterator<Item = &'static GlossaryEntry>) -> String {
             out.push_str(&format!("- threshold: {}\n", entry.threshold));
         }
         out.push_str(&format!("- the same elsewhere: `{}`\n", entry.etcdctl));
+    }
+    out
+}
+
+/// Lists the errors in etcd's log that etcdtop knows, for `docs/runbooks/member-down.md`.
+pub fn known_errors() -> String {
+    let mut out = "| etcd logs | cause | repair |\n|---|---|---|\n".to_owned();
+    for error in EXIT_ERRORS.iter().chain(JOIN_ERRORS) {
+        let texts: Vec<_> = error.texts.iter().map(|text| format!("`{}`", text.trim())).collect();
+        let repair = match error.repair {
+            Repair::OnHost(advice) => advice,
+            Repair::NewData => "new data",
+            Repair::OneCluster => "finish the restore, or replace the member that has lost its data",
+        };
+        out.push_str(&format!("| {} | {} | {repair} |\n", texts.join(", "), error.cause));
     }
     out
 }

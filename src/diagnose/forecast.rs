@@ -75,6 +75,9 @@ pub fn forecast(
     let newest = ring.fine().iter().rev().find_map(|s| Some((s.at, size_of(s)?)));
     let Some(((now, size), quota)) = newest.zip(m.quota().bytes()) else { return ForecastResult::Unknown };
     let ago = |at: Timestamp| time_between(at, now);
+    if let Some(fast) = fast_growth(ring, size_of, now, quota.saturating_sub(size)) {
+        return ForecastResult::Grows(fast);
+    }
     let minutes = ring.coarse().iter().filter(|s| s.at < now && ago(s.at) <= WINDOW);
     let mut points: Vec<(f64, f64)> =
         minutes.filter_map(|s| Some((-ago(s.at).as_secs_f64(), size_of(s)?.0 as f64))).collect();
@@ -108,6 +111,40 @@ pub fn forecast(
         earliest: full_at(line.slope + 2.0 * line.error),
         is_full_soon: line.at_zero + line.slope * AHEAD > quota,
         confidence: confidence(known, full_in, line.fit),
+    })
+}
+
+/// A line through hours of history is too flat for a client that has just started to write. So the last minute counts too, if the size
+/// has grown in each third of it and reaches the quota before a second compaction by Kubernetes.
+#[allow(clippy::cast_precision_loss)] // sizes in a forecast
+fn fast_growth(
+    ring: &MemberHistory,
+    size_of: fn(&Sample) -> Option<Bytes>,
+    now: Timestamp,
+    left: Bytes,
+) -> Option<Forecast> {
+    const SPAN: Duration = Duration::from_secs(60);
+    const MIN_FAST_SPAN: Duration = Duration::from_secs(20);
+    const MAX_FULL_IN: Duration = Duration::from_secs(10 * 60);
+    let recent = ring.fine().iter().rev().take_while(|s| time_between(s.at, now) <= SPAN);
+    // The newest sample is first.
+    let samples: Vec<_> = recent.filter_map(|s| Some((s.at, size_of(s)?))).collect();
+    let last = samples.len().checked_sub(1)?;
+    let [new, later, earlier, old] = [0, 1, 2, 3].map(|third| samples[last * third / 3]);
+    let known = time_between(old.0, new.0);
+    if known < MIN_FAST_SPAN || !(old.1 < earlier.1 && earlier.1 < later.1 && later.1 < new.1) {
+        return None;
+    }
+    let rate = new.1.saturating_sub(old.1).0 as f64 / known.as_secs_f64();
+    let full_in =
+        Duration::try_from_secs_f64(left.0 as f64 / rate).ok().filter(|time| *time < MAX_FULL_IN)?;
+    Some(Forecast {
+        rate,
+        known,
+        full_in,
+        earliest: full_in,
+        is_full_soon: true,
+        confidence: Confidence::Low,
     })
 }
 

@@ -18,11 +18,22 @@ pub(super) const RULES: &[Rule] = &[
         from: "the certificates in the TLS handshake, and those in --cacert",
         meaning: "Clients refuse a member if its certificate or its authority has expired. etcd reads its \
             certificate and key for each connection, so a renewed certificate needs no restart. It reads \
-            --trusted-ca-file only at its start, so a new authority needs a restart. etcdtop cannot check peer and \
-            client certificates.",
+            --trusted-ca-file only at its start, so a new authority needs a restart. etcdtop sees a peer \
+            certificate only on the host of its member.",
         flap_policy: Immediate,
         chart: Chart::MemberScreen,
         find: certificates,
+    },
+    Rule {
+        id: RuleId::HandshakeFails,
+        when: "the open connection to a member works, but a new TLS handshake fails: critical",
+        source: "",
+        from: "a TLS handshake every 30 s",
+        meaning: "etcd reads its certificate for each new connection. After a wrong certificate was installed, open \
+            connections keep working, and each client fails when it connects again.",
+        flap_policy: Immediate,
+        chart: Chart::MemberScreen,
+        find: handshakes,
     },
     Rule {
         id: RuleId::EvenVoters,
@@ -61,7 +72,7 @@ pub(super) const RULES: &[Rule] = &[
 const DAY: u64 = 86_400;
 
 /// `None` if the certificate is valid for long enough.
-fn expiry(input: &DiagnosisInput<'_>, not_after: jiff::Timestamp) -> Option<(Severity, String)> {
+pub(super) fn expiry(input: &DiagnosisInput<'_>, not_after: jiff::Timestamp) -> Option<(Severity, String)> {
     let left = time_between(input.view.at, not_after);
     let severity = match left {
         left if left >= EXPIRES_SOON => return None,
@@ -98,6 +109,15 @@ fn certificates(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
         f.evidence.extend(signed.map(|(m, c)| format!("{}: {}", m.label(), c.subject)));
         f.evidence
             .push(format!("valid until {}; warning below 30 days, critical below 7", authority.not_after));
+    }
+}
+
+fn handshakes(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
+    for m in input.view.responding() {
+        let Some(error) = &m.handshake_error else { continue };
+        let next =
+            "put back or renew its certificate; until then, keep this dashboard and other clients running";
+        found.add(Severity::Critical, m.id, format!("new connections to {} fail: {error}", m.label()), next);
     }
 }
 

@@ -52,7 +52,8 @@ pub(super) const RULES: &[Rule] = &[
     },
     Rule {
         id: RuleId::RttSlow,
-        when: "p99 over 5 min above 10 ms: note; 150 ms: warning; not for 10 min after one of the two did not respond",
+        when: "p99 over 5 min above 10 ms: note; 150 ms: warning; not for 10 min after one of the two did not respond; \
+            without a new sample, a median above 150 ms since the start of etcd",
         source: "10 ms: etcd docs; 150 ms: etcd's alert etcdMemberCommunicationSlow",
         from: "etcd_network_peer_round_trip_time_seconds (observed every 30 s)",
         meaning: "Every write waits for the round trip from the leader to the fastest majority, and so do \
@@ -110,9 +111,12 @@ fn rtt(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     // after an outage it shows the outage for minutes, and not the network.
     let stable = || input.view.responding().filter(|m| !input.history.came_back(m, 2 * MIXIN_WINDOW));
     for m in stable() {
-        let Some(window) = input.window(m, MIXIN_WINDOW) else { continue };
         for to in stable().filter_map(|peer| peer.id) {
-            let Some(spread) = window.spread(|s| s.rtt_to(to)) else { continue };
+            let recent = input.window(m, MIXIN_WINDOW).and_then(|window| window.spread(|s| s.rtt_to(to)));
+            let Some(spread) = recent else {
+                rtt_since_start(input, m, to, found);
+                continue;
+            };
             let Some(severity) = RTT.severity(&spread) else { continue };
             let pair = format!("{} to {}", m.label(), input.view.name_of(to));
             if severity == Severity::Note {
@@ -137,6 +141,20 @@ fn rtt(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     let f = found.add(Severity::Note, None, line, "watch it; check the network between them");
     f.evidence.extend(notes.iter().map(|(pair, spread)| format!("{pair}: {}", describe_latency(spread))));
     f.evidence.push(RTT.describe());
+}
+
+/// A short run sees no new sample. The totals also contain old outages, so only their median counts.
+fn rtt_since_start(input: &DiagnosisInput<'_>, m: &MemberView, to: MemberId, found: &mut FindingCollector) {
+    /// Two probers each take a sample every 30 s. One outage can decide the median of fewer samples.
+    const MIN_SAMPLES: u64 = 20;
+    let totals = input.fresh(m).and_then(|metrics| metrics.rtt_to(to)?.spread(Duration::ZERO));
+    let Some(totals) = totals.filter(|totals| totals.p50 > RTT.warning) else { return };
+    let (pair, median) = (format!("{} to {}", m.label(), input.view.name_of(to)), latency(totals.p50));
+    let severity = if totals.count >= MIN_SAMPLES { Severity::Warning } else { Severity::Note };
+    let line = format!("round trip {pair} takes {median} (median since its start)");
+    let f = found.add(severity, m.id, line, "check the network between them");
+    f.key.subject = Some(format!("to {to}"));
+    f.evidence = vec![format!("{} samples; a warning needs {MIN_SAMPLES}", totals.count), RTT.describe()];
 }
 
 /// Failures count only while they go on. After a member has recovered, the window still contains its failures for

@@ -3,13 +3,15 @@
 use std::time::Duration;
 
 use super::FlapPolicy::Immediate;
-use super::{Chart, DiagnosisInput, FindingCollector, Rule, RuleId, details, member_command};
-use crate::model::endpoint::Address;
+use super::repair::host_of;
+use super::{
+    Chart, DiagnosisInput, FindingCollector, Rule, RuleId, details, local_member, lost_data, member_command,
+};
 use crate::model::member::{SLOW_AFTER, join_labels};
 use crate::model::next_step::{Action, Means, NextStep};
 use crate::model::units::{age, latency};
 use crate::model::verdict::conflict_line;
-use crate::model::{Conflict, Endpoint, MemberState, MemberView, Outage, Role, Severity, UntrustedText};
+use crate::model::{Conflict, MemberState, MemberView, Outage, Role, Severity};
 
 pub(super) const RULES: &[Rule] = &[
     Rule {
@@ -29,10 +31,21 @@ pub(super) const RULES: &[Rule] = &[
         from: "Status of each member",
         meaning: "Without a majority of the voters etcd can commit nothing: no writes, no linearizable reads. \
             Serializable reads and snapshots of a responding member still work. If a majority is lost permanently, \
-            restore the cluster from a snapshot, best from a member that still responds.",
+            run `etcdtop recover quorum` on the host of a member that is left.",
         flap_policy: Immediate,
         chart: Chart::RaftStates,
         find: quorum_lost,
+    },
+    Rule {
+        id: RuleId::QuorumRecovery,
+        when: "the quorum is lost, and needs a voter that was never started: critical, at once",
+        source: "etcd#6420",
+        from: "MemberList",
+        meaning: "A voter counts for the quorum from the moment when it is added. Without a quorum it cannot be removed, \
+            and its URL cannot be changed. `etcdtop recover quorum` makes a new cluster from the data of one member.",
+        flap_policy: Immediate,
+        chart: Chart::MemberScreen,
+        find: quorum_recovery,
     },
     Rule {
         id: RuleId::NoLeader,
@@ -138,7 +151,7 @@ const HUNG: &str = "systemctl status etcd (or crictl ps), dmesg; if it stays hun
 const HUNG_AFTER_START: &str =
     "a member that just started looks the same until it has loaded its data: then wait";
 
-const RESTARTS: &str = "read its log: it says why etcd exits";
+const RESTARTS: &str = "run etcdtop diagnose on its host: it says why etcd exits";
 
 fn unreachable(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     use MemberState::{Failing, Hung, Refused, Restarting, Starting};
@@ -146,6 +159,9 @@ fn unreachable(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     // A member that was never started has no endpoint that could fail.
     let is_failing = |m: &&MemberView| !m.state.is_responding() && m.state != MemberState::Unstarted;
     let failing = || input.view.members.iter().filter(is_failing);
+    if failing().any(|m| local_member::explains(input, m)) {
+        return;
+    }
     // The credentials are the same for all members, so one refusal is enough.
     if let Some(m) = failing().find(|m| m.state == MemberState::Auth) {
         let reason = m.detail.as_ref().map_or_else(|| outage.to_string(), ToString::to_string);
@@ -188,6 +204,9 @@ fn unreachable(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
 
 fn quorum_lost(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     let Some(outage @ Outage::QuorumLost { .. }) = input.view.outage() else { return };
+    if lost_data::is_left_behind(input.view) {
+        return;
+    }
     let responding = join_labels(input.view.responding().filter(|m| m.is_voter()));
     let line = format!("quorum lost: {outage}");
     if responding.is_empty() {
@@ -200,6 +219,23 @@ fn quorum_lost(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
         "save a snapshot now: it needs no quorum; then repair the other voters, and do not restart {responding}"
     );
     found.add(Severity::Critical, None, line, NextStep::with_action(next, Action::SaveSnapshot));
+}
+
+fn quorum_recovery(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
+    let Some(Outage::QuorumLost { quorum, voters, .. }) = input.view.outage() else { return };
+    let unstarted: Vec<_> =
+        input.view.members.iter().filter(|m| m.is_voter() && m.state == MemberState::Unstarted).collect();
+    if voters - unstarted.len() < quorum {
+        let line =
+            format!("the quorum cannot return until {} starts at exactly this URL", join_labels(unstarted));
+        let text = "if the URL is wrong, make a new cluster on the host of a member that has data";
+        found.add(
+            Severity::Critical,
+            None,
+            line,
+            NextStep::new(text, Means::Etcdtop("recover quorum".into())),
+        );
+    }
 }
 
 fn no_leader(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
@@ -220,8 +256,9 @@ fn tls_reason_and_remedy(m: &MemberView) -> (String, NextStep) {
 
 /// If no member has a leader, the cluster has one finding instead of one for each member.
 fn unhealthy_members(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
-    for group in input.view.problem_groups() {
-        let m = group[0];
+    for mut group in input.view.problem_groups() {
+        group.retain(|m| !local_member::explains(input, m) && !lost_data::explains(input.view, m));
+        let Some(&m) = group.first() else { continue };
         let Some((severity, next)) = advise_on_member(input, m, None) else { continue };
         // Few members get one finding each, so that each can disappear on its own. Many members share one line.
         if group.len() <= 3 {
@@ -275,7 +312,7 @@ fn advise_on_member(
         MemberState::Starting => (Severity::Note, "wait: it loads its data".into()),
         MemberState::Restarting => critical(RESTARTS),
         MemberState::Hung => (Severity::Critical, NextStep::new(HUNG, Means::OnHost(host))),
-        MemberState::Refused => critical("start etcd there, or read in its log why it stopped"),
+        MemberState::Refused => critical("start etcd there, or run etcdtop diagnose on that host"),
         MemberState::Unreachable => critical("check host, network and firewall"),
         MemberState::Tls => (Severity::Critical, check_certificates()),
         MemberState::Auth => critical("check --user and its role"),
@@ -283,7 +320,7 @@ fn advise_on_member(
         MemberState::NoLeader if m.status.as_ref().is_some_and(|s| s.leader.is_some()) => {
             critical("its disk may hang: check disk and log, then restart it")
         }
-        MemberState::NoLeader => critical("check its peer URLs and its log"),
+        MemberState::NoLeader => critical("check its peer URLs, or run etcdtop diagnose on that host"),
         MemberState::Unstarted if m.learner => {
             (Severity::Note, NextStep::new("start it, or remove it", member_command("remove", m)))
         }
@@ -299,16 +336,6 @@ fn advise_on_member(
 
 fn check_certificates() -> NextStep {
     NextStep::new("check certificates", Means::Etcdtop("config show".into()))
-}
-
-/// The advertised URLs come first, because the endpoint may be a tunnel. A loopback address comes last.
-fn host_of(m: &MemberView) -> Option<UntrustedText> {
-    let advertised =
-        m.peer_urls.iter().chain(&m.client_urls).filter_map(|url| Endpoint::parse(&url.to_string()).ok());
-    let has_host =
-        |e: &Endpoint| matches!(e.address(), Address::Tcp { .. }) && !["0.0.0.0", "::"].contains(&e.host());
-    let best = advertised.chain(m.endpoint.clone()).filter(has_host).min_by_key(Endpoint::is_loopback)?;
-    Some(best.host().into())
 }
 
 /// Another client defragments the member. While etcdtop itself does, the screen shows it.
@@ -378,7 +405,7 @@ fn leaders_differ(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
 
 fn stray_endpoints(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     let unmatched = input.view.members.iter().filter(|m| input.view.is_unmatched_endpoint(m));
-    for m in unmatched.filter(|m| m.state != MemberState::Connecting) {
+    for m in unmatched.filter(|m| m.state != MemberState::Connecting && !local_member::explains(input, m)) {
         if m.state == MemberState::Removed {
             let line = format!("{} was removed from the cluster, and its process still runs", m.label());
             found.add(Severity::Warning, m.id, line, "stop it, and remove it from --endpoints");

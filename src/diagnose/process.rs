@@ -29,6 +29,17 @@ pub(super) const RULES: &[Rule] = &[
         chart: Chart::MemberScreen,
         find: memory,
     },
+    Rule {
+        id: RuleId::SlowWatchers,
+        when: "at least 100 watchers of a member, and a quarter of all, are slow: warning",
+        source: "",
+        from: "etcd_debugging_mvcc_slow_watcher_total, etcd_debugging_mvcc_watcher_total",
+        meaning: "A slow watcher has not received all events yet. etcd reads its events from the db again and again, and \
+            writes wait meanwhile. After the next compaction, its client must read all keys again.",
+        flap_policy: DelayShowAndHide,
+        chart: Chart::MemberScreen,
+        find: slow_watchers,
+    },
 ];
 
 #[allow(clippy::cast_precision_loss)] // a share
@@ -59,6 +70,22 @@ fn memory(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
             let watchers = metrics.watchers.zip(metrics.slow_watchers);
             f.evidence.extend(watchers.map(|(all, slow)| format!("{all} watchers, {slow} of them slow")));
             f.evidence.push("warning above 1 GiB and three times the db size".into());
+        }
+    }
+}
+
+fn slow_watchers(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
+    for m in &input.view.members {
+        let Some((all, slow)) = input.fresh(m).and_then(|x| x.watchers.zip(x.slow_watchers)) else {
+            continue;
+        };
+        if slow >= 100 && slow >= all / 4 {
+            let line = format!("{}: {} of {} watchers are slow", m.label(), thousands(slow), thousands(all));
+            let next = "find the client that does not read its events: ss -tn shows a large Send-Q for it";
+            found
+                .add(Severity::Warning, m.id, line, next)
+                .evidence
+                .push("warning from 100 and a quarter on".into());
         }
     }
 }

@@ -15,7 +15,7 @@ pub(super) const RULES: &[Rule] = &[
         id: RuleId::RequestsFailed,
         when: "more than 1% of the calls of a method fail over 5 min: warning; more than 5%: critical; fewer than 10 \
             failures, none in the last 30 s or since a NOSPACE alarm, or a stream (Watch, LeaseKeepAlive): note; from 5 \
-            failures on; not for KV/Txn and Lease/LeaseGrant under NOSPACE",
+            failures on; not for KV/Txn and Lease/LeaseGrant under NOSPACE, and not for MemberAdd and MemberPromote",
         source: "etcd's alert etcdHighNumberOfFailedGRPCRequests",
         from: "grpc_server_handled_total",
         meaning: "These codes count: Unknown, FailedPrecondition, ResourceExhausted, Internal, Unavailable, \
@@ -45,6 +45,8 @@ const MIN_FAILED: u64 = 10;
 const MIN_REPORTED: u64 = 5;
 /// etcdtop calls them for its cluster lock, and again if they fail. Under a NOSPACE alarm they always fail.
 const LOCK_METHODS: [&str; 2] = ["KV/Txn", "Lease/LeaseGrant"];
+/// `kubeadm join` repeats these calls until the cluster or the learner is ready, so most of them fail.
+const REPEATED_METHODS: [&str; 2] = ["Cluster/MemberAdd", "Cluster/MemberPromote"];
 /// Without a failure for this long, the problem is over.
 pub(super) const RECENT: Duration = Duration::from_secs(30);
 /// With fewer calls the p99 is the slowest call, such as one `MoveLeader`.
@@ -73,7 +75,7 @@ fn failed(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
         // A shorter window also has scrapes from before.
         let min_window =
             m.id.and_then(|id| input.history.scrapes(id)).map_or(MIXIN_WINDOW, |s| s.interval() * 3);
-        for method in methods {
+        for method in methods.into_iter().filter(|method| !REPEATED_METHODS.contains(&&*method.0)) {
             // The finding about the alarm explains the failures of that time.
             let after_alarm = since_alarm.map(|time| input.window(m, time).filter(|_| time > min_window));
             let is_of_lock = LOCK_METHODS.contains(&&*method.0);

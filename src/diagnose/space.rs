@@ -74,7 +74,8 @@ pub(super) const RULES: &[Rule] = &[
     },
     Rule {
         id: RuleId::QuotaSoon,
-        when: "at the growth of the last 10 min to 4 h, the db reaches its quota within 4 h: warning",
+        when: "at the growth of the last 10 min to 4 h, the db reaches its quota within 4 h, or at that of the \
+            last 20 to 60 s within 10 min: warning",
         source: "etcd's alert etcdExcessiveDatabaseGrowth",
         from: "Status.dbSize over time",
         meaning: "A linear forecast with one size per minute. After a defragmentation the file takes some pages \

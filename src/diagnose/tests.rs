@@ -2,6 +2,7 @@
 
 mod advice;
 mod history;
+mod incidents;
 mod mixin;
 pub(super) mod rule_table;
 mod steady;

@@ -53,10 +53,12 @@ pub struct LatencyThresholds {
 }
 
 impl LatencyThresholds {
-    /// Returns `None` if the latency is good. More than a note needs a minute of history or a hundred observations, and at
-    /// least three slow ones. On a quiet cluster the p99 is one single stall.
+    /// Returns `None` if the latency is good. More than a note needs a minute of history, a hundred observations or a slow
+    /// median, and at least three slow observations. On a quiet cluster the p99 is one single stall.
     pub(super) fn severity(&self, spread: &LatencySummary) -> Option<Severity> {
-        let known_well = spread.count >= 100 || spread.span >= Duration::from_secs(60);
+        // A disk that takes a second for each write never gives a hundred observations in a short run.
+        let is_mostly_slow = spread.count >= 5 && spread.p50 > self.warning;
+        let known_well = spread.count >= 100 || spread.span >= Duration::from_secs(60) || is_mostly_slow;
         let severity = self.severity_of(spread.p99)?;
         let lasting = spread.third_slowest.filter(|_| known_well).and_then(|took| self.severity_of(took));
         Some(severity.min(lasting.unwrap_or(Severity::Note)))

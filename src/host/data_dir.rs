@@ -46,6 +46,24 @@ impl DataDir {
         self.path.join("member/snap/db")
     }
 
+    /// Returns the directory of the WAL for an etcd without `--wal-dir`.
+    pub fn wal(&self) -> PathBuf {
+        self.path.join("member/wal")
+    }
+
+    /// Returns the id of the restore that has made the data, and the name of its member.
+    pub fn last_restore(&self) -> Option<(String, String)> {
+        let marker = Some(self.path.join(MARKER)).filter(|file| file.is_file())?;
+        let text = fs::read_to_string(marker).ok()?;
+        let (id, name) = text.split_once(' ')?;
+        // The user of etcd could replace the file by a link to any other one.
+        id.bytes().all(|b| b.is_ascii_hexdigit() || b == b'-').then(|| (id.into(), name.into()))
+    }
+
+    pub fn restored_at(&self) -> Option<jiff::Timestamp> {
+        self.path.join(MARKER).metadata().ok()?.modified().ok()?.try_into().ok()
+    }
+
     pub fn restore_directory(&self, id: &str) -> PathBuf {
         self.path.join(format!("restore-{id}"))
     }

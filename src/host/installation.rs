@@ -96,9 +96,10 @@ impl HostFiles {
         Some(Installation { label: label.into(), path: path.into(), settings })
     }
 
-    /// Returns the client URLs of the other members that the static pod names. Some of them may have been removed since.
+    /// Returns the client URLs of the other members that the settings of etcd name. Some of them may have been removed since.
     pub(crate) fn other_members(&self) -> Vec<String> {
-        let settings = self.static_pod().and_then(|pod| pod.settings.ok()).unwrap_or_default();
+        let mut stored = self.static_pod().into_iter().chain(self.unit()).chain(self.settings_files());
+        let settings = stored.find_map(|found| found.settings.ok()).unwrap_or_default();
         let url = settings.client_url().unwrap_or_default();
         let port = url.rsplit_once(':').map_or("2379", |(_, port)| port);
         let members = settings.get("initial-cluster").unwrap_or_default().split(',');

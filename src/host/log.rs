@@ -1,17 +1,23 @@
-//! The last warnings in the log of an etcd process.
+//! Reads the log of etcd. This file finds the last warnings of a running process.
+
+mod line;
+mod report;
+mod sources;
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 use itertools::Itertools;
-use serde_json::{Map, Value};
+
+pub(super) use report::report_log;
+pub(super) use sources::read_log_file;
 
 use super::files::entries;
 use super::process::HostProcess;
 use crate::model::UntrustedText;
 use crate::model::host::HostValue;
+use line::{LogLevel, LogLine};
 
 const MAX_WARNINGS: usize = 5;
 const MAX_CHARS: usize = 300;
@@ -22,7 +28,7 @@ pub fn log_warnings(process: &HostProcess) -> HostValue<Vec<UntrustedText>> {
     written_files(process)
         .find_map(from_file)
         .or_else(|| from_file(pod_log(&process.read("cgroup"), Path::new("/var/log/containers"))?))
-        .or_else(|| last_warnings(&journal(process.pid)?))
+        .or_else(|| last_warnings(&sources::journal(&["--boot", &format!("_PID={}", process.pid)])?))
         .ok_or("no line of etcd is readable in a log file, a pod log or journald")
 }
 
@@ -44,61 +50,22 @@ fn pod_log(cgroups: &str, links: &Path) -> Option<PathBuf> {
     entries(links).find(|link| link.to_string_lossy().ends_with(&format!("-{id}.log")))
 }
 
-fn journal(pid: u32) -> Option<String> {
-    let mut command = Command::new("journalctl");
-    // The environment of etcdtop can contain passwords.
-    command.env_clear().env("PATH", "/usr/bin:/bin");
-    command.args(["--boot", "--quiet", "--all", "--output=cat", "--lines=1000", &format!("_PID={pid}")]);
-    Some(String::from_utf8_lossy(&command.output().ok()?.stdout).into_owned())
-}
-
-struct LogLine {
-    is_warning: bool,
-    message: String,
-    text: String,
-}
-
 /// Returns the newest warning of each kind, so that a frequent one does not hide the others, or `None` if this is not a log of etcd.
 fn last_warnings(log: &str) -> Option<Vec<UntrustedText>> {
-    let mut lines = log.lines().rev().filter_map(parse_line).peekable();
+    let mut lines =
+        log.lines().rev().filter_map(LogLine::parse).filter(|line| !line.time.is_empty()).peekable();
     lines.peek()?;
     let kind =
         |line: &LogLine| line.message.chars().take_while(|c| *c != '"' && !c.is_ascii_digit()).collect();
-    let warnings = lines.filter(|line| line.is_warning).unique_by::<String, _>(kind).take(MAX_WARNINGS);
-    Some(
-        warnings
-            .map(|line| UntrustedText::new(line.text.chars().take(MAX_CHARS).collect::<String>()))
-            .collect(),
-    )
-}
-
-fn parse_line(line: &str) -> Option<LogLine> {
-    let line = match line.splitn(4, ' ').next_tuple() {
-        // A container runtime adds this prefix.
-        Some((_, "stderr" | "stdout", _, rest)) => rest,
-        _ => line,
-    };
-    let entry = |time: &str, is_warning, message: &str, details: &str| {
+    let warnings = lines.filter(|line| line.level > LogLevel::Info).unique_by::<String, _>(kind);
+    let show = |line: LogLine| {
         // The fraction of the second is dropped.
-        let (time, rest) = time.split_once('.').unwrap_or((time, ""));
+        let (time, rest) = line.time.split_once('.').unwrap_or((&line.time, ""));
         let zone = rest.trim_start_matches(|c: char| c.is_ascii_digit());
-        Some(LogLine {
-            is_warning,
-            message: message.into(),
-            text: format!("{time}{zone} {message}{details}"),
-        })
+        let text = format!("{time}{zone} {}{}", line.message, line.details);
+        UntrustedText::new(text.chars().take(MAX_CHARS).collect::<String>())
     };
-    if let Ok(fields) = serde_json::from_str::<Map<String, Value>>(line) {
-        let field = |name: &str| fields.get(name)?.as_str();
-        let details = ["took", "error", "remote-peer-id", "remote-addr", "request"];
-        let details = details.iter().filter_map(|name| Some(format!(", {name}: {}", field(name)?))).join("");
-        return entry(field("ts")?, !matches!(field("level")?, "debug" | "info"), field("msg")?, &details);
-    }
-    // etcd 3.4 writes `2026-01-02 03:04:05.678901 W | etcdserver: ...`
-    let (head, message) = line.split_once(" | ")?;
-    let (time, level) = head.rsplit_once(' ')?;
-    time.parse::<jiff::civil::DateTime>().ok()?;
-    entry(time, matches!(level, "W" | "E" | "C"), message, "")
+    Some(warnings.take(MAX_WARNINGS).map(show).collect())
 }
 
 #[cfg(test)]
@@ -123,6 +90,19 @@ mod tests {
         assert_eq!(last_warnings(log).unwrap(), expected.map(UntrustedText::new));
         assert_eq!(last_warnings(log.lines().last().unwrap()), Some(Vec::new()));
         assert_eq!(last_warnings("root:$6$x:19000:0:99999:7:::\na W | b"), None);
+    }
+
+    #[test]
+    fn token_of_a_slow_authentication_is_not_shown() {
+        let log = r#"2026-01-02 03:04:01.6 W | auth: invalid auth token: SECRET.7
+{"level":"warn","ts":"2026-01-02T03:04:05.1Z","msg":"apply request took too long","request":"authenticate:<name:\"root\" simple_token:\"SECRET\" >"}
+{"level":"warn","ts":"2026-01-02T03:04:06.1Z","msg":"invalid auth token","token":"SECRET"}
+{"level":"warn","ts":"2026-01-02T03:04:07.1Z","msg":"unrecognized variable","environment-variable":"ETCD_KEY=SECRET"}"#;
+        let warnings = last_warnings(log).unwrap();
+        assert!(
+            warnings.len() == 4 && warnings.iter().all(|line| !line.raw().contains("SECRET")),
+            "{warnings:#?}"
+        );
     }
 
     #[test]

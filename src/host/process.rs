@@ -6,6 +6,7 @@ use std::io::{self, Read, Seek, SeekFrom};
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use itertools::Itertools;
 use procfs::FromRead;
@@ -85,6 +86,11 @@ impl HostProcess {
 
     pub fn is_running(&self) -> bool {
         Self::from_directory(self.directory.clone()).as_ref() == Some(self)
+    }
+
+    pub(super) fn age(&self) -> Duration {
+        let uptime = rustix::time::clock_gettime(rustix::time::ClockId::Boottime).tv_sec.unsigned_abs();
+        Duration::from_secs(uptime.saturating_sub(self.start_ticks / 100))
     }
 
     /// Returns whether root, this user or a system account owns the process. etcdtop sends its certificates to the URL of such a

@@ -1,13 +1,16 @@
 //! The state of all members at one time, merged from their replies.
 
 use std::fmt;
+use std::sync::Arc;
 
 use itertools::Itertools;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
+use super::cluster_change::ClusterChange;
 use super::endpoint::Endpoint;
 use super::ids::{Bytes, ClusterId, MemberId, RaftIndex, Revision, Term};
+use super::local_etcd::LocalEtcd;
 use super::member::{MemberState, MemberView, Quota, Role, join_labels};
 use super::next_step::ConnectionFlags;
 use super::status::{Alarm, AlarmKind};
@@ -32,6 +35,11 @@ pub enum Conflict {
     },
     LeadersDiffer {
         term: Term,
+    },
+    /// Members have applied the same entries, and have different revisions.
+    RevisionsDiffer {
+        /// This member contradicts a majority. It is `None` if no majority agrees.
+        member: Option<MemberId>,
     },
 }
 
@@ -61,6 +69,12 @@ pub struct ClusterView {
     /// A printed command reaches this cluster with these flags. Recordings do not store them.
     #[serde(skip)]
     pub connection: ConnectionFlags,
+    /// This is `None` if no member runs on this host, and until the host was inspected. Recordings do not store it.
+    #[serde(skip)]
+    pub local_etcd: Option<Arc<LocalEtcd>>,
+    /// The cluster differs from what this host remembers. Recordings do not store it.
+    #[serde(skip)]
+    pub change: Option<Arc<ClusterChange>>,
 }
 
 /// This says why the cluster can commit nothing, as far as this host can see it.
@@ -131,6 +145,29 @@ impl ClusterView {
             Some(quorum) if possible < quorum => Outage::QuorumLost { responding, voters, quorum },
             _ => Outage::NoLeader { responding, voters },
         })
+    }
+
+    /// Returns the row of the etcd on this host. The list has no row with its peer URL if it was removed, or if no list is known.
+    pub(crate) fn row_of(&self, etcd: &LocalEtcd) -> Option<&MemberView> {
+        // All members with etcd's default peer URL have the same one, on whatever host they run.
+        let is_unique = |url: &&UntrustedText| {
+            etcd.client_url.is_some() || Endpoint::parse(url.raw()).is_ok_and(|url| !url.is_loopback())
+        };
+        let has_peer_url =
+            |m: &&MemberView| m.peer_urls.iter().filter(is_unique).any(|url| etcd.peer_urls.contains(url));
+        let has_client_url = |m: &&MemberView| {
+            m.endpoint.as_ref().zip(etcd.client_url.as_ref()).is_some_and(|(a, b)| a.same_address(b))
+        };
+        self.members.iter().find(has_peer_url).or_else(|| self.members.iter().find(has_client_url))
+    }
+
+    /// Returns a change that the user has not accepted yet.
+    pub(crate) fn alarming_change(&self) -> Option<&ClusterChange> {
+        self.change.as_deref().filter(|change| change.is_alarm)
+    }
+
+    pub(crate) fn has_other_revision(&self, m: &MemberView) -> bool {
+        m.id.is_some() && self.conflicts.contains(&Conflict::RevisionsDiffer { member: m.id })
     }
 
     /// Returns a name for the cluster of a [`Conflict::OtherCluster`]. Two clusters can have the same id.
@@ -215,7 +252,7 @@ impl ClusterView {
     /// Returns a healthy follower, or else the best voter that responds. A learner refuses watches.
     pub(crate) fn member_for_reads(&self) -> Option<&MemberView> {
         self.responding().filter(|m| !m.learner && m.id.is_some()).min_by_key(|m| {
-            let is_corrupt = m.alarms.contains(&AlarmKind::Corrupt);
+            let is_corrupt = m.alarms.contains(&AlarmKind::Corrupt) || self.has_other_revision(m);
             (!m.state.is_healthy(), is_corrupt, m.state.has_problem(), m.is_lagging(), m.id == self.leader)
         })
     }

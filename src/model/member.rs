@@ -199,6 +199,12 @@ impl PeerCertificate {
     }
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SeparateCluster {
+    /// It also lists the peer URL of a member that still responds in this cluster. A restore that is half done looks like this.
+    pub has_our_members: bool,
+}
+
 /// This describes one member, or an endpoint that has never responded.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct MemberView {
@@ -234,6 +240,12 @@ pub struct MemberView {
     /// This says whether other members report a connection to it. It is known only if it has never responded to this host.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub has_peers: Option<bool>,
+    /// The etcd at the URLs of this member belongs to another cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub separate: Option<SeparateCluster>,
+    /// The open connection works, but a new one fails for this reason.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub handshake_error: Option<UntrustedText>,
     pub since: Timestamp,
     /// This is the duration of the last `Status` call.
     #[serde(default, with = "super::nanos")]

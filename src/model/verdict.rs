@@ -4,6 +4,7 @@ use itertools::Itertools;
 use serde::Serialize;
 
 use super::cluster::{ClusterView, Conflict, Outage};
+use super::cluster_change::ClusterChange;
 use super::endpoint::Endpoint;
 use super::severity::Severity;
 
@@ -96,7 +97,8 @@ pub fn assess_cluster(view: &ClusterView, warning: Option<&str>) -> Verdict {
     if !nospace.is_empty() {
         return plain(VerdictKind::ReadOnly, no_space_reason(view, &nospace));
     }
-    let mut parts = problems(view);
+    let mut parts = Vec::from_iter(view.alarming_change().map(ClusterChange::describe));
+    parts.extend(problems(view));
     // A gRPC proxy beside the members is harmless.
     let conflicts = view.conflicts.iter().filter(|c| !matches!(c, Conflict::Proxy { .. }));
     parts.extend(conflicts.map(|c| conflict_line(view, c)));
@@ -193,6 +195,11 @@ pub(crate) fn conflict_line(view: &ClusterView, conflict: &Conflict) -> String {
             format!("{} has a different member list", view.name_of(*member))
         }
         Conflict::LeadersDiffer { term } => format!("members report different leaders in term {}", term.0),
+        Conflict::RevisionsDiffer { member } => {
+            let subject =
+                member.map_or_else(|| "members have".into(), |id| format!("{} has", view.name_of(id)));
+            format!("{subject} different data: the revisions differ at the same applied index")
+        }
     }
 }
 

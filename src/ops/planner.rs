@@ -18,5 +18,9 @@ pub fn plan(request: &PlanRequest, input: PlanInput<'_>) -> Result<Plan, PlanErr
     }
     let mut builder = PlanBuilder::new(input, cluster, request);
     dispatch::add_steps(&mut builder, request)?;
+    let view = builder.input.view;
+    if let Some(change) = view.alarming_change() {
+        builder.warn(format!("{}. First run {}", change.describe(), view.connection.etcdtop("diagnose")));
+    }
     Ok(builder.finish())
 }

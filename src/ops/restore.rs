@@ -7,10 +7,12 @@ mod checks;
 mod execution;
 mod report;
 mod request;
+mod survivor;
 mod target;
 
 pub use checks::RestoreChecks;
 pub use execution::{RestoreAction, RestoreRun, RestoreRunError};
 pub use report::RestoreReport;
 pub use request::{RestoreId, RestoreRequest};
+pub use survivor::Survivor;
 pub use target::{MemberRestore, RestoreError};

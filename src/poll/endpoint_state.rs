@@ -17,6 +17,11 @@ use crate::model::{
 /// or two, and one scrape may get lost on a busy host.
 const MAX_SCRAPE_AGE: Duration = Duration::from_secs(3);
 
+/// `Status` waits for each commit of the db. With a slow disk, the member counts as hung only after this time.
+const MAX_COMMIT_TIME: Duration = Duration::from_secs(10);
+/// A disk counts as slow for this time after its last slow writes.
+const SLOW_DISK_AGE: Duration = Duration::from_secs(60);
+
 /// After this number of failed scrapes in a row, the connections from the last scrape are out of date.
 const MAX_FAILED_SCRAPES: u8 = 3;
 
@@ -40,6 +45,8 @@ pub(super) struct EndpointState {
     pub(super) connections: Vec<(MemberId, bool)>,
     /// This counts the failures since the last successful scrape.
     failed_scrapes: u8,
+    /// At this time, a scrape showed that most writes since the scrape before it were slow.
+    slow_disk_at: Option<Timestamp>,
     /// Calls over one connection reach several members, or the member list has no ids. So a proxy listens here.
     pub(super) is_proxy: bool,
     /// It leads to another cluster with the same id as the one on screen, see `same_cluster`.
@@ -71,6 +78,7 @@ impl EndpointState {
             list_differs_since: None,
             connections: Vec::new(),
             failed_scrapes: 0,
+            slow_disk_at: None,
             is_proxy: false,
             is_other: false,
             neighbour: None,
@@ -118,7 +126,10 @@ impl EndpointState {
             }
             ReportBody::Proxy => self.is_proxy = true,
             ReportBody::Members(Err(error)) => self.list_refused = Some(error),
-            ReportBody::Certificate(certificate) => self.row.certificate = Some(certificate),
+            ReportBody::Certificate(certificate) => {
+                (self.row.certificate, self.row.handshake_error) = (Some(certificate), None);
+            }
+            ReportBody::Handshake(error) => self.row.handshake_error = error.map(|e| e.to_string().into()),
             ReportBody::Metrics(result) => self.apply_scrape(result, requested_at, at),
             ReportBody::Date(date) => {
                 let offset = ClockOffset::from_http_date(date, requested_at, at);
@@ -151,6 +162,9 @@ impl EndpointState {
         });
         match accepted {
             Ok(sample) => {
+                if has_slow_disk(self.row.metrics.as_deref(), &sample) {
+                    self.slow_disk_at = Some(at);
+                }
                 (self.row.metrics, self.row.metrics_error) = (Some(Arc::from(sample)), None);
                 (self.row.metrics_requested_at, self.row.metrics_at) = (Some(requested_at), Some(at));
             }
@@ -201,26 +215,41 @@ impl EndpointState {
         self.row.status.as_ref().map(|s| s.cluster_id)
     }
 
-    /// Returns the state to show. A member whose `/metrics` report a running defragmentation is not hung. `/metrics` respond
-    /// during the whole defragmentation. As soon as they do not, the member is hung.
-    pub(super) fn effective_state(&self) -> (MemberState, Option<UntrustedText>) {
+    /// Returns the metrics of a member that does not answer `Status`, if it still answers scrapes. A suspended process does not.
+    fn metrics_while_hung(&self) -> Option<&MetricsSample> {
         let row = &self.row;
-        let is_newest =
-            row.scrape_requested_at.zip(row.metrics_requested_at).is_some_and(|(last, successful)| {
-                last.duration_since(successful).unsigned_abs() < MAX_SCRAPE_AGE
-            });
+        let (last, successful) = row.scrape_requested_at.zip(row.metrics_requested_at)?;
+        let is_newest = last.duration_since(successful).unsigned_abs() < MAX_SCRAPE_AGE;
         // The member had not responded for a while when it was called hung.
         let silent_since = row.since.checked_sub(HUNG_AFTER).unwrap_or(row.since);
-        let is_inflight = row.metrics.as_ref().is_some_and(|m| m.defrag_inflight == Some(true));
+        let is_current = row.state == MemberState::Hung && is_newest && row.metrics_at >= Some(silent_since);
+        row.metrics.as_deref().filter(|_| is_current)
+    }
+
+    /// Returns whether `Status` probably waits for a slow disk, and will be answered.
+    pub(super) fn waits_for_disk(&self) -> bool {
+        let times = self.slow_disk_at.zip(self.row.metrics_at);
+        self.metrics_while_hung().is_some_and(|metrics| metrics.defrag_inflight != Some(true))
+            && times.is_some_and(|(slow, now)| units::time_between(slow, now) < SLOW_DISK_AGE)
+            && self.silent_for.is_some_and(|silent| silent < MAX_COMMIT_TIME)
+    }
+
+    /// Returns the state to show. A member is not hung while its `/metrics` report a running defragmentation or a slow disk.
+    pub(super) fn effective_state(&self) -> (MemberState, Option<UntrustedText>) {
+        let row = &self.row;
+        let is_inflight = self.metrics_while_hung().is_some_and(|m| m.defrag_inflight == Some(true));
         match self.silent_for {
-            Some(silent)
-                if row.state == MemberState::Hung
-                    && is_inflight
-                    && is_newest
-                    && row.metrics_at >= Some(silent_since) =>
-            {
+            Some(silent) if is_inflight => {
                 let text = format!("being defragmented for {}; responds again when that ends", age(silent));
                 (MemberState::Defragmenting, Some(UntrustedText::new(text)))
+            }
+            Some(silent)
+                if self.waits_for_disk() && row.status.as_ref().is_some_and(|s| s.leader.is_some()) =>
+            {
+                (
+                    MemberState::Slow,
+                    Some(format!("Status has waited for its slow disk for {}", age(silent)).into()),
+                )
             }
             _ => (row.state, row.detail.clone()),
         }
@@ -237,6 +266,13 @@ impl EndpointState {
     }
 }
 
+fn has_slow_disk(before: Option<&MetricsSample>, now: &MetricsSample) -> bool {
+    let Some(fsync) = &now.wal_fsync else { return false };
+    let recent =
+        before.and_then(|m| m.wal_fsync.as_ref()).map_or_else(|| fsync.clone(), |old| fsync.since(old));
+    recent.quantile(0.5).is_some_and(|median| median > SLOW_AFTER)
+}
+
 pub(super) fn client_endpoints(member: &ListedMember) -> Vec<Endpoint> {
     member.client_urls.iter().filter_map(|url| Endpoint::parse(url.raw()).ok()).collect()
 }
@@ -250,6 +286,31 @@ mod tests {
         let at = crate::testing::test_time() + Duration::from_secs(second);
         let body = ReportBody::Metrics(result);
         state.apply(EndpointReport { source: EndpointId(0), requested_at: at, at, awaited: false, body });
+    }
+
+    #[test]
+    fn member_with_a_slow_disk_is_not_hung_while_it_answers_scrapes() {
+        let state_after = |slow_writes: u64, silent: u64, last_scrape: u64| {
+            let start = crate::testing::test_time();
+            let mut state = EndpointState::new(Endpoint::parse("a:1").unwrap(), true, start);
+            state.row.status = crate::testing::healthy(1).members[0].status.clone();
+            let buckets =
+                vec![(0.001, 1), (1.024, 1), (2.048, 1 + slow_writes), (f64::INFINITY, 1 + slow_writes)];
+            let wal_fsync = Some(crate::model::metrics::Histogram { buckets, sum: 0.0 });
+            scrape(
+                &mut state,
+                last_scrape,
+                Ok(Box::new(MetricsSample { wal_fsync, ..MetricsSample::default() })),
+            );
+            let body = ReportBody::Failed(EtcdError::Hung { after: Duration::from_secs(silent) });
+            let at = start + Duration::from_secs(10);
+            state.apply(EndpointReport { source: EndpointId(0), requested_at: at, at, awaited: false, body });
+            state.effective_state().0
+        };
+        assert_eq!(state_after(5, 2, 10), MemberState::Slow);
+        assert_eq!(state_after(0, 2, 10), MemberState::Hung, "its disk is fast");
+        assert_eq!(state_after(5, 10, 10), MemberState::Hung, "its disk hangs");
+        assert_eq!(state_after(5, 2, 5), MemberState::Hung, "its process is suspended");
     }
 
     #[test]

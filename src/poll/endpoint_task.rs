@@ -23,8 +23,9 @@ const MEMBERS_INTERVAL: Duration = Duration::from_secs(5);
 /// An endpoint is polled at this interval if it is not needed, because another one leads to the same member.
 const STANDBY_INTERVAL: Duration = Duration::from_secs(10);
 
-/// A certificate that expires soon is checked at this interval. Each check is a TLS handshake.
-const CERTIFICATE_CHECK_INTERVAL: Duration = Duration::from_secs(10);
+/// The certificate is checked at this interval, and more often if it expires soon. Each check is a TLS handshake.
+const CERTIFICATE_CHECK_INTERVAL: Duration = Duration::from_secs(30);
+const EXPIRING_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// The poll waits for the check.
 const CERTIFICATE_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -157,19 +158,30 @@ impl StatusPoller {
         }
     }
 
-    /// Returns whether the server presents another certificate than on this connection. etcd presents a renewed one to new
-    /// connections only, and this one can last for months. Checked only if the certificate expires soon.
+    /// Returns whether the server presents another certificate than on this connection. etcd presents a new one to new connections
+    /// only, and this one can last for months. It stays open if the new certificate is refused, so that a snapshot is still possible.
     async fn has_new_certificate(&mut self) -> bool {
-        let certificate = self.connection.as_ref().and_then(Connection::certificate);
-        let known = certificate.filter(|c| c.expires_soon(Timestamp::now()));
-        if known.is_none()
-            || self.certificate_checked_at.is_some_and(|at| at.elapsed() < CERTIFICATE_CHECK_INTERVAL)
+        let Some(known) = self.connection.as_ref().and_then(Connection::certificate) else { return false };
+        let expires_soon = known.expires_soon(Timestamp::now());
+        let interval = if expires_soon { EXPIRING_CHECK_INTERVAL } else { CERTIFICATE_CHECK_INTERVAL };
+        // The check would delay the report that a member is still hung.
+        if self.certificate_checked_at.get_or_insert_with(Instant::now).elapsed() < interval
+            || self.silent_since.is_some()
         {
             return false;
         }
         self.certificate_checked_at = Some(Instant::now());
-        let shown = timeout(CERTIFICATE_CHECK_TIMEOUT, self.dialer.certificate(&self.endpoint)).await;
-        matches!(shown, Ok(Ok(Some(shown))) if Some(&shown) != known)
+        match timeout(CERTIFICATE_CHECK_TIMEOUT, self.dialer.certificate(&self.endpoint)).await {
+            Ok(Ok(shown)) => {
+                self.reports.send(ReportBody::Handshake(None)).await;
+                shown.is_some_and(|shown| shown != *known)
+            }
+            Ok(Err(error @ EtcdError::Tls { .. })) => {
+                self.reports.send(ReportBody::Handshake(Some(error))).await;
+                false
+            }
+            _ => false,
+        }
     }
 
     fn set_connection(&mut self, connection: Option<Connection>) {

@@ -75,7 +75,7 @@ impl HostPoller {
 
 /// This is the state of work that may never return. Such work holds one thread, however often it is requested.
 #[derive(Debug, Default)]
-struct BlockingState<S>(Arc<tokio::sync::Mutex<S>>);
+pub(super) struct BlockingState<S>(Arc<tokio::sync::Mutex<S>>);
 
 impl<S> Clone for BlockingState<S> {
     fn clone(&self) -> Self {
@@ -84,7 +84,7 @@ impl<S> Clone for BlockingState<S> {
 }
 
 impl<S: Send + 'static> BlockingState<S> {
-    async fn run<T: Send + 'static>(
+    pub(super) async fn run<T: Send + 'static>(
         &self,
         limit: Duration,
         work: impl FnOnce(&mut S) -> T + Send + 'static,

@@ -41,13 +41,14 @@ pub fn configured(settings: &Settings) -> Vec<Endpoint> {
 pub fn remember(settings: &Settings, view: &ClusterView) {
     let members: Vec<_> = view.members.iter().filter_map(ListedMember::from_view).collect();
     // Without a response, the view only has the stored members.
-    if members.is_empty() || view.responding().next().is_none() {
+    // After a change, the stored members are the way back to the real cluster.
+    if members.is_empty() || view.responding().next().is_none() || view.alarming_change().is_some() {
         return;
     }
     let Some((authority, file)) = authority(settings).zip(file()) else { return };
     let known = KnownMembers { authority, members };
     if read(&file).as_ref() != Some(&known)
-        && let Err(e) = write(&file, &known)
+        && let Err(e) = write_json(&file, &known)
     {
         tracing::warn!("{} cannot be written: {e}", file.display());
     }
@@ -68,11 +69,12 @@ fn read(file: &Path) -> Option<KnownMembers> {
     serde_json::from_slice(&fs::read(file).ok()?).ok()
 }
 
-fn write(file: &Path, known: &KnownMembers) -> std::io::Result<()> {
+/// Replaces the file in one step, so that another process never reads a part of it.
+pub(super) fn write_json(file: &Path, value: &impl Serialize) -> std::io::Result<()> {
     let directory = file.parent().unwrap_or(Path::new("/"));
     fs::create_dir_all(directory)?;
     let mut new = tempfile::NamedTempFile::new_in(directory)?;
-    new.write_all(&serde_json::to_vec(known)?)?;
+    new.write_all(&serde_json::to_vec(value)?)?;
     new.persist(file)?;
     Ok(())
 }

@@ -35,6 +35,8 @@ pub struct Merger {
     pub(super) known_members: Vec<ListedMember>,
     /// These endpoints are used while there is no list at all, and no typed endpoint responds.
     pub(super) configured_members: Vec<Endpoint>,
+    /// The member with these peer URLs runs on this host, at the only typed endpoint.
+    pub(super) local_peer_urls: Vec<UntrustedText>,
     /// These members started while the cluster was polled.
     new_members: BTreeSet<MemberId>,
     /// Never use `http://` URLs from the member list, so that no password is sent without TLS.
@@ -220,7 +222,7 @@ impl Merger {
         let all_reported = self.sources.iter().all(|(id, s)| {
             let needs_metrics = with_metrics && s.row.state.is_responding() && active.contains(id);
             s.row.state != MemberState::Connecting
-                && s.silent_for.is_none_or(|silent| silent >= hung_timeout)
+                && s.silent_for.is_none_or(|silent| silent >= hung_timeout && !s.waits_for_disk())
                 && (!needs_metrics || s.row.metrics.is_some() || s.row.metrics_error.is_some())
         });
         let may_list = |s: &EndpointState| s.list_refused.as_ref().is_none_or(EtcdError::is_transient);
@@ -245,7 +247,11 @@ impl Merger {
         let mut rest = ours.clone();
         let mut members = Vec::new();
         for listed in list.into_iter().flatten() {
-            let urls = client_endpoints(listed);
+            let mut urls = client_endpoints(listed);
+            // The endpoint of this host is often a loopback address, which the member does not advertise.
+            if !listed.unstarted() && listed.peer_urls.iter().any(|url| self.local_peer_urls.contains(url)) {
+                urls.extend(ours.iter().filter(|s| s.typed).map(|s| s.endpoint.clone()));
+            }
             let own: Vec<_> = ours.iter().copied().filter(|s| s.leads_to(listed.id, &urls)).collect();
             rest.retain(|s| !s.leads_to(listed.id, &urls));
             members.push(self.listed_row(listed, &urls, &own, now));
@@ -288,7 +294,13 @@ impl Merger {
         row.peer_urls.clone_from(&listed.peer_urls);
         row.learner = listed.learner;
         row.listed = true;
-        self.correct_unreached(&mut row, sources.iter().any(|s| s.typed));
+        row.separate = self.separate_cluster(listed, urls).filter(|_| !row.state.is_responding());
+        if row.separate.is_some() {
+            (row.state, row.has_peers) = (MemberState::Unreachable, Some(false));
+            row.detail = Some("its etcd runs as a separate cluster".into());
+        } else {
+            self.correct_unreached(&mut row, sources.iter().any(|s| s.typed));
+        }
         row
     }
 

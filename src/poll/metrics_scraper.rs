@@ -8,7 +8,7 @@ use tokio::time::{Instant, sleep_until};
 
 use super::report::{PollMode, Reachability, ReportBody, ReportSender};
 use crate::etcd::http::HttpConnection;
-use crate::etcd::{Dialer, metrics};
+use crate::etcd::{Dialer, EtcdError, metrics};
 use crate::model::{Endpoint, MetricsSample};
 
 /// A member that does not answer `Status` is scraped at this interval.
@@ -98,6 +98,10 @@ async fn scrape(http: &mut HttpConnection, dialer: &Dialer, at: &Endpoint, limit
             (metrics::parse(&reply.body).map(Box::new).map_err(str::to_owned), reply.date)
         }
         Ok(reply) => (Err(format!("/metrics returns status {}", reply.status)), reply.date),
+        // The member may be healthy: the client port of k3s serves only gRPC.
+        Err(EtcdError::ConnectionLost { reason }) => {
+            (Err(format!("the HTTP connection broke ({reason})")), None)
+        }
         Err(error) => (Err(error.to_string()), None),
     }
 }

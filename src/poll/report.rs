@@ -48,6 +48,8 @@ pub(super) enum ReportBody {
     /// The endpoint is a proxy that sends each call to any member.
     Proxy,
     Certificate(PeerCertificate),
+    /// A new TLS handshake beside the open connection has failed for this reason, or has succeeded.
+    Handshake(Option<EtcdError>),
     /// A scrape succeeded, or failed for this reason.
     Metrics(Result<Box<MetricsSample>, String>),
     /// This is the member's time, in whole seconds.
@@ -62,6 +64,7 @@ impl EndpointReport {
                 self.body,
                 ReportBody::Members(_)
                     | ReportBody::Certificate(_)
+                    | ReportBody::Handshake(_)
                     | ReportBody::Metrics(_)
                     | ReportBody::Date(_)
             )

@@ -5,8 +5,8 @@ use super::damage::Damage;
 use super::file::Snapshot;
 use super::mvcc::RevisionKey;
 use super::reader::PageReader;
-use crate::model::Revision;
 use crate::model::known_defects::minor_release;
+use crate::model::{RaftIndex, Revision};
 
 type KeyAndValue = (Vec<u8>, Vec<u8>);
 
@@ -77,4 +77,10 @@ pub fn compact_revision(snapshot: &Snapshot) -> Revision {
     let revision = |key: &[u8]| RevisionKey::read(&value(snapshot, b"meta", key).ok()??);
     let revisions = [&b"finishedCompactRev"[..], b"scheduledCompactRev"].into_iter().filter_map(revision);
     Revision(revisions.map(|r| r.main).max().unwrap_or_default())
+}
+
+/// Returns the index of the last entry of the WAL that the file contains. etcd calls it the consistent index.
+pub fn applied_index(snapshot: &Snapshot) -> Option<RaftIndex> {
+    let bytes = value(snapshot, b"meta", b"consistent_index").ok()??;
+    Some(RaftIndex(u64::from_be_bytes(bytes.try_into().ok()?)))
 }

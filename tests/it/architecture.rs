@@ -18,20 +18,34 @@ const MODULES: &[(&str, &[&str])] = &[
     ("etcd", &["config", "model"]),
     ("snapshot", &["model"]),
     ("poll", &["config", "etcd", "host", "model"]),
-    ("diagnose", &["poll", "model"]),
-    ("lab", &["etcd", "host", "snapshot", "model"]),
-    ("ops", &["config", "etcd", "host", "poll", "snapshot", "model"]),
-    ("keys", &["config", "etcd", "host", "ops", "poll", "snapshot", "model"]),
+    ("diagnose", &["glossary", "poll", "model"]),
+    ("lab", &["kubernetes", "etcd", "host", "snapshot", "model"]),
+    ("ops", &["glossary", "config", "etcd", "host", "poll", "snapshot", "model"]),
+    ("keys", &["kubernetes", "config", "etcd", "host", "ops", "poll", "snapshot", "model"]),
     ("recording", &["ops", "snapshot", "model"]),
-    ("dashboard::state", &["config", "diagnose", "model", "ops", "poll", "recording", "snapshot"]),
+    (
+        "dashboard::state",
+        &["kubernetes", "config", "diagnose", "model", "ops", "poll", "recording", "snapshot"],
+    ),
     (
         "dashboard::ui",
-        &["dashboard::state", "config", "diagnose", "model", "ops", "poll", "recording", "snapshot"],
+        &[
+            "glossary",
+            "dashboard::state",
+            "config",
+            "diagnose",
+            "model",
+            "ops",
+            "poll",
+            "recording",
+            "snapshot",
+        ],
     ),
     ("dashboard::terminal", &["dashboard::state", "model"]),
     (
         "dashboard",
         &[
+            "kubernetes",
             "dashboard::state",
             "dashboard::terminal",
             "dashboard::ui",
@@ -50,6 +64,7 @@ const MODULES: &[(&str, &[&str])] = &[
     (
         "cli",
         &[
+            "kubernetes",
             "dashboard",
             "dashboard::state",
             "dashboard::terminal",
@@ -68,13 +83,6 @@ const MODULES: &[(&str, &[&str])] = &[
         ],
     ),
 ];
-
-/// Modules of plain data and pure functions. All modules above them can use them.
-const SHARED: [&str; 3] = ["model", "glossary", "kubernetes"];
-
-fn is_shared(module: &str, used: &str) -> bool {
-    SHARED.contains(&used) && !SHARED.contains(&module)
-}
 
 pub fn sources(below: &Path) -> Vec<PathBuf> {
     let mut found = Vec::new();
@@ -128,10 +136,7 @@ fn modules_use_only_the_modules_below_them() {
                 let Some(used) = module_of(&path).filter(|used| *used != module) else { continue };
                 checked += 1;
                 let position = format!("{}:{}", file.display(), number + 1);
-                assert!(
-                    allowed.contains(&used) || is_shared(module, used),
-                    "{position}: {module} must not use {used}"
-                );
+                assert!(allowed.contains(&used), "{position}: {module} must not use {used}");
             }
         }
     }
@@ -205,6 +210,10 @@ fn generated_pages_are_current() {
             ),
         ),
         ("guides/lab.md", with_sections("guides/lab.md", &etcdtop::lab::docs::scenarios())),
+        (
+            "runbooks/member-down.md",
+            with_table("runbooks/member-down.md", &etcdtop::diagnose::docs::known_errors()),
+        ),
         ("reference/states.md", with_table("reference/states.md", &crate::states::table())),
         (
             "reference/keys.md",

@@ -105,6 +105,7 @@ async fn scrape(access: ConnectionOptions, address: &str) -> Result<etcdtop::mod
         hung_timeout: wait_timeout(),
         known_members: Vec::new(),
         configured_members: Vec::new(),
+        local: etcdtop::poll::LocalOptions::default(),
         connection: ConnectionFlags::default(),
     });
     let mut views = poll.views();

@@ -58,7 +58,7 @@ const fn members_down(
     ClusterState { description, suspended, killed, extra_fault: ExtraFault::None, verdict, advice }
 }
 
-const START: &str = "start etcd there, or read in its log why it stopped";
+const START: &str = "start etcd there, or run etcdtop diagnose on that host";
 const HUNG: &str =
     "on 127.0.0.1: systemctl status etcd (or crictl ps), dmesg; if it stays hung, restart this member";
 const NO_QUORUM: &str =

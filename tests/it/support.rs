@@ -20,7 +20,13 @@ pub mod stalled_defragmentation;
 pub mod watch;
 pub mod writes;
 
+use std::sync::LazyLock;
 use std::time::{Duration, Instant};
+
+/// etcdtop remembers the cluster of each endpoint. One run uses each port once, but the next run may use the same ports.
+static HOME: LazyLock<String> = LazyLock::new(|| {
+    format!("{}/home/{}", env!("CARGO_TARGET_TMPDIR"), jiff::Timestamp::now().as_nanosecond())
+});
 
 /// The longest time that a test waits for one condition. It is longer on a busy machine. While you write a test, set it in
 /// seconds with `TEST_TIMEOUT=20` to see errors sooner.
@@ -64,7 +70,7 @@ pub fn clean_environment() -> Vec<(String, Option<String>)> {
     changes.push(("XDG_CONFIG_HOME".into(), Some("/nonexistent".into())));
     // Without these, etcdtop writes the journal and snapshots to /var/lib if root runs the tests.
     for name in ["XDG_STATE_HOME", "XDG_DATA_HOME"] {
-        changes.push((name.into(), Some(concat!(env!("CARGO_TARGET_TMPDIR"), "/home").into())));
+        changes.push((name.into(), Some(HOME.clone())));
     }
     changes.push(("LC_ALL".into(), Some("C.UTF-8".into())));
     changes

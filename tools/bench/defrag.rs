@@ -239,6 +239,7 @@ pub async fn main() -> Result<()> {
         hung_timeout: HUNG_TIMEOUT,
         known_members: Vec::new(),
         configured_members: Vec::new(),
+        local: etcdtop::poll::LocalOptions::default(),
         connection: ConnectionFlags::default(),
     };
     let poll = ClusterPoller::start(options);

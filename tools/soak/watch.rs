@@ -80,6 +80,7 @@ pub async fn watch(
         hung_timeout: HUNG_TIMEOUT,
         known_members: Vec::new(),
         configured_members: Vec::new(),
+        local: etcdtop::poll::LocalOptions::default(),
         connection: ConnectionFlags::default(),
     });
     poll.wait_complete(Duration::from_secs(10)).await;

@@ -105,6 +105,11 @@ pub(super) fn health(contexts: FleetContexts) -> Result<Exit> {
 }
 
 pub(super) fn diagnose(contexts: FleetContexts, args: &DiagnoseArgs) -> Result<Exit> {
+    if args.accept_change || args.data_dir.is_some() || args.log.is_some() {
+        return Err(usage_error!(
+            "--accept-change, --data-dir and --log are for one cluster: remove --all-contexts"
+        ));
+    }
     let keys = keymap(&contexts.common)?;
     let format =
         ReportFormat { field: "diagnosis", head: &["WORST", "FINDINGS"], right: &[1], is_plugin: true };

@@ -26,7 +26,6 @@ use crate::ops::restore::{
 const WIDTH: u16 = 100;
 
 #[derive(Args, Clone, Debug)]
-#[allow(clippy::struct_excessive_bools)] // flags
 pub struct MemberRestoreArgs {
     /// The snapshot file to restore
     #[arg(value_hint = ValueHint::FilePath)]
@@ -49,12 +48,18 @@ pub struct MemberRestoreArgs {
     /// The directory with the manifests of the static pods
     #[arg(long, value_name = "DIR", default_value = MANIFEST_DIRECTORY, value_hint = ValueHint::DirPath)]
     manifest_dir: PathBuf,
-    /// The etcdutl to run [default: from PATH, the cache, the running etcd of this member, or its image]
-    #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
-    etcdutl: Option<PathBuf>,
     /// The file is a copy of a member's db file, which has no checksum
     #[arg(long)]
     raw: bool,
+    #[command(flatten)]
+    run: RestoreRunArgs,
+}
+
+#[derive(Args, Clone, Debug)]
+pub struct RestoreRunArgs {
+    /// The etcdutl to run [default: from PATH, the cache, the running etcd of this member, or its image]
+    #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
+    pub etcdutl: Option<PathBuf>,
     /// Show the plan and its checks, and change nothing
     #[arg(long)]
     dry_run: bool,
@@ -92,20 +97,21 @@ pub(super) fn run(settings: &Settings, args: &MemberRestoreArgs) -> Result<Exit>
         restore_id: args.restore_id.clone(),
         pods,
         moves_pods: args.static_pods,
-        etcdutl: args.etcdutl.clone(),
+        etcdutl: args.run.etcdutl.clone(),
         cache: cache_directory(),
+        survivor: None,
     })?;
+    run_async(check_and_restore(settings, &args.run, &restore))
+}
+
+pub(in crate::cli) async fn check_and_restore(
+    settings: &Settings,
+    args: &RestoreRunArgs,
+    restore: &MemberRestore,
+) -> Result<Exit> {
     if let Some(progress) = restore.earlier_progress() {
         stderr_line!("etcdtop: an earlier run has not finished: {progress}");
     }
-    run_async(check_and_restore(settings, args, &restore))
-}
-
-async fn check_and_restore(
-    settings: &Settings,
-    args: &MemberRestoreArgs,
-    restore: &MemberRestore,
-) -> Result<Exit> {
     let mut checks = RestoreChecks::new(restore, |line| stderr_line!("etcdtop: warning: {line}")).await;
     if settings.read_only.value && !args.dry_run {
         checks.add(CheckResult::Block, format!("read-only ({})", settings.read_only.origin));
@@ -155,7 +161,7 @@ async fn check_and_restore(
 }
 
 /// The error says why the plan is not confirmed.
-fn confirm(args: &MemberRestoreArgs, name: &str, checks: &RestoreChecks) -> Result<(), String> {
+fn confirm(args: &RestoreRunArgs, name: &str, checks: &RestoreChecks) -> Result<(), String> {
     let remedy = format!("use --confirm {}", shell_quoted(name));
     let typed = match &args.confirm {
         Some(typed) => typed.clone(),

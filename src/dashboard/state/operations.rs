@@ -27,6 +27,7 @@ pub struct OperationsState {
 /// the problem that an operation repairs.
 pub fn is_outage(finding: &FindingKey) -> bool {
     [
+        RuleId::LocalMemberDown,
         RuleId::MemberNotServing,
         RuleId::Unreachable,
         RuleId::QuorumLost,

@@ -7,7 +7,7 @@ use itertools::Itertools;
 
 use super::{MemberChange, MemberRequest, NewMember};
 use crate::model::units::thousands;
-use crate::model::{ClusterId, ClusterView, MemberId, MemberState, MemberView, UntrustedText};
+use crate::model::{ClusterId, ClusterView, MemberId, MemberState, MemberView, Outage, UntrustedText};
 use crate::ops::conditions::Condition::{self, Failed, Met, NotYet};
 use crate::ops::conditions::{MAX_LAG, all, check_member, has_leader, lag};
 use crate::ops::outcome::StepOutcome;
@@ -97,6 +97,12 @@ pub(in crate::ops) fn check_before(
     view: &ClusterView,
     change: &MemberChange,
 ) -> Condition {
+    if let Some(outage @ Outage::QuorumLost { .. }) = view.outage() {
+        let recover = view.connection.etcdtop("recover quorum");
+        return NotYet(format!(
+            "no leader: {outage}. If the others are gone for good, run on the host of a member that is left: {recover}"
+        ));
+    }
     all([has_leader(view, cluster), keeps_quorum(change, view)])
 }
 

@@ -23,7 +23,8 @@ pub struct RestoreChecks {
 impl RestoreChecks {
     /// Changes nothing, except that it may mount the image of etcd for a moment. `warn` reports an image that stays mounted.
     pub async fn new(restore: &MemberRestore, warn: impl Fn(&str)) -> Self {
-        let mut checks = Self { all: Vec::new(), etcdutl: None };
+        let all = restore.request.survivor.iter().flat_map(|survivor| survivor.checks.clone()).collect();
+        let mut checks = Self { all, etcdutl: None };
         checks.check_snapshot(restore);
         checks.check_id(restore);
         checks.check_static_pods(restore);
@@ -61,9 +62,10 @@ impl RestoreChecks {
     }
 
     fn check_snapshot(&mut self, restore: &MemberRestore) {
+        let source = if restore.request.survivor.is_some() { "db" } else { "snapshot" };
         match &restore.damage {
-            None => self.add(Pass, "the snapshot is verified"),
-            Some(damage) => self.add(Block, format!("the snapshot is not valid: {damage}")),
+            None => self.add(Pass, format!("the {source} is verified")),
+            Some(damage) => self.add(Block, format!("the {source} is not valid: {damage}")),
         }
         if matches!(restore.platform, Platform::K3s | Platform::OpenShift) {
             self.add(
@@ -73,6 +75,9 @@ impl RestoreChecks {
         }
         if restore.metadata.as_ref().is_some_and(|metadata| metadata.verified == Verification::DrillFailed) {
             self.add(Warn, "a restore drill of this snapshot has failed: use another one if you can");
+        }
+        if restore.request.survivor.is_some() {
+            return;
         }
         if restore.file.starts_with(restore.data.member()) {
             self.add(Block, "the file is part of the data that is replaced: restore a copy of it");
@@ -121,6 +126,9 @@ impl RestoreChecks {
     fn check_etcd_is_stopped(&mut self, restore: &MemberRestore) {
         match restore.data.is_in_use() {
             Ok(false) => self.add(Pass, "no etcd uses the data directory"),
+            Ok(true) if restore.request.survivor.is_some() && !restore.request.moves_pods => {
+                self.add(Block, "etcd runs on this data directory: stop it (systemctl stop etcd)");
+            }
             Ok(true) if restore.request.moves_pods => {
                 self.add(Warn, "etcd runs on this data directory, and will be stopped. If only this member is broken, run etcdtop member replace on the host of a healthy member instead");
             }

@@ -7,11 +7,13 @@ use std::time::{Duration, Instant};
 use thiserror::Error;
 
 use super::checks::RestoreChecks;
+use super::survivor::Survivor;
 use super::target::MemberRestore;
 use crate::host::data_dir::{RestoreDirectory, RestoreStage};
 use crate::host::static_pods::{ETCD, MANIFESTS};
 use crate::host::{Etcdutl, child};
-use crate::snapshot::{Damage, Snapshot, SnapshotError, VerifyDepth, verify_file};
+use crate::poll::memory::expect_restored_cluster;
+use crate::snapshot::{Damage, Snapshot, SnapshotError, VerifyDepth, verify_fast, verify_file};
 
 /// The kubelet waits up to five minutes before it starts a container that has failed.
 const KUBELET_TIMEOUT: Duration = Duration::from_secs(360);
@@ -69,6 +71,8 @@ pub enum RestoreRunError {
     KubeletTimeout(&'static str),
     #[error("etcd runs without the restored data, so no API server was started")]
     OtherData,
+    #[error("the member has applied new writes since the plan was made, so its data was not replaced")]
+    NewWrites,
     #[error(transparent)]
     Snapshot(#[from] SnapshotError),
     #[error(transparent)]
@@ -100,7 +104,19 @@ impl<'a> RestoreRun<'a> {
                 request.pods.stop()?;
                 wait_for_kubelet("etcd still runs", || Ok(!data.is_in_use()?)).await
             }
-            RestoreAction::Replace => Ok(self.directory.replace_data()?),
+            RestoreAction::Replace => {
+                if let Some(survivor) = &request.survivor {
+                    // A static pod was still running when its db was copied.
+                    if verify_fast(&Snapshot::open(&survivor.file)?).revision != self.restore.status.revision
+                    {
+                        return Err(RestoreRunError::NewWrites);
+                    }
+                    survivor.create_link()?;
+                }
+                self.directory.replace_data()?;
+                expect_restored_cluster(self.restore.revision());
+                Ok(())
+            }
             RestoreAction::StartEtcd => {
                 request.pods.start(&[ETCD])?;
                 // An API server must never start on an empty etcd. The revision cannot be read before other hosts complete the quorum.
@@ -115,7 +131,8 @@ impl<'a> RestoreRun<'a> {
 
     /// Records that the user has seen the result.
     pub fn finish(self) -> io::Result<()> {
-        self.directory.finish()
+        self.directory.finish()?;
+        self.restore.request.survivor.as_ref().map_or(Ok(()), Survivor::remove_link)
     }
 
     async fn prepare(&self) -> Result<(), RestoreRunError> {

@@ -4,6 +4,7 @@ use itertools::Itertools;
 use serde::Serialize;
 
 use super::execution::RestoreAction;
+use super::survivor::Survivor;
 use super::target::MemberRestore;
 use crate::host::static_pods::API_SERVER;
 use crate::model::Revision;
@@ -44,9 +45,12 @@ impl RestoreReport {
                 restore.initial_cluster
             ),
         ];
+        if let Some(survivor) = &restore.request.survivor {
+            notes = survivor.notes();
+        }
         let flags = restore.etcdutl_flags().iter().map(|flag| shell_quoted(flag)).join(" ");
         notes.push(format!("etcdutl snapshot restore gets these flags: {flags}"));
-        if restore.platform == Platform::Kubernetes {
+        if restore.platform == Platform::Kubernetes && restore.request.survivor.is_none() {
             let manifest = restore.request.pods.read(API_SERVER).ok().flatten();
             let config = manifest.and_then(|manifest| manifest.flag("encryption-provider-config"));
             notes.push(format!(
@@ -94,6 +98,7 @@ impl RestoreReport {
                 clients.into(),
             ]
         };
+        self.next.extend(restore.request.survivor.iter().flat_map(Survivor::next_steps));
         let directory = restore.data.restore_directory(&id);
         self.next.push(format!(
             "Any old data is in {}. Delete that directory when you are sure.",

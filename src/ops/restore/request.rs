@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use ring::digest::{SHA256, digest};
 
+use super::survivor::Survivor;
 use crate::host::static_pods::StaticPods;
 use crate::snapshot::hex;
 
@@ -24,6 +25,8 @@ pub struct RestoreRequest {
     pub etcdutl: Option<PathBuf>,
     /// Without `etcdutl`, the search includes this cache directory of etcdtop.
     pub cache: PathBuf,
+    /// This is set if `file` is the db of the member itself.
+    pub survivor: Option<Survivor>,
 }
 
 /// The cluster token contains the whole id. So members with different data or revisions can never form one cluster.

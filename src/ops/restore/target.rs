@@ -14,9 +14,9 @@ use crate::model::text::shell_quoted;
 use crate::model::upgrade::MemberRecord;
 use crate::model::{Bytes, Revision};
 use crate::snapshot::{
-    Platform, Snapshot, SnapshotError, SnapshotMetadata, SnapshotStatus, UnknownMembersError, VerifyDepth,
-    check_trailer_and_metadata, compact_revision, inspect, needed_release, restored_members, stored_members,
-    verify_file,
+    Damage, IntegrityCheck, Platform, Snapshot, SnapshotError, SnapshotMetadata, SnapshotStatus,
+    UnknownMembersError, VerifyDepth, check_trailer_and_metadata, compact_revision, inspect, needed_release,
+    restored_members, stored_members, verify_file,
 };
 
 /// The reason why a request does not describe a restore. Nothing was changed.
@@ -111,8 +111,10 @@ impl MemberRestore {
         let report = verify_file(&snapshot, VerifyDepth::Full)?;
         let platform = inspect(&snapshot).map(|contents| Platform::from_contents(&contents));
         let damages = check_trailer_and_metadata(&snapshot, request.is_raw);
-        let damage =
-            damages.first().or(report.damages.first()).or(platform.as_ref().err()).map(ToString::to_string);
+        // A member can start with one damaged meta page. A snapshot has none.
+        let is_harmless = |d: &&Damage| request.survivor.is_some() && d.check == IntegrityCheck::Meta;
+        let in_pages = report.damages.iter().find(|damage| !is_harmless(damage));
+        let damage = damages.first().or(in_pages).or(platform.as_ref().err()).map(ToString::to_string);
         let metadata = SnapshotMetadata::read_valid(&request.file);
         let members = restored_members(metadata.as_ref(), &request.members)?;
         let names: Vec<_> = members.iter().map(|(name, _)| name.clone()).sorted().collect();

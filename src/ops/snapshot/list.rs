@@ -8,6 +8,7 @@ use jiff::Timestamp;
 use tokio::sync::Mutex;
 use tokio::task::spawn_blocking;
 
+use crate::model::cluster_change::ClusterChange;
 use crate::model::{ClusterId, KeyRecord, RecordMark};
 use crate::ops::operation_history::{self, FILE_TIMEOUT, OperationHistory, call_with_timeout};
 use crate::poll::PollHandle;
@@ -112,6 +113,31 @@ fn is_in_directory(file: &Path, directory: &Path) -> bool {
 /// Reads a snapshot in another directory. `None` if its disk hangs: the snapshots in the snapshot directory are still useful.
 fn read_elsewhere(file: PathBuf) -> Option<SavedSnapshot> {
     call_with_timeout(FILE_TIMEOUT, move || read_snapshot(file).ok()).flatten()
+}
+
+/// Returns the newest verified snapshot of a cluster that does not respond, or that has had a `change`.
+pub fn last_good_snapshot(
+    journals: Option<&Path>,
+    directory: &Path,
+    cluster: ClusterId,
+    change: Option<&ClusterChange>,
+) -> Option<SavedSnapshot> {
+    let last = journals.and_then(|journals| operation_history::read(journals, cluster).last_snapshot_file);
+    // The last snapshot may be one of the empty cluster, so its whole directory counts.
+    let directories = last.iter().filter_map(|file| file.parent()).chain([directory]);
+    let saved =
+        directories.filter_map(|directory| list(directory).ok()).flat_map(|listing| listing.snapshots);
+    let is_good = |s: &SavedSnapshot| {
+        let Some(metadata) = s.metadata.as_ref().filter(|m| m.cluster_id == Some(cluster)) else {
+            return false;
+        };
+        // The data was lost at an unknown time between the two records. Only the revision tells on which side a snapshot is.
+        let is_before = |ClusterChange { before, after, .. }: &ClusterChange| {
+            s.taken_at <= before.at || s.taken_at <= after.at && metadata.revision >= before.revision
+        };
+        s.is_verified() && change.is_none_or(is_before)
+    };
+    saved.filter(is_good).max_by_key(|s| s.taken_at)
 }
 
 /// Returns the last snapshot of each cluster that this host saved, if it is not in `directory`. `journals` is the directory of the journals.

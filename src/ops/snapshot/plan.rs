@@ -54,10 +54,11 @@ impl<'a> PlanBuilder<'a> {
         }
     }
 
-    /// Returns whether the last hash check of etcdtop, or of etcd (a CORRUPT alarm), found different data in a member.
+    /// Returns whether a member has different data, according to a hash check, a CORRUPT alarm or its revision.
     pub(in crate::ops) fn has_different_data(&self, m: &MemberView) -> bool {
         let corrupt = self.input.view.alarm_member_ids(AlarmKind::Corrupt);
         self.input.different_data.iter().copied().chain(corrupt).any(|id| m.id == Some(id))
+            || self.input.view.has_other_revision(m)
     }
 
     /// Returns the healthiest follower that has caught up, or else any member that responds. Members with different data come last.

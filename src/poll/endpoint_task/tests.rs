@@ -46,6 +46,7 @@ async fn defragmented_member_is_not_hung_for_a_user_who_cannot_log_in_meanwhile(
         hung_timeout: Duration::from_secs(1),
         known_members: Vec::new(),
         configured_members: Vec::new(),
+        local: crate::poll::LocalOptions::default(),
         connection: ConnectionFlags::default(),
     });
     let mut views = poller.views();

@@ -2,7 +2,9 @@
 //! members are asked. Pure.
 
 use super::Merger;
-use crate::model::{MemberId, MemberState, MemberView, UntrustedText};
+use crate::etcd::ListedMember;
+use crate::model::member::SeparateCluster;
+use crate::model::{Endpoint, MemberId, MemberState, MemberView, UntrustedText};
 use crate::poll::endpoint_state::EndpointState;
 
 impl Merger {
@@ -24,6 +26,27 @@ impl Merger {
         let others = self.sources.values().filter(|s| s.row.state.is_responding() && self.in_cluster(s));
         let reported = others.map(|s| &s.connections).filter(|peers| !peers.is_empty());
         reported.map(|peers| peers.contains(&(id, true))).reduce(|a, b| a || b)
+    }
+
+    /// Finds an etcd of another cluster that has the client URL and the peer URL of a member. From this host, the URL could also lead to
+    /// a similar cluster elsewhere. But then the other members would be connected to the real member.
+    pub(super) fn separate_cluster(
+        &self,
+        listed: &ListedMember,
+        urls: &[Endpoint],
+    ) -> Option<SeparateCluster> {
+        let has_same_url =
+            |a: &ListedMember, b: &ListedMember| a.peer_urls.iter().any(|url| b.peer_urls.contains(url));
+        let responding = || self.sources.values().filter(|s| s.row.state.is_responding());
+        let other =
+            responding().find(|s| urls.iter().any(|u| u.same_address(&s.endpoint)) && !self.in_cluster(s))?;
+        let theirs = &other.list.as_ref()?.members;
+        theirs.iter().find(|m| Some(m.id) == other.member() && has_same_url(m, listed))?;
+        let responds =
+            |m: &&ListedMember| responding().any(|s| self.in_cluster(s) && s.member() == Some(m.id));
+        let mut ours = self.list()?.iter().filter(responds);
+        let has_our_members = ours.any(|ours| theirs.iter().any(|m| has_same_url(m, ours)));
+        (self.is_connected(listed.id) == Some(false)).then_some(SeparateCluster { has_our_members })
     }
 
     /// Corrects the row of a member that has never responded to this host. `is_typed`: the user typed one of its

@@ -18,6 +18,7 @@ const SEARCHED: &[&str] = &[
     "distinct_name",
     "endpoint",
     "errors",
+    "handshake_error",
     "id",
     "leader",
     "list_refused",

@@ -187,6 +187,7 @@ impl ScenarioPlayer {
             hung_timeout: HUNG_TIMEOUT,
             known_members: Vec::new(),
             configured_members: Vec::new(),
+            local: etcdtop::poll::LocalOptions::default(),
             connection: ConnectionFlags::default(),
         });
         session.follow(poll.views());

@@ -34,6 +34,7 @@ impl DiagnosisWatch {
             hung_timeout: etcdtop::poll::HUNG_TIMEOUT,
             known_members: Vec::new(),
             configured_members: Vec::new(),
+            local: etcdtop::poll::LocalOptions::default(),
             connection: ConnectionFlags::default(),
         });
         let views = poll.views();

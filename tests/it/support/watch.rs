@@ -35,6 +35,7 @@ impl PollWatch {
             hung_timeout: etcdtop::poll::HUNG_TIMEOUT,
             known_members: Vec::new(),
             configured_members: Vec::new(),
+            local: etcdtop::poll::LocalOptions::default(),
             connection: ConnectionFlags::default(),
         };
         Self { poll: ClusterPoller::start(options) }

@@ -1,0 +1,69 @@
+//! `etcdtop recover quorum`.
+
+use std::path::{Path, PathBuf};
+
+use clap::{Args, ValueHint};
+use color_eyre::Result;
+
+use crate::cli::connect::{access, poll_cluster, warn};
+use crate::cli::exit::Exit;
+use crate::cli::runtime::run_async;
+use crate::cli::snapshot::restore::{RestoreRunArgs, check_and_restore};
+use crate::config::{HostFiles, Settings};
+use crate::host::data_dir::DataDir;
+use crate::host::static_pods::{ETCD, MANIFEST_DIRECTORY, StaticPods};
+use crate::lab::binaries::cache_directory;
+use crate::ops::restore::{MemberRestore, RestoreError, RestoreRequest, Survivor};
+use crate::poll::PollOptions;
+
+#[derive(Args, Debug)]
+pub struct QuorumArgs {
+    /// etcd's data directory on this host [default: from the settings of etcd]
+    #[arg(long, value_name = "DIR", value_hint = ValueHint::DirPath)]
+    data_dir: Option<PathBuf>,
+    /// The member of this host [default: from its WAL, or from the settings of etcd]
+    #[arg(long, value_name = "NAME", value_hint = ValueHint::Other)]
+    name: Option<String>,
+    #[command(flatten)]
+    run: RestoreRunArgs,
+}
+
+pub(super) fn run(settings: &Settings, args: &QuorumArgs) -> Result<Exit> {
+    warn(settings);
+    let (host, pods) = (HostFiles::this(), StaticPods::new(Path::new(MANIFEST_DIRECTORY))?);
+    // The manifest may be among those that an interrupted run has stopped.
+    let pod = pods.read(ETCD).ok().flatten();
+    let of_pod = pod.as_ref().and_then(|pod| pod.data_directory(&pod.etcd_settings(&host).ok()?));
+    let setup = host.stored_setups().next();
+    let path = args.data_dir.clone().or(of_pod).or_else(|| setup.as_ref()?.path("data-dir"));
+    let data = DataDir { path: std::path::absolute(path.ok_or(RestoreError::UnknownDataDirectory)?)? };
+    let name = args.name.as_deref().or_else(|| setup.as_ref()?.settings.get("name"));
+    let own_setup = setup.as_ref().filter(|setup| setup.path("data-dir").as_ref() == Some(&data.path));
+    let wal = own_setup.and_then(|setup| setup.path("wal-dir")).unwrap_or_else(|| data.wal());
+    let mut survivor = Survivor::read(&data, &wal, name)?;
+    let access = access(settings)?;
+    run_async(async {
+        let (_poll, view) = poll_cluster(settings, PollOptions::discover(settings, access).await?).await?;
+        survivor.check_cluster(&view).await;
+        let name = survivor.member.name.raw().to_owned();
+        let restore = MemberRestore::new(RestoreRequest {
+            file: survivor.file.clone(),
+            is_raw: true,
+            members: survivor
+                .member
+                .peer_urls
+                .iter()
+                .map(|url| (name.clone(), url.raw().to_owned()))
+                .collect(),
+            name: Some(name),
+            data_dir: Some(data.path),
+            restore_id: None,
+            pods,
+            moves_pods: pod.is_some(),
+            etcdutl: args.run.etcdutl.clone(),
+            cache: cache_directory(),
+            survivor: Some(survivor),
+        })?;
+        check_and_restore(settings, &args.run, &restore).await
+    })
+}

@@ -1,0 +1,216 @@
+//! Rules about the member of this host that need no response from it.
+
+use itertools::Itertools;
+
+use super::FlapPolicy::Immediate;
+use super::membership::expiry;
+use super::repair::{advise_on_lost_data, start_command};
+use super::{Chart, DiagnosisInput, FindingCollector, Rule, RuleId};
+use crate::model::host::WAL_SEGMENT;
+use crate::model::known_errors::{DISK_FULL, Repair};
+use crate::model::local_etcd::{CertificateFile, CertificateRole, LocalEtcd, LogError};
+use crate::model::next_step::NextStep;
+use crate::model::{MemberState, MemberView, Severity};
+
+pub(super) const RULES: &[Rule] = &[
+    Rule {
+        id: RuleId::LocalMemberDown,
+        when: "the member of this host is not healthy, and its log, its data or its peer certificate shows why: critical",
+        source: "the errors in etcd's source; docs/runbooks/member-down.md lists them",
+        from: "the settings, log, WAL, db and certificates on this host",
+        meaning: "A member that exits at its start cannot say why to a client. etcdtop reads the evidence on its host, and \
+            changes nothing. Errors of the host or of the settings leave the data intact. A member with damaged or lost \
+            data needs new data: from the other members if they have a quorum, else from a snapshot.",
+        flap_policy: Immediate,
+        chart: Chart::None,
+        find: member_down,
+    },
+    Rule {
+        id: RuleId::CertificateFileExpires,
+        when: "the peer certificate of this host, or the certificate with which its API server connects to etcd, expires \
+            in less than 30 days: warning; 7 days: critical",
+        source: "",
+        from: "the files that etcd and the static pod of the API server name",
+        meaning: "A client sees only the server certificate. With an expired peer certificate, the member cannot connect \
+            to the others again. With an expired client certificate, the API server is down although etcd is healthy.",
+        flap_policy: Immediate,
+        chart: Chart::None,
+        find: certificate_files,
+    },
+];
+
+struct Cause {
+    /// The text follows the name of the member.
+    text: String,
+    next: NextStep,
+}
+
+/// Returns whether the finding about the member of this host replaces the general one about `m`.
+pub(super) fn explains(input: &DiagnosisInput<'_>, m: &MemberView) -> bool {
+    let Some(etcd) = input.view.local_etcd.as_deref() else { return false };
+    // A member that has never joined has a second row, for its endpoint.
+    let has_endpoint =
+        m.endpoint.as_ref().zip(etcd.client_url.as_ref()).is_some_and(|(a, b)| a.same_address(b));
+    let is_local = has_endpoint || input.view.row_of(etcd).is_some_and(|row| std::ptr::eq(row, m));
+    is_local && find_cause(input, etcd).is_some()
+}
+
+fn member_down(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
+    let Some(etcd) = input.view.local_etcd.as_deref() else { return };
+    let Some(Cause { text, next }) = find_cause(input, etcd) else { return };
+    let row = input.view.row_of(etcd);
+    let f = found.add(Severity::Critical, row.and_then(|m| m.id), format!("{} {text}", etcd.name), next);
+    f.evidence.extend(row.map(MemberView::state_with_detail));
+    f.evidence.push(
+        etcd.log.as_ref().map_or("no log of etcd was found".into(), |log| format!("log: {}", log.source)),
+    );
+    if let Some(log) = &etcd.log {
+        f.evidence.extend(log.exit_error.iter().map(|error| format!("last error: {}", error.quote)));
+        f.evidence.extend(log.restarts.map(|count| format!("restarts: {count}")));
+    }
+    f.evidence.extend(etcd.data.iter().flat_map(crate::model::local_etcd::DataReport::describe));
+    f.evidence.extend(etcd.disk_free.map(|free| format!("free disk space: {free}")));
+}
+
+fn find_cause(input: &DiagnosisInput<'_>, etcd: &LocalEtcd) -> Option<Cause> {
+    // Files that the user has named have no row.
+    let state = input.view.row_of(etcd).map(|m| m.state);
+    if state.is_some_and(|state| !state.has_problem() || state.is_healthy()) {
+        return None;
+    }
+    let is_down = !state.is_some_and(MemberState::is_responding);
+    let exit = is_down.then(|| exit_cause(input, etcd)).flatten();
+    let is_absent = !etcd.has_process && state == Some(MemberState::Refused);
+    // The kubelet stops a pod that does not become ready, and starts it again minutes later.
+    let join = || (!is_absent || etcd.is_static_pod).then(|| join_cause(input, etcd, state)).flatten();
+    exit.or_else(join).or_else(|| is_absent.then(|| absence(etcd)))
+}
+
+fn exit_cause(input: &DiagnosisInput<'_>, etcd: &LocalEtcd) -> Option<Cause> {
+    let error = etcd.log.as_ref().and_then(|log| log.exit_error.as_ref());
+    let damage = etcd.data.as_ref().and_then(|data| {
+        let db = data.db_damage.as_ref().map(|damage| format!("its db is damaged ({damage})"));
+        db.or_else(|| data.wal_damage.as_ref().map(|damage| format!("its WAL is damaged ({damage})")))
+    });
+    let is_of_host = error.and_then(|e| e.known).is_some_and(|known| known.repair != Repair::NewData);
+    // A full disk leaves an incomplete entry in the WAL. etcd needs space for a copy to repair it, and blames the WAL if there is none.
+    let is_of_wal =
+        |error: &&LogError| error.known.is_some_and(|known| known.matches("failed to repair WAL"));
+    if let Some(error) =
+        error.filter(is_of_wal).filter(|_| etcd.disk_free.is_some_and(|free| free < WAL_SEGMENT))
+    {
+        return Some(from_log(
+            input,
+            etcd,
+            "does not start",
+            &LogError { known: Some(&DISK_FULL), ..error.clone() },
+        ));
+    }
+    match damage.filter(|_| !is_of_host) {
+        Some(damage) => {
+            Some(Cause { text: format!("does not start: {damage}"), next: advise_on_lost_data(input, etcd) })
+        }
+        None => Some(from_log(input, etcd, "does not start", error?)),
+    }
+}
+
+fn from_log(input: &DiagnosisInput<'_>, etcd: &LocalEtcd, state: &str, error: &LogError) -> Cause {
+    let Some(known) = error.known else {
+        let source = etcd.log.as_ref().map(|log| log.source.to_string()).unwrap_or_default();
+        let next = format!("etcdtop does not know this error: read the lines before it in {source}");
+        return Cause { text: format!("{state}. Its log says: {}", error.quote), next: next.into() };
+    };
+    let next = match (known.repair, &etcd.restore_id) {
+        (Repair::OnHost(advice), _) => advice.into(),
+        (Repair::NewData, _) => advise_on_lost_data(input, etcd),
+        (Repair::OneCluster, Some(id)) => {
+            format!("this member is restored: restore the others too, with --restore-id={id}").into()
+        }
+        (Repair::OneCluster, None) => {
+            "run etcdtop diagnose on each host: finish a restore, or replace the member that has lost its data".into()
+        }
+    };
+    Cause { text: format!("{state}: {}. Its log says: {}", known.cause, error.quote), next }
+}
+
+fn absence(etcd: &LocalEtcd) -> Cause {
+    let start = start_command(etcd);
+    let (text, next) = match &etcd.log {
+        Some(log) if log.is_stopped => ("was stopped", start.to_owned()),
+        Some(_) => (
+            "does not run, and its log has no error: it was probably killed",
+            format!("look for the OOM killer in dmesg; then {start}"),
+        ),
+        None => (
+            "does not run, and etcdtop has found no log",
+            format!("{start}; if it exits, use diagnose --log FILE"),
+        ),
+    };
+    Cause { text: text.into(), next: next.into() }
+}
+
+fn join_cause(input: &DiagnosisInput<'_>, etcd: &LocalEtcd, state: Option<MemberState>) -> Option<Cause> {
+    let peer = etcd.certificates.iter().find(|file| file.role == CertificateRole::Peer);
+    // A single member does not use its peer certificate.
+    let cause = peer.filter(|_| input.view.member_count() != 1).and_then(|file| {
+        let (problem, next) = peer_certificate_problem(input, file)?;
+        Some(Cause {
+            text: format!("cannot join: its peer certificate {} {problem}", file.path),
+            next: next.into(),
+        })
+    });
+    // If the credentials of etcdtop are wrong, the member may be healthy, and the warning may be about one dead peer.
+    let is_unknown = matches!(state, Some(MemberState::Auth | MemberState::Tls));
+    let error = etcd.log.as_ref().and_then(|log| log.join_error.as_ref()).filter(|_| !is_unknown);
+    cause.or_else(|| Some(from_log(input, etcd, "cannot join", error?)))
+}
+
+/// etcd reads the file for each connection, so a new certificate needs no restart.
+fn peer_certificate_problem(input: &DiagnosisInput<'_>, file: &CertificateFile) -> Option<(String, String)> {
+    if let Some(host) = &file.missing_host {
+        let next = if kubeadm_name(file).is_some() {
+            "move peer.crt and peer.key away, and run kubeadm init phase certs etcd-peer".into()
+        } else {
+            format!("issue a certificate for this host, with {host} as a subject alternative name")
+        };
+        Some((format!("lacks its address {host}"), next))
+    } else if file.not_after <= input.view.at {
+        Some((format!("expired on {}", file.not_after.strftime("%F")), renewal(file)))
+    } else if file.not_before > input.view.at {
+        Some((format!("is not valid before {}", file.not_before), "correct the clock of this host".into()))
+    } else {
+        None
+    }
+}
+
+fn kubeadm_name(file: &CertificateFile) -> Option<&'static str> {
+    match file.path.raw().strip_prefix("/etc/kubernetes/pki/")? {
+        "apiserver-etcd-client.crt" => Some("apiserver-etcd-client"),
+        "etcd/peer.crt" => Some("etcd-peer"),
+        "etcd/server.crt" => Some("etcd-server"),
+        _ => None,
+    }
+}
+
+fn renewal(file: &CertificateFile) -> String {
+    kubeadm_name(file)
+        .map_or_else(|| "renew it".into(), |name| format!("renew it: kubeadm certs renew {name}"))
+}
+
+fn certificate_files(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
+    let Some(etcd) = input.view.local_etcd.as_deref() else { return };
+    let row = input.view.row_of(etcd);
+    for file in etcd.certificates.iter().unique_by(|file| &file.path) {
+        let user = match file.role {
+            // The rule `certificate_expires` reports the certificate of a handshake that has succeeded.
+            CertificateRole::Server if row.is_some_and(|m| m.certificate.is_some()) => continue,
+            CertificateRole::Server => "the server certificate",
+            CertificateRole::Peer => "the peer certificate",
+            CertificateRole::ApiServer => "the API server's certificate for etcd",
+        };
+        let Some((severity, expires)) = expiry(input, file.not_after) else { continue };
+        let f = found.add(severity, None, format!("{user} {expires}: {}", file.path), renewal(file));
+        f.key.subject = Some(file.path.to_string());
+        f.evidence.push(format!("valid until {}; warning below 30 days, critical below 7", file.not_after));
+    }
+}

@@ -1,0 +1,168 @@
+//! Rules about a cluster that has lost data or has split, although its members may respond.
+
+use super::FlapPolicy::Immediate;
+use super::repair::{advise_restore, host_of, stop_command};
+use super::{Chart, DiagnosisInput, FindingCollector, Rule, RuleId, member_command};
+use crate::model::member::join_labels;
+use crate::model::next_step::{Action, Means, NextStep};
+use crate::model::revisions::format_revision;
+use crate::model::text::{printable, shell_quoted};
+use crate::model::verdict::conflict_line;
+use crate::model::{ClusterView, Conflict, MemberState, MemberView, Severity};
+
+pub(super) const RULES: &[Rule] = &[
+    Rule {
+        id: RuleId::ClusterChanged,
+        when: "the revision is lower than at an earlier time, or the cluster has another id: critical for this host and for a \
+            context; note for typed endpoints",
+        source: "",
+        from: "Status of the leader; the directory clusters in the state directory of etcdtop",
+        meaning: "An etcd that finds no data starts as a new, empty cluster, and is healthy. Its clients then lose their \
+            objects, and new snapshots are empty. First check that the disk with the data directory is mounted. If the \
+            change is intended, run `etcdtop diagnose --accept-change`. A restore by etcdtop does that on its host.",
+        flap_policy: Immediate,
+        chart: Chart::None,
+        find: changed,
+    },
+    Rule {
+        id: RuleId::SeparateCluster,
+        when: "the etcd at the URLs of a member belongs to another cluster, and no member is connected to it: critical",
+        source: "etcd#12227",
+        from: "Status and MemberList at the advertised URL; etcd_network_active_peers",
+        meaning: "A member that has lost its data starts a cluster of its own if its --initial-cluster names only itself. \
+            Its clients read and write other data than those of the other members.",
+        flap_policy: Immediate,
+        chart: Chart::MemberScreen,
+        find: separate,
+    },
+    Rule {
+        id: RuleId::NotRestored,
+        when: "some members were restored from a snapshot, and others were not: critical",
+        source: "",
+        from: "the member lists of both clusters; the data directory of this host",
+        meaning: "A restore makes a new cluster. A member with the old data cannot join it.",
+        flap_policy: Immediate,
+        chart: Chart::MemberScreen,
+        find: not_restored,
+    },
+    Rule {
+        id: RuleId::RevisionsDiffer,
+        when: "members have applied the same entries and have different revisions, in three polls in a row: critical",
+        source: "etcd#13654",
+        from: "header.revision, Status.raftAppliedIndex, Status.raftIndex",
+        meaning: "A member has skipped or repeated entries. A read depends on the member that answers it, and etcd does \
+            not repair this. etcdtop saves snapshots from another member.",
+        flap_policy: Immediate,
+        chart: Chart::MemberScreen,
+        find: revisions_differ,
+    },
+];
+
+/// Returns whether a finding of this file replaces the general one about `m`.
+pub(super) fn explains(view: &ClusterView, m: &MemberView) -> bool {
+    m.separate.is_some() || waits_for_restore(view, m)
+}
+
+/// Returns whether the responding members are the rest of a cluster whose other members were restored.
+pub(super) fn is_left_behind(view: &ClusterView) -> bool {
+    view.outage().is_some()
+        && view.members.iter().any(|m| m.separate.is_some_and(|other| other.has_our_members))
+}
+
+/// A restore writes the names of all members. A member adds its client URLs when it joins.
+fn waits_for_restore(view: &ClusterView, m: &MemberView) -> bool {
+    let is_restored = view.local_etcd.as_ref().is_some_and(|etcd| etcd.restore_id.is_some());
+    let has_joined = !m.client_urls.is_empty() || m.state.is_responding() || m.has_peers == Some(true);
+    is_restored && m.listed && !m.name.is_empty() && !has_joined && m.state != MemberState::Connecting
+}
+
+fn changed(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
+    let Some(change) = &input.view.change else { return };
+    // The old data may be back, or the user may have added members to the new cluster.
+    let is_still_empty = change.is_emptied() && input.view.revision < Some(change.before.revision);
+    let next = match change.separate_member() {
+        _ if !change.is_alarm => "check that these endpoints lead to the cluster that you mean".into(),
+        // While this member runs, a command on this host reaches it, and not the other members.
+        Some(name) if input.view.member_count() == 1 => {
+            let replace = Means::Etcdtop(format!("member replace {}", shell_quoted(name.raw())));
+            let stop = stop_command(input.view.local_etcd.as_deref());
+            NextStep::new("replace it", replace).after(&format!("on {name}, {stop}"))
+        }
+        _ if is_still_empty => advise_restore(input, ""),
+        _ => {
+            let file =
+                input.backup_file.map_or_else(|| "a snapshot".into(), |file| file.display().to_string());
+            let text = format!(
+                "check its keys. If keys are missing, restore {}. If not, accept the change",
+                printable(&file)
+            );
+            NextStep::new(text, Means::Etcdtop("diagnose --accept-change".into()))
+        }
+    };
+    let accept =
+        if change.is_alarm && is_still_empty { " (if intended: diagnose --accept-change)" } else { "" };
+    let severity = if change.is_alarm { Severity::Critical } else { Severity::Note };
+    let f = found.add(severity, None, format!("{}{accept}", change.describe()), next);
+    for record in [&change.before, &change.after] {
+        let (at, revision) = (record.at.strftime("%F %T UTC"), format_revision(record.revision));
+        f.evidence.push(format!("{at}: cluster {}, revision {revision}", record.cluster_id));
+    }
+}
+
+fn separate(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
+    let view = input.view;
+    for m in view.members.iter().filter(|m| m.separate.is_some() && !is_left_behind(view)) {
+        let stop = format!("stop etcd on {}", host_of(m).map_or_else(|| m.label(), |host| host.to_string()));
+        let next = match view.outage() {
+            None => NextStep::new("replace it", member_command("replace", m)),
+            Some(_) => "repair the other voters, and replace it when they have a quorum".into(),
+        };
+        let line = format!("{} is a separate cluster: its clients use other data", m.label());
+        found.add(Severity::Critical, m.id, line, next.after(&stop));
+    }
+}
+
+fn not_restored(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
+    let view = input.view;
+    let id =
+        view.local_etcd.as_ref().and_then(|etcd| etcd.restore_id.as_ref()).filter(|_| !is_left_behind(view));
+    let flag = id.map_or_else(
+        || "the command that the first restore has printed".into(),
+        |id| format!("--restore-id={id}"),
+    );
+    let is_old = |m: &&MemberView| {
+        if is_left_behind(view) { m.state.is_responding() } else { waits_for_restore(view, m) }
+    };
+    for m in view.members.iter().filter(is_old) {
+        let host = Means::OnHost(host_of(m).map(|host| host.to_string()));
+        let next = NextStep::new(format!("restore the same snapshot, with {flag}"), host);
+        let f = found.add(Severity::Critical, m.id, format!("{} is not restored yet", m.label()), next);
+        let restored = join_labels(view.members.iter().filter(|m| m.separate.is_some()));
+        f.evidence
+            .extend((!restored.is_empty()).then(|| format!("{restored} run as a new cluster that lists it")));
+    }
+}
+
+fn revisions_differ(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
+    for conflict in &input.view.conflicts {
+        let Conflict::RevisionsDiffer { member } = conflict else { continue };
+        let next = match member.and_then(|id| input.view.member(id)) {
+            Some(m) => NextStep::new("replace it", member_command("replace", m)).after("save a snapshot"),
+            None => NextStep::with_action(
+                "save a snapshot of each member, and find out which one is right",
+                Action::SaveSnapshot,
+            )
+            .after("stop all writes"),
+        };
+        let f = found.add(Severity::Critical, *member, conflict_line(input.view, conflict), next);
+        f.evidence.extend(input.view.responding().filter_map(|m| {
+            let status = m.status.as_ref()?;
+            Some(format!(
+                "{}: applied {}, revision {}",
+                m.label(),
+                status.raft_applied_index.0,
+                status.revision.0
+            ))
+        }));
+    }
+}

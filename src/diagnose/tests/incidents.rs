@@ -1,0 +1,174 @@
+//! The rules about members that are down and about lost data. `tests/hosts/incidents` causes the same states on real hosts.
+
+use std::sync::Arc;
+
+use super::{changed, clean, diagnosed, leaderless};
+use crate::diagnose::{Finding, RuleId, verdict};
+use crate::model::cluster_change::{ClusterChange, ClusterRecord};
+use crate::model::known_errors::EXIT_ERRORS;
+use crate::model::local_etcd::{
+    CertificateFile, CertificateRole, DataReport, DbPosition, LocalEtcd, LogError, LogReport,
+};
+use crate::model::member::SeparateCluster;
+use crate::model::{Bytes, ClusterId, ClusterView, Conflict, MemberState, Revision, Severity, VerdictKind};
+use crate::testing::{test_time, with_state};
+
+fn first(view: &ClusterView, rule: RuleId) -> Finding {
+    let found = diagnosed(view);
+    assert_eq!(found.first().map(|f| f.key.rule), Some(rule), "{found:#?}");
+    found[0].clone()
+}
+
+/// The third member runs on this host.
+fn with_local(mut view: ClusterView, etcd: LocalEtcd) -> ClusterView {
+    let peer_urls = view.members[2].peer_urls.clone();
+    view.local_etcd = Some(Arc::new(LocalEtcd { name: "m3".into(), peer_urls, ..etcd }));
+    view
+}
+
+fn damaged_wal(member_count: usize) -> LocalEtcd {
+    let db = Some(DbPosition { revision: Revision(9), applied: None, member_count });
+    let data = DataReport { db, wal_damage: Some("wrong checksum".into()), ..DataReport::default() };
+    LocalEtcd { data: Some(data), ..LocalEtcd::default() }
+}
+
+#[test]
+fn damaged_member_is_replaced_only_while_the_others_have_a_quorum() {
+    let command = |view, members| {
+        let view = with_local(view, damaged_wal(members));
+        first(&view, RuleId::LocalMemberDown).next.command(&view.connection)
+    };
+    let one_down = with_state(clean(), 2, MemberState::Refused, "why");
+    assert!(command(one_down, 3).is_some_and(|command| command.contains("member replace")));
+    assert_eq!(command(leaderless(1), 3), None);
+    assert!(command(leaderless(0), 1).is_some_and(|command| command.contains("recover quorum")));
+}
+
+#[test]
+fn wal_that_cannot_be_repaired_on_a_full_disk_needs_only_space() {
+    let known = EXIT_ERRORS.iter().find(|known| known.matches("failed to repair WAL"));
+    let log = LogReport { exit_error: Some(LogError { known, quote: "".into() }), ..LogReport::default() };
+    let etcd = LocalEtcd { log: Some(log), disk_free: Some(Bytes(0)), ..LocalEtcd::default() };
+    let view = with_local(with_state(clean(), 2, MemberState::Refused, "why"), etcd);
+    assert!(first(&view, RuleId::LocalMemberDown).next.to_string().starts_with("free space"));
+}
+
+#[test]
+fn old_evidence_is_ignored_when_the_member_is_healthy() {
+    assert_eq!(diagnosed(&with_local(clean(), damaged_wal(3))), []);
+}
+
+#[test]
+fn expired_certificate_of_the_api_server_is_critical_on_a_healthy_cluster() {
+    let file = CertificateFile {
+        role: CertificateRole::ApiServer,
+        path: "/etc/kubernetes/pki/apiserver-etcd-client.crt".into(),
+        not_before: jiff::Timestamp::UNIX_EPOCH,
+        not_after: test_time(),
+        missing_host: None,
+    };
+    let view = with_local(clean(), LocalEtcd { certificates: vec![file], ..LocalEtcd::default() });
+    let found = first(&view, RuleId::CertificateFileExpires);
+    assert_eq!(found.severity, Severity::Critical);
+    assert_eq!(found.next.to_string(), "renew it: kubeadm certs renew apiserver-etcd-client");
+}
+
+#[test]
+fn changed_cluster_is_only_a_note_for_typed_endpoints() {
+    let record =
+        |revision| ClusterRecord { at: test_time(), cluster_id: ClusterId(1), members: Vec::new(), revision };
+    for (is_alarm, severity, kind) in
+        [(true, Severity::Critical, VerdictKind::Degraded), (false, Severity::Note, VerdictKind::Healthy)]
+    {
+        let change = ClusterChange { before: record(Revision(334)), after: record(Revision(28)), is_alarm };
+        let view = ClusterView { change: Some(Arc::new(change)), ..clean() };
+        assert_eq!(first(&view, RuleId::ClusterChanged).severity, severity);
+        assert_eq!(verdict(&view, &diagnosed(&view)).kind, kind);
+    }
+}
+
+#[test]
+fn restore_is_advised_only_while_the_cluster_is_still_empty() {
+    let command = |after: i64, now: i64| {
+        let record = |revision| ClusterRecord {
+            at: test_time(),
+            cluster_id: ClusterId(1),
+            members: Vec::new(),
+            revision,
+        };
+        let change =
+            ClusterChange { before: record(Revision(334)), after: record(Revision(after)), is_alarm: true };
+        let view = ClusterView { change: Some(Arc::new(change)), revision: Some(Revision(now)), ..clean() };
+        first(&view, RuleId::ClusterChanged).next.command(&view.connection).unwrap()
+    };
+    assert!(command(28, 30).ends_with("snapshot list"));
+    assert!(command(28, 340).ends_with("--accept-change"), "its disk may be mounted again");
+    assert!(command(330, 330).ends_with("--accept-change"), "its quorum may have been recovered");
+}
+
+#[test]
+fn side_without_a_quorum_is_the_one_to_restore() {
+    let mut one = with_state(clean(), 2, MemberState::Unreachable, "why");
+    one.members[2].separate = Some(SeparateCluster { has_our_members: false });
+    assert_eq!(first(&one, RuleId::SeparateCluster).key.member, one.members[2].id);
+
+    let mut two = leaderless(1);
+    two.members[1..].iter_mut().for_each(|m| m.separate = Some(SeparateCluster { has_our_members: true }));
+    let lines: Vec<_> = diagnosed(&two).into_iter().map(|f| f.line).collect();
+    assert_eq!(lines, ["m1 is not restored yet"]);
+}
+
+#[test]
+fn quorum_that_needs_an_unstarted_voter_cannot_return_by_itself() {
+    let has_finding =
+        |view: &ClusterView| diagnosed(view).iter().any(|f| f.key.rule == RuleId::QuorumRecovery);
+    let mut view = with_state(leaderless(1), 1, MemberState::Unstarted, "");
+    assert!(!has_finding(&view), "the third voter can return");
+    view.members.pop();
+    assert!(has_finding(&view));
+}
+
+#[test]
+fn responding_members_can_have_a_problem() {
+    let other_revision = changed(|v| v.conflicts.push(Conflict::RevisionsDiffer { member: v.members[2].id }));
+    assert!(first(&other_revision, RuleId::RevisionsDiffer).line.starts_with("m3 has different data"));
+    first(&changed(|v| v.members[0].handshake_error = Some("why".into())), RuleId::HandshakeFails);
+    let watchers = |slow| {
+        changed(|v| {
+            let metrics = v.members[0].metrics_mut();
+            (metrics.watchers, metrics.slow_watchers) = (Some(100_000), Some(slow));
+        })
+    };
+    first(&watchers(54_000), RuleId::SlowWatchers);
+    assert_eq!(diagnosed(&watchers(500)), []);
+}
+
+#[test]
+fn slow_round_trips_are_found_without_a_new_sample() {
+    let view = changed(|v| {
+        let buckets = vec![(0.2048, 0), (0.4096, 40), (f64::INFINITY, 40)];
+        let to = v.members[1].id.unwrap();
+        v.members[0].metrics_mut().peer_rtt =
+            vec![(to, crate::model::metrics::Histogram { buckets, sum: 0.0 })];
+    });
+    assert_eq!(first(&view, RuleId::RttSlow).severity, Severity::Warning);
+}
+
+#[test]
+fn fast_growth_is_found_within_half_a_minute() {
+    let is_found = |size_at: fn(u64) -> u64| {
+        let (mut view, mut history) = (clean(), crate::poll::history::ClusterHistory::default());
+        for second in 0..30 {
+            view.at = test_time() + std::time::Duration::from_secs(second);
+            view.members.iter_mut().for_each(|m| m.status_at = Some(view.at));
+            super::size(&mut view, 0, size_at(second), size_at(second));
+            super::quota(&mut view, 0, 128 << 20);
+            history.push(&view);
+        }
+        let found = crate::diagnose::findings(&crate::diagnose::DiagnosisInput::new(&view, &history));
+        found.iter().any(|f| f.key.rule == RuleId::QuotaSoon)
+    };
+    assert!(is_found(|second| 900_000 * second));
+    assert!(!is_found(|second| 9_000 * second), "it takes hours");
+    assert!(!is_found(|second| 900_000 * second.min(12)), "it has ended");
+}

@@ -1,0 +1,82 @@
+//! Checks the db and the WAL of a member that is down. It only reads.
+
+use std::path::{Path, PathBuf};
+use std::time::SystemTime;
+
+use itertools::Itertools;
+
+use super::files::entries;
+use crate::model::UntrustedText;
+use crate::model::local_etcd::{DataReport, DbPosition, WalPosition};
+use crate::snapshot::{
+    IntegrityCheck, Snapshot, SnapshotError, VerifyDepth, WalError, applied_index, read_wal, stored_members,
+    verify_file,
+};
+
+/// Each file has its path, its size and the time of its last change.
+type FileStates = Vec<(PathBuf, u64, Option<SystemTime>)>;
+/// The error is the damage, or `None` if the files cannot be read.
+type Reading<T> = Result<T, Option<UntrustedText>>;
+
+/// Reads the files again only after they have changed, because a large db takes seconds.
+#[derive(Debug, Default)]
+pub struct DataReader {
+    wal: Option<(FileStates, Reading<WalPosition>)>,
+    db: Option<(FileStates, Reading<DbPosition>)>,
+}
+
+impl DataReader {
+    pub fn read(&mut self, db_file: &Path, wal_directory: &Path) -> DataReport {
+        let wal_files =
+            || entries(wal_directory).filter(|f| f.extension().is_some_and(|e| e == "wal")).collect();
+        let wal = read_unchanged(&mut self.wal, wal_files, || match read_wal(wal_directory) {
+            Ok(position) => position.ok_or(None),
+            Err(WalError::Io(_)) => Err(None),
+            Err(damage) => Err(Some(damage.to_string().into())),
+        });
+        let db = read_unchanged(&mut self.db, || vec![db_file.into()], || read_db(db_file));
+        DataReport {
+            wal_damage: wal.clone().err().flatten(),
+            wal: wal.ok(),
+            db_damage: db.clone().err().flatten(),
+            db: db.ok(),
+        }
+    }
+}
+
+/// In a crash loop, etcd can write a file while it is read. The file would then look damaged, so it counts as unreadable.
+fn read_unchanged<T: Clone>(
+    cache: &mut Option<(FileStates, Reading<T>)>,
+    files: impl Fn() -> Vec<PathBuf>,
+    read: impl FnOnce() -> Reading<T>,
+) -> Reading<T> {
+    let state = |file: PathBuf| file.metadata().ok().map(|stat| (file, stat.len(), stat.modified().ok()));
+    let states = || files().into_iter().filter_map(state).sorted().collect_vec();
+    let before = states();
+    if let Some((_, reading)) = cache.as_ref().filter(|(cached, _)| *cached == before) {
+        return reading.clone();
+    }
+    let reading = read();
+    if states() != before {
+        return Err(None);
+    }
+    cache.insert((before, reading)).1.clone()
+}
+
+fn read_db(file: &Path) -> Reading<DbPosition> {
+    let to_damage = |error| match error {
+        SnapshotError::Damaged { damage, .. } => Some(damage.to_string().into()),
+        SnapshotError::Io { .. } | SnapshotError::NotAFile { .. } => None,
+    };
+    let db = Snapshot::open(file).map_err(to_damage)?;
+    let report = verify_file(&db, VerifyDepth::Full).map_err(to_damage)?;
+    // bbolt needs only one of its two meta pages, and a power loss can damage the other.
+    let damages = report.damages.iter().filter(|damage| damage.check != IntegrityCheck::Meta);
+    if let Some(damage) = damages.min_by_key(|damage| damage.check) {
+        // An etcd without a db creates an empty one before it exits.
+        let is_new = damage.check == IntegrityCheck::Buckets && report.status.revision.0 == 0;
+        return Err((!is_new).then(|| damage.to_string().into()));
+    }
+    let member_count = stored_members(&db).map_or(0, |members| members.len());
+    Ok(DbPosition { revision: report.status.revision, applied: applied_index(&db), member_count })
+}

@@ -1,0 +1,175 @@
+//! Collects the evidence about the etcd of this host. It only reads.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use super::data_dir::DataDir;
+use super::data_files::DataReader;
+use super::files::HostFiles;
+use super::log::{read_log_file, report_log};
+use super::manifest::PodManifest;
+use super::process::HostProcess;
+use super::settings::EtcdSettings;
+use super::static_pods::{API_SERVER, ETCD, MANIFEST_DIRECTORY};
+use crate::model::endpoint::Transport;
+use crate::model::known_errors::Repair;
+use crate::model::local_etcd::{CertificateFile, CertificateRole, LocalEtcd, LogReport};
+use crate::model::units::time_between;
+use crate::model::{ClusterView, Endpoint};
+use crate::snapshot::DirectorySpace;
+
+/// Nearly all errors of a start come within this time. An older process is not in the crash loop that its log may show.
+const START_TIME: Duration = Duration::from_secs(10);
+/// After this time, a member with another cluster id has a new problem, and must not get the old snapshot.
+const MAX_RESTORE_AGE: Duration = Duration::from_secs(3 * 86_400);
+const DEFAULT_CLIENT_URL: &str = "http://127.0.0.1:2379";
+
+/// The settings of one etcd on this host.
+#[derive(Debug)]
+pub struct EtcdSetup {
+    pub settings: EtcdSettings,
+    pod: Option<PodManifest>,
+}
+
+impl EtcdSetup {
+    pub fn name(&self) -> &str {
+        self.settings.get("name").unwrap_or("default")
+    }
+
+    pub fn peer_urls(&self) -> impl Iterator<Item = &str> {
+        self.settings.get("initial-advertise-peer-urls").unwrap_or("http://localhost:2380").split(',')
+    }
+
+    pub fn client_url(&self) -> Option<Endpoint> {
+        Endpoint::parse(self.settings.client_url().as_deref().unwrap_or(DEFAULT_CLIENT_URL)).ok()
+    }
+
+    /// Returns the path on the host that a setting names. It is `None` for a relative path.
+    pub fn path(&self, setting: &str) -> Option<PathBuf> {
+        let path = Some(Path::new(self.settings.get(setting)?)).filter(|path| path.is_absolute())?;
+        self.pod.as_ref().map_or_else(|| Some(path.into()), |pod| pod.host_path(path))
+    }
+}
+
+impl HostFiles {
+    /// Returns the static pod, the systemd unit and the files with settings, in this order. It needs no running etcd.
+    pub fn stored_setups(&self) -> impl Iterator<Item = EtcdSetup> {
+        let pod = self.manifest(ETCD).and_then(|pod| Some((pod.etcd_settings(self).ok()?, Some(pod))));
+        let others = self.unit().into_iter().chain(self.settings_files());
+        let others = others.filter_map(|found| Some((found.settings.ok()?, None)));
+        pod.into_iter().chain(others).map(|(settings, pod)| EtcdSetup { settings, pod })
+    }
+
+    fn manifest(&self, name: &str) -> Option<PodManifest> {
+        let path = Path::new(MANIFEST_DIRECTORY).join(name);
+        PodManifest::parse(&path, &self.read(&path).ok()?).ok()
+    }
+
+    /// Returns `None` if no etcd of this host belongs to the cluster of `view`. `is_found_here` means that the user has not selected
+    /// the cluster. The files of a member are read only if it is down, and has not been stopped on purpose.
+    pub fn inspect(
+        &self,
+        view: &ClusterView,
+        is_found_here: bool,
+        reader: &mut DataReader,
+    ) -> Option<LocalEtcd> {
+        let processes = self.etcd_processes();
+        let running =
+            processes.iter().filter_map(|p| Some(EtcdSetup { settings: p.etcd_settings().ok()?, pod: None }));
+        let stored = self.stored_setups().enumerate().map(|(i, setup)| (i == 0, setup));
+        let mut setups = stored.chain(running.map(|setup| (false, setup)));
+        let (setup, mut etcd, row) = setups.find_map(|(is_default_setup, setup)| {
+            let etcd = LocalEtcd {
+                name: setup.name().into(),
+                peer_urls: setup.peer_urls().map(Into::into).collect(),
+                client_url: setup.client_url().filter(|_| is_found_here),
+                is_static_pod: setup.pod.is_some(),
+                is_default_setup,
+                data_dir: setup.path("data-dir"),
+                ..LocalEtcd::default()
+            };
+            let row = view.row_of(&etcd)?;
+            Some((setup, etcd, row))
+        })?;
+        // The settings of a protected process are unknown, so it may be this etcd.
+        let is_same = |p: &&HostProcess| {
+            p.is_protected()
+                || p.etcd_settings().is_ok_and(|s| s.get("data-dir") == setup.settings.get("data-dir"))
+        };
+        let process = processes.iter().find(is_same);
+        let has_started = row.state.is_responding() || process.is_some_and(|p| p.age() > START_TIME);
+        etcd.has_process = process.is_some();
+        etcd.certificates = self.certificates(&setup);
+        if !row.state.is_healthy() {
+            etcd.log = if etcd.is_static_pod {
+                self.pod_log(has_started)
+            } else {
+                self.service_log(&setup.settings, has_started)
+            };
+        }
+        let Some(data) = etcd.data_dir.as_ref().map(|path| DataDir { path: self.path(path) }) else {
+            return Some(etcd);
+        };
+        let wal = setup.path("wal-dir").map_or_else(|| data.wal(), |path| self.path(path));
+        let free =
+            |path: &PathBuf| rustix::fs::statvfs(path).ok().map(|stat| DirectorySpace::from(stat).free);
+        etcd.disk_free = [&data.path, &wal].into_iter().filter_map(free).min();
+        if let Some(((id, _), at)) = data.last_restore().zip(data.restored_at()) {
+            etcd.restore_id = (time_between(at, view.at) < MAX_RESTORE_AGE).then(|| id.into());
+            // An older error is about the data before the restore, unless it is an error of the host.
+            let is_old = |log: &&mut LogReport| {
+                let known = log.exit_error.as_ref().and_then(|error| error.known);
+                log.last_line_at.is_some_and(|last| last < at)
+                    && known.is_none_or(|k| k.repair == Repair::NewData)
+            };
+            if let Some(log) = etcd.log.as_mut().filter(is_old) {
+                (log.exit_error, log.join_error, log.is_stopped) = (None, None, true);
+            }
+        }
+        if !has_started && !etcd.log.as_ref().is_some_and(|log| log.is_stopped) {
+            etcd.data = Some(reader.read(&data.database(), &wal));
+        }
+        Some(etcd)
+    }
+
+    fn certificates(&self, setup: &EtcdSetup) -> Vec<CertificateFile> {
+        let urls = setup.peer_urls().filter_map(|url| Endpoint::parse(url).ok());
+        let hosts: Vec<_> =
+            urls.filter(|url| url.transport() == Transport::Tls).map(|url| url.host().into()).collect();
+        let of_api_server = self.manifest(API_SERVER).filter(|_| setup.pod.is_some());
+        let files = [
+            (CertificateRole::Server, setup.path("cert-file"), &[][..]),
+            (CertificateRole::Peer, setup.path("peer-cert-file").filter(|_| !hosts.is_empty()), &hosts),
+            (
+                CertificateRole::ApiServer,
+                of_api_server.and_then(|pod| pod.flag("etcd-certfile")).map(Into::into),
+                &[],
+            ),
+        ];
+        files.into_iter().filter_map(|(role, path, hosts)| self.certificate(role, &path?, hosts)).collect()
+    }
+}
+
+/// Collects the evidence from a data directory and a log that the user names. They can be copies from another host.
+///
+/// # Errors
+/// Fails if a path cannot be read, or if the file has no line of etcd.
+pub fn inspect_files(data_dir: Option<&Path>, log: Option<&Path>) -> io::Result<LocalEtcd> {
+    let with_path = |path: &Path, e: io::Error| io::Error::new(e.kind(), format!("{}: {e}", path.display()));
+    let mut etcd = LocalEtcd { name: "etcd".into(), ..LocalEtcd::default() };
+    if let Some(path) = data_dir {
+        let data = DataDir { path: std::path::absolute(path)? };
+        data.member().read_dir().map_err(|e| with_path(&data.member(), e))?;
+        etcd.has_process = data.is_database_open().map_err(|e| with_path(&data.database(), e))?;
+        etcd.data = (!etcd.has_process).then(|| DataReader::default().read(&data.database(), &data.wal()));
+        etcd.data_dir = Some(data.path);
+    }
+    if let Some(path) = log {
+        let text = read_log_file(path).map_err(|e| with_path(path, e))?;
+        let report = report_log(&path.display().to_string(), &text, false);
+        etcd.log =
+            Some(report.ok_or_else(|| with_path(path, io::Error::other("its end has no line of etcd")))?);
+    }
+    Ok(etcd)
+}

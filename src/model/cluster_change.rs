@@ -1,0 +1,68 @@
+//! What etcdtop remembers of a cluster between runs, and how the cluster has changed since.
+
+use itertools::Itertools;
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+
+use super::ids::{ClusterId, MemberId, Revision};
+use super::revisions::format_revision;
+use super::text::UntrustedText;
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ClusterRecord {
+    pub at: Timestamp,
+    pub cluster_id: ClusterId,
+    pub members: Vec<(MemberId, UntrustedText)>,
+    pub revision: Revision,
+}
+
+/// Another cluster responds than before, or the cluster has lost revisions.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ClusterChange {
+    pub before: ClusterRecord,
+    /// This is the cluster at the time when etcdtop noticed the change.
+    pub after: ClusterRecord,
+    /// This is false for typed endpoints, which can lead to a tunnel or to a test cluster.
+    pub is_alarm: bool,
+}
+
+impl ClusterChange {
+    /// Returns whether the cluster has started again without its data. A recovery that is intended loses only the last revisions.
+    pub fn is_emptied(&self) -> bool {
+        self.after.revision.0 < self.before.revision.0 / 2
+    }
+
+    /// Returns the name of a member that is now alone, and was one of several before.
+    pub fn separate_member(&self) -> Option<&UntrustedText> {
+        let [(_, name)] = self.after.members.as_slice() else { return None };
+        let was_member = self.before.members.iter().any(|(_, former)| former == name);
+        (was_member && self.before.members.len() > 1 && self.is_emptied()).then_some(name)
+    }
+
+    #[must_use]
+    pub fn without_members(&self) -> Self {
+        let mut change = self.clone();
+        change.before.members.clear();
+        change.after.members.clear();
+        change
+    }
+
+    pub fn describe(&self) -> String {
+        let (before, after) = (&self.before, &self.after);
+        let (old, new) = (format_revision(before.revision), format_revision(after.revision));
+        let revisions = if after.revision < before.revision {
+            format!("the revision fell from {old} to {new}")
+        } else {
+            format!("the revision was {old}, and is {new}")
+        };
+        if let Some(name) = self.separate_member() {
+            let others =
+                before.members.iter().map(|(_, name)| name).filter(|other| *other != name).join(", ");
+            format!("{name} is a separate cluster, without {others}: {revisions}")
+        } else if before.cluster_id == after.cluster_id {
+            format!("the cluster has lost data: {revisions}")
+        } else {
+            format!("this is another cluster than before: {revisions}")
+        }
+    }
+}

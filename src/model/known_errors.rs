@@ -1,0 +1,259 @@
+//! The errors in etcd's log that keep a member down, with their causes and repairs.
+//!
+//! The texts are from the source of etcd 3.5 to 3.7, raft, bbolt and Go. The first entry that matches counts. So errors of the
+//! operating system come first: `failed to open WAL` can end with `permission denied`, and then no data is damaged.
+
+#[derive(Debug, PartialEq, Eq)]
+pub struct KnownError {
+    /// The message or its error contains one of these texts.
+    pub texts: &'static [&'static str],
+    pub cause: &'static str,
+    pub repair: Repair,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Repair {
+    /// The data is good. The text is an instruction for the host of the member.
+    OnHost(&'static str),
+    /// The member cannot use its data. The repair depends on the other members.
+    NewData,
+    /// The members must become one cluster again.
+    OneCluster,
+}
+
+use Repair::{NewData, OnHost, OneCluster};
+
+pub const DISK_FULL: KnownError = KnownError {
+    texts: &["no space left on device", "disk quota exceeded"],
+    cause: "its disk is full",
+    repair: OnHost("free space on that disk, or enlarge it; delete nothing in the data directory"),
+};
+
+/// etcd exits after each of these errors.
+pub const EXIT_ERRORS: &[KnownError] = &[
+    DISK_FULL,
+    KnownError {
+        texts: &["read-only file system", "input/output error"],
+        cause: "its disk fails or is read-only",
+        repair: OnHost(
+            "read dmesg, and repair the disk or its mount; if the disk is lost, replace the member",
+        ),
+    },
+    KnownError {
+        texts: &["permission denied", "operation not permitted"],
+        cause: "it may not use one of its files",
+        repair: OnHost("give that file or directory to the user of etcd, with chown -R; check SELinux too"),
+    },
+    KnownError {
+        texts: &["address already in use"],
+        cause: "another program listens on its port",
+        repair: OnHost("find that program with ss -ltnp, and stop it"),
+    },
+    KnownError {
+        texts: &["cannot assign requested address"],
+        cause: "the host does not have its address",
+        repair: OnHost(
+            "give the host its old address; for a new one, change etcd's URLs and certificates, and use etcdtop member update",
+        ),
+    },
+    KnownError {
+        texts: &["too many open files", "file descriptor limit"],
+        cause: "it may open too few files",
+        repair: OnHost("raise LimitNOFILE of its service"),
+    },
+    KnownError {
+        texts: &["OOM killer", "oom-kill", "out of memory", "cannot allocate memory"],
+        cause: "it has too little memory",
+        repair: OnHost("give it more memory; when it runs, compact and defragment"),
+    },
+    KnownError {
+        texts: &["file already locked"],
+        cause: "another process uses its data directory",
+        repair: OnHost("find that process with lslocks, and stop it"),
+    },
+    KnownError {
+        texts: &[
+            "private key does not match",
+            "private key type does not match",
+            "failed to find any PEM data",
+        ],
+        cause: "a certificate or its key is not usable",
+        repair: OnHost("put back the key and the certificate that belong together, or issue new ones"),
+    },
+    KnownError {
+        texts: &["KeyFile and CertFile", "TLS key/cert"],
+        cause: "it has an https URL without a certificate",
+        repair: OnHost(
+            "set --cert-file and --key-file for clients, and --peer-cert-file and --peer-key-file for peers",
+        ),
+    },
+    KnownError {
+        texts: &["flag provided but not defined", "is not a valid flag"],
+        cause: "this version of etcd does not have one of its flags",
+        repair: OnHost("remove or rename that flag; etcd's upgrade guide lists the new names"),
+    },
+    KnownError {
+        texts: &["conflicting environment variable"],
+        cause: "a setting is both a flag and a variable",
+        repair: OnHost("remove the flag or the variable"),
+    },
+    KnownError {
+        texts: &[
+            "couldn't find local name",
+            "but missing from --initial",
+            "error setting up initial cluster",
+        ],
+        cause: "its name or peer URL does not match --initial-cluster",
+        repair: OnHost(
+            "make --name and --initial-advertise-peer-urls equal to its entry in --initial-cluster",
+        ),
+    },
+    KnownError {
+        texts: &["failed to verify flags", "error verifying flags", "invalid value"],
+        cause: "one of its settings is not valid",
+        repair: OnHost("correct that setting"),
+    },
+    KnownError {
+        texts: &[
+            "invalid downgrade",
+            "cannot be downgraded",
+            "cannot downgrade storage",
+            "\" is not supported",
+        ],
+        cause: "its data is of a newer etcd",
+        repair: OnHost("start the newer version of etcd again, and keep the data"),
+    },
+    KnownError {
+        texts: &["v2store content", "custom content in v2store", "too many learner members"],
+        cause: "its data is not ready for this version of etcd",
+        repair: OnHost("start the previous version again, and run etcdtop upgrade-check"),
+    },
+    KnownError {
+        texts: &["incompatible with current running cluster"],
+        cause: "its version does not fit the cluster",
+        repair: OnHost("start the version of etcd that the other members have"),
+    },
+    KnownError {
+        texts: &["cannot fetch cluster info from peer urls"],
+        cause: "it has no data, and reaches no other member",
+        repair: OnHost(
+            "check --data-dir and its mount, then --initial-cluster, peer certificates and firewall",
+        ),
+    },
+    KnownError {
+        texts: &["has already been bootstrapped"],
+        cause: "its data directory is empty, but the cluster knows it; if a disk is not mounted, mount it",
+        repair: NewData,
+    },
+    KnownError { texts: &["permanently removed"], cause: "it was removed from the cluster", repair: NewData },
+    KnownError {
+        texts: &["error validating peerURLs"],
+        cause: "its --initial-cluster differs from the member list",
+        repair: NewData,
+    },
+    KnownError {
+        texts: &[
+            "raft log corrupted, truncated, or lost",
+            "is out of range",
+            "conflict with committed entry",
+        ],
+        cause: "its data is older than the cluster remembers",
+        repair: NewData,
+    },
+    KnownError {
+        texts: &["data inconsistency with peers", "checkInitialHashKV failed"],
+        cause: "its data differs from that of another member; first run etcdtop diagnose --hashkv on the others",
+        repair: NewData,
+    },
+    KnownError {
+        texts: &[
+            "failed to recover v3 backend",
+            "recovering backend from snapshot",
+            "of the backend is missing",
+        ],
+        cause: "its db is missing, or older than its WAL",
+        repair: NewData,
+    },
+    KnownError {
+        texts: &["walpb: ", "wal: ", "failed to open WAL", "failed to read WAL", "failed to repair WAL"],
+        cause: "its WAL is damaged",
+        repair: NewData,
+    },
+    KnownError {
+        texts: &[
+            "invalid database",
+            "checksum error",
+            "freepages: ",
+            "invalid freelist page",
+            "Page expected to be",
+        ],
+        cause: "its db is damaged",
+        repair: NewData,
+    },
+    KnownError {
+        texts: &["no such file or directory"],
+        cause: "one of its files is missing",
+        repair: OnHost("put that file back, or correct its path in the settings"),
+    },
+];
+
+/// etcd keeps running after each of these errors, but it cannot work with the other members.
+pub const JOIN_ERRORS: &[KnownError] = &[
+    KnownError {
+        texts: &["db file is flocked", "holds the file lock"],
+        cause: "another process has locked its db, or the db still loads",
+        repair: OnHost("look for that process with lslocks, and stop it; if there is none, wait"),
+    },
+    KnownError {
+        texts: &["cluster ID mismatch"],
+        cause: "another member has another cluster id",
+        repair: OneCluster,
+    },
+    KnownError {
+        texts: &[
+            "x509: certificate is valid for",
+            "doesn't contain any IP SANs",
+            "does not match any of DNSNames",
+        ],
+        cause: "the peer certificate of another member lacks its address",
+        repair: OnHost("run etcdtop diagnose on the host of that member, which names the file"),
+    },
+    KnownError {
+        texts: &["x509: certificate has expired", "x509: certificate specifies an incompatible key usage"],
+        cause: "the peer certificate of another member is not valid",
+        repair: OnHost("compare the clocks, and run etcdtop diagnose on the host of that member"),
+    },
+    KnownError {
+        texts: &["x509: certificate signed by unknown authority", "remote error: tls: "],
+        cause: "it and another member do not trust each other",
+        repair: OnHost(
+            "use the same --peer-trusted-ca-file on all members, and peer certificates of that CA",
+        ),
+    },
+    KnownError {
+        texts: &["HTTP response to HTTPS client", "does not look like a TLS handshake"],
+        cause: "only one of two members uses TLS between them",
+        repair: OnHost("use the scheme of the member list in --listen-peer-urls of each member"),
+    },
+    KnownError {
+        texts: &["version is too low", "version incompatibility"],
+        cause: "its version does not fit that of another member",
+        repair: OnHost("start the version of etcd that the other members have"),
+    },
+    KnownError {
+        texts: &["no such host"],
+        cause: "it cannot resolve the name of another member",
+        repair: OnHost("repair DNS, or add the name to /etc/hosts"),
+    },
+    KnownError {
+        texts: &["too many open files"],
+        cause: "it may open too few files",
+        repair: OnHost("find the client with many connections, or raise LimitNOFILE of its service"),
+    },
+];
+
+impl KnownError {
+    pub fn matches(&self, text: &str) -> bool {
+        self.texts.iter().any(|part| text.contains(part))
+    }
+}

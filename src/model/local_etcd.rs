@@ -1,0 +1,126 @@
+//! The evidence about the etcd of this host, which needs no response from it.
+
+use std::path::PathBuf;
+
+use jiff::Timestamp;
+
+use super::endpoint::Endpoint;
+use super::ids::{Bytes, ClusterId, MemberId, RaftIndex, Revision, Term};
+use super::known_errors::KnownError;
+use super::text::UntrustedText;
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct LocalEtcd {
+    pub name: UntrustedText,
+    pub peer_urls: Vec<UntrustedText>,
+    /// This is `None` if the user has selected the cluster. The same URL could then lead into a tunnel.
+    pub client_url: Option<Endpoint>,
+    pub is_static_pod: bool,
+    pub has_process: bool,
+    /// These are the first settings on this host, so `recover quorum` finds them without a flag.
+    pub is_default_setup: bool,
+    /// This is the path on the host, which can differ from that in a container.
+    pub data_dir: Option<PathBuf>,
+    /// The disks of the data directory and of the WAL have at least this much free space.
+    pub disk_free: Option<Bytes>,
+    /// This is set if etcdtop has restored the data within the last days.
+    pub restore_id: Option<UntrustedText>,
+    /// This is `None` if no log was read.
+    pub log: Option<LogReport>,
+    /// This is `None` if the files were not read, for example because etcd writes them.
+    pub data: Option<DataReport>,
+    pub certificates: Vec<CertificateFile>,
+}
+
+/// The end of etcd's log says this.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct LogReport {
+    /// This is a path, or `journald`.
+    pub source: UntrustedText,
+    pub last_line_at: Option<Timestamp>,
+    /// etcd has exited with this error, and has not been ready since.
+    pub exit_error: Option<LogError>,
+    /// The running etcd has logged this within a minute before its last line.
+    pub join_error: Option<LogError>,
+    /// The last etcd was stopped by a signal.
+    pub is_stopped: bool,
+    /// The kubelet or systemd has restarted etcd this often.
+    pub restarts: Option<u64>,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct LogError {
+    pub known: Option<&'static KnownError>,
+    /// The quote is short, and has no token or password.
+    pub quote: UntrustedText,
+}
+
+/// The files of a data directory say this. A value is `None` if its file is missing, unreadable or damaged.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct DataReport {
+    pub wal: Option<WalPosition>,
+    pub wal_damage: Option<UntrustedText>,
+    pub db: Option<DbPosition>,
+    pub db_damage: Option<UntrustedText>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct WalPosition {
+    pub cluster_id: ClusterId,
+    pub member_id: MemberId,
+    /// This is the term of the last entry.
+    pub term: Term,
+    pub last_index: RaftIndex,
+    pub committed: RaftIndex,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct DbPosition {
+    pub revision: Revision,
+    /// The db contains the entries of the WAL up to this one.
+    pub applied: Option<RaftIndex>,
+    pub member_count: usize,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CertificateRole {
+    Server,
+    Peer,
+    /// The API server of Kubernetes is a client of etcd.
+    ApiServer,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct CertificateFile {
+    pub role: CertificateRole,
+    pub path: UntrustedText,
+    pub not_before: Timestamp,
+    pub not_after: Timestamp,
+    /// A peer certificate is not valid for this host of the member's own peer URLs.
+    pub missing_host: Option<UntrustedText>,
+}
+
+impl DataReport {
+    /// Returns one line about the WAL and one about the db.
+    pub fn describe(&self) -> [String; 2] {
+        let unknown = |damage: &Option<UntrustedText>| {
+            damage
+                .as_ref()
+                .map_or_else(|| "missing or not readable".into(), |damage| format!("damaged: {damage}"))
+        };
+        let wal = self.wal.map_or_else(
+            || unknown(&self.wal_damage),
+            |wal| {
+                format!("term {}, last index {}, committed {}", wal.term.0, wal.last_index.0, wal.committed.0)
+            },
+        );
+        let db = self.db.map_or_else(
+            || unknown(&self.db_damage),
+            |db| {
+                let applied = db.applied.map_or_else(|| "unknown".into(), |index| index.0.to_string());
+                format!("revision {}, applied index {applied}", db.revision.0)
+            },
+        );
+        [format!("WAL: {wal}"), format!("db: {db}")]
+    }
+}

@@ -1,0 +1,153 @@
+//! Adds to each view what only this host knows: the evidence about its own etcd, and how the cluster has changed since earlier runs.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::host::BlockingState;
+use super::memory::{Comparison, MemoryFile, Sighting};
+use crate::config::{Origin, Settings};
+use crate::host::{DataReader, HostFiles};
+use crate::model::cluster_change::ClusterChange;
+use crate::model::local_etcd::LocalEtcd;
+use crate::model::{ClusterView, Endpoint, UntrustedText};
+
+/// A db of 8 GiB on a slow disk is read within this time.
+const INSPECT_TIMEOUT: Duration = Duration::from_secs(120);
+const MEMORY_TIMEOUT: Duration = Duration::from_secs(2);
+const MEMORY_INTERVAL: Duration = Duration::from_secs(30);
+/// A new leader learns within this time which entries are committed.
+const CONFIRM_DELAY: Duration = Duration::from_secs(1);
+/// An open dashboard inspects this host at these intervals, and also when the state of a member changes.
+const PROBLEM_INTERVAL: Duration = Duration::from_secs(5);
+const HEALTHY_INTERVAL: Duration = Duration::from_secs(300);
+
+type Views = watch::Receiver<Arc<ClusterView>>;
+
+/// The default is for a cluster that has nothing to do with the settings, such as that of a lab.
+#[derive(Clone, Debug, Default)]
+pub struct LocalOptions {
+    /// The user has not selected the cluster, so the endpoint is that of this host.
+    is_found_here: bool,
+    /// The member at that endpoint has these peer URLs.
+    pub(super) peer_urls: Vec<UntrustedText>,
+    memory: Option<MemoryFile>,
+}
+
+impl LocalOptions {
+    pub(super) fn new(settings: &Settings) -> Self {
+        let is_found_here = matches!(settings.target_origin(), Origin::Host { .. } | Origin::Default);
+        let mut peer_urls = Vec::new();
+        if let (true, [endpoint]) = (is_found_here, settings.endpoints.value.as_slice()) {
+            let host = HostFiles::this();
+            let setup =
+                host.stored_setups().find(|s| s.client_url().is_some_and(|url| url.same_address(endpoint)));
+            peer_urls.extend(setup.iter().flat_map(|setup| setup.peer_urls().map(Into::into)));
+        }
+        Self { is_found_here, peer_urls, memory: MemoryFile::new(settings) }
+    }
+}
+
+#[derive(Debug, Default)]
+struct LocalEvidence {
+    etcd: Option<Arc<LocalEtcd>>,
+    change: Option<Arc<ClusterChange>>,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct LocalPoller {
+    options: Arc<LocalOptions>,
+    evidence: Arc<Mutex<LocalEvidence>>,
+    data_reader: BlockingState<DataReader>,
+    memory_access: BlockingState<()>,
+}
+
+impl LocalPoller {
+    pub(super) fn new(options: LocalOptions) -> Self {
+        Self { options: Arc::new(options), ..Self::default() }
+    }
+
+    fn evidence(&self) -> MutexGuard<'_, LocalEvidence> {
+        self.evidence.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn attach(&self, view: &mut ClusterView) {
+        let evidence = self.evidence();
+        view.local_etcd.clone_from(&evidence.etcd);
+        view.change.clone_from(&evidence.change);
+    }
+
+    pub(super) async fn inspect(&self, view: Arc<ClusterView>) {
+        let is_found_here = self.options.is_found_here;
+        let is_remote = |url: &UntrustedText| Endpoint::parse(url.raw()).is_ok_and(|url| !url.is_loopback());
+        if is_found_here || view.members.iter().flat_map(|m| &m.peer_urls).any(is_remote) {
+            let inspect =
+                move |reader: &mut DataReader| HostFiles::this().inspect(&view, is_found_here, reader);
+            let etcd = self.data_reader.run(INSPECT_TIMEOUT, inspect).await.flatten();
+            self.evidence().etcd = etcd.map(Arc::new);
+        }
+    }
+
+    pub(super) async fn follow_etcd(self, mut views: Views) {
+        let states =
+            |view: &ClusterView| view.members.iter().map(|m| m.state.is_healthy()).collect::<Vec<_>>();
+        loop {
+            let view = Arc::clone(&views.borrow_and_update());
+            let before = states(&view);
+            self.inspect(view).await;
+            let has_problem = self.evidence().etcd.is_some() && before.contains(&false);
+            let interval = if has_problem { PROBLEM_INTERVAL } else { HEALTHY_INTERVAL };
+            let changed = views.wait_for(|view| states(view) != before);
+            if timeout(interval, changed).await.is_ok_and(|view| view.is_err()) {
+                return;
+            }
+        }
+    }
+
+    async fn compare(&self, sighting: Sighting, is_confirmed: bool) -> Option<Comparison> {
+        let file = self.options.memory.clone()?;
+        self.memory_access.run(MEMORY_TIMEOUT, move |()| file.compare(&sighting, is_confirmed)).await
+    }
+
+    /// Compares the newest view with the memory. Before it reports a change, it waits for one more poll.
+    pub(super) async fn check_memory(&self, mut views: Views) -> Option<()> {
+        let sighting = Sighting::from_view(&views.borrow())?;
+        let mut comparison = self.compare(sighting, false).await?;
+        if comparison == Comparison::Unconfirmed {
+            let since = jiff::Timestamp::now();
+            sleep(CONFIRM_DELAY).await;
+            let is_new =
+                |view: &Arc<ClusterView>| view.responding().all(|m| m.status_requested_at > Some(since));
+            let view = Arc::clone(&*timeout(MEMORY_INTERVAL, views.wait_for(is_new)).await.ok()?.ok()?);
+            let sighting = Sighting::from_view(&view)?;
+            comparison = self.compare(sighting, true).await?;
+        }
+        let mut evidence = self.evidence();
+        if let Comparison::Changed(change) = comparison {
+            evidence.change = Some(Arc::new(change));
+        } else {
+            // A change without an alarm is accepted at once. Its note stays until the program ends.
+            evidence.change.take_if(|change| change.is_alarm);
+        }
+        Some(())
+    }
+
+    pub(super) async fn follow_memory(self, mut views: Views) {
+        let (mut last, mut due_at) = (None::<Sighting>, Instant::now());
+        while self.options.memory.is_some() && views.changed().await.is_ok() {
+            let Some(now) = Sighting::from_view(&views.borrow_and_update()) else { continue };
+            let contradicted = last.replace(now.clone()).filter(|last| now.contradicts(&last.record));
+            if let Some(last) = contradicted {
+                // The file can be older than the last poll.
+                self.compare(last, false).await;
+                due_at = Instant::now();
+            }
+            if Instant::now() >= due_at {
+                due_at = Instant::now() + MEMORY_INTERVAL;
+                self.check_memory(views.clone()).await;
+            }
+        }
+    }
+}

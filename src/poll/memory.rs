@@ -1,0 +1,204 @@
+//! Remembers the id, the members and the revision of a cluster between runs. A cluster that has lost its data is healthy in every
+//! other respect.
+
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+use itertools::Itertools;
+use serde::{Deserialize, Serialize};
+
+use super::known_members::write_json;
+use crate::config::{Origin, Settings, state_directory};
+use crate::host::HostFiles;
+use crate::model::cluster_change::{ClusterChange, ClusterRecord};
+use crate::model::{ClusterView, Revision};
+
+/// The path is relative to the state directory of etcdtop.
+const DIRECTORY: &str = "clusters";
+/// The name of a file starts with this if its cluster was found on this host.
+const THIS_HOST: &str = "this-host-";
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+struct Memory {
+    record: ClusterRecord,
+    /// The cluster has changed into this one. The change stays when new writes reach the old revision.
+    changed_into: Option<ClusterRecord>,
+    /// etcdtop has restored the member of this host, so a new cluster with at least this revision is intended.
+    restored_revision: Option<Revision>,
+}
+
+/// The values of one poll that are compared with the memory.
+#[derive(Clone, Debug)]
+pub(super) struct Sighting {
+    pub(super) record: ClusterRecord,
+    /// The leader has committed entries up to this revision at most. It is `None` if the leader does not respond to this host.
+    max_revision: Option<i64>,
+}
+
+impl Sighting {
+    /// Returns `None` without a leader: a member that is cut off can have old data.
+    pub(super) fn from_view(view: &ClusterView) -> Option<Self> {
+        let members = view.members.iter().filter(|m| m.listed).filter_map(|m| Some((m.id?, m.name.clone())));
+        let members = members.collect_vec();
+        let leader = view.leader_view().filter(|m| m.state.is_healthy()).and_then(|m| m.status.as_ref());
+        let revision = leader.map(|status| status.revision).or(view.revision)?;
+        let pending = leader.map(|status| status.raft_applied_index.behind(status.raft_index));
+        let record = ClusterRecord { at: view.at, cluster_id: view.cluster_id?, members, revision };
+        let max_revision = pending.map(|entries| revision.0.saturating_add_unsigned(entries));
+        (view.leader.is_some() && !record.members.is_empty()).then_some(Self { record, max_revision })
+    }
+
+    pub(super) fn contradicts(&self, before: &ClusterRecord) -> bool {
+        self.record.cluster_id != before.cluster_id
+            || self.max_revision.is_some_and(|max| max < before.revision.0)
+    }
+}
+
+#[derive(Debug, PartialEq)]
+pub(super) enum Comparison {
+    Same,
+    /// The sighting contradicts the memory. Another process may have stored a newer one, so the caller must poll again.
+    Unconfirmed,
+    Changed(ClusterChange),
+}
+
+#[derive(Clone, Debug)]
+pub struct MemoryFile {
+    path: PathBuf,
+    /// Without an alarm, a change is accepted at once.
+    raises_alarm: bool,
+}
+
+impl MemoryFile {
+    /// Returns the memory for this host, for a context with its endpoints, or for typed endpoints. It is `None` without a state directory.
+    pub fn new(settings: &Settings) -> Option<Self> {
+        let directory = state_directory()?.join(DIRECTORY);
+        let origin = settings.target_origin();
+        let has_etcd = || HostFiles::this().stored_setups().next().is_some();
+        let is_here = matches!(origin, Origin::Host { .. }) || *origin == Origin::Default && has_etcd();
+        let key = format!("{} {}", settings.selector(), settings.endpoints.value.iter().join(","));
+        let digest = ring::digest::digest(&ring::digest::SHA256, key.as_bytes());
+        let name = digest.as_ref()[..8].iter().map(|byte| format!("{byte:02x}")).join("");
+        let path = directory.join(format!("{}{name}.json", if is_here { THIS_HOST } else { "" }));
+        Some(Self { path, raises_alarm: is_here || origin.is_config_file() })
+    }
+
+    /// Accepts the cluster as it is now.
+    pub fn forget(&self) -> io::Result<()> {
+        fs::remove_file(&self.path)
+            .or_else(|e| if e.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(e) })
+    }
+
+    /// Compares a sighting with the memory, and stores it. A change is stored only if it `is_confirmed`.
+    pub(super) fn compare(&self, now: &Sighting, is_confirmed: bool) -> Comparison {
+        let accepted = Memory { record: now.record.clone(), changed_into: None, restored_revision: None };
+        let is_restored = |m: &Memory| {
+            m.record.cluster_id != now.record.cluster_id
+                && m.restored_revision.is_some_and(|min| now.record.revision >= min)
+        };
+        let stored = read(&self.path).filter(|memory| !is_restored(memory));
+        let Some(mut memory) = stored else {
+            write(&self.path, &accepted);
+            return Comparison::Same;
+        };
+        let is_contradicted = now.contradicts(&memory.record);
+        let after =
+            memory.changed_into.clone().filter(|after| is_contradicted || !has_returned(&memory, after, now));
+        if after.is_none() && !is_contradicted {
+            let revision = memory.record.revision.max(now.record.revision);
+            let record = ClusterRecord { revision, ..accepted.record };
+            write(&self.path, &Memory { record, changed_into: None, ..memory });
+            return Comparison::Same;
+        }
+        let Some(after) = after.or_else(|| is_confirmed.then(|| now.record.clone())) else {
+            return Comparison::Unconfirmed;
+        };
+        memory.changed_into = Some(after.clone());
+        write(&self.path, if self.raises_alarm { &memory } else { &accepted });
+        Comparison::Changed(ClusterChange { before: memory.record, after, is_alarm: self.raises_alarm })
+    }
+}
+
+/// Returns whether the remembered cluster responds again. The revision alone does not show that, because new writes raise it too.
+fn has_returned(memory: &Memory, changed_into: &ClusterRecord, now: &Sighting) -> bool {
+    let is_back = |member| now.record.members.contains(member) && !changed_into.members.contains(member);
+    changed_into.cluster_id != memory.record.cluster_id || memory.record.members.iter().any(is_back)
+}
+
+/// Notes that etcdtop has restored the member of this host.
+pub fn expect_restored_cluster(revision: Revision) {
+    let files =
+        state_directory().and_then(|state| fs::read_dir(state.join(DIRECTORY)).ok()).into_iter().flatten();
+    for file in files.flatten().filter(|file| file.file_name().to_string_lossy().starts_with(THIS_HOST)) {
+        if let Some(memory) = read(&file.path()) {
+            write(&file.path(), &Memory { restored_revision: Some(revision), ..memory });
+        }
+    }
+}
+
+fn read(path: &Path) -> Option<Memory> {
+    serde_json::from_slice(&fs::read(path).ok()?).ok()
+}
+
+fn write(path: &Path, memory: &Memory) {
+    if let Err(e) = write_json(path, memory) {
+        tracing::warn!("{} cannot be written: {e}", path.display());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::{ClusterId, MemberId};
+
+    fn sighting(cluster: u64, members: u64, revision: i64) -> Sighting {
+        let members = (1..=members).map(|i| (MemberId(i), format!("m{i}").into())).collect();
+        let (at, cluster_id) = (crate::testing::test_time(), ClusterId(cluster));
+        let record = ClusterRecord { at, cluster_id, members, revision: Revision(revision) };
+        Sighting { record, max_revision: Some(revision) }
+    }
+
+    /// Returns the change at each sighting, or an empty text.
+    fn changes(raises_alarm: bool, sightings: &[Sighting]) -> Vec<String> {
+        let directory = tempfile::tempdir().unwrap();
+        let file = MemoryFile { path: directory.path().join("a.json"), raises_alarm };
+        let describe = |sighting| match file.compare(sighting, true) {
+            Comparison::Changed(change) => change.describe(),
+            _ => String::new(),
+        };
+        sightings.iter().map(describe).collect()
+    }
+
+    const LOST: &str = "the cluster has lost data: the revision fell from 334 to 28";
+
+    #[test]
+    fn alarm_stays_when_new_writes_pass_the_old_revision() {
+        let sightings = [sighting(1, 1, 334), sighting(1, 1, 28), sighting(1, 1, 500)];
+        assert_eq!(changes(true, &sightings), ["", LOST, LOST]);
+        assert_eq!(changes(false, &sightings), ["", LOST, ""]);
+    }
+
+    #[test]
+    fn alarm_ends_when_the_other_members_are_back() {
+        let separate = "m1 is a separate cluster, without m2, m3: the revision fell from 334 to 1";
+        for cluster in [1, 2] {
+            let sightings = [sighting(1, 3, 334), sighting(cluster, 1, 1), sighting(1, 3, 340)];
+            assert_eq!(changes(true, &sightings), ["", separate, ""]);
+        }
+    }
+
+    #[test]
+    fn lag_of_a_follower_or_of_a_new_leader_is_no_loss() {
+        let behind = |max_revision| Sighting { max_revision, ..sighting(1, 3, 300) };
+        assert_eq!(changes(true, &[sighting(1, 3, 334), behind(None), behind(Some(334))]), ["", "", ""]);
+    }
+
+    #[test]
+    fn unconfirmed_change_is_not_stored() {
+        let directory = tempfile::tempdir().unwrap();
+        let file = MemoryFile { path: directory.path().join("a.json"), raises_alarm: true };
+        file.compare(&sighting(1, 1, 334), false);
+        assert_eq!(file.compare(&sighting(1, 1, 333), false), Comparison::Unconfirmed);
+        assert_eq!(file.compare(&sighting(1, 1, 335), true), Comparison::Same);
+    }
+}

@@ -1,0 +1,241 @@
+//! Reads and checks the write-ahead log of a member, as `server/storage/wal/decoder.go` of etcd does.
+//!
+//! A file is a sequence of frames: 8 bytes with the length, a `walpb.Record`, and padding up to a multiple of 8 bytes. The checksum of
+//! a record is the CRC-32C of the data of all records so far, also of those in earlier files.
+
+use std::fs::{self, File};
+use std::io::{self, BufReader, Read};
+use std::path::{Path, PathBuf};
+
+use itertools::Itertools;
+
+use crate::model::local_etcd::WalPosition;
+use crate::model::protobuf::{WireValue, fields};
+use crate::model::{ClusterId, MemberId, RaftIndex, Term};
+
+const METADATA: u64 = 1;
+const ENTRY: u64 = 2;
+const HARD_STATE: u64 = 3;
+const CHECKSUM: u64 = 4;
+const SNAPSHOT: u64 = 5;
+
+const SECTOR_SIZE: u64 = 512;
+/// etcd limits a request to 1.5 MiB by default, and warns of a limit above 10 MiB.
+const MAX_RECORD_SIZE: u64 = 128 << 20;
+
+#[derive(Debug, thiserror::Error)]
+pub enum WalError {
+    #[error("{problem} at byte {offset} of {file}")]
+    Damaged { file: String, offset: u64, problem: &'static str },
+    /// This proves no damage.
+    #[error(transparent)]
+    Io(#[from] io::Error),
+}
+
+/// Reads all `*.wal` files of a directory, and returns `None` if it has none. An incomplete last write is no error, because etcd removes
+/// it when it starts.
+pub fn read_wal(directory: &Path) -> Result<Option<WalPosition>, WalError> {
+    let paths: Vec<PathBuf> = fs::read_dir(directory)?.map_ok(|entry| entry.path()).try_collect()?;
+    let is_wal = |path: &PathBuf| path.extension().is_some_and(|e| e == "wal") && path.is_file();
+    let files = paths.into_iter().filter(is_wal).sorted().collect_vec();
+    let mut reader = WalReader::new();
+    for (i, path) in files.iter().enumerate() {
+        reader.read_file(path, i + 1 == files.len())?;
+    }
+    Ok((!files.is_empty()).then_some(reader.position))
+}
+
+struct WalReader {
+    checksum: u32,
+    position: WalPosition,
+}
+
+impl WalReader {
+    const fn new() -> Self {
+        let position = WalPosition {
+            cluster_id: ClusterId(0),
+            member_id: MemberId(0),
+            term: Term(0),
+            last_index: RaftIndex(0),
+            committed: RaftIndex(0),
+        };
+        Self { checksum: 0, position }
+    }
+
+    fn read_file(&mut self, path: &Path, is_last: bool) -> Result<(), WalError> {
+        let file = File::open(path)?;
+        let size = file.metadata()?.len();
+        let (mut file, mut frame, mut offset) = (BufReader::with_capacity(256 << 10, file), Vec::new(), 0);
+        let damaged = |offset, problem| {
+            let file = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
+            Err(WalError::Damaged { file, offset, problem })
+        };
+        while offset + 8 <= size {
+            let mut header = [0; 8];
+            file.read_exact(&mut header)?;
+            // etcd allocates each file in advance, so zeros follow the last record.
+            if header == [0; 8] {
+                break;
+            }
+            let length = u64::from_le_bytes(header) & (u64::MAX >> 8);
+            let padding = if header[7] & 0x80 == 0 { 0 } else { u64::from(header[7] & 7) };
+            if length + padding > (size - offset - 8).min(MAX_RECORD_SIZE) {
+                if is_last && offset > 0 {
+                    break;
+                }
+                return damaged(offset, "wrong length");
+            }
+            frame.clear();
+            file.by_ref().take(length + padding).read_to_end(&mut frame)?;
+            let record = usize::try_from(length).ok().and_then(|length| frame.get(..length));
+            if let Err(problem) = record.ok_or("wrong length").and_then(|record| self.apply(record)) {
+                if is_last && offset > 0 && has_empty_sector(&frame, offset + 8) {
+                    break;
+                }
+                return damaged(offset, problem);
+            }
+            offset += 8 + length + padding;
+        }
+        // Each file starts with a checksum and the metadata.
+        if offset == 0 { damaged(0, "no record") } else { Ok(()) }
+    }
+
+    fn apply(&mut self, record: &[u8]) -> Result<(), &'static str> {
+        const INVALID: &str = "invalid record";
+        let [kind, stored] = numbers(record, [1, 2]).ok_or(INVALID)?;
+        let data = fields(record).flatten().find_map(|field| match field {
+            (3, WireValue::Bytes(data)) => Some(data),
+            _ => None,
+        });
+        let (data, stored) = (data.unwrap_or_default(), u32::try_from(stored).map_err(|_| INVALID)?);
+        // The files before the first one were removed, so its first checksum cannot be checked.
+        let is_first = kind == CHECKSUM && self.checksum == 0;
+        if !is_first && crc32c::crc32c_append(self.checksum, data) != stored {
+            return Err("wrong checksum");
+        }
+        self.checksum = stored;
+        let position = &mut self.position;
+        match kind {
+            METADATA => {
+                let [member, cluster] = numbers(data, [1, 2]).ok_or(INVALID)?;
+                (position.member_id, position.cluster_id) = (MemberId(member), ClusterId(cluster));
+            }
+            // An entry replaces earlier ones with the same or a higher index.
+            ENTRY => {
+                let [term, index] = numbers(data, [2, 3]).ok_or(INVALID)?;
+                (position.term, position.last_index) = (Term(term), RaftIndex(index));
+            }
+            HARD_STATE => position.committed = RaftIndex(numbers(data, [3]).ok_or(INVALID)?[0]),
+            // A snapshot from the leader takes the place of the entries that the member has missed.
+            SNAPSHOT => {
+                let [index, term] = numbers(data, [1, 2]).ok_or(INVALID)?;
+                if index > position.last_index.0 {
+                    (position.term, position.last_index) = (Term(term), RaftIndex(index));
+                }
+            }
+            CHECKSUM => {}
+            _ => return Err(INVALID),
+        }
+        Ok(())
+    }
+}
+
+/// Returns these fields of a message, or `None` if it is damaged. A missing field is 0.
+fn numbers<const N: usize>(message: &[u8], wanted: [u64; N]) -> Option<[u64; N]> {
+    let mut values = [0; N];
+    for field in fields(message) {
+        if let (number, WireValue::Varint(value)) = field?
+            && let Some(i) = wanted.iter().position(|wanted| *wanted == number)
+        {
+            values[i] = value;
+        }
+    }
+    Some(values)
+}
+
+/// A disk writes whole sectors. If one is still empty, a crash has interrupted the write (`isTornEntry`).
+fn has_empty_sector(frame: &[u8], offset: u64) -> bool {
+    let sectors = (offset..).zip(frame).chunk_by(|(at, _)| at / SECTOR_SIZE);
+    sectors.into_iter().any(|(_, mut sector)| sector.all(|(_, byte)| *byte == 0))
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::model::protobuf::{bytes_field, varint_field};
+
+    /// Returns two files with two entries each. `tests/hosts/incidents.rs` reads the files of a real etcd.
+    fn files() -> [Vec<u8>; 2] {
+        let mut checksum = 0;
+        let mut frame = |kind: u64, data: &[Vec<u8>]| {
+            let data = data.concat();
+            checksum = crc32c::crc32c_append(checksum, &data);
+            let mut record =
+                [varint_field(1, kind), varint_field(2, checksum.into()), bytes_field(3, data)].concat();
+            let (length, padding) = (record.len() as u64, record.len().next_multiple_of(8) - record.len());
+            record.resize(record.len() + padding, 0);
+            let flag = if padding == 0 { 0 } else { (0x80 | padding as u64) << 56 };
+            [(length | flag).to_le_bytes().to_vec(), record].concat()
+        };
+        [1, 3].map(|first| {
+            let entry = |index| [varint_field(2, 7), varint_field(3, index), bytes_field(4, [b'x'; 2_000])];
+            [
+                frame(CHECKSUM, &[]),
+                frame(METADATA, &[varint_field(1, 0xa), varint_field(2, 0xc)]),
+                frame(ENTRY, &entry(first)),
+                frame(HARD_STATE, &[varint_field(3, first)]),
+                frame(ENTRY, &entry(first + 1)),
+            ]
+            .concat()
+        })
+    }
+
+    fn read(files: &[Vec<u8>]) -> Result<(u64, u64), String> {
+        let directory = tempfile::tempdir().unwrap();
+        for (i, bytes) in files.iter().enumerate() {
+            fs::write(directory.path().join(format!("{i}.wal")), bytes).unwrap();
+        }
+        let position = read_wal(directory.path()).map_err(|e| e.to_string())?.unwrap();
+        Ok((position.last_index.0, position.committed.0))
+    }
+
+    #[test]
+    fn position_is_that_of_the_last_records_also_without_old_files() {
+        assert_eq!(read(&files()), Ok((4, 3)));
+        assert_eq!(read(&files()[1..]), Ok((4, 3)));
+    }
+
+    #[test]
+    fn changed_byte_is_damage_in_each_file() {
+        for i in 0..2 {
+            let mut files = files();
+            files[i][1_000] ^= 1;
+            let error = read(&files).unwrap_err();
+            assert!(error.starts_with("wrong checksum") && error.ends_with(&format!("{i}.wal")), "{error}");
+        }
+    }
+
+    #[test]
+    fn incomplete_write_is_damage_only_before_the_last_file() {
+        let interruptions: [fn(&mut Vec<u8>); 2] =
+            [|file| file.truncate(3_000), |file| file[3_000..].fill(0)];
+        for interrupt in interruptions {
+            let [mut first, mut last] = files();
+            interrupt(&mut last);
+            assert_eq!(read(&[first.clone(), last.clone()]), Ok((3, 3)));
+            interrupt(&mut first);
+            assert!(read(&[first, last]).is_err());
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn no_bytes_cause_a_panic(at in 0..120_usize, bytes in prop::collection::vec(any::<u8>(), 1..16)) {
+            let mut files = files();
+            files[1][at..at + bytes.len()].copy_from_slice(&bytes);
+            let _ = read(&files);
+        }
+    }
+}
