@@ -10,32 +10,40 @@ use crate::wait_for;
 pub struct EtcdHosts {
     /// The hosts and their members have the names m1, m2 and m3.
     pub hosts: [Host; 3],
+    pub authority: Authority,
     _network: Network,
 }
 
 impl EtcdHosts {
     /// Returns when all members are healthy.
     pub fn start() -> Self {
+        Self::start_members(3)
+    }
+
+    /// Only the first `count` hosts have a member.
+    pub fn start_members(count: usize) -> Self {
         let network = Network::start();
         let binaries = Binaries::find(Some("3.7")).unwrap_or_else(|e| panic!("{e}"));
         let hosts = [1, 2, 3].map(|number| {
             HostBuilder::new("m", number)
                 .program(&binaries.etcd)
                 .program(&binaries.etcdctl)
+                .program(binaries.etcdutl.as_ref().unwrap())
                 .service("etcd", repository_file("tests/hosts/etcd_hosts/etcd.sh"))
                 .start(&network)
         });
         let authority = Authority::new();
+        let members = &hosts[..count];
         let initial_cluster =
-            hosts.iter().map(|h| format!("{}=https://{}:2380", h.name, h.address)).join(",");
-        for host in &hosts {
+            members.iter().map(|h| format!("{}=https://{}:2380", h.name, h.address)).join(",");
+        for host in members {
             install_etcd(host, &authority, &initial_cluster);
         }
-        for host in &hosts {
+        for host in members {
             host.run("systemctl start etcd");
         }
-        wait_until_healthy(&hosts);
-        Self { hosts, _network: network }
+        wait_until_healthy(members);
+        Self { hosts, authority, _network: network }
     }
 }
 
@@ -70,13 +78,13 @@ fn install_etcd(host: &Host, authority: &Authority, initial_cluster: &str) {
     );
 }
 
-struct Authority {
+pub struct Authority {
     pem: String,
     issuer: Issuer<'static, KeyPair>,
 }
 
 impl Authority {
-    fn new() -> Self {
+    pub fn new() -> Self {
         let key = KeyPair::generate().unwrap();
         let mut params = CertificateParams::default();
         params.distinguished_name.push(DnType::CommonName, "etcd-ca");
@@ -85,10 +93,16 @@ impl Authority {
     }
 
     /// Writes `STEM.crt` and `STEM.key`. The certificate is valid only for the name and the address of this host.
-    fn issue(&self, host: &Host, stem: &str) {
+    pub fn issue(&self, host: &Host, stem: &str) {
+        self.issue_until(host, stem, 2999);
+    }
+
+    /// The certificate expires at the start of `year`.
+    pub fn issue_until(&self, host: &Host, stem: &str, year: i32) {
         let key = KeyPair::generate().unwrap();
         let mut params = CertificateParams::new([host.name.clone(), host.address.clone()]).unwrap();
         params.distinguished_name.push(DnType::CommonName, &host.name);
+        params.not_after = rcgen::date_time_ymd(year, 1, 1);
         params.extended_key_usages =
             vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
         host.write(&format!("{stem}.crt"), params.signed_by(&key, &self.issuer).unwrap().pem());

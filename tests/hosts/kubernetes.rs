@@ -3,6 +3,7 @@
 use serde_json::Value;
 
 use crate::host::Host;
+use crate::incidents::{damage_wal, diagnose};
 use crate::kubeadm::{ControlPlane, kubectl, wait_until_ready};
 use crate::{column, wait_for};
 
@@ -67,6 +68,34 @@ fn cron_job_without_root_saves_a_snapshot_in_its_volume() {
     let file = format!("/var/lib/volume/snapshots/{}", saved["file"].as_str().unwrap());
     node.run(&format!("etcdtop snapshot verify {file}"));
     assert_eq!(node.run(&format!("stat -c %u {file}")), "65532");
+}
+
+#[test]
+#[ignore = "needs Kubernetes: make test-kubernetes"]
+fn expired_certificate_and_damaged_wal_are_repaired_as_printed() {
+    let control_plane = ControlPlane::start(1);
+    let node = &control_plane.nodes[0];
+    node.run("kubectl create namespace shop");
+
+    node.run(
+        "cd /etc/kubernetes/pki
+         OPENSSL_CONF=/dev/null openssl req -new -key apiserver-etcd-client.key -subj /CN=kube-apiserver-etcd-client |
+           openssl x509 -req -CA etcd/ca.crt -CAkey etcd/ca.key -days -1 -out apiserver-etcd-client.crt \
+             -extfile <(echo extendedKeyUsage=clientAuth)",
+    );
+    let found = diagnose(node).expect("/etc/kubernetes/pki/apiserver-etcd-client.crt", "kubeadm certs renew");
+    node.run(text_after(&found.next, "renew it: "));
+    node.run("etcdtop diagnose --for 0s");
+
+    node.run(&format!("{}; pkill -x etcd", damage_wal("/registry/namespaces/shop")));
+    wait_for("a failed start", || {
+        node.try_run("grep -r -E '\"level\":\"(fatal|panic)' /var/log/pods/*_etcd-*").into_result()
+    });
+    let found = diagnose(node).expect("cp1 does not start: its WAL is damaged", "rebuild it from its db");
+    assert!(found.report.to_string().contains("restarts: "), "{:#}", found.report);
+    node.run(&format!("{} --confirm cp1; systemctl restart kubelet", found.command));
+    wait_until_ready(node);
+    node.run("kubectl -n shop create configmap proof; etcdtop diagnose --for 0s");
 }
 
 fn check_detection_at_rest(nodes: &[Host]) {

@@ -4,9 +4,11 @@
 
 mod etcd_hosts;
 mod host;
+mod incidents;
 mod kubeadm;
 mod kubernetes;
 mod plain;
+mod tls;
 
 use std::time::{Duration, Instant};
 

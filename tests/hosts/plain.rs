@@ -74,5 +74,6 @@ fn member_in_a_crash_loop_is_critical_on_its_own_host_and_on_another() {
     // etcd listens for a moment in each start. So the reason differs: the connection is refused, or it is closed.
     let output = m3.try_run("etcdtop diagnose --for 0s -o json").expect_code(2);
     assert!(output.err.contains("found https://10.77.0.3:2379 on this host"), "{output}");
-    assert_eq!(output.json()["verdict"], "unreachable", "{output}");
+    assert_eq!(output.json()["verdict"], "degraded", "{output}");
+    assert_eq!(output.json()["findings"][0]["name"], "local_member_down", "{output}");
 }

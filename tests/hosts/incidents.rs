@@ -1,0 +1,102 @@
+//! Incidents that users of etcd have reported. Each test causes one, and follows the next steps that etcdtop prints.
+
+mod lost_data;
+mod member_down;
+
+use serde_json::Value;
+
+use crate::etcd_hosts::{etcdctl, wait_until_healthy};
+use crate::host::Host;
+use crate::wait_for;
+
+pub struct Diagnosis {
+    pub report: Value,
+    pub line: String,
+    pub next: String,
+    pub command: String,
+}
+
+/// Returns the first finding, which must be critical.
+#[track_caller]
+pub fn diagnose(host: &Host) -> Diagnosis {
+    let report = host.try_run("etcdtop diagnose --for 0s -o json").expect_code(2).json();
+    let text = |field: &str| report["findings"][0][field].as_str().unwrap_or_default().to_owned();
+    Diagnosis { line: text("line"), next: text("next"), command: text("command"), report }
+}
+
+impl Diagnosis {
+    #[track_caller]
+    pub fn expect(self, line: &str, next: &str) -> Self {
+        assert!(
+            self.line.contains(line) && self.next.contains(next),
+            "{line:?}, {next:?}: {:#}",
+            self.report
+        );
+        self
+    }
+}
+
+fn expect_no_problem(host: &Host) {
+    let report = host.try_run("etcdtop diagnose --for 0s -o json").json();
+    assert_eq!(report["verdict"], "healthy", "{report:#}");
+}
+
+fn put_keys(host: &Host, prefix: &str, count: u32) {
+    host.run(&format!(
+        "for i in $(seq {count}); do {}; done",
+        etcdctl(host, &format!("put {prefix}$i value"))
+    ));
+}
+
+/// Checks on each member that the cluster has this many keys with the prefix `key`, and takes a write.
+fn expect_keys(hosts: &[Host], count: usize) {
+    wait_until_healthy(hosts);
+    for host in hosts {
+        host.run(&etcdctl(host, "put proof value"));
+        let keys = host.run(&etcdctl(host, "get key --prefix --keys-only"));
+        assert_eq!(keys.split_whitespace().count(), count, "on {}", host.name);
+    }
+}
+
+/// Stops etcd, runs `change`, and starts etcd with an empty log.
+fn restart_after(host: &Host, change: &str) {
+    host.run(&format!("systemctl stop etcd\n{change}\n: >/var/log/etcd.log; systemctl start etcd"));
+}
+
+fn wait_for_log(host: &Host, text: &str) {
+    wait_for(text, || host.try_run(&format!("grep -q -F \"{text}\" /var/log/etcd.log")).into_result());
+}
+
+/// The second exit shows that the log has the whole first start.
+fn wait_for_crash_loop(host: &Host) {
+    let before = host.exit_count("etcd");
+    wait_for("a crash loop", || {
+        (host.exit_count("etcd") > before + 1).then_some(()).ok_or(host.name.clone())
+    });
+}
+
+/// Runs a printed `member replace` or `member add` on `runner`, and follows its instructions on `new`.
+fn join_with(runner: &Host, new: &Host, command: &str) {
+    let plan = runner.try_run(&format!("{command} --dry-run 2>&1")).expect_code(0).out;
+    let refusal = runner.try_run(&format!("{command} --confirm '?'")).expect_code(3).err;
+    // A user reads the name in the prompt, and types it.
+    let name = refusal.rsplit('"').nth(1).unwrap_or_else(|| panic!("{refusal}"));
+    runner
+        .run(&format!("rm -f done; ({command} --confirm {name}; echo $? >done) </dev/null >join.log 2>&1 &"));
+    let log = || runner.run("cat join.log");
+    wait_for("the learner", || log().contains("never started").then_some(()).ok_or_else(log));
+    let variables: Vec<_> = plan.lines().map(str::trim).filter(|line| line.starts_with("ETCD_")).collect();
+    assert!(!variables.is_empty(), "{plan}");
+    let settings = format!("cat >>/etc/default/etcd <<'END'\n{}\nEND", variables.join("\n"));
+    restart_after(new, &format!("find /var/lib/etcd -mindepth 1 -delete\n{settings}"));
+    let code = wait_for("the promotion", || runner.try_run("grep . done").into_result().map_err(|_| log()));
+    assert_eq!(code, "0", "{}", log());
+}
+
+/// Returns a command that overwrites `text` in an entry of the WAL. No checksum covers the padding between two entries.
+pub fn damage_wal(text: &str) -> String {
+    format!(
+        "wal=$(ls /var/lib/etcd/member/wal/*.wal | tail -n 1)
+         printf XXXX | dd of=$wal bs=1 seek=$(grep -abo {text} $wal | sed -n '1s/:.*//p') conv=notrunc"
+    )
+}

@@ -1,0 +1,197 @@
+//! A cluster that has lost its quorum or its data, or has split.
+
+use super::{
+    damage_wal, diagnose, expect_keys, expect_no_problem, join_with, put_keys, restart_after,
+    wait_for_crash_loop,
+};
+use crate::etcd_hosts::{EtcdHosts, etcdctl, wait_until_healthy};
+use crate::host::Host;
+use crate::{column, wait_for};
+
+fn wait_until_leaderless(host: &Host) {
+    let check = format!("{} | grep 'no leader'", etcdctl(host, "endpoint status -w json"));
+    wait_for("no leader", || host.try_run(&check).into_result());
+}
+
+/// Returns the path of the snapshot.
+fn save_snapshot(host: &Host) -> String {
+    let saved = host.try_run("etcdtop snapshot save /var/backups/ -o json").expect_code(0).json();
+    format!("/var/backups/{}", saved["file"].as_str().unwrap())
+}
+
+/// etcd#11220
+#[test]
+fn only_member_with_a_damaged_wal_is_rebuilt_from_its_db() {
+    let cluster = EtcdHosts::start_members(1);
+    let m1 = &cluster.hosts[0];
+    put_keys(m1, "key", 30);
+    expect_no_problem(m1);
+    restart_after(m1, &damage_wal("key15"));
+    wait_for_crash_loop(m1);
+    let found = diagnose(m1).expect("its WAL is damaged", "writes after revision 31");
+    m1.run(&format!("systemctl stop etcd; {} --confirm m1; systemctl start etcd", found.command));
+    expect_keys(&cluster.hosts[..1], 30);
+    expect_no_problem(m1);
+}
+
+#[test]
+fn only_member_without_its_data_is_restored_from_the_last_good_snapshot() {
+    let cluster = EtcdHosts::start_members(1);
+    let (hosts, m1) = (&cluster.hosts[..1], &cluster.hosts[0]);
+    let restore = |line: &str, file: &str| {
+        let found = diagnose(m1).expect(line, "restore the last good snapshot");
+        assert!(found.command.contains(file), "{}", found.command);
+        m1.run(&format!("systemctl stop etcd; {} --confirm m1; systemctl start etcd", found.command));
+        expect_keys(hosts, 10);
+        expect_no_problem(m1);
+    };
+    put_keys(m1, "key", 10);
+    let good = save_snapshot(m1);
+    restart_after(m1, "rm -r /var/lib/etcd/member");
+    wait_until_healthy(hosts);
+    let empty = m1.try_run("etcdtop snapshot save /var/backups/").expect_code(0);
+    assert!(empty.err.contains("the revision fell from 11 to 1"), "{empty}");
+    put_keys(m1, "later", 3);
+    restore("the revision fell from 11 to 1", &good);
+
+    let good = save_snapshot(m1);
+    restart_after(m1, "dd if=/dev/zero of=/var/lib/etcd/member/snap/db bs=4096 count=2 conv=notrunc");
+    wait_for_crash_loop(m1);
+    restore("its db is damaged", &good);
+
+    restart_after(m1, "rm -r /var/lib/etcd/member");
+    wait_until_healthy(hosts);
+    diagnose(m1).expect("diagnose --accept-change", "");
+    m1.run("etcdtop diagnose --for 0s --accept-change");
+    expect_no_problem(m1);
+}
+
+/// etcd#6420
+#[test]
+fn second_voter_with_a_wrong_url_leads_to_a_new_cluster() {
+    let cluster = EtcdHosts::start_members(1);
+    let m1 = &cluster.hosts[0];
+    put_keys(m1, "key", 5);
+    let added = m1.run(&etcdctl(m1, "member add m2 --peer-urls=https://10.77.0.2:2830"));
+    wait_until_leaderless(m1);
+    let id = added.split_whitespace().nth(1).unwrap();
+    let refused = m1.try_run(&format!("etcdtop member remove {id:0>16} --dry-run")).expect_code(3);
+    assert!(refused.to_string().contains("etcdtop recover quorum"), "{refused}");
+    let report = diagnose(m1).report;
+    let found = report["findings"].as_array().unwrap().iter().find(|f| f["name"] == "quorum_recovery");
+    let command = found.and_then(|f| f["command"].as_str()).unwrap_or_else(|| panic!("{report:#}"));
+    assert!(
+        m1.try_run(&format!("{command} --confirm m1")).expect_code(3).err.contains("systemctl stop etcd")
+    );
+    m1.run(&format!("systemctl stop etcd; {command} --confirm m1; systemctl start etcd"));
+    expect_keys(&cluster.hosts[..1], 5);
+}
+
+#[test]
+fn quorum_is_recovered_from_the_last_member_and_the_others_join_again() {
+    let cluster = EtcdHosts::start();
+    let [m1, m2, m3] = &cluster.hosts;
+    let refusal = || m3.try_run("etcdtop recover quorum --confirm m3").expect_code(3).err;
+    put_keys(m3, "key", 5);
+    m3.run("systemctl stop etcd");
+    assert!(refusal().contains("the cluster has a quorum"));
+    m1.run("systemctl stop etcd");
+    wait_until_leaderless(m2);
+    assert!(refusal().contains("m2 still runs (term "));
+    m2.run("systemctl stop etcd");
+
+    let plan = m3.run("etcdtop recover quorum --dry-run");
+    assert!(plan.contains("db: revision 6, applied index ") && plan.contains("WAL: term "), "{plan}");
+    m3.try_run("etcdtop recover quorum --yes").expect_code(3);
+    // The result cannot be printed, so the run ends after it has replaced the data, and before it is finished.
+    assert_ne!(m3.try_run("etcdtop recover quorum --confirm m3 >/dev/full").code, Some(0));
+    let result = m3.run("etcdtop recover quorum --confirm m3; systemctl start etcd");
+    assert_eq!(
+        m3.run("ls -d /var/lib/etcd/re*/old-1/wal /var/lib/etcd/re* | wc -l"),
+        "2",
+        "one restore, and no link"
+    );
+    wait_until_healthy(&cluster.hosts[2..]);
+    for new in [m1, m2] {
+        let command = result.lines().find(|line| line.contains(&format!("member add {} ", new.name)));
+        join_with(m3, new, command.unwrap_or_else(|| panic!("{result}")));
+    }
+    expect_keys(&cluster.hosts, 5);
+}
+
+/// etcd#12227
+#[test]
+fn member_that_starts_a_cluster_of_its_own_is_named_on_each_host() {
+    let cluster = EtcdHosts::start();
+    let [m1, m2, _] = &cluster.hosts;
+    put_keys(m1, "key", 5);
+    expect_no_problem(m1);
+    restart_after(
+        m1,
+        "rm -r /var/lib/etcd/member; echo ETCD_INITIAL_CLUSTER=m1=https://10.77.0.1:2380 >>/etc/default/etcd",
+    );
+    wait_until_healthy(&cluster.hosts);
+    diagnose(m2).expect("m1 is a separate cluster", "stop etcd on 10.77.0.1; then replace it");
+    let found = diagnose(m1).expect("m1 is a separate cluster, without m", "systemctl stop etcd");
+    m1.run("systemctl stop etcd");
+    join_with(m1, m1, &found.command);
+    expect_keys(&cluster.hosts, 5);
+    expect_no_problem(m1);
+}
+
+#[test]
+fn host_that_is_not_restored_yet_is_named_on_each_host() {
+    let cluster = EtcdHosts::start();
+    let [m1, m2, m3] = &cluster.hosts;
+    put_keys(m1, "key", 5);
+    wait_until_healthy(&cluster.hosts);
+    expect_no_problem(m3);
+    let file = save_snapshot(m1);
+    let restore = format!("etcdtop snapshot restore {file} --data-dir /var/lib/etcd --name m1 --confirm m1");
+    let printed = m1.run(&format!("systemctl stop etcd; {restore}; systemctl start etcd"));
+    let restore_other = |host: &Host| {
+        m1.copy_to(host, &file);
+        let command = printed.lines().find(|line| line.contains(&format!("--name={}", host.name))).unwrap();
+        host.run(&format!("systemctl stop etcd; {command} --confirm {}; systemctl start etcd", host.name));
+    };
+    restore_other(m2);
+    wait_until_healthy(&cluster.hosts[..2]);
+    wait_until_leaderless(m3);
+    for host in [m1, m3] {
+        let found = diagnose(host).expect("m3 is not restored yet", "restore the same snapshot");
+        assert!(!found.report.to_string().contains("do not restart"), "{:#}", found.report);
+    }
+    restore_other(m3);
+    expect_keys(&cluster.hosts, 5);
+    expect_no_problem(m3);
+}
+
+/// etcd#13654. Members that are restored from different snapshots have the same symptom.
+#[test]
+fn member_with_another_revision_is_named_and_gives_no_snapshot() {
+    let cluster = EtcdHosts::start();
+    let [m1, _, m3] = &cluster.hosts;
+    m3.run(&etcdctl(m3, "snapshot save /root/same-or-old.db"));
+    put_keys(m1, "key", 10);
+    m1.run(&etcdctl(m1, "snapshot save /root/same-or-old.db"));
+    m1.copy_to(&cluster.hosts[1], "/root/same-or-old.db");
+    for host in &cluster.hosts {
+        host.run("systemctl stop etcd");
+    }
+    for host in &cluster.hosts {
+        restart_after(
+            host,
+            ". /etc/default/etcd; rm -r /var/lib/etcd
+             etcdutl snapshot restore same-or-old.db --data-dir /var/lib/etcd --name $ETCD_NAME \
+               --initial-cluster $ETCD_INITIAL_CLUSTER --initial-advertise-peer-urls $ETCD_INITIAL_ADVERTISE_PEER_URLS
+             chown -R etcd: /var/lib/etcd",
+        );
+    }
+    wait_until_healthy(&cluster.hosts);
+    let found = diagnose(m1).expect("m3 has different data", "replace it");
+    assert!(column(&found.report["findings"], "name").contains(&"revisions_differ"));
+    let file = save_snapshot(m3);
+    assert_eq!(m3.run(&format!("etcdtop snapshot get {file} key10 --raw")), "value");
+    join_with(m1, m3, &found.command);
+    expect_keys(&cluster.hosts, 10);
+}

@@ -1,0 +1,221 @@
+//! A member that does not start, or cannot join.
+
+use super::{
+    damage_wal, diagnose, expect_keys, expect_no_problem, join_with, put_keys, restart_after,
+    wait_for_crash_loop, wait_for_log,
+};
+use crate::etcd_hosts::{EtcdHosts, etcdctl, wait_until_healthy};
+use crate::{column, wait_for};
+
+/// Each case has its report, the change, a part of the finding, a part of its next step, and the repair that this step describes.
+const HOST_ERRORS: [[&str; 5]; 9] = [
+    [
+        "etcd#4637",
+        "chown -R root: /var/lib/etcd/member",
+        "may not use one of its files. Its log says: ",
+        "chown -R",
+        "chown -R etcd: /var/lib/etcd/member",
+    ],
+    ["etcd#12930", "chown root: /etc/etcd/peer.key", "peer.key: permission denied", "chown -R", "chown etcd: /etc/etcd/peer.key"],
+    [
+        "etcd#5688",
+        "cd /etc/etcd; openssl s_server -www -accept 2380 -cert peer.crt -key peer.key </dev/null >/dev/null 2>&1 &
+         echo $! >/root/other; until ss -ltn | grep -q :2380; do sleep 0.1; done",
+        "another program listens on its port",
+        "ss -ltnp",
+        "kill $(cat /root/other)",
+    ],
+    [
+        "etcd#3226",
+        "echo ETCD_LISTEN_PEER_URLS=https://192.0.2.7:2380 >>/etc/default/etcd",
+        "the host does not have its address",
+        "change etcd's URLs",
+        "sed -i '$d' /etc/default/etcd",
+    ],
+    [
+        "etcd#16021",
+        "cp /etc/etcd/peer.key good.key; : >/etc/etcd/peer.key",
+        "a certificate or its key is not usable",
+        "put back the key",
+        "cat good.key >/etc/etcd/peer.key",
+    ],
+    [
+        "etcd#11111",
+        "echo DAEMON_ARGS=--name=m3 >>/etc/default/etcd",
+        "ETCD_NAME",
+        "remove the flag or the variable",
+        "sed -i '$d' /etc/default/etcd",
+    ],
+    [
+        "an upgrade to 3.6",
+        "echo DAEMON_ARGS=--enable-v2 >>/etc/default/etcd",
+        "-enable-v2",
+        "remove or rename that flag",
+        "sed -i '$d' /etc/default/etcd",
+    ],
+    [
+        "etcd#11765",
+        "sed -i -E 's/^ETCD_PEER_(CERT|KEY)_FILE/#&/' /etc/default/etcd",
+        "an https URL without a certificate",
+        "--peer-cert-file",
+        "sed -i 's/^#ETCD/ETCD/' /etc/default/etcd",
+    ],
+    [
+        "etcd#3347",
+        "mv /var/lib/etcd/member .; mount -t tmpfs -o size=8m,mode=700,uid=110 tmpfs /var/lib/etcd
+         cp -a --sparse=always member /var/lib/etcd; truncate -s 8K /var/lib/etcd/filler
+         cat /dev/zero >/var/lib/etcd/filler || true",
+        "its disk is full",
+        "free space on that disk, or enlarge it",
+        "mount -o remount,size=400m /var/lib/etcd",
+    ],
+];
+
+#[test]
+fn errors_of_the_host_and_the_settings_are_named_and_keep_the_data() {
+    let cluster = EtcdHosts::start();
+    let [m1, _, m3] = &cluster.hosts;
+    put_keys(m1, "key", 3);
+    for [report, change, line, next, repair] in HOST_ERRORS {
+        println!("{report}");
+        restart_after(m3, change);
+        // A member notices a full disk only when it writes.
+        m1.run(&format!("head -c 200000 /dev/zero | tr '\\0' x | {}", etcdctl(m1, "put large")));
+        wait_for_crash_loop(m3);
+        let found = diagnose(m3).expect(line, next);
+        assert_eq!(found.report["verdict"], "degraded", "the other members are found: {:#}", found.report);
+        let names = column(&found.report["findings"], "name");
+        assert!(!names.contains(&"stray_endpoint") && !names.contains(&"member_not_serving"), "{names:?}");
+        m3.run(repair);
+        wait_until_healthy(&cluster.hosts);
+    }
+    expect_keys(&cluster.hosts, 3);
+    expect_no_problem(m3);
+}
+
+#[test]
+fn running_member_that_cannot_join_has_its_cause_named() {
+    let cluster = EtcdHosts::start();
+    let [m1, _, m3] = &cluster.hosts;
+
+    m3.run("systemctl stop etcd");
+    diagnose(m3).expect("m3 was stopped", "systemctl start etcd");
+    diagnose(m1).expect("m3 refused", "run etcdtop diagnose on that host");
+
+    // etcd#14061
+    restart_after(
+        m3,
+        "flock -F /var/lib/etcd/member/snap/db sleep 999 </dev/null >/dev/null 2>&1 & echo $! >holder",
+    );
+    wait_for_log(m3, "flocked");
+    diagnose(m3).expect("another process has locked its db", "lslocks");
+    m3.run("kill $(cat holder)");
+    wait_until_healthy(&cluster.hosts);
+
+    cluster.authority.issue_until(m3, "/etc/etcd/peer", 2020);
+    restart_after(m3, "chown etcd: /etc/etcd/peer.key");
+    wait_for_log(m3, "remote error: tls");
+    diagnose(m3).expect("/etc/etcd/peer.crt expired on 2020-01-01", "renew it");
+    cluster.authority.issue(m3, "/etc/etcd/peer");
+    expect_keys(&cluster.hosts, 0);
+}
+
+/// etcd#15949
+#[test]
+fn certificate_of_another_host_is_named_on_each_host() {
+    let cluster = EtcdHosts::start();
+    let [m1, m2, m3] = &cluster.hosts;
+    for host in [m2, m3] {
+        m1.copy_to(host, "/etc/etcd/peer.crt");
+        m1.copy_to(host, "/etc/etcd/peer.key");
+    }
+    for host in &cluster.hosts {
+        host.run("systemctl stop etcd");
+    }
+    for host in &cluster.hosts {
+        restart_after(host, "");
+    }
+    wait_for_log(m1, "certificate is valid for");
+    diagnose(m1).expect("the peer certificate of another member lacks its address", "etcdtop diagnose");
+    let found = [m2, m3].map(diagnose);
+    for (host, found) in [m2, m3].into_iter().zip(found) {
+        found
+            .expect(&format!("/etc/etcd/peer.crt lacks its address {}", host.address), "issue a certificate");
+        cluster.authority.issue(host, "/etc/etcd/peer");
+    }
+    expect_keys(&cluster.hosts, 0);
+}
+
+#[test]
+fn member_without_usable_data_is_replaced() {
+    let cluster = EtcdHosts::start();
+    let [m1, _, m3] = &cluster.hosts;
+    put_keys(m1, "key", 30);
+    let zero_pages = "dd if=/dev/zero of=/var/lib/etcd/member/snap/db bs=4096 seek=2 count=20 conv=notrunc";
+    for (change, cause) in [
+        ("rm -r /var/lib/etcd/member", "has already been bootstrapped"),
+        (zero_pages, "its db is damaged (page: "),
+        (&damage_wal("proof"), "its WAL is damaged ("),
+    ] {
+        restart_after(m3, change);
+        wait_for_crash_loop(m3);
+        let found = diagnose(m3).expect(cause, "systemctl stop etcd");
+        m3.run("systemctl stop etcd");
+        let offline =
+            m3.try_run("etcdtop diagnose --log /var/log/etcd.log --data-dir /var/lib/etcd").expect_code(2);
+        assert!(offline.out.contains(cause), "{offline}");
+        join_with(m3, m3, &found.command);
+        expect_keys(&cluster.hosts, 30);
+    }
+}
+
+#[test]
+fn member_with_old_data_or_without_membership_joins_again() {
+    let cluster = EtcdHosts::start();
+    let [m1, _, m3] = &cluster.hosts;
+    let repair = |cause: &str, command: &str| {
+        wait_for_crash_loop(m3);
+        let found = diagnose(m3).expect(cause, "systemctl stop etcd");
+        assert!(found.command.contains(command), "{}", found.command);
+        m3.run("systemctl stop etcd");
+        join_with(m3, m3, &found.command);
+    };
+    let remove = || {
+        let id = m1.run(&format!("{} | grep ' m3,' | cut -d, -f1", etcdctl(m1, "member list")));
+        wait_for("the removal", || m1.try_run(&etcdctl(m1, &format!("member remove {id}"))).into_result());
+    };
+
+    // etcd#13509: a virtual machine is rolled back.
+    restart_after(m3, "cp -a /var/lib/etcd/member old; echo ETCD_SNAPSHOT_COUNT=10 >>/etc/default/etcd");
+    wait_until_healthy(&cluster.hosts);
+    put_keys(m3, "key", 20);
+    restart_after(m3, "rm -r /var/lib/etcd/member; mv old /var/lib/etcd/member");
+    repair("its data is older than the cluster remembers", "member replace");
+
+    // etcd#14569
+    put_keys(m3, "key", 20);
+    restart_after(m3, "rm /var/lib/etcd/member/snap/db");
+    repair("its db is missing", "member replace");
+
+    // k3s#13498
+    remove();
+    repair("it was removed from the cluster", "member add m3");
+
+    // kubeadm#1280
+    remove();
+    restart_after(m3, "rm -r /var/lib/etcd/member");
+    repair("member count is unequal", "member add m3");
+    expect_keys(&cluster.hosts, 20);
+}
+
+#[test]
+fn replaced_server_certificate_is_noticed_on_an_open_connection() {
+    let cluster = EtcdHosts::start();
+    let [m1, m2, _] = &cluster.hosts;
+    m1.run("etcdtop diagnose --watch </dev/null >watch.log 2>&1 &");
+    let wait_for_line =
+        |text: &str| wait_for(text, || m1.try_run(&format!("grep '{text}' watch.log")).into_result());
+    wait_for_line("HEALTHY");
+    crate::etcd_hosts::Authority::new().issue(m2, "/etc/etcd/server");
+    wait_for_line("found .*new connections to m2 fail");
+}
