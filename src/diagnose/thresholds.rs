@@ -57,7 +57,7 @@ impl LatencyThresholds {
     /// median, and at least three slow observations. On a quiet cluster the p99 is one single stall.
     pub(super) fn severity(&self, spread: &LatencySummary) -> Option<Severity> {
         // A disk that takes a second for each write never gives a hundred observations in a short run.
-        let is_mostly_slow = spread.count >= 5 && spread.p50 > self.warning;
+        let is_mostly_slow = spread.count >= 5 && spread.p50 > Duration::from_secs(1);
         let known_well = spread.count >= 100 || spread.span >= Duration::from_secs(60) || is_mostly_slow;
         let severity = self.severity_of(spread.p99)?;
         let lasting = spread.third_slowest.filter(|_| known_well).and_then(|took| self.severity_of(took));

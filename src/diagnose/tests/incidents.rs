@@ -41,7 +41,10 @@ fn damaged_member_is_replaced_only_while_the_others_have_a_quorum() {
     let one_down = with_state(clean(), 2, MemberState::Refused, "why");
     assert!(command(one_down, 3).is_some_and(|command| command.contains("member replace")));
     assert_eq!(command(leaderless(1), 3), None);
-    assert!(command(leaderless(0), 1).is_some_and(|command| command.contains("recover quorum")));
+    assert_eq!(command(leaderless(0), 1), None, "the db may be older than the member list");
+    let mut alone = leaderless(0);
+    alone.members[..2].iter_mut().for_each(|m| m.listed = false);
+    assert!(command(alone, 1).is_some_and(|command| command.contains("recover quorum")));
 }
 
 #[test]
