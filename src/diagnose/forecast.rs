@@ -115,7 +115,7 @@ pub fn forecast(
 }
 
 /// A line through hours of history is too flat for a client that has just started to write. So the last minute counts too, if the size
-/// has grown in each third of it and reaches the quota before a second compaction by Kubernetes.
+/// has grown in each third of it and reaches the quota within 10 min. Kubernetes compacts every 5 min.
 #[allow(clippy::cast_precision_loss)] // sizes in a forecast
 fn fast_growth(
     ring: &MemberHistory,

@@ -56,7 +56,7 @@ impl DataDir {
         let marker = Some(self.path.join(MARKER)).filter(|file| file.is_file())?;
         let text = fs::read_to_string(marker).ok()?;
         let (id, name) = text.split_once(' ')?;
-        // The user of etcd could replace the file by a link to any other one.
+        // The user of etcd can write this file, and the id is printed in advice.
         id.bytes().all(|b| b.is_ascii_hexdigit() || b == b'-').then(|| (id.into(), name.into()))
     }
 

@@ -16,7 +16,7 @@ pub struct ClusterRecord {
     pub revision: Revision,
 }
 
-/// Another cluster responds than before, or the cluster has lost revisions.
+/// The cluster has a different id or a lower revision than in an earlier run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClusterChange {
     pub before: ClusterRecord,

@@ -32,7 +32,7 @@ pub struct LocalEtcd {
     pub certificates: Vec<CertificateFile>,
 }
 
-/// The end of etcd's log says this.
+/// This describes how the last starts of etcd have ended, according to its log.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct LogReport {
     /// This is a path, or `journald`.
@@ -55,7 +55,7 @@ pub struct LogError {
     pub quote: UntrustedText,
 }
 
-/// The files of a data directory say this. A value is `None` if its file is missing, unreadable or damaged.
+/// This describes the WAL and the db of a data directory. A value is `None` if its file is missing, unreadable or damaged.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct DataReport {
     pub wal: Option<WalPosition>,
@@ -96,7 +96,7 @@ pub struct CertificateFile {
     pub path: UntrustedText,
     pub not_before: Timestamp,
     pub not_after: Timestamp,
-    /// A peer certificate is not valid for this host of the member's own peer URLs.
+    /// A peer URL of the member has this host, and its peer certificate is not valid for it.
     pub missing_host: Option<UntrustedText>,
 }
 

@@ -10,14 +10,14 @@ use jiff::Timestamp;
 
 use crate::model::{ClusterView, Conflict, MemberId, MemberStatus, MemberView};
 
-/// A busy member can apply entries between its two readings. That does not happen in this many polls in a row.
+/// A busy member can apply entries while it answers `Status`. So a difference counts only after this many polls in a row.
 const MIN_POLLS: u8 = 3;
 
 type ResponseTimes = [Option<Timestamp>; 2];
 
 #[derive(Debug, Default)]
 pub(super) struct DivergenceDetector {
-    /// Each pair has contradicted each other in this many polls in a row, the last of which had these responses.
+    /// For two members that contradict each other, this has the number of polls in a row, and the times of their last responses.
     pairs: BTreeMap<(MemberId, MemberId), (u8, ResponseTimes)>,
 }
 

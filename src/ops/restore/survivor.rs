@@ -24,7 +24,7 @@ use crate::ops::plan::CheckResult::{Block, Pass, Warn};
 use crate::ops::plan::PreflightCheck;
 use crate::snapshot::{Snapshot, SnapshotError, stored_members};
 
-/// This hard link in the data directory keeps the name of the old db the same after the data was replaced.
+/// This is a hard link in the data directory. A resumed run finds the old db by it, after the data was replaced.
 const LINK: &str = "recover-quorum.db";
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
