@@ -1,4 +1,4 @@
-//! Reports of errors and panics with color-eyre.
+//! Reports of panics with color-eyre.
 
 use std::io::{self, IsTerminal, Write};
 
@@ -16,9 +16,9 @@ pub fn install_error_reports() {
         .theme(theme)
         .panic_section("This is a defect of etcdtop. Please report it, with what you did before.")
         .try_into_hooks();
-    let Ok((panic_hook, error_hook)) = hooks else { return };
-    // Errors already have a hook if this is called twice.
-    let _ = error_hook.install();
+    // The hook for errors is not installed. With `RUST_BACKTRACE` it resolves symbols for each error, which stops the dashboard
+    // for seconds, and etcdtop never prints that backtrace.
+    let Ok((panic_hook, _)) = hooks else { return };
     std::panic::set_hook(Box::new(move |info| {
         // color-eyre's own hook panics once more if standard error is closed, which ends the process in the middle of an operation.
         let _ = writeln!(io::stderr().lock(), "{}", panic_hook.panic_report(info));
