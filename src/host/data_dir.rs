@@ -17,7 +17,7 @@ use std::path::{Path, PathBuf};
 use rustix::fs::{FlockOperation, Mode, OFlags, fcntl_lock, flock};
 use rustix::io::Errno;
 
-use super::files::{entries, is_same_file};
+use super::files::{entries, is_same_file, read_end};
 use super::process::HostProcess;
 
 const MARKER: &str = "member/etcdtop-restore";
@@ -53,8 +53,7 @@ impl DataDir {
 
     /// Returns the id of the restore that has made the data, and the name of its member.
     pub fn last_restore(&self) -> Option<(String, String)> {
-        let marker = Some(self.path.join(MARKER)).filter(|file| file.is_file())?;
-        let text = fs::read_to_string(marker).ok()?;
+        let text = read_marker(&self.path)?;
         let (id, name) = text.split_once(' ')?;
         // The user of etcd can write this file, and the id is printed in advice.
         id.bytes().all(|b| b.is_ascii_hexdigit() || b == b'-').then(|| (id.into(), name.into()))
@@ -202,10 +201,12 @@ impl RestoreDirectory<'_> {
     }
 }
 
+fn read_marker(directory: &Path) -> Option<String> {
+    read_end(&directory.join(MARKER), 4_096, None).ok()
+}
+
 fn marked_name(directory: &Path, id: &str) -> Option<String> {
-    let text = fs::read_to_string(directory.join(MARKER))
-        .ok()
-        .filter(|_| directory.join("member/snap/db").exists())?;
+    let text = read_marker(directory).filter(|_| directory.join("member/snap/db").exists())?;
     Some(text.strip_prefix(id)?.strip_prefix(' ')?.to_owned())
 }
 

@@ -1,8 +1,12 @@
 //! The file system of this host.
 
-use std::fs::{self, Metadata};
+use std::fs::{self, File, Metadata};
+use std::io::{self, Read, Seek, SeekFrom};
+use std::os::fd::AsRawFd;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+
+use rustix::fs::{Mode, OFlags};
 
 /// The root of the file system, or a directory that a test has filled.
 #[derive(Clone, Debug)]
@@ -27,7 +31,7 @@ impl HostFiles {
         self.root.join(file.strip_prefix("/").unwrap_or(file))
     }
 
-    pub(super) fn read(&self, file: impl AsRef<Path>) -> std::io::Result<String> {
+    pub(super) fn read(&self, file: impl AsRef<Path>) -> io::Result<String> {
         Ok(String::from_utf8_lossy(&fs::read(self.path(file))?).into_owned())
     }
 }
@@ -39,6 +43,27 @@ pub(crate) fn host_name() -> String {
 /// Returns an empty text if the file cannot be read.
 pub(super) fn read_text(path: impl AsRef<Path>) -> String {
     String::from_utf8_lossy(&fs::read(path).unwrap_or_default()).into_owned()
+}
+
+/// Reads the last `max_size` bytes of a file that another user can choose or replace.
+///
+/// # Errors
+/// Fails if it is not a regular file, or if `owner` is set and the file belongs to another user.
+pub(super) fn read_end(path: &Path, max_size: u64, owner: Option<u32>) -> io::Result<String> {
+    // `O_PATH` does not open a FIFO or a device, and the file cannot be replaced after the check.
+    let pinned = File::from(rustix::fs::open(path, OFlags::PATH | OFlags::CLOEXEC, Mode::empty())?);
+    let stat = pinned.metadata()?;
+    if !stat.is_file() {
+        return Err(io::Error::other("it is not a regular file"));
+    }
+    if owner.is_some_and(|owner| owner != stat.uid()) {
+        return Err(io::Error::other("it belongs to another user"));
+    }
+    let mut file = File::open(format!("/proc/self/fd/{}", pinned.as_raw_fd()))?;
+    file.seek(SeekFrom::Start(stat.len().saturating_sub(max_size)))?;
+    let mut bytes = Vec::new();
+    file.take(stat.len().min(max_size)).read_to_end(&mut bytes)?;
+    Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
 
 /// Returns no entries if the directory cannot be read.

@@ -1,19 +1,15 @@
 //! A process of this host, as `/proc` shows it. Any user can start a program with the name `etcd`.
 
 use std::collections::HashSet;
-use std::fs::{self, File};
-use std::io::{self, Read, Seek, SeekFrom};
-use std::os::fd::AsRawFd;
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+use std::{fs, io};
 
 use itertools::Itertools;
 use procfs::FromRead;
 use procfs::process::Stat;
-use rustix::fs::{Mode, OFlags};
 
-use super::files::{entries, read_text};
+use super::files::{entries, read_end, read_text};
 use super::settings::{EtcdSettings, SettingsError};
 
 /// etcdtop reads at most this many bytes of a log or a config file.
@@ -152,17 +148,7 @@ impl HostProcess {
 
     /// Reads the end of a file that this process has chosen. It must be a regular file, and an untrusted process must own it.
     pub(super) fn read_chosen_file(&self, path: &Path) -> io::Result<String> {
-        // `O_PATH` does not open a FIFO or a device, and the process cannot replace the file after the check.
-        let pinned = File::from(rustix::fs::open(path, OFlags::PATH | OFlags::CLOEXEC, Mode::empty())?);
-        let stat = pinned.metadata()?;
-        if !(stat.is_file() && (self.is_trusted() || stat.uid() == self.uid)) {
-            return Err(io::Error::other("it is not a regular file of the process"));
-        }
-        let mut file = File::open(format!("/proc/self/fd/{}", pinned.as_raw_fd()))?;
-        file.seek(SeekFrom::Start(stat.len().saturating_sub(MAX_READ)))?;
-        let mut bytes = Vec::new();
-        file.take(stat.len().min(MAX_READ)).read_to_end(&mut bytes)?;
-        Ok(String::from_utf8_lossy(&bytes).into_owned())
+        read_end(path, MAX_READ, (!self.is_trusted()).then_some(self.uid))
     }
 }
 
@@ -175,7 +161,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let (file, fifo) = (directory.path().join("log"), directory.path().join("fifo"));
         fs::write(&file, "secret").unwrap();
-        rustix::fs::mkfifoat(rustix::fs::CWD, &fifo, Mode::RWXU).unwrap();
+        rustix::fs::mkfifoat(rustix::fs::CWD, &fifo, rustix::fs::Mode::RWXU).unwrap();
         let own = HostProcess::from_directory("/proc/self".into()).unwrap();
         assert_eq!(own.read_chosen_file(&file).ok().as_deref(), Some("secret"));
         assert!(own.read_chosen_file(&fifo).is_err());

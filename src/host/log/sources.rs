@@ -1,15 +1,14 @@
 //! Finds the log of an etcd that may not be running.
 
-use std::fs::{self, File};
-use std::io::{self, Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::{fs, io};
 
 use itertools::Itertools;
 use serde_json::Value;
 
 use super::report::report_log;
-use crate::host::files::{HostFiles, entries};
+use crate::host::files::{HostFiles, entries, read_end};
 use crate::host::settings::EtcdSettings;
 use crate::model::local_etcd::LogReport;
 
@@ -19,14 +18,7 @@ const USUAL_FILES: [&str; 2] = ["/var/log/etcd.log", "/var/log/etcd/etcd.log"];
 
 /// Reads the end of a regular file.
 pub fn read_log_file(path: &Path) -> io::Result<String> {
-    let stat = fs::metadata(path)?;
-    if !stat.is_file() {
-        return Err(io::Error::other("it is not a regular file"));
-    }
-    let (mut file, mut bytes) = (File::open(path)?, Vec::new());
-    file.seek(SeekFrom::Start(stat.len().saturating_sub(MAX_READ)))?;
-    file.take(MAX_READ).read_to_end(&mut bytes)?;
-    Ok(String::from_utf8_lossy(&bytes).into_owned())
+    read_end(path, MAX_READ, None)
 }
 
 /// `filter` selects the lines, for example `_PID=7`.
