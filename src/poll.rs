@@ -202,6 +202,13 @@ impl PollHandle {
         view
     }
 
+    /// Remembers the cluster of `view` instead of the earlier one. Fails without a leader, or if the memory cannot be written.
+    pub(crate) async fn accept_change(&self, view: &mut ClusterView) -> std::io::Result<()> {
+        self.local.accept_change(view).await?;
+        view.change = None;
+        Ok(())
+    }
+
     /// Reads the host, and compares the cluster with earlier runs, until the returned tasks are dropped.
     pub(crate) fn follow_host(&self, demand: HostDemand) -> JoinSet<()> {
         let mut poll = self.clone();

@@ -27,6 +27,7 @@ mod tree;
 mod verify;
 mod wal;
 
+pub use crate::model::text::hex;
 pub use damage::{Damage, IntegrityCheck, SnapshotError};
 pub use directory::{
     DirectoryListing, FileStamp, SavedSnapshot, last_drill, list, newest, read_snapshot,
@@ -51,10 +52,6 @@ pub use restore::{
 pub use retention::{PruneDecision, PruneResult, RetentionPolicy, apply_retention, prune};
 pub use verify::{FastVerifyReport, SnapshotStatus, VerifyDepth, VerifyReport, verify_fast, verify_file};
 pub use wal::{WalError, read_wal};
-
-pub fn hex(bytes: &[u8]) -> String {
-    bytes.iter().fold(String::new(), |hex, b| hex + &format!("{b:02x}"))
-}
 
 #[cfg(test)]
 mod hostile_tests;

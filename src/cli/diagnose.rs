@@ -40,7 +40,6 @@ use crate::ops::{SnapshotLister, last_good_snapshot, operation_history};
 use crate::poll::PollOptions;
 use crate::poll::hash_check::run_hash_check;
 use crate::poll::history::ClusterHistory;
-use crate::poll::memory::MemoryFile;
 use crate::snapshot::last_drill;
 use hosts::HostJson;
 
@@ -168,9 +167,6 @@ pub(super) async fn observe<'k>(
     keys: &'k Keymap,
     reads_host: bool,
 ) -> Result<Diagnosis<'k>> {
-    if let Some(memory) = MemoryFile::new(settings).filter(|_| args.accept_change) {
-        memory.forget().wrap_err("the change cannot be accepted")?;
-    }
     let mut options = PollOptions::discover(settings, access).await?;
     // Rates need two scrapes within this time.
     options.metrics_interval = options
@@ -191,6 +187,12 @@ pub(super) async fn observe<'k>(
         history.push(&view);
     }
     require_one_cluster(&view)?;
+    if args.accept_change {
+        poll.handle()
+            .accept_change(Arc::make_mut(&mut view))
+            .await
+            .wrap_err("the change was not accepted")?;
+    }
     if reads_host {
         view = poll.handle().read_host(view, args.explain).await;
     }

@@ -123,6 +123,10 @@ pub fn is_dangerous(c: char) -> bool {
             | '\u{e0000}'..='\u{e0fff}')
 }
 
+pub fn hex(bytes: &[u8]) -> String {
+    bytes.iter().fold(String::new(), |hex, b| hex + &format!("{b:02x}"))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

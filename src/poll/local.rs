@@ -1,5 +1,6 @@
 //! Adds to each view what only this host knows: the evidence about its own etcd, and how the cluster has changed since earlier runs.
 
+use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -7,7 +8,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::host::BlockingState;
-use super::memory::{Comparison, MemoryFile, Sighting};
+use super::memory::{Comparison, MemoryFile, PolledRecord};
 use crate::config::{Origin, Settings};
 use crate::host::{DataReader, HostFiles};
 use crate::model::cluster_change::ClusterChange;
@@ -106,23 +107,23 @@ impl LocalPoller {
         }
     }
 
-    async fn compare(&self, sighting: Sighting, is_confirmed: bool) -> Option<Comparison> {
+    async fn compare(&self, polled: PolledRecord, is_confirmed: bool) -> Option<Comparison> {
         let file = self.options.memory.clone()?;
-        self.memory_access.run(MEMORY_TIMEOUT, move |()| file.compare(&sighting, is_confirmed)).await
+        self.memory_access.run(MEMORY_TIMEOUT, move |()| file.compare(&polled, is_confirmed)).await
     }
 
     /// Compares the newest view with the memory. Before it reports a change, it waits for one more poll.
     pub(super) async fn check_memory(&self, mut views: Views) -> Option<()> {
-        let sighting = Sighting::from_view(&views.borrow())?;
-        let mut comparison = self.compare(sighting, false).await?;
+        let polled = PolledRecord::from_view(&views.borrow())?;
+        let mut comparison = self.compare(polled, false).await?;
         if comparison == Comparison::Unconfirmed {
             let since = jiff::Timestamp::now();
             sleep(CONFIRM_DELAY).await;
             let is_new =
                 |view: &Arc<ClusterView>| view.responding().all(|m| m.status_requested_at > Some(since));
             let view = Arc::clone(&*timeout(MEMORY_INTERVAL, views.wait_for(is_new)).await.ok()?.ok()?);
-            let sighting = Sighting::from_view(&view)?;
-            comparison = self.compare(sighting, true).await?;
+            let polled = PolledRecord::from_view(&view)?;
+            comparison = self.compare(polled, true).await?;
         }
         let mut evidence = self.evidence();
         if let Comparison::Changed(change) = comparison {
@@ -134,10 +135,20 @@ impl LocalPoller {
         Some(())
     }
 
+    pub(super) async fn accept_change(&self, view: &ClusterView) -> io::Result<()> {
+        let Some(file) = self.options.memory.clone() else { return Ok(()) };
+        let polled = PolledRecord::from_view(view)
+            .ok_or_else(|| io::Error::other("no member with a leader responds; try again when one does"))?;
+        let stored = self.memory_access.run(INSPECT_TIMEOUT, move |()| file.accept(&polled)).await;
+        stored.unwrap_or_else(|| Err(io::ErrorKind::TimedOut.into()))?;
+        self.evidence().change = None;
+        Ok(())
+    }
+
     pub(super) async fn follow_memory(self, mut views: Views) {
-        let (mut last, mut due_at) = (None::<Sighting>, Instant::now());
+        let (mut last, mut due_at) = (None::<PolledRecord>, Instant::now());
         while self.options.memory.is_some() && views.changed().await.is_ok() {
-            let Some(now) = Sighting::from_view(&views.borrow_and_update()) else { continue };
+            let Some(now) = PolledRecord::from_view(&views.borrow_and_update()) else { continue };
             let contradicted = last.replace(now.clone()).filter(|last| now.contradicts(&last.record));
             if let Some(last) = contradicted {
                 // The file can be older than the last poll.

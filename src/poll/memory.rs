@@ -11,6 +11,7 @@ use super::known_members::write_json;
 use crate::config::{Origin, Settings, state_directory};
 use crate::host::HostFiles;
 use crate::model::cluster_change::{ClusterChange, ClusterRecord};
+use crate::model::text::hex;
 use crate::model::{ClusterView, Revision};
 
 /// The path is relative to the state directory of etcdtop.
@@ -27,15 +28,21 @@ struct Memory {
     restored_revision: Option<Revision>,
 }
 
+impl Memory {
+    fn new(now: &PolledRecord) -> Self {
+        Self { record: now.record.clone(), changed_into: None, restored_revision: None }
+    }
+}
+
 /// The values of one poll that are compared with the memory.
 #[derive(Clone, Debug)]
-pub(super) struct Sighting {
+pub(super) struct PolledRecord {
     pub(super) record: ClusterRecord,
     /// The leader has committed entries up to this revision at most. It is `None` if the leader does not respond to this host.
     max_revision: Option<i64>,
 }
 
-impl Sighting {
+impl PolledRecord {
     /// Returns `None` without a leader: a member that is cut off can have old data.
     pub(super) fn from_view(view: &ClusterView) -> Option<Self> {
         let members = view.members.iter().filter(|m| m.listed).filter_map(|m| Some((m.id?, m.name.clone())));
@@ -57,7 +64,7 @@ impl Sighting {
 #[derive(Debug, PartialEq)]
 pub(super) enum Comparison {
     Same,
-    /// The sighting contradicts the memory. Another process may have stored a newer one, so the caller must poll again.
+    /// The poll contradicts the memory. Another process may have stored a newer one, so the caller must poll again.
     Unconfirmed,
     Changed(ClusterChange),
 }
@@ -78,20 +85,19 @@ impl MemoryFile {
         let is_here = matches!(origin, Origin::Host { .. }) || *origin == Origin::Default && has_etcd();
         let key = format!("{} {}", settings.selector(), settings.endpoints.value.iter().join(","));
         let digest = ring::digest::digest(&ring::digest::SHA256, key.as_bytes());
-        let name = digest.as_ref()[..8].iter().map(|byte| format!("{byte:02x}")).join("");
+        let name = hex(&digest.as_ref()[..8]);
         let path = directory.join(format!("{}{name}.json", if is_here { THIS_HOST } else { "" }));
         Some(Self { path, raises_alarm: is_here || origin.is_config_file() })
     }
 
-    /// Accepts the cluster as it is now.
-    pub fn forget(&self) -> io::Result<()> {
-        fs::remove_file(&self.path)
-            .or_else(|e| if e.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(e) })
+    /// Replaces the memory by the cluster as it is now.
+    pub(super) fn accept(&self, now: &PolledRecord) -> io::Result<()> {
+        write_json(&self.path, &Memory::new(now))
     }
 
-    /// Compares a sighting with the memory, and stores it. A change is stored only if it `is_confirmed`.
-    pub(super) fn compare(&self, now: &Sighting, is_confirmed: bool) -> Comparison {
-        let accepted = Memory { record: now.record.clone(), changed_into: None, restored_revision: None };
+    /// Compares a poll with the memory, and stores it. A change is stored only if it `is_confirmed`.
+    pub(super) fn compare(&self, now: &PolledRecord, is_confirmed: bool) -> Comparison {
+        let accepted = Memory::new(now);
         let is_restored = |m: &Memory| {
             m.record.cluster_id != now.record.cluster_id
                 && m.restored_revision.is_some_and(|min| now.record.revision >= min)
@@ -120,7 +126,7 @@ impl MemoryFile {
 }
 
 /// Returns whether the remembered cluster responds again. The revision alone does not show that, because new writes raise it too.
-fn has_returned(memory: &Memory, changed_into: &ClusterRecord, now: &Sighting) -> bool {
+fn has_returned(memory: &Memory, changed_into: &ClusterRecord, now: &PolledRecord) -> bool {
     let is_back = |member| now.record.members.contains(member) && !changed_into.members.contains(member);
     changed_into.cluster_id != memory.record.cluster_id || memory.record.members.iter().any(is_back)
 }
@@ -151,54 +157,54 @@ mod tests {
     use super::*;
     use crate::model::{ClusterId, MemberId};
 
-    fn sighting(cluster: u64, members: u64, revision: i64) -> Sighting {
+    fn polled(cluster: u64, members: u64, revision: i64) -> PolledRecord {
         let members = (1..=members).map(|i| (MemberId(i), format!("m{i}").into())).collect();
         let (at, cluster_id) = (crate::testing::test_time(), ClusterId(cluster));
         let record = ClusterRecord { at, cluster_id, members, revision: Revision(revision) };
-        Sighting { record, max_revision: Some(revision) }
+        PolledRecord { record, max_revision: Some(revision) }
     }
 
-    /// Returns the change at each sighting, or an empty text.
-    fn changes(raises_alarm: bool, sightings: &[Sighting]) -> Vec<String> {
+    /// Returns the change at each poll, or an empty text.
+    fn changes(raises_alarm: bool, polls: &[PolledRecord]) -> Vec<String> {
         let directory = tempfile::tempdir().unwrap();
         let file = MemoryFile { path: directory.path().join("a.json"), raises_alarm };
-        let describe = |sighting| match file.compare(sighting, true) {
+        let describe = |poll| match file.compare(poll, true) {
             Comparison::Changed(change) => change.describe(),
             _ => String::new(),
         };
-        sightings.iter().map(describe).collect()
+        polls.iter().map(describe).collect()
     }
 
     const LOST: &str = "the cluster has lost data: the revision fell from 334 to 28";
 
     #[test]
     fn alarm_stays_when_new_writes_pass_the_old_revision() {
-        let sightings = [sighting(1, 1, 334), sighting(1, 1, 28), sighting(1, 1, 500)];
-        assert_eq!(changes(true, &sightings), ["", LOST, LOST]);
-        assert_eq!(changes(false, &sightings), ["", LOST, ""]);
+        let polls = [polled(1, 1, 334), polled(1, 1, 28), polled(1, 1, 500)];
+        assert_eq!(changes(true, &polls), ["", LOST, LOST]);
+        assert_eq!(changes(false, &polls), ["", LOST, ""]);
     }
 
     #[test]
     fn alarm_ends_when_the_other_members_are_back() {
         let separate = "m1 is a separate cluster, without m2, m3: the revision fell from 334 to 1";
         for cluster in [1, 2] {
-            let sightings = [sighting(1, 3, 334), sighting(cluster, 1, 1), sighting(1, 3, 340)];
-            assert_eq!(changes(true, &sightings), ["", separate, ""]);
+            let polls = [polled(1, 3, 334), polled(cluster, 1, 1), polled(1, 3, 340)];
+            assert_eq!(changes(true, &polls), ["", separate, ""]);
         }
     }
 
     #[test]
     fn lag_of_a_follower_or_of_a_new_leader_is_no_loss() {
-        let behind = |max_revision| Sighting { max_revision, ..sighting(1, 3, 300) };
-        assert_eq!(changes(true, &[sighting(1, 3, 334), behind(None), behind(Some(334))]), ["", "", ""]);
+        let behind = |max_revision| PolledRecord { max_revision, ..polled(1, 3, 300) };
+        assert_eq!(changes(true, &[polled(1, 3, 334), behind(None), behind(Some(334))]), ["", "", ""]);
     }
 
     #[test]
     fn unconfirmed_change_is_not_stored() {
         let directory = tempfile::tempdir().unwrap();
         let file = MemoryFile { path: directory.path().join("a.json"), raises_alarm: true };
-        file.compare(&sighting(1, 1, 334), false);
-        assert_eq!(file.compare(&sighting(1, 1, 333), false), Comparison::Unconfirmed);
-        assert_eq!(file.compare(&sighting(1, 1, 335), true), Comparison::Same);
+        file.compare(&polled(1, 1, 334), false);
+        assert_eq!(file.compare(&polled(1, 1, 333), false), Comparison::Unconfirmed);
+        assert_eq!(file.compare(&polled(1, 1, 335), true), Comparison::Same);
     }
 }

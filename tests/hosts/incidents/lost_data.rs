@@ -59,6 +59,8 @@ fn only_member_without_its_data_is_restored_from_the_last_good_snapshot() {
     wait_for_crash_loop(m1);
     restore("its db is damaged", &good);
 
+    m1.run("systemctl stop etcd");
+    m1.try_run("etcdtop diagnose --for 0s --accept-change").expect_code(3);
     restart_after(m1, "rm -r /var/lib/etcd/member");
     wait_until_healthy(hosts);
     diagnose(m1).expect("diagnose --accept-change", "");
