@@ -50,5 +50,7 @@ pub use event::{EngineTimeouts, OperationEvent, Progress, StopMode, StopRequest}
 pub use guard::{AccessMode, ConfirmError, ConfirmedPlan, confirm};
 pub use outcome::StopReason;
 pub use plan::{Plan, PlanRequest};
-pub use snapshot::list::{SnapshotLister, last_good_snapshot, last_snapshot, last_snapshots_elsewhere};
+pub use snapshot::list::{
+    SnapshotLister, last_good_snapshot, last_snapshot, last_snapshots_elsewhere, newest_good_snapshot,
+};
 pub use snapshot::plan::is_generated_name;

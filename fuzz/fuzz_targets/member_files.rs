@@ -19,5 +19,5 @@ fuzz_target!(init: write_seeds("member_files", SEEDS.map(Into::into)), |data: &[
     let (data_dir, wal) = (directory().join("data"), directory().join("data/member/wal"));
     fs::create_dir_all(&wal).unwrap();
     fs::write(wal.join("0.wal"), data).unwrap();
-    let _ = inspect_files(Some(&data_dir), Some(&wal.join("0.wal")));
+    let _ = inspect_files(Some(&data_dir), None, Some(&wal.join("0.wal")));
 });

@@ -75,6 +75,9 @@ pub struct DiagnoseArgs {
     /// Check the WAL and the db in this data directory, without a connection
     #[arg(long, value_name = "DIR", conflicts_with_all = CLUSTER_FLAGS)]
     pub data_dir: Option<PathBuf>,
+    /// The --wal-dir of etcd, if its WAL is not in the data directory
+    #[arg(long, value_name = "DIR", requires = "data_dir")]
+    pub wal_dir: Option<PathBuf>,
     /// Find in this log of etcd why it exits or cannot join, without a connection
     #[arg(long, value_name = "FILE", conflicts_with_all = CLUSTER_FLAGS)]
     pub log: Option<PathBuf>,
@@ -249,7 +252,7 @@ pub(super) async fn latest_snapshot(
     view: &ClusterView,
     lister: &SnapshotLister,
 ) -> KnownSnapshot {
-    if let Some(cluster) = lost_cluster(view) {
+    if let Some(cluster) = view.lost_cluster() {
         let (directory, change) = (snapshot_dir(settings), view.alarming_change().cloned());
         let search = spawn_blocking(move || {
             last_good_snapshot(state_directory().as_deref(), &directory, cluster, change.as_ref())
@@ -280,16 +283,6 @@ pub(super) async fn latest_snapshot(
         Some(KnownSnapshot { latest, file: Some(newest.path) })
     };
     timeout(DIRECTORY_TIMEOUT, search).await.ok().flatten().unwrap_or_default()
-}
-
-/// Returns the id of a cluster that has lost its data or does not respond.
-fn lost_cluster(view: &ClusterView) -> Option<ClusterId> {
-    let wal = view
-        .local_etcd
-        .as_ref()
-        .and_then(|etcd| etcd.data.as_ref()?.wal)
-        .filter(|_| view.cluster_id.is_none());
-    view.alarming_change().map(|change| change.before.cluster_id).or(wal.map(|wal| wal.cluster_id))
 }
 
 impl Diagnosis<'_> {

@@ -1,23 +1,28 @@
 //! Rules about the member of this host that need no response from it.
 
+use std::time::Duration;
+
 use itertools::Itertools;
 
 use super::FlapPolicy::Immediate;
 use super::membership::expiry;
-use super::repair::{advise_on_lost_data, start_command};
+use super::repair::{advise_on_lost_data, advise_restore_of, start_command};
 use super::{Chart, DiagnosisInput, FindingCollector, Rule, RuleId};
 use crate::model::host::WAL_SEGMENT;
-use crate::model::known_errors::{DISK_FULL, Repair};
-use crate::model::local_etcd::{CertificateFile, CertificateRole, LocalEtcd, LogError};
-use crate::model::next_step::NextStep;
+use crate::model::known_errors::{DISK_FULL, MORE_MEMORY, Repair};
+use crate::model::local_etcd::{
+    CertificateFile, CertificateRole, DataReport, LocalEtcd, LogError, PortState,
+};
+use crate::model::next_step::{Means, NextStep};
+use crate::model::units::{age, time_between};
 use crate::model::{MemberState, MemberView, Severity};
 
 pub(super) const RULES: &[Rule] = &[
     Rule {
         id: RuleId::LocalMemberDown,
-        when: "the member of this host is not healthy, and its log, its data or its peer certificate shows why: critical",
+        when: "the member of this host is not healthy, and its log, its data, its peer certificate or a peer port shows why: critical",
         source: "the errors in etcd's source; docs/runbooks/member-down.md lists them",
-        from: "the settings, log, WAL, db and certificates on this host",
+        from: "the settings, log, WAL, db and certificates on this host; the log of the kernel; the peer ports",
         meaning: "A member that exits at its start cannot say why to a client. etcdtop reads the evidence on its host, and \
             changes nothing. Errors of the host or of the settings leave the data intact. A member with damaged or lost \
             data needs new data: from the other members if they have a quorum, else from a snapshot.",
@@ -68,7 +73,12 @@ fn member_down(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
         f.evidence.extend(log.exit_error.iter().map(|error| format!("last error: {}", error.quote)));
         f.evidence.extend(log.restarts.map(|count| format!("restarts: {count}")));
     }
-    f.evidence.extend(etcd.data.iter().flat_map(crate::model::local_etcd::DataReport::describe));
+    f.evidence.extend(etcd.data.iter().flat_map(DataReport::describe));
+    f.evidence
+        .extend(etcd.peer_probes.iter().map(|probe| format!("peer URL {}: {}", probe.url, probe.state)));
+    f.evidence.extend(
+        etcd.oom_kills.map(|kills| format!("kills for lack of memory since the boot: {}", kills.count)),
+    );
     f.evidence.extend(etcd.disk_free.map(|free| format!("free disk space: {free}")));
 }
 
@@ -79,39 +89,53 @@ fn find_cause(input: &DiagnosisInput<'_>, etcd: &LocalEtcd) -> Option<Cause> {
         return None;
     }
     let is_down = !state.is_some_and(MemberState::is_responding);
-    let exit = is_down.then(|| exit_cause(input, etcd)).flatten();
+    let exit = || interruption(etcd).or_else(|| exit_cause(input, etcd)).or_else(|| oom_kill(input, etcd));
+    let exit = is_down.then(exit).flatten();
     let is_absent = !etcd.has_process && state == Some(MemberState::Refused);
     // The kubelet stops a pod that does not become ready, and starts it again minutes later.
     let join = || (!is_absent || etcd.is_static_pod).then(|| join_cause(input, etcd, state)).flatten();
     exit.or_else(join).or_else(|| is_absent.then(|| absence(etcd)))
 }
 
+fn interruption(etcd: &LocalEtcd) -> Option<Cause> {
+    let arguments = etcd.interrupted_restore.as_ref()?.to_string();
+    let next = NextStep::new("resume it", Means::Offline(arguments));
+    Some(Cause { text: "is down, because its restore was interrupted".into(), next })
+}
+
+/// An error of the host comes first: its repair keeps the data, and the damage may be its result.
 fn exit_cause(input: &DiagnosisInput<'_>, etcd: &LocalEtcd) -> Option<Cause> {
-    let error = etcd.log.as_ref().and_then(|log| log.exit_error.as_ref());
-    let damage = etcd.data.as_ref().and_then(|data| {
-        let db = data.db_damage.as_ref().map(|damage| format!("its db is damaged ({damage})"));
-        db.or_else(|| data.wal_damage.as_ref().map(|damage| format!("its WAL is damaged ({damage})")))
-    });
-    let is_of_host = error.and_then(|e| e.known).is_some_and(|known| known.repair != Repair::NewData);
+    let mut error = etcd.log.as_ref().and_then(|log| log.exit_error.clone());
     // A full disk leaves an incomplete entry in the WAL. etcd needs space for a copy to repair it, and blames the WAL if there is none.
-    let is_of_wal =
-        |error: &&LogError| error.known.is_some_and(|known| known.matches("failed to repair WAL"));
-    if let Some(error) =
-        error.filter(is_of_wal).filter(|_| etcd.disk_free.is_some_and(|free| free < WAL_SEGMENT))
+    if let Some(LogError { known: Some(known), .. }) = &mut error
+        && known.matches("failed to repair WAL")
+        && etcd.disk_free.is_some_and(|free| free < WAL_SEGMENT)
     {
-        return Some(from_log(
-            input,
-            etcd,
-            "does not start",
-            &LogError { known: Some(&DISK_FULL), ..error.clone() },
-        ));
+        *known = &DISK_FULL;
     }
-    match damage.filter(|_| !is_of_host) {
+    let is_of_host =
+        error.as_ref().and_then(|e| e.known).is_some_and(|known| known.repair != Repair::NewData);
+    match etcd.data.as_ref().and_then(DataReport::damage).filter(|_| !is_of_host) {
         Some(damage) => {
             Some(Cause { text: format!("does not start: {damage}"), next: advise_on_lost_data(input, etcd) })
         }
-        None => Some(from_log(input, etcd, "does not start", error?)),
+        None => Some(from_log(input, etcd, "does not start", &error?)),
     }
+}
+
+/// A host can have other processes with the name `etcd`, so the kill counts only if the log of this one ends at that time. In a
+/// crash loop, the log already has the next start.
+fn oom_kill(input: &DiagnosisInput<'_>, etcd: &LocalEtcd) -> Option<Cause> {
+    /// The kubelet waits up to five minutes before it starts a container again.
+    const MAX_RESTART_DELAY: Duration = Duration::from_secs(360);
+    let last_at = etcd.oom_kills?.last_at;
+    let log = etcd.log.as_ref().filter(|log| !log.is_stopped)?;
+    let text = format!(
+        "was killed {} ago, because it has too little memory",
+        age(time_between(last_at, input.view.at))
+    );
+    (time_between(last_at, log.last_line_at?) < MAX_RESTART_DELAY)
+        .then(|| Cause { text, next: MORE_MEMORY.into() })
 }
 
 fn from_log(input: &DiagnosisInput<'_>, etcd: &LocalEtcd, state: &str, error: &LogError) -> Cause {
@@ -120,12 +144,13 @@ fn from_log(input: &DiagnosisInput<'_>, etcd: &LocalEtcd, state: &str, error: &L
         let next = format!("etcdtop does not know this error: read the lines before it in {source}");
         return Cause { text: format!("{state}. Its log says: {}", error.quote), next: next.into() };
     };
-    let next = match (known.repair, &etcd.restore_id) {
+    let next = match (known.repair, &etcd.restore) {
         (Repair::OnHost(advice), _) => advice.into(),
         (Repair::NewData, _) => advise_on_lost_data(input, etcd),
-        (Repair::OneCluster, Some(id)) => {
-            format!("this member is restored: restore the others too, with --restore-id={id}").into()
-        }
+        (Repair::OneCluster, Some(restore)) => match restore.other_members.first() {
+            Some((name, _)) => advise_restore_of(etcd, name).after("check which members are not restored yet"),
+            None => "this member is a new cluster: stop the other members, and add them again".into(),
+        },
         (Repair::OneCluster, None) => {
             "run etcdtop diagnose on each host: finish a restore, or replace the member that has lost its data".into()
         }
@@ -162,7 +187,24 @@ fn join_cause(input: &DiagnosisInput<'_>, etcd: &LocalEtcd, state: Option<Member
     // If the credentials of etcdtop are wrong, the member may be healthy, and the warning may be about one dead peer.
     let is_unknown = matches!(state, Some(MemberState::Auth | MemberState::Tls));
     let error = etcd.log.as_ref().and_then(|log| log.join_error.as_ref()).filter(|_| !is_unknown);
-    cause.or_else(|| Some(from_log(input, etcd, "cannot join", error?)))
+    cause.or_else(|| Some(from_log(input, etcd, "cannot join", error?))).or_else(|| closed_peer_port(etcd))
+}
+
+fn closed_peer_port(etcd: &LocalEtcd) -> Option<Cause> {
+    // A host behind NAT may not reach its own public address, so only a refusal counts for it.
+    if let Some(own) = etcd.peer_probes.iter().find(|probe| probe.is_own && probe.state == PortState::Refused)
+    {
+        return Some(Cause {
+            text: format!("cannot join: it does not listen at its peer URL {}", own.url),
+            next: "put that address into --listen-peer-urls, and restart it".into(),
+        });
+    }
+    let closed = etcd.peer_probes.iter().filter(|probe| !probe.is_own && probe.state != PortState::Open);
+    let urls = closed.map(|probe| &probe.url).join(", ");
+    (!urls.is_empty()).then(|| Cause {
+        text: format!("cannot join: this host cannot connect to {urls}, although etcd runs there"),
+        next: "open the peer port in the firewalls of both hosts; check --listen-peer-urls there".into(),
+    })
 }
 
 /// etcd reads the file for each connection, so a new certificate needs no restart.

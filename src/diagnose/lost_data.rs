@@ -1,7 +1,7 @@
 //! Rules about a cluster that has lost data or has split, although its members may respond.
 
 use super::FlapPolicy::Immediate;
-use super::repair::{advise_restore, host_of, stop_command};
+use super::repair::{advise_restore, advise_restore_of, host_of, stop_command};
 use super::{Chart, DiagnosisInput, FindingCollector, Rule, RuleId, member_command};
 use crate::model::member::join_labels;
 use crate::model::next_step::{Action, Means, NextStep};
@@ -71,7 +71,7 @@ pub(super) fn is_left_behind(view: &ClusterView) -> bool {
 
 /// A restore writes the names of all members. A member adds its client URLs when it joins.
 fn waits_for_restore(view: &ClusterView, m: &MemberView) -> bool {
-    let is_restored = view.local_etcd.as_ref().is_some_and(|etcd| etcd.restore_id.is_some());
+    let is_restored = view.local_etcd.as_ref().is_some_and(|etcd| etcd.restore.is_some());
     let has_joined = !m.client_urls.is_empty() || m.state.is_responding() || m.has_peers == Some(true);
     is_restored && m.listed && !m.name.is_empty() && !has_joined && m.state != MemberState::Connecting
 }
@@ -124,20 +124,22 @@ fn separate(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
 
 fn not_restored(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     let view = input.view;
-    let id =
-        view.local_etcd.as_ref().and_then(|etcd| etcd.restore_id.as_ref()).filter(|_| !is_left_behind(view));
-    let flag = id.map_or_else(
-        || "the command that the first restore has printed".into(),
-        |id| format!("--restore-id={id}"),
-    );
+    let restored = join_labels(view.members.iter().filter(|m| m.separate.is_some()));
     let is_old = |m: &&MemberView| {
         if is_left_behind(view) { m.state.is_responding() } else { waits_for_restore(view, m) }
     };
     for m in view.members.iter().filter(is_old) {
-        let host = Means::OnHost(host_of(m).map(|host| host.to_string()));
-        let next = NextStep::new(format!("restore the same snapshot, with {flag}"), host);
+        let next = match view.local_etcd.as_deref().filter(|_| !is_left_behind(view)) {
+            Some(etcd) => advise_restore_of(etcd, &m.name),
+            None => {
+                let host = view.members.iter().find(|m| m.separate.is_some()).and_then(host_of);
+                NextStep::new(
+                    "run etcdtop diagnose, which prints the command for the restore",
+                    Means::OnHost(host.map(|host| host.to_string())),
+                )
+            }
+        };
         let f = found.add(Severity::Critical, m.id, format!("{} is not restored yet", m.label()), next);
-        let restored = join_labels(view.members.iter().filter(|m| m.separate.is_some()));
         f.evidence
             .extend((!restored.is_empty()).then(|| format!("{restored} run as a new cluster that lists it")));
     }

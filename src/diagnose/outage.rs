@@ -146,7 +146,7 @@ const ELECTION_TIMEOUT: Duration = Duration::from_secs(1);
 /// etcd listens as soon as it starts. It responds after it has loaded its data and joined a quorum.
 const START_STOPPED: &str = "start the stopped members: without a quorum, a started member hangs";
 /// With a quorum, a restart of the one member is safe.
-const HUNG: &str = "systemctl status etcd (or crictl ps), dmesg; if it stays hung, restart this member";
+const HUNG: &str = "run etcdtop diagnose, read dmesg; if it stays hung, restart this member";
 
 const HUNG_AFTER_START: &str =
     "a member that just started looks the same until it has loaded its data: then wait";

@@ -87,6 +87,20 @@ pub(super) fn advise_restore(input: &DiagnosisInput<'_>, condition: &str) -> Nex
     )
 }
 
+/// `etcd` has been restored, and the member `name` must get the same snapshot.
+pub(super) fn advise_restore_of(etcd: &LocalEtcd, name: &UntrustedText) -> NextStep {
+    let Some(restore) = &etcd.restore else { return "restore the same snapshot".into() };
+    let stop = if etcd.is_static_pod { "" } else { ", stop etcd" };
+    match restore.other_members.iter().find(|(member, _)| member == name) {
+        Some((_, arguments)) => NextStep::new(
+            format!("on the host of {name}, get a copy of the snapshot{stop}, and restore it"),
+            Means::Offline(arguments.to_string()),
+        ),
+        None => format!("on the host of {name}, restore the same snapshot with --restore-id={}", restore.id)
+            .into(),
+    }
+}
+
 /// A restore stops a static pod by itself.
 fn after_stop(step: NextStep, etcd: Option<&LocalEtcd>) -> NextStep {
     if etcd.is_some_and(|etcd| etcd.is_static_pod) { step } else { step.after(stop_command(etcd)) }

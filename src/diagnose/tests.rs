@@ -340,7 +340,7 @@ fn first_next_step_depends_on_the_member_states() {
     for (view, next) in [
         (
             of([Ok, Ok, Hung]),
-            "on 10.0.0.3: systemctl status etcd (or crictl ps), dmesg; if it stays hung, restart this member",
+            "on 10.0.0.3: run etcdtop diagnose, read dmesg; if it stays hung, restart this member",
         ),
         (
             of([Hung, Hung, Hung]),

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
@@ -11,10 +12,11 @@ use super::http::HttpConnection;
 use super::metrics;
 use super::stream::{Dialer, Protocol, open_socket};
 use super::tls::TlsConfigs;
-use crate::model::Endpoint;
 use crate::model::endpoint::{Address, Transport};
 use crate::model::known_defects::minor_release;
+use crate::model::local_etcd::PortState;
 use crate::model::text::printable;
+use crate::model::{Endpoint, UntrustedText};
 
 /// The user sees this message for the port of `--listen-metrics-urls`.
 const METRICS_PORT: &str =
@@ -22,6 +24,20 @@ const METRICS_PORT: &str =
 
 /// A probe adds up to this time to the failed attempt.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(800);
+/// TCP repeats a lost first packet after one second.
+const PEER_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Opens a TCP connection to each peer URL of a member, and sends nothing. Returns the best result.
+pub async fn probe_peer_port(urls: &[UntrustedText]) -> PortState {
+    let probe = async |url: &UntrustedText| {
+        Some(match open_socket(&Endpoint::parse(url.raw()).ok()?, PEER_TIMEOUT).await {
+            Ok(_) => PortState::Open,
+            Err(EtcdError::Refused { .. }) => PortState::Refused,
+            Err(_) => PortState::Unreachable,
+        })
+    };
+    join_all(urls.iter().map(probe)).await.into_iter().flatten().max().unwrap_or(PortState::Unreachable)
+}
 
 impl Dialer {
     /// Checks whether only one side uses TLS, or whether the port does not belong to etcd v3. Returns the better

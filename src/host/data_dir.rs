@@ -5,6 +5,7 @@
 //! restore-ID/partial-1/ the output of etcdutl; each attempt has its own number
 //! restore-ID/new/       the same, complete and on the disk; empty when its `member` has been moved into place
 //! restore-ID/old-1/     the former `member`
+//! restore-ID/journal    each run with its user, and each step before it starts
 //! restore-ID/finished   the user has seen the result
 //! ```
 
@@ -97,6 +98,10 @@ impl DataDir {
     /// bbolt locks the database while it is open. The lock is also visible outside a container.
     pub fn is_database_open(&self) -> io::Result<bool> {
         is_locked(&self.database(), flock)
+    }
+
+    pub(super) fn is_being_restored(&self) -> bool {
+        is_locked(&self.path, flock).unwrap_or(false)
     }
 
     pub fn is_in_use(&self) -> io::Result<bool> {

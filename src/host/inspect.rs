@@ -11,10 +11,10 @@ use super::log::{read_log_file, report_log};
 use super::manifest::PodManifest;
 use super::process::HostProcess;
 use super::settings::EtcdSettings;
-use super::static_pods::{API_SERVER, ETCD, MANIFEST_DIRECTORY};
+use super::static_pods::{API_SERVER, ETCD, MANIFEST_DIRECTORY, STOPPED_DIRECTORY};
 use crate::model::endpoint::Transport;
 use crate::model::known_errors::Repair;
-use crate::model::local_etcd::{CertificateFile, CertificateRole, LocalEtcd, LogReport};
+use crate::model::local_etcd::{CertificateFile, CertificateRole, LocalEtcd, LocalRestore, LogReport};
 use crate::model::units::time_between;
 use crate::model::{ClusterView, Endpoint};
 use crate::snapshot::DirectorySpace;
@@ -41,6 +41,11 @@ impl EtcdSetup {
         self.settings.get("initial-advertise-peer-urls").unwrap_or("http://localhost:2380").split(',')
     }
 
+    fn initial_peer_urls(&self) -> impl Iterator<Item = &str> {
+        let members = self.settings.get("initial-cluster").unwrap_or_default().split(',');
+        members.filter_map(|member| Some(member.split_once('=')?.1))
+    }
+
     pub fn client_url(&self) -> Option<Endpoint> {
         Endpoint::parse(self.settings.client_url().as_deref().unwrap_or(DEFAULT_CLIENT_URL)).ok()
     }
@@ -61,9 +66,10 @@ impl HostFiles {
         pod.into_iter().chain(others).map(|(settings, pod)| EtcdSetup { settings, pod })
     }
 
+    /// A restore may have stopped the pod.
     fn manifest(&self, name: &str) -> Option<PodManifest> {
-        let path = Path::new(MANIFEST_DIRECTORY).join(name);
-        PodManifest::parse(&path, &self.read(&path).ok()?).ok()
+        let paths = [Path::new(MANIFEST_DIRECTORY).join(name), stopped_manifests().join(name)];
+        paths.iter().find_map(|path| PodManifest::parse(path, &self.read(path).ok()?).ok())
     }
 
     /// Returns `None` if no etcd of this host belongs to the cluster of `view`. `is_found_here` means that the user has not selected
@@ -83,6 +89,7 @@ impl HostFiles {
             let etcd = LocalEtcd {
                 name: setup.name().into(),
                 peer_urls: setup.peer_urls().map(Into::into).collect(),
+                initial_peer_urls: setup.initial_peer_urls().map(Into::into).collect(),
                 client_url: setup.client_url().filter(|_| is_found_here),
                 is_static_pod: setup.pod.is_some(),
                 is_default_setup,
@@ -107,6 +114,7 @@ impl HostFiles {
             } else {
                 self.service_log(&setup.settings, has_started)
             };
+            etcd.oom_kills = self.oom_kills();
         }
         let Some(data) = etcd.data_dir.as_ref().map(|path| DataDir { path: self.path(path) }) else {
             return Some(etcd);
@@ -116,7 +124,11 @@ impl HostFiles {
             |path: &PathBuf| rustix::fs::statvfs(path).ok().map(|stat| DirectorySpace::from(stat).free);
         etcd.disk_free = [&data.path, &wal].into_iter().filter_map(free).min();
         if let Some(((id, _), at)) = data.last_restore().zip(data.restored_at()) {
-            etcd.restore_id = (time_between(at, view.at) < MAX_RESTORE_AGE).then(|| id.into());
+            if time_between(at, view.at) < MAX_RESTORE_AGE {
+                let others = data.restore_arguments(&id).into_iter().flat_map(|(_, others)| others);
+                let other_members = others.map(|(name, arguments)| (name.into(), arguments.into())).collect();
+                etcd.restore = Some(LocalRestore { id: id.into(), other_members });
+            }
             // An older error is about the data before the restore, unless it is an error of the host.
             let is_old = |log: &&mut LogReport| {
                 let known = log.exit_error.as_ref().and_then(|error| error.known);
@@ -126,6 +138,10 @@ impl HostFiles {
             if let Some(log) = etcd.log.as_mut().filter(is_old) {
                 (log.exit_error, log.join_error, log.is_stopped) = (None, None, true);
             }
+        }
+        if !has_started {
+            let has_stopped_pods = self.path(stopped_manifests().join(ETCD)).exists();
+            etcd.interrupted_restore = data.interrupted_restore(has_stopped_pods).map(Into::into);
         }
         if !has_started && !etcd.log.as_ref().is_some_and(|log| log.is_stopped) {
             etcd.data = Some(reader.read(&data.database(), &wal));
@@ -151,18 +167,27 @@ impl HostFiles {
     }
 }
 
+fn stopped_manifests() -> PathBuf {
+    Path::new(MANIFEST_DIRECTORY).with_file_name(STOPPED_DIRECTORY)
+}
+
 /// Collects the evidence from a data directory and a log that the user names. They can be copies from another host.
 ///
 /// # Errors
 /// Fails if a path cannot be read, or if the file has no line of etcd.
-pub fn inspect_files(data_dir: Option<&Path>, log: Option<&Path>) -> io::Result<LocalEtcd> {
+pub fn inspect_files(
+    data_dir: Option<&Path>,
+    wal_dir: Option<&Path>,
+    log: Option<&Path>,
+) -> io::Result<LocalEtcd> {
     let with_path = |path: &Path, e: io::Error| io::Error::new(e.kind(), format!("{}: {e}", path.display()));
     let mut etcd = LocalEtcd { name: "etcd".into(), ..LocalEtcd::default() };
     if let Some(path) = data_dir {
         let data = DataDir { path: std::path::absolute(path)? };
         data.member().read_dir().map_err(|e| with_path(&data.member(), e))?;
         etcd.has_process = data.is_database_open().map_err(|e| with_path(&data.database(), e))?;
-        etcd.data = (!etcd.has_process).then(|| DataReader::default().read(&data.database(), &data.wal()));
+        let wal = wal_dir.map_or_else(|| data.wal(), Path::to_owned);
+        etcd.data = (!etcd.has_process).then(|| DataReader::default().read(&data.database(), &wal));
         etcd.data_dir = Some(data.path);
     }
     if let Some(path) = log {

@@ -10,6 +10,8 @@ use super::manifest::PodManifest;
 use super::settings::SettingsError;
 
 pub const MANIFEST_DIRECTORY: &str = "/etc/kubernetes/manifests";
+/// This directory is next to the manifest directory.
+pub(super) const STOPPED_DIRECTORY: &str = "manifests-stopped-by-etcdtop";
 pub const ETCD: &str = "etcd.yaml";
 pub const API_SERVER: &str = "kube-apiserver.yaml";
 /// The pods stop in this order. Scheduler and controller-manager must forget the objects from before the restore.
@@ -24,7 +26,7 @@ pub struct StaticPods {
 impl StaticPods {
     pub fn new(manifests: &Path) -> io::Result<Self> {
         let running = std::path::absolute(manifests)?;
-        Ok(Self { stopped: running.with_file_name("manifests-stopped-by-etcdtop"), running })
+        Ok(Self { stopped: running.with_file_name(STOPPED_DIRECTORY), running })
     }
 
     /// Reads the manifest of a pod that runs or that etcdtop has stopped. Returns `None` if neither directory has the file.

@@ -166,6 +166,13 @@ impl ClusterView {
         self.change.as_deref().filter(|change| change.is_alarm)
     }
 
+    /// Returns the id of a cluster that has lost its data, or whose member on this host is down while no other one responds.
+    pub(crate) fn lost_cluster(&self) -> Option<ClusterId> {
+        let wal = self.local_etcd.as_ref().and_then(|etcd| etcd.data.as_ref()?.wal);
+        let of_wal = wal.filter(|_| self.responding().next().is_none()).map(|wal| wal.cluster_id);
+        self.alarming_change().map(|change| change.before.cluster_id).or(of_wal)
+    }
+
     pub(crate) fn has_other_revision(&self, m: &MemberView) -> bool {
         m.id.is_some() && self.conflicts.contains(&Conflict::RevisionsDiffer { member: m.id })
     }

@@ -23,6 +23,8 @@ pub enum Repair {
 
 use Repair::{NewData, OnHost, OneCluster};
 
+pub const MORE_MEMORY: &str = "give it more memory; when it runs, compact and defragment";
+
 pub const DISK_FULL: KnownError = KnownError {
     texts: &["no space left on device", "disk quota exceeded"],
     cause: "its disk is full",
@@ -64,7 +66,7 @@ pub const EXIT_ERRORS: &[KnownError] = &[
     KnownError {
         texts: &["OOM killer", "oom-kill", "out of memory", "cannot allocate memory"],
         cause: "it has too little memory",
-        repair: OnHost("give it more memory; when it runs, compact and defragment"),
+        repair: OnHost(MORE_MEMORY),
     },
     KnownError {
         texts: &["file already locked"],

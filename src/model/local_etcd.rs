@@ -13,6 +13,8 @@ use super::text::UntrustedText;
 pub struct LocalEtcd {
     pub name: UntrustedText,
     pub peer_urls: Vec<UntrustedText>,
+    /// These are the URLs in `--initial-cluster`.
+    pub initial_peer_urls: Vec<UntrustedText>,
     /// This is `None` if the user has selected the cluster. The same URL could then lead into a tunnel.
     pub client_url: Option<Endpoint>,
     pub is_static_pod: bool,
@@ -24,12 +26,48 @@ pub struct LocalEtcd {
     /// The disks of the data directory and of the WAL have at least this much free space.
     pub disk_free: Option<Bytes>,
     /// This is set if etcdtop has restored the data within the last days.
-    pub restore_id: Option<UntrustedText>,
+    pub restore: Option<LocalRestore>,
+    /// A restore has not finished. etcdtop continues it with these arguments.
+    pub interrupted_restore: Option<UntrustedText>,
     /// This is `None` if no log was read.
     pub log: Option<LogReport>,
     /// This is `None` if the files were not read, for example because etcd writes them.
     pub data: Option<DataReport>,
     pub certificates: Vec<CertificateFile>,
+    pub oom_kills: Option<OomKills>,
+    /// The members that run are probed while this one runs and is not healthy.
+    pub peer_probes: Vec<PeerProbe>,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct LocalRestore {
+    pub id: UntrustedText,
+    /// Each entry has the name of a member, and the arguments with which etcdtop restores it on its host.
+    pub other_members: Vec<(UntrustedText, UntrustedText)>,
+}
+
+/// The kernel has killed processes with the name `etcd` for lack of memory, since the boot.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct OomKills {
+    pub count: usize,
+    pub last_at: Timestamp,
+}
+
+/// This host has tried to connect to the peer URL of a member.
+#[derive(Clone, Debug, PartialEq)]
+pub struct PeerProbe {
+    pub url: UntrustedText,
+    pub is_own: bool,
+    pub state: PortState,
+}
+
+/// A later state is better.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, strum::Display)]
+#[strum(serialize_all = "lowercase")]
+pub enum PortState {
+    Unreachable,
+    Refused,
+    Open,
 }
 
 /// This describes how the last starts of etcd have ended, according to its log.
@@ -101,6 +139,12 @@ pub struct CertificateFile {
 }
 
 impl DataReport {
+    /// The db comes first, because a good db can replace a damaged WAL.
+    pub fn damage(&self) -> Option<String> {
+        let db = self.db_damage.as_ref().map(|damage| format!("its db is damaged ({damage})"));
+        db.or_else(|| self.wal_damage.as_ref().map(|damage| format!("its WAL is damaged ({damage})")))
+    }
+
     /// Returns one line about the WAL and one about the db.
     pub fn describe(&self) -> [String; 2] {
         let unknown = |damage: &Option<UntrustedText>| {

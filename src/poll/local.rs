@@ -4,16 +4,18 @@ use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::host::BlockingState;
 use super::memory::{Comparison, MemoryFile, PolledRecord};
 use crate::config::{Origin, Settings};
+use crate::etcd::probe::probe_peer_port;
 use crate::host::{DataReader, HostFiles};
 use crate::model::cluster_change::ClusterChange;
-use crate::model::local_etcd::LocalEtcd;
-use crate::model::{ClusterView, Endpoint, UntrustedText};
+use crate::model::local_etcd::{LocalEtcd, PeerProbe};
+use crate::model::{ClusterView, Endpoint, MemberState, MemberView, UntrustedText};
 
 /// A db of 8 GiB on a slow disk is read within this time.
 const INSPECT_TIMEOUT: Duration = Duration::from_secs(120);
@@ -84,9 +86,13 @@ impl LocalPoller {
         let is_found_here = self.options.is_found_here;
         let is_remote = |url: &UntrustedText| Endpoint::parse(url.raw()).is_ok_and(|url| !url.is_loopback());
         if is_found_here || view.members.iter().flat_map(|m| &m.peer_urls).any(is_remote) {
+            let inspected = Arc::clone(&view);
             let inspect =
-                move |reader: &mut DataReader| HostFiles::this().inspect(&view, is_found_here, reader);
-            let etcd = self.data_reader.run(INSPECT_TIMEOUT, inspect).await.flatten();
+                move |reader: &mut DataReader| HostFiles::this().inspect(&inspected, is_found_here, reader);
+            let mut etcd = self.data_reader.run(INSPECT_TIMEOUT, inspect).await.flatten();
+            if let Some(etcd) = &mut etcd {
+                etcd.peer_probes = probe_peers(&view, etcd).await;
+            }
             self.evidence().etcd = etcd.map(Arc::new);
         }
     }
@@ -161,4 +167,28 @@ impl LocalPoller {
             }
         }
     }
+}
+
+/// etcd opens its peer port before its client port. So each member that accepts clients must accept peers too.
+async fn probe_peers(view: &ClusterView, etcd: &LocalEtcd) -> Vec<PeerProbe> {
+    let waits = |m: &&MemberView| {
+        matches!(m.state, MemberState::NoLeader | MemberState::Hung | MemberState::Starting)
+    };
+    let Some(own) = view.row_of(etcd).filter(waits).filter(|_| etcd.has_process) else { return Vec::new() };
+    let probe = async |m: &MemberView| {
+        let is_own = std::ptr::eq(m, own);
+        let is_on_its_host = |url: &&UntrustedText| {
+            Endpoint::parse(url.raw())
+                .is_ok_and(|url| m.endpoint.as_ref().is_some_and(|e| e.host() == url.host()))
+        };
+        // Without a quorum, a member that has just started returns no member list.
+        let urls = match (m.peer_urls.is_empty(), is_own) {
+            (false, _) => m.peer_urls.clone(),
+            (true, true) => etcd.peer_urls.clone(),
+            (true, false) => etcd.initial_peer_urls.iter().filter(is_on_its_host).cloned().collect(),
+        };
+        Some(PeerProbe { url: urls.first()?.clone(), is_own, state: probe_peer_port(&urls).await })
+    };
+    let running = view.members.iter().filter(|m| waits(m) || m.state.is_healthy());
+    join_all(running.map(probe)).await.into_iter().flatten().collect()
 }

@@ -2,6 +2,7 @@
 
 mod lost_data;
 mod member_down;
+mod slow_cluster;
 
 use serde_json::Value;
 
@@ -67,6 +68,21 @@ fn wait_for_log(host: &Host, text: &str) {
     wait_for(text, || host.try_run(&format!("grep -q -F \"{text}\" /var/log/etcd.log")).into_result());
 }
 
+fn wait_until_leaderless(host: &Host) {
+    let check = format!("{} | grep 'no leader'", etcdctl(host, "endpoint status -w json"));
+    wait_for("no leader", || host.try_run(&check).into_result());
+}
+
+/// Opens the dashboard in a wide terminal, and waits until it has printed `word`.
+fn wait_for_dashboard(host: &Host, flags: &str, word: &str) {
+    host.run(&format!(
+        "sleep infinity 2>/dev/null | TERM=xterm script -qfc 'stty cols 300 rows 40; exec etcdtop {flags}' screen >/dev/null 2>&1 &
+         echo $! >dashboard"
+    ));
+    wait_for(word, || host.try_run(&format!("grep -q -F '{word}' screen || ! cat screen")).into_result());
+    host.run("kill $(cat dashboard)");
+}
+
 /// The second exit shows that the log has the whole first start.
 fn wait_for_crash_loop(host: &Host) {
     let before = host.exit_count("etcd");
@@ -75,8 +91,19 @@ fn wait_for_crash_loop(host: &Host) {
     });
 }
 
-/// Runs a printed `member replace` or `member add` on `runner`, and follows its instructions on `new`.
+/// Runs a printed `member replace` or `member add` on `runner`, and follows its instructions for systemd on `new`.
 fn join_with(runner: &Host, new: &Host, command: &str) {
+    join(runner, command, |plan| {
+        let variables: Vec<_> =
+            plan.lines().map(str::trim).filter(|line| line.starts_with("ETCD_")).collect();
+        assert!(!variables.is_empty(), "{plan}");
+        let settings = format!("cat >>/etc/default/etcd <<'END'\n{}\nEND", variables.join("\n"));
+        restart_after(new, &format!("find /var/lib/etcd -mindepth 1 -delete\n{settings}"));
+    });
+}
+
+/// `start` gets the text of the plan, and starts the new member.
+pub fn join(runner: &Host, command: &str, start: impl FnOnce(&str)) {
     let plan = runner.try_run(&format!("{command} --dry-run 2>&1")).expect_code(0).out;
     let refusal = runner.try_run(&format!("{command} --confirm '?'")).expect_code(3).err;
     // A user reads the name in the prompt, and types it.
@@ -85,10 +112,7 @@ fn join_with(runner: &Host, new: &Host, command: &str) {
         .run(&format!("rm -f done; ({command} --confirm {name}; echo $? >done) </dev/null >join.log 2>&1 &"));
     let log = || runner.run("cat join.log");
     wait_for("the learner", || log().contains("never started").then_some(()).ok_or_else(log));
-    let variables: Vec<_> = plan.lines().map(str::trim).filter(|line| line.starts_with("ETCD_")).collect();
-    assert!(!variables.is_empty(), "{plan}");
-    let settings = format!("cat >>/etc/default/etcd <<'END'\n{}\nEND", variables.join("\n"));
-    restart_after(new, &format!("find /var/lib/etcd -mindepth 1 -delete\n{settings}"));
+    start(&plan);
     let code = wait_for("the promotion", || runner.try_run("grep . done").into_result().map_err(|_| log()));
     assert_eq!(code, "0", "{}", log());
 }

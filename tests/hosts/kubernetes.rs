@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use crate::host::Host;
-use crate::incidents::{damage_wal, diagnose};
+use crate::incidents::{Diagnosis, damage_wal, diagnose, join};
 use crate::kubeadm::{ControlPlane, kubectl, wait_until_ready};
 use crate::{column, wait_for};
 
@@ -96,6 +96,64 @@ fn expired_certificate_and_damaged_wal_are_repaired_as_printed() {
     node.run(&format!("{} --confirm cp1; systemctl restart kubelet", found.command));
     wait_until_ready(node);
     node.run("kubectl -n shop create configmap proof; etcdtop diagnose --for 0s");
+}
+
+#[test]
+#[ignore = "needs Kubernetes: make test-kubernetes"]
+fn members_of_three_nodes_are_repaired_as_printed() {
+    let control_plane = ControlPlane::start(3);
+    let [cp1, _, cp3] = control_plane.nodes.as_slice() else { unreachable!() };
+    cp1.run("kubectl create namespace shop; etcdtop status");
+    cp3.run("etcdtop status");
+
+    // etcd#15949
+    for file in ["/etc/kubernetes/pki/etcd/peer.crt", "/etc/kubernetes/pki/etcd/peer.key"] {
+        cp1.copy_to(cp3, file);
+    }
+    cp3.run("pkill -x etcd");
+    let found = wait_for_diagnosis(cp3, "peer.crt lacks its address");
+    cp3.run(&format!("mv /etc/kubernetes/pki/etcd/peer.* .; {}", text_after(&found.next, "and run ")));
+    wait_until_ready(cp3);
+
+    cp3.run(
+        "pkill -STOP -x etcd; dd if=/dev/zero of=/var/lib/etcd/member/snap/db bs=4096 count=2 conv=notrunc
+         pkill -KILL -x etcd",
+    );
+    replace_as_printed(cp3, &wait_for_diagnosis(cp3, "its db is damaged"));
+
+    // etcd#12227: the first member has only itself in --initial-cluster.
+    cp1.run("pkill -STOP -x etcd; rm -r /var/lib/etcd/member; pkill -KILL -x etcd");
+    wait_for_diagnosis(cp3, "cp1 is a separate cluster");
+    replace_as_printed(cp1, &wait_for_diagnosis(cp1, "cp1 is a separate cluster"));
+    for node in &control_plane.nodes {
+        node.run(&kubectl(node, &format!("-n shop create configmap {}", node.name)));
+    }
+}
+
+/// The kubelet decides when a pod starts again.
+fn wait_for_diagnosis(node: &Host, line: &str) -> Diagnosis {
+    wait_for(line, || {
+        let output = node.try_run("etcdtop diagnose --for 0s");
+        output.out.contains(line).then_some(()).ok_or(output.to_string())
+    });
+    diagnose(node).expect(line, "")
+}
+
+fn replace_as_printed(node: &Host, found: &Diagnosis) {
+    node.run(text_after(&found.next, "stop etcd (").split(')').next().unwrap());
+    wait_for("etcd to stop", || node.try_run("! pgrep -x etcd").into_result());
+    join(node, &found.command, |plan| {
+        for flag in plan.lines().map(str::trim).filter(|line| line.starts_with("--")) {
+            let (name, flag) = (flag.split('=').next().unwrap(), flag.replace('\'', ""));
+            node.run(&format!(
+                r"sed -i -e '/- {name}=/d' -e '/^    - etcd$/a\    - {flag}' /etc/kubernetes/etcd.yaml"
+            ));
+        }
+        node.run("rm -rf /var/lib/etcd/member; mv /etc/kubernetes/etcd.yaml /etc/kubernetes/manifests/");
+    });
+    // The API server keeps what it has read from the wrong data.
+    node.run("pkill -KILL -x kube-apiserver || true");
+    wait_until_ready(node);
 }
 
 fn check_detection_at_rest(nodes: &[Host]) {

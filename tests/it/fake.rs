@@ -62,6 +62,19 @@ async fn missing_member_list_does_not_hide_the_member() {
     assert_eq!((view.members[0].id, view.member_count()), (Some(MemberId(BIG)), 0));
 }
 
+/// The client port of k3s serves only gRPC, like this server.
+#[tokio::test(flavor = "multi_thread")]
+async fn member_without_metrics_is_not_said_to_exit_and_an_empty_tunnel_is_named() {
+    let fake = FakeEtcd::start(FakeReplies::single_member()).await;
+    let view = watch(&fake).wait_until("a scrape", |v| v.members[0].metrics_error.is_some()).await;
+    let reason = view.members[0].metrics_error.as_ref().unwrap().raw();
+    assert!(!reason.contains("etcd"), "{reason}");
+
+    let tunnel = FaultProxy::without_target().await;
+    let output = run_blocking(&["diagnose", "--for=0s", "--endpoints", &tunnel.address]).await;
+    assert!(output.out.contains("a tunnel leads to no etcd"), "{}", output.all());
+}
+
 /// etcd's gRPC proxy 3.4 returns this error when the member behind it restarts. The next call reaches another member.
 #[tokio::test(flavor = "multi_thread")]
 async fn one_lost_call_of_a_proxy_is_repeated() {

@@ -59,8 +59,7 @@ const fn members_down(
 }
 
 const START: &str = "start etcd there, or run etcdtop diagnose on that host";
-const HUNG: &str =
-    "on 127.0.0.1: systemctl status etcd (or crictl ps), dmesg; if it stays hung, restart this member";
+const HUNG: &str = "on 127.0.0.1: run etcdtop diagnose, read dmesg; if it stays hung, restart this member";
 const NO_QUORUM: &str =
     "save a snapshot now: it needs no quorum; then repair the other voters, and do not restart";
 

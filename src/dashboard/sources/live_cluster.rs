@@ -36,9 +36,9 @@ use crate::etcd::ConnectionOptions;
 use crate::keys::{KeyReader, TempDirectories};
 use crate::lab::session::LabSession;
 use crate::lab::snapshot_directory;
+use crate::model::ClusterView;
 use crate::model::coach::CoachView;
 use crate::model::text::printable;
-use crate::model::{ClusterId, ClusterView};
 use crate::ops::other_operation::LockStatus;
 use crate::ops::{SnapshotLister, StopMode, StopReason};
 use crate::poll::{ClusterPoller, HostDemand, PollOptions, known_members, merge};
@@ -286,7 +286,7 @@ impl<'a> ClusterSource<'a> {
                         state.show_message(text, true);
                         return Ok(Vec::new());
                     };
-                    self.check_files(state, view.cluster_id);
+                    self.check_files(state, &view);
                     let mut messages = Vec::new();
                     if let Some(by) = self.clock.was_set() {
                         messages.extend([Message::Tick(Timestamp::now()), Message::ClockSet(by)]);
@@ -299,9 +299,10 @@ impl<'a> ClusterSource<'a> {
     }
 
     /// Reads the journal and lists the snapshot directory from time to time: another etcdtop may have changed them.
-    fn check_files(&mut self, state: &State, cluster_id: Option<ClusterId>) {
-        let Some(id) = cluster_id else { return };
-        if state.newest().view.cluster_id != cluster_id {
+    fn check_files(&mut self, state: &State, view: &ClusterView) {
+        let cluster = |view: &ClusterView| view.cluster_id.or_else(|| view.lost_cluster());
+        let Some(id) = cluster(view) else { return };
+        if cluster(&state.newest().view) != Some(id) {
             self.operations.read(id);
             self.snapshots.start(SnapshotTask::List);
         } else if self.journal_read_at.elapsed() >= JOURNAL_INTERVAL {

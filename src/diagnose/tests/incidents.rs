@@ -7,7 +7,7 @@ use crate::diagnose::{Finding, RuleId, verdict};
 use crate::model::cluster_change::{ClusterChange, ClusterRecord};
 use crate::model::known_errors::EXIT_ERRORS;
 use crate::model::local_etcd::{
-    CertificateFile, CertificateRole, DataReport, DbPosition, LocalEtcd, LogError, LogReport,
+    CertificateFile, CertificateRole, DataReport, DbPosition, LocalEtcd, LogError, LogReport, OomKills,
 };
 use crate::model::member::SeparateCluster;
 use crate::model::{Bytes, ClusterId, ClusterView, Conflict, MemberState, Revision, Severity, VerdictKind};
@@ -54,6 +54,19 @@ fn wal_that_cannot_be_repaired_on_a_full_disk_needs_only_space() {
     let etcd = LocalEtcd { log: Some(log), disk_free: Some(Bytes(0)), ..LocalEtcd::default() };
     let view = with_local(with_state(clean(), 2, MemberState::Refused, "why"), etcd);
     assert!(first(&view, RuleId::LocalMemberDown).next.to_string().starts_with("free space"));
+}
+
+#[test]
+fn kill_for_lack_of_memory_counts_only_if_the_log_ends_at_that_time() {
+    let line = |minutes_before_the_end: u64| {
+        let last_at = test_time() - std::time::Duration::from_secs(60 * minutes_before_the_end);
+        let log = Some(LogReport { last_line_at: Some(test_time()), ..LogReport::default() });
+        let etcd = LocalEtcd { log, oom_kills: Some(OomKills { count: 1, last_at }), ..LocalEtcd::default() };
+        first(&with_local(with_state(clean(), 2, MemberState::Refused, "why"), etcd), RuleId::LocalMemberDown)
+            .line
+    };
+    assert!(line(1).contains("too little memory"));
+    assert!(line(60).contains("its log has no error"));
 }
 
 #[test]

@@ -4,14 +4,18 @@ use std::io::{self, ErrorKind};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
+use jiff::Timestamp;
 use thiserror::Error;
 
 use super::checks::RestoreChecks;
 use super::survivor::Survivor;
 use super::target::MemberRestore;
+use crate::config::env;
 use crate::host::data_dir::{RestoreDirectory, RestoreStage};
 use crate::host::static_pods::{ETCD, MANIFESTS};
-use crate::host::{Etcdutl, child};
+use crate::host::{Etcdutl, RestoreEntry, child};
+use crate::model::text::shell_quoted;
+use crate::ops::journal::current_user;
 use crate::poll::memory::expect_restored_cluster;
 use crate::snapshot::{Damage, Snapshot, SnapshotError, VerifyDepth, verify_fast, verify_file};
 
@@ -89,7 +93,9 @@ pub struct RestoreRun<'a> {
 impl<'a> RestoreRun<'a> {
     /// The caller must have refused blocking checks, and the user must have confirmed the plan.
     pub fn start(restore: &'a MemberRestore, checks: RestoreChecks) -> Result<Self, RestoreRunError> {
-        match restore.data.start_restore(&restore.id.to_string()) {
+        let started = restore.data.start_restore(&restore.id.to_string());
+        match started.and_then(|directory| directory.write_journal(&start_entry(restore)).map(|()| directory))
+        {
             Ok(directory) => Ok(Self { restore, directory, etcdutl: checks.etcdutl }),
             Err(e) if e.kind() == ErrorKind::WouldBlock => Err(RestoreRunError::Locked),
             Err(reason) => Err(RestoreRunError::DataDirectory { path: restore.data.path.clone(), reason }),
@@ -98,6 +104,8 @@ impl<'a> RestoreRun<'a> {
 
     pub async fn run_step(&self, step: RestoreAction) -> Result<(), RestoreRunError> {
         let MemberRestore { request, data, id, .. } = self.restore;
+        self.directory
+            .write_journal(&RestoreEntry::Step { at: Timestamp::now(), title: step.title().into() })?;
         match step {
             RestoreAction::Prepare => self.prepare().await,
             RestoreAction::StopPods => {
@@ -153,6 +161,21 @@ impl<'a> RestoreRun<'a> {
             return Err(RestoreRunError::WrongRevision { found, expected });
         }
         Ok(directory.mark_prepared(&partial, &restore.id.to_string(), &restore.name)?)
+    }
+}
+
+fn start_entry(restore: &MemberRestore) -> RestoreEntry {
+    let arguments_for = |name: &str| restore.command_for(name).trim_start_matches("etcdtop ").to_owned();
+    let others = restore.names.iter().filter(|name| **name != restore.name);
+    RestoreEntry::Started {
+        at: Timestamp::now(),
+        by: current_user(&env),
+        arguments: if restore.request.survivor.is_some() {
+            format!("recover quorum --data-dir={}", shell_quoted(&restore.data.path.display().to_string()))
+        } else {
+            arguments_for(&restore.name)
+        },
+        other_members: others.map(|name| (name.clone(), arguments_for(name))).collect(),
     }
 }
 

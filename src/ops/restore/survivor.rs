@@ -4,29 +4,25 @@
 //! start until it is removed from the settings. A restore has neither problem, and raises the revision for Kubernetes.
 
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 use std::{fs, io};
 
 use futures_util::future::join_all;
 use itertools::Itertools;
-use tokio::net::TcpStream;
-use tokio::time::timeout;
 
+use crate::etcd::probe::probe_peer_port;
 use crate::host::data_dir::{DataDir, RestoreStage};
 use crate::host::{DataReader, is_same_file};
-use crate::model::endpoint::Address;
-use crate::model::local_etcd::DataReport;
+use crate::model::local_etcd::{DataReport, PortState};
 use crate::model::next_step::ConnectionFlags;
 use crate::model::text::shell_quoted;
 use crate::model::upgrade::MemberRecord;
-use crate::model::{ClusterView, Endpoint, UntrustedText};
+use crate::model::{ClusterView, UntrustedText};
 use crate::ops::plan::CheckResult::{Block, Pass, Warn};
 use crate::ops::plan::PreflightCheck;
 use crate::snapshot::{Snapshot, SnapshotError, stored_members};
 
 /// This is a hard link in the data directory. A resumed run finds the old db by it, after the data was replaced.
 const LINK: &str = "recover-quorum.db";
-const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Debug, thiserror::Error)]
 pub enum SurvivorError {
@@ -101,13 +97,13 @@ impl Survivor {
             || self.data.wal.is_some_and(|wal| Some(wal.cluster_id) == view.cluster_id);
         if is_ours && view.leader.is_some() && view.outage().is_none() {
             let line = format!(
-                "the cluster has a quorum and needs no recovery. To repair one member, use {}",
-                view.connection.etcdtop("member replace NAME")
+                "the cluster has a quorum and needs no recovery. Find out what this member needs: {}",
+                view.connection.etcdtop("diagnose")
             );
             return self.checks.push(PreflightCheck::new(Block, line));
         }
-        let probes = join_all(self.others.iter().map(|m| is_listening(&m.peer_urls))).await;
-        for (m, is_listening) in self.others.iter().zip(probes) {
+        let probes = join_all(self.others.iter().map(|m| probe_peer_port(&m.peer_urls))).await;
+        for (m, port) in self.others.iter().zip(probes) {
             let name = &m.name;
             let status =
                 view.member(m.id).filter(|m| m.state.is_responding()).and_then(|m| m.status.as_ref());
@@ -117,15 +113,15 @@ impl Survivor {
                     s.raft_term.0, s.raft_applied_index.0, s.revision.0
                 )
             });
-            let (result, line) = match status.map(|_| true).or(is_listening) {
-                Some(true) => (
+            let (result, line) = match status.map_or(port, |_| PortState::Open) {
+                PortState::Open => (
                     Block,
                     format!(
                         "{name} still runs{position}: stop etcd there. If its data is newer, recover from that member instead"
                     ),
                 ),
-                Some(false) => (Pass, format!("nothing listens at the peer URL of {name}")),
-                None => (
+                PortState::Refused => (Pass, format!("nothing listens at the peer URL of {name}")),
+                PortState::Unreachable => (
                     Warn,
                     format!(
                         "the host of {name} does not respond. If it is only cut off, the old cluster may still accept writes"
@@ -190,15 +186,5 @@ impl Survivor {
     pub(super) fn remove_link(&self) -> io::Result<()> {
         fs::remove_file(&self.link)
             .or_else(|e| if e.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(e) })
-    }
-}
-
-/// Returns `None` if the host does not answer.
-async fn is_listening(peer_urls: &[UntrustedText]) -> Option<bool> {
-    let url = Endpoint::parse(peer_urls.first()?.raw()).ok()?;
-    let Address::Tcp { host, port } = url.address() else { return None };
-    match timeout(PROBE_TIMEOUT, TcpStream::connect((host.as_str(), *port))).await.ok()? {
-        Ok(_) => Some(true),
-        Err(e) => (e.kind() == io::ErrorKind::ConnectionRefused).then_some(false),
     }
 }

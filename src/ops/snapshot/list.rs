@@ -127,7 +127,16 @@ pub fn last_good_snapshot(
     let directories = last.iter().filter_map(|file| file.parent()).chain([directory]);
     let saved =
         directories.filter_map(|directory| list(directory).ok()).flat_map(|listing| listing.snapshots);
-    let is_good = |s: &SavedSnapshot| {
+    newest_good_snapshot(&saved.collect::<Vec<_>>(), cluster, change).cloned()
+}
+
+/// Makes the choice of [`last_good_snapshot`] among snapshots that are already listed.
+pub fn newest_good_snapshot<'a>(
+    saved: &'a [SavedSnapshot],
+    cluster: ClusterId,
+    change: Option<&ClusterChange>,
+) -> Option<&'a SavedSnapshot> {
+    let is_good = |s: &&SavedSnapshot| {
         let Some(metadata) = s.metadata.as_ref().filter(|m| m.cluster_id == Some(cluster)) else {
             return false;
         };
@@ -137,7 +146,7 @@ pub fn last_good_snapshot(
         };
         s.is_verified() && change.is_none_or(is_before)
     };
-    saved.filter(is_good).max_by_key(|s| s.taken_at)
+    saved.iter().filter(is_good).max_by_key(|s| s.taken_at)
 }
 
 /// Returns the last snapshot of each cluster that this host saved, if it is not in `directory`. `journals` is the directory of the journals.

@@ -4,4 +4,4 @@ set -euo pipefail
 
 set -a
 . /etc/default/etcd
-exec setpriv --reuid=etcd --regid=etcd --clear-groups etcd ${DAEMON_ARGS:-}
+exec ${WRAPPER:-} setpriv --reuid=etcd --regid=etcd --clear-groups etcd ${DAEMON_ARGS:-}

@@ -2,16 +2,11 @@
 
 use super::{
     damage_wal, diagnose, expect_keys, expect_no_problem, join_with, put_keys, restart_after,
-    wait_for_crash_loop,
+    wait_for_crash_loop, wait_for_dashboard, wait_until_leaderless,
 };
+use crate::column;
 use crate::etcd_hosts::{EtcdHosts, etcdctl, wait_until_healthy};
 use crate::host::Host;
-use crate::{column, wait_for};
-
-fn wait_until_leaderless(host: &Host) {
-    let check = format!("{} | grep 'no leader'", etcdctl(host, "endpoint status -w json"));
-    wait_for("no leader", || host.try_run(&check).into_result());
-}
 
 /// Returns the path of the snapshot.
 fn save_snapshot(host: &Host) -> String {
@@ -52,6 +47,7 @@ fn only_member_without_its_data_is_restored_from_the_last_good_snapshot() {
     let empty = m1.try_run("etcdtop snapshot save /var/backups/").expect_code(0);
     assert!(empty.err.contains("the revision fell from 11 to 1"), "{empty}");
     put_keys(m1, "later", 3);
+    wait_for_dashboard(m1, "--snapshot-dir /var/backups", good.rsplit('-').next().unwrap());
     restore("the revision fell from 11 to 1", &good);
 
     let good = save_snapshot(m1);
@@ -107,7 +103,9 @@ fn quorum_is_recovered_from_the_last_member_and_the_others_join_again() {
     m3.try_run("etcdtop recover quorum --yes").expect_code(3);
     // The result cannot be printed, so the run ends after it has replaced the data, and before it is finished.
     assert_ne!(m3.try_run("etcdtop recover quorum --confirm m3 >/dev/full").code, Some(0));
-    let result = m3.run("etcdtop recover quorum --confirm m3; systemctl start etcd");
+    let found = diagnose(m3).expect("its restore was interrupted", "resume it");
+    let result = m3.run(&format!("{} --confirm m3; systemctl start etcd", found.command));
+    assert_eq!(m3.run("grep -c '\"started\"' /var/lib/etcd/restore-*/journal"), "2");
     assert_eq!(
         m3.run("ls -d /var/lib/etcd/re*/old-1/wal /var/lib/etcd/re* | wc -l"),
         "2",
@@ -151,19 +149,20 @@ fn host_that_is_not_restored_yet_is_named_on_each_host() {
     let file = save_snapshot(m1);
     let restore = format!("etcdtop snapshot restore {file} --data-dir /var/lib/etcd --name m1 --confirm m1");
     let printed = m1.run(&format!("systemctl stop etcd; {restore}; systemctl start etcd"));
-    let restore_other = |host: &Host| {
+    let restore_other = |host: &Host, command: &str| {
         m1.copy_to(host, &file);
-        let command = printed.lines().find(|line| line.contains(&format!("--name={}", host.name))).unwrap();
         host.run(&format!("systemctl stop etcd; {command} --confirm {}; systemctl start etcd", host.name));
     };
-    restore_other(m2);
+    restore_other(m2, printed.lines().find(|line| line.contains("--name=m2")).unwrap());
     wait_until_healthy(&cluster.hosts[..2]);
     wait_until_leaderless(m3);
-    for host in [m1, m3] {
-        let found = diagnose(host).expect("m3 is not restored yet", "restore the same snapshot");
-        assert!(!found.report.to_string().contains("do not restart"), "{:#}", found.report);
-    }
-    restore_other(m3);
+    let [_, found] =
+        [(m3, "on 10.77.0.1: run etcdtop diagnose"), (m1, "on the host of m3")].map(|(host, next)| {
+            let found = diagnose(host).expect("m3 is not restored yet", next);
+            assert!(!found.report.to_string().contains("do not restart"), "{:#}", found.report);
+            found
+        });
+    restore_other(m3, &found.command);
     expect_keys(&cluster.hosts, 5);
     expect_no_problem(m3);
 }

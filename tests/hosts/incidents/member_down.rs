@@ -2,13 +2,13 @@
 
 use super::{
     damage_wal, diagnose, expect_keys, expect_no_problem, join_with, put_keys, restart_after,
-    wait_for_crash_loop, wait_for_log,
+    wait_for_crash_loop, wait_for_log, wait_until_leaderless,
 };
 use crate::etcd_hosts::{EtcdHosts, etcdctl, wait_until_healthy};
 use crate::{column, wait_for};
 
 /// Each case has its report, the change, a part of the finding, a part of its next step, and the repair that this step describes.
-const HOST_ERRORS: [[&str; 5]; 9] = [
+const HOST_ERRORS: [[&str; 5]; 14] = [
     [
         "etcd#4637",
         "chown -R root: /var/lib/etcd/member",
@@ -59,6 +59,41 @@ const HOST_ERRORS: [[&str; 5]; 9] = [
         "an https URL without a certificate",
         "--peer-cert-file",
         "sed -i 's/^#ETCD/ETCD/' /etc/default/etcd",
+    ],
+    [
+        "a file system with errors",
+        "mount --bind -o ro /var/lib/etcd /var/lib/etcd",
+        "its disk fails or is read-only",
+        "repair the disk or its mount",
+        "umount --lazy /var/lib/etcd",
+    ],
+    [
+        "a low LimitNOFILE",
+        "echo 'ulimit -n 100' >>/etc/default/etcd",
+        "it may open too few files",
+        "raise LimitNOFILE",
+        "sed -i '$d' /etc/default/etcd",
+    ],
+    [
+        "a quota with a unit",
+        "echo DAEMON_ARGS=--quota-backend-bytes=8G >>/etc/default/etcd",
+        "one of its settings is not valid",
+        "correct that setting",
+        "sed -i '$d' /etc/default/etcd",
+    ],
+    [
+        "a deleted certificate",
+        "mv /etc/etcd/peer.crt .",
+        "one of its files is missing",
+        "put that file back",
+        "mv peer.crt /etc/etcd",
+    ],
+    [
+        "an empty data directory and another name",
+        "install -d -o etcd /var/lib/other; printf 'ETCD_DATA_DIR=/var/lib/other\nETCD_NAME=other\n' >>/etc/default/etcd",
+        "its name or peer URL does not match --initial-cluster",
+        "make --name and",
+        "sed -i '/other$/d' /etc/default/etcd",
     ],
     [
         "etcd#3347",
@@ -118,6 +153,52 @@ fn running_member_that_cannot_join_has_its_cause_named() {
     diagnose(m3).expect("/etc/etcd/peer.crt expired on 2020-01-01", "renew it");
     cluster.authority.issue(m3, "/etc/etcd/peer");
     expect_keys(&cluster.hosts, 0);
+}
+
+#[test]
+fn closed_peer_ports_are_named() {
+    let cluster = EtcdHosts::start();
+    let [m1, _, m3] = &cluster.hosts;
+    let firewall =
+        |verb| m3.run(&format!("ip rule {verb} dport 2380 prohibit; ip rule {verb} sport 2380 prohibit"));
+    firewall("add");
+    wait_until_leaderless(m3);
+    diagnose(m3).expect("this host cannot connect to https://10.77.0.1:2380", "open the peer port");
+    firewall("delete");
+    wait_until_healthy(&cluster.hosts);
+
+    // etcd listens on localhost by default.
+    for host in &cluster.hosts {
+        host.run("systemctl stop etcd");
+    }
+    for host in &cluster.hosts {
+        restart_after(host, "echo ETCD_LISTEN_PEER_URLS=https://127.0.0.1:2380 >>/etc/default/etcd");
+    }
+    wait_for_log(m1, "connection refused");
+    diagnose(m1).expect("does not listen at its peer URL https://10.77.0.1:2380", "--listen-peer-urls");
+    for host in &cluster.hosts {
+        restart_after(host, "sed -i '$d' /etc/default/etcd");
+    }
+    expect_keys(&cluster.hosts, 0);
+}
+
+#[test]
+fn separate_wal_directory_is_checked() {
+    let cluster = EtcdHosts::start_members(1);
+    let m1 = &cluster.hosts[0];
+    put_keys(m1, "key", 30);
+    m1.run(&format!(
+        "systemctl stop etcd; {}; mv /var/lib/etcd/member/wal /var/lib/wal",
+        damage_wal("key15")
+    ));
+    let offline = "etcdtop diagnose --data-dir /var/lib/etcd";
+    m1.try_run(offline).expect_code(3);
+    assert!(
+        m1.try_run(&format!("{offline} --wal-dir /var/lib/wal"))
+            .expect_code(2)
+            .out
+            .contains("its WAL is damaged")
+    );
 }
 
 /// etcd#15949

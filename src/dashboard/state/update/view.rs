@@ -13,6 +13,7 @@ use crate::model::hashes::{HashCheck, HashCheckResult};
 use crate::model::units::age;
 
 use crate::model::{ClusterView, Event, MemberState, MemberView, Role, Severity};
+use crate::ops::newest_good_snapshot;
 use crate::ops::operation::Operation;
 use crate::ops::plan::StepAction;
 use crate::poll::history::MemberHistory;
@@ -72,8 +73,11 @@ fn apply_view(state: &mut State, view: Arc<ClusterView>) {
     let view = with_own_defragmentation(state, state.shown.history.correct_since(view));
     state.shown.display_time = view.at;
     state.shown.history.push(&view);
+    let snapshots = &state.shown.snapshots;
+    let good = |cluster| newest_good_snapshot(snapshots.saved(), cluster, view.alarming_change());
     let case = DiagnosisInput {
-        backup: state.shown.snapshots.backup(view.cluster_id, view.at),
+        backup: snapshots.backup(view.cluster_id.filter(|_| view.lost_cluster().is_none()), view.at),
+        backup_file: view.lost_cluster().and_then(good).map(|saved| saved.path.as_path()),
         hashes: state.shown.hashes.as_ref(),
         key_sizes: state.shown.keys.sizes.as_deref(),
         writes: state.shown.keys.writes.as_deref(),

@@ -1,0 +1,72 @@
+//! A cluster whose members all respond, and which is in danger or only seems to be.
+
+use super::{expect_keys, restart_after};
+use crate::etcd_hosts::{EtcdHosts, etcdctl, wait_until_healthy};
+use crate::host::Host;
+use crate::{column, wait_for};
+
+/// Runs `command` again and again, until `stop_client`.
+fn start_client(host: &Host, command: &str) {
+    host.run(&format!(
+        "(until [ -e stop ]; do {command} || true; done; rm stop) </dev/null >/dev/null 2>&1 &"
+    ));
+}
+
+fn stop_client(host: &Host) {
+    host.run("touch stop; while [ -e stop ]; do sleep 0.1; done");
+}
+
+fn start_watch(host: &Host) {
+    host.run("etcdtop diagnose --watch --metrics-interval 2s </dev/null >watch.log 2>&1 &");
+    wait_for_watch(host, "HEALTHY");
+}
+
+/// Returns all that `diagnose --watch` has printed.
+fn wait_for_watch(host: &Host, text: &str) -> String {
+    wait_for(text, || {
+        let log = host.run("cat watch.log");
+        if log.contains(text) { Ok(log) } else { Err(log) }
+    })
+}
+
+/// k3s#2853
+#[test]
+fn slow_disk_is_named_and_the_member_is_not_unreachable() {
+    let cluster = EtcdHosts::start_members(1);
+    let (hosts, m1) = (&cluster.hosts[..1], &cluster.hosts[0]);
+    m1.write("/root/slow_disk.c", include_str!("slow_disk.c"));
+    restart_after(m1, "cc -o slow_disk slow_disk.c; echo WRAPPER=/root/slow_disk >>/etc/default/etcd");
+    wait_until_healthy(hosts);
+    start_watch(m1);
+    m1.run("touch /run/slow");
+    start_client(m1, &etcdctl(m1, "--command-timeout 60s put key value"));
+    let log = wait_for_watch(m1, "fsync");
+    assert!(!log.contains("UNREACHABLE") && !log.contains("hung"), "{log}");
+    m1.run("rm /run/slow");
+    stop_client(m1);
+    expect_keys(hosts, 1);
+}
+
+#[test]
+fn fast_growth_is_named_before_the_quota_is_full() {
+    let cluster = EtcdHosts::start_members(1);
+    let m1 = &cluster.hosts[0];
+    restart_after(m1, "echo ETCD_QUOTA_BACKEND_BYTES=134217728 >>/etc/default/etcd");
+    wait_until_healthy(&cluster.hosts[..1]);
+    start_client(m1, &format!("sleep 1; head -c 900000 /dev/zero | {}", etcdctl(m1, "put key")));
+    let report = m1.try_run("etcdtop diagnose --for 30s -o json").json();
+    assert!(column(&report["findings"], "name").contains(&"quota_soon"), "{report:#}");
+}
+
+/// `kubeadm join` repeats the promotion until the learner has caught up.
+#[test]
+fn refused_promotions_are_no_finding() {
+    let cluster = EtcdHosts::start_members(1);
+    let m1 = &cluster.hosts[0];
+    let added = m1.run(&etcdctl(m1, "member add m2 --learner --peer-urls=https://10.77.0.2:2380"));
+    let id = added.split_whitespace().nth(1).unwrap();
+    start_client(m1, &etcdctl(m1, &format!("member promote {id}")));
+    let report = m1.try_run("etcdtop diagnose --for 10s -o json").json();
+    assert_eq!(report["measured"], true, "{report:#}");
+    assert!(!column(&report["findings"], "name").contains(&"requests_failed"), "{report:#}");
+}
