@@ -7,6 +7,9 @@ use crate::wait_for;
 
 const SERVER: &str =
     "--cert-file server.crt --key-file server.key --trusted-ca-file ca.crt --client-cert-auth";
+/// Older releases of etcd 3.4 and 3.5 have no TLS 1.3.
+const OLD_SERVER: &str =
+    "--cert-file server.crt --key-file server.key --trusted-ca-file ca.crt --tls-max-version TLS1.2";
 const CLIENT: &str = "--cacert ca.crt --cert client.crt --key client.key";
 const SKIP: &str = "--insecure-skip-tls-verify";
 
@@ -14,6 +17,23 @@ const SKIP: &str = "--insecure-skip-tls-verify";
 const CASES: &[(&str, &str, &str, bool)] = &[
     (":", "--auto-tls", SKIP, true),
     (":", "--auto-tls", "--cacert data/fixtures/client/cert.pem", true),
+    (":", "--auto-tls --tls-max-version TLS1.2", SKIP, true),
+    ("all rsa", OLD_SERVER, CLIENT, true),
+    ("all P-521", OLD_SERVER, CLIENT, true),
+    ("all P-256; issue server P-256 ca $address $authority", SERVER, CLIENT, true),
+    (
+        "all P-256; issue server P-256 ca $address $authority extendedKeyUsage=clientAuth",
+        SERVER,
+        CLIENT,
+        false,
+    ),
+    ("all P-256; issue server P-256 ca subjectAltName=IP:192.0.2.7 $authority", SERVER, CLIENT, false),
+    (
+        "all P-256; issue server P-256 ca $address $authority; root ca P-256; issue client P-256 ca",
+        SERVER,
+        CLIENT,
+        false,
+    ),
     ("all rsa", SERVER, CLIENT, true),
     ("all rsa-pkcs1", SERVER, CLIENT, true),
     ("all ed25519", SERVER, CLIENT, true),

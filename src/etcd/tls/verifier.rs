@@ -4,9 +4,7 @@ use std::sync::Arc;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{WebPkiServerVerifier, verify_server_name};
-use rustls::crypto::{
-    WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature_with_raw_key,
-};
+use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls13_signature_with_raw_key};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::{CertificateError, DigitallySignedStruct, Error, SignatureScheme};
@@ -26,6 +24,31 @@ fn parse<'a>(der: &'a CertificateDer<'_>) -> Result<X509Certificate<'a>, Error> 
     Ok(X509Certificate::from_der(der).map_err(|_| CertificateError::BadEncoding)?.1)
 }
 
+impl MemberVerifier {
+    /// Tries each algorithm. None of them is weak, and a key fits only those of its own type.
+    fn is_signed(&self, signer: &X509Certificate<'_>, message: &[u8], signature: &[u8]) -> bool {
+        let key = &signer.public_key().subject_public_key.data;
+        self.algorithms
+            .all
+            .iter()
+            .any(|algorithm| algorithm.verify_signature(key, message, signature).is_ok())
+    }
+
+    /// An authority with name constraints does not count, because this function does not check them.
+    fn has_signed(&self, issuer: &CertificateDer<'_>, certificate: &X509Certificate<'_>) -> bool {
+        parse(issuer).is_ok_and(|issuer| {
+            issuer.subject() == certificate.issuer()
+                && issuer.is_ca()
+                && matches!(issuer.name_constraints(), Ok(None))
+                && self.is_signed(
+                    &issuer,
+                    certificate.tbs_certificate.as_ref(),
+                    &certificate.signature_value.data,
+                )
+        })
+    }
+}
+
 impl ServerCertVerifier for MemberVerifier {
     fn verify_server_cert(
         &self,
@@ -41,10 +64,14 @@ impl ServerCertVerifier for MemberVerifier {
         if !matches!(certificate.subject_alternative_name(), Ok(Some(_))) {
             return Err(CertificateError::NotValidForName.into());
         }
-        if !self.trusted.iter().any(|trusted| trusted.as_ref() == own.as_ref()) {
+        let is_trusted = self.trusted.iter().any(|trusted| trusted.as_ref() == own.as_ref());
+        if !is_trusted && !certificate.is_ca() {
             return chains.verify_server_cert(own, intermediates, name, ocsp_response, now);
         }
-        // The user trusts this very certificate. It is often self-signed and marked as a CA.
+        // rustls refuses a certificate that is marked as a CA. `openssl req -x509` marks each one by default.
+        if !is_trusted && !self.trusted.iter().any(|issuer| self.has_signed(issuer, &certificate)) {
+            return Err(CertificateError::UnknownIssuer.into());
+        }
         let (validity, now) = (certificate.validity(), now.as_secs().cast_signed());
         if now < validity.not_before.timestamp() {
             return Err(CertificateError::NotValidYet.into());
@@ -52,17 +79,24 @@ impl ServerCertVerifier for MemberVerifier {
         if now > validity.not_after.timestamp() {
             return Err(CertificateError::Expired.into());
         }
+        let usage = certificate.extended_key_usage().map_err(|_| CertificateError::BadEncoding)?;
+        if usage.is_some_and(|usage| !usage.value.server_auth && !usage.value.any) {
+            return Err(CertificateError::InvalidPurpose.into());
+        }
         verify_server_name(&ParsedCertificate::try_from(own)?, name)?;
         Ok(ServerCertVerified::assertion())
     }
 
+    /// In TLS 1.2 the scheme does not name the curve: Go signs with a P-521 key and the scheme for P-384.
     fn verify_tls12_signature(
         &self,
         message: &[u8],
         own: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls12_signature(message, own, signature, &self.algorithms)
+        self.is_signed(&parse(own)?, message, signature.signature())
+            .then(HandshakeSignatureValid::assertion)
+            .ok_or_else(|| CertificateError::BadSignature.into())
     }
 
     /// Only the key is taken from the certificate, because rustls cannot read one of X.509 version 1.
