@@ -125,20 +125,21 @@ fn separate(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
 fn not_restored(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     let view = input.view;
     let restored = join_labels(view.members.iter().filter(|m| m.separate.is_some()));
+    let restored_host = view.members.iter().find(|m| m.separate.is_some()).and_then(host_of);
+    let restored_host = Means::OnHost(restored_host.map(|host| host.to_string()));
     let is_old = |m: &&MemberView| {
         if is_left_behind(view) { m.state.is_responding() } else { waits_for_restore(view, m) }
     };
     for m in view.members.iter().filter(is_old) {
-        let next = match view.local_etcd.as_deref().filter(|_| !is_left_behind(view)) {
-            Some(etcd) => advise_restore_of(etcd, &m.name),
-            None => {
-                let host = view.members.iter().find(|m| m.separate.is_some()).and_then(host_of);
+        let next = view.local_etcd.as_deref().filter(|_| !is_left_behind(view)).map_or_else(
+            || {
                 NextStep::new(
                     "run etcdtop diagnose, which prints the command for the restore",
-                    Means::OnHost(host.map(|host| host.to_string())),
+                    restored_host.clone(),
                 )
-            }
-        };
+            },
+            |etcd| advise_restore_of(etcd, &m.name),
+        );
         let f = found.add(Severity::Critical, m.id, format!("{} is not restored yet", m.label()), next);
         f.evidence
             .extend((!restored.is_empty()).then(|| format!("{restored} run as a new cluster that lists it")));
