@@ -6,7 +6,7 @@ use itertools::Itertools;
 
 use super::FlapPolicy::Immediate;
 use super::membership::expiry;
-use super::repair::{advise_on_lost_data, advise_restore_of, start_command};
+use super::repair::{advise_on_lost_data, start_command};
 use super::{Chart, DiagnosisInput, FindingCollector, Rule, RuleId};
 use crate::model::host::WAL_SEGMENT;
 use crate::model::known_errors::{DISK_FULL, MORE_MEMORY, Repair};
@@ -62,7 +62,7 @@ pub(super) fn explains(input: &DiagnosisInput<'_>, m: &MemberView) -> bool {
 
 fn member_down(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     let Some(etcd) = input.view.local_etcd.as_deref() else { return };
-    let Some(Cause { text, next }) = find_cause(input, etcd) else { return };
+    let Some(Cause { text, next }) = find_cause(input, etcd).or_else(|| interruption(etcd)) else { return };
     let row = input.view.row_of(etcd);
     let f = found.add(Severity::Critical, row.and_then(|m| m.id), format!("{} {text}", etcd.name), next);
     f.evidence.extend(row.map(MemberView::state_with_detail));
@@ -76,9 +76,11 @@ fn member_down(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     f.evidence.extend(etcd.data.iter().flat_map(DataReport::describe));
     f.evidence
         .extend(etcd.peer_probes.iter().map(|probe| format!("peer URL {}: {}", probe.url, probe.state)));
-    f.evidence.extend(
-        etcd.oom_kills.map(|kills| format!("kills for lack of memory since the boot: {}", kills.count)),
-    );
+    f.evidence
+        .extend(etcd.oom_kills.map(|kills| format!("OOM kills of etcd since the boot: {}", kills.count)));
+    for (name, arguments) in etcd.restore.iter().flat_map(|restore| &restore.other_members) {
+        f.evidence.push(format!("to restore {name}, run on its host: etcdtop {arguments}"));
+    }
     f.evidence.extend(etcd.disk_free.map(|free| format!("free disk space: {free}")));
 }
 
@@ -100,7 +102,7 @@ fn find_cause(input: &DiagnosisInput<'_>, etcd: &LocalEtcd) -> Option<Cause> {
 fn interruption(etcd: &LocalEtcd) -> Option<Cause> {
     let arguments = etcd.interrupted_restore.as_ref()?.to_string();
     let next = NextStep::new("resume it", Means::Offline(arguments));
-    Some(Cause { text: "is down, because its restore was interrupted".into(), next })
+    Some(Cause { text: "is not fully restored: its restore was interrupted".into(), next })
 }
 
 /// An error of the host comes first: its repair keeps the data, and the damage may be its result.
@@ -123,8 +125,8 @@ fn exit_cause(input: &DiagnosisInput<'_>, etcd: &LocalEtcd) -> Option<Cause> {
     }
 }
 
-/// A host can have other processes with the name `etcd`, so the kill counts only if the log of this one ends at that time. In a
-/// crash loop, the log already has the next start.
+/// A host can have other processes with the name `etcd`, so a kill does not count if the log continues long after it. In a crash
+/// loop, the log already has the next start.
 fn oom_kill(input: &DiagnosisInput<'_>, etcd: &LocalEtcd) -> Option<Cause> {
     /// The kubelet waits up to five minutes before it starts a container again.
     const MAX_RESTART_DELAY: Duration = Duration::from_secs(360);
@@ -147,10 +149,9 @@ fn from_log(input: &DiagnosisInput<'_>, etcd: &LocalEtcd, state: &str, error: &L
     let next = match (known.repair, &etcd.restore) {
         (Repair::OnHost(advice), _) => advice.into(),
         (Repair::NewData, _) => advise_on_lost_data(input, etcd),
-        (Repair::OneCluster, Some(restore)) => match restore.other_members.first() {
-            Some((name, _)) => advise_restore_of(etcd, name).after("check which members are not restored yet"),
-            None => "this member is a new cluster: stop the other members, and add them again".into(),
-        },
+        (Repair::OneCluster, Some(restore)) => {
+            format!("this member is restored: restore the others too, with --restore-id={}", restore.id).into()
+        }
         (Repair::OneCluster, None) => {
             "run etcdtop diagnose on each host: finish a restore, or replace the member that has lost its data".into()
         }
@@ -196,7 +197,7 @@ fn closed_peer_port(etcd: &LocalEtcd) -> Option<Cause> {
     {
         return Some(Cause {
             text: format!("cannot join: it does not listen at its peer URL {}", own.url),
-            next: "put that address into --listen-peer-urls, and restart it".into(),
+            next: "save a snapshot if it responds; then put that address into --listen-peer-urls, and restart it".into(),
         });
     }
     let closed = etcd.peer_probes.iter().filter(|probe| !probe.is_own && probe.state != PortState::Open);

@@ -30,8 +30,13 @@ const PEER_TIMEOUT: Duration = Duration::from_secs(2);
 /// Opens a TCP connection to each peer URL of a member, and sends nothing. Returns the best result.
 pub async fn probe_peer_port(urls: &[UntrustedText]) -> PortState {
     let probe = async |url: &UntrustedText| {
-        Some(match open_socket(&Endpoint::parse(url.raw()).ok()?, PEER_TIMEOUT).await {
+        let url = Endpoint::parse(url.raw()).ok()?;
+        Some(match open_socket(&url, PEER_TIMEOUT).await {
             Ok(_) => PortState::Open,
+            // On Debian, the name of this host resolves to 127.0.1.1, but only on this host.
+            Err(EtcdError::Refused { address }) if address.ip().is_loopback() && !url.is_loopback() => {
+                PortState::Unreachable
+            }
             Err(EtcdError::Refused { .. }) => PortState::Refused,
             Err(_) => PortState::Unreachable,
         })

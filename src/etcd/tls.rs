@@ -302,7 +302,7 @@ fn explain_certificate(reason: &CertificateError, expected_name: &str) -> EtcdEr
         other => {
             tracing::warn!("the server's certificate is not accepted: {other}");
             EtcdError::tls(
-                "the server's certificate has a key, a signature or an extension that is not supported",
+                "the server's certificate is marked as a CA and its issuer is not in --cacert, or it has a key, a signature or an extension that is not supported",
                 Some("--log-file has the details"),
             )
         }

@@ -128,26 +128,38 @@ impl DataDir {
 
     /// Creates the directories, and locks them against a second restore.
     pub fn start_restore(&self, id: &str) -> io::Result<RestoreDirectory<'_>> {
-        let open = |path: &Path| -> io::Result<File> {
-            DirBuilder::new().recursive(true).mode(0o700).create(path)?;
-            let flags = OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-            Ok(rustix::fs::open(path, flags, Mode::empty())?.into())
-        };
+        let create = |path: &Path| DirBuilder::new().recursive(true).mode(0o700).create(path);
         let (owner, is_new) = (self.owner()?, !self.path.exists());
-        let lock = open(&self.path)?;
+        create(&self.path)?;
+        let lock = open_directory(&self.path)?;
         if is_new {
             lchown(&self.path, Some(owner.uid()), Some(owner.gid()))?;
             sync_parent(&self.path)?;
         }
         flock(&lock, FlockOperation::NonBlockingLockExclusive)?;
-        let directory = open(&self.restore_directory(id))?;
+        create(&self.restore_directory(id))?;
+        let directory = self.open_restore_directory(id)?;
+        lock.sync_all()?;
+        Ok(RestoreDirectory { data: self, directory, _lock: lock })
+    }
+
+    /// Fails if another user could have written its files.
+    pub(super) fn open_restore_directory(&self, id: &str) -> io::Result<File> {
+        let directory = open_directory(&self.restore_directory(id))?;
         let stat = directory.metadata()?;
         if stat.uid() != rustix::process::geteuid().as_raw() || stat.mode() & 0o077 != 0 {
             return Err(io::Error::other(format!("restore-{id} must belong to you and have the mode 700")));
         }
-        lock.sync_all()?;
-        Ok(RestoreDirectory { data: self, directory, _lock: lock })
+        Ok(directory)
     }
+}
+
+fn open_directory(path: &Path) -> io::Result<File> {
+    Ok(rustix::fs::open(path, OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::empty())?.into())
+}
+
+pub(super) fn path_of(directory: &File) -> PathBuf {
+    format!("/proc/self/fd/{}", directory.as_raw_fd()).into()
 }
 
 #[derive(Debug)]
@@ -160,7 +172,7 @@ pub struct RestoreDirectory<'a> {
 impl RestoreDirectory<'_> {
     /// The user of etcd owns the data directory. With an ordinary path, it could replace this directory by a link while root works in it.
     pub fn path(&self) -> PathBuf {
-        format!("/proc/self/fd/{}", self.directory.as_raw_fd()).into()
+        path_of(&self.directory)
     }
 
     pub fn unused_name(&self, prefix: &str) -> String {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::data_dir::DataDir;
 use super::data_files::DataReader;
-use super::files::HostFiles;
+use super::files::{HostFiles, entries};
 use super::log::{read_log_file, report_log};
 use super::manifest::PodManifest;
 use super::process::HostProcess;
@@ -114,7 +114,7 @@ impl HostFiles {
             } else {
                 self.service_log(&setup.settings, has_started)
             };
-            etcd.oom_kills = self.oom_kills();
+            etcd.oom_kills = (!has_started).then(|| self.oom_kills()).flatten();
         }
         let Some(data) = etcd.data_dir.as_ref().map(|path| DataDir { path: self.path(path) }) else {
             return Some(etcd);
@@ -139,8 +139,8 @@ impl HostFiles {
                 (log.exit_error, log.join_error, log.is_stopped) = (None, None, true);
             }
         }
-        if !has_started {
-            let has_stopped_pods = self.path(stopped_manifests().join(ETCD)).exists();
+        let has_stopped_pods = entries(&self.path(stopped_manifests())).next().is_some();
+        if has_stopped_pods || !has_started {
             etcd.interrupted_restore = data.interrupted_restore(has_stopped_pods).map(Into::into);
         }
         if !has_started && !etcd.log.as_ref().is_some_and(|log| log.is_stopped) {

@@ -9,7 +9,7 @@ use std::path::Path;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::data_dir::{DataDir, RestoreDirectory, RestoreStage};
+use super::data_dir::{DataDir, RestoreDirectory, RestoreStage, path_of};
 use super::files::read_end;
 
 const FILE: &str = "journal";
@@ -47,8 +47,8 @@ impl DataDir {
     /// Returns the arguments for this host and for the others, from the last run of a restore.
     pub(super) fn restore_arguments(&self, id: &str) -> Option<(String, BTreeMap<String, String>)> {
         // The user of etcd owns the data directory, and must not choose the commands that root is advised to run.
-        let owner = rustix::process::geteuid().as_raw();
-        let journal = read_end(&self.restore_directory(id).join(FILE), MAX_READ, Some(owner)).ok()?;
+        let directory = self.open_restore_directory(id).ok()?;
+        let journal = read_end(&path_of(&directory).join(FILE), MAX_READ, None).ok()?;
         journal.lines().rev().find_map(|line| match serde_json::from_str(line).ok()? {
             RestoreEntry::Started { arguments, other_members, .. } => Some((arguments, other_members)),
             RestoreEntry::Step { .. } => None,
@@ -64,7 +64,9 @@ impl DataDir {
             RestoreStage::NotPrepared | RestoreStage::Finished => false,
             RestoreStage::Prepared => has_stopped_pods || !self.member().exists(),
             // If etcd has run since, the member is down for a new reason.
-            RestoreStage::Replaced => has_stopped_pods || modified(&self.database()) <= written_at,
+            RestoreStage::Replaced => {
+                has_stopped_pods || modified(&self.database()).is_some_and(|at| Some(at) <= written_at)
+            }
         };
         (is_interrupted && !self.is_being_restored()).then(|| Some(self.restore_arguments(&id)?.0))?
     }

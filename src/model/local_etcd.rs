@@ -35,7 +35,7 @@ pub struct LocalEtcd {
     pub data: Option<DataReport>,
     pub certificates: Vec<CertificateFile>,
     pub oom_kills: Option<OomKills>,
-    /// The members that run are probed while this one runs and is not healthy.
+    /// This is empty unless the etcd of this host runs and is not healthy.
     pub peer_probes: Vec<PeerProbe>,
 }
 
@@ -61,7 +61,7 @@ pub struct PeerProbe {
     pub state: PortState,
 }
 
-/// A later state is better.
+/// The states are sorted from worst to best.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, strum::Display)]
 #[strum(serialize_all = "lowercase")]
 pub enum PortState {

@@ -20,12 +20,15 @@ pub struct Diagnosis {
 /// Returns the first finding, which must be critical.
 #[track_caller]
 pub fn diagnose(host: &Host) -> Diagnosis {
-    let report = host.try_run("etcdtop diagnose --for 0s -o json").expect_code(2).json();
-    let text = |field: &str| report["findings"][0][field].as_str().unwrap_or_default().to_owned();
-    Diagnosis { line: text("line"), next: text("next"), command: text("command"), report }
+    Diagnosis::new(host.try_run("etcdtop diagnose --for 0s -o json").expect_code(2).json())
 }
 
 impl Diagnosis {
+    pub fn new(report: Value) -> Self {
+        let text = |field: &str| report["findings"][0][field].as_str().unwrap_or_default().to_owned();
+        Self { line: text("line"), next: text("next"), command: text("command"), report }
+    }
+
     #[track_caller]
     pub fn expect(self, line: &str, next: &str) -> Self {
         assert!(

@@ -133,10 +133,9 @@ fn members_of_three_nodes_are_repaired_as_printed() {
 /// The kubelet decides when a pod starts again.
 fn wait_for_diagnosis(node: &Host, line: &str) -> Diagnosis {
     wait_for(line, || {
-        let output = node.try_run("etcdtop diagnose --for 0s");
-        output.out.contains(line).then_some(()).ok_or(output.to_string())
-    });
-    diagnose(node).expect(line, "")
+        let found = Diagnosis::new(node.try_run("etcdtop diagnose --for 0s -o json").json());
+        if found.line.contains(line) { Ok(found) } else { Err(format!("{:#}", found.report)) }
+    })
 }
 
 fn replace_as_printed(node: &Host, found: &Diagnosis) {

@@ -65,12 +65,11 @@ impl ServerCertVerifier for MemberVerifier {
             return Err(CertificateError::NotValidForName.into());
         }
         let is_trusted = self.trusted.iter().any(|trusted| trusted.as_ref() == own.as_ref());
-        if !is_trusted && !certificate.is_ca() {
-            return chains.verify_server_cert(own, intermediates, name, ocsp_response, now);
-        }
         // rustls refuses a certificate that is marked as a CA. `openssl req -x509` marks each one by default.
-        if !is_trusted && !self.trusted.iter().any(|issuer| self.has_signed(issuer, &certificate)) {
-            return Err(CertificateError::UnknownIssuer.into());
+        let is_signed_ca =
+            certificate.is_ca() && self.trusted.iter().any(|issuer| self.has_signed(issuer, &certificate));
+        if !is_trusted && !is_signed_ca {
+            return chains.verify_server_cert(own, intermediates, name, ocsp_response, now);
         }
         let (validity, now) = (certificate.validity(), now.as_secs().cast_signed());
         if now < validity.not_before.timestamp() {

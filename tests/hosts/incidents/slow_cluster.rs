@@ -65,7 +65,9 @@ fn refused_promotions_are_no_finding() {
     let m1 = &cluster.hosts[0];
     let added = m1.run(&etcdctl(m1, "member add m2 --learner --peer-urls=https://10.77.0.2:2380"));
     let id = added.split_whitespace().nth(1).unwrap();
-    start_client(m1, &etcdctl(m1, &format!("member promote {id}")));
+    let promote = etcdctl(m1, &format!("member promote {id}"));
+    assert!(m1.try_run(&promote).err.contains("in sync with leader"));
+    start_client(m1, &promote);
     let report = m1.try_run("etcdtop diagnose --for 10s -o json").json();
     assert_eq!(report["measured"], true, "{report:#}");
     assert!(!column(&report["findings"], "name").contains(&"requests_failed"), "{report:#}");

@@ -74,10 +74,14 @@ fn apply_view(state: &mut State, view: Arc<ClusterView>) {
     state.shown.display_time = view.at;
     state.shown.history.push(&view);
     let snapshots = &state.shown.snapshots;
+    // `diagnose` also looks in the directory of the last snapshot in the journal, which may have a newer one.
+    let last_file = state.shown.operations.history.last_snapshot_file.as_deref();
+    let is_complete = last_file.is_none_or(|file| file.parent() == Some(&state.session.snapshot_path));
+    let lost = view.lost_cluster().filter(|lost| is_complete && view.cluster_id.is_none_or(|id| id == *lost));
     let good = |cluster| newest_good_snapshot(snapshots.saved(), cluster, view.alarming_change());
     let case = DiagnosisInput {
         backup: snapshots.backup(view.cluster_id.filter(|_| view.lost_cluster().is_none()), view.at),
-        backup_file: view.lost_cluster().and_then(good).map(|saved| saved.path.as_path()),
+        backup_file: lost.and_then(good).map(|saved| saved.path.as_path()),
         hashes: state.shown.hashes.as_ref(),
         key_sizes: state.shown.keys.sizes.as_deref(),
         writes: state.shown.keys.writes.as_deref(),
