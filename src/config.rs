@@ -19,7 +19,7 @@ mod values;
 mod variables;
 
 pub use contexts::{FleetContext, FleetContexts, load_contexts, reject_cluster_flags};
-pub use environment::{env, snapshot_dir, state_directory};
+pub use environment::{env, journal_directory, snapshot_dir, state_directory};
 pub use error::ConfigError;
 pub use layers::{Flags, Inputs};
 pub use load::{config_path, load, load_without_cluster};

@@ -33,6 +33,7 @@ mod versions;
 pub use finding::{Chart, Finding, FindingKey, SizeThreshold};
 pub use flap_filter::FlapFilter;
 pub use reclaimable::ReclaimablePeaks;
+pub(crate) use repair::stop_command;
 pub use revisions::kept_revisions;
 
 use std::path::Path;

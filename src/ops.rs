@@ -26,6 +26,7 @@ pub(crate) mod engine;
 pub(crate) mod engine_api;
 pub(crate) mod event;
 pub(crate) mod guard;
+pub mod hazards;
 pub mod journal;
 mod journal_format;
 pub mod launch;
@@ -50,6 +51,7 @@ pub use event::{EngineTimeouts, OperationEvent, Progress, StopMode, StopRequest}
 pub use guard::{AccessMode, ConfirmError, ConfirmedPlan, confirm};
 pub use outcome::StopReason;
 pub use plan::{Plan, PlanRequest};
+pub use recovery::plan::sufficient_keep;
 pub use snapshot::list::{
     SnapshotLister, last_good_snapshot, last_snapshot, last_snapshots_elsewhere, newest_good_snapshot,
 };

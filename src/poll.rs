@@ -191,6 +191,13 @@ impl PollHandle {
         view
     }
 
+    /// Adds to `view` the members that do not listen at their peer URLs.
+    pub(crate) async fn probe_peer_urls(&self, mut view: Arc<ClusterView>) -> Arc<ClusterView> {
+        self.local.probe_peer_urls(&view).await;
+        self.local.attach(Arc::make_mut(&mut view));
+        view
+    }
+
     /// Compares the cluster with earlier runs, and adds a change to `view`. All later views have it too.
     pub(crate) async fn check_memory(&self, mut view: Arc<ClusterView>) -> Arc<ClusterView> {
         self.local.check_memory(self.views.clone()).await;
@@ -214,6 +221,8 @@ impl PollHandle {
         let mut poll = self.clone();
         let mut tasks = JoinSet::new();
         tasks.spawn(self.local.clone().follow_memory(self.views.clone()));
+        tasks
+            .spawn(self.local.clone().follow_peer_urls(self.views.clone(), demand == HostDemand::MemberPlan));
         tasks.spawn(async move {
             let interval = Duration::from_secs(if demand == HostDemand::Findings { 30 } else { 5 });
             let is_polled =
@@ -248,6 +257,8 @@ impl PollHandle {
 pub enum HostDemand {
     Findings,
     Plan,
+    /// The plan changes or restarts members.
+    MemberPlan,
     /// The values and the log are on screen.
     Log,
 }

@@ -446,6 +446,7 @@ pub(crate) fn delete_request(prefix: &[u8]) -> DeleteRequest {
         below_slash: 0,
         sample_keys: 64,
         sample_bytes: Bytes(128 << 10),
+        largest: Bytes(2 << 10),
     };
     let target = DeleteTarget { key: prefix.into(), is_prefix: true };
     DeleteRequest { target, size: Some(size), directory: Some("/backups".into()), is_resumed: false }
@@ -472,6 +473,7 @@ pub(crate) fn with_host(
             directory: "/var/lib/etcd".into(),
             free: Bytes(20 << 30),
             size: Bytes(50 << 30),
+            wal_free: None,
             file_system: Some("ext4".into()),
             kind: Ok("SSD"),
             busy: Ok(0.12),

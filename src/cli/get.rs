@@ -13,9 +13,11 @@ use super::exit::Exit;
 use super::global_args::GlobalArgs;
 use super::key_output::{KeyForm, KeyOutputArgs};
 use super::runtime::run_async;
+use crate::config::journal_directory;
 use crate::etcd::{Dialer, EtcdError};
-use crate::model::ClusterView;
 use crate::model::stored_key::StoredKey;
+use crate::model::{AlarmKind, ClusterView, MemberView};
+use crate::ops::operation_history;
 use crate::poll::PollOptions;
 
 #[derive(Args, Debug)]
@@ -53,11 +55,16 @@ pub(super) fn run(global: &GlobalArgs, args: &GetArgs) -> Result<Exit> {
     })
 }
 
-/// Asks the member with the newest data first, and the next one after an error.
+/// Asks the member with the newest data first, and the next one after an error. A member with different data comes last.
 async fn read_key(view: &ClusterView, dialer: &Dialer, key: &[u8]) -> Result<Option<StoredKey>> {
     let members = view.members.iter().filter(|m| m.state.is_responding());
-    let members =
-        members.sorted_by_key(|m| Reverse(m.status.as_ref().map(|s| (s.revision, m.id == view.leader))));
+    let history = view.cluster_id.map(|cluster| operation_history::read(&journal_directory(), cluster));
+    let different = history.unwrap_or_default().different_data;
+    let is_different =
+        |m: &MemberView| view.has_different_data(m) || m.id.is_some_and(|id| different.contains(&id));
+    let members = members.sorted_by_key(|m| {
+        (is_different(m), Reverse(m.status.as_ref().map(|s| (s.revision, m.id == view.leader))))
+    });
     let mut errors = Vec::new();
     for member in members {
         let Some(endpoint) = &member.endpoint else { continue };
@@ -65,7 +72,17 @@ async fn read_key(view: &ClusterView, dialer: &Dialer, key: &[u8]) -> Result<Opt
             async { dialer.connect(endpoint).await?.get_key(key, dialer.options().command_timeout).await };
         match read.await {
             Ok(stored) => {
-                if !member.state.is_healthy() {
+                if is_different(member) {
+                    stderr_line!(
+                        "etcdtop: warning: this is from {}, which has different data than the majority",
+                        member.label()
+                    );
+                } else if view.alarm_member_ids(AlarmKind::Corrupt).next().is_some() {
+                    stderr_line!(
+                        "etcdtop: warning: CORRUPT is raised. This is from {}, and other members may differ",
+                        member.label()
+                    );
+                } else if !member.state.is_healthy() {
                     stderr_line!(
                         "etcdtop: warning: {}, so its data may be out of date",
                         member.describe_state()

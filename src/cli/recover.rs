@@ -17,6 +17,7 @@ use super::snapshot::missing_directory;
 use crate::config::{Settings, parse_positive_duration, snapshot_dir};
 use crate::ops::plan::PlanRequest;
 use crate::ops::run_options::{Permille, RunOptions};
+use crate::ops::sufficient_keep;
 
 #[derive(Debug, Subcommand)]
 pub enum RecoverCommand {
@@ -28,9 +29,9 @@ pub enum RecoverCommand {
 
 #[derive(Args, Debug)]
 pub struct RecoverArgs {
-    /// Number of revisions that the compaction keeps
-    #[arg(long, value_name = "N", default_value_t = 1_000)]
-    keep: u64,
+    /// Number of revisions that the compaction keeps [default: 1000, or fewer if so many would fill the quota]
+    #[arg(long, value_name = "N")]
+    keep: Option<u64>,
     /// Do not save a snapshot first
     #[arg(long)]
     no_snapshot: bool,
@@ -57,7 +58,12 @@ pub(super) fn run(global: &GlobalArgs, command: &RecoverCommand) -> Result<Exit>
     };
     let command = PlanCommand { name: "recover nospace", args: &args.change, options };
     let directory = if args.no_snapshot { None } else { Some(snapshot_directory(&settings)?) };
-    headless::run(&settings, &command, |_| Ok(PlanRequest::RecoverNoSpace { directory, keep: args.keep }))
+    headless::run(&settings, &command, |view| {
+        Ok(PlanRequest::RecoverNoSpace {
+            directory,
+            keep: args.keep.unwrap_or_else(|| sufficient_keep(view)),
+        })
+    })
 }
 
 /// The directory for the snapshot of a command that has `--no-snapshot`.

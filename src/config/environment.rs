@@ -28,6 +28,11 @@ pub fn state_directory() -> Option<PathBuf> {
     Some(xdg_directory("XDG_STATE_HOME", ".local/state")?.join("etcdtop"))
 }
 
+/// Without a home directory this is the directory of root. A plan that needs no journal then runs without one.
+pub fn journal_directory() -> PathBuf {
+    state_directory().unwrap_or_else(|| "/var/lib/etcdtop".into())
+}
+
 /// Returns the snapshot directory of the settings, or else the one in the XDG data directory.
 pub fn snapshot_dir(settings: &Settings) -> PathBuf {
     if let Some(dir) = &settings.snapshot_dir {

@@ -48,15 +48,19 @@ const LOW_SPACE: Bytes = Bytes(4 * WAL_SEGMENT.0);
 fn disk_space(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     for m in &input.view.members {
         let Some(disk) = m.data_disk() else { continue };
+        let next = "free space on that disk, or enlarge it; delete nothing in etcd's data directory";
+        let severity = |free| if free < WAL_SEGMENT { Severity::Critical } else { Severity::Warning };
+        if let Some(free) = disk.wal_free.filter(|free| *free < LOW_SPACE) {
+            let line = format!("the WAL disk of {} has only {free} free", m.label());
+            found.add(severity(free), m.id, line, next).key.subject = Some("WAL".into());
+        }
         // During a defragmentation the member does not respond, and the copy already takes its space.
         let shortage = m.disk_shortage().filter(|_| m.state.is_responding());
         let low =
             (disk.free < LOW_SPACE).then(|| format!("the disk of {} has only {} free", m.label(), disk.free));
         let Some(line) = shortage.or(low) else { continue };
-        let severity = if disk.free < WAL_SEGMENT { Severity::Critical } else { Severity::Warning };
-        let next = "free space on that disk, or enlarge it; delete nothing in etcd's data directory";
         found
-            .add(severity, m.id, line, next)
+            .add(severity(disk.free), m.id, line, next)
             .evidence
             .push(format!("{} of {} are free", disk.free, disk.size));
     }

@@ -10,7 +10,7 @@ use crate::model::revisions::format_revision;
 use crate::model::text::shell_quoted;
 use crate::model::{Endpoint, MemberView, UntrustedText};
 
-pub(super) fn stop_command(etcd: Option<&LocalEtcd>) -> &'static str {
+pub fn stop_command(etcd: Option<&LocalEtcd>) -> &'static str {
     if etcd.is_some_and(|etcd| etcd.is_static_pod) {
         "stop etcd (mv /etc/kubernetes/manifests/etcd.yaml /etc/kubernetes/)"
     } else {

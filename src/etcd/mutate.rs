@@ -27,14 +27,14 @@ const MAX_PAGE_BYTES: usize = 256 << 20;
 /// It has no `Debug`, so that the name never reaches a log.
 pub(crate) struct ListedKey {
     pub(crate) name: Vec<u8>,
+    /// This is the size of the name, and of the value if that was read.
+    pub(crate) size: Bytes,
     pub(crate) created_at: Revision,
     pub(crate) modified_at: Revision,
 }
 
 pub(crate) struct StoredKeys {
     pub(crate) keys: Vec<ListedKey>,
-    /// This is the size of the names and values in the response.
-    pub(crate) bytes: Bytes,
     /// This counts the keys of the whole range.
     pub(crate) count: u64,
     pub(crate) has_more: bool,
@@ -242,12 +242,12 @@ impl Connection {
         let reply = self.call(DELETE_TIMEOUT, Box::pin(kv.get(start, Some(options)))).await?;
         let keys = reply.kvs().iter().map(|kv| ListedKey {
             name: kv.key().to_vec(),
+            size: Bytes((kv.key().len() + kv.value().len()) as u64),
             created_at: Revision(kv.create_revision()),
             modified_at: Revision(kv.mod_revision()),
         });
         Ok(StoredKeys {
             keys: keys.collect(),
-            bytes: Bytes(reply.kvs().iter().map(|kv| (kv.key().len() + kv.value().len()) as u64).sum()),
             count: u64::try_from(reply.count()).unwrap_or_default(),
             has_more: reply.more(),
             revision: Revision(reply.header().map_or(0, ResponseHeader::revision)),

@@ -9,13 +9,22 @@ use jiff::Timestamp;
 use procfs::FromReadSI;
 use procfs::net::{TcpNetEntries, TcpState};
 
-use super::files::read_text;
+use super::files::{HostFiles, read_text};
+use super::inspect::EtcdSetup;
 use super::process::{HostProcess, is_server_name, number_after};
 use crate::model::endpoint::Address;
 use crate::model::host::HostValue;
 use crate::model::{Endpoint, MemberId, MemberView, UntrustedText};
 
-const PROTECTED: &str = "an etcd runs on this host, but only root with CAP_SYS_PTRACE may inspect it";
+pub(super) const PROTECTED: &str =
+    "an etcd runs on this host, but only root with CAP_SYS_PTRACE may inspect it";
+
+#[derive(Debug)]
+pub struct MemberProcess {
+    pub(super) process: HostProcess,
+    /// The open files of a protected process are hidden, so these settings say where its data is.
+    pub(super) setup: Option<EtcdSetup>,
+}
 
 /// Any change of these fields starts a new search.
 #[derive(Debug, PartialEq, Eq)]
@@ -49,6 +58,20 @@ impl SoughtMember {
         addresses.map(inodes).filter(|inodes: &HashSet<u64>| !inodes.is_empty()).collect()
     }
 
+    /// The endpoint is served by this host. No tunnel can have its port if the settings of the only etcd name that port.
+    fn find_protected(&self, processes: &[HostProcess]) -> Option<MemberProcess> {
+        let process = processes.iter().filter(|p| p.is_trusted()).exactly_one().ok()?.clone();
+        let port = |endpoint: &Endpoint| {
+            if let Address::Tcp { port, .. } = endpoint.address() { Some(*port) } else { None }
+        };
+        let setup = HostFiles::this().stored_setups().find(|setup| {
+            setup.name() == self.name.raw()
+                && setup.client_url().is_some_and(|url| port(&url) == port(&self.endpoint))
+                && setup.path("data-dir").is_some()
+        })?;
+        Some(MemberProcess { process, setup: Some(setup) })
+    }
+
     /// Returns whether the process has the name of the member, and the start time that the member reports, to a hundredth of a second.
     fn has_started_as(&self, process: &HostProcess, boot_time: i64) -> bool {
         let started_ms = boot_time * 1_000 + process.start_ticks.cast_signed() * 10;
@@ -61,10 +84,10 @@ impl SoughtMember {
 
 /// Finds the process that serves the endpoint of each member. Behind a proxy or the published port of a container, it compares
 /// the start times of process and member instead.
-pub fn find_processes(members: &[SoughtMember]) -> Vec<Option<HostValue<HostProcess>>> {
+pub fn find_processes(members: &[SoughtMember]) -> Vec<Option<HostValue<MemberProcess>>> {
     let processes = HostProcess::find(is_server_name);
     if processes.is_empty() {
-        return vec![None; members.len()];
+        return members.iter().map(|_| None).collect();
     }
     let sockets = tcp_sockets(Path::new("/proc/self"));
     let boot_time = number_after(&read_text("/proc/stat"), "btime").unwrap_or_default();
@@ -78,9 +101,14 @@ pub fn find_processes(members: &[SoughtMember]) -> Vec<Option<HostValue<HostProc
         let by_time =
             || servers.iter().filter(|(p, _)| member.has_started_as(p, boot_time)).exactly_one().ok();
         match by_socket.or_else(by_time) {
-            Some((process, _)) => Some(Ok(HostProcess::clone(process))),
+            Some((process, _)) => {
+                Some(Ok(MemberProcess { process: HostProcess::clone(process), setup: None }))
+            }
             None if served.is_empty() => None,
-            None => processes.iter().any(HostProcess::is_protected).then_some(Err(PROTECTED)),
+            None => processes
+                .iter()
+                .any(HostProcess::is_protected)
+                .then(|| member.find_protected(&processes).ok_or(PROTECTED)),
         }
     };
     members.iter().map(find).collect()

@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use itertools::Itertools;
@@ -11,11 +11,13 @@ use procfs::{Current, FromRead, Meminfo};
 use rustix::fs::{major, minor, statvfs};
 
 use super::files::read_text;
+use super::inspect::EtcdSetup;
 use super::process::{DB_FILE, HostProcess, OpenFile, number_after};
-use super::search::find_api_server;
+use super::search::{MemberProcess, PROTECTED, find_api_server};
 use super::settings::parse_flags;
 use crate::model::host::{DataDisk, HostMemory, HostValue, MemberHost, StorageFlags};
 use crate::model::{Bytes, UntrustedText};
+use crate::snapshot::DirectorySpace;
 
 const NO_DEVICE: &str = "no block device";
 /// While no API server is known, the search is repeated at this interval, because it reads all of `/proc`.
@@ -25,6 +27,7 @@ const MIN_LOAD_INTERVAL: Duration = Duration::from_millis(900);
 #[derive(Debug)]
 pub struct ValueReader {
     pub process: HostProcess,
+    setup: Option<EtcdSetup>,
     flags: HostValue<StorageFlags>,
     api_server: Option<HostProcess>,
     searched_at: Instant,
@@ -37,9 +40,10 @@ pub struct ValueReader {
 }
 
 impl ValueReader {
-    pub fn new(process: HostProcess) -> Self {
+    pub fn new(MemberProcess { process, setup }: MemberProcess) -> Self {
         Self {
-            flags: storage_flags(&process),
+            flags: if setup.is_some() { Err(PROTECTED) } else { storage_flags(&process) },
+            setup,
             api_server: find_api_server(&process),
             searched_at: Instant::now(),
             process,
@@ -62,12 +66,22 @@ impl ValueReader {
         }
     }
 
+    /// Returns a path on the disk of the db, one on that of the WAL, and the data directory as etcd sees it.
+    fn data_paths(&self) -> Option<(PathBuf, Option<PathBuf>, UntrustedText)> {
+        if let Some(setup) = &self.setup {
+            let data_dir = setup.path("data-dir")?;
+            return Some((data_dir.clone(), setup.path("wal-dir"), data_dir.display().to_string().into()));
+        }
+        let db = self.process.open_files().find(OpenFile::is_database)?;
+        let wal = self.process.open_files().find(OpenFile::is_wal).map(|file| file.link);
+        Some((db.link, wal, db.target.trim_end_matches(DB_FILE).into()))
+    }
+
     fn disk(&mut self) -> HostValue<DataDisk> {
-        let db = self.process.open_files().find(OpenFile::is_database);
-        let db = db.ok_or("etcd has no open database file")?;
-        let space = statvfs(&db.link).ok().filter(|space| space.f_blocks > 0);
-        let (space, file) =
-            space.zip(fs::metadata(&db.link).ok()).ok_or("the file system reports no size")?;
+        let (db, wal, directory) = self.data_paths().ok_or("etcd has no open database file")?;
+        let space = statvfs(&db).ok().filter(|space| space.f_blocks > 0);
+        let (space, file) = space.zip(fs::metadata(&db).ok()).ok_or("the file system reports no size")?;
+        let wal = wal.filter(|wal| fs::metadata(wal).is_ok_and(|stat| stat.dev() != file.dev()));
         let number = format!("{}:{}", major(file.dev()), minor(file.dev()));
         if self.file_system.is_none() {
             let mounts = MountInfos::from_read(self.process.read("mountinfo").as_bytes());
@@ -83,7 +97,8 @@ impl ValueReader {
         let blocks =
             space.f_bavail.max(if self.has_reserve { space.f_bfree.saturating_sub(4096) } else { 0 });
         Ok(DataDisk {
-            directory: db.target.trim_end_matches(DB_FILE).into(),
+            directory,
+            wal_free: wal.and_then(|wal| statvfs(&wal).ok()).map(|space| DirectorySpace::from(space).free),
             free: Bytes(blocks.saturating_mul(space.f_frsize)),
             size: Bytes(space.f_blocks.saturating_mul(space.f_frsize)),
             file_system: self.file_system.clone(),
@@ -110,6 +125,9 @@ impl ValueReader {
     }
 
     fn api_server_interval(&mut self) -> HostValue<UntrustedText> {
+        if self.setup.is_some() {
+            return Err(PROTECTED);
+        }
         let is_due = self.searched_at.elapsed() >= API_SERVER_INTERVAL;
         if self.api_server.as_ref().map_or(is_due, |server| !server.is_running()) {
             (self.api_server, self.searched_at) = (find_api_server(&self.process), Instant::now());

@@ -75,6 +75,9 @@ pub struct ClusterView {
     /// The cluster differs from what this host remembers. Recordings do not store it.
     #[serde(skip)]
     pub change: Option<Arc<ClusterChange>>,
+    /// These members respond, and do not listen at their peer URLs. Only plans ask for this, and recordings do not store it.
+    #[serde(skip)]
+    pub closed_peer_urls: Vec<MemberId>,
 }
 
 /// This says why the cluster can commit nothing, as far as this host can see it.
@@ -173,8 +176,12 @@ impl ClusterView {
         self.alarming_change().map(|change| change.before.cluster_id).or(of_wal)
     }
 
-    pub(crate) fn has_other_revision(&self, m: &MemberView) -> bool {
-        m.id.is_some() && self.conflicts.contains(&Conflict::RevisionsDiffer { member: m.id })
+    /// Returns whether a CORRUPT alarm names the member, or its revision contradicts a majority. Only a hash check finds more.
+    pub(crate) fn has_different_data(&self, m: &MemberView) -> bool {
+        m.id.is_some_and(|id| {
+            self.conflicts.contains(&Conflict::RevisionsDiffer { member: m.id })
+                || self.alarm_member_ids(AlarmKind::Corrupt).any(|corrupt| corrupt == id)
+        })
     }
 
     /// Returns a name for the cluster of a [`Conflict::OtherCluster`]. Two clusters can have the same id.
@@ -259,7 +266,7 @@ impl ClusterView {
     /// Returns a healthy follower, or else the best voter that responds. A learner refuses watches.
     pub(crate) fn member_for_reads(&self) -> Option<&MemberView> {
         self.responding().filter(|m| !m.learner && m.id.is_some()).min_by_key(|m| {
-            let is_corrupt = m.alarms.contains(&AlarmKind::Corrupt) || self.has_other_revision(m);
+            let is_corrupt = m.alarms.contains(&AlarmKind::Corrupt) || self.has_different_data(m);
             (!m.state.is_healthy(), is_corrupt, m.state.has_problem(), m.is_lagging(), m.id == self.leader)
         })
     }

@@ -32,6 +32,8 @@ pub struct DataDisk {
     pub directory: UntrustedText,
     pub free: Bytes,
     pub size: Bytes,
+    /// This is `None` if the WAL is on the same file system.
+    pub wal_free: Option<Bytes>,
     pub file_system: Option<UntrustedText>,
     pub kind: HostValue<&'static str>,
     /// This is the share of the time since the last reading in which the device had a request of any program.
@@ -102,6 +104,7 @@ impl MemberHost {
                 ("disk load", describe(&disk.busy, |share| format!("{} busy", percent(*share)))),
                 ("data directory", disk.directory.to_string()),
             ]);
+            rows.extend(disk.wal_free.map(|free| ("WAL disk free", free.to_string())));
         }
         rows.push(("memory free", describe(&self.memory, |m| format!("{} of {}", m.available, m.total))));
         rows

@@ -1,19 +1,64 @@
 //! Conditions that the steps of several operations have. A plan checks the same conditions as the engine. No I/O.
 
+use std::fmt;
+
 pub use crate::model::member::MAX_LAG;
 use crate::model::units::thousands;
 use crate::model::{AlarmKind, ClusterId, ClusterView, Conflict, MemberId, MemberState, MemberView};
 use crate::poll::SAME_MOMENT;
 use Condition::{Failed, Met, NotYet};
 
+/// The reason why a plan or a step cannot start, and what the user can do about it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Refusal {
+    pub reason: String,
+    pub next: String,
+}
+
+impl Refusal {
+    pub fn new(reason: impl Into<String>, next: impl Into<String>) -> Self {
+        Self { reason: reason.into(), next: next.into() }
+    }
+}
+
+impl fmt::Display for Refusal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let separator = if self.reason.contains(": ") { "; " } else { ": " };
+        write!(f, "{}{separator}{}", self.reason, self.next)
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[must_use]
 pub enum Condition {
     Met,
     /// The reason may pass by itself.
-    NotYet(String),
+    NotYet(Refusal),
     /// Waiting does not help.
-    Failed(String),
+    Failed(Refusal),
+}
+
+pub(super) fn not_yet(reason: impl Into<String>, next: impl Into<String>) -> Condition {
+    NotYet(Refusal::new(reason, next))
+}
+
+pub(super) fn failed(reason: impl Into<String>, next: impl Into<String>) -> Condition {
+    Failed(Refusal::new(reason, next))
+}
+
+pub const WAIT: &str = "wait until it has finished";
+pub(super) const REPAIR_MEMBER: &str = "wait, or run etcdtop diagnose on its host";
+
+/// Returns the next step for a problem of the whole cluster.
+pub(super) fn diagnose(view: &ClusterView) -> String {
+    format!("find the cause with {}", view.connection.etcdtop("diagnose"))
+}
+
+pub(super) fn removed(view: &ClusterView, id: MemberId) -> Refusal {
+    Refusal::new(
+        format!("member {id} was removed"),
+        format!("choose one of {}", view.connection.etcdtop("member list")),
+    )
 }
 
 /// Returns the first condition that is not met.
@@ -23,11 +68,12 @@ pub(super) fn all(conditions: impl IntoIterator<Item = Condition>) -> Condition 
 
 pub(super) fn same_cluster(view: &ClusterView, cluster: ClusterId) -> Condition {
     match view.cluster_id {
-        Some(id) if id != cluster => {
-            Failed(format!("the endpoints belong to cluster {id}, but the plan is for {cluster}"))
-        }
+        Some(id) if id != cluster => failed(
+            format!("the endpoints belong to cluster {id}, but the plan is for {cluster}"),
+            "check --endpoints, and make a new plan",
+        ),
         Some(_) => Met,
-        None => NotYet("no member responds".into()),
+        None => not_yet("no member responds", diagnose(view)),
     }
 }
 
@@ -35,9 +81,9 @@ pub(super) fn same_cluster(view: &ClusterView, cluster: ClusterId) -> Condition 
 pub(super) fn has_leader(view: &ClusterView, cluster: ClusterId) -> Condition {
     let differ = view.conflicts.iter().any(|c| matches!(c, Conflict::LeadersDiffer { .. }));
     let leader = match view.leader {
-        _ if differ => NotYet("members report different leaders".into()),
+        _ if differ => not_yet("members report different leaders", "wait until the election ends"),
         Some(_) => Met,
-        None => NotYet("no leader".into()),
+        None => not_yet("no leader", diagnose(view)),
     };
     all([same_cluster(view, cluster), leader])
 }
@@ -45,12 +91,10 @@ pub(super) fn has_leader(view: &ClusterView, cluster: ClusterId) -> Condition {
 pub(super) fn no_corrupt(view: &ClusterView) -> Condition {
     let raisers = view.alarm_members(AlarmKind::Corrupt);
     if raisers.is_empty() {
-        Met
-    } else {
-        Failed(format!(
-            "CORRUPT raised by {raisers}: find the member with different data (hash check) and replace it, then disarm CORRUPT"
-        ))
+        return Met;
     }
+    let next = "find the member with different data (hash check) and replace it, then disarm CORRUPT";
+    failed(format!("CORRUPT raised by {raisers}"), next)
 }
 
 /// Returns whether there is a leader and every voter is healthy. If this is [`NotYet`], a plan that is blocked now may be possible soon.
@@ -59,7 +103,7 @@ pub fn is_steady(view: &ClusterView) -> Condition {
     let leader = view.cluster_id.map(|id| has_leader(view, id));
     let conditions: Vec<_> = leader.into_iter().chain(voters.map(|m| check_member(view, m))).collect();
     match conditions.iter().find(|c| matches!(c, Failed(_))) {
-        Some(failed) => failed.clone(),
+        Some(condition) => condition.clone(),
         None => all(conditions),
     }
 }
@@ -86,23 +130,27 @@ pub(super) fn is_healthy(m: &MemberView) -> Condition {
     let detail = || m.detail.as_ref().map_or_else(String::new, |d| format!(": {d}"));
     match m.state {
         MemberState::Ok | MemberState::Slow => Met,
-        MemberState::Unstarted => Failed(format!("{} was never started: start it or remove it", m.label())),
-        MemberState::OutOfReach => Failed(format!(
-            "{} is not reachable from this host, so its health is unknown: add its tunnel or another URL to --endpoints",
-            m.label()
-        )),
-        _ => NotYet(format!("{}{}", m.describe_state(), detail())),
+        MemberState::Unstarted => failed(format!("{} was never started", m.label()), "start it or remove it"),
+        MemberState::OutOfReach => failed(
+            format!("{} is not reachable from this host, so its health is unknown", m.label()),
+            "add its tunnel or another URL to --endpoints",
+        ),
+        _ => not_yet(format!("{}{}", m.describe_state(), detail()), REPAIR_MEMBER),
     }
 }
 
 /// Returns whether a member is healthy and has caught up.
 pub(super) fn check_member(view: &ClusterView, m: &MemberView) -> Condition {
     let caught_up = match lag(view, m) {
-        Some(lag) if lag > MAX_LAG => {
-            NotYet(format!("the lag of {} is {} entries", m.label(), thousands(lag)))
-        }
+        Some(lag) if lag > MAX_LAG => not_yet(
+            format!("the lag of {} is {} entries", m.label(), thousands(lag)),
+            "wait until it has caught up",
+        ),
         Some(_) => Met,
-        None => NotYet(format!("the lag of {} is unknown", m.label())),
+        None => not_yet(
+            format!("the lag of {} is unknown", m.label()),
+            "wait until it and the leader respond in time",
+        ),
     };
     all([is_healthy(m), caught_up])
 }
@@ -110,10 +158,11 @@ pub(super) fn check_member(view: &ClusterView, m: &MemberView) -> Condition {
 pub(super) fn voter(view: &ClusterView, id: MemberId) -> Result<&MemberView, Condition> {
     match view.member(id) {
         Some(m) if m.is_voter() => Ok(m),
-        Some(m) if m.learner => {
-            Err(Failed(format!("{} is a learner and does not support this call", m.label())))
-        }
-        _ => Err(Failed(format!("member {id} was removed"))),
+        Some(m) if m.learner => Err(failed(
+            format!("{} is a learner and does not support this call", m.label()),
+            "promote it, or choose a voter",
+        )),
+        _ => Err(Failed(removed(view, id))),
     }
 }
 

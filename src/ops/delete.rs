@@ -31,7 +31,8 @@ pub(super) const EXPLANATION: GlossaryEntry = GlossaryEntry {
 
 /// etcd applies nothing else during a batch, and a watcher gets it as one message.
 const MAX_BATCH_KEYS: u64 = 1_000;
-const MIN_BATCH_KEYS: u64 = 16;
+/// etcd tells the size of a value only with the value. Keys that the plan has not read can have 1.5 MiB each.
+const MAX_UNREAD_BATCH_KEYS: u64 = 100;
 /// Each member reads the values of a batch to compare their revisions.
 const MAX_BATCH_BYTES: u64 = 4 << 20;
 /// A longer key is shown without its middle, so that the warnings of a plan still fit into its dialog.
@@ -66,15 +67,19 @@ pub struct DeleteSize {
     pub sample_keys: u64,
     /// Names and values, without old revisions.
     pub sample_bytes: Bytes,
+    /// This is the size of the largest key of the sample, with its value. Old journals do not have it.
+    #[serde(default)]
+    pub largest: Bytes,
 }
 
 impl DeleteSize {
-    pub(crate) fn average_bytes(&self) -> u64 {
-        self.sample_bytes.0 / self.sample_keys.max(1)
+    pub(crate) const fn is_exact(&self) -> bool {
+        self.sample_keys >= self.keys
     }
 
     pub(crate) fn batch_keys(&self) -> u64 {
-        (MAX_BATCH_BYTES / self.average_bytes().max(1)).clamp(MIN_BATCH_KEYS, MAX_BATCH_KEYS)
+        let max_keys = if self.is_exact() { MAX_BATCH_KEYS } else { MAX_UNREAD_BATCH_KEYS };
+        (MAX_BATCH_BYTES / self.largest.0.max(1)).clamp(1, max_keys)
     }
 }
 
@@ -90,6 +95,17 @@ impl DeleteTarget {
         } else {
             successor(&self.key)
         }
+    }
+
+    /// Returns `key` and `range_end` of a range within the target that has these two keys. A transaction has both twice, and etcd
+    /// refuses one above 1.5 MiB. So long names are cut, and the range can have more keys.
+    pub(super) fn range_of(&self, first: &[u8], last: &[u8]) -> (Vec<u8>, Vec<u8>) {
+        const MAX_ADDED_BYTES: usize = 64 << 10;
+        let length = self.key.len() + MAX_ADDED_BYTES;
+        let end = last
+            .get(..length)
+            .map_or_else(|| successor(last), |cut| Self { key: cut.into(), is_prefix: true }.end());
+        (first[..length.min(first.len())].into(), end)
     }
 
     pub(crate) fn lacks_slash(&self) -> bool {

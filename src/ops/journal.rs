@@ -9,6 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use jiff::Timestamp;
+use rustix::fs::{Access, AtFlags, CWD, accessat};
+use rustix::io::Errno;
 use thiserror::Error;
 
 use super::event::OperationEvent;
@@ -22,7 +24,7 @@ pub use super::outcome::{OperationOutcome, StepOutcome, StepStats, step_line};
 
 #[derive(Debug, Error)]
 pub enum JournalError {
-    #[error("the journal {} cannot be written: {reason}; no step starts without it", path.display())]
+    #[error("the journal {} cannot be written: {reason}; no step starts without it. To use another directory, set XDG_STATE_HOME, for example to /run or /tmp", path.display())]
     Io { path: PathBuf, reason: io::Error },
     #[error("another etcdtop on this host is changing this cluster ({holder}); wait until it has finished")]
     Locked {
@@ -61,6 +63,18 @@ impl Journal {
     /// Opens the journal for a plan that only saves a snapshot: one at a time, but also beside an operation.
     pub fn open_for_snapshot(directory: &Path, cluster: ClusterId) -> Result<Self, JournalError> {
         Self::open_with(directory, cluster, &snapshot_lock_of(directory, cluster))
+    }
+
+    /// Finds out whether [`Self::open`] is allowed to write, and creates nothing.
+    pub fn check(directory: &Path, cluster: ClusterId) -> Result<(), JournalError> {
+        let path = path_of(directory, cluster);
+        let existing = path.ancestors().find(|path| path.exists()).unwrap_or(Path::new("."));
+        let allowed = if existing != path && !existing.is_dir() {
+            Err(Errno::NOTDIR)
+        } else {
+            accessat(CWD, existing, Access::WRITE_OK, AtFlags::EACCESS)
+        };
+        allowed.map_err(|reason| JournalError::Io { path: path.clone(), reason: reason.into() })
     }
 
     fn open_with(directory: &Path, cluster: ClusterId, lock_path: &Path) -> Result<Self, JournalError> {
@@ -157,7 +171,7 @@ fn try_lock(lock: &File) -> io::Result<bool> {
     for _ in 0..10 {
         match rustix::fs::flock(lock, rustix::fs::FlockOperation::NonBlockingLockExclusive) {
             Ok(()) => return Ok(true),
-            Err(rustix::io::Errno::WOULDBLOCK) => std::thread::sleep(Duration::from_millis(50)),
+            Err(Errno::WOULDBLOCK) => std::thread::sleep(Duration::from_millis(50)),
             Err(e) => return Err(e.into()),
         }
     }

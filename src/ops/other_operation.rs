@@ -7,6 +7,7 @@ use futures_util::future::select_ok;
 use jiff::Timestamp;
 use tokio::time::{sleep, timeout};
 
+use super::conditions::{Refusal, WAIT};
 use super::journal;
 use super::lock::{reachable_voters, removal_advice};
 use super::operation_history::OperationHistory;
@@ -101,10 +102,10 @@ impl OtherOperation {
     }
 
     /// Returns the text for the check that blocks a plan.
-    pub(crate) fn describe_with_advice(&self, flags: &ConnectionFlags) -> String {
+    pub(crate) fn describe_with_advice(&self, flags: &ConnectionFlags) -> Refusal {
         let since = self.since.map(|at| at.strftime(", since %H:%M:%S UTC").to_string()).unwrap_or_default();
-        let text = format!("{} by {}{since}. Wait until it has finished", self.title, self.by);
-        if self.has_lock { format!("{text}. {}", removal_advice(flags)) } else { text }
+        let next = if self.has_lock { format!("{WAIT}. {}", removal_advice(flags)) } else { WAIT.into() };
+        Refusal::new(format!("{} by {}{since}", self.title, self.by), next)
     }
 }
 

@@ -165,6 +165,9 @@ pub struct Plan {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub missing: Vec<String>,
     pub checks: Vec<PreflightCheck>,
+    /// The last hash check has named these members. No file stores them, because a resumed plan is made again.
+    #[serde(skip)]
+    pub different_data: Vec<MemberId>,
     /// Why the name must be typed although no check warns.
     #[serde(alias = "danger")]
     pub confirm_reason: Option<String>,

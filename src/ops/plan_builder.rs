@@ -8,11 +8,12 @@ use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use thiserror::Error;
 
-use super::conditions::Condition;
+use super::conditions::{Condition, Refusal};
 use super::plan::{
     CheckResult, OnStepFailure, Plan, PlanId, PlanRequest, PreflightCheck, Step, StepAction, Subject,
 };
 use super::run_options::RunOptions;
+use crate::diagnose::Finding;
 use crate::model::{ClusterId, ClusterView, MemberId, MemberView};
 use crate::snapshot::DirectorySpace;
 
@@ -35,8 +36,10 @@ pub struct PlanInput<'a> {
     pub different_data: &'a [MemberId],
     /// The space in the snapshot directory, or why no snapshot can be saved there. None if it is unknown.
     pub snapshot_space: Option<&'a Result<DirectorySpace, String>>,
-    /// The title of the running operation.
-    pub running_operation: Option<&'a str>,
+    /// The reason describes the running operation.
+    pub running_operation: Option<&'a Refusal>,
+    /// These may come from a longer observation than the view.
+    pub findings: &'a [Finding],
     /// Whether the cluster lock was read. Without it, operations of other hosts are unknown.
     pub is_lock_read: bool,
     pub test_key: &'a str,
@@ -59,6 +62,7 @@ impl<'a> PlanInput<'a> {
             different_data: &[],
             snapshot_space: None,
             running_operation: None,
+            findings: &[],
             is_lock_read: false,
             test_key,
             options: None,
@@ -72,6 +76,12 @@ pub enum PlanError {
     NothingToDo(String),
     #[error("{0}")]
     Impossible(String),
+}
+
+impl From<Refusal> for PlanError {
+    fn from(refusal: Refusal) -> Self {
+        Self::Impossible(refusal.to_string())
+    }
 }
 
 impl From<&str> for PlanError {
@@ -116,6 +126,7 @@ impl<'a> PlanBuilder<'a> {
             skipped: Vec::new(),
             missing: Vec::new(),
             checks: Vec::new(),
+            different_data: input.different_data.into(),
             confirm_reason: None,
             confirm_name: name_to_type(input.cluster_name, &cluster.short_name()),
             after_failure: OnStepFailure::Stop,
@@ -131,13 +142,18 @@ impl<'a> PlanBuilder<'a> {
                 self.pass(format!("within {window}"));
             } else {
                 let now = self.input.view.at.to_zoned(TimeZone::system());
-                self.block(format!("it is {}, outside the window {window}", now.strftime("%H:%M %Z")));
+                self.block(
+                    format!("it is {}, outside the window {window}", now.strftime("%H:%M %Z")),
+                    "run it again within the window, or without --window",
+                );
             }
         }
         // Under an alarm, other hosts cannot write the lock.
         let knows_all_hosts = self.input.is_lock_read && self.input.view.alarms.is_empty();
         match self.input.running_operation {
-            Some(title) => self.block(format!("another operation is running: {title}")),
+            Some(running) => {
+                self.block(format!("another operation is running: {}", running.reason), &running.next);
+            }
             None if !self.plan.request.properties().needs_lock => {}
             None if knows_all_hosts => self.pass("no other operation is running"),
             None => self.pass("no other operation is running on this host"),
@@ -145,7 +161,7 @@ impl<'a> PlanBuilder<'a> {
         self.plan
     }
 
-    pub(super) fn add_check(&mut self, result: CheckResult, line: impl Into<String>) {
+    fn add_check(&mut self, result: CheckResult, line: impl Into<String>) {
         self.plan.checks.push(PreflightCheck::new(result, line));
     }
 
@@ -157,14 +173,17 @@ impl<'a> PlanBuilder<'a> {
         self.add_check(CheckResult::Warn, line);
     }
 
-    pub(super) fn block(&mut self, line: impl Into<String>) {
-        self.add_check(CheckResult::Block, line);
+    /// `next` tells the user how to get further.
+    pub(super) fn block(&mut self, reason: impl Into<String>, next: impl Into<String>) {
+        self.add_check(CheckResult::Block, Refusal::new(reason, next).to_string());
     }
 
     pub(super) fn require(&mut self, condition: Condition, pass_line: impl Into<String>) {
         match condition {
             Condition::Met => self.pass(pass_line),
-            Condition::NotYet(reason) | Condition::Failed(reason) => self.block(reason),
+            Condition::NotYet(refusal) | Condition::Failed(refusal) => {
+                self.block(refusal.reason, refusal.next);
+            }
         }
     }
 

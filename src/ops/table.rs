@@ -139,10 +139,10 @@ impl PlanRequest {
             Self::Snapshot { .. }       => (Cluster, Never,     false, false, true,  None),
             Self::HashCheck             => (Cluster, Never,     true,  false, true,  None),
             Self::RecoverNoSpace { .. } => (Space,   ByDefault, true,  true,  true,  None),
-            Self::Delete(_)             => (Cluster, ByDefault, true,  false, true,  Some("a deletion")),
-            Self::Member(_)             => (Members, Never,     true,  false, true,  None),
-            Self::CheckPerf { .. }      => (Load,    Never,     true,  false, false, Some("a performance check")),
-            Self::Restart(_)            => (Members, Never,     true,  false, true,  None),
+            Self::Delete(_)             => (Cluster, ByDefault, true,  true,  true,  Some("a deletion")),
+            Self::Member(_)             => (Members, Never,     true,  true,  true,  None),
+            Self::CheckPerf { .. }      => (Load,    Never,     true,  true,  false, Some("a performance check")),
+            Self::Restart(_)            => (Members, Never,     true,  true,  true,  None),
         };
         RequestProperties { scope, snapshot_first, needs_lock, reads_disks, can_resume, risk }
     }

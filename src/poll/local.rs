@@ -14,8 +14,8 @@ use crate::config::{Origin, Settings};
 use crate::etcd::probe::probe_peer_port;
 use crate::host::{DataReader, HostFiles};
 use crate::model::cluster_change::ClusterChange;
-use crate::model::local_etcd::{LocalEtcd, PeerProbe};
-use crate::model::{ClusterView, Endpoint, MemberState, MemberView, UntrustedText};
+use crate::model::local_etcd::{LocalEtcd, PeerProbe, PortState};
+use crate::model::{ClusterView, Endpoint, MemberId, MemberState, MemberView, UntrustedText};
 
 /// A db of 8 GiB on a slow disk is read within this time.
 const INSPECT_TIMEOUT: Duration = Duration::from_secs(120);
@@ -57,6 +57,8 @@ impl LocalOptions {
 struct LocalEvidence {
     etcd: Option<Arc<LocalEtcd>>,
     change: Option<Arc<ClusterChange>>,
+    closed_peer_urls: Vec<MemberId>,
+    peer_urls: Vec<Vec<UntrustedText>>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -80,6 +82,34 @@ impl LocalPoller {
         let evidence = self.evidence();
         view.local_etcd.clone_from(&evidence.etcd);
         view.change.clone_from(&evidence.change);
+        view.closed_peer_urls.clone_from(&evidence.closed_peer_urls);
+    }
+
+    /// After `member update`, a member is healthy until its old connections break. If no peer URL is open, this host is probably not in
+    /// the network of the peers.
+    pub(super) async fn probe_peer_urls(&self, view: &ClusterView) {
+        let members = view.members.iter().filter(|m| m.listed && m.state.is_healthy());
+        let probes = join_all(members.map(async |m| (m.id, probe_peer_port(&m.peer_urls).await))).await;
+        let (open, closed): (Vec<_>, Vec<_>) =
+            probes.into_iter().partition(|(_, state)| *state == PortState::Open);
+        let closed = closed.into_iter().filter(|_| !open.is_empty()).filter_map(|(id, _)| id);
+        self.evidence().closed_peer_urls = closed.collect();
+    }
+
+    /// A member with TLS logs a warning for each probe. So they are repeated only after a change, and while a peer URL is closed.
+    pub(super) async fn follow_peer_urls(self, views: Views, is_for_plan: bool) {
+        let mut is_due = is_for_plan;
+        loop {
+            let view = Arc::clone(&views.borrow());
+            let urls: Vec<_> =
+                view.members.iter().filter(|m| m.is_voter()).map(|m| m.peer_urls.clone()).collect();
+            let before = std::mem::replace(&mut self.evidence().peer_urls, urls.clone());
+            is_due |= !before.is_empty() && before != urls || !self.evidence().closed_peer_urls.is_empty();
+            if std::mem::take(&mut is_due) {
+                self.probe_peer_urls(&view).await;
+            }
+            sleep(PROBLEM_INTERVAL).await;
+        }
     }
 
     pub(super) async fn inspect(&self, view: Arc<ClusterView>) {

@@ -77,3 +77,30 @@ fn member_in_a_crash_loop_is_critical_on_its_own_host_and_on_another() {
     assert_eq!(output.json()["verdict"], "degraded", "{output}");
     assert_eq!(output.json()["findings"][0]["name"], "local_member_down", "{output}");
 }
+
+/// The nightly timer runs with this one capability.
+#[test]
+fn full_wal_disk_blocks_a_performance_check_without_the_right_to_inspect_etcd() {
+    let cluster = EtcdHosts::start_members(1);
+    let m1 = &cluster.hosts[0];
+    m1.run(
+        "systemctl stop etcd; mkdir /wal; mount -t tmpfs -o size=220m,uid=110 tmpfs /wal
+         mv /var/lib/etcd/member/wal /wal/; echo ETCD_WAL_DIR=/wal/wal >>/etc/default/etcd; systemctl start etcd",
+    );
+    wait_until_healthy(&cluster.hosts[..1]);
+    for prefix in ["", "setpriv --bounding-set=-all,+dac_read_search"] {
+        let refused = m1.try_run(&format!("{prefix} etcdtop check perf --load m --yes")).expect_code(3);
+        assert!(refused.to_string().contains("the WAL disk of m1 has"), "{refused}");
+    }
+}
+
+#[test]
+fn read_only_root_is_found_by_a_dry_run_and_has_a_way() {
+    let cluster = EtcdHosts::start_members(1);
+    let m1 = &cluster.hosts[0];
+    m1.run(&etcdctl(m1, "put key value"));
+    m1.run("mkdir -p /var/lib/etcdtop; mount --bind -o ro /var/lib/etcdtop /var/lib/etcdtop");
+    let failed = m1.try_run("etcdtop compact --keep 0 --dry-run").expect_code(1);
+    assert!(failed.err.contains("set XDG_STATE_HOME, for example to /run"), "{failed}");
+    m1.run("XDG_STATE_HOME=/run etcdtop compact --keep 0 --yes");
+}

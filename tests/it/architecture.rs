@@ -209,6 +209,7 @@ fn generated_pages_are_current() {
                 &etcdtop::diagnose::docs::values(StepKind::explanations(|_| true)),
             ),
         ),
+        ("guides/changes.md", with_table("guides/changes.md", &etcdtop::ops::hazards::markdown())),
         ("guides/lab.md", with_sections("guides/lab.md", &etcdtop::lab::docs::scenarios())),
         (
             "runbooks/member-down.md",

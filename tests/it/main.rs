@@ -31,6 +31,7 @@ mod indirect_endpoints;
 mod keys;
 mod kubernetes_objects;
 mod lab;
+mod large_values;
 mod lock;
 mod matrix;
 mod member;

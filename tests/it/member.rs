@@ -1,5 +1,6 @@
 //! `etcdtop member` on real clusters. New members start with the flags that etcdtop prints.
 
+use etcd_client::{AlarmAction, AlarmOptions, AlarmType};
 use etcdtop::lab::LabClusterOptions;
 use rustix::process::Signal;
 use serde_json::Value;
@@ -7,6 +8,8 @@ use serde_json::Value;
 use crate::support::cluster::{NEWEST, TestCluster, stable_leader_args, test_each_version};
 use crate::support::job::JobHost;
 use crate::support::process::send;
+use crate::support::proxy::free_port;
+use crate::support::writes::client;
 use crate::support::{wait_for, wait_timeout};
 
 pub fn options(version: &str, members: usize) -> LabClusterOptions {
@@ -100,7 +103,10 @@ async fn replace_dead_member(version: &str) {
         assert!(refused.err.contains("quorum"), "{}", refused.err);
     }
 
-    let replace = ["member", "replace", &name, "--yes"];
+    let with_yes = ["member", "replace", &name, "--yes"];
+    assert!(job.expect_exit(3, &with_yes).await.err.contains("first stop etcd on its host"));
+    let old_id = old.clone().unwrap().0;
+    let replace = ["member", "replace", &name, "--confirm", &old_id];
     kill_when(&job, &replace, || has_started(&job, "remove_member")).await;
     interrupt_when(&job, &replace, Signal::HUP, || listed(&cluster, dead) != old).await;
     kill_when(&job, &replace, || has_started(&job, "add_learner")).await;
@@ -119,8 +125,8 @@ async fn replace_dead_member(version: &str) {
     // The killed run may have left its lock. Another host would refuse because of the lock, and not check the confirmation.
     cluster.etcdctl(&["del", "etcdtop/lock"]);
     let elsewhere = JobHost::new(cluster.endpoints_text());
-    elsewhere.expect_exit(3, &["member", "replace", &name, "--confirm", &old.unwrap().0]).await;
-    assert!(elsewhere.expect_exit(3, &replace).await.err.contains("--yes does not confirm"));
+    elsewhere.expect_exit(3, &replace).await;
+    assert!(elsewhere.expect_exit(3, &with_yes).await.err.contains("--yes does not confirm"));
     assert_eq!(listed(&cluster, dead), promoted);
 }
 
@@ -199,6 +205,61 @@ async fn learner_is_promoted_although_it_accepts_no_password() {
     follow_instructions(&mut cluster, new, &messages);
     let (code, report, messages) = job.start(&add).wait_for_exit().await;
     assert_eq!((code, report["steps"][0]["action"].as_str()), (0, Some("promote_learner")), "{messages}");
+}
+
+#[tokio::test]
+async fn updated_member_counts_as_down_until_it_listens_at_its_new_url() {
+    let mut cluster = start(NEWEST, 3).await;
+    let job = JobHost::new(cluster.endpoints_text());
+    let first = cluster.follower();
+    let [name, other] = [first, (first + 1) % 3].map(|i| cluster.members()[i].name.clone());
+    let [url, other_url] = [(); 2].map(|()| format!("http://127.0.0.1:{}", free_port()));
+    job.expect_exit(0, &["member", "update", &name, "--peer-urls", &url, "--yes"]).await;
+    wait_until_applied(&cluster).await;
+    let second = ["member", "update", &other, "--peer-urls", &other_url, "--yes"];
+    let refused = job.expect_exit(3, &second).await;
+    assert!(refused.err.contains(&format!("{name} does not listen at its peer URL")), "{}", refused.all());
+
+    cluster.kill(first);
+    cluster.set_flag(first, "--listen-peer-urls", &url);
+    cluster.restart(first).unwrap();
+    cluster.wait_ready(wait_timeout()).await.unwrap();
+    job.expect_exit(0, &second).await;
+}
+
+/// After a linearizable read, a member has applied all earlier changes.
+async fn wait_until_applied(cluster: &TestCluster) {
+    for endpoint in cluster.endpoints() {
+        let mut client = etcd_client::Client::connect([endpoint.raw()], None).await.unwrap();
+        client.get("any", None).await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn corrupt_leader_gives_no_data() {
+    let cluster = start(NEWEST, 3).await;
+    let job = JobHost::new(cluster.endpoints_text());
+    cluster.etcdctl(&["put", "colour", "blue"]);
+    wait_until_applied(&cluster).await;
+    let leader = cluster.leader();
+    let (name, (id, _)) = (&cluster.members()[leader].name, listed(&cluster, leader).unwrap());
+    let mut options = AlarmOptions::new();
+    options.with_member(u64::from_str_radix(&id, 16).unwrap());
+    let mut client = client(&cluster).await;
+    client.alarm(AlarmAction::Activate, AlarmType::Corrupt, Some(options)).await.unwrap();
+
+    let refused =
+        job.expect_exit(3, &["member", "add", "m4", "--peer-urls=http://127.0.0.1:1", "--yes"]).await;
+    assert!(refused.err.contains(&format!("{name} has different data")), "{}", refused.all());
+    let advice = refused.err.rsplit_once("etcdtop --").unwrap().1.split_whitespace().skip(1);
+    let compared = job.run(&advice.chain(["--for=0s"]).collect::<Vec<_>>()).await;
+    assert!(compared.out.contains("same"), "{}", compared.all());
+    let read = job.expect_exit(0, &["get", "colour", "--raw"]).await;
+    assert!(
+        read.err.contains("CORRUPT is raised") && !read.err.contains(&format!("from {name}")),
+        "{}",
+        read.all()
+    );
 }
 
 /// Clients and peers need certificates.

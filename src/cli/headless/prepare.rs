@@ -17,14 +17,16 @@ use super::{CommandRun, NotStarted, PlanCommand, confirmation, print_note};
 use crate::cli::connect::{access, output_format, poll_cluster};
 use crate::cli::output::{print_json, warn_if_unwritten};
 use crate::cli::runtime::DIRECTORY_TIMEOUT;
-use crate::config::{OutputFormat, Settings, snapshot_dir, state_directory};
+use crate::config::{OutputFormat, Settings, journal_directory, snapshot_dir};
 use crate::dashboard::keymap;
 use crate::dashboard::state::ActionId;
+use crate::diagnose::{DiagnosisInput, findings};
 use crate::etcd::Dialer;
 use crate::model::ClusterView;
 use crate::model::units::short_duration;
-use crate::ops::conditions::{self, Condition};
+use crate::ops::conditions::{self, Condition, Refusal, WAIT};
 use crate::ops::guard::refusal;
+use crate::ops::journal::Journal;
 use crate::ops::launch::{self, PreparedOperation, access_mode};
 use crate::ops::operation_history::OperationHistory;
 use crate::ops::other_operation::{LockStatus, OtherOperation, read_lock};
@@ -32,6 +34,7 @@ use crate::ops::plan::{CheckResult, Plan, PlanRequest};
 use crate::ops::planner::{self, PlanError, PlanInput};
 use crate::ops::snapshot::save::remove_stale_parts;
 use crate::ops::{ConfirmError, ConfirmedPlan, SnapshotLister, confirm, dispatch, operation_history};
+use crate::poll::history::ClusterHistory;
 use crate::poll::{ClusterPoller, PollHandle, PollOptions};
 use crate::snapshot;
 
@@ -69,8 +72,7 @@ pub(super) async fn confirm_plan(
     }
     let mut request = request(&view)?;
     dispatch::observe(&mut request, &dialer, &poll.handle()).await?;
-    let directory = state_directory()
-        .ok_or_else(|| usage_error!("no directory for the journal: set XDG_STATE_HOME or HOME"))?;
+    let directory = journal_directory();
     let (plan, history, old_snapshots) =
         plan_when_steady(settings, command, &poll, &request, &directory).await?;
     run.old_snapshots = old_snapshots;
@@ -96,6 +98,9 @@ pub(super) async fn confirm_plan(
     }
     for check in plan.checks.iter().filter(|c| c.result == CheckResult::Warn) {
         print_note(&plan, &format!("etcdtop: warning: {}", check.line));
+    }
+    if plan.needs_journal() {
+        Journal::check(&directory, plan.cluster).map_err(launch::LaunchError::from)?;
     }
     if command.args.run.dry_run {
         return Err(NotStarted::DryRun);
@@ -173,12 +178,15 @@ async fn plan_when_steady(
         if request.properties().reads_disks {
             view = poll.handle().read_host(view, false).await;
         }
+        if request.is_member_operation() {
+            view = poll.handle().probe_peer_urls(poll.handle().inspect_host(view).await).await;
+        }
         let made = plan(settings, command, &view, &poll.handle(), &lister, request, directory).await;
         let is_refused = match &made {
             Ok((plan, ..)) => plan.blocking_checks().next().is_some(),
             Err(error) => matches!(error, PlanError::Impossible(_)),
         };
-        let Condition::NotYet(reason) = conditions::is_steady(&view) else { return made };
+        let Condition::NotYet(Refusal { reason, .. }) = conditions::is_steady(&view) else { return made };
         if !is_refused || !matches!(timeout_at(until, views.changed()).await, Ok(Ok(()))) {
             return made;
         }
@@ -232,14 +240,17 @@ async fn plan(
     }
     let needs_lock = request.properties().needs_lock;
     let lock = if needs_lock { read_lock(poll).await.unwrap_or_default() } else { LockStatus::Unknown };
-    let on_host =
-        history.lock_holder.as_ref().map(|holder| format!("another etcdtop on this host ({holder})"));
+    let on_host = history
+        .lock_holder
+        .as_ref()
+        .map(|holder| Refusal::new(format!("another etcdtop on this host ({holder})"), WAIT));
     let running =
         OtherOperation::find(&history, &lock).map(|other| other.describe_with_advice(&view.connection));
     let running = running.or(on_host).filter(|_| needs_lock);
     // Only a warning needs this directory, so a hung one must not block the plan.
     let newest = timeout(DIRECTORY_TIMEOUT, lister.newest(snapshot_dir(settings), &history)).await;
     let newest = newest.ok().and_then(Result::ok).flatten();
+    let findings = findings(&DiagnosisInput::new(view, &ClusterHistory::default()));
     let input = PlanInput {
         view,
         cluster_name: &name,
@@ -250,7 +261,8 @@ async fn plan(
         snapshot_first: None,
         different_data: &history.different_data,
         snapshot_space: space.as_ref(),
-        running_operation: running.as_deref(),
+        running_operation: running.as_ref(),
+        findings: &findings,
         is_lock_read: lock != LockStatus::Unknown,
         test_key: &test_key,
         options: Some(&command.options),

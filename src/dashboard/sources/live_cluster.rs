@@ -241,6 +241,9 @@ impl<'a> ClusterSource<'a> {
     fn follow_host(&mut self, state: &State) {
         let demand = if state.screen == Screen::Member {
             HostDemand::Log
+        } else if matches!(&state.overlay, Some(Overlay::Plan(dialog)) if dialog.plan.request.is_member_operation())
+        {
+            HostDemand::MemberPlan
         } else if self.operations.is_busy() || matches!(state.overlay, Some(Overlay::Plan(_))) {
             HostDemand::Plan
         } else {

@@ -81,8 +81,7 @@ impl OperationRunner {
             return Err("another operation runs: one at a time".into());
         }
         let confirmed = confirm(plan, &self.mode, typed).map_err(|e| e.to_string())?;
-        let directory =
-            self.journals.clone().ok_or("no directory for the journal: set XDG_STATE_HOME or HOME")?;
+        let directory = self.journals.clone().unwrap_or_else(crate::config::journal_directory);
         self.early_stop = None;
         let prepared = prepare(confirmed, directory, dialer, poller, Duration::ZERO, |_| ());
         self.starting = Some(tokio::spawn(prepared));

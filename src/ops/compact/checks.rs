@@ -2,16 +2,17 @@
 
 use crate::model::revisions::format_revision;
 use crate::model::{ClusterId, ClusterView, MemberState, MemberView, Revision};
-use crate::ops::conditions::Condition::{self, Failed, Met, NotYet};
-use crate::ops::conditions::has_leader;
+use crate::ops::conditions::Condition::{self, Met};
+use crate::ops::conditions::{REPAIR_MEMBER, WAIT, failed, has_leader, not_yet};
 use crate::ops::outcome::StepOutcome;
 use crate::ops::pending_call::{LostCall, new_metrics};
 
 pub(in crate::ops) fn check_before(cluster: ClusterId, view: &ClusterView, revision: Revision) -> Condition {
     match view.revision {
-        Some(current) if revision > current => {
-            Failed(format!("revision {} is in the future: the current revision is {}", revision.0, current.0))
-        }
+        Some(current) if revision > current => failed(
+            format!("revision {} is in the future: the current revision is {}", revision.0, current.0),
+            "use --keep N instead",
+        ),
         _ => has_leader(view, cluster),
     }
 }
@@ -36,10 +37,9 @@ pub(in crate::ops) fn check_compacted(before: &ClusterView, now: &ClusterView) -
         if !m.state.is_responding() {
             // A member that is down continues when it starts again.
             if old.state.is_responding() && m.state == MemberState::Hung {
-                return NotYet(format!(
-                    "{} is hung, so it is unknown whether it is still compacting",
-                    m.label()
-                ));
+                let reason =
+                    format!("{} is hung, so it is unknown whether it is still compacting", m.label());
+                return not_yet(reason, REPAIR_MEMBER);
             }
             continue;
         }
@@ -47,7 +47,7 @@ pub(in crate::ops) fn check_compacted(before: &ClusterView, now: &ClusterView) -
         let Some((old, new)) = old_metrics.zip(m.metrics.as_ref()) else { continue };
         // The counter restarts with the process, which finishes the compaction when it starts.
         if old.same_process(new) && old.compactions.is_some() && old.compactions == new.compactions {
-            return NotYet(format!("{} is still compacting", m.label()));
+            return not_yet(format!("{} is still compacting", m.label()), WAIT);
         }
     }
     Met
@@ -80,6 +80,9 @@ pub(in crate::ops) fn check_in_use(
         m.id.and_then(|id| compacted.member(id)).is_some_and(|old| !is_in_use_updated(old, m))
     };
     voters.find(|m| is_old(m) && is_needed(m)).map_or(Met, |m| {
-        NotYet(format!("{} does not report yet how much is in use after the compaction", m.label()))
+        not_yet(
+            format!("{} does not report yet how much is in use after the compaction", m.label()),
+            "run this again after a client has written",
+        )
     })
 }

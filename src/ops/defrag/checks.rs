@@ -2,14 +2,14 @@
 
 use crate::model::host::TIMED_OUT;
 use crate::model::{AlarmKind, ClusterId, ClusterView, MemberId, MemberState};
-use crate::ops::conditions::Condition::{self, Met, NotYet};
-use crate::ops::conditions::{all, check_member, has_leader, no_corrupt, voter};
+use crate::ops::conditions::Condition::{self, Met};
+use crate::ops::conditions::{Refusal, WAIT, all, check_member, has_leader, no_corrupt, not_yet, voter};
 use crate::ops::outcome::StepOutcome;
 use crate::ops::pending_call::{LostCall, new_metrics};
 use crate::ops::plan::{Step, StepAction};
 
 pub(in crate::ops) fn check_before(cluster: ClusterId, view: &ClusterView, member: MemberId) -> Condition {
-    let no_snapshot = running_snapshot(view, member).map_or(Met, NotYet);
+    let no_snapshot = running_snapshot(view, member).map_or(Met, |reason| not_yet(reason, WAIT));
     all([has_leader(view, cluster), no_corrupt(view), can_defragment(view, member), no_snapshot])
 }
 
@@ -51,12 +51,11 @@ pub(in crate::ops) fn find_full_disk(action: &StepAction, view: &ClusterView) ->
     if m.known_host().is_some_and(|host| host.disk == Err(TIMED_OUT)) {
         return Some(format!("the free disk space of {} is unknown: {TIMED_OUT}", m.label()));
     }
-    Some(advise_disk_space(&m.disk_shortage()?))
+    Some(Refusal::new(m.disk_shortage()?, FREE_DISK_SPACE).to_string())
 }
 
-pub(super) fn advise_disk_space(shortage: &str) -> String {
-    format!("{shortage}: free space on that disk, or delete keys and compact, so that less is in use")
-}
+pub(super) const FREE_DISK_SPACE: &str =
+    "free space on that disk, or delete keys and compact, so that less is in use";
 
 /// Returns why the member of this step cannot be defragmented yet, if another client saves a snapshot of it.
 pub(in crate::ops) fn snapshot_of(step: &Step, view: &ClusterView) -> Option<String> {

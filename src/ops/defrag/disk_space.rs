@@ -1,6 +1,6 @@
 //! Checks the free disk space of members that run on this host, for the plans that defragment them.
 
-use super::checks::advise_disk_space;
+use super::checks::FREE_DISK_SPACE;
 use crate::model::MemberView;
 use crate::ops::conditions::Condition;
 use crate::ops::plan::{OnStepFailure, StepAction};
@@ -28,7 +28,7 @@ impl PlanBuilder<'_> {
                 Some(shortage) if helps_against_alarm => {
                     self.warn(format!("{shortage}: {effect} unless you free space on that disk"));
                 }
-                Some(shortage) => self.block(advise_disk_space(&shortage)),
+                Some(shortage) => self.block(shortage, FREE_DISK_SPACE),
                 None => self.describe_disk(m),
             }
             if self.can_snapshot_fill_disk(m) {

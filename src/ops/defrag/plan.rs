@@ -12,7 +12,9 @@ use crate::model::known_defects::{DEFECTS, DefectCondition, Release};
 use crate::model::units::thousands;
 use crate::model::{AlarmKind, Bytes, ClusterView, MemberId, MemberView, Revision, Role};
 use crate::ops::compact::plan::COMPACTION_IS_FINAL;
-use crate::ops::conditions::{Condition, MAX_LAG, has_leader, is_raised, lag, no_corrupt};
+use crate::ops::conditions::{
+    Condition, MAX_LAG, REPAIR_MEMBER, diagnose, has_leader, is_raised, lag, no_corrupt,
+};
 use crate::ops::move_leader::plan::move_to_best_voter;
 use crate::ops::operation_history::{PastOperation, PastStep};
 use crate::ops::plan::{
@@ -44,12 +46,14 @@ impl<'a> PlanBuilder<'a> {
                     RuleResult::True => targets.push(m),
                     RuleResult::False(reason) => self.plan.skipped.push(format!("{}: {reason}", m.label())),
                     // To skip the member would be a guess, and a nightly job would repeat it while the file grows.
-                    RuleResult::Unknown(reason) => self.block(format!("{}: {reason}", m.label())),
+                    RuleResult::Unknown(reason) => {
+                        self.block(format!("{}: {reason}", m.label()), "or run without --rule");
+                    }
                 }
             }
         }
         if targets.is_empty() && !down.is_empty() {
-            self.block(down.join("; "));
+            self.block(down.join("; "), REPAIR_MEMBER);
         } else {
             if !options.members.is_empty() {
                 self.plan.missing.clone_from(&down);
@@ -126,7 +130,10 @@ impl<'a> PlanBuilder<'a> {
         } else if out_of_reach.is_empty() {
             let names = labels(&unhealthy);
             let advice = if view.outage().is_some() {
-                "Restore the quorum first, and do not remove a member while the quorum is lost".into()
+                format!(
+                    "Restore the quorum first, and do not remove a member while the quorum is lost: {}",
+                    diagnose(view)
+                )
             } else if is_safe && view.tolerated_failures() == Some(0) {
                 "If another member fails now, the quorum is lost".into()
             } else if is_safe {
@@ -151,7 +158,11 @@ impl<'a> PlanBuilder<'a> {
             _ if !unknown.is_empty() => self.warn(format!("the lag of {} is unknown", labels(&unknown))),
             None => self.warn("no voter is healthy, so the lag is unknown"),
             Some(lag) if lag <= MAX_LAG => self.pass(format!("lag {lag}")),
-            Some(lag) => self.add_check(result, format!("a voter has a lag of {} entries", thousands(lag))),
+            Some(lag) if is_safe => self.warn(format!("a voter has a lag of {} entries", thousands(lag))),
+            Some(lag) => self.block(
+                format!("a voter has a lag of {} entries", thousands(lag)),
+                "wait until it has caught up",
+            ),
         }
         self.require(no_corrupt(view), "no CORRUPT alarm");
     }
@@ -262,7 +273,9 @@ impl<'a> PlanBuilder<'a> {
     }
 
     fn move_step(&mut self, from: MemberId, targets: &[&'a MemberView]) {
-        match move_to_best_voter(self.input.view, from, |m| targets.iter().any(|t| t.id == m.id)) {
+        match move_to_best_voter(self.input.view, from, self.input.different_data, |m| {
+            targets.iter().any(|t| t.id == m.id)
+        }) {
             Some(step) => self.plan.steps.push(step),
             None => self.plan.skipped.push("moving the leader: no other voter is healthy".into()),
         }

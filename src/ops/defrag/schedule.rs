@@ -200,7 +200,11 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
         let is_planned = |m: &MemberView| {
             plan.steps.iter().any(|s| s.action.defragmented_member().is_some_and(|id| Some(id) == m.id))
         };
-        let move_step = if moves_leader { move_to_best_voter(view, leader, is_planned) } else { None };
+        let move_step = if moves_leader {
+            move_to_best_voter(view, leader, &plan.different_data, is_planned)
+        } else {
+            None
+        };
         if move_step.is_none() && !pending.iter().any(|s| s.action.defragmented_member().is_some()) {
             return None;
         }

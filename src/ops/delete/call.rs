@@ -19,8 +19,9 @@ use crate::poll::PollHandle;
 
 /// With etcd's default limit of 1.5 MiB for a value, a page of the sample has 24 MiB at most.
 const SAMPLE_PAGE_KEYS: u64 = 16;
-const MAX_SAMPLE_PAGES: usize = 16;
-const MAX_SAMPLE_BYTES: u64 = 16 << 20;
+/// After this many keys, the sample ends at its timeout.
+const MIN_SAMPLE_KEYS: u64 = 1_024;
+const SAMPLE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The sample ends when etcd has visited this many keys of its index for it.
 const MAX_SAMPLE_VISITS: u64 = 2_000_000;
 pub(in crate::ops) const MAX_PAUSE: Duration = Duration::from_secs(1);
@@ -56,19 +57,28 @@ pub async fn measure(
 
 async fn measure_on(connection: &Connection, target: &DeleteTarget) -> Result<DeleteSize, EtcdError> {
     let (keys, revision) = connection.count_range(&target.key, &target.end(), None).await?;
-    let mut size = DeleteSize { revision, keys, below_slash: 0, sample_keys: 0, sample_bytes: Bytes(0) };
+    let mut size = DeleteSize {
+        revision,
+        keys,
+        below_slash: 0,
+        sample_keys: 0,
+        sample_bytes: Bytes(0),
+        largest: Bytes(0),
+    };
     if target.lacks_slash() {
         let below = DeleteTarget { key: [&target.key[..], b"/"].concat(), is_prefix: true };
         size.below_slash = connection.count_range(&below.key, &below.end(), Some(revision)).await?.0;
     }
-    let (mut cursor, mut visits) = (PageCursor::new(target), 0);
-    for _ in 0..MAX_SAMPLE_PAGES {
-        let Some((start, end)) = cursor.range() else { break };
+    let (mut cursor, mut visits, deadline) = (PageCursor::new(target), 0, Instant::now() + SAMPLE_TIMEOUT);
+    while let Some((start, end)) = cursor.range() {
         let page = connection.list_to_delete(start, &end, SAMPLE_PAGE_KEYS, Some(revision)).await?;
         size.sample_keys += page.keys.len() as u64;
-        size.sample_bytes.0 += page.bytes.0;
+        for key in &page.keys {
+            size.sample_bytes.0 += key.size.0;
+            size.largest = size.largest.max(key.size);
+        }
         visits = page.count.saturating_add(visits);
-        if size.sample_bytes.0 >= MAX_SAMPLE_BYTES || visits >= MAX_SAMPLE_VISITS {
+        if size.sample_keys >= MIN_SAMPLE_KEYS && Instant::now() >= deadline || visits >= MAX_SAMPLE_VISITS {
             break;
         }
         cursor.advance(&page);
@@ -166,27 +176,22 @@ impl Deletion<'_> {
                     report.changed += 1;
                 }
             }
-            report.changed += self.delete_page(&page.keys).await?;
+            report.changed += self.delete_page(target, &page.keys).await?;
             cursor.advance(&page);
         }
         Ok(self.call.connection.count_range(&target.key, &successor(&target.key), None).await?.1)
     }
 
     /// Returns the number of keys that a client has changed since they were listed.
-    async fn delete_page(&self, keys: &[ListedKey]) -> Result<u64, EtcdError> {
+    async fn delete_page(&self, target: &DeleteTarget, keys: &[ListedKey]) -> Result<u64, EtcdError> {
         let planned_at = self.size.revision;
         let mut batches: Vec<_> = keys.rsplit(|key| key.modified_at > planned_at).collect();
         let mut changed = 0;
         while let Some(batch) = batches.pop() {
             let Some((first, last)) = batch.first().zip(batch.last()) else { continue };
             self.check_stop()?;
-            let (started_at, end) = (Instant::now(), successor(&last.name));
-            match self
-                .call
-                .connection
-                .delete_unchanged(self.call.permit, &first.name, &end, planned_at)
-                .await?
-            {
+            let (started_at, (start, end)) = (Instant::now(), target.range_of(&first.name, &last.name));
+            match self.call.connection.delete_unchanged(self.call.permit, &start, &end, planned_at).await? {
                 Some(count) => {
                     let done = self.deleted().saturating_add(count);
                     self.call.progress.send_replace(Progress::Keys { done, of: self.size.keys });

@@ -62,12 +62,13 @@ mod tests {
             let revision = Revision(1);
             let stored = |name: &Vec<u8>| ListedKey {
                 name: name.clone(),
+                size: Bytes(0),
                 created_at: revision,
                 modified_at: revision,
             };
             let keys = range.iter().take(limit).map(stored).collect();
             let (count, has_more) = (range.len() as u64, range.len() > limit);
-            cursor.advance(&StoredKeys { keys, count, has_more, bytes: Bytes(0), revision });
+            cursor.advance(&StoredKeys { keys, count, has_more, revision });
             listed.extend(range.iter().take(limit).cloned());
             visits += range.len();
         }

@@ -2,9 +2,10 @@
 
 use super::{DeleteRequest, DeleteSize, DeleteTarget, format_keys, reclaim_commands};
 use crate::model::revisions::format_revision;
-use crate::model::{Bytes, ClusterId, ClusterView};
-use crate::ops::conditions::Condition::{self, Met, NotYet};
-use crate::ops::conditions::{all, has_leader, no_corrupt};
+use crate::model::units::thousands;
+use crate::model::{ClusterId, ClusterView};
+use crate::ops::conditions::Condition::{self, Met};
+use crate::ops::conditions::{all, has_leader, no_corrupt, not_yet};
 use crate::ops::operation_history::PastOperation;
 use crate::ops::plan::{Plan, PlanRequest, StepAction, Subject};
 use crate::ops::plan_builder::{PlanBuilder, PlanError};
@@ -27,7 +28,7 @@ impl PlanBuilder<'_> {
         // The cluster lock and notifications show the title, so it does not name the key.
         self.plan.title = format!("Deletion of keys of {}", self.input.cluster_name);
         let rest = if request.is_resumed { "what is left of " } else { "" };
-        self.add_consequence(format!("Deletes {rest}the {target}: {}.", self.describe_size(&size)));
+        self.add_consequence(format!("Deletes {rest}the {target}: {}.", describe_size(&size)));
         self.add_consequence(format!("Keys written after revision {} stay.", format_revision(size.revision)));
         self.add_consequence(format!(
             "This frees no space yet. Afterwards run: {}",
@@ -61,17 +62,6 @@ impl PlanBuilder<'_> {
         Ok(())
     }
 
-    fn describe_size(&self, size: &DeleteSize) -> String {
-        let keys = format_keys(size.keys);
-        if size.sample_keys >= size.keys {
-            return format!("{keys}, {}", size.sample_bytes);
-        }
-        let estimate = Bytes(size.average_bytes().saturating_mul(size.keys));
-        let in_use = self.input.view.members.iter().filter_map(|m| m.status.as_ref()?.db_size_in_use).max();
-        let estimate = in_use.map_or(estimate, |in_use| estimate.min(in_use));
-        format!("{keys}, about {estimate} (estimated from the first {})", size.sample_keys)
-    }
-
     fn target_checks(&mut self, target: &DeleteTarget, size: &DeleteSize) {
         // Events have no finalizers, and etcd itself deletes them when their lease expires.
         if target.kubernetes_path().is_some_and(|path| !path.starts_with(b"events/")) {
@@ -82,12 +72,20 @@ impl PlanBuilder<'_> {
             self.warn("the prefix has no final slash: it also covers longer names");
         } else if target.lacks_slash() && others > 0 {
             self.block(format!(
-                "the prefix has no slash at its end: it covers {} with a slash after the prefix and {} without. Add the slash, and delete the others separately",
+                "the prefix has no slash at its end: it covers {} with a slash after the prefix and {} without",
                 format_keys(size.below_slash),
                 format_keys(others)
-            ));
+            ), "add the slash, and delete the others separately");
         }
     }
+}
+
+fn describe_size(size: &DeleteSize) -> String {
+    let (keys, bytes) = (format_keys(size.keys), size.sample_bytes);
+    if size.is_exact() {
+        return format!("{keys}, {bytes}");
+    }
+    format!("{keys}, of which the first {} have {bytes}", thousands(size.sample_keys))
 }
 
 pub(in crate::ops) fn is_superseded(
@@ -119,7 +117,10 @@ pub(in crate::ops) fn has_keys_to_delete(plan: &Plan, action: &StepAction, view:
     let applied = view.member(*member).and_then(|m| Some(m.status.as_ref()?.revision));
     request.size.filter(|size| applied < Some(size.revision)).map_or(Met, |size| {
         let (name, revision) = (view.name_of(*member), format_revision(size.revision));
-        NotYet(format!("{name} has not reached revision {revision}, so its snapshot could lack the keys"))
+        not_yet(
+            format!("{name} has not reached revision {revision}, so its snapshot could lack the keys"),
+            "wait until it has caught up",
+        )
     })
 }
 

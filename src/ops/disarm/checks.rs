@@ -1,9 +1,9 @@
 //! What must be true before and after an alarm is disarmed. `member` is none for all members that raise it. No I/O.
 
 use crate::model::units::percent;
-use crate::model::{AlarmKind, ClusterId, ClusterView, MemberId, Revision};
-use crate::ops::conditions::Condition::{self, Failed, Met, NotYet};
-use crate::ops::conditions::{all, has_leader, is_raised, no_corrupt};
+use crate::model::{AlarmKind, ClusterId, ClusterView, MemberId, MemberView, Revision};
+use crate::ops::conditions::Condition::{self, Failed, Met};
+use crate::ops::conditions::{all, diagnose, failed, has_leader, is_raised, no_corrupt, not_yet};
 use crate::ops::outcome::StepOutcome;
 use crate::ops::pending_call::LostCall;
 use crate::ops::run_options::Permille;
@@ -23,7 +23,11 @@ pub(in crate::ops) fn check_after(
     member: Option<MemberId>,
     alarm: AlarmKind,
 ) -> Condition {
-    if is_raised(view, member, alarm) { NotYet(format!("{alarm} is still raised")) } else { Met }
+    if is_raised(view, member, alarm) {
+        not_yet(format!("{alarm} is still raised"), diagnose(view))
+    } else {
+        Met
+    }
 }
 
 pub(in crate::ops) fn resolve(
@@ -51,6 +55,13 @@ pub(in crate::ops) fn recovery_command(view: &ClusterView) -> Option<String> {
     Some(view.connection.etcdtop(&format!("recover nospace{keep}")))
 }
 
+/// Returns whether the size in use may be from before the last compaction. etcd updates it with later commits, and under NOSPACE there
+/// are none. If old revisions are left, another compaction updates it.
+pub(in crate::ops) fn may_be_in_use_stale(view: &ClusterView, m: &MemberView) -> bool {
+    let has_compacted = m.metrics.as_ref().is_some_and(|metrics| metrics.compactions != Some(0));
+    has_compacted && recovery_command(view).is_none()
+}
+
 /// NOSPACE is disarmed only while every db is below the quota, because the next write would raise it again. Members that do not
 /// respond, and members without a known quota, are ignored: the plan warns of them.
 fn can_disarm(view: &ClusterView, member: Option<MemberId>, alarm: AlarmKind, below: Permille) -> Condition {
@@ -59,8 +70,8 @@ fn can_disarm(view: &ClusterView, member: Option<MemberId>, alarm: AlarmKind, be
         return Met;
     }
     // Up to etcd 3.5 disarming one alarm allows writes, whatever else is raised (`applierV3backend.Alarm`).
-    if let failed @ Failed(_) = no_corrupt(view) {
-        return failed;
+    if let condition @ Failed(_) = no_corrupt(view) {
+        return condition;
     }
     let below = below.share();
     let responding = view.members.iter().filter(|m| m.listed && m.state.is_responding());
@@ -74,6 +85,8 @@ fn can_disarm(view: &ClusterView, member: Option<MemberId>, alarm: AlarmKind, be
         advice
     } else if m.learner {
         "a learner cannot be defragmented: promote it or remove it".into()
+    } else if in_use.share_of(quota) >= below && may_be_in_use_stale(view, m) {
+        "defragment; if that has freed nothing, delete keys or raise --quota-backend-bytes".into()
     } else if in_use.share_of(quota) >= below {
         let command = recovery_command(view)
             .map_or_else(String::new, |command| format!("run: {command}; if that frees too little, "));
@@ -81,10 +94,13 @@ fn can_disarm(view: &ClusterView, member: Option<MemberId>, alarm: AlarmKind, be
     } else {
         "compact and defragment first".into()
     };
-    Failed(format!(
-        "the db size of {} is {size}, {} of its quota {quota}, and the alarm can only be disarmed below {}: {first}",
-        m.label(),
-        percent(size.share_of(quota)),
-        percent(below)
-    ))
+    failed(
+        format!(
+            "the db size of {} is {size}, {} of its quota {quota}, and the alarm can only be disarmed below {}",
+            m.label(),
+            percent(size.share_of(quota)),
+            percent(below)
+        ),
+        first,
+    )
 }

@@ -24,7 +24,9 @@ fn defragmentation_needs_healthy_voters() {
     let action = StepAction::Defragment { member: id(&view, 1) };
     assert_eq!(check_before(cluster(), &action, &view), Met);
     let hung = with_state(healthy(3), 2, MemberState::Hung, "accepts TCP");
-    assert_eq!(check_before(cluster(), &action, &hung), NotYet("m3 is hung: accepts TCP".into()));
+    assert!(
+        matches!(check_before(cluster(), &action, &hung), NotYet(r) if r.reason == "m3 is hung: accepts TCP")
+    );
     let mut lagging = healthy(3);
     lagging.members[0].lag = Some(MAX_LAG + 1);
     assert!(matches!(check_before(cluster(), &action, &lagging), NotYet(_)));
@@ -63,7 +65,7 @@ fn one_voter_of_five_may_be_down_but_not_two() {
         assert_ne!(check(&with_state(healthy(4), 3, state, "down")), Met, "three of four are the quorum");
     }
     let other = with_state(healthy(5), 4, MemberState::Defragmenting, "by another client");
-    assert!(matches!(check(&other), NotYet(reason) if reason.contains("m5 is defragmenting")));
+    assert!(matches!(check(&other), NotYet(refusal) if refusal.reason.contains("m5 is defragmenting")));
     assert!(
         matches!(check(&with_state(healthy(5), 1, MemberState::Hung, "")), NotYet(_)),
         "the member itself"
@@ -75,7 +77,7 @@ fn defragmentation_waits_for_snapshot_of_its_member() {
     let mut view = healthy(3);
     view.members[1].metrics_mut().snapshots_started = Some(1);
     let check = |i: usize| check_before(cluster(), &StepAction::Defragment { member: id(&view, i) }, &view);
-    assert!(matches!(check(1), NotYet(reason) if reason == "a snapshot of m2 is being saved"));
+    assert!(matches!(check(1), NotYet(refusal) if refusal.reason == "a snapshot of m2 is being saved"));
     assert_eq!(check(2), Met);
 }
 
@@ -98,7 +100,7 @@ fn slow_leader_does_not_block_steps() {
     assert_eq!(check_before(cluster(), &defragment, &view), Met);
     view.members[1].status.as_mut().unwrap().raft_applied_index.0 -= MAX_LAG + 1;
     assert!(
-        matches!(check_before(cluster(), &defragment, &view), NotYet(reason) if reason.contains("1,001 entries"))
+        matches!(check_before(cluster(), &defragment, &view), NotYet(refusal) if refusal.reason.contains("1,001 entries"))
     );
     assert_eq!(
         check_before(cluster(), &move_leader, &view),
@@ -125,17 +127,23 @@ fn nospace_is_only_disarmed_below_the_quota() {
         check_before(cluster(), &StepAction::Disarm { member: None, alarm: AlarmKind::NoSpace, below }, view)
     };
     assert_eq!(check(&with_sizes(899, 100)), Met);
-    assert!(matches!(check(&with_sizes(900, 100)), Failed(s) if s.contains("compact and defragment first")));
-    assert!(matches!(check(&with_sizes(990, 950)), Failed(s) if s.contains("raise --quota-backend-bytes")));
+    assert!(
+        matches!(check(&with_sizes(900, 100)), Failed(s) if s.to_string().contains("compact and defragment first"))
+    );
+    assert!(
+        matches!(check(&with_sizes(990, 950)), Failed(s) if s.to_string().contains("raise --quota-backend-bytes"))
+    );
     // A member that is down is ignored, and a learner cannot be defragmented.
     let mut one_full = with_sizes(100, 100);
     one_full.members[2].status.as_mut().unwrap().db_size = Some(Bytes(990));
     assert_eq!(check(&with_state(one_full.clone(), 2, MemberState::Refused, "")), Met);
     one_full.members[2].learner = true;
-    assert!(matches!(check(&one_full), Failed(s) if s.contains("m3") && s.contains("promote")));
+    assert!(
+        matches!(check(&one_full), Failed(s) if s.to_string().contains("m3") && s.to_string().contains("promote"))
+    );
     let mut both = with_sizes(100, 100);
     both.alarms.push(Alarm { member: id(&both, 1), kind: AlarmKind::Corrupt });
-    assert!(matches!(check(&both), Failed(s) if s.contains("CORRUPT")));
+    assert!(matches!(check(&both), Failed(s) if s.to_string().contains("CORRUPT")));
 }
 
 #[test]
@@ -143,7 +151,7 @@ fn only_future_revisions_cannot_be_compacted() {
     let view = healthy(3);
     let check = |r: i64| check_before(cluster(), &StepAction::Compact { revision: Revision(r) }, &view);
     assert_eq!(check(1_284_000), Met);
-    assert!(matches!(check(1_285_024), Failed(s) if s.contains("future")));
+    assert!(matches!(check(1_285_024), Failed(s) if s.to_string().contains("future")));
     assert_eq!(check(1_280_000), Met, "already compacted: the step is not needed");
 }
 
@@ -162,7 +170,7 @@ fn size_in_use_is_updated_three_commits_after_compaction() {
     let check = |now: &ClusterView| check_in_use(&compacted, now, |_| true);
     assert_eq!(check(&with_commits([13, 23, 33])), Met);
     let mut now = with_commits([13, 22, 33]);
-    assert!(matches!(check(&now), NotYet(reason) if reason.starts_with("m2 does not report yet")));
+    assert!(matches!(check(&now), NotYet(refusal) if refusal.reason.starts_with("m2 does not report yet")));
     assert_eq!(check_in_use(&compacted, &now, |m| m.label() != "m2"), Met, "it is not needed there");
     // The member was restarted.
     now.members[1].metrics_mut().started_at = Some(jiff::Timestamp::UNIX_EPOCH);

@@ -7,15 +7,15 @@ use super::state::{Engine, MAX_REORDERS, WaitError};
 use crate::etcd::EtcdError;
 use crate::model::ClusterView;
 use crate::model::units::age;
-use crate::ops::conditions::Condition;
+use crate::ops::conditions::{Condition, all};
 use crate::ops::defrag::checks::{find_full_disk, find_unplanned_leader, snapshot_of};
 use crate::ops::delete::plan::has_keys_to_delete;
-use crate::ops::dispatch;
 use crate::ops::engine_api::{ClusterApi, PollScope};
 use crate::ops::event::OperationEvent;
 use crate::ops::journal::JournalWriter;
 use crate::ops::outcome::StepOutcome;
 use crate::ops::plan::{Plan, Step};
+use crate::ops::{dispatch, hazards};
 
 /// A step whose conditions are met.
 pub(super) struct PreparedStep<Target> {
@@ -62,13 +62,11 @@ fn max_view_age(view: &ClusterView) -> Duration {
 
 /// A snapshot can take much longer than the other conditions, so it has its own wait.
 fn condition_without_snapshot(plan: &Plan, step: &Step, view: &ClusterView) -> Condition {
-    match dispatch::check_before(plan.cluster, &step.action, view) {
-        Condition::NotYet(_) if snapshot_of(step, view).is_some() => {
-            has_keys_to_delete(plan, &step.action, view)
-        }
-        Condition::Met => has_keys_to_delete(plan, &step.action, view),
-        not_met => not_met,
-    }
+    let own = match dispatch::check_before(plan.cluster, &step.action, view) {
+        Condition::NotYet(_) if snapshot_of(step, view).is_some() => Condition::Met,
+        condition => condition,
+    };
+    all([own, hazards::check_before(plan, &step.action, view), has_keys_to_delete(plan, &step.action, view)])
 }
 
 impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C, J, F> {

@@ -202,16 +202,19 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
                         return Ok(view);
                     }
                 }
-                Condition::Failed(reason) => return Err(WaitError::NotMet(reason)),
-                Condition::NotYet(reason) => {
+                Condition::Failed(refusal) => return Err(WaitError::NotMet(refusal.to_string())),
+                Condition::NotYet(refusal) => {
                     good_polls = 0;
                     if self.cluster.clock() >= deadline {
-                        return Err(WaitError::NotMet(format!("timed out after {}: {reason}", age(timeout))));
+                        return Err(WaitError::NotMet(format!(
+                            "timed out after {}: {refusal}",
+                            age(timeout)
+                        )));
                     }
                     self.check_stop()?;
-                    if reason != reported {
-                        self.report_waiting(reason.clone());
-                        reported = reason;
+                    if refusal.reason != reported {
+                        self.report_waiting(refusal.reason.clone());
+                        reported = refusal.reason;
                     }
                 }
             }

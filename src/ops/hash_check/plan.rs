@@ -3,8 +3,7 @@
 use crate::etcd::EtcdError;
 use crate::model::{ClusterId, ClusterView, MemberState};
 use crate::ops::call::CallContext;
-use crate::ops::conditions::Condition::{self, NotYet};
-use crate::ops::conditions::same_cluster;
+use crate::ops::conditions::{Condition, WAIT, not_yet, same_cluster};
 use crate::ops::engine_api::CallOutput;
 use crate::ops::plan::{StepAction, Subject};
 use crate::ops::plan_builder::{PlanBuilder, labels};
@@ -34,10 +33,13 @@ impl PlanBuilder<'_> {
 pub(in crate::ops) fn check_before(cluster: ClusterId, view: &ClusterView) -> Condition {
     let voters = || view.members.iter().filter(|m| m.is_voter());
     if let Some(m) = voters().find(|m| m.state == MemberState::Defragmenting) {
-        return NotYet(format!("{} is being defragmented", m.label()));
+        return not_yet(format!("{} is being defragmented", m.label()), WAIT);
     }
     if voters().filter(|m| m.state.is_responding()).count() < 2 {
-        return NotYet("fewer than two voters respond: there is nothing to compare".into());
+        return not_yet(
+            "fewer than two voters respond: there is nothing to compare",
+            "to check the data of one member, save a snapshot",
+        );
     }
     same_cluster(view, cluster)
 }

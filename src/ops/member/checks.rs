@@ -9,7 +9,9 @@ use super::{MemberChange, MemberRequest, NewMember};
 use crate::model::units::thousands;
 use crate::model::{ClusterId, ClusterView, MemberId, MemberState, MemberView, Outage, UntrustedText};
 use crate::ops::conditions::Condition::{self, Failed, Met, NotYet};
-use crate::ops::conditions::{MAX_LAG, all, check_member, has_leader, lag};
+use crate::ops::conditions::{
+    MAX_LAG, all, check_member, diagnose, failed, has_leader, lag, not_yet, removed,
+};
 use crate::ops::outcome::StepOutcome;
 use crate::ops::pending_call::LostCall;
 
@@ -79,15 +81,21 @@ pub(in crate::ops) fn is_applied(change: &MemberChange, view: &ClusterView) -> b
     }
 }
 
-/// Returns whether at least `needed` voters other than `except` are healthy and have caught up.
-fn has_voters(view: &ClusterView, except: Option<MemberId>, needed: usize, advice: &str) -> Condition {
+/// Returns whether at least `needed` voters other than `except` are healthy and have caught up. `risk` says why they are needed.
+fn has_voters(
+    view: &ClusterView,
+    except: Option<MemberId>,
+    needed: usize,
+    risk: &str,
+    next: &str,
+) -> Condition {
     let voters = view.members.iter().filter(|m| m.is_voter() && m.id != except);
     let (healthy, others): (Vec<_>, Vec<_>) = voters.map(|m| check_member(view, m)).partition(|c| *c == Met);
     match others.first() {
         _ if healthy.len() >= needed => Met,
-        Some(NotYet(reason)) => NotYet(format!("{reason}; {advice}")),
-        Some(Failed(reason)) => Failed(format!("{reason}; {advice}")),
-        _ => Failed(advice.to_owned()),
+        Some(NotYet(cause)) => not_yet(format!("{}; {risk}", cause.reason), next),
+        Some(Failed(cause)) => failed(format!("{cause}; {risk}"), next),
+        _ => failed(risk, "add another voter first"),
     }
 }
 
@@ -99,9 +107,10 @@ pub(in crate::ops) fn check_before(
 ) -> Condition {
     if let Some(outage @ Outage::QuorumLost { .. }) = view.outage() {
         let recover = view.connection.etcdtop("recover quorum");
-        return NotYet(format!(
-            "no leader: {outage}. If the others are gone for good, run on the host of a member that is left: {recover}"
-        ));
+        let next = format!(
+            "start the others. If they are gone for good, run on the host of a member that is left: {recover}"
+        );
+        return not_yet(format!("no leader: {outage}"), next);
     }
     all([has_leader(view, cluster), keeps_quorum(change, view)])
 }
@@ -111,11 +120,11 @@ fn keeps_quorum(change: &MemberChange, view: &ClusterView) -> Condition {
     if is_applied(change, view) {
         return Met;
     }
-    let Some(quorum) = view.quorum() else { return NotYet("the member list is unknown".into()) };
+    let Some(quorum) = view.quorum() else { return not_yet("the member list is unknown", diagnose(view)) };
     let own = match change {
-        MemberChange::AddVoter { .. } if view.voter_count() == 1 => Failed(
-            "the quorum would be lost until the second voter runs: add it as a learner, without --voter"
-                .into(),
+        MemberChange::AddVoter { .. } if view.voter_count() == 1 => failed(
+            "the quorum would be lost until the second voter runs",
+            "add it as a learner, without --voter",
         ),
         // Two or more healthy voters are still a quorum with one more.
         MemberChange::AddLearner { peer_urls } | MemberChange::AddVoter { peer_urls } => {
@@ -125,51 +134,71 @@ fn keeps_quorum(change: &MemberChange, view: &ClusterView) -> Condition {
         MemberChange::UpdateMember { member, peer_urls } => can_update(view, *member, peer_urls, quorum),
         MemberChange::RemoveMember { member } => listed(view, *member).map_or(Met, |m| can_remove(view, m)),
     };
-    all([has_voters(view, None, quorum, "a change of members needs a healthy quorum"), own])
+    all([
+        has_voters(
+            view,
+            None,
+            quorum,
+            "a change of members needs a healthy quorum",
+            "repair that member first",
+        ),
+        own,
+    ])
 }
 
 fn can_add(view: &ClusterView, peer_urls: &[String]) -> Condition {
     if let Some(m) = member_at(view, peer_urls) {
-        return Failed(format!("{} has this peer URL: choose another", m.label()));
+        return failed(format!("{} has this peer URL", m.label()), "choose another");
     }
     if let Some(m) = view.members.iter().find(|m| m.listed && m.learner) {
-        return Failed(format!("{} is a learner: promote it or remove it before you add another", m.label()));
+        return failed(
+            format!("{} is a learner", m.label()),
+            "promote it or remove it before you add another",
+        );
     }
     // etcd before 3.5.30 and 3.6.11 refuses this too. A replacement must know that before it removes a member.
     has_voters(
         view,
         None,
         view.voter_count(),
-        "it counts for the quorum: repair it or remove it before you add a member",
+        "it counts for the quorum",
+        "repair it or remove it before you add a member",
     )
 }
 
 /// etcd accepts a promotion from 90% of the leader's index on, also of a learner that is down. The learner counts for the quorum at once.
 pub(super) fn check_learner(view: &ClusterView, peer_urls: &[String]) -> Condition {
-    let Some(m) = member_at(view, peer_urls) else { return Failed("the learner was removed".into()) };
+    let Some(m) = member_at(view, peer_urls) else {
+        return failed("the learner was removed", "add it again");
+    };
     match LearnerState::new(view, m) {
-        state if m.learner && state != LearnerState::Ready => NotYet(format!("{}: {state}", m.label())),
+        state if m.learner && state != LearnerState::Ready => {
+            not_yet(format!("{}: {state}", m.label()), "start it, and wait until it has caught up")
+        }
         _ => Met,
     }
 }
 
 fn can_update(view: &ClusterView, id: MemberId, peer_urls: &[String], quorum: usize) -> Condition {
-    let Some(m) = listed(view, id) else { return Failed(format!("member {id} was removed")) };
+    let Some(m) = listed(view, id) else { return Failed(removed(view, id)) };
     let name = m.label();
     if m.learner {
-        return Failed(format!(
-            "{name} is a learner, and etcd before 3.5.31 and 3.6.12 promotes a learner when it is updated: remove it, and add it with the new URL"
-        ));
+        return failed(
+            format!(
+                "{name} is a learner, and etcd before 3.5.31 and 3.6.12 promotes a learner when it is updated"
+            ),
+            "remove it, and add it with the new URL",
+        );
     }
     let mut owners = peer_urls.chunks(1).filter_map(|url| member_at(view, url));
     if let Some(other) = owners.find(|other| other.id != m.id) {
-        return Failed(format!("{} has this peer URL: choose another", other.label()));
+        return failed(format!("{} has this peer URL", other.label()), "choose another");
     }
     if view.voter_count() == 1 {
         return Met;
     }
-    let advice = format!("the quorum could be lost until {name} listens at the new URL");
-    all([has_voters(view, m.id, quorum, &advice), is_follower(view, m)])
+    let risk = format!("the quorum could be lost until {name} listens at the new URL");
+    all([has_voters(view, m.id, quorum, &risk, "repair that member first"), is_follower(view, m)])
 }
 
 fn can_remove(view: &ClusterView, m: &MemberView) -> Condition {
@@ -178,13 +207,15 @@ fn can_remove(view: &ClusterView, m: &MemberView) -> Condition {
         return Met;
     }
     if others == 0 {
-        return Failed(format!("{name} is the only voter: add another member first"));
+        return failed(format!("{name} is the only voter"), "add another member first");
     }
     // The quorum that commits the removal of a dead voter is a quorum afterwards too.
     let needed = if may_be_healthy_voter(m) { others } else { 0 };
-    let advice =
-        format!("without {name} the quorum could be lost: repair or remove the unhealthy member first");
-    all([has_voters(view, m.id, needed, &advice), is_follower(view, m)])
+    let risk = format!("without {name} the quorum could be lost");
+    all([
+        has_voters(view, m.id, needed, &risk, "repair or remove the unhealthy member first"),
+        is_follower(view, m),
+    ])
 }
 
 pub(super) fn may_be_healthy_voter(m: &MemberView) -> bool {
@@ -195,7 +226,7 @@ fn is_follower(view: &ClusterView, m: &MemberView) -> Condition {
     if view.leader != m.id {
         return Met;
     }
-    Failed(format!("{} is the leader: plan it again, so that the leader is moved first", m.label()))
+    failed(format!("{} is the leader", m.label()), "plan it again, so that the leader is moved first")
 }
 
 pub(in crate::ops) fn check_after(
@@ -204,7 +235,9 @@ pub(in crate::ops) fn check_after(
     change: &MemberChange,
 ) -> Condition {
     let own = match change {
-        _ if !is_applied(change, view) => NotYet("the member list does not show the change yet".into()),
+        _ if !is_applied(change, view) => {
+            not_yet("the member list does not show the change yet", diagnose(view))
+        }
         MemberChange::PromoteLearner { peer_urls } => {
             match member_at(view, peer_urls).map_or(Met, |m| check_member(view, m)) {
                 // A learner that has refused the password is out of reach until the poller connects again.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::MemberChange;
 use super::checks::{check_learner, member_at};
 use crate::model::units::{age, thousands};
-use crate::ops::conditions::{Condition, lag};
+use crate::ops::conditions::{Condition, Refusal, lag};
 use crate::ops::engine::state::{Engine, WaitError};
 use crate::ops::engine_api::{ClusterApi, PollScope};
 use crate::ops::event::OperationEvent;
@@ -26,7 +26,9 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
         let mut last_sample: Option<(Duration, Option<u64>)> = None;
         loop {
             let view = self.poll_view(PollScope::Status).await.map_err(WaitError::Stopped)?;
-            let Condition::NotYet(reason) = check_learner(&view, &peer_urls) else { return Ok(()) };
+            let Condition::NotYet(Refusal { reason, .. }) = check_learner(&view, &peer_urls) else {
+                return Ok(());
+            };
             self.check_stop()?;
             let now = self.cluster.clock();
             if last_sample.is_none_or(|(at, _)| now >= at + REPORT_INTERVAL) {

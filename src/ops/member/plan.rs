@@ -7,11 +7,13 @@ use super::checks::{
     LearnerState, check_before, finished_reason, has_started, listed, may_be_healthy_voter, member_at,
 };
 use super::{MemberChange, MemberRequest, NewMember};
+use crate::diagnose::stop_command;
 use crate::model::known_defects::Release;
 use crate::model::text::{printable, shell_quoted};
 use crate::model::upgrade::release_of;
-use crate::model::{AlarmKind, ClusterView, MemberId, MemberState, MemberView};
-use crate::ops::conditions::{Condition, check_member};
+use crate::model::{ClusterView, MemberId, MemberState, MemberView};
+use crate::ops::conditions::{Condition, check_member, removed};
+use crate::ops::move_leader::plan::is_far;
 use crate::ops::operation_history::{PastOperation, PastStep};
 use crate::ops::outcome::{OperationOutcome, StepOutcome};
 use crate::ops::plan::{PlanRequest, Step, StepAction, Subject};
@@ -29,8 +31,7 @@ impl PlanBuilder<'_> {
         if let Some(reason) = finished_reason(request, view) {
             return Err(PlanError::NothingToDo(reason));
         }
-        let find =
-            |id| listed(view, id).ok_or_else(|| PlanError::Impossible(format!("member {id} was removed")));
+        let find = |id| listed(view, id).ok_or_else(|| PlanError::from(removed(view, id)));
         let mut planner = MemberPlanner { builder: self, expected: view.clone() };
         let (title, name, effect) = match request {
             MemberRequest::Add { new, stays_learner } => {
@@ -64,12 +65,36 @@ impl PlanBuilder<'_> {
         self.plan.title = format!("{title} of member {}", printable(&name));
         self.plan.subject = Subject::members([printable(&name).into_owned()]);
         self.plan.consequences.splice(..0, [effect, quorum]);
-        if view.alarm_member_ids(AlarmKind::Corrupt).next().is_some() {
-            self.warn(
-                "CORRUPT is raised: make sure with a hash check that the members with the right data stay",
-            );
-        }
         Ok(())
+    }
+
+    /// A member without data crashes while the leader talks to it. After its removal it starts as an empty cluster that accepts
+    /// writes, if its `--initial-cluster` names only itself. That is so for the first member of kubeadm.
+    fn stop_check(&mut self, m: &MemberView) {
+        if m.learner || !has_started(m) {
+            return;
+        }
+        let view = self.input.view;
+        let local =
+            view.local_etcd.as_deref().filter(|etcd| view.row_of(etcd).is_some_and(|row| row.id == m.id));
+        let is_stopped = local
+            .is_some_and(|etcd| !etcd.has_process && etcd.log.as_ref().is_some_and(|log| log.is_stopped));
+        let risk = "After the removal it could start as an empty cluster";
+        let name = m.label();
+        let is_down =
+            matches!(m.state, MemberState::Refused | MemberState::Restarting | MemberState::Starting);
+        if is_down && local.is_some_and(|etcd| etcd.is_static_pod) {
+            self.block(
+                format!("the kubelet starts {name} again. {risk}"),
+                format!("first {}", stop_command(local)),
+            );
+        } else if m.separate.is_some() {
+            self.block(format!("{name} runs as a separate cluster"), "first stop etcd on its host");
+        } else if is_down && !is_stopped {
+            self.warn(format!(
+                "systemd or the kubelet may start {name} again. {risk}: first stop etcd on its host, if you have not done that"
+            ));
+        }
     }
 }
 
@@ -133,7 +158,7 @@ impl MemberPlanner<'_, '_> {
             .members
             .iter()
             .filter(can_lead)
-            .min_by_key(|m| (self.builder.has_different_data(m), m.latency));
+            .min_by_key(|m| (self.builder.has_different_data(m), is_far(view, m, from), m.latency));
         if let Some(to) = best.and_then(|m| m.id).filter(|_| view.leader == Some(from)) {
             self.builder.plan.steps.push(Step::move_leader(view, from, to));
             self.expected.leader = Some(to);
@@ -152,13 +177,7 @@ impl MemberPlanner<'_, '_> {
         if let Some(warning) = removal_warning(m) {
             builder.warn(warning);
         }
-        let different = builder.input.different_data;
-        if m.is_voter()
-            && !different.contains(&member)
-            && let Some(other) = different.iter().find_map(|id| listed(&self.expected, *id))
-        {
-            builder.warn(format!("the hash check found different data on {}, not on {name}", other.label()));
-        }
+        builder.stop_check(m);
         if m.is_voter() && self.expected.voter_count() == 1 {
             builder.warn("one voter is left, with the only copy of the data: save a snapshot first");
         }
@@ -220,7 +239,7 @@ impl MemberPlanner<'_, '_> {
     fn ensure_added(&mut self, new: &NewMember, is_learner: bool, is_only_step: bool) {
         let NewMember { name, peer_urls } = new;
         if !is_plain_name(name) {
-            self.builder.block("the new member needs a name: use letters, digits, dots, - and _");
+            self.builder.block("the new member needs a name", "use letters, digits, dots, - and _");
         }
         self.url_checks(peer_urls);
         let is_meant = |m: &&MemberView| {
@@ -231,7 +250,7 @@ impl MemberPlanner<'_, '_> {
             self.builder.plan.skipped.push(format!("{} was already added", added.label()));
         } else {
             if let Some(other) = existing.filter(|m| !is_meant(m)) {
-                self.builder.block(format!("{} has this peer URL: choose another", other.label()));
+                self.builder.block(format!("{} has this peer URL", other.label()), "choose another");
             }
             self.add_step(new, is_learner);
         }
@@ -258,14 +277,7 @@ impl MemberPlanner<'_, '_> {
 
     fn add_step(&mut self, NewMember { name, peer_urls }: &NewMember, is_learner: bool) {
         if is_plain_name(name) && self.expected.members.iter().any(|m| m.listed && m.name.raw() == name) {
-            self.builder.block(format!("another member has the name {name}: choose another"));
-        }
-        if let Some(leader) = self.expected.leader.filter(|id| self.builder.input.different_data.contains(id))
-        {
-            let leader = self.expected.name_of(leader);
-            self.builder.block(format!(
-                "the leader {leader} has different data, which a new member would copy: move the leader first"
-            ));
+            self.builder.block(format!("another member has the name {name}"), "choose another");
         }
         let added = member_at(&self.expected, peer_urls).is_none().then(|| MemberView {
             peer_urls: peer_urls.iter().map(|url| url.as_str().into()).collect(),
@@ -313,7 +325,7 @@ impl MemberPlanner<'_, '_> {
             || !peer_urls.iter().all(|url| is_peer_url(url))
             || !peer_urls.iter().all_unique()
         {
-            self.builder.block("the peer URL is not valid: write https://HOST:PORT or http://HOST:PORT");
+            self.builder.block("the peer URL is not valid", "write https://HOST:PORT or http://HOST:PORT");
         } else if peer_urls.iter().any(|url| known().all(|other| has_tls(other.raw()) != has_tls(url))) {
             self.builder.warn("no member has a peer URL with this scheme: check http and https");
         }

@@ -2,10 +2,13 @@
 
 use std::time::Duration;
 
-use crate::model::units::thousands;
+use itertools::Itertools;
+
+use crate::model::units::{latency, thousands};
 use crate::model::{ClusterId, ClusterView, MemberId, MemberView};
-use crate::ops::conditions::Condition::{self, NotYet};
-use crate::ops::conditions::{MAX_LAG, all, has_leader, is_healthy, lag, voter};
+use crate::ops::conditions::{
+    Condition, MAX_LAG, all, diagnose, has_leader, is_healthy, lag, not_yet, voter,
+};
 use crate::ops::outcome::StepOutcome;
 use crate::ops::pending_call::LostCall;
 use crate::ops::plan::{PlanRequest, Step, StepAction, Subject, etcdctl_for_member};
@@ -18,7 +21,7 @@ impl PlanBuilder<'_> {
         self.plan.subject = Subject::members([name.clone()]);
         self.add_consequence("Writes wait during the election, usually 10 to 300 ms.");
         let Some(from) = self.input.view.leader else {
-            self.block("no leader, so it cannot be moved");
+            self.block("no leader, so it cannot be moved", diagnose(self.input.view));
             return;
         };
         if from == to {
@@ -26,6 +29,12 @@ impl PlanBuilder<'_> {
             return;
         }
         self.plan.steps.push(Step::move_leader(self.input.view, from, to));
+        let [now, then] =
+            [from, to].map(|id| quorum_round_trip(self.input.view, self.input.view.member(id)?));
+        if let Some((now, then)) = now.zip(then).filter(|(now, then)| is_much_longer(*then, *now)) {
+            let (now, then) = (latency(now), latency(then));
+            self.add_consequence(format!("{name} is far from the other voters: each write will wait about {then} for them, instead of {now}."));
+        }
         self.require(check_before(self.plan.cluster, self.input.view, to), format!("{name} is healthy"));
         match self.input.view.member(to).and_then(|m| lag(self.input.view, m)) {
             None => self.warn(format!("the lag of {name} is unknown")),
@@ -48,16 +57,50 @@ impl Step {
 }
 
 /// Returns the step that moves the leader from a member to a healthy voter. It prefers members that are defragmented before (`is_done`),
-/// have caught up and respond fast. None if no other voter is healthy.
+/// are near a quorum, and have caught up. None if no other voter is healthy.
 pub(in crate::ops) fn move_to_best_voter(
     view: &ClusterView,
     from: MemberId,
+    different_data: &[MemberId],
     is_done: impl Fn(&MemberView) -> bool,
 ) -> Option<Step> {
     let healthy = view.members.iter().filter(|m| m.is_voter() && m.id != Some(from) && m.state.is_healthy());
-    let best =
-        healthy.min_by_key(|m| (!is_done(m), lag(view, m).is_none_or(|lag| lag > MAX_LAG), m.latency))?;
+    let is_behind = |m: &MemberView| lag(view, m).is_none_or(|lag| lag > MAX_LAG);
+    let best = healthy.min_by_key(|m| {
+        (
+            view.has_different_data(m) || m.id.is_some_and(|id| different_data.contains(&id)),
+            !is_done(m),
+            is_far(view, m, from),
+            is_behind(m),
+            m.latency,
+        )
+    })?;
     Some(Step { estimate: Some(Duration::from_secs(1)), ..Step::move_leader(view, from, best.id?) })
+}
+
+/// Returns how long a write would wait for a quorum if `m` were the leader. It uses the medians of the round trips that `m` has
+/// measured since its start, and is `None` if it has too few of them.
+fn quorum_round_trip(view: &ClusterView, m: &MemberView) -> Option<Duration> {
+    let metrics = m.metrics.as_ref()?;
+    let peers =
+        view.members.iter().filter(|peer| peer.is_voter() && peer.id != m.id && peer.state.is_healthy());
+    let round_trips = peers.filter_map(|peer| metrics.rtt_to(peer.id?)?.quantile(0.5));
+    round_trips.sorted().nth(view.quorum()?.checked_sub(2)?)
+}
+
+/// Returns whether writes would be much slower with `m` as the leader than with another voter that is not `leader`.
+pub(in crate::ops) fn is_far(view: &ClusterView, m: &MemberView, leader: MemberId) -> bool {
+    let others = view
+        .members
+        .iter()
+        .filter(|other| other.is_voter() && other.id != Some(leader) && other.state.is_healthy());
+    let best = others.filter_map(|other| quorum_round_trip(view, other)).min();
+    quorum_round_trip(view, m).zip(best).is_some_and(|(own, best)| is_much_longer(own, best))
+}
+
+/// The buckets of etcd's histogram double, and a round trip within one site takes less than 10 ms.
+fn is_much_longer(round_trip: Duration, other: Duration) -> bool {
+    round_trip > (other * 3).max(Duration::from_millis(10))
 }
 
 pub(in crate::ops) fn remaining(view: &ClusterView, to: MemberId) -> Result<PlanRequest, String> {
@@ -81,7 +124,10 @@ pub(in crate::ops) fn check_after(cluster: ClusterId, view: &ClusterView, to: Me
     if voters.filter(follows).count() >= view.quorum().unwrap_or(1) {
         return has_leader(view, cluster);
     }
-    all([has_leader(view, cluster), NotYet("fewer members than a quorum report the new leader".into())])
+    all([
+        has_leader(view, cluster),
+        not_yet("fewer members than a quorum report the new leader", diagnose(view)),
+    ])
 }
 
 pub(in crate::ops) fn resolve(lost: &LostCall<'_>, to: MemberId) -> Option<StepOutcome> {
@@ -95,6 +141,29 @@ pub(in crate::ops) fn resolve(lost: &LostCall<'_>, to: MemberId) -> Option<StepO
 mod tests {
     use super::*;
     use crate::model::MemberState;
+
+    /// The leader m1 and this host are at the small site, with m2 and m3.
+    #[test]
+    fn leader_moves_to_the_site_that_has_a_quorum() {
+        let mut view = crate::testing::healthy(7);
+        let ids: Vec<_> = view.members.iter().filter_map(|m| m.id).collect();
+        for (i, m) in view.members.iter_mut().enumerate() {
+            let histogram = |is_near| {
+                let buckets = vec![
+                    (0.0008, u64::from(is_near)),
+                    (0.0512, u64::from(is_near)),
+                    (0.1024, 1),
+                    (f64::INFINITY, 1),
+                ];
+                crate::model::metrics::Histogram { buckets, sum: 0.0 }
+            };
+            m.latency = Some(Duration::from_millis(if i < 3 { 1 } else { 80 }));
+            m.metrics_mut().peer_rtt =
+                ids.iter().enumerate().map(|(j, id)| (*id, histogram((i < 3) == (j < 3)))).collect();
+        }
+        let step = move_to_best_voter(&view, ids[0], &[], |_| true).unwrap();
+        assert!(ids[3..].contains(&step.action.member().unwrap()), "{}", step.title);
+    }
 
     #[test]
     fn leader_is_not_moved_to_a_hung_member() {

@@ -131,7 +131,7 @@ impl PerfCheck<'_> {
             }
             let view = poll.view();
             match can_keep_writing(&view, self.call.cluster) {
-                Condition::NotYet(reason) | Condition::Failed(reason) => return reason,
+                Condition::NotYet(refusal) | Condition::Failed(refusal) => return refusal.to_string(),
                 Condition::Met if view.term != term => return "the cluster had a leader election".into(),
                 Condition::Met => {}
             }

@@ -1,10 +1,11 @@
 //! What must be true before and during a performance check. No I/O.
 
 use super::PerfOptions;
+use crate::model::host::WAL_SEGMENT;
 use crate::model::units::percent;
 use crate::model::{Bytes, ClusterId, ClusterView, Quota};
-use crate::ops::conditions::Condition::{self, Failed, Met};
-use crate::ops::conditions::{all, has_leader, is_healthy, is_steady};
+use crate::ops::conditions::Condition::{self, Met};
+use crate::ops::conditions::{all, failed, has_leader, is_healthy, is_steady};
 
 pub(super) const DEFAULT_QUOTA: Bytes = Bytes(2 << 30);
 
@@ -16,16 +17,38 @@ pub(in crate::ops) fn check_before(
     view: &ClusterView,
     options: &PerfOptions,
 ) -> Condition {
-    all([can_keep_writing(view, cluster), is_steady(view), can_grow(view, options.max_growth())])
+    all([
+        can_keep_writing(view, cluster),
+        is_steady(view),
+        can_grow(view, options.max_growth()),
+        has_disk_space(view, options),
+    ])
 }
 
 /// Returns whether a performance check may continue. A lag is normal under its load.
 pub(super) fn can_keep_writing(view: &ClusterView, cluster: ClusterId) -> Condition {
     let no_alarm = view.alarms.first().map_or(Met, |a| {
-        Failed(format!("{} is raised: run {}", a.kind, view.connection.etcdtop("diagnose")))
+        failed(format!("{} is raised", a.kind), format!("run {}", view.connection.etcdtop("diagnose")))
     });
     let voters = all(view.members.iter().filter(|m| m.is_voter()).map(is_healthy));
     all([no_alarm, voters, has_leader(view, cluster), can_grow(view, Bytes(0))])
+}
+
+/// Each write is in the WAL too, which needs less than the db. etcd exits if it cannot allocate the next segment.
+fn has_disk_space(view: &ClusterView, options: &PerfOptions) -> Condition {
+    let growth = options.max_growth().0;
+    all(view.members.iter().filter_map(|m| {
+        let disk = m.data_disk()?;
+        let for_wal = growth / 2 + WAL_SEGMENT.0;
+        let disks = match disk.wal_free {
+            Some(wal_free) => vec![("disk", disk.free, growth), ("WAL disk", wal_free, for_wal)],
+            None => vec![("disk", disk.free, growth + for_wal)],
+        };
+        let (name, free, needed) = disks.into_iter().find(|(_, free, needed)| free.0 < *needed)?;
+        let reason =
+            format!("the {name} of {} has {free} free, and the check needs {}", m.label(), Bytes(needed));
+        Some(failed(reason, "free space on that disk, or use a smaller --load or --duration"))
+    }))
 }
 
 /// Learners count too, because they also raise NOSPACE.
@@ -39,9 +62,7 @@ fn can_grow(view: &ClusterView, growth: Bytes) -> Condition {
         };
         let (name, limit) = (m.label(), percent(MAX_PERF_QUOTA_SHARE));
         (size.share_of(quota) > MAX_PERF_QUOTA_SHARE).then(|| {
-            Failed(format!(
-                "the db size of {name} {verb} {size}, above {limit} of its quota {quota}: {advice}"
-            ))
+            failed(format!("the db size of {name} {verb} {size}, above {limit} of its quota {quota}"), advice)
         })
     }))
 }

@@ -43,10 +43,10 @@ impl PlanBuilder<'_> {
             ));
         }
         if usage.prefix_keys > 0 {
-            self.block(format!(
-                "the {prefix} has {}: use another --prefix, or wait until the keys of an interrupted check have expired",
-                format_keys(usage.prefix_keys)
-            ));
+            self.block(
+                format!("the {prefix} has {}", format_keys(usage.prefix_keys)),
+                "use another --prefix, or wait until the keys of an interrupted check have expired",
+            );
         }
         self.usage_checks(usage);
         let prefix = shell_quoted(&String::from_utf8_lossy(&prefix.key));

@@ -10,7 +10,7 @@ use crate::ops::call::{CALL_TIMEOUT, CallContext};
 use crate::ops::compact::plan::COMPACTION_IS_FINAL;
 use crate::ops::conditions::is_raised;
 use crate::ops::defrag::DefragOptions;
-use crate::ops::disarm::checks::recovery_command;
+use crate::ops::disarm::checks::{may_be_in_use_stale, recovery_command};
 use crate::ops::engine_api::CallOutput;
 use crate::ops::operation_history::PastOperation;
 use crate::ops::plan::{OnStepFailure, PlanRequest, StepAction, Subject};
@@ -41,8 +41,7 @@ impl<'a> PlanBuilder<'a> {
         if let Some((m, size, quota)) = full {
             let label = m.label();
             self.block(format!(
-                "{label} is a learner, cannot be defragmented, and would raise the alarm again: its db size is {size} of its quota {quota}; promote it, or remove it and add it again afterwards"
-            ));
+                "{label} is a learner, cannot be defragmented, and would raise the alarm again: its db size is {size} of its quota {quota}"), "promote it, or remove it and add it again afterwards");
         }
     }
 
@@ -106,21 +105,45 @@ impl<'a> PlanBuilder<'a> {
             }
             return;
         }
+        if is_full && may_be_in_use_stale(self.input.view, m) {
+            self.warn(format!("{line}, but that value may be from before the last compaction. If the defragmentation frees nothing, delete keys, or raise --quota-backend-bytes"));
+            return;
+        }
         // The kept revisions may be old ones too.
         let advice = match recovery_command(self.input.view).filter(|_| keep > 0) {
             Some(command) => {
-                format!("To keep fewer revisions, run: {command}. If that frees too little, delete keys")
+                format!("to keep fewer revisions, run: {command}. If that frees too little, delete keys")
             }
-            None => "Delete keys".to_owned(),
+            None => "delete keys".to_owned(),
         };
         let advice = format!("{advice}, or raise --quota-backend-bytes");
         let reason = format!("the plan keeps all revisions (up to {})", thousands(keep));
         if is_full {
-            self.block(format!("{line}, and {reason}, so it would free nothing. {advice}"));
+            self.block(format!("{line}, and {reason}, so it would free nothing"), advice);
         } else {
-            self.warn(format!("{line}, and {reason}, so the db is soon full again. {advice}"));
+            self.warn(format!("{line}, and {reason}, so the db is soon full again: {advice}"));
         }
     }
+}
+
+/// Returns how many revisions a recovery keeps by default: 1,000, or fewer if so many would still fill the quota. The estimate takes all
+/// revisions to have the same size. If keys fill the quota, no number helps, and the result is 1,000.
+pub fn sufficient_keep(view: &ClusterView) -> u64 {
+    const USUAL: u64 = 1_000;
+    let compacted = view.compact_revision.map_or(0, |r| r.0.max(0));
+    let revisions = view.revision.map_or(0, |r| r.0.abs_diff(compacted));
+    let is_sufficient = |keep: &u64| {
+        view.responding().all(|m| {
+            let known =
+                || Some((m.status.as_ref()?.db_size_in_use?, m.quota().bytes()?, m.metrics.as_ref()?.keys?));
+            let Some((in_use, quota, keys)) = known() else { return true };
+            // The newest value of a key may be older than the compact revision.
+            let stored = if compacted > 0 { keys.saturating_add(revisions) } else { revisions.max(keys) };
+            let left = keys.saturating_add(*keep).min(stored);
+            Bytes((in_use.0 / stored.max(1)).saturating_mul(left)).share_of(quota) < MAX_IN_USE
+        })
+    };
+    [USUAL, 100, 10, 0].into_iter().find(is_sufficient).unwrap_or(USUAL)
 }
 
 /// A resumed recovery saves no second snapshot.
@@ -247,6 +270,7 @@ mod tests {
         let full = |revisions: i64| {
             let mut view = with_alarms(healthy(3), &[AlarmKind::NoSpace]);
             view.compact_revision = view.revision.map(|r| Revision(r.0 - revisions));
+            view.members.iter_mut().for_each(|m| m.metrics_mut().compactions = Some(0));
             for status in view.members.iter_mut().filter_map(|m| m.status.as_mut()) {
                 (status.db_size, status.db_size_in_use) = (status.db_quota, status.db_quota);
             }
@@ -261,7 +285,7 @@ mod tests {
             (8, "run: etcdtop recover nospace --keep 0. If that"),
             // A single deletion since the last compaction.
             (1, "run: etcdtop recover nospace --keep 0. If that"),
-            (0, "Delete keys, or raise --quota-backend-bytes"),
+            (0, "delete keys, or raise --quota-backend-bytes"),
         ] {
             let refused = refusal(revisions, 1_000).unwrap();
             assert!(refused.contains(advice), "{revisions}: {refused}");

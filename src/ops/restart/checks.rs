@@ -3,15 +3,16 @@
 use super::{RestartRequest, RestartTarget};
 use crate::model::{ClusterId, ClusterView, MemberId, MemberState, MemberView};
 use crate::ops::conditions::Condition::{self, Failed, Met, NotYet};
-use crate::ops::conditions::{all, check_member, has_leader};
+use crate::ops::conditions::{WAIT, all, check_member, diagnose, has_leader, not_yet};
 use crate::ops::member::checks::listed;
+use crate::ops::move_leader::plan::is_far;
 use crate::ops::plan::{Step, StepAction};
 
 /// Returns why a member does not count for the quorum. Unlike the detail of its state, this text does not change every second.
 pub(super) fn problem_of(view: &ClusterView, m: &MemberView) -> Option<String> {
     match check_member(view, m) {
         Met => None,
-        NotYet(reason) if m.state.is_healthy() => Some(reason),
+        NotYet(refusal) if m.state.is_healthy() => Some(refusal.reason),
         NotYet(_) | Failed(_) => Some(m.describe_state()),
     }
 }
@@ -23,9 +24,9 @@ pub(in crate::ops) fn can_stop(
     member: MemberId,
     has_downtime: bool,
 ) -> Condition {
-    let Some(quorum) = view.quorum() else { return NotYet("the member list is unknown".into()) };
+    let Some(quorum) = view.quorum() else { return not_yet("the member list is unknown", diagnose(view)) };
     if let Some(m) = view.members.iter().find(|m| m.state == MemberState::Defragmenting) {
-        return NotYet(m.describe_state());
+        return not_yet(m.describe_state(), WAIT);
     }
     let mut others: Vec<_> = view.members.iter().filter(|m| m.is_voter() && m.id != Some(member)).collect();
     // A member that is down is the cause, and one without a leader only the effect.
@@ -36,7 +37,10 @@ pub(in crate::ops) fn can_stop(
         Met
     } else {
         let cause = problems.first().map_or("a voter was removed", String::as_str);
-        NotYet(format!("{cause}, so the quorum needs {}", view.name_of(member)))
+        not_yet(
+            format!("{cause}, so the quorum needs {}", view.name_of(member)),
+            "repair the other voters first",
+        )
     };
     all([has_quorum, has_leader(view, cluster)])
 }
@@ -87,7 +91,8 @@ pub(super) fn order(
     let best = view.members.iter().filter(|m| m.is_voter() && m.id != leader).min_by_key(|m| {
         // Until the move is the next step, members are down for their own restarts.
         let is_unfit = at == 0 && check_member(view, m) != Met;
-        (is_unfit, order[at..].iter().any(|s| member(s) == m.id), m.id != planned)
+        let is_pending = order[at..].iter().any(|s| member(s) == m.id);
+        (is_unfit, is_pending, view.has_different_data(m), is_far(view, m, from), m.id != planned)
     });
     if let Some(to) = best.and_then(|m| m.id) {
         order.insert(at, Step::move_leader(view, from, to));

@@ -110,8 +110,8 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
         request: &RestartRequest,
         view: &'a ClusterView,
     ) -> Result<(&'a MemberView, MemberId, bool), WaitError> {
-        if let Condition::Failed(reason) = has_leader(view, self.plan.cluster) {
-            return Err(WaitError::NotMet(reason));
+        if let Condition::Failed(refusal) = has_leader(view, self.plan.cluster) {
+            return Err(WaitError::NotMet(refusal.to_string()));
         }
         let turn = &self.restart_turn;
         let has_restarted = |m: &MemberView| turn.sign_of_restart(request, m).is_some();
@@ -194,11 +194,11 @@ impl RestartTurn {
             };
         }
         let is_away = !m.state.is_responding();
-        if let Condition::NotYet(reason) | Condition::Failed(reason) =
+        if let Condition::NotYet(refusal) | Condition::Failed(refusal) =
             can_stop(cluster, view, member, has_downtime)
             && !(has_downtime && is_away)
         {
-            return Waiting(DoNotRestart, format!("DO NOT RESTART {name} now: {reason}"));
+            return Waiting(DoNotRestart, format!("DO NOT RESTART {name} now: {}", refusal.reason));
         }
         // It may be loading its data, which another restart would interrupt.
         if is_away {

@@ -57,8 +57,8 @@ impl PlanBuilder<'_> {
         let view = self.input.view;
         for m in view.members.iter().filter(|m| m.listed && !m.state.is_healthy()) {
             match check_member(view, m) {
-                Condition::Failed(reason) if members.contains(&m) => {
-                    self.block(format!("{reason}; or name only the other members"));
+                Condition::Failed(refusal) if members.contains(&m) => {
+                    self.block(refusal.reason, format!("{}; or name only the other members", refusal.next));
                 }
                 _ => self.warn(m.describe_state()),
             }
@@ -87,9 +87,6 @@ impl PlanBuilder<'_> {
                 "no /metrics of {unproven}, so only a closed port shows a restart: use --metrics-url for a proof"
             ));
         }
-        if is_raised(view, None, AlarmKind::Corrupt) {
-            self.warn("CORRUPT is raised: a member with different data may refuse to start");
-        }
         if is_raised(view, None, AlarmKind::NoSpace) {
             self.add_consequence("NOSPACE stays raised until you disarm it.");
         }
@@ -100,7 +97,7 @@ impl PlanBuilder<'_> {
         let members = || self.input.view.members.iter().filter(|m| m.listed);
         let releases = || members().filter_map(release_of);
         let Some((oldest, newest)) = releases().min().zip(releases().max()) else {
-            return self.block("the versions of the members are unknown");
+            return self.block("the versions of the members are unknown", "wait until they respond");
         };
         let (from, to) = (MinorVersion::from(oldest), goal.minor());
         let check = self.input.view.connection.etcdtop("upgrade-check");
@@ -109,14 +106,15 @@ impl PlanBuilder<'_> {
             && !is_resumed
             && members().all(|m| release_of(m).is_some_and(|r| r > goal.min_release()));
         if members().any(|m| m.status.as_ref().is_some_and(|s| s.downgrade_target.is_some())) {
-            self.block(format!("a downgrade is running: finish or cancel it, then run {check}"));
+            self.block("a downgrade is running", format!("finish or cancel it, then run {check}"));
         } else if MinorVersion::from(newest) > to || is_older_patch {
-            self.block(format!(
-                "{newest} to {goal} is a downgrade: follow etcd's downgrade guide, or see {check} for the next version"
-            ));
+            self.block(
+                format!("{newest} to {goal} is a downgrade"),
+                format!("follow etcd's downgrade guide, or see {check} for the next version"),
+            );
         } else if from.next() < to {
             let next = from.next();
-            self.block(format!("{oldest} to {goal} skips {next}: start with {check} --to {next}"));
+            self.block(format!("{oldest} to {goal} skips {next}"), format!("start with {check} --to {next}"));
         } else if from < to {
             self.add_consequence(format!("Run {check} --to {to} first."));
             self.plan.confirm_reason =
@@ -130,16 +128,17 @@ impl PlanBuilder<'_> {
 
     fn quota_checks(&mut self, quota: Bytes, members: &[&MemberView]) {
         if let Some(m) = members.iter().find(|m| m.state.is_responding() && m.quota() == Quota::Unknown) {
-            self.block(format!(
-                "{} does not report its quota: use --metrics-url, or restart without this goal",
-                m.label()
-            ));
+            self.block(
+                format!("{} does not report its quota", m.label()),
+                "use --metrics-url, or restart without this goal",
+            );
         }
         let largest = members.iter().filter_map(|m| m.db_size()).max().unwrap_or_default();
         if largest >= quota {
-            self.block(format!(
-                "the db size is {largest}, so a quota of {quota} raises NOSPACE: choose a larger one"
-            ));
+            self.block(
+                format!("the db size is {largest}, so a quota of {quota} raises NOSPACE"),
+                "choose a larger one",
+            );
         } else if quota > MAX_QUOTA {
             self.warn(format!("etcd suggests a quota of at most {MAX_QUOTA}"));
         }

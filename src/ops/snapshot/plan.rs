@@ -6,9 +6,9 @@ use std::time::Duration;
 use super::VerifyLevel;
 use crate::model::text::shell_quoted;
 use crate::model::units::{age, thousands, time_between};
-use crate::model::{AlarmKind, ClusterView, MemberId, MemberView, Role};
-use crate::ops::conditions::Condition::{self, Failed, Met, NotYet};
-use crate::ops::conditions::{MAX_LAG, lag};
+use crate::model::{ClusterView, MemberId, MemberView, Role};
+use crate::ops::conditions::Condition::{self, Failed, Met};
+use crate::ops::conditions::{MAX_LAG, REPAIR_MEMBER, lag, not_yet, removed};
 use crate::ops::operation_history::PastOperation;
 use crate::ops::plan::{PlanRequest, Step, StepAction, Subject, etcdctl_for_member};
 use crate::ops::plan_builder::{PlanBuilder, PlanError};
@@ -56,9 +56,8 @@ impl<'a> PlanBuilder<'a> {
 
     /// Returns whether a member has different data, according to a hash check, a CORRUPT alarm or its revision.
     pub(in crate::ops) fn has_different_data(&self, m: &MemberView) -> bool {
-        let corrupt = self.input.view.alarm_member_ids(AlarmKind::Corrupt);
-        self.input.different_data.iter().copied().chain(corrupt).any(|id| m.id == Some(id))
-            || self.input.view.has_other_revision(m)
+        m.id.is_some_and(|id| self.input.different_data.contains(&id))
+            || self.input.view.has_different_data(m)
     }
 
     /// Returns the healthiest follower that has caught up, or else any member that responds. Members with different data come last.
@@ -93,16 +92,10 @@ impl<'a> PlanBuilder<'a> {
         self.add_consequence("Changes nothing in the cluster. The member reads its whole file once and sends it over the network.");
         self.snapshot_step(source, directory, name, verify);
         if !source.state.is_responding() {
-            self.block(source.describe_state());
+            self.block(source.describe_state(), "choose another member, or none");
             return Ok(());
         }
         self.pass(format!("{} responds", source.label()));
-        if self.has_different_data(source) {
-            self.warn(format!(
-                "the data of {} differs from that of the majority, and the snapshot will have it",
-                source.label()
-            ));
-        }
         match source.lag {
             Some(..=MAX_LAG) => self.pass("it has caught up with the leader"),
             Some(lag) => self.warn(format!(
@@ -122,10 +115,10 @@ impl<'a> PlanBuilder<'a> {
             SnapshotFirst::ByDefault => ", or run without a snapshot (--no-snapshot)",
         };
         match (self.input.snapshot_space, source.db_size()) {
-            (Some(Err(reason)), _) => self.block(format!("{reason}: set --snapshot-dir{without}")),
+            (Some(Err(reason)), _) => self.block(reason, format!("set --snapshot-dir{without}")),
             (Some(Ok(space)), Some(size)) => match space.check(directory, size, "the snapshot") {
                 Ok(()) => self.pass(format!("{} free in {}", space.free, directory.display())),
-                Err(reason) => self.block(format!("{reason}: free space there, set --snapshot-dir{without}")),
+                Err(reason) => self.block(reason, format!("free space there, set --snapshot-dir{without}")),
             },
             _ => {}
         }
@@ -164,15 +157,15 @@ pub(in crate::ops) fn remaining(past: &PastOperation, request: PlanRequest) -> R
 pub(in crate::ops) fn check_before(view: &ClusterView, member: MemberId) -> Condition {
     match view.member(member) {
         Some(m) if m.state.is_responding() => Met,
-        Some(m) => NotYet(m.describe_state()),
-        None => Failed(format!("member {member} was removed")),
+        Some(m) => not_yet(m.describe_state(), REPAIR_MEMBER),
+        None => Failed(removed(view, member)),
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::{Alarm, ClusterView};
+    use crate::model::{Alarm, AlarmKind, ClusterView};
     use crate::ops::plan_builder::PlanInput;
     use crate::ops::planner::plan;
     use crate::testing::healthy;
@@ -187,7 +180,7 @@ mod tests {
             verify: VerifyLevel::Full,
         };
         let plan = plan(&request, input).unwrap();
-        let warns = plan.checks.iter().any(|c| c.line.contains("differs from that of the majority"));
+        let warns = plan.checks.iter().any(|c| c.line.contains("has different data"));
         (plan.steps[0].action.member().unwrap(), warns)
     }
 

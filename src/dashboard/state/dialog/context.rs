@@ -6,7 +6,9 @@ use std::sync::Arc;
 
 use jiff::Timestamp;
 
+use crate::diagnose::Finding;
 use crate::model::{ClusterView, MemberId};
+use crate::ops::conditions::Refusal;
 use crate::ops::operation_history::PastOperation;
 use crate::ops::plan::{CheckResult, Plan, PlanRequest, PreflightCheck};
 use crate::ops::planner::{self, PlanError, PlanInput};
@@ -25,7 +27,8 @@ pub struct DialogContext {
     pub different_data: Vec<MemberId>,
     /// The error says why no snapshot can be saved.
     pub snapshot_space: Option<Result<DirectorySpace, String>>,
-    pub running_operation: Option<String>,
+    pub running_operation: Option<Refusal>,
+    pub findings: Vec<Finding>,
     pub is_lock_read: bool,
     pub snapshots: PathBuf,
     pub test_key: String,
@@ -50,7 +53,8 @@ pub(super) fn make_plan(
             snapshot_first: snapshot_first.then_some(context.snapshots.as_path()),
             different_data: &context.different_data,
             snapshot_space: context.snapshot_space.as_ref(),
-            running_operation: context.running_operation.as_deref(),
+            running_operation: context.running_operation.as_ref(),
+            findings: &context.findings,
             is_lock_read: context.is_lock_read,
             test_key: &context.test_key,
             options: context.continues.as_ref().map(|past| &past.options),

@@ -4,6 +4,7 @@ use tui_input::Input;
 
 use super::context::{DialogContext, make_plan};
 use super::{PlanDialog, PlanField};
+use crate::model::ClusterView;
 use crate::ops::plan::{CheckResult, Plan, PlanRequest, PreflightCheck};
 use crate::ops::restart::RestartGoal;
 
@@ -35,6 +36,11 @@ impl PlanDialog {
             || count(&self.plan, CheckResult::Warn) > 0 && !is_confirming
     }
 
+    /// The peer URLs are probed only after the dialog has opened.
+    pub(crate) fn has_older_probes(&self, view: &ClusterView) -> bool {
+        self.request.is_member_operation() && self.context.view.closed_peer_urls != view.closed_peer_urls
+    }
+
     pub(crate) const fn is_resume(&self) -> bool {
         self.context.continues.is_some()
     }
@@ -46,19 +52,20 @@ impl PlanDialog {
         if context.view.cluster_id != Some(self.plan.cluster) || resumed(&context) != resumed(&self.context) {
             return false;
         }
+        let has_older_probes = self.has_older_probes(&context.view);
         let mut new = Self { context, ..self.clone() };
         new.replan();
         let was_blocked = count(&self.plan, CheckResult::Block) > 0;
         let has_cleared = count(&new.plan, CheckResult::Block) == 0
             && (was_blocked || count(&new.plan, CheckResult::Warn) < count(&self.plan, CheckResult::Warn));
-        if has_cleared {
+        if has_cleared || has_older_probes {
             // An Enter that was meant for the old plan must not start the new one.
             new.typed = Input::default();
             if matches!(new.focus, PlanField::Cancel | PlanField::Name | PlanField::Run) {
                 new.focus = new.first_field();
             }
         }
-        if has_cleared || was_blocked {
+        if has_cleared || was_blocked || has_older_probes {
             *self = new;
         }
         has_cleared

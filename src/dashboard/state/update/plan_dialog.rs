@@ -9,6 +9,7 @@ use crate::dashboard::state::overlay::Overlay;
 use crate::dashboard::state::{ActionId, Effect, Key, Observation, State};
 use crate::model::Role;
 use crate::model::hashes::HashCheck;
+use crate::ops::conditions::{Refusal, WAIT};
 use crate::ops::delete::DeleteRequest;
 use crate::ops::member::checks::listed;
 use crate::ops::member::{MemberRequest, NewMember};
@@ -16,6 +17,7 @@ use crate::ops::operation::Operation;
 use crate::ops::other_operation::LockStatus;
 use crate::ops::plan::{DefragOptions, KeepRevisions, PlanRequest, VerifyLevel};
 use crate::ops::restart::{RestartGoal, RestartRequest};
+use crate::ops::sufficient_keep;
 use crate::ops::{Plan, last_snapshot};
 
 pub(super) fn open(state: &mut State, id: ActionId) {
@@ -105,7 +107,7 @@ pub(super) fn open_request(state: &mut State, id: Option<ActionId>, request: Pla
 /// Lets an open dialog follow the cluster until its checks have cleared.
 pub(super) fn plan_again(state: &mut State) {
     let Some(Overlay::Plan(dialog)) = &state.overlay else { return };
-    if !dialog.is_waiting_for_checks() {
+    if !dialog.is_waiting_for_checks() && !dialog.has_older_probes(&state.newest().view) {
         return;
     }
     let id = match dialog.request {
@@ -123,7 +125,11 @@ pub(super) fn plan_again(state: &mut State) {
 
 /// Only a compaction up to a deletion frees its space, and under NOSPACE the deletion has the newest revisions.
 fn recovery_keep(Observation { view, operations, .. }: &Observation) -> u64 {
-    if operations.history.has_uncompacted_deletion(view) { 0 } else { revisions_to_keep(view) }
+    if operations.history.has_uncompacted_deletion(view) {
+        0
+    } else {
+        revisions_to_keep(view).min(sufficient_keep(view))
+    }
 }
 
 /// Returns what a recovery from NOSPACE would do now.
@@ -135,7 +141,7 @@ pub(super) fn recovery_plan(state: &State) -> Option<Plan> {
 
 /// A plan is made from the newest observation, never from an earlier time on screen.
 fn dialog_context(state: &State, id: Option<ActionId>) -> DialogContext {
-    let Observation { view, operations, snapshots, hashes, .. } = state.newest();
+    let Observation { view, operations, snapshots, hashes, findings, .. } = state.newest();
     let (history, session) = (&operations.history, &state.session);
     // The journal may have a newer check, or lack the check of this session.
     let different = hashes.iter().flat_map(HashCheck::different_members);
@@ -146,7 +152,8 @@ fn dialog_context(state: &State, id: Option<ActionId>) -> DialogContext {
         rates: history.rates.clone(),
         last_snapshot: last_snapshot(history, &session.snapshot_path, snapshots.saved(), view.cluster_id),
         different_data: different.chain(history.different_data.iter().copied()).collect(),
-        running_operation: operations.running().map(|o| o.plan.title.clone()).or_else(|| {
+        findings: findings.clone(),
+        running_operation: operations.running().map(|o| Refusal::new(&o.plan.title, WAIT)).or_else(|| {
             // A snapshot may run at the same time.
             let other = operations.elsewhere().filter(|_| id != Some(ActionId::Snapshot))?;
             Some(other.describe_with_advice(&view.connection))

@@ -1,0 +1,52 @@
+//! Plans for keys, values and revisions that are much larger than usual.
+
+use etcdtop::lab::LabClusterOptions;
+use etcdtop::model::Bytes;
+
+use crate::support::cluster::TestCluster;
+use crate::support::job::JobHost;
+use crate::support::writes::{client, put_unless_full};
+
+async fn start(quota_mib: u64) -> (TestCluster, JobHost) {
+    let options =
+        LabClusterOptions { members: 1, quota: Some(Bytes(quota_mib << 20)), ..LabClusterOptions::default() };
+    let cluster = TestCluster::start(options).await;
+    let job = JobHost::new(cluster.endpoints_text());
+    (cluster, job)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn deletion_knows_large_values_after_small_ones_and_deletes_long_names() {
+    let (cluster, job) = start(128).await;
+    let mut kv = client(&cluster).await.kv_client();
+    for i in 0..310 {
+        let value = vec![b'x'; if i < 300 { 1 } else { 1 << 20 }];
+        put_unless_full(&mut kv, &format!("mixed/{i:03}"), &value).await.unwrap();
+    }
+    let plan = job.expect_exit(0, &["delete", "mixed/", "--prefix", "--dry-run"]).await.out;
+    let plan = plan.split_whitespace().collect::<Vec<_>>().join(" ");
+    assert!(plan.contains("310 keys, 10 MiB") && plan.contains("up to 3 keys at a time"), "{plan}");
+
+    let padding = "x".repeat(1_500_000);
+    for name in
+        [format!("long/1{padding}"), format!("long/{padding}1"), format!("long/{padding}2"), "long0".into()]
+    {
+        put_unless_full(&mut kv, &name, b"").await.unwrap();
+    }
+    job.expect_exit(0, &["delete", "long/", "--prefix", "--yes"]).await;
+    assert_eq!(cluster.etcdctl(&["get", "long", "--prefix", "--keys-only"]).trim(), "long0");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn recovery_from_large_revisions_needs_one_run_also_after_a_compaction() {
+    let (cluster, job) = start(16).await;
+    let mut kv = client(&cluster).await.kv_client();
+    for compacts in [false, true] {
+        while put_unless_full(&mut kv, "large", &vec![b'x'; 200 << 10]).await.is_some() {}
+        if compacts {
+            let current = kv.get("none", None).await.unwrap().header().unwrap().revision();
+            cluster.etcdctl(&["compact", &current.to_string(), "--physical"]);
+        }
+        job.expect_exit(0, &["recover", "nospace", "--yes"]).await;
+    }
+}
