@@ -20,7 +20,7 @@ const MODULES: &[(&str, &[&str])] = &[
     ("poll", &["config", "etcd", "host", "model"]),
     ("diagnose", &["glossary", "poll", "model"]),
     ("lab", &["kubernetes", "etcd", "host", "snapshot", "model"]),
-    ("ops", &["glossary", "config", "etcd", "host", "poll", "snapshot", "model"]),
+    ("ops", &["glossary", "config", "diagnose", "etcd", "host", "poll", "snapshot", "model"]),
     ("keys", &["kubernetes", "config", "etcd", "host", "ops", "poll", "snapshot", "model"]),
     ("recording", &["ops", "snapshot", "model"]),
     (

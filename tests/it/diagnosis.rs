@@ -111,6 +111,22 @@ async fn full_quota_and_failed_requests_are_found() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-rest: slow"]
+async fn watchers_of_a_client_that_does_not_read_are_found() {
+    let cluster = TestCluster::start(LabClusterOptions { members: 1, ..LabClusterOptions::default() }).await;
+    let mut diagnosis_watch = diagnosis_watch(&cluster);
+    let mut stream = client(&cluster).await.watch("fill/0", None).await.unwrap();
+    for _ in 0..500 {
+        stream.message().await.unwrap();
+        stream.watch("fill/0", None).await.unwrap();
+    }
+    puts(&client(&cluster).await, 20, 1, 10 << 10).await;
+    diagnosis_watch.wait_for_finding("slow_watchers", |_| true).await;
+    drop(stream);
+    diagnosis_watch.wait_resolved("slow_watchers").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn corrupt_alarm_is_critical() {
     let cluster = TestCluster::new().await;
     let mut diagnosis_watch = diagnosis_watch(&cluster);
@@ -198,7 +214,7 @@ async fn member_with_different_data_is_found_by_majority() {
     let endpoints = cluster.endpoints_text();
     let plan =
         run_blocking(&["snapshot", "save", "--dry-run", "--member", "m2", "--endpoints", &endpoints]).await;
-    assert!(plan.all().contains("the data of m2 differs"), "{}", plan.all());
+    assert!(plan.all().contains("m2 has different data"), "{}", plan.all());
     let refused =
         run_blocking(&["diagnose", "--endpoints", &endpoints, "--for", "0s", "--hashkv", "--read-only"])
             .await;

@@ -150,7 +150,7 @@ proptest! {
                 PlanRequest::MoveLeader { to: last.id.unwrap() },
                 has_leader && last.state.is_responding() && last.id != view.leader,
             ),
-            4 => (PlanRequest::Compact(KeepRevisions::Last(1_000)), has_leader),
+            4 => (PlanRequest::Compact(KeepRevisions::Last(1_000)), has_leader && !alarms.contains(&AlarmKind::Corrupt)),
             _ => (
                 PlanRequest::Snapshot { member: None, directory: "/x".into(), name: None, verify: VerifyLevel::Full },
                 view.members.iter().any(|m| m.state.is_responding()),

@@ -271,20 +271,20 @@ fn learner_with_a_constant_lag_is_reported_once() {
 
 /// `--yes` confirms only a removal without a warning.
 #[test]
-fn removal_has_a_warning_unless_the_voter_is_down_and_the_right_data_stays() {
-    use MemberState::{Hung, NoLeader, OutOfReach, Refused, Slow, Starting};
+fn removal_has_a_warning_unless_the_host_is_down_and_the_right_data_stays() {
+    use MemberState::{Hung, NoLeader, OutOfReach, Refused, Slow, Starting, Unreachable};
     let has_warning = |state, different_data: &[MemberId]| {
         let view = with_state(healthy(3), 2, state, "");
         let input = PlanInput { different_data, ..PlanInput::new(&view, "sim", "k") };
         let plan = planner::plan(&replace_request(&view.members[2]), input).unwrap();
         plan.checks.iter().any(|c| c.result == CheckResult::Warn)
     };
-    for state in [Slow, Hung, Starting, NoLeader, OutOfReach] {
+    for state in [Slow, Hung, Starting, NoLeader, OutOfReach, Refused] {
         assert!(has_warning(state, &[]), "{state:?}");
     }
     let [other, removed] = [1, 2].map(|i| healthy(3).members[i].id.unwrap());
-    assert!(!has_warning(Refused, &[]) && !has_warning(Refused, &[removed]));
-    assert!(has_warning(Refused, &[other]));
+    assert!(!has_warning(Unreachable, &[]) && !has_warning(Unreachable, &[removed]));
+    assert!(has_warning(Unreachable, &[other]));
 }
 
 #[test]
