@@ -121,10 +121,14 @@ fn members_of_three_nodes_are_repaired_as_printed() {
     );
     replace_as_printed(cp3, &wait_for_diagnosis(cp3, "its db is damaged"));
 
-    // etcd#12227: the first member has only itself in --initial-cluster.
-    cp1.run("pkill -STOP -x etcd; rm -r /var/lib/etcd/member; pkill -KILL -x etcd");
-    wait_for_diagnosis(cp3, "cp1 is a separate cluster");
-    replace_as_printed(cp1, &wait_for_diagnosis(cp1, "cp1 is a separate cluster"));
+    // etcd#12227: the first member has only itself in --initial-cluster. A new leader would send it a snapshot, but the old one does not.
+    cp1.run(
+        "etcdtop move-leader cp2 --yes; pkill -STOP -x etcd; rm -r /var/lib/etcd/member; pkill -KILL -x etcd",
+    );
+    let found = wait_for_diagnosis(cp1, "its data is older than the cluster remembers");
+    let refused = cp1.try_run(&format!("{} --dry-run", found.command)).expect_code(3);
+    assert!(refused.err.contains("the kubelet starts cp1 again"), "{refused}");
+    replace_as_printed(cp1, &found);
     for node in &control_plane.nodes {
         node.run(&kubectl(node, &format!("-n shop create configmap {}", node.name)));
     }
