@@ -12,6 +12,7 @@ use super::connection::Connection;
 use super::error::EtcdError;
 use super::permit::Permit;
 use super::stream::Dialer;
+use crate::model::keys::is_kubernetes_object;
 use crate::model::{AlarmKind, Bytes, ClusterId, Endpoint, MemberId, Revision};
 
 /// Other versions of etcdtop recognise the test key by this value.
@@ -38,6 +39,7 @@ pub(crate) struct StoredKeys {
     /// This counts the keys of the whole range.
     pub(crate) count: u64,
     pub(crate) has_more: bool,
+    pub(crate) has_kubernetes_objects: bool,
     /// This is the current revision.
     pub(crate) revision: Revision,
 }
@@ -250,6 +252,7 @@ impl Connection {
             keys: keys.collect(),
             count: u64::try_from(reply.count()).unwrap_or_default(),
             has_more: reply.more(),
+            has_kubernetes_objects: reply.kvs().iter().any(|kv| is_kubernetes_object(kv.value())),
             revision: Revision(reply.header().map_or(0, ResponseHeader::revision)),
         })
     }

@@ -1,6 +1,7 @@
 //! Counts, sizes and writes of keys, by resource, namespace and key.
 
 mod group;
+mod kubernetes;
 mod level;
 mod report;
 mod sums;
@@ -8,6 +9,7 @@ mod sums;
 pub use group::{
     KUBERNETES_ROOTS, KeyGroup, LARGE_RESOURCES, key_after_prefix, prefix_end, resource_name, successor,
 };
+pub use kubernetes::{has_api_server_format, is_kubernetes_object, namespace_root};
 pub use level::KeyLevel;
 pub use report::{GroupSizes, KeyCounts, KeyReport, KeySizes, WriteCounts, WriteReport, WriterName};
 pub use sums::{GroupSums, LargestSums, MAX_PATH, Summable, share};

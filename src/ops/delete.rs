@@ -70,6 +70,9 @@ pub struct DeleteSize {
     /// This is the size of the largest key of the sample, with its value. Old journals do not have it.
     #[serde(default)]
     pub largest: Bytes,
+    /// The sample has an object of Kubernetes.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_kubernetes_objects: bool,
 }
 
 impl DeleteSize {

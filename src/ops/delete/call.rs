@@ -64,6 +64,7 @@ async fn measure_on(connection: &Connection, target: &DeleteTarget) -> Result<De
         sample_keys: 0,
         sample_bytes: Bytes(0),
         largest: Bytes(0),
+        has_kubernetes_objects: false,
     };
     if target.lacks_slash() {
         let below = DeleteTarget { key: [&target.key[..], b"/"].concat(), is_prefix: true };
@@ -77,6 +78,7 @@ async fn measure_on(connection: &Connection, target: &DeleteTarget) -> Result<De
             size.sample_bytes.0 += key.size.0;
             size.largest = size.largest.max(key.size);
         }
+        size.has_kubernetes_objects |= page.has_kubernetes_objects;
         visits = page.count.saturating_add(visits);
         if size.sample_keys >= MIN_SAMPLE_KEYS && Instant::now() >= deadline || visits >= MAX_SAMPLE_VISITS {
             break;

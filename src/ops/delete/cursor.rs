@@ -68,7 +68,7 @@ mod tests {
             };
             let keys = range.iter().take(limit).map(stored).collect();
             let (count, has_more) = (range.len() as u64, range.len() > limit);
-            cursor.advance(&StoredKeys { keys, count, has_more, revision });
+            cursor.advance(&StoredKeys { has_kubernetes_objects: false, keys, count, has_more, revision });
             listed.extend(range.iter().take(limit).cloned());
             visits += range.len();
         }

@@ -64,7 +64,8 @@ impl PlanBuilder<'_> {
 
     fn target_checks(&mut self, target: &DeleteTarget, size: &DeleteSize) {
         // Events have no finalizers, and etcd itself deletes them when their lease expires.
-        if target.kubernetes_path().is_some_and(|path| !path.starts_with(b"events/")) {
+        if target.kubernetes_path().map_or(size.has_kubernetes_objects, |path| !path.starts_with(b"events/"))
+        {
             self.warn("Kubernetes runs no finalizers for these objects, so volumes or load balancers can stay behind, and it deletes the objects that they own. Use kubectl delete if it works");
         }
         let others = size.keys.saturating_sub(size.below_slash);
