@@ -27,7 +27,7 @@ mod unit;
 mod values;
 
 pub use data_files::DataReader;
-pub(crate) use etcdutl::Etcdutl;
+pub(crate) use etcdutl::{Etcdutl, ProgramCopy, static_pod_programs};
 pub use files::HostFiles;
 pub(crate) use files::{host_name, is_same_file};
 pub use inspect::inspect_files;

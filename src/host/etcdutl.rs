@@ -1,4 +1,4 @@
-//! Finds an etcdutl that root can run safely.
+//! Finds an etcdutl, and for a restore drill an etcd, that root can run safely.
 //!
 //! The unpacked images of containerd are not searched: each user who can start a pod can put a file named etcdutl there, and root
 //! owns it. Instead, containerd is asked for the one image that the manifest of etcd names.
@@ -16,9 +16,10 @@ use tokio::time::timeout;
 
 use super::child::{self, child_command};
 use super::data_dir::DataDir;
-use super::files::{entries, is_same_file};
+use super::files::{HostFiles, entries, is_same_file};
 use super::manifest::PodManifest;
 use super::process::HostProcess;
+use super::static_pods::{ETCD, MANIFEST_DIRECTORY, StaticPods};
 use crate::model::known_defects::Release;
 
 const CONTAINERD_TIMEOUT: Duration = Duration::from_secs(60);
@@ -27,8 +28,55 @@ pub struct Etcdutl {
     pub path: PathBuf,
     /// Messages show this text, which has the path and the version.
     pub label: String,
-    /// `path` leads through this copy in memory or directory of a process. Unlike a process id, it cannot pass to another process.
-    _handle: Option<File>,
+    _copy: Option<ProgramCopy>,
+}
+
+/// A program in memory. It stays valid when its container stops or its image is unmounted.
+pub struct ProgramCopy {
+    file: File,
+    label: String,
+}
+
+impl ProgramCopy {
+    /// Copies the file `inside` of the file system at `root`, if no other user can change it.
+    fn new(root: &Path, inside: &Path, source: &str) -> Result<Self, String> {
+        let path = root.join(inside.strip_prefix("/").unwrap_or(inside));
+        if !is_protected(root, &path) {
+            return Err(format!("{source} has no {} that belongs to root", inside.display()));
+        }
+        let copy = || -> std::io::Result<File> {
+            let mut file = File::from(memfd_create("etcdtop-copy", MemfdFlags::CLOEXEC)?);
+            std::io::copy(&mut File::open(&path)?, &mut file)?;
+            Ok(file)
+        };
+        Ok(Self {
+            file: copy().map_err(|e| e.to_string())?,
+            label: format!("{} of {source}", inside.display()),
+        })
+    }
+
+    pub fn path(&self) -> PathBuf {
+        path_of(&self.file)
+    }
+}
+
+/// Returns etcd and etcdutl of etcd's static pod, from its container or else from its image. It is `None` on a host without that pod.
+/// `warn` reports a failed clean-up.
+pub async fn static_pod_programs(warn: impl Fn(&str)) -> Option<Result<Vec<ProgramCopy>, String>> {
+    const NAMES: [&str; 2] = ["etcd", "etcdutl"];
+    let manifest = match StaticPods::new(Path::new(MANIFEST_DIRECTORY)).ok()?.read(ETCD).transpose()? {
+        Ok(manifest) => manifest,
+        Err(e) => return Some(Err(e.to_string())),
+    };
+    let settings = manifest.etcd_settings(&HostFiles::this()).ok();
+    let data = settings.and_then(|settings| manifest.data_directory(&settings)).map(|path| DataDir { path });
+    let processes = HostProcess::find(|name| name == "etcd");
+    if let Some(found) =
+        processes.iter().find_map(|p| copy_from_process(&p.directory, data.as_ref()?, &NAMES))
+    {
+        return Some(Ok(found));
+    }
+    Some(copy_from_image(&manifest, &NAMES, warn).await.map_err(|e| e.to_string()))
 }
 
 impl Etcdutl {
@@ -50,7 +98,11 @@ impl Etcdutl {
         let cache = cache.join(format!("etcd/{}.{}", needed.0, needed.1));
         let installed = find_installed("etcdutl", Some(cache)).map(|path| path.map(Self::from_path));
         let processes = HostProcess::find(|name| name == "etcd");
-        let running = processes.iter().filter_map(|process| Self::from_process(&process.directory, data));
+        let running = processes
+            .iter()
+            .filter_map(|p| copy_from_process(&p.directory, data, &["etcdutl"]))
+            .flatten()
+            .map(Self::from_copy);
         let mut reasons = Vec::new();
         for candidate in installed.chain(running.map(Ok)) {
             match candidate.and_then(|found| found.check_release(needed)) {
@@ -59,7 +111,9 @@ impl Etcdutl {
             }
         }
         let Some(manifest) = manifest else { return Err(reasons) };
-        let in_image = Self::from_image(manifest, warn).await;
+        let in_image = copy_from_image(manifest, &["etcdutl"], warn)
+            .await
+            .map(|mut found| Self::from_copy(found.remove(0)));
         let in_image = in_image.map_err(|e| format!("The image of etcd's static pod was not used: {e}"));
         in_image
             .and_then(|found| found.check_release(needed))
@@ -67,65 +121,11 @@ impl Etcdutl {
     }
 
     fn from_path(path: PathBuf) -> Self {
-        Self { label: path.display().to_string(), path, _handle: None }
+        Self { label: path.display().to_string(), path, _copy: None }
     }
 
-    /// Finds the etcdutl next to the etcd of this member, also in a container. Any process can have the name etcd. So the process must run
-    /// as this user, and have the database of this member open for writing.
-    fn from_process(directory: &Path, data: &DataDir) -> Option<Self> {
-        let handle = File::open(directory).ok()?;
-        let process = PathBuf::from(format!("/proc/{}/fd/{}", std::process::id(), handle.as_raw_fd()));
-        let user = geteuid().as_raw();
-        let status = fs::read_to_string(process.join("status")).ok()?;
-        status.lines().find(|line| *line == format!("Uid:\t{user}\t{user}\t{user}\t{user}"))?;
-        // Another owner could replace the database by a link to a file of a pod.
-        let database =
-            data.database().metadata().ok().filter(|_| is_protected(Path::new("/"), &data.database()))?;
-        entries(&process.join("fd")).find(|link| {
-            link.metadata().is_ok_and(|file| is_same_file(&file, &database))
-                && link.symlink_metadata().is_ok_and(|link| link.mode() & 0o200 != 0)
-        })?;
-        let program = process.join("exe").read_link().ok()?.with_file_name("etcdutl");
-        let root = process.join("root");
-        let path = root.join(program.strip_prefix("/").ok()?);
-        let label = format!("{}/root{}", directory.display(), program.display());
-        is_protected(&root, &path).then_some(Self { path, label, _handle: Some(handle) })
-    }
-
-    /// The kubelet runs this image as root on the same data. The program is copied, so that the image is mounted only for a moment.
-    async fn from_image(manifest: &PodManifest, warn: impl Fn(&str)) -> Result<Self, Box<dyn Error>> {
-        if !is_protected(Path::new("/"), &manifest.path.canonicalize()?) {
-            return Err(format!("another user can change {}", manifest.path.display()).into());
-        }
-        let image = stored_name(manifest.image().ok_or("the manifest names none")?);
-        let ctr = find_installed("ctr", None).next().ok_or("containerd's ctr is not in PATH")??;
-        let mut copy = File::from(memfd_create("etcdutl", MemfdFlags::CLOEXEC)?);
-        let root = tempfile::Builder::new().prefix("etcdtop-image-").tempdir()?.keep();
-        let run_ctr = async |args: [&str; 2]| {
-            let mut command = child_command(None, &ctr);
-            command.args(["--namespace=k8s.io", "images"]).args(args).arg(&root);
-            timeout(CONTAINERD_TIMEOUT, child::run(command))
-                .await
-                .map_err(|_| "containerd does not respond")?
-        };
-        let mut copied = run_ctr(["mount", &image]).await.map(drop);
-        if copied.is_ok() {
-            let program = root.join("usr/local/bin/etcdutl");
-            copied = if is_protected(&root, &program) {
-                let bytes = File::open(program).and_then(|mut file| std::io::copy(&mut file, &mut copy));
-                bytes.map(drop).map_err(|e| e.to_string())
-            } else {
-                Err(format!("{image} has no /usr/local/bin/etcdutl that belongs to root"))
-            };
-            if let Err(e) = run_ctr(["unmount", "--rm"]).await {
-                warn(&format!("{} may still be mounted: {e}", root.display()));
-            }
-        }
-        // Its contents are not removed, because the image may still be mounted.
-        let _ = fs::remove_dir(&root);
-        copied?;
-        let path = format!("/proc/{}/fd/{}", std::process::id(), copy.as_raw_fd()).into();
-        Ok(Self { path, label: format!("/usr/local/bin/etcdutl of {image}"), _handle: Some(copy) })
+    fn from_copy(copy: ProgramCopy) -> Self {
+        Self { path: copy.path(), label: copy.label.clone(), _copy: Some(copy) }
     }
 
     fn check_release(mut self, needed: Release) -> Result<Self, String> {
@@ -141,6 +141,61 @@ impl Etcdutl {
         self.label = format!("{label} ({release})");
         Ok(self)
     }
+}
+
+/// Copies programs next to the etcd of this member, also in a container. Any process can have the name etcd. So the process must run
+/// as this user, and have the database of this member open for writing.
+fn copy_from_process(directory: &Path, data: &DataDir, names: &[&str]) -> Option<Vec<ProgramCopy>> {
+    let handle = File::open(directory).ok()?;
+    let process = path_of(&handle);
+    let user = geteuid().as_raw();
+    let status = fs::read_to_string(process.join("status")).ok()?;
+    status.lines().find(|line| *line == format!("Uid:\t{user}\t{user}\t{user}\t{user}"))?;
+    // Another owner could replace the database by a link to a file of a pod.
+    let database =
+        data.database().metadata().ok().filter(|_| is_protected(Path::new("/"), &data.database()))?;
+    entries(&process.join("fd")).find(|link| {
+        link.metadata().is_ok_and(|file| is_same_file(&file, &database))
+            && link.symlink_metadata().is_ok_and(|link| link.mode() & 0o200 != 0)
+    })?;
+    let (etcd, root) = (process.join("exe").read_link().ok()?, process.join("root"));
+    let source = format!("{}/root", directory.display());
+    names.iter().map(|name| ProgramCopy::new(&root, &etcd.with_file_name(name), &source).ok()).collect()
+}
+
+/// The kubelet runs this image as root on the same data. The programs are copied, so that the image is mounted only for a moment.
+async fn copy_from_image(
+    manifest: &PodManifest,
+    names: &[&str],
+    warn: impl Fn(&str),
+) -> Result<Vec<ProgramCopy>, Box<dyn Error>> {
+    if !is_protected(Path::new("/"), &manifest.path.canonicalize()?) {
+        return Err(format!("another user can change {}", manifest.path.display()).into());
+    }
+    let image = stored_name(manifest.image().ok_or("the manifest names none")?);
+    let ctr = find_installed("ctr", None).next().ok_or("containerd's ctr is not in PATH")??;
+    let root = tempfile::Builder::new().prefix("etcdtop-image-").tempdir()?.keep();
+    let run_ctr = async |args: [&str; 2]| {
+        let mut command = child_command(None, &ctr);
+        command.args(["--namespace=k8s.io", "images"]).args(args).arg(&root);
+        timeout(CONTAINERD_TIMEOUT, child::run(command)).await.map_err(|_| "containerd does not respond")?
+    };
+    let mut copied = run_ctr(["mount", &image]).await.map(|_| Vec::new());
+    if copied.is_ok() {
+        let copy = |name| ProgramCopy::new(&root, &Path::new("/usr/local/bin").join(name), &image);
+        copied = names.iter().map(copy).collect();
+        if let Err(e) = run_ctr(["unmount", "--rm"]).await {
+            warn(&format!("{} may still be mounted: {e}", root.display()));
+        }
+    }
+    // Its contents are not removed, because the image may still be mounted.
+    let _ = fs::remove_dir(&root);
+    Ok(copied?)
+}
+
+/// Child processes can open this path too. Unlike a process id, an open file cannot pass to another process.
+fn path_of(file: &File) -> PathBuf {
+    format!("/proc/{}/fd/{}", std::process::id(), file.as_raw_fd()).into()
 }
 
 /// containerd stores `name:tag@digest` without the tag.

@@ -30,19 +30,24 @@ pub fn cache_directory() -> PathBuf {
 }
 
 impl Binaries {
-    /// Finds the minor version `wanted` (such as `3.6`) or else the newest. Fails if it is missing or does not run.
-    pub fn find(wanted: Option<&str>) -> Result<Self, LabError> {
+    /// Works like [`Self::find`], but returns `None` if etcd is missing.
+    pub(super) fn search(wanted: Option<&str>) -> Result<Option<Self>, LabError> {
         let cache = cache_directory();
         for version in wanted.map_or(TESTED_VERSIONS.to_vec(), |version| vec![version]).into_iter().rev() {
             let directory = cache.join("etcd").join(version);
             if directory.join("etcd").is_file() {
-                return Self::in_directory(&directory);
+                return Self::in_directory(&directory).map(Some);
             }
         }
         let in_path = std::env::var_os("PATH")
             .and_then(|path| std::env::split_paths(&path).find(|directory| directory.join("etcd").is_file()));
         let found = in_path.map(|directory| Self::in_directory(&directory)).transpose()?;
-        if let Some(found) = found.filter(|found| wanted.is_none_or(|wanted| found.is(wanted))) {
+        Ok(found.filter(|found| wanted.is_none_or(|wanted| found.is(wanted))))
+    }
+
+    /// Finds the minor version `wanted` (such as `3.6`) or else the newest. Fails if it is missing or does not run.
+    pub fn find(wanted: Option<&str>) -> Result<Self, LabError> {
+        if let Some(found) = Self::search(wanted)? {
             return Ok(found);
         }
         let (version, remedy) = match wanted {
@@ -55,21 +60,24 @@ impl Binaries {
                 "install etcd, or run scripts/fetch-tools demo in the source directory of etcdtop".into(),
             ),
         };
+        let cache = cache_directory();
         let cache = cache.display();
         Err(LabError::Host(format!("no {version} on this machine (looked in {cache} and in PATH): {remedy}")))
     }
 
     /// Fails if `etcd` in this directory does not run or does not print its version.
     pub(crate) fn in_directory(directory: &Path) -> Result<Self, LabError> {
-        let etcd = directory.join("etcd");
+        Self::new(directory.join("etcd"), Some(directory.join("etcdutl")).filter(|p| p.is_file()))
+    }
+
+    pub(super) fn new(etcd: PathBuf, etcdutl: Option<PathBuf>) -> Result<Self, LabError> {
         let broken = |reason: String| LabError::Host(format!("{} does not run: {reason}", etcd.display()));
         let output = clean_command(&etcd).arg("--version").output().map_err(|e| broken(e.to_string()))?;
         let text = String::from_utf8_lossy(&output.stdout);
         let version = text.lines().find_map(|line| line.strip_prefix("etcd Version: "));
         let version =
             version.ok_or_else(|| broken("it does not print its version".into()))?.trim().to_owned();
-        let etcdutl = Some(directory.join("etcdutl")).filter(|p| p.is_file());
-        Ok(Self { etcdctl: directory.join("etcdctl"), etcdutl, version, etcd })
+        Ok(Self { etcdctl: etcd.with_file_name("etcdctl"), etcdutl, version, etcd })
     }
 
     /// `minor` is a version such as `3.6`.

@@ -8,12 +8,12 @@ use std::time::Duration;
 use procfs::{Current, Meminfo};
 use tokio::task::spawn_blocking;
 
-use super::binaries::{Binaries, TESTED_VERSIONS};
+use super::binaries::{Binaries, TESTED_VERSIONS, cache_directory};
 use super::cluster::{LabCluster, LabClusterOptions, LabMember};
 use super::error::LabError;
 use super::scratch;
 use crate::etcd::Connection;
-use crate::host::child;
+use crate::host::{ProgramCopy, child, static_pod_programs};
 use crate::model::known_defects::minor_release;
 use crate::model::text::printable;
 use crate::model::{Bytes, Revision};
@@ -37,17 +37,16 @@ const READY_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Restores a snapshot into a temporary directory, starts etcd on loopback, compares revision and keys with the file,
 /// and removes everything. Only this process can connect to that etcd. `launcher` is this program, see `process`.
+/// `warn` reports an image of etcd that stays mounted.
 pub async fn drill(
     snapshot: Arc<Snapshot>,
     status: &SnapshotStatus,
     launcher: Option<PathBuf>,
+    warn: impl Fn(&str),
 ) -> Result<DrillReport, LabError> {
-    let binaries = find_binaries(needed_release(&snapshot))?;
+    let DrillPrograms { binaries, etcdutl, copies: _copies } =
+        DrillPrograms::find(needed_release(&snapshot), warn).await?;
     let version = binaries.version.clone();
-    let etcdutl = binaries.etcdutl.clone().ok_or_else(|| {
-        let etcd = binaries.etcd.display();
-        LabError::Host(format!("etcdutl cannot restore it: there is no etcdutl next to {etcd}"))
-    })?;
     check_space(&scratch::temp_dir(), snapshot.size())?;
     // Before etcd starts, because leases expire while a large file is read.
     let (read, newest) = (Arc::clone(&snapshot), status.revision);
@@ -135,38 +134,87 @@ impl ExpectedContents {
     }
 }
 
-/// Finds an etcd of the release that the file needs, or a newer one. The version becomes part of a path, so only
-/// known versions are accepted.
-fn find_binaries(release: Option<(u32, u32)>) -> Result<Binaries, LabError> {
-    let needed = release.unwrap_or((3, 5));
-    let version = TESTED_VERSIONS.into_iter().find(|known| minor_release(known) == Some(needed));
-    let found = match version.map(|version| Binaries::find(Some(version))) {
-        Some(Ok(found)) => found,
-        _ => Binaries::find(None).map_err(|e| {
-            LabError::Host(format!("{e}. The drill needs etcd and etcdutl from a release archive of etcd, for example in /usr/local/bin"))
-        })?,
-    };
-    if minor_release(&found.version).is_some_and(|found| found < needed) {
-        let needed = format!("{}.{}", needed.0, needed.1);
-        return Err(LabError::Host(format!(
-            "the snapshot is of etcd {needed}, and {} is {}: install etcd {needed} or newer for the drill",
-            found.etcd.display(),
-            found.version
-        )));
-    }
-    Ok(found)
+struct DrillPrograms {
+    binaries: Binaries,
+    etcdutl: PathBuf,
+    /// The paths lead to these copies if the programs are those of etcd's static pod.
+    copies: Vec<ProgramCopy>,
 }
 
-/// Returns whether the directory has space for the restored copy. A live etcd may use the same disk, or the same memory.
-fn check_space(directory: &Path, size: Bytes) -> Result<(), LabError> {
-    let no_space =
-        |reason| LabError::Host(format!("{reason}: set TMPDIR to a directory with more free space"));
-    let mut found = check_directory(directory).map_err(no_space)?;
-    if is_in_memory(directory) {
-        found.free = found.free.min(available_memory().unwrap_or_default());
+impl DrillPrograms {
+    /// Finds an etcd of the release that the file needs, or a newer one: an installed one, or else that of etcd's static pod.
+    async fn find(release: Option<(u32, u32)>, warn: impl Fn(&str)) -> Result<Self, LabError> {
+        let needed = release.unwrap_or((3, 5));
+        let mut reasons = match Self::from_installed(needed) {
+            Ok(found) => return Ok(found),
+            Err(reason) => reason,
+        };
+        if let Some(copies) = static_pod_programs(warn).await {
+            let found = copies.and_then(|copies| {
+                let binaries = Binaries::new(copies[0].path(), Some(copies[1].path()));
+                Self::new(binaries.map_err(|e| e.to_string())?, "it", needed, copies)
+            });
+            match found {
+                Ok(found) => return Ok(found),
+                Err(reason) => reasons += &format!(". The etcd of the static pod was not used: {reason}"),
+            }
+        }
+        Err(LabError::Host(format!(
+            "{reasons}: install etcd {}.{} or newer for the drill. Copy etcd and etcdutl from a release archive of etcd to /usr/local/bin",
+            needed.0, needed.1
+        )))
     }
+
+    /// The version becomes part of a path, so only known versions are accepted.
+    fn from_installed(needed: (u32, u32)) -> Result<Self, String> {
+        let version = TESTED_VERSIONS.into_iter().find(|known| minor_release(known) == Some(needed));
+        let found = match version.map(|version| Binaries::search(Some(version))) {
+            Some(Ok(Some(found))) => found,
+            _ => Binaries::search(None).map_err(|e| e.to_string())?.ok_or_else(|| {
+                format!("no etcd on this machine (looked in {} and in PATH)", cache_directory().display())
+            })?,
+        };
+        let label = found.etcd.display().to_string();
+        Self::new(found, &label, needed, Vec::new())
+    }
+
+    fn new(
+        binaries: Binaries,
+        label: &str,
+        needed: (u32, u32),
+        copies: Vec<ProgramCopy>,
+    ) -> Result<Self, String> {
+        if minor_release(&binaries.version).is_some_and(|found| found < needed) {
+            let ((major, minor), found) = (needed, &binaries.version);
+            return Err(format!("the snapshot is of etcd {major}.{minor}, and {label} is {found}"));
+        }
+        let etcdutl =
+            binaries.etcdutl.clone().ok_or_else(|| format!("there is no etcdutl next to {label}"))?;
+        Ok(Self { binaries, etcdutl, copies })
+    }
+}
+
+/// Checks that the directory has space for the restored copy. The error names another directory if one has the space.
+fn check_space(directory: &Path, size: Bytes) -> Result<(), LabError> {
     let needed = Bytes(size.0.saturating_add(RESTORE_WAL_SIZE.0));
-    found.check(directory, needed, "the drill").map_err(no_space)
+    // A live etcd may use the same disk, or the same memory.
+    let check = |directory: &Path| {
+        let mut found = check_directory(directory)?;
+        if is_in_memory(directory) {
+            found.free = found.free.min(available_memory().unwrap_or_default());
+        }
+        found.check(directory, needed, "the drill, with the WAL of its etcd,")
+    };
+    check(directory).map_err(|reason| {
+        let mut others =
+            ["/var/tmp", "/tmp", "/dev/shm"].into_iter().filter(|other| Path::new(other).is_dir());
+        LabError::Host(match others.find(|other| check(Path::new(other)).is_ok()) {
+            Some(other) => format!("{reason}: set TMPDIR={other}"),
+            None => format!(
+                "{reason}: set TMPDIR to a directory with more free space, or run the drill on another host"
+            ),
+        })
+    })
 }
 
 fn available_memory() -> Option<Bytes> {

@@ -4,12 +4,14 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
 use etcdtop::etcd::Dialer;
+use etcdtop::lab::LabClusterOptions;
 use etcdtop::lab::drill::ExpectedContents;
 use etcdtop::snapshot::{Snapshot, SnapshotMetadata, verify_fast};
 use rustix::process::Signal;
 
 use crate::cli::{RunOutput, run, run_with};
 use crate::support::cluster::{TestCluster, binaries, program};
+use crate::support::operate::fill;
 use crate::support::process::{children, send};
 use crate::support::{wait_for, wait_for_async};
 
@@ -50,6 +52,21 @@ async fn restored_kubernetes_cluster_is_saved_drilled_and_pruned() {
     assert!(pruned.code == 0 && !first.exists() && second.exists(), "{}", pruned.all());
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn comparison_fails_for_an_etcd_with_other_data() {
+    let cluster = TestCluster::start(LabClusterOptions { members: 1, ..LabClusterOptions::default() }).await;
+    let snapshot = Snapshot::open(Path::new(FILE)).unwrap();
+    let revision = verify_fast(&snapshot).revision;
+    let expected = ExpectedContents::from_snapshot(&snapshot, revision).unwrap();
+    let dialer = Dialer::new(cluster.access().clone(), &cluster.endpoints()).unwrap();
+    let connection = dialer.connect(&cluster.endpoints()[0]).await.unwrap();
+    let error = expected.compare(&connection).await.unwrap_err().to_string();
+    assert!(error.contains("has revision 1, the snapshot"), "{error}");
+    fill(&cluster, 1, usize::try_from(revision.0).unwrap() - 1, 0);
+    let error = expected.compare(&connection).await.unwrap_err().to_string();
+    assert!(error.contains("has the hash"), "{error}");
+}
+
 /// The snapshot itself was verified, so retention must count it as verified.
 #[tokio::test(flavor = "multi_thread")]
 async fn drill_that_cannot_run_leaves_the_snapshot_verified() {
@@ -86,7 +103,9 @@ fn drill_error_names_old_etcd_and_full_disk() {
     assert!(too_old.code == 1 && too_old.err.contains(&words), "{}", too_old.all());
     // /proc has no free space.
     let full = run_with(&["snapshot", "drill", FILE], &[("TMPDIR", "/proc")]);
-    assert!(full.code == 1 && full.err.contains("set TMPDIR"), "{}", full.all());
+    assert!(full.code == 1 && full.err.contains("set TMPDIR="), "{}", full.all());
+    let named = full.err.trim().rsplit_once("TMPDIR=").unwrap().1;
+    assert_eq!(run_with(&["snapshot", "drill", FILE], &[("TMPDIR", named)]).code, 0);
 }
 
 /// Kills the drill at the end of the test. A stopped drill would keep its etcd running.

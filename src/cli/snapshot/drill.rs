@@ -89,7 +89,8 @@ async fn verify_and_drill(file: &Path) -> Result<Option<Result<DrillReport, LabE
         print_damages(file, &report.damages);
         return Ok(None);
     }
-    Ok(Some(Box::pin(drill(Arc::new(snapshot), &report.status, std::env::current_exe().ok())).await))
+    let warn = |line: &str| stderr_line!("etcdtop: warning: {line}");
+    Ok(Some(Box::pin(drill(Arc::new(snapshot), &report.status, std::env::current_exe().ok(), warn)).await))
 }
 
 fn store_result(file: &Path, result: Verification) {
