@@ -10,6 +10,7 @@ mod file;
 mod find_key;
 mod free_space;
 mod hash;
+mod history;
 mod identity;
 mod inspect;
 mod key_groups;
@@ -22,6 +23,8 @@ mod page_map;
 mod partial_file;
 mod reader;
 mod restore;
+mod restore_proof;
+mod restored_state;
 mod retention;
 mod tree;
 mod verify;
@@ -37,6 +40,7 @@ pub use file::{Snapshot, TRAILER_SIZE};
 pub use find_key::{KeySearchResult, find_key};
 pub use free_space::{DirectorySpace, MIN_FREE_SPACE, RESTORE_WAL_SIZE, check_directory, is_in_memory};
 pub use hash::{KvDigest, kv_digest};
+pub use history::{HistoryComparison, compare_history, newest_revision};
 pub use identity::{mark_other_clusters, mark_shared_ids};
 pub use inspect::{BucketStats, KeyStats, PageStats, PrefixStats, SnapshotContents, inspect};
 pub use key_groups::{KeyChanges, SnapshotGroups, diff, inspect_groups};
@@ -49,6 +53,8 @@ pub use restore::{
     Platform, RestoreCommand, RestoreOptions, RestorePlan, RestoreStep, UnknownMembersError, restore_plan,
     restored_members,
 };
+pub use restore_proof::{proof_command, restored_cluster_id};
+pub use restored_state::RestoredState;
 pub use retention::{PruneDecision, PruneResult, RetentionPolicy, apply_retention, prune};
 pub use verify::{FastVerifyReport, SnapshotStatus, VerifyDepth, VerifyReport, verify_fast, verify_file};
 pub use wal::{WalError, read_wal};

@@ -86,7 +86,7 @@ pub(super) fn run(global: &GlobalArgs, command: &SnapshotCommand) -> Result<Exit
         SnapshotCommand::List { directory } => directory::run_list(&settings, directory.as_deref()),
         SnapshotCommand::Diff(args) => diff::run(args, format),
         SnapshotCommand::Prune(args) => directory::run_prune(&settings, args),
-        SnapshotCommand::Restore(args) => restore::run(&settings, args),
+        SnapshotCommand::Restore(args) => restore::run(global, &settings, args),
         SnapshotCommand::RestorePlan(args) => restore_plan::run(args, format),
         SnapshotCommand::Get(args) => get::run(args, format),
         SnapshotCommand::Status(SnapshotFile { file }) => verify::run_status(file, format),

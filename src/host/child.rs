@@ -13,6 +13,7 @@ use std::process::{Child, Command, Stdio};
 use std::sync::{LazyLock, mpsc};
 use std::time::Duration;
 
+use rustix::fs::{MemfdFlags, memfd_create};
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, getppid, set_parent_process_death_signal, waitid};
 
 /// With this hidden first argument, etcdtop is the launcher.
@@ -105,7 +106,9 @@ pub(crate) async fn output(mut command: Command) -> Result<ProcessOutput, String
     let program = command.get_program().display().to_string();
     let finished = async {
         // If a pipe is not read while the program runs, it fills up, and the program stops.
-        let (mut output, mut errors) = (tempfile::tempfile()?, tempfile::tempfile()?);
+        // These files are in memory, because the temporary directory can be full or read-only.
+        let new_file = || memfd_create("output", MemfdFlags::CLOEXEC).map(std::fs::File::from);
+        let (mut output, mut errors) = (new_file()?, new_file()?);
         // Ctrl-C in the terminal is for etcdtop only.
         command.process_group(0).stdin(Stdio::null()).stdout(output.try_clone()?).stderr(errors.try_clone()?);
         let mut child = KillOnDrop(spawn(command)?);

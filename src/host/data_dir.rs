@@ -8,20 +8,28 @@
 //! restore-ID/journal    each run with its user, and each step before it starts
 //! restore-ID/finished   the user has seen the result
 //! ```
+//!
+//! With `--wal-dir`, the new WAL waits in `restore-ID/new/wal`. That directory can be on another disk, so it has a `restore-ID` of its own:
+//!
+//! ```text
+//! restore-ID/new/       a copy of the new WAL; empty when its files have been moved into place
+//! restore-ID/old-1/     the former `*.wal` files
+//! ```
 
-use std::fs::{self, DirBuilder, File, Metadata, Permissions};
+use std::fs::{self, DirBuilder, File, Permissions};
 use std::io::{self, ErrorKind};
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt, lchown};
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{FlockOperation, Mode, OFlags, fcntl_lock, flock};
+use rustix::fs::{FlockOperation, Mode, OFlags, XattrFlags, fcntl_lock, flock, getxattr, lsetxattr};
 use rustix::io::Errno;
 
 use super::files::{entries, is_same_file, read_end};
 use super::process::HostProcess;
 
 const MARKER: &str = "member/etcdtop-restore";
+const SELINUX_LABEL: &str = "security.selinux";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum RestoreStage {
@@ -91,8 +99,13 @@ impl DataDir {
     }
 
     /// The new data gets the owner of the old data, or of the nearest directory that exists.
-    pub fn owner(&self) -> io::Result<Metadata> {
-        self.member().ancestors().find_map(|p| p.metadata().ok()).ok_or(ErrorKind::NotFound.into())
+    pub fn owner(&self) -> io::Result<FileOwner> {
+        self.member().ancestors().find_map(|p| FileOwner::read(p).ok()).ok_or(ErrorKind::NotFound.into())
+    }
+
+    /// Returns whether an earlier run of this restore has started to replace a separate WAL directory.
+    pub fn has_separate_wal(&self, id: &str) -> bool {
+        self.restore_directory(id).join("new/wal").exists()
     }
 
     /// bbolt locks the database while it is open. The lock is also visible outside a container.
@@ -126,30 +139,29 @@ impl DataDir {
         })
     }
 
+    /// Changes nothing, and fails where [`Self::start_restore`] would refuse. The error of a second restore is `WouldBlock`.
+    pub fn check_start(&self, id: &str) -> io::Result<()> {
+        if is_locked(&self.path, flock)? {
+            return Err(ErrorKind::WouldBlock.into());
+        }
+        let path = self.restore_directory(id);
+        path.symlink_metadata().map_or(Ok(()), |stat| check_private(&path, &stat))
+    }
+
     /// Creates the directories, and locks them against a second restore.
     pub fn start_restore(&self, id: &str) -> io::Result<RestoreDirectory<'_>> {
-        let create = |path: &Path| DirBuilder::new().recursive(true).mode(0o700).create(path);
-        let (owner, is_new) = (self.owner()?, !self.path.exists());
-        create(&self.path)?;
-        let lock = open_directory(&self.path)?;
-        if is_new {
-            lchown(&self.path, Some(owner.uid()), Some(owner.gid()))?;
-            sync_parent(&self.path)?;
-        }
+        let lock = open_or_create(&self.path, &self.owner()?)?;
         flock(&lock, FlockOperation::NonBlockingLockExclusive)?;
-        create(&self.restore_directory(id))?;
-        let directory = self.open_restore_directory(id)?;
+        let directory = open_private(&self.restore_directory(id))?;
         lock.sync_all()?;
-        Ok(RestoreDirectory { data: self, directory, _lock: lock })
+        Ok(RestoreDirectory { data: self, id: id.into(), directory, _lock: lock })
     }
 
     /// Fails if another user could have written its files.
     pub(super) fn open_restore_directory(&self, id: &str) -> io::Result<File> {
-        let directory = open_directory(&self.restore_directory(id))?;
-        let stat = directory.metadata()?;
-        if stat.uid() != rustix::process::geteuid().as_raw() || stat.mode() & 0o077 != 0 {
-            return Err(io::Error::other(format!("restore-{id} must belong to you and have the mode 700")));
-        }
+        let path = self.restore_directory(id);
+        let directory = open_directory(&path)?;
+        check_private(&path, &directory.metadata()?)?;
         Ok(directory)
     }
 }
@@ -165,6 +177,7 @@ pub(super) fn path_of(directory: &File) -> PathBuf {
 #[derive(Debug)]
 pub struct RestoreDirectory<'a> {
     data: &'a DataDir,
+    id: String,
     directory: File,
     _lock: File,
 }
@@ -176,8 +189,7 @@ impl RestoreDirectory<'_> {
     }
 
     pub fn unused_name(&self, prefix: &str) -> String {
-        let mut names = (1..u32::MAX).map(|number| format!("{prefix}-{number}"));
-        names.find(|name| !self.path().join(name).exists()).unwrap_or_default()
+        unused_name(&self.path(), prefix)
     }
 
     /// Gives the output of etcdutl the owner and mode of the old data, and marks it as complete.
@@ -187,16 +199,18 @@ impl RestoreDirectory<'_> {
         if let Ok(old) = self.data.member().metadata() {
             fs::set_permissions(partial.join("member"), Permissions::from_mode(old.mode()))?;
         }
-        set_owner_and_sync(&partial, &self.data.owner()?)?;
+        self.data.owner()?.apply_and_sync(&partial)?;
         move_durably(&partial, &self.path().join("new"))
     }
 
-    pub fn replace_data(&self) -> io::Result<()> {
+    /// `wal_dir` is etcd's `--wal-dir`. Its files are replaced while no `member` is in place, so that a WAL never meets the wrong db.
+    pub fn replace_data(&self, wal_dir: Option<&Path>) -> io::Result<()> {
         let (member, new) = (self.data.member(), self.path().join("new/member"));
         let in_use = || io::Error::other("etcd has started on this data directory: stop it");
         // Without the new data, the old data must stay.
         new.metadata()?;
-        if self.data.is_in_use()? {
+        let wal = wal_dir.map(|path| self.copy_wal(path)).transpose()?;
+        if self.data.is_in_use()? || wal_dir.map_or(Ok(false), is_wal_in_use)? {
             return Err(in_use());
         }
         if member.exists() {
@@ -208,8 +222,32 @@ impl RestoreDirectory<'_> {
                 return Err(in_use());
             }
         }
+        if let Some(wal) = wal {
+            sync_parent(&member)?;
+            wal.replace()?;
+        }
         move_durably(&new, &member)?;
         self.directory.sync_all()
+    }
+
+    /// Copies the new WAL to the disk of `wal_dir`. The original stays, so that an interrupted run can copy it again.
+    fn copy_wal(&self, wal_dir: &Path) -> io::Result<WalDirectory> {
+        let (member, source) = (self.path().join("new/member"), self.path().join("new/wal"));
+        if !source.exists() {
+            move_durably(&member.join("wal"), &source)?;
+        }
+        let owner = FileOwner::read(&member)?;
+        let directory = open_or_create(wal_dir, &owner)?;
+        let restore = open_private(&path_of(&directory).join(format!("restore-{}", self.id)))?;
+        let copy = path_of(&restore).join("new");
+        fs::create_dir_all(&copy)?;
+        let owner = FileOwner { label: read_label(&path_of(&directory)), ..owner };
+        for file in wal_files(&source)? {
+            let to = copy.join(file.file_name());
+            fs::copy(file.path(), &to)?;
+            owner.apply_and_sync(&to)?;
+        }
+        Ok(WalDirectory { directory, restore })
     }
 
     pub fn finish(&self) -> io::Result<()> {
@@ -220,6 +258,122 @@ impl RestoreDirectory<'_> {
 
 fn read_marker(directory: &Path) -> Option<String> {
     read_end(&directory.join(MARKER), 4_096, None).ok()
+}
+
+/// etcd's `--wal-dir`, and the `restore-ID` in it. etcd reads only the `*.wal` files.
+struct WalDirectory {
+    directory: File,
+    restore: File,
+}
+
+impl WalDirectory {
+    fn replace(&self) -> io::Result<()> {
+        let (directory, restore) = (path_of(&self.directory), path_of(&self.restore));
+        let old = restore.join(unused_name(&restore, "old"));
+        fs::create_dir(&old)?;
+        for (from, to) in [(&directory, &old), (&restore.join("new"), &directory)] {
+            for file in wal_files(from)? {
+                fs::rename(file.path(), to.join(file.file_name()))?;
+            }
+        }
+        [&File::open(&old)?, &self.restore, &self.directory].into_iter().try_for_each(File::sync_all)
+    }
+}
+
+/// The user, the group and the SELinux label that etcd needs to use a file.
+pub struct FileOwner {
+    pub uid: u32,
+    pub gid: u32,
+    label: Option<Vec<u8>>,
+}
+
+impl FileOwner {
+    fn read(path: &Path) -> io::Result<Self> {
+        let stat = path.metadata()?;
+        Ok(Self { uid: stat.uid(), gid: stat.gid(), label: read_label(path) })
+    }
+
+    /// Changes a file, or a directory with all that it contains.
+    fn apply_and_sync(&self, path: &Path) -> io::Result<()> {
+        if path.symlink_metadata()?.is_dir() {
+            fs::read_dir(path)?.try_for_each(|entry| self.apply_and_sync(&entry?.path()))?;
+        }
+        lchown(path, Some(self.uid), Some(self.gid))?;
+        // A file system that is mounted with one label refuses each change.
+        if let Some(label) = self.label.as_ref().filter(|_| read_label(path) != self.label) {
+            lsetxattr(path, SELINUX_LABEL, label, XattrFlags::empty()).map_err(|e| {
+                io::Error::other(format!(
+                    "cannot give the new data the SELinux label of the old data ({e}): run as root"
+                ))
+            })?;
+        }
+        File::open(path)?.sync_all()
+    }
+}
+
+fn read_label(path: &Path) -> Option<Vec<u8>> {
+    let mut label = [0; 4096];
+    let length = getxattr(path, SELINUX_LABEL, &mut label[..]).ok()?;
+    Some(label[..length].to_vec())
+}
+
+/// Returns the absolute path, without links, of a directory that may not exist.
+pub fn resolve(path: &Path) -> PathBuf {
+    let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
+    let resolved = path.ancestors().find_map(|start| {
+        Some(
+            start
+                .canonicalize()
+                .ok()?
+                .components()
+                .chain(path.strip_prefix(start).ok()?.components())
+                .collect(),
+        )
+    });
+    resolved.unwrap_or(path)
+}
+
+fn unused_name(directory: &Path, prefix: &str) -> String {
+    let mut names = (1..u32::MAX).map(|number| format!("{prefix}-{number}"));
+    names.find(|name| !directory.join(name).exists()).unwrap_or_default()
+}
+
+fn create_directory(path: &Path) -> io::Result<File> {
+    DirBuilder::new().recursive(true).mode(0o700).create(path)?;
+    open_directory(path)
+}
+
+fn open_or_create(path: &Path, owner: &FileOwner) -> io::Result<File> {
+    let is_new = !path.exists();
+    let directory = create_directory(path)?;
+    if is_new {
+        lchown(path, Some(owner.uid), Some(owner.gid))?;
+        sync_parent(path)?;
+    }
+    Ok(directory)
+}
+
+fn open_private(path: &Path) -> io::Result<File> {
+    let directory = create_directory(path)?;
+    check_private(path, &directory.metadata()?)?;
+    Ok(directory)
+}
+
+fn check_private(path: &Path, stat: &fs::Metadata) -> io::Result<()> {
+    if stat.is_dir() && stat.uid() == rustix::process::geteuid().as_raw() && stat.mode().trailing_zeros() >= 6
+    {
+        return Ok(());
+    }
+    Err(io::Error::other(format!(
+        "{} must belong to you and have the mode 700: run as the user that has started this restore, or rename that directory",
+        path.file_name().unwrap_or_default().display()
+    )))
+}
+
+pub fn wal_files(directory: &Path) -> io::Result<Vec<fs::DirEntry>> {
+    let mut files = fs::read_dir(directory)?.collect::<io::Result<Vec<_>>>()?;
+    files.retain(|file| file.path().extension().is_some_and(|extension| extension == "wal"));
+    Ok(files)
 }
 
 fn marked_name(directory: &Path, id: &str) -> Option<String> {
@@ -241,18 +395,14 @@ fn sync_parent(path: &Path) -> io::Result<()> {
     File::open(path.parent().unwrap_or(path))?.sync_all()
 }
 
-fn set_owner_and_sync(path: &Path, owner: &Metadata) -> io::Result<()> {
-    if path.symlink_metadata()?.is_dir() {
-        fs::read_dir(path)?.try_for_each(|entry| set_owner_and_sync(&entry?.path(), owner))?;
-    }
-    lchown(path, Some(owner.uid()), Some(owner.gid()))?;
-    File::open(path)?.sync_all()
-}
-
 /// A defragmentation closes the database for a moment. The WAL stays locked.
 fn has_locks(member: &Path) -> io::Result<bool> {
-    let is_open = is_locked(&member.join("snap/db"), flock)?;
-    entries(&member.join("wal")).try_fold(is_open, |found, file| Ok(found || is_locked(&file, fcntl_lock)?))
+    Ok(is_locked(&member.join("snap/db"), flock)? || is_wal_in_use(&member.join("wal"))?)
+}
+
+pub fn is_wal_in_use(directory: &Path) -> io::Result<bool> {
+    let mut files = entries(directory).filter(|path| !path.is_dir());
+    files.try_fold(false, |found, file| Ok(found || is_locked(&file, fcntl_lock)?))
 }
 
 fn is_locked(path: &Path, lock: fn(File, FlockOperation) -> rustix::io::Result<()>) -> io::Result<bool> {

@@ -5,10 +5,12 @@
 
 mod checks;
 mod execution;
+mod old_cluster;
 mod report;
 mod request;
 mod survivor;
 mod target;
+mod wal;
 
 pub use checks::RestoreChecks;
 pub use execution::{RestoreAction, RestoreRun, RestoreRunError};
@@ -16,3 +18,4 @@ pub use report::RestoreReport;
 pub use request::{RestoreId, RestoreRequest};
 pub use survivor::Survivor;
 pub use target::{MemberRestore, RestoreError};
+pub use wal::WalSetting;

@@ -131,11 +131,20 @@ fn has_returned(memory: &Memory, changed_into: &ClusterRecord, now: &PolledRecor
     changed_into.cluster_id != memory.record.cluster_id || memory.record.members.iter().any(is_back)
 }
 
-/// Notes that etcdtop has restored the member of this host.
-pub fn expect_restored_cluster(revision: Revision) {
+fn files_of_this_host() -> impl Iterator<Item = fs::DirEntry> {
     let files =
         state_directory().and_then(|state| fs::read_dir(state.join(DIRECTORY)).ok()).into_iter().flatten();
-    for file in files.flatten().filter(|file| file.file_name().to_string_lossy().starts_with(THIS_HOST)) {
+    files.flatten().filter(|file| file.file_name().to_string_lossy().starts_with(THIS_HOST))
+}
+
+/// Returns the cluster that was last seen on this host. After a change that was not accepted, it is the cluster from before.
+pub fn cluster_of_this_host() -> Option<ClusterRecord> {
+    files_of_this_host().filter_map(|file| Some(read(&file.path())?.record)).max_by_key(|record| record.at)
+}
+
+/// Notes that etcdtop has restored the member of this host.
+pub fn expect_restored_cluster(revision: Revision) {
+    for file in files_of_this_host() {
         if let Some(memory) = read(&file.path()) {
             write(&file.path(), &Memory { restored_revision: Some(revision), ..memory });
         }

@@ -1,7 +1,7 @@
 //! What a snapshot contains: its keys and revisions, which prefixes take the most space, how full its pages are, and the size after
 //! a compaction and a defragmentation.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 
 use itertools::Itertools;
 use serde::Serialize;
@@ -14,7 +14,7 @@ use super::mvcc::{KeyValue, RevisionKey};
 use super::newest_changes::NewestChanges;
 use super::page_map::PageMap;
 use super::tree::{Leaf, LeafVisitor, PageSet, TreeWalker};
-use crate::model::keys::resource_name;
+use crate::model::keys::{has_api_server_format, namespace_root, resource_name};
 use crate::model::text::printable;
 use crate::model::{Bytes, Revision};
 
@@ -55,6 +55,11 @@ pub struct SnapshotContents {
     pub map: PageMap,
     #[serde(skip)]
     pub is_openshift: bool,
+    #[serde(skip)]
+    pub has_kubernetes_objects: bool,
+    /// The namespaces of Kubernetes are below these values of `--etcd-prefix`.
+    #[serde(skip)]
+    pub kubernetes_roots: BTreeSet<Vec<u8>>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
@@ -186,6 +191,9 @@ impl SnapshotContents {
         self.revision = self.revision.max(part.revision);
         self.live_keys += part.live_keys;
         self.is_openshift |= part.is_openshift;
+        self.has_kubernetes_objects |= part.has_kubernetes_objects;
+        let limit = MAX_PREFIXES.saturating_sub(self.kubernetes_roots.len());
+        self.kubernetes_roots.extend(part.kubernetes_roots.iter().take(limit).cloned());
         self.changes += part.changes;
         self.tombstones += part.tombstones;
         for key in &part.largest {
@@ -276,6 +284,8 @@ impl<'a> BucketPart<'a> {
         self.contents.revision = self.contents.revision.max(Revision(revision.main));
         self.contents.changes += 1;
         self.contents.is_openshift |= kv.key.starts_with(b"/kubernetes.io/");
+        self.contents.has_kubernetes_objects |= has_api_server_format(kv.value);
+        self.contents.kubernetes_roots.extend(namespace_root(kv.key, kv.value).map(Vec::from));
         self.contents.tombstones += u64::from(revision.tombstone);
         self.contents.live_keys += u64::from(is_live);
         let size = Bytes((key.len() + value.len()) as u64);

@@ -32,6 +32,25 @@ pub(super) fn last_entry(
     }
 }
 
+/// Returns the entries with keys up to `max_key`, the highest first. It is for buckets whose keys have at most 32 bytes.
+pub(super) fn entries_from_end<'a>(
+    snapshot: &'a Snapshot,
+    bucket: &'a [u8],
+    max_key: Vec<u8>,
+) -> impl Iterator<Item = Result<KeyAndValue, Damage>> + 'a {
+    let mut max_key = Some(max_key);
+    std::iter::from_fn(move || {
+        let entry = last_entry(snapshot, bucket, &max_key.take()?).transpose()?;
+        if let Ok((key, _)) = &entry {
+            max_key = key.split_last().map(|(last, start)| match last.checked_sub(1) {
+                Some(lower) => [start, &[lower], &[u8::MAX; 32]].concat(),
+                None => start.to_vec(),
+            });
+        }
+        Some(entry)
+    })
+}
+
 fn last_in_tree(
     reader: &mut PageReader<'_>,
     root: PageId,

@@ -12,8 +12,11 @@ use serde::Serialize;
 
 use super::inspect::SnapshotContents;
 use super::metadata::SnapshotMetadata;
+use super::restore_proof::{proof_command, restored_cluster_id};
+use super::restored_state::RestoredState;
 use crate::model::Revision;
 use crate::model::known_defects::minor_release;
+use crate::model::next_step::ConnectionFlags;
 use crate::model::revisions::format_revision;
 use crate::model::text::{printable, shell_quoted};
 use crate::model::units::thousands;
@@ -22,7 +25,7 @@ use crate::model::units::thousands;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Platform {
     Other,
-    /// Has its objects below `/registry/`.
+    /// Has objects of an API server, with any `--etcd-prefix`.
     Kubernetes,
     /// k3s and RKE2 start etcd themselves.
     K3s,
@@ -32,13 +35,12 @@ pub enum Platform {
 
 impl Platform {
     pub(crate) fn from_contents(contents: &SnapshotContents) -> Self {
-        // The API server always stores keys with one of these prefixes.
         let has = |prefix| contents.prefixes.iter().any(|p| p.prefix == prefix);
         if contents.is_openshift {
             Self::OpenShift
         } else if has("addons.k3s.cattle.io") {
             Self::K3s
-        } else if has("namespaces") {
+        } else if contents.has_kubernetes_objects || !contents.kubernetes_roots.is_empty() {
             Self::Kubernetes
         } else {
             Self::Other
@@ -56,6 +58,8 @@ pub struct UnknownMembersError;
 pub struct RestoreOptions<'a> {
     /// This is the `--data-dir` of each member.
     pub data_dir: &'a str,
+    /// This is the `--wal-dir` of each member, if it is not `member/wal` in the data directory.
+    pub wal_dir: Option<&'a str>,
     /// The `--initial-cluster-token` must be new: otherwise a member with the old data can join, and become the leader.
     pub token: &'a str,
     /// The directories for the old and the new data have this suffix, so that they differ from those of earlier restores.
@@ -74,6 +78,7 @@ pub struct RestoreOptions<'a> {
     pub compact_revision: Revision,
     /// The file needs this minor release. It is `None` for 3.5 and older.
     pub release: Option<(u32, u32)>,
+    pub state: RestoredState,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -124,7 +129,7 @@ pub fn restore_plan(
         commands: restore_commands(&path, &members, options),
     });
     steps.push(replace_data(options));
-    steps.extend(start(options.platform, revision));
+    steps.extend(start(options, &members, revision));
     Ok(RestorePlan { notes: notes(metadata, options, members.len()), steps, revision })
 }
 
@@ -166,44 +171,57 @@ fn stop(platform: Platform) -> [RestoreStep; 2] {
     ]
 }
 
-fn start(platform: Platform, revision: Revision) -> Vec<RestoreStep> {
-    let revision_command =
-        "$(etcdtop status -o json | grep -o '\"revision\":[0-9]*' | head -n 1 | cut -d: -f2)";
-    let checks = [
-        "etcdtop health".to_owned(),
-        format!("[ \"{revision_command}\" -ge {} ] && echo restored", revision.0),
-    ];
-    let wait = |warning: &str| {
+fn start(
+    options: &RestoreOptions<'_>,
+    members: &[(String, Vec<String>)],
+    revision: Revision,
+) -> Vec<RestoreStep> {
+    let (flags, cluster) = (ConnectionFlags::default(), restored_cluster_id(members, options.token));
+    let marker = shell_quoted(&format!("{}/{}", options.data_dir, marker(options)));
+    let proof = format!("[ -e {marker} ] && {}", proof_command(&flags, cluster, revision));
+    let checks = |warning: &str| {
         let number = format_revision(revision);
-        format!(
-            "Wait until every member is healthy. The revision must be {number} or a little more, because leases expire and their keys are deleted. If the second command does not print \"restored\", etcd has not started from this file: {warning}"
-        )
+        let text = format!(
+            "Wait until the command prints \"restored\". The cluster id must be {cluster}. The revision must be {number} or a little more, because leases expire and their keys are deleted. If it never prints that, etcd has not started from this file: {warning}"
+        );
+        let member = members.first().map(|(name, _)| name.clone());
+        let on_one_host = options.state.steps(&flags, None).into_iter().map(|(text, command)| RestoreStep {
+            text: text.into(),
+            commands: command
+                .map(|command| RestoreCommand { member: member.clone(), command })
+                .into_iter()
+                .collect(),
+        });
+        let health = step(
+            "Wait until every member is healthy. If etcdtop reports another cluster than before, run `etcdtop diagnose --accept-change`.",
+            &[flags.etcdtop("health")],
+        );
+        [vec![step(text, std::slice::from_ref(&proof))], on_one_host.collect(), vec![health]].concat()
     };
     let unchanged =
         "Do not change its configuration: etcd ignores --initial-cluster and the token if it has data.";
-    if platform == Platform::Other {
-        return vec![
-            step(format!("Start etcd on every host. {unchanged}"), &[]),
-            step(wait("do not start any client."), &checks),
-            step("Start the clients.", &[]),
-        ];
+    if options.platform == Platform::Other {
+        let start = step(format!("Start etcd on every host. {unchanged}"), &[]);
+        return [vec![start], checks("do not start any client."), vec![step("Start the clients.", &[])]]
+            .concat();
     }
-    let [etcd, api_server] = manifests(platform);
+    let [etcd, api_server] = manifests(options.platform);
     let move_back = |manifest| format!("mv /etc/kubernetes/{manifest} /etc/kubernetes/manifests/");
-    vec![
-        step(format!("Start etcd. {unchanged}"), &[move_back(etcd)]),
-        step(
-            wait(
-                "do not start any API server. With an empty etcd, the API server tells the kubelets to stop all pods.",
-            ),
-            &checks,
-        ),
-        step("Start the API servers.", &[move_back(api_server)]),
-        step(
-            "Restart controller-manager, scheduler and every kubelet: they may still have data from before the restore.",
-            &[],
-        ),
-    ]
+    let mut steps = vec![step(format!("Start etcd. {unchanged}"), &[move_back(etcd)])];
+    steps.extend(checks(
+        "do not start any API server. With an empty etcd, the API server tells the kubelets to stop all pods.",
+    ));
+    steps.push(step("Start the API servers.", &[move_back(api_server)]));
+    steps.push(step(
+        "Restart controller-manager, scheduler and every kubelet: they may still have data from before the restore.",
+        &[],
+    ));
+    steps
+}
+
+/// Returns the path of an empty file, relative to the data directory. It shows that a host has the data of this plan.
+fn marker(options: &RestoreOptions<'_>) -> String {
+    format!("member/restored-{}", options.directory_suffix)
 }
 
 fn restore_commands(
@@ -243,16 +261,31 @@ fn new_data(options: &RestoreOptions<'_>) -> String {
 fn replace_data(options: &RestoreOptions<'_>) -> RestoreStep {
     let (dir, new) = (options.data_dir, new_data(options));
     let old = format!("{dir}/old-{}", options.directory_suffix);
-    let kept_in = printable(&old);
-    let text = format!(
-        "Replace the old data with the new data. The old data is kept in {kept_in}, so that you can go back."
+    let mut text = format!(
+        "Replace the old data with the new data, which gets its owner and its SELinux label. So that you can go back, the old data is kept in {}",
+        printable(&old)
     );
+    let marker = shell_quoted(&format!("{new}/{}", marker(options)));
     let [member, new_member] = [dir, &new].map(|directory| shell_quoted(&format!("{directory}/member")));
     let [dir, old, new] = [dir, &old, &new].map(shell_quoted);
-    let command = format!(
-        "chown -R --reference={dir} {new} && {{ [ ! -e {member} ] || mv -T {member} {old}; }} && mv -T {new_member} {member} && rmdir {new}"
-    );
-    step(text, &[command])
+    let mut parts = vec![
+        format!("touch {marker} && chown -R --reference={dir} {new}"),
+        format!("{{ ! stat -c %C {member} >/dev/null 2>&1 || chcon -R --reference={member} {new}; }}"),
+        format!("{{ [ ! -e {member} ] || mv -T {member} {old}; }}"),
+    ];
+    if let Some(wal) = options.wal_dir {
+        let old_wal = format!("{wal}/old-{}", options.directory_suffix);
+        text += &format!(", and the old WAL in {}", printable(&old_wal));
+        let [wal, old_wal] = [wal, &old_wal].map(shell_quoted);
+        // Unlike mv, cp gives the files the SELinux label of their new directory.
+        parts.extend([
+            format!("mkdir -p {wal} && chown --reference={dir} {wal} && mkdir {old_wal}"),
+            format!("find {wal}/ -maxdepth 1 -name '*.wal' -exec mv -t {old_wal} {{}} +"),
+            format!("cp -p {new_member}/wal/*.wal {wal} && sync {wal} {wal}/*.wal && rm -r {new_member}/wal"),
+        ]);
+    }
+    parts.push(format!("mv -T {new_member} {member} && rmdir {new}"));
+    step(text + ".", &[parts.join(" && ")])
 }
 
 fn notes(metadata: Option<&SnapshotMetadata>, options: &RestoreOptions<'_>, members: usize) -> Vec<String> {
@@ -269,6 +302,8 @@ fn notes(metadata: Option<&SnapshotMetadata>, options: &RestoreOptions<'_>, memb
     if options.platform == Platform::K3s {
         notes.push("This is a k3s or RKE2 cluster, which starts etcd itself: do not follow the steps below. Stop the service on every server, and run `k3s server --cluster-reset --cluster-reset-restore-path=FILE` on one of them, or `rke2 server` with the same flags. Then follow its instructions.".into());
     }
+    let warnings = options.state.warnings(metadata.map(|s| s.taken_from));
+    notes.extend(warnings.iter().map(|line| format!("Warning: {line}.")));
     notes.push(release_note(metadata, options));
     notes.push(format!(
         "The plan restores {members} members, and a majority of them must start. If you have fewer hosts, list only those with --initial-cluster, and add the other members afterwards."
@@ -281,7 +316,10 @@ fn notes(metadata: Option<&SnapshotMetadata>, options: &RestoreOptions<'_>, memb
         "The plan expects the data of etcd in {}. Check --data-dir of the running etcd, or hostPath in the manifest of its static pod. If it is another directory, make the plan again with --data-dir.",
         printable(options.data_dir)
     ));
-    notes.push("If etcd runs with --wal-dir: before you start etcd, move the old *.wal files out of that directory, and those of member/wal into it.".into());
+    notes.push(options.wal_dir.map_or_else(
+        || "If etcd runs with --wal-dir, make the plan again with that flag. Otherwise etcd would start with its old WAL.".into(),
+        |wal| format!("The plan expects the WAL of etcd in {}.", printable(wal)),
+    ));
     if matches!(options.platform, Platform::Other | Platform::Kubernetes) {
         notes.push("Instead of these steps, you can run `etcdtop snapshot restore FILE` on each host. Use the same method on all hosts.".into());
     }
@@ -367,115 +405,4 @@ impl fmt::Display for RestorePlan {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn options_for(platform: Platform) -> RestoreOptions<'static> {
-        RestoreOptions {
-            data_dir: "/var/lib/etcd",
-            token: "t1",
-            directory_suffix: "s1",
-            members: Vec::new(),
-            raw: false,
-            platform,
-            revision: Revision(5_123),
-            bump_revision: 1_000_000_000,
-            compact_revision: Revision(5_000),
-            release: Some((3, 7)),
-        }
-    }
-
-    fn metadata() -> SnapshotMetadata {
-        crate::testing::listing().snapshots.remove(0).metadata.unwrap()
-    }
-
-    fn printed(metadata: &SnapshotMetadata, options: &RestoreOptions<'_>) -> String {
-        restore_plan(Path::new("/x.db"), Some(metadata), options).unwrap().to_string()
-    }
-
-    #[test]
-    fn plan_without_members_names_the_flag() {
-        let error = restore_plan(Path::new("/x.db"), None, &options_for(Platform::Other)).unwrap_err();
-        assert!(error.to_string().contains("--initial-cluster"), "{error}");
-    }
-
-    #[test]
-    fn each_member_has_its_own_quoted_command() {
-        let member = |name: &str, url: &str| (name.to_owned(), url.to_owned());
-        let members = vec![
-            member("m1", "https://a:2380"),
-            member("it's", "https://b:2380"),
-            member("m1", "https://c:2380"),
-        ];
-        let options = RestoreOptions { members, raw: true, ..options_for(Platform::Kubernetes) };
-        let made = restore_plan(Path::new("/back up/x.db"), None, &options).unwrap();
-        let lines: Vec<_> =
-            made.steps.iter().flat_map(|s| &s.commands).filter(|l| l.member.is_some()).collect();
-        assert_eq!(lines.len(), 2);
-        assert_eq!(
-            lines[0].command,
-            "etcdutl snapshot restore '/back up/x.db' --name=m1 --initial-cluster='m1=https://a:2380,m1=https://c:2380,it'\\''s=https://b:2380' --initial-cluster-token=t1 --initial-advertise-peer-urls=https://a:2380,https://c:2380 --data-dir=/var/lib/etcd/new-s1 --skip-hash-check --bump-revision=1000000000 --mark-compacted"
-        );
-        // The shell would ignore the rest of the line.
-        let mut commands = made.steps.iter().flat_map(|s| &s.commands);
-        assert!(commands.all(|l| !l.command.contains('#')), "{made}");
-    }
-
-    #[test]
-    fn revision_is_checked_before_an_api_server_starts() {
-        for (platform, manifest) in
-            [(Platform::Kubernetes, "kube-apiserver.yaml"), (Platform::OpenShift, "kube-apiserver-pod.yaml")]
-        {
-            let text = printed(&metadata(), &options_for(platform));
-            let at = |part: &str| text.find(part).unwrap_or_else(|| panic!("no {part:?} in {text}"));
-            assert!(
-                at("-ge 1000005123 ]")
-                    < at(&format!("mv /etc/kubernetes/{manifest} /etc/kubernetes/manifests/"))
-            );
-            assert!(text.contains("must be 1,000,005,123"), "{text}");
-            assert_eq!(text.contains("cluster-restore.sh"), platform == Platform::OpenShift, "{text}");
-        }
-        let text = printed(&metadata(), &options_for(Platform::Other));
-        assert!(text.contains("-ge 5123 ]") && !text.contains("bump") && !text.contains("kube"), "{text}");
-    }
-
-    #[test]
-    fn skipped_members_are_named() {
-        let mut metadata = metadata();
-        metadata.members[1].learner = true;
-        metadata.members[2].name.clear();
-        let text = printed(&metadata, &options_for(Platform::Other));
-        assert!(
-            text.contains("Not restored: the learner m2, https://10.0.0.3:2380, which was never started."),
-            "{text}"
-        );
-        assert!(text.contains("--initial-cluster=m1=https://10.0.0.1:2380 "), "{text}");
-        // The user has listed the members.
-        let members = vec![("m1".to_owned(), "https://10.0.0.1:2380".to_owned())];
-        let text = printed(&metadata, &RestoreOptions { members, ..options_for(Platform::Other) });
-        assert!(!text.contains("Not restored"), "{text}");
-    }
-
-    #[test]
-    fn plan_names_the_host_path_and_a_separate_wal_directory() {
-        let text = printed(&metadata(), &options_for(Platform::Kubernetes));
-        assert!(text.contains("hostPath") && text.contains("--wal-dir"), "{text}");
-    }
-
-    #[test]
-    fn release_of_the_file_is_preferred_to_member_version() {
-        let mut metadata = metadata();
-        let text = |metadata: &SnapshotMetadata, release| {
-            release_note(Some(metadata), &RestoreOptions { release, ..options_for(Platform::Kubernetes) })
-        };
-        assert!(text(&metadata, Some((3, 7))).starts_with("Use etcdutl 3.7 and etcd 3.7"));
-        metadata.etcd_version = Some("3.5.30".into());
-        let old = text(&metadata, None);
-        assert!(old.starts_with("Use etcdutl 3.5 and") && old.ends_with("3.5.10 or later."), "{old}");
-        metadata.etcd_version = Some("3.4.45".into());
-        let older = text(&metadata, None);
-        assert!(older.contains("Use etcdutl 3.5 and etcd 3.4."), "{older}");
-        metadata.etcd_version = Some("3.$(id)".into());
-        assert!(text(&metadata, None).starts_with("The file is of etcd 3.5 or older"));
-    }
-}
+mod tests;

@@ -8,6 +8,7 @@ mod incidents;
 mod kubeadm;
 mod kubernetes;
 mod plain;
+mod restore;
 mod tls;
 
 use std::time::{Duration, Instant};

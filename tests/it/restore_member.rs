@@ -2,6 +2,10 @@
 
 mod interrupted;
 mod manifests;
+mod new_data;
+mod old_data;
+mod refusals;
+mod single_member;
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{MetadataExt, PermissionsExt, chown, symlink};
@@ -15,9 +19,8 @@ use tempfile::TempDir;
 
 use crate::cli::{RunOutput, json, run_with};
 use crate::docs::fields::check_documented;
-use crate::packaging::command;
 use crate::restore::{Hosts, NAMESPACE};
-use crate::support::cluster::{NEWEST, TestCluster, binaries, program, test_each_version};
+use crate::support::cluster::{NEWEST, TestCluster, binaries, test_each_version};
 use crate::support::process::{install, send};
 use crate::support::pty::Pty;
 use crate::support::{wait_for, wait_timeout};
@@ -442,24 +445,4 @@ fn etcdutl_is_taken_from_the_image_that_the_manifest_names() {
     fs::rename(host.path("on-host"), host.path("in-image")).unwrap();
     host.expect(&flags, 0, "etcdutl of example.org/etcd@sha256:ab");
     assert!(!Path::new(&fs::read_to_string(host.path("mounted")).unwrap()).exists());
-}
-
-/// The restore needs the size of the file and 128 MiB, and 256 MiB must stay free.
-#[test]
-#[ignore = "make test-rest: user namespaces"]
-fn restore_is_refused_without_enough_space() {
-    let host = RestoreHost::without_cluster();
-    let flags = format!("{ALONE} --confirm=m1 --etcdutl=@/bin/etcdutl");
-    let namespaces = if geteuid().is_root() { "-m" } else { "-Urm" };
-    for (size, says, end) in
-        [("384m", "256 MiB must stay free", "exit 3\n0\n"), ("390m", "has space", "exit 0\n2\n")]
-    {
-        let script =
-            format!(r#"mount -t tmpfs -o size={size} disk "$0" && "$@"; echo exit $?; ls "$0" | wc -l"#);
-        let mut shell = command("/usr/bin/unshare");
-        shell.args([namespaces, "sh", "-c", &script]).arg(host.path("data")).arg(program());
-        let output = host.with_command(&flags, |args, _| shell.args(args).output().unwrap());
-        assert!(String::from_utf8_lossy(&output.stderr).contains(says), "{output:?}");
-        assert!(output.stdout.ends_with(end.as_bytes()), "{output:?}");
-    }
 }

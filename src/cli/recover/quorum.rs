@@ -39,7 +39,7 @@ pub(super) fn run(settings: &Settings, args: &QuorumArgs) -> Result<Exit> {
     let data = DataDir { path: std::path::absolute(path.ok_or(RestoreError::UnknownDataDirectory)?)? };
     let name = args.name.as_deref().or_else(|| setup.as_ref()?.settings.get("name"));
     let own_setup = setup.as_ref().filter(|setup| setup.path("data-dir").as_ref() == Some(&data.path));
-    let wal = own_setup.and_then(|setup| setup.path("wal-dir")).unwrap_or_else(|| data.wal());
+    let wal = args.run.wal_dir.clone().or_else(|| own_setup?.path("wal-dir")).unwrap_or_else(|| data.wal());
     let mut survivor = Survivor::read(&data, &wal, name)?;
     let access = access(settings)?;
     run_async(async {
@@ -57,12 +57,14 @@ pub(super) fn run(settings: &Settings, args: &QuorumArgs) -> Result<Exit> {
                 .collect(),
             name: Some(name),
             data_dir: Some(data.path),
+            wal_dir: args.run.wal_dir.clone(),
             restore_id: None,
             pods,
             moves_pods: pod.is_some(),
             etcdutl: args.run.etcdutl.clone(),
             cache: cache_directory(),
             survivor: Some(survivor),
+            connection: view.connection.clone(),
         })?;
         check_and_restore(settings, &args.run, &restore).await
     })

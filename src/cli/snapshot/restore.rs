@@ -8,12 +8,13 @@ use color_eyre::Result;
 use serde::Serialize;
 
 use super::restore_plan::parse_members;
-use crate::cli::connect::output_format;
+use crate::cli::connect::{inputs, output_format};
 use crate::cli::exit::Exit;
+use crate::cli::global_args::GlobalArgs;
 use crate::cli::headless::format_checks;
 use crate::cli::output::{print_result, write_stderr};
 use crate::cli::runtime::run_async;
-use crate::config::Settings;
+use crate::config::{Settings, load};
 use crate::host::static_pods::{MANIFEST_DIRECTORY, StaticPods};
 use crate::lab::binaries::cache_directory;
 use crate::model::text::{printable, shell_quoted, wrap};
@@ -57,6 +58,9 @@ pub struct MemberRestoreArgs {
 
 #[derive(Args, Clone, Debug)]
 pub struct RestoreRunArgs {
+    /// etcd's --wal-dir on this host [default: from the settings of etcd]
+    #[arg(long, value_name = "DIR", value_hint = ValueHint::DirPath)]
+    pub wal_dir: Option<PathBuf>,
     /// The etcdutl to run [default: from PATH, the cache, the running etcd of this member, or its image]
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
     pub etcdutl: Option<PathBuf>,
@@ -79,7 +83,7 @@ struct RestoreJson<'a> {
     reason: Option<String>,
 }
 
-pub(super) fn run(settings: &Settings, args: &MemberRestoreArgs) -> Result<Exit> {
+pub(super) fn run(global: &GlobalArgs, settings: &Settings, args: &MemberRestoreArgs) -> Result<Exit> {
     let pods = StaticPods::new(&args.manifest_dir)?;
     // This comes first, so that the user also reads it if the snapshot is gone or a flag is wrong.
     if pods.has_stopped_pods() {
@@ -88,11 +92,14 @@ pub(super) fn run(settings: &Settings, args: &MemberRestoreArgs) -> Result<Exit>
             pods.stopped.display()
         );
     }
+    // The restore connects to no cluster, so it must also work if these settings are wrong.
+    let connection = load(&inputs(global)?).map(|all| all.connection_flags(&all.endpoints.value));
     let restore = MemberRestore::new(RestoreRequest {
         file: args.file.clone(),
         is_raw: args.raw,
         name: args.name.clone(),
         data_dir: args.data_dir.clone(),
+        wal_dir: args.run.wal_dir.clone(),
         members: parse_members(&args.initial_cluster)?,
         restore_id: args.restore_id.clone(),
         pods,
@@ -100,6 +107,7 @@ pub(super) fn run(settings: &Settings, args: &MemberRestoreArgs) -> Result<Exit>
         etcdutl: args.run.etcdutl.clone(),
         cache: cache_directory(),
         survivor: None,
+        connection: connection.unwrap_or_default(),
     })?;
     run_async(check_and_restore(settings, &args.run, &restore))
 }
@@ -113,8 +121,13 @@ pub(in crate::cli) async fn check_and_restore(
         stderr_line!("etcdtop: an earlier run has not finished: {progress}");
     }
     let mut checks = RestoreChecks::new(restore, |line| stderr_line!("etcdtop: warning: {line}")).await;
-    if settings.read_only.value && !args.dry_run {
-        checks.add(CheckResult::Block, format!("read-only ({})", settings.read_only.origin));
+    if settings.read_only.value {
+        // A dry run is allowed in read-only mode.
+        let result = if args.dry_run { CheckResult::Warn } else { CheckResult::Block };
+        checks.add(
+            result,
+            format!("read-only ({}): a restore needs a run without that setting", settings.read_only.origin),
+        );
     }
     let steps = RestoreAction::remaining(restore);
     let mut report = RestoreReport::new(restore, &steps, &checks.all);
@@ -129,7 +142,9 @@ pub(in crate::cli) async fn check_and_restore(
         return finish(&report, &plan, Exit::Refused, Some(reason.into()));
     }
     if args.dry_run {
-        return finish(&report, &plan, Exit::Done, None);
+        let has_confirmation = (args.yes || args.confirm.is_some()) && !steps.is_empty();
+        let refusal = has_confirmation.then(|| confirm(args, &restore.name, &checks).err()).flatten();
+        return finish(&report, &plan, if refusal.is_some() { Exit::Refused } else { Exit::Done }, refusal);
     }
     if !steps.is_empty() {
         write_stderr(&plan);
@@ -175,7 +190,11 @@ fn confirm(args: &RestoreRunArgs, name: &str, checks: &RestoreChecks) -> Result<
         }
         None => return Err(format!("the plan was not confirmed: without a terminal, {remedy}")),
     };
-    if typed.trim() == name { Ok(()) } else { Err(format!("you typed {typed:?}, not {name:?}")) }
+    if typed.trim() == name {
+        Ok(())
+    } else {
+        Err(format!("you typed {typed:?}, not {name:?}: type that name, or {remedy}"))
+    }
 }
 
 fn format_plan(report: &RestoreReport) -> String {

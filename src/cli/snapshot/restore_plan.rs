@@ -1,6 +1,6 @@
 //! `etcdtop snapshot restore-plan`.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueHint};
 use color_eyre::Result;
@@ -10,9 +10,11 @@ use jiff::Timestamp;
 use crate::cli::exit::Exit;
 use crate::cli::output::print_result;
 use crate::config::OutputFormat;
+use crate::ops::lock;
+use crate::ops::restore::WalSetting;
 use crate::snapshot::{
-    Platform, RestoreOptions, Snapshot, SnapshotMetadata, VerifyDepth, check_trailer_and_metadata,
-    compact_revision, inspect, needed_release, restore_plan, verify_file,
+    Platform, RestoreOptions, RestoredState, Snapshot, SnapshotMetadata, VerifyDepth,
+    check_trailer_and_metadata, compact_revision, inspect, needed_release, restore_plan, verify_file,
 };
 
 #[derive(Args, Clone, Debug)]
@@ -26,6 +28,9 @@ pub struct RestorePlanArgs {
     /// etcd's data directory on each host: its --data-dir, or the hostPath of its static pod
     #[arg(long, value_name = "DIR", default_value = "/var/lib/etcd")]
     data_dir: String,
+    /// etcd's --wal-dir on each host [default: from the settings of etcd on this host]
+    #[arg(long, value_name = "DIR", value_hint = ValueHint::DirPath)]
+    wal_dir: Option<String>,
     /// A new cluster token, so that no old member can join [default: generated]
     #[arg(long, value_name = "TOKEN")]
     initial_cluster_token: Option<String>,
@@ -46,8 +51,13 @@ pub(super) fn run(args: &RestorePlanArgs, format: OutputFormat) -> Result<Exit> 
     let now = Timestamp::now();
     let suffix = now.strftime("%Y%m%dT%H%M%SZ").to_string();
     let token = args.initial_cluster_token.clone().unwrap_or_else(|| format!("restored-{suffix}"));
+    let data_dir = Path::new(&args.data_dir);
+    let stored_wal = || Some(WalSetting::find(data_dir).directory()?.display().to_string());
+    let wal_dir =
+        args.wal_dir.clone().or_else(stored_wal).filter(|wal| data_dir.join("member/wal") != Path::new(wal));
     let options = RestoreOptions {
         data_dir: args.data_dir.trim_end_matches('/'),
+        wal_dir: wal_dir.as_deref().map(|wal| wal.trim_end_matches('/')),
         token: &token,
         directory_suffix: &suffix,
         members: parse_members(&args.initial_cluster)?,
@@ -57,6 +67,7 @@ pub(super) fn run(args: &RestorePlanArgs, format: OutputFormat) -> Result<Exit> 
         bump_revision: now.as_millisecond(),
         compact_revision: compact_revision(&snapshot),
         release: needed_release(&snapshot),
+        state: RestoredState::read(&snapshot, lock::KEY),
     };
     let metadata = SnapshotMetadata::read_valid(&args.file);
     let plan = restore_plan(&args.file.canonicalize()?, metadata.as_ref(), &options)

@@ -1,18 +1,24 @@
 //! The preflight checks of a restore.
 
+use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt;
+use std::path::Path;
 
 use itertools::Itertools;
 
-use super::target::MemberRestore;
+use super::target::{MemberRestore, quoted};
+use super::wal::WalSetting;
 use crate::host::Etcdutl;
-use crate::host::data_dir::RestoreStage;
+use crate::host::data_dir::{RestoreStage, is_wal_in_use, wal_files};
 use crate::host::static_pods::{API_SERVER, ETCD, MANIFESTS};
 use crate::model::Bytes;
 use crate::model::known_defects::{Release, minor_release};
 use crate::ops::plan::CheckResult::{self, Block, Pass, Warn};
 use crate::ops::plan::PreflightCheck;
-use crate::snapshot::{Platform, RESTORE_WAL_SIZE, Snapshot, Verification, check_directory, stored_members};
+use crate::snapshot::{
+    IntegrityCheck, MIN_FREE_SPACE, Platform, RESTORE_WAL_SIZE, SnapshotMetadata, Verification,
+    check_directory,
+};
 
 pub struct RestoreChecks {
     pub all: Vec<PreflightCheck>,
@@ -21,33 +27,27 @@ pub struct RestoreChecks {
 }
 
 impl RestoreChecks {
+    pub(super) const LOCKED: &str = "another restore uses this data directory: wait until it has finished";
+
     /// Changes nothing, except that it may mount the image of etcd for a moment. `warn` reports an image that stays mounted.
     pub async fn new(restore: &MemberRestore, warn: impl Fn(&str)) -> Self {
         let all = restore.request.survivor.iter().flat_map(|survivor| survivor.checks.clone()).collect();
         let mut checks = Self { all, etcdutl: None };
         checks.check_snapshot(restore);
+        checks.check_peer_urls(restore);
         checks.check_id(restore);
         checks.check_static_pods(restore);
         if restore.stage < RestoreStage::Replaced {
             checks.check_etcd_is_stopped(restore);
             checks.check_data_dir(restore);
-            checks.check_same_cluster(restore);
-        }
-        if restore.stage == RestoreStage::NotPrepared {
-            let (directory, size) =
-                (&restore.data.path, Bytes(restore.size.0.saturating_add(RESTORE_WAL_SIZE.0)));
-            match check_directory(directory).and_then(|space| space.check(directory, size, "the restore")) {
-                Ok(()) => checks.add(Pass, format!("the disk has space for {size}")),
-                Err(reason) if restore.data.restore_ids().next().is_some() => {
-                    checks.add(
-                        Block,
-                        format!(
-                            "{reason}. You can delete restore-*/partial-* there, which interrupted runs leave"
-                        ),
-                    );
-                }
-                Err(reason) => checks.add(Block, reason),
+            checks.check_wal_dir(restore);
+            if restore.request.survivor.is_none() {
+                checks.check_old_cluster(restore).await;
             }
+        }
+        checks.check_write_access(restore);
+        if restore.stage == RestoreStage::NotPrepared {
+            checks.check_space(&restore.data.path, restore.snapshot.size());
             checks.find_etcdutl(restore, warn).await;
         }
         checks
@@ -62,51 +62,167 @@ impl RestoreChecks {
     }
 
     fn check_snapshot(&mut self, restore: &MemberRestore) {
-        let source = if restore.request.survivor.is_some() { "db" } else { "snapshot" };
-        match &restore.damage {
-            None => self.add(Pass, format!("the {source} is verified")),
-            Some(damage) => self.add(Block, format!("the {source} is not valid: {damage}")),
+        let (file, is_db) = (&restore.file, restore.request.survivor.is_some());
+        let source = if is_db { "db" } else { "snapshot" };
+        if let Some(damage) = &restore.damage {
+            let remedy = match damage.check {
+                _ if is_db => "Use another member, or restore a snapshot".into(),
+                IntegrityCheck::Metadata => format!(
+                    "If the snapshot is the right one, move {} away, and name the members with --initial-cluster",
+                    SnapshotMetadata::path_of(&restore.request.file).display()
+                ),
+                _ => format!(
+                    "To find another one, run: etcdtop snapshot list {}",
+                    quoted(file.parent().unwrap_or(file))
+                ),
+            };
+            self.add(Block, format!("the {source} is not valid: {damage}. {remedy}"));
+        } else {
+            self.add(Pass, format!("the {source} is verified"));
         }
         if matches!(restore.platform, Platform::K3s | Platform::OpenShift) {
+            let command = restore.plan_command();
             self.add(
                 Block,
-                "k3s, RKE2 and OpenShift have their own restore: see etcdtop snapshot restore-plan",
+                format!(
+                    "k3s, RKE2 and OpenShift have their own restore, which this command names: {command}"
+                ),
             );
         }
         if restore.metadata.as_ref().is_some_and(|metadata| metadata.verified == Verification::DrillFailed) {
             self.add(Warn, "a restore drill of this snapshot has failed: use another one if you can");
         }
-        if restore.request.survivor.is_some() {
-            return;
+        for line in restore.state.warnings(restore.source()) {
+            self.add(Warn, line);
         }
-        if restore.file.starts_with(restore.data.member()) {
+        if !is_db && file.starts_with(restore.data.member()) {
             self.add(Block, "the file is part of the data that is replaced: restore a copy of it");
-        }
-        let former = restore.former_members.iter().map(|member| member.name.raw().to_owned());
-        let missing = former.filter(|name| !name.is_empty() && !restore.names.contains(name)).join(", ");
-        if !missing.is_empty() {
-            self.add(Warn, format!("not in the new cluster: {missing}. Stop etcd there, or clients can still use the old cluster"));
         }
     }
 
-    /// Member ids change with each restore, so this compares peer URLs.
-    fn check_same_cluster(&mut self, restore: &MemberRestore) {
-        let old = Snapshot::open(&restore.data.database()).ok().and_then(|old| stored_members(&old).ok());
-        let urls = old.iter().flatten().flat_map(|member| &member.peer_urls).collect_vec();
-        let mut saved = restore.former_members.iter().flat_map(|member| &member.peer_urls);
-        if !urls.is_empty() && !saved.any(|url| urls.contains(&url)) {
-            self.add(Warn, "the snapshot may be of another cluster: it shares no peer URL with the old data");
+    /// etcdutl has these rules (`types.NewURLs` and `VerifyBootstrap`).
+    fn check_peer_urls(&mut self, restore: &MemberRestore) {
+        let is_valid = |url: &str| match url.split_once("://") {
+            Some(("http" | "https", host)) => host
+                .rsplit_once(':')
+                .is_some_and(|(host, port)| !host.contains(['/', ' ']) && port.parse::<u16>().is_ok()),
+            other => matches!(other, Some(("unix" | "unixs", _))),
+        };
+        let urls = restore.members.iter().flat_map(|(_, urls)| urls);
+        if let Some(url) = urls.clone().find(|url| !is_valid(url)) {
+            self.add(
+                Block,
+                format!("{url} is not a peer URL: write it in --initial-cluster like https://10.0.0.1:2380"),
+            );
+        } else if let Some(url) = urls.duplicates().next() {
+            self.add(
+                Block,
+                format!("{url} is listed twice: give each member its own peer URL in --initial-cluster"),
+            );
+        }
+    }
+
+    /// The real run would find these problems only in the middle of its steps.
+    fn check_write_access(&mut self, restore: &MemberRestore) {
+        let (data, pods) = (&restore.data, &restore.request.pods);
+        let moves_pods = restore.request.moves_pods && pods.running.exists();
+        let manifests = [&pods.running, &pods.stopped].into_iter().filter(|_| moves_pods);
+        for directory in [&data.path].into_iter().chain(&restore.wal_dir).chain(manifests) {
+            if let Err(reason) = check_directory(directory) {
+                return self.add(
+                    Block,
+                    format!("{reason}: check the path, run as root, or mount its disk read-write"),
+                );
+            }
+        }
+        let device = |path: &Path| path.ancestors().find_map(|p| p.metadata().ok()).map(|stat| stat.dev());
+        if moves_pods && device(&pods.running) != device(&pods.stopped) {
+            let (from, to, command) =
+                (pods.running.display(), pods.stopped.display(), restore.plan_command());
+            self.add(Block, format!("{from} and {to} are on different disks, so a rename cannot move the manifests. Restore by hand: {command}"));
+        }
+        match data.check_start(&restore.id.to_string()) {
+            Ok(()) => {}
+            Err(e) if e.kind() == ErrorKind::WouldBlock => self.add(Block, Self::LOCKED),
+            Err(e) => self.add(Block, format!("{}: {e}", data.path.display())),
+        }
+    }
+
+    /// A restore can be the last way to a working cluster, so only a lack of the space that it really needs blocks it.
+    fn check_space(&mut self, directory: &Path, size: Bytes) {
+        // `check_write_access` reports the error.
+        let Ok(space) = check_directory(directory) else { return };
+        let (directory, free, needed) =
+            (directory.display(), space.free, Bytes(size.0.saturating_add(RESTORE_WAL_SIZE.0)));
+        match free.0.checked_sub(needed.0).map(Bytes) {
+            None => self.add(Block, format!(
+                "{directory} has {free} free, and the restore needs {needed}, of which the WAL takes {RESTORE_WAL_SIZE}. Free {} on that disk, or stop etcd and move the old data to another disk. Earlier restores leave their files in restore-* there",
+                Bytes(needed.0 - free.0)
+            )),
+            Some(left) if left < MIN_FREE_SPACE => {
+                self.add(Warn, format!("only {left} stay free in {directory}, and etcd stops when its disk is full: free space soon"));
+            }
+            Some(_) => self.add(Pass, format!("the disk of {directory} has space for {needed}")),
+        }
+    }
+
+    fn check_wal_dir(&mut self, restore: &MemberRestore) {
+        let MemberRestore { data, request, wal_setting, .. } = restore;
+        let used = restore.wal_dir.clone().unwrap_or_else(|| data.wal());
+        let stored = wal_setting.directory().map_or_else(|| data.wal(), Path::to_owned);
+        let is_certain = request.moves_pods && *wal_setting == WalSetting::Default;
+        let (is_named, wal) = (request.wal_dir.is_some(), used.display());
+        match wal_setting {
+            WalSetting::Unresolved(value) if !is_named => {
+                return self.add(Block, format!("etcd runs with --wal-dir={value}, whose path on this host is unknown: name that path with --wal-dir"));
+            }
+            WalSetting::Default | WalSetting::Directory(_) if stored != used => self.add(
+                if request.moves_pods { Block } else { Warn },
+                format!("the settings of etcd have the WAL in {}, not in {wal}: remove --wal-dir, or correct the settings", stored.display()),
+            ),
+            _ => {}
+        }
+        if restore.wal_dir.is_none() {
+            if data.has_separate_wal(&restore.id.to_string()) {
+                self.add(
+                    Block,
+                    "an earlier run of this restore had a separate WAL directory: use the same --wal-dir",
+                );
+            } else if !is_named && !is_certain && data.member().join("snap").exists() && !used.exists() {
+                self.add(Block, format!(
+                    "the old data has no WAL, so etcd may run with --wal-dir, and would start with its old WAL. Name that directory with --wal-dir. If etcd has no such setting, use --wal-dir={}",
+                    quoted(&used)
+                ));
+            }
+        } else if used.starts_with(data.member()) {
+            self.add(Block, format!("{wal} is inside the data that is replaced: remove --wal-dir from the settings of etcd and from this command"));
+        } else if !used.parent().is_some_and(Path::exists) {
+            self.add(
+                Block,
+                format!("the parent of {wal} does not exist: check the path, and that its disk is mounted"),
+            );
+        } else if is_wal_in_use(&used).unwrap_or(false) && !data.is_in_use().unwrap_or(true) {
+            self.add(
+                Block,
+                format!("an etcd with another data directory uses {wal}: check --wal-dir, or stop that etcd"),
+            );
+        } else {
+            if restore.stage == RestoreStage::NotPrepared && wal_files(&used).unwrap_or_default().is_empty() {
+                self.add(Warn, format!("{wal} has no WAL: check that it is etcd's --wal-dir"));
+            }
+            self.add(Pass, format!("the WAL in {wal} is replaced too"));
+            self.check_space(&used, Bytes(0));
         }
     }
 
     fn check_id(&mut self, restore: &MemberRestore) {
         let MemberRestore { id, new_id, stage, data, .. } = restore;
-        let (first, has_id) = (&restore.names[0], restore.request.restore_id.is_some());
+        let (first, has_id) = (&restore.members[0].0, restore.request.restore_id.is_some());
         let again = format!("To restore the whole cluster again, use --restore-id={new_id} on all hosts");
         let is_later =
             |other: &String| *other > id.to_string() && data.stage(other) >= RestoreStage::Replaced;
         if !has_id && restore.name != *first {
-            self.add(Block, format!("all members need the same --restore-id: restore {first} first, which prints the command for this host"));
+            self.add(Block, format!("all members need the same --restore-id: restore {first} first, which prints the command for this host. If the host of {first} is lost, restore the cluster without it: {}", restore.command_without_first_member()));
         } else if !has_id && *stage == RestoreStage::Finished {
             self.add(
                 Block,
@@ -132,8 +248,8 @@ impl RestoreChecks {
             Ok(true) if restore.request.moves_pods => {
                 self.add(Warn, "etcd runs on this data directory, and will be stopped. If only this member is broken, run etcdtop member replace on the host of a healthy member instead");
             }
-            Ok(true) => self.add(Block, "etcd runs on this data directory: stop it on every host, or use --static-pods on a kubeadm host"),
-            Err(e) => self.add(Block, format!("cannot check whether etcd uses {}: {e}", restore.data.path.display())),
+            Ok(true) => self.add(Block, "etcd runs on this data directory: stop it on every host (systemctl stop etcd), or use --static-pods on a kubeadm host"),
+            Err(e) => self.add(Block, format!("cannot check whether etcd uses {}: {e}. Run as root or as the user of etcd", restore.data.path.display())),
         }
     }
 
@@ -146,7 +262,7 @@ impl RestoreChecks {
                 self.add(
                     Block,
                     format!(
-                        "{} is a link or a mount point, which a rename cannot replace: restore by hand",
+                        "{} is a link or a mount point, which a rename cannot replace. Remove the link or unmount it, which keeps the old files. After the restore, you can move the new files there",
                         path.display()
                     ),
                 );
@@ -154,7 +270,7 @@ impl RestoreChecks {
         }
         if data.join("snap/db").exists() {
             self.add(Block, format!("{directory} is inside a data directory: use its parent as --data-dir"));
-        } else if !data.parent().is_some_and(std::path::Path::exists) {
+        } else if !data.parent().is_some_and(Path::exists) {
             self.add(
                 Block,
                 format!(
@@ -163,18 +279,11 @@ impl RestoreChecks {
             );
         } else if !data.exists() {
             self.add(Warn, format!("{directory} does not exist, and gets the owner of its parent: check the path. If etcd runs as another user, first create the directory for that user"));
-        } else if !member.exists() {
-            if restore.stage == RestoreStage::NotPrepared {
-                self.add(
-                    Warn,
-                    format!("{directory} has no data of etcd: check that it is etcd's --data-dir"),
-                );
-            }
-        } else if !member.join("wal").exists() {
-            self.add(Warn, "the old data has no WAL. If etcd runs with --wal-dir: before you start it, move the old *.wal files out of that directory, and those of member/wal into it");
+        } else if !member.exists() && restore.stage == RestoreStage::NotPrepared {
+            self.add(Warn, format!("{directory} has no data of etcd: check that it is etcd's --data-dir. If etcd has a --wal-dir, this plan must name it"));
         }
         if let Ok(owner) = restore.data.owner() {
-            let (uid, gid) = (owner.uid(), owner.gid());
+            let (uid, gid) = (owner.uid, owner.gid);
             if [0, uid].contains(&rustix::process::geteuid().as_raw()) {
                 self.add(Pass, format!("the new data will belong to user {uid} and group {gid}"));
             } else {
@@ -202,11 +311,11 @@ impl RestoreChecks {
             Ok(Some(pod)) => pod,
             Ok(None) if moves_pods => {
                 return self
-                    .add(Block, format!("--static-pods needs {}, which does not exist", path.display()));
+                    .add(Block, format!("--static-pods needs {}, which does not exist: remove that flag, or use --manifest-dir", path.display()));
             }
             Ok(None) => return,
             Err(e) => {
-                return self.add(Block, format!("the settings of etcd's static pod are unknown, because {e}. Correct that, or restore by hand, with etcdtop snapshot restore-plan"));
+                return self.add(Block, format!("the settings of etcd's static pod are unknown, because {e}. Correct that, or restore by hand: {}", restore.plan_command()));
             }
         };
         let Some(directory) = pod.data_directory() else {
@@ -214,13 +323,13 @@ impl RestoreChecks {
                 || "has no --data-dir in a hostPath without subPath. Correct that, or restore by hand".into(),
                 |at| format!("has a separate volume at {}, which would keep its old files. Replace them too in a restore by hand", at.display()),
             );
-            return self
-                .add(Block, format!("etcd's static pod {reason}, with etcdtop snapshot restore-plan"));
+            return self.add(Block, format!("etcd's static pod {reason}: {}", restore.plan_command()));
         };
         if directory != restore.data.path {
             let line = format!(
-                "etcd's static pod does not use {}: check its --data-dir and hostPath",
-                restore.data.path.display()
+                "etcd's static pod does not use {}. To restore that pod, use --data-dir={}",
+                restore.data.path.display(),
+                quoted(&directory)
             );
             return self.add(if moves_pods { Block } else { Warn }, line);
         }
@@ -231,9 +340,6 @@ impl RestoreChecks {
             MANIFESTS.iter().filter(|n| pods.running.join(n).exists() && pods.stopped.join(n).exists())
         {
             self.add(Block, format!("{name} is also in {}: move the older one away", pods.stopped.display()));
-        }
-        if pod.settings.get("wal-dir").is_some() {
-            self.add(Block, "etcd runs with --wal-dir: restore by hand, with etcdtop snapshot restore-plan");
         }
         for (flag, value, result) in
             [("name", &restore.name, Block), ("initial-advertise-peer-urls", &restore.peer_urls, Warn)]
@@ -257,8 +363,24 @@ impl RestoreChecks {
             );
             self.add(if found < needed { Block } else { Warn }, line);
         }
-        if restore.platform == Platform::Other && !matches!(pods.read(API_SERVER), Ok(None)) {
-            self.add(Block, "the snapshot has no Kubernetes namespaces, so the kubelets would stop all pods: use another snapshot");
+        self.check_api_server(restore);
+    }
+
+    /// An API server that finds no objects tells the kubelets to stop all pods.
+    fn check_api_server(&mut self, restore: &MemberRestore) {
+        let Some(manifest) = restore.request.pods.read(API_SERVER).transpose() else { return };
+        let roots = restore.kubernetes_roots.iter().map(|root| String::from_utf8_lossy(root)).collect_vec();
+        let Some(saved) = roots.first() else {
+            return self.add(Block, "the snapshot has no Kubernetes namespaces, so the kubelets would stop all pods: use another snapshot");
+        };
+        let Ok(manifest) = manifest else { return };
+        let prefix = manifest.flag("etcd-prefix").unwrap_or_else(|| "/registry".into());
+        if !prefix.contains("$(")
+            && !roots.iter().any(|root| root.trim_matches('/') == prefix.trim_matches('/'))
+        {
+            self.add(Block, format!(
+                "the API server reads {prefix}, and the snapshot has its objects below {saved}, so the kubelets would stop all pods: use another snapshot, or give the API server --etcd-prefix={saved}"
+            ));
         }
     }
 

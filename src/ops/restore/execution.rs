@@ -61,7 +61,7 @@ impl RestoreAction {
 
 #[derive(Debug, Error)]
 pub enum RestoreRunError {
-    #[error("another restore uses this data directory")]
+    #[error("{}", RestoreChecks::LOCKED)]
     Locked,
     #[error("{}: {reason}", path.display())]
     DataDirectory { path: PathBuf, reason: io::Error },
@@ -121,7 +121,7 @@ impl<'a> RestoreRun<'a> {
                     }
                     survivor.create_link()?;
                 }
-                self.directory.replace_data()?;
+                self.directory.replace_data(self.restore.wal_dir.as_deref())?;
                 expect_restored_cluster(self.restore.revision());
                 Ok(())
             }
@@ -166,7 +166,7 @@ impl<'a> RestoreRun<'a> {
 
 fn start_entry(restore: &MemberRestore) -> RestoreEntry {
     let arguments_for = |name: &str| restore.command_for(name).trim_start_matches("etcdtop ").to_owned();
-    let others = restore.names.iter().filter(|name| **name != restore.name);
+    let others = restore.members.iter().map(|(name, _)| name).filter(|name| **name != restore.name);
     RestoreEntry::Started {
         at: Timestamp::now(),
         by: current_user(&env),

@@ -6,13 +6,15 @@ use serde::Serialize;
 use super::execution::RestoreAction;
 use super::survivor::Survivor;
 use super::target::MemberRestore;
+use super::wal::WalSetting;
 use crate::host::static_pods::API_SERVER;
 use crate::model::Revision;
 use crate::model::revisions::format_revision;
 use crate::model::text::{printable, shell_quoted};
 use crate::model::units::thousands;
+use crate::ops::lock;
 use crate::ops::plan::PreflightCheck;
-use crate::snapshot::{Platform, RestoreCommand};
+use crate::snapshot::{Platform, RestoreCommand, proof_command, restored_cluster_id};
 
 #[derive(Serialize)]
 pub struct RestoreReport {
@@ -76,34 +78,41 @@ impl RestoreReport {
         let id = restore.id.to_string();
         let command =
             |name: &String| RestoreCommand { member: Some(name.clone()), command: restore.command_for(name) };
-        self.other_members =
-            restore.names.iter().filter(|name| **name != restore.name).map(command).collect();
-        let check = format!(
-            "When all members run, check on this host: etcdtop status must show revision {} or a little more.",
+        let names = restore.members.iter().map(|(name, _)| name);
+        self.other_members = names.filter(|name| **name != restore.name).map(command).collect();
+        let (flags, moves_pods) = (&restore.request.connection, restore.request.moves_pods);
+        if restore.wal_setting == WalSetting::Unknown && restore.request.wal_dir.is_none() {
+            self.next.push("If etcd runs with --wal-dir, move the old *.wal files out of that directory, and those of member/wal into it.".into());
+        }
+        if !moves_pods {
+            self.next.push("Start etcd on every restored host. Do not change its configuration.".into());
+        }
+        let cluster = restored_cluster_id(&restore.members, &restore.token());
+        self.next.push(format!(
+            "When all members run, check on this host: etcdtop status must show revision {} or a little more, and the cluster id must be {cluster}. Then this command prints \"restored\":",
             format_revision(restore.revision())
-        );
-        self.next = if restore.request.moves_pods {
-            vec![check, "Then restart every kubelet.".into()]
-        } else {
-            let clients = match restore.platform {
-                Platform::Other => "Only then start the clients.",
-                _ => {
-                    "Only then start the API servers. Restart controller-manager, scheduler and every kubelet."
-                }
-            };
-            vec![
-                "If etcd runs with --wal-dir, move the old *.wal files out of that directory, and those of member/wal into it.".into(),
-                "Start etcd on every restored host. Do not change its configuration.".into(),
-                check,
-                clients.into(),
-            ]
+        ));
+        self.next.push(format!("  {}", proof_command(flags, cluster, restore.revision())));
+        for (text, command) in restore.state.steps(flags, Some(flags.etcdctl(&format!("del {}", lock::KEY))))
+        {
+            self.next.push(text.into());
+            self.next.extend(command.map(|command| format!("  {command}")));
+        }
+        let clients = match restore.platform {
+            _ if moves_pods => "Then restart every kubelet.",
+            Platform::Other => "Only then start the clients.",
+            _ => "Only then start the API servers. Restart controller-manager, scheduler and every kubelet.",
         };
+        self.next.push(clients.into());
         self.next.extend(restore.request.survivor.iter().flat_map(Survivor::next_steps));
         let directory = restore.data.restore_directory(&id);
         self.next.push(format!(
             "Any old data is in {}. Delete that directory when you are sure.",
             directory.display()
         ));
+        self.next.extend(restore.wal_dir.as_ref().map(|wal| {
+            format!("Any old WAL is in {}/restore-{id}. Delete it together with the old data.", wal.display())
+        }));
         (self.restore_id, self.revision) = (Some(id), Some(restore.revision()));
     }
 }

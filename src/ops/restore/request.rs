@@ -7,6 +7,7 @@ use ring::digest::{SHA256, digest};
 
 use super::survivor::Survivor;
 use crate::host::static_pods::StaticPods;
+use crate::model::next_step::ConnectionFlags;
 use crate::snapshot::hex;
 
 /// A field that is `None` or empty is taken from etcd's static pod, the metadata file or an earlier run.
@@ -16,6 +17,7 @@ pub struct RestoreRequest {
     pub is_raw: bool,
     pub name: Option<String>,
     pub data_dir: Option<PathBuf>,
+    pub wal_dir: Option<PathBuf>,
     /// Each entry has the name of a member and one of its peer URLs.
     pub members: Vec<(String, String)>,
     pub restore_id: Option<RestoreId>,
@@ -27,6 +29,8 @@ pub struct RestoreRequest {
     pub cache: PathBuf,
     /// This is set if `file` is the db of the member itself.
     pub survivor: Option<Survivor>,
+    /// The printed commands reach the restored cluster with these flags.
+    pub connection: ConnectionFlags,
 }
 
 /// The cluster token contains the whole id. So members with different data or revisions can never form one cluster.

@@ -1,5 +1,6 @@
 //! Decides what is restored where, from the request, the snapshot and the files of this host.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use itertools::Itertools;
@@ -7,16 +8,18 @@ use jiff::Timestamp;
 use thiserror::Error;
 
 use super::request::{RestoreId, RestoreRequest};
-use crate::host::data_dir::{DataDir, RestoreStage};
+use super::wal::WalSetting;
+use crate::host::data_dir::{DataDir, RestoreStage, resolve};
 use crate::host::static_pods::{ETCD, MANIFEST_DIRECTORY, StaticPods};
 use crate::host::{EtcdSettings, HostFiles, PodManifest, SettingsError};
 use crate::model::text::shell_quoted;
 use crate::model::upgrade::MemberRecord;
-use crate::model::{Bytes, Revision};
+use crate::model::{MemberId, Revision};
+use crate::ops::lock;
 use crate::snapshot::{
-    Damage, IntegrityCheck, Platform, Snapshot, SnapshotError, SnapshotMetadata, SnapshotStatus,
-    UnknownMembersError, VerifyDepth, check_trailer_and_metadata, compact_revision, inspect, needed_release,
-    restored_members, stored_members, verify_file,
+    Damage, IntegrityCheck, Platform, RestoredState, Snapshot, SnapshotError, SnapshotMetadata,
+    SnapshotStatus, UnknownMembersError, VerifyDepth, check_trailer_and_metadata, compact_revision, inspect,
+    needed_release, restored_members, stored_members, verify_file,
 };
 
 /// The reason why a request does not describe a restore. Nothing was changed.
@@ -24,7 +27,7 @@ use crate::snapshot::{
 pub enum RestoreError {
     #[error("the data directory is unknown: use --data-dir, as etcd does")]
     UnknownDataDirectory,
-    #[error("the data directory is unknown, because {0}")]
+    #[error("the data directory is unknown, because {0}. Correct that, or use --data-dir")]
     Manifest(SettingsError),
     #[error(transparent)]
     UnknownMembers(#[from] UnknownMembersError),
@@ -34,8 +37,8 @@ pub enum RestoreError {
         "--restore-id {0} is mistyped, or is for another snapshot or other members: use the same file and --initial-cluster on all hosts"
     )]
     WrongId(RestoreId),
-    #[error(transparent)]
-    Snapshot(#[from] SnapshotError),
+    #[error("{0}. Use another file: etcdtop snapshot list shows the saved snapshots")]
+    Snapshot(SnapshotError),
     #[error(transparent)]
     Io(#[from] std::io::Error),
 }
@@ -73,22 +76,28 @@ impl EtcdPod {
 pub struct MemberRestore {
     pub(super) request: RestoreRequest,
     pub(super) file: PathBuf,
-    pub(super) size: Bytes,
+    pub(super) snapshot: Snapshot,
     pub(super) status: SnapshotStatus,
     /// The file needs this minor release. It is `None` for 3.5 and older.
     pub(super) release: Option<(u32, u32)>,
     pub(super) metadata: Option<SnapshotMetadata>,
     pub(super) platform: Platform,
-    pub(super) damage: Option<String>,
+    /// The snapshot has namespaces of Kubernetes below these values of `--etcd-prefix`.
+    pub(super) kubernetes_roots: BTreeSet<Vec<u8>>,
+    pub(super) state: RestoredState,
+    pub(super) damage: Option<Damage>,
     compact_revision: Revision,
     /// The snapshot has these members.
     pub(super) former_members: Vec<MemberRecord>,
-    /// The names of the new members are sorted, and there is at least one.
-    pub(super) names: Vec<String>,
+    /// The names and peer URLs of the new members are sorted by name, and there is at least one member.
+    pub(super) members: Vec<(String, Vec<String>)>,
     pub(super) initial_cluster: String,
     pub name: String,
     pub(super) peer_urls: String,
     pub(super) data: DataDir,
+    pub(super) wal_setting: WalSetting,
+    /// It is `None` if the WAL is in `member/wal`.
+    pub(super) wal_dir: Option<PathBuf>,
     /// It is `Ok(None)` if etcd has no manifest.
     pub(super) etcd_pod: Result<Option<EtcdPod>, SettingsError>,
     pub(super) id: RestoreId,
@@ -106,26 +115,31 @@ impl MemberRestore {
             return Err(etcd_pod.err().map_or(RestoreError::UnknownDataDirectory, RestoreError::Manifest));
         };
         let data = DataDir { path };
+        let wal_setting = match pod.filter(|pod| pod.data_directory().as_ref() == Some(&data.path)) {
+            Some(pod) => WalSetting::from_pod(&pod.manifest, &pod.settings),
+            None => WalSetting::find(&data.path),
+        };
+        let wal_dir = request.wal_dir.as_deref().or(wal_setting.directory()).map(resolve);
 
-        let snapshot = Snapshot::open(&request.file)?;
-        let report = verify_file(&snapshot, VerifyDepth::Full)?;
-        let platform = inspect(&snapshot).map(|contents| Platform::from_contents(&contents));
+        let snapshot = Snapshot::open(&request.file).map_err(RestoreError::Snapshot)?;
+        let report = verify_file(&snapshot, VerifyDepth::Full).map_err(RestoreError::Snapshot)?;
+        let inspected = inspect(&snapshot);
         let damages = check_trailer_and_metadata(&snapshot, request.is_raw);
         // A member can start with one damaged meta page. A snapshot has none.
         let is_harmless = |d: &&Damage| request.survivor.is_some() && d.check == IntegrityCheck::Meta;
         let in_pages = report.damages.iter().find(|damage| !is_harmless(damage));
-        let damage = damages.first().or(in_pages).or(platform.as_ref().err()).map(ToString::to_string);
+        let damage = damages.first().or(in_pages).or(inspected.as_ref().err()).cloned();
+        let inspected = inspected.unwrap_or_default();
         let metadata = SnapshotMetadata::read_valid(&request.file);
-        let members = restored_members(metadata.as_ref(), &request.members)?;
-        let names: Vec<_> = members.iter().map(|(name, _)| name.clone()).sorted().collect();
+        let mut members = restored_members(metadata.as_ref(), &request.members)?;
+        members.sort();
+        let names: Vec<_> = members.iter().map(|(name, _)| name.clone()).collect();
         let name = request.name.clone().or_else(|| pod?.settings.get("name").map(str::to_owned));
         let name = name.or_else(|| names.iter().exactly_one().ok().cloned());
         let Some((name, urls)) = members.iter().find(|(member, _)| Some(member) == name.as_ref()) else {
             return Err(RestoreError::UnknownName(names));
         };
-        let pairs =
-            members.iter().flat_map(|(name, urls)| urls.iter().map(move |url| format!("{name}={url}")));
-        let initial_cluster = pairs.sorted().join(",");
+        let initial_cluster = format_members(&members);
 
         let contents = format!("{} {} {initial_cluster}", report.status.hash, report.status.revision.0);
         let new_id = RestoreId::new(Timestamp::now().as_millisecond(), &contents);
@@ -137,18 +151,22 @@ impl MemberRestore {
         }
         Ok(Self {
             file: request.file.canonicalize()?,
-            size: snapshot.size(),
             release: needed_release(&snapshot),
             status: report.status,
             metadata,
-            platform: platform.unwrap_or(Platform::Other),
+            platform: Platform::from_contents(&inspected),
+            kubernetes_roots: inspected.kubernetes_roots,
+            state: RestoredState::read(&snapshot, lock::KEY),
             damage,
             compact_revision: compact_revision(&snapshot),
             former_members: stored_members(&snapshot).unwrap_or_default(),
-            names,
+            snapshot,
             initial_cluster,
             name: name.clone(),
             peer_urls: urls.join(","),
+            members,
+            wal_dir: wal_dir.filter(|wal| *wal != data.wal()),
+            wal_setting,
             stage: data.stage(&id.to_string()),
             data,
             etcd_pod,
@@ -183,6 +201,20 @@ impl MemberRestore {
         advice.into()
     }
 
+    pub(super) fn has_member(&self, name: &str) -> bool {
+        self.members.iter().any(|(member, _)| member == name)
+    }
+
+    /// Returns the member whose data the file has, if that is known.
+    pub(super) fn source(&self) -> Option<MemberId> {
+        let survivor = self.request.survivor.as_ref().map(|survivor| survivor.member.id);
+        survivor.or(self.metadata.as_ref().map(|metadata| metadata.taken_from))
+    }
+
+    pub(super) fn token(&self) -> String {
+        format!("restored-{}", self.id)
+    }
+
     pub(super) fn bump(&self) -> Option<i64> {
         (self.platform != Platform::Other).then_some(self.id.started_at)
     }
@@ -202,7 +234,7 @@ impl MemberRestore {
         let mut flags = vec![
             format!("--name={}", self.name),
             format!("--initial-cluster={}", self.initial_cluster),
-            format!("--initial-cluster-token=restored-{}", self.id),
+            format!("--initial-cluster-token={}", self.token()),
             format!("--initial-advertise-peer-urls={}", self.peer_urls),
         ];
         flags.extend(self.request.is_raw.then(|| "--skip-hash-check".into()));
@@ -215,26 +247,53 @@ impl MemberRestore {
     /// The command names all members, so that the other host needs no metadata file. It has no `--etcdutl`: on the other host, that path
     /// could belong to any user.
     pub(super) fn command_for(&self, member: &str) -> String {
-        let quoted = |path: &Path| shell_quoted(&path.display().to_string());
+        self.command(member, &format!("--restore-id={}", self.id), &self.members)
+    }
+
+    /// Returns the command for this host and a new cluster without its first member.
+    pub(super) fn command_without_first_member(&self) -> String {
+        let etcdutl = self.request.etcdutl.as_ref().map(|path| format!("--etcdutl={}", quoted(path)));
+        self.command(&self.name, &etcdutl.unwrap_or_default(), &self.members[1..])
+    }
+
+    fn command(&self, member: &str, flag: &str, members: &[(String, Vec<String>)]) -> String {
         let mut words = vec![
             format!("etcdtop snapshot restore {}", quoted(&self.file)),
             format!("--name={}", shell_quoted(member)),
-            format!("--restore-id={}", self.id),
-            format!("--initial-cluster={}", shell_quoted(&self.initial_cluster)),
+            flag.into(),
+            format!("--initial-cluster={}", shell_quoted(&format_members(members))),
         ];
         words.extend(
             self.request.data_dir.as_ref().map(|_| format!("--data-dir={}", quoted(&self.data.path))),
         );
+        words.extend(self.request.wal_dir.as_ref().map(|wal| format!("--wal-dir={}", quoted(&resolve(wal)))));
         if self.request.pods.running != Path::new(MANIFEST_DIRECTORY) {
             words.push(format!("--manifest-dir={}", quoted(&self.request.pods.running)));
         }
         words.extend(self.request.moves_pods.then(|| "--static-pods".into()));
         words.extend(self.request.is_raw.then(|| "--raw".into()));
-        words.join(" ")
+        words.iter().filter(|word| !word.is_empty()).join(" ")
+    }
+
+    /// Returns the command that prints the steps of the same restore by hand.
+    pub(super) fn plan_command(&self) -> String {
+        let wal = self.wal_dir.as_ref().map(|wal| format!(" --wal-dir={}", quoted(wal)));
+        format!(
+            "etcdtop snapshot restore-plan {} --initial-cluster={} --data-dir={}{}",
+            quoted(&self.file),
+            shell_quoted(&self.initial_cluster),
+            quoted(&self.data.path),
+            wal.unwrap_or_default()
+        )
     }
 }
 
-/// Returns the absolute path of a directory that may not exist.
-fn resolve(path: &Path) -> PathBuf {
-    path.canonicalize().or_else(|_| std::path::absolute(path)).unwrap_or_else(|_| path.to_owned())
+/// Returns the value of `--initial-cluster`.
+fn format_members(members: &[(String, Vec<String>)]) -> String {
+    let pairs = members.iter().flat_map(|(name, urls)| urls.iter().map(move |url| format!("{name}={url}")));
+    pairs.sorted().join(",")
+}
+
+pub(super) fn quoted(path: &Path) -> String {
+    shell_quoted(&path.display().to_string())
 }

@@ -1,0 +1,48 @@
+//! Compares the history of a snapshot with that of a member's db.
+//!
+//! etcd writes each revision once. A compaction removes records, the oldest first, and changes none.
+
+use super::damage::Damage;
+use super::file::Snapshot;
+use super::lookup::{compact_revision, entries_from_end, value};
+use super::mvcc::RevisionKey;
+use crate::model::Revision;
+
+/// Two clusters can have some equal records, for example those that a script writes.
+const MAX_COMPARED_RECORDS: usize = 200;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum HistoryComparison {
+    Same,
+    /// The files are of two clusters, or a restore lies between them.
+    DiffersAt(Revision),
+    /// One file is empty, or compactions have removed the revisions that both had.
+    NoCommonRevision,
+}
+
+/// Returns 0 for a file without keys.
+pub fn newest_revision(file: &Snapshot) -> Result<Revision, Damage> {
+    let newest = entries_from_end(file, b"key", vec![u8::MAX]).next().transpose()?;
+    Ok(Revision(newest.and_then(|(key, _)| RevisionKey::read(&key)).map_or(0, |at| at.main)))
+}
+
+/// Compares the newest records that both files can have.
+pub fn compare_history(a: &Snapshot, b: &Snapshot) -> Result<HistoryComparison, Damage> {
+    let mut files = [(newest_revision(a)?, a), (newest_revision(b)?, b)];
+    files.sort_by_key(|(revision, _)| *revision);
+    let [(end, older), (_, newer)] = files;
+    let (max_key, compacted) = ([&end.0.to_be_bytes()[..], &[u8::MAX]].concat(), compact_revision(older));
+    let mut result = HistoryComparison::NoCommonRevision;
+    for (i, entry) in entries_from_end(newer, b"key", max_key).take(MAX_COMPARED_RECORDS).enumerate() {
+        let (key, record) = entry?;
+        let Some(at) = RevisionKey::read(&key) else { continue };
+        // No later record replaces the first one. The empty record of `--bump-revision` belongs to no key.
+        let must_exist = at.main > compacted.0 || i == 0 && !at.tombstone && !record.is_empty();
+        match value(older, b"key", &key)? {
+            Some(found) if found == record => result = HistoryComparison::Same,
+            None if !must_exist => {}
+            _ => return Ok(HistoryComparison::DiffersAt(Revision(at.main))),
+        }
+    }
+    Ok(result)
+}

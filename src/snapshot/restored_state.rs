@@ -1,0 +1,96 @@
+//! The alarms and the cluster lock in a snapshot. A restore brings them back, and they block the new cluster.
+
+use super::file::Snapshot;
+use super::find_key::find_key;
+use super::lookup::entries_from_end;
+use crate::model::next_step::ConnectionFlags;
+use crate::model::protobuf::{WireValue, fields};
+use crate::model::{Alarm, AlarmKind, MemberId, Revision};
+
+/// Each member can raise two alarms.
+const MAX_ALARMS: usize = 1_000;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RestoredState {
+    pub alarms: Vec<Alarm>,
+    pub has_lock: bool,
+}
+
+impl RestoredState {
+    /// Ignores what cannot be read: the verification reports damage.
+    pub fn read(snapshot: &Snapshot, lock_key: &str) -> Self {
+        let entries = entries_from_end(snapshot, b"alarm", vec![u8::MAX]).take(MAX_ALARMS);
+        let lock = find_key(snapshot, lock_key.as_bytes(), Revision(i64::MAX)).unwrap_or_default();
+        Self {
+            alarms: entries.flatten().filter_map(|(key, _)| read_alarm(&key)).collect(),
+            has_lock: lock.last_value.is_some() && lock.delete_revision.is_none(),
+        }
+    }
+
+    fn has_alarm(&self, kind: AlarmKind) -> bool {
+        self.alarms.iter().any(|alarm| alarm.kind == kind)
+    }
+
+    /// The user reads these before the restore. The file has the data of the member `source`.
+    pub fn warnings(&self, source: Option<MemberId>) -> Vec<String> {
+        let mut lines = Vec::new();
+        if self.has_alarm(AlarmKind::Corrupt) {
+            let is_source = source
+                .is_some_and(|member| self.alarms.contains(&Alarm { member, kind: AlarmKind::Corrupt }));
+            let risk =
+                if is_source { "It is from the member with different data" } else { "Its data may be wrong" };
+            lines.push(format!(
+                "the file has a CORRUPT alarm, so the restored cluster refuses writes until you disarm it. {risk}: use a snapshot from before the alarm if you have one"
+            ));
+        }
+        if self.has_alarm(AlarmKind::NoSpace) {
+            lines.push("the file has a NOSPACE alarm, so the restored cluster refuses puts until you free space and disarm it. The last steps say how".into());
+        }
+        if self.has_lock {
+            lines.push("the file has the cluster lock of an operation of etcdtop, which blocks other operations after the restore. The last steps say what to do".into());
+        }
+        lines
+    }
+
+    /// Returns texts with their commands, for one host of the restored cluster. Without `unlock`, the user waits for the lock.
+    pub fn steps(
+        &self,
+        flags: &ConnectionFlags,
+        unlock: Option<String>,
+    ) -> Vec<(&'static str, Option<String>)> {
+        let is_corrupt = self.has_alarm(AlarmKind::Corrupt);
+        let mut steps = Vec::new();
+        if self.has_lock {
+            // Under CORRUPT etcd deletes no key.
+            steps.push(match unlock.filter(|_| !is_corrupt) {
+                None => ("The cluster lock came back with the data. Wait until it expires, usually 2 minutes after the start.", None),
+                unlock => ("Remove the cluster lock that came back with the data:", unlock),
+            });
+        }
+        // Up to etcd 3.5, disarming one alarm allows writes, whatever else is raised.
+        if is_corrupt {
+            let text =
+                "Disarm the CORRUPT alarm that came back with the data. All members now have the same data:";
+            steps.push((text, Some(flags.etcdtop("alarms disarm"))));
+        }
+        if self.has_alarm(AlarmKind::NoSpace) {
+            let text = "Free space, and disarm the NOSPACE alarm that came back with the data:";
+            steps.push((text, Some(flags.etcdtop("recover nospace"))));
+        }
+        steps
+    }
+}
+
+/// A key of the bucket `alarm` is an `etcdserverpb.AlarmMember`: `memberID = 1, alarm = 2`.
+fn read_alarm(message: &[u8]) -> Option<Alarm> {
+    let (mut member, mut kind) = (Alarm::WHOLE_CLUSTER, None);
+    for field in fields(message) {
+        match field? {
+            (1, WireValue::Varint(id)) => member = MemberId(id),
+            (2, WireValue::Varint(1)) => kind = Some(AlarmKind::NoSpace),
+            (2, WireValue::Varint(2)) => kind = Some(AlarmKind::Corrupt),
+            _ => {}
+        }
+    }
+    Some(Alarm { member, kind: kind? })
+}

@@ -1,0 +1,127 @@
+//! A restore looks at what it brings: alarms, the cluster lock and Kubernetes. Its proofs fail for other data.
+
+use std::fs;
+
+use etcd_client::{AlarmAction, AlarmType, Client};
+
+use super::single_member::SingleMember;
+use super::{ALONE, POD, RestoreHost, etcdutl, retry};
+use crate::restore::NAMESPACE;
+use crate::support::cluster::NEWEST;
+use crate::support::operate::fill;
+
+async fn connect(member: &SingleMember) -> Client {
+    Client::connect([member.cluster.endpoints_text()], None).await.unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nospace_and_the_lock_are_announced_and_the_printed_commands_remove_them() {
+    let mut member = SingleMember::start(NEWEST, &["--quota-backend-bytes=4194304"]).await;
+    member.put(NAMESPACE, "a");
+    member.put("etcdtop/lock", "root on m1, process 1, Deletion since 2026-01-01T00:00:00Z, plan p1");
+    fill(&member.cluster, 1, 1_000, 128);
+    member.save("prod.db");
+    member.stop();
+    let refusal = member.host.expect(&format!("{} --yes", member.flags), 3, "has a NOSPACE alarm");
+    assert!(refusal.err.contains("has the cluster lock"), "{}", refusal.all());
+    assert!(member.plan("").contains(&"etcdtop recover nospace".to_owned()));
+    let (_, commands) = member.restore("--confirm=m1");
+    member.restart().await;
+    assert!(member.cluster.try_etcdctl(&["put", "key", "refused"]).is_err());
+    let [proof, unlock, recover] = &commands[..] else { panic!("{commands:?}") };
+    assert!(member.prints_restored(proof));
+    member.follow(unlock);
+    member.follow(&format!("{recover} --confirm {}", member.cluster.short_name()));
+    member.cluster.etcdctl(&["put", "key", "accepted"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn corrupt_is_announced_and_the_printed_command_disarms_it() {
+    let mut member = SingleMember::newest().await;
+    member.put("etcdtop/lock", "released");
+    retry(&member.cluster, &["del", "etcdtop/lock"]);
+    connect(&member).await.alarm(AlarmAction::Activate, AlarmType::Corrupt, None).await.unwrap();
+    member.save("prod.db");
+    member.stop();
+    let refusal = member.host.expect(&format!("{} --yes", member.flags), 3, "has a CORRUPT alarm");
+    assert!(!refusal.err.contains("cluster lock"), "{}", refusal.all());
+    let (_, commands) = member.restore("--confirm=m1");
+    member.restart().await;
+    assert!(member.cluster.try_etcdctl(&["put", "key", "refused"]).is_err());
+    member.follow(&format!("{} --confirm {}", commands[1], member.cluster.short_name()));
+    member.cluster.etcdctl(&["put", "key", "accepted"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn proof_of_a_plan_fails_until_this_host_runs_with_this_file() {
+    let mut member = SingleMember::newest().await;
+    member.save("older.db");
+    member.put("key", "saved");
+    member.save("prod.db");
+    member.put("key", "later");
+    let plan = member.plan("");
+    assert!(!member.prints_restored(&plan[3]), "nothing was restored");
+    // The old token gives the restored cluster the old id.
+    assert!(!member.prints_restored(&member.plan("--initial-cluster-token=etcdtop-lab")[3]));
+    member.stop();
+    plan[..3].iter().for_each(|command| member.follow(&command.replace("prod.db", "older.db")));
+    member.restart().await;
+    assert!(!member.prints_restored(&plan[3]), "another file was restored");
+}
+
+#[test]
+fn restored_database_with_another_revision_does_not_replace_the_old_data() {
+    let host = RestoreHost::without_cluster();
+    let (real, file) = (etcdutl(NEWEST), host.path("prod.db"));
+    let other = format!(
+        "/bin/rm -r partial-1; '{}' snapshot restore '{}' --data-dir=partial-1 --bump-revision=7 --mark-compacted",
+        real.display(),
+        file.display()
+    );
+    host.install_etcdutl(NEWEST, &other);
+    host.expect(&format!("{ALONE} --confirm=m1"), 1, "the restored database has revision");
+    assert!(host.path("data/member/wal/old").exists());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn kubernetes_with_another_prefix_is_recognised_by_its_content() {
+    let mut member = SingleMember::newest().await;
+    let mut client = connect(&member).await;
+    let service = r#"{"kind":"APIService","apiVersion":"apiregistration.k8s.io/v1","metadata":{}}"#;
+    for (key, value) in [
+        ("/prod/apiregistration.k8s.io/apiservices/v1.", service),
+        ("/prod/namespaces/default", "k8s\0\n\x0f\n\x02v1\x12\tNamespace"),
+        ("/other/namespaces/default", "on"),
+    ] {
+        client.put(key, value, None).await.unwrap();
+    }
+    for (prefix, is_kubernetes) in
+        [("/prod/", true), ("/prod/apiregistration.k8s.io/", true), ("/other/", false)]
+    {
+        let plan = member.shell(&format!(
+            "etcdtop delete {prefix} --prefix --dry-run --snapshot-dir=\"$XDG_STATE_HOME\" 2>&1"
+        ));
+        let text = String::from_utf8_lossy(&plan.stdout);
+        assert!(plan.status.success() && text.contains("no finalizers") == is_kubernetes, "{text}");
+    }
+    member.save("prod.db");
+    member.stop();
+    assert!(member.plan("").iter().any(|command| command.contains("--bump-revision")));
+
+    let manifests = ["etcd", "kube-apiserver"].map(|pod| member.host.path(&format!("manifests/{pod}.yaml")));
+    fs::write(
+        &manifests[0],
+        POD.replace("HOST_PATH", member.cluster.directory().join("m1").to_str().unwrap()),
+    )
+    .unwrap();
+    for (args, code, text) in
+        [("", 3, "give the API server --etcd-prefix=/prod"), ("--etcd-prefix=/prod", 0, "")]
+    {
+        fs::write(&manifests[1], format!("spec: {{containers: [args: [{args}]]}}")).unwrap();
+        member.host.expect(&format!("{} --static-pods --dry-run", member.flags), code, text);
+    }
+    fs::remove_file(&manifests[0]).unwrap();
+    let (report, commands) = member.restore("--yes");
+    member.restart().await;
+    assert!(report["revision"].as_i64().unwrap() > 1_000_000_000 && member.prints_restored(&commands[0]));
+}

@@ -1,0 +1,108 @@
+//! A real cluster of one member with its host, on which tests follow printed commands.
+
+use std::process::{Command, Output};
+
+use etcdtop::lab::LabClusterOptions;
+use serde_json::Value;
+
+use super::{RestoreHost, retry};
+use crate::cli::{json, run};
+use crate::support::cluster::{NEWEST, TestCluster, program};
+use crate::support::{clean_environment, wait_timeout};
+
+pub struct SingleMember {
+    pub cluster: TestCluster,
+    pub host: RestoreHost,
+    /// These flags of a restore name the data directory and the member.
+    pub flags: String,
+}
+
+impl SingleMember {
+    /// `@` in the flags of etcd is the directory of the host.
+    pub async fn start(version: &str, etcd_flags: &[&str]) -> Self {
+        let host = RestoreHost::new();
+        host.install_etcdutl(version, "");
+        let directory = host.0.path().to_str().unwrap();
+        let extra_args = etcd_flags.iter().map(|flag| flag.replace('@', directory)).collect();
+        let version = Some(version.into());
+        let options = LabClusterOptions { members: 1, version, extra_args, ..LabClusterOptions::default() };
+        let cluster = TestCluster::start(options).await;
+        let (data, url) = (cluster.directory().join("m1"), &cluster.members()[0].peer_url);
+        let flags = format!("--data-dir={} --initial-cluster=m1={url}", data.display());
+        Self { cluster, host, flags }
+    }
+
+    pub async fn newest() -> Self {
+        Self::start(NEWEST, &[]).await
+    }
+
+    pub fn put(&self, key: &str, value: &str) {
+        retry(&self.cluster, &["put", key, value]);
+    }
+
+    pub fn get(&self, key: &str) -> String {
+        retry(&self.cluster, &["get", key, "--print-value-only"]).trim().into()
+    }
+
+    pub fn save(&self, name: &str) {
+        retry(&self.cluster, &["snapshot", "save", self.host.path(name).to_str().unwrap()]);
+    }
+
+    /// A snapshot makes etcd write its last changes to the db.
+    pub fn stop(&mut self) {
+        self.save("last.db");
+        self.cluster.kill(0);
+    }
+
+    pub async fn restart(&mut self) {
+        self.cluster.restart(0).unwrap();
+        self.cluster.wait_ready(wait_timeout()).await.unwrap();
+    }
+
+    /// Restores `prod.db`, and returns the report with the printed commands for this host.
+    pub fn restore(&self, flags: &str) -> (Value, Vec<String>) {
+        let flags = format!("{} {flags} --endpoints={} -o json", self.flags, self.cluster.endpoints_text());
+        let report = json(&self.host.expect(&flags, 0, ""));
+        let lines = report["next"].as_array().unwrap().iter();
+        let commands = lines.filter_map(|line| line.as_str()?.strip_prefix("  ")).map(String::from).collect();
+        (report, commands)
+    }
+
+    /// Returns all commands of `snapshot restore-plan` for `prod.db`.
+    pub fn plan(&self, flags: &str) -> Vec<String> {
+        let line = format!("snapshot restore-plan @/prod.db {} {flags} -o json", self.flags);
+        let line = line.replace('@', self.host.0.path().to_str().unwrap());
+        let plan = json(&run(&line.split_whitespace().collect::<Vec<_>>()));
+        let commands =
+            plan["steps"].as_array().unwrap().iter().flat_map(|s| s["commands"].as_array().unwrap());
+        commands.map(|command| command["command"].as_str().unwrap().to_owned()).collect()
+    }
+
+    pub fn shell(&self, line: &str) -> Output {
+        let programs = [program(), self.host.path("bin/etcdutl"), self.cluster.binaries().etcdctl.clone()];
+        let directories = programs.iter().map(|p| p.parent().unwrap().display().to_string());
+        let mut shell = Command::new("sh");
+        for (name, value) in clean_environment() {
+            match value {
+                Some(value) => shell.env(name, value),
+                None => shell.env_remove(name),
+            };
+        }
+        shell.env("PATH", directories.collect::<Vec<_>>().join(":") + ":/usr/bin:/bin");
+        shell
+            .env("ETCDTOP_ENDPOINTS", self.cluster.endpoints_text())
+            .env("XDG_STATE_HOME", self.host.0.path());
+        shell.args(["-c", line]).output().unwrap()
+    }
+
+    #[track_caller]
+    pub fn follow(&self, line: &str) {
+        let output = self.shell(line);
+        assert!(output.status.success(), "{line}: {output:?}");
+    }
+
+    pub fn prints_restored(&self, proof: &str) -> bool {
+        assert!(proof.ends_with("echo restored"), "{proof}");
+        self.shell(proof).stdout == b"restored\n"
+    }
+}
