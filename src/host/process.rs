@@ -122,11 +122,16 @@ impl HostProcess {
 
     /// Returns whether this is a server that names no client URL. It is false if a part of its settings cannot be read.
     pub(super) fn has_default_urls(&self) -> bool {
-        let is_proxy =
-            self.command_line().get(1).is_some_and(|word| word == "grpc-proxy" || word == "gateway");
-        !is_proxy
+        let is_server = || match self.command_line().as_slice() {
+            [_, command, ..] if command == "grpc-proxy" || command == "gateway" => false,
+            [program, ..] => program.ends_with("etcd"),
+            [] => false,
+        };
+        // A script with the name `etcd` runs as a shell. A process that starts or exits has no command line and no environment.
+        is_server()
             && fs::read(self.path("environ")).is_ok()
             && self.etcd_settings().is_ok_and(|settings| settings.client_url().is_none())
+            && is_server()
     }
 
     /// For a process of another user, or one with more capabilities, the kernel demands `CAP_SYS_PTRACE`.
@@ -155,6 +160,20 @@ impl HostProcess {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn script_and_exiting_process_do_not_hide_the_settings_of_the_host() {
+        let directory = tempfile::tempdir().unwrap();
+        let own = HostProcess::from_directory("/proc/self".into()).unwrap();
+        let process = HostProcess { directory: directory.path().into(), ..own };
+        fs::write(process.path("environ"), "").unwrap();
+        for (command_line, expected) in
+            [("/usr/bin/etcd\0", true), ("/bin/sh\0/usr/bin/etcd\0", false), ("", false)]
+        {
+            fs::write(process.path("cmdline"), command_line).unwrap();
+            assert_eq!(process.has_default_urls(), expected, "{command_line:?}");
+        }
+    }
 
     #[test]
     fn process_cannot_choose_a_fifo_a_device_or_the_file_of_another_user() {

@@ -51,13 +51,17 @@ fn exit_error(lines: &[LogLine]) -> Option<LogError> {
         starts += usize::from(is_start(line));
         starts < 2 && !is_ready(line) && !is_stop(line)
     });
-    let mut fatal = recent.filter(|line| line.level == LogLevel::Fatal);
-    let last = fatal.next()?;
+    let mut rest = recent.skip_while(|line| line.level != LogLevel::Fatal);
+    let last = rest.next()?;
+    let earlier =
+        rest.take_while(|line| !is_start(line)).filter(|line| line.level == LogLevel::Fatal).collect_vec();
     // Go repeats the message of etcd's panic, without its fields.
-    let logged = fatal.next().filter(|line| last.time.is_empty() && last.message.contains(&line.message));
-    let line = logged.unwrap_or(last);
-    let text = line.message_with_error();
-    let known = EXIT_ERRORS.iter().find(|known| known.matches(&text));
+    let logged = earlier.first().filter(|line| last.time.is_empty() && last.message.contains(&line.message));
+    let last = logged.copied().unwrap_or(last);
+    let find = |line: &LogLine| EXIT_ERRORS.iter().find(|known| known.matches(&line.message_with_error()));
+    // An unknown error can follow from the cause, such as "listener failed: server is stopping".
+    let line = [last].into_iter().chain(earlier).find(|line| find(line).is_some()).unwrap_or(last);
+    let (text, known) = (line.message_with_error(), find(line));
     // etcd has this message for most errors of its start, and they have nothing to do with discovery.
     Some(LogError { known, quote: quote(text.trim_start_matches("discovery failed: ")) })
 }
@@ -143,6 +147,15 @@ mod tests {
         assert!(stopped.is_stopped && stopped.exit_error.is_none());
         let waiting = [start(), failure("old"), start()].join("\n");
         assert_eq!(report_log("test", &waiting, true).unwrap().exit_error, None);
+    }
+
+    #[test]
+    fn cause_is_found_before_its_result_but_not_in_an_earlier_start() {
+        let removed =
+            json(1, "warn", "server error", "the member has been permanently removed from the cluster");
+        let result = failure("server is stopping");
+        assert!(exit_quote(&[start(), removed.clone(), result.clone()]).unwrap().contains("removed"));
+        assert_eq!(exit_quote(&[start(), removed, start(), result]).unwrap(), "server is stopping");
     }
 
     #[test]
