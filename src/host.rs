@@ -24,6 +24,7 @@ mod search;
 mod settings;
 pub(crate) mod static_pods;
 mod unit;
+mod upgrade;
 mod values;
 
 pub use data_files::DataReader;
@@ -38,4 +39,5 @@ pub(crate) use process::HostProcess;
 pub(crate) use restore_journal::RestoreEntry;
 pub(crate) use search::{SoughtMember, find_processes};
 pub use settings::{EtcdSettings, SettingsError};
+pub(crate) use upgrade::inspect_for_upgrade;
 pub(crate) use values::ValueReader;

@@ -26,7 +26,7 @@ pub(crate) mod status;
 pub mod stored_key;
 pub mod text;
 pub(crate) mod units;
-pub(crate) mod upgrade;
+pub mod upgrade;
 pub mod verdict;
 
 pub use cluster::{ClusterView, Conflict, Outage};

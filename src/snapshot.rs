@@ -57,7 +57,7 @@ pub use restore_proof::{proof_command, restored_cluster_id};
 pub use restored_state::RestoredState;
 pub use retention::{PruneDecision, PruneResult, RetentionPolicy, apply_retention, prune};
 pub use verify::{FastVerifyReport, SnapshotStatus, VerifyDepth, VerifyReport, verify_fast, verify_file};
-pub use wal::{WalError, read_wal};
+pub use wal::{WalError, has_v2_entries_to_replay, read_wal};
 
 #[cfg(test)]
 mod hostile_tests;

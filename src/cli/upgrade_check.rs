@@ -1,5 +1,6 @@
 //! `etcdtop upgrade-check`: what was checked before an upgrade, what was found, and what cannot be seen from here.
 
+mod evidence;
 mod stores;
 
 use std::cmp::Reverse;
@@ -16,14 +17,16 @@ use super::exit::{Exit, PluginStatus};
 use super::global_args::GlobalArgs;
 use super::output::{print_result, table};
 use super::runtime::run_async;
-use crate::diagnose::upgrade::{UpgradeCheck, check_upgrade, default_target, members_to_read, not_visible};
+use crate::config::Settings;
+use crate::diagnose::upgrade::{UpgradeEvidence, check_restart, check_upgrade, default_target, not_visible};
+use crate::etcd::Dialer;
 use crate::keys::{KeyReader, TempDirectories};
 use crate::model::known_defects::Release;
-use crate::model::upgrade::{MinorVersion, members_below};
+use crate::model::upgrade::{MinorVersion, UpgradeCheck, members_below};
 use crate::model::{ClusterId, MemberView, Severity, UntrustedText};
-use crate::ops::SnapshotLister;
-use crate::poll::PollOptions;
+use crate::ops::{Plan, SnapshotLister};
 use crate::poll::history::ClusterHistory;
+use crate::poll::{PollHandle, PollOptions};
 
 #[derive(Args, Debug)]
 pub struct UpgradeCheckArgs {
@@ -61,9 +64,11 @@ pub(super) fn run(global: &GlobalArgs, args: &UpgradeCheckArgs) -> Result<Exit> 
         let backup = latest_snapshot(&settings, &view, &SnapshotLister::new(poller.handle())).await;
         let reader = KeyReader { poll: poller.handle(), dialer };
         let directories = (!args.no_snapshots).then(|| TempDirectories::from_settings(&settings));
-        let stores =
-            stores::read_stores(&reader, &members_to_read(&view, target), directories.as_ref()).await;
-        let checks = check_upgrade(&backup.input(&view, &ClusterHistory::default()), target, &stores);
+        let evidence = match target {
+            Some(target) => Box::pin(evidence::collect(&reader, &view, target, directories.as_ref())).await,
+            None => UpgradeEvidence::default(),
+        };
+        let checks = check_upgrade(&backup.input(&view, &ClusterHistory::default()), target, &evidence);
         let left = target.into_iter().flat_map(|to| members_below(&view, Release(to.0, to.1, 0)));
         Ok(UpgradeReport {
             at: view.at,
@@ -81,6 +86,16 @@ pub(super) fn run(global: &GlobalArgs, args: &UpgradeCheckArgs) -> Result<Exit> 
     })?;
     print_result(output_format(&settings), &report.format_table(), &report)?;
     Ok(Exit::Plugin(report.status()))
+}
+
+/// Adds these checks to a plan that changes the minor version of etcd. Other plans stay as they are.
+pub(super) async fn add_to_plan(plan: &mut Plan, settings: &Settings, poll: PollHandle, dialer: &Dialer) {
+    let view = poll.view();
+    let Some(target) = plan.new_minor_version(&view) else { return };
+    let (reader, directories) =
+        (KeyReader { poll, dialer: dialer.clone() }, TempDirectories::from_settings(settings));
+    let evidence = Box::pin(evidence::collect(&reader, &view, target, Some(&directories))).await;
+    plan.add_upgrade_checks(&check_restart(&view, target, Some(&evidence)));
 }
 
 impl UpgradeReport {

@@ -1,60 +1,44 @@
 //! The checks before an upgrade. A check that lacks data says so, and never counts as passed.
 
+mod flags;
 mod from_3_5;
+mod from_3_6;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeMap;
+
 use itertools::Itertools;
-use serde::Serialize;
 
 pub use self::from_3_5::{MemberLists, MemberStores, V2Store, members_to_read};
 use super::{DiagnosisInput, Finding, LatestSnapshot, RuleId, findings};
+use crate::model::host::HostValue;
 use crate::model::known_defects::{Release, UPGRADE_TO_3_6, defects_of};
 use crate::model::member::join_labels;
 use crate::model::next_step::{Action, NextStep, Reader};
-use crate::model::upgrade::{MinorVersion, release_of};
-use crate::model::{ClusterView, Severity};
+use crate::model::upgrade::{
+    LocalMember, MinorVersion, UpgradeCheck, V3_5, V3_7, cluster_version, downgrade_target, minor_of,
+    release_of,
+};
+use crate::model::{ClusterView, MemberId, Severity};
 
-const V3_6: MinorVersion = MinorVersion(3, 6);
-const V3_7: MinorVersion = MinorVersion(3, 7);
 /// The releases that etcd's upgrade guides ask for.
 const MIN_3_5: Release = Release(3, 5, 32);
 const MIN_3_6: Release = Release(3, 6, 11);
 
-/// All texts are escaped.
-#[derive(Debug, Serialize)]
-pub struct UpgradeCheck {
-    pub name: &'static str,
-    pub what: &'static str,
-    pub findings: Vec<UpgradeFinding>,
-    /// Why the check is incomplete.
-    pub not_checked: Vec<String>,
+/// What the checks know beyond a poll.
+#[derive(Debug, Default)]
+pub struct UpgradeEvidence {
+    /// It has one entry for each of [`members_to_read`], and for the upgraded members beside them.
+    pub stores: Vec<MemberStores>,
+    /// These members run on this host, and do not have the new version yet.
+    pub local: BTreeMap<MemberId, HostValue<LocalMember>>,
+    /// Whether authentication is known to be on. It is read only for the upgrade to 3.5.
+    pub has_auth: bool,
 }
 
-#[derive(Debug, Serialize)]
-pub struct UpgradeFinding {
-    pub name: &'static str,
-    pub severity: Severity,
-    pub line: String,
-    pub next: String,
-}
-
-impl UpgradeCheck {
-    const fn new(name: &'static str, what: &'static str) -> Self {
-        Self { name, what, findings: Vec::new(), not_checked: Vec::new() }
-    }
-
-    fn add(&mut self, name: &'static str, severity: Severity, line: String, next: impl Into<String>) {
-        self.findings.push(UpgradeFinding { name, severity, line, next: next.into() });
-    }
-
-    fn add_finding(&mut self, view: &ClusterView, f: Finding) {
-        self.add(f.key.rule.as_str(), f.severity, f.line, f.next.print(Reader::Shell, &view.connection));
-    }
-
-    pub fn severity(&self) -> Option<Severity> {
-        self.findings.iter().map(|f| f.severity).max()
-    }
+fn add_finding(check: &mut UpgradeCheck, view: &ClusterView, f: Finding) {
+    check.add(f.key.rule.as_str(), f.severity, f.line, f.next.print(Reader::Shell, &view.connection));
 }
 
 /// The minor version after that of the oldest member. `None` if no member has reported a version.
@@ -62,14 +46,13 @@ pub fn default_target(view: &ClusterView) -> Option<MinorVersion> {
     view.members.iter().filter_map(release_of).min().map(|oldest| MinorVersion::from(oldest).next())
 }
 
-/// `stores` has one entry for each of [`members_to_read`], and for the upgraded members beside them.
 pub fn check_upgrade(
     input: &DiagnosisInput<'_>,
     target: Option<MinorVersion>,
-    stores: &[MemberStores],
+    evidence: &UpgradeEvidence,
 ) -> Vec<UpgradeCheck> {
     let mut health = check_voters(input.view);
-    let mut versions = check_versions(input.view, target);
+    let mut versions = check_versions(input.view, target, evidence);
     let mut backup = UpgradeCheck::new("backup", "a verified snapshot of the last 24 h on this host");
     if input.backup == LatestSnapshot::Unknown {
         backup.not_checked.push("the cluster id is unknown, or the snapshot directory cannot be read".into());
@@ -78,20 +61,18 @@ pub fn check_upgrade(
         match f.key.rule {
             RuleId::NoBackup => {
                 let next = NextStep::with_action("save a snapshot", Action::SaveSnapshot);
-                backup.add_finding(input.view, Finding { severity: Severity::Warning, next, ..f });
+                add_finding(&mut backup, input.view, Finding { severity: Severity::Warning, next, ..f });
             }
             _ if f.severity == Severity::Note => {}
             RuleId::Downgrade => {
-                versions.add_finding(input.view, Finding { severity: Severity::Critical, ..f });
+                add_finding(&mut versions, input.view, Finding { severity: Severity::Critical, ..f });
             }
-            RuleId::VersionsDiffer | RuleId::VersionKnownBad => versions.add_finding(input.view, f),
-            _ => health.add_finding(input.view, f),
+            RuleId::VersionsDiffer | RuleId::VersionKnownBad => add_finding(&mut versions, input.view, f),
+            _ => add_finding(&mut health, input.view, f),
         }
     }
     let mut checks = vec![health, versions, backup];
-    if !stores.is_empty() {
-        checks.extend([from_3_5::check_member_lists(stores), from_3_5::check_v2(stores)]);
-    }
+    checks.extend(target.into_iter().flat_map(|target| check_members(input.view, target, evidence)));
     // The rule `versions_differ` knows nothing of the other checks, and may advise to go on.
     let next = if checks.iter().any(|check| check.severity() == Some(Severity::Critical)) {
         "resolve the critical findings before you upgrade another member"
@@ -104,6 +85,43 @@ pub fn check_upgrade(
         checks.iter_mut().flat_map(|c| &mut c.findings).filter(|f| f.name == RuleId::VersionsDiffer.as_str())
     {
         f.next = next.into();
+    }
+    checks
+}
+
+/// Returns the checks for a rolling restart to another minor version. Its plan checks the health and the backup itself.
+/// `evidence` is `None` on the dashboard.
+pub fn check_restart(
+    view: &ClusterView,
+    target: MinorVersion,
+    evidence: Option<&UpgradeEvidence>,
+) -> Vec<UpgradeCheck> {
+    let Some(evidence) = evidence else {
+        let mut checks = check_restart(view, target, Some(&UpgradeEvidence::default()));
+        let mut check = UpgradeCheck::new("members", "flags and data of the members");
+        let command = view.connection.etcdtop(&format!("member restart --to-version {target} --dry-run"));
+        check
+            .not_checked
+            .push(format!("the dashboard does not check flags and data of the members: run {command}"));
+        checks.push(check);
+        return checks;
+    };
+    if view.members.iter().any(|m| minor_of(m) > Some(target)) {
+        return flags::check_flags(view, target, evidence).into_iter().collect();
+    }
+    let mut checks = vec![check_versions(view, Some(target), evidence)];
+    checks.extend(check_members(view, target, evidence));
+    checks
+}
+
+/// Checks whether `target` can start with the flags and the data of each member.
+fn check_members(view: &ClusterView, target: MinorVersion, evidence: &UpgradeEvidence) -> Vec<UpgradeCheck> {
+    let mut checks: Vec<_> = flags::check_flags(view, target, evidence).into_iter().collect();
+    if !evidence.stores.is_empty() {
+        checks.extend([from_3_5::check_member_lists(&evidence.stores), from_3_5::check_v2(&evidence.stores)]);
+    }
+    if target == V3_7 {
+        checks.extend(from_3_6::check_wal(view, evidence));
     }
     checks
 }
@@ -121,13 +139,18 @@ fn check_voters(view: &ClusterView) -> UpgradeCheck {
     check
 }
 
-fn check_versions(view: &ClusterView, target: Option<MinorVersion>) -> UpgradeCheck {
-    let mut check = UpgradeCheck::new("versions", "upgrade path, patch release, running downgrade");
+fn check_versions(
+    view: &ClusterView,
+    target: Option<MinorVersion>,
+    evidence: &UpgradeEvidence,
+) -> UpgradeCheck {
+    let mut check =
+        UpgradeCheck::new("versions", "upgrade path, patch release, cluster version, running downgrade");
     let members = || view.members.iter().filter(|m| !view.is_unmatched_endpoint(m));
     let unknown = members().filter(|m| release_of(m).is_none());
     check.not_checked.extend(unknown.map(|m| format!("the version of {} is unknown", m.label())));
     let Some(target) = target else { return check };
-    if !(MinorVersion(3, 5)..=V3_7).contains(&target) {
+    if !(V3_5..=V3_7).contains(&target) {
         check.not_checked.push(format!("etcdtop knows the upgrades to 3.5, 3.6 and 3.7, not to {target}"));
     }
     for release in members().filter_map(release_of).sorted().dedup() {
@@ -136,7 +159,8 @@ fn check_versions(view: &ClusterView, target: Option<MinorVersion>) -> UpgradeCh
         let required = [MIN_3_5, MIN_3_6].into_iter().find(|r| MinorVersion::from(*r).next() == target);
         if minor > target {
             let line = format!("{subject} is newer than {target}");
-            let next = "correct --to, or follow etcd's downgrade guide";
+            let command = view.connection.etcdtop(&format!("member restart --to-version {target} --dry-run"));
+            let next = format!("correct --to, or see how to go back to {target}: {command}");
             check.add("version_too_new", Severity::Critical, line, next);
         } else if minor.next() < target {
             let line = format!("{subject} cannot skip a minor version");
@@ -152,16 +176,49 @@ fn check_versions(view: &ClusterView, target: Option<MinorVersion>) -> UpgradeCh
             check.add("patch_too_old", severity, line, next);
         }
     }
+    check_cluster_version(&mut check, view, target);
+    if evidence.has_auth && members().filter_map(minor_of).any(|minor| minor < V3_5) {
+        let line =
+            "authentication is on, and etcd does not support a rolling upgrade from 3.4 with it (etcd#11943)";
+        let next = "plan a downtime: stop all members, and start them with 3.5";
+        check.add("auth_from_3_4", Severity::Warning, line.into(), next);
+    }
     check
+}
+
+/// The last upgrade is complete only when the leader has raised the cluster version.
+fn check_cluster_version(check: &mut UpgradeCheck, view: &ClusterView, target: MinorVersion) {
+    let Some(oldest) = view.members.iter().filter_map(minor_of).min() else { return };
+    match cluster_version(view) {
+        None => check
+            .not_checked
+            .push("the cluster version is unknown without /metrics: use --metrics-url".into()),
+        Some(version) if version < oldest && downgrade_target(view).is_none() => {
+            let severity = if target > oldest { Severity::Critical } else { Severity::Warning };
+            let line =
+                format!("the cluster version is still {version}, so the upgrade to {oldest} is not complete");
+            let next = format!(
+                "wait some seconds. If it stays so, start or remove each member that is down, also a learner: {}",
+                view.connection.etcdtop("member list")
+            );
+            check.add("cluster_version_old", severity, line, next);
+        }
+        Some(_) => {}
+    }
 }
 
 /// What the user must check, because no member reports it.
 pub fn not_visible(view: &ClusterView, target: Option<MinorVersion>) -> Vec<&'static str> {
     let mut list = vec![
-        "flags and config files: etcd does not start with a flag that was removed; see its upgrade guide",
+        "flags of members on other hosts: etcd does not start with a removed flag; run upgrade-check on each host",
         "whether your clients, Kubernetes version and alerts work with the new version",
         "free disk space of the members, and backups on other hosts",
     ];
+    if target == Some(V3_5) {
+        list.push(
+            "authentication by client certificates: with it, etcd supports no rolling upgrade from 3.4",
+        );
+    }
     if !members_to_read(view, target).is_empty() {
         list.extend([
             "v2 data while the v2 API is off, hidden v2 keys, v2 users, v2 writes in the WAL: on each host, run \

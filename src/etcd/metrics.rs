@@ -6,6 +6,7 @@
 use jiff::Timestamp;
 
 use crate::model::metrics::{GrpcMethod, Histogram, MethodStats};
+use crate::model::upgrade::V3_5;
 use crate::model::{Bytes, MemberId, MetricsSample, Revision};
 
 const NO_ETCD_METRIC: &str = "the response has no etcd metric: is this the URL of etcd's /metrics?";
@@ -103,6 +104,16 @@ fn parse_line(line: &[u8], sample: &mut MetricsSample) -> Option<()> {
         }
         b"etcd_server_heartbeat_send_failures_total" => return counter(&mut sample.heartbeat_failures),
         b"etcd_server_id" => sample.server_id = Some(member_id(rest, b"server_id")?),
+        b"etcd_cluster_version" => {
+            let version = std::str::from_utf8(label(rest, b"cluster_version")?).ok()?.parse().ok()?;
+            sample.was_cluster_3_5 |= version == V3_5;
+            if count(rest)? > 0 {
+                sample.cluster_version = sample.cluster_version.max(Some(version));
+            }
+        }
+        b"etcd_debugging_snap_save_total_duration_seconds_count" => {
+            return counter(&mut sample.raft_snapshots);
+        }
         b"etcd_disk_defrag_inflight" => sample.defrag_inflight = count(rest).map(|n| n > 0),
         b"process_resident_memory_bytes" => sample.resident_memory = count(rest).map(Bytes),
         b"etcd_disk_backend_defrag_duration_seconds_count" => return counter(&mut sample.defragmentations),

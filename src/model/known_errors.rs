@@ -126,7 +126,12 @@ pub const EXIT_ERRORS: &[KnownError] = &[
         repair: OnHost("start the newer version of etcd again, and keep the data"),
     },
     KnownError {
-        texts: &["v2store content", "custom content in v2store", "too many learner members"],
+        texts: &[
+            "v2store content",
+            "custom content in v2store",
+            "too many learner members",
+            "unmarshal should never fail",
+        ],
         cause: "its data is not ready for this version of etcd",
         repair: OnHost("start the previous version again, and run etcdtop upgrade-check"),
     },

@@ -6,6 +6,7 @@ use jiff::Timestamp;
 use serde::{Deserialize, Deserializer, Serialize};
 
 use super::ids::{Bytes, MemberId, Revision};
+use super::upgrade::MinorVersion;
 
 /// This is the part of `/metrics` that screens and rules use. Counters start with the process. A field is `None` if the
 /// member does not export the metric.
@@ -57,6 +58,12 @@ pub struct MetricsSample {
     pub defrag_inflight: Option<bool>,
     /// This is `grpc_server_started_total` of `Maintenance/Snapshot`, running snapshots included.
     pub snapshots_started: Option<u64>,
+    /// This is the label of `etcd_cluster_version` that has the value 1.
+    pub cluster_version: Option<MinorVersion>,
+    /// Whether `etcd_cluster_version` has the label 3.5. A process keeps the label of each version that it has seen.
+    pub was_cluster_3_5: bool,
+    /// This is `etcd_debugging_snap_save_total_duration_seconds_count`.
+    pub raft_snapshots: Option<u64>,
 }
 
 /// etcd computes the start time from the host's clock, which may be adjusted. Start times with a smaller difference

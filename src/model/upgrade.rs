@@ -1,18 +1,31 @@
-//! The order of a rolling upgrade, and the member list that etcd keeps in its database.
+//! Versions and order of a rolling upgrade, the evidence for its checks, and their results.
+
+pub mod flags;
 
 use std::fmt;
 use std::str::FromStr;
 
 use itertools::Itertools;
+use serde::{Deserialize, Serialize};
 
-use super::known_defects::Release;
-use super::{ClusterView, MemberId, MemberView, UntrustedText};
+use self::flags::UnsupportedFlag;
+use super::known_defects::{Release, minor_release};
+use super::{ClusterView, MemberId, MemberView, Severity, UntrustedText};
+
+pub const V3_5: MinorVersion = MinorVersion(3, 5);
+pub const V3_6: MinorVersion = MinorVersion(3, 6);
+pub const V3_7: MinorVersion = MinorVersion(3, 7);
 
 /// A minor version has two numbers, as in `3.6`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct MinorVersion(pub u32, pub u32);
 
 impl MinorVersion {
+    /// Reads the start of a version such as `3.6.0`.
+    fn of_version(version: &UntrustedText) -> Option<Self> {
+        minor_release(version.raw()).map(|(major, minor)| Self(major, minor))
+    }
+
     #[must_use]
     pub const fn next(self) -> Self {
         Self(self.0, self.1.saturating_add(1))
@@ -57,9 +70,81 @@ impl fmt::Display for MemberRecord {
     }
 }
 
+/// This is what the process of a member on this host shows.
+#[derive(Clone, Debug, Default)]
+pub struct LocalMember {
+    pub flags: Vec<FlagInUse>,
+    /// Whether its next start replays a v2 request. It is `None` if the WAL was not read.
+    pub has_v2_entries: Option<bool>,
+}
+
+#[derive(Clone, Debug)]
+pub struct FlagInUse {
+    pub flag: UnsupportedFlag,
+    /// etcd exits at an unknown argument or a wrong value. It ignores an unknown variable, and an unknown key of a config file.
+    pub prevents_start: bool,
+}
+
+/// All texts are escaped.
+#[derive(Debug, Serialize)]
+pub struct UpgradeCheck {
+    pub name: &'static str,
+    pub what: &'static str,
+    pub findings: Vec<UpgradeFinding>,
+    /// Why the check is incomplete.
+    pub not_checked: Vec<String>,
+}
+
+#[derive(Debug, Serialize)]
+pub struct UpgradeFinding {
+    pub name: &'static str,
+    pub severity: Severity,
+    pub line: String,
+    pub next: String,
+}
+
+impl UpgradeCheck {
+    pub(crate) const fn new(name: &'static str, what: &'static str) -> Self {
+        Self { name, what, findings: Vec::new(), not_checked: Vec::new() }
+    }
+
+    pub(crate) fn add(
+        &mut self,
+        name: &'static str,
+        severity: Severity,
+        line: String,
+        next: impl Into<String>,
+    ) {
+        self.findings.push(UpgradeFinding { name, severity, line, next: next.into() });
+    }
+
+    pub fn severity(&self) -> Option<Severity> {
+        self.findings.iter().map(|f| f.severity).max()
+    }
+}
+
 /// The release comes from the last response of the member.
 pub fn release_of(member: &MemberView) -> Option<Release> {
     Release::parse(member.status.as_ref()?.version.raw())
+}
+
+pub fn minor_of(member: &MemberView) -> Option<MinorVersion> {
+    release_of(member).map(MinorVersion::from)
+}
+
+/// Returns the oldest version of etcd that can start with the data of all responding members. The leader raises it when all members,
+/// learners too, run a newer one. From 3.6 on, `Status` reports it as the storage version once a member has converted its data.
+pub fn cluster_version(view: &ClusterView) -> Option<MinorVersion> {
+    let of_member = |m: &MemberView| {
+        let stored = m.status.as_ref()?.storage_version.as_ref().and_then(MinorVersion::of_version);
+        stored.or_else(|| m.metrics.as_ref().filter(|_| m.metrics_error.is_none())?.cluster_version)
+    };
+    view.responding().filter_map(of_member).max()
+}
+
+/// Returns the version of `etcdctl downgrade enable`. etcd reports it from 3.6 on.
+pub fn downgrade_target(view: &ClusterView) -> Option<MinorVersion> {
+    view.responding().find_map(|m| MinorVersion::of_version(m.status.as_ref()?.downgrade_target.as_ref()?))
 }
 
 /// Returns the members that run an older release than `target`. The leader is last, so that it changes only once.

@@ -35,6 +35,16 @@ pub enum WalError {
 /// Reads all `*.wal` files of a directory, and returns `None` if it has none. An incomplete last write is no error, because etcd removes
 /// it when it starts.
 pub fn read_wal(directory: &Path) -> Result<Option<WalPosition>, WalError> {
+    Ok(read_files(directory)?.map(|reader| reader.position))
+}
+
+/// Returns whether a v2 request follows the last raft snapshot. etcd replays the entries from there on when it starts.
+pub fn has_v2_entries_to_replay(directory: &Path) -> Result<bool, WalError> {
+    let reader = read_files(directory)?.ok_or_else(|| io::Error::from(io::ErrorKind::NotFound))?;
+    Ok(reader.last_v2_entry > reader.last_snapshot)
+}
+
+fn read_files(directory: &Path) -> Result<Option<WalReader>, WalError> {
     let paths: Vec<PathBuf> = fs::read_dir(directory)?.map_ok(|entry| entry.path()).try_collect()?;
     let is_wal = |path: &PathBuf| path.extension().is_some_and(|e| e == "wal") && path.is_file();
     let files = paths.into_iter().filter(is_wal).sorted().collect_vec();
@@ -42,12 +52,15 @@ pub fn read_wal(directory: &Path) -> Result<Option<WalPosition>, WalError> {
     for (i, path) in files.iter().enumerate() {
         reader.read_file(path, i + 1 == files.len())?;
     }
-    Ok((!files.is_empty()).then_some(reader.position))
+    Ok((!files.is_empty()).then_some(reader))
 }
 
 struct WalReader {
     checksum: u32,
     position: WalPosition,
+    /// These two are raft indices, and 0 without such a record.
+    last_snapshot: u64,
+    last_v2_entry: u64,
 }
 
 impl WalReader {
@@ -59,7 +72,7 @@ impl WalReader {
             last_index: RaftIndex(0),
             committed: RaftIndex(0),
         };
-        Self { checksum: 0, position }
+        Self { checksum: 0, position, last_snapshot: 0, last_v2_entry: 0 }
     }
 
     fn read_file(&mut self, path: &Path, is_last: bool) -> Result<(), WalError> {
@@ -103,10 +116,7 @@ impl WalReader {
     fn apply(&mut self, record: &[u8]) -> Result<(), &'static str> {
         const INVALID: &str = "invalid record";
         let [kind, stored] = numbers(record, [1, 2]).ok_or(INVALID)?;
-        let data = fields(record).flatten().find_map(|field| match field {
-            (3, WireValue::Bytes(data)) => Some(data),
-            _ => None,
-        });
+        let data = bytes(record, 3);
         let (data, stored) = (data.unwrap_or_default(), u32::try_from(stored).map_err(|_| INVALID)?);
         // The files before the first one were removed, so its first checksum cannot be checked.
         let is_first = kind == CHECKSUM && self.checksum == 0;
@@ -122,13 +132,18 @@ impl WalReader {
             }
             // An entry replaces earlier ones with the same or a higher index.
             ENTRY => {
-                let [term, index] = numbers(data, [2, 3]).ok_or(INVALID)?;
+                let [kind, term, index] = numbers(data, [1, 2, 3]).ok_or(INVALID)?;
+                // In a normal entry, field 2 is the method of a v2 request, or a v2 request inside an `InternalRaftRequest`.
+                if kind == 0 && bytes(data, 4).and_then(|request| bytes(request, 2)).is_some() {
+                    self.last_v2_entry = index;
+                }
                 (position.term, position.last_index) = (Term(term), RaftIndex(index));
             }
             HARD_STATE => position.committed = RaftIndex(numbers(data, [3]).ok_or(INVALID)?[0]),
             // A snapshot from the leader takes the place of the entries that the member has missed.
             SNAPSHOT => {
                 let [index, term] = numbers(data, [1, 2]).ok_or(INVALID)?;
+                self.last_snapshot = self.last_snapshot.max(index);
                 if index > position.last_index.0 {
                     (position.term, position.last_index) = (Term(term), RaftIndex(index));
                 }
@@ -138,6 +153,13 @@ impl WalReader {
         }
         Ok(())
     }
+}
+
+fn bytes(message: &[u8], wanted: u64) -> Option<&[u8]> {
+    fields(message).flatten().find_map(|field| match field {
+        (number, WireValue::Bytes(data)) if number == wanted => Some(data),
+        _ => None,
+    })
 }
 
 /// Returns these fields of a message, or `None` if it is damaged. A missing field is 0.

@@ -59,3 +59,4 @@ mod stored_formats;
 mod support;
 mod this_host;
 mod unhealthy_clusters;
+mod upgrades;

@@ -10,7 +10,7 @@ use crate::support::process::send;
 use crate::support::{wait_for, wait_timeout};
 
 /// Waits for an instruction, and returns the id of its member.
-async fn instruction(running: &mut RunningProgram, kind: &str, text: &str) -> String {
+pub async fn instruction(running: &mut RunningProgram, kind: &str, text: &str) -> String {
     let what = format!("the instruction {kind} {text}");
     let event = running
         .wait_for_event(&what, |e| {
@@ -20,18 +20,18 @@ async fn instruction(running: &mut RunningProgram, kind: &str, text: &str) -> St
     event["member_id"].as_str().unwrap().to_owned()
 }
 
-async fn next_member(running: &mut RunningProgram, ids: &[String]) -> usize {
+pub async fn next_member(running: &mut RunningProgram, ids: &[String]) -> usize {
     let id = instruction(running, "restart", "").await;
     ids.iter().position(|known| *known == id).unwrap()
 }
 
-async fn wait_until_restarted(running: &mut RunningProgram) {
+pub async fn wait_until_restarted(running: &mut RunningProgram) {
     running
         .wait_for_event("the end of a restart", |e| e["action"] == "restart" && e["state"] == "done")
         .await;
 }
 
-fn ids(cluster: &TestCluster) -> Vec<String> {
+pub fn ids(cluster: &TestCluster) -> Vec<String> {
     (0..cluster.members().len()).map(|index| listed(cluster, index).unwrap().0).collect()
 }
 
@@ -40,7 +40,7 @@ async fn interrupt(running: RunningProgram, signal: Signal) -> String {
     running.wait_for_exit().await.2
 }
 
-async fn finish(running: RunningProgram) -> String {
+pub async fn finish(running: RunningProgram) -> String {
     let (code, _, messages) = running.wait_for_exit().await;
     assert_eq!(code, 0, "{messages}");
     messages
@@ -158,7 +158,12 @@ async fn raise_quota(version: &str) {
         wait_until_restarted(&mut running).await;
     }
     let messages = finish(running).await;
-    for text in ["downtime", "--quota-backend-bytes=67108864", &job.printed_command("alarms disarm")] {
+    for text in [
+        "downtime",
+        "kubeadm-config",
+        "--quota-backend-bytes=67108864",
+        &job.printed_command("alarms disarm"),
+    ] {
         assert!(messages.contains(text), "{messages}");
     }
     job.expect_exit(0, &["alarms", "disarm", "--yes"]).await;

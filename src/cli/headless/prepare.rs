@@ -17,6 +17,7 @@ use super::{CommandRun, NotStarted, PlanCommand, confirmation, print_note};
 use crate::cli::connect::{access, output_format, poll_cluster};
 use crate::cli::output::{print_json, warn_if_unwritten};
 use crate::cli::runtime::DIRECTORY_TIMEOUT;
+use crate::cli::upgrade_check;
 use crate::config::{OutputFormat, Settings, journal_directory, snapshot_dir};
 use crate::dashboard::keymap;
 use crate::dashboard::state::ActionId;
@@ -73,9 +74,10 @@ pub(super) async fn confirm_plan(
     let mut request = request(&view)?;
     dispatch::observe(&mut request, &dialer, &poll.handle()).await?;
     let directory = journal_directory();
-    let (plan, history, old_snapshots) =
+    let (mut plan, history, old_snapshots) =
         plan_when_steady(settings, command, &poll, &request, &directory).await?;
     run.old_snapshots = old_snapshots;
+    upgrade_check::add_to_plan(&mut plan, settings, poll.handle(), &dialer).await;
     // A member operation needs no warning if this command resumes it, or if nothing is left of it.
     let is_settled = history.resumable_operation().is_some_and(|open| {
         open.request.as_ref().is_some_and(PlanRequest::is_member_operation)

@@ -1,6 +1,7 @@
 //! The next step of a finding follows from its cause.
 
 use crate::diagnose::{DiagnosisInput, Finding, findings};
+use crate::model::local_etcd::LocalEtcd;
 use crate::model::member::{CertificateAuthority, PeerCertificate};
 use crate::model::metrics::{GrpcMethod, Histogram};
 use crate::model::next_step::Action;
@@ -307,4 +308,15 @@ fn endpoint_of_a_replaced_member_may_belong_to_the_new_one() {
     assert_eq!(found(&view, "stray_endpoint").next.to_string(), "correct --endpoints");
     (view.members[2].learner, view.members[2].state) = (true, MemberState::Unstarted);
     assert!(found(&view, "stray_endpoint").next.to_string().starts_with("start the new member"));
+}
+
+#[test]
+fn quota_advice_for_a_static_pod_names_kubeadm_config() {
+    let mut view = changed(|v| (0..3).for_each(|i| sizes(v, i, 18, 17, if i == 1 { 16 } else { 2_048 })));
+    for is_static_pod in [false, true] {
+        view.local_etcd = Some(LocalEtcd { is_static_pod, ..LocalEtcd::default() }.into());
+        for rule in ["quota_nearly_full", "quotas_differ"] {
+            assert_eq!(found(&view, rule).next.to_string().contains("kubeadm-config"), is_static_pod);
+        }
+    }
 }

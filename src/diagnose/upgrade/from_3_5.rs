@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 
 use itertools::Itertools;
 
-use super::{MIN_3_5, UpgradeCheck, V3_6};
-use crate::model::upgrade::{MemberRecord, MinorVersion, release_of};
+use super::MIN_3_5;
+use crate::model::upgrade::{MemberRecord, MinorVersion, UpgradeCheck, V3_6, release_of};
 use crate::model::{ClusterView, MemberView, Severity};
 
 /// The default of `--max-learners` in 3.6.

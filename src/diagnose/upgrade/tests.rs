@@ -1,6 +1,7 @@
 use super::*;
+use crate::model::MemberState;
+use crate::model::metrics::Histogram;
 use crate::model::upgrade::MemberRecord;
-use crate::model::{MemberId, MemberState};
 use crate::poll::history::ClusterHistory;
 use crate::testing::{cluster_without_findings, with_state};
 
@@ -14,8 +15,9 @@ fn cluster(versions: [&str; 3]) -> ClusterView {
     view
 }
 
-fn check(view: &ClusterView, target: &str, stores: &[MemberStores]) -> Vec<UpgradeCheck> {
-    check_upgrade(&DiagnosisInput::new(view, &ClusterHistory::default()), target.parse().ok(), stores)
+fn check(view: &ClusterView, target: &str, stores: Vec<MemberStores>) -> Vec<UpgradeCheck> {
+    let evidence = UpgradeEvidence { stores, ..UpgradeEvidence::default() };
+    check_upgrade(&DiagnosisInput::new(view, &ClusterHistory::default()), target.parse().ok(), &evidence)
 }
 
 fn summary(checks: &[UpgradeCheck]) -> String {
@@ -35,14 +37,18 @@ fn versions_must_follow_the_upgrade_guides() {
         ("3.6.11", "3.7", ""),
         ("3.7.0", "3.6", "critical version_too_new"),
     ] {
-        assert_eq!(summary(&check(&cluster([version; 3]), target, &[])), expected, "{version} to {target}");
+        assert_eq!(
+            summary(&check(&cluster([version; 3]), target, Vec::new())),
+            expected,
+            "{version} to {target}"
+        );
     }
     for (version, target) in [("3.7.4", "3.8"), ("junk", "3.7")] {
-        assert!(!check_versions(&cluster([version; 3]), target.parse().ok()).not_checked.is_empty());
+        assert!(!check(&cluster([version; 3]), target, Vec::new())[1].not_checked.is_empty());
     }
     let mut view = cluster(["3.6.17"; 3]);
     view.members[0].status.as_mut().unwrap().downgrade_target = Some("3.5.0".into());
-    assert_eq!(summary(&check(&view, "3.7", &[])), "critical downgrade");
+    assert_eq!(summary(&check(&view, "3.7", Vec::new())), "critical downgrade");
 }
 
 #[test]
@@ -58,7 +64,7 @@ fn wrong_list_on_one_member_stops_a_running_upgrade() {
         let lists = Ok(MemberLists { current: current.clone(), stored });
         MemberStores { label: label.into(), is_upgraded: false, lists, v2: Ok(V2Store::ApiOff) }
     });
-    let checks = check(&cluster(["3.5.37", "3.5.37", "3.6.17"]), "3.6", &stores);
+    let checks = check(&cluster(["3.5.37", "3.5.37", "3.6.17"]), "3.6", stores.into());
     assert_eq!(
         summary(&checks),
         "warning versions_differ, critical member_missing, critical peer_url_changes"
@@ -86,6 +92,27 @@ fn next_member_is_a_follower_and_needs_a_healthy_cluster() {
 fn incomplete_check_names_no_next_member() {
     let lists = Err("permission denied".into());
     let stores = [MemberStores { label: "m2".into(), is_upgraded: false, lists, v2: Ok(V2Store::ApiOff) }];
-    let checks = check(&cluster(["3.5.37", "3.5.37", "3.6.17"]), "3.6", &stores);
+    let checks = check(&cluster(["3.5.37", "3.5.37", "3.6.17"]), "3.6", stores.into());
     assert!(checks[1].findings[0].next.starts_with("complete the checks"), "{checks:?}");
+}
+
+#[test]
+fn metrics_stand_in_for_a_wal_that_was_not_read() {
+    // The process has seen 3.5; its raft snapshots; its calls of fsync; the findings; whether the check is complete.
+    for (was_3_5, snapshots, fsyncs, expected, is_complete) in [
+        (true, 0, 50, "critical no_raft_snapshot", true),
+        (true, 1, 50, "", false),
+        (false, 0, 50, "", false),
+        (true, 2, 20_000, "", true),
+    ] {
+        let mut view = cluster(["3.6.17"; 3]);
+        for m in &mut view.members {
+            let metrics = m.metrics_mut();
+            (metrics.was_cluster_3_5, metrics.raft_snapshots) = (was_3_5, Some(snapshots));
+            metrics.wal_fsync = Some(Histogram { buckets: vec![(f64::INFINITY, fsyncs)], sum: 1.0 });
+        }
+        let checks = check_restart(&view, V3_7, Some(&UpgradeEvidence::default()));
+        assert_eq!(summary(&checks), expected);
+        assert_eq!(checks.iter().all(|c| c.not_checked.is_empty()), is_complete, "{checks:?}");
+    }
 }

@@ -1,9 +1,10 @@
 //! When a member may be restarted, in which order, and what proves its restart. No I/O.
 
 use super::{RestartRequest, RestartTarget};
+use crate::model::upgrade::{MinorVersion, cluster_version, downgrade_target, minor_of};
 use crate::model::{ClusterId, ClusterView, MemberId, MemberState, MemberView};
 use crate::ops::conditions::Condition::{self, Failed, Met, NotYet};
-use crate::ops::conditions::{WAIT, all, check_member, diagnose, has_leader, not_yet};
+use crate::ops::conditions::{WAIT, all, check_member, diagnose, failed, has_leader, not_yet};
 use crate::ops::member::checks::listed;
 use crate::ops::move_leader::plan::is_far;
 use crate::ops::plan::{Step, StepAction};
@@ -43,6 +44,40 @@ pub(in crate::ops) fn can_stop(
         )
     };
     all([has_quorum, has_leader(view, cluster)])
+}
+
+/// Returns whether the older version `to` can start with the data of a member that runs the next one.
+pub(super) fn can_go_back(view: &ClusterView, to: MinorVersion) -> Condition {
+    let version = cluster_version(view);
+    if downgrade_target(view) == Some(to) {
+        return if version == Some(to) {
+            Met
+        } else {
+            let command = view.connection.etcdctl("endpoint status --cluster -w table");
+            not_yet(
+                format!("the downgrade is enabled, but not all members have the storage version {to} yet"),
+                format!("wait, and check with {command}"),
+            )
+        };
+    }
+    // Without such a member, the leader raises the cluster version within seconds.
+    let keeps_version = |m: &MemberView| {
+        if m.state.is_responding() { minor_of(m) == Some(to) } else { m.listed && version == Some(to) }
+    };
+    if version <= Some(to) && view.members.iter().any(keeps_version) {
+        return Met;
+    }
+    if to < MinorVersion(3, 5) {
+        return failed(
+            format!("all members have run 3.5, and etcdtop guides no downgrade to {to}"),
+            "restore a snapshot from before the upgrade",
+        );
+    }
+    let command = view.connection.etcdctl(&format!("downgrade enable {to}"));
+    failed(
+        format!("all members have run {}, so {to} starts only after a downgrade is enabled", to.next()),
+        command,
+    )
 }
 
 /// Returns what shows that the member needs no further restart. A process cannot change its version or quota, so a goal is a proof too.

@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use super::InstructionKind::{DoNotRestart, Restart, Start, Wait};
-use super::checks::{can_stop, order, problem_of, proof};
-use super::{Instruction, InstructionKind, RestartRequest, RestartTurn};
+use super::checks::{can_go_back, can_stop, order, problem_of, proof};
+use super::{Instruction, InstructionKind, RestartRequest, RestartTurn, VersionGoal};
+use crate::model::upgrade::minor_of;
 use crate::model::{AlarmKind, ClusterId, ClusterView, Endpoint, MemberId, MemberState, MemberView};
 use crate::ops::conditions::{Condition, has_leader, is_raised};
 use crate::ops::engine::state::{Engine, MAX_REORDERS, WaitError};
@@ -199,6 +200,13 @@ impl RestartTurn {
             && !(has_downtime && is_away)
         {
             return Waiting(DoNotRestart, format!("DO NOT RESTART {name} now: {}", refusal.reason));
+        }
+        // A downgrade can be cancelled at any time.
+        if let Some(to) =
+            goal.version.map(VersionGoal::minor).filter(|to| minor_of(m) > Some(*to) && !is_away)
+            && let Condition::NotYet(reason) | Condition::Failed(reason) = can_go_back(view, to)
+        {
+            return Waiting(DoNotRestart, format!("DO NOT RESTART {name} now: {reason}"));
         }
         // It may be loading its data, which another restart would interrupt.
         if is_away {

@@ -1,13 +1,14 @@
 //! Plans a rolling restart.
 
-use super::checks::{can_stop, order, problem_of, proof, skip_reason};
+use itertools::Itertools;
+
+use super::checks::{can_go_back, can_stop, order, problem_of, proof, skip_reason};
 use super::{RestartGoal, RestartRequest, VersionGoal};
-use crate::model::known_defects::{UPGRADE_TO_3_6, defects_of};
 use crate::model::member::join_labels;
-use crate::model::upgrade::{MinorVersion, release_of};
-use crate::model::{AlarmKind, Bytes, MemberState, MemberView, Quota};
+use crate::model::upgrade::{MinorVersion, UpgradeCheck, downgrade_target, minor_of, release_of};
+use crate::model::{AlarmKind, Bytes, ClusterView, MemberState, MemberView, Quota, Severity};
 use crate::ops::conditions::{Condition, check_member, is_raised};
-use crate::ops::plan::{StepAction, Subject};
+use crate::ops::plan::{CheckResult, Plan, PlanRequest, PreflightCheck, StepAction, Subject};
 use crate::ops::plan_builder::{PlanBuilder, PlanError};
 
 /// etcd logs a warning above it (`MaxQuotaBytes`).
@@ -100,28 +101,49 @@ impl PlanBuilder<'_> {
             return self.block("the versions of the members are unknown", "wait until they respond");
         };
         let (from, to) = (MinorVersion::from(oldest), goal.minor());
-        let check = self.input.view.connection.etcdtop("upgrade-check");
+        let (view, newest_minor) = (self.input.view, MinorVersion::from(newest));
+        let restart_to = |minor| view.connection.etcdtop(&format!("member restart --to-version {minor}"));
         // During an update, the members may have got a later patch release than the goal.
         let is_older_patch = goal.patch.is_some()
             && !is_resumed
+            && newest_minor == to
             && members().all(|m| release_of(m).is_some_and(|r| r > goal.min_release()));
-        if members().any(|m| m.status.as_ref().is_some_and(|s| s.downgrade_target.is_some())) {
-            self.block("a downgrade is running", format!("finish or cancel it, then run {check}"));
-        } else if MinorVersion::from(newest) > to || is_older_patch {
+        if let Some(target) = downgrade_target(view).filter(|target| *target != to) {
             self.block(
-                format!("{newest} to {goal} is a downgrade"),
-                format!("follow etcd's downgrade guide, or see {check} for the next version"),
+                format!("a downgrade to {target} is enabled"),
+                format!(
+                    "finish it with {}, or cancel it with {}",
+                    restart_to(target),
+                    view.connection.etcdctl("downgrade cancel")
+                ),
+            );
+        } else if to.next() < newest_minor {
+            let previous = MinorVersion(newest_minor.0, newest_minor.1.saturating_sub(1));
+            self.block(
+                format!("a downgrade from {newest} to {goal} skips {previous}"),
+                format!("start with {}", restart_to(previous)),
+            );
+        } else if to < newest_minor {
+            self.require(
+                can_go_back(view, to),
+                format!("etcd {to} can start with the data of {newest_minor}"),
+            );
+            self.snapshot_check();
+        } else if is_older_patch {
+            self.block(
+                format!("{newest} to {goal} is a downgrade, and each later patch release meets this goal"),
+                format!("use {} without a goal", view.connection.etcdtop("member restart")),
             );
         } else if from.next() < to {
-            let next = from.next();
-            self.block(format!("{oldest} to {goal} skips {next}"), format!("start with {check} --to {next}"));
+            self.block(
+                format!("{oldest} to {goal} skips {}", from.next()),
+                format!("start with {}", restart_to(from.next())),
+            );
         } else if from < to {
-            self.add_consequence(format!("Run {check} --to {to} first."));
+            let check = view.connection.etcdtop(&format!("upgrade-check --to {to}"));
+            self.add_consequence(format!("For what you must check yourself, run {check}"));
             self.plan.confirm_reason =
                 Some(format!("when all members run {to}, etcd {from} cannot start with their data"));
-            if defects_of(oldest).any(|defect| defect.condition == UPGRADE_TO_3_6) {
-                self.warn(format!("an upgrade from {oldest} can fail: {check} says why"));
-            }
             self.snapshot_check();
         }
     }
@@ -148,6 +170,34 @@ impl PlanBuilder<'_> {
     }
 }
 
+impl Plan {
+    /// Returns the minor version that this plan gives to members that run another one. It is `None` for a blocked plan, because the
+    /// checks of an upgrade can take minutes.
+    pub(crate) fn new_minor_version(&self, view: &ClusterView) -> Option<MinorVersion> {
+        let PlanRequest::Restart(request) = &self.request else { return None };
+        let to = request.goal.version?.minor();
+        let is_change = view.responding().filter_map(minor_of).any(|minor| minor != to);
+        (is_change && self.blocking_checks().next().is_none()).then_some(to)
+    }
+
+    /// A critical finding blocks the plan. A check that is incomplete is a warning.
+    pub(crate) fn add_upgrade_checks(&mut self, checks: &[UpgradeCheck]) {
+        for check in checks {
+            for f in &check.findings {
+                let result =
+                    if f.severity == Severity::Critical { CheckResult::Block } else { CheckResult::Warn };
+                self.checks.push(PreflightCheck::new(result, format!("{}: {}", f.line, f.next)));
+            }
+            for reason in check.not_checked.iter().unique() {
+                self.checks.push(PreflightCheck::new(CheckResult::Warn, format!("not checked: {reason}")));
+            }
+            if check.findings.is_empty() && check.not_checked.is_empty() {
+                self.checks.push(PreflightCheck::new(CheckResult::Pass, format!("checked: {}", check.what)));
+            }
+        }
+    }
+}
+
 fn instructions(goal: RestartGoal) -> Vec<String> {
     let (mut unit, mut pod) = (Vec::new(), Vec::new());
     if let Some(version) = goal.version {
@@ -169,5 +219,6 @@ fn instructions(goal: RestartGoal) -> Vec<String> {
             "Static pod: move /etc/kubernetes/manifests/etcd.yaml out of its directory, {pod}, and move it back when etcd has stopped."
         ),
         "Leave the data directory as it is.".into(),
+        "kubeadm: at the end, make the same change under etcd.local in the ConfigMap kubeadm-config. Otherwise the next kubeadm upgrade reverts it.".into(),
     ]
 }

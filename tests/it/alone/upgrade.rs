@@ -10,6 +10,7 @@ use crate::docs::fields::check_documented;
 use crate::support::cluster::{TestCluster, binaries, fast_election_args};
 use crate::support::job::JobHost;
 use crate::support::{wait_for, wait_timeout};
+use crate::upgrades::wait_for_version;
 
 const CHECK: [&str; 4] =
     ["upgrade-check", "--command-timeout=60s", "--temp-dir", env!("CARGO_TARGET_TMPDIR")];
@@ -135,7 +136,8 @@ async fn member_from_before_a_restore_is_named_until_it_is_repaired() {
     expect(&host, &["--temp-dir", "/proc/none"], 3, "").await;
     restart(&mut cluster, 0, "3.6").await;
     assert!(!etcdctl(&cluster, &["member", "list"]).contains(&old_id));
-    assert_eq!(expect(&host, &[], 0, "").await["to"], "3.7");
+    wait_for_version(&cluster, "3.6");
+    assert_eq!(expect(&host, &[], 2, "wal_has_3_5_entries").await["to"], "3.7");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -188,6 +190,10 @@ async fn promoted_learners_are_named_until_they_are_repaired() {
     }
     // The update alone is not enough: m1 still had the defect when the others started.
     expect(&host, &[], 2, "no_backup role_changes role_changes too_many_learners").await;
+    let refused = host
+        .expect_exit(3, &[&["member", "restart", "--to-version=3.6", "--yes"], &CHECK[1..]].concat())
+        .await;
+    assert!(refused.err.contains("3.6 would treat the voter"), "{}", refused.all());
     for index in [2, 1, 0] {
         restart(&mut cluster, index, PATCHED).await;
     }
@@ -218,13 +224,13 @@ async fn v2_keys_are_named_until_they_are_deleted() {
     };
     restart_with(&mut cluster, "--enable-v2", "true").await;
     v2(&cluster, &["set", "/network/config", "x"]);
-    expect(&host, &[], 2, "no_backup v2_keys v2_api_on").await;
+    expect(&host, &[], 2, "no_backup flag_removed v2_keys v2_api_on").await;
     try_3_6(&mut cluster).await;
     expect_crash(&cluster, "disallowed v2");
 
     restart_with(&mut cluster, "--enable-v2", "true").await;
     v2(&cluster, &["rm", "--recursive", "/network"]);
-    expect(&host, &[], 2, "no_backup v2_api_on").await;
+    expect(&host, &[], 2, "no_backup flag_removed v2_api_on").await;
     restart_with(&mut cluster, "--snapshot-count", "1").await;
     expect(&host, &[], 1, "no_backup").await;
     restart(&mut cluster, 0, "3.6").await;

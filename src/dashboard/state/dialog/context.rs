@@ -7,6 +7,7 @@ use std::sync::Arc;
 use jiff::Timestamp;
 
 use crate::diagnose::Finding;
+use crate::diagnose::upgrade::check_restart;
 use crate::model::{ClusterView, MemberId};
 use crate::ops::conditions::Refusal;
 use crate::ops::operation_history::PastOperation;
@@ -41,7 +42,7 @@ pub(super) fn make_plan(
     context: &DialogContext,
     snapshot_first: bool,
 ) -> Result<Plan, PlanError> {
-    let plan = planner::plan(
+    let mut plan = planner::plan(
         request,
         PlanInput {
             view: &context.view,
@@ -60,6 +61,9 @@ pub(super) fn make_plan(
             options: context.continues.as_ref().map(|past| &past.options),
         },
     )?;
+    if let Some(target) = plan.new_minor_version(&context.view) {
+        plan.add_upgrade_checks(&check_restart(&context.view, target, None));
+    }
     let Some(past) = &context.continues else { return Ok(plan) };
     let mut plan = Plan { continues: Some(past.plan.clone()), ..plan };
     plan.consequences.insert(0, "Resumes the interrupted operation with its remaining steps.".into());

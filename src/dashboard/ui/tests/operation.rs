@@ -244,3 +244,13 @@ fn restart_takes_a_goal_and_a_paused_display_shows_the_withdrawn_instruction() {
         press(&mut s, "p");
     }
 }
+
+#[test]
+fn upgrade_from_an_early_patch_release_is_blocked() {
+    let mut view = healthy(3);
+    view.members.iter_mut().for_each(|m| m.status.as_mut().unwrap().version = "3.6.4".into());
+    let mut s = state(&[view]);
+    press(&mut s, "B shift-tab shift-tab 3 . 7");
+    let screen = text(&mut s, 120, 40);
+    assert!(screen.contains("blocked: 3.6.4 on m1, m2, m3 is too old"), "{screen}");
+}

@@ -232,7 +232,8 @@ fn goal_that_would_harm_the_cluster_is_blocked() {
     let view = healthy(3);
     for (version, quota, reason) in [
         ("3.9", "", "skips 3.8"),
-        ("3.6", "", "downgrade"),
+        ("3.6", "", "downgrade enable 3.6"),
+        ("3.5", "", "skips 3.6"),
         ("3.7.1", "", "downgrade"),
         ("", "1GiB", "raises NOSPACE"),
     ] {
@@ -241,6 +242,32 @@ fn goal_that_would_harm_the_cluster_is_blocked() {
     }
     let met = planner::plan(&request(&view, "3.7", "2GiB"), PlanInput::new(&view, "sim", "k"));
     assert!(matches!(met, Err(PlanError::NothingToDo(_))));
+}
+
+#[test]
+fn older_version_is_allowed_only_while_it_can_start_with_the_data() {
+    // The version of m1; the storage version; the target of a downgrade; the goal; what blocks the plan.
+    for (first, storage, downgrade, goal, block) in [
+        ("3.6.17", "3.6.0", None, "3.6", None),
+        ("3.7.4", "3.6.0", None, "3.6", Some("downgrade enable 3.6")),
+        ("3.7.4", "3.7.0", Some("3.6.0"), "3.6", Some("storage version 3.6")),
+        ("3.7.4", "3.6.0", Some("3.6.0"), "3.6", None),
+        ("3.6.17", "3.6.0", Some("3.6.0"), "3.7", Some("downgrade cancel")),
+    ] {
+        let mut view = healthy(3);
+        for status in view.members.iter_mut().filter_map(|m| m.status.as_mut()) {
+            (status.storage_version, status.downgrade_target) =
+                (Some(storage.into()), downgrade.map(Into::into));
+        }
+        view.members[0].status.as_mut().unwrap().version = first.into();
+        let plan = defrag_plan(&view, &request(&view, goal, ""));
+        let line = plan.blocking_checks().next();
+        assert_eq!(
+            line.map(|line| block.is_some_and(|text| line.contains(text))),
+            block.map(|_| true),
+            "{line:?}"
+        );
+    }
 }
 
 #[test]

@@ -1,0 +1,73 @@
+//! Checks for the upgrade from 3.6 to 3.7, which cannot read v2 requests.
+//!
+//! Each start of etcd 3.5 writes a v2 request into the WAL of all members. At its start, a member replays the entries after its last
+//! raft snapshot, and 3.7 panics at such an entry with "unmarshal should never fail" (seen with 3.7.3). etcd's guide does not say so.
+
+use itertools::Itertools;
+
+use super::UpgradeEvidence;
+use crate::model::member::join_labels;
+use crate::model::text::shell_quoted;
+use crate::model::upgrade::{UpgradeCheck, V3_6, minor_of};
+use crate::model::{ClusterView, MemberView, Severity};
+
+/// The default of `--snapshot-count` in 3.6.
+const SNAPSHOT_COUNT: u64 = 10_000;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum OldEntries {
+    Found,
+    /// The WAL was not read. The cluster has run 3.5, and the member has saved no raft snapshot since.
+    Likely,
+    Unknown,
+    None,
+}
+
+fn old_entries(m: &MemberView, evidence: &UpgradeEvidence) -> OldEntries {
+    let local = m.id.and_then(|id| evidence.local.get(&id)?.as_ref().ok());
+    if let Some(has_v2_entries) = local.and_then(|local| local.has_v2_entries) {
+        return if has_v2_entries { OldEntries::Found } else { OldEntries::None };
+    }
+    let Some(metrics) = m.metrics.as_ref().filter(|_| m.metrics_error.is_none()) else {
+        return OldEntries::Unknown;
+    };
+    // A raft snapshot alone proves nothing: etcd may have saved it in the middle of the replay. Only new entries cause an fsync.
+    let has_written_enough = metrics.wal_fsync.as_ref().is_some_and(|h| h.count() > SNAPSHOT_COUNT);
+    match metrics.raft_snapshots {
+        Some(0) if metrics.was_cluster_3_5 => OldEntries::Likely,
+        Some(1..) if has_written_enough => OldEntries::None,
+        _ => OldEntries::Unknown,
+    }
+}
+
+/// Returns `None` if no member runs 3.6.
+pub(super) fn check_wal(view: &ClusterView, evidence: &UpgradeEvidence) -> Option<UpgradeCheck> {
+    let mut check = UpgradeCheck::new("wal", "entries of 3.5 that 3.7 would have to replay");
+    let members = view.members.iter().filter(|m| m.listed && minor_of(m) == Some(V3_6)).collect_vec();
+    let select = |wanted| {
+        let found = members.iter().copied().filter(|m| old_entries(m, evidence) == wanted).collect_vec();
+        let names = found.iter().map(|m| shell_quoted(&m.label())).join(" ");
+        let command = view.connection.etcdtop(&format!("member restart {names}"));
+        let cure = format!(
+            "start 3.6 once with --snapshot-count=1, and remove that flag at the next start: {command}"
+        );
+        (!found.is_empty()).then(|| (join_labels(found), cure))
+    };
+    if let Some((labels, cure)) = select(OldEntries::Found) {
+        let line = format!("3.7 would panic at entries of 3.5 in the WAL of {labels}");
+        check.add("wal_has_3_5_entries", Severity::Critical, line, cure);
+    }
+    if let Some((labels, cure)) = select(OldEntries::Likely) {
+        let line = format!(
+            "3.7 can panic at entries of 3.5 in the WAL of {labels}: no raft snapshot since the upgrade to 3.6"
+        );
+        check.add("no_raft_snapshot", Severity::Critical, line, cure);
+    }
+    if let Some((labels, cure)) = select(OldEntries::Unknown) {
+        check.not_checked.push(format!(
+            "the WAL of {labels} was not read, and 3.7 panics at entries of 3.5. If the cluster has ever run 3.5, run \
+             upgrade-check on each host, or {cure}"
+        ));
+    }
+    (!members.is_empty()).then_some(check)
+}

@@ -1,0 +1,40 @@
+//! Reads what matters for an upgrade from the process of a member: its flags and its WAL.
+
+use std::path::Path;
+
+use super::process::{HostProcess, OpenFile, is_server_name};
+use super::settings::parse_flags;
+use crate::model::host::HostValue;
+use crate::model::upgrade::flags::unsupported_flags;
+use crate::model::upgrade::{FlagInUse, LocalMember, MinorVersion, V3_6, V3_7};
+use crate::snapshot::has_v2_entries_to_replay;
+
+/// The member runs `from`, and is to run `to`. This can take as long as reading its WAL.
+pub fn inspect_for_upgrade(pid: u32, from: MinorVersion, to: MinorVersion) -> HostValue<LocalMember> {
+    let process = HostProcess::find(is_server_name).into_iter().find(|process| process.pid == pid);
+    let process = process.ok_or("its process has ended")?;
+    let has_v2_entries = if (from, to) == (V3_6, V3_7) { has_v2_entries(&process) } else { None };
+    Ok(LocalMember { flags: flags_in_use(&process, from, to)?, has_v2_entries })
+}
+
+fn flags_in_use(process: &HostProcess, from: MinorVersion, to: MinorVersion) -> HostValue<Vec<FlagInUse>> {
+    // k3s chooses the flags of its etcd itself.
+    if process.name != "etcd" {
+        return Ok(Vec::new());
+    }
+    let settings = process.etcd_settings().map_err(|_| "etcdtop cannot read its config file")?;
+    let arguments = parse_flags(&process.command_line());
+    let in_use = unsupported_flags(from, to).into_iter().filter_map(|flag| {
+        let argument = arguments.get(&flag.name).map(String::as_str);
+        let value = argument.or_else(|| settings.get(&flag.name))?;
+        let prevents_start = argument.is_some() || flag.value.is_some();
+        flag.value.is_none_or(|refused| refused == value).then_some(FlagInUse { flag, prevents_start })
+    });
+    Ok(in_use.collect())
+}
+
+fn has_v2_entries(process: &HostProcess) -> Option<bool> {
+    let file = process.open_files().find(OpenFile::is_wal)?;
+    let directory = Path::new(&file.target).parent()?.strip_prefix("/").ok()?;
+    has_v2_entries_to_replay(&process.path("root").join(directory)).ok()
+}

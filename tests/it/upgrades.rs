@@ -1,0 +1,240 @@
+//! Upgrades and downgrades with `upgrade-check` and `member restart`. The tests follow the advice, and then start the new version.
+
+use std::process::Command;
+
+use etcdtop::lab::LabClusterOptions;
+use etcdtop::model::upgrade::flags::unsupported_flags;
+use etcdtop::model::upgrade::{MinorVersion, V3_5, V3_6, V3_7};
+use rustix::process::Signal;
+use serde_json::Value;
+
+use crate::member::{listed, start};
+use crate::restart::{finish, ids, instruction, next_member, wait_until_restarted};
+use crate::support::cluster::{TestCluster, binaries};
+use crate::support::job::JobHost;
+use crate::support::process::send;
+use crate::support::watch::PollWatch;
+use crate::support::{wait_for, wait_timeout};
+
+const PATCHED: &str = "3.5-patched";
+const TIMEOUT: &str = "--command-timeout=60s";
+
+async fn start_single(version: &str, flags: &[&str]) -> (TestCluster, JobHost) {
+    let (version, extra_args) = (Some(version.into()), flags.iter().map(ToString::to_string).collect());
+    let options = LabClusterOptions { members: 1, version, extra_args, ..LabClusterOptions::default() };
+    let cluster = TestCluster::start(options).await;
+    let job = JobHost::new(cluster.endpoints_text());
+    (cluster, job)
+}
+
+async fn restart(cluster: &mut TestCluster, index: usize, version: &str) {
+    cluster.shut_down(index).await;
+    cluster.restart_as(index, binaries(version)).unwrap();
+    cluster.wait_ready(wait_timeout()).await.unwrap();
+}
+
+/// Waits until the data of all running members has this version. They must run 3.6 or later.
+pub fn wait_for_version(cluster: &TestCluster, version: &str) {
+    let running =
+        cluster.members().iter().filter(|m| m.pid().is_some()).map(|m| m.client.raw()).collect::<Vec<_>>();
+    let mut status = Command::new(binaries("3.6").etcdctl);
+    status.args(["endpoint", "status", "-w", "json", "--endpoints", &running.join(",")]);
+    let text = format!(r#""storageVersion":"{version}.0""#);
+    wait_for(&text, || {
+        let output = String::from_utf8(status.output().unwrap().stdout).unwrap();
+        (output.matches(&text).count() == running.len()).then_some(())
+    });
+}
+
+/// Runs `upgrade-check`, and returns a finding of it.
+async fn finding(job: &JobHost, name: &str) -> Option<Value> {
+    let report = crate::cli::json(&job.run(&["upgrade-check", TIMEOUT, "-o", "json"]).await);
+    let checks = report["checks"].as_array().unwrap();
+    checks.iter().flat_map(|check| check["findings"].as_array().unwrap()).find(|f| f["name"] == name).cloned()
+}
+
+async fn expect_plan(job: &JobHost, version: &str, code: i32, text: &str) {
+    let output =
+        job.expect_exit(code, &["member", "restart", "--to-version", version, "--dry-run", TIMEOUT]).await;
+    assert!(output.err.contains(text), "{}", output.all());
+}
+
+#[tokio::test]
+#[ignore = "make test-rest: older etcd"]
+async fn entries_of_3_5_block_the_upgrade_to_3_7_until_a_raft_snapshot() {
+    let (mut cluster, job) = start_single(PATCHED, &[]).await;
+    restart(&mut cluster, 0, "3.6").await;
+    wait_for_version(&cluster, "3.6");
+    let next = finding(&job, "wal_has_3_5_entries").await.unwrap()["next"].to_string();
+    assert!(next.contains("--snapshot-count=1") && next.contains("member restart m1"), "{next}");
+    expect_plan(&job, "3.7", 3, "3.7 would panic").await;
+    // The check uses these values for a member on another host.
+    let watch = PollWatch::start(cluster.access(), &cluster.endpoints());
+    let view = watch.wait_until("the metrics", |view| view.members.iter().any(|m| m.metrics.is_some())).await;
+    let metrics = view.members[0].metrics.as_ref().unwrap();
+    assert_eq!(
+        (metrics.cluster_version, metrics.was_cluster_3_5, metrics.raft_snapshots),
+        (Some(V3_6), true, Some(0))
+    );
+
+    cluster.shut_down(0).await;
+    cluster.restart_as(0, binaries("3.7")).unwrap();
+    wait_for("the panic", || (!cluster.is_running(0)).then_some(()));
+    let log = std::fs::read_to_string(cluster.directory().join("m1.log")).unwrap();
+    assert!(log.contains("unmarshal should never fail"), "{log}");
+
+    cluster.set_flag(0, "--snapshot-count", "1");
+    restart(&mut cluster, 0, "3.6").await;
+    cluster.remove_flag(0, "--snapshot-count");
+    restart(&mut cluster, 0, "3.6").await;
+    expect_plan(&job, "3.7", 0, "").await;
+    restart(&mut cluster, 0, "3.7").await;
+    wait_for_version(&cluster, "3.7");
+}
+
+#[tokio::test]
+#[ignore = "make test-rest: older etcd"]
+async fn removed_flag_blocks_the_upgrade_until_it_is_replaced() {
+    let (mut cluster, job) = start_single("3.6", &["--experimental-initial-corrupt-check=true"]).await;
+    let next = finding(&job, "flag_removed").await.unwrap()["next"].to_string();
+    assert!(next.contains("--feature-gates=InitialCorruptCheck=true"), "{next}");
+    expect_plan(&job, "3.7", 3, "m1 runs with --experimental-initial-corrupt-check").await;
+
+    cluster.remove_flag(0, "--experimental-initial-corrupt-check");
+    cluster.set_flag(0, "--feature-gates", "InitialCorruptCheck=true");
+    restart(&mut cluster, 0, "3.6").await;
+    wait_for_version(&cluster, "3.6");
+    expect_plan(&job, "3.7", 0, "").await;
+    cluster.etcdctl(&["downgrade", "enable", "3.5"]);
+    wait_for("the downgrade", || {
+        let status = cluster.try_etcdctl(&["endpoint", "status", "-w", "json"]).ok()?;
+        (!status.contains(r#""storageVersion":"3.6.0""#)).then_some(())
+    });
+    expect_plan(&job, "3.5", 3, "m1 runs with --feature-gates").await;
+}
+
+#[tokio::test]
+#[ignore = "make test-rest: older etcd"]
+async fn removed_key_of_a_config_file_is_a_warning() {
+    let (mut cluster, job) = start_single("3.6", &[]).await;
+    let (file, member) = (cluster.directory().join("etcd.yaml"), &cluster.members()[0]);
+    let config = serde_json::json!({
+        "name": member.name,
+        "data-dir": cluster.directory().join(&member.name),
+        "listen-client-urls": member.client.raw(),
+        "advertise-client-urls": member.client.raw(),
+        "listen-peer-urls": member.peer_url,
+        "experimental-corrupt-check-time": 3_600_000_000_000_u64,
+    });
+    std::fs::write(&file, config.to_string()).unwrap();
+    cluster.set_flag(0, "--config-file", file.to_str().unwrap());
+    restart(&mut cluster, 0, "3.6").await;
+    assert_eq!(finding(&job, "setting_ignored").await.unwrap()["severity"], "warning");
+    restart(&mut cluster, 0, "3.7").await;
+}
+
+#[test]
+#[ignore = "make test-rest: older etcd"]
+fn tables_of_flags_agree_with_the_programs() {
+    let etcd = |version| binaries(&if version == V3_5 { PATCHED.into() } else { format!("{version}") }).etcd;
+    // etcd stops at the first flag that it does not know.
+    let knows = |etcd: &std::path::Path, name: &str| {
+        let output = Command::new(etcd).args([&format!("--{name}=1"), "--unknown"]).output().unwrap();
+        !String::from_utf8_lossy(&output.stderr).contains(&format!("not defined: -{name}\n"))
+    };
+    for (from, to) in [(MinorVersion(3, 4), V3_5), (V3_5, V3_6), (V3_6, V3_7), (V3_6, V3_5), (V3_7, V3_6)] {
+        let (old, new, table) = (etcd(from), etcd(to), unsupported_flags(from, to));
+        for flag in table.iter().filter(|flag| flag.value.is_none()) {
+            assert!(knows(&old, &flag.name) && !knows(&new, &flag.name), "{from} to {to}: {flag:?}");
+            if let Some(replacement) = flag.replacement.as_ref().and_then(|text| text.strip_prefix("--")) {
+                let name = replacement.split('=').next().unwrap();
+                assert!(knows(&old, name) && knows(&new, name), "{from} to {to}: {flag:?}");
+            }
+        }
+        let help = |etcd| {
+            let output = Command::new(etcd).arg("--help").output().unwrap();
+            String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
+        };
+        let (old_help, new_help) = (help(&old), help(&new));
+        let names = old_help.lines().filter_map(|line| line.strip_prefix("  --")?.split([' ', '=']).next());
+        for name in names.filter(|name| !new_help.contains(&format!("  --{name} "))) {
+            let is_listed = table.iter().any(|flag| flag.name == name);
+            assert!(is_listed || knows(&new, name) || !knows(&old, name), "{from} to {to}: {name}");
+        }
+    }
+}
+
+#[tokio::test]
+#[ignore = "make test-rest: older etcd"]
+async fn old_cluster_version_is_critical_until_the_absent_learner_is_removed() {
+    let (mut cluster, job) = start_single(PATCHED, &[]).await;
+    let learner = cluster.add_member_slot().unwrap();
+    let url = cluster.members()[learner].peer_url.clone();
+    cluster.etcdctl(&["member", "add", "m2", "--learner", "--peer-urls", &url]);
+    restart(&mut cluster, 0, "3.6").await;
+    assert_eq!(finding(&job, "cluster_version_old").await.unwrap()["severity"], "critical");
+    let (id, _) = listed(&cluster, learner).unwrap();
+    cluster.etcdctl(&["member", "remove", &id]);
+    wait_for_version(&cluster, "3.6");
+    assert_eq!(finding(&job, "cluster_version_old").await, None);
+}
+
+#[tokio::test]
+#[ignore = "make test-rest: older etcd"]
+async fn authentication_on_3_4_is_a_warning() {
+    let (cluster, job) = start_single("3.4", &[]).await;
+    assert_eq!(finding(&job, "auth_from_3_4").await, None);
+    cluster.etcdctl(&["user", "add", "root:secret"]);
+    cluster.etcdctl(&["user", "grant-role", "root", "root"]);
+    cluster.etcdctl(&["auth", "enable"]);
+    let output = job.run(&["upgrade-check", TIMEOUT, "--user=root:secret"]).await;
+    assert!(output.out.contains("authentication is on, and etcd does not support"), "{}", output.all());
+}
+
+/// Restarts the members that etcdtop names with the version `to`, and returns them.
+async fn go_back(cluster: &mut TestCluster, job: &JobHost, to: &str, count: usize) -> Vec<usize> {
+    let ids = ids(cluster);
+    let mut running = job.start(&["member", "restart", "--yes", "--to-version", &to[..3]]);
+    let mut restarted = Vec::new();
+    for _ in 0..count {
+        let index = next_member(&mut running, &ids).await;
+        restart(cluster, index, to).await;
+        wait_until_restarted(&mut running).await;
+        restarted.push(index);
+    }
+    finish(running).await;
+    restarted
+}
+
+#[tokio::test]
+#[ignore = "make test-rest: older etcd"]
+async fn first_upgraded_member_is_taken_back() {
+    for (old, new) in [("3.6", "3.7"), (PATCHED, "3.6")] {
+        let mut cluster = start(old, 3).await;
+        let (job, first) = (JobHost::new(cluster.endpoints_text()), cluster.follower());
+        restart(&mut cluster, first, new).await;
+        assert_eq!(go_back(&mut cluster, &job, old, 1).await, [first]);
+    }
+}
+
+#[tokio::test]
+#[ignore = "make test-rest: older etcd"]
+async fn downgrade_is_guided_while_it_is_enabled() {
+    let mut cluster = start("3.7", 3).await;
+    let job = JobHost::new(cluster.endpoints_text());
+    let enable = |cluster: &TestCluster| {
+        wait_for_version(cluster, "3.7");
+        cluster.etcdctl(&["downgrade", "enable", "3.6"]);
+        wait_for_version(cluster, "3.6");
+    };
+    expect_plan(&job, "3.6", 3, "downgrade enable 3.6").await;
+    enable(&cluster);
+    let mut running = job.start(&["member", "restart", "--yes", "--to-version=3.6"]);
+    instruction(&mut running, "restart", "").await;
+    cluster.etcdctl(&["downgrade", "cancel"]);
+    instruction(&mut running, "do_not_restart", "downgrade enable 3.6").await;
+    send(running.pid(), Signal::INT);
+    running.wait_for_exit().await;
+    enable(&cluster);
+    go_back(&mut cluster, &job, "3.6", 3).await;
+}
