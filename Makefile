@@ -12,7 +12,7 @@ TOOLS := $(TARGET)/release/examples/tools
 BENCH := $(TARGET)/dist/examples/tools bench
 
 .DEFAULT_GOAL := help
-.PHONY: help demo run build test test-rest test-kubernetes lint check bench bench-fleet bench-defrag soak incident screenshots fuzz deb fetch rust clean
+.PHONY: help demo run build test test-rest test-faults test-kubernetes lint check bench bench-fleet bench-defrag soak incident screenshots fuzz deb fetch rust clean
 
 help: ## list all targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "%-16s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -54,6 +54,10 @@ test-rest: rust ## run the other tests: older versions of etcd, packages, test h
 	@scripts/fetch-hosts-tools hosts
 	@$(CARGO) test --locked --test hosts
 	@$(call run-tests,--ignored)
+
+test-faults: rust ## run 200 random sequences of operations and faults on real clusters; for others: SEEDS=17 or SEEDS=201-400
+	@$(call fetch-during,etcd-3.7,$(CARGO) test --locked --test it --no-run)
+	@FAULT_SEEDS=$(or $(SEEDS),1-200) $(CARGO) test --locked --test it -- --ignored --nocapture random_faults::sequences
 
 test-kubernetes: rust ## run the tests on a real kubeadm control plane; needs Debian, root, cgroup v1 and 20 minutes
 	@scripts/fetch-tools etcd-3.6

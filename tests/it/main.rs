@@ -45,6 +45,7 @@ mod other_process;
 mod packaging;
 mod paste;
 mod printed_commands;
+mod random_faults;
 mod replay;
 mod restart;
 mod restore;

@@ -174,13 +174,17 @@ pub struct RunningProgram {
 }
 
 impl RunningProgram {
+    /// Returns `None` when the command has closed its output. No event is lost if the future is dropped.
+    pub async fn next_event(&mut self) -> Option<Value> {
+        Some(serde_json::from_str(&self.events.next_line().await.unwrap()?).unwrap())
+    }
+
     /// Waits for an event. Panics if the command exits before that.
     pub async fn wait_for_event(&mut self, what: &str, is_expected: impl Fn(&Value) -> bool) -> Value {
         loop {
-            let line = tokio::time::timeout(super::wait_timeout(), self.events.next_line()).await;
-            let line = line.unwrap_or_else(|_| panic!("timed out waiting for {what}")).unwrap();
-            let Some(line) = line else { panic!("the command exited before {what}") };
-            let event: Value = serde_json::from_str(&line).unwrap();
+            let event = tokio::time::timeout(super::wait_timeout(), self.next_event()).await;
+            let event = event.unwrap_or_else(|_| panic!("timed out waiting for {what}"));
+            let Some(event) = event else { panic!("the command exited before {what}") };
             if is_expected(&event) {
                 return event;
             }

@@ -1,0 +1,161 @@
+//! Runs one step of a sequence, like a user who confirms every plan that is not blocked and does what etcdtop says.
+
+use std::time::{Duration, Instant};
+
+use etcd_client::AlarmAction;
+use serde_json::Value;
+use tokio::time::timeout_at;
+
+use super::site::Site;
+use super::writers::DELETED_PREFIX;
+use super::{Operation, Step};
+use crate::support::proxy::free_port;
+
+/// While a command runs, the user checks the quorum and repairs all faults at this interval. A command may wait for that.
+const REPAIR_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Returns the exit code of the command. Afterwards all members run.
+pub async fn run_step(site: &mut Site, step: Step) -> Result<i32, String> {
+    let alarm_member = site.hosts[site.voter(0)].id.filter(|_| step.has_nospace);
+    if let Some(member) = alarm_member {
+        site.set_nospace(AlarmAction::Activate, member).await;
+    }
+    if let Some(fault) = step.fault.filter(|_| !step.is_fault_late) {
+        site.inject(fault);
+        site.check_quorum().await?;
+    }
+    let file = site.job.directory().join(format!("{}.db", jiff::Timestamp::now().as_nanosecond()));
+    let file = file.to_str().unwrap();
+    let line = format!("{} --endpoints={} --command-timeout=2s", command(site, step, file), site.endpoints());
+    let args: Vec<_> = line.split(' ').collect();
+    // Without --dry-run, a blocked command waits for half a minute.
+    let planned = site.job.run(&[&args[..], &["--dry-run"]].concat()).await;
+    let mut code = check_exit(&line, planned.code, &planned.err)?;
+    if code == 0 {
+        code = match run_command(site, &args, step).await? {
+            Some(code) => code,
+            None => run_command(site, &args, Step { killed_at: None, fault: None, ..step }).await?.unwrap(),
+        };
+    }
+    site.check_quorum().await?;
+    site.repair();
+    site.check_members().await?;
+    if step.operation == Operation::Restore && code == 0 {
+        restore(site, file).await?;
+    }
+    if let Some(member) = alarm_member {
+        site.set_nospace(AlarmAction::Deactivate, member).await;
+    }
+    Ok(code)
+}
+
+fn command(site: &mut Site, step: Step, file: &str) -> String {
+    let index = match step.operation {
+        Operation::Add | Operation::AddVoter => site.add_host(),
+        _ => site.voter(step.member),
+    };
+    let (name, host) = (site.name(index), &site.hosts[index]);
+    match step.operation {
+        Operation::Compact => "compact --keep=0 --yes".into(),
+        Operation::Defragment => {
+            format!("defrag --move-leader={} --wait=0s --yes", step.member.is_multiple_of(2))
+        }
+        Operation::MoveLeader => format!("move-leader {name} --yes"),
+        Operation::Delete => format!("delete {DELETED_PREFIX} --prefix --yes"),
+        Operation::Disarm => "alarms disarm --yes".into(),
+        Operation::RecoverNoSpace => "recover nospace --keep=0 --yes".into(),
+        Operation::Restore => format!("snapshot save {file}"),
+        Operation::Add => format!("member add {name} --peer-urls={} --yes", host.peer_url),
+        Operation::AddVoter => format!("member add {name} --peer-urls={} --voter --yes", host.peer_url),
+        Operation::Remove => format!("member remove {name} --confirm={name}"),
+        Operation::Replace => format!("member replace {name} --confirm={:x}", host.id.unwrap()),
+        // The only voter would be down while it moves to the new URL.
+        Operation::Update if site.voters().len() == 1 => format!("member restart {name} --yes"),
+        Operation::Update => {
+            format!("member update {name} --peer-urls=http://127.0.0.1:{} --yes", free_port())
+        }
+        Operation::Restart => format!("member restart {name} --yes"),
+        Operation::RecoverQuorum => {
+            format!("recover quorum --name={name} --data-dir={} --confirm={name}", site.data_directory(index))
+        }
+    }
+}
+
+/// Any result is allowed, except a panic. A command line that is not understood would test nothing.
+fn check_exit(line: &str, code: i32, messages: &str) -> Result<i32, String> {
+    println!("  exit {code}: {line}: {}", messages.lines().last().unwrap_or_default());
+    if !(0..=5).contains(&code) || messages.contains("panicked") || messages.contains("--help") {
+        return Err(format!("etcdtop {line}: exit {code}: {messages}"));
+    }
+    Ok(code)
+}
+
+/// Returns the exit code, or `None` if the step has killed etcdtop.
+async fn run_command(site: &mut Site, args: &[&str], step: Step) -> Result<Option<i32>, String> {
+    let (mut running, deadline) = (site.job.start(args), Instant::now() + site.timeout);
+    let mut late_fault = step.fault.filter(|_| step.is_fault_late);
+    // The first event comes when the plan is made. Until then the fault stays.
+    let mut repair_at = deadline;
+    loop {
+        let Ok(event) = timeout_at(repair_at.into(), running.next_event()).await else {
+            if Instant::now() >= deadline {
+                running.child.start_kill().unwrap();
+                return Err(format!("etcdtop {args:?} does not end: {}", running.wait_for_exit().await.2));
+            }
+            site.check_quorum().await?;
+            site.repair();
+            repair_at = Instant::now() + REPAIR_INTERVAL;
+            continue;
+        };
+        let Some(event) = event else { break };
+        repair_at = repair_at.min(Instant::now() + REPAIR_INTERVAL);
+        match event["event"].as_str() {
+            Some("planned") if step.operation == Operation::Delete => {
+                site.writers.is_deletion_announced |= event["steps"].to_string().contains(DELETED_PREFIX);
+            }
+            Some("step_started") => {
+                if let Some(fault) = late_fault.take() {
+                    site.inject(fault);
+                }
+                if event["step"].as_u64() == step.killed_at {
+                    running.child.kill().await.unwrap();
+                    return Ok(None);
+                }
+            }
+            Some("instruction") if event["action"] == "restart" => restart(site, &event).await?,
+            _ => {}
+        }
+    }
+    let (code, _, messages) = running.wait_for_exit().await;
+    check_exit(&args.join(" "), code, &messages).map(Some)
+}
+
+async fn restart(site: &mut Site, instruction: &Value) -> Result<(), String> {
+    let id = u64::from_str_radix(instruction["member_id"].as_str().unwrap(), 16).ok();
+    site.stop(site.hosts.iter().position(|host| host.id == id).unwrap());
+    // With fewer voters, the plan has announced a downtime.
+    if site.voters().len() >= 3 {
+        site.check_quorum().await?;
+    }
+    site.repair();
+    Ok(())
+}
+
+async fn restore(site: &mut Site, file: &str) -> Result<(), String> {
+    let metadata: Value = serde_json::from_slice(&std::fs::read(format!("{file}.json")).unwrap()).unwrap();
+    site.stop_for_restore(metadata["revision"].as_i64().unwrap());
+    let (peers, endpoints, mut id) = (site.peers(&site.voters()), site.endpoints(), String::new());
+    for index in site.voters() {
+        let (name, data) = (site.name(index), site.data_directory(index));
+        let line = format!(
+            "snapshot restore {file} --name={name} --confirm={name} --data-dir={data} --initial-cluster={peers} \
+             --endpoints={endpoints} -o json {id}"
+        );
+        let output = site.job.expect_exit(0, &line.split_whitespace().collect::<Vec<_>>()).await;
+        id = format!("--restore-id={}", crate::cli::json(&output)["restore_id"].as_str().unwrap());
+    }
+    site.repair();
+    site.check_members().await?;
+    site.job.run(&["diagnose", "--accept-change", "--endpoints", &endpoints]).await;
+    Ok(())
+}
