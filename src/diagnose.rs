@@ -63,6 +63,8 @@ pub enum LatestSnapshot {
         /// The time since any snapshot of the cluster passed a restore drill.
         drill_age: Option<Duration>,
     },
+    /// Another tool has saved it. It has no metadata file that could record a verification or a drill.
+    OfOtherTool { age: Duration },
 }
 
 #[derive(Clone, Copy, Debug)]

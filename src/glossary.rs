@@ -162,7 +162,7 @@ pub static GLOSSARY: &[GlossaryEntry] = &[
     GlossaryEntry {
         term: "verified fast, full",
         meaning: "fast: the checksum of the stream is right, and the most important pages were read back from the \
-            disk. full: every byte was read back, and the structure of the file was checked. A restore drill \
+            disk. full: every page, key and value was checked as it arrived, and the tree was read back. A restore drill \
             restores the file and starts etcd from it. Only that proves a backup.",
         source: "the file and its metadata file",
         threshold: "",

@@ -53,6 +53,7 @@ pub use outcome::StopReason;
 pub use plan::{Plan, PlanRequest};
 pub use recovery::plan::sufficient_keep;
 pub use snapshot::list::{
-    SnapshotLister, last_good_snapshot, last_snapshot, last_snapshots_elsewhere, newest_good_snapshot,
+    SnapshotLister, last_good_snapshot, last_snapshot, last_snapshots_elsewhere, name_in_metadata,
+    newest_good_snapshot,
 };
 pub use snapshot::plan::is_generated_name;

@@ -2,6 +2,7 @@
 //! uses a fixed amount of memory, and a few bytes for each distinct key.
 
 mod bbolt;
+mod compression;
 mod damage;
 mod defrag_estimate;
 pub(crate) mod direct_io;
@@ -14,6 +15,7 @@ mod history;
 mod identity;
 mod inspect;
 mod key_groups;
+mod leaf_summaries;
 mod lookup;
 mod members;
 mod metadata;
@@ -22,6 +24,7 @@ mod newest_changes;
 mod page_map;
 mod partial_file;
 mod reader;
+mod rescue;
 mod restore;
 mod restore_proof;
 mod restored_state;
@@ -31,24 +34,29 @@ mod verify;
 mod wal;
 
 pub use crate::model::text::hex;
+pub use compression::is_compressed;
 pub use damage::{Damage, IntegrityCheck, SnapshotError};
 pub use directory::{
     DirectoryListing, FileStamp, SavedSnapshot, last_drill, list, newest, read_snapshot,
     warn_of_lower_revision,
 };
-pub use file::{Snapshot, TRAILER_SIZE};
+pub use file::{Snapshot, TRAILER_SIZE, unpacked_size};
 pub use find_key::{KeySearchResult, find_key};
-pub use free_space::{DirectorySpace, MIN_FREE_SPACE, RESTORE_WAL_SIZE, check_directory, is_in_memory};
+pub use free_space::{DirectorySpace, RESTORE_WAL_SIZE, check_directory, is_in_memory, spare_space};
 pub use hash::{KvDigest, kv_digest};
 pub use history::{HistoryComparison, compare_history, newest_revision};
-pub use identity::{mark_other_clusters, mark_shared_ids};
+pub use identity::{is_of_cluster, join_renamed_clusters, mark_other_clusters, mark_shared_ids};
 pub use inspect::{BucketStats, KeyStats, PageStats, PrefixStats, SnapshotContents, inspect};
 pub use key_groups::{KeyChanges, SnapshotGroups, diff, inspect_groups};
+pub use leaf_summaries::{LeafScanner, LeafSummaries};
 pub use lookup::{applied_index, compact_revision, needed_release};
 pub use members::stored_members;
-pub use metadata::{MetadataMember, SnapshotMetadata, Verification, check_trailer_and_metadata};
+pub use metadata::{
+    MetadataMember, SnapshotMetadata, Verification, check_trailer_and_metadata, cluster_in_name,
+};
 pub use page_map::{PageMap, PageMapSlot};
 pub use partial_file::{MIN_PARTIAL_FILE_AGE, remove_partial_file};
+pub use rescue::rescue_key;
 pub use restore::{
     Platform, RestoreCommand, RestoreOptions, RestorePlan, RestoreStep, UnknownMembersError, restore_plan,
     restored_members,
@@ -56,7 +64,9 @@ pub use restore::{
 pub use restore_proof::{proof_command, restored_cluster_id};
 pub use restored_state::RestoredState;
 pub use retention::{PruneDecision, PruneResult, RetentionPolicy, apply_retention, prune};
-pub use verify::{FastVerifyReport, SnapshotStatus, VerifyDepth, VerifyReport, verify_fast, verify_file};
+pub use verify::{
+    FastVerifyReport, SnapshotStatus, VerifyDepth, VerifyReport, verify_fast, verify_file, verify_streamed,
+};
 pub use wal::{WalError, has_v2_entries_to_replay, read_wal};
 
 #[cfg(test)]

@@ -185,6 +185,7 @@ pub(crate) fn listing() -> DirectoryListing {
             last_drill_at: None,
             size: Bytes(294_912_000),
             cluster_id: Some(ClusterId(cluster)),
+            cluster_name: None,
             taken_from: MemberId(0x8e9e_05c5_2164_694d),
             taken_at: hours(old),
             etcd_version: Some("3.6.5".into()),
@@ -212,6 +213,7 @@ pub(crate) fn listing() -> DirectoryListing {
             is_damaged: false,
             stamp: (0, 0, 0),
             is_of_other_cluster: false,
+            cluster_id: None,
             is_modified: false,
         }
     };

@@ -270,6 +270,10 @@ pub(super) async fn latest_snapshot(
         let Some(newest) = lister.newest(directory.clone(), &history).await.ok()? else {
             return Some(KnownSnapshot { latest: LatestSnapshot::None, file: None });
         };
+        if newest.metadata.is_none() {
+            let latest = LatestSnapshot::OfOtherTool { age: time_between(newest.taken_at, view.at) };
+            return Some(KnownSnapshot { latest, file: Some(newest.path) });
+        }
         let mut drilled_at = None;
         for directory in BTreeSet::from([directory, directory_of(&newest.path).to_owned()]) {
             let saved = lister.list(directory).await.unwrap_or_default().snapshots;

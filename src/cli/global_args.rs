@@ -83,7 +83,7 @@ pub struct GlobalArgs {
     /// Directory for snapshots [default: etcdtop/snapshots in the XDG data directory]
     #[arg(long, global = true, value_name = "DIR", value_hint = ValueHint::DirPath)]
     pub snapshot_dir: Option<String>,
-    /// Directory for the temporary snapshots of key sizes and of upgrade-check [default: a directory neither in memory nor on the disk of etcd]
+    /// Directory for the temporary snapshots of key sizes and of upgrade-check [default: a directory that is not in memory and, above 128 MiB, not on the disk of etcd]
     #[arg(long, global = true, value_name = "DIR", value_hint = ValueHint::DirPath)]
     pub temp_dir: Option<String>,
     /// If the terminal closes during an operation: finish its step or the whole plan [default: step]

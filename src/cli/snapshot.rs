@@ -7,9 +7,11 @@ mod drill;
 mod get;
 mod inspect;
 mod rclone;
+mod rclone_secrets;
 pub(super) mod restore;
 mod restore_plan;
 mod save;
+mod stdout;
 mod verify;
 
 use std::path::PathBuf;
@@ -70,7 +72,7 @@ pub enum SnapshotCommand {
 
 #[derive(Args, Debug)]
 pub struct SnapshotFile {
-    /// A snapshot, or a member's member/snap/db
+    /// A snapshot, also as .zip, .gz or .zst, or a member's member/snap/db
     #[arg(value_hint = ValueHint::FilePath)]
     file: PathBuf,
 }
@@ -82,6 +84,9 @@ pub(super) fn run(global: &GlobalArgs, command: &SnapshotCommand) -> Result<Exit
     };
     let format = output_format(&settings);
     match command {
+        SnapshotCommand::Save(args) if args.path.as_deref().is_some_and(|path| path.as_os_str() == "-") => {
+            stdout::run(&settings, args)
+        }
         SnapshotCommand::Save(args) => save::run(&settings, args),
         SnapshotCommand::List { directory } => directory::run_list(&settings, directory.as_deref()),
         SnapshotCommand::Diff(args) => diff::run(args, format),

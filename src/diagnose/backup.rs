@@ -17,7 +17,8 @@ pub(super) const RULES: &[Rule] = &[
         from: "the snapshot directory (--snapshot-dir) and the journal of etcdtop on this host",
         meaning: "You need a snapshot if all members lose their data, or if a client overwrites or deletes data by mistake. \
         A restore loses all writes after the snapshot. A snapshot that was never verified may be damaged. etcdtop looks \
-        in the snapshot directory. It also finds the last snapshot that it saved from this host into another directory.",
+        in the snapshot directory and in those of k3s and RKE2. It also finds the last snapshot that it saved from this host into \
+        another directory. Snapshots of other tools count without a verification.",
         flap_policy: Immediate,
         chart: Chart::SnapshotsScreen,
         find: no_backup,
@@ -46,7 +47,9 @@ fn no_backup(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     let save = NextStep::with_action("save a snapshot", Action::SaveSnapshot);
     let (line, next) = match input.backup {
         LatestSnapshot::None => ("no known snapshot of this cluster".to_owned(), save),
-        LatestSnapshot::Taken { age: old, .. } if old > MAX_SNAPSHOT_AGE => {
+        LatestSnapshot::Taken { age: old, .. } | LatestSnapshot::OfOtherTool { age: old }
+            if old > MAX_SNAPSHOT_AGE =>
+        {
             (format!("the last known snapshot is {} old{place}", age(old)), save)
         }
         LatestSnapshot::Taken { verified: false, .. } => {
@@ -56,7 +59,7 @@ fn no_backup(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
                 NextStep::with_action("verify it", verify),
             )
         }
-        LatestSnapshot::Unknown | LatestSnapshot::Taken { .. } => return,
+        LatestSnapshot::Unknown | LatestSnapshot::Taken { .. } | LatestSnapshot::OfOtherTool { .. } => return,
     };
     found.add(Severity::Note, None, line, next);
 }

@@ -85,3 +85,7 @@ pub(super) const DATA_DIRECTORIES: &[&str] = &[
     "/var/lib/rancher/rke2/server/db",
     "/var/lib/k0s/etcd",
 ];
+
+/// k3s and RKE2 save their own snapshots there, by default every 12 hours.
+pub(super) const SNAPSHOT_DIRECTORIES: &[&str] =
+    &["/var/lib/rancher/k3s/server/db/snapshots", "/var/lib/rancher/rke2/server/db/snapshots"];

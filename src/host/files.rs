@@ -8,6 +8,9 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::{Mode, OFlags};
 
+use super::distribution::SNAPSHOT_DIRECTORIES;
+use crate::model::ClusterView;
+
 /// The root of the file system, or a directory that a test has filled.
 #[derive(Clone, Debug)]
 pub struct HostFiles {
@@ -29,6 +32,20 @@ impl HostFiles {
     pub(super) fn path(&self, file: impl AsRef<Path>) -> PathBuf {
         let file = file.as_ref();
         self.root.join(file.strip_prefix("/").unwrap_or(file))
+    }
+
+    /// Returns the directories in which distributions save snapshots. They may not exist.
+    pub(crate) fn snapshot_directories(&self) -> Vec<PathBuf> {
+        SNAPSHOT_DIRECTORIES.iter().map(|directory| self.path(directory)).collect()
+    }
+
+    /// Returns whether a file is in the snapshot directory of a k3s or RKE2 that runs a member of the cluster. They store the name of
+    /// their member, which has a random part, in `db/etcd/name`.
+    pub(crate) fn is_snapshot_of_member(&self, file: &Path, view: &ClusterView) -> bool {
+        self.snapshot_directories().iter().filter(|directory| file.starts_with(directory)).any(|directory| {
+            let name = read_text(directory.with_file_name("etcd/name"));
+            !name.is_empty() && view.members.iter().any(|m| m.name.raw() == name.trim())
+        })
     }
 
     pub(super) fn read(&self, file: impl AsRef<Path>) -> io::Result<String> {

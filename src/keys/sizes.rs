@@ -16,17 +16,20 @@ use crate::config::{Settings, snapshot_dir};
 use crate::host::HostFiles;
 use crate::model::Bytes;
 use crate::model::keys::{KeyGroup, KeySizes};
-use crate::model::text::printable;
+use crate::model::text::{printable, shell_quoted};
 use crate::ops::Progress;
-use crate::ops::snapshot::save::download;
+use crate::ops::snapshot::stream::download;
 use crate::snapshot::{Snapshot, check_directory, inspect_groups, is_in_memory};
+
+/// A snapshot up to this size may go to the disk of etcd if there is no other. A disk that is fit for etcd writes it in about a second.
+const MAX_SIZE_ON_ETCD_DISK: Bytes = Bytes(128 << 20);
 
 /// This says where the snapshot may be written. It never goes into memory, which etcd on this host may need.
 #[derive(Clone, Debug)]
 pub enum TempDirectories {
     /// The user chose this directory, or it is that of a lab. It may be on the disk of etcd.
     Named(PathBuf),
-    /// The first suitable directory is used.
+    /// The first suitable directory is used. Those on the disk of etcd come last.
     Candidates(Vec<PathBuf>),
 }
 
@@ -40,32 +43,39 @@ impl TempDirectories {
 
     /// Creates a file without a name, so no other user can open it and it cannot remain. Fails if no directory is suitable.
     pub fn create_file(&self, size: Bytes) -> Result<(PathBuf, File), String> {
-        let (directories, etcd_devices, advice) = match self {
-            Self::Named(directory) => (vec![directory], Vec::new(), "Use --temp-dir with another directory"),
+        let (mut directories, etcd_devices) = match self {
+            Self::Named(directory) => (vec![directory], Vec::new()),
             Self::Candidates(directories) => (
                 directories.iter().filter(|directory| directory.is_dir()).unique().collect(),
                 HostFiles::this().etcd_devices(),
-                "Use --temp-dir DIR to choose a directory. On the disk of etcd, the snapshot can slow down writes",
             ),
         };
+        let is_shared =
+            |directory: &Path| directory.metadata().is_ok_and(|m| etcd_devices.contains(&m.dev()));
+        directories.sort_by_key(|directory| is_shared(directory));
+        let mut advice = "Use --temp-dir with another directory".to_owned();
         let mut reasons = Vec::new();
         for directory in directories {
-            match create_in(directory, size, &etcd_devices) {
+            match create_in(directory, size) {
+                Ok(_) if size > MAX_SIZE_ON_ETCD_DISK && is_shared(directory) => {
+                    let name = shell_quoted(&directory.display().to_string());
+                    reasons.push(format!("{name} is on the disk of etcd"));
+                    advice = format!(
+                        "Use --temp-dir {name} if writing {size} there may slow down etcd for a moment"
+                    );
+                }
                 Ok(file) => return Ok((directory.clone(), file)),
                 Err(reason) => reasons.push(reason),
             }
         }
-        Err(format!("{}. {advice}", printable(&reasons.join("; "))))
+        Err(printable(&format!("{}. {advice}", reasons.join("; "))).into_owned())
     }
 }
 
-fn create_in(directory: &Path, size: Bytes, etcd_devices: &[u64]) -> Result<File, String> {
+fn create_in(directory: &Path, size: Bytes) -> Result<File, String> {
     let name = directory.display();
     if is_in_memory(directory) {
         return Err(format!("{name} is in memory"));
-    }
-    if directory.metadata().is_ok_and(|metadata| etcd_devices.contains(&metadata.dev())) {
-        return Err(format!("{name} is on the disk of etcd"));
     }
     check_directory(directory)?.check(directory, size, "the snapshot")?;
     tempfile::tempfile_in(directory).map_err(|e| format!("{name}: {e}"))
@@ -123,8 +133,9 @@ pub async fn read_temporary_snapshot<T: Send + 'static, E: std::fmt::Display>(
     let size = member.db_size.unwrap_or_default();
     let created = spawn_blocking(move || directories.create_file(size)).await.map_err(unreadable)?;
     let (directory, file) = created.map_err(KeysError::NoDirectory)?;
-    let file =
-        download(&member.connection, file, directory.clone(), progress).await.map_err(|e| member.error(e))?;
+    let file = download(&member.connection, file, directory.clone(), member.db_size, progress)
+        .await
+        .map_err(|e| member.error(e))?;
     progress.send_replace(Progress::Verifying);
     let cancel = CancelOnDrop::default();
     let is_cancelled = Arc::clone(&cancel.0);

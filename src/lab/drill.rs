@@ -54,7 +54,7 @@ pub async fn drill(
     let expected = read.map_err(|e| LabError::Host(format!("internal error: {e}")))??;
     let restore = async |member: &LabMember| {
         let mut command = child::child_command(launcher.as_deref(), &etcdutl);
-        command.args(["snapshot", "restore"]).arg(snapshot.path());
+        command.args(["snapshot", "restore"]).arg(snapshot.database_path());
         command.args(member.restore_flags());
         if snapshot.trailer().is_none() {
             command.arg("--skip-hash-check=true");

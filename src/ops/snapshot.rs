@@ -2,8 +2,10 @@
 
 pub(crate) mod copy;
 pub(super) mod list;
+pub(crate) mod other_tools;
 pub(super) mod plan;
 pub(crate) mod save;
+pub(crate) mod stream;
 mod writer;
 
 use serde::{Deserialize, Serialize};
@@ -24,7 +26,7 @@ pub(super) const EXPLANATION: GlossaryEntry = GlossaryEntry {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum VerifyLevel {
-    /// It checks the checksum of the stream, and every page.
+    /// It checks the checksum of the stream, and the most important pages.
     Fast,
     /// It also checks everything else in the file.
     #[default]

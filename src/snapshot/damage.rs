@@ -18,6 +18,8 @@ pub enum IntegrityCheck {
     Read,
     /// The file is a bbolt database.
     Format,
+    /// A compressed file can be unpacked completely.
+    Compression,
     /// The file has as many bytes as its meta page says.
     Size,
     /// The SHA-256 at the end of the file matches its contents.

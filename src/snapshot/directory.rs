@@ -1,14 +1,14 @@
 //! Lists the snapshots in a directory.
 
-use std::os::unix::fs::{FileExt, MetadataExt};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
+use super::compression::{has_snapshot_header, is_compressed};
 use super::file::TRAILER_SIZE;
-use super::hex;
 use super::metadata::{SnapshotMetadata, Verification, is_in_future};
 use crate::model::revisions::format_revision;
 use crate::model::{Bytes, ClusterId};
@@ -34,6 +34,9 @@ pub struct SavedSnapshot {
     /// Another cluster has the same cluster id, and this snapshot is of that one: see `identity.rs`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_of_other_cluster: bool,
+    /// Another tool has saved the snapshot, so it has no metadata file. It was found to be of this cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cluster_id: Option<ClusterId>,
 }
 
 /// A stamp has the device, the inode, and the modification time in nanoseconds.
@@ -67,7 +70,8 @@ fn has_extension(path: &Path, extension: &str) -> bool {
     path.extension().is_some_and(|e| e == extension)
 }
 
-/// Reads only the last bytes of each snapshot: as long as its size and checksum have not changed, its metadata file is trusted.
+/// Finds snapshots by their names and by their first bytes. Of those with a metadata file it reads only the last bytes: as long as the
+/// size and the checksum have not changed, the metadata file is trusted.
 pub fn list(directory: &Path) -> io::Result<DirectoryListing> {
     let mut listing = DirectoryListing::default();
     for entry in fs::read_dir(directory)? {
@@ -76,7 +80,10 @@ pub fn list(directory: &Path) -> io::Result<DirectoryListing> {
         // Browsers and other programs also write `.part` files.
         if has_extension(&path, "part") && has_extension(&path.with_extension(""), "db") {
             listing.partial_files.push(path);
-        } else if has_extension(&path, "db") || SnapshotMetadata::read_valid(&path).is_some() {
+        } else if has_extension(&path, "db")
+            || SnapshotMetadata::read_valid(&path).is_some()
+            || !has_extension(&path, "part") && has_snapshot_header(&path)
+        {
             listing.snapshots.push(read_saved(path, &stat));
         }
     }
@@ -121,22 +128,25 @@ fn read_saved(path: PathBuf, stat: &fs::Metadata) -> SavedSnapshot {
         is_modified,
         stamp,
         is_of_other_cluster: false,
+        cluster_id: None,
     }
 }
 
 /// Says why a snapshot does not count as verified, and whether that proves that the file is damaged.
 fn find_problem(path: &Path, size: u64, metadata: &SnapshotMetadata) -> Option<(bool, String)> {
     let expected = metadata.size.0.saturating_add(TRAILER_SIZE as u64);
+    if size != expected && is_compressed(path) {
+        return Some((false, "not verified: another tool has compressed it".to_owned()));
+    }
     if size != expected {
         return Some((true, format!("it has {size} bytes, and had {expected} when it was verified")));
     }
-    let mut trailer = [0; TRAILER_SIZE];
-    let read = fs::File::open(path).and_then(|f| f.read_exact_at(&mut trailer, metadata.size.0));
-    if let Err(e) = read {
-        return Some((false, format!("it cannot be read: {e}")));
-    }
+    let has_same_checksum = match metadata.matches_trailer(path) {
+        Ok(is_same) => is_same,
+        Err(e) => return Some((false, format!("it cannot be read: {e}"))),
+    };
     let damage = match metadata.verified {
-        _ if hex(&trailer) != metadata.sha256 => "its checksum has changed since it was verified",
+        _ if !has_same_checksum => "its checksum has changed since it was verified",
         Verification::DrillFailed => "its restore drill failed: the restored etcd had different contents",
         Verification::Damaged => "a full verification found damage",
         _ if is_in_future(metadata.taken_at) => {
@@ -149,12 +159,12 @@ fn find_problem(path: &Path, size: u64, metadata: &SnapshotMetadata) -> Option<(
     Some((true, damage.to_owned()))
 }
 
-/// Returns a warning if a snapshot has a lower revision than the verified one before it with the same cluster id. `saved` must start with
+/// Returns a warning if a snapshot has a lower revision than the verified one before it with the same cluster id and name. `saved` must start with
 /// the newest.
 pub fn warn_of_lower_revision(saved: &[SavedSnapshot], file: &Path) -> Option<String> {
-    let id_and_revision = |s: &SavedSnapshot| s.metadata.as_ref().map(|m| (m.cluster_id, m.revision));
+    let id_and_revision = |s: &SavedSnapshot| s.metadata.as_ref().map(|m| (m.cluster(), m.revision));
     let at = saved.iter().position(|s| s.path == file)?;
-    let (id, revision) = id_and_revision(&saved[at]).filter(|(id, _)| id.is_some())?;
+    let (id, revision) = id_and_revision(&saved[at]).filter(|((id, _), _)| id.is_some())?;
     let is_before =
         |s: &&SavedSnapshot| s.is_verified() && id_and_revision(s).is_some_and(|(of, _)| of == id);
     let before = saved[at + 1..].iter().find(is_before)?;
@@ -170,7 +180,8 @@ pub fn warn_of_lower_revision(saved: &[SavedSnapshot], file: &Path) -> Option<St
 
 /// Returns the newest snapshot of a cluster that is not known to be damaged. `saved` must start with the newest.
 pub fn newest(saved: &[SavedSnapshot], cluster: ClusterId) -> Option<&SavedSnapshot> {
-    let has_id = |s: &SavedSnapshot| s.metadata.as_ref().is_some_and(|m| m.cluster_id == Some(cluster));
+    let has_id =
+        |s: &SavedSnapshot| s.metadata.as_ref().map_or(s.cluster_id, |m| m.cluster_id) == Some(cluster);
     saved.iter().find(|s| has_id(s) && !s.is_of_other_cluster && !s.is_damaged)
 }
 

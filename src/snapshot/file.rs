@@ -5,12 +5,14 @@
 
 use std::fs::File;
 use std::io;
+use std::os::fd::AsRawFd;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, mpsc};
 
 use super::bbolt::{HEADER_SIZE, MetaPage, MetaPageError, PageId};
+use super::compression::{Compression, START_SIZE, UnpackedFile, unpacked_name};
 use super::damage::{Damage, IntegrityCheck, SnapshotError};
 use crate::model::Bytes;
 
@@ -20,12 +22,14 @@ const NOT_A_SNAPSHOT: &str = "this is not an etcd snapshot (nor a member/snap/db
 const TRAILER_LENGTH: u64 = TRAILER_SIZE as u64;
 pub(super) const MAX_READ_SIZE: usize = 512 << 10;
 /// These powers of two give 1 KiB to 128 KiB. bbolt tries the same ones.
-const PAGE_SIZES: std::ops::RangeInclusive<u32> = 10..=17;
+pub(super) const PAGE_SIZES: std::ops::RangeInclusive<u32> = 10..=17;
 
 #[derive(Debug)]
 pub struct Snapshot {
     path: PathBuf,
+    /// For a compressed snapshot, this is the unpacked file.
     file: File,
+    compression: Option<Compression>,
     /// The size does not include the trailer.
     size: u64,
     trailer: Option<[u8; TRAILER_SIZE]>,
@@ -36,23 +40,24 @@ pub struct Snapshot {
 }
 
 impl Snapshot {
-    /// Opens a snapshot, or a copy of a member's own `member/snap/db`.
+    /// Opens a snapshot, or a copy of a member's own `member/snap/db`. A compressed file is unpacked first, which takes time.
     pub fn open(path: &Path) -> Result<Self, SnapshotError> {
-        Self::open_cancellable(path, Arc::default())
+        let file = open_file(path)?;
+        let Some((compression, unpacked)) = unpack(&file, path)? else {
+            return Self::from_file(file, path, Arc::default());
+        };
+        if let Some(damage) = unpacked.damage {
+            return Err(SnapshotError::Damaged { path: path.to_owned(), damage });
+        }
+        Ok(Self { compression: Some(compression), ..Self::from_file(unpacked.file, path, Arc::default())? })
     }
 
-    /// Works like [`Self::open`]. After `is_cancelled` is set, each read returns an error.
+    /// Opens a file that is not compressed. After `is_cancelled` is set, each read returns an error.
     pub(crate) fn open_cancellable(
         path: &Path,
         is_cancelled: Arc<AtomicBool>,
     ) -> Result<Self, SnapshotError> {
-        let io = |reason| SnapshotError::Io { path: path.to_owned(), reason };
-
-        // Opening a named pipe could block for ever.
-        if !std::fs::metadata(path).map_err(io)?.is_file() {
-            return Err(SnapshotError::NotAFile { path: path.to_owned() });
-        }
-        Self::from_file(File::open(path).map_err(io)?, path, is_cancelled)
+        Self::from_file(open_file(path)?, path, is_cancelled)
     }
 
     /// `path` is only for messages.
@@ -63,6 +68,7 @@ impl Snapshot {
         if length == 0 {
             return Err(damaged(Damage::new(IntegrityCheck::Size, "the file is empty")));
         }
+        let read = |bytes: &mut [u8], offset| file.read_exact_at(bytes, offset);
         let (size, trailer) = match length % 512 {
             0 => (length, None),
             TRAILER_LENGTH => {
@@ -70,24 +76,52 @@ impl Snapshot {
                 file.read_exact_at(&mut trailer, length - TRAILER_LENGTH).map_err(io)?;
                 (length - TRAILER_LENGTH, Some(trailer))
             }
-            _ if read_meta_pages(&file, length).map_err(io)?.is_ok() => {
+            _ if read_meta_pages(read, length).map_err(io)?.is_ok() => {
                 let what = format!("the file is incomplete: {length} bytes are not a whole number of pages");
                 return Err(damaged(Damage::new(IntegrityCheck::Size, what)));
             }
             _ => return Err(damaged(Damage::new(IntegrityCheck::Format, NOT_A_SNAPSHOT))),
         };
-        let (meta, other_meta) = read_meta_pages(&file, size).map_err(io)?.map_err(damaged)?;
+        let (meta, other_meta) = read_meta_pages(read, size).map_err(io)?.map_err(damaged)?;
         let page_size = u64::from(meta.page_size);
         if meta.high_water.0.checked_mul(page_size).is_none_or(|expected| expected > size) {
             let what =
                 format!("the file is incomplete: it has {} of {} pages", size / page_size, meta.high_water.0);
             return Err(damaged(Damage::new(IntegrityCheck::Size, what)));
         }
-        Ok(Self { path: path.to_owned(), file, size, trailer, meta, other_meta, is_cancelled })
+        Ok(Self {
+            path: path.to_owned(),
+            file,
+            compression: None,
+            size,
+            trailer,
+            meta,
+            other_meta,
+            is_cancelled,
+        })
     }
 
     pub fn path(&self) -> &Path {
         &self.path
+    }
+
+    pub const fn is_compressed(&self) -> bool {
+        self.compression.is_some()
+    }
+
+    /// Returns the path for a child process such as etcdutl, which reads no compressed file. It is valid while `self` exists.
+    pub fn database_path(&self) -> PathBuf {
+        if !self.is_compressed() {
+            return self.path.clone();
+        }
+        // In a new PID namespace, /proc can know this process by another number than its own.
+        let process = std::fs::canonicalize("/proc/self").unwrap_or_default();
+        process.join(format!("fd/{}", self.file.as_raw_fd()))
+    }
+
+    /// For a compressed snapshot at `path`, returns a shell command that unpacks it, and the file that the command writes.
+    pub fn unpack_command(&self, path: &Path) -> Option<(String, PathBuf)> {
+        Some((self.compression.as_ref()?.command(path), unpacked_name(path)))
     }
 
     /// The size does not include the trailer.
@@ -165,16 +199,65 @@ impl Snapshot {
     }
 }
 
+fn open_file(path: &Path) -> Result<File, SnapshotError> {
+    let io = |reason| SnapshotError::Io { path: path.to_owned(), reason };
+    // Opening a named pipe could block for ever.
+    if !std::fs::metadata(path).map_err(io)?.is_file() {
+        return Err(SnapshotError::NotAFile { path: path.to_owned() });
+    }
+    File::open(path).map_err(io)
+}
+
+/// Returns `None` if the file is not compressed.
+fn unpack(file: &File, path: &Path) -> Result<Option<(Compression, UnpackedFile)>, SnapshotError> {
+    let io = |reason| SnapshotError::Io { path: path.to_owned(), reason };
+    let Some(compression) = Compression::detect(file).map_err(io)? else { return Ok(None) };
+    let size = announced_size(file, &compression)
+        .map_err(|damage| SnapshotError::Damaged { path: path.to_owned(), damage })?;
+    let unpacked = compression.unpack(file, path, size).map_err(io)?;
+    Ok(Some((compression, unpacked)))
+}
+
+/// Reads the size of the database from the meta pages at the start of a compressed file.
+fn announced_size(file: &File, compression: &Compression) -> Result<Bytes, Damage> {
+    let start = compression.read_start(file, START_SIZE);
+    let read = |bytes: &mut [u8], offset| {
+        let rest = usize::try_from(offset).ok().and_then(|offset| start.get(offset..));
+        io::Read::read_exact(&mut rest.unwrap_or_default(), bytes)
+    };
+    let pages = read_meta_pages(read, start.len() as u64).ok().and_then(Result::ok);
+    let unknown =
+        || Damage::new(IntegrityCheck::Format, format!("{NOT_A_SNAPSHOT}, or its start is damaged"));
+    let (meta, _) = pages.ok_or_else(unknown)?;
+    Ok(Bytes(meta.high_water.0.saturating_mul(meta.page_size.into())))
+}
+
+/// Returns how many bytes [`Snapshot::open`] would unpack: 0 if the file is not compressed, `None` if that cannot be read.
+pub fn unpacked_size(path: &Path) -> Option<Bytes> {
+    let file = open_file(path).ok()?;
+    let compression = Compression::detect(&file).ok()?;
+    compression.map_or(Some(Bytes(0)), |compression| announced_size(&file, &compression).ok())
+}
+
+/// Opens a file without any check. Of a compressed one, it returns as much as can be unpacked.
+pub(super) fn open_readable_part(path: &Path) -> Result<File, SnapshotError> {
+    let file = open_file(path)?;
+    Ok(unpack(&file, path)?.map_or(file, |(_, unpacked)| unpacked.file))
+}
+
 type MetaPages = (MetaPage, Result<MetaPage, MetaPageError>);
 
 /// Returns the meta page with the higher transaction id, and the other one.
-fn read_meta_pages(file: &File, size: u64) -> io::Result<Result<MetaPages, Damage>> {
+fn read_meta_pages(
+    read: impl Fn(&mut [u8], u64) -> io::Result<()>,
+    size: u64,
+) -> io::Result<Result<MetaPages, Damage>> {
     let read_at = |offset: u64| {
         let mut page = [0; HEADER_SIZE + MetaPage::SIZE];
         if offset + page.len() as u64 > size {
             return Ok(Err(MetaPageError::Missing));
         }
-        file.read_exact_at(&mut page, offset)?;
+        read(&mut page, offset)?;
         Ok::<_, io::Error>(MetaPage::read(&page))
     };
     let is_valid = |m: &MetaPage| m.page_size.is_power_of_two() && PAGE_SIZES.contains(&m.page_size.ilog2());

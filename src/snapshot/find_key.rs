@@ -48,15 +48,19 @@ impl LeafVisitor for KeySearch<'_> {
         {
             self.result.delete_revision = change.tombstone.then_some(Revision(change.main));
             if !change.tombstone {
-                self.result.last_value = Some(StoredKey {
-                    key: kv.key.to_vec(),
-                    value: kv.value.to_vec(),
-                    create_revision: Revision(kv.create_revision.cast_signed()),
-                    mod_revision: Revision(change.main),
-                    version: kv.version.cast_signed(),
-                    lease: kv.lease.cast_signed(),
-                });
+                self.result.last_value = Some(stored_key(change, &kv));
             }
         }
+    }
+}
+
+pub(super) fn stored_key(change: RevisionKey, kv: &KeyValue<'_>) -> StoredKey {
+    StoredKey {
+        key: kv.key.to_vec(),
+        value: kv.value.to_vec(),
+        create_revision: Revision(kv.create_revision.cast_signed()),
+        mod_revision: Revision(change.main),
+        version: kv.version.cast_signed(),
+        lease: kv.lease.cast_signed(),
     }
 }

@@ -8,11 +8,18 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::Bytes;
 
-/// Snapshots and restore drills leave so much space free. An etcd on the same disk needs it for its next WAL segment (64 MB) and for
-/// its database, and exits when it cannot write.
-pub const MIN_FREE_SPACE: Bytes = Bytes(256 << 20);
+/// The spare space is between these two sizes, in bytes.
+const SPARE_SPACE: (u64, u64) = (128 << 20, 256 << 20);
+/// A file up to this size in bytes makes no difference to an etcd on the same disk.
+const SMALL_FILE_SIZE: u64 = 1 << 20;
 /// A restore needs this space besides the database, because etcdutl and etcd each create a WAL segment of 64 MB.
 pub const RESTORE_WAL_SIZE: Bytes = Bytes(128 << 20);
+
+/// Returns the space that must stay free after `size` bytes were written. An etcd on the same disk needs it for its next WAL segment
+/// (64 MB) and for its database, and exits when it cannot write. It grows with the size, because a large cluster writes more.
+pub fn spare_space(size: Bytes) -> Bytes {
+    if size.0 <= SMALL_FILE_SIZE { size } else { Bytes(size.0.clamp(SPARE_SPACE.0, SPARE_SPACE.1)) }
+}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DirectorySpace {
@@ -22,11 +29,12 @@ pub struct DirectorySpace {
 impl DirectorySpace {
     /// `what` names the file in the message: `the snapshot`.
     pub fn check(self, directory: &Path, size: Bytes, what: &str) -> Result<(), String> {
-        if size.0.saturating_add(MIN_FREE_SPACE.0) <= self.free.0 {
+        let spare = spare_space(size);
+        if size.0.saturating_add(spare.0) <= self.free.0 {
             return Ok(());
         }
         let (directory, free) = (directory.display(), self.free);
-        Err(format!("{directory} has {free} free, {what} needs {size}, and {MIN_FREE_SPACE} must stay free"))
+        Err(format!("{directory} has {free} free, {what} needs {size}, and {spare} must stay free"))
     }
 
     /// Returns the free space of the file system of an open file.
@@ -59,4 +67,20 @@ pub fn check_directory(directory: &Path) -> Result<DirectorySpace, String> {
 pub fn is_in_memory(directory: &Path) -> bool {
     const TMPFS_MAGIC: u64 = 0x0102_1994;
     rustix::fs::statfs(directory).is_ok_and(|metadata| u64::try_from(metadata.f_type) == Ok(TMPFS_MAGIC))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn small_snapshot_needs_little_space() {
+        let fits = |size: u64, free_mib: u64| {
+            DirectorySpace { free: Bytes(free_mib << 20) }.check(Path::new("/x"), Bytes(size), "it").is_ok()
+        };
+        assert!(fits(20 << 10, 10), "a save");
+        assert!(fits((20 << 10) + RESTORE_WAL_SIZE.0, 303), "a restore or a drill");
+        assert!(fits(50 << 20, 178) && !fits(50 << 20, 177));
+        assert!(fits(1 << 30, 1_280) && !fits(1 << 30, 1_279));
+    }
 }

@@ -4,44 +4,128 @@
 //! ones also have the same names, Raft terms and revisions (seen with 3.4 to 3.7), and endpoints and certificates can change. Only
 //! the data identifies a cluster: etcd writes each revision once, and a compaction removes records but changes none. If two
 //! snapshots have different records of one revision, they come from two clusters, or the cluster was restored in between.
+//!
+//! A compaction can leave two snapshots without a common revision. Then the contexts that they were saved with decide.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use itertools::Itertools;
 
 use super::damage::{Damage, SnapshotError};
 use super::directory::SavedSnapshot;
 use super::file::Snapshot;
-use super::lookup::last_entry;
-use super::metadata::SnapshotMetadata;
+use super::lookup::{KeyAndValue, last_entry};
+use super::members::stored_members;
 use super::mvcc::{KeyValue, RevisionKey};
 use crate::model::text::printable;
-use crate::model::{ClusterId, KeyRecord, Revision};
+use crate::model::{ClusterId, KeyRecord, MemberId, Revision};
 
-/// Marks the snapshots that have the cluster id of `record`, but not its data.
-pub fn mark_other_clusters(saved: &mut [SavedSnapshot], record: &KeyRecord) {
+/// The proof that two contexts are one cluster reads at most so many revisions of each snapshot.
+const COMPARED_REVISIONS: usize = 200;
+
+/// Does not unpack a compressed file, because that would take too long for each file of a directory.
+fn open(saved: &SavedSnapshot) -> Result<Snapshot, SnapshotError> {
+    Snapshot::open_cancellable(&saved.path, Arc::default())
+}
+
+/// Marks the snapshots that have the id of a running cluster, but not its data. Those that were saved under another name than `name`
+/// are also marked if the data proves nothing. `record` is from the cluster.
+pub fn mark_other_clusters(
+    saved: &mut [SavedSnapshot],
+    cluster: ClusterId,
+    name: &str,
+    record: Option<&KeyRecord>,
+) {
     for s in saved {
-        let can_have_record = |metadata: &SnapshotMetadata| {
-            metadata.cluster_id == Some(record.cluster) && metadata.revision >= record.revision
-        };
-        // A file that cannot be read is not marked: it proves nothing.
-        s.is_of_other_cluster = s.metadata.as_ref().is_some_and(can_have_record)
-            && Snapshot::open(&s.path).is_ok_and(|file| has_record(&file, record) == Ok(false));
+        let Some(metadata) = s.metadata.as_ref().filter(|m| m.cluster_id == Some(cluster)) else { continue };
+        let record =
+            record.filter(|record| record.cluster == cluster && metadata.revision >= record.revision);
+        let has_same_data = record.and_then(|record| has_record(&open(s).ok()?, record).ok());
+        let (saved_name, without_context) = (metadata.cluster().1, cluster.short_name());
+        let is_other_context = saved_name != name && saved_name != without_context && name != without_context;
+        s.is_of_other_cluster = has_same_data.map_or(is_other_context, |is_same| !is_same);
     }
 }
 
-/// Compares the snapshots that have the same cluster id. If two of them have different data, marks one, and returns a message for
-/// the user.
-pub fn mark_shared_ids(saved: &mut [SavedSnapshot]) -> Vec<String> {
-    let mut clusters: BTreeMap<ClusterId, Vec<(Revision, usize)>> = BTreeMap::new();
-    for (i, s) in saved.iter().enumerate() {
-        if let Some((id, metadata)) = s.metadata.as_ref().and_then(|m| Some((m.cluster_id?, m))) {
-            clusters.entry(id).or_default().push((metadata.revision, i));
+/// Returns whether a snapshot without a metadata file is of a running cluster. A snapshot has no cluster id, but it has the members.
+pub fn is_of_cluster(snapshot: &Snapshot, members: &[MemberId], record: Option<&KeyRecord>) -> bool {
+    let has_member =
+        stored_members(snapshot).is_ok_and(|stored| stored.iter().any(|m| members.contains(&m.id)));
+    let can_have = |record: &&KeyRecord| {
+        last_entry(snapshot, b"key", &[u8::MAX]).is_ok_and(|newest| {
+            newest
+                .and_then(|(key, _)| RevisionKey::read(&key))
+                .is_some_and(|key| key.main >= record.revision.0)
+        })
+    };
+    has_member && record.filter(can_have).is_none_or(|record| has_record(snapshot, record) == Ok(true))
+}
+
+/// Gives the snapshots of a context the name of another context with the same cluster id, if the data proves that both are one cluster.
+/// This changes no file.
+pub fn join_renamed_clusters(saved: &mut [SavedSnapshot]) {
+    let mut clusters = by_cluster(saved).into_iter().collect_vec();
+    clusters.sort_by_key(|(_, snapshots)| snapshots.last().copied());
+    for i in 0..clusters.len() {
+        let ((id, _), older) = clusters[i].clone();
+        let Some(&(revision, last)) = older.last() else { continue };
+        // The next snapshot is the one that a compaction has most likely left the record in.
+        let is_successor = |newer: &[(Revision, usize)]| {
+            let next = newer.iter().find(|(next, _)| *next >= revision);
+            next.is_some_and(|(_, next)| is_predecessor(&saved[last], &saved[*next]) == Some(true))
+        };
+        let successor =
+            clusters[i + 1..].iter_mut().find(|((other, _), newer)| *other == id && is_successor(newer));
+        let Some(((_, name), newer)) = successor else { continue };
+        for (_, at) in &older {
+            if let Some(metadata) = &mut saved[*at].metadata {
+                metadata.cluster_name = Some(name.clone());
+            }
+        }
+        newer.extend(older);
+        newer.sort_unstable();
+    }
+}
+
+/// Returns whether `newer` has the last write of `older`, and no other history before it. An earlier record alone proves less: two
+/// clusters that were restored from one snapshot share it.
+fn is_predecessor(older: &SavedSnapshot, newer: &SavedSnapshot) -> Option<bool> {
+    let (older, newer) = (open(older).ok()?, open(newer).ok()?);
+    let (revision, last_write) = writes_up_to(&older, Revision(i64::MAX)).next()?;
+    let mut writes = writes_up_to(&newer, revision).map(|(_, record)| record);
+    let is_in_older = |record: KeyAndValue| last_entry(&older, b"key", &record.0) == Ok(Some(record));
+    Some(writes.next()? == last_write && writes.all(is_in_older))
+}
+
+/// Returns the last record of each revision, the newest first. Skips tombstones, which members remove at different times.
+fn writes_up_to(snapshot: &Snapshot, mut max: Revision) -> impl Iterator<Item = (Revision, KeyAndValue)> {
+    let records = std::iter::from_fn(move || {
+        let record = last_entry(snapshot, b"key", &end_of(max)).ok()??;
+        let key = RevisionKey::read(&record.0).filter(|key| key.main > 0)?;
+        max = Revision(key.main - 1);
+        Some((!key.tombstone).then_some((Revision(key.main), record)))
+    });
+    records.take(COMPARED_REVISIONS).flatten()
+}
+
+/// Returns the revisions and positions of the snapshots of each cluster id and name, the lowest revision first.
+fn by_cluster(saved: &[SavedSnapshot]) -> BTreeMap<(ClusterId, String), Vec<(Revision, usize)>> {
+    let mut clusters: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    let with_metadata = saved.iter().enumerate().filter_map(|(i, s)| Some((i, s.metadata.as_ref()?)));
+    for (i, metadata) in with_metadata.sorted_by_key(|(_, metadata)| metadata.revision) {
+        if let (Some(id), name) = metadata.cluster() {
+            clusters.entry((id, name)).or_default().push((metadata.revision, i));
         }
     }
+    clusters
+}
+
+/// Compares the snapshots that have the same cluster id and name. If two of them have different data, marks one, and returns a message
+/// for the user.
+pub fn mark_shared_ids(saved: &mut [SavedSnapshot]) -> Vec<String> {
     let mut messages = Vec::new();
-    for (id, mut snapshots) in clusters {
-        snapshots.sort_unstable();
+    for ((id, _), snapshots) in by_cluster(saved) {
         let mismatch = snapshots.iter().tuple_windows().find(|((revision, older), (_, newer))| {
             find_mismatch(&saved[*older], *revision, &saved[*newer]).unwrap_or(false)
         });
@@ -66,7 +150,7 @@ fn find_mismatch(
     older_revision: Revision,
     newer: &SavedSnapshot,
 ) -> Result<bool, SnapshotError> {
-    let (older, newer) = (Snapshot::open(&older.path)?, Snapshot::open(&newer.path)?);
+    let (older, newer) = (open(older)?, open(newer)?);
     let Ok(Some(record)) = last_entry(&newer, b"key", &end_of(older_revision)) else { return Ok(false) };
     // A compaction removes tombstones, but not on all members at the same time.
     if RevisionKey::read(&record.0).is_none_or(|revision| revision.tombstone) {
@@ -147,12 +231,24 @@ mod tests {
     }
 
     #[test]
+    fn snapshot_of_another_context_needs_proof_by_data() {
+        let directory = tempfile::tempdir().unwrap();
+        let mut saved = pair(directory.path(), FILE);
+        let (_, record) = newest(&saved[0]);
+        for (record_of_cluster, is_other) in [(None, true), (Some(&record), false)] {
+            mark_other_clusters(&mut saved, record.cluster, "west", record_of_cluster);
+            assert_eq!(saved[0].is_of_other_cluster, is_other);
+        }
+    }
+
+    #[test]
     fn snapshots_without_the_record_of_the_cluster_are_marked() {
         let directory = tempfile::tempdir().unwrap();
         let mut saved = pair(directory.path(), FILE);
         let (_, record) = newest(&saved[0]);
         let mut marked = |record: KeyRecord| {
-            mark_other_clusters(&mut saved, &record);
+            saved[0].is_of_other_cluster = false;
+            mark_other_clusters(&mut saved, record.cluster, "prod-eu1", Some(&record));
             saved[0].is_of_other_cluster
         };
         let other_value = KeyRecord { value: b"another".to_vec(), ..record.clone() };

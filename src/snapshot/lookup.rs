@@ -8,7 +8,7 @@ use super::reader::PageReader;
 use crate::model::known_defects::minor_release;
 use crate::model::{RaftIndex, Revision};
 
-type KeyAndValue = (Vec<u8>, Vec<u8>);
+pub(super) type KeyAndValue = (Vec<u8>, Vec<u8>);
 
 /// Returns the value of a key in a top-level bucket.
 pub(super) fn value(snapshot: &Snapshot, bucket: &[u8], key: &[u8]) -> Result<Option<Vec<u8>>, Damage> {

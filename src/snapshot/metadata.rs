@@ -1,7 +1,7 @@
 //! The metadata file next to a snapshot: what a restore needs to know, and how the snapshot was verified.
 
 use std::io::Write;
-use std::os::unix::fs::{MetadataExt, fchown};
+use std::os::unix::fs::{FileExt, MetadataExt, fchown};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -9,8 +9,9 @@ use jiff::Timestamp;
 use rustix::process::geteuid;
 use serde::{Deserialize, Serialize};
 
+use super::compression::is_compressed;
 use super::damage::{Damage, IntegrityCheck};
-use super::file::Snapshot;
+use super::file::{Snapshot, TRAILER_SIZE};
 use super::hex;
 use super::verify::SnapshotStatus;
 use crate::model::text::{printable, printable_json};
@@ -54,6 +55,9 @@ pub struct SnapshotMetadata {
     /// The size does not include the trailer.
     pub size: Bytes,
     pub cluster_id: Option<ClusterId>,
+    /// This is the context that selected the cluster, or else its short name. Files of earlier releases do not have it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cluster_name: Option<String>,
     pub taken_from: MemberId,
     /// The member had sent the last byte at this time.
     pub taken_at: Timestamp,
@@ -95,7 +99,33 @@ pub fn check_trailer_and_metadata(snapshot: &Snapshot, raw: bool) -> Vec<Damage>
     damages
 }
 
+/// Returns the name of the cluster in a file name that etcdtop has made, such as `prod-20261121T080000Z-rev7.db`.
+pub fn cluster_in_name(file: &str) -> Option<&str> {
+    let is_time = |part: &[u8]| {
+        let is_digit_or =
+            |(at, byte): (usize, &u8)| if at == 8 { *byte == b'T' } else { byte.is_ascii_digit() };
+        part.get(15) == Some(&b'Z') && part[..15].iter().enumerate().all(is_digit_or)
+    };
+    let (at, _) = file.rmatch_indices('-').find(|(at, _)| is_time(&file.as_bytes()[at + 1..]))?;
+    Some(&file[..at])
+}
+
 impl SnapshotMetadata {
+    /// Returns the id and the name of the cluster. Two clusters can have the same id, so snapshots are of one cluster only if both
+    /// are equal, or if their data proves it.
+    pub(crate) fn cluster(&self) -> (Option<ClusterId>, String) {
+        let in_file_name = || cluster_in_name(&self.file).filter(|_| self.file.contains("-rev"));
+        let name = self.cluster_name.as_deref().or_else(in_file_name).map(str::to_owned);
+        (self.cluster_id, name.or_else(|| self.cluster_id.map(ClusterId::short_name)).unwrap_or_default())
+    }
+
+    /// Returns whether a file has the checksum of the snapshot at the right position.
+    pub(super) fn matches_trailer(&self, snapshot: &Path) -> std::io::Result<bool> {
+        let mut trailer = [0; TRAILER_SIZE];
+        std::fs::File::open(snapshot)?.read_exact_at(&mut trailer, self.size.0)?;
+        Ok(hex(&trailer) == self.sha256)
+    }
+
     pub fn path_of(snapshot: &Path) -> PathBuf {
         let mut name = snapshot.as_os_str().to_owned();
         name.push(".json");
@@ -155,7 +185,8 @@ impl SnapshotMetadata {
             .is_some_and(|(snapshot, metadata)| snapshot > metadata)
     }
 
-    /// Returns `None` if there is no metadata file. It is an error if the file belongs to another snapshot.
+    /// Returns `None` if there is no metadata file. It is an error if the file belongs to another snapshot. Both files
+    /// may have been renamed.
     pub fn read(snapshot: &Path) -> Result<Option<Self>, String> {
         let path = Self::path_of(snapshot);
         let stat = match std::fs::metadata(&path) {
@@ -169,10 +200,18 @@ impl SnapshotMetadata {
         let text = std::fs::read(&path).map_err(|e| e.to_string())?;
         let metadata: Self = serde_json::from_slice(&text).map_err(|e| e.to_string())?;
         let name = snapshot.file_name().unwrap_or_default().to_string_lossy();
-        if metadata.file != name {
+        // The checksum of a compressed snapshot is compared when it is unpacked.
+        let is_renamed = || {
+            snapshot.is_file()
+                && (metadata.matches_trailer(snapshot).unwrap_or(false) || is_compressed(snapshot))
+        };
+        if metadata.file != name && !is_renamed() {
             return Err(format!("it belongs to {}", printable(&metadata.file)));
         }
-        Ok(Some(metadata))
+        // The old file name may be all that names the cluster.
+        let cluster_name =
+            if metadata.file == name { metadata.cluster_name.clone() } else { Some(metadata.cluster().1) };
+        Ok(Some(Self { file: name.into_owned(), cluster_name, ..metadata }))
     }
 
     /// Works like [`Self::read`], but also returns `None` if the file cannot be read.
@@ -186,6 +225,15 @@ mod tests {
     use std::fs;
 
     use super::*;
+
+    #[test]
+    fn generated_name_has_the_cluster() {
+        assert_eq!(cluster_in_name("prod-eu-20261121T080000Z-2-rev7.db"), Some("prod-eu"));
+        assert_eq!(cluster_in_name("prod-20261121T080000Z.db.part"), Some("prod"));
+        for name in ["prod.db", "prod-20261121T0800Z.db", "prod-é.db", "-", ""] {
+            assert_eq!(cluster_in_name(name), None, "{name}");
+        }
+    }
 
     #[test]
     fn verification_keeps_the_name_that_a_newer_release_has_written() {

@@ -59,6 +59,12 @@ impl<'a> KeyValue<'a> {
         }
         Some(kv)
     }
+
+    /// Returns whether the value has a key, and the revision under which it is stored. The value of a tombstone only has the key.
+    pub const fn is_of(&self, revision: RevisionKey) -> bool {
+        let expected = if revision.tombstone { 0 } else { revision.main.cast_unsigned() };
+        !self.key.is_empty() && self.mod_revision == expected
+    }
 }
 
 #[cfg(test)]

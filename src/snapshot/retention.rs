@@ -13,7 +13,6 @@ use super::file::Snapshot;
 use super::metadata::{SnapshotMetadata, Verification};
 use super::partial_file::{MIN_PARTIAL_FILE_AGE, remove_partial_file};
 use super::verify::{VerifyDepth, verify_file};
-use crate::model::ClusterId;
 
 // The policy says how many snapshots of each cluster to keep. The comments of the fields are the help texts of the flags.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Args)]
@@ -43,18 +42,18 @@ impl RetentionPolicy {
 /// A snapshot and the reason to keep it. `None`: remove it.
 pub type PruneDecision<'a> = (&'a SavedSnapshot, Option<String>);
 
-/// Applies the policy to each cluster separately, with hours, days and weeks in UTC. Only verified snapshots count. Besides them, it
-/// keeps:
+/// Applies the policy to each cluster separately, with hours, days and weeks in UTC. Snapshots of different contexts are of different
+/// clusters. Only verified snapshots count. Besides them, it keeps:
 /// - the newest verified snapshot of each cluster, and the one with the highest revision
 /// - snapshots without a metadata file, and those that may be good
 /// - all snapshots of a cluster without a verified one
 /// - all snapshots with a cluster id that two clusters share
 pub fn apply_retention(saved: &[SavedSnapshot], policy: RetentionPolicy) -> Vec<PruneDecision<'_>> {
     let mut reasons: Vec<Vec<&str>> = vec![Vec::new(); saved.len()];
-    let mut clusters: BTreeMap<Option<ClusterId>, Vec<usize>> = BTreeMap::new();
+    let mut clusters: BTreeMap<_, Vec<usize>> = BTreeMap::new();
     for (i, s) in saved.iter().enumerate() {
         match &s.metadata {
-            Some(metadata) => clusters.entry(metadata.cluster_id).or_default().push(i),
+            Some(metadata) => clusters.entry(metadata.cluster()).or_default().push(i),
             None => reasons[i].push("no metadata file"),
         }
     }
@@ -84,19 +83,23 @@ fn keep_of_cluster(
     let mut keep: Vec<_> = snapshots.iter().filter(may_be_good).map(|i| (*i, "it may be good")).collect();
     keep.push((*newest, "newest verified"));
     let revision = |i: usize| saved[i].metadata.as_ref().map(|m| m.revision);
-    if let Some(highest) = verified.iter().copied().rev().max_by_key(|i| revision(*i))
-        && revision(highest) > revision(*newest)
-    {
-        keep.push((highest, "highest revision"));
+    // A clock can be set back. Then only the revisions show the order of the saves.
+    let by_revision =
+        verified.iter().copied().sorted_by_key(|i| std::cmp::Reverse(revision(*i))).collect_vec();
+    if by_revision[0] != *newest {
+        keep.push((by_revision[0], "highest revision"));
     }
-    keep.extend(verified.iter().take(policy.last as usize).map(|i| (*i, "last")));
+    keep.extend(by_revision.iter().take(policy.last as usize).map(|i| (*i, "last")));
     for (count, reason, period) in [
         (policy.hourly, "hourly", "%Y%m%d%H"),
         (policy.daily, "daily", "%Y%m%d"),
         (policy.weekly, "weekly", "%G%V"),
     ] {
-        let newest_of_each = verified.iter().unique_by(|i| saved[**i].taken_at.strftime(period).to_string());
-        keep.extend(newest_of_each.take(count as usize).map(|i| (*i, reason)));
+        // A restore can set the revision back. Then only the times show the order, so both orders count.
+        let newest_of_each = [&verified, &by_revision].map(|order| {
+            order.iter().unique_by(|i| saved[**i].taken_at.strftime(period).to_string()).take(count as usize)
+        });
+        keep.extend(newest_of_each.into_iter().flatten().unique().map(|i| (*i, reason)));
     }
     keep
 }
@@ -115,8 +118,8 @@ pub fn prune(decisions: &[PruneDecision<'_>], partial_files: &[PathBuf]) -> Prun
     let mut checked_clusters = BTreeMap::new();
     for (snapshot, _) in decisions.iter().filter(|(_, reason)| reason.is_none()) {
         let Some(metadata) = &snapshot.metadata else { continue };
-        let cluster = metadata.cluster_id;
-        let check = checked_clusters.entry(cluster).or_insert_with(|| check_newest(decisions, cluster));
+        let check =
+            checked_clusters.entry(metadata.cluster()).or_insert_with(|| check_newest(decisions, metadata));
         match check.clone().and_then(|newest| remove(snapshot, newest)) {
             Ok(true) => result.removed.push(snapshot.path.clone()),
             Ok(false) => {}
@@ -135,10 +138,12 @@ pub fn prune(decisions: &[PruneDecision<'_>], partial_files: &[PathBuf]) -> Prun
     result
 }
 
-/// Reads the whole newest verified snapshot of a cluster, and returns its path.
-fn check_newest<'a>(decisions: &[PruneDecision<'a>], cluster: Option<ClusterId>) -> Result<&'a Path, String> {
+/// Reads the whole newest verified snapshot of the cluster that `old` is of, and returns its path.
+fn check_newest<'a>(decisions: &[PruneDecision<'a>], old: &SnapshotMetadata) -> Result<&'a Path, String> {
     let is_kept = |(s, reason): &&PruneDecision<'_>| {
-        reason.is_some() && s.is_verified() && s.metadata.as_ref().is_some_and(|m| m.cluster_id == cluster)
+        reason.is_some()
+            && s.is_verified()
+            && s.metadata.as_ref().is_some_and(|m| m.cluster() == old.cluster())
     };
     let newest = decisions.iter().find(is_kept).ok_or("no verified snapshot of its cluster would remain")?.0;
     let name = newest.path.display();
@@ -213,7 +218,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::model::{Bytes, MemberId, Revision};
+    use crate::model::{Bytes, ClusterId, MemberId, Revision};
     use crate::snapshot::{TRAILER_SIZE, hex, list};
     use crate::testing::test_time;
 
@@ -226,6 +231,7 @@ mod tests {
             last_drill_at: None,
             size: Bytes(0),
             cluster_id: Some(ClusterId(cluster)),
+            cluster_name: None,
             taken_from: MemberId(1),
             taken_at,
             etcd_version: None,
@@ -244,6 +250,7 @@ mod tests {
             is_damaged: !is_verified,
             stamp: (0, 0, 0),
             is_of_other_cluster: false,
+            cluster_id: None,
             is_modified: false,
         }
     }
@@ -303,6 +310,33 @@ mod tests {
             s.metadata.as_mut().unwrap().revision = Revision(revision);
         }
         assert_eq!(kept(&saved, LAST), ["/1-0.db", "/1-1.db"]);
+    }
+
+    #[test]
+    fn last_snapshots_are_those_with_the_highest_revisions() {
+        // The clock was set back by ten hours after the third of six saves.
+        let mut saved = [(3, 3), (4, 2), (5, 1), (10, 6), (11, 5), (12, 4)].map(|(hours_ago, number)| {
+            let mut saved = snapshot(hours_ago, 1, true);
+            saved.metadata.as_mut().unwrap().revision = Revision(number);
+            saved
+        });
+        let three = RetentionPolicy { last: 3, ..LAST };
+        assert_eq!(kept(&saved, three), ["/1-3.db", "/1-10.db", "/1-11.db", "/1-12.db"]);
+        // The clock was corrected before the last save.
+        saved[3].taken_at = test_time();
+        assert_eq!(kept(&saved, three), ["/1-10.db", "/1-11.db", "/1-12.db"]);
+    }
+
+    #[test]
+    fn each_context_keeps_its_own_snapshots() {
+        let mut saved = [0, 1, 2, 3].map(|hours_ago| snapshot(hours_ago, 1, true));
+        for s in &mut saved[..2] {
+            s.metadata.as_mut().unwrap().cluster_name = Some("west".into());
+        }
+        // Earlier releases wrote the context only into the file name.
+        saved[2].metadata.as_mut().unwrap().file = "west-20261121T080000Z-rev1.db".into();
+        saved[3].metadata.as_mut().unwrap().file = "east-20261121T080000Z-rev1.db".into();
+        assert_eq!(kept(&saved, LAST), ["/1-0.db", "/1-3.db"]);
     }
 
     #[test]

@@ -11,15 +11,21 @@ use tempfile::TempDir;
 use super::bbolt::{self, ELEMENT_SIZE, HEADER_SIZE, MetaPage, PageHeader, PageId, PageKind};
 use super::*;
 
-const FILE: &[u8] = include_bytes!("../../tests/data/snapshot-3.6.db");
+pub(super) const FILE: &[u8] = include_bytes!("../../tests/data/snapshot-3.6.db");
 const PAGE: usize = 4096;
 
 /// The file is removed with the directory.
-fn write_file(bytes: &[u8]) -> (TempDir, PathBuf) {
+pub(super) fn write_file(bytes: &[u8]) -> (TempDir, PathBuf) {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("snapshot.db");
     std::fs::write(&path, bytes).unwrap();
     (directory, path)
+}
+
+/// Returns a key of the file with a small value.
+pub(super) fn some_key() -> Vec<u8> {
+    let leaf = &FILE[page_of(PageKind::Leaf)..];
+    mvcc::KeyValue::read(bbolt::leaf_element(leaf, 0).unwrap().value).unwrap().key.to_vec()
 }
 
 /// The damages that a full verification finds.

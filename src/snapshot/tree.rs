@@ -45,6 +45,11 @@ pub(super) trait LeafVisitor: Send {
     fn page(&mut self, _: &PageHeader, _used: usize) {}
     /// The walk calls this after [`Self::page`].
     fn leaf(&mut self, _: &Leaf<'_>) {}
+    /// The walk calls this before it reads a page. A visitor that already knows it as a flawless leaf, with all keys in the range,
+    /// returns its number of overflow pages. Then the page is not read.
+    fn known_leaf(&mut self, _: PageId, _is_in_range: impl Fn(&[u8]) -> bool) -> Option<u32> {
+        None
+    }
 }
 
 /// Checks of the tree itself need no visitor.
@@ -289,9 +294,9 @@ impl<'a> TreeWalker<'a> {
         is_first
     }
 
-    fn enter_overflow(&self, header: &PageHeader) {
-        for number in 1..=u64::from(header.overflow) {
-            self.enter(PageId(header.id.0 + number));
+    fn enter_overflow(&self, id: PageId, overflow: u32) {
+        for number in 1..=u64::from(overflow) {
+            self.enter(PageId(id.0 + number));
         }
     }
 
@@ -301,9 +306,14 @@ impl<'a> TreeWalker<'a> {
             if !self.enter(subtree.page) {
                 continue;
             }
+            let is_in_range = |key: &[u8]| subtree.low.as_slice() <= key && subtree.is_below_high(key);
+            if let Some(overflow) = visitor.known_leaf(subtree.page, is_in_range) {
+                self.enter_overflow(subtree.page, overflow);
+                continue;
+            }
             match reader.page(subtree.page) {
                 Ok((header, page)) if header.kind() == Some(PageKind::Leaf) => {
-                    self.enter_overflow(&header);
+                    self.enter_overflow(header.id, header.overflow);
                     self.visit_leaf(Leaf { page, header }, &subtree, visitor);
                 }
                 Ok(_) => pending.extend(self.children(reader, &subtree, visitor).into_iter().rev()),
@@ -361,7 +371,7 @@ impl<'a> TreeWalker<'a> {
             self.add_at(IntegrityCheck::Tree, id, format!("a {kind} page inside a tree"));
             return Vec::new();
         }
-        self.enter_overflow(&header);
+        self.enter_overflow(id, header.overflow);
         // Each key is copied below, as in `visit_leaf`.
         let keys = (0..usize::from(header.count)).filter_map(|i| bbolt::branch_element(page, i));
         let used = keys.map(|e| ELEMENT_SIZE + e.key.len()).sum::<usize>() + HEADER_SIZE;

@@ -1,13 +1,14 @@
 //! Reads a snapshot as `etcdutl snapshot status` does, and checks whether it is damaged.
 
 use std::collections::HashMap;
-use std::hash::{BuildHasher, RandomState};
+use std::hash::RandomState;
 
 use serde::{Deserialize, Serialize};
 
 use super::bbolt::{self, PageId, PageKind};
 use super::damage::{Damage, IntegrityCheck, SnapshotError};
 use super::file::Snapshot;
+use super::leaf_summaries::{LeafSummaries, hash_key};
 use super::lookup::{last_entry, storage_version};
 use super::mvcc::{KeyValue, RevisionKey};
 use super::tree::{Bucket, Leaf, LeafVisitor, TreeWalker};
@@ -57,10 +58,31 @@ pub fn verify_file(snapshot: &Snapshot, depth: VerifyDepth) -> Result<VerifyRepo
     let (status, sha256) = std::thread::scope(|scope| {
         // The checksum needs the bytes in file order, the tree needs the pages in key order: one thread for each.
         let checksum = is_full.then(|| scope.spawn(|| check_trailer(&walker)));
-        let status = read_status(&walker);
+        let status = read_status(&walker, None);
         (status, checksum.and_then(|thread| thread.join().ok().flatten()))
     });
-    if is_full {
+    finish_report(walker, status, sha256)
+}
+
+/// Makes all checks of a full verification, for a file whose SHA-256 was checked while it was written. It reads only the pages
+/// without a summary.
+pub fn verify_streamed(
+    snapshot: &Snapshot,
+    summaries: Option<&LeafSummaries>,
+) -> Result<VerifyReport, SnapshotError> {
+    let walker = TreeWalker::new(snapshot, true);
+    let status =
+        read_status(&walker, summaries.filter(|s| s.page_size == snapshot.meta().page_size as usize));
+    finish_report(walker, status, None)
+}
+
+fn finish_report(
+    walker: TreeWalker<'_>,
+    status: SnapshotStatus,
+    sha256: Option<[u8; 32]>,
+) -> Result<VerifyReport, SnapshotError> {
+    let snapshot = walker.snapshot;
+    if walker.is_full {
         check_other_meta(&walker);
         check_freelist(&walker);
     }
@@ -104,14 +126,15 @@ pub fn verify_fast(snapshot: &Snapshot) -> FastVerifyReport {
     FastVerifyReport { revision, damages: walker.into_damages() }
 }
 
-fn read_status(walker: &TreeWalker<'_>) -> SnapshotStatus {
-    let hasher = RandomState::new();
+fn read_status(walker: &TreeWalker<'_>, summaries: Option<&LeafSummaries>) -> SnapshotStatus {
+    let hasher = summaries.map_or_else(RandomState::new, |summaries| summaries.hasher.clone());
     let mut total = StatusPart::new(walker, &hasher, false);
     let buckets = walker.buckets();
     for bucket in &buckets {
         total.add_bytes(&bucket.name);
         let has_revisions = bucket.name == b"key";
-        let new_visitor = || StatusPart::new(walker, &hasher, has_revisions);
+        let summaries = summaries.filter(|_| has_revisions);
+        let new_visitor = || StatusPart { summaries, ..StatusPart::new(walker, &hasher, has_revisions) };
         walker.visit_bucket(bucket, new_visitor, |part| total.append(part));
     }
     if walker.is_full {
@@ -142,6 +165,9 @@ struct StatusPart<'w, 'a> {
     hasher: &'w RandomState,
     /// Only the bucket `key` has revisions.
     has_revisions: bool,
+    summaries: Option<&'w LeafSummaries>,
+    /// It holds one summary.
+    buffer: Vec<u8>,
     crc: u32,
     /// `crc` covers this many bytes.
     length: usize,
@@ -153,8 +179,19 @@ struct StatusPart<'w, 'a> {
 
 impl<'w, 'a> StatusPart<'w, 'a> {
     fn new(walker: &'w TreeWalker<'a>, hasher: &'w RandomState, has_revisions: bool) -> Self {
-        let is_live = HashMap::new();
-        Self { walker, hasher, has_revisions, crc: 0, length: 0, entries: 0, revision: 0, is_live }
+        let (summaries, buffer, is_live) = (None, Vec::new(), HashMap::new());
+        Self {
+            walker,
+            hasher,
+            has_revisions,
+            summaries,
+            buffer,
+            crc: 0,
+            length: 0,
+            entries: 0,
+            revision: 0,
+            is_live,
+        }
     }
 
     fn add_bytes(&mut self, bytes: &[u8]) {
@@ -183,19 +220,29 @@ impl<'w, 'a> StatusPart<'w, 'a> {
         };
         // `etcdutl snapshot restore --bump-revision` writes the first new revision without a key and a value, and etcd keeps it.
         let is_bump = value.is_empty() && !revision.tombstone;
-        if self.walker.is_full && !is_bump {
-            // The value of a tombstone only has the key.
-            let expected = if revision.tombstone { 0 } else { revision.main.cast_unsigned() };
-            if kv.key.is_empty() || kv.mod_revision != expected {
-                let what = format!("the value of revision {} has another revision, or no key", revision.main);
-                self.walker.add_at(IntegrityCheck::Value, page, what);
-            }
+        if self.walker.is_full && !is_bump && !kv.is_of(revision) {
+            let what = format!("the value of revision {} has another revision, or no key", revision.main);
+            self.walker.add_at(IntegrityCheck::Value, page, what);
         }
-        self.is_live.insert(self.hasher.hash_one(kv.key), !revision.tombstone);
+        self.is_live.insert(hash_key(self.hasher, kv.key), !revision.tombstone);
     }
 }
 
 impl LeafVisitor for StatusPart<'_, '_> {
+    fn known_leaf(&mut self, page: PageId, is_in_range: impl Fn(&[u8]) -> bool) -> Option<u32> {
+        let leaf = self.summaries?.get(page, &mut self.buffer)?;
+        let is_in_file = page.0 + u64::from(leaf.overflow) < self.walker.snapshot.pages();
+        if !(is_in_file && is_in_range(leaf.first_key) && is_in_range(leaf.last_key)) {
+            return None;
+        }
+        self.revision = RevisionKey::read(leaf.last_key)?.main;
+        self.crc = leaf.append_to_crc(self.crc);
+        self.length += leaf.length;
+        self.entries += leaf.changes().len() as u64;
+        self.is_live.extend(leaf.changes());
+        Some(leaf.overflow)
+    }
+
     fn leaf(&mut self, leaf: &Leaf<'_>) {
         // Elements usually follow each other without gaps: one call hashes all of them.
         let mut unhashed = 0..0;

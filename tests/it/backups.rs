@@ -143,6 +143,29 @@ async fn failed_copy_fails_the_job_and_keeps_the_snapshots() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "make test-rest: rclone"]
+async fn failed_copy_can_be_repeated_and_shows_no_secret() {
+    let host = BackupHost::new().await;
+    host.before_rclone("[ $1 = moveto ] && exit 1");
+    let failed = host.expect(&format!("snapshot save @/first/b.db --copy-to={REMOTE}"), 1, "the copy failed");
+    host.before_rclone("");
+    let retry = failed.err.lines().find_map(|line| line.split_once("again, run etcdtop ")).unwrap().1;
+    host.expect(&retry.replace('\'', ""), 0, "equals the original");
+    assert_eq!(host.copied_files(), 2);
+    for (target, code) in [
+        ("rclone::local,secret_access_key=hunter2:@/second", 0),
+        ("rclone::unknown,secret_access_key=hunter2:bucket", 1),
+        (":s3,secret_access_key=hunter2:bucket", 1),
+        ("rclone::s3,secret_access_key=hunter2", 2),
+    ] {
+        for command in ["save @/first/ --copy-to", "copy @/first/a.db"] {
+            let output = host.expect(&format!("snapshot {command} {target}"), code, ",***");
+            assert!(!output.all().contains("hunter2"), "{}", output.all());
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-rest: rclone"]
 async fn rclone_gets_no_credentials_and_cannot_hang_the_job() {
     let host = BackupHost::new().await;
     let copy = format!("snapshot copy @/first/a.db {REMOTE}");

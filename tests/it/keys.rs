@@ -131,13 +131,14 @@ async fn sizes_separate_live_values_from_old_revisions() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn temporary_snapshot_goes_neither_into_memory_nor_to_the_disk_of_etcd() {
+async fn temporary_snapshot_is_never_in_memory_and_only_a_small_one_on_the_disk_of_etcd() {
     let cluster = TestCluster::shared_single().await;
     let host = JobHost::new(cluster.endpoints_text());
     let refused = host.expect_exit(3, &["keys", "--sizes", "--temp-dir", "/dev/shm"]).await;
     assert!(refused.err.contains("/dev/shm is in memory"), "{}", refused.err);
     let directories = etcdtop::keys::TempDirectories::Candidates(vec![etcdtop::lab::temp_dir()]);
-    let reason = directories.create_file(Bytes(1)).unwrap_err();
+    directories.create_file(Bytes(15 << 20)).unwrap();
+    let reason = directories.create_file(Bytes(129 << 20)).unwrap_err();
     assert!(reason.contains("is on the disk of etcd. Use --temp-dir"), "{reason}");
 }
 

@@ -5,6 +5,7 @@
 
 mod alone;
 mod architecture;
+mod backup_formats;
 mod backups;
 mod blocked_output;
 mod broken_clusters;

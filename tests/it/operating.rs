@@ -447,13 +447,13 @@ fn full_disk_fails_the_snapshot_and_leaves_no_file() {
     fill(&test.cluster, 16, 1, 512);
     // Another process fills the disk as soon as the partial file exists.
     let fill_disk =
-        "(until ls *.part; do sleep 0.02; done; head -c 200m /dev/zero > junk) >/dev/null 2>&1 & true";
+        "(until ls *.part; do sleep 0.02; done; head -c 300m /dev/zero > junk) >/dev/null 2>&1 & true";
     let mut p = test.etcdtop_on_a_small_disk(&test.snapshots(), "400m", fill_disk);
     p.wait("1 of 1 members healthy");
     test.set_fault(ProxyFault::Delay(Duration::from_millis(20)));
     p.open_plan("s", " passed");
     p.keys("\x1b[Z\r");
-    p.wait_words("256 MiB must stay free");
+    p.wait_words("128 MiB must stay free");
     let directory = PathBuf::from(format!("/proc/{}/root{}", p.pid(), test.snapshots().display()));
     let left: Vec<_> = std::fs::read_dir(directory).unwrap().flatten().map(|e| e.file_name()).collect();
     assert_eq!(left, ["junk"], "a file of the snapshot is left");

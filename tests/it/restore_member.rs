@@ -446,3 +446,12 @@ fn etcdutl_is_taken_from_the_image_that_the_manifest_names() {
     host.expect(&flags, 0, "etcdutl of example.org/etcd@sha256:ab");
     assert!(!Path::new(&fs::read_to_string(host.path("mounted")).unwrap()).exists());
 }
+
+#[test]
+fn compressed_snapshot_is_restored() {
+    let host = RestoreHost::without_cluster();
+    let file = host.path("prod.db");
+    fs::write(&file, crate::backup_formats::gzip(&fs::read(&file).unwrap())).unwrap();
+    host.expect(&format!("{ALONE} --confirm=m1"), 0, "");
+    assert!(host.path("data/member/snap/db").exists());
+}

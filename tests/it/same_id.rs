@@ -113,6 +113,49 @@ fn prune_keeps_snapshots_of_another_cluster_with_the_same_id_on_3_4() {
 }
 
 #[test]
+fn contexts_are_different_clusters_unless_the_data_proves_otherwise() {
+    let (runtime, host) = (Runtime::new().unwrap(), HostDirectory::new());
+    let config = host.0.path().join("config.toml");
+    let save = |cluster: &TestCluster, context: &str, name: &str, flags: &[&str]| {
+        let text = format!("[contexts.{context}]\nendpoints = [\"{}\"]\n", cluster.endpoints_text());
+        std::fs::write(&config, text).unwrap();
+        let file = host.0.path().join(name);
+        let args = [
+            "snapshot",
+            "save",
+            file.to_str().unwrap(),
+            "--context",
+            context,
+            "--config",
+            config.to_str().unwrap(),
+        ];
+        let output = host.run(&[&args[..], flags].concat());
+        assert_eq!(output.code, 0, "{}", output.all());
+        file
+    };
+    let prune =
+        || host.run(&["snapshot", "prune", host.0.path().to_str().unwrap(), "--keep-last=1", "--yes"]);
+    let east = start(&runtime, NEWEST);
+    east.etcdctl(&["put", "site", "east"]);
+    let only_of_east = save(&east, "east", "1.db", &[]);
+    drop(east);
+    let west = start(&runtime, NEWEST);
+    for value in ["a", "b", "c"] {
+        west.etcdctl(&["put", "site", value]);
+    }
+    west.etcdctl(&["compaction", "--physical", "4"]);
+    let [first, second] = ["2.db", "3.db"].map(|name| save(&west, "west", name, &["--keep-last=1"]));
+    assert_eq!(cluster_id(&only_of_east), cluster_id(&first), "the ids should be equal");
+    assert_eq!(prune().code, 0);
+    assert_eq!([&only_of_east, &first, &second].map(|file| file.exists()), [true, false, true]);
+    // The context gets another name.
+    west.etcdctl(&["put", "later", "x"]);
+    let renamed = save(&west, "renamed", "4.db", &[]);
+    assert_eq!(prune().code, 0);
+    assert_eq!([&only_of_east, &second, &renamed].map(|file| file.exists()), [true, false, true]);
+}
+
+#[test]
 fn dashboard_does_not_count_or_remove_snapshots_of_another_cluster_with_the_same_id() {
     let (runtime, host) = (Runtime::new().unwrap(), HostDirectory::new());
     let east = start(&runtime, NEWEST);

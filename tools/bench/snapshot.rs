@@ -197,7 +197,7 @@ pub async fn main() -> Result<()> {
         );
     };
     row("snapshot save and etcdctl, --verify fast", &saves[0], &saves[1], "ratio 0.6, 32 MiB");
-    row("the same, --verify full", &saves[0], &saves[2], "-");
+    row("the same, --verify full", &saves[0], &saves[2], "ratio 0.9, 32 MiB");
     println!(
         "| WAL fsync of etcd during a save (without one: {idle:.1} ms) | {etcdctl_fsync:.1} ms | {etcdtop_fsync:.1} ms | - |"
     );

@@ -72,6 +72,9 @@ impl SaveResult {
 
 /// Returns an error for arguments that make sense for one cluster only.
 fn check(args: &SaveArgs) -> Result<()> {
+    if let Some(target) = &args.copy_to {
+        target.check()?;
+    }
     if let Some(file) = args.path.as_deref().filter(|path| !is_directory(path)) {
         return Err(usage_error!(
             "--all-contexts saves a snapshot for each context, but {} is a single file: use a directory, or a new one \
@@ -129,7 +132,7 @@ fn arguments(global: &GlobalArgs, args: &SaveArgs) -> Vec<OsString> {
     }
     let verify = format!("--verify={}", args.verify);
     arguments.extend(["--output=jsonl", "snapshot", "save", &verify].map(Into::into));
-    arguments.extend(args.copy_to.as_ref().map(|target| format!("--copy-to={target}").into()));
+    arguments.extend(args.copy_to.as_ref().map(|target| format!("--copy-to={}", target.argument()).into()));
     if let Some(timeout) = args.run.timeout {
         // The timeout starts with each process.
         arguments.push(format!("--timeout={}ms", timeout.as_millis()).into());

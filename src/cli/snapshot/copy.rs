@@ -6,13 +6,14 @@ use std::time::Duration;
 
 use clap::{Args, ValueHint};
 use color_eyre::Result;
-use color_eyre::eyre::{OptionExt, WrapErr, bail, ensure};
+use color_eyre::eyre::{OptionExt, bail, ensure, eyre};
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use super::rclone;
+use super::rclone_secrets::{hide_secrets, without_parameters};
 use super::verify::verify_and_store;
 use crate::cli::exit::Exit;
 use crate::cli::output::print_json;
@@ -22,6 +23,7 @@ use crate::cli::runtime::{
 use crate::config::{OutputFormat, parse_positive_duration};
 use crate::dashboard::terminal::Signals;
 use crate::host::is_same_file;
+use crate::model::text::shell_quoted;
 use crate::ops::snapshot::copy::copy_snapshot;
 use crate::snapshot::{SnapshotMetadata, Verification, check_trailer_and_metadata};
 
@@ -33,13 +35,27 @@ pub struct CopyArgs {
     #[arg(value_hint = ValueHint::FilePath)]
     pub(super) file: PathBuf,
     /// An existing directory, or rclone:REMOTE:DIRECTORY
-    #[arg(value_parser = CopyTarget::parse, value_hint = ValueHint::DirPath)]
+    #[arg(value_hint = ValueHint::DirPath)]
     pub(super) target: CopyTarget,
     /// Fail after this time [default: 1h]
     #[arg(long, value_name = "DURATION", value_parser = parse_positive_duration)]
     pub(super) timeout: Option<Duration>,
 }
 
+impl CopyArgs {
+    /// Names the command that repeats a copy that has failed. The next save does not do that.
+    pub(super) fn retry_advice(&self) -> String {
+        let command = format!("etcdtop snapshot copy {}", shell_quoted(&self.file.display().to_string()));
+        let target = self.target.argument();
+        if target == self.target.to_string() {
+            format!("to try the copy again, run {command} {}", shell_quoted(&target))
+        } else {
+            format!("to try the copy again, add the value of --copy-to to this command: {command}")
+        }
+    }
+}
+
+/// It is displayed without the parameters of an rclone connection string, which can be secrets.
 #[derive(Clone, Debug)]
 pub enum CopyTarget {
     Directory(PathBuf),
@@ -47,14 +63,33 @@ pub enum CopyTarget {
     Rclone(String),
 }
 
-impl CopyTarget {
-    pub(super) fn parse(text: &str) -> Result<Self, &'static str> {
+/// This cannot fail, because clap would print the text with its secrets. [`CopyTarget::check`] finds the mistakes.
+impl From<&str> for CopyTarget {
+    fn from(text: &str) -> Self {
         match text.strip_prefix("rclone:") {
-            None => Ok(Self::Directory(text.into())),
+            None => Self::Directory(text.into()),
+            Some(remote) if remote.ends_with([':', '/']) => Self::Rclone(remote.into()),
+            Some(remote) => Self::Rclone(format!("{remote}/")),
+        }
+    }
+}
+
+impl CopyTarget {
+    pub(in crate::cli) fn check(&self) -> Result<()> {
+        match self {
             // rclone would take it for a local directory.
-            Some(remote) if !remote.contains(':') => Err("use rclone:REMOTE:DIRECTORY"),
-            Some(remote) if remote.ends_with([':', '/']) => Ok(Self::Rclone(remote.into())),
-            Some(remote) => Ok(Self::Rclone(format!("{remote}/"))),
+            Self::Rclone(remote) if !remote.trim_start_matches(':').contains(':') => {
+                Err(usage_error!("{self}: use rclone:REMOTE:DIRECTORY"))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns the text with its secrets, for another process.
+    pub(in crate::cli) fn argument(&self) -> String {
+        match self {
+            Self::Directory(directory) => directory.display().to_string(),
+            Self::Rclone(remote) => format!("rclone:{remote}"),
         }
     }
 }
@@ -62,14 +97,16 @@ impl CopyTarget {
 impl fmt::Display for CopyTarget {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Directory(directory) => directory.display().fmt(f),
-            Self::Rclone(remote) => write!(f, "rclone:{remote}"),
+            // Without a colon, it is not a connection string that lacks `rclone:`.
+            Self::Directory(_) if !self.argument().contains(':') => f.write_str(&self.argument()),
+            _ => f.write_str(&without_parameters(&self.argument())),
         }
     }
 }
 
 /// The result goes to standard error, unless `format` is JSON.
 pub(super) fn run(args: &CopyArgs, format: OutputFormat) -> Result<Exit> {
+    args.target.check()?;
     let (file, target) = (args.file.clone(), args.target.clone());
     let outcome = run_async(async {
         let mut signals = Signals::listen()?;
@@ -95,7 +132,7 @@ pub(super) fn run(args: &CopyArgs, format: OutputFormat) -> Result<Exit> {
     })?;
     let failure = format!("{} was not copied to {}", args.file.display(), args.target);
     let copy = match outcome {
-        Ok(copy) => copy?.wrap_err(failure)?,
+        Ok(copy) => copy?.map_err(|e| eyre!("{failure}: {e:#}"))?,
         Err(Interruption::Signal(number)) => return Ok(Exit::Signal(number)),
         Err(Interruption::Timeout(_)) => bail!("{failure}: the copy exceeded --timeout"),
     };
@@ -135,7 +172,9 @@ async fn verify_and_copy(file: &Path, target: &CopyTarget) -> Result<String> {
             Ok(copy.display().to_string())
         }
         CopyTarget::Rclone(remote) => {
-            Box::pin(rclone::copy(&file, remote, name)).await?;
+            Box::pin(rclone::copy(&file, remote, name))
+                .await
+                .map_err(|e| eyre!(hide_secrets(&format!("{e:#}"), remote)))?;
             Ok(format!("{target}{name}"))
         }
     }

@@ -17,13 +17,15 @@ use crate::cli::output::{
     format_revision, or_dash, print, print_json, report_removal, table, warn_if_unwritten, write_stderr,
 };
 use crate::config::{OutputFormat, Settings, snapshot_dir, state_directory};
+use crate::host::HostFiles;
 use crate::model::units::{age, thousands, time_between};
 use crate::model::{Bytes, ClusterId, Revision};
 use crate::ops::last_snapshots_elsewhere;
 use crate::ops::operation_history::read_all;
+use crate::ops::snapshot::other_tools::distribution_snapshots;
 use crate::snapshot::{
-    DirectoryListing, PruneDecision, RetentionPolicy, SavedSnapshot, apply_retention, list, mark_shared_ids,
-    prune,
+    DirectoryListing, PruneDecision, RetentionPolicy, SavedSnapshot, apply_retention, cluster_in_name,
+    join_renamed_clusters, list, mark_shared_ids, prune,
 };
 
 #[derive(Args, Debug)]
@@ -56,6 +58,9 @@ struct SnapshotRow<'a> {
     decision: Option<String>,
     #[serde(skip)]
     is_damaged: bool,
+    /// Two contexts can have the same cluster id.
+    #[serde(skip)]
+    context: Option<String>,
 }
 
 impl<'a> SnapshotRow<'a> {
@@ -74,6 +79,9 @@ impl<'a> SnapshotRow<'a> {
             problem: saved.warning(),
             decision: None,
             is_damaged: saved.is_damaged,
+            context: metadata.and_then(|m| {
+                m.cluster_name.clone().filter(|name| m.cluster_id.is_some_and(|id| *name != id.short_name()))
+            }),
         }
     }
 
@@ -88,7 +96,9 @@ impl<'a> SnapshotRow<'a> {
         let snapshot_age = time_between(self.taken_at, now);
         let mut cells: Vec<_> = self.decision.iter().cloned().collect();
         cells.extend([
-            or_dash(self.cluster_id.map(|id| names.get(&id).cloned().unwrap_or_else(|| id.to_string()))),
+            or_dash(self.cluster_id.map(|id| {
+                self.context.as_ref().or_else(|| names.get(&id)).cloned().unwrap_or_else(|| id.to_string())
+            })),
             age(snapshot_age),
             or_dash(self.revision.map(format_revision)),
             or_dash(self.keys.map(thousands)),
@@ -137,13 +147,15 @@ fn read_directory(settings: &Settings, named: Option<&Path>) -> Result<(PathBuf,
     }
 }
 
-/// Without a named directory, the list also has the last snapshot of each cluster that was saved in another directory.
+/// Without a named directory, the list also has the last snapshot of each cluster that was saved in another directory, and
+/// the snapshots of k3s and RKE2.
 pub(super) fn run_list(settings: &Settings, named: Option<&Path>) -> Result<Exit> {
     let (directory, mut listing) = read_directory(settings, named)?;
     if named.is_none() {
         listing
             .snapshots
             .extend(last_snapshots_elsewhere(&state_directory().unwrap_or_default(), &directory));
+        listing.snapshots.extend(distribution_snapshots(&HostFiles::this(), &directory));
         listing.snapshots.sort_by_key(|s| std::cmp::Reverse(s.taken_at));
     }
     let rows: Vec<_> = listing.snapshots.iter().map(SnapshotRow::new).collect();
@@ -169,6 +181,11 @@ pub(super) fn run_prune(settings: &Settings, args: &PruneArgs) -> Result<Exit> {
         ));
     }
     let (directory, mut listing) = read_directory(settings, args.directory.as_deref())?;
+    // etcdctl also writes `FILE.db.part`, and does not lock it.
+    listing
+        .partial_files
+        .retain(|part| part.file_name().and_then(|name| cluster_in_name(name.to_str()?)).is_some());
+    join_renamed_clusters(&mut listing.snapshots);
     let shared_ids = mark_shared_ids(&mut listing.snapshots);
     let decisions = apply_retention(&listing.snapshots, args.keep);
     let rows: Vec<_> = decisions.iter().map(SnapshotRow::with_decision).collect();

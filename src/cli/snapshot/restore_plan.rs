@@ -70,8 +70,10 @@ pub(super) fn run(args: &RestorePlanArgs, format: OutputFormat) -> Result<Exit> 
         state: RestoredState::read(&snapshot, lock::KEY),
     };
     let metadata = SnapshotMetadata::read_valid(&args.file);
-    let plan = restore_plan(&args.file.canonicalize()?, metadata.as_ref(), &options)
-        .map_err(|reason| usage_error!("{reason}"))?;
+    let (path, unpack) = super::verify::file_for_etcdutl(&snapshot)?;
+    let mut plan =
+        restore_plan(&path, metadata.as_ref(), &options).map_err(|reason| usage_error!("{reason}"))?;
+    plan.steps.splice(0..0, unpack);
     print_result(format, &plan.to_string(), &plan)?;
     Ok(Exit::Done)
 }

@@ -24,14 +24,15 @@ use crate::ops::operation_history::call_with_timeout;
 use crate::ops::plan::{PlanRequest, VerifyLevel};
 use crate::ops::run_options::RunOptions;
 use crate::snapshot::{
-    RetentionPolicy, SavedSnapshot, SnapshotMetadata, list, mark_shared_ids, newest, warn_of_lower_revision,
+    RetentionPolicy, SavedSnapshot, SnapshotMetadata, list, mark_other_clusters, mark_shared_ids, newest,
+    warn_of_lower_revision,
 };
 
 const COMMAND: &str = "snapshot save";
 
 #[derive(Args, Debug)]
 pub struct SaveArgs {
-    /// A file, or a directory for a generated name [default: --snapshot-dir]
+    /// A file, a directory for a generated name, or - for standard output [default: --snapshot-dir]
     #[arg(value_hint = ValueHint::AnyPath)]
     pub(in crate::cli) path: Option<PathBuf>,
     /// The member, by name, id or endpoint [default: a healthy follower without a lag]
@@ -42,7 +43,7 @@ pub struct SaveArgs {
     #[arg(long, value_name = "HOW", default_value = "full")]
     pub(in crate::cli) verify: VerifyChoice,
     /// Then make a verified copy in an existing directory, or in rclone:REMOTE:DIRECTORY; nothing is removed there
-    #[arg(long, value_name = "TARGET", value_parser = CopyTarget::parse, value_hint = ValueHint::DirPath)]
+    #[arg(long, value_name = "TARGET", value_hint = ValueHint::DirPath)]
     pub(in crate::cli) copy_to: Option<CopyTarget>,
     #[command(flatten)]
     pub(in crate::cli) keep: RetentionPolicy,
@@ -59,6 +60,7 @@ pub(in crate::cli) enum VerifyChoice {
 }
 
 pub(super) fn run(settings: &Settings, args: &SaveArgs) -> Result<Exit> {
+    args.copy_to.as_ref().map(CopyTarget::check).transpose()?;
     args.run.start_output();
     warn(settings);
     let metrics_file = args.run.metrics_file.as_deref();
@@ -106,7 +108,12 @@ pub(super) fn run(settings: &Settings, args: &SaveArgs) -> Result<Exit> {
         // The copy comes first, because a slow drill can use up the timeout.
         if let Some(target) = args.copy_to.clone() {
             let args = CopyArgs { file: file.clone(), target, timeout: time_left() };
-            add_outcome(&mut run, "the copy", copy::run(&args, OutputFormat::Table));
+            let outcome = copy::run(&args, OutputFormat::Table);
+            let retry = outcome.is_err().then(|| args.retry_advice());
+            add_outcome(&mut run, "the copy", outcome);
+            if let Some(retry) = retry {
+                stderr_line!("etcdtop: {retry}");
+            }
         }
         if args.verify == VerifyChoice::Drill && !matches!(run.exit, Exit::Signal(_)) {
             add_outcome(&mut run, "the restore drill", drill::run(file, OutputFormat::Table, time_left()));
@@ -127,8 +134,9 @@ pub(super) fn run(settings: &Settings, args: &SaveArgs) -> Result<Exit> {
     run.print_last_line();
     if let Some(metrics_file) = metrics_file {
         let cluster = run.report().cluster_id;
+        let name = settings.cluster_name(cluster);
         let newest = call_with_timeout(DIRECTORY_TIMEOUT, move || {
-            newest_snapshot(&directory, file.as_deref(), cluster)
+            newest_snapshot(&directory, file.as_deref(), cluster, &name)
         });
         metrics::write(metrics_file, &run.report(), &newest.unwrap_or(NewestSnapshot::Unknown));
     }
@@ -166,6 +174,7 @@ fn newest_snapshot(
     directory: &Path,
     just_saved: Option<&Path>,
     cluster: Option<ClusterId>,
+    name: &str,
 ) -> NewestSnapshot {
     let mut saved = match list(directory) {
         Ok(found) => found.snapshots,
@@ -182,6 +191,7 @@ fn newest_snapshot(
     let Some(cluster) = cluster.filter(|_| mark_shared_ids(&mut saved).is_empty()) else {
         return NewestSnapshot::Unknown;
     };
+    mark_other_clusters(&mut saved, cluster, name, None);
     newest(&saved, cluster).cloned().map_or(NewestSnapshot::Missing, found)
 }
 

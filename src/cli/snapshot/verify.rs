@@ -1,6 +1,6 @@
 //! `etcdtop snapshot status` and `verify`.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use color_eyre::Result;
 use serde::Serialize;
@@ -12,8 +12,8 @@ use crate::model::Bytes;
 use crate::model::text::printable;
 use crate::model::units::thousands;
 use crate::snapshot::{
-    Damage, Snapshot, SnapshotError, SnapshotMetadata, SnapshotStatus, VerifyDepth, VerifyReport,
-    check_trailer_and_metadata, hex, verify_file,
+    Damage, RestoreCommand, RestoreStep, Snapshot, SnapshotError, SnapshotMetadata, SnapshotStatus,
+    VerifyDepth, VerifyReport, check_trailer_and_metadata, hex, verify_file,
 };
 
 /// Verifies every byte of a file, and stores in its metadata file whether it is damaged.
@@ -116,9 +116,18 @@ pub(super) fn print_damages(file: &Path, damages: &[Damage]) {
 
 /// Commands that read values need this check, because only the checksum shows a changed byte in a value.
 pub(super) fn open_verified(file: &Path) -> Result<Snapshot> {
-    let snapshot = Snapshot::open(file)?;
-    if let Some(damage) = verify_file(&snapshot, VerifyDepth::Full)?.damages.first() {
-        color_eyre::eyre::bail!("{} is damaged: {damage}", file.display());
+    open_unless_damaged(file)?
+        .map_err(|damage| color_eyre::eyre::eyre!("{} is damaged: {damage}", file.display()))
+}
+
+/// Works like [`open_verified`], but the first damage is the inner error.
+pub(super) fn open_unless_damaged(file: &Path) -> Result<Result<Snapshot, Damage>> {
+    let snapshot = match Snapshot::open(file) {
+        Err(SnapshotError::Damaged { damage, .. }) => return Ok(Err(damage)),
+        opened => opened?,
+    };
+    if let Some(damage) = verify_file(&snapshot, VerifyDepth::Full)?.damages.into_iter().next() {
+        return Ok(Err(damage));
     }
     if snapshot.trailer().is_none() {
         stderr_line!(
@@ -126,5 +135,16 @@ pub(super) fn open_verified(file: &Path) -> Result<Snapshot> {
             file.display()
         );
     }
-    Ok(snapshot)
+    Ok(Ok(snapshot))
+}
+
+/// Returns the path for the commands of a restore plan. For a compressed snapshot, it also returns the step that writes this file.
+pub(super) fn file_for_etcdutl(snapshot: &Snapshot) -> Result<(PathBuf, Option<RestoreStep>)> {
+    let path = snapshot.path().canonicalize()?;
+    let Some((command, unpacked)) = snapshot.unpack_command(&path) else { return Ok((path, None)) };
+    let text = "Unpack the snapshot, because etcdutl reads no compressed file. The next steps use the unpacked file.";
+    Ok((
+        unpacked,
+        Some(RestoreStep { text: text.into(), commands: vec![RestoreCommand { member: None, command }] }),
+    ))
 }

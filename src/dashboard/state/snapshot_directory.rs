@@ -65,11 +65,15 @@ impl SnapshotDirectory {
 
     pub fn backup(&self, cluster: Option<ClusterId>, now: Timestamp) -> LatestSnapshot {
         let (Some(cluster), Some(Ok(_))) = (cluster, &self.listing) else { return LatestSnapshot::Unknown };
-        self.newest(cluster).map_or(LatestSnapshot::None, |newest| LatestSnapshot::Taken {
-            age: Duration::try_from(now.duration_since(newest.taken_at)).unwrap_or_default(),
-            verified: self.is_verified(newest),
-            drill_age: last_drill(self.saved(), cluster).map(|at| time_between(at, now)),
-        })
+        let Some(newest) = self.newest(cluster) else { return LatestSnapshot::None };
+        let age = Duration::try_from(now.duration_since(newest.taken_at)).unwrap_or_default();
+        if newest.metadata.is_none()
+            && self.verify_result(newest).is_none_or(|result| result.damages.is_empty())
+        {
+            return LatestSnapshot::OfOtherTool { age };
+        }
+        let drill_age = last_drill(self.saved(), cluster).map(|at| time_between(at, now));
+        LatestSnapshot::Taken { age, verified: self.is_verified(newest), drill_age }
     }
 
     pub(super) fn of_cluster(&self, id: Option<ClusterId>) -> impl Iterator<Item = &SavedSnapshot> {

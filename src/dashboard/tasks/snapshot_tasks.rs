@@ -69,7 +69,7 @@ fn run_task(directory: &Path, cluster: Option<&SnapshotLister>, work: SnapshotTa
     match work {
         SnapshotTask::List => {
             let listed = match cluster {
-                Some(cluster) => Runtime::current().block_on(cluster.list(directory.to_owned())),
+                Some(cluster) => Runtime::current().block_on(cluster.list_known(directory.to_owned())),
                 None => list(directory),
             };
             let listing = match listed {

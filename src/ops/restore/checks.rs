@@ -16,8 +16,7 @@ use crate::model::known_defects::{Release, minor_release};
 use crate::ops::plan::CheckResult::{self, Block, Pass, Warn};
 use crate::ops::plan::PreflightCheck;
 use crate::snapshot::{
-    IntegrityCheck, MIN_FREE_SPACE, Platform, RESTORE_WAL_SIZE, SnapshotMetadata, Verification,
-    check_directory,
+    IntegrityCheck, Platform, RESTORE_WAL_SIZE, SnapshotMetadata, Verification, check_directory, spare_space,
 };
 
 pub struct RestoreChecks {
@@ -159,7 +158,7 @@ impl RestoreChecks {
                 "{directory} has {free} free, and the restore needs {needed}, of which the WAL takes {RESTORE_WAL_SIZE}. Free {} on that disk, or stop etcd and move the old data to another disk. Earlier restores leave their files in restore-* there",
                 Bytes(needed.0 - free.0)
             )),
-            Some(left) if left < MIN_FREE_SPACE => {
+            Some(left) if left < spare_space(needed) => {
                 self.add(Warn, format!("only {left} stay free in {directory}, and etcd stops when its disk is full: free space soon"));
             }
             Some(_) => self.add(Pass, format!("the disk of {directory} has space for {needed}")),

@@ -148,7 +148,12 @@ impl<'a> RestoreRun<'a> {
         let etcdutl = etcdutl.as_ref().ok_or_else(|| RestoreRunError::Etcdutl("it was not found".into()))?;
         let partial = directory.unused_name("partial");
         let mut command = child::child_command(std::env::current_exe().ok().as_deref(), &etcdutl.path);
-        command.current_dir(directory.path()).args(["snapshot", "restore"]).arg(&restore.file);
+        let file = if restore.snapshot.is_compressed() {
+            restore.snapshot.database_path()
+        } else {
+            restore.file.clone()
+        };
+        command.current_dir(directory.path()).args(["snapshot", "restore"]).arg(file);
         command.args(restore.etcdutl_flags()).arg(format!("--data-dir={partial}"));
         child::run(command).await.map_err(RestoreRunError::Etcdutl)?;
         let database = Snapshot::open(&directory.path().join(&partial).join("member/snap/db"))?;

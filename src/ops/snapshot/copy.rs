@@ -11,7 +11,7 @@ use tokio::io::{AsyncRead, AsyncReadExt};
 use super::save::{SAFE_RENAMES, directory_of, open, rename_part};
 use super::writer::{DiskLimits, SnapshotWriter};
 use crate::model::Bytes;
-use crate::snapshot::{SnapshotMetadata, hex};
+use crate::snapshot::{SnapshotMetadata, hex, is_compressed};
 
 const CHUNK_SIZE: usize = 1 << 20;
 pub const NAME_IS_TAKEN: &str = "another file has this name, and etcdtop never overwrites it";
@@ -56,13 +56,16 @@ pub async fn copy_snapshot(original: &Path, copy: &Path) -> io::Result<()> {
 
 async fn write_copy(original: &Path, copy: &Path) -> io::Result<()> {
     let mut source = File::open(original).await?;
-    let (part, file) = open(copy, Some(Bytes(source.metadata().await?.len()))).map_err(io::Error::other)?;
-    let mut writer = SnapshotWriter::start(file, part.path.clone(), DiskLimits::default());
+    let size = Some(Bytes(source.metadata().await?.len()));
+    let (part, file) = open(copy, size).map_err(io::Error::other)?;
+    let mut writer = SnapshotWriter::start(file, part.path.clone(), DiskLimits::for_size(size), None);
     let mut chunk = vec![0; CHUNK_SIZE];
     while let length @ 1.. = source.read(&mut chunk).await? {
         writer.write_chunk(&chunk[..length]).await.map_err(io::Error::other)?;
     }
-    let written = writer.finish().await.map_err(io::Error::other)?;
+    let written =
+        if is_compressed(original) { writer.finish_unchecked().await } else { writer.finish().await };
+    let written = written.map_err(io::Error::other)?;
     if file_checksum(&part.path).await? != written.file_sha256 {
         return Err(io::Error::other(COPY_DIFFERS));
     }

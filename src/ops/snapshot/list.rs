@@ -2,14 +2,17 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use jiff::Timestamp;
 use tokio::sync::Mutex;
 use tokio::task::spawn_blocking;
 
+use super::other_tools::OtherToolSearch;
+use crate::host::HostFiles;
 use crate::model::cluster_change::ClusterChange;
-use crate::model::{ClusterId, KeyRecord, RecordMark};
+use crate::model::{ClusterId, ClusterView, KeyRecord, RecordMark};
 use crate::ops::operation_history::{self, FILE_TIMEOUT, OperationHistory, call_with_timeout};
 use crate::poll::PollHandle;
 use crate::snapshot::{DirectoryListing, SavedSnapshot, list, mark_other_clusters, newest, read_snapshot};
@@ -20,28 +23,44 @@ pub struct SnapshotLister {
     poll: PollHandle,
     /// The last record of the cluster. While the key exists its value is not read again.
     record: Mutex<Option<KeyRecord>>,
+    other_tools: Arc<Mutex<OtherToolSearch>>,
 }
 
 impl SnapshotLister {
     pub fn new(poll: PollHandle) -> Self {
-        Self { poll, record: Mutex::default() }
+        let other_tools = Arc::new(Mutex::new(OtherToolSearch::new(HostFiles::this())));
+        Self { poll, record: Mutex::default(), other_tools }
     }
 
     /// Lists a directory, and marks the snapshots of another cluster with the same id.
     pub async fn list(&self, directory: PathBuf) -> io::Result<DirectoryListing> {
-        let record = self.record().await;
+        let (view, record) = (self.poll.view(), self.record().await);
         // On a thread of its own: while the disk hangs, the members are still polled.
         let listing = spawn_blocking(move || {
             let mut listing = list(&directory)?;
-            if let Some(record) = record {
-                mark_other_clusters(&mut listing.snapshots, &record);
-            }
+            mark_others(&mut listing.snapshots, &view, record.as_ref());
             Ok(listing)
         });
         listing.await.unwrap_or_else(|e| Err(io::Error::other(e)))
     }
 
-    /// Returns the newest known snapshot of the polled cluster. It is in `directory`, or this host saved it elsewhere.
+    /// Works like [`Self::list`], and also finds the newest snapshot of the cluster that another tool has saved. That one can be in a
+    /// directory of k3s or RKE2. `directory` does not exist before the first snapshot, which is not an error.
+    pub async fn list_known(&self, directory: PathBuf) -> io::Result<DirectoryListing> {
+        let mut listing = match self.list(directory.clone()).await {
+            Err(e) if e.kind() == io::ErrorKind::NotFound => DirectoryListing::default(),
+            listing => listing?,
+        };
+        let (view, record) = (self.poll.view(), self.record.lock().await.clone());
+        let mut search = Arc::clone(&self.other_tools).lock_owned().await;
+        let searching = spawn_blocking(move || {
+            search.mark_newest(&mut listing.snapshots, &directory, &view, record.as_ref());
+            listing
+        });
+        searching.await.map_err(io::Error::other)
+    }
+
+    /// Returns the newest known snapshot of the polled cluster. It is in `directory`, or etcdtop, k3s or RKE2 saved it elsewhere on this host.
     pub async fn newest(
         &self,
         directory: PathBuf,
@@ -49,19 +68,13 @@ impl SnapshotLister {
     ) -> io::Result<Option<SavedSnapshot>> {
         let Some(cluster) = self.poll.view().cluster_id else { return Ok(None) };
         let elsewhere = history.last_snapshot_file.clone().filter(|file| !is_in_directory(file, &directory));
-        let mut saved = match self.list(directory).await {
-            // The directory does not exist before the first snapshot.
-            Err(e) if e.kind() == io::ErrorKind::NotFound => Vec::new(),
-            listing => listing?.snapshots,
-        };
+        let mut saved = self.list_known(directory).await?.snapshots;
         // Clusters with the same id share the journal, so it does not say which of them was saved.
         if let Some(file) = elsewhere.filter(|_| !saved.iter().any(|s| s.is_of_other_cluster)) {
-            let record = self.record().await;
+            let (view, record) = (self.poll.view(), self.record().await);
             let reading = spawn_blocking(move || {
                 let mut read = [read_elsewhere(file)?];
-                if let Some(record) = record {
-                    mark_other_clusters(&mut read, &record);
-                }
+                mark_others(&mut read, &view, record.as_ref());
                 Some(read)
             });
             saved.extend(reading.await.ok().flatten().into_iter().flatten());
@@ -102,6 +115,19 @@ impl SnapshotLister {
             }
         }
         None
+    }
+}
+
+/// Returns the context that selects the cluster, or else its short name. Endpoints on the command line win over a context.
+pub fn name_in_metadata(view: &ClusterView) -> String {
+    let flag = |name: &str| view.connection.etcdtop.iter().find(|flag| flag.name == name);
+    let context = flag("context").filter(|_| flag("endpoints").is_none()).map(|flag| flag.value.clone());
+    context.or_else(|| view.cluster_id.map(ClusterId::short_name)).unwrap_or_default()
+}
+
+fn mark_others(saved: &mut [SavedSnapshot], view: &ClusterView, record: Option<&KeyRecord>) {
+    if let Some(cluster) = view.cluster_id {
+        mark_other_clusters(saved, cluster, &name_in_metadata(view), record);
     }
 }
 

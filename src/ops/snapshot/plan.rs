@@ -14,6 +14,7 @@ use crate::ops::plan::{PlanRequest, Step, StepAction, Subject, etcdctl_for_membe
 use crate::ops::plan_builder::{PlanBuilder, PlanError};
 use crate::ops::properties::SnapshotFirst;
 use crate::ops::table::StepKind;
+use crate::snapshot::cluster_in_name;
 
 /// Backup practice is one snapshot every 1 to 24 h.
 const MAX_SNAPSHOT_AGE: Duration = Duration::from_secs(24 * 3600);
@@ -26,10 +27,7 @@ fn safe_name(cluster: &str) -> String {
 
 /// Returns whether etcdtop made the name of this file, for a snapshot of a cluster with this name.
 pub fn is_generated_name(file: &Path, cluster: &str) -> bool {
-    let name = file.file_name().unwrap_or_default().to_string_lossy();
-    let rest = name.strip_prefix(&safe_name(cluster)).and_then(|rest| rest.strip_prefix('-'));
-    let (date, rest) = rest.and_then(|rest| rest.split_once('T')).unwrap_or_default();
-    date.len() == 8 && date.bytes().all(|b| b.is_ascii_digit()) && rest.get(6..7) == Some("Z")
+    cluster_in_name(&file.file_name().unwrap_or_default().to_string_lossy()) == Some(&safe_name(cluster))
 }
 
 impl<'a> PlanBuilder<'a> {

@@ -1,20 +1,18 @@
 //! Saves a snapshot of a member into a file, which gets its final name only when it is complete and verified.
-//!
-//! The stream is the bbolt file in messages of 32 KiB, then the SHA-256 of it, 32 bytes. It can end early without an error: a
-//! stream without the checksum is incomplete.
 
-use std::collections::VecDeque;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use std::{fs, io};
 
 use rustix::fs::{CWD, RenameFlags};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
+use super::list::name_in_metadata;
+use super::stream::{STREAM_TIMEOUT, copy};
 use super::writer::{DiskLimits, SnapshotWriter, WrittenSnapshot, disk_error, internal_error};
 use crate::etcd::{Connection, EtcdError};
 use crate::model::revisions::format_revision;
@@ -27,12 +25,10 @@ use crate::ops::operation_history::OperationHistory;
 use crate::ops::outcome::CHECKSUM_PREFIX;
 use crate::ops::plan::{StepAction, VerifyLevel};
 use crate::snapshot::{
-    MIN_PARTIAL_FILE_AGE, MetadataMember, Snapshot, SnapshotError, SnapshotMetadata, TRAILER_SIZE,
-    Verification, VerifyDepth, check_directory, remove_partial_file, verify_fast, verify_file,
+    LeafScanner, LeafSummaries, MIN_PARTIAL_FILE_AGE, MetadataMember, Snapshot, SnapshotError,
+    SnapshotMetadata, Verification, check_directory, remove_partial_file, verify_fast, verify_streamed,
 };
 
-/// A stream without a message for this time is broken.
-const STREAM_TIMEOUT: Duration = Duration::from_secs(30);
 /// It limits the removal of the partial file after an error, because the disk may hang.
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -115,7 +111,7 @@ pub async fn save(
     progress.send_replace(Progress::Bytes { done: Bytes(0), of: size, per_second: None });
     // On a thread of its own: while the disk hangs, the members are still polled.
     let requested = file.to_owned();
-    let (file, part, opened) = run_blocking(move || {
+    let (file, part, opened, scanner) = run_blocking(move || {
         // Another host, or another cluster with this name, may save into the same directory in the same second.
         let mut file = requested.clone();
         for n in 2..=MAX_SAVES {
@@ -125,16 +121,18 @@ pub async fn save(
             let stem = requested.file_stem().unwrap_or_default();
             file = requested.with_file_name(format!("{}-{n}.db", stem.display()));
         }
-        open(&file, size).map(|(part, opened)| (file, part, opened))
+        let (part, opened) = open(&file, size)?;
+        let scanner = (verify == VerifyLevel::Full).then(|| LeafScanner::new(directory_of(&file))).flatten();
+        Ok((file, part, opened, scanner))
     })
     .await?;
-    let writer = SnapshotWriter::start(opened, part.path.clone(), DiskLimits::default());
+    let writer = SnapshotWriter::start(opened, part.path.clone(), DiskLimits::for_size(size), scanner);
     *handle.part.lock().await = Some(part);
     let written = copy(connection, writer, progress).await;
     if written.is_err() {
         handle.remove_part().await;
     }
-    let WrittenSnapshot { sha256, file_sha256, size, file: locked } = written?;
+    let WrittenSnapshot { sha256, file_sha256, size, file: locked, summaries } = written?;
     let part = handle
         .part
         .lock()
@@ -156,6 +154,7 @@ pub async fn save(
         file_sha256: Some(file_sha256),
         size: Bytes(size),
         cluster_id: view.cluster_id,
+        cluster_name: Some(name_in_metadata(view)),
         taken_from: member,
         taken_at: jiff::Timestamp::now(),
         etcd_version: m.and_then(|m| Some(m.status.as_ref()?.version.raw().to_owned())),
@@ -168,7 +167,7 @@ pub async fn save(
     let is_cancelled = Arc::clone(&handle.is_cancelled);
     let mut completed = Arc::clone(&handle.output).lock_owned().await;
     run_blocking(move || {
-        let output = finalize(part, &file, numbered, metadata, verify, &is_cancelled)?;
+        let output = finalize(part, &file, numbered, metadata, verify, summaries.as_ref(), &is_cancelled)?;
         // The lock must last until the file has its final name.
         drop(locked);
         *completed = Some(output.clone());
@@ -267,6 +266,7 @@ fn finalize(
     numbered: bool,
     mut metadata: SnapshotMetadata,
     verify: VerifyLevel,
+    summaries: Option<&LeafSummaries>,
     is_cancelled: &Arc<AtomicBool>,
 ) -> Result<CallOutput, EtcdError> {
     // The checksum was right, so the member itself has the damage.
@@ -285,7 +285,7 @@ fn finalize(
             report.damages
         }
         VerifyLevel::Full => {
-            let report = verify_file(&snapshot, VerifyDepth::Full).map_err(failed)?;
+            let report = verify_streamed(&snapshot, summaries).map_err(failed)?;
             (metadata.revision, metadata.verified) = (report.status.revision, Verification::Full);
             metadata.status = Some(report.status);
             report.damages
@@ -399,75 +399,6 @@ fn create_file(path: &Path, text: &[u8]) -> io::Result<()> {
     let written = io::Write::write_all(&mut file, text).and_then(|()| file.sync_all());
     // A full disk leaves an incomplete file.
     written.inspect_err(|_| drop(fs::remove_file(path)))
-}
-
-/// Writes a snapshot into an open file, and checks its checksum. `path` is only for messages.
-pub async fn download(
-    connection: &Connection,
-    file: fs::File,
-    path: PathBuf,
-    progress: &watch::Sender<Progress>,
-) -> Result<fs::File, EtcdError> {
-    Ok(copy(connection, SnapshotWriter::start(file, path, DiskLimits::default()), progress).await?.file)
-}
-
-/// Copies the stream, and waits until the file is on the disk.
-async fn copy(
-    connection: &Connection,
-    mut writer: SnapshotWriter,
-    progress: &watch::Sender<Progress>,
-) -> Result<WrittenSnapshot, EtcdError> {
-    let mut stream = connection.snapshot(STREAM_TIMEOUT).await?;
-    let mut rate = TransferRate::start();
-    let mut announced = None;
-    while let Some(message) = stream.next(STREAM_TIMEOUT).await? {
-        writer.write_chunk(message.blob()).await?;
-        let done = Bytes(writer.received);
-        // The size is fixed from the first message on, because etcd reads one transaction.
-        let all = *announced.get_or_insert(Bytes(done.0.saturating_add(message.remaining().0)));
-        if done.0 > all.0.saturating_add(TRAILER_SIZE as u64) {
-            let reason =
-                format!("the member announced a snapshot of {all} and sends more, which etcd does not do");
-            return Err(EtcdError::NotEtcd { reason });
-        }
-        if rate.add(done) {
-            let per_second = rate.per_second();
-            progress.send_replace(Progress::Bytes { done, of: Some(all), per_second });
-        }
-    }
-    writer.finish().await
-}
-
-struct TransferRate {
-    /// Received bytes at times within the last 5 s, the oldest first.
-    samples: VecDeque<(Instant, Bytes)>,
-}
-
-impl TransferRate {
-    fn start() -> Self {
-        Self { samples: VecDeque::from([(Instant::now(), Bytes(0))]) }
-    }
-
-    /// Returns whether the progress is to be reported: ten times a second at most.
-    fn add(&mut self, done: Bytes) -> bool {
-        let now = Instant::now();
-        if self.samples.back().is_some_and(|(at, _)| now.duration_since(*at) < Duration::from_millis(100)) {
-            return false;
-        }
-        if self.samples.front().is_some_and(|(at, _)| now.duration_since(*at) > Duration::from_secs(5)) {
-            self.samples.pop_front();
-        }
-        self.samples.push_back((now, done));
-        true
-    }
-
-    /// Returns `None` in the first half second, when the rate says little.
-    fn per_second(&self) -> Option<Bytes> {
-        let ((since, then), (now, done)) = (self.samples.front()?, self.samples.back()?);
-        let micros = now.duration_since(*since).as_micros();
-        let per_second = u128::from(done.saturating_sub(*then).0) * 1_000_000 / micros.max(1);
-        (micros > 500_000).then(|| Bytes(u64::try_from(per_second).unwrap_or(u64::MAX)))
-    }
 }
 
 #[cfg(test)]

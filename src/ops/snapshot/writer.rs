@@ -15,12 +15,12 @@ use crate::etcd::EtcdError;
 use crate::model::Bytes;
 use crate::model::units::age;
 use crate::snapshot::direct_io::{ALIGN, AlignedBuffer, set_direct_io};
-use crate::snapshot::{DirectorySpace, MIN_FREE_SPACE, TRAILER_SIZE, hex};
+use crate::snapshot::{DirectorySpace, LeafScanner, LeafSummaries, TRAILER_SIZE, hex, spare_space};
 
 /// Bytes of one write.
 const BLOCK: usize = 1 << 20;
-/// Blocks in memory: one that is being filled, one that is being written, and two that wait.
-const BLOCKS: usize = 4;
+/// Blocks in memory: one that is being filled, one that is being written, one that is being scanned, and two that wait.
+const BLOCKS: usize = 5;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct DiskLimits {
@@ -30,11 +30,15 @@ pub(super) struct DiskLimits {
     pub(super) stall: Duration,
     /// It limits the last `fsync`, which writes most of the file if the file system does not support direct I/O.
     pub(super) sync: Duration,
+    /// The file is standard output, which can be a pipe.
+    pub(super) is_output: bool,
 }
 
-impl Default for DiskLimits {
-    fn default() -> Self {
-        Self { spare: MIN_FREE_SPACE, stall: Duration::from_secs(30), sync: Duration::from_secs(1_800) }
+impl DiskLimits {
+    /// A snapshot of unknown size counts as a large one.
+    pub(super) fn for_size(size: Option<Bytes>) -> Self {
+        let spare = spare_space(size.unwrap_or(Bytes(u64::MAX)));
+        Self { spare, stall: Duration::from_secs(30), sync: Duration::from_secs(1_800), is_output: false }
     }
 }
 
@@ -48,6 +52,7 @@ pub(super) struct WrittenSnapshot {
     pub(super) size: u64,
     /// Holds the lock of the file.
     pub(super) file: File,
+    pub(super) summaries: Option<LeafSummaries>,
 }
 
 pub(super) struct SnapshotWriter {
@@ -60,20 +65,21 @@ pub(super) struct SnapshotWriter {
     /// Blocks to write, and whether it is the last one: then the stream is complete, and its checksum is right.
     full: mpsc::Sender<(AlignedBuffer, bool)>,
     empty: mpsc::Receiver<AlignedBuffer>,
-    writer: JoinHandle<Result<File, EtcdError>>,
+    writer: JoinHandle<Result<(File, Option<LeafSummaries>), EtcdError>>,
     limits: DiskLimits,
 }
 
 impl SnapshotWriter {
-    pub(super) fn start(file: File, path: PathBuf, limits: DiskLimits) -> Self {
+    pub(super) fn start(file: File, path: PathBuf, limits: DiskLimits, scanner: Option<LeafScanner>) -> Self {
         let (full, to_write) = mpsc::channel(BLOCKS);
         let (written, empty) = mpsc::channel(BLOCKS);
         for _ in 1..BLOCKS {
             // The channel has space for all of them.
             let _ = written.try_send(AlignedBuffer::with_capacity(BLOCK));
         }
-        let writer =
-            tokio::task::spawn_blocking(move || write_blocks(file, &path, to_write, &written, limits.spare));
+        let writer = tokio::task::spawn_blocking(move || {
+            write_and_scan(file, &path, to_write, written, limits, scanner)
+        });
         let (digest, block) = (Context::new(&SHA256), AlignedBuffer::with_capacity(BLOCK));
         Self { digest, block, hashed: 0, received: 0, full, empty, writer, limits }
     }
@@ -90,7 +96,7 @@ impl SnapshotWriter {
             }
             self.hash(length);
             let next = timeout(self.limits.stall, self.empty.recv()).await;
-            let next = next.map_err(|_| disk_hangs(self.limits.stall))?;
+            let next = next.map_err(|_| disk_hangs(self.limits, self.limits.stall))?;
             // The thread has ended.
             let Some(next) = next else { return Err(self.failure().await) };
             let block = std::mem::replace(&mut self.block, next);
@@ -117,7 +123,7 @@ impl SnapshotWriter {
     }
 
     /// Checks that the stream was complete, and waits until the file is on the disk.
-    pub(super) async fn finish(mut self) -> Result<WrittenSnapshot, EtcdError> {
+    pub(super) async fn finish(self) -> Result<WrittenSnapshot, EtcdError> {
         let size = self.received.saturating_sub(TRAILER_SIZE as u64);
         let trailer = self.block.bytes().get(self.hashed..).unwrap_or_default();
         if trailer.len() != TRAILER_SIZE || !size.is_multiple_of(512) {
@@ -128,17 +134,24 @@ impl SnapshotWriter {
             let reason = format!("the checksum of {size} bytes does not match what the member sent");
             return Err(EtcdError::ConnectionLost { reason });
         }
-        let sha256 = hex(trailer);
-        self.digest.update(trailer);
-        let file_sha256 = hex(self.digest.clone().finish().as_ref());
         // The trailer stays in the file, because etcdutl checks it on restore.
+        let sha256 = hex(trailer);
+        Ok(WrittenSnapshot { sha256, ..self.finish_unchecked().await? })
+    }
+
+    /// Waits until the file is on the disk. It is for a compressed file, which has no trailer, so `sha256` is empty.
+    pub(super) async fn finish_unchecked(mut self) -> Result<WrittenSnapshot, EtcdError> {
+        self.hash(self.block.bytes().len());
+        let file_sha256 = hex(self.digest.clone().finish().as_ref());
+        let size = self.received.saturating_sub(TRAILER_SIZE as u64);
         let block = std::mem::replace(&mut self.block, AlignedBuffer::with_capacity(0));
         if self.full.send((block, true)).await.is_err() {
             return Err(self.failure().await);
         }
         let written = timeout(self.limits.sync, self.writer).await;
-        let file = written.map_err(|_| disk_hangs(self.limits.sync))?.map_err(internal_error)??;
-        Ok(WrittenSnapshot { sha256, file_sha256, size, file })
+        let written = written.map_err(|_| disk_hangs(self.limits, self.limits.sync))?;
+        let (file, summaries) = written.map_err(internal_error)??;
+        Ok(WrittenSnapshot { sha256: String::new(), file_sha256, size, file, summaries })
     }
 }
 
@@ -146,14 +159,42 @@ pub(super) fn disk_error(action: &str, path: &Path, e: &io::Error) -> EtcdError 
     EtcdError::LocalFile { reason: format!("{action} {}: {e}", path.display()) }
 }
 
-fn disk_hangs(time: Duration) -> EtcdError {
-    EtcdError::LocalFile {
-        reason: format!("the disk of the snapshot directory has not written anything for {}", age(time)),
-    }
+fn disk_hangs(limits: DiskLimits, time: Duration) -> EtcdError {
+    let problem = if limits.is_output {
+        "the reader of standard output has not read anything"
+    } else {
+        "the disk of the snapshot directory has not written anything"
+    };
+    EtcdError::LocalFile { reason: format!("{problem} for {}", age(time)) }
 }
 
 pub(super) fn internal_error(e: impl std::fmt::Display) -> EtcdError {
     EtcdError::LocalFile { reason: format!("internal error: {e}") }
+}
+
+/// Writes the blocks. The scanner then reads each one on another thread, while the disk writes the next.
+fn write_and_scan(
+    file: File,
+    path: &Path,
+    to_write: mpsc::Receiver<(AlignedBuffer, bool)>,
+    empty: mpsc::Sender<AlignedBuffer>,
+    limits: DiskLimits,
+    mut scanner: Option<LeafScanner>,
+) -> Result<(File, Option<LeafSummaries>), EtcdError> {
+    let (written, to_scan) = std::sync::mpsc::channel::<AlignedBuffer>();
+    let scanning = std::thread::spawn(move || {
+        for mut block in to_scan {
+            if let Some(scanner) = &mut scanner {
+                scanner.add_block(block.bytes());
+            }
+            block.clear();
+            let _ = empty.try_send(block);
+        }
+        scanner?.finish()
+    });
+    let file = write_blocks(file, path, to_write, &written, limits)?;
+    drop(written);
+    Ok((file, scanning.join().ok().flatten()))
 }
 
 /// Writes blocks until the last one, and waits until the file is on the disk.
@@ -161,26 +202,29 @@ fn write_blocks(
     mut file: File,
     path: &Path,
     mut to_write: mpsc::Receiver<(AlignedBuffer, bool)>,
-    written: &mpsc::Sender<AlignedBuffer>,
-    spare: Bytes,
+    written: &std::sync::mpsc::Sender<AlignedBuffer>,
+    limits: DiskLimits,
 ) -> Result<File, EtcdError> {
-    let mut is_direct = set_direct_io(&file, true);
+    // Other processes share the flags of standard output, and direct I/O turns a pipe into one of packets.
+    let mut is_direct = !limits.is_output && set_direct_io(&file, true);
+    let is_on_disk = file.metadata().is_ok_and(|metadata| metadata.is_file());
     let failed = |e| disk_error("cannot write", path, &e);
     let use_cache = |file: &File| set_direct_io(file, false);
-    while let Some((mut block, is_last)) = to_write.blocking_recv() {
+    while let Some((block, is_last)) = to_write.blocking_recv() {
         write(&mut file, block.bytes(), &mut is_direct, use_cache).map_err(failed)?;
+        let _ = written.send(block);
         if is_last {
-            file.sync_all().map_err(|e| disk_error("cannot sync", path, &e))?;
+            if is_on_disk {
+                file.sync_all().map_err(|e| disk_error("cannot sync", path, &e))?;
+            }
             return Ok(file);
         }
         let free = DirectorySpace::from_file(&file).ok().map(|space| space.free);
-        if let Some(free) = free.filter(|free| *free < spare) {
-            let reason =
-                format!("{} was cancelled: {free} are free, and {spare} must stay free", path.display());
+        if let Some(free) = free.filter(|free| is_on_disk && *free < limits.spare) {
+            let (path, spare) = (path.display(), limits.spare);
+            let reason = format!("{path} was cancelled: {free} are free, and {spare} must stay free");
             return Err(EtcdError::LocalFile { reason });
         }
-        block.clear();
-        let _ = written.try_send(block);
     }
     Err(EtcdError::ConnectionLost { reason: "the stream was cancelled".into() })
 }

@@ -215,7 +215,7 @@ fn snapshots(state: &State, canvas: &ThemedBuffer<'_>) -> FieldGroup {
     let ours = directory.saved().iter().filter(|s| {
         cluster.is_some()
             && !s.is_of_other_cluster
-            && s.metadata.as_ref().is_some_and(|m| m.cluster_id == cluster)
+            && s.metadata.as_ref().map_or(s.cluster_id, |m| m.cluster_id) == cluster
     });
     let mut fields: Vec<_> = ours
         .take(MAX_SNAPSHOTS)

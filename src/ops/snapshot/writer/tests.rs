@@ -13,7 +13,7 @@ fn streamed(size: usize) -> Vec<u8> {
 
 /// Without the limit for free space.
 fn limits() -> DiskLimits {
-    DiskLimits { spare: Bytes(0), ..DiskLimits::default() }
+    DiskLimits { spare: Bytes(0), ..DiskLimits::for_size(None) }
 }
 
 async fn write_stream(
@@ -22,7 +22,7 @@ async fn write_stream(
     message: usize,
 ) -> Result<(WrittenSnapshot, Vec<u8>), EtcdError> {
     let path = directory.join("x.db.part");
-    let mut writer = SnapshotWriter::start(File::create(&path).unwrap(), path.clone(), limits());
+    let mut writer = SnapshotWriter::start(File::create(&path).unwrap(), path.clone(), limits(), None);
     for message in stream.chunks(message) {
         writer.write_chunk(message).await?;
     }
@@ -66,7 +66,7 @@ async fn stream_without_right_checksum_fails() {
 
 /// Sends more than the blocks in memory, and returns the error.
 async fn write_error(file: File, limits: DiskLimits) -> String {
-    let mut writer = SnapshotWriter::start(file, "x.db.part".into(), limits);
+    let mut writer = SnapshotWriter::start(file, "x.db.part".into(), limits, None);
     for _ in 0..=BLOCKS {
         if let Err(error) = writer.write_chunk(&vec![0; BLOCK]).await {
             return error.to_string();

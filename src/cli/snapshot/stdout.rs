@@ -1,0 +1,112 @@
+//! `etcdtop snapshot save -`: writes a snapshot to standard output. It needs no writable directory, and the journal does not record it:
+//! etcdtop cannot know whether the reader has kept the snapshot.
+
+use std::fs::File;
+use std::io::IsTerminal;
+use std::os::fd::AsFd;
+
+use color_eyre::Result;
+use color_eyre::eyre::{OptionExt, eyre};
+use itertools::Itertools;
+
+use super::save::{SaveArgs, VerifyChoice};
+use crate::cli::connect::{access, poll_cluster, warn};
+use crate::cli::exit::Exit;
+use crate::cli::members::find_member;
+use crate::cli::runtime::{
+    DIRECTORY_TIMEOUT, Interruption, deadline_after, run_async, unless_interrupted, wait_for_end,
+};
+use crate::config::{Settings, state_directory};
+use crate::dashboard::terminal::Signals;
+use crate::keys::KeyReader;
+use crate::model::MemberView;
+use crate::ops::operation_history::{self, call_with_timeout};
+use crate::ops::plan::{CheckResult, PlanRequest, VerifyLevel};
+use crate::ops::planner::{PlanInput, plan};
+use crate::ops::snapshot::stream::write_to_output;
+use crate::poll::PollOptions;
+
+pub(super) fn run(settings: &Settings, args: &SaveArgs) -> Result<Exit> {
+    let needs_file = [
+        (args.copy_to.is_some(), "--copy-to"),
+        (!args.keep.is_empty(), "a --keep flag"),
+        (args.verify == VerifyChoice::Drill, "--verify drill"),
+        (args.run.metrics_file.is_some(), "--metrics-file"),
+    ];
+    if let Some((_, flag)) = needs_file.iter().find(|(is_set, _)| *is_set) {
+        return Err(usage_error!(
+            "{flag} does not work with standard output: remove it, or name a file in place of -"
+        ));
+    }
+    if std::io::stdout().is_terminal() && !args.run.dry_run {
+        return Err(usage_error!(
+            "standard output is a terminal: send it to a file or a pipe. With kubectl exec or ssh, do not use -t"
+        ));
+    }
+    warn(settings);
+    let outcome = run_async(async {
+        let mut signals = Signals::listen()?;
+        let deadline = deadline_after(args.run.timeout);
+        Ok(unless_interrupted(wait_for_end(&mut signals), deadline, Box::pin(save(settings, args))).await)
+    })?;
+    match outcome {
+        Ok(exit) => exit,
+        Err(Interruption::Signal(number)) => Ok(Exit::Signal(number)),
+        Err(Interruption::Timeout(_)) => Err(incomplete("the save exceeded --timeout")),
+    }
+}
+
+fn incomplete(reason: impl std::fmt::Display) -> color_eyre::Report {
+    eyre!("{reason}. The output is not a valid snapshot: remove it, and save again")
+}
+
+async fn save(settings: &Settings, args: &SaveArgs) -> Result<Exit> {
+    let options = PollOptions::discover(settings, access(settings)?).await?;
+    let dialer = options.dialer.clone();
+    let (poll, view) = poll_cluster(settings, options).await?;
+    let Some(cluster) = view.cluster_id.filter(|_| view.members.iter().any(|m| m.state.is_responding()))
+    else {
+        let states = view.members.iter().map(MemberView::describe_state).join("; ");
+        stderr_line!("etcdtop: no member responds: {states}");
+        return Ok(Exit::Unreachable);
+    };
+    // The plan chooses the member and makes the checks, as for a file. Its step is not used.
+    let member = args.member.as_ref().map(|m| find_member(&view, m)).transpose()?;
+    let request =
+        PlanRequest::Snapshot { member, directory: ".".into(), name: None, verify: VerifyLevel::Fast };
+    let history = call_with_timeout(DIRECTORY_TIMEOUT, move || {
+        Some(operation_history::read(&state_directory()?, cluster))
+    });
+    let (history, name) = (history.flatten().unwrap_or_default(), settings.cluster_name(Some(cluster)));
+    let input = PlanInput { different_data: &history.different_data, ..PlanInput::new(&view, &name, "") };
+    let planned = plan(&request, input).map_err(|e| e.to_string()).and_then(|plan| {
+        let blocked = plan.blocking_checks().next().map(str::to_owned);
+        blocked.map_or(Ok(plan), Err)
+    });
+    let plan = match planned {
+        Ok(plan) => plan,
+        Err(reason) => {
+            stderr_line!("etcdtop: no snapshot was saved: {reason}");
+            return Ok(Exit::Refused);
+        }
+    };
+    for check in plan.checks.iter().filter(|check| check.result == CheckResult::Warn) {
+        stderr_line!("etcdtop: warning: {}", check.line);
+    }
+    let source = plan.steps.iter().find_map(|step| view.member(step.action.member()?));
+    let source = source.ok_or_eyre("the member has no id yet: choose another one with --member")?;
+    if args.run.dry_run {
+        stderr_line!("etcdtop: --dry-run: a snapshot of {} would go to standard output", source.label());
+        return Ok(Exit::Done);
+    }
+    let member = KeyReader { poll: poll.handle(), dialer }.connect_to(source).await?;
+    let output = File::from(std::io::stdout().as_fd().try_clone_to_owned()?);
+    let written = write_to_output(&member.connection, output, member.db_size).await;
+    let (size, sha256) = written.map_err(|e| incomplete(member.error(e)))?;
+    stderr_line!(
+        "etcdtop: {size} of {} went to standard output, with the right checksum (SHA-256 {sha256}). To check its pages, \
+            use etcdtop snapshot verify on the stored file",
+        member.name
+    );
+    Ok(Exit::Done)
+}
