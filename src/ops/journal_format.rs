@@ -73,7 +73,7 @@ enum StoredContent<P, S> {
         #[serde(rename = "outcome", alias = "end")]
         end: StepOutcome,
         #[serde(default, alias = "figures")]
-        stats: StepStats,
+        stats: Box<StepStats>,
     },
     Ended {
         #[serde(rename = "outcome", alias = "end")]
@@ -102,9 +102,12 @@ pub(super) fn encode_event(
         OperationEvent::StepAnswered { step, end, took_ms } => {
             StoredContent::StepAnswered { step: step + 1, end, took_ms }
         }
-        OperationEvent::StepEnded { step, end, stats } => {
-            StoredContent::StepEnded { step: step + 1, action: Some(steps[step].action.clone()), end, stats }
-        }
+        OperationEvent::StepEnded { step, end, stats } => StoredContent::StepEnded {
+            step: step + 1,
+            action: Some(steps[step].action.clone()),
+            end,
+            stats: stats.into(),
+        },
         OperationEvent::Ended(end) => StoredContent::Ended { end },
     };
     Some(encode(at, plan, content))
@@ -129,7 +132,7 @@ pub(super) fn decode<P: DeserializeOwned>(line: &[u8]) -> Option<JournalLine<Lin
             LineContent::Event(event, JournalStep::default())
         }
         StoredContent::StepEnded { step, action, end, stats } => {
-            let event = OperationEvent::StepEnded { step: step.checked_sub(1)?, end, stats };
+            let event = OperationEvent::StepEnded { step: step.checked_sub(1)?, end, stats: *stats };
             LineContent::Event(event, JournalStep { action, ..JournalStep::default() })
         }
         StoredContent::Ended { end } => {
