@@ -45,7 +45,7 @@ pub use find_key::{KeySearchResult, find_key};
 pub use free_space::{DirectorySpace, RESTORE_WAL_SIZE, check_directory, is_in_memory, spare_space};
 pub use hash::{KvDigest, kv_digest};
 pub use history::{HistoryComparison, compare_history, newest_revision};
-pub use identity::{is_of_cluster, join_renamed_clusters, mark_other_clusters, mark_shared_ids};
+pub use identity::{is_of_cluster, mark_other_clusters, mark_shared_ids};
 pub use inspect::{BucketStats, KeyStats, PageStats, PrefixStats, SnapshotContents, inspect};
 pub use key_groups::{KeyChanges, SnapshotGroups, diff, inspect_groups};
 pub use leaf_summaries::{LeafScanner, LeafSummaries};

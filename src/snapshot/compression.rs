@@ -16,7 +16,7 @@ use zip::ZipArchive;
 
 use super::bbolt::{HEADER_SIZE, MetaPage, MetaPageError};
 use super::damage::{Damage, IntegrityCheck};
-use super::free_space::{check_directory, is_in_memory};
+use super::free_space::{DirectorySpace, check_directory, is_in_memory};
 use crate::model::Bytes;
 use crate::model::text::shell_quoted;
 
@@ -30,6 +30,8 @@ const LARGE_SIZE: u64 = 1 << 30;
 const MAX_RATIO: u64 = 500;
 /// k3s and RKE2 put one file into a zip file.
 const MAX_ZIP_ENTRIES: usize = 16;
+/// The end record of a zip file has 22 bytes and a comment of at most 65,535.
+const MAX_ZIP_END_SIZE: u64 = 22 + 65_535;
 /// So many bytes of a zstd file are decoded at a time. ruzstd also holds the window, which it limits to 128 MiB.
 const ZSTD_STEP: u64 = 1 << 20;
 /// This is an empty last block with a checksum (RFC 8878, 3.1.1.2). The decoder holds back its window until a frame ends.
@@ -67,6 +69,14 @@ impl Compression {
     }
 
     fn find_zip_entry(file: &File) -> io::Result<Self> {
+        // Without this check, the library searches a whole file of several GiB for the end record.
+        let start = file.metadata()?.len().saturating_sub(MAX_ZIP_END_SIZE);
+        let (mut reader, mut end) = (file, Vec::new());
+        reader.seek(io::SeekFrom::Start(start))?;
+        reader.take(MAX_ZIP_END_SIZE).read_to_end(&mut end)?;
+        if memchr::memmem::rfind(&end, b"PK\x05\x06").is_none() {
+            return Ok(Self::CutZip);
+        }
         let Ok(archive) = ZipArchive::new(BufReader::new(file)) else { return Ok(Self::CutZip) };
         let entries = archive.file_names().map(|name| Self::Zip { entry: name.to_owned() });
         let entries = entries.take(MAX_ZIP_ENTRIES + 1).collect_vec();
@@ -98,7 +108,8 @@ impl Compression {
             )));
         }
         let unpacked = create_temporary_file(path, size)?;
-        let limit = size.0.saturating_add(MAX_UNUSED_SIZE);
+        let rest = DirectorySpace::from_file(&unpacked)?.free.0.saturating_sub(size.0);
+        let limit = size.0.saturating_add(MAX_UNUSED_SIZE.min(rest / 2));
         let mut writer = BufWriter::with_capacity(256 << 10, &unpacked);
         let decoded = self.decode(file, &mut writer, limit);
         writer.flush()?;

@@ -74,8 +74,13 @@ fn has_extension(path: &Path, extension: &str) -> bool {
 /// size and the checksum have not changed, the metadata file is trusted.
 pub fn list(directory: &Path) -> io::Result<DirectoryListing> {
     let mut listing = DirectoryListing::default();
+    let real_directory = directory.canonicalize()?;
     for entry in fs::read_dir(directory)? {
         let path = entry?.path();
+        // Retention would count a link such as `latest.db` as a second snapshot, and could remove its target.
+        if path.is_symlink() && path.canonicalize().is_ok_and(|to| to.parent() == Some(&real_directory)) {
+            continue;
+        }
         let Some(stat) = fs::metadata(&path).ok().filter(fs::Metadata::is_file) else { continue };
         // Browsers and other programs also write `.part` files.
         if has_extension(&path, "part") && has_extension(&path.with_extension(""), "db") {
@@ -135,7 +140,11 @@ fn read_saved(path: PathBuf, stat: &fs::Metadata) -> SavedSnapshot {
 /// Says why a snapshot does not count as verified, and whether that proves that the file is damaged.
 fn find_problem(path: &Path, size: u64, metadata: &SnapshotMetadata) -> Option<(bool, String)> {
     let expected = metadata.size.0.saturating_add(TRAILER_SIZE as u64);
+    let has_failed = matches!(metadata.verified, Verification::Damaged | Verification::DrillFailed);
     if size != expected && is_compressed(path) {
+        if has_failed {
+            return Some((true, "it failed a verification before another tool compressed it".to_owned()));
+        }
         return Some((false, "not verified: another tool has compressed it".to_owned()));
     }
     if size != expected {

@@ -232,11 +232,16 @@ fn announced_size(file: &File, compression: &Compression) -> Result<Bytes, Damag
     Ok(Bytes(meta.high_water.0.saturating_mul(meta.page_size.into())))
 }
 
-/// Returns how many bytes [`Snapshot::open`] would unpack: 0 if the file is not compressed, `None` if that cannot be read.
+/// Returns how many bytes [`Snapshot::open`] would unpack: 0 if the file is not compressed, `None` if that cannot be read
+/// or a zip file is incomplete.
 pub fn unpacked_size(path: &Path) -> Option<Bytes> {
     let file = open_file(path).ok()?;
     let compression = Compression::detect(&file).ok()?;
-    compression.map_or(Some(Bytes(0)), |compression| announced_size(&file, &compression).ok())
+    match compression {
+        None => Some(Bytes(0)),
+        Some(Compression::CutZip) => None,
+        Some(compression) => announced_size(&file, &compression).ok(),
+    }
 }
 
 /// Opens a file without any check. Of a compressed one, it returns as much as can be unpacked.

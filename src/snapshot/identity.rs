@@ -15,14 +15,11 @@ use itertools::Itertools;
 use super::damage::{Damage, SnapshotError};
 use super::directory::SavedSnapshot;
 use super::file::Snapshot;
-use super::lookup::{KeyAndValue, last_entry};
+use super::lookup::last_entry;
 use super::members::stored_members;
 use super::mvcc::{KeyValue, RevisionKey};
 use crate::model::text::printable;
 use crate::model::{ClusterId, KeyRecord, MemberId, Revision};
-
-/// The proof that two contexts are one cluster reads at most so many revisions of each snapshot.
-const COMPARED_REVISIONS: usize = 200;
 
 /// Does not unpack a compressed file, because that would take too long for each file of a directory.
 fn open(saved: &SavedSnapshot) -> Result<Snapshot, SnapshotError> {
@@ -60,53 +57,6 @@ pub fn is_of_cluster(snapshot: &Snapshot, members: &[MemberId], record: Option<&
         })
     };
     has_member && record.filter(can_have).is_none_or(|record| has_record(snapshot, record) == Ok(true))
-}
-
-/// Gives the snapshots of a context the name of another context with the same cluster id, if the data proves that both are one cluster.
-/// This changes no file.
-pub fn join_renamed_clusters(saved: &mut [SavedSnapshot]) {
-    let mut clusters = by_cluster(saved).into_iter().collect_vec();
-    clusters.sort_by_key(|(_, snapshots)| snapshots.last().copied());
-    for i in 0..clusters.len() {
-        let ((id, _), older) = clusters[i].clone();
-        let Some(&(revision, last)) = older.last() else { continue };
-        // The next snapshot is the one that a compaction has most likely left the record in.
-        let is_successor = |newer: &[(Revision, usize)]| {
-            let next = newer.iter().find(|(next, _)| *next >= revision);
-            next.is_some_and(|(_, next)| is_predecessor(&saved[last], &saved[*next]) == Some(true))
-        };
-        let successor =
-            clusters[i + 1..].iter_mut().find(|((other, _), newer)| *other == id && is_successor(newer));
-        let Some(((_, name), newer)) = successor else { continue };
-        for (_, at) in &older {
-            if let Some(metadata) = &mut saved[*at].metadata {
-                metadata.cluster_name = Some(name.clone());
-            }
-        }
-        newer.extend(older);
-        newer.sort_unstable();
-    }
-}
-
-/// Returns whether `newer` has the last write of `older`, and no other history before it. An earlier record alone proves less: two
-/// clusters that were restored from one snapshot share it.
-fn is_predecessor(older: &SavedSnapshot, newer: &SavedSnapshot) -> Option<bool> {
-    let (older, newer) = (open(older).ok()?, open(newer).ok()?);
-    let (revision, last_write) = writes_up_to(&older, Revision(i64::MAX)).next()?;
-    let mut writes = writes_up_to(&newer, revision).map(|(_, record)| record);
-    let is_in_older = |record: KeyAndValue| last_entry(&older, b"key", &record.0) == Ok(Some(record));
-    Some(writes.next()? == last_write && writes.all(is_in_older))
-}
-
-/// Returns the last record of each revision, the newest first. Skips tombstones, which members remove at different times.
-fn writes_up_to(snapshot: &Snapshot, mut max: Revision) -> impl Iterator<Item = (Revision, KeyAndValue)> {
-    let records = std::iter::from_fn(move || {
-        let record = last_entry(snapshot, b"key", &end_of(max)).ok()??;
-        let key = RevisionKey::read(&record.0).filter(|key| key.main > 0)?;
-        max = Revision(key.main - 1);
-        Some((!key.tombstone).then_some((Revision(key.main), record)))
-    });
-    records.take(COMPARED_REVISIONS).flatten()
 }
 
 /// Returns the revisions and positions of the snapshots of each cluster id and name, the lowest revision first.

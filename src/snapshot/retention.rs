@@ -7,6 +7,7 @@ use std::{fs, io};
 use clap::Args;
 use itertools::Itertools;
 
+use super::compression::is_compressed;
 use super::damage::SnapshotError;
 use super::directory::{SavedSnapshot, read_snapshot};
 use super::file::Snapshot;
@@ -81,15 +82,20 @@ fn keep_of_cluster(
     let Some(newest) = verified.first() else { return keep_all("its cluster has no verified snapshot") };
     let may_be_good = |i: &&usize| !saved[**i].is_verified() && !saved[**i].is_damaged;
     let mut keep: Vec<_> = snapshots.iter().filter(may_be_good).map(|i| (*i, "it may be good")).collect();
+    let is_of_other_tool = |i: &&usize| saved[**i].is_damaged && is_compressed(&saved[**i].path);
+    keep.extend(snapshots.iter().filter(is_of_other_tool).map(|i| (*i, "another tool has compressed it")));
     keep.push((*newest, "newest verified"));
     let revision = |i: usize| saved[i].metadata.as_ref().map(|m| m.revision);
     // A clock can be set back. Then only the revisions show the order of the saves.
     let by_revision =
         verified.iter().copied().sorted_by_key(|i| std::cmp::Reverse(revision(*i))).collect_vec();
+    let mut last = by_revision.iter().take(policy.last as usize).collect_vec();
     if by_revision[0] != *newest {
         keep.push((by_revision[0], "highest revision"));
+        // The clock is still wrong, or a restore has set the revision back.
+        last.extend(verified.iter().take(policy.last as usize));
     }
-    keep.extend(by_revision.iter().take(policy.last as usize).map(|i| (*i, "last")));
+    keep.extend(last.into_iter().unique().map(|i| (*i, "last")));
     for (count, reason, period) in [
         (policy.hourly, "hourly", "%Y%m%d%H"),
         (policy.daily, "daily", "%Y%m%d"),
@@ -321,7 +327,7 @@ mod tests {
             saved
         });
         let three = RetentionPolicy { last: 3, ..LAST };
-        assert_eq!(kept(&saved, three), ["/1-3.db", "/1-10.db", "/1-11.db", "/1-12.db"]);
+        assert_eq!(kept(&saved, three).len(), 6, "a restore would look the same");
         // The clock was corrected before the last save.
         saved[3].taken_at = test_time();
         assert_eq!(kept(&saved, three), ["/1-10.db", "/1-11.db", "/1-12.db"]);
@@ -388,6 +394,29 @@ mod tests {
     }
 
     const TWO: RetentionPolicy = RetentionPolicy { last: 2, ..LAST };
+
+    #[test]
+    fn link_to_a_snapshot_is_not_a_second_snapshot() {
+        let directory = directory_with_two_snapshots(Verification::Full);
+        let link = directory.path().join("x-latest.db");
+        std::os::unix::fs::symlink("new.db", &link).unwrap();
+        std::os::unix::fs::symlink(
+            SnapshotMetadata::path_of("new.db".as_ref()),
+            SnapshotMetadata::path_of(&link),
+        )
+        .unwrap();
+        let saved = list(directory.path()).unwrap().snapshots;
+        assert_eq!(prune(&apply_retention(&saved, LAST), &[]).removed, [directory.path().join("old.db")]);
+    }
+
+    #[test]
+    fn damaged_snapshot_that_another_tool_compressed_is_kept_and_does_not_count() {
+        let directory = directory_with_two_snapshots(Verification::DrillFailed);
+        fs::write(directory.path().join("old.db"), [0x1f, 0x8b, 8, 0]).unwrap();
+        let saved = list(directory.path()).unwrap().snapshots;
+        assert_eq!(crate::snapshot::newest(&saved[1..], ClusterId(1)), None);
+        assert_eq!(prune(&apply_retention(&saved, LAST), &[]), PruneResult::default());
+    }
 
     #[test]
     fn snapshot_without_damage_on_second_read_is_kept() {

@@ -446,8 +446,7 @@ fn full_disk_fails_the_snapshot_and_leaves_no_file() {
     let test = OperationTest::behind_a_proxy();
     fill(&test.cluster, 16, 1, 512);
     // Another process fills the disk as soon as the partial file exists.
-    let fill_disk =
-        "(until ls *.part; do sleep 0.02; done; head -c 300m /dev/zero > junk) >/dev/null 2>&1 & true";
+    let fill_disk = "(until ls *.part; do sleep 0.02; done; fallocate -l 300m junk) >/dev/null 2>&1 & true";
     let mut p = test.etcdtop_on_a_small_disk(&test.snapshots(), "400m", fill_disk);
     p.wait("1 of 1 members healthy");
     test.set_fault(ProxyFault::Delay(Duration::from_millis(20)));

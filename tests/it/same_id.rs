@@ -148,11 +148,10 @@ fn contexts_are_different_clusters_unless_the_data_proves_otherwise() {
     assert_eq!(cluster_id(&only_of_east), cluster_id(&first), "the ids should be equal");
     assert_eq!(prune().code, 0);
     assert_eq!([&only_of_east, &first, &second].map(|file| file.exists()), [true, false, true]);
-    // The context gets another name.
-    west.etcdctl(&["put", "later", "x"]);
+    // Equal data proves nothing either: a staging cluster can be a restored copy of the production cluster.
     let renamed = save(&west, "renamed", "4.db", &[]);
     assert_eq!(prune().code, 0);
-    assert_eq!([&only_of_east, &second, &renamed].map(|file| file.exists()), [true, false, true]);
+    assert_eq!([&only_of_east, &second, &renamed].map(|file| file.exists()), [true, true, true]);
 }
 
 #[test]

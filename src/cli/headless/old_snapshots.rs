@@ -13,8 +13,7 @@ use crate::model::text::printable;
 use crate::model::{Bytes, ClusterView};
 use crate::ops::{SnapshotLister, is_generated_name, name_in_metadata};
 use crate::snapshot::{
-    DirectoryListing, PruneDecision, RetentionPolicy, SavedSnapshot, apply_retention, join_renamed_clusters,
-    mark_shared_ids, prune,
+    DirectoryListing, PruneDecision, RetentionPolicy, SavedSnapshot, apply_retention, mark_shared_ids, prune,
 };
 
 /// What retention decided about the snapshots of one cluster.
@@ -53,10 +52,8 @@ impl OldSnapshots {
             Ok(Err(e)) => return keep_all(format!("{}: {e}", directory.display())),
             Err(_) => return keep_all(format!("{} does not respond", directory.display())),
         };
-        snapshots.retain(|s| s.metadata.as_ref().is_some_and(|m| m.cluster_id == Some(cluster)));
-        let name = name_in_metadata(view);
-        let snapshots = spawn_blocking(move || of_context(snapshots, &name));
-        let mut snapshots = snapshots.await.unwrap_or_default();
+        let own = (Some(cluster), name_in_metadata(view));
+        snapshots.retain(|s| s.metadata.as_ref().is_some_and(|m| m.cluster() == own));
         // Without any key, the data of the cluster cannot be compared with that of its snapshots.
         let revision = |s: &SavedSnapshot| s.metadata.as_ref().map(|m| m.revision);
         if let Some(newer) = snapshots.iter().find(|s| revision(s) > view.revision) {
@@ -119,16 +116,4 @@ impl OldSnapshots {
         }
         out
     }
-}
-
-/// Returns the snapshots that were saved under this name, and those that the data proves to be of the same cluster.
-fn of_context(mut snapshots: Vec<SavedSnapshot>, name: &str) -> Vec<SavedSnapshot> {
-    let name_of = |s: &SavedSnapshot| s.metadata.as_ref().map(|m| m.cluster().1);
-    let Some(own) = snapshots.iter().position(|s| name_of(s).as_deref() == Some(name)) else {
-        return Vec::new();
-    };
-    join_renamed_clusters(&mut snapshots);
-    let joined_name = name_of(&snapshots[own]);
-    snapshots.retain(|s| name_of(s) == joined_name);
-    snapshots
 }

@@ -24,8 +24,8 @@ use crate::ops::last_snapshots_elsewhere;
 use crate::ops::operation_history::read_all;
 use crate::ops::snapshot::other_tools::distribution_snapshots;
 use crate::snapshot::{
-    DirectoryListing, PruneDecision, RetentionPolicy, SavedSnapshot, apply_retention, cluster_in_name,
-    join_renamed_clusters, list, mark_shared_ids, prune,
+    DirectoryListing, PruneDecision, RetentionPolicy, SavedSnapshot, apply_retention, cluster_in_name, list,
+    mark_shared_ids, prune,
 };
 
 #[derive(Args, Debug)]
@@ -185,7 +185,6 @@ pub(super) fn run_prune(settings: &Settings, args: &PruneArgs) -> Result<Exit> {
     listing
         .partial_files
         .retain(|part| part.file_name().and_then(|name| cluster_in_name(name.to_str()?)).is_some());
-    join_renamed_clusters(&mut listing.snapshots);
     let shared_ids = mark_shared_ids(&mut listing.snapshots);
     let decisions = apply_retention(&listing.snapshots, args.keep);
     let rows: Vec<_> = decisions.iter().map(SnapshotRow::with_decision).collect();

@@ -50,10 +50,11 @@ impl OtherToolSearch {
         let members = view.members.iter().filter_map(|m| m.id).collect_vec();
         let mut bytes_left = MAX_UNPACKED_SIZE;
         let mut compare = |path: &Path| {
-            let Some(rest) = bytes_left.checked_sub(unpacked_size(path)?.0) else {
+            let size = unpacked_size(path)?.0;
+            if size > MAX_UNPACKED_SIZE {
                 return Some(self.host.is_snapshot_of_member(path, view));
-            };
-            bytes_left = rest;
+            }
+            bytes_left = bytes_left.checked_sub(size)?;
             match Snapshot::open(path) {
                 Ok(snapshot) => Some(is_of_cluster(&snapshot, &members, record)),
                 Err(SnapshotError::Damaged { .. }) => Some(false),
