@@ -77,6 +77,10 @@ impl EtcdSettings {
         self.values.get(name).map(String::as_str).filter(|value| !value.is_empty())
     }
 
+    pub(super) const fn has_config_file(&self) -> bool {
+        self.config_file.is_some()
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.values.is_empty()
     }

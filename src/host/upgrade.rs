@@ -26,11 +26,25 @@ fn flags_in_use(process: &HostProcess, from: MinorVersion, to: MinorVersion) -> 
     let arguments = parse_flags(&process.command_line());
     let in_use = unsupported_flags(from, to).into_iter().filter_map(|flag| {
         let argument = arguments.get(&flag.name).map(String::as_str);
-        let value = argument.or_else(|| settings.get(&flag.name))?;
-        let prevents_start = argument.is_some() || flag.value.is_some();
-        flag.value.is_none_or(|refused| refused == value).then_some(FlagInUse { flag, prevents_start })
+        let value = argument
+            .or_else(|| settings.get(&flag.name))
+            .or_else(|| settings.get(config_key(&flag.name)?))?;
+        // From a config file, etcd takes the feature gates, but not the settings for its v2 API.
+        let is_read = !settings.has_config_file() || flag.name == "feature-gates";
+        let prevents_start = argument.is_some() || flag.value.is_some() && is_read;
+        flag.refuses(value).then_some(FlagInUse { flag, prevents_start })
     });
-    Ok(in_use.collect())
+    let in_use: Vec<_> = in_use.collect();
+    let has_settings = settings.has_config_file() || std::fs::read(process.path("environ")).is_ok();
+    if in_use.is_empty() && !has_settings {
+        return Err("etcdtop cannot read its environment: run as root");
+    }
+    Ok(in_use)
+}
+
+/// Returns the key of a flag in a config file, if it has another name there.
+fn config_key(flag: &str) -> Option<&'static str> {
+    (flag == "experimental-snapshot-catchup-entries").then_some("experimental-snapshot-catch-up-entries")
 }
 
 fn has_v2_entries(process: &HostProcess) -> Option<bool> {

@@ -3,6 +3,7 @@
 use std::process::Command;
 
 use etcdtop::lab::LabClusterOptions;
+use etcdtop::model::MemberView;
 use etcdtop::model::upgrade::flags::unsupported_flags;
 use etcdtop::model::upgrade::{MinorVersion, V3_5, V3_6, V3_7};
 use rustix::process::Signal;
@@ -46,6 +47,13 @@ pub fn wait_for_version(cluster: &TestCluster, version: &str) {
     });
 }
 
+/// A new cluster has a leader before it has a version.
+async fn wait_for_cluster_version(cluster: &TestCluster) {
+    let has_version = |m: &MemberView| m.metrics.as_ref().is_some_and(|m| m.cluster_version == Some(V3_5));
+    let watch = PollWatch::start(cluster.access(), &cluster.endpoints());
+    watch.wait_until("the cluster version", |view| view.members.iter().any(has_version)).await;
+}
+
 /// Runs `upgrade-check`, and returns a finding of it.
 async fn finding(job: &JobHost, name: &str) -> Option<Value> {
     let report = crate::cli::json(&job.run(&["upgrade-check", TIMEOUT, "-o", "json"]).await);
@@ -63,6 +71,7 @@ async fn expect_plan(job: &JobHost, version: &str, code: i32, text: &str) {
 #[ignore = "make test-rest: older etcd"]
 async fn entries_of_3_5_block_the_upgrade_to_3_7_until_a_raft_snapshot() {
     let (mut cluster, job) = start_single(PATCHED, &[]).await;
+    wait_for_cluster_version(&cluster).await;
     restart(&mut cluster, 0, "3.6").await;
     wait_for_version(&cluster, "3.6");
     let next = finding(&job, "wal_has_3_5_entries").await.unwrap()["next"].to_string();
@@ -96,6 +105,7 @@ async fn entries_of_3_5_block_the_upgrade_to_3_7_until_a_raft_snapshot() {
 #[ignore = "make test-rest: older etcd"]
 async fn removed_flag_blocks_the_upgrade_until_it_is_replaced() {
     let (mut cluster, job) = start_single("3.6", &["--experimental-initial-corrupt-check=true"]).await;
+    wait_for_version(&cluster, "3.6");
     let next = finding(&job, "flag_removed").await.unwrap()["next"].to_string();
     assert!(next.contains("--feature-gates=InitialCorruptCheck=true"), "{next}");
     expect_plan(&job, "3.7", 3, "m1 runs with --experimental-initial-corrupt-check").await;
@@ -133,6 +143,21 @@ async fn removed_key_of_a_config_file_is_a_warning() {
     restart(&mut cluster, 0, "3.7").await;
 }
 
+#[tokio::test]
+#[ignore = "make test-rest: older etcd"]
+async fn feature_gate_of_3_7_blocks_the_downgrade_until_it_is_removed() {
+    let (mut cluster, job) =
+        start_single("3.7", &["--feature-gates=InitialCorruptCheck=true,FastLeaseKeepAlive=false"]).await;
+    wait_for_version(&cluster, "3.7");
+    cluster.etcdctl(&["downgrade", "enable", "3.6"]);
+    wait_for_version(&cluster, "3.6");
+    expect_plan(&job, "3.6", 3, "m1 runs with --feature-gates=FastLeaseKeepAlive").await;
+    cluster.set_flag(0, "--feature-gates", "InitialCorruptCheck=true");
+    restart(&mut cluster, 0, "3.7").await;
+    expect_plan(&job, "3.6", 0, "").await;
+    restart(&mut cluster, 0, "3.6").await;
+}
+
 #[test]
 #[ignore = "make test-rest: older etcd"]
 fn tables_of_flags_agree_with_the_programs() {
@@ -168,6 +193,7 @@ fn tables_of_flags_agree_with_the_programs() {
 #[ignore = "make test-rest: older etcd"]
 async fn old_cluster_version_is_critical_until_the_absent_learner_is_removed() {
     let (mut cluster, job) = start_single(PATCHED, &[]).await;
+    wait_for_cluster_version(&cluster).await;
     let learner = cluster.add_member_slot().unwrap();
     let url = cluster.members()[learner].peer_url.clone();
     cluster.etcdctl(&["member", "add", "m2", "--learner", "--peer-urls", &url]);

@@ -24,6 +24,13 @@ pub(super) fn check_flags(
             if *prevents_start {
                 let line = format!("{name} runs with --{text}, and {target} does not start with it");
                 check.add("flag_removed", Severity::Critical, line, next);
+            } else if flag.name.ends_with("peer-skip-client-san-verification") {
+                let line =
+                    format!("{name} has {text}, and {target} ignores it, so it can refuse the other members");
+                let next = format!(
+                    "{next}. In a config file, the key is skip-client-san-verification below peer-transport-security"
+                );
+                check.add("setting_ignored", Severity::Critical, line, next);
             } else {
                 let line =
                     format!("{name} has {text} in its environment or config file, and {target} ignores it");

@@ -44,26 +44,27 @@ fn old_entries(m: &MemberView, evidence: &UpgradeEvidence) -> OldEntries {
 pub(super) fn check_wal(view: &ClusterView, evidence: &UpgradeEvidence) -> Option<UpgradeCheck> {
     let mut check = UpgradeCheck::new("wal", "entries of 3.5 that 3.7 would have to replay");
     let members = view.members.iter().filter(|m| m.listed && minor_of(m) == Some(V3_6)).collect_vec();
-    let select = |wanted| {
-        let found = members.iter().copied().filter(|m| old_entries(m, evidence) == wanted).collect_vec();
-        let names = found.iter().map(|m| shell_quoted(&m.label())).join(" ");
-        let command = view.connection.etcdtop(&format!("member restart {names}"));
-        let cure = format!(
-            "start 3.6 once with --snapshot-count=1, and remove that flag at the next start: {command}"
-        );
-        (!found.is_empty()).then(|| (join_labels(found), cure))
+    let having = |states: &[OldEntries]| {
+        members.iter().copied().filter(|m| states.contains(&old_entries(m, evidence))).collect_vec()
     };
-    if let Some((labels, cure)) = select(OldEntries::Found) {
+    // All members get the same entries, so the cure is also for those whose WAL was not read.
+    let suspects = having(&[OldEntries::Found, OldEntries::Likely, OldEntries::Unknown]);
+    let names = suspects.iter().map(|m| shell_quoted(&m.label())).join(" ");
+    let command = view.connection.etcdtop(&format!("member restart {names}"));
+    let cure =
+        format!("start 3.6 once with --snapshot-count=1, and remove that flag at the next start: {command}");
+    let select = |state| Some(join_labels(having(&[state]))).filter(|labels| !labels.is_empty());
+    if let Some(labels) = select(OldEntries::Found) {
         let line = format!("3.7 would panic at entries of 3.5 in the WAL of {labels}");
-        check.add("wal_has_3_5_entries", Severity::Critical, line, cure);
+        check.add("wal_has_3_5_entries", Severity::Critical, line, cure.clone());
     }
-    if let Some((labels, cure)) = select(OldEntries::Likely) {
+    if let Some(labels) = select(OldEntries::Likely) {
         let line = format!(
             "3.7 can panic at entries of 3.5 in the WAL of {labels}: no raft snapshot since the upgrade to 3.6"
         );
-        check.add("no_raft_snapshot", Severity::Critical, line, cure);
+        check.add("no_raft_snapshot", Severity::Critical, line, cure.clone());
     }
-    if let Some((labels, cure)) = select(OldEntries::Unknown) {
+    if let Some(labels) = select(OldEntries::Unknown) {
         check.not_checked.push(format!(
             "the WAL of {labels} was not read, and 3.7 panics at entries of 3.5. If the cluster has ever run 3.5, run \
              upgrade-check on each host, or {cure}"

@@ -86,6 +86,10 @@ const ADDED_IN_3_6: FlagTable = &[
     ("warning-unary-request-duration", ""),
 ];
 
+/// The value is the name of a feature gate.
+const ADDED_IN_3_7: FlagTable =
+    &[("feature-gates=FastLeaseKeepAlive", ""), ("feature-gates=PriorityRequest", "")];
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UnsupportedFlag {
     /// The name has no dashes before it.
@@ -97,6 +101,11 @@ pub struct UnsupportedFlag {
 }
 
 impl UnsupportedFlag {
+    /// Returns whether the new version refuses the flag with this value, which can be a list such as `A=true,B=false`.
+    pub fn refuses(&self, value: &str) -> bool {
+        self.value.is_none_or(|refused| value.split([',', '=']).any(|part| part.trim() == refused))
+    }
+
     fn replaced(name: String, replacement: String) -> Self {
         Self { name, value: None, replacement: Some(replacement) }
     }
@@ -125,6 +134,7 @@ pub fn unsupported_flags(from: MinorVersion, to: MinorVersion) -> Vec<Unsupporte
         (V3_5, V3_6) => of_table(REMOVED_IN_3_6).collect(),
         (V3_6, V3_7) => of_table(REMOVED_IN_3_7).chain(renamed("experimental-", "")).chain(gates).collect(),
         (V3_6, V3_5) => of_table(ADDED_IN_3_6).chain(renamed("", "experimental-")).collect(),
+        (V3_7, V3_6) => of_table(ADDED_IN_3_7).collect(),
         _ => Vec::new(),
     }
 }
