@@ -120,19 +120,25 @@ async fn run_sequence(seed: u64, tally: &mut Tally) -> Result<(), String> {
     site.check_writes().await
 }
 
-/// `FAULT_SEEDS` is one seed, or a range such as `1-200`.
+/// `FAULT_SEEDS` is one seed, or a range such as `1-200`. The default seeds have a restore, a restart, and killed and hung members.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "make test-rest: slow; make test-faults runs 200 seeds"]
 async fn sequences_do_no_harm() {
-    let seeds = std::env::var("FAULT_SEEDS").unwrap_or_else(|_| "1-3".into());
+    let seeds = std::env::var("FAULT_SEEDS").unwrap_or_else(|_| "10-12".into());
     let (first, last) = seeds.split_once('-').unwrap_or((&seeds, &seeds));
     let mut tally = Tally::new();
-    for seed in first.parse().unwrap()..=last.parse().unwrap() {
+    let (first, last): (u64, u64) = (first.parse().unwrap(), last.parse().unwrap());
+    for seed in first..=last {
         if let Err(harm) = Box::pin(run_sequence(seed, &mut tally)).await {
             panic!("{harm}\nTo repeat this sequence: make test-faults SEEDS={seed}");
         }
     }
     println!("commands by operation and exit code: {tally:?}");
+    // A program that refuses everything does no harm either.
+    let must_work = |operation: &&Operation| last - first >= 30 && **operation != Operation::RecoverQuorum;
+    for operation in Operation::ALL.iter().filter(must_work) {
+        assert!(tally.contains_key(&(*operation, 0)), "{operation:?} has never worked");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
