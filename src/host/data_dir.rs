@@ -100,7 +100,11 @@ impl DataDir {
 
     /// The new data gets the owner of the old data, or of the nearest directory that exists.
     pub fn owner(&self) -> io::Result<FileOwner> {
-        self.member().ancestors().find_map(|p| FileOwner::read(p).ok()).ok_or(ErrorKind::NotFound.into())
+        self.member()
+            .ancestors()
+            .filter(|p| p.is_dir())
+            .find_map(|p| FileOwner::read(p).ok())
+            .ok_or(ErrorKind::NotFound.into())
     }
 
     /// Returns whether an earlier run of this restore has started to replace a separate WAL directory.
@@ -213,7 +217,7 @@ impl RestoreDirectory<'_> {
         if self.data.is_in_use()? || wal_dir.map_or(Ok(false), is_wal_in_use)? {
             return Err(in_use());
         }
-        if member.exists() {
+        if member.is_dir() {
             let old = self.path().join(self.unused_name("old"));
             // There is no sync between the two renames, because an etcd that starts in this gap creates an empty database.
             fs::rename(&member, &old)?;
@@ -223,8 +227,13 @@ impl RestoreDirectory<'_> {
             }
         }
         if let Some(wal) = wal {
+            // With a file in the place of `member`, an etcd that starts after a reboot exits, and does not create an empty database.
+            if !member.is_file() {
+                File::create_new(&member)?;
+            }
             sync_parent(&member)?;
             wal.replace()?;
+            fs::remove_file(&member)?;
         }
         move_durably(&new, &member)?;
         self.directory.sync_all()
@@ -408,7 +417,7 @@ pub fn is_wal_in_use(directory: &Path) -> io::Result<bool> {
 fn is_locked(path: &Path, lock: fn(File, FlockOperation) -> rustix::io::Result<()>) -> io::Result<bool> {
     let file = rustix::fs::open(path, OFlags::NONBLOCK | OFlags::CLOEXEC, Mode::empty());
     match file.and_then(|file| lock(file.into(), FlockOperation::NonBlockingLockShared)) {
-        Ok(()) | Err(Errno::NOENT) => Ok(false),
+        Ok(()) | Err(Errno::NOENT | Errno::NOTDIR) => Ok(false),
         Err(Errno::WOULDBLOCK) => Ok(true),
         Err(e) => Err(e.into()),
     }

@@ -62,7 +62,7 @@ impl DataDir {
         let (written_at, id) = journals.max()?;
         let is_interrupted = match self.stage(&id) {
             RestoreStage::NotPrepared | RestoreStage::Finished => false,
-            RestoreStage::Prepared => has_stopped_pods || !self.member().exists(),
+            RestoreStage::Prepared => has_stopped_pods || !self.member().is_dir(),
             // If etcd has run since, the member is down for a new reason.
             RestoreStage::Replaced => {
                 has_stopped_pods || modified(&self.database()).is_some_and(|at| Some(at) <= written_at)

@@ -23,7 +23,14 @@ impl Refusal {
 
 impl fmt::Display for Refusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let separator = if self.reason.contains(": ") { "; " } else { ": " };
+        let is_sentence = self.next.starts_with(char::is_uppercase);
+        let separator = if is_sentence {
+            ". "
+        } else if self.reason.contains(": ") {
+            "; "
+        } else {
+            ": "
+        };
         write!(f, "{}{separator}{}", self.reason, self.next)
     }
 }

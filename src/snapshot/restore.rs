@@ -279,7 +279,7 @@ fn replace_data(options: &RestoreOptions<'_>) -> RestoreStep {
         let [wal, old_wal] = [wal, &old_wal].map(shell_quoted);
         // Unlike mv, cp gives the files the SELinux label of their new directory.
         parts.extend([
-            format!("mkdir -p {wal} && chown --reference={dir} {wal} && mkdir {old_wal}"),
+            format!("mkdir -p {wal} && chown -h --reference={dir} {wal} && mkdir {old_wal}"),
             format!("find {wal}/ -maxdepth 1 -name '*.wal' -exec mv -t {old_wal} {{}} +"),
             format!("cp -p {new_member}/wal/*.wal {wal} && sync {wal} {wal}/*.wal && rm -r {new_member}/wal"),
         ]);

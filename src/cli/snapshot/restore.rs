@@ -123,11 +123,8 @@ pub(in crate::cli) async fn check_and_restore(
     let mut checks = RestoreChecks::new(restore, |line| stderr_line!("etcdtop: warning: {line}")).await;
     if settings.read_only.value {
         // A dry run is allowed in read-only mode.
-        let result = if args.dry_run { CheckResult::Warn } else { CheckResult::Block };
-        checks.add(
-            result,
-            format!("read-only ({}): a restore needs a run without that setting", settings.read_only.origin),
-        );
+        let reason = format!("read-only ({})", settings.read_only.origin);
+        checks.block_or_warn(!args.dry_run, reason, "a restore needs a run without that setting");
     }
     let steps = RestoreAction::remaining(restore);
     let mut report = RestoreReport::new(restore, &steps, &checks.all);

@@ -7,12 +7,13 @@ use std::path::Path;
 use itertools::Itertools;
 
 use super::target::{MemberRestore, quoted};
-use super::wal::WalSetting;
+use super::wal::{WalSetting, has_foreign_link};
 use crate::host::Etcdutl;
 use crate::host::data_dir::{RestoreStage, is_wal_in_use, wal_files};
 use crate::host::static_pods::{API_SERVER, ETCD, MANIFESTS};
 use crate::model::Bytes;
 use crate::model::known_defects::{Release, minor_release};
+use crate::ops::conditions::{Refusal, WAIT};
 use crate::ops::plan::CheckResult::{self, Block, Pass, Warn};
 use crate::ops::plan::PreflightCheck;
 use crate::snapshot::{
@@ -26,7 +27,7 @@ pub struct RestoreChecks {
 }
 
 impl RestoreChecks {
-    pub(super) const LOCKED: &str = "another restore uses this data directory: wait until it has finished";
+    pub(super) const LOCKED: &str = "another restore uses this data directory";
 
     /// Changes nothing, except that it may mount the image of etcd for a moment. `warn` reports an image that stays mounted.
     pub async fn new(restore: &MemberRestore, warn: impl Fn(&str)) -> Self {
@@ -52,8 +53,22 @@ impl RestoreChecks {
         checks
     }
 
-    pub fn add(&mut self, result: CheckResult, line: impl Into<String>) {
-        self.all.push(PreflightCheck::new(result, line));
+    pub(super) fn pass(&mut self, line: impl Into<String>) {
+        self.all.push(PreflightCheck::new(Pass, line));
+    }
+
+    pub(super) fn warn(&mut self, line: impl Into<String>) {
+        self.all.push(PreflightCheck::new(Warn, line));
+    }
+
+    /// `next` tells the user how to get further.
+    pub(super) fn block(&mut self, reason: impl Into<String>, next: impl Into<String>) {
+        self.block_or_warn(true, reason, next);
+    }
+
+    pub fn block_or_warn(&mut self, blocks: bool, reason: impl Into<String>, next: impl Into<String>) {
+        let result = if blocks { Block } else { Warn };
+        self.all.push(PreflightCheck::new(result, Refusal::new(reason, next).to_string()));
     }
 
     pub fn first(&self, result: CheckResult) -> Option<&str> {
@@ -75,27 +90,25 @@ impl RestoreChecks {
                     quoted(file.parent().unwrap_or(file))
                 ),
             };
-            self.add(Block, format!("the {source} is not valid: {damage}. {remedy}"));
+            self.block(format!("the {source} is not valid: {damage}"), remedy);
         } else {
-            self.add(Pass, format!("the {source} is verified"));
+            self.pass(format!("the {source} is verified"));
         }
         if matches!(restore.platform, Platform::K3s | Platform::OpenShift) {
             let command = restore.plan_command();
-            self.add(
-                Block,
-                format!(
-                    "k3s, RKE2 and OpenShift have their own restore, which this command names: {command}"
-                ),
+            self.block(
+                "k3s, RKE2 and OpenShift have their own restore",
+                format!("This command names it: {command}"),
             );
         }
         if restore.metadata.as_ref().is_some_and(|metadata| metadata.verified == Verification::DrillFailed) {
-            self.add(Warn, "a restore drill of this snapshot has failed: use another one if you can");
+            self.warn("a restore drill of this snapshot has failed: use another one if you can");
         }
         for line in restore.state.warnings(restore.source()) {
-            self.add(Warn, line);
+            self.warn(line);
         }
         if !is_db && file.starts_with(restore.data.member()) {
-            self.add(Block, "the file is part of the data that is replaced: restore a copy of it");
+            self.block("the file is part of the data that is replaced", "restore a copy of it");
         }
     }
 
@@ -109,14 +122,14 @@ impl RestoreChecks {
         };
         let urls = restore.members.iter().flat_map(|(_, urls)| urls);
         if let Some(url) = urls.clone().find(|url| !is_valid(url)) {
-            self.add(
-                Block,
-                format!("{url} is not a peer URL: write it in --initial-cluster like https://10.0.0.1:2380"),
+            self.block(
+                format!("{url} is not a peer URL"),
+                "write it in --initial-cluster like https://10.0.0.1:2380",
             );
         } else if let Some(url) = urls.duplicates().next() {
-            self.add(
-                Block,
-                format!("{url} is listed twice: give each member its own peer URL in --initial-cluster"),
+            self.block(
+                format!("{url} is listed twice"),
+                "give each member its own peer URL in --initial-cluster",
             );
         }
     }
@@ -128,22 +141,25 @@ impl RestoreChecks {
         let manifests = [&pods.running, &pods.stopped].into_iter().filter(|_| moves_pods);
         for directory in [&data.path].into_iter().chain(&restore.wal_dir).chain(manifests) {
             if let Err(reason) = check_directory(directory) {
-                return self.add(
-                    Block,
-                    format!("{reason}: check the path, run as root, or mount its disk read-write"),
-                );
+                return self.block(reason, "check the path, run as root, or mount its disk read-write");
             }
         }
         let device = |path: &Path| path.ancestors().find_map(|p| p.metadata().ok()).map(|stat| stat.dev());
         if moves_pods && device(&pods.running) != device(&pods.stopped) {
             let (from, to, command) =
                 (pods.running.display(), pods.stopped.display(), restore.plan_command());
-            self.add(Block, format!("{from} and {to} are on different disks, so a rename cannot move the manifests. Restore by hand: {command}"));
+            self.block(
+                format!("{from} and {to} are on different disks, so a rename cannot move the manifests"),
+                format!("Restore by hand: {command}"),
+            );
         }
         match data.check_start(&restore.id.to_string()) {
             Ok(()) => {}
-            Err(e) if e.kind() == ErrorKind::WouldBlock => self.add(Block, Self::LOCKED),
-            Err(e) => self.add(Block, format!("{}: {e}", data.path.display())),
+            Err(e) if e.kind() == ErrorKind::WouldBlock => self.block(Self::LOCKED, WAIT),
+            Err(e) => self.block(
+                format!("{}: {e}", data.path.display()),
+                "check the path, run as root, or mount its disk read-write",
+            ),
         }
     }
 
@@ -154,14 +170,11 @@ impl RestoreChecks {
         let (directory, free, needed) =
             (directory.display(), space.free, Bytes(size.0.saturating_add(RESTORE_WAL_SIZE.0)));
         match free.0.checked_sub(needed.0).map(Bytes) {
-            None => self.add(Block, format!(
-                "{directory} has {free} free, and the restore needs {needed}, of which the WAL takes {RESTORE_WAL_SIZE}. Free {} on that disk, or stop etcd and move the old data to another disk. Earlier restores leave their files in restore-* there",
-                Bytes(needed.0 - free.0)
-            )),
+            None => self.block(format!("{directory} has {free} free, and the restore needs {needed}, of which the WAL takes {RESTORE_WAL_SIZE}"), format!("Free {} on that disk, or stop etcd and move the old data to another disk. Failed restores leave files in restore-*/partial-* there", Bytes(needed.0 - free.0))),
             Some(left) if left < spare_space(needed) => {
-                self.add(Warn, format!("only {left} stay free in {directory}, and etcd stops when its disk is full: free space soon"));
+                self.warn(format!("only {left} stay free in {directory}, and etcd stops when its disk is full: free space soon"));
             }
-            Some(_) => self.add(Pass, format!("the disk of {directory} has space for {needed}")),
+            Some(_) => self.pass(format!("the disk of {directory} has space for {needed}")),
         }
     }
 
@@ -171,46 +184,58 @@ impl RestoreChecks {
         let stored = wal_setting.directory().map_or_else(|| data.wal(), Path::to_owned);
         let is_certain = request.moves_pods && *wal_setting == WalSetting::Default;
         let (is_named, wal) = (request.wal_dir.is_some(), used.display());
+        if let Some(named) = request.wal_dir.as_deref().filter(|named| has_foreign_link(named)) {
+            return self.block(
+                format!("{} has a link of another user", named.display()),
+                "check where it leads, and name that path with --wal-dir",
+            );
+        }
         match wal_setting {
             WalSetting::Unresolved(value) if !is_named => {
-                return self.add(Block, format!("etcd runs with --wal-dir={value}, whose path on this host is unknown: name that path with --wal-dir"));
+                return self.block(
+                    format!("etcd runs with --wal-dir={value}, whose path on this host is unknown"),
+                    "name that path with --wal-dir",
+                );
             }
-            WalSetting::Default | WalSetting::Directory(_) if stored != used => self.add(
-                if request.moves_pods { Block } else { Warn },
-                format!("the settings of etcd have the WAL in {}, not in {wal}: remove --wal-dir, or correct the settings", stored.display()),
+            WalSetting::Default | WalSetting::Directory(_) if stored != used => self.block_or_warn(
+                request.moves_pods,
+                format!("the settings of etcd have the WAL in {}, not in {wal}", stored.display()),
+                "remove --wal-dir, or correct the settings",
             ),
             _ => {}
         }
         if restore.wal_dir.is_none() {
             if data.has_separate_wal(&restore.id.to_string()) {
-                self.add(
-                    Block,
-                    "an earlier run of this restore had a separate WAL directory: use the same --wal-dir",
+                self.block(
+                    "an earlier run of this restore had a separate WAL directory",
+                    "use the same --wal-dir",
                 );
             } else if !is_named && !is_certain && data.member().join("snap").exists() && !used.exists() {
-                self.add(Block, format!(
-                    "the old data has no WAL, so etcd may run with --wal-dir, and would start with its old WAL. Name that directory with --wal-dir. If etcd has no such setting, use --wal-dir={}",
-                    quoted(&used)
-                ));
+                self.block("the old data has no WAL, so etcd may run with --wal-dir, and would start with its old WAL", format!("Name that directory with --wal-dir. If etcd has no such setting, use --wal-dir={}", quoted(&used)));
             }
         } else if used.starts_with(data.member()) {
-            self.add(Block, format!("{wal} is inside the data that is replaced: remove --wal-dir from the settings of etcd and from this command"));
+            self.block(
+                format!("{wal} is inside the data that is replaced"),
+                "remove --wal-dir from the settings of etcd and from this command",
+            );
         } else if !used.parent().is_some_and(Path::exists) {
-            self.add(
-                Block,
-                format!("the parent of {wal} does not exist: check the path, and that its disk is mounted"),
+            self.block(
+                format!("the parent of {wal} does not exist"),
+                "check the path, and that its disk is mounted",
             );
         } else if is_wal_in_use(&used).unwrap_or(false) && !data.is_in_use().unwrap_or(true) {
-            self.add(
-                Block,
-                format!("an etcd with another data directory uses {wal}: check --wal-dir, or stop that etcd"),
+            self.block(
+                format!("an etcd with another data directory uses {wal}"),
+                "check --wal-dir, or stop that etcd",
             );
         } else {
             if restore.stage == RestoreStage::NotPrepared && wal_files(&used).unwrap_or_default().is_empty() {
-                self.add(Warn, format!("{wal} has no WAL: check that it is etcd's --wal-dir"));
+                self.warn(format!("{wal} has no WAL: check that it is etcd's --wal-dir"));
             }
-            self.add(Pass, format!("the WAL in {wal} is replaced too"));
-            self.check_space(&used, Bytes(0));
+            self.pass(format!("the WAL in {wal} is replaced too"));
+            if restore.stage == RestoreStage::NotPrepared {
+                self.check_space(&used, Bytes(0));
+            }
         }
     }
 
@@ -221,34 +246,42 @@ impl RestoreChecks {
         let is_later =
             |other: &String| *other > id.to_string() && data.stage(other) >= RestoreStage::Replaced;
         if !has_id && restore.name != *first {
-            self.add(Block, format!("all members need the same --restore-id: restore {first} first, which prints the command for this host. If the host of {first} is lost, restore the cluster without it: {}", restore.command_without_first_member()));
+            self.block("all members need the same --restore-id", format!("restore {first} first, which prints the command for this host. If the host of {first} is lost, restore the cluster without it: {}", restore.command_without_first_member()));
         } else if !has_id && *stage == RestoreStage::Finished {
-            self.add(
-                Block,
-                format!("this snapshot was already restored here, with --restore-id={id}. {again}"),
-            );
+            self.block(format!("this snapshot was already restored here, with --restore-id={id}"), again);
         } else if let Some(later) = data.restore_ids().find(is_later).filter(|_| has_id) {
-            self.add(Block, format!("the later restore {later} has replaced the data. {again}"));
+            self.block(format!("the later restore {later} has replaced the data"), again);
         } else if *stage >= RestoreStage::Prepared {
             match data.restored_name(&id.to_string()) {
                 Some(name) if name == restore.name => {}
-                Some(name) => self.add(Block, format!("this host was restored as {name}, not as {}. {again}", restore.name)),
-                None => self.add(Block, format!("the restored data is no longer in place. If the restored cluster works, replace this member. {again}")),
+                Some(name) => {
+                    self.block(format!("this host was restored as {name}, not as {}", restore.name), again);
+                }
+                None => self.block(
+                    "the restored data is no longer in place",
+                    format!("If the restored cluster works, replace this member. {again}"),
+                ),
             }
         }
     }
 
     fn check_etcd_is_stopped(&mut self, restore: &MemberRestore) {
         match restore.data.is_in_use() {
-            Ok(false) => self.add(Pass, "no etcd uses the data directory"),
+            Ok(false) => self.pass("no etcd uses the data directory"),
             Ok(true) if restore.request.survivor.is_some() && !restore.request.moves_pods => {
-                self.add(Block, "etcd runs on this data directory: stop it (systemctl stop etcd)");
+                self.block("etcd runs on this data directory", "stop it (systemctl stop etcd)");
             }
             Ok(true) if restore.request.moves_pods => {
-                self.add(Warn, "etcd runs on this data directory, and will be stopped. If only this member is broken, run etcdtop member replace on the host of a healthy member instead");
+                self.warn("etcd runs on this data directory, and will be stopped. If only this member is broken, run etcdtop member replace on the host of a healthy member instead");
             }
-            Ok(true) => self.add(Block, "etcd runs on this data directory: stop it on every host (systemctl stop etcd), or use --static-pods on a kubeadm host"),
-            Err(e) => self.add(Block, format!("cannot check whether etcd uses {}: {e}. Run as root or as the user of etcd", restore.data.path.display())),
+            Ok(true) => self.block(
+                "etcd runs on this data directory",
+                "stop it on every host (systemctl stop etcd), or use --static-pods on a kubeadm host",
+            ),
+            Err(e) => self.block(
+                format!("cannot check whether etcd uses {}: {e}", restore.data.path.display()),
+                "Run as root or as the user of etcd",
+            ),
         }
     }
 
@@ -256,37 +289,34 @@ impl RestoreChecks {
         let (data, member) = (&restore.data.path, restore.data.member());
         let directory = data.display();
         let device = data.metadata().map(|stat| stat.dev()).ok();
-        for path in [member.clone(), member.join("wal"), member.join("snap")] {
+        // An interrupted run can leave a file there.
+        let is_placeholder = restore.stage == RestoreStage::Prepared
+            && member.symlink_metadata().is_ok_and(|stat| stat.is_file());
+        for path in
+            [member.clone(), member.join("wal"), member.join("snap")].iter().filter(|_| !is_placeholder)
+        {
             if path.symlink_metadata().is_ok_and(|stat| !stat.is_dir() || Some(stat.dev()) != device) {
-                self.add(
-                    Block,
-                    format!(
-                        "{} is a link or a mount point, which a rename cannot replace. Remove the link or unmount it, which keeps the old files. After the restore, you can move the new files there",
-                        path.display()
-                    ),
-                );
+                self.block(format!("{} is a link or a mount point, which a rename cannot replace", path.display()), "Replace it by a directory with a copy of its files. Remove a mount from fstab too, or the old files return at the next boot");
             }
         }
         if data.join("snap/db").exists() {
-            self.add(Block, format!("{directory} is inside a data directory: use its parent as --data-dir"));
+            self.block(format!("{directory} is inside a data directory"), "use its parent as --data-dir");
         } else if !data.parent().is_some_and(Path::exists) {
-            self.add(
-                Block,
-                format!(
-                    "the parent of {directory} does not exist: check the path, and that its disk is mounted"
-                ),
+            self.block(
+                format!("the parent of {directory} does not exist"),
+                "check the path, and that its disk is mounted",
             );
         } else if !data.exists() {
-            self.add(Warn, format!("{directory} does not exist, and gets the owner of its parent: check the path. If etcd runs as another user, first create the directory for that user"));
+            self.warn(format!("{directory} does not exist, and gets the owner of its parent: check the path. If etcd runs as another user, first create the directory for that user"));
         } else if !member.exists() && restore.stage == RestoreStage::NotPrepared {
-            self.add(Warn, format!("{directory} has no data of etcd: check that it is etcd's --data-dir. If etcd has a --wal-dir, this plan must name it"));
+            self.warn(format!("{directory} has no data of etcd: check that it is etcd's --data-dir. If etcd has a --wal-dir, this plan must name it"));
         }
         if let Ok(owner) = restore.data.owner() {
             let (uid, gid) = (owner.uid, owner.gid);
             if [0, uid].contains(&rustix::process::geteuid().as_raw()) {
-                self.add(Pass, format!("the new data will belong to user {uid} and group {gid}"));
+                self.pass(format!("the new data will belong to user {uid} and group {gid}"));
             } else {
-                self.add(Block, format!("the data must belong to user {uid}: run as that user or as root"));
+                self.block(format!("the data must belong to user {uid}"), "run as that user or as root");
             }
         }
     }
@@ -297,57 +327,75 @@ impl RestoreChecks {
         if moves_pods || restore.stage < RestoreStage::Replaced {
             let must_stop: &[&str] = if moves_pods { &MANIFESTS } else { &[ETCD] };
             for copy in pods.copies(must_stop, &restore.data.path) {
-                self.add(
-                    Block,
-                    format!(
-                        "the kubelet also reads {}, so its pod would not stop: move it out of that directory",
-                        copy.display()
-                    ),
+                self.block(
+                    format!("the kubelet also reads {}, so its pod would not stop", copy.display()),
+                    "move it out of that directory",
                 );
             }
         }
         let pod = match &restore.etcd_pod {
             Ok(Some(pod)) => pod,
             Ok(None) if moves_pods => {
-                return self
-                    .add(Block, format!("--static-pods needs {}, which does not exist: remove that flag, or use --manifest-dir", path.display()));
+                return self.block(
+                    format!("--static-pods needs {}, which does not exist", path.display()),
+                    "remove that flag, or use --manifest-dir",
+                );
             }
             Ok(None) => return,
             Err(e) => {
-                return self.add(Block, format!("the settings of etcd's static pod are unknown, because {e}. Correct that, or restore by hand: {}", restore.plan_command()));
+                return self.block(
+                    format!("the settings of etcd's static pod are unknown, because {e}"),
+                    format!("Correct that, or restore by hand: {}", restore.plan_command()),
+                );
             }
         };
         let Some(directory) = pod.data_directory() else {
-            let reason = pod.manifest.mount_in_data(&pod.settings).map_or_else(
-                || "has no --data-dir in a hostPath without subPath. Correct that, or restore by hand".into(),
-                |at| format!("has a separate volume at {}, which would keep its old files. Replace them too in a restore by hand", at.display()),
+            let (reason, next) = pod.manifest.mount_in_data(&pod.settings).map_or_else(
+                || {
+                    (
+                        "has no --data-dir in a hostPath without subPath".into(),
+                        "Correct that, or restore by hand",
+                    )
+                },
+                |at| {
+                    let reason =
+                        format!("has a separate volume at {}, which would keep its old files", at.display());
+                    (reason, "Replace them too in a restore by hand")
+                },
             );
-            return self.add(Block, format!("etcd's static pod {reason}: {}", restore.plan_command()));
+            return self
+                .block(format!("etcd's static pod {reason}"), format!("{next}: {}", restore.plan_command()));
         };
         if directory != restore.data.path {
-            let line = format!(
-                "etcd's static pod does not use {}. To restore that pod, use --data-dir={}",
-                restore.data.path.display(),
-                quoted(&directory)
+            return self.block_or_warn(
+                moves_pods,
+                format!("etcd's static pod does not use {}", restore.data.path.display()),
+                format!("To restore that pod, use --data-dir={}", quoted(&directory)),
             );
-            return self.add(if moves_pods { Block } else { Warn }, line);
         }
         if !moves_pods && (pods.has_stopped_pods() || restore.stage < RestoreStage::Replaced) {
-            self.add(Block, "etcd is a static pod, which must stop before the restore and start after it: use --static-pods");
+            self.block(
+                "etcd is a static pod, which must stop before the restore and start after it",
+                "use --static-pods",
+            );
         }
         for name in
             MANIFESTS.iter().filter(|n| pods.running.join(n).exists() && pods.stopped.join(n).exists())
         {
-            self.add(Block, format!("{name} is also in {}: move the older one away", pods.stopped.display()));
+            self.block(format!("{name} is also in {}", pods.stopped.display()), "move the older one away");
         }
-        for (flag, value, result) in
-            [("name", &restore.name, Block), ("initial-advertise-peer-urls", &restore.peer_urls, Warn)]
+        for (flag, value, blocks) in
+            [("name", &restore.name, true), ("initial-advertise-peer-urls", &restore.peer_urls, false)]
         {
             let Some(found) = pod.settings.get(flag).filter(|found| found != value) else { continue };
             if found.contains("$(") {
-                self.add(Warn, format!("--{flag} of etcd's static pod is unknown, because the kubelet sets {found}: check that it is {value}"));
+                self.warn(format!("--{flag} of etcd's static pod is unknown, because the kubelet sets {found}: check that it is {value}"));
             } else {
-                self.add(result, format!("etcd's static pod has --{flag}={found}, not {value}: check --name and --initial-cluster"));
+                self.block_or_warn(
+                    blocks,
+                    format!("etcd's static pod has --{flag}={found}, not {value}"),
+                    "check --name and --initial-cluster",
+                );
             }
         }
         let tag = pod.manifest.image().and_then(|image| image.split('@').next()?.rsplit(':').next());
@@ -357,10 +405,10 @@ impl RestoreChecks {
             && found != needed
         {
             let line = format!(
-                "the snapshot is of etcd {}.{}, and the static pod runs {}.{}: change its image",
+                "the snapshot is of etcd {}.{}, and the static pod runs {}.{}",
                 needed.0, needed.1, found.0, found.1
             );
-            self.add(if found < needed { Block } else { Warn }, line);
+            self.block_or_warn(found < needed, line, "change its image");
         }
         self.check_api_server(restore);
     }
@@ -370,16 +418,17 @@ impl RestoreChecks {
         let Some(manifest) = restore.request.pods.read(API_SERVER).transpose() else { return };
         let roots = restore.kubernetes_roots.iter().map(|root| String::from_utf8_lossy(root)).collect_vec();
         let Some(saved) = roots.first() else {
-            return self.add(Block, "the snapshot has no Kubernetes namespaces, so the kubelets would stop all pods: use another snapshot");
+            return self.block(
+                "the snapshot has no Kubernetes namespaces, so the kubelets would stop all pods",
+                "use another snapshot",
+            );
         };
         let Ok(manifest) = manifest else { return };
         let prefix = manifest.flag("etcd-prefix").unwrap_or_else(|| "/registry".into());
         if !prefix.contains("$(")
             && !roots.iter().any(|root| root.trim_matches('/') == prefix.trim_matches('/'))
         {
-            self.add(Block, format!(
-                "the API server reads {prefix}, and the snapshot has its objects below {saved}, so the kubelets would stop all pods: use another snapshot, or give the API server --etcd-prefix={saved}"
-            ));
+            self.block(format!("the API server reads {prefix}, and the snapshot has its objects below {saved}, so the kubelets would stop all pods"), format!("use another snapshot, or give the API server --etcd-prefix={saved}"));
         }
     }
 
@@ -396,7 +445,7 @@ impl RestoreChecks {
         };
         match found {
             Ok(found) => {
-                self.add(Pass, format!("etcdutl is {}", found.label));
+                self.pass(format!("etcdutl is {}", found.label));
                 self.etcdutl = Some(found);
             }
             Err(reasons) => {
@@ -404,8 +453,7 @@ impl RestoreChecks {
                     "the snapshot needs etcdutl {needed} or a later patch release, and none was found"
                 )];
                 lines.extend(reasons);
-                lines.push("Take it from the release archive of etcd, and use --etcdutl".into());
-                self.add(Block, lines.join(". "));
+                self.block(lines.join(". "), "Take it from the release archive of etcd, and use --etcdutl");
             }
         }
     }

@@ -4,17 +4,18 @@ use std::io::{self, ErrorKind};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
+use itertools::Itertools;
 use jiff::Timestamp;
 use thiserror::Error;
 
 use super::checks::RestoreChecks;
 use super::survivor::Survivor;
-use super::target::MemberRestore;
+use super::target::{MemberRestore, quoted};
 use crate::config::env;
-use crate::host::data_dir::{RestoreDirectory, RestoreStage};
+use crate::host::data_dir::{RestoreDirectory, RestoreStage, resolve};
 use crate::host::static_pods::{ETCD, MANIFESTS};
 use crate::host::{Etcdutl, RestoreEntry, child};
-use crate::model::text::shell_quoted;
+use crate::ops::conditions::WAIT;
 use crate::ops::journal::current_user;
 use crate::poll::memory::expect_restored_cluster;
 use crate::snapshot::{Damage, Snapshot, SnapshotError, VerifyDepth, verify_fast, verify_file};
@@ -61,7 +62,7 @@ impl RestoreAction {
 
 #[derive(Debug, Error)]
 pub enum RestoreRunError {
-    #[error("{}", RestoreChecks::LOCKED)]
+    #[error("{}: {WAIT}", RestoreChecks::LOCKED)]
     Locked,
     #[error("{}: {reason}", path.display())]
     DataDirectory { path: PathBuf, reason: io::Error },
@@ -176,7 +177,13 @@ fn start_entry(restore: &MemberRestore) -> RestoreEntry {
         at: Timestamp::now(),
         by: current_user(&env),
         arguments: if restore.request.survivor.is_some() {
-            format!("recover quorum --data-dir={}", shell_quoted(&restore.data.path.display().to_string()))
+            let wal = restore
+                .request
+                .wal_dir
+                .iter()
+                .map(|path| format!(" --wal-dir={}", quoted(&resolve(path))))
+                .join("");
+            format!("recover quorum --data-dir={}{wal}", quoted(&restore.data.path))
         } else {
             arguments_for(&restore.name)
         },

@@ -13,7 +13,6 @@ use crate::model::local_etcd::{PortState, WalPosition};
 use crate::model::revisions::format_revision;
 use crate::model::upgrade::MemberRecord;
 use crate::model::{ClusterId, MemberId, Revision, UntrustedText};
-use crate::ops::plan::CheckResult::{Block, Pass, Warn};
 use crate::poll::memory::cluster_of_this_host;
 use crate::snapshot::{
     HistoryComparison, Snapshot, compare_history, newest_revision, read_wal, stored_members,
@@ -87,12 +86,9 @@ impl RestoreChecks {
             _ if !urls.is_empty() && !has_url => "it shares no peer URL with the old data".into(),
             (Some((revision, HistoryComparison::Same)), _) => {
                 let revision = format_revision(revision);
-                return self.add(
-                    Pass,
-                    format!(
-                        "the old data has the same history as the snapshot, and ends at revision {revision}"
-                    ),
-                );
+                return self.pass(format!(
+                    "the old data has the same history as the snapshot, and ends at revision {revision}"
+                ));
             }
             (_, Some(id)) => {
                 format!(
@@ -104,10 +100,9 @@ impl RestoreChecks {
             }
             (None, None) => return,
         };
-        self.add(
-            Warn,
-            format!("the snapshot may be of another cluster: {reason}. Check that this is the right file"),
-        );
+        self.warn(format!(
+            "the snapshot may be of another cluster: {reason}. Check that this is the right file"
+        ));
     }
 
     /// Old members that are not restored stay a cluster of their own.
@@ -125,10 +120,7 @@ impl RestoreChecks {
         let running = running.map(|(m, _)| &m.name).sorted_by_key(|name| name.raw()).join(", ");
         if !running.is_empty() {
             let member = restore.data.member();
-            return self.add(Block, format!(
-                "the old cluster still runs on {running}, which this restore does not include, so two clusters could accept writes. Stop etcd there, or list all members with --initial-cluster. If only this member is broken, run etcdtop member replace on a healthy host instead. If this host has left that cluster, move {} away",
-                member.display()
-            ));
+            return self.block(format!("the old cluster still runs on {running}, which this restore does not include, so two clusters could accept writes"), format!("Stop etcd there, or list all members with --initial-cluster. If only this member is broken, run etcdtop member replace on a healthy host instead. If this host has left that cluster, move {} away", member.display()));
         }
         let saved = restore.former_members.iter().filter(|m| !is_kept(m));
         let remembered = old.remembered.iter().filter(|r| r.members.len() > 1).flat_map(|r| &r.members);
@@ -138,7 +130,9 @@ impl RestoreChecks {
         let names = missing.into_iter().chain(saved).map(|m| &m.name).chain(remembered.map(|(_, name)| name));
         let names = names.map(UntrustedText::raw).filter(|name| !name.is_empty()).sorted().dedup().join(", ");
         if !names.is_empty() {
-            self.add(Warn, format!("not in the new cluster: {names}. Keep etcd stopped there, or two clusters can accept writes"));
+            self.warn(format!(
+                "not in the new cluster: {names}. Keep etcd stopped there, or two clusters can accept writes"
+            ));
         }
     }
 }

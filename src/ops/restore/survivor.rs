@@ -57,7 +57,7 @@ impl Survivor {
         let is_in_place =
             |old: &fs::Metadata| data.database().metadata().is_ok_and(|db| is_same_file(old, &db));
         let is_resumed =
-            link.metadata().is_ok_and(|old| !is_in_place(&old)) && (is_replaced || !data.member().exists());
+            link.metadata().is_ok_and(|old| !is_in_place(&old)) && (is_replaced || !data.member().is_dir());
         let file = if is_resumed { link.clone() } else { data.database() };
         let damaged = |damage| SnapshotError::Damaged { path: file.clone(), damage };
         let mut others = stored_members(&Snapshot::open(&file)?).map_err(damaged)?;

@@ -181,7 +181,7 @@ impl MemberRestore {
         let has_started = self.data.restore_directory(&self.id.to_string()).exists();
         match self.stage {
             RestoreStage::NotPrepared => has_started.then_some("it has not changed the old data"),
-            RestoreStage::Prepared if self.data.member().exists() => {
+            RestoreStage::Prepared if self.data.member().is_dir() => {
                 Some("the new data is ready, but not in place")
             }
             RestoreStage::Prepared => {

@@ -104,7 +104,7 @@ async fn replacement_of_the_wal_continues_after_a_kill_at_each_step() {
     for has_data in [true, true, false, false, false] {
         let run = |args: &[&str], env: &[(&str, &str)]| run_with(args, &[env, &preload].concat());
         let killed = member.host.with_command(&format!("{flags} --wal-dir=@/wal"), run);
-        assert_eq!((killed.code, data.join("member").exists()), (-1, has_data), "{}", killed.all());
+        assert_eq!((killed.code, data.join("member").is_dir()), (-1, has_data), "{}", killed.all());
     }
     member.host.expect(&flags, 3, "use the same --wal-dir");
     let (_, commands) = member.restore("--wal-dir=@/wal --confirm=m1");
