@@ -75,3 +75,13 @@ fn drill_takes_etcd_from_the_static_pod() {
     });
     assert!(drill().expect_code(0).err.contains("started from it"));
 }
+
+#[test]
+fn quorum_is_recovered_again_after_the_user_went_back_to_the_old_data() {
+    let cluster = EtcdHosts::start_members(1);
+    let (m1, recover) = (&cluster.hosts[0], "etcdtop recover quorum --confirm m1");
+    m1.run(&format!("systemctl stop etcd && {recover}"));
+    m1.run("cd /var/lib/etcd && mv member recovered && mv restore-*/old-1 member");
+    m1.run(&format!("{recover} && systemctl start etcd"));
+    wait_until_healthy(&cluster.hosts[..1]);
+}

@@ -5,6 +5,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use itertools::Itertools;
+use rustix::fs::{AtFlags, CWD, StatxAttributes, StatxFlags, statx};
 
 use super::target::{MemberRestore, quoted};
 use super::wal::{WalSetting, has_foreign_link};
@@ -47,7 +48,7 @@ impl RestoreChecks {
         }
         checks.check_write_access(restore);
         if restore.stage == RestoreStage::NotPrepared {
-            checks.check_space(&restore.data.path, restore.snapshot.size());
+            checks.check_space(restore, &restore.data.path, restore.snapshot.size());
             checks.find_etcdutl(restore, warn).await;
         }
         checks
@@ -164,13 +165,18 @@ impl RestoreChecks {
     }
 
     /// A restore can be the last way to a working cluster, so only a lack of the space that it really needs blocks it.
-    fn check_space(&mut self, directory: &Path, size: Bytes) {
+    fn check_space(&mut self, restore: &MemberRestore, directory: &Path, size: Bytes) {
+        // `recover quorum` reads the old data.
+        let alternative = match restore.request.survivor {
+            Some(_) => "",
+            None => ", or stop etcd and move the old data to another disk",
+        };
         // `check_write_access` reports the error.
         let Ok(space) = check_directory(directory) else { return };
         let (directory, free, needed) =
             (directory.display(), space.free, Bytes(size.0.saturating_add(RESTORE_WAL_SIZE.0)));
         match free.0.checked_sub(needed.0).map(Bytes) {
-            None => self.block(format!("{directory} has {free} free, and the restore needs {needed}, of which the WAL takes {RESTORE_WAL_SIZE}"), format!("Free {} on that disk, or stop etcd and move the old data to another disk. Failed restores leave files in restore-*/partial-* there", Bytes(needed.0 - free.0))),
+            None => self.block(format!("{directory} has {free} free, and the restore needs {needed}, of which the WAL takes {RESTORE_WAL_SIZE}"), format!("Free {} on that disk{alternative}. Failed restores leave files in restore-*/partial-* there", Bytes(needed.0 - free.0))),
             Some(left) if left < spare_space(needed) => {
                 self.warn(format!("only {left} stay free in {directory}, and etcd stops when its disk is full: free space soon"));
             }
@@ -234,7 +240,7 @@ impl RestoreChecks {
             }
             self.pass(format!("the WAL in {wal} is replaced too"));
             if restore.stage == RestoreStage::NotPrepared {
-                self.check_space(&used, Bytes(0));
+                self.check_space(restore, &used, Bytes(0));
             }
         }
     }
@@ -295,7 +301,12 @@ impl RestoreChecks {
         for path in
             [member.clone(), member.join("wal"), member.join("snap")].iter().filter(|_| !is_placeholder)
         {
-            if path.symlink_metadata().is_ok_and(|stat| !stat.is_dir() || Some(stat.dev()) != device) {
+            // A bind mount can have the same device. Linux reports this attribute since 5.8.
+            let is_mount = statx(CWD, path, AtFlags::SYMLINK_NOFOLLOW, StatxFlags::empty())
+                .is_ok_and(|stat| stat.stx_attributes.contains(StatxAttributes::MOUNT_ROOT));
+            if is_mount
+                || path.symlink_metadata().is_ok_and(|stat| !stat.is_dir() || Some(stat.dev()) != device)
+            {
                 self.block(format!("{} is a link or a mount point, which a rename cannot replace", path.display()), "Replace it by a directory with a copy of its files. Remove a mount from fstab too, or the old files return at the next boot");
             }
         }
@@ -394,7 +405,10 @@ impl RestoreChecks {
                 self.block_or_warn(
                     blocks,
                     format!("etcd's static pod has --{flag}={found}, not {value}"),
-                    "check --name and --initial-cluster",
+                    match restore.request.survivor {
+                        Some(_) => "correct its manifest",
+                        None => "check --name and --initial-cluster",
+                    },
                 );
             }
         }

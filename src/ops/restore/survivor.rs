@@ -27,7 +27,7 @@ const LINK: &str = "recover-quorum.db";
 #[derive(Debug, thiserror::Error)]
 pub enum SurvivorError {
     #[error("the db of this member cannot be used: {0}. Use another member, or restore a snapshot")]
-    Database(#[from] SnapshotError),
+    Database(SnapshotError),
     #[error("name the member of this host with --name: {0}")]
     UnknownName(String),
 }
@@ -60,7 +60,8 @@ impl Survivor {
             link.metadata().is_ok_and(|old| !is_in_place(&old)) && (is_replaced || !data.member().is_dir());
         let file = if is_resumed { link.clone() } else { data.database() };
         let damaged = |damage| SnapshotError::Damaged { path: file.clone(), damage };
-        let mut others = stored_members(&Snapshot::open(&file)?).map_err(damaged)?;
+        let members = Snapshot::open(&file).and_then(|db| stored_members(&db).map_err(damaged));
+        let mut others = members.map_err(SurvivorError::Database)?;
         let report = if is_resumed { DataReport::default() } else { DataReader::default().read(&file, wal) };
 
         let name = name.or(last_restore.as_ref().map(|(_, name)| name.as_str()));

@@ -142,8 +142,14 @@ impl MemberRestore {
         let initial_cluster = format_members(&members);
 
         let contents = format!("{} {} {initial_cluster}", report.status.hash, report.status.revision.0);
-        let new_id = RestoreId::new(Timestamp::now().as_millisecond(), &contents);
         let last_id = data.restore_ids().filter_map(|id| RestoreId::parse(&id).ok()).max();
+        // The last id can come from a clock that is ahead, and the checks block an earlier id.
+        let earliest = last_id.as_ref().map_or(0, |id| id.started_at + 1);
+        let new_id = RestoreId::new(Timestamp::now().as_millisecond().max(earliest), &contents);
+        // `recover quorum` has no --restore-id, so it restarts if the user has gone back to the old data.
+        let is_undone =
+            |id: &str| data.stage(id) >= RestoreStage::Replaced && data.restored_name(id).is_none();
+        let last_id = last_id.filter(|id| request.survivor.is_none() || !is_undone(&id.to_string()));
         let id = request.restore_id.clone().or(last_id.filter(|id| id.is_for(&contents)));
         let id = id.unwrap_or_else(|| new_id.clone());
         if damage.is_none() && !id.is_for(&contents) {

@@ -42,7 +42,7 @@ fn refusals_name_commands_and_flags_that_work() {
     fs::create_dir(host.path("data/member/snap")).unwrap();
     fs::rename(host.path("data/member/wal"), host.path("wal")).unwrap();
     symlink(host.path("wal"), host.path("data/member/wal")).unwrap();
-    host.expect(&flags, 3, "Remove the link");
+    host.expect(&flags, 3, "Replace it by a directory");
     fs::remove_file(host.path("data/member/wal")).unwrap();
     let refusal = host.expect(&flags, 3, "the old data has no WAL");
     let flags = format!("{flags} {}", refusal.err.split_whitespace().last().unwrap());
@@ -135,4 +135,15 @@ fn dry_run_finds_manifests_that_cannot_be_moved() {
         let output = run_after_mount(&host, &format!("{mount}{more}"), "--static-pods --dry-run");
         assert!(output.0 == Some(3) && output.1.contains(says), "{output:?}");
     }
+}
+
+#[test]
+fn printed_id_works_after_a_restore_with_a_clock_that_was_ahead() {
+    let host = RestoreHost::without_cluster();
+    fs::create_dir_all(host.path("data/restore-9000000000000-aaaaaaaaaaaa/new")).unwrap();
+    let flags = format!("{ALONE} --confirm=m1");
+    host.expect(&flags, 0, "m1 is restored");
+    let refusal = host.expect(&flags, 3, "already restored").err;
+    let id = refusal.split_whitespace().rfind(|word| word.starts_with("--restore-id=")).unwrap();
+    host.expect(&format!("{flags} {id}"), 0, "m1 is restored");
 }
