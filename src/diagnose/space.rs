@@ -188,18 +188,11 @@ fn quota_use<'a>(input: &DiagnosisInput<'a>) -> Vec<QuotaUse<'a>> {
     sizes(input).filter_map(to_use).sorted_by(|a, b| b.share.total_cmp(&a.share)).collect()
 }
 
-/// Completes the advice to change the quota. `kubeadm upgrade` writes etcd's static pod again, from `kubeadm-config`.
-fn with_kubeadm(input: &DiagnosisInput<'_>, advice: &str) -> String {
-    let is_static_pod = input.view.local_etcd.as_ref().is_some_and(|etcd| etcd.is_static_pod);
-    let note = " (put a new quota into the ConfigMap kubeadm-config too)";
-    format!("{advice}{}", if is_static_pod { note } else { "" })
-}
-
 /// Returns the step that frees space. It depends on the cause: a smaller quota than the other members have,
 /// free pages, old revisions, or live keys.
 fn advise_on_space(input: &DiagnosisInput<'_>, full: &QuotaUse<'_>) -> NextStep {
     if let Some(next) = input.view.advise_larger_quota(full.size) {
-        return with_kubeadm(input, &next).into();
+        return next.into();
     }
     let in_use = full.member.status.as_ref().and_then(|s| s.db_size_in_use).unwrap_or(full.size);
     if in_use.share_of(full.quota) < 0.8 {
@@ -210,10 +203,10 @@ fn advise_on_space(input: &DiagnosisInput<'_>, full: &QuotaUse<'_>) -> NextStep 
     let keys = input.view.members.iter().filter_map(|m| input.fresh(m)?.keys).max();
     if kept_revisions(input).zip(keys).is_some_and(|((kept, _), keys)| kept < keys / 4) {
         let next = "live keys fill it: raise the quota, or delete keys before you compact and defragment";
-        return with_kubeadm(input, next).into();
+        return input.view.quota_advice(next).into();
     }
     let text = "compact, then defragment; if that frees little, delete keys or raise the quota";
-    NextStep::with_action(with_kubeadm(input, text), Action::Compact)
+    NextStep::with_action(input.view.quota_advice(text), Action::Compact)
 }
 
 /// One finding for all members, because they hold the same data.
@@ -265,7 +258,7 @@ fn quotas_differ(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     let line =
         format!("quotas differ: {} has {small}, {} has {large}", smallest.0.label(), largest.0.label());
     let next = "set the same --quota-backend-bytes on every member, and restart one at a time";
-    let f = found.add(Severity::Warning, None, line, with_kubeadm(input, next));
+    let f = found.add(Severity::Warning, None, line, input.view.quota_advice(next));
     f.evidence
         .extend(quotas.iter().map(|(m, quota)| format!("{}: quota {}", m.label(), describe_quota(*quota))));
 }
@@ -286,7 +279,7 @@ fn quota_large(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
             "set --quota-backend-bytes, and watch the free disk space until then",
         ),
     };
-    found.add(Severity::Note, None, line, with_kubeadm(input, next));
+    found.add(Severity::Note, None, line, input.view.quota_advice(next));
 }
 
 fn quota_soon(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {

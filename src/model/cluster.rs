@@ -355,8 +355,17 @@ impl ClusterView {
         let labels =
             join_labels(self.responding().filter(|m| m.quota().bytes().is_some_and(|q| q < largest)));
         (size.share_of(largest) < 0.8).then(|| {
-            format!("set --quota-backend-bytes of {labels} to {largest} as on the others, and restart it")
+            self.quota_advice(&format!(
+                "set --quota-backend-bytes of {labels} to {largest} as on the others, and restart it"
+            ))
         })
+    }
+
+    /// Completes the advice to change the quota. `kubeadm upgrade` writes etcd's static pod again, from `kubeadm-config`.
+    pub(crate) fn quota_advice(&self, advice: &str) -> String {
+        let is_static_pod = self.local_etcd.as_ref().is_some_and(|etcd| etcd.is_static_pod);
+        let note = " (put a new quota into the ConfigMap kubeadm-config too)";
+        format!("{advice}{}", if is_static_pod { note } else { "" })
     }
 
     pub(crate) fn has_ever_responded(&self) -> bool {

@@ -86,11 +86,13 @@ fn can_disarm(view: &ClusterView, member: Option<MemberId>, alarm: AlarmKind, be
     } else if m.learner {
         "a learner cannot be defragmented: promote it or remove it".into()
     } else if in_use.share_of(quota) >= below && may_be_in_use_stale(view, m) {
-        "defragment; if that has freed nothing, delete keys or raise --quota-backend-bytes".into()
+        view.quota_advice("defragment; if that has freed nothing, delete keys or raise --quota-backend-bytes")
     } else if in_use.share_of(quota) >= below {
         let command = recovery_command(view)
             .map_or_else(String::new, |command| format!("run: {command}; if that frees too little, "));
-        format!("all of it is in use: {command}delete keys or raise --quota-backend-bytes")
+        view.quota_advice(&format!(
+            "all of it is in use: {command}delete keys or raise --quota-backend-bytes"
+        ))
     } else {
         "compact and defragment first".into()
     };

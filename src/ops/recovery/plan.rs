@@ -80,7 +80,10 @@ impl<'a> PlanBuilder<'a> {
         self.plan.confirm_reason = Some(reason.into());
         let below = self.plan.options.disarm_below.unwrap_or_default().share();
         self.add_consequence(format!("Removes old revisions, defragments one member at a time, disarms the alarm when every db is below {} of its quota, and tests it with a put and a delete of its own key.", percent(below)));
-        self.add_consequence("Afterwards find out what fills the database. If the data is needed, raise --quota-backend-bytes (etcd suggests at most 8 GiB).");
+        let raise = self.input.view.quota_advice("raise --quota-backend-bytes (etcd suggests at most 8 GiB)");
+        self.add_consequence(format!(
+            "Afterwards find out what fills the database. If the data is needed, {raise}."
+        ));
         self.health_checks();
         self.disk_checks(&targets);
         self.defect_checks(&targets);
@@ -105,8 +108,9 @@ impl<'a> PlanBuilder<'a> {
             }
             return;
         }
+        let raise = self.input.view.quota_advice("raise --quota-backend-bytes");
         if is_full && may_be_in_use_stale(self.input.view, m) {
-            self.warn(format!("{line}, but that value may be from before the last compaction. If the defragmentation frees nothing, delete keys, or raise --quota-backend-bytes"));
+            self.warn(format!("{line}, but that value may be from before the last compaction. If the defragmentation frees nothing, delete keys, or {raise}"));
             return;
         }
         // The kept revisions may be old ones too.
@@ -116,7 +120,7 @@ impl<'a> PlanBuilder<'a> {
             }
             None => "delete keys".to_owned(),
         };
-        let advice = format!("{advice}, or raise --quota-backend-bytes");
+        let advice = format!("{advice}, or {raise}");
         let reason = format!("the plan keeps all revisions (up to {})", thousands(keep));
         if is_full {
             self.block(format!("{line}, and {reason}, so it would free nothing"), advice);

@@ -107,13 +107,12 @@ fn explain_return(state: &mut State) {
     let Some(finding) = state.shown.findings.iter_mut().find(|f| f.key.rule == RULE) else { return };
     finding.line = format!("NOSPACE returned after {}{}", after(since), describe_size(fullest));
     // The same recovery would not help for long.
-
-    finding.next = match fullest {
-        Some((in_use, _, quota)) if in_use.share_of(quota) > MAX_IN_USE => {
-            "delete keys, or raise --quota-backend-bytes; then recover again".into()
-        }
-        _ => "find the client that writes so much, or raise --quota-backend-bytes; then recover again".into(),
+    let first = match fullest {
+        Some((in_use, _, quota)) if in_use.share_of(quota) > MAX_IN_USE => "delete keys",
+        _ => "find the client that writes so much",
     };
+    let raise = state.shown.view.quota_advice("raise --quota-backend-bytes");
+    finding.next = format!("{first}, or {raise}; then recover again").into();
 }
 
 fn describe_size(sizes: Option<(Bytes, Bytes, Bytes)>) -> String {
