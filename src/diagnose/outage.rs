@@ -389,7 +389,7 @@ fn member_lists_differ(input: &DiagnosisInput<'_>, found: &mut FindingCollector)
     for conflict in &input.view.conflicts {
         if let Conflict::MemberListsDiffer { member } = conflict {
             let line = conflict_line(input.view, conflict);
-            found.add(Severity::Critical, Some(*member), line, "compare the member list of each member");
+            found.add(Severity::Critical, Some(*member), line, "run etcdtop diagnose on its host; if it was removed or restored alone, stop it and replace it");
         }
     }
 }

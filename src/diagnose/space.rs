@@ -7,6 +7,7 @@ use super::SizeThreshold::{PercentOfDbSize, PercentOfQuota};
 use super::forecast::{ForecastResult, forecast};
 use super::thresholds::{IN_USE_NOTE, IN_USE_WARNING, QUOTA_CRITICAL, QUOTA_WARNING, to_share};
 use super::{Chart, DiagnosisInput, FindingCollector, Rule, RuleId, SizeThreshold, kept_revisions, others};
+use crate::model::hashes::HashCheckResult;
 use crate::model::member::join_labels;
 use crate::model::next_step::{Action, NextStep};
 use crate::model::units::{age, percent};
@@ -130,8 +131,15 @@ fn corrupt(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     let raisers = input.view.alarm_members(AlarmKind::Corrupt);
     if !raisers.is_empty() {
         let line = format!("{} raised by {raisers}: writes fail", AlarmKind::Corrupt);
-        let next =
-            NextStep::with_action("find the member with different data, and replace it", Action::HashCheck);
+        // A hash check skips learners, and members that do not respond.
+        let all_agree = input.hashes.is_some_and(|check| {
+            matches!(check.agreement(), HashCheckResult::Same { members, .. } if members == input.view.member_count())
+        });
+        let next = if all_agree {
+            NextStep::with_action("all members have the same data now: disarm the alarm", Action::Disarm)
+        } else {
+            NextStep::with_action("find the member with different data, and replace it", Action::HashCheck)
+        };
         let f = found.add(Severity::Critical, None, line, next);
         if input.view.alarm_member_ids(AlarmKind::Corrupt).any(|id| id == Alarm::WHOLE_CLUSTER) {
             let reason =

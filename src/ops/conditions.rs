@@ -100,7 +100,10 @@ pub(super) fn no_corrupt(view: &ClusterView) -> Condition {
     if raisers.is_empty() {
         return Met;
     }
-    let next = "find the member with different data (hash check) and replace it, then disarm CORRUPT";
+    let hash_check = view.connection.etcdtop("diagnose --hashkv");
+    let next = format!(
+        "replace the member with different data, if there is one, then disarm CORRUPT. First run {hash_check}"
+    );
     failed(format!("CORRUPT raised by {raisers}"), next)
 }
 

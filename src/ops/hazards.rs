@@ -137,10 +137,10 @@ struct FoundHazard {
 fn find_in_view(view: &ClusterView, different_data: &[MemberId]) -> Vec<FoundHazard> {
     let mut found = Vec::new();
     let mut add = |hazard, member, refusal| found.push(FoundHazard { hazard, member, refusal });
-    let diagnose = || format!("first run {}", view.connection.etcdtop("diagnose"));
+    let diagnose = view.connection.etcdtop("diagnose");
     let compare = || {
         format!(
-            "disarm CORRUPT if all members agree. First run {}",
+            "disarm CORRUPT if all members agree, or after you have removed the wrong ones. First run {}",
             view.connection.etcdtop("diagnose --hashkv")
         )
     };
@@ -154,7 +154,9 @@ fn find_in_view(view: &ClusterView, different_data: &[MemberId]) -> Vec<FoundHaz
             add(Hazard::DifferentData, m.id, Refusal::new(reason, advise_repair(view, m, different_data)));
         } else if view.has_different_data(m) && !has_hash_result {
             let reason = format!("CORRUPT says that {} has different data", m.label());
-            add(Hazard::DifferentData, m.id, Refusal::new(reason, compare()));
+            // A hash check compares only the voters.
+            let next = if m.learner { advise_repair(view, m, different_data) } else { compare() };
+            add(Hazard::DifferentData, m.id, Refusal::new(reason, next));
         }
         if view.closed_peer_urls.contains(&id) {
             let reason = format!("{} does not listen at its peer URL, so it counts as down", m.label());
@@ -164,11 +166,8 @@ fn find_in_view(view: &ClusterView, different_data: &[MemberId]) -> Vec<FoundHaz
     }
     let without_majority = Conflict::RevisionsDiffer { member: None };
     if view.conflicts.contains(&without_majority) {
-        add(
-            Hazard::UnknownDifference,
-            None,
-            Refusal::new(conflict_line(view, &without_majority), diagnose()),
-        );
+        let next = format!("remove the members that have the wrong data. First run {diagnose}");
+        add(Hazard::UnknownDifference, None, Refusal::new(conflict_line(view, &without_majority), next));
     }
     if let Condition::Failed(refusal) = no_corrupt(view) {
         if different_data.is_empty() {
@@ -185,7 +184,7 @@ fn find_in_view(view: &ClusterView, different_data: &[MemberId]) -> Vec<FoundHaz
         add(Hazard::NoSpace, None, Refusal::new("NOSPACE is raised", next));
     }
     if let Some(change) = view.alarming_change() {
-        add(Hazard::LostData, None, Refusal::new(change.describe(), diagnose()));
+        add(Hazard::LostData, None, Refusal::new(change.describe(), format!("first run {diagnose}")));
     }
     found
 }

@@ -9,6 +9,7 @@ use tokio::sync::{Mutex, watch};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
+use super::conditions::{MAX_LAG, lag};
 use super::guard::ConfirmedPlan;
 use super::plan::PlanId;
 pub use crate::etcd::lease::KEY;
@@ -68,6 +69,11 @@ pub(super) fn reachable_voters(view: &ClusterView) -> Vec<&MemberView> {
     let mut voters: Vec<_> = view.members.iter().filter(is_reachable).collect();
     voters.sort_by_key(|m| m.id != view.leader);
     voters
+}
+
+/// Returns a healthy follower, or else the leader. A voter with a lag is the last choice: its reads wait until it has caught up.
+pub(super) fn voter_for_reads(view: &ClusterView) -> Option<&MemberView> {
+    reachable_voters(view).into_iter().max_by_key(|m| lag(view, m).is_none_or(|lag| lag <= MAX_LAG))
 }
 
 /// The lock of one operation. It is renewed until this value is dropped.

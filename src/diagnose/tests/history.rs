@@ -415,6 +415,14 @@ fn different_data_is_critical_and_names_the_member() {
     assert_eq!(severities(&found, "hash_differs"), [Severity::Critical]);
     assert_eq!((found[0].key.member, found[0].evidence.len()), (view.members[1].id, 4), "{found:#?}");
     assert!(found[0].line.starts_with("m2 has different data"), "{found:#?}");
+    let mut corrupt = view.clone();
+    corrupt.alarms.push(crate::model::Alarm {
+        member: view.members[1].id.unwrap(),
+        kind: crate::model::AlarmKind::Corrupt,
+    });
+    let advises_disarm =
+        |hashes| check(&corrupt, hashes).iter().any(|f| f.next.to_string().contains("disarm"));
+    assert!(advises_disarm([7, 7, 7]) && !advises_disarm([7, 8, 7]));
     // The finding disappears only if the member with different data is replaced.
     for (replaced, expected) in [(1, vec![]), (2, vec![Severity::Critical])] {
         let mut later = view.clone();

@@ -57,8 +57,9 @@ pub(super) fn check_member_lists(stores: &[MemberStores]) -> UpgradeCheck {
                 if !differences(lists).is_empty() {
                     let line =
                         format!("{label} runs 3.6, and its member list differs from that of the 3.5 members");
-                    // `etcdtop member list` shows only the newest list.
-                    let next = "upgrade no other member; compare etcdctl --endpoints=ENDPOINT member list of each member, and read etcd#20967";
+                    let next = format!(
+                        "start all members, also {label}, with {MIN_3_5} or a later 3.5, then restart each once more, one at a time, and check again (etcd#20967)"
+                    );
                     check.add("upgraded_list_differs", Severity::Critical, line, next);
                 }
             }

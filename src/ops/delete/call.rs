@@ -14,7 +14,7 @@ use crate::model::{Bytes, Revision};
 use crate::ops::call::{CallContext, ObserveError};
 use crate::ops::engine_api::CallOutput;
 use crate::ops::event::Progress;
-use crate::ops::lock::reachable_voters;
+use crate::ops::lock::voter_for_reads;
 use crate::poll::PollHandle;
 
 /// With etcd's default limit of 1.5 MiB for a value, a page of the sample has 24 MiB at most.
@@ -41,9 +41,7 @@ pub async fn measure(
 ) -> Result<DeleteSize, ObserveError> {
     target.check().map_err(ObserveError::Refused)?;
     let view = poll.view();
-    let voters = reachable_voters(&view);
-    let (endpoint, cluster, member) = voters
-        .last()
+    let (endpoint, cluster, member) = voter_for_reads(&view)
         .and_then(|m| Some((m.endpoint.as_ref()?, view.cluster_id?, m.id?)))
         .ok_or_else(|| ObserveError::Refused(NO_VOTER.into()))?;
     let measuring = async { measure_on(&dialer.connect_to(endpoint, cluster, member).await?, target).await };

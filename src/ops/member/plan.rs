@@ -239,7 +239,8 @@ impl MemberPlanner<'_, '_> {
     fn ensure_added(&mut self, new: &NewMember, is_learner: bool, is_only_step: bool) {
         let NewMember { name, peer_urls } = new;
         if !is_plain_name(name) {
-            self.builder.block("the new member needs a name", "use letters, digits, dots, - and _");
+            let next = "use letters, digits, dots, - and _ (member replace takes it with --new-name)";
+            self.builder.block("the new member needs a name", next);
         }
         self.url_checks(peer_urls);
         let is_meant = |m: &&MemberView| {

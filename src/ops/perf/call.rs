@@ -24,7 +24,7 @@ use crate::ops::delete::{format_keys, reclaim_commands};
 use crate::ops::engine_api::CallOutput;
 use crate::ops::event::Progress;
 use crate::ops::lock;
-use crate::ops::lock::reachable_voters;
+use crate::ops::lock::voter_for_reads;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// These leases have as many keys as a batch of a deletion.
@@ -34,7 +34,7 @@ const REMOVAL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Connects to a follower, if one is healthy.
 async fn connect(dialer: &Dialer, view: &ClusterView, cluster: ClusterId) -> Result<Connection, EtcdError> {
-    let voter = reachable_voters(view).pop().and_then(|m| m.endpoint.as_ref().zip(m.id));
+    let voter = voter_for_reads(view).and_then(|m| m.endpoint.as_ref().zip(m.id));
     let (endpoint, member) = voter.ok_or(EtcdError::NoLeader)?;
     Box::pin(dialer.connect_to(endpoint, cluster, member)).await
 }

@@ -47,7 +47,8 @@ fn has_disk_space(view: &ClusterView, options: &PerfOptions) -> Condition {
         let (name, free, needed) = disks.into_iter().find(|(_, free, needed)| free.0 < *needed)?;
         let reason =
             format!("the {name} of {} has {free} free, and the check needs {}", m.label(), Bytes(needed));
-        Some(failed(reason, "free space on that disk, or use a smaller --load or --duration"))
+        let smaller = if free.0 > WAL_SEGMENT.0 { ", or use a smaller --load or --duration" } else { "" };
+        Some(failed(reason, format!("free space on that disk{smaller}")))
     }))
 }
 
@@ -57,7 +58,7 @@ fn can_grow(view: &ClusterView, growth: Bytes) -> Condition {
         let size = Bytes(m.db_size()?.0.saturating_add(growth.0));
         let quota = m.quota().bytes().unwrap_or(DEFAULT_QUOTA);
         let (verb, advice) = match growth.0 {
-            0 => ("is", "compact and defragment"),
+            0 => ("is", "compact and defragment; if that frees too little, delete keys or raise --quota-backend-bytes"),
             _ => ("could reach", "use a smaller --load or --duration"),
         };
         let (name, limit) = (m.label(), percent(MAX_PERF_QUOTA_SHARE));

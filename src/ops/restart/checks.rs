@@ -56,7 +56,7 @@ pub(super) fn can_go_back(view: &ClusterView, to: MinorVersion) -> Condition {
             let command = view.connection.etcdctl("endpoint status --cluster -w table");
             not_yet(
                 format!("the downgrade is enabled, but not all members have the storage version {to} yet"),
-                format!("wait, and check with {command}"),
+                format!("start or remove each member that is down, wait, and check with {command}"),
             )
         };
     }
@@ -69,14 +69,14 @@ pub(super) fn can_go_back(view: &ClusterView, to: MinorVersion) -> Condition {
     }
     if to < MinorVersion(3, 5) {
         return failed(
-            format!("all members have run 3.5, and etcdtop guides no downgrade to {to}"),
+            format!("all members have run {}, and etcdtop guides no downgrade to {to}", to.next()),
             "restore a snapshot from before the upgrade",
         );
     }
     let command = view.connection.etcdctl(&format!("downgrade enable {to}"));
     failed(
         format!("all members have run {}, so {to} starts only after a downgrade is enabled", to.next()),
-        command,
+        format!("run {command}"),
     )
 }
 

@@ -59,7 +59,10 @@ impl PlanBuilder<'_> {
         for m in view.members.iter().filter(|m| m.listed && !m.state.is_healthy()) {
             match check_member(view, m) {
                 Condition::Failed(refusal) if members.contains(&m) => {
-                    self.block(refusal.reason, format!("{}; or name only the other members", refusal.next));
+                    // With 3 or 4 voters, the quorum needs all others.
+                    let can_skip = m.learner || view.voter_count() > 4;
+                    let other_way = if can_skip { "; or name only the other members" } else { "" };
+                    self.block(refusal.reason, format!("{}{other_way}", refusal.next));
                 }
                 _ => self.warn(m.describe_state()),
             }

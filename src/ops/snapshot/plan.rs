@@ -107,16 +107,19 @@ impl<'a> PlanBuilder<'a> {
 
     /// Checks that the snapshot directory can be written and has enough space.
     fn space_check(&mut self, source: &MemberView, directory: &Path) {
-        let without = match self.plan.request.properties().snapshot_first {
-            SnapshotFirst::Never => "",
-            SnapshotFirst::Offered => ", or run without a snapshot",
-            SnapshotFirst::ByDefault => ", or run without a snapshot (--no-snapshot)",
+        let other = match self.plan.request.properties().snapshot_first {
+            // The path after `snapshot save` wins over --snapshot-dir.
+            SnapshotFirst::Never => {
+                "choose another directory (the path after snapshot save, or --snapshot-dir)"
+            }
+            SnapshotFirst::Offered => "set --snapshot-dir, or run without a snapshot",
+            SnapshotFirst::ByDefault => "set --snapshot-dir, or run without a snapshot (--no-snapshot)",
         };
         match (self.input.snapshot_space, source.db_size()) {
-            (Some(Err(reason)), _) => self.block(reason, format!("set --snapshot-dir{without}")),
+            (Some(Err(reason)), _) => self.block(reason, other),
             (Some(Ok(space)), Some(size)) => match space.check(directory, size, "the snapshot") {
                 Ok(()) => self.pass(format!("{} free in {}", space.free, directory.display())),
-                Err(reason) => self.block(reason, format!("free space there, set --snapshot-dir{without}")),
+                Err(reason) => self.block(reason, format!("free space there, or {other}")),
             },
             _ => {}
         }
