@@ -1,5 +1,7 @@
 //! Rules about alarms, quota and fragmentation.
 
+use std::time::Duration;
+
 use itertools::Itertools;
 
 use super::FlapPolicy::Immediate;
@@ -7,13 +9,14 @@ use super::SizeThreshold::{PercentOfDbSize, PercentOfQuota};
 use super::forecast::{ForecastResult, forecast};
 use super::thresholds::{IN_USE_NOTE, IN_USE_WARNING, QUOTA_CRITICAL, QUOTA_WARNING, to_share};
 use super::{Chart, DiagnosisInput, FindingCollector, Rule, RuleId, SizeThreshold, kept_revisions, others};
-use crate::model::hashes::HashCheckResult;
+use crate::model::hashes::{HashCheck, HashCheckResult};
 use crate::model::member::join_labels;
 use crate::model::next_step::{Action, NextStep};
-use crate::model::units::{age, percent};
+use crate::model::units::{age, percent, time_between};
 use crate::model::{Alarm, AlarmKind, Bytes, MemberView, Quota, Severity};
 
 const MIB: u64 = 1 << 20;
+const MAX_HASH_AGE: Duration = Duration::from_secs(60);
 
 pub(super) const RULES: &[Rule] = &[
     Rule {
@@ -131,12 +134,19 @@ fn corrupt(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     let raisers = input.view.alarm_members(AlarmKind::Corrupt);
     if !raisers.is_empty() {
         let line = format!("{} raised by {raisers}: writes fail", AlarmKind::Corrupt);
-        // A hash check skips learners, and members that do not respond.
-        let all_agree = input.hashes.is_some_and(|check| {
+        // The dashboard keeps an old hash check. A check also skips learners, and members that do not respond.
+        let is_current = |check: &&HashCheck| {
+            Some(check.revision) >= input.view.revision
+                && time_between(check.at, input.view.at) < MAX_HASH_AGE
+        };
+        let all_agree = input.hashes.filter(is_current).is_some_and(|check| {
             matches!(check.agreement(), HashCheckResult::Same { members, .. } if members == input.view.member_count())
         });
         let next = if all_agree {
-            NextStep::with_action("all members have the same data now: disarm the alarm", Action::Disarm)
+            NextStep::with_action(
+                "disarm the alarm: the hash check found the same data on all members",
+                Action::Disarm,
+            )
         } else {
             NextStep::with_action("find the member with different data, and replace it", Action::HashCheck)
         };

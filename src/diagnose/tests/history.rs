@@ -420,9 +420,13 @@ fn different_data_is_critical_and_names_the_member() {
         member: view.members[1].id.unwrap(),
         kind: crate::model::AlarmKind::Corrupt,
     });
-    let advises_disarm =
-        |hashes| check(&corrupt, hashes).iter().any(|f| f.next.to_string().contains("disarm"));
-    assert!(advises_disarm([7, 7, 7]) && !advises_disarm([7, 8, 7]));
+    let advises_disarm = |revision, seconds_later, hashes| {
+        let at = test_time() + jiff::SignedDuration::from_secs(seconds_later);
+        let view = ClusterView { revision: Some(Revision(revision)), at, ..corrupt.clone() };
+        check(&view, hashes).iter().any(|f| f.next.to_string().contains("disarm the alarm"))
+    };
+    assert!(advises_disarm(9, 1, [7, 7, 7]) && !advises_disarm(9, 1, [7, 8, 7]));
+    assert!(!advises_disarm(10, 1, [7, 7, 7]) && !advises_disarm(9, 600, [7, 7, 7]), "the check is old");
     // The finding disappears only if the member with different data is replaced.
     for (replaced, expected) in [(1, vec![]), (2, vec![Severity::Critical])] {
         let mut later = view.clone();

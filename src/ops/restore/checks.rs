@@ -296,8 +296,13 @@ impl RestoreChecks {
         let directory = data.display();
         let device = data.metadata().map(|stat| stat.dev()).ok();
         // An interrupted run can leave a file there.
-        let is_placeholder = restore.stage == RestoreStage::Prepared
-            && member.symlink_metadata().is_ok_and(|stat| stat.is_file());
+        let is_placeholder = member.symlink_metadata().is_ok_and(|stat| stat.is_file());
+        if is_placeholder && restore.stage != RestoreStage::Prepared {
+            self.block(
+                format!("{} is a file that an interrupted restore has left", member.display()),
+                "finish that restore (etcdtop diagnose prints its command), or keep etcd stopped and remove this file",
+            );
+        }
         for path in
             [member.clone(), member.join("wal"), member.join("snap")].iter().filter(|_| !is_placeholder)
         {
