@@ -38,7 +38,7 @@ pub(super) const RULES: &[Rule] = &[
     },
     Rule {
         id: RuleId::QuorumRecovery,
-        when: "the quorum is lost, and needs a voter that was never started: critical, at once",
+        when: "the quorum is lost: note; it needs a voter that was never started: critical; at once",
         source: "etcd#6420",
         from: "MemberList",
         meaning: "A voter counts for the quorum from the moment when it is added. Without a quorum it cannot be removed, \
@@ -234,6 +234,15 @@ fn quorum_recovery(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
             None,
             line,
             NextStep::new(text, Means::Etcdtop("recover quorum".into())),
+        );
+    } else if input.view.responding().any(MemberView::is_voter) && !lost_data::is_left_behind(input.view) {
+        let text = "only then, make a new cluster on the host of a member that is left";
+        let next = NextStep::new(text, Means::Etcdtop("recover quorum".into()));
+        found.add(
+            Severity::Note,
+            None,
+            "if the other voters are gone for good, the quorum cannot return".into(),
+            next,
         );
     }
 }

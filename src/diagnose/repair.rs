@@ -56,7 +56,7 @@ pub(super) fn advise_on_lost_data(input: &DiagnosisInput<'_>, etcd: &LocalEtcd) 
         }
         // The member list is from an earlier run, and members may have joined since.
         (_, 1) => advise_restore(input, "if it is still the only member, "),
-        _ => "keep its data until the other members have a quorum, and then replace it; if no member has good data, restore a snapshot".into(),
+        _ => "if the other members have a quorum, run etcdtop member replace there; if not, keep its data and repair them first; if no member has good data, restore a snapshot".into(),
     }
 }
 

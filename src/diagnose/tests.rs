@@ -86,7 +86,12 @@ fn lost_quorum_is_first_and_responding_member_has_no_finding() {
     let lines: Vec<_> = found.iter().map(|f| f.line.as_str()).collect();
     assert_eq!(
         lines,
-        ["quorum lost: 1 of 3 voters responds, 2 are needed", "m2 refused: why", "m3 refused: why"]
+        [
+            "quorum lost: 1 of 3 voters responds, 2 are needed",
+            "m2 refused: why",
+            "m3 refused: why",
+            "if the other voters are gone for good, the quorum cannot return"
+        ]
     );
 }
 

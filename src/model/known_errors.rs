@@ -213,7 +213,7 @@ pub const JOIN_ERRORS: &[KnownError] = &[
     },
     KnownError {
         texts: &["cluster ID mismatch"],
-        cause: "another member has another cluster id",
+        cause: "it and a peer have different cluster ids",
         repair: OneCluster,
     },
     KnownError {

@@ -140,8 +140,8 @@ async fn corrupt_alarm_is_critical() {
     };
     client.alarm(AlarmAction::Activate, AlarmType::Corrupt, options_for_m3()).await.unwrap();
     let alarm = diagnosis_watch.wait_for_finding("alarm_corrupt", |_| true).await;
-    assert!(alarm.line.contains("m3"), "{alarm:?}");
-    // The data of the members is the same, so the alarm is the only critical finding. Its next step is the hash check.
+    assert!(alarm.line.contains("m3") && alarm.next.to_string().contains("different data"), "{alarm:?}");
+    // The data of the members is the same, so the alarm is the only critical finding. After the hash check, it can be disarmed.
     let output = run_blocking(&[
         "diagnose",
         "--endpoints",
@@ -154,8 +154,8 @@ async fn corrupt_alarm_is_critical() {
     ])
     .await;
     let diagnosis = json(&output);
-    assert_eq!((output.code, &diagnosis["findings"][0]["key"]), (2, &"H".into()), "{diagnosis}");
-    let command = format!("etcdtop --endpoints={} diagnose --hashkv", cluster.endpoints_text());
+    assert_eq!((output.code, &diagnosis["findings"][0]["key"]), (2, &"a".into()), "{diagnosis}");
+    let command = format!("etcdtop --endpoints={} alarms disarm", cluster.endpoints_text());
     assert_eq!(diagnosis["findings"][0]["command"], command, "{diagnosis}");
     assert_eq!(diagnosis["hashes"]["answers"].as_array().unwrap().len(), 3, "{diagnosis}");
     client.alarm(AlarmAction::Deactivate, AlarmType::Corrupt, options_for_m3()).await.unwrap();

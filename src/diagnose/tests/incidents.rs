@@ -136,8 +136,11 @@ fn side_without_a_quorum_is_the_one_to_restore() {
 
 #[test]
 fn quorum_that_needs_an_unstarted_voter_cannot_return_by_itself() {
-    let has_finding =
-        |view: &ClusterView| diagnosed(view).iter().any(|f| f.key.rule == RuleId::QuorumRecovery);
+    let has_finding = |view: &ClusterView| {
+        diagnosed(view)
+            .iter()
+            .any(|f| f.key.rule == RuleId::QuorumRecovery && f.severity == Severity::Critical)
+    };
     let mut view = with_state(leaderless(1), 1, MemberState::Unstarted, "");
     assert!(!has_finding(&view), "the third voter can return");
     view.members.pop();

@@ -79,7 +79,8 @@ impl<'a> PlanBuilder<'a> {
         };
         self.plan.confirm_reason = Some(reason.into());
         let below = self.plan.options.disarm_below.unwrap_or_default().share();
-        self.add_consequence(format!("Removes old revisions, defragments one member at a time, disarms the alarm when every db is below {} of its quota, and tests it with a put and a delete of its own key.", percent(below)));
+        let first = if self.compacts() { "Removes old revisions, defragments" } else { "Defragments" };
+        self.add_consequence(format!("{first} one member at a time, disarms the alarm when every db is below {} of its quota, and tests it with a put and a delete of its own key.", percent(below)));
         let raise = self.input.view.quota_advice("raise --quota-backend-bytes (etcd suggests at most 8 GiB)");
         self.add_consequence(format!(
             "Afterwards find out what fills the database. If the data is needed, {raise}."
@@ -109,8 +110,8 @@ impl<'a> PlanBuilder<'a> {
             return;
         }
         let raise = self.input.view.quota_advice("raise --quota-backend-bytes");
-        if is_full && may_be_in_use_stale(self.input.view, m) {
-            self.warn(format!("{line}, but that value may be from before the last compaction. If the defragmentation frees nothing, delete keys, or {raise}"));
+        if may_be_in_use_stale(self.input.view, m) {
+            self.warn(format!("{line}, but that value may be from before the last compaction. If the defragmentation frees too little, delete keys, or {raise}"));
             return;
         }
         // The kept revisions may be old ones too.

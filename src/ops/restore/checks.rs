@@ -261,7 +261,10 @@ impl RestoreChecks {
             match data.restored_name(&id.to_string()) {
                 Some(name) if name == restore.name => {}
                 Some(name) => {
-                    self.block(format!("this host was restored as {name}, not as {}", restore.name), again);
+                    self.block(
+                        format!("this host was restored as {name}, not as {}", restore.name),
+                        format!("Check --name and --data-dir. {again}"),
+                    );
                 }
                 None => self.block(
                     "the restored data is no longer in place",

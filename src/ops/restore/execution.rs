@@ -51,7 +51,7 @@ impl RestoreAction {
 
     pub const fn title(self) -> &'static str {
         match self {
-            Self::Prepare => "restore the snapshot next to the old data",
+            Self::Prepare => "create the new data next to the old data",
             Self::StopPods => "stop scheduler, controller-manager, API server and etcd",
             Self::Replace => "move the old data aside, and the new data into its place",
             Self::StartEtcd => "start etcd, and wait until it opens the new data",
