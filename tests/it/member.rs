@@ -55,6 +55,8 @@ async fn kill_when(job: &JobHost, args: &[&str], is_reached: impl Fn() -> bool) 
 }
 
 async fn interrupt_when(job: &JobHost, args: &[&str], signal: Signal, is_reached: impl Fn() -> bool) {
+    // Under nohup the command would ignore a SIGHUP that comes before its own handler. With a handler here, it inherits the default.
+    let _hangups = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::hangup()).unwrap();
     let mut running = job.start(args);
     wait_for("the point to kill it", || {
         (is_reached() || running.child.try_wait().unwrap().is_some()).then_some(())

@@ -113,7 +113,7 @@ fn prune_keeps_snapshots_of_another_cluster_with_the_same_id_on_3_4() {
 }
 
 #[test]
-fn contexts_are_different_clusters_unless_the_data_proves_otherwise() {
+fn contexts_are_different_clusters() {
     let (runtime, host) = (Runtime::new().unwrap(), HostDirectory::new());
     let config = host.0.path().join("config.toml");
     let save = |cluster: &TestCluster, context: &str, name: &str, flags: &[&str]| {
