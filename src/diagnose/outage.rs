@@ -236,7 +236,7 @@ fn quorum_recovery(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
             NextStep::new(text, Means::Etcdtop("recover quorum".into())),
         );
     } else if input.view.responding().any(MemberView::is_voter) && !lost_data::is_left_behind(input.view) {
-        let text = "only then, make a new cluster on the host of a member that is left";
+        let text = "if so, make a new cluster on the host of a member that is left";
         let next = NextStep::new(text, Means::Etcdtop("recover quorum".into()));
         found.add(
             Severity::Note,

@@ -92,7 +92,7 @@ impl PlanBuilder<'_> {
             self.block(format!("{name} runs as a separate cluster"), "first stop etcd on its host");
         } else if is_down && !is_stopped {
             self.warn(format!(
-                "systemd or the kubelet may start {name} again. {risk}: first stop etcd on its host, if you have not done that"
+                "systemd or the kubelet may start {name} again. {risk}: first stop etcd on its host"
             ));
         }
     }

@@ -19,7 +19,7 @@ use crate::snapshot::{DirectorySpace, LeafScanner, LeafSummaries, TRAILER_SIZE, 
 
 /// Bytes of one write.
 const BLOCK: usize = 1 << 20;
-/// Blocks in memory: one that is being filled, one that is being written, one that is being scanned, and two that wait.
+/// The writer has so many blocks in memory. It fills one, writes one and scans one, while two wait.
 const BLOCKS: usize = 5;
 
 #[derive(Clone, Copy, Debug)]
