@@ -55,11 +55,10 @@ pub(in crate::ops) fn recovery_command(view: &ClusterView) -> Option<String> {
     Some(view.connection.etcdtop(&format!("recover nospace{keep}")))
 }
 
-/// Returns whether the size in use may be from before the last compaction. etcd updates it with later commits, and under NOSPACE there
-/// are none. If old revisions are left, another compaction updates it.
-pub(in crate::ops) fn may_be_in_use_stale(view: &ClusterView, m: &MemberView) -> bool {
-    let has_compacted = m.metrics.as_ref().is_some_and(|metrics| metrics.compactions != Some(0));
-    has_compacted && recovery_command(view).is_none()
+/// Returns whether the size in use may be from before the last compaction. etcd updates it only several commits later, and under
+/// NOSPACE there are few or none.
+pub(in crate::ops) fn may_be_in_use_stale(m: &MemberView) -> bool {
+    m.metrics.as_ref().and_then(|metrics| metrics.compactions) != Some(0)
 }
 
 /// NOSPACE is disarmed only while every db is below the quota, because the next write would raise it again. Members that do not
@@ -85,7 +84,7 @@ fn can_disarm(view: &ClusterView, member: Option<MemberId>, alarm: AlarmKind, be
         advice
     } else if m.learner {
         "a learner cannot be defragmented: promote it or remove it".into()
-    } else if in_use.share_of(quota) >= below && may_be_in_use_stale(view, m) {
+    } else if in_use.share_of(quota) >= below && may_be_in_use_stale(m) && recovery_command(view).is_none() {
         view.quota_advice("defragment; if that has freed nothing, delete keys or raise --quota-backend-bytes")
     } else if in_use.share_of(quota) >= below {
         let command = recovery_command(view)

@@ -110,10 +110,6 @@ impl<'a> PlanBuilder<'a> {
             return;
         }
         let raise = self.input.view.quota_advice("raise --quota-backend-bytes");
-        if may_be_in_use_stale(self.input.view, m) {
-            self.warn(format!("{line}, but that value may be from before the last compaction. If the defragmentation frees too little, delete keys, or {raise}"));
-            return;
-        }
         // The kept revisions may be old ones too.
         let advice = match recovery_command(self.input.view).filter(|_| keep > 0) {
             Some(command) => {
@@ -123,7 +119,9 @@ impl<'a> PlanBuilder<'a> {
         };
         let advice = format!("{advice}, or {raise}");
         let reason = format!("the plan keeps all revisions (up to {})", thousands(keep));
-        if is_full {
+        if may_be_in_use_stale(m) {
+            self.warn(format!("{line}, but that value may be from before the last compaction. If the defragmentation frees too little: {advice}"));
+        } else if is_full {
             self.block(format!("{line}, and {reason}, so it would free nothing"), advice);
         } else {
             self.warn(format!("{line}, and {reason}, so the db is soon full again: {advice}"));
@@ -298,6 +296,21 @@ mod tests {
         // The command that it proposes has a compaction, so that it can help.
         assert_eq!(refusal(60, 10), None);
         assert_eq!(refusal(8, 0), None);
+    }
+
+    /// A restore with a higher revision compacts at the first start, and one write after it does not update the size in use.
+    #[test]
+    fn size_in_use_does_not_block_after_a_compaction() {
+        let mut view = with_alarms(healthy(1), &[AlarmKind::NoSpace]);
+        view.compact_revision = view.revision.map(|r| Revision(r.0 - 1));
+        let status = view.members[0].status.as_mut().unwrap();
+        (status.db_size, status.db_size_in_use) = (status.db_quota, status.db_quota);
+        for (compactions, blocks) in [(Some(0), 1), (Some(1), 0), (None, 0)] {
+            view.members[0].metrics_mut().compactions = compactions;
+            let plan = plan_for(&RECOVER, &view);
+            assert_eq!(plan.blocking_checks().count(), blocks, "{compactions:?}");
+            assert!(plan.checks.iter().any(|check| check.line.contains("recover nospace --keep 0")));
+        }
     }
 
     #[test]
