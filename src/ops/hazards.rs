@@ -9,7 +9,7 @@ use strum::IntoEnumIterator;
 
 use super::conditions::{Condition, Refusal, check_member, no_corrupt};
 use super::member::MemberChange;
-use super::member::checks::{listed, member_at};
+use super::member::checks::{listed, may_be_healthy_voter, member_at};
 use super::move_leader::plan::move_to_best_voter;
 use super::plan::{Plan, StepAction};
 use super::plan_builder::{PlanBuilder, PlanInput};
@@ -289,12 +289,12 @@ impl FoundHazard {
     }
 }
 
-/// A member that already counts as down costs no vote.
+/// A member that is already down costs no vote. One with a lag, or with an unknown lag, still votes.
 fn can_spare(view: &ClusterView, own: &[MemberId], closed: &BTreeSet<MemberId>) -> bool {
-    let voters = view.members.iter().filter(|m| m.is_voter() && check_member(view, m) == Condition::Met);
-    let (spared, others): (Vec<_>, Vec<_>) =
-        voters.filter_map(|m| m.id).filter(|id| !closed.contains(id)).partition(|id| own.contains(id));
-    spared.is_empty() || Some(others.len()) >= view.quorum()
+    let voters = view.members.iter().filter(|m| m.is_voter() && m.id.is_some_and(|id| !closed.contains(&id)));
+    let (spared, others): (Vec<_>, Vec<_>) = voters.partition(|m| m.id.is_some_and(|id| own.contains(&id)));
+    let healthy = others.into_iter().filter(|m| check_member(view, m) == Condition::Met).count();
+    !spared.into_iter().any(may_be_healthy_voter) || Some(healthy) >= view.quorum()
 }
 
 impl PlanBuilder<'_> {

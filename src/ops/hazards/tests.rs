@@ -192,3 +192,12 @@ fn member_that_does_not_listen_at_its_peer_url_is_restarted_first() {
     };
     assert_eq!([restart(&[0]), restart(&[2])], [Some(CheckResult::Block), Some(CheckResult::Warn)]);
 }
+
+#[test]
+fn member_with_an_unknown_lag_is_needed_for_the_quorum() {
+    let mut view = healthy(3);
+    view.closed_peer_urls.push(id(&view, 2));
+    (view.members[1].lag, view.members[1].status_at) = (None, None);
+    let (update, _) = request(Column::Update, &view);
+    assert_eq!(worst_check(&plan_for(&update, &view), "does not listen"), Some(CheckResult::Block));
+}

@@ -218,7 +218,7 @@ fn can_remove(view: &ClusterView, m: &MemberView) -> Condition {
     ])
 }
 
-pub(super) fn may_be_healthy_voter(m: &MemberView) -> bool {
+pub(in crate::ops) fn may_be_healthy_voter(m: &MemberView) -> bool {
     m.is_voter() && (m.state.is_healthy() || m.may_be_healthy() || m.state == MemberState::Defragmenting)
 }
 
