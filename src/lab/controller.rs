@@ -215,7 +215,11 @@ impl LabController {
                 let connection = self.connect().await?;
                 retry(|| async { connection.raise_alarm(&permit(), id, AlarmKind::Corrupt).await }).await?;
             }
-            InjectedFault::Disarm => drop(self.run_etcdctl(&["alarm", "disarm"]).await?),
+            InjectedFault::Disarm => {
+                // The members have just filled their files, so the disk can stall for longer than etcdctl waits.
+                let connection = self.connect().await?;
+                retry(|| fill_data::disarm(&connection)).await?;
+            }
         }
         Ok(())
     }

@@ -18,8 +18,9 @@ const LARGE_VALUE: usize = 256 << 10;
 /// A value of this many bytes fits into one page of the db file.
 const SMALL_VALUE: usize = 512;
 
-/// After this many puts, the quota of a lab must be full.
-const MAX_PUTS: usize = 2_000;
+/// After this many bytes, the quota of a lab must be full. The number of puts has no useful limit, because the free pages
+/// that large values leave can take thousands of small ones.
+const MAX_FILL_BYTES: usize = 64 << 20;
 
 /// The lab waits this long for a member. Several members share one disk, which can stall for many seconds.
 pub(super) const WAIT_TIMEOUT: Duration = Duration::from_secs(120);
@@ -46,12 +47,13 @@ pub(super) async fn fill_with_keys(connection: &Connection) -> ActionResult {
 /// Writes until even a small put does not fit, and leaves NOSPACE raised. etcd refuses a put that does not fit, so a
 /// file may refuse a large value and still accept small ones.
 async fn fill(connection: &Connection, key: impl Fn(usize) -> String) -> ActionResult {
-    let (mut size, mut count) = (LARGE_VALUE, 0);
-    while count < MAX_PUTS {
+    let (mut size, mut count, mut sent_bytes) = (LARGE_VALUE, 0, 0);
+    while sent_bytes < MAX_FILL_BYTES {
         // The last free pages can take many small values.
-        let parallel = if size <= 8 * SMALL_VALUE { 16 } else { 1 };
+        let parallel = if size <= 8 * SMALL_VALUE { 32 } else { 1 };
         let keys: Vec<_> = (count..count + parallel).map(&key).collect();
         count += parallel;
+        sent_bytes += parallel * size;
         let results = join_all(keys.iter().map(|key| put(connection, key, size))).await;
         match results.into_iter().try_for_each(|result| result.map(drop)) {
             Ok(()) => {}
@@ -67,7 +69,7 @@ async fn fill(connection: &Connection, key: impl Fn(usize) -> String) -> ActionR
     Err("the db did not reach the quota".into())
 }
 
-async fn disarm(connection: &Connection) -> Result<(), EtcdError> {
+pub(super) async fn disarm(connection: &Connection) -> Result<(), EtcdError> {
     for alarm in connection.status(WAIT_TIMEOUT).await?.alarms().filter(|a| a.kind == AlarmKind::NoSpace) {
         connection.disarm(&permit(), alarm.member, alarm.kind, WAIT_TIMEOUT).await?;
     }
