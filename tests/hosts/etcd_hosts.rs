@@ -11,7 +11,7 @@ pub struct EtcdHosts {
     /// The hosts and their members have the names m1, m2 and m3.
     pub hosts: [Host; 3],
     pub authority: Authority,
-    _network: Network,
+    pub network: Network,
 }
 
 impl EtcdHosts {
@@ -43,20 +43,24 @@ impl EtcdHosts {
             host.run("systemctl start etcd");
         }
         wait_until_healthy(members);
-        Self { hosts, authority, _network: network }
+        Self { hosts, authority, network }
     }
 }
 
 /// Returns the command line of etcdctl for the member of this host.
 pub fn etcdctl(host: &Host, arguments: &str) -> String {
     let tls = "--cacert /etc/etcd/ca.crt --cert /etc/etcd/server.crt --key /etc/etcd/server.key";
-    format!("etcdctl --endpoints https://{}:2379 {tls} {arguments}", host.address)
+    // The default timeouts are too short on a busy machine.
+    let timeouts = "--dial-timeout 10s --command-timeout 60s";
+    format!("etcdctl --endpoints https://{}:2379 {tls} {timeouts} {arguments}", host.address)
 }
 
 /// Waits with etcdctl, so that a test can then check the first answer of etcdtop.
 pub fn wait_until_healthy(hosts: &[Host]) {
     for host in hosts {
-        wait_for("a healthy member", || host.try_run(&etcdctl(host, "endpoint health")).into_result());
+        // With a long timeout, etcdctl would wait longer and longer between its tries to connect.
+        let check = etcdctl(host, "endpoint health --dial-timeout 2s --command-timeout 5s");
+        wait_for("a healthy member", || host.try_run(&check).into_result());
     }
 }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use etcd_client::{AlarmAction, AlarmOptions, AlarmType, Compare, Txn, TxnOp};
+use etcd_client::{AlarmAction, AlarmOptions, AlarmType, Client, Compare, Txn, TxnOp};
 use etcdtop::diagnose::Finding;
 use etcdtop::lab::{LabCluster, LabClusterOptions};
 use etcdtop::model::hashes::HashCheckResult;
@@ -180,7 +180,11 @@ async fn member_with_different_data_is_found_by_majority() {
     let compared = run_hash_check(&view, &diagnosis_watch.poll().handle(), &dialer).await.unwrap();
     assert!(matches!(compared.agreement(), HashCheckResult::Same { members: 3, .. }), "{compared:?}");
 
-    // etcd writes to its file ten times a second, so the value is already there and is not read from the WAL again.
+    // The value must be in the file, and must not be read from the WAL again. After a linearizable read, m2 has applied it, and the
+    // call `Hash` commits the db.
+    let mut m2_client = Client::connect([cluster.members()[1].client.raw()], None).await.unwrap();
+    m2_client.get("victim", None).await.unwrap();
+    m2_client.hash().await.unwrap();
     cluster.kill(1);
     let file = cluster.directory().join("m2/member/snap/db");
     let mut bytes = std::fs::read(&file).unwrap();

@@ -13,7 +13,7 @@ use crate::cli::{RunOutput, run, run_with};
 use crate::support::cluster::{TestCluster, binaries, program};
 use crate::support::operate::fill;
 use crate::support::process::{children, send};
-use crate::support::{wait_for, wait_for_async};
+use crate::support::wait_for;
 
 const FILE: &str = "tests/data/snapshot-3.6.db";
 
@@ -37,11 +37,13 @@ async fn restored_kubernetes_cluster_is_saved_drilled_and_pruned() {
     let verified = run(&["snapshot", "verify", first.to_str().unwrap()]);
     assert_eq!(verified.code, 0, "{}", verified.all());
     // A lease can expire between the save and the drill. Here the live cluster takes the place of the restored etcd.
-    let lease = cluster.etcdctl(&["lease", "grant", "1"]);
-    cluster.etcdctl(&["put", "--lease", lease.split_whitespace().nth(1).unwrap(), "leased", "x"]);
+    // The test revokes the lease, as etcd does when it expires: a short one could be gone before the put or the save.
+    let granted = cluster.etcdctl(&["lease", "grant", "3600"]);
+    let lease = granted.split_whitespace().nth(1).unwrap();
+    cluster.etcdctl(&["put", "--lease", lease, "leased", "x"]);
     let second = saved_path(&save(&cluster, home.path(), "fast", &[]));
-    wait_for_async("the lease to expire", || cluster.etcdctl(&["get", "leased"]).is_empty().then_some(()))
-        .await;
+    cluster.etcdctl(&["lease", "revoke", lease]);
+    assert_eq!(cluster.etcdctl(&["get", "leased"]), "");
     let snapshot = Snapshot::open(&second).unwrap();
     let expected = ExpectedContents::from_snapshot(&snapshot, verify_fast(&snapshot).revision).unwrap();
     let dialer = Dialer::new(cluster.access().clone(), &cluster.endpoints()).unwrap();

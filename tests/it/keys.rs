@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 
 use crate::support::cluster::{NEWEST, TestCluster, test_each_version};
 use crate::support::job::JobHost;
-use crate::support::writes::client;
+use crate::support::writes::{client, put_unless_full};
 
 const TEMP_DIR: &str = env!("CARGO_TARGET_TMPDIR");
 
@@ -82,7 +82,8 @@ async fn full_cluster_without_quorum_is_still_read() {
         TestCluster::start(LabClusterOptions { quota: Some(Bytes(1 << 20)), ..options(NEWEST, 3) }).await;
     let endpoint = cluster.endpoints()[0].raw().to_owned();
     let (mut client, host) = (Client::connect([&endpoint], None).await.unwrap(), JobHost::new(endpoint));
-    while client.put("/registry/pods/a/b", vec![0; 100_000], None).await.is_ok() {}
+    let value = vec![0; 100_000];
+    while put_unless_full(&mut client.kv_client(), "/registry/pods/a/b", &value).await.is_some() {}
     assert!(client.put("a", "", None).await.unwrap_err().to_string().contains("space exceeded"));
     cluster.kill(1);
     cluster.kill(2);

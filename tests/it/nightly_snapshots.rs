@@ -133,6 +133,10 @@ async fn lose_and_restore_cluster_twice(version: &str) {
         for night in first..=last {
             hosts.env = [clock.env(start_of(night)).to_vec(), vec![data_home.clone()]].concat();
             change_keys(&hosts.cluster, night).await;
+            if night == last {
+                // The test compares the keys of this snapshot.
+                hosts.cluster.wait_for_followers();
+            }
             back_up(&hosts, night);
             // Old snapshots are removed before the new one is saved.
             let mut expected = &kept_nights(first, night - 1) | &nights_of_lost_clusters;

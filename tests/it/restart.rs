@@ -8,6 +8,7 @@ use crate::support::job::{JobHost, RunningProgram};
 use crate::support::operate::fill;
 use crate::support::process::send;
 use crate::support::{wait_for, wait_timeout};
+use crate::upgrades::wait_for_cluster_version;
 
 /// Waits for an instruction, and returns the id of its member.
 pub async fn instruction(running: &mut RunningProgram, kind: &str, text: &str) -> String {
@@ -49,6 +50,9 @@ pub async fn finish(running: RunningProgram) -> String {
 /// An upgrade, or a restart without a goal if both versions are equal.
 async fn restart_with_interruptions(from: &str, to: &str) {
     let mut cluster = start(from, 3).await;
+    if from != to {
+        wait_for_cluster_version(&cluster).await;
+    }
     let (job, ids) = (JobHost::new(cluster.endpoints_text()), ids(&cluster));
     let args = &["member", "restart", "--yes", "--to-version", to][..if from == to { 3 } else { 5 }];
     let mut running = job.start(args);

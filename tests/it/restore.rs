@@ -47,6 +47,7 @@ impl Hosts {
     }
 
     pub fn save(&self, name: &str) -> String {
+        self.cluster.wait_for_followers();
         let file = self.directory.path().join(name).display().to_string();
         let state = [("XDG_STATE_HOME", self.directory.path().to_str().unwrap())];
         let endpoints = self.cluster.endpoints_text();

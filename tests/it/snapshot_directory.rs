@@ -24,6 +24,7 @@ fn run(test: &OperationTest, args: &[&str]) -> RunOutput {
 }
 
 fn save(test: &OperationTest, verify: &str) -> PathBuf {
+    test.cluster.wait_for_followers();
     let output = run(test, &["snapshot", "save", "--endpoints", &test.endpoints, "--verify", verify]);
     assert_eq!(output.code, 0, "{}", output.all());
     PathBuf::from(output.out.trim())

@@ -3,9 +3,9 @@
 use std::process::Command;
 
 use etcdtop::lab::LabClusterOptions;
-use etcdtop::model::MemberView;
+use etcdtop::model::ClusterView;
 use etcdtop::model::upgrade::flags::unsupported_flags;
-use etcdtop::model::upgrade::{MinorVersion, V3_5, V3_6, V3_7};
+use etcdtop::model::upgrade::{MinorVersion, V3_5, V3_6, V3_7, cluster_version, minor_of};
 use rustix::process::Signal;
 use serde_json::Value;
 
@@ -47,11 +47,13 @@ pub fn wait_for_version(cluster: &TestCluster, version: &str) {
     });
 }
 
-/// A new cluster has a leader before it has a version.
-async fn wait_for_cluster_version(cluster: &TestCluster) {
-    let has_version = |m: &MemberView| m.metrics.as_ref().is_some_and(|m| m.cluster_version == Some(V3_5));
+/// A new cluster has a leader before it has a version. If a member starts after the election, the version is 3.0 for some seconds.
+pub async fn wait_for_cluster_version(cluster: &TestCluster) {
+    let has_version = |view: &ClusterView| {
+        cluster_version(view).is_some_and(|version| view.members.iter().all(|m| minor_of(m) == Some(version)))
+    };
     let watch = PollWatch::start(cluster.access(), &cluster.endpoints());
-    watch.wait_until("the cluster version", |view| view.members.iter().any(has_version)).await;
+    watch.wait_until("the cluster version", has_version).await;
 }
 
 /// Runs `upgrade-check`, and returns a finding of it.
@@ -134,6 +136,8 @@ async fn removed_key_of_a_config_file_is_a_warning() {
         "listen-client-urls": member.client.raw(),
         "advertise-client-urls": member.client.raw(),
         "listen-peer-urls": member.peer_url,
+        // With a config file, etcd ignores its flags.
+        "unsafe-no-fsync": true,
         "experimental-corrupt-check-time": 3_600_000_000_000_u64,
     });
     std::fs::write(&file, config.to_string()).unwrap();

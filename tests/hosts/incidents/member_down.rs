@@ -137,10 +137,11 @@ fn running_member_that_cannot_join_has_its_cause_named() {
     diagnose(m3).expect("m3 was stopped", "systemctl start etcd");
     diagnose(m1).expect("m3 refused", "run etcdtop diagnose on that host");
 
-    // etcd#14061
+    // etcd#14061. The shell takes the lock before etcd starts, and only `sleep` keeps it.
     restart_after(
         m3,
-        "flock -F /var/lib/etcd/member/snap/db sleep 999 </dev/null >/dev/null 2>&1 & echo $! >holder",
+        "exec 9</var/lib/etcd/member/snap/db; flock 9
+         sleep 999 </dev/null >/dev/null 2>&1 & echo $! >holder; exec 9<&-",
     );
     wait_for_log(m3, "flocked");
     diagnose(m3).expect("another process has locked its db", "lslocks");

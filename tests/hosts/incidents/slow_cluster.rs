@@ -35,11 +35,15 @@ fn slow_disk_is_named_and_the_member_is_not_unreachable() {
     let cluster = EtcdHosts::start_members(1);
     let (hosts, m1) = (&cluster.hosts[..1], &cluster.hosts[0]);
     m1.write("/root/slow_disk.c", include_str!("slow_disk.c"));
-    restart_after(m1, "cc -o slow_disk slow_disk.c; echo WRAPPER=/root/slow_disk >>/etc/default/etcd");
+    restart_after(
+        m1,
+        "cc -o slow_disk slow_disk.c; echo WRAPPER=/root/slow_disk >>/etc/default/etcd
+         sed -i /^ETCD_UNSAFE_NO_FSYNC/d /etc/default/etcd",
+    );
     wait_until_healthy(hosts);
     start_watch(m1);
     m1.run("touch /run/slow");
-    start_client(m1, &etcdctl(m1, "--command-timeout 60s put key value"));
+    start_client(m1, &etcdctl(m1, "put key value"));
     let log = wait_for_watch(m1, "fsync");
     assert!(!log.contains("UNREACHABLE") && !log.contains("hung"), "{log}");
     m1.run("rm /run/slow");

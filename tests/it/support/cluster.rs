@@ -199,6 +199,12 @@ impl TestCluster {
         })
     }
 
+    /// Waits until each member has applied all earlier writes. etcdtop saves the snapshot of a follower, which may lack them.
+    /// The health check of etcdctl is a linearizable read on each member. It fails while an alarm is raised.
+    pub fn wait_for_followers(&self) {
+        super::wait_for("each member to apply all writes", || self.try_etcdctl(&["endpoint", "health"]).ok());
+    }
+
     /// The index of a follower. Stopping it causes no election.
     pub fn follower(&self) -> usize {
         let leader = self.leader();
