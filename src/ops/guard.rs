@@ -15,7 +15,7 @@ pub enum AccessMode {
 
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum ConfirmError {
-    #[error("etcdtop is read-only ({0})")]
+    #[error("etcdtop is read-only ({0}): to allow changes, use --read-only=false")]
     ReadOnly(String),
     /// The text is the line of a preflight check.
     #[error("{0}")]

@@ -134,7 +134,7 @@ async fn blocked_plan_exits_3_and_changes_nothing() {
     let ran = job.expect_exit(3, &["defrag", "--confirm", "another"]).await;
     assert!(ran.err.contains("is not"), "{}", ran.all());
     let ran = job.expect_exit(3, &["defrag", "--yes", "--read-only"]).await;
-    assert!(ran.err.contains("--read-only"), "{}", ran.all());
+    assert!(ran.err.contains("(--read-only): to allow changes, use --read-only=false"), "{}", ran.all());
     // A dry run only prints the plan.
     let ran = job.expect_exit(0, &["defrag", "--dry-run", "-o", "json"]).await;
     assert_eq!(json(&ran)["result"], "planned", "{}", ran.all());

@@ -189,7 +189,9 @@ async fn plan_when_steady(
             Err(error) => matches!(error, PlanError::Impossible(_)),
         };
         let Condition::NotYet(Refusal { reason, .. }) = conditions::is_steady(&view) else { return made };
-        if !is_refused || !matches!(timeout_at(until, views.changed()).await, Ok(Ok(()))) {
+        // `timeout_at` returns a view that is already there, also after the deadline.
+        let can_wait = is_refused && Instant::now() < until;
+        if !can_wait || !matches!(timeout_at(until, views.changed()).await, Ok(Ok(()))) {
             return made;
         }
         let words = without_numbers(&reason);

@@ -172,7 +172,10 @@ pub(super) fn run_list(settings: &Settings, named: Option<&Path>) -> Result<Exit
 
 pub(super) fn run_prune(settings: &Settings, args: &PruneArgs) -> Result<Exit> {
     if settings.read_only.value && !args.dry_run {
-        stderr_line!("etcdtop: read-only ({}): nothing is removed", settings.read_only.origin);
+        stderr_line!(
+            "etcdtop: read-only ({}): nothing is removed; to allow it, use --read-only=false",
+            settings.read_only.origin
+        );
         return Ok(Exit::Refused);
     }
     if args.keep.is_empty() {

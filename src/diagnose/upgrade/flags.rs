@@ -1,7 +1,8 @@
 //! Checks the flags of the members on this host.
 
 use super::UpgradeEvidence;
-use crate::model::upgrade::{FlagInUse, MinorVersion, UpgradeCheck};
+use crate::model::upgrade::flags::unsupported_flags;
+use crate::model::upgrade::{FlagInUse, MinorVersion, UpgradeCheck, minor_of};
 use crate::model::{ClusterView, Severity};
 
 /// Returns `None` if no member that must change its version runs on this host.
@@ -13,7 +14,12 @@ pub(super) fn check_flags(
     let mut check = UpgradeCheck::new("flags", "flags of members on this host that the new version lacks");
     for (id, local) in &evidence.local {
         let name = view.name_of(*id);
-        if let Err(reason) = local {
+        let from = view.member(*id).and_then(minor_of);
+        if let Some(from) = from.filter(|from| unsupported_flags(*from, target).is_empty()) {
+            check
+                .not_checked
+                .push(format!("etcdtop does not know which flags of {from} are missing in {target}"));
+        } else if let Err(reason) = local {
             check.not_checked.push(format!("the flags of {name} are unknown: {reason}"));
         }
         for FlagInUse { flag, prevents_start } in local.iter().flat_map(|local| &local.flags) {

@@ -77,7 +77,9 @@ pub(super) fn check_member_lists(stores: &[MemberStores]) -> UpgradeCheck {
     );
     for ((name, line), labels) in found {
         let line = format!("{line}; stored on {}", labels.iter().sorted().join(", "));
-        check.add(name, Severity::Critical, line, &next);
+        // Only its own start repairs the entry of a member.
+        let other_way = if name == "member_missing" { ". If it was never started, remove it" } else { "" };
+        check.add(name, Severity::Critical, line, format!("{next}{other_way}"));
     }
     check
 }

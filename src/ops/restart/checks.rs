@@ -1,7 +1,7 @@
 //! When a member may be restarted, in which order, and what proves its restart. No I/O.
 
 use super::{RestartRequest, RestartTarget};
-use crate::model::upgrade::{MinorVersion, cluster_version, downgrade_target, minor_of};
+use crate::model::upgrade::{MinorVersion, V3_5, V3_6, cluster_version, downgrade_target, minor_of};
 use crate::model::{ClusterId, ClusterView, MemberId, MemberState, MemberView};
 use crate::ops::conditions::Condition::{self, Failed, Met, NotYet};
 use crate::ops::conditions::{WAIT, all, check_member, diagnose, failed, has_leader, not_yet};
@@ -38,12 +38,20 @@ pub(in crate::ops) fn can_stop(
         Met
     } else {
         let cause = problems.first().map_or("a voter was removed", String::as_str);
-        not_yet(
-            format!("{cause}, so the quorum needs {}", view.name_of(member)),
-            "repair the other voters first",
-        )
+        not_yet(format!("{cause}, so the quorum needs {}", view.name_of(member)), advise_repair(view))
     };
     all([has_quorum, has_leader(view, cluster)])
+}
+
+/// During an upgrade from 3.5, a member with 3.6 can list removed members (etcd#20967). They cannot be repaired.
+fn advise_repair(view: &ClusterView) -> String {
+    let repair = "repair the other voters first";
+    let has_version = |minor| view.members.iter().any(|m| minor_of(m) == Some(minor));
+    if has_version(V3_5) && has_version(V3_6) {
+        format!("{repair}. If they were removed long ago, run {}", view.connection.etcdtop("upgrade-check"))
+    } else {
+        repair.into()
+    }
 }
 
 /// Returns whether the older version `to` can start with the data of a member that runs the next one.
