@@ -2,15 +2,17 @@
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
 
+use etcdtop::lab::free_ports;
 use etcdtop::snapshot::{SnapshotMetadata, read_snapshot};
 use jiff::{SignedDuration, Timestamp};
 use rustix::process::Signal;
 use tempfile::TempDir;
 
 use crate::cli::{RunOutput, json, run_with};
-use crate::packaging::tool;
+use crate::packaging::{command, tool};
 use crate::support::cluster::TestCluster;
 use crate::support::process::install;
 use crate::support::process::{is_alive, send};
@@ -162,6 +164,70 @@ async fn failed_copy_can_be_repeated_and_shows_no_secret() {
             assert!(!output.all().contains("hunter2"), "{}", output.all());
         }
     }
+}
+
+/// Starts an S3 server with the key `etcdtop` and the secret `hunter2`. Returns its process and its port.
+fn start_s3_server(directory: &Path) -> (tokio::process::Child, u16) {
+    let key = serde_json::json!({"accessKey": "etcdtop", "secretKey": "hunter2"});
+    let users =
+        serde_json::json!({"identities": [{"name": "a", "credentials": [key], "actions": ["Admin"]}]});
+    fs::write(directory.join("users.json"), users.to_string()).unwrap();
+    let mut weed = tokio::process::Command::new(tool("weed"));
+    weed.args([
+        "-logtostderr",
+        "server",
+        "-dir=.",
+        "-ip=127.0.0.1",
+        "-ip.bind=127.0.0.1",
+        "-master.telemetry=false",
+    ]);
+    weed.args([
+        "-master.volumeSizeLimitMB=8",
+        "-volume.max=32",
+        "-volume.minFreeSpace=0",
+        "-filer.localSocket=filer.sock",
+    ]);
+    weed.args(["-s3", "-s3.config=users.json", "-s3.port.iceberg=0", "-s3.localSocket=s3.sock"]);
+    let ports = free_ports(8).unwrap();
+    for (service, ports) in ["s3", "master", "volume", "filer"].iter().zip(ports.chunks(2)) {
+        weed.args([format!("-{service}.port={}", ports[0]), format!("-{service}.port.grpc={}", ports[1])]);
+    }
+    weed.current_dir(directory).stdout(Stdio::null()).stderr(Stdio::null()).kill_on_drop(true);
+    (weed.spawn().unwrap(), ports[0])
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-rest: rclone and an S3 server"]
+async fn copy_that_s3_refused_can_be_repeated() {
+    let host = BackupHost::new().await;
+    let (_server, port) = start_s3_server(&host.path("second"));
+    let remote = format!(":s3,provider=Other,endpoint='http://127.0.0.1:{port}',access_key_id=etcdtop");
+    let bucket = format!("{remote},secret_access_key=hunter2:backups");
+    let rclone = |args: &[&str]| {
+        let mut rclone = command(tool("rclone"));
+        rclone
+            .env_clear()
+            .args(["--config=", "--retries=1", "--low-level-retries=1"])
+            .args(args)
+            .output()
+            .unwrap()
+    };
+    let file = host.expand("@/first/a.db");
+    wait_for("the S3 server", || {
+        rclone(&["copyto", &file, &format!("{bucket}/test")]).status.success().then_some(())
+    });
+
+    // The rclone of Debian 12 fails if this variable is set.
+    host.before_rclone("unset AWS_CA_BUNDLE; export RCLONE_S3_SECRET_ACCESS_KEY=wrong");
+    let save = format!("snapshot save @/first/b.db --copy-to=rclone:{remote}:backups");
+    let refused = host.expect(&save, 1, "saved and verified, but the copy failed");
+    assert!(refused.err.contains("403"), "{}", refused.all());
+    host.before_rclone("unset AWS_CA_BUNDLE");
+    let copied =
+        host.expect(&format!("snapshot copy @/first/b.db rclone:{bucket}"), 0, "equals the original");
+    assert!(!copied.all().contains("hunter2"), "{}", copied.all());
+    assert_eq!(String::from_utf8_lossy(&rclone(&["lsf", &bucket]).stdout), "b.db\nb.db.json\ntest\n");
+    assert!(rclone(&["cat", &format!("{bucket}/b.db")]).stdout == fs::read(host.path("first/b.db")).unwrap());
 }
 
 #[tokio::test(flavor = "multi_thread")]
