@@ -14,8 +14,10 @@ pub mod kubernetes;
 pub mod lab;
 pub mod model;
 pub mod ops;
+mod os;
 pub mod poll;
 pub mod recording;
+mod resolver;
 pub mod snapshot;
 #[cfg(test)]
 pub(crate) mod testing;

@@ -10,6 +10,7 @@ use crate::dashboard::state::KeymapError;
 use crate::etcd::discovery::DiscoveryError;
 use crate::keys::KeysError;
 use crate::ops::restore::RestoreError;
+use crate::os::NeedsLinuxError;
 use crate::recording::recorder::RecorderError;
 
 /// Exit codes, as documented in `docs/reference/exit-codes.md`.
@@ -47,6 +48,7 @@ impl Exit {
     pub(super) fn from_error(error: &Report, is_plugin: bool) -> Self {
         let is_usage = error.is::<ConfigError>()
             || error.is::<KeymapError>()
+            || error.is::<NeedsLinuxError>()
             || error.downcast_ref().is_some_and(RestoreError::is_usage)
             || matches!(error.downcast_ref(), Some(RecorderError::Exists(_)));
         match (is_plugin, is_usage) {

@@ -27,6 +27,7 @@ use crate::lab::session::SessionOptions;
 use crate::lab::{LabCluster, LabClusterOptions, Load, LoadKind, fill_for_maintenance};
 use crate::model::next_step::ConnectionFlags;
 use crate::model::{Bytes, Endpoint};
+use crate::os::require_linux;
 use crate::poll::{HUNG_TIMEOUT, PollOptions};
 use itertools::Itertools;
 
@@ -86,6 +87,7 @@ pub(super) fn run(global: &GlobalArgs, args: &LabArgs) -> Result<Exit> {
         print(&format_list())?;
         return Ok(Exit::Done);
     }
+    require_linux("the lab", "run it in a Linux virtual machine or container, or try etcdtop replay")?;
     if args.follow {
         return follow::run(global);
     }

@@ -31,6 +31,7 @@ pub(super) use self::save::{is_directory, missing_directory};
 use super::connect::{output_format, settings, settings_without_cluster};
 use super::exit::Exit;
 use super::global_args::GlobalArgs;
+use crate::os::require_linux;
 
 #[derive(Debug, Subcommand)]
 pub enum SnapshotCommand {
@@ -95,7 +96,10 @@ pub(super) fn run(global: &GlobalArgs, command: &SnapshotCommand) -> Result<Exit
         SnapshotCommand::RestorePlan(args) => restore_plan::run(args, format),
         SnapshotCommand::Get(args) => get::run(args, format),
         SnapshotCommand::Status(SnapshotFile { file }) => verify::run_status(file, format),
-        SnapshotCommand::Drill(args) => drill::run(&args.file(&settings)?, format, args.timeout),
+        SnapshotCommand::Drill(args) => {
+            require_linux("a restore drill", "run it on a Linux host, or use etcdtop snapshot verify")?;
+            drill::run(&args.file(&settings)?, format, args.timeout)
+        }
         SnapshotCommand::Copy(args) => copy::run(args, format),
         SnapshotCommand::Inspect(SnapshotFile { file }) => inspect::run(file, format),
         SnapshotCommand::Verify { snapshot, raw } => verify::run_verify(&snapshot.file, *raw, format),

@@ -1,7 +1,6 @@
 //! Opens a byte stream to an endpoint: DNS, TCP or Unix socket, TLS. Each step has its own error.
 
 use std::io;
-use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll};
@@ -9,7 +8,7 @@ use std::time::Duration;
 
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::{TcpStream, UnixStream, lookup_host};
+use tokio::net::{TcpStream, UnixStream};
 use tokio::time::{Instant, timeout, timeout_at};
 use tokio_rustls::TlsConnector;
 
@@ -20,6 +19,7 @@ use crate::config::ConfigError;
 use crate::model::Endpoint;
 use crate::model::endpoint::{Address, Transport};
 use crate::model::member::PeerCertificate;
+use crate::resolver::resolve;
 
 /// A dialer connects to the members of one cluster. It is cheap to clone.
 #[derive(Clone)]
@@ -130,8 +130,8 @@ pub(super) async fn open_socket(endpoint: &Endpoint, limit: Duration) -> Result<
 async fn connect_tcp(host: &str, port: u16, limit: Duration) -> Result<TcpStream, EtcdError> {
     let deadline = Instant::now() + limit;
     let unresolved = |reason: &str| EtcdError::Resolve { host: host.into(), reason: reason.into() };
-    let addresses: Vec<SocketAddr> = match timeout(limit, lookup_host((host, port))).await {
-        Ok(Ok(found)) => found.collect(),
+    let addresses = match timeout(limit, resolve(host, port)).await {
+        Ok(Ok(found)) => found,
         Ok(Err(e)) => return Err(unresolved(&describe_io_error(&e))),
         Err(_) => return Err(unresolved("the resolver does not respond")),
     };

@@ -13,8 +13,9 @@ use std::process::{Child, Command, Stdio};
 use std::sync::{LazyLock, mpsc};
 use std::time::Duration;
 
-use rustix::fs::{MemfdFlags, memfd_create};
-use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, getppid, set_parent_process_death_signal, waitid};
+use rustix::process::{Pid, WaitId, WaitIdOptions, getppid, waitid};
+
+use crate::os::{kill_with_parent, memory_file};
 
 /// With this hidden first argument, etcdtop is the launcher.
 pub const MEMBER_ARGUMENT: &str = "__lab-member";
@@ -23,8 +24,8 @@ pub const MEMBER_ARGUMENT: &str = "__lab-member";
 pub fn member_main(mut args: impl Iterator<Item = OsString>) -> io::Error {
     let parent = args.next().and_then(|p| p.to_str()?.parse::<i32>().ok());
     let Some(program) = args.next() else { return io::Error::other("the program to start is missing") };
-    if let Err(e) = set_parent_process_death_signal(Some(Signal::KILL)) {
-        return e.into();
+    if let Err(e) = kill_with_parent() {
+        return e;
     }
     // The parent may have died before the request.
     if getppid().map(Pid::as_raw_nonzero).map(std::num::NonZero::get) != parent {
@@ -107,8 +108,7 @@ pub(crate) async fn output(mut command: Command) -> Result<ProcessOutput, String
     let finished = async {
         // If a pipe is not read while the program runs, it fills up, and the program stops.
         // These files are in memory, because the temporary directory can be full or read-only.
-        let new_file = || memfd_create("output", MemfdFlags::CLOEXEC).map(std::fs::File::from);
-        let (mut output, mut errors) = (new_file()?, new_file()?);
+        let (mut output, mut errors) = (memory_file("output")?, memory_file("output")?);
         // Ctrl-C in the terminal is for etcdtop only.
         command.process_group(0).stdin(Stdio::null()).stdout(output.try_clone()?).stderr(errors.try_clone()?);
         let mut child = KillOnDrop(spawn(command)?);

@@ -10,7 +10,6 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use rustix::fs::{MemfdFlags, memfd_create};
 use rustix::process::geteuid;
 use tokio::time::timeout;
 
@@ -21,6 +20,7 @@ use super::manifest::PodManifest;
 use super::process::HostProcess;
 use super::static_pods::{ETCD, MANIFEST_DIRECTORY, StaticPods};
 use crate::model::known_defects::Release;
+use crate::os::memory_file;
 
 const CONTAINERD_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -45,7 +45,7 @@ impl ProgramCopy {
             return Err(format!("{source} has no {} that belongs to root", inside.display()));
         }
         let copy = || -> std::io::Result<File> {
-            let mut file = File::from(memfd_create("etcdtop-copy", MemfdFlags::CLOEXEC)?);
+            let mut file = memory_file("etcdtop-copy")?;
             std::io::copy(&mut File::open(&path)?, &mut file)?;
             Ok(file)
         };

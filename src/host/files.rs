@@ -1,15 +1,13 @@
 //! The file system of this host.
 
-use std::fs::{self, File, Metadata};
+use std::fs::{self, Metadata};
 use std::io::{self, Read, Seek, SeekFrom};
-use std::os::fd::AsRawFd;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{Mode, OFlags};
-
 use super::distribution::SNAPSHOT_DIRECTORIES;
 use crate::model::ClusterView;
+use crate::os::{open_pinned, pin_file};
 
 /// The root of the file system, or a directory that a test has filled.
 #[derive(Clone, Debug)]
@@ -67,8 +65,8 @@ pub(super) fn read_text(path: impl AsRef<Path>) -> String {
 /// # Errors
 /// Fails if it is not a regular file, or if `owner` is set and the file belongs to another user.
 pub(super) fn read_end(path: &Path, max_size: u64, owner: Option<u32>) -> io::Result<String> {
-    // `O_PATH` does not open a FIFO or a device, and the file cannot be replaced after the check.
-    let pinned = File::from(rustix::fs::open(path, OFlags::PATH | OFlags::CLOEXEC, Mode::empty())?);
+    // A FIFO does not block, and the file cannot be replaced after the check.
+    let pinned = pin_file(path)?;
     let stat = pinned.metadata()?;
     if !stat.is_file() {
         return Err(io::Error::other("it is not a regular file"));
@@ -76,7 +74,7 @@ pub(super) fn read_end(path: &Path, max_size: u64, owner: Option<u32>) -> io::Re
     if owner.is_some_and(|owner| owner != stat.uid()) {
         return Err(io::Error::other("it belongs to another user"));
     }
-    let mut file = File::open(format!("/proc/self/fd/{}", pinned.as_raw_fd()))?;
+    let mut file = open_pinned(&pinned)?;
     file.seek(SeekFrom::Start(stat.len().saturating_sub(max_size)))?;
     let mut bytes = Vec::new();
     file.take(stat.len().min(max_size)).read_to_end(&mut bytes)?;

@@ -17,6 +17,7 @@ use crate::model::known_errors::Repair;
 use crate::model::local_etcd::{CertificateFile, CertificateRole, LocalEtcd, LocalRestore, LogReport};
 use crate::model::units::time_between;
 use crate::model::{ClusterView, Endpoint};
+use crate::os::IS_LINUX;
 use crate::snapshot::DirectorySpace;
 
 /// Nearly all errors of a start come within this time. An older process is not in the crash loop that its log may show.
@@ -80,6 +81,10 @@ impl HostFiles {
         is_found_here: bool,
         reader: &mut DataReader,
     ) -> Option<LocalEtcd> {
+        if !IS_LINUX {
+            // Without `/proc`, a running etcd would count as stopped.
+            return None;
+        }
         let processes = self.etcd_processes();
         let running =
             processes.iter().filter_map(|p| Some(EtcdSetup { settings: p.etcd_settings().ok()?, pod: None }));

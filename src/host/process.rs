@@ -6,11 +6,12 @@ use std::time::Duration;
 use std::{fs, io};
 
 use itertools::Itertools;
-use procfs::FromRead;
-use procfs::process::Stat;
+use procfs_core::FromRead;
+use procfs_core::process::Stat;
 
 use super::files::{entries, read_end, read_text};
 use super::settings::{EtcdSettings, SettingsError};
+use crate::os::time_since_boot;
 
 /// etcdtop reads at most this many bytes of a log or a config file.
 const MAX_READ: u64 = 256 << 10;
@@ -85,7 +86,7 @@ impl HostProcess {
     }
 
     pub(super) fn age(&self) -> Duration {
-        let uptime = rustix::time::clock_gettime(rustix::time::ClockId::Boottime).tv_sec.unsigned_abs();
+        let uptime = time_since_boot().as_secs();
         Duration::from_secs(uptime.saturating_sub(self.start_ticks / 100))
     }
 

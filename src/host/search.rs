@@ -1,13 +1,13 @@
 //! Finds the process of a member. URLs in flags prove nothing: a tunnel can have the port, and a process can claim any URL.
 
 use std::collections::HashSet;
-use std::net::{SocketAddr, ToSocketAddrs};
+use std::net::SocketAddr;
 use std::path::Path;
 
 use itertools::Itertools;
 use jiff::Timestamp;
-use procfs::FromReadSI;
-use procfs::net::{TcpNetEntries, TcpState};
+use procfs_core::net::{TcpNetEntries, TcpState};
+use procfs_core::{ExplicitSystemInfo, FromReadSI};
 
 use super::files::{HostFiles, read_text};
 use super::inspect::EtcdSetup;
@@ -15,9 +15,12 @@ use super::process::{HostProcess, is_server_name, number_after};
 use crate::model::endpoint::Address;
 use crate::model::host::HostValue;
 use crate::model::{Endpoint, MemberId, MemberView, UntrustedText};
+use crate::os::IS_LINUX;
+use crate::resolver::resolve_blocking;
 
 pub(super) const PROTECTED: &str =
     "an etcd runs on this host, but only root with CAP_SYS_PTRACE may inspect it";
+const NEEDS_LINUX: &str = "inspecting a host needs Linux: run etcdtop on the Linux host of the member";
 
 #[derive(Debug)]
 pub struct MemberProcess {
@@ -51,7 +54,7 @@ impl SoughtMember {
     /// tunnel can have one of them.
     fn server_sockets(&self, sockets: &[TcpSocket]) -> Vec<HashSet<u64>> {
         let Address::Tcp { host, port } = self.endpoint.address() else { return Vec::new() };
-        let addresses = (host.as_str(), *port).to_socket_addrs().into_iter().flatten();
+        let addresses = resolve_blocking(host, *port).into_iter().flatten();
         // With `IP_FREEBIND` any user can listen on the address of another host, but gets no connection there.
         let serving = sockets.iter().filter(|s| !s.is_listening || s.local.ip().is_loopback());
         let inodes = |address| serving.clone().filter(|s| s.local == address).map(|s| s.inode).collect();
@@ -85,6 +88,10 @@ impl SoughtMember {
 /// Finds the process that serves the endpoint of each member. Behind a proxy or the published port of a container, it compares
 /// the start times of process and member instead.
 pub fn find_processes(members: &[SoughtMember]) -> Vec<Option<HostValue<MemberProcess>>> {
+    if !IS_LINUX {
+        // A plan must say that the disk of a member that may run here is not checked.
+        return members.iter().map(|m| m.endpoint.is_loopback().then_some(Err(NEEDS_LINUX))).collect();
+    }
     let processes = HostProcess::find(is_server_name);
     if processes.is_empty() {
         return members.iter().map(|_| None).collect();
@@ -139,7 +146,11 @@ fn tcp_sockets(process: &Path) -> Vec<TcpSocket> {
 }
 
 fn parse_sockets(table: &str) -> Vec<TcpSocket> {
-    let entries = TcpNetEntries::from_read(table.as_bytes(), procfs::current_system_info());
+    // The parser of this table uses only the byte order.
+    let is_little_endian = cfg!(target_endian = "little");
+    let system =
+        ExplicitSystemInfo { boot_time_secs: 0, ticks_per_second: 0, page_size: 0, is_little_endian };
+    let entries = TcpNetEntries::from_read(table.as_bytes(), &system);
     let canonical = |address: SocketAddr| SocketAddr::new(address.ip().to_canonical(), address.port());
     let entries = entries.into_iter().flat_map(|entries| entries.0);
     entries

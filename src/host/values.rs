@@ -1,14 +1,12 @@
 //! Disk, memory and flags of an etcd process.
 
-use std::fs;
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use itertools::Itertools;
-use procfs::process::MountInfos;
-use procfs::{Current, FromRead, Meminfo};
-use rustix::fs::{major, minor, statvfs};
+use procfs_core::process::MountInfos;
+use procfs_core::{FromRead, Meminfo};
+use rustix::fs::{major, minor, stat, statvfs};
 
 use super::files::read_text;
 use super::inspect::EtcdSetup;
@@ -80,9 +78,9 @@ impl ValueReader {
     fn disk(&mut self) -> HostValue<DataDisk> {
         let (db, wal, directory) = self.data_paths().ok_or("etcd has no open database file")?;
         let space = statvfs(&db).ok().filter(|space| space.f_blocks > 0);
-        let (space, file) = space.zip(fs::metadata(&db).ok()).ok_or("the file system reports no size")?;
-        let wal = wal.filter(|wal| fs::metadata(wal).is_ok_and(|stat| stat.dev() != file.dev()));
-        let number = format!("{}:{}", major(file.dev()), minor(file.dev()));
+        let (space, file) = space.zip(stat(&db).ok()).ok_or("the file system reports no size")?;
+        let wal = wal.filter(|wal| stat(wal).is_ok_and(|wal| wal.st_dev != file.st_dev));
+        let number = format!("{}:{}", major(file.st_dev), minor(file.st_dev));
         if self.file_system.is_none() {
             let mounts = MountInfos::from_read(self.process.read("mountinfo").as_bytes());
             let mount = mounts.into_iter().flatten().find(|mount| mount.majmin == number);
@@ -153,7 +151,7 @@ fn device_kind(device: &Path) -> HostValue<&'static str> {
 }
 
 fn memory(process: &HostProcess) -> Option<HostMemory> {
-    let host = Meminfo::current().ok()?;
+    let host = Meminfo::from_file("/proc/meminfo").ok()?;
     Some(HostMemory {
         total: Bytes(host.mem_total),
         available: Bytes(host.mem_available?),
@@ -192,6 +190,8 @@ fn storage_flags(process: &HostProcess) -> HostValue<StorageFlags> {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
 
     #[test]

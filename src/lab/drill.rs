@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use procfs::{Current, Meminfo};
+use procfs_core::{FromRead, Meminfo};
 use tokio::task::spawn_blocking;
 
 use super::binaries::{Binaries, TESTED_VERSIONS, cache_directory};
@@ -218,7 +218,7 @@ fn check_space(directory: &Path, size: Bytes) -> Result<(), LabError> {
 }
 
 fn available_memory() -> Option<Bytes> {
-    Meminfo::current().ok()?.mem_available.map(Bytes)
+    Meminfo::from_file("/proc/meminfo").ok()?.mem_available.map(Bytes)
 }
 
 /// Returns the reason in the last lines of the log.

@@ -10,6 +10,8 @@ use std::process::{Child, Stdio};
 use std::time::Duration;
 
 use itertools::Itertools;
+use procfs_core::FromRead;
+use procfs_core::process::Stat;
 use rustix::fs::{Mode, OFlags};
 use tempfile::TempDir;
 
@@ -177,7 +179,7 @@ impl LabProcess {
 
 /// Returns the start of a process, in ticks of the kernel since the boot.
 fn start_time(pid: u32) -> Option<String> {
-    Some(procfs::process::Process::new(pid.cast_signed()).ok()?.stat().ok()?.starttime.to_string())
+    Some(Stat::from_file(format!("/proc/{pid}/stat")).ok()?.starttime.to_string())
 }
 
 /// Members that are being killed may still write to the directory, so the removal is repeated.

@@ -178,7 +178,7 @@ fn try_lock(lock: &File) -> io::Result<bool> {
     Ok(false)
 }
 
-/// Returns the name of this host and the id of its current boot: no process outlives a reboot.
+/// Returns the name of this host and the id of its current boot: no process outlives a reboot. On macOS it is only the name.
 pub(crate) fn host_id() -> String {
     let name = host_name();
     let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();

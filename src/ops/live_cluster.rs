@@ -10,7 +10,7 @@ use super::call::CallContext;
 use super::dispatch;
 use super::engine_api::{CallOutput, CallResult, ClusterApi, PollScope};
 use super::event::{Progress, StopRequest};
-use super::lock::{ClusterLock, boottime, reachable_voters};
+use super::lock::{ClusterLock, reachable_voters};
 use super::member::call::verify_member_list;
 use super::member::checks::is_applied;
 use super::outcome::OperationOutcome;
@@ -20,6 +20,7 @@ use super::snapshot::list::SnapshotLister;
 use super::snapshot::save::SaveHandle;
 use crate::etcd::{Connection, Dialer, EtcdError, Permit};
 use crate::model::{ClusterId, ClusterView, Endpoint, MemberId, MemberState, MemberView, RecordMark};
+use crate::os::time_since_boot;
 use crate::poll::PollHandle;
 use crate::poll::metrics_scraper::scrape_once;
 
@@ -277,7 +278,7 @@ impl ClusterApi for LiveCluster {
     }
 
     fn clock(&self) -> Duration {
-        boottime()
+        time_since_boot()
     }
 }
 

@@ -18,6 +18,7 @@ use crate::etcd::{Connection, Dialer, EtcdError, LeaseId, LockResult, Permit};
 use crate::model::next_step::ConnectionFlags;
 use crate::model::text::printable;
 use crate::model::{ClusterId, ClusterView, MemberView, Revision};
+use crate::os::time_since_boot;
 use crate::poll::PollHandle;
 
 /// The lock of a killed process expires after this time. An election must be shorter, because it delays the renewal.
@@ -29,12 +30,6 @@ const LEADER_DEFRAG_TTL: Duration = Duration::from_secs(600 + 1_800);
 
 /// A step does not wait longer for a write that only informs other processes.
 const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// Time since boot, including the time for which the machine was suspended: leases expire then, too.
-pub(super) fn boottime() -> Duration {
-    let now = rustix::time::clock_gettime(rustix::time::ClockId::Boottime);
-    Duration::try_from(now).unwrap_or_default()
-}
 
 pub(super) fn removal_advice(flags: &ConnectionFlags) -> String {
     format!(
@@ -105,7 +100,7 @@ struct LockState {
 struct LockLease {
     id: LeaseId,
     ttl: Duration,
-    /// The time of the last renewal, by [`boottime`].
+    /// The time of the last renewal, by [`time_since_boot`], because a lease also expires while this host sleeps.
     renewed_at: Duration,
 }
 
@@ -158,7 +153,7 @@ impl ClusterLock {
         let ttl = if is_leader_defrag { LEADER_DEFRAG_TTL } else { holder.ttl };
         let mut lease = holder.lease.lock().await;
         let is_fresh = |held: &LockLease| {
-            held.ttl == ttl && boottime().saturating_sub(held.renewed_at) <= holder.ttl / 4
+            held.ttl == ttl && time_since_boot().saturating_sub(held.renewed_at) <= holder.ttl / 4
         };
         if lease.as_ref().is_some_and(is_fresh) {
             return Ok(());
@@ -235,7 +230,7 @@ impl LockState {
 
     /// Puts the key under a new lease.
     async fn write_key(&self, lease: &mut Option<LockLease>, ttl: Duration) -> Result<(), LockError> {
-        let renewed_at = boottime();
+        let renewed_at = time_since_boot();
         let call = Box::pin(async {
             let connection = self.connect().await?;
             if let Some(revision) = self.revision.get()
@@ -293,7 +288,7 @@ impl LockState {
     async fn renew(&self) {
         let mut lease = self.lease.lock().await;
         if let Some(held) = lease.as_mut() {
-            let requested_at = boottime();
+            let requested_at = time_since_boot();
             let call = async {
                 let connection = self.connect().await?;
                 Ok(connection.renew_lock(&self.permit, held.id).await?

@@ -3,10 +3,6 @@
 //! Measured with a file of 1.4 GB, while another process called `fdatasync` every 5 ms as etcd does: its longest call took 37 to 62 ms
 //! with direct I/O, 181 to 236 ms with buffered writes and `fadvise(DONTNEED)`, and 242 to 1,247 ms with buffered writes alone.
 
-use std::fs::File;
-
-use rustix::fs::OFlags;
-
 /// Direct I/O needs addresses, offsets and lengths that are multiples of this, on any disk.
 pub const ALIGN: usize = 4096;
 
@@ -46,13 +42,6 @@ impl AlignedBuffer {
     pub fn clear(&mut self) {
         self.length = 0;
     }
-}
-
-/// Switches direct I/O on or off. Returns false if the file system does not support it.
-pub fn set_direct_io(file: &File, is_direct: bool) -> bool {
-    let Ok(flags) = rustix::fs::fcntl_getfl(file) else { return false };
-    let flags = if is_direct { flags | OFlags::DIRECT } else { flags - OFlags::DIRECT };
-    rustix::fs::fcntl_setfl(file, flags).is_ok()
 }
 
 #[cfg(test)]

@@ -5,6 +5,8 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::Path;
 use std::process::{Command, Stdio};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use color_eyre::Result;
@@ -108,14 +110,22 @@ fn fsyncs(endpoint: &str) -> Result<(f64, f64)> {
     Ok((value("sum").ok_or_eyre("no fsync metrics")?, value("count").ok_or_eyre("no fsync metrics")?))
 }
 
-/// Runs `save` while clients write small values. Returns the mean time of a WAL fsync in milliseconds.
-async fn fsync_time(endpoint: &str, save: impl FnOnce() -> Result<()>) -> Result<f64> {
+/// Runs `save` while clients write small values. Returns the mean time of a WAL fsync and the longest put, as text.
+async fn fsync_time(endpoint: &str, save: impl FnOnce() -> Result<()>) -> Result<String> {
+    let longest_ms = Arc::new(AtomicU64::new(0));
     let mut writers = JoinSet::new();
     for _ in 0..4 {
         let mut client = Client::connect([endpoint], None).await?;
+        let longest_ms = Arc::clone(&longest_ms);
         writers.spawn(async move {
+            let mut sent_at = Instant::now();
             while client.put("small", "value", None).await.is_ok() {
+                longest_ms.fetch_max(
+                    sent_at.elapsed().as_millis().try_into().unwrap_or(u64::MAX),
+                    Ordering::Relaxed,
+                );
                 tokio::time::sleep(Duration::from_millis(5)).await;
+                sent_at = Instant::now();
             }
         });
     }
@@ -123,7 +133,8 @@ async fn fsync_time(endpoint: &str, save: impl FnOnce() -> Result<()>) -> Result
     tokio::task::block_in_place(save)?;
     let after = fsyncs(endpoint)?;
     writers.shutdown().await;
-    Ok(1_000.0 * (after.0 - before.0) / (after.1 - before.1))
+    let mean = 1_000.0 * (after.0 - before.0) / (after.1 - before.1);
+    Ok(format!("{mean:.1} ms, {} ms", longest_ms.load(Ordering::Relaxed)))
 }
 
 #[tokio::main]
@@ -199,7 +210,7 @@ pub async fn main() -> Result<()> {
     row("snapshot save and etcdctl, --verify fast", &saves[0], &saves[1], "ratio 0.6, 32 MiB");
     row("the same, --verify full", &saves[0], &saves[2], "ratio 0.9, 32 MiB");
     println!(
-        "| WAL fsync of etcd during a save (without one: {idle:.1} ms) | {etcdctl_fsync:.1} ms | {etcdtop_fsync:.1} ms | - |"
+        "| mean WAL fsync and longest put during a save (without one: {idle}) | {etcdctl_fsync} | {etcdtop_fsync} | not slower |"
     );
     for (reads, state) in [(&cached, "cached"), (&uncached, "not cached")] {
         row(&format!("snapshot status and etcdutl, file {state}"), &reads[0], &reads[1], "ratio 0.2, 32 MiB");

@@ -77,7 +77,7 @@ spec:
               type: RuntimeDefault
           containers:
             - name: defrag
-              image: etcdtop:0.1.0
+              image: etcdtop:0.2.0
               imagePullPolicy: IfNotPresent
               args:
                 - defrag

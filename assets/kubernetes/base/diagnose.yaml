@@ -72,7 +72,7 @@ spec:
               type: RuntimeDefault
           containers:
             - name: diagnose
-              image: etcdtop:0.1.0
+              image: etcdtop:0.2.0
               imagePullPolicy: IfNotPresent
               args:
                 - diagnose

@@ -62,7 +62,7 @@ spec:
               type: RuntimeDefault
           containers:
             - name: drill
-              image: etcdtop-drill:0.1.0
+              image: etcdtop-drill:0.2.0
               imagePullPolicy: IfNotPresent
               args:
                 - snapshot

@@ -76,7 +76,7 @@ spec:
               type: RuntimeDefault
           containers:
             - name: save
-              image: etcdtop:0.1.0
+              image: etcdtop:0.2.0
               imagePullPolicy: IfNotPresent
               args:
                 - snapshot

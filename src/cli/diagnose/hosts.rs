@@ -4,6 +4,7 @@ use serde::Serialize;
 
 use crate::model::host::HostValue;
 use crate::model::{Bytes, ClusterView, MemberId, MemberView, UntrustedText};
+use crate::os::require_linux;
 
 #[derive(Default, Serialize)]
 pub(super) struct HostJson<'a> {
@@ -59,6 +60,9 @@ impl<'a> HostJson<'a> {
 }
 
 pub(super) fn format_table(view: &ClusterView) -> String {
+    if let Err(reason) = require_linux("inspecting a host", "run etcdtop on the Linux host of a member") {
+        return format!("\n{reason}\n");
+    }
     let mut out = String::new();
     for m in &view.members {
         match m.host.as_deref() {

@@ -72,9 +72,7 @@ impl SaveResult {
 
 /// Returns an error for arguments that make sense for one cluster only.
 fn check(args: &SaveArgs) -> Result<()> {
-    if let Some(target) = &args.copy_to {
-        target.check()?;
-    }
+    args.check_later_steps()?;
     if let Some(file) = args.path.as_deref().filter(|path| !is_directory(path)) {
         return Err(usage_error!(
             "--all-contexts saves a snapshot for each context, but {} is a single file: use a directory, or a new one \

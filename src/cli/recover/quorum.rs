@@ -14,6 +14,7 @@ use crate::host::data_dir::DataDir;
 use crate::host::static_pods::{ETCD, MANIFEST_DIRECTORY, StaticPods};
 use crate::lab::binaries::cache_directory;
 use crate::ops::restore::{MemberRestore, RestoreError, RestoreRequest, Survivor};
+use crate::os::require_linux;
 use crate::poll::PollOptions;
 
 #[derive(Args, Debug)]
@@ -29,6 +30,7 @@ pub struct QuorumArgs {
 }
 
 pub(super) fn run(settings: &Settings, args: &QuorumArgs) -> Result<Exit> {
+    require_linux("recover quorum", "run it on the Linux host of the surviving member")?;
     warn(settings);
     let (host, pods) = (HostFiles::this(), StaticPods::new(Path::new(MANIFEST_DIRECTORY))?);
     // The manifest may be among those that an interrupted run has stopped.

@@ -25,6 +25,7 @@ use crate::dashboard::terminal::Signals;
 use crate::host::is_same_file;
 use crate::model::text::shell_quoted;
 use crate::ops::snapshot::copy::copy_snapshot;
+use crate::os::require_linux;
 use crate::snapshot::{SnapshotMetadata, Verification, check_trailer_and_metadata};
 
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(3_600);
@@ -81,7 +82,11 @@ impl CopyTarget {
             Self::Rclone(remote) if !remote.trim_start_matches(':').contains(':') => {
                 Err(usage_error!("{self}: use rclone:REMOTE:DIRECTORY"))
             }
-            _ => Ok(()),
+            // Only Linux can stop rclone when etcdtop is killed.
+            Self::Rclone(_) => {
+                Ok(require_linux("a copy through rclone", "copy to a directory, or run rclone yourself")?)
+            }
+            Self::Directory(_) => Ok(()),
         }
     }
 

@@ -1,6 +1,5 @@
 //! Copies a snapshot through rclone. The path of a remote file is `directory` plus its name, without a further separator.
 
-use std::fs::File;
 use std::io::{self, Seek};
 use std::path::Path;
 use std::process::Stdio;
@@ -8,13 +7,13 @@ use std::process::Stdio;
 use color_eyre::Result;
 use color_eyre::eyre::{OptionExt, bail, ensure};
 use jiff::Timestamp;
-use rustix::fs::{MemfdFlags, memfd_create};
 use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::io::AsyncReadExt;
 use tokio::process::{Child, ChildStdout, Command};
 
 use crate::host::child::child_command;
 use crate::ops::snapshot::copy::{COPY_DIFFERS, NAME_IS_TAKEN, checksum, file_checksum};
+use crate::os::memory_file;
 use crate::snapshot::SnapshotMetadata;
 
 const EXIT_DIRECTORY_NOT_FOUND: i32 = 3;
@@ -101,7 +100,7 @@ impl Drop for RcloneProcess {
 /// rclone gets no input and no credentials of etcd, and dies with etcdtop.
 async fn run(args: &[&str], read: impl AsyncFnOnce(ChildStdout) -> io::Result<String>) -> Result<String> {
     // The file is in memory, because a container may have no writable /tmp.
-    let mut errors = File::from(memfd_create("rclone", MemfdFlags::CLOEXEC)?);
+    let mut errors = memory_file("rclone")?;
     let mut command = Command::from(child_command(Some(Path::new("/proc/self/exe")), Path::new("rclone")));
     command.args(args).env("RCLONE_ASK_PASSWORD", "false").env_remove("RCLONE_PROGRESS").process_group(0);
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(errors.try_clone()?);

@@ -23,6 +23,7 @@ use crate::ops::restore::{
     MemberRestore, RestoreAction, RestoreChecks, RestoreId, RestoreReport, RestoreRequest, RestoreRun,
     RestoreRunError,
 };
+use crate::os::require_linux;
 
 const WIDTH: u16 = 100;
 
@@ -84,6 +85,7 @@ struct RestoreJson<'a> {
 }
 
 pub(super) fn run(global: &GlobalArgs, settings: &Settings, args: &MemberRestoreArgs) -> Result<Exit> {
+    require_linux("snapshot restore", "copy the snapshot to the Linux host of the member, and run it there")?;
     let pods = StaticPods::new(&args.manifest_dir)?;
     // This comes first, so that the user also reads it if the snapshot is gone or a flag is wrong.
     if pods.has_stopped_pods() {

@@ -23,6 +23,7 @@ use crate::model::{ClusterId, ClusterView};
 use crate::ops::operation_history::call_with_timeout;
 use crate::ops::plan::{PlanRequest, VerifyLevel};
 use crate::ops::run_options::RunOptions;
+use crate::os::require_linux;
 use crate::snapshot::{
     RetentionPolicy, SavedSnapshot, SnapshotMetadata, list, mark_other_clusters, mark_shared_ids, newest,
     warn_of_lower_revision,
@@ -59,8 +60,18 @@ pub(in crate::cli) enum VerifyChoice {
     Drill,
 }
 
+impl SaveArgs {
+    /// Fails before the save if the copy or the drill after it cannot run.
+    pub(in crate::cli) fn check_later_steps(&self) -> Result<()> {
+        if self.verify == VerifyChoice::Drill {
+            require_linux("--verify drill", "use --verify full, or run it on a Linux host")?;
+        }
+        self.copy_to.as_ref().map_or(Ok(()), CopyTarget::check)
+    }
+}
+
 pub(super) fn run(settings: &Settings, args: &SaveArgs) -> Result<Exit> {
-    args.copy_to.as_ref().map(CopyTarget::check).transpose()?;
+    args.check_later_steps()?;
     args.run.start_output();
     warn(settings);
     let metrics_file = args.run.metrics_file.as_deref();

@@ -114,7 +114,8 @@ impl Source for FleetPoller {
 /// Each connection is an open file, and many systems allow 1,024 unless a program asks for more.
 fn raise_file_limit() {
     let mut limit = getrlimit(Resource::Nofile);
-    limit.current = limit.maximum;
+    // macOS reports no maximum, but can refuse more than its `OPEN_MAX`. Linux always has a maximum.
+    limit.current = limit.maximum.or(limit.current.map(|current| current.max(10_240)));
     // A system that refuses this keeps its own limit.
     let _ = setrlimit(Resource::Nofile, limit);
 }

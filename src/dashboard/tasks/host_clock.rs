@@ -1,9 +1,9 @@
 //! Whether the clock of this host was set while etcdtop runs.
 
 use jiff::{SignedDuration, Timestamp};
-use rustix::time::{ClockId, clock_gettime};
 
 use crate::dashboard::state::update::replay::MIN_CLOCK_JUMP;
+use crate::os::time_since_boot;
 
 /// Compares the host's clock with the time since the host was started, which cannot be set.
 #[derive(Debug, Default)]
@@ -15,10 +15,7 @@ pub struct HostClock {
 impl HostClock {
     /// Returns the time by which the clock was set since the last call, if it was.
     pub fn was_set(&mut self) -> Option<SignedDuration> {
-        // This clock goes on while the host sleeps.
-        let since_boot = clock_gettime(ClockId::Boottime);
-        let since_boot =
-            SignedDuration::new(since_boot.tv_sec, i32::try_from(since_boot.tv_nsec).unwrap_or(0));
+        let since_boot = SignedDuration::try_from(time_since_boot()).ok()?;
         let ahead = Timestamp::now().as_duration() - since_boot;
         let by = ahead - self.ahead.replace(ahead)?;
         (by.abs() >= MIN_CLOCK_JUMP).then_some(by)

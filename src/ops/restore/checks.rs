@@ -5,7 +5,6 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use itertools::Itertools;
-use rustix::fs::{AtFlags, CWD, StatxAttributes, StatxFlags, statx};
 
 use super::target::{MemberRestore, quoted};
 use super::wal::{WalSetting, has_foreign_link};
@@ -17,6 +16,7 @@ use crate::model::known_defects::{Release, minor_release};
 use crate::ops::conditions::{Refusal, WAIT};
 use crate::ops::plan::CheckResult::{self, Block, Pass, Warn};
 use crate::ops::plan::PreflightCheck;
+use crate::os::is_mount_root;
 use crate::snapshot::{
     IntegrityCheck, Platform, RESTORE_WAL_SIZE, SnapshotMetadata, Verification, check_directory, spare_space,
 };
@@ -309,10 +309,8 @@ impl RestoreChecks {
         for path in
             [member.clone(), member.join("wal"), member.join("snap")].iter().filter(|_| !is_placeholder)
         {
-            // A bind mount can have the same device. Linux reports this attribute since 5.8.
-            let is_mount = statx(CWD, path, AtFlags::SYMLINK_NOFOLLOW, StatxFlags::empty())
-                .is_ok_and(|stat| stat.stx_attributes.contains(StatxAttributes::MOUNT_ROOT));
-            if is_mount
+            // A bind mount can have the same device.
+            if is_mount_root(path)
                 || path.symlink_metadata().is_ok_and(|stat| !stat.is_dir() || Some(stat.dev()) != device)
             {
                 self.block(format!("{} is a link or a mount point, which a rename cannot replace", path.display()), "Replace it by a directory with a copy of its files. Remove a mount from fstab too, or the old files return at the next boot");

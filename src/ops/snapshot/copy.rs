@@ -4,13 +4,13 @@ use std::io;
 use std::path::Path;
 
 use ring::digest::{Context, SHA256};
-use rustix::fs::{Advice, fadvise};
 use tokio::fs::File;
 use tokio::io::{AsyncRead, AsyncReadExt};
 
 use super::save::{SAFE_RENAMES, directory_of, open, rename_part};
 use super::writer::{DiskLimits, SnapshotWriter};
 use crate::model::Bytes;
+use crate::os::bypass_page_cache;
 use crate::snapshot::{SnapshotMetadata, hex, is_compressed};
 
 const CHUNK_SIZE: usize = 1 << 20;
@@ -29,7 +29,7 @@ pub async fn checksum(mut reader: impl AsyncRead + Unpin) -> io::Result<String> 
 /// Reads from the disk, not from the page cache, where the file system allows that.
 pub async fn file_checksum(path: &Path) -> io::Result<String> {
     let file = File::open(path).await?;
-    let _ = fadvise(&file, 0, None, Advice::DontNeed);
+    bypass_page_cache(&file);
     checksum(file).await
 }
 

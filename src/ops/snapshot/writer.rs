@@ -14,11 +14,12 @@ use tokio::time::timeout;
 use crate::etcd::EtcdError;
 use crate::model::Bytes;
 use crate::model::units::age;
-use crate::snapshot::direct_io::{ALIGN, AlignedBuffer, set_direct_io};
+use crate::os::set_direct_io;
+use crate::snapshot::direct_io::{ALIGN, AlignedBuffer};
 use crate::snapshot::{DirectorySpace, LeafScanner, LeafSummaries, TRAILER_SIZE, hex, spare_space};
 
-/// Bytes of one write.
-const BLOCK: usize = 1 << 20;
+/// Bytes of one write. If etcd uses the same disk, each of its fsync calls waits for the running write.
+const BLOCK: usize = 512 << 10;
 /// The writer has so many blocks in memory. It fills one, writes one and scans one, while two wait.
 const BLOCKS: usize = 5;
 
@@ -212,8 +213,8 @@ fn write_blocks(
     let use_cache = |file: &File| set_direct_io(file, false);
     while let Some((block, is_last)) = to_write.blocking_recv() {
         write(&mut file, block.bytes(), &mut is_direct, use_cache).map_err(failed)?;
-        let _ = written.send(block);
         if is_last {
+            let _ = written.send(block);
             if is_on_disk {
                 file.sync_all().map_err(|e| disk_error("cannot sync", path, &e))?;
             }
@@ -225,6 +226,7 @@ fn write_blocks(
             let reason = format!("{path} was cancelled: {free} are free, and {spare} must stay free");
             return Err(EtcdError::LocalFile { reason });
         }
+        let _ = written.send(block);
     }
     Err(EtcdError::ConnectionLost { reason: "the stream was cancelled".into() })
 }

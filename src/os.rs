@@ -1,0 +1,37 @@
+//! The system calls that differ between Linux and macOS.
+//!
+//! On macOS, etcdtop works with remote clusters and with files. A command that needs `/proc`, or that starts other programs, calls
+//! [`require_linux`] before it does anything.
+
+#[cfg(target_os = "linux")]
+mod linux;
+#[cfg(target_os = "macos")]
+mod macos;
+
+use std::time::Duration;
+
+#[cfg(target_os = "linux")]
+use linux as system;
+#[cfg(target_os = "macos")]
+use macos as system;
+pub use system::{
+    bypass_page_cache, is_mount_root, kill_with_parent, memory_file, open_pinned, pin_file, set_direct_io,
+};
+
+pub const IS_LINUX: bool = cfg!(target_os = "linux");
+
+#[derive(Debug, thiserror::Error)]
+#[error("{feature} needs Linux: {next_step}")]
+pub struct NeedsLinuxError {
+    feature: &'static str,
+    next_step: &'static str,
+}
+
+pub fn require_linux(feature: &'static str, next_step: &'static str) -> Result<(), NeedsLinuxError> {
+    if IS_LINUX { Ok(()) } else { Err(NeedsLinuxError { feature, next_step }) }
+}
+
+/// This clock cannot be set. Unlike `Instant`, it goes on while the host sleeps.
+pub fn time_since_boot() -> Duration {
+    Duration::try_from(rustix::time::clock_gettime(system::BOOT_CLOCK)).unwrap_or_default()
+}

@@ -1,0 +1,43 @@
+//! The calls of macOS. `linux.rs` describes the functions. Functions for features of Linux return `Unsupported`.
+
+use std::fs::File;
+use std::io::{self, ErrorKind};
+use std::os::fd::AsFd;
+use std::path::Path;
+
+use rustix::fs::{Mode, OFlags, fcntl_nocache};
+use rustix::time::ClockId;
+
+/// Unlike that of Linux, this clock goes on while the host sleeps (`man 3 clock_gettime`).
+pub const BOOT_CLOCK: ClockId = ClockId::Monotonic;
+
+pub fn set_direct_io(file: &File, is_direct: bool) -> bool {
+    fcntl_nocache(file, is_direct).is_ok()
+}
+
+/// macOS still uses pages that are in the cache already, but a file that was written with direct I/O has few of them.
+pub fn bypass_page_cache(file: impl AsFd) {
+    let _ = fcntl_nocache(file, true);
+}
+
+/// macOS has no `O_PATH`. With these flags, a FIFO does not block, and a terminal does not become that of the process.
+pub fn pin_file(path: &Path) -> io::Result<File> {
+    Ok(rustix::fs::open(path, OFlags::NONBLOCK | OFlags::NOCTTY | OFlags::CLOEXEC, Mode::empty())?.into())
+}
+
+pub fn open_pinned(pinned: &File) -> io::Result<File> {
+    pinned.try_clone()
+}
+
+pub fn memory_file(_name: &str) -> io::Result<File> {
+    Err(ErrorKind::Unsupported.into())
+}
+
+pub fn kill_with_parent() -> io::Result<()> {
+    Err(ErrorKind::Unsupported.into())
+}
+
+/// macOS does not report this. `true` is the safe answer, because it blocks a restore.
+pub fn is_mount_root(_path: &Path) -> bool {
+    true
+}
