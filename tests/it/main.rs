@@ -11,6 +11,7 @@ mod blocked_output;
 mod broken_clusters;
 mod cli;
 mod cluster_selection;
+mod compatibility;
 mod dashboard;
 mod delete;
 mod demo;
