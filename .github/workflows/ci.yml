@@ -3,38 +3,44 @@ on:
   push:
     branches: [main]
   pull_request:
+  workflow_call:
 
-env:
-  CARGO_TERM_COLOR: always
+permissions:
+  contents: read
 
 jobs:
-  check:
+  quick:
     runs-on: ubuntu-latest
-    timeout-minutes: 60
+    timeout-minutes: 20
     steps:
       - uses: actions/checkout@v4
-      - uses: dtolnay/rust-toolchain@stable
-        with:
-          components: rustfmt, clippy
-      - uses: actions/cache@v4
-        with:
-          path: |
-            ~/.cache/etcdtop
-            ~/.cargo/registry
-            target
-          key: ${{ runner.os }}-${{ hashFiles('Cargo.lock', 'tests/etcd/**', 'scripts/fetch-tools') }}
-      - run: make check
+      - uses: ./.github/actions/setup
+      - run: make lint
+      - run: cargo test --locked --lib
 
-  msrv:
+  test:
+    needs: quick
     runs-on: ubuntu-latest
-    timeout-minutes: 30
+    timeout-minutes: 45
     steps:
       - uses: actions/checkout@v4
-      - uses: dtolnay/rust-toolchain@1.89
-      - run: make build
+      - uses: ./.github/actions/setup
+      - run: make test
 
-  licences:
+  lint-release:
+    needs: quick
     runs-on: ubuntu-latest
+    timeout-minutes: 45
     steps:
       - uses: actions/checkout@v4
-      - uses: EmbarkStudios/cargo-deny-action@v2
+      - uses: ./.github/actions/setup
+      - run: make lint-release
+
+  minimum-rust:
+    needs: quick
+    runs-on: ubuntu-latest
+    timeout-minutes: 20
+    steps:
+      - uses: actions/checkout@v4
+      - uses: dtolnay/rust-toolchain@1.89.0
+      - run: cargo check --locked
