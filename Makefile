@@ -12,7 +12,7 @@ TOOLS := $(TARGET)/release/examples/tools
 BENCH := $(TARGET)/dist/examples/tools bench
 
 .DEFAULT_GOAL := help
-.PHONY: help demo run build test test-rest test-faults test-kubernetes lint check bench bench-fleet bench-defrag soak incident screenshots fuzz deb fetch rust clean
+.PHONY: help demo run build test test-rest test-faults test-kubernetes test-dist lint lint-release check bench bench-fleet bench-defrag soak incident screenshots fuzz dist fetch rust clean
 
 help: ## list all targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "%-16s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -59,16 +59,26 @@ test-faults: rust ## run 200 random sequences of operations and faults on real c
 	@$(call fetch-during,etcd-3.7,$(CARGO) test --locked --test it --no-run)
 	@FAULT_SEEDS=$(or $(SEEDS),1-200) $(CARGO) test --locked --test it -- --ignored --nocapture random_faults::sequences
 
-test-kubernetes: rust ## run the tests on a real kubeadm control plane; needs Debian, root, cgroup v1 and 20 minutes
+test-kubernetes: dist ## run the tests on a real kubeadm control plane; needs Debian, root, cgroup v1 and 20 minutes
 	@scripts/fetch-tools etcd-3.6
 	@scripts/fetch-hosts-tools kubernetes
-	@$(CARGO) test --locked --test hosts -- --ignored --test-threads=1
+	@$(CARGO) test --locked --test hosts -- --ignored --test-threads=1 kubernetes::
+
+test-dist: dist ## install, run and remove the files of make dist on old and empty systems; needs Debian and root
+	@scripts/fetch-tools etcd-3.7
+	@scripts/fetch-hosts-tools dist
+	@$(CARGO) test --locked --test hosts -- --ignored dist::
 
 lint: rust ## check formatting and lints
 	@$(CARGO) fmt --version >/dev/null 2>&1 || { echo "make lint needs rustfmt: rustup component add rustfmt" >&2; exit 1; }
 	@$(CARGO) clippy --version >/dev/null 2>&1 || { echo "make lint needs clippy: rustup component add clippy" >&2; exit 1; }
 	@$(CARGO) fmt --check
 	@$(CARGO) clippy --locked --all-targets --test hosts -- -D warnings
+
+lint-release: ## check licences, bans, workflows and shell scripts, and compile for macOS; needs micromamba and Go
+	@tools=$$(scripts/fetch-dist-tools) && export PATH=$$tools:$$PATH && \
+	cargo deny --locked check --hide-inclusion-graph licenses bans sources && actionlint && shellcheck .ci/run scripts/*-dist* scripts/build-macos scripts/release-notes packaging/*.sh
+	@scripts/build-macos
 
 check: lint test ## make lint, then make test
 
@@ -109,9 +119,8 @@ screenshots: rust ## create the files in screenshots/ again, from real runs
 fuzz: ## fuzz all parsers, 10 minutes each; for a shorter run: MINUTES=1 TARGETS="config text"
 	@scripts/fuzz $(or $(MINUTES),10) $(TARGETS)
 
-deb: rust ## build a Debian package in target/
-	@$(BUILD_DIST)
-	@scripts/build-deb --binary $(TARGET)/dist/etcdtop $(TARGET)
+dist: rust ## build the static programs, archives and packages of a release in target/packages; needs micromamba and Go
+	@scripts/build-dist
 
 fetch: ## download etcd 3.4 to 3.7 and the other tools of make test-rest into the cache; needs Debian
 	@scripts/fetch-tools all

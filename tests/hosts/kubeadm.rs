@@ -108,7 +108,7 @@ fn images() -> &'static Path {
         let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join("node-images");
         let output = Command::new(repository_file("tests/hosts/kubeadm/build-images.sh"))
             .args([&directory, &downloaded(""), &std::path::absolute(etcd.parent().unwrap()).unwrap()])
-            .args([env!("CARGO_BIN_EXE_etcdtop"), env!("CARGO_PKG_VERSION")])
+            .args([env!("CARGO_MANIFEST_DIR"), env!("CARGO_PKG_VERSION")])
             .output()
             .unwrap();
         assert!(output.status.success(), "build-images.sh: {}", String::from_utf8_lossy(&output.stderr));

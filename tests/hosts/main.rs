@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used)] // the panic of `unwrap` names the line of the test
 
+mod dist;
 mod etcd_hosts;
 mod host;
 mod incidents;

@@ -1,7 +1,6 @@
-//! Tests for everything that installs or runs etcdtop: man pages, kubectl plugin, systemd units, manifests, image and package.
+//! Tests for everything that installs or runs etcdtop: man pages, kubectl plugin, systemd units, manifests and image.
 //! Each command line in these files must parse.
 
-mod debian;
 mod hosts;
 mod image;
 mod man;

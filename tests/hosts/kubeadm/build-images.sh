@@ -1,11 +1,11 @@
 #!/bin/bash
-# build-images.sh OUTPUT TOOLS ETCD ETCDTOP VERSION: writes the images of a node as archives into the directory OUTPUT.
+# build-images.sh OUTPUT TOOLS ETCD REPOSITORY VERSION: writes the images of a node as archives into the directory OUTPUT.
 #
 # The nodes can reach no registry, so the images are made from plain programs. TOOLS has the downloads of
-# scripts/fetch-hosts-tools, and ETCD has the programs of etcd. ETCDTOP is the program, and VERSION its tag.
+# scripts/fetch-hosts-tools, and ETCD has the programs of etcd. `make dist` must have run in REPOSITORY.
 set -euo pipefail
 umask 022
-output=$1 tools=$2 etcd=$3 etcdtop=$4 version=$5
+output=$1 tools=$2 etcd=$3 repository=$4 version=$5
 
 rm -rf "$output"
 mkdir -p "$output/work"
@@ -56,16 +56,14 @@ add /bin "$tools/containerd/busybox"
 save pause:test '"Entrypoint": ["/bin/busybox", "sleep", "inf"]'
 rm -r root
 
-# These two images follow Dockerfile and packaging/drill.Dockerfile.
-add /usr/bin "$etcdtop"
-strip root/usr/bin/etcdtop
-install -d root/etc
-install -d -o 65532 -g 65532 root/var/lib/etcdtop
-printf 'root:x:0:0:root:/:/nonexistent\netcdtop:x:65532:65532:etcdtop:/var/lib/etcdtop:/nonexistent\n' >root/etc/passwd
-start='"User": "65532:65532", "Entrypoint": ["/usr/bin/etcdtop"]'
-environment=$path', "XDG_STATE_HOME=/var/lib", "XDG_DATA_HOME=/var/lib", "XDG_CONFIG_HOME=/etc", "LANG=C.UTF-8"'
-save "etcdtop:$version" "$start, \"Env\": [$environment]"
-add /usr/local/bin "$etcd"/{etcd,etcdutl}
-save "etcdtop-drill:$version" "$start, \"Env\": [$environment, \"TMPDIR=/var/lib/etcdtop\"]"
+# The images of etcdtop are built from their real Dockerfiles.
+buildah() { "$tools/buildah/bin/buildah" --root "$PWD/storage" --runroot "$PWD/run" --storage-driver vfs "$@"; }
+echo '{"default": [{"type": "insecureAcceptAnything"}]}' >policy.json
+build() {
+  buildah build --signature-policy policy.json --isolation chroot --tag "docker.io/library/$1:$version" "${@:2}" "$repository"
+  buildah push --signature-policy policy.json "$1:$version" "docker-archive:$output/$1.tar:docker.io/library/$1:$version"
+}
+build etcdtop
+build etcdtop-drill --file "$repository/packaging/drill.Dockerfile" --build-arg "ETCD_IMAGE=docker-archive:$output/etcd.tar"
 
 rm -r "$output/work"

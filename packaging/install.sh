@@ -1,0 +1,106 @@
+#!/bin/sh
+# Installs etcdtop @VERSION@ with its manual pages and completions, after it has verified the checksum of the archive.
+set -eu
+
+version=@VERSION@
+from=@REPOSITORY@/releases/download/v$version
+prefix=/usr/local
+action=install
+
+usage() {
+  cat <<TEXT
+usage: sh install.sh [--from DIRECTORY|URL] [--prefix DIRECTORY] [--uninstall]
+
+  --from       the directory or URL with the archive and SHA256SUMS
+               default: $from
+  --prefix     install into DIRECTORY/bin and DIRECTORY/share; default: $prefix
+  --uninstall  remove the installed files; the config file, the journal and snapshots are kept
+TEXT
+}
+
+die() {
+  printf 'install.sh: %s\n' "$*" >&2
+  exit 1
+}
+
+have() { command -v "$1" >/dev/null 2>&1; }
+
+# fetch NAME: copies a file of the release to $work.
+fetch() {
+  case $from in
+    http://* | https://*)
+      if have curl; then curl -fsSL -o "$work/$1" "$from/$1"; else wget -q -O "$work/$1" "$from/$1"; fi
+      ;;
+    *) cp "$from/$1" "$work/$1" ;;
+  esac
+}
+
+# put MODE FILE TARGET: a rename replaces the file, so a running etcdtop continues and a timer never starts half a program.
+put() {
+  mkdir -p "$(dirname "$prefix/$3")"
+  cp "$2" "$prefix/$3.new"
+  chmod "$1" "$prefix/$3.new"
+  mv -f "$prefix/$3.new" "$prefix/$3"
+}
+
+install_files() {
+  case "$(uname -s) $(uname -m)" in
+    "Linux x86_64" | "Linux aarch64") name=etcdtop-$version-$(uname -m)-unknown-linux-gnu ;;
+    *) die "there is no program for $(uname -s) on $(uname -m). Build it from source: cargo install --path ." ;;
+  esac
+  have sha256sum || die "sha256sum is missing, so the archive cannot be verified. Install coreutils."
+  umask 022
+  mkdir -p "$prefix/bin" 2>/dev/null && [ -w "$prefix/bin" ] ||
+    die "cannot write to $prefix/bin. Run this script as root, or use --prefix ~/.local"
+  work=$(mktemp -d)
+  trap 'rm -rf "$work"' EXIT
+  trap 'exit 1' HUP INT TERM
+
+  fetch SHA256SUMS || die "cannot get $from/SHA256SUMS. Use --from with the directory of the release files."
+  if have xz && fetch "$name.tar.xz" 2>/dev/null; then
+    archive=$name.tar.xz unpack=xz
+  else
+    archive=$name.tar.gz unpack=gzip
+    fetch "$archive" || die "cannot get $from/$archive"
+  fi
+  found=$(cd "$work" && sha256sum "$archive")
+  grep -qxF "$found" "$work/SHA256SUMS" ||
+    die "the checksum of $archive differs from SHA256SUMS, so nothing was installed. Get both files again."
+  "$unpack" -dc "$work/$archive" | tar -xf - -C "$work"
+
+  files=$work/$name
+  put 755 "$files/etcdtop" bin/etcdtop
+  ln -sf etcdtop "$prefix/bin/kubectl-etcdtop"
+  put 755 "$files/completions/kubectl_complete-etcdtop" bin/kubectl_complete-etcdtop
+  put 644 "$files/completions/etcdtop.bash" share/bash-completion/completions/etcdtop
+  put 644 "$files/completions/etcdtop.zsh" share/zsh/site-functions/_etcdtop
+  put 644 "$files/completions/etcdtop.fish" share/fish/vendor_completions.d/etcdtop.fish
+  for page in "$files"/man/*.1; do put 644 "$page" "share/man/man1/${page##*/}"; done
+  installed=$("$prefix/bin/etcdtop" --version)
+  echo "Installed $installed. To start it, run: $prefix/bin/etcdtop"
+}
+
+remove_files() {
+  [ -e "$prefix/bin/etcdtop" ] || die "etcdtop is not in $prefix/bin. Use the --prefix of the installation."
+  cd "$prefix"
+  rm -f bin/etcdtop bin/kubectl-etcdtop bin/kubectl_complete-etcdtop share/man/man1/etcdtop.1 share/man/man1/etcdtop-*.1 \
+    share/bash-completion/completions/etcdtop share/zsh/site-functions/_etcdtop share/fish/vendor_completions.d/etcdtop.fish
+  echo "Removed etcdtop from $prefix. The config file, the journal and snapshots are kept."
+}
+
+# Nothing runs before the last line, so a download of this script that ends early changes nothing.
+main() {
+  while [ $# -gt 0 ]; do
+    case $1 in
+      --from) from=${2:?--from needs a directory or a URL} && shift ;;
+      --prefix) prefix=${2:?--prefix needs a directory} && shift ;;
+      --uninstall) action=remove ;;
+      -h | --help) usage && exit ;;
+      *) usage >&2 && exit 2 ;;
+    esac
+    shift
+  done
+  if [ "$action" = install ]; then install_files; else remove_files; fi
+}
+
+main "$@"
