@@ -73,7 +73,8 @@ impl System {
         };
         let status = on("m1", "status -o json").expect_code(0).json();
         assert_eq!(column(&status["members"], "name"), ["m1"]);
-        on("m1", "defrag --confirm m1").expect_code(0);
+        on("m1", &format!("defrag --confirm etcd-{:.4}", status["cluster_id"].as_str().unwrap()))
+            .expect_code(0);
         on("m1", "snapshot save /tmp/saved.db").expect_code(0);
         self.run(&format!("{etcdtop} snapshot verify /tmp/saved.db"));
         // For an unknown name, glibc would load the library of each source in nsswitch.conf.

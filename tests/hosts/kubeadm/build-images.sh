@@ -59,8 +59,12 @@ rm -r root
 # The images of etcdtop are built from their real Dockerfiles.
 buildah() { "$tools/buildah/bin/buildah" --root "$PWD/storage" --runroot "$PWD/run" --storage-driver vfs "$@"; }
 echo '{"default": [{"type": "insecureAcceptAnything"}]}' >policy.json
+# The builds need no network, but buildah does not start without its network program.
+ln -s /bin/false netavark
+export CONTAINERS_HELPER_BINARY_DIR=$PWD
 build() {
-  buildah build --signature-policy policy.json --isolation chroot --tag "docker.io/library/$1:$version" "${@:2}" "$repository"
+  buildah build --signature-policy policy.json --isolation chroot --ulimit nofile=1024 --ulimit nproc=1024 \
+    --tag "docker.io/library/$1:$version" "${@:2}" "$repository"
   buildah push --signature-policy policy.json "$1:$version" "docker-archive:$output/$1.tar:docker.io/library/$1:$version"
 }
 build etcdtop
