@@ -18,8 +18,8 @@ use crate::os::set_direct_io;
 use crate::snapshot::direct_io::{ALIGN, AlignedBuffer};
 use crate::snapshot::{DirectorySpace, LeafScanner, LeafSummaries, TRAILER_SIZE, hex, spare_space};
 
-/// Bytes of one write. If etcd uses the same disk, each of its fsync calls waits for the running write.
-const BLOCK: usize = 512 << 10;
+/// Bytes of one write.
+const BLOCK: usize = 1 << 20;
 /// The writer has so many blocks in memory. It fills one, writes one and scans one, while two wait.
 const BLOCKS: usize = 5;
 
