@@ -4,6 +4,8 @@ set -eu
 
 version=@VERSION@
 from=@REPOSITORY@/releases/download/v$version
+# If a shell reads this script from a pipe, $0 is the name of the shell.
+case $0 in *install.sh) if [ -f "$(dirname "$0")/SHA256SUMS" ]; then from=$(dirname "$0"); fi ;; esac
 prefix=/usr/local
 action=install
 
@@ -31,7 +33,7 @@ fetch() {
     http://* | https://*)
       if have curl; then curl -fsSL -o "$work/$1" "$from/$1"; else wget -q -O "$work/$1" "$from/$1"; fi
       ;;
-    *) cp "$from/$1" "$work/$1" ;;
+    *) [ -f "$from/$1" ] && cp "$from/$1" "$work/$1" ;;
   esac
 }
 
@@ -81,7 +83,8 @@ install_files() {
 }
 
 remove_files() {
-  [ -e "$prefix/bin/etcdtop" ] || die "etcdtop is not in $prefix/bin. Use the --prefix of the installation."
+  [ -e "$prefix/bin/etcdtop" ] || die "there is nothing to remove in $prefix. If etcdtop is elsewhere, use --prefix."
+  [ -w "$prefix/bin" ] || die "cannot write to $prefix/bin. Run this script as root."
   cd "$prefix"
   rm -f bin/etcdtop bin/kubectl-etcdtop bin/kubectl_complete-etcdtop share/man/man1/etcdtop.1 share/man/man1/etcdtop-*.1 \
     share/bash-completion/completions/etcdtop share/zsh/site-functions/_etcdtop share/fish/vendor_completions.d/etcdtop.fish
@@ -92,14 +95,20 @@ remove_files() {
 main() {
   while [ $# -gt 0 ]; do
     case $1 in
-      --from) from=${2:?--from needs a directory or a URL} && shift ;;
-      --prefix) prefix=${2:?--prefix needs a directory} && shift ;;
+      --from=*) from=${1#*=} ;;
+      --prefix=*) prefix=${1#*=} ;;
+      --from | --prefix)
+        [ -n "${2:-}" ] || die "$1 needs a value. See --help."
+        if [ "$1" = --from ]; then from=$2; else prefix=$2; fi
+        shift
+        ;;
       --uninstall) action=remove ;;
       -h | --help) usage && exit ;;
-      *) usage >&2 && exit 2 ;;
+      *) die "unknown argument $1. See --help." ;;
     esac
     shift
   done
+  [ -n "$prefix" ] || die "--prefix needs a value. See --help."
   if [ "$action" = install ]; then install_files; else remove_files; fi
 }
 

@@ -24,7 +24,7 @@ jobs:
       - run: scripts/release-notes "$GITHUB_REF_NAME" "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY" >"$RUNNER_TEMP/notes.md"
       - uses: ./.github/actions/setup
       - run: make dist
-      - run: sh target/packages/install.sh --from target/packages --prefix "$RUNNER_TEMP/installed"
+      - run: sh target/packages/install.sh --prefix "$RUNNER_TEMP/installed"
       - uses: docker/setup-buildx-action@v3
       - name: Publish the image
         run: |

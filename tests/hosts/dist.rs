@@ -170,7 +170,7 @@ fn install_script_works_with_only_busybox_and_refuses_a_changed_archive() {
     let system = System::with_busybox("");
     let changed = system.try_run(
         "cp -r /packages /tmp/changed; for file in /tmp/changed/*.tar.*; do echo >>$file; done
-         sh /packages/install.sh --from /tmp/changed",
+         sh /tmp/changed/install.sh",
     );
     assert!(changed.expect_code(1).err.contains("differs from SHA256SUMS"));
     assert_eq!(system.files(), "");
