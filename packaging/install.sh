@@ -4,8 +4,14 @@ set -eu
 
 version=@VERSION@
 from=@REPOSITORY@/releases/download/v$version
+# The files next to this script are the default, unless they belong to another user: in /tmp, any user can create them.
 # If a shell reads this script from a pipe, $0 is the name of the shell.
-case $0 in *install.sh) if [ -f "$(dirname "$0")/SHA256SUMS" ]; then from=$(dirname "$0"); fi ;; esac
+owner() { stat -c %u "$1" 2>/dev/null; }
+case $0 in
+  *install.sh)
+    if sums_owner=$(owner "$(dirname "$0")/SHA256SUMS") && [ "$sums_owner" = "$(owner "$0")" ]; then from=$(dirname "$0"); fi
+    ;;
+esac
 prefix=/usr/local
 action=install
 
@@ -37,7 +43,7 @@ fetch() {
   esac
 }
 
-# put MODE FILE TARGET: a rename replaces the file, so a running etcdtop continues and a timer never starts half a program.
+# put MODE FILE TARGET: a rename replaces the file, so a running etcdtop continues, and a timer never starts an incomplete file.
 put() {
   mkdir -p "$(dirname "$prefix/$3")"
   cp "$2" "$prefix/$3.new"

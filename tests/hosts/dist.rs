@@ -178,6 +178,10 @@ fn install_script_works_with_only_busybox_and_refuses_a_changed_archive() {
     wait_for("the web server", || {
         system.try_run("wget -qO /tmp/install.sh http://127.0.0.1:8000/install.sh").into_result()
     });
+    // Another user has put files next to the script, which must not use them.
+    system.run("cp /packages/SHA256SUMS /packages/*.tar.* /tmp; chown 1000 /tmp/SHA256SUMS /tmp/*.tar.*");
+    let help = system.run("sh /tmp/install.sh --help");
+    assert!(help.contains(concat!("default: ", env!("CARGO_PKG_REPOSITORY"))), "{help}");
     system.run("sh -s -- --from http://127.0.0.1:8000 </tmp/install.sh");
     system.use_cluster("/usr/local/bin/etcdtop");
     system.run("sh /tmp/install.sh --uninstall");
