@@ -17,10 +17,10 @@ use hickory_resolver::system_conf::read_system_conf;
 use hickory_resolver::{Hosts, TokioResolver};
 use tokio::time::{sleep, timeout};
 
-/// The first name server can know internal names that the later ones do not, so each is asked this much earlier than the next.
-/// The second one must still fit into the default `--dial-timeout` of 2 s.
+/// etcdtop waits this long before it also asks the next name server, because the first one may know internal names.
+/// The answer of the second server must still arrive within the default `--dial-timeout` of 2 s.
 const NEXT_SERVER_DELAY: Duration = Duration::from_secs(1);
-/// A lookup keeps its thread and its sockets after the caller has stopped waiting.
+/// A lookup ends after this time. Until then it keeps its thread and its sockets, even if the caller has stopped waiting.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Returns the addresses of a name or an IP address, in the order in which to try them. The lookup of a name blocks the thread.
@@ -108,7 +108,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn hosts_file_gives_all_addresses_of_a_name_in_any_case() {
+    fn hosts_file_gives_all_addresses_and_ignores_case() {
         let mut hosts = Hosts::default();
         hosts.read_hosts_conf(&b"fd00::1 m1\n10.0.0.1 m1.example M1 # first\n10.0.0.2 m2\n"[..]).unwrap();
         for (name, expected) in [("M1", "[10.0.0.1, fd00::1]"), ("m1.example.", "[10.0.0.1]"), ("m3", "[]")] {

@@ -128,7 +128,7 @@ fn config_file_is_read_without_warnings() {
     assert_eq!(shown["warnings"], serde_json::json!([]), "{shown}");
 }
 
-/// The journal has a snapshot, a compaction, a defragmentation, and a second one that was killed after its compaction.
+/// The journal has a snapshot, a compaction and two defragmentations. The last one was killed after its first step.
 #[test]
 fn interrupted_operation_of_the_journal_can_be_resumed() {
     let (_, history) = operation_history::read_all(Path::new(DIRECTORY)).remove(0);

@@ -120,7 +120,7 @@ impl<'a> PlanBuilder<'a> {
         let advice = format!("{advice}, or {raise}");
         let reason = format!("the plan keeps all revisions (up to {})", thousands(keep));
         if may_be_in_use_stale(m) {
-            self.warn(format!("{line}, but that value may be from before the last compaction. If the defragmentation frees too little: {advice}"));
+            self.warn(format!("{line}. That value may be from before the last compaction, so the defragmentation may free enough. If not: {advice}"));
         } else if is_full {
             self.block(format!("{line}, and {reason}, so it would free nothing"), advice);
         } else {

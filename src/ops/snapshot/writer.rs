@@ -20,7 +20,7 @@ use crate::snapshot::{DirectorySpace, LeafScanner, LeafSummaries, TRAILER_SIZE, 
 
 /// Bytes of one write.
 const BLOCK: usize = 1 << 20;
-/// The writer has so many blocks in memory. It fills one, writes one and scans one, while two wait.
+/// This is the number of blocks in memory. The writer fills one, writes one and scans one, while two wait.
 const BLOCKS: usize = 5;
 
 #[derive(Clone, Copy, Debug)]
