@@ -11,8 +11,9 @@ spec:
     A live dashboard for etcd with member health, leader, raft index, db size
     and alarms. Its keys run confirmed compaction, defragmentation and snapshots.
   caveats: |
-    This plugin talks to etcd and not to the API server. Run it on a
-    control-plane host, or give it the endpoints and certificates of etcd.
+    This plugin needs the right to forward ports to the pods of etcd. On kubeadm,
+    it asks before it creates a short-lived pod that reads etcd's certificates.
+    Managed Kubernetes (EKS, GKE, AKS) does not show its etcd.
   platforms:
     - selector:
         matchLabels: { os: linux, arch: amd64 }

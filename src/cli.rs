@@ -35,6 +35,8 @@ mod member;
 mod members;
 mod move_leader;
 mod output;
+mod plugin;
+mod plugin_args;
 mod record;
 mod recover;
 mod replay;
@@ -89,6 +91,7 @@ fn run_command(cli: &Cli) -> Result<Exit> {
             shell_quoted(&file.display().to_string())
         ));
     }
+    cli.check_plugin_flags()?;
     if global.all_contexts {
         return fleet::run(cli);
     }

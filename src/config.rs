@@ -22,7 +22,7 @@ pub use contexts::{FleetContext, FleetContexts, load_contexts, reject_cluster_fl
 pub use environment::{env, journal_directory, snapshot_dir, state_directory};
 pub use error::ConfigError;
 pub use layers::{Flags, Inputs};
-pub use load::{config_path, load, load_without_cluster};
+pub use load::{config_path, load, load_for_pods, load_without_cluster};
 pub use setting_table::{SETTINGS, Setting};
 pub use settings::{
     ColorChoice, OnHangup, Origin, OutputFormat, Rebinding, Secret, SettingRow, Settings, Sourced, ThemeName,

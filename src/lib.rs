@@ -10,6 +10,7 @@ pub mod etcd;
 mod glossary;
 pub mod host;
 pub mod keys;
+pub mod kubectl;
 pub mod kubernetes;
 pub mod lab;
 pub mod model;

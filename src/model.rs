@@ -18,6 +18,7 @@ pub(crate) mod member;
 pub mod metrics;
 mod nanos;
 pub mod next_step;
+pub mod pods;
 pub mod protobuf;
 mod record;
 pub mod revisions;

@@ -37,6 +37,7 @@ pub mod operation;
 pub mod operation_history;
 pub(crate) mod other_operation;
 pub(crate) mod outcome;
+mod own_connection;
 mod pending_call;
 pub mod plan;
 mod plan_builder;

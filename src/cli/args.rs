@@ -22,6 +22,8 @@ use super::keys::writers::WritersArgs;
 use super::lab::LabArgs;
 use super::member::MemberCommand;
 use super::move_leader::MoveLeaderArgs;
+use super::plugin::given_flags;
+use super::plugin_args::PLUGIN_FLAGS;
 use super::record::RecordArgs;
 use super::recover::RecoverCommand;
 use super::replay::ReplayArgs;
@@ -97,14 +99,55 @@ impl Cli {
                 _ => None,
             });
             if let Some(command) = invalid.and_then(|invalid| suggest(invalid, &arguments)) {
-                stderr_line!("\n  did you mean: {command}");
+                stderr_line!("");
+                stderr_line!("  did you mean: {command}");
             }
             let is_plugin =
                 arguments.iter().any(|a| a == "health" || a == "diagnose" || a == "upgrade-check");
             std::process::exit(if is_plugin { PluginStatus::Unknown as i32 } else { e.exit_code() })
         };
         let mut matches = grammar().try_get_matches().unwrap_or_else(|e| exit_with(e));
-        Self::from_arg_matches_mut(&mut matches).unwrap_or_else(|e| exit_with(e.format(&mut grammar())))
+        let mut cli =
+            Self::from_arg_matches_mut(&mut matches).unwrap_or_else(|e| exit_with(e.format(&mut grammar())));
+        cli.global.plugin.is_active = is_started_by_kubectl() && cli.without_kubeconfig().is_none();
+        cli
+    }
+
+    /// Returns the flag or command that selects the cluster without the kubeconfig, also in `kubectl etcdtop`.
+    fn without_kubeconfig(&self) -> Option<&'static str> {
+        let global = &self.global;
+        Some(match &self.command {
+            _ if !global.endpoints.is_empty() => "--endpoints",
+            _ if global.discovery_srv.is_some() => "--discovery-srv",
+            _ if global.all_contexts => "--all-contexts",
+            Some(Command::Recover { command: RecoverCommand::Quorum(_) }) => "recover quorum",
+            Some(Command::Snapshot { command: SnapshotCommand::Restore(_) }) => "snapshot restore",
+            Some(Command::Lab(_)) => "lab",
+            _ => return None,
+        })
+    }
+
+    /// Refuses flags for Kubernetes that would be ignored. The user would expect another cluster than the one that etcdtop uses.
+    pub(super) fn check_plugin_flags(&self) -> color_eyre::Result<()> {
+        let is_export = matches!(self.command, Some(Command::Snapshot { command: SnapshotCommand::Get(_) }));
+        let given = given_flags(&self.global).into_iter().map(|flag| flag.name);
+        let context = self.global.context.as_ref().filter(|_| is_started_by_kubectl()).map(|_| "context");
+        let flag = given.filter(|name| !(is_export && *name == "namespace")).chain(context).next();
+        let Some(flag) = flag.filter(|_| !self.global.plugin.is_active).map(|name| name.replace('_', "-"))
+        else {
+            return Ok(());
+        };
+        Err(match self.without_kubeconfig() {
+            Some(other) if other.starts_with("--") => {
+                usage_error!(
+                    "--{flag} selects a cluster in Kubernetes, and {other} selects another one: remove one of them"
+                )
+            }
+            Some(command) => usage_error!(
+                "--{flag} does not apply: {command} works on the host where it runs. Run it there, without --{flag}"
+            ),
+            None => usage_error!("--{flag} is a flag of the plugin: run kubectl etcdtop instead of etcdtop"),
+        })
     }
 }
 
@@ -114,22 +157,33 @@ fn typed_connection_flags(arguments: &[String]) -> ConnectionFlags {
         .iter()
         .filter(|s| s.is_of_cluster && !s.is_secret)
         .map(|s| s.name)
-        .chain(["config", "context"]);
+        .chain(["config", "context"])
+        .chain(PLUGIN_FLAGS);
     let flags = arguments.iter().enumerate().filter_map(|(i, argument)| {
         let (flag, value) = match argument.split_once('=') {
             Some(pair) => pair,
-            None if argument == "--insecure-skip-tls-verify" => (argument.as_str(), "true"),
+            None if matches!(argument.as_str(), "--insecure-skip-tls-verify" | "--debug-pod") => {
+                (argument.as_str(), "true")
+            }
             None => (argument.as_str(), arguments.get(i + 1)?.as_str()),
         };
-        let flag =
-            if flag == "-d" { "discovery_srv".into() } else { flag.strip_prefix("--")?.replace('-', "_") };
+        let flag = match flag {
+            "-d" => "discovery_srv".into(),
+            "-n" => "namespace".into(),
+            "-l" => "selector".into(),
+            long => long.strip_prefix("--")?.replace('-', "_"),
+        };
         let name = names.clone().find(|name| *name == flag)?;
         let value = if name == "user" { value.split(':').next()? } else { value };
         // An endpoint with `@` has a password, and is refused anyway.
         let value = if name == "endpoints" && value.contains('@') { "ENDPOINTS" } else { value };
         Some(ConnectionFlag { name, value: value.into(), is_variable: false })
     });
-    ConnectionFlags { etcdtop: flags.collect(), ..ConnectionFlags::default() }
+    ConnectionFlags {
+        etcdtop: flags.collect(),
+        is_plugin: is_started_by_kubectl(),
+        ..ConnectionFlags::default()
+    }
 }
 
 /// The command to suggest after a wrong one, which is often a command of etcdctl. `invalid` is the first argument that etcdtop
@@ -159,10 +213,17 @@ fn suggest(invalid: &str, arguments: &[String]) -> Option<String> {
     })
 }
 
+fn is_plugin_name(program: Option<&OsStr>) -> bool {
+    program.map(Path::new).and_then(Path::file_stem).is_some_and(|name| name == "kubectl-etcdtop")
+}
+
+fn is_started_by_kubectl() -> bool {
+    is_plugin_name(std::env::args_os().next().as_deref())
+}
+
 /// If the program is called as `kubectl-etcdtop`, usage and help say `kubectl etcdtop`.
 fn with_program_name(grammar: clap::Command, program: Option<&OsStr>) -> clap::Command {
-    let name = program.map(Path::new).and_then(Path::file_stem);
-    if name.is_none_or(|name| name != "kubectl-etcdtop") {
+    if !is_plugin_name(program) {
         return grammar;
     }
     let hint = grammar.get_after_help().map(|h| h.to_string().replace("`etcdtop ", "`kubectl etcdtop "));

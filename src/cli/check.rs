@@ -3,7 +3,7 @@
 use clap::{Args, Subcommand, ValueHint};
 use color_eyre::Result;
 
-use super::connect::settings;
+use super::connect::{settings, settings_without_connection};
 use super::exit::Exit;
 use super::global_args::GlobalArgs;
 use super::headless::args::ChangeArgs;
@@ -39,7 +39,7 @@ pub struct PerfArgs {
 
 pub(super) fn run(global: &GlobalArgs, args: &PerfArgs) -> Result<Exit> {
     if args.auto_compact {
-        let flags = settings(global)?.connection_flags(&[]);
+        let flags = settings_without_connection(global)?.connection_flags(&[]);
         return Err(usage_error!(
             "--auto-compact and --auto-defrag affect all clients, so they are separate plans: after the check, run {} && {}",
             flags.etcdtop("compact --keep 0"),

@@ -4,7 +4,7 @@ use clap::Subcommand;
 use color_eyre::Result;
 use serde::Serialize;
 
-use super::connect::{output_format, settings};
+use super::connect::{output_format, settings_without_connection};
 use super::exit::Exit;
 use super::global_args::GlobalArgs;
 use super::output::{or_dash, print, print_result, table};
@@ -37,7 +37,7 @@ pub(super) fn run(global: &GlobalArgs, command: &ConfigCommand) -> Result<Exit> 
             print(&format!("{}\n", path.display()))?;
         }
         ConfigCommand::Show => {
-            let settings = settings(global)?;
+            let settings = settings_without_connection(global)?;
             // Invalid keys are an error, as on the dashboard.
             keymap(&settings)?;
             let json = ConfigJson {

@@ -8,14 +8,16 @@ use color_eyre::Result;
 use itertools::Itertools;
 
 use super::global_args::GlobalArgs;
+use super::plugin;
 use crate::config::{
-    HostFiles, Inputs, Origin, OutputFormat, Settings, check_variables, env, load, load_without_cluster,
+    HostFiles, Inputs, Origin, OutputFormat, Settings, check_variables, env, load, load_for_pods,
+    load_without_cluster,
 };
 use crate::diagnose::{self, DiagnosisInput, Finding};
 use crate::etcd::ConnectionOptions;
 use crate::etcd::connection_options::MIN_KEEPALIVE;
+use crate::kubectl::FORWARD_TIMEOUT;
 use crate::model::text::printable;
-
 use crate::model::{ClusterView, Conflict, Endpoint, MemberState, Verdict, VerdictKind};
 use crate::poll::history::ClusterHistory;
 use crate::poll::{ClusterPoller, PollOptions, known_members};
@@ -25,16 +27,29 @@ pub(super) fn inputs(global: &GlobalArgs) -> Result<Inputs<'static>> {
     check_variables(variables.filter_map(|(name, _)| name.into_string().ok()))?;
     Ok(Inputs {
         flags: global.flags(),
-        context: global.context.clone(),
+        // In the plugin, `--context` names a context of the kubeconfig.
+        context: global.context.clone().filter(|_| !global.plugin.is_active),
         config: global.config.clone(),
         env: &env,
         host: HostFiles::this(),
     })
 }
 
+/// The settings of a command that connects to a cluster. The plugin may ask the user whether it can create a pod.
 pub(super) fn settings(global: &GlobalArgs) -> Result<Settings> {
-    let mut settings = load(&inputs(global)?)?;
+    let mut settings = settings_without_connection(global)?;
+    plugin::add_certificates(global, &mut settings)?;
+    Ok(settings)
+}
+
+/// The settings of a command that only prints them. The plugin reads no certificates.
+pub(super) fn settings_without_connection(global: &GlobalArgs) -> Result<Settings> {
+    let inputs = inputs(global)?;
+    let mut settings = if global.plugin.is_active { load_for_pods(&inputs) } else { load(&inputs) }?;
     settings.raise_keepalive(MIN_KEEPALIVE);
+    if global.plugin.is_active {
+        plugin::find_pods(global, &mut settings)?;
+    }
     super::logging::start(&settings)?;
     Ok(settings)
 }
@@ -90,7 +105,8 @@ pub(super) fn settings_and_access(global: &GlobalArgs) -> Result<(Settings, Conn
 /// How long the first poll may take: one connection, one call, and a second for member list and metrics.
 pub(super) fn first_poll_timeout(options: &PollOptions) -> Duration {
     let access = options.dialer.options();
-    access.dial_timeout + access.command_timeout + Duration::from_secs(1)
+    let forward = if access.kubernetes.is_some() { FORWARD_TIMEOUT } else { Duration::ZERO };
+    forward + access.dial_timeout + access.command_timeout + Duration::from_secs(1)
 }
 
 /// Polls a cluster until the state of every member is known.

@@ -34,7 +34,7 @@ use crate::etcd::ConnectionOptions;
 use crate::model::hashes::HashCheck;
 use crate::model::next_step::ConnectionFlags;
 use crate::model::units::{age, time_between};
-use crate::model::{ClusterId, ClusterView, MemberId, Severity, Verdict, VerdictKind};
+use crate::model::{ClusterId, ClusterView, MemberId, MemberState, Severity, Verdict, VerdictKind};
 use crate::ops::snapshot::save::directory_of;
 use crate::ops::{SnapshotLister, last_good_snapshot, operation_history};
 use crate::poll::PollOptions;
@@ -319,7 +319,9 @@ impl Diagnosis<'_> {
         if self.hashes.as_ref().is_some_and(|h| !h.as_ref().is_ok_and(HashCheck::all_same)) {
             worst = worst.max(Some(Severity::Warning));
         }
+        let is_hidden = self.view.members.iter().all(|m| m.state == MemberState::OutOfReach);
         Exit::Plugin(match (worst, self.verdict.kind) {
+            (_, VerdictKind::Unreachable) if is_hidden => PluginStatus::Unknown,
             (Some(Severity::Critical), _) | (_, VerdictKind::Unreachable) => PluginStatus::Critical,
             // A degraded cluster without a finding is still a warning.
             (Some(Severity::Warning), _) | (_, VerdictKind::Degraded | VerdictKind::Warning) => {

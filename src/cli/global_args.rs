@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use clap::{Args, ValueHint};
 use serde::Serialize;
 
+use super::plugin_args::{PLUGIN_FLAGS, PluginArgs};
 use crate::config::{Flags, SETTINGS, env};
 
 // The comments of fields are the help texts of flags.
@@ -22,6 +23,9 @@ pub struct GlobalArgs {
     /// Use all contexts of the config file: for the dashboard, status, health, diagnose and snapshot save
     #[arg(long, global = true)]
     pub all_contexts: bool,
+    /// Kubernetes namespace
+    #[arg(long, short = 'n', global = true, value_name = "NAME", value_hint = ValueHint::Other)]
+    pub namespace: Option<String>,
     /// Read this config file instead of the default one
     #[arg(long, global = true, value_name = "FILE", value_hint = ValueHint::FilePath)]
     #[serde(skip)]
@@ -118,11 +122,16 @@ pub struct GlobalArgs {
     /// Log to this file (RUST_LOG sets the level)
     #[arg(long, global = true, value_name = "FILE", value_hint = ValueHint::FilePath)]
     pub log_file: Option<String>,
+    #[command(flatten)]
+    #[serde(skip)]
+    pub plugin: PluginArgs,
 }
 
 /// Whether a flag selects a cluster or its connection. The lab does not accept these flags, because it starts its own cluster.
 pub(super) fn is_cluster_flag(name: &str) -> bool {
-    name == "context" || SETTINGS.iter().any(|s| s.name == name && (s.is_of_cluster || s.etcdctl))
+    name == "context"
+        || PLUGIN_FLAGS.contains(&name)
+        || SETTINGS.iter().any(|s| s.name == name && (s.is_of_cluster || s.etcdctl))
 }
 
 impl GlobalArgs {

@@ -120,6 +120,7 @@ impl Health {
     /// of the cluster.
     pub(super) fn status(&self) -> PluginStatus {
         match self.verdict.kind {
+            VerdictKind::Unreachable if self.members.iter().all(|m| m.is_exempt) => PluginStatus::Unknown,
             _ if !self.members.iter().any(|m| m.healthy && !m.is_learner) => PluginStatus::Critical,
             VerdictKind::Healthy if self.members.iter().all(|m| m.healthy || m.is_exempt) => PluginStatus::Ok,
             VerdictKind::Healthy | VerdictKind::Warning | VerdictKind::Degraded => PluginStatus::Warning,

@@ -65,6 +65,10 @@ pub(super) fn names(settings: &Settings) -> Vec<(String, String)> {
         add(host_of(&setting.value), "named-host");
         add(setting.value.clone(), "named-host");
     }
+    if let Some(pods) = &settings.pods {
+        add(pods.name.clone(), "cluster-name");
+        add(host_of(&pods.context.server), "named-host");
+    }
     for (i, endpoint) in (1..).zip(&settings.endpoints.value) {
         add(endpoint.host().to_owned(), &format!("endpoint-{i}"));
     }

@@ -6,7 +6,7 @@ use itertools::Itertools;
 
 use super::file::default_path;
 use super::setting_table::SETTINGS;
-use super::settings::{Origin, Settings};
+use super::settings::{Origin, Settings, Sourced};
 use crate::model::Endpoint;
 use crate::model::next_step::{ConnectionFlag, ConnectionFlags};
 
@@ -35,7 +35,9 @@ impl Settings {
             matches!(origin, Origin::Context { .. })
                 && SETTINGS.iter().any(|s| s.name == *name && s.is_of_cluster)
         });
-        let context = self.context.as_ref().filter(|c| uses_context || matches!(c.origin, Origin::Flag(_)));
+        let is_needed =
+            |c: &&Sourced<String>| uses_context || matches!(c.origin, Origin::Flag(_) | Origin::Kubernetes);
+        let context = self.context.as_ref().filter(is_needed);
         // The default file depends on the user. A missing context is an error, but missing endpoints are not.
         let needs_file = context.is_none() && values.iter().any(|(.., origin)| origin.is_config_file());
         let is_other_file = self.config_file != default_path(&super::env);
@@ -44,6 +46,7 @@ impl Settings {
         let snapshot_dir = self.snapshot_dir.as_ref().filter(|dir| matches!(dir.origin, Origin::Flag(_)));
         let etcdtop = (file.map(|file| flag("config", absolute(file))).into_iter())
             .chain(context.map(|context| flag("context", context.value.clone())))
+            .chain(self.plugin_flags.iter().cloned())
             .chain(given.map(|(name, value, _)| flag(name, value.clone())))
             .chain(snapshot_dir.map(|dir| flag("snapshot_dir", absolute(&dir.value))));
 
@@ -57,7 +60,13 @@ impl Settings {
             .chain(credentials.map(|(name, value, _)| (*name, value.clone())))
             .map(|(name, value)| ConnectionFlag { name, value, is_variable: is_set(name) });
         let is_sudo = env("SUDO_USER").is_some_and(|user| !user.is_empty());
-        ConnectionFlags { etcdtop: etcdtop.collect(), etcdctl: etcdctl.collect(), is_sudo }
+        let etcdctl = match self.pods {
+            // In a pod, etcdctl has neither the files nor the variables of this host.
+            Some(_) => etcdctl.filter(|f| f.name == "user").map(|f| flag(f.name, f.value)).collect(),
+            None => etcdctl.collect(),
+        };
+        let (is_plugin, pods) = (self.pods.is_some(), self.pods.clone());
+        ConnectionFlags { etcdtop: etcdtop.collect(), etcdctl, is_sudo, is_plugin, pods }
     }
 
     /// The name, value and origin of a setting. `None` if it has its default, or is not used.

@@ -1,5 +1,6 @@
 //! Reads the config file, and then every setting from its strongest layer.
 
+use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
@@ -39,6 +40,28 @@ pub fn load_without_cluster(inputs: &Inputs<'_>) -> Result<Settings, ConfigError
     let mut layers = Layers::new(inputs, file.as_ref());
     layers.choose_context()?;
     resolve_without_cluster(layers)
+}
+
+/// Loads the settings of `kubectl etcdtop`. The kubeconfig selects the cluster, so only flags can add certificates or a user.
+/// The caller adds the endpoints with [`Settings::use_pods`].
+pub fn load_for_pods(inputs: &Inputs<'_>) -> Result<Settings, ConfigError> {
+    let file = read_file(inputs)?;
+    let mut layers = Layers::new(inputs, file.as_ref());
+    layers.target = ContextMatch::Other;
+    let mut variables = layers.contradictions();
+    variables.extend(inputs.variable("ETCDTOP_CONTEXT").map(|(_, origin)| origin));
+    if !variables.is_empty() {
+        return Err(ConfigError(format!(
+            "kubectl etcdtop takes the cluster from the kubeconfig, and the environment may mean another one ({}). Nothing was done. \
+             To use the kubeconfig: env -u {} kubectl etcdtop ...",
+            variables.iter().join(", "),
+            variables.iter().join(" -u ")
+        )));
+    }
+    // The current context of the config file may be the same cluster, so its `read_only` still applies.
+    layers.choose_context()?;
+    let settings = SettingsReader { layers, rows: Vec::new() }.read_all(Vec::new())?;
+    Ok(Settings { context: None, ..settings })
 }
 
 fn named_file(named: Option<&Path>, env: &dyn Fn(&str) -> Option<String>) -> Option<PathBuf> {
@@ -240,6 +263,9 @@ impl SettingsReader<'_> {
             context,
             config_file: file.map(|f| f.path.clone()),
             endpoints,
+            pods: None,
+            plugin_flags: Vec::new(),
+            memory_files: BTreeMap::new(),
             discovery_srv,
             discovery_srv_name: self.optional("discovery_srv_name", parse_text)?,
             cacert,

@@ -1,13 +1,18 @@
 //! All settings, each with its origin.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use clap::ValueEnum;
+use itertools::Itertools;
 use serde::{Serialize, Serializer};
 
 use crate::model::ids::cluster_name;
+use crate::model::next_step::ConnectionFlag;
+use crate::model::pods::{EtcdPod, PodCluster};
 use crate::model::{ClusterId, Endpoint};
 
 /// Says where a value comes from. `File` is the config file outside its contexts, and lines start at 1. `Host` names a distribution
@@ -19,6 +24,7 @@ pub enum Origin {
     Context { name: String, line: usize },
     File { line: usize },
     Host { what: String, path: PathBuf },
+    Kubernetes,
     Default,
 }
 
@@ -31,7 +37,7 @@ impl Origin {
             Self::Env(_) => 2,
             Self::Context { .. } => 3,
             Self::File { .. } => 4,
-            Self::Host { .. } => 5,
+            Self::Host { .. } | Self::Kubernetes => 5,
             Self::Default => 6,
         }
     }
@@ -49,6 +55,7 @@ impl fmt::Display for Origin {
             Self::Context { name, line } => write!(f, "context {name}, line {line} of the config file"),
             Self::File { line } => write!(f, "line {line} of the config file"),
             Self::Host { what, path } => write!(f, "found on this host: {what}, {}", path.display()),
+            Self::Kubernetes => f.write_str("found in Kubernetes"),
             Self::Default => f.write_str("default"),
         }
     }
@@ -134,6 +141,12 @@ pub struct Settings {
     pub config_file: Option<PathBuf>,
     /// The list is empty only if `discovery_srv` is set.
     pub endpoints: Sourced<Vec<Endpoint>>,
+    /// `kubectl etcdtop` has found the endpoints in these pods.
+    pub pods: Option<Arc<PodCluster>>,
+    /// With these flags, `kubectl etcdtop` finds the same pods and certificates again.
+    pub plugin_flags: Vec<ConnectionFlag>,
+    /// These are the contents of certificates and keys that came from Kubernetes. Their paths are only names for messages.
+    pub memory_files: BTreeMap<PathBuf, Secret>,
     pub discovery_srv: Option<Sourced<String>>,
     pub discovery_srv_name: Option<Sourced<String>>,
     pub cacert: Option<Sourced<PathBuf>>,
@@ -206,6 +219,17 @@ impl Settings {
         }
     }
 
+    /// Makes these pods the cluster. `flags` become [`Self::plugin_flags`].
+    pub fn use_pods(&mut self, cluster: PodCluster, flags: Vec<ConnectionFlag>) {
+        let endpoints: Vec<_> = cluster.pods.iter().map(EtcdPod::endpoint).collect();
+        if let Some(row) = self.rows.iter_mut().find(|row| row.setting == "endpoints") {
+            (row.value, row.origin) = (Some(endpoints.iter().join(",")), Origin::Kubernetes);
+        }
+        self.endpoints = Sourced { value: endpoints, origin: Origin::Kubernetes };
+        self.context = Some(Sourced { value: cluster.context.name.clone(), origin: Origin::Kubernetes });
+        (self.pods, self.plugin_flags) = (Some(Arc::new(cluster)), flags);
+    }
+
     pub(crate) fn target_origin(&self) -> &Origin {
         match &self.discovery_srv {
             Some(domain) if self.endpoints.value.is_empty() => &domain.origin,
@@ -215,7 +239,10 @@ impl Settings {
 
     /// Returns `None` if the context does not select the cluster.
     pub(crate) fn context_name(&self) -> Option<&str> {
-        if let Origin::Context { name, .. } = self.target_origin() { Some(name) } else { None }
+        match self.target_origin() {
+            Origin::Context { name, .. } => Some(name),
+            _ => self.pods.as_ref().map(|pods| pods.name.as_str()),
+        }
     }
 
     /// See [`cluster_name`].
@@ -225,12 +252,17 @@ impl Settings {
 
     /// Returns how the user has selected the cluster: the name of the context, or else [`Self::given_endpoints`].
     pub fn selector(&self) -> String {
-        self.context_name().map_or_else(|| self.given_endpoints(), str::to_owned)
+        self.context_name()
+            .filter(|_| self.pods.is_none())
+            .map_or_else(|| self.given_endpoints(), str::to_owned)
     }
 
     /// Returns the endpoints in short, such as `https://10.0.0.1:2379 +2`, or the domain that lists them. It is empty if a context selects
-    /// the cluster.
+    /// the cluster. For pods it is their [`PodCluster::address`].
     pub(crate) fn given_endpoints(&self) -> String {
+        if let Some(pods) = &self.pods {
+            return pods.address();
+        }
         match self.endpoints.value.as_slice() {
             _ if self.context_name().is_some() => String::new(),
             [] => self.discovery_srv.as_ref().map(|domain| domain.value.clone()).unwrap_or_default(),
@@ -244,6 +276,7 @@ impl Settings {
         match self.target_origin() {
             Origin::Context { name, .. } => format!("context {name}"),
             Origin::Host { what, path } => format!("found {what}: {}", path.display()),
+            Origin::Kubernetes => "through kubectl".into(),
             Origin::File { .. } => "from the config file".into(),
             Origin::Default => "no endpoint given or found: etcd's default".into(),
             Origin::Flag(name) | Origin::Env(name) => format!("from {name}"),

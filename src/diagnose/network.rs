@@ -89,7 +89,13 @@ fn grpc_proxy(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
 }
 
 fn out_of_reach(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
+    let remedy = input.view.unreached_pod().and_then(|m| m.remedy.as_ref()).map(ToString::to_string);
+    // If kubectl reaches no pod, the rule `unreachable` says why.
+    if remedy.is_some() && input.view.responding().next().is_none() {
+        return;
+    }
     let mut report = |has_peers, severity, problem: &str, next: &str| {
+        let next = remedy.as_deref().unwrap_or(next);
         let hidden = input.view.members.iter().filter(|m| m.state == MemberState::OutOfReach);
         let members = hidden.filter(|m| m.has_peers == has_peers);
         let names = join_labels(members.clone());

@@ -10,7 +10,7 @@ use super::{
 use crate::model::member::{SLOW_AFTER, join_labels};
 use crate::model::next_step::{Action, Means, NextStep};
 use crate::model::units::{age, latency};
-use crate::model::verdict::conflict_line;
+use crate::model::verdict::{conflict_line, unknown_state_line};
 use crate::model::{Conflict, MemberState, MemberView, Outage, Role, Severity};
 
 pub(super) const RULES: &[Rule] = &[
@@ -153,6 +153,8 @@ const HUNG_AFTER_START: &str =
 
 const RESTARTS: &str = "run etcdtop diagnose on its host: it says why etcd exits";
 
+const READ_POD: &str = "read the events and the log of its pod: kubectl describe, kubectl logs";
+
 fn unreachable(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     use MemberState::{Failing, Hung, Refused, Restarting, Starting};
     let Some(outage @ Outage::Unreachable) = input.view.outage() else { return };
@@ -160,6 +162,12 @@ fn unreachable(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     let is_failing = |m: &&MemberView| !m.state.is_responding() && m.state != MemberState::Unstarted;
     let failing = || input.view.members.iter().filter(is_failing);
     if failing().any(|m| local_member::explains(input, m)) {
+        return;
+    }
+    if let Some((line, next)) =
+        unknown_state_line(input.view).zip(input.view.unreached_pod().and_then(|m| m.remedy.as_ref()))
+    {
+        found.add(Severity::Critical, None, line, next.to_string());
         return;
     }
     // The credentials are the same for all members, so one refusal is enough.
@@ -187,6 +195,7 @@ fn unreachable(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
         (&[Failing], "use the members' client URLs with --endpoints, usually port 2379"),
     ];
     let next = match advice.iter().find(|(states, _)| failing().all(|m| states.contains(&m.state))) {
+        _ if failing().all(MemberView::is_in_pod) => READ_POD,
         Some((_, next)) => *next,
         None if input.view.members.len() == 1 && input.view.member_count() == 0 => {
             "check network, firewall and certificates, or use another endpoint"
@@ -314,6 +323,7 @@ fn advise_on_member(
         | MemberState::OutOfReach
         | MemberState::Removed
         | MemberState::Slow => return None,
+        MemberState::Refused if m.is_in_pod() => critical(READ_POD),
         MemberState::Hung | MemberState::Starting if has_outage => (
             Severity::Critical,
             NextStep::new("systemctl status etcd, dmesg", Means::OnHost(host)).after(START_STOPPED),
@@ -423,7 +433,9 @@ fn stray_endpoints(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
         let line = format!("{} belongs to no member, {}", m.label(), m.state_with_detail());
         // A new member reports its client URLs at its first start.
         let has_unstarted = input.view.members.iter().any(|m| m.state == MemberState::Unstarted);
-        let next = if has_unstarted {
+        let next = if m.is_in_pod() {
+            "wait until it has joined; if the pod was removed, start etcdtop again"
+        } else if has_unstarted {
             "start the new member if this is its endpoint, or correct --endpoints"
         } else {
             "correct --endpoints"

@@ -352,7 +352,7 @@ pub(super) fn authority(endpoint: &Endpoint) -> String {
             format!("[{host}]:{port}")
         }
         Address::Tcp { host, port } => format!("{host}:{port}"),
-        Address::Unix(_) => "localhost".into(),
+        Address::Unix(_) | Address::Pod { .. } => "localhost".into(),
     }
 }
 

@@ -1,11 +1,13 @@
 //! How to connect to a cluster: certificates, user, timeouts.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use crate::config::{ConfigError, Secret, Settings, Sourced};
 use crate::model::Endpoint;
 use crate::model::endpoint::Transport;
+use crate::model::pods::KubeContext;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Credentials {
@@ -19,6 +21,8 @@ pub struct TlsFiles {
     pub cacert: Option<PathBuf>,
     pub cert: Option<PathBuf>,
     pub key: Option<PathBuf>,
+    /// A path in this map is not read from the disk. See [`Settings::memory_files`].
+    pub in_memory: BTreeMap<PathBuf, Secret>,
 }
 
 #[derive(Clone, Debug)]
@@ -39,6 +43,8 @@ pub struct ConnectionOptions {
     pub keepalive_timeout: Duration,
     /// This is the URL of `/metrics`, if it is not the client URL. A host of `*` stands for the member's own host.
     pub metrics_url: Option<String>,
+    /// kubectl reaches the endpoints of pods through this context.
+    pub kubernetes: Option<KubeContext>,
 }
 
 /// etcd disconnects clients that ping more often than its `--grpc-keepalive-min-time` (5 s; a test shows it for 3.4
@@ -58,6 +64,7 @@ impl Default for ConnectionOptions {
             keepalive_time: MIN_KEEPALIVE,
             keepalive_timeout: Duration::from_secs(6),
             metrics_url: None,
+            kubernetes: None,
         }
     }
 }
@@ -90,6 +97,7 @@ impl ConnectionOptions {
                 cacert: path(&settings.cacert),
                 cert: path(&settings.cert),
                 key: path(&settings.key),
+                in_memory: settings.memory_files.clone(),
             },
             insecure_skip_verify: settings.insecure_skip_tls_verify.value,
             require_tls: !settings.insecure_transport.value,
@@ -100,6 +108,7 @@ impl ConnectionOptions {
             keepalive_time: settings.keepalive_time.value,
             keepalive_timeout: settings.keepalive_timeout.value,
             metrics_url: settings.metrics_url.as_ref().map(|m| m.value.clone()),
+            kubernetes: settings.pods.as_ref().map(|pods| pods.context.clone()),
         };
         let Some(user) = &settings.user else {
             return match &settings.password {
@@ -135,7 +144,8 @@ impl ConnectionOptions {
 
     /// Returns whether a password that is sent to `endpoint` is safe from others on the network.
     pub(crate) fn can_send_password(&self, endpoint: &Endpoint) -> bool {
-        self.uses_tls(endpoint) || endpoint.is_loopback()
+        // A forwarded connection has the TLS of the API server and of the kubelet, and ends on the loopback address of the pod.
+        self.uses_tls(endpoint) || endpoint.is_loopback() || endpoint.is_pod()
     }
 
     /// Returns whether any TLS setting exists. Then an endpoint without a scheme means `https`, as in etcdctl.

@@ -6,6 +6,7 @@ use std::time::Duration;
 use thiserror::Error;
 use tonic::Code;
 
+use crate::kubectl::KubectlError;
 use crate::model::text::printable;
 use crate::model::units;
 use crate::model::{ClusterId, MemberId, MemberState};
@@ -26,6 +27,9 @@ pub enum EtcdError {
     ConnectTimeout { after: Duration },
     #[error("{reason}{}", .remedy.map_or_else(String::new, |remedy| format!(": {remedy}")))]
     Tls { reason: String, remedy: Option<&'static str> },
+    /// kubectl cannot connect to the pod of the member.
+    #[error("{0}")]
+    Kubectl(#[from] KubectlError),
     /// The member accepts TCP and does not respond.
     #[error("accepts TCP, no response for {}", units::age(*.after))]
     Hung { after: Duration },
@@ -86,11 +90,12 @@ impl EtcdError {
         Self::Tls { reason: reason.into(), remedy }
     }
 
-    /// Returns what to do about a TLS error. The text of the error ends with it.
+    /// Returns what to do about an error of TLS or kubectl. The text of a TLS error ends with it.
     pub(crate) fn remedy(&self) -> Option<&'static str> {
         match self {
             Self::NotSent(error) => error.remedy(),
             Self::Tls { remedy, .. } => *remedy,
+            Self::Kubectl(error) => Some(error.remedy()),
             _ => None,
         }
     }
@@ -104,6 +109,8 @@ impl EtcdError {
         match self {
             Self::NotSent(error) => error.state(),
             Self::Refused { .. } => MemberState::Refused,
+            Self::Kubectl(error) if error.is_member_down() => MemberState::Refused,
+            Self::Kubectl(_) => MemberState::OutOfReach,
             Self::Resolve { .. }
             | Self::Unreachable { .. }
             | Self::ConnectTimeout { .. }

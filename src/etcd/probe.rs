@@ -82,7 +82,11 @@ impl Dialer {
         } else {
             (
                 "the server uses plain HTTP on this port, but certificates are set",
-                "use http:// before the endpoint",
+                if endpoint.is_pod() {
+                    "remove --secret and --cacert"
+                } else {
+                    "use http:// before the endpoint"
+                },
             )
         };
         Some(EtcdError::tls(reason, Some(remedy)))
@@ -113,8 +117,9 @@ impl Dialer {
 
     /// Checks after a failed plain gRPC connection whether the port speaks TLS, or is not etcd v3.
     async fn probe_tls(&self, endpoint: &Endpoint) -> Option<EtcdError> {
-        let speaks_tls =
-            EtcdError::tls("the server uses TLS on this port", Some("use https:// and --cacert"));
+        let remedy =
+            if endpoint.is_pod() { "use --secret, or --cacert" } else { "use https:// and --cacert" };
+        let speaks_tls = EtcdError::tls("the server uses TLS on this port", Some(remedy));
         if let Some(reply) = self.plain_reply(endpoint, "/version").await {
             if reply.contains("HTTP request to an HTTPS server") {
                 return Some(speaks_tls);
@@ -123,7 +128,7 @@ impl Dialer {
             return metrics_port.or_else(|| Some(EtcdError::NotEtcd { reason: describe_server(&reply) }));
         }
         let config = TlsConfigs::probe()?;
-        let io = open_socket(endpoint, PROBE_TIMEOUT).await.ok()?;
+        let io = self.open(endpoint, PROBE_TIMEOUT).await.ok()?;
         let name = rustls::pki_types::ServerName::try_from("probe.invalid").ok()?;
         match timeout(PROBE_TIMEOUT, TlsConnector::from(config).connect(name, io)).await.ok()? {
             Ok(_) => Some(speaks_tls),
@@ -138,8 +143,10 @@ impl Dialer {
 
     /// Returns the first kilobyte of the response to a plain `GET`. The result is `None` if it is not text.
     async fn plain_reply(&self, endpoint: &Endpoint, path: &str) -> Option<String> {
-        let Address::Tcp { host, .. } = endpoint.address() else { return None };
-        let mut io = open_socket(endpoint, PROBE_TIMEOUT).await.ok()?;
+        let (Address::Tcp { host, .. } | Address::Pod { name: host, .. }) = endpoint.address() else {
+            return None;
+        };
+        let mut io = self.open(endpoint, PROBE_TIMEOUT).await.ok()?;
         let request = format!("GET {path} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n");
         let mut reply = Vec::with_capacity(1024);
         // Not every server closes the connection after its response, so the text received until the timeout counts.

@@ -16,6 +16,7 @@ use super::connection_options::ConnectionOptions;
 use super::error::EtcdError;
 use super::tls::{self, ReloadingTls};
 use crate::config::ConfigError;
+use crate::kubectl::{self, KubectlError};
 use crate::model::Endpoint;
 use crate::model::endpoint::{Address, Transport};
 use crate::model::member::PeerCertificate;
@@ -59,9 +60,23 @@ impl Dialer {
         self.options.uses_tls(endpoint)
     }
 
-    /// Opens a TCP connection and closes it at once, to see whether the port accepts.
+    /// Opens a TCP connection and closes it at once, to see whether the port accepts. The port of kubectl always accepts, so for a
+    /// pod this checks whether the API server responds. That can take longer than `limit`.
     pub(crate) async fn accepts(&self, endpoint: &Endpoint, limit: Duration) -> Result<(), EtcdError> {
-        open_socket(endpoint, limit).await.map(drop)
+        match &self.options.kubernetes {
+            Some(context) if endpoint.is_pod() => Ok(kubectl::check_api_server(context).await?),
+            _ => open_socket(endpoint, limit).await.map(drop),
+        }
+    }
+
+    /// Opens a stream without TLS, whatever the settings say. A pod has the timeout of kubectl instead of `limit`.
+    pub(super) async fn open(&self, endpoint: &Endpoint, limit: Duration) -> Result<BoxedStream, EtcdError> {
+        match (endpoint.address(), &self.options.kubernetes) {
+            (Address::Pod { name, port }, Some(context)) => {
+                Ok(Box::new(Box::pin(kubectl::forward(context, name, *port)).await?))
+            }
+            _ => open_socket(endpoint, limit).await,
+        }
     }
 
     /// Returns the certificate that the server presents now. etcd reads its certificate files for each connection.
@@ -83,7 +98,7 @@ impl Dialer {
                     remedy: Some("use https://"),
                 });
             }
-            return Ok(MemberStream::new(open_socket(endpoint, limit).await?, None, ""));
+            return Ok(MemberStream::new(self.open(endpoint, limit).await?, None, ""));
         }
         // The member list may contain `https` URLs although the user typed `http`. Then TLS is set up now.
         let configs = self.tls.current(&self.options).map_err(|e| EtcdError::tls(e.to_string(), None))?;
@@ -93,14 +108,16 @@ impl Dialer {
         };
         let name = self.options.server_name.as_deref().unwrap_or_else(|| match endpoint.address() {
             Address::Tcp { host, .. } => host,
-            Address::Unix(_) => "localhost",
+            Address::Unix(_) | Address::Pod { .. } => "localhost",
         });
         let server_name = ServerName::try_from(name.to_owned()).map_err(|_| EtcdError::Tls {
             reason: format!("a certificate cannot contain the name {name:?}"),
             remedy: Some("use --server-name"),
         })?;
-        let deadline = Instant::now() + limit;
-        let io = open_socket(endpoint, limit).await?;
+        let started = Instant::now();
+        let io = self.open(endpoint, limit).await?;
+        // The start of kubectl says nothing about the member.
+        let deadline = if endpoint.is_pod() { Instant::now() } else { started } + limit;
         match timeout_at(deadline, TlsConnector::from(config).connect(server_name, io)).await {
             Ok(Ok(stream)) => {
                 let chain = stream.get_ref().1.peer_certificates();
@@ -114,7 +131,7 @@ impl Dialer {
     }
 }
 
-/// Opens a stream without TLS, whatever the settings say.
+/// Opens a stream without TLS, directly from this host.
 pub(super) async fn open_socket(endpoint: &Endpoint, limit: Duration) -> Result<BoxedStream, EtcdError> {
     match endpoint.address() {
         Address::Tcp { host, port } => Ok(Box::new(connect_tcp(host, *port, limit).await?)),
@@ -123,6 +140,9 @@ pub(super) async fn open_socket(endpoint: &Endpoint, limit: Duration) -> Result<
             Ok(Err(e)) => Err(EtcdError::Unreachable { reason: describe_io_error(&e) }),
             Err(_) => Err(EtcdError::ConnectTimeout { after: limit }),
         },
+        Address::Pod { .. } => Err(EtcdError::Unreachable {
+            reason: "for a pod, run kubectl etcdtop without --endpoints".into(),
+        }),
     }
 }
 
@@ -161,6 +181,9 @@ fn describe_io_error(error: &io::Error) -> String {
 
 /// Returns the error of an open stream to the server `name`.
 fn stream_error(error: &io::Error, name: &str) -> EtcdError {
+    if let Some(kubectl) = error.get_ref().and_then(|e| e.downcast_ref::<KubectlError>()) {
+        return kubectl.clone().into();
+    }
     match error.get_ref().and_then(|e| e.downcast_ref()) {
         Some(tls) => tls::explain(tls, name),
         None => EtcdError::ConnectionLost { reason: describe_io_error(error) },

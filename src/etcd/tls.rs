@@ -45,7 +45,7 @@ impl TlsConfigs {
     pub(super) fn load(options: &ConnectionOptions) -> Result<Self, ConfigError> {
         let provider = p521::provider();
         let authorities = match &options.tls.cacert {
-            Some(path) => Arc::new(certificates("--cacert", path)?),
+            Some(path) => Arc::new(certificates(&options.tls, "--cacert", path)?),
             None => Arc::default(),
         };
         let chains = if options.insecure_skip_verify {
@@ -59,7 +59,11 @@ impl TlsConfigs {
             )
         };
         let algorithms = provider.signature_verification_algorithms;
-        let verifier = MemberVerifier { algorithms, chains, trusted: Arc::clone(&authorities) };
+        // The API server has identified the pod, and etcdtop does not know which names its certificate has.
+        let accepts_any_name =
+            options.kubernetes.is_some() && options.server_name.is_none() && !authorities.is_empty();
+        let verifier =
+            MemberVerifier { algorithms, chains, trusted: Arc::clone(&authorities), accepts_any_name };
         let builder = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .map_err(no_roots)?
@@ -68,7 +72,9 @@ impl TlsConfigs {
         // The settings have both or none.
         let mut config = match options.tls.cert.as_ref().zip(options.tls.key.as_ref()) {
             None => builder.with_no_client_auth(),
-            Some((cert, key)) => builder.with_client_cert_resolver(Arc::new(client_identity(cert, key)?)),
+            Some((cert, key)) => {
+                builder.with_client_cert_resolver(Arc::new(client_identity(&options.tls, cert, key)?))
+            }
         };
         // In a resumed session the server sends no certificate, so a renewed one would not be noticed.
         config.resumption = Resumption::disabled();
@@ -120,12 +126,19 @@ impl ReloadingTls {
     }
 }
 
-fn read(flag: &str, path: &Path) -> Result<Vec<u8>, ConfigError> {
+fn read(files: &TlsFiles, flag: &str, path: &Path) -> Result<Vec<u8>, ConfigError> {
+    if let Some(text) = files.in_memory.get(path) {
+        return Ok(text.expose().into());
+    }
     std::fs::read(path).map_err(|e| ConfigError(format!("cannot read {flag} {}: {e}", path.display())))
 }
 
-fn certificates(flag: &str, path: &Path) -> Result<Vec<CertificateDer<'static>>, ConfigError> {
-    let pem = read(flag, path)?;
+fn certificates(
+    files: &TlsFiles,
+    flag: &str,
+    path: &Path,
+) -> Result<Vec<CertificateDer<'static>>, ConfigError> {
+    let pem = read(files, flag, path)?;
     let found: Vec<_> = CertificateDer::pem_slice_iter(&pem)
         .collect::<Result<_, _>>()
         .map_err(|e| not_pem(flag, path, "certificate", e))?;
@@ -139,7 +152,7 @@ fn roots(files: &TlsFiles) -> Result<RootCertStore, ConfigError> {
     let mut store = RootCertStore::empty();
     if let Some(path) = &files.cacert {
         // As in Go, one bad certificate does not spoil the rest of a bundle.
-        let (added, _) = store.add_parsable_certificates(certificates("--cacert", path)?);
+        let (added, _) = store.add_parsable_certificates(certificates(files, "--cacert", path)?);
         if added == 0 {
             let reason = "none of its certificates is a CA certificate";
             return Err(not_pem("--cacert", path, "usable certificate", reason));
@@ -157,9 +170,9 @@ fn roots(files: &TlsFiles) -> Result<RootCertStore, ConfigError> {
 }
 
 /// Compares key and certificate itself, because rustls refuses a certificate of X.509 version 1. `openssl x509 -req` makes one by default.
-fn client_identity(cert: &Path, key: &Path) -> Result<SingleCertAndKey, ConfigError> {
-    let chain = certificates("--cert", cert)?;
-    let der = PrivateKeyDer::from_pem_slice(&read("--key", key)?).map_err(|_| {
+fn client_identity(files: &TlsFiles, cert: &Path, key: &Path) -> Result<SingleCertAndKey, ConfigError> {
+    let chain = certificates(files, "--cert", cert)?;
+    let der = PrivateKeyDer::from_pem_slice(&read(files, "--key", key)?).map_err(|_| {
         not_pem(
             "--key",
             key,

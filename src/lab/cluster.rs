@@ -129,6 +129,7 @@ impl LabCluster {
         }
         let access = ConnectionOptions {
             tls: tls.map_or_else(TlsFiles::default, |t| TlsFiles {
+                in_memory: std::collections::BTreeMap::new(),
                 cacert: Some(t.ca),
                 cert: t.client_auth.then_some(t.cert),
                 key: t.client_auth.then_some(t.key),

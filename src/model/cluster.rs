@@ -259,6 +259,11 @@ impl ClusterView {
         join_labels(self.members.iter().filter(|m| m.state == MemberState::OutOfReach))
     }
 
+    /// Returns a member whose pod kubectl cannot reach. Its `detail` and `remedy` are about Kubernetes, not about etcd.
+    pub(crate) fn unreached_pod(&self) -> Option<&MemberView> {
+        self.members.iter().find(|m| m.state == MemberState::OutOfReach && m.is_in_pod())
+    }
+
     pub fn member(&self, id: MemberId) -> Option<&MemberView> {
         self.members.iter().find(|m| m.id == Some(id))
     }

@@ -34,6 +34,11 @@ pub enum Address {
         port: u16,
     },
     Unix(String),
+    /// Only kubectl reaches this port of a Kubernetes pod. The text is `pod/NAME:PORT`.
+    Pod {
+        name: String,
+        port: u16,
+    },
 }
 
 /// The message names the text that is not an endpoint, the reason and the remedy.
@@ -81,6 +86,14 @@ impl Endpoint {
                 return Ok(Self { text: text.to_owned(), transport, address });
             }
         }
+        if let Some(pod) = text.strip_prefix("pod/") {
+            let is_name = |name: &str| {
+                !name.is_empty() && name.chars().all(|c| matches!(c, 'a'..='z' | '0'..='9' | '-' | '.'))
+            };
+            let pod = pod.split_once(':').filter(|(name, _)| is_name(name));
+            let pod = pod.and_then(|(name, port)| Some(Self::pod(name, port.parse().ok()?)));
+            return pod.ok_or_else(|| fail("it is not the name and the port of a pod"));
+        }
         let (transport, url) = match text.split_once("://") {
             Some(("http", _)) => (Transport::Plain, Url::parse(text)),
             Some(("https", _)) => (Transport::Tls, Url::parse(text)),
@@ -115,6 +128,21 @@ impl Endpoint {
         Ok(Self { text: text.to_owned(), transport, address: Address::Tcp { host, port } })
     }
 
+    pub(crate) fn pod(name: &str, port: u16) -> Self {
+        let address = Address::Pod { name: name.to_owned(), port };
+        Self { text: format!("pod/{name}:{port}"), transport: Transport::Unspecified, address }
+    }
+
+    /// Returns the endpoint with this scheme and this port in a pod. The result is `None` for a Unix socket.
+    pub(crate) fn in_pod(&self, name: &str) -> Option<Self> {
+        let Address::Tcp { port, .. } = self.address else { return None };
+        Some(Self { transport: self.transport, ..Self::pod(name, port) })
+    }
+
+    pub(crate) const fn is_pod(&self) -> bool {
+        matches!(self.address, Address::Pod { .. })
+    }
+
     /// Reads a comma-separated list, as in `--endpoints`. Empty parts are ignored.
     pub fn parse_list(text: &str) -> Result<Vec<Self>, EndpointError> {
         let parts = text.split(',').filter(|part| !part.trim().is_empty());
@@ -131,15 +159,18 @@ impl Endpoint {
         &self.address
     }
 
-    /// For a Unix socket, this returns the path.
+    /// For a Unix socket, this returns the path, and for a pod its name.
     pub fn host(&self) -> &str {
         match &self.address {
-            Address::Tcp { host, .. } => host,
+            Address::Tcp { host, .. } | Address::Pod { name: host, .. } => host,
             Address::Unix(path) => path,
         }
     }
 
     pub(crate) fn is_loopback(&self) -> bool {
+        if self.is_pod() {
+            return false;
+        }
         matches!(self.address, Address::Unix(_))
             || self.host().eq_ignore_ascii_case("localhost")
             || self.host().parse::<std::net::IpAddr>().is_ok_and(|ip| ip.is_loopback())

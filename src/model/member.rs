@@ -65,7 +65,7 @@ pub enum MemberState {
     Refused,
     /// The name does not resolve, there is no route, or packets are lost.
     Unreachable,
-    /// It has never responded to this host, and nothing proves that it is down. See [`MemberView::has_peers`].
+    /// It has never responded to this host, or kubectl cannot connect to its pod, and nothing proves that it is down. See [`MemberView::has_peers`].
     OutOfReach,
     /// The TLS handshake fails, or only one side uses TLS.
     Tls,
@@ -333,6 +333,10 @@ impl MemberView {
     pub(crate) fn state_with_detail(&self) -> String {
         let state = self.state.label();
         self.detail.as_ref().map_or_else(|| state.to_owned(), |detail| format!("{state}: {detail}"))
+    }
+
+    pub(crate) fn is_in_pod(&self) -> bool {
+        self.endpoint.as_ref().is_some_and(Endpoint::is_pod)
     }
 
     /// Returns its name and state as a clause, such as `m2 is hung`.

@@ -7,6 +7,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use super::ids::MemberId;
+use super::pods::PodCluster;
 use super::text::shell_quoted;
 
 /// One flag of a command line. The value is not quoted, and is never a password.
@@ -26,6 +27,10 @@ pub struct ConnectionFlags {
     pub etcdctl: Arc<[ConnectionFlag]>,
     /// Whether commands start with `sudo`. Without it they would read the variables and the config file of the user.
     pub is_sudo: bool,
+    /// Whether commands of etcdtop start with `kubectl`.
+    pub is_plugin: bool,
+    /// The members run in these pods, and etcdctl must run there too.
+    pub pods: Option<Arc<PodCluster>>,
 }
 
 impl ConnectionFlags {
@@ -33,7 +38,7 @@ impl ConnectionFlags {
     pub(crate) fn of_endpoints(endpoints: &str) -> Self {
         let flags =
             Arc::from([ConnectionFlag { name: "endpoints", value: endpoints.into(), is_variable: false }]);
-        Self { etcdtop: Arc::clone(&flags), etcdctl: flags, is_sudo: false }
+        Self { etcdtop: Arc::clone(&flags), etcdctl: flags, ..Self::default() }
     }
 
     /// For the cluster of a recording. Without a flag, a command would reach the default cluster of this host.
@@ -43,16 +48,21 @@ impl ConnectionFlags {
 
     /// A command line of etcdtop. The caller quotes values in `arguments` with [`shell_quoted`].
     pub fn etcdtop(&self, arguments: &str) -> String {
-        self.command_line("etcdtop", self.etcdtop.iter().cloned(), arguments)
+        let program = if self.is_plugin { "kubectl etcdtop" } else { "etcdtop" };
+        self.command_line(program, self.etcdtop.iter().cloned(), arguments)
     }
 
     /// A command line of etcdctl. The caller quotes values in `arguments` with [`shell_quoted`].
     pub fn etcdctl(&self, arguments: &str) -> String {
-        self.command_line("etcdctl", self.etcdctl.iter().cloned(), arguments)
+        let program = self.pods.as_ref().map_or_else(|| "etcdctl".into(), |pods| pods.etcdctl(None));
+        self.command_line(&program, self.etcdctl.iter().cloned(), arguments)
     }
 
     /// A command line of etcdctl for one member.
     pub(crate) fn etcdctl_at(&self, endpoint: &str, arguments: &str) -> String {
+        if let Some(pods) = &self.pods {
+            return self.command_line(&pods.etcdctl(Some(endpoint)), self.etcdctl.iter().cloned(), arguments);
+        }
         let (all, others): (Vec<_>, Vec<_>) =
             self.etcdctl.iter().cloned().partition(|f| f.name == "endpoints");
         let is_variable = all.iter().any(|f| f.is_variable);
@@ -95,8 +105,13 @@ pub(crate) fn replace_connection_flags(text: &str, replacement: &str) -> String 
         let (word, after) = rest.split_at(rest.find(' ').map_or(rest.len(), |space| space + 1));
         if word.contains('=') && (is_flag || word.starts_with("ETCDCTL_")) {
             (rest, has_removed) = (after_quoted_word(rest), true);
+        } else if let Some(before) = word.strip_suffix("kubectl ")
+            && let Some(command) = etcdctl_in_pod(after)
+        {
+            out += before;
+            (rest, has_removed) = (command, true);
         } else if let Some(before) = word.strip_suffix("sudo ")
-            && ["etcdtop ", "etcdctl ", "ETCDCTL_"].iter().any(|start| after.starts_with(start))
+            && ["etcdtop ", "etcdctl ", "ETCDCTL_", "kubectl "].iter().any(|start| after.starts_with(start))
         {
             out += before;
             (rest, has_removed) = (after, true);
@@ -109,6 +124,15 @@ pub(crate) fn replace_connection_flags(text: &str, replacement: &str) -> String 
         }
     }
     out
+}
+
+/// Returns the text from `etcdctl` on, if these arguments of kubectl run it in a pod.
+fn etcdctl_in_pod(mut arguments: &str) -> Option<&str> {
+    while arguments.starts_with("--") {
+        arguments = after_quoted_word(arguments);
+    }
+    let (_, command) = arguments.strip_prefix("exec ")?.split_once(" -- ")?;
+    command.starts_with("etcdctl ").then_some(command)
 }
 
 /// Skips a word `name=value` and its space. [`shell_quoted`] has written the value.
@@ -286,6 +310,11 @@ mod tests {
             ("first (sudo etcdtop defrag)", "first (etcdtop ... defrag)"),
             ("sudo ETCDCTL_DISCOVERY_SRV='' etcdctl --endpoints=a:1 defrag", "etcdctl ... defrag"),
             ("etcdtop --user=a defrag && etcdtop man", "etcdtop ... defrag && etcdtop man"),
+            ("kubectl etcdtop --context=a defrag", "kubectl etcdtop ... defrag"),
+            (
+                "run kubectl --context='a b' exec p -c etcd -- etcdctl --key=k defrag",
+                "run etcdctl ... defrag",
+            ),
             ("use sudo if etcdtop cannot read it", "use sudo if etcdtop cannot read it"),
         ] {
             assert_eq!(replace_connection_flags(text, "... "), expected);

@@ -76,7 +76,12 @@ pub fn assess_cluster(view: &ClusterView, warning: Option<&str>) -> Verdict {
     let plain = |kind: VerdictKind, reason| Verdict { kind, headline: kind.as_str().to_owned(), reason };
 
     match view.outage() {
-        Some(Outage::Unreachable) => return plain(VerdictKind::Unreachable, problems(view).join("; ")),
+        Some(Outage::Unreachable) => {
+            return plain(
+                VerdictKind::Unreachable,
+                unknown_state_line(view).into_iter().chain(problems(view)).join("; "),
+            );
+        }
         Some(outage @ Outage::QuorumLost { responding, voters, .. }) => {
             let headline = format!("{} {responding}/{voters}", VerdictKind::QuorumLost.as_str());
             return Verdict { kind: VerdictKind::QuorumLost, headline, reason: outage_reason(view, outage) };
@@ -128,6 +133,11 @@ fn outage_reason(view: &ClusterView, outage: Outage) -> String {
     let is_cause = |g: &&Vec<&MemberView>| !matches!(g[0].state, MemberState::NoLeader | MemberState::Slow);
     let causes = groups.iter().filter(is_cause).map(|g| describe_group(g));
     std::iter::once(outage.to_string()).chain(causes).join("; ")
+}
+
+/// Returns why kubectl cannot connect, if that hides a member.
+pub(crate) fn unknown_state_line(view: &ClusterView) -> Option<String> {
+    Some(format!("the state of etcd is unknown: {}", view.unreached_pod()?.detail.as_ref()?))
 }
 
 /// Returns a text such as `tolerates 1 failure`.

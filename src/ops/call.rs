@@ -41,9 +41,11 @@ pub enum ObserveError {
 
 impl ObserveError {
     pub(super) fn new(cause: &EtcdError, message: String) -> Self {
-        use MemberState::{Hung, Refused, Restarting, Starting, Tls, Unreachable};
+        use MemberState::{Hung, OutOfReach, Refused, Restarting, Starting, Tls, Unreachable};
         match cause.state() {
-            Refused | Unreachable | Tls | Hung | Starting | Restarting => Self::Unreachable(message),
+            Refused | Unreachable | OutOfReach | Tls | Hung | Starting | Restarting => {
+                Self::Unreachable(message)
+            }
             _ => Self::Refused(message),
         }
     }

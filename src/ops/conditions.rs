@@ -136,11 +136,17 @@ pub fn lag(view: &ClusterView, m: &MemberView) -> Option<u64> {
     })
 }
 
+pub(super) const RUN_ON_HOST: &str = "run etcdtop as root on a host of etcd";
+
 pub(super) fn is_healthy(m: &MemberView) -> Condition {
     let detail = || m.detail.as_ref().map_or_else(String::new, |d| format!(": {d}"));
     match m.state {
         MemberState::Ok | MemberState::Slow => Met,
         MemberState::Unstarted => failed(format!("{} was never started", m.label()), "start it or remove it"),
+        // The API server is often back within seconds.
+        MemberState::OutOfReach if m.is_in_pod() => {
+            not_yet(format!("the health of {} is unknown{}", m.label(), detail()), RUN_ON_HOST)
+        }
         MemberState::OutOfReach => failed(
             format!("{} is not reachable from this host, so its health is unknown", m.label()),
             "add its tunnel or another URL to --endpoints",

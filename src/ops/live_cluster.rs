@@ -101,7 +101,9 @@ impl LiveCluster {
         let is_wrong_member = matches!(error, EtcdError::WrongMember { .. });
         // Without a quorum no new connection can authenticate. The poller's has its token already, and a snapshot is needed most then.
         let is_read_with_login = !action.changes_cluster() && self.dialer.options().user.is_some();
-        if (is_wrong_member || is_read_with_login)
+        // Without its etcd, the API server opens no new connection to a pod, but keeps the open ones.
+        let is_kubectl = matches!(error, EtcdError::Kubectl(_));
+        if (is_wrong_member || is_read_with_login || is_kubectl)
             && let Some(open) = self.poll.connection(&endpoint)
             && let Ok(connection) = Box::pin(open.verify_member(self.cluster, member, POLL_TIMEOUT)).await
         {

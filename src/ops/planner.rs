@@ -23,5 +23,6 @@ pub fn plan(request: &PlanRequest, input: PlanInput<'_>) -> Result<Plan, PlanErr
     let mut builder = PlanBuilder::new(input, cluster, request);
     dispatch::add_steps(&mut builder, request)?;
     builder.hazard_checks();
+    builder.own_connection_check();
     Ok(builder.finish())
 }

@@ -164,9 +164,10 @@ impl StatusPoller {
         let Some(known) = self.connection.as_ref().and_then(Connection::certificate) else { return false };
         let expires_soon = known.expires_soon(Timestamp::now());
         let interval = if expires_soon { EXPIRING_CHECK_INTERVAL } else { CERTIFICATE_CHECK_INTERVAL };
-        // The check would delay the report that a member is still hung.
+        // The check would delay the report that a member is still hung. For a pod, the start of kubectl would delay the poll.
         if self.certificate_checked_at.get_or_insert_with(Instant::now).elapsed() < interval
             || self.silent_since.is_some()
+            || self.endpoint.is_pod()
         {
             return false;
         }

@@ -88,7 +88,11 @@ impl LocalPoller {
     /// After `member update`, a member is healthy until its old connections break. If no peer URL is open, this host is probably not in
     /// the network of the peers.
     pub(super) async fn probe_peer_urls(&self, view: &ClusterView) {
-        let members = view.members.iter().filter(|m| m.listed && m.state.is_healthy());
+        // From outside of Kubernetes, the peer URLs of pods lead nowhere, or to other hosts.
+        let members = view
+            .members
+            .iter()
+            .filter(|m| m.listed && m.state.is_healthy() && view.connection.pods.is_none());
         let probes = join_all(members.map(async |m| (m.id, probe_peer_port(&m.peer_urls).await))).await;
         let (open, closed): (Vec<_>, Vec<_>) =
             probes.into_iter().partition(|(_, state)| *state == PortState::Open);

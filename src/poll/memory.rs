@@ -83,11 +83,13 @@ impl MemoryFile {
         let origin = settings.target_origin();
         let has_etcd = || HostFiles::this().stored_setups().next().is_some();
         let is_here = matches!(origin, Origin::Host { .. }) || *origin == Origin::Default && has_etcd();
-        let key = format!("{} {}", settings.selector(), settings.endpoints.value.iter().join(","));
+        // The pods of a cluster come and go.
+        let endpoints = settings.endpoints.value.iter().filter(|endpoint| !endpoint.is_pod()).join(",");
+        let key = format!("{} {endpoints}", settings.selector());
         let digest = ring::digest::digest(&ring::digest::SHA256, key.as_bytes());
         let name = hex(&digest.as_ref()[..8]);
         let path = directory.join(format!("{}{name}.json", if is_here { THIS_HOST } else { "" }));
-        Some(Self { path, raises_alarm: is_here || origin.is_config_file() })
+        Some(Self { path, raises_alarm: is_here || settings.pods.is_some() || origin.is_config_file() })
     }
 
     /// Replaces the memory by the cluster as it is now.

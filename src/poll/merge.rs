@@ -11,7 +11,7 @@ use itertools::Itertools;
 use jiff::Timestamp;
 
 use super::aggregate::build_cluster_view;
-use super::endpoint_state::{EndpointState, ReportedMembers, client_endpoints};
+use super::endpoint_state::{EndpointState, ReportedMembers};
 use super::report::{EndpointId, EndpointReport, ReportBody};
 use crate::etcd::{EtcdError, ListedMember};
 use crate::model::member::SLOW_AFTER;
@@ -139,7 +139,7 @@ impl Merger {
     /// Returns whether the endpoint leads to a member that started while the cluster was polled. It may still load its data.
     pub(super) fn is_new_member(&self, endpoint: &Endpoint) -> bool {
         let mut new = self.list().into_iter().flatten().filter(|m| self.new_members.contains(&m.id));
-        new.any(|m| client_endpoints(m).iter().any(|url| url.same_address(endpoint)))
+        new.any(|m| self.endpoints_of(m).iter().any(|url| url.same_address(endpoint)))
     }
 
     /// Notes which endpoints lead to another cluster than the one on screen. Silent ones of them are forgotten, because
@@ -247,7 +247,7 @@ impl Merger {
         let mut rest = ours.clone();
         let mut members = Vec::new();
         for listed in list.into_iter().flatten() {
-            let mut urls = client_endpoints(listed);
+            let mut urls = self.endpoints_of(listed);
             // The endpoint of this host is often a loopback address, which the member does not advertise.
             if !listed.unstarted() && listed.peer_urls.iter().any(|url| self.local_peer_urls.contains(url)) {
                 urls.extend(ours.iter().filter(|s| s.typed).map(|s| s.endpoint.clone()));

@@ -120,6 +120,9 @@ pub(crate) async fn scrape_once(
 /// Returns `url` with the host of the endpoint in the place of `*`.
 fn on_host_of(endpoint: &Endpoint, url: &str) -> Option<Endpoint> {
     let host = endpoint.host();
+    if endpoint.is_pod() && url.contains('*') {
+        return Endpoint::parse(&url.replace('*', "localhost")).ok()?.in_pod(host);
+    }
     let host = if host.contains(':') { format!("[{host}]") } else { host.to_owned() };
     Endpoint::parse(&url.replace('*', &host)).ok()
 }

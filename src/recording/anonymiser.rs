@@ -401,12 +401,12 @@ impl Anonymiser {
     }
 }
 
-/// Returns the host of a URL without the port, or the path of a Unix socket.
+/// Returns the host of a URL without the port, the name of a pod, or the path of a Unix socket.
 pub fn host_of(url: &str) -> String {
     if let Some(path) = url.strip_prefix("unix://").or_else(|| url.strip_prefix("unixs://")) {
         return path.to_owned();
     }
-    let rest = url.split_once("://").map_or(url, |(_, rest)| rest);
+    let rest = url.split_once("://").map_or(url.trim_start_matches("pod/"), |(_, rest)| rest);
     let authority = rest.split('/').next().unwrap_or_default();
     let host = match authority.strip_prefix('[') {
         Some(v6) => v6.split(']').next().unwrap_or_default(),
@@ -437,6 +437,7 @@ mod tests {
             ("https://10.0.0.1:2379", "10.0.0.1"),
             ("http://[fe80::1]:2380/x", "fe80::1"),
             ("etcd-1.internal:2379", "etcd-1.internal"),
+            ("pod/etcd-0:2379", "etcd-0"),
             ("unix:///run/etcd.sock", "/run/etcd.sock"),
         ] {
             assert_eq!(host_of(url), host, "{url}");

@@ -15,7 +15,7 @@ static MACHINE: Mutex<()> = Mutex::new(());
 pub struct ControlPlane {
     /// The nodes have the names cp1, cp2 and so on. On each of them, kubectl uses the API server of cp1.
     pub nodes: Vec<Host>,
-    _network: Network,
+    network: Network,
     _machine: MutexGuard<'static, ()>,
 }
 
@@ -35,7 +35,17 @@ impl ControlPlane {
         for node in &nodes {
             wait_until_ready(node);
         }
-        Self { nodes, _network: network, _machine: machine }
+        Self { nodes, network, _machine: machine }
+    }
+
+    /// Starts a host that has only kubectl, the plugin and the kubeconfig of the administrator.
+    pub fn start_laptop(&self) -> Host {
+        let laptop = HostBuilder::new("laptop", 9)
+            .program(downloaded("kubernetes/bin/kubectl"))
+            .mount(env!("CARGO_BIN_EXE_etcdtop"), "/usr/local/bin/kubectl-etcdtop")
+            .start(&self.network);
+        laptop.write("/root/.kube/config", self.nodes[0].run("cat /etc/kubernetes/admin.conf"));
+        laptop
     }
 }
 

@@ -1,5 +1,7 @@
 //! etcdtop on a kubeadm control plane. `make test-kubernetes` runs these tests.
 
+mod laptop;
+
 use serde_json::Value;
 
 use crate::host::Host;
@@ -43,6 +45,17 @@ fn restore_of_one_node_brings_back_the_old_objects() {
 #[ignore = "needs Kubernetes: make test-kubernetes"]
 fn restore_of_three_nodes_brings_back_the_old_objects() {
     check_restore(&ControlPlane::start(3).nodes);
+}
+
+#[test]
+#[ignore = "needs Kubernetes: make test-kubernetes"]
+fn kubeconfig_is_enough_on_a_laptop() {
+    let control_plane = ControlPlane::start(3);
+    let (nodes, laptop) = (&control_plane.nodes, &control_plane.start_laptop());
+    laptop::check_operations(nodes, laptop);
+    laptop::check_rights_and_secret(nodes, laptop);
+    laptop::check_stateful_set(nodes, laptop);
+    laptop::check_outages(nodes, laptop);
 }
 
 /// Follows the comment in `assets/kubernetes/secret/kustomization.yaml`.

@@ -10,6 +10,7 @@ mod kubeadm;
 mod kubernetes;
 mod plain;
 mod restore;
+mod terminal;
 mod tls;
 
 use std::time::{Duration, Instant};

@@ -14,10 +14,11 @@ const MODULES: &[(&str, &[&str])] = &[
     ("glossary", &[]),
     ("os", &[]),
     ("kubernetes", &["model"]),
+    ("kubectl", &["model"]),
     ("resolver", &[]),
     ("host", &["resolver", "snapshot", "os", "model"]),
     ("config", &["host", "model"]),
-    ("etcd", &["config", "resolver", "model"]),
+    ("etcd", &["config", "kubectl", "resolver", "model"]),
     ("snapshot", &["model"]),
     ("poll", &["config", "etcd", "host", "model"]),
     ("diagnose", &["glossary", "poll", "model"]),
@@ -67,6 +68,7 @@ const MODULES: &[(&str, &[&str])] = &[
     (
         "cli",
         &[
+            "kubectl",
             "kubernetes",
             "dashboard",
             "dashboard::state",

@@ -31,6 +31,7 @@ mod hostile;
 mod included_recording;
 mod indirect_endpoints;
 mod keys;
+mod kubectl_plugin;
 mod kubernetes_objects;
 mod lab;
 mod large_values;

@@ -18,6 +18,8 @@ pub(super) struct MemberVerifier {
     pub(super) chains: Option<Arc<WebPkiServerVerifier>>,
     /// These are the certificates of `--cacert`.
     pub(super) trusted: Arc<Vec<CertificateDer<'static>>>,
+    /// The certificate must have a trusted issuer, but may be for any host.
+    pub(super) accepts_any_name: bool,
 }
 
 fn parse<'a>(der: &'a CertificateDer<'_>) -> Result<X509Certificate<'a>, Error> {
@@ -25,6 +27,17 @@ fn parse<'a>(der: &'a CertificateDer<'_>) -> Result<X509Certificate<'a>, Error> 
 }
 
 impl MemberVerifier {
+    /// `result` must come from a check that tests the name last.
+    fn allow_other_name(&self, result: Result<(), Error>) -> Result<ServerCertVerified, Error> {
+        use CertificateError::{NotValidForName, NotValidForNameContext};
+        match result {
+            Err(Error::InvalidCertificate(NotValidForName | NotValidForNameContext { .. }))
+                if self.accepts_any_name => {}
+            other => other?,
+        }
+        Ok(ServerCertVerified::assertion())
+    }
+
     /// Tries each algorithm. None of them is weak, and a key fits only those of its own type.
     fn is_signed(&self, signer: &X509Certificate<'_>, message: &[u8], signature: &[u8]) -> bool {
         let key = &signer.public_key().subject_public_key.data;
@@ -69,7 +82,9 @@ impl ServerCertVerifier for MemberVerifier {
         let is_signed_ca =
             certificate.is_ca() && self.trusted.iter().any(|issuer| self.has_signed(issuer, &certificate));
         if !is_trusted && !is_signed_ca {
-            return chains.verify_server_cert(own, intermediates, name, ocsp_response, now);
+            return self.allow_other_name(
+                chains.verify_server_cert(own, intermediates, name, ocsp_response, now).map(drop),
+            );
         }
         let (validity, now) = (certificate.validity(), now.as_secs().cast_signed());
         if now < validity.not_before.timestamp() {
@@ -82,8 +97,7 @@ impl ServerCertVerifier for MemberVerifier {
         if usage.is_some_and(|usage| !usage.value.server_auth && !usage.value.any) {
             return Err(CertificateError::InvalidPurpose.into());
         }
-        verify_server_name(&ParsedCertificate::try_from(own)?, name)?;
-        Ok(ServerCertVerified::assertion())
+        self.allow_other_name(verify_server_name(&ParsedCertificate::try_from(own)?, name))
     }
 
     /// In TLS 1.2 the scheme does not name the curve: Go signs with a P-521 key and the scheme for P-384.

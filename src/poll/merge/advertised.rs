@@ -1,6 +1,7 @@
 //! The client URLs that members advertise: which of them are polled, and why a member has none. Pure.
 
 use super::Merger;
+use crate::etcd::ListedMember;
 use crate::model::endpoint::Transport;
 use crate::model::{Endpoint, MemberState};
 use crate::poll::endpoint_state::{EndpointState, client_endpoints};
@@ -11,6 +12,16 @@ const MAX_ENDPOINTS: usize = 64;
 const MAX_MEMBER_ENDPOINTS: usize = 2;
 
 impl Merger {
+    /// Returns where the member list says that a member is. From outside of Kubernetes, the URLs of a pod lead nowhere, or to another cluster.
+    pub(super) fn endpoints_of(&self, member: &ListedMember) -> Vec<Endpoint> {
+        match &self.connection.pods {
+            Some(pods) if !member.unstarted() => {
+                pods.endpoint_of(member.name.raw(), &member.peer_urls).into_iter().collect()
+            }
+            _ => client_endpoints(member),
+        }
+    }
+
     /// Returns the advertised URLs to use: those of members without a working typed endpoint. Typed endpoints win, because
     /// advertised URLs do not work through a tunnel.
     pub(super) fn advertised_endpoints(&self) -> Vec<Endpoint> {
@@ -24,7 +35,7 @@ impl Merger {
         };
         let mut wanted = Vec::new();
         for member in list {
-            let urls = client_endpoints(member);
+            let urls = self.endpoints_of(member);
             let mut typed = self.sources.values().filter(|s| may_respond(s) && !s.is_other);
             if !typed.any(|s| s.leads_to(member.id, &urls)) {
                 wanted.extend(urls.into_iter().filter(|u| self.can_use(u)).take(MAX_MEMBER_ENDPOINTS));

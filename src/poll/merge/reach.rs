@@ -7,6 +7,8 @@ use crate::model::member::SeparateCluster;
 use crate::model::{Endpoint, MemberId, MemberState, MemberView, UntrustedText};
 use crate::poll::endpoint_state::EndpointState;
 
+const NO_PEERS: &str = "; no other member is connected to it";
+
 impl Merger {
     /// Returns the endpoints of healthy voters. A learner may still report a dead leader.
     fn healthy(&self) -> impl Iterator<Item = &EndpointState> {
@@ -52,6 +54,16 @@ impl Merger {
     /// Corrects the row of a member that has never responded to this host. `is_typed`: the user typed one of its
     /// URLs.
     pub(super) fn correct_unreached(&self, row: &mut MemberView, is_typed: bool) {
+        if row.state == MemberState::OutOfReach {
+            // kubectl has failed. That says nothing about the member, even if it has responded before.
+            row.has_peers = row.id.and_then(|id| self.is_connected(id));
+            if row.has_peers == Some(false) {
+                let detail = row.detail.as_ref().map_or_else(String::new, ToString::to_string);
+                (row.state, row.detail) =
+                    (MemberState::Unreachable, Some(UntrustedText::new(detail + NO_PEERS)));
+            }
+            return;
+        }
         let is_connected = || row.id.and_then(|id| self.is_connected(id)) == Some(true);
         let unreached = match row.state {
             MemberState::Refused | MemberState::Unreachable => true,
@@ -67,7 +79,7 @@ impl Merger {
         row.has_peers = row.id.and_then(|id| self.is_connected(id));
         let more = match row.has_peers {
             Some(true) => "",
-            Some(false) => "; no other member is connected to it",
+            Some(false) => NO_PEERS,
             None if is_typed => "",
             None => " (its advertised URL; for a tunnel, use --endpoints)",
         };

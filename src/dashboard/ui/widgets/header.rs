@@ -121,12 +121,15 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     let room = right_end(state, canvas, first);
 
     let x = canvas.text(room, 0, " etcdtop ", theme.muted);
-    let name = canvas.glyphs.fit(&state.session.cluster_name(state.shown.view.cluster_id), room.width / 3);
-    let x = canvas.text(room, x, &name, theme.strong);
     let verdict = format!(" {} {} ", canvas.glyphs.verdict(v.kind), v.headline);
+    let notes = verdict_notes(state);
+    // Contexts of a kubeconfig are long, and often differ only at their ends.
+    let taken = x + 2 + width(&verdict) + notes.last().map_or(0, |shortest| 2 + width(shortest));
+    let name_width = room.width.saturating_sub(taken).max(room.width / 3);
+    let name = canvas.glyphs.fit_middle(&state.session.cluster_name(state.shown.view.cluster_id), name_width);
+    let x = canvas.text(room, x, &name, theme.strong);
     let x = canvas.text(room, x + 2, &verdict, theme.verdict_badge(v.kind));
     // The first text that fits is shown.
-    let notes = verdict_notes(state);
     if let Some(note) = notes.iter().find(|note| x + 2 + width(note) <= room.width) {
         canvas.text(room, x + 2, note, theme.text);
     }

@@ -1,0 +1,123 @@
+//! `kubectl etcdtop`: takes the cluster from the kubeconfig, and the certificates from flags, a Secret or a node.
+
+use std::io::IsTerminal;
+
+use color_eyre::Result;
+
+use super::global_args::GlobalArgs;
+use super::output;
+use super::plugin_args::{DEFAULT_DEBUG_IMAGE, PLUGIN_FLAGS};
+use super::runtime::run_with_workers;
+use crate::config::{Origin, Secret, Settings, Sourced, env};
+use crate::kubectl::{DebugPod, KubernetesError, PemFile, PemFiles, PodQuery, find_cluster, read_secret};
+use crate::model::next_step::ConnectionFlag;
+use crate::model::pods::PodCluster;
+use crate::model::text::printable_lines;
+
+const OTHER_WAYS: &str =
+    "use --secret NAME, or --cacert, --cert and --key; or run etcdtop as root on a host of etcd";
+
+/// Returns the flags of the plugin that the user has given.
+pub(super) fn given_flags(global: &GlobalArgs) -> Vec<ConnectionFlag> {
+    let plugin = &global.plugin;
+    let debug_pod = plugin.debug_pod.map(|is_on| is_on.to_string());
+    let values = [
+        &plugin.kubeconfig,
+        &global.namespace,
+        &plugin.selector,
+        &plugin.secret,
+        &debug_pod,
+        &plugin.debug_image,
+    ];
+    let flag = |(name, value): (_, &Option<String>)| {
+        Some(ConnectionFlag { name, value: value.clone()?, is_variable: false })
+    };
+    PLUGIN_FLAGS.into_iter().zip(values).filter_map(flag).collect()
+}
+
+/// Finds the pods of etcd, and makes them the cluster of the settings.
+pub(super) fn find_pods(global: &GlobalArgs, settings: &mut Settings) -> Result<()> {
+    // The variable may be set for this run only, so printed commands name the file. A list of files has no flag.
+    let of_variable = || env("KUBECONFIG").filter(|files| !files.is_empty() && !files.contains(':'));
+    let kubeconfig = global.plugin.kubeconfig.clone().or_else(of_variable);
+    let kubeconfig =
+        kubeconfig.map(|file| std::path::absolute(&file).map_or(file, |path| path.display().to_string()));
+    let mut flags = given_flags(global);
+    flags.retain(|flag| flag.name != "kubeconfig");
+    flags.extend(kubeconfig.clone().map(|value| ConnectionFlag {
+        name: "kubeconfig",
+        value,
+        is_variable: false,
+    }));
+    let (context, namespace) = (global.context.clone(), global.namespace.clone());
+    let query = PodQuery { kubeconfig, context, namespace, selector: global.plugin.selector.clone() };
+    let cluster = run_with_workers(1, async { Ok(find_cluster(&query).await?) })?;
+    if query.namespace.is_none() && query.selector.is_some() {
+        // The namespace of a context changes often.
+        flags.push(ConnectionFlag {
+            name: "namespace",
+            value: cluster.context.namespace.clone(),
+            is_variable: false,
+        });
+    }
+    settings.use_pods(cluster, flags);
+    Ok(())
+}
+
+/// Adds the certificates that no flag has given. Without pods in the settings, it does nothing.
+pub(super) fn add_certificates(global: &GlobalArgs, settings: &mut Settings) -> Result<()> {
+    let Some(cluster) = settings.pods.clone() else { return Ok(()) };
+    let has_flags =
+        settings.cacert.is_some() || settings.cert.is_some() || settings.insecure_skip_tls_verify.value;
+    let files = match &global.plugin.secret {
+        Some(secret) => run_with_workers(1, async { Ok(read_secret(&cluster.context, secret).await?) })?,
+        None if has_flags || !cluster.pods.iter().any(|pod| pod.has_tls) => return Ok(()),
+        None => run_with_workers(1, read_from_node(global, settings, &cluster))?,
+    };
+    let mut keep = |file: PemFile| {
+        settings.memory_files.insert(file.name.clone().into(), Secret::new(file.text));
+        Some(Sourced { value: file.name.into(), origin: Origin::Kubernetes })
+    };
+    if let (None, Some(cacert)) = (&settings.cacert, files.cacert) {
+        settings.cacert = keep(cacert);
+    }
+    if let (None, Some((cert, key))) = (&settings.cert, files.client) {
+        (settings.cert, settings.key) = (keep(cert), keep(key));
+    }
+    Ok(())
+}
+
+async fn read_from_node(global: &GlobalArgs, settings: &Settings, cluster: &PodCluster) -> Result<PemFiles> {
+    let refuse = |reason: &str| {
+        KubernetesError::Usage(format!(
+            "the etcd of {} needs certificates{reason}: {OTHER_WAYS}",
+            cluster.name
+        ))
+    };
+    let image = global.plugin.debug_image.as_deref().unwrap_or(DEFAULT_DEBUG_IMAGE);
+    let pod = DebugPod::new(cluster, image)
+        .filter(|_| global.plugin.debug_pod != Some(false))
+        .ok_or_else(|| refuse(""))?;
+    if settings.read_only.value {
+        return Err(refuse(", and in read-only mode etcdtop creates no pod to read them").into());
+    }
+    let is_confirmed = global.plugin.debug_pod == Some(true);
+    let has_terminal = std::io::stdin().is_terminal() && std::io::stderr().is_terminal();
+    pod.check_rights().await?;
+    output::write_stderr(&printable_lines(&pod.describe()));
+    if !is_confirmed {
+        if !has_terminal {
+            return Err(
+                refuse(". Without a terminal, --debug-pod confirms the plan above. Other ways").into()
+            );
+        }
+        output::write_stderr("Start? [y/N] ");
+        let answer = std::io::stdin().lines().next().and_then(Result::ok).unwrap_or_default();
+        if !matches!(answer.trim().to_lowercase().as_str(), "y" | "yes") {
+            return Err(refuse(", and no pod was created").into());
+        }
+    }
+    let files = pod.read_certificates(|warning| stderr_line!("etcdtop: warning: {warning}")).await;
+    Ok(files
+        .map_err(|reason| KubernetesError::Unreachable(format!("{reason}. Without a pod: {OTHER_WAYS}")))?)
+}

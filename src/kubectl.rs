@@ -1,0 +1,14 @@
+//! Reaches an etcd in Kubernetes with the user's kubectl: finds its pods, reads its certificates, and forwards ports.
+//!
+//! kubectl knows every kind of kubeconfig and login. `docs/reference/benchmarks.md` compares it with the `kube` crate.
+
+mod certificates;
+mod command;
+mod discovery;
+mod error;
+mod forward;
+
+pub use certificates::{DebugPod, PemFile, PemFiles, read_secret};
+pub use discovery::{PodQuery, find_cluster};
+pub use error::{KubectlError, KubernetesError};
+pub(crate) use forward::{FORWARD_TIMEOUT, check_api_server, forward};

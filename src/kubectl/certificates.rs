@@ -1,0 +1,252 @@
+//! Reads the certificates of etcd into memory: from a Secret, or from a node of kubeadm.
+
+use std::path::Path;
+use std::time::Duration;
+
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use itertools::Itertools;
+use serde_json::{Value, json};
+use tokio::time::{Instant, sleep, timeout};
+
+use super::command::{in_shell, json, require_right, run};
+use super::error::{KubectlError, KubernetesError};
+use crate::model::pods::{KubeContext, PodCluster};
+use crate::model::text::shell_quoted;
+
+/// It has no `Debug`, because `text` can be a private key.
+pub struct PemFile {
+    /// Messages name the file by this text, such as `secret/etcd-client/tls.key`.
+    pub name: String,
+    pub text: String,
+}
+
+pub struct PemFiles {
+    pub cacert: Option<PemFile>,
+    /// These are the client certificate and its key.
+    pub client: Option<(PemFile, PemFile)>,
+}
+
+/// The keys in a Secret, as cert-manager, kubeadm, etcd-operator and the manifests of etcdtop name them.
+const CA_NAMES: [&str; 4] = ["ca.crt", "ca.pem", "etcd-client-ca.crt", "server-ca.crt"];
+const CLIENT_NAMES: [&str; 5] =
+    ["client", "healthcheck-client", "etcd-client", "apiserver-etcd-client", "tls"];
+
+/// `secret` is `NAME` in the namespace of the pods, or `NAMESPACE/NAME`.
+///
+/// # Errors
+/// Fails if the Secret cannot be read, or has no certificate under a known key.
+pub async fn read_secret(context: &KubeContext, secret: &str) -> Result<PemFiles, KubernetesError> {
+    let (namespace, name) = secret.split_once('/').unwrap_or((&context.namespace, secret));
+    let context = KubeContext { namespace: namespace.to_owned(), ..context.clone() };
+    let object = json(&context, &["get", &format!("secret/{name}")]).await.map_err(|error| match error {
+        KubectlError::Other(reason) => {
+            KubernetesError::Usage(format!("--secret {secret} cannot be read in the namespace {namespace}: {reason}; correct the name, or use --secret NAMESPACE/NAME"))
+        }
+        other => KubernetesError::from_kubectl(&context, &other),
+    })?;
+    let file = |key: &str| {
+        let bytes =
+            BASE64_STANDARD.decode(object["data"][key].as_str()?).ok().filter(|bytes| !bytes.is_empty())?;
+        Some(PemFile { name: format!("secret/{name}/{key}"), text: String::from_utf8(bytes).ok()? })
+    };
+    let cacert = CA_NAMES.into_iter().find_map(file);
+    let client =
+        CLIENT_NAMES.iter().find_map(|stem| file(&format!("{stem}.crt")).zip(file(&format!("{stem}.key"))));
+    if cacert.is_none() && client.is_none() {
+        let keys = object["data"].as_object().into_iter().flat_map(|data| data.keys()).join(", ");
+        return Err(KubernetesError::Usage(format!(
+            "--secret {secret} has no known certificate (its keys: {keys}); use a Secret with ca.crt, tls.crt and tls.key"
+        )));
+    }
+    Ok(PemFiles { cacert, client })
+}
+
+/// The kubelet ends the pod after this time, whatever happens to etcdtop.
+const POD_LIFETIME: Duration = Duration::from_secs(120);
+/// The node may have to pull the image.
+const POD_START_TIMEOUT: Duration = Duration::from_secs(60);
+const DELETE_TIMEOUT: Duration = Duration::from_secs(10);
+/// kubeadm creates these files next to each other on each control-plane node. The pod does not see the key of the CA.
+const NODE_FILES: [&str; 3] = ["ca.crt", "healthcheck-client.crt", "healthcheck-client.key"];
+
+/// This is the plan for a short-lived pod that reads etcd's client certificate on a node, as `kubectl debug node` would.
+#[derive(Debug)]
+pub struct DebugPod {
+    context: KubeContext,
+    name: String,
+    node: String,
+    directory: String,
+    image: String,
+}
+
+impl DebugPod {
+    /// Returns `None` unless kubeadm has created the cluster. `image` must have `sleep` and `cat`.
+    pub fn new(cluster: &PodCluster, image: &str) -> Option<Self> {
+        let pod = cluster.best_pod().filter(|_| cluster.is_kubeadm && cluster.is_control_plane)?;
+        let (_, authority) = pod.tls_files.iter().find(|(flag, _)| *flag == "cacert")?;
+        Some(Self {
+            context: cluster.context.clone(),
+            name: format!("etcdtop-debug-{:x}", jiff::Timestamp::now().as_microsecond() % (1 << 40)),
+            node: pod.node.clone(),
+            directory: Path::new(authority).parent()?.display().to_string(),
+            image: image.to_owned(),
+        })
+    }
+
+    /// Returns the plan for the user, in lines of about 80 columns.
+    pub fn describe(&self) -> String {
+        let Self {
+            context: KubeContext { name: context, server, namespace, .. },
+            name,
+            node,
+            directory,
+            image,
+        } = self;
+        format!(
+            "Read the certificates of etcd in {context}\n  \
+             API server: {server}\n  \
+             kubeadm keeps them only on the nodes. They give full access to all data.\n\
+             1  create the pod {namespace}/{name} on {node}\n   \
+                image {image}, as root, on the network of the node\n\
+             2  read from {directory}, into memory only:\n   \
+                {}\n\
+             3  delete the pod; if that fails, it ends by itself after {} s\n",
+            NODE_FILES.join(", "),
+            POD_LIFETIME.as_secs()
+        )
+    }
+
+    /// Fails if the user lacks a right for this plan, or for the connections after it.
+    pub async fn check_rights(&self) -> Result<(), KubernetesError> {
+        let rights =
+            [("create", "pods/portforward"), ("create", "pods"), ("create", "pods/exec"), ("delete", "pods")];
+        let checks = rights.map(|(verb, resource)| require_right(&self.context, verb, resource));
+        futures_util::future::join_all(checks).await.into_iter().collect()
+    }
+
+    fn manifest(&self) -> Value {
+        let files = NODE_FILES
+            .iter()
+            .enumerate()
+            .map(|(i, file)| (format!("file-{i}"), format!("{}/{file}", self.directory)));
+        let (mounts, volumes): (Vec<_>, Vec<_>) = files
+            .map(|(name, path)| {
+                (
+                    json!({"name": name, "mountPath": path, "readOnly": true}),
+                    json!({"name": name, "hostPath": {"path": path, "type": "File"}}),
+                )
+            })
+            .unzip();
+        json!({"apiVersion": "v1", "spec": {
+            "nodeName": self.node,
+            // The pod needs no network. With this setting it also starts if the network plugin is broken.
+            "hostNetwork": true,
+            "tolerations": [{"operator": "Exists"}],
+            "activeDeadlineSeconds": POD_LIFETIME.as_secs(),
+            "terminationGracePeriodSeconds": 0,
+            "automountServiceAccountToken": false,
+            "volumes": volumes,
+            "containers": [{
+                "name": "debug",
+                "image": self.image,
+                "imagePullPolicy": "IfNotPresent",
+                "command": ["sleep", POD_LIFETIME.as_secs().to_string()],
+                "volumeMounts": mounts,
+                "securityContext": {
+                    "runAsUser": 0,
+                    "allowPrivilegeEscalation": false,
+                    "readOnlyRootFilesystem": true,
+                    "capabilities": {"drop": ["ALL"]},
+                    // With SELinux, the usual type of containers may not read files of the node.
+                    "seLinuxOptions": {"type": "spc_t"},
+                },
+            }],
+        }})
+    }
+
+    /// Runs the plan. `warn` gets a message if the pod was not deleted.
+    ///
+    /// # Errors
+    /// The text says which step failed.
+    pub async fn read_certificates(&self, warn: impl FnOnce(String)) -> Result<PemFiles, String> {
+        // This shell starts before the pod exists, so that it also deletes the pod if etcdtop is killed.
+        let delete =
+            ["delete", "pod", &self.name, "--wait=false", "--ignore-not-found", "--request-timeout=10s"];
+        let mut deletion = in_shell(r#"read -r line; exec "$@" >/dev/null 2>&1"#, &self.context, &delete)
+            .spawn()
+            .map_err(|e| format!("/bin/sh does not start: {e}"))?;
+        let files = self.create_and_read().await;
+        // `wait` closes the standard input of the shell.
+        if !matches!(timeout(DELETE_TIMEOUT, deletion.wait()).await, Ok(Ok(status)) if status.success()) {
+            let command = self.context.kubectl(&format!("delete pod {} --ignore-not-found", self.name));
+            warn(format!("the pod ends by itself, but it was not deleted: run {command}"));
+        }
+        files
+    }
+
+    async fn create_and_read(&self) -> Result<PemFiles, String> {
+        let (image, overrides) =
+            (format!("--image={}", self.image), format!("--overrides={}", self.manifest()));
+        let create = [
+            "run",
+            &self.name,
+            &image,
+            "--restart=Never",
+            "--labels=app.kubernetes.io/name=etcdtop",
+            &overrides,
+        ];
+        run(&self.context, &create).await.map_err(|error| match error {
+            KubectlError::Other(reason) if reason.contains("space exceeded") => {
+                "etcd has raised NOSPACE, so Kubernetes cannot create a pod".to_owned()
+            }
+            other => format!("the pod was not created: {other}"),
+        })?;
+        self.wait_until_running().await?;
+        // The output of `exec` goes only to this process. The output of the container would go to its log on the node.
+        let read = async |file: &str| {
+            let path = format!("{}/{file}", self.directory);
+            let text =
+                run(&self.context, &["exec", &self.name, "--container=debug", "--", "cat", &path]).await;
+            let text = text.map_err(|error| format!("{path} was not read: {error}"))?;
+            Ok::<_, String>(PemFile { name: format!("{}:{path}", self.node), text })
+        };
+        let [cacert, cert, key] = NODE_FILES.map(read);
+        let (cacert, cert, key) = tokio::try_join!(cacert, cert, key)?;
+        Ok(PemFiles { cacert: Some(cacert), client: Some((cert, key)) })
+    }
+
+    async fn wait_until_running(&self) -> Result<(), String> {
+        let (deadline, node, image) = (Instant::now() + POD_START_TIMEOUT, &self.node, &self.image);
+        while Instant::now() < deadline {
+            let pod = json(&self.context, &["get", "pod", &self.name]).await;
+            let status = &pod.map_err(|error| format!("the state of the pod is unknown: {error}"))?["status"];
+            let waits_for =
+                status["containerStatuses"][0]["state"]["waiting"]["reason"].as_str().unwrap_or_default();
+            match status["phase"].as_str() {
+                Some("Running") => return Ok(()),
+                Some("Failed" | "Succeeded") => {
+                    return Err(format!("the pod has failed on {node}: {}", self.read_events()));
+                }
+                _ if waits_for.contains("Image") => {
+                    return Err(format!(
+                        "{node} cannot pull the image {image}: add --debug-image with another image that has sleep and cat"
+                    ));
+                }
+                _ => sleep(Duration::from_millis(250)).await,
+            }
+        }
+        Err(format!(
+            "the pod did not start on {node} within {} s: {}",
+            POD_START_TIMEOUT.as_secs(),
+            self.read_events()
+        ))
+    }
+
+    fn read_events(&self) -> String {
+        format!(
+            "for the reason, run {}",
+            self.context.kubectl(&format!("events --for pod/{}", shell_quoted(&self.name)))
+        )
+    }
+}

@@ -1,0 +1,98 @@
+//! Runs kubectl.
+
+use std::process::{Output, Stdio};
+use std::time::Duration;
+
+use serde_json::Value;
+use tokio::process::Command;
+use tokio::time::timeout;
+
+use super::error::{KubectlError, KubernetesError};
+use crate::model::pods::KubeContext;
+
+/// A call includes the login, which may run another program.
+const CALL_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// Returns the flags that select the context. `--server` keeps a changed kubeconfig from leading to another cluster, because all
+/// clusters of kubeadm have contexts with the same name.
+fn flags(context: &KubeContext) -> Vec<String> {
+    let flags = [
+        ("kubeconfig", context.kubeconfig.as_ref()),
+        ("context", Some(&context.name)),
+        ("server", Some(&context.server)),
+        // With `--server`, kubectl ignores this value of the kubeconfig.
+        ("tls-server-name", context.tls_server_name.as_ref()),
+        ("namespace", Some(&context.namespace)),
+    ];
+    let given =
+        flags.into_iter().filter_map(|(name, value)| Some((name, value.filter(|value| !value.is_empty())?)));
+    given.map(|(name, value)| format!("--{name}={value}")).collect()
+}
+
+fn command(program: &str) -> Command {
+    let mut command = Command::new(program);
+    // Ctrl-C and a closed terminal must not end the connection of a running step.
+    command.process_group(0).env_remove("ETCDTOP_PASSWORD").env_remove("ETCDCTL_PASSWORD");
+    command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    command
+}
+
+/// Returns a shell that runs `script`, in which `"$@"` is the call of kubectl. In the script, `read` returns when the caller drops the
+/// standard input of the shell, or when etcdtop ends for any reason. That also works on macOS, which has no `PR_SET_PDEATHSIG`.
+pub(super) fn in_shell(script: &str, context: &KubeContext, arguments: &[&str]) -> Command {
+    let mut shell = command("/bin/sh");
+    shell.args(["-c", script, "sh", "kubectl"]).args(flags(context)).args(arguments).stdin(Stdio::piped());
+    shell
+}
+
+pub(super) async fn output(
+    context: &KubeContext,
+    arguments: &[&str],
+    limit: Duration,
+) -> Result<Output, KubectlError> {
+    let mut kubectl = command("kubectl");
+    let output =
+        timeout(limit, kubectl.args(flags(context)).args(arguments).kill_on_drop(true).output()).await;
+    output.map_err(|_| KubectlError::NO_RESPONSE)?.map_err(|e| KubectlError::NotStarted(e.kind().to_string()))
+}
+
+/// Returns the standard output. It can contain keys, so it is never logged.
+pub(super) fn stdout(output: &Output) -> Result<String, KubectlError> {
+    if output.status.success() {
+        return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
+    }
+    Err(failure(&output.stderr))
+}
+
+pub(super) fn failure(stderr: &[u8]) -> KubectlError {
+    let stderr = String::from_utf8_lossy(stderr);
+    tracing::info!(stderr = ?stderr.trim_end(), "kubectl failed");
+    KubectlError::from_stderr(&stderr)
+}
+
+pub(super) async fn run(context: &KubeContext, arguments: &[&str]) -> Result<String, KubectlError> {
+    stdout(&output(context, arguments, CALL_TIMEOUT).await?)
+}
+
+pub(super) async fn json(context: &KubeContext, arguments: &[&str]) -> Result<Value, KubectlError> {
+    let text = run(context, &[arguments, &["--output=json"]].concat()).await?;
+    serde_json::from_str(&text).map_err(|_| KubectlError::Other("its output is not JSON".into()))
+}
+
+/// Fails if the user may not do this. `resource` is a resource of RBAC, such as `pods/exec`.
+pub(super) async fn require_right(
+    context: &KubeContext,
+    verb: &str,
+    resource: &str,
+) -> Result<(), KubernetesError> {
+    let (kind, subresource) = resource.split_once('/').unwrap_or((resource, ""));
+    let arguments = ["auth", "can-i", verb, kind, &format!("--subresource={subresource}")];
+    let answer = output(context, &arguments, CALL_TIMEOUT).await.and_then(|output| {
+        if output.stdout.starts_with(b"no") {
+            Err(KubectlError::Forbidden(format!("{verb} {resource}")))
+        } else {
+            stdout(&output)
+        }
+    });
+    answer.map(drop).map_err(|e| KubernetesError::from_kubectl(context, &e))
+}

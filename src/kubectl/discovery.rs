@@ -1,0 +1,296 @@
+//! Reads the kubeconfig, and finds the pods of etcd.
+
+use std::collections::BTreeMap;
+
+use itertools::Itertools;
+use serde_json::Value;
+
+use super::command::json;
+use super::error::{KubectlError, KubernetesError};
+use crate::model::endpoint::DEFAULT_CLIENT_PORT;
+use crate::model::pods::{EtcdPod, KubeContext, PodCluster};
+use crate::model::text::shell_quoted;
+
+const CONTROL_PLANE_NAMESPACE: &str = "kube-system";
+/// kubeadm and RKE2 give this label to the static pods of etcd.
+const CONTROL_PLANE_SELECTOR: &str = "component=etcd";
+
+/// The flags mean what they mean in kubectl. Without a namespace and a selector, they select the etcd of the control plane.
+#[derive(Debug, Default)]
+pub struct PodQuery {
+    pub kubeconfig: Option<String>,
+    pub context: Option<String>,
+    pub namespace: Option<String>,
+    pub selector: Option<String>,
+}
+
+/// # Errors
+/// Fails if kubectl fails, if no pod runs etcd, or if the pods belong to several clusters and the query has no selector.
+pub async fn find_cluster(query: &PodQuery) -> Result<PodCluster, KubernetesError> {
+    let context = read_context(query).await?;
+    let is_default = query.selector.is_none() && context.namespace == CONTROL_PLANE_NAMESPACE;
+    let selector = query.selector.as_deref().unwrap_or(if is_default { CONTROL_PLANE_SELECTOR } else { "" });
+    let list = json(&context, &["get", "pods", &format!("--selector={selector}")]).await;
+    let list = list.map_err(|e| KubernetesError::from_kubectl(&context, &e))?;
+    select_cluster(context, query.selector.as_deref(), items(&list["items"]))
+}
+
+async fn read_context(query: &PodQuery) -> Result<KubeContext, KubernetesError> {
+    let name = query.context.clone().unwrap_or_default();
+    let given = KubeContext { kubeconfig: query.kubeconfig.clone(), name, ..KubeContext::default() };
+    let config = json(&given, &["config", "view", "--minify"]).await.map_err(|error| {
+        KubernetesError::Usage(match error {
+            KubectlError::Other(reason) => format!(
+                "the kubeconfig names no usable context ({reason}); use --kubeconfig FILE, or --context with a name from kubectl \
+                 config get-contexts"
+            ),
+            other => format!("{other}; {}", other.remedy()),
+        })
+    })?;
+    let (context, cluster) = (&config["contexts"][0], &config["clusters"][0]["cluster"]);
+    let namespace = match (&query.namespace, &query.selector) {
+        (Some(namespace), _) if !namespace.is_empty() => namespace,
+        (_, Some(_)) => context["context"]["namespace"].as_str().unwrap_or("default"),
+        (_, None) => CONTROL_PLANE_NAMESPACE,
+    };
+    Ok(KubeContext {
+        name: text(&context["name"]).to_owned(),
+        server: text(&cluster["server"]).to_owned(),
+        tls_server_name: cluster["tls-server-name"].as_str().map(str::to_owned),
+        namespace: namespace.to_owned(),
+        ..given
+    })
+}
+
+fn text(value: &Value) -> &str {
+    value.as_str().unwrap_or_default()
+}
+
+fn items(value: &Value) -> &[Value] {
+    value.as_array().map_or(&[], Vec::as_slice)
+}
+
+fn has_annotation(pod: &Value, name: &str) -> bool {
+    pod["metadata"]["annotations"][name].is_string()
+}
+
+fn is_static(pod: &Value) -> bool {
+    has_annotation(pod, "kubernetes.io/config.mirror")
+}
+
+/// Returns the name of the `StatefulSet`, or the component of a static pod. Other pods with etcd's image are usually clients.
+fn group_of(pod: &Value) -> Option<&str> {
+    if is_static(pod) {
+        let labels = &pod["metadata"]["labels"];
+        return Some(labels["component"].as_str().or(labels["k8s-app"].as_str()).unwrap_or("etcd"));
+    }
+    let mut owners = items(&pod["metadata"]["ownerReferences"]).iter();
+    owners.find(|owner| owner["kind"] == "StatefulSet").map(|owner| text(&owner["name"]))
+}
+
+fn select_cluster(
+    context: KubeContext,
+    selector: Option<&str>,
+    pods: &[Value],
+) -> Result<PodCluster, KubernetesError> {
+    let is_member = |pod: &&Value| match (group_of(pod), selector) {
+        (Some(_), None) => etcd_container(pod).is_some(),
+        (Some(_), Some(_)) => true,
+        (None, None) => false,
+        (None, Some(_)) => etcd_container(pod).is_some() && pod["spec"]["restartPolicy"] != "Never",
+    };
+    let members: Vec<_> =
+        pods.iter().filter(is_member).sorted_by_key(|pod| text(&pod["metadata"]["name"])).collect();
+    let mut groups = BTreeMap::<_, Vec<_>>::new();
+    for pod in &members {
+        groups.entry(group_of(pod)).or_default().push(*pod);
+    }
+    let (name, namespace) = (&context.name, &context.namespace);
+    let group = match (groups.keys().exactly_one(), selector) {
+        _ if groups.is_empty() => return Err(no_pods(&context, selector)),
+        (Ok(Some(group)), _) => *group,
+        (_, Some(selector)) => selector,
+        (_, None) => {
+            let choice = |(group, own): (Option<&str>, Vec<&Value>)| {
+                let label = distinct_label(&own, &members).unwrap_or_else(|| "LABEL".into());
+                format!("-l {} for {}", shell_quoted(&label), group.unwrap_or_default())
+            };
+            return Err(KubernetesError::Usage(format!(
+                "context {name} has several etcd clusters in the namespace {namespace}: add {}",
+                groups.into_iter().map(choice).join(", or ")
+            )));
+        }
+    };
+    let is_control_plane = members.iter().all(|pod| is_static(pod));
+    Ok(PodCluster {
+        name: if is_control_plane && group == "etcd" {
+            name.clone()
+        } else {
+            format!("{name}/{namespace}/{group}")
+        },
+        is_control_plane,
+        is_kubeadm: members
+            .iter()
+            .any(|pod| has_annotation(pod, "kubeadm.kubernetes.io/etcd.advertise-client-urls")),
+        pods: members.into_iter().map(read_pod).collect(),
+        context,
+    })
+}
+
+fn no_pods(context: &KubeContext, selector: Option<&str>) -> KubernetesError {
+    let (name, namespace) = (&context.name, &context.namespace);
+    KubernetesError::Unreachable(match selector {
+        None if namespace == CONTROL_PLANE_NAMESPACE => format!(
+            "context {name} shows no pod of etcd: its etcd runs outside of pods, or a provider (EKS, GKE, AKS) hides it. If you can log \
+             in to a host of etcd, run etcdtop as root there. For your own etcd in a StatefulSet, use -n NAMESPACE"
+        ),
+        None => format!(
+            "context {name} has no StatefulSet of etcd in the namespace {namespace}: correct -n, or select the pods with -l LABEL=VALUE"
+        ),
+        Some(selector) => {
+            format!(
+                "context {name} has no pod of etcd with {selector} in the namespace {namespace}: correct -l or -n"
+            )
+        }
+    })
+}
+
+/// Returns a label that all of `own` have, and no other pod.
+fn distinct_label(own: &[&Value], all: &[&Value]) -> Option<String> {
+    let labels = own.first()?["metadata"]["labels"].as_object()?;
+    let is_distinct = |(name, value): &(&String, &Value)| {
+        // The StatefulSet controller adds these two. They change with each update, and with each pod.
+        !matches!(name.as_str(), "controller-revision-hash" | "statefulset.kubernetes.io/pod-name")
+            && all.iter().all(|pod| (pod["metadata"]["labels"][*name] == **value) == own.contains(pod))
+    };
+    labels.iter().find(is_distinct).map(|(name, value)| format!("{name}={}", text(value)))
+}
+
+fn etcd_container(pod: &Value) -> Option<&Value> {
+    let is_etcd = |path: &Value| {
+        text(path).rsplit('/').next().and_then(|file| file.split([':', '@']).next()) == Some("etcd")
+    };
+    let has_port =
+        |c: &&Value| items(&c["ports"]).iter().any(|port| port["containerPort"] == DEFAULT_CLIENT_PORT);
+    let containers = || items(&pod["spec"]["containers"]).iter();
+    (containers().find(|c| c["name"] == "etcd"))
+        .or_else(|| containers().find(|c| is_etcd(&c["command"][0]) || is_etcd(&c["image"])))
+        .or_else(|| containers().find(has_port))
+}
+
+/// Returns a setting of etcd from the command line, which may be a shell script, or from the environment.
+fn setting<'a>(container: &'a Value, name: &str) -> Option<&'a str> {
+    let line = items(&container["command"]).iter().chain(items(&container["args"]));
+    let mut words = line
+        .flat_map(|word| text(word).split([' ', '\t', '\n', '=', '"', '\'']))
+        .filter(|word| !word.is_empty());
+    let variable = format!("ETCD_{}", name.to_uppercase().replace('-', "_"));
+    let in_environment =
+        || items(&container["env"]).iter().find(|v| v["name"] == variable)?["value"].as_str();
+    words
+        .find(|word| word.strip_prefix("--") == Some(name))
+        .and_then(|_| words.next())
+        .or_else(in_environment)
+}
+
+fn read_pod(pod: &Value) -> EtcdPod {
+    let container = etcd_container(pod).unwrap_or(&pod["spec"]["containers"][0]);
+    let url =
+        setting(container, "listen-client-urls").and_then(|urls| urls.split(',').next()).unwrap_or_default();
+    let named_port = || {
+        let port = items(&container["ports"]).iter().find(|port| text(&port["name"]).contains("client"))?;
+        port["containerPort"].as_u64()?.try_into().ok()
+    };
+    let has_tls = url.starts_with("https://");
+    let files = [("cacert", "trusted-ca-file"), ("cert", "cert-file"), ("key", "key-file")].into_iter();
+    let files = files
+        .filter_map(|(flag, name)| Some((flag, setting(container, name).filter(|_| has_tls)?.to_owned())));
+    let status = &pod["status"];
+    EtcdPod {
+        name: text(&pod["metadata"]["name"]).to_owned(),
+        node: text(&pod["spec"]["nodeName"]).to_owned(),
+        container: text(&container["name"]).to_owned(),
+        port: url
+            .rsplit(':')
+            .next()
+            .and_then(|port| port.parse().ok())
+            .or_else(named_port)
+            .unwrap_or(DEFAULT_CLIENT_PORT),
+        addresses: items(&status["podIPs"]).iter().map(|address| text(&address["ip"]).to_owned()).collect(),
+        is_ready: items(&status["conditions"]).iter().any(|c| c["type"] == "Ready" && c["status"] == "True"),
+        has_tls,
+        tls_files: files.collect(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn pod(name: &str, owner: &str, container: &Value) -> Value {
+        let set = name.rsplit_once('-').unwrap().0;
+        let labels = json!({"app": "etcd", "controller-revision-hash": set, "release": set});
+        json!({
+            "metadata": {"name": name, "labels": labels, "ownerReferences": [{"kind": owner, "name": set}]},
+            "spec": {"containers": [{"name": "proxy", "image": "envoy"}, container]},
+        })
+    }
+
+    fn select(selector: Option<&str>, pods: &[Value]) -> Result<PodCluster, String> {
+        let context = KubeContext { name: "prod".into(), namespace: "db".into(), ..KubeContext::default() };
+        select_cluster(context, selector, pods).map_err(|e| e.to_string())
+    }
+
+    #[test]
+    fn port_and_tls_are_read_from_flags_scripts_and_variables() {
+        for (container, port, has_tls) in [
+            (
+                json!({"name": "db", "command": ["/bin/etcd", "--listen-client-urls=https://[::]:4001,http://a:1"]}),
+                4001,
+                true,
+            ),
+            (
+                json!({"name": "etcd", "args": ["-c", "exec etcd \\\n --listen-client-urls \"http://0.0.0.0:4002\""]}),
+                4002,
+                false,
+            ),
+            (
+                json!({"name": "db", "image": "x/etcd:3.5", "env": [{"name": "ETCD_LISTEN_CLIENT_URLS", "value": "https://$(IP):4003"}]}),
+                4003,
+                true,
+            ),
+            (
+                json!({"name": "etcd", "ports": [{"name": "peer", "containerPort": 1}, {"name": "client", "containerPort": 4004}]}),
+                4004,
+                false,
+            ),
+            (json!({"name": "db", "ports": [{"containerPort": 2379}]}), 2379, false),
+        ] {
+            let found = select(None, &[pod("a-0", "StatefulSet", &container)]).unwrap();
+            assert_eq!((found.pods[0].port, found.pods[0].has_tls), (port, has_tls), "{container}");
+            assert_eq!(found.pods[0].container, container["name"]);
+        }
+    }
+
+    #[test]
+    fn two_stateful_sets_need_a_selector_and_other_pods_are_ignored() {
+        let etcd = json!({"name": "etcd"});
+        let mut pods = vec![
+            pod("a-1", "StatefulSet", &etcd),
+            pod("a-0", "StatefulSet", &etcd),
+            pod("backup-1", "Job", &etcd),
+            pod("redis-0", "StatefulSet", &json!({"name": "redis"})),
+        ];
+        let found = select(None, &pods).unwrap();
+        assert_eq!(
+            (found.name.as_str(), found.pods.iter().map(|pod| &pod.name).join(" ")),
+            ("prod/db/a", "a-0 a-1".into())
+        );
+        pods.push(pod("b-0", "StatefulSet", &etcd));
+        let error = select(None, &pods).unwrap_err();
+        assert!(error.ends_with("add -l release=a for a, or -l release=b for b"), "{error}");
+        assert_eq!(select(Some("release=b"), &pods[4..]).unwrap().name, "prod/db/b");
+    }
+}

@@ -1,0 +1,171 @@
+//! An etcd cluster whose members run in Kubernetes pods. etcdtop reaches it through kubectl.
+
+use super::endpoint::{DEFAULT_CLIENT_PORT, Endpoint};
+use super::text::{UntrustedText, shell_quoted};
+
+/// The values of the kubeconfig when etcdtop started. A later `kubectl config use-context` does not change them.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct KubeContext {
+    /// This is the value of `--kubeconfig`, or of `KUBECONFIG` if that names one file. It is an absolute path.
+    pub kubeconfig: Option<String>,
+    pub name: String,
+    /// This is the URL of the API server.
+    pub server: String,
+    pub tls_server_name: Option<String>,
+    /// The pods of etcd are in this namespace.
+    pub namespace: String,
+}
+
+impl KubeContext {
+    /// Returns a command line of kubectl for the user. The caller quotes values in `arguments` with [`shell_quoted`].
+    pub fn kubectl(&self, arguments: &str) -> String {
+        let file = self.kubeconfig.iter().map(|file| format!(" --kubeconfig={}", shell_quoted(file)));
+        let (file, name, namespace) =
+            (file.collect::<String>(), shell_quoted(&self.name), shell_quoted(&self.namespace));
+        format!("kubectl{file} --context={name} --namespace={namespace} {arguments}")
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct EtcdPod {
+    pub name: String,
+    pub node: String,
+    /// This is the name of the container that runs etcd.
+    pub container: String,
+    /// etcd listens for clients on this port.
+    pub port: u16,
+    /// These are the IP addresses of the pod when etcdtop started.
+    pub addresses: Vec<String>,
+    pub is_ready: bool,
+    /// This is false if the pod does not show its client URLs, for example because they are in a config file.
+    pub has_tls: bool,
+    /// These are the files of etcd's own certificate in the container, each under the name of its flag in etcdctl.
+    pub tls_files: Vec<(&'static str, String)>,
+}
+
+impl EtcdPod {
+    pub fn endpoint(&self) -> Endpoint {
+        Endpoint::pod(&self.name, self.port)
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct PodCluster {
+    /// This is the name of the context for the etcd of the control plane, and `CONTEXT/NAMESPACE/STATEFULSET` for any other.
+    pub name: String,
+    pub context: KubeContext,
+    /// These pods existed when etcdtop started. They are sorted by name.
+    pub pods: Vec<EtcdPod>,
+    /// The pods are static pods, so the API server stores its objects in this etcd.
+    pub is_control_plane: bool,
+    pub is_kubeadm: bool,
+}
+
+impl PodCluster {
+    /// Returns [`Self::name`] with the URL of the API server instead of the context. All clusters of kubeadm have contexts with the same name.
+    pub(crate) fn address(&self) -> String {
+        format!("{}{}", self.context.server, self.name.strip_prefix(&self.context.name).unwrap_or_default())
+    }
+
+    /// Returns the endpoint of the member with this name and these peer URLs. If no known pod fits, the member has joined later, and
+    /// its pod is expected to have the usual name. The result is `None` if that is not a valid name.
+    pub(crate) fn endpoint_of(&self, member: &str, peer_urls: &[UntrustedText]) -> Option<Endpoint> {
+        let usual_name = if self.is_control_plane { format!("etcd-{member}") } else { member.to_owned() };
+        let urls: Vec<_> = peer_urls.iter().filter_map(|url| Endpoint::parse(url.raw()).ok()).collect();
+        let has_host = |pod: &&EtcdPod| {
+            let is_own = |host: &str| {
+                host.split('.').next() == Some(&pod.name)
+                    || pod.addresses.iter().any(|address| address == host)
+            };
+            urls.iter().any(|url| is_own(url.host()))
+        };
+        let known =
+            self.pods.iter().find(|pod| pod.name == usual_name).or_else(|| self.pods.iter().find(has_host));
+        let port = self.pods.first().map_or(DEFAULT_CLIENT_PORT, |pod| pod.port);
+        known.map(EtcdPod::endpoint).or_else(|| Endpoint::parse(&format!("pod/{usual_name}:{port}")).ok())
+    }
+
+    /// Returns whether the API server that kubectl uses may depend on the member in this pod. The API server of kubeadm uses only
+    /// the member on its own node. Behind a load balancer, that can be any node.
+    pub(crate) fn may_serve_api(&self, pod: &str) -> bool {
+        let server = Endpoint::parse(&self.context.server).ok();
+        let is_on_its_node = |pod: &&EtcdPod| {
+            pod.addresses.iter().any(|a| Some(a.as_str()) == server.as_ref().map(Endpoint::host))
+        };
+        let own = self.pods.iter().find(is_on_its_node).filter(|_| self.is_kubeadm);
+        self.is_control_plane && own.is_none_or(|own| own.name == pod)
+    }
+
+    /// Returns a pod that was ready at the start, or else any pod.
+    pub fn best_pod(&self) -> Option<&EtcdPod> {
+        self.pods.iter().min_by_key(|pod| !pod.is_ready)
+    }
+
+    /// Returns the start of a command line that runs etcdctl in the pod of `endpoint`, or in any pod.
+    pub(super) fn etcdctl(&self, endpoint: Option<&str>) -> String {
+        let name =
+            endpoint.map(|text| Endpoint::parse(text).map_or_else(|_| "POD".into(), |e| e.host().to_owned()));
+        let unknown = EtcdPod::default();
+        // A pod that was created later has the settings of the others.
+        let pod = self
+            .pods
+            .iter()
+            .find(|pod| Some(&pod.name) == name.as_ref())
+            .or(self.best_pod())
+            .unwrap_or(&unknown);
+        let (name, container) =
+            (shell_quoted(name.as_ref().unwrap_or(&pod.name)), shell_quoted(&pod.container));
+        let scheme = if pod.has_tls { "https" } else { "http" };
+        let mut line =
+            format!("exec {name} -c {container} -- etcdctl --endpoints={scheme}://localhost:{}", pod.port);
+        for (flag, file) in &pod.tls_files {
+            line += &format!(" --{flag}={}", shell_quoted(file));
+        }
+        self.context.kubectl(&line)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn cluster(server: &str, is_control_plane: bool) -> PodCluster {
+        let pod = |n| EtcdPod {
+            name: format!("etcd-{n}"),
+            port: 2379,
+            addresses: vec![format!("10.0.0.{n}")],
+            ..EtcdPod::default()
+        };
+        let context = KubeContext { server: server.into(), ..KubeContext::default() };
+        PodCluster {
+            context,
+            pods: vec![pod(1), pod(2)],
+            is_control_plane,
+            is_kubeadm: is_control_plane,
+            ..PodCluster::default()
+        }
+    }
+
+    #[test]
+    fn member_is_matched_by_name_or_peer_url() {
+        for (is_control_plane, member, peer_url, expected) in [
+            (true, "2", "https://other:2380", Some("pod/etcd-2:2379")),
+            (true, "node-5f3a", "https://10.0.0.2:2380", Some("pod/etcd-2:2379")),
+            (true, "10.0.0.3", "https://10.0.0.3:2380", Some("pod/etcd-10.0.0.3:2379")),
+            (false, "infra1", "http://etcd-1.etcd.db.svc:2380", Some("pod/etcd-1:2379")),
+            (false, "etcd-12", "http://etcd-12.etcd:2380", Some("pod/etcd-12:2379")),
+            (false, "x --kubeconfig=/y", "http://other:2380", None),
+        ] {
+            let found = cluster("", is_control_plane).endpoint_of(member, &[peer_url.into()]);
+            assert_eq!(found.as_ref().map(Endpoint::raw), expected, "{member}");
+        }
+    }
+
+    #[test]
+    fn api_server_needs_the_member_of_its_node_or_any_member_behind_a_load_balancer() {
+        let needed = |cluster: PodCluster| ["etcd-1", "etcd-2"].map(|pod| cluster.may_serve_api(pod));
+        assert_eq!(needed(cluster("https://10.0.0.2:6443", true)), [false, true]);
+        assert_eq!(needed(cluster("https://api.example:6443", true)), [true, true]);
+        assert_eq!(needed(cluster("https://10.0.0.2:6443", false)), [false, false]);
+    }
+}

@@ -1,0 +1,41 @@
+//! Warns if a step takes away the member that etcdtop's own connection depends on. No I/O.
+
+use itertools::Itertools;
+
+use super::conditions::RUN_ON_HOST;
+use super::member::MemberChange;
+use super::plan::StepAction;
+use super::plan_builder::{PlanBuilder, labels};
+use crate::model::MemberView;
+
+impl PlanBuilder<'_> {
+    /// kubectl connects through the API server. That opens no connection while its member does not respond, and the kubelet of
+    /// kubeadm restarts it after 80 s in that state.
+    pub(super) fn own_connection_check(&mut self) {
+        let view = self.input.view;
+        let Some(pods) = &view.connection.pods else { return };
+        let stops_member = |action: &&StepAction| {
+            matches!(action, StepAction::Defragment { .. } | StepAction::Restart { .. })
+                || matches!(action.member_change(), Some(MemberChange::RemoveMember { .. }))
+        };
+        let stopped = self
+            .plan
+            .steps
+            .iter()
+            .map(|step| &step.action)
+            .filter(stops_member)
+            .filter_map(StepAction::member);
+        let serves_api = |m: &&MemberView| {
+            m.state.is_healthy() && m.endpoint.as_ref().is_some_and(|e| pods.may_serve_api(e.host()))
+        };
+        let needed: Vec<_> = stopped.unique().filter_map(|id| view.member(id)).filter(serves_api).collect();
+        let members = match needed.as_slice() {
+            [] => return,
+            [_] => labels(&needed),
+            _ => format!("one of {}", labels(&needed)),
+        };
+        self.warn(format!(
+            "this plan can interrupt etcdtop's connection, because the API server needs {members}: to avoid that, {RUN_ON_HOST}"
+        ));
+    }
+}

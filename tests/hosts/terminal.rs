@@ -1,0 +1,44 @@
+//! A program in a terminal of 120x40 on a host.
+
+use crate::host::Host;
+use crate::wait_for;
+
+pub struct HostTerminal<'a>(&'a Host);
+
+impl<'a> HostTerminal<'a> {
+    /// Starts a line of bash without single quotes. A host has one terminal at a time.
+    pub fn start(host: &'a Host, line: &str) -> Self {
+        host.run(&format!(
+            "rm -f keys; mkfifo keys; : >screen
+             TERM=xterm-256color setsid script -qfc 'stty cols 120 rows 40; {line}; echo exit code $?' /dev/null <>keys >screen 2>&1 &"
+        ));
+        Self(host)
+    }
+
+    /// Types the characters one at a time, because the dashboard ignores pasted text. `\r` is the enter key.
+    pub fn type_text(&self, text: &str) {
+        for key in text.bytes() {
+            self.0.run(&format!(r"printf '\x{key:02x}' >keys; sleep 0.2"));
+        }
+    }
+
+    pub fn press_right(&self) {
+        self.0.run(r"printf '\e[C' >keys; sleep 0.2");
+    }
+
+    /// Returns the screen when it has the text.
+    #[track_caller]
+    pub fn wait(&self, text: &str) -> String {
+        wait_for(text, || {
+            let mut terminal = vt100::Parser::new(40, 120, 0);
+            terminal.process(self.0.run("cat screen").as_bytes());
+            let screen = terminal.screen().contents();
+            if screen.contains(text) { Ok(screen) } else { Err(screen) }
+        })
+    }
+
+    /// Returns everything that the program has drawn so far, with escape sequences.
+    pub fn output(&self) -> String {
+        self.0.run("cat screen")
+    }
+}
