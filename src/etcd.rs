@@ -24,3 +24,5 @@ pub use error::EtcdError;
 pub use lease::{LeaseId, LockResult};
 pub use permit::Permit;
 pub use stream::Dialer;
+
+pub use crate::kubectl::KubectlError;

@@ -16,7 +16,6 @@ use crate::config::{
 use crate::diagnose::{self, DiagnosisInput, Finding};
 use crate::etcd::ConnectionOptions;
 use crate::etcd::connection_options::MIN_KEEPALIVE;
-use crate::kubectl::FORWARD_TIMEOUT;
 use crate::model::text::printable;
 use crate::model::{ClusterView, Conflict, Endpoint, MemberState, Verdict, VerdictKind};
 use crate::poll::history::ClusterHistory;
@@ -105,8 +104,9 @@ pub(super) fn settings_and_access(global: &GlobalArgs) -> Result<(Settings, Conn
 /// How long the first poll may take: one connection, one call, and a second for member list and metrics.
 pub(super) fn first_poll_timeout(options: &PollOptions) -> Duration {
     let access = options.dialer.options();
-    let forward = if access.kubernetes.is_some() { FORWARD_TIMEOUT } else { Duration::ZERO };
-    forward + access.dial_timeout + access.command_timeout + Duration::from_secs(1)
+    let start =
+        options.endpoints.first().map_or(Duration::ZERO, |endpoint| options.dialer.start_timeout(endpoint));
+    start + access.dial_timeout + access.command_timeout + Duration::from_secs(1)
 }
 
 /// Polls a cluster until the state of every member is known.

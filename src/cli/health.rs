@@ -85,6 +85,7 @@ async fn check_members(view: &ClusterView, dialer: &Dialer) -> Vec<MemberHealth>
         health.healthy = read.is_ok();
         health.read_time = read.as_ref().ok().copied();
         health.latency_ms = health.read_time.map(|time| (time.as_secs_f64() * 1e4).round() / 10.0);
+        health.is_exempt = matches!(&read, Err(error) if error.state() == MemberState::OutOfReach);
         health.error = read.err().map(|error| format!("linearizable read: {error}"));
     }
     members
@@ -120,7 +121,7 @@ impl Health {
     /// of the cluster.
     pub(super) fn status(&self) -> PluginStatus {
         match self.verdict.kind {
-            VerdictKind::Unreachable if self.members.iter().all(|m| m.is_exempt) => PluginStatus::Unknown,
+            _ if self.members.iter().all(|m| m.is_exempt) => PluginStatus::Unknown,
             _ if !self.members.iter().any(|m| m.healthy && !m.is_learner) => PluginStatus::Critical,
             VerdictKind::Healthy if self.members.iter().all(|m| m.healthy || m.is_exempt) => PluginStatus::Ok,
             VerdictKind::Healthy | VerdictKind::Warning | VerdictKind::Degraded => PluginStatus::Warning,

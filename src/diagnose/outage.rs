@@ -242,11 +242,11 @@ fn quorum_recovery(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
             Severity::Critical,
             None,
             line,
-            NextStep::new(text, Means::Etcdtop("recover quorum".into())),
+            NextStep::new(text, Means::EtcdtopOnHost("recover quorum".into())),
         );
     } else if input.view.responding().any(MemberView::is_voter) && !lost_data::is_left_behind(input.view) {
         let text = "if so, make a new cluster on the host of a member that is left";
-        let next = NextStep::new(text, Means::Etcdtop("recover quorum".into()));
+        let next = NextStep::new(text, Means::EtcdtopOnHost("recover quorum".into()));
         found.add(
             Severity::Note,
             None,

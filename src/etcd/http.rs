@@ -41,6 +41,8 @@ impl HttpConnection {
         path: &str,
         limit: Duration,
     ) -> Result<HttpReply, EtcdError> {
+        let is_open = self.sender.as_ref().is_some_and(|sender| !sender.is_closed());
+        let limit = if is_open { limit } else { limit + dialer.start_timeout(endpoint) };
         let reply = timeout(limit, self.exchange(dialer, endpoint, path)).await;
         reply.unwrap_or(Err(EtcdError::Timeout { after: limit }))
     }

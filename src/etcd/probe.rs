@@ -95,7 +95,8 @@ impl Dialer {
     /// Runs after a TLS connection broke. With TLS 1.3 the client learns only after the handshake that its certificate is
     /// missing or rejected. A client that writes first may see a broken pipe instead of the reason, so this one only reads.
     async fn probe_client_certificate(&self, endpoint: &Endpoint) -> Option<EtcdError> {
-        let mut stream = timeout(PROBE_TIMEOUT, self.stream(endpoint, Protocol::Http2)).await.ok()?.ok()?;
+        let limit = PROBE_TIMEOUT + self.start_timeout(endpoint);
+        let mut stream = timeout(limit, self.stream(endpoint, Protocol::Http2)).await.ok()?.ok()?;
         let _ = timeout(PROBE_TIMEOUT, stream.read(&mut [0; 64])).await;
         stream.last_error.take().filter(|f| matches!(f, EtcdError::Tls { .. }))
     }

@@ -60,6 +60,15 @@ impl Dialer {
         self.options.uses_tls(endpoint)
     }
 
+    /// Returns how much longer a connection or [`Self::accepts`] may take, because kubectl has to start.
+    pub(crate) fn start_timeout(&self, endpoint: &Endpoint) -> Duration {
+        if self.options.kubernetes.is_some() && endpoint.is_pod() {
+            kubectl::FORWARD_TIMEOUT
+        } else {
+            Duration::ZERO
+        }
+    }
+
     /// Opens a TCP connection and closes it at once, to see whether the port accepts. The port of kubectl always accepts, so for a
     /// pod this checks whether the API server responds. That can take longer than `limit`.
     pub(crate) async fn accepts(&self, endpoint: &Endpoint, limit: Duration) -> Result<(), EtcdError> {

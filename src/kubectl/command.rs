@@ -3,6 +3,7 @@
 use std::process::{Output, Stdio};
 use std::time::Duration;
 
+use rustix::process::{Pid, Signal, kill_process_group};
 use serde_json::Value;
 use tokio::process::Command;
 use tokio::time::timeout;
@@ -50,10 +51,24 @@ pub(super) async fn output(
     arguments: &[&str],
     limit: Duration,
 ) -> Result<Output, KubectlError> {
-    let mut kubectl = command("kubectl");
-    let output =
-        timeout(limit, kubectl.args(flags(context)).args(arguments).kill_on_drop(true).output()).await;
-    output.map_err(|_| KubectlError::NO_RESPONSE)?.map_err(|e| KubectlError::NotStarted(e.kind().to_string()))
+    let not_started = |e: std::io::Error| KubectlError::NotStarted(e.kind().to_string());
+    let kubectl = command("kubectl").args(flags(context)).args(arguments).spawn().map_err(not_started)?;
+    let mut group = ProcessGroup(kubectl.id().and_then(|id| Pid::from_raw(id.cast_signed())));
+    let output = timeout(limit, kubectl.wait_with_output()).await.map_err(|_| KubectlError::NoResponse)?;
+    group.0 = None;
+    output.map_err(not_started)
+}
+
+/// Kills a kubectl that has not ended, together with the program of its login.
+struct ProcessGroup(Option<Pid>);
+
+impl Drop for ProcessGroup {
+    fn drop(&mut self) {
+        if let Some(leader) = self.0 {
+            // It may have ended just now.
+            let _ = kill_process_group(leader, Signal::KILL);
+        }
+    }
 }
 
 /// Returns the standard output. It can contain keys, so it is never logged.

@@ -178,33 +178,32 @@ fn etcd_container(pod: &Value) -> Option<&Value> {
         .or_else(|| containers().find(has_port))
 }
 
-/// Returns a setting of etcd from the command line, which may be a shell script, or from the environment.
-fn setting<'a>(container: &'a Value, name: &str) -> Option<&'a str> {
+/// Returns a setting of etcd from the command line, which may be a shell script, or from the environment. As in Kubernetes, `$(NAME)`
+/// stands for a variable.
+fn setting(container: &Value, name: &str) -> Option<String> {
+    let variables =
+        || items(&container["env"]).iter().filter_map(|v| Some((text(&v["name"]), v["value"].as_str()?)));
     let line = items(&container["command"]).iter().chain(items(&container["args"]));
     let mut words = line
         .flat_map(|word| text(word).split([' ', '\t', '\n', '=', '"', '\'']))
         .filter(|word| !word.is_empty());
-    let variable = format!("ETCD_{}", name.to_uppercase().replace('-', "_"));
-    let in_environment =
-        || items(&container["env"]).iter().find(|v| v["name"] == variable)?["value"].as_str();
-    words
-        .find(|word| word.strip_prefix("--") == Some(name))
-        .and_then(|_| words.next())
-        .or_else(in_environment)
+    let own_variable = format!("ETCD_{}", name.to_uppercase().replace('-', "_"));
+    let of_flag = words.find(|word| word.strip_prefix("--") == Some(name)).and_then(|_| words.next());
+    let value = of_flag.or_else(|| Some(variables().find(|(name, _)| *name == own_variable)?.1))?;
+    Some(variables().fold(value.to_owned(), |value, (name, text)| value.replace(&format!("$({name})"), text)))
 }
 
 fn read_pod(pod: &Value) -> EtcdPod {
     let container = etcd_container(pod).unwrap_or(&pod["spec"]["containers"][0]);
-    let url =
-        setting(container, "listen-client-urls").and_then(|urls| urls.split(',').next()).unwrap_or_default();
+    let urls = setting(container, "listen-client-urls").unwrap_or_default();
+    let url = urls.split(',').next().unwrap_or_default();
     let named_port = || {
         let port = items(&container["ports"]).iter().find(|port| text(&port["name"]).contains("client"))?;
         port["containerPort"].as_u64()?.try_into().ok()
     };
     let has_tls = url.starts_with("https://");
     let files = [("cacert", "trusted-ca-file"), ("cert", "cert-file"), ("key", "key-file")].into_iter();
-    let files = files
-        .filter_map(|(flag, name)| Some((flag, setting(container, name).filter(|_| has_tls)?.to_owned())));
+    let files = files.filter_map(|(flag, name)| Some((flag, setting(container, name).filter(|_| has_tls)?)));
     let status = &pod["status"];
     EtcdPod {
         name: text(&pod["metadata"]["name"]).to_owned(),
@@ -220,6 +219,10 @@ fn read_pod(pod: &Value) -> EtcdPod {
         is_ready: items(&status["conditions"]).iter().any(|c| c["type"] == "Ready" && c["status"] == "True"),
         has_tls,
         tls_files: files.collect(),
+        variables: items(&container["env"])
+            .iter()
+            .map(|variable| text(&variable["name"]).to_owned())
+            .collect(),
     }
 }
 
@@ -265,6 +268,11 @@ mod tests {
                 json!({"name": "etcd", "ports": [{"name": "peer", "containerPort": 1}, {"name": "client", "containerPort": 4004}]}),
                 4004,
                 false,
+            ),
+            (
+                json!({"name": "etcd", "args": ["--listen-client-urls=$(S)://0.0.0.0:4005"], "env": [{"name": "S", "value": "https"}]}),
+                4005,
+                true,
             ),
             (json!({"name": "db", "ports": [{"containerPort": 2379}]}), 2379, false),
         ] {

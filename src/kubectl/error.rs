@@ -14,6 +14,9 @@ pub enum KubectlError {
     NotStarted(String),
     #[error("the API server {0}")]
     ApiServer(&'static str),
+    /// kubectl has not ended in time, and has given no reason.
+    #[error("your login waits, or the API server does not respond")]
+    NoResponse,
     /// The text is a verb and a resource of RBAC, such as `create pods/portforward`.
     #[error("your Kubernetes user may not {}", printable(.0))]
     Forbidden(String),
@@ -31,8 +34,6 @@ pub enum KubectlError {
 }
 
 impl KubectlError {
-    pub(super) const NO_RESPONSE: Self = Self::ApiServer("does not respond");
-
     /// Reads the standard error of kubectl, which has no other way to report a reason. The texts are those of kubectl 1.34.
     pub(super) fn from_stderr(stderr: &str) -> Self {
         let has = |texts: &[&str]| texts.iter().any(|text| stderr.contains(text));
@@ -76,7 +77,7 @@ impl KubectlError {
             "connection reset",
             "lost connection to pod",
         ]) {
-            Self::NO_RESPONSE
+            Self::ApiServer("does not respond")
         } else {
             Self::Other(last_line.trim_start_matches("error: ").to_owned())
         }
@@ -93,7 +94,7 @@ impl KubectlError {
             Self::Forbidden(_) => "ask for this right, or run etcdtop as root on a host of etcd",
             Self::Login => "log in again, until kubectl get pods works",
             Self::PodDown | Self::NotListening => "read the events and the log of the pod",
-            Self::ApiServer(_) | Self::Kubelet | Self::Other(_) => ON_HOST,
+            Self::ApiServer(_) | Self::NoResponse | Self::Kubelet | Self::Other(_) => ON_HOST,
         }
     }
 }
@@ -118,7 +119,9 @@ impl KubernetesError {
     pub(super) fn from_kubectl(context: &KubeContext, error: &KubectlError) -> Self {
         let detail = match error {
             KubectlError::Forbidden(_) => format!(" in the namespace {}", context.namespace),
-            KubectlError::ApiServer(_) => format!(" at {}, so the state of etcd is unknown", context.server),
+            KubectlError::ApiServer(_) | KubectlError::NoResponse => {
+                format!(" at {}, so the state of etcd is unknown", context.server)
+            }
             _ => String::new(),
         };
         Self::Unreachable(format!("context {}: {error}{detail}; {}", context.name, error.remedy()))

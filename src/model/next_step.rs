@@ -52,16 +52,44 @@ impl ConnectionFlags {
         self.command_line(program, self.etcdtop.iter().cloned(), arguments)
     }
 
+    /// A command line of etcdtop that works only on the host of a member. There is none for a `StatefulSet`: on its nodes, etcdtop would
+    /// find the etcd of the control plane.
+    pub(crate) fn etcdtop_on_host(&self, arguments: &str) -> Option<String> {
+        match &self.pods {
+            Some(pods) => pods.is_control_plane.then(|| format!("sudo etcdtop {arguments}")),
+            None => Some(self.etcdtop(arguments)),
+        }
+    }
+
+    /// A command line of etcdtop that connects to no cluster. With krew, only the plugin is installed.
+    fn offline(&self, arguments: &str) -> String {
+        Self { is_plugin: self.is_plugin, ..Self::default() }.etcdtop(arguments)
+    }
+
+    /// Returns the pods, unless they are those of the control plane.
+    pub(crate) fn stateful_set(&self) -> Option<&PodCluster> {
+        self.pods.as_deref().filter(|pods| !pods.is_control_plane)
+    }
+
+    fn has_user(&self) -> bool {
+        self.etcdctl.iter().any(|flag| flag.name == "user")
+    }
+
     /// A command line of etcdctl. The caller quotes values in `arguments` with [`shell_quoted`].
     pub fn etcdctl(&self, arguments: &str) -> String {
-        let program = self.pods.as_ref().map_or_else(|| "etcdctl".into(), |pods| pods.etcdctl(None));
+        let program =
+            self.pods.as_ref().map_or_else(|| "etcdctl".into(), |pods| pods.etcdctl(None, self.has_user()));
         self.command_line(&program, self.etcdctl.iter().cloned(), arguments)
     }
 
     /// A command line of etcdctl for one member.
     pub(crate) fn etcdctl_at(&self, endpoint: &str, arguments: &str) -> String {
         if let Some(pods) = &self.pods {
-            return self.command_line(&pods.etcdctl(Some(endpoint)), self.etcdctl.iter().cloned(), arguments);
+            return self.command_line(
+                &pods.etcdctl(Some(endpoint), self.has_user()),
+                self.etcdctl.iter().cloned(),
+                arguments,
+            );
         }
         let (all, others): (Vec<_>, Vec<_>) =
             self.etcdctl.iter().cloned().partition(|f| f.name == "endpoints");
@@ -101,7 +129,7 @@ pub(crate) fn replace_connection_flags(text: &str, replacement: &str) -> String 
     let ends_with_program = |text: &str| text.ends_with("etcdtop ") || text.ends_with("etcdctl ");
     let (mut out, mut rest, mut has_removed) = (String::new(), text, false);
     while !rest.is_empty() {
-        let is_flag = rest.starts_with("--") && ends_with_program(&out);
+        let is_flag = rest.starts_with("--") && (ends_with_program(&out) || out.ends_with("kubectl "));
         let (word, after) = rest.split_at(rest.find(' ').map_or(rest.len(), |space| space + 1));
         if word.contains('=') && (is_flag || word.starts_with("ETCDCTL_")) {
             (rest, has_removed) = (after_quoted_word(rest), true);
@@ -181,7 +209,7 @@ impl Action {
             Self::SaveSnapshot => flags.etcdtop("snapshot save"),
             Self::ShowWriters => flags.etcdtop("writers"),
             Self::VerifySnapshot(file) => {
-                format!("etcdtop snapshot verify {}", shell_quoted(file.as_deref().unwrap_or("FILE")))
+                flags.offline(&format!("snapshot verify {}", shell_quoted(file.as_deref().unwrap_or("FILE"))))
             }
         })
     }
@@ -196,6 +224,8 @@ pub enum Means {
     Etcdtop(String),
     /// A command of etcdtop that connects to no cluster.
     Offline(String),
+    /// See [`ConnectionFlags::etcdtop_on_host`].
+    EtcdtopOnHost(String),
     Etcdctl(String),
     /// The text is an instruction for the host of a member. Has the name of the host, if it is known.
     OnHost(Option<String>),
@@ -245,7 +275,8 @@ impl NextStep {
             Means::Advice | Means::OnHost(_) => None,
             Means::Action(action) => action.command(flags),
             Means::Etcdtop(arguments) => Some(flags.etcdtop(arguments)),
-            Means::Offline(arguments) => Some(ConnectionFlags::default().etcdtop(arguments)),
+            Means::Offline(arguments) => Some(flags.offline(arguments)),
+            Means::EtcdtopOnHost(arguments) => flags.etcdtop_on_host(arguments),
             Means::Etcdctl(arguments) => Some(flags.etcdctl(arguments)),
         }
     }
@@ -315,6 +346,7 @@ mod tests {
                 "run kubectl --context='a b' exec p -c etcd -- etcdctl --key=k defrag",
                 "run etcdctl ... defrag",
             ),
+            ("kubectl --context=a --namespace=b delete pod c", "kubectl delete pod c"),
             ("use sudo if etcdtop cannot read it", "use sudo if etcdtop cannot read it"),
         ] {
             assert_eq!(replace_connection_flags(text, "... "), expected);

@@ -17,6 +17,12 @@ pub struct KubeContext {
 }
 
 impl KubeContext {
+    /// Returns whether this is the name that kubeadm, kubespray, k3s, RKE2 or OpenShift gives to the context of every cluster.
+    pub(crate) fn has_default_name(&self) -> bool {
+        ["kubernetes-admin@kubernetes", "kubernetes-admin@cluster.local", "default", "admin"]
+            .contains(&self.name.as_str())
+    }
+
     /// Returns a command line of kubectl for the user. The caller quotes values in `arguments` with [`shell_quoted`].
     pub fn kubectl(&self, arguments: &str) -> String {
         let file = self.kubeconfig.iter().map(|file| format!(" --kubeconfig={}", shell_quoted(file)));
@@ -41,6 +47,8 @@ pub struct EtcdPod {
     pub has_tls: bool,
     /// These are the files of etcd's own certificate in the container, each under the name of its flag in etcdctl.
     pub tls_files: Vec<(&'static str, String)>,
+    /// These are the names of the variables in the container.
+    pub variables: Vec<String>,
 }
 
 impl EtcdPod {
@@ -101,8 +109,9 @@ impl PodCluster {
         self.pods.iter().min_by_key(|pod| !pod.is_ready)
     }
 
-    /// Returns the start of a command line that runs etcdctl in the pod of `endpoint`, or in any pod.
-    pub(super) fn etcdctl(&self, endpoint: Option<&str>) -> String {
+    /// Returns the start of a command line that runs etcdctl in the pod of `endpoint`, or in any pod. With `has_prompt`, etcdctl can ask
+    /// for a password.
+    pub(super) fn etcdctl(&self, endpoint: Option<&str>, has_prompt: bool) -> String {
         let name =
             endpoint.map(|text| Endpoint::parse(text).map_or_else(|_| "POD".into(), |e| e.host().to_owned()));
         let unknown = EtcdPod::default();
@@ -117,9 +126,13 @@ impl PodCluster {
             (shell_quoted(name.as_ref().unwrap_or(&pod.name)), shell_quoted(&pod.container));
         let scheme = if pod.has_tls { "https" } else { "http" };
         let mut line =
-            format!("exec {name} -c {container} -- etcdctl --endpoints={scheme}://localhost:{}", pod.port);
-        for (flag, file) in &pod.tls_files {
-            line += &format!(" --{flag}={}", shell_quoted(file));
+            format!("exec{} {name} -c {container} -- etcdctl", if has_prompt { " -it" } else { "" });
+        let endpoints = ("endpoints", format!("{scheme}://localhost:{}", pod.port));
+        for (flag, value) in [&endpoints].into_iter().chain(&pod.tls_files) {
+            // etcdctl refuses a flag if the variable for it is set too.
+            if !pod.variables.contains(&format!("ETCDCTL_{}", flag.to_uppercase())) {
+                line += &format!(" --{flag}={}", shell_quoted(value));
+            }
         }
         self.context.kubectl(&line)
     }
@@ -159,6 +172,15 @@ mod tests {
             let found = cluster("", is_control_plane).endpoint_of(member, &[peer_url.into()]);
             assert_eq!(found.as_ref().map(Endpoint::raw), expected, "{member}");
         }
+    }
+
+    #[test]
+    fn etcdctl_gets_no_flag_that_the_container_has_as_a_variable() {
+        let mut cluster = cluster("", false);
+        cluster.pods[0].tls_files = vec![("cacert", "/ca".into()), ("key", "/key".into())];
+        cluster.pods[0].variables = vec!["ETCDCTL_ENDPOINTS".into(), "ETCDCTL_KEY".into()];
+        let line = cluster.etcdctl(Some("pod/etcd-1:2379"), true);
+        assert!(line.contains(" exec -it etcd-1 ") && line.ends_with(" -- etcdctl --cacert=/ca"), "{line}");
     }
 
     #[test]

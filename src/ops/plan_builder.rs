@@ -110,6 +110,10 @@ impl<'a> PlanBuilder<'a> {
     pub(super) fn new(input: PlanInput<'a>, cluster: ClusterId, request: &PlanRequest) -> Self {
         let at = input.view.at;
         let (nanoseconds, process) = (Timestamp::now().subsec_nanosecond(), std::process::id());
+        // A name that many clusters have would also confirm a plan for the wrong one.
+        let is_shared =
+            input.view.connection.pods.as_ref().is_some_and(|pods| pods.context.has_default_name());
+        let own_name = if is_shared { "" } else { input.cluster_name };
         let plan = Plan {
             id: PlanId(format!("{}.{nanoseconds:09}-{process:x}", at.strftime("%Y%m%dT%H%M%S"))),
             request: request.clone(),
@@ -128,7 +132,7 @@ impl<'a> PlanBuilder<'a> {
             checks: Vec::new(),
             different_data: input.different_data.into(),
             confirm_reason: None,
-            confirm_name: name_to_type(input.cluster_name, &cluster.short_name()),
+            confirm_name: name_to_type(own_name, &cluster.short_name()),
             after_failure: OnStepFailure::Stop,
             options: input.options.cloned().unwrap_or_default(),
         };

@@ -7,14 +7,14 @@ use std::time::Duration;
 use jiff::Timestamp;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::OpenConnections;
 use super::backoff::Backoff;
 use super::metrics_scraper::MetricsScraper;
 use super::report::{PollMode, PollTriggers, Reachability, ReportBody, ReportSender};
 use super::restart::RestartDetector;
-use crate::etcd::{Connection, Dialer, EtcdError};
+use crate::etcd::{Connection, Dialer, EtcdError, KubectlError};
 use crate::model::member::{HUNG_AFTER, SLOW_AFTER};
 use crate::model::{Endpoint, MemberId, MemberStatus};
 
@@ -256,6 +256,12 @@ impl StatusPoller {
         self.reports.send(ReportBody::Failed(error)).await;
     }
 
+    /// The connection stays open, because it may work again before the API server can open a new one.
+    async fn report_out_of_reach(&self, error: EtcdError) {
+        self.set_reachability(Reachability::Unreachable);
+        self.reports.send(ReportBody::Failed(error)).await;
+    }
+
     fn set_reachability(&self, new: Reachability) {
         self.reachability.send_if_modified(|r| std::mem::replace(r, new) != new);
     }
@@ -344,6 +350,7 @@ impl StatusPoller {
     async fn status(&mut self, connection: &Connection, started: Instant) -> Result<MemberStatus, EtcdError> {
         // Longer than the wait below. A call that ends earlier would leave the last state on screen.
         let limit = self.dialer.options().command_timeout.max(self.scaled_timeout(HUNG_AFTER) * 2);
+        let limit = limit + self.dialer.start_timeout(&self.endpoint);
         let mut call = pin!(connection.status(limit));
         let (slow_after, hung_after) = (self.scaled_timeout(SLOW_AFTER), self.scaled_timeout(HUNG_AFTER));
         if let Some(result) = wait_awake(&mut call, slow_after).await {
@@ -354,10 +361,19 @@ impl StatusPoller {
         // No response so far. If the host still accepts connections, the process is suspended: the kernel accepts for
         // it.
         let probed_at = Instant::now();
-        let probe = self.dialer.accepts(&self.endpoint, HUNG_AFTER.saturating_sub(SLOW_AFTER));
-        let accepts = tokio::select! {
-            result = &mut call => return result,
-            accepts = probe => accepts,
+        let (dialer, endpoint) = (self.dialer.clone(), self.endpoint.clone());
+        let mut probe = pin!(dialer.accepts(&endpoint, HUNG_AFTER.saturating_sub(SLOW_AFTER)));
+        // The probe of a pod can take seconds, and the member must not look healthy that long.
+        let mut is_first_wait = endpoint.is_pod() && self.silent_since.is_none();
+        let accepts = loop {
+            tokio::select! {
+                result = &mut call => return result,
+                accepts = &mut probe => break accepts,
+                () = sleep(hung_after), if is_first_wait => {
+                    is_first_wait = false;
+                    self.report_out_of_reach(KubectlError::NoResponse.into()).await;
+                }
+            }
         };
         let rest = hung_after.saturating_sub(slow_after + probed_at.elapsed());
         if let Some(result) = wait_awake(&mut call, rest).await {
@@ -366,6 +382,10 @@ impl StatusPoller {
         let since = *self.silent_since.get_or_insert(started);
         loop {
             let after = since.elapsed();
+            if let Err(error @ EtcdError::Kubectl(_)) = accepts {
+                self.report_out_of_reach(error).await;
+                return Err(EtcdError::Timeout { after });
+            }
             if let Err(error) = accepts {
                 // Packets are lost, and this connection would notice the repair only after minutes. Any other error
                 // shows the state of the member.

@@ -119,6 +119,10 @@ impl LocalPoller {
     pub(super) async fn inspect(&self, view: Arc<ClusterView>) {
         let is_found_here = self.options.is_found_here;
         let is_remote = |url: &UntrustedText| Endpoint::parse(url.raw()).is_ok_and(|url| !url.is_loopback());
+        // The etcd of this host is not the cluster of the kubeconfig, even if it has one of its URLs.
+        if view.connection.pods.is_some() {
+            return;
+        }
         if is_found_here || view.members.iter().flat_map(|m| &m.peer_urls).any(is_remote) {
             let inspected = Arc::clone(&view);
             let inspect =

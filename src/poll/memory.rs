@@ -12,7 +12,7 @@ use crate::config::{Origin, Settings, state_directory};
 use crate::host::HostFiles;
 use crate::model::cluster_change::{ClusterChange, ClusterRecord};
 use crate::model::text::hex;
-use crate::model::{ClusterView, Revision};
+use crate::model::{ClusterView, Endpoint, Revision};
 
 /// The path is relative to the state directory of etcdtop.
 const DIRECTORY: &str = "clusters";
@@ -83,13 +83,25 @@ impl MemoryFile {
         let origin = settings.target_origin();
         let has_etcd = || HostFiles::this().stored_setups().next().is_some();
         let is_here = matches!(origin, Origin::Host { .. }) || *origin == Origin::Default && has_etcd();
-        // The pods of a cluster come and go.
-        let endpoints = settings.endpoints.value.iter().filter(|endpoint| !endpoint.is_pod()).join(",");
-        let key = format!("{} {endpoints}", settings.selector());
+        let context = settings.pods.as_ref().map(|pods| &pods.context);
+        let key = match context {
+            // The pods of a cluster come and go, and a proxy such as Teleport has one URL for many clusters.
+            Some(context) => format!(
+                "{} {} {}",
+                settings.selector(),
+                context.name,
+                context.kubeconfig.as_deref().unwrap_or_default()
+            ),
+            None => format!("{} {}", settings.selector(), settings.endpoints.value.iter().join(",")),
+        };
+        // A tunnel to an API server leads to another cluster tomorrow.
+        let is_fixed = context.is_some_and(|context| {
+            !Endpoint::parse(&context.server).is_ok_and(|server| server.is_loopback())
+        });
         let digest = ring::digest::digest(&ring::digest::SHA256, key.as_bytes());
         let name = hex(&digest.as_ref()[..8]);
         let path = directory.join(format!("{}{name}.json", if is_here { THIS_HOST } else { "" }));
-        Some(Self { path, raises_alarm: is_here || settings.pods.is_some() || origin.is_config_file() })
+        Some(Self { path, raises_alarm: is_here || is_fixed || origin.is_config_file() })
     }
 
     /// Replaces the memory by the cluster as it is now.

@@ -85,11 +85,17 @@ impl Laptop {
             };
         }
         command.envs(self.variables()).current_dir(self.home()).stdin(Stdio::null());
-        command.args([
-            "-c",
-            &line.replace("plugin ", "kubectl-etcdtop --dial-timeout=30s --command-timeout=30s "),
-        ]);
+        command.envs([("ETCDTOP_DIAL_TIMEOUT", "30s"), ("ETCDTOP_COMMAND_TIMEOUT", "30s")]);
+        command.args(["-c", &line.replace("plugin ", "kubectl-etcdtop ")]);
         command
+    }
+
+    /// The long timeout keeps a busy machine from closing the connection.
+    fn open(&self, args: &[&str]) -> Pty {
+        let variables = self.variables();
+        let variables: Vec<_> = variables.iter().map(|(name, value)| (*name, value.as_str())).collect();
+        let plugin = self.home().join("kubectl-etcdtop").display().to_string();
+        Pty::program(80, 24, &plugin, &[&["--keepalive-timeout=10m"], args].concat(), &variables)
     }
 
     fn try_run(&self, line: &str) -> (i32, String) {
@@ -200,12 +206,8 @@ async fn dashboard_opens_after_the_plan_is_confirmed_and_leaves_no_key_or_proces
     ] {
         symlink(file, laptop.home().join(name)).unwrap();
     }
-    let variables = laptop.variables();
-    let variables: Vec<_> = variables.iter().map(|(name, value)| (*name, value.as_str())).collect();
-    let [plugin, log, recording] =
-        ["kubectl-etcdtop", "log", "recording"].map(|name| laptop.home().join(name).display().to_string());
-    let mut terminal =
-        Pty::program(80, 24, &plugin, &["--log-file", &log, "--record", &recording], &variables);
+    let [log, recording] = ["log", "recording"].map(|name| laptop.home().join(name).display().to_string());
+    let mut terminal = laptop.open(&["--log-file", &log, "--record", &recording]);
     terminal.wait("Start? [y/N]");
     terminal.send("y\n");
     terminal.wait_until("the cluster", |screen| {
@@ -260,7 +262,7 @@ async fn failure_of_kubectl_is_not_a_failure_of_etcd() {
     for index in (0..3).filter(|index| *index != leader) {
         laptop.write(&format!("error-{}", pod(index)), REFUSED);
     }
-    let output = laptop.expect("plugin status", 0, &["out of reach", "not reachable from this host"]);
+    let output = laptop.expect("plugin status", 0, &["out_of_reach", "not reachable from this host"]);
     assert!(!output.contains("QUORUM") && !output.contains("DEGRADED"), "{output}");
 
     // The leader knows more than kubectl.
@@ -285,9 +287,8 @@ async fn member_without_a_pod_keeps_its_row_and_is_never_dialled_directly() {
         "error: unable to forward port because pod is not running. Current status=Pending",
     );
     // Its advertised URL would work from here.
-    let output = laptop.expect("plugin status", 0, &["its pod does not run"]);
+    let output = laptop.expect("plugin status", 0, &[&format!("{name} not reachable from this host")]);
     assert_eq!(output.lines().filter(|line| line.contains(" pod/etcd-m")).count(), 3, "{output}");
-    assert!(output.lines().any(|line| line.starts_with(&name) && !line.contains(" ok ")), "{output}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -313,8 +314,11 @@ async fn plan_warns_about_the_member_of_the_api_server_and_prints_commands_for_k
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn anonymised_recording_has_no_names_of_kubernetes() {
+async fn anonymised_files_have_no_names_of_kubernetes() {
     let laptop = Laptop::for_cluster(TestCluster::shared().await);
+    laptop.try_run("plugin -n acme-shop -l app=acme diagnose --for 0s --bundle bundle.json --anonymise");
+    let bundle = laptop.read("bundle.json");
+    assert!(bundle.contains("kubectl etcdtop --context=") && !bundle.contains("acme"), "{bundle}");
     laptop.expect(
         "plugin record all.etcdtop --for 3s && plugin replay all.etcdtop --anonymise hidden.etcdtop",
         0,
@@ -322,4 +326,47 @@ async fn anonymised_recording_has_no_names_of_kubernetes() {
     );
     let summary = laptop.expect("plugin replay hidden.etcdtop --summary -o json", 0, &["cluster-name"]);
     assert!(!["kubernetes-admin", "etcd-m", "10.77."].iter().any(|name| summary.contains(name)), "{summary}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn name_that_every_kubeadm_cluster_has_confirms_no_plan() {
+    let line = format!("plugin compact --keep 0 --confirm {CONTEXT}");
+    let single = TestCluster::start(LabClusterOptions { members: 1, ..LabClusterOptions::default() }).await;
+    single.etcdctl(&["put", "a", "b"]);
+    let laptop = Laptop::for_cluster(&single);
+    assert!(laptop.try_run(&line).1.contains(&format!("is not \"{}\"", single.short_name())));
+    laptop.expect(&line.replace(CONTEXT, &single.short_name()), 0, &[]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn advice_for_a_stateful_set_does_not_lead_to_the_control_plane() {
+    let laptop = Laptop::for_cluster(TestCluster::shared().await);
+    let pods = laptop
+        .read("pods.json")
+        .replace("config.mirror", "other")
+        .replace(r#""kind":"Node""#, r#""kind":"StatefulSet""#);
+    laptop.write("pods.json", &pods.replace("etcd-m", "m"));
+    for name in ["m1", "m2", "m3"] {
+        laptop.write(&format!("port-{name}"), &laptop.read(&format!("port-etcd-{name}")));
+    }
+    let line = "plugin -n db -l app=etcd member restart --dry-run -o json";
+    let plan = laptop.try_run(line).1;
+    assert!(plan.contains("--namespace=db delete pod m1"), "{plan}");
+    assert!(!plan.contains("/etc/kubernetes") && !plan.contains("systemctl"), "{plan}");
+}
+
+/// A silent API server keeps the connections open, and each new kubectl waits.
+#[tokio::test(flavor = "multi_thread")]
+async fn silent_member_is_out_of_reach_until_the_api_server_responds() {
+    let cluster = TestCluster::start(LabClusterOptions { members: 1, ..LabClusterOptions::default() }).await;
+    let laptop = Laptop::for_cluster(&cluster);
+    let terminal = laptop.open(&[]);
+    terminal.wait("★ leader");
+    laptop.write("silent", "");
+    cluster.suspend(0).unwrap();
+    terminal.wait_words("the state of etcd is unknown: your login waits, or the API server does not respond");
+    std::fs::remove_file(laptop.home().join("silent")).unwrap();
+    terminal.wait("✖ hung");
+    cluster.resume(0).unwrap();
+    terminal.wait("★ leader");
 }

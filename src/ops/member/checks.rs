@@ -106,10 +106,11 @@ pub(in crate::ops) fn check_before(
     change: &MemberChange,
 ) -> Condition {
     if let Some(outage @ Outage::QuorumLost { .. }) = view.outage() {
-        let recover = view.connection.etcdtop("recover quorum");
-        let next = format!(
-            "start the others. If they are gone for good, run on the host of a member that is left: {recover}"
-        );
+        let recover = view.connection.etcdtop_on_host("recover quorum");
+        let recover = recover.map_or("restore a snapshot".into(), |command| {
+            format!("run on the host of a member that is left: {command}")
+        });
+        let next = format!("start the others. If they are gone for good, {recover}");
         return not_yet(format!("no leader: {outage}"), next);
     }
     all([has_leader(view, cluster), keeps_quorum(change, view)])

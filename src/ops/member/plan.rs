@@ -375,6 +375,16 @@ fn instructions(view: &ClusterView, new: &NewMember) -> Vec<String> {
         .and_then(|id| view.member(id))
         .and_then(|m| m.status.as_ref())
         .map_or_else(String::new, |s| format!(" {}", s.version));
+    if view.connection.stateful_set().is_some() {
+        let first = format!(
+            "Start the pod of {} with an empty volume, and with etcd{version} and these flags:",
+            printable(&new.name)
+        );
+        return [first]
+            .into_iter()
+            .chain(flags.iter().map(|(flag, value)| format!("  --{flag}={value}")))
+            .collect();
+    }
     let mut lines = vec![format!(
         "On the host of {}: stop etcd, move its data aside, start etcd{version} with:",
         printable(&new.name)

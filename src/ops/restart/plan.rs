@@ -43,13 +43,17 @@ impl PlanBuilder<'_> {
         for (member, m) in members.iter().filter_map(|m| Some((m.id?, m))) {
             let action = StepAction::Restart { member, has_downtime: m.is_voter() && view.voter_count() < 3 };
             let title = format!("restart {}", m.label());
-            self.step(action, Subject::members([m.label()]), title, "systemctl restart etcd".into());
+            let command = match view.connection.stateful_set().zip(m.endpoint.as_ref()) {
+                Some((pods, endpoint)) => pods.context.kubectl(&format!("delete pod {}", endpoint.host())),
+                None => "systemctl restart etcd".into(),
+            };
+            self.step(action, Subject::members([m.label()]), title, command);
             if let Some(step) = self.plan.steps.last_mut() {
                 step.note = proof(request, m).map(|_| "has restarted: only a check is left".into());
             }
         }
         self.plan.steps = order(view, &self.plan.steps, request.announced, |m| proof(request, m).is_some());
-        self.plan.instructions = instructions(goal);
+        self.plan.instructions = instructions(self.input.view, goal);
         self.restart_checks(request, &members);
         Ok(())
     }
@@ -201,7 +205,7 @@ impl Plan {
     }
 }
 
-fn instructions(goal: RestartGoal) -> Vec<String> {
+fn instructions(view: &ClusterView, goal: RestartGoal) -> Vec<String> {
     let (mut unit, mut pod) = (Vec::new(), Vec::new());
     if let Some(version) = goal.version {
         unit.push(format!("install etcd {version}"));
@@ -215,6 +219,15 @@ fn instructions(goal: RestartGoal) -> Vec<String> {
     }
     let [unit, pod] = [unit, pod]
         .map(|changes| if changes.is_empty() { "make your change".into() } else { changes.join(", ") });
+    if let Some(pods) = view.connection.stateful_set() {
+        return vec![
+            format!(
+                "StatefulSet: set its update strategy to OnDelete, {pod}, then delete the pod of the member:"
+            ),
+            format!("  {}", pods.context.kubectl("delete pod POD")),
+            "Its data must be on a persistent volume. Leave that volume as it is.".into(),
+        ];
+    }
     vec![
         format!("systemd: {unit}, then run:"),
         "  systemctl daemon-reload && systemctl restart etcd".into(),

@@ -1,6 +1,6 @@
 //! `kubectl etcdtop` on a host that has only a kubeconfig.
 
-use super::{MIB, fragment};
+use super::{MIB, fragment, text_after};
 use crate::host::Host;
 use crate::kubeadm::wait_until_ready;
 use crate::terminal::HostTerminal;
@@ -16,8 +16,8 @@ pub(super) fn check_operations(nodes: &[Host], laptop: &Host) {
         .run("cp .kube/config saved; kubectl config set-cluster kubernetes --server https://10.77.0.99:6443");
 
     terminal.type_text("D");
-    terminal.wait("the API server needs cp1");
-    terminal.type_text(CONTEXT);
+    let plan = terminal.wait("the API server needs cp1");
+    terminal.type_text(text_after(&plan, "Type ").split(' ').next().unwrap());
     terminal.wait("to start: tab, then enter");
     terminal.type_text("\t\r");
     terminal.wait("Rolling defragmentation  done");
@@ -56,7 +56,7 @@ pub(super) fn check_outages(nodes: &[Host], laptop: &Host) {
         ),
     ] {
         cp1.run(stop);
-        terminal.wait("the state of etcd is unknown: the API server");
+        terminal.wait("the state of etcd is unknown");
         let refused = laptop.try_run("kubectl etcdtop status").expect_code(4);
         assert!(refused.err.contains("so the state of etcd is unknown"), "{refused}");
         cp1.run(&format!("etcdtop status; {start}"));
