@@ -29,6 +29,7 @@ mod space;
 pub(crate) mod thresholds;
 pub(crate) mod upgrade;
 mod versions;
+mod writers;
 
 pub use finding::{Chart, Finding, FindingKey, SizeThreshold};
 pub use flap_filter::FlapFilter;
@@ -79,6 +80,8 @@ pub struct DiagnosisInput<'a> {
     pub hashes: Option<&'a HashCheck>,
     pub key_sizes: Option<&'a KeySizes>,
     pub writes: Option<&'a WriteReport>,
+    /// The writes in a snapshot, if they were read without `key_sizes`.
+    pub kept_writes: Option<&'a WriteReport>,
     /// The member that this program defragments now. It is expected not to respond.
     pub defragmented_by_us: Option<MemberId>,
     /// An older scrape does not count as current. Where the history has scrapes, their interval decides instead.
@@ -97,6 +100,7 @@ impl<'a> DiagnosisInput<'a> {
             hashes: None,
             key_sizes: None,
             writes: None,
+            kept_writes: None,
             defragmented_by_us: None,
             max_scrape_age: MIN_SCRAPE_AGE,
             reclaimable_peaks: None,
@@ -146,6 +150,7 @@ pub enum RuleId {
     DominantWriter,
     Downgrade,
     EvenVoters,
+    FilledByWriter,
     Fragmented,
     FsyncSlow,
     GrpcProxy,
@@ -203,6 +208,7 @@ pub enum RuleId {
     VersionKnownBad,
     VersionUnsupported,
     VersionsDiffer,
+    WritersFight,
 }
 
 impl RuleId {
@@ -280,6 +286,7 @@ pub(crate) static RULE_GROUPS: &[RuleGroup] = &[
     RuleGroup { title: "Process", rules: process::RULES },
     RuleGroup { title: "Members on this host", rules: host::RULES },
     RuleGroup { title: "Revisions", rules: revisions::RULES },
+    RuleGroup { title: "Keys and writers", rules: writers::RULES },
     RuleGroup { title: "Keys and writers", rules: keys::RULES },
     RuleGroup { title: "Versions", rules: versions::RULES },
     RuleGroup { title: "Backup", rules: backup::RULES },

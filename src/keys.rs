@@ -1,11 +1,14 @@
 //! Finds out what is in a live cluster and who writes to it, at a limited cost for one follower. Changes nothing.
 
 mod count;
+mod kept_writes;
 mod reader;
 mod sizes;
+mod tally;
 mod writes;
 
 pub use count::{KeyLister, count_keys};
 pub use reader::{KeyReader, KeysError, MemberReader};
-pub use sizes::{TempDirectories, read_sizes, read_temporary_snapshot};
-pub use writes::{REPORT_SPAN, WriteTally, WriteWatcher};
+pub use sizes::{TempDirectories, read_kept_writes, read_sizes, read_temporary_snapshot};
+pub use tally::WriteTally;
+pub use writes::{REPORT_SPAN, WriteWatcher};

@@ -1,6 +1,7 @@
 //! The values that the Kubernetes API server stores in etcd: protobuf for built-in kinds, JSON for custom resources.
 //! Every client of etcd can write such a value, so nothing in it is trusted.
 
+mod attribution;
 mod envelope;
 mod key_details;
 mod limited_json;
@@ -11,9 +12,10 @@ mod sample;
 mod schema;
 mod yaml;
 
+pub use attribution::{Attribution, PreviousValue, attribute_write};
 pub use key_details::KeyDetails;
 pub use manifest::remove_server_fields;
-pub use metadata::{DecodedValue, FieldManager, ObjectMetadata, decode, manager};
+pub use metadata::{DecodedValue, FieldManager, ObjectMetadata, decode};
 pub use object::{DecodedObject, ObjectError, decode_object};
 pub use sample::sample_object;
 pub use yaml::to_yaml;

@@ -47,7 +47,7 @@ pub use hash::{KvDigest, kv_digest};
 pub use history::{HistoryComparison, compare_history, newest_revision};
 pub use identity::{is_of_cluster, mark_other_clusters, mark_shared_ids};
 pub use inspect::{BucketStats, KeyStats, PageStats, PrefixStats, SnapshotContents, inspect};
-pub use key_groups::{KeyChanges, SnapshotGroups, diff, inspect_groups};
+pub use key_groups::{KeptChange, KeyChanges, SnapshotGroups, diff, inspect_groups, visit_history};
 pub use leaf_summaries::{LeafScanner, LeafSummaries};
 pub use lookup::{applied_index, compact_revision, needed_release};
 pub use members::stored_members;

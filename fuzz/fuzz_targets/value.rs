@@ -5,7 +5,9 @@ use std::io::{BufRead, BufReader};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use etcdtop::kubernetes::{KeyDetails, decode_object, manager, remove_server_fields, to_yaml};
+use etcdtop::kubernetes::{
+    KeyDetails, PreviousValue, attribute_write, decode_object, remove_server_fields, to_yaml,
+};
 use etcdtop::model::stored_key::StoredKey;
 use etcdtop::model::text::is_dangerous;
 use etcdtop_fuzz::write_seeds;
@@ -28,9 +30,12 @@ fn seeds() -> impl Iterator<Item = Vec<u8>> {
 }
 
 fuzz_target!(init: write_seeds("value", seeds()), |value: &[u8]| {
-    if let Some(name) = manager(value) {
-        assert!(name.chars().count() <= 128 && !name.contains(is_dangerous));
+    // A value that differs in one byte usually has the same entries, so that the fields are compared.
+    let mut previous = value.to_vec();
+    if let Some(byte) = previous.iter_mut().rfind(|byte| byte.is_ascii_alphanumeric()) {
+        *byte ^= 1;
     }
+    attribute_write(PreviousValue::Value(&previous), value);
     let details = KeyDetails::new(&StoredKey { value: value.to_vec(), ..StoredKey::default() });
     assert!(details.fields().iter().all(|(_, text)| !text.contains(is_dangerous)));
     serde_json::to_string(&details).unwrap();

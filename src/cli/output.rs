@@ -9,7 +9,7 @@ use color_eyre::Result;
 use serde::Serialize;
 
 pub use self::error_reports::install_error_reports;
-pub(super) use self::table::{or_dash, section, table};
+pub(super) use self::table::{MAX_NAME, or_dash, section, table};
 pub(super) use self::threads::{
     OutputThread, flush, is_stderr_flushed, keep_signals, start, write_raw_stdout, write_stderr,
     write_stderr_last, write_stdout,

@@ -1,4 +1,4 @@
-//! Rules about the keys of a cluster and their writers. They use a watch or a snapshot only if the user has started one.
+//! Rules about the keys of a cluster. They use a watch or a snapshot only if the user has started one.
 
 use std::time::Duration;
 
@@ -6,26 +6,15 @@ use jiff::Timestamp;
 
 use super::FlapPolicy::{DelayShowAndHide, Immediate};
 use super::{Chart, DiagnosisInput, FindingCollector, Rule, RuleId};
-use crate::model::keys::{KeyGroup, KeyLevel, KeySizes, WriteReport, share};
+use crate::model::keys::{KeyGroup, KeySizes, WriteReport, share};
 use crate::model::next_step::{Action, Means, NextStep};
 use crate::model::units::{age, percent, thousands, time_between};
 use crate::model::{Bytes, Severity};
 
-const FROM_WATCH: &str = "the watch of the Keys screen or of etcdtop writers";
+pub(super) const FROM_WATCH: &str = "the watch of the Keys screen or of etcdtop writers";
 const FROM_SIZES: &str = "the sizes on the Keys screen, or etcdtop keys --sizes";
 
 pub(super) const RULES: &[Rule] = &[
-    Rule {
-        id: RuleId::DominantWriter,
-        when: "one writer or resource makes more than half of the writes, and at least 20 a second; leases of kubelet do not count: note",
-        source: "",
-        from: FROM_WATCH,
-        meaning: "A controller in a hot loop writes the same objects again and again. etcd keeps each write until the next \
-            compaction, so the db grows quickly. The name of the writer is the manager of the newest entry in managedFields.",
-        flap_policy: Immediate,
-        chart: Chart::KeysScreen,
-        find: dominant_writer,
-    },
     Rule {
         id: RuleId::ManyEvents,
         when: "Kubernetes events are more than 40% of the writes (at least 20 a second) or of the data (at least 10 MiB): note",
@@ -76,50 +65,30 @@ pub(super) const RULES: &[Rule] = &[
 const MIN_RATE: f64 = 20.0;
 const MAX_EVENT_SHARE: f64 = 0.4;
 
-fn current_writes<'a>(input: &DiagnosisInput<'a>) -> Option<&'a WriteReport> {
+pub(super) fn current_writes<'a>(input: &DiagnosisInput<'a>) -> Option<&'a WriteReport> {
     input.writes.filter(|writes| time_between(writes.at, input.view.at) <= WriteReport::MAX_AGE)
 }
 
-fn current_sizes<'a>(input: &DiagnosisInput<'a>) -> Option<&'a KeySizes> {
+pub(super) fn current_sizes<'a>(input: &DiagnosisInput<'a>) -> Option<&'a KeySizes> {
     input.key_sizes.filter(|sizes| time_between(sizes.at, input.view.at) <= Duration::from_secs(15 * 60))
 }
 
 /// Returns the age of a measurement, such as ` (3 min ago)`. The user may have deleted keys since then.
-fn measured(input: &DiagnosisInput<'_>, at: Timestamp) -> String {
+pub(super) fn measured(input: &DiagnosisInput<'_>, at: Timestamp) -> String {
     let old = time_between(at, input.view.at);
     if old < Duration::from_secs(60) { String::new() } else { format!(" ({} ago)", age(old)) }
 }
 
-fn is_resource(group: &KeyGroup, name: &str) -> bool {
+pub(super) fn is_resource(group: &KeyGroup, name: &str) -> bool {
     group.resource().is_some_and(|resource| resource == name)
 }
 
 /// Returns a text such as `72% of the writes (310/s)`, unless the share or the rate is too low.
-fn describe_share(report: &WriteReport, writes: u64, min_share: f64) -> Option<String> {
+pub(super) fn describe_share(report: &WriteReport, writes: u64, min_share: f64) -> Option<String> {
     let part = share(writes, report.total.writes());
     let bound = if report.missed > 0 { "at least " } else { "" };
     (part > min_share && report.rate(writes) >= MIN_RATE)
         .then(|| format!("{} of the writes ({bound}{}/s)", percent(part), report.format_rate(writes)))
-}
-
-fn dominant_writer(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
-    let Some(report) = current_writes(input) else { return };
-    let level = KeyLevel::from_sums(b"", &report.groups, &report.total);
-    if let Some((writer, counts)) = report.writers.first()
-        && let Some(part) = describe_share(report, counts.writes(), 0.5)
-    {
-        if writer.manager.raw() != "kubelet" || !is_resource(&writer.resource, "leases") {
-            let line = format!("{} makes {part}, to {}", writer.manager, writer.resource.label());
-            found.add(Severity::Note, None, line, "read its log; stop it if it is in a loop");
-        }
-    } else if let Some((group, counts)) = level.rows(&report.groups).next()
-        && !is_resource(group, "events")
-        && !is_resource(group, "leases")
-        && let Some(part) = describe_share(report, counts.writes(), 0.5)
-    {
-        let line = format!("{part} go to {}", group.label());
-        found.add(Severity::Note, None, line, "find the client of the most written keys");
-    }
 }
 
 fn many_events(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {

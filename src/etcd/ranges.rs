@@ -3,7 +3,9 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use etcd_client::{EventType, GetOptions, WatchOptions, WatchResponse, WatchStream};
+use etcd_client::{
+    EventType, GetOptions, KeyValue, WatchFilterType, WatchOptions, WatchResponse, WatchStream,
+};
 
 use super::connection::Connection;
 use super::error::EtcdError;
@@ -41,15 +43,25 @@ impl Connection {
         Ok(KeyPage { count: u64::try_from(reply.count()).unwrap_or_default(), first_keys })
     }
 
-    /// Watches all keys. Also returns the revision after which the watch starts.
-    pub(crate) async fn watch_writes(&self, limit: Duration) -> Result<(WriteStream, Revision), EtcdError> {
+    /// Watches the keys with this prefix. Also returns the revision after which the watch starts.
+    ///
+    /// Puts come with the previous value. Deletes have a second watcher without it: for the delete of a large prefix, the member
+    /// would read all values into its memory.
+    pub(crate) async fn watch_writes(
+        &self,
+        prefix: &[u8],
+        limit: Duration,
+    ) -> Result<(WriteStream, Revision), EtcdError> {
         // Without fragments, the delete of a large prefix is one message with all its keys.
-        let options = WatchOptions::new().with_all_keys().with_fragment();
+        let options = |filter| WatchOptions::new().with_prefix().with_fragment().with_filters([filter]);
+        let puts = options(WatchFilterType::NoDelete).with_prev_key();
         let mut client = self.watch().max_decoding_message_size(MAX_MESSAGE);
-        let stream = self.call(limit, client.watch([0_u8], Some(options))).await?;
+        let stream = self.call(limit, client.watch(prefix, Some(puts))).await?;
         let mut stream = WriteStream { stream, from: Box::new(self.clone()) };
-        let created = stream.next(limit).await?;
-        Ok((stream, Revision(created.0.header().map_or(0, etcd_client::ResponseHeader::revision))))
+        let start = stream.next(limit).await?.0.header().map_or(0, etcd_client::ResponseHeader::revision);
+        let deletes = options(WatchFilterType::NoPut).with_start_revision(start.saturating_add(1));
+        self.call(limit, stream.stream.watch(prefix, Some(deletes))).await?;
+        Ok((stream, Revision(start)))
     }
 }
 
@@ -76,6 +88,8 @@ pub struct KeyWrite<'a> {
     pub revision: Revision,
     pub key: &'a [u8],
     pub value: &'a [u8],
+    /// Only an update has a previous value, and only until a compaction removes it.
+    pub previous: Option<&'a [u8]>,
 }
 
 impl WriteStream {
@@ -100,7 +114,8 @@ impl WriteBatch {
                 EventType::Put if kv.version() == 1 => WriteKind::Create,
                 EventType::Put => WriteKind::Update,
             };
-            Some(KeyWrite { kind, revision: Revision(kv.mod_revision()), key: kv.key(), value: kv.value() })
+            let (revision, previous) = (Revision(kv.mod_revision()), event.prev_kv().map(KeyValue::value));
+            Some(KeyWrite { kind, revision, key: kv.key(), value: kv.value(), previous })
         })
     }
 }

@@ -32,6 +32,8 @@ pub struct MemberReader {
     pub id: MemberId,
     pub name: String,
     pub db_size: Option<Bytes>,
+    /// This says whether the cluster has a NOSPACE alarm.
+    pub is_full: bool,
     pub connection: Box<Connection>,
     /// The limit applies to each call.
     pub timeout: Duration,
@@ -52,7 +54,8 @@ impl KeyReader {
         let connection = Box::pin(self.dialer.connect_to(endpoint, cluster, id)).await.map(Box::new);
         let connection = connection.map_err(|error| KeysError::Member(member.label(), error))?;
         let timeout = self.dialer.options().command_timeout;
-        Ok(MemberReader { id, name: member.label(), db_size: member.db_size(), connection, timeout })
+        let is_full = view.has_no_space();
+        Ok(MemberReader { id, name: member.label(), db_size: member.db_size(), is_full, connection, timeout })
     }
 }
 

@@ -11,11 +11,12 @@ use jiff::Timestamp;
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 
+use super::kept_writes::kept_writes;
 use super::reader::{KeysError, MemberReader};
 use crate::config::{Settings, snapshot_dir};
 use crate::host::HostFiles;
 use crate::model::Bytes;
-use crate::model::keys::{KeyGroup, KeySizes};
+use crate::model::keys::{KeyGroup, KeySizes, WriteReport};
 use crate::model::text::{printable, shell_quoted};
 use crate::ops::Progress;
 use crate::ops::snapshot::stream::download;
@@ -98,8 +99,9 @@ pub async fn read_sizes(
     prefix: Vec<u8>,
     progress: &watch::Sender<Progress>,
 ) -> Result<KeySizes, KeysError> {
-    let (at, id) = (Timestamp::now(), member.id);
+    let (at, id, is_full) = (Timestamp::now(), member.id, member.is_full);
     let read = move |snapshot: &Snapshot| {
+        let kept_writes = is_full.then(|| kept_writes(snapshot, id, &prefix)).transpose()?;
         inspect_groups(snapshot, &prefix).map(|found| KeySizes {
             at,
             member: id,
@@ -118,9 +120,21 @@ pub async fn read_sizes(
                 .map(|(key, count)| (KeyGroup::key(key), count))
                 .collect(),
             leases_without_keys: found.leases_without_keys,
+            kept_writes,
         })
     };
     read_temporary_snapshot(member, directories, progress, read).await
+}
+
+/// Returns the writes to keys with this prefix that no compaction has removed. The member always sends its whole db.
+pub async fn read_kept_writes(
+    member: &MemberReader,
+    directories: TempDirectories,
+    prefix: Vec<u8>,
+) -> Result<WriteReport, KeysError> {
+    let id = member.id;
+    let read = move |snapshot: &Snapshot| kept_writes(snapshot, id, &prefix);
+    read_temporary_snapshot(member, directories, &watch::Sender::default(), read).await
 }
 
 /// Downloads a snapshot, and runs `read` on a thread. The file is gone afterwards.

@@ -1,19 +1,18 @@
-//! Counts writes with a watch on all keys.
+//! Counts writes with a watch.
 //!
 //! A watcher that reads too slowly makes the member buffer events and read them from its disk again. So above its limit the watch
 //! is closed, and a new one starts later at the current revision. The revisions in between are counted as missed.
 
 use std::time::Duration;
 
-use jiff::Timestamp;
 use tokio::time::{Instant, sleep_until};
 
 use super::reader::{KeyReader, KeysError, MemberReader};
+use super::tally::WriteTally;
 use crate::etcd::EtcdError;
-use crate::etcd::ranges::{KeyWrite, WriteKind, WriteStream};
-use crate::kubernetes;
-use crate::model::keys::{GroupSums, KeyLevel, LargestSums, MAX_PATH, WriteCounts, WriteReport, WriterName};
-use crate::model::{Bytes, MemberId, Revision, UntrustedText};
+use crate::etcd::ranges::{WriteKind, WriteStream};
+use crate::kubernetes::PreviousValue;
+use crate::model::{MemberId, Revision};
 
 /// Rates on the dashboard and in recordings are the average of this time.
 pub const REPORT_SPAN: Duration = Duration::from_secs(10);
@@ -21,73 +20,14 @@ pub const REPORT_SPAN: Duration = Duration::from_secs(10);
 const MAX_BYTES: u64 = 16 << 20;
 /// A smaller write counts with this size, which limits the watch to 32,768 writes a second.
 const MIN_WRITE_COST: u64 = 512;
-/// The limit applies to each kind: resources, longer prefixes, keys and writers.
-const MAX_NAMES: usize = 400;
-
-#[derive(Clone, Debug)]
-pub struct WriteTally {
-    pub span: Duration,
-    member: MemberId,
-    missed: u64,
-    groups: GroupSums<WriteCounts>,
-    writers: LargestSums<WriterName, WriteCounts>,
-}
-
-impl Default for WriteTally {
-    fn default() -> Self {
-        let (groups, writers) = (GroupSums::new(MAX_NAMES, MAX_NAMES), LargestSums::new(MAX_NAMES));
-        Self { span: Duration::ZERO, member: MemberId(0), missed: 0, groups, writers }
-    }
-}
-
-impl WriteTally {
-    fn add(&mut self, write: &KeyWrite<'_>) {
-        let mut counts = WriteCounts {
-            creates: (write.kind == WriteKind::Create).into(),
-            updates: (write.kind == WriteKind::Update).into(),
-            deletes: (write.kind == WriteKind::Delete).into(),
-            bytes: Bytes((write.key.len() + write.value.len()) as u64),
-            managers: Vec::new(),
-        };
-        if let Some(manager) = kubernetes::manager(write.value).map(UntrustedText::new) {
-            let resource = KeyLevel::new(b"").group_of(write.key);
-            if resource.is_prefix && resource.path.len() <= MAX_PATH {
-                self.writers.add(&WriterName { manager: manager.clone(), resource }, &counts);
-            }
-            counts.managers = vec![(manager, 1)];
-        }
-        self.groups.add(write.key, &counts);
-    }
-
-    pub fn append(&mut self, later: &Self) {
-        self.span += later.span;
-        self.member = later.member;
-        self.missed = self.missed.saturating_add(later.missed);
-        self.groups.append(&later.groups);
-        self.writers.append(&later.writers);
-    }
-
-    pub fn into_report(self) -> WriteReport {
-        WriteReport {
-            at: Timestamp::now(),
-            span: self.span,
-            member: self.member,
-            total: self.groups.total.clone(),
-            missed: self.missed,
-            is_exact: self.missed == 0 && self.groups.has_all_prefixes() && self.groups.has_all_keys(),
-            groups: self.groups.into_groups(),
-            writers: self.writers.into_sorted().collect(),
-        }
-    }
-}
 
 /// The watch ends when this is dropped.
 #[derive(Debug)]
 pub struct WriteWatcher {
-    /// At most this many bytes of keys and values are read in each second.
+    /// At most this many bytes of keys, values and previous values are read in each second.
     pub max_bytes: u64,
     reader: KeyReader,
-    /// Other keys are not counted. They are still watched, because only then does a gap in the revisions mean missed writes.
+    /// Other keys are not watched, because the user may lack the right to read them. A gap also counts their revisions as missed.
     prefix: Vec<u8>,
     watch: Option<(MemberReader, WriteStream)>,
     /// These are the writes since the last result.
@@ -125,15 +65,19 @@ impl WriteWatcher {
             for write in batch.writes() {
                 // This happens only between revisions: the delete of a prefix is one revision, and the number of its remaining keys is unknown.
                 is_at_limit =
-                    cost >= self.max_bytes && self.position.is_some_and(|(_, last)| last != write.revision);
+                    cost >= self.max_bytes && self.position.is_some_and(|(_, last)| last < write.revision);
                 if is_at_limit {
                     break;
                 }
-                cost += ((write.key.len() + write.value.len()) as u64).max(MIN_WRITE_COST);
-                if write.key.starts_with(&self.prefix) {
-                    self.tally.add(&write);
-                }
-                self.position = self.position.map(|(since, _)| (since, write.revision));
+                let size = write.key.len() + write.value.len() + write.previous.unwrap_or_default().len();
+                cost += (size as u64).max(MIN_WRITE_COST);
+                let previous = match write.kind {
+                    WriteKind::Create => PreviousValue::Absent,
+                    _ => write.previous.map_or(PreviousValue::Unknown, PreviousValue::Value),
+                };
+                self.tally.add(write.key, previous, (write.kind != WriteKind::Delete).then_some(write.value));
+                // Deletes can arrive after later puts.
+                self.position = self.position.map(|(since, last)| (since, last.max(write.revision)));
             }
         }
         self.tally.member = member.id;
@@ -158,8 +102,11 @@ impl WriteWatcher {
     }
 
     async fn start_watch(&mut self, member: MemberReader) -> Result<(MemberReader, WriteStream), KeysError> {
-        let (stream, start) =
-            member.connection.watch_writes(member.timeout).await.map_err(|e| member.error(e))?;
+        let (stream, start) = member
+            .connection
+            .watch_writes(&self.prefix, member.timeout)
+            .await
+            .map_err(|e| member.error(e))?;
         let (since, last) = self.position.unwrap_or((Instant::now(), start));
         self.tally.missed += u64::try_from(start.0.saturating_sub(last.0)).unwrap_or_default();
         self.position = Some((since, start));

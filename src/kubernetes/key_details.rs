@@ -5,7 +5,7 @@ use std::fmt;
 use itertools::Itertools;
 use serde::Serialize;
 
-use super::metadata::{DecodedValue, ObjectMetadata, decode};
+use super::metadata::{DecodedValue, FieldManager, ObjectMetadata, decode};
 use crate::model::stored_key::StoredKey;
 use crate::model::{Bytes, Revision, UntrustedText, units};
 
@@ -67,7 +67,11 @@ impl KeyDetails {
     }
 }
 
-fn object_fields(object: &ObjectMetadata) -> [(&'static str, String); 11] {
+fn object_fields(object: &ObjectMetadata) -> [(&'static str, String); 9] {
+    let manager = |m: &FieldManager| match m.time {
+        Some(time) => format!("{} ({time})", m.name),
+        None => format!("{} (no time)", m.name),
+    };
     [
         ("kind", format!("{} ({})", object.kind, object.api_version)),
         ("namespace", list(&object.namespace)),
@@ -77,9 +81,7 @@ fn object_fields(object: &ObjectMetadata) -> [(&'static str, String); 11] {
         ("deletion time", list(object.deletion_timestamp)),
         ("owners", list(&object.owners)),
         ("finalizers", list(&object.finalizers)),
-        ("last writer", list(object.manager())),
-        ("last write", list(object.managers.first().and_then(|m| m.time))),
-        ("managers", list(object.managers.iter().map(|m| &m.name).unique())),
+        ("managers", list(object.managers.iter().map(manager))),
     ]
 }
 

@@ -3,10 +3,12 @@
 use std::fmt;
 use std::marker::PhantomData;
 
+use crc32c::crc32c;
 use itertools::Itertools;
 use jiff::Timestamp;
 use serde::de::{Error, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
+use serde_json::value::RawValue;
 
 use super::envelope::{Envelope, read_time, select_fields};
 use crate::model::UntrustedText;
@@ -14,7 +16,7 @@ use crate::model::protobuf::{WireValue, fields};
 
 /// Longer texts are cut to this many bytes. The longest valid ones are names (253) and finalizers (317).
 const MAX_TEXT: usize = 320;
-/// The limit is in characters. The API server has the same limit for the name of a manager.
+/// The limit is in bytes. The API server has the same limit for the name of a manager.
 const MAX_MANAGER: usize = 128;
 /// A value with more managers, owners or finalizers counts as unknown.
 const MAX_ITEMS: usize = 10_000;
@@ -49,8 +51,17 @@ pub struct ObjectMetadata {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct FieldManager {
     pub name: UntrustedText,
-    /// This client last changed a field at this time, which has whole seconds.
+    /// This client last changed a field at this time, which has whole seconds. Entries of the scale subresource have none.
     pub time: Option<Timestamp>,
+    /// This checksum tells the entries of one client apart.
+    #[serde(skip)]
+    identity: u32,
+    /// This is a checksum of the names of the fields that the entry owns.
+    #[serde(skip)]
+    pub(super) fields: u32,
+    /// This is the index in `managedFields`.
+    #[serde(skip)]
+    pub(super) position: usize,
 }
 
 pub fn decode(value: &[u8]) -> DecodedValue {
@@ -61,21 +72,22 @@ pub fn decode(value: &[u8]) -> DecodedValue {
     read_metadata(value).map_or(DecodedValue::Unknown, |object| DecodedValue::Object(Box::new(object)))
 }
 
-/// Returns [`ObjectMetadata::manager`] of a stored value, or `None` if the value is encrypted or unknown.
-pub fn manager(value: &[u8]) -> Option<String> {
-    read_metadata(value)?.manager()
-}
+impl FieldManager {
+    /// `identity` is the operation, the API version and the subresource.
+    fn new(
+        name: &[u8],
+        time: Option<Timestamp>,
+        identity: [&[u8]; 3],
+        fields: &[u8],
+        position: usize,
+    ) -> Self {
+        let identity = crc32c(&identity.join(&0));
+        let name = text(&name[..name.len().min(MAX_MANAGER)]);
+        Self { name, time, identity, fields: crc32c(fields), position }
+    }
 
-impl ObjectMetadata {
-    /// Returns the client that last changed a field. Safe to print, and at most 128 characters long.
-    ///
-    /// The API server sorts entries of the same second by name, so it is unknown which of them wrote last. The result
-    /// then names all of them: `kube-scheduler or kubelet`. A write that only removes fields updates no entry.
-    pub fn manager(&self) -> Option<String> {
-        let time = self.managers.first()?.time;
-        let newest = self.managers.iter().take_while(|m| m.time == time);
-        let names = newest.map(|m| &m.name).filter(|name| !name.is_empty()).dedup().join(" or ");
-        (!names.is_empty()).then(|| names.chars().take(MAX_MANAGER).collect())
+    pub(super) fn is_same_entry(&self, other: &Self) -> bool {
+        self.name == other.name && self.identity == other.identity
     }
 }
 
@@ -104,8 +116,9 @@ fn from_protobuf(value: &[u8]) -> Option<ObjectMetadata> {
             }
             14 => object.finalizers.push(text(bytes)),
             17 => {
-                let [name, time] = select_fields(bytes, [1, 4])?;
-                object.managers.push(FieldManager { name: text(name), time: read_time(time) });
+                let [name, operation, version, time, owned, part] = select_fields(bytes, [1, 2, 3, 4, 7, 8])?;
+                let (identity, position) = ([operation, version, part], object.managers.len());
+                object.managers.push(FieldManager::new(name, read_time(time), identity, owned, position));
             }
             _ => {}
         }
@@ -146,16 +159,24 @@ struct JsonOwner {
     name: String,
 }
 
-#[derive(Deserialize)]
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
 struct JsonManager {
-    #[serde(default)]
     manager: String,
+    operation: String,
+    api_version: String,
+    subresource: String,
     time: Option<Timestamp>,
+    fields_v1: Option<Box<RawValue>>,
 }
 
 fn from_json(value: &[u8]) -> Option<ObjectMetadata> {
     let JsonObject { api_version, kind, metadata } = serde_json::from_slice(value).ok()?;
-    let managers = metadata.managed_fields.iter();
+    let managers = metadata.managed_fields.iter().enumerate().map(|(position, m)| {
+        let identity = [&m.operation, &m.api_version, &m.subresource].map(String::as_bytes);
+        let owned = m.fields_v1.as_deref().map_or("", RawValue::get);
+        FieldManager::new(m.manager.as_bytes(), m.time, identity, owned.as_bytes(), position)
+    });
     Some(ObjectMetadata {
         api_version: optional_text(api_version)?,
         kind: optional_text(kind)?,
@@ -166,7 +187,7 @@ fn from_json(value: &[u8]) -> Option<ObjectMetadata> {
         deletion_timestamp: metadata.deletion_timestamp,
         owners: metadata.owner_references.iter().map(|o| text(format!("{}/{}", o.kind, o.name))).collect(),
         finalizers: metadata.finalizers.iter().map(text).collect(),
-        managers: managers.map(|m| FieldManager { name: text(&m.manager), time: m.time }).collect(),
+        managers: managers.collect(),
     })
 }
 

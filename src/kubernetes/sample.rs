@@ -6,7 +6,8 @@ use super::envelope::MAGIC;
 use crate::model::protobuf::{bytes_field, varint_field};
 
 /// Returns an object that has only metadata, and that `manager` changed at `time`. An annotation fills it to `size` bytes,
-/// or rarely up to 4 fewer. The smallest object has about 200 bytes.
+/// or rarely up to 4 fewer. The smallest object has about 200 bytes. The annotation starts with the fraction of the second,
+/// because each real write changes a field.
 pub fn sample_object(
     kind: &str,
     namespace: &str,
@@ -32,7 +33,9 @@ pub fn sample_object(
     ]
     .concat();
     let encode = |padding: usize| {
-        let annotation = [bytes_field(1, "padding"), bytes_field(2, vec![b'x'; padding])].concat();
+        let mut filler = format!("{:09}", time.subsec_nanosecond()).into_bytes();
+        filler.resize(filler.len() + padding, b'x');
+        let annotation = [bytes_field(1, "padding"), bytes_field(2, filler)].concat();
         let metadata = [
             bytes_field(1, name),
             bytes_field(3, namespace),

@@ -23,27 +23,39 @@ fn sample_object_has_its_size_and_metadata() {
         let DecodedValue::Object(object) = decode(&value) else { panic!("{value:?}") };
         assert_eq!((object.kind.raw(), object.name.raw()), ("Pod", "web-1"));
         assert_eq!(object.namespace, Some("shop".into()));
-        assert_eq!(manager(&value).unwrap(), "kubelet");
+        assert_eq!(writer(PreviousValue::Absent, &value).unwrap(), "kubelet");
+    }
+}
+
+fn writer(previous: PreviousValue<'_>, value: &[u8]) -> Option<String> {
+    match attribute_write(previous, value) {
+        Attribution::Writer { name, .. } => Some(name.to_string()),
+        _ => None,
     }
 }
 
 #[test]
-fn manager_names_all_clients_of_the_newest_second() {
+fn only_one_renewed_entry_names_the_writer() {
+    let before = custom_resource(&[("a", 1), ("b", 3)]);
     for (managers, expected) in [
-        (&[("a", 1), ("b", 3), ("c", 2)][..], Some("b")),
-        (&[("c", 3), ("b", 1), ("a", 3)], Some("a or c")),
-        (&[("a", 3), ("a", 3)], Some("a")),
-        (&[("a", 1), ("", 3)], None),
+        (&[("a", 3), ("b", 3)][..], Some("a")),
+        (&[("a", 1), ("b", 3), ("c", 3)], Some("c")),
+        (&[("a", 4), ("before-first-apply", 4)], Some("a")),
+        (&[("a", 1), ("b", 3)], None),
+        (&[("a", 4), ("b", 4)], None),
+        (&[("restored", 2)], None),
+        (&[("", 4)], None),
         (&[], None),
     ] {
-        assert_eq!(manager(&custom_resource(managers)).as_deref(), expected);
+        let name = writer(PreviousValue::Value(&before), &custom_resource(managers));
+        assert_eq!(name.as_deref(), expected, "{managers:?}");
     }
 }
 
 #[test]
 fn hostile_manager_is_escaped_and_cut() {
-    let name = manager(&pod(&"\x1b[2J".repeat(1_000), 0)).unwrap();
-    assert!(name.len() == 128 && !name.contains('\x1b'), "{name:?}");
+    let name = writer(PreviousValue::Absent, &pod(&"\x1b[2J".repeat(1_000), 0)).unwrap();
+    assert_eq!(name, "\\x1b[2J".repeat(32));
 }
 
 #[test]

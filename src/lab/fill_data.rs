@@ -131,8 +131,8 @@ pub async fn fill_for_maintenance(cluster: &LabCluster) -> ActionResult {
 
 /// Writes 8 MiB of old revisions. Large values need few puts.
 pub(super) async fn fill_as_operator(connection: &Connection, name: &str) -> ActionResult {
-    let (key, value) = operator_object(name, LARGE_VALUE as u64);
     for _ in 0..32 {
+        let (key, value) = operator_object(name, LARGE_VALUE as u64);
         retry(|| async { connection.put(&permit(), &key, &value).await }).await?;
     }
     Ok(())

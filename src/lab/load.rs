@@ -153,9 +153,10 @@ impl KeyGenerator {
                 object("Lease", "kube-node-lease", &format!("node-{:02}", self.random(20)), "kubelet", 330)
             }
             (_, 4..7) => {
-                let (namespace, name) =
-                    (format!("team-{}", self.random(8)), format!("app-{:03}", self.random(40)));
-                let manager = if choice == 4 { "kube-controller-manager" } else { "kubelet" };
+                let (namespace, number) = (format!("team-{}", self.random(8)), self.random(40));
+                // Two managers that replace each other in one object would be a fight.
+                let manager = if number % 3 == 0 { "kube-controller-manager" } else { "kubelet" };
+                let name = format!("app-{number:03}");
                 object("Pod", &namespace, &name, manager, 1_500 + self.random(5_000))
             }
             (_, 7..9) => event(self.step),

@@ -346,6 +346,10 @@ impl ClusterView {
         known.max_by(|a, b| a.0.share_of(a.1).total_cmp(&b.0.share_of(b.1)))
     }
 
+    pub(crate) fn has_no_space(&self) -> bool {
+        self.alarm_member_ids(AlarmKind::NoSpace).next().is_some()
+    }
+
     /// Returns whether a NOSPACE alarm is out of date: every db is below its quota, even where the alarm was raised.
     pub(crate) fn is_below_quota_again(&self) -> bool {
         let is_known =

@@ -5,11 +5,13 @@ mod kubernetes;
 mod level;
 mod report;
 mod sums;
+mod writes;
 
 pub use group::{
     KUBERNETES_ROOTS, KeyGroup, LARGE_RESOURCES, key_after_prefix, prefix_end, resource_name, successor,
 };
 pub use kubernetes::{has_api_server_format, is_kubernetes_object, namespace_root};
 pub use level::KeyLevel;
-pub use report::{GroupSizes, KeyCounts, KeyReport, KeySizes, WriteCounts, WriteReport, WriterName};
+pub use report::{GroupSizes, KeyCounts, KeyReport, KeySizes, WriteReport};
 pub use sums::{GroupSums, LargestSums, MAX_PATH, Summable, share};
+pub use writes::{MAX_CANDIDATES, UNKNOWN_WRITER, UnknownCause, WriteCounts, WriterName};

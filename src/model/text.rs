@@ -123,6 +123,16 @@ pub fn is_dangerous(c: char) -> bool {
             | '\u{e0000}'..='\u{e0fff}')
 }
 
+/// Replaces the middle of a text that has more than `max` characters with `...`.
+pub fn shortened(text: &str, max: usize) -> String {
+    let length = text.chars().count();
+    if length <= max {
+        return text.to_owned();
+    }
+    let half = max.saturating_sub(3) / 2;
+    text.chars().take(half).chain("...".chars()).chain(text.chars().skip(length - half)).collect()
+}
+
 pub fn hex(bytes: &[u8]) -> String {
     bytes.iter().fold(String::new(), |hex, b| hex + &format!("{b:02x}"))
 }

@@ -281,7 +281,9 @@ impl Anonymiser {
             Value::String(text) if field == "key_path" => {
                 *text = hide_key_path(text, |part| self.number("key", &part.into()));
             }
-            Value::String(text) if matches!(field, "manager" | "managers") => {
+            Value::String(text)
+                if matches!(field, "manager" | "managers" | "manager_bytes" | "takeovers" | "candidates") =>
+            {
                 if !is_public_manager(text) {
                     *text = format!("writer-{}", self.number("writer", &text.as_str().into()));
                 }

@@ -1,9 +1,10 @@
 //! Decides which parts of keys and which writers are private. Names that every Kubernetes cluster has are not.
 
-use crate::model::keys::{KUBERNETES_ROOTS, LARGE_RESOURCES};
+use crate::model::keys::{KUBERNETES_ROOTS, LARGE_RESOURCES, UNKNOWN_WRITER};
 
 pub(super) fn is_public_manager(name: &str) -> bool {
-    ["kubelet", "kube-apiserver", "kube-controller-manager", "kube-scheduler", "kubectl"].contains(&name)
+    ["kubelet", "kube-apiserver", "kube-controller-manager", "kube-scheduler", "kubectl", UNKNOWN_WRITER]
+        .contains(&name)
 }
 
 /// The separators stay, so that the result has the same groups. `number` gives the same number for the same part.

@@ -132,6 +132,39 @@ pub fn diff(
     Ok(sums)
 }
 
+/// This is a put or a delete that no compaction has removed.
+#[derive(Clone, Copy)]
+pub struct KeptChange<'a> {
+    pub key: &'a [u8],
+    /// A delete has no value.
+    pub value: Option<&'a [u8]>,
+    pub is_create: bool,
+    /// The snapshot has no later change of this key.
+    pub is_newest: bool,
+}
+
+/// Calls `visit` for each change of the keys with this prefix, the oldest first.
+pub fn visit_history(
+    snapshot: &Snapshot,
+    prefix: &[u8],
+    mut visit: impl FnMut(KeptChange<'_>) + Send,
+) -> Result<(), Damage> {
+    let (newest, walker) = (NewestChanges::read(snapshot), TreeWalker::new(snapshot, false));
+    let mut visit_leaf = |leaf: &Leaf<'_>| {
+        let changes = leaf.elements().flatten();
+        let changes =
+            changes.filter_map(|entry| RevisionKey::read(entry.key).zip(KeyValue::read(entry.value)));
+        for (at, kv) in changes.filter(|(_, kv)| has_prefix(kv, prefix)) {
+            let (value, is_newest) = ((!at.tombstone).then_some(kv.value), newest.get(kv.key).is_at(at));
+            visit(KeptChange { key: kv.key, value, is_create: kv.version == 1, is_newest });
+        }
+    };
+    for bucket in walker.buckets().iter().filter(|bucket| bucket.name == b"key") {
+        walker.visit_bucket_in_order(bucket, &mut visit_leaf);
+    }
+    walker.finish()
+}
+
 /// `etcdutl snapshot restore --bump-revision` writes an empty key, which no client can see.
 fn has_prefix(kv: &KeyValue<'_>, prefix: &[u8]) -> bool {
     !kv.key.is_empty() && kv.key.starts_with(prefix)

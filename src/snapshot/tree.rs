@@ -229,6 +229,16 @@ impl<'a> TreeWalker<'a> {
         });
     }
 
+    /// Visits all leaves of a bucket in the order of their keys, on this thread.
+    pub(super) fn visit_bucket_in_order(&self, bucket: &Bucket, visitor: &mut impl LeafVisitor) {
+        match &bucket.root {
+            BucketRoot::Inline(page) => self.visit_inline_bucket(page, &bucket.name, visitor),
+            BucketRoot::Tree(root) => {
+                self.visit_subtree(&mut self.snapshot.reader(), Subtree::from_root(*root), visitor);
+            }
+        }
+    }
+
     /// Reads the branches and the last leaf of a bucket. Of the other leaves it only checks that the file has them, and that each
     /// has one parent.
     pub(super) fn check_branches(&self, bucket: &Bucket) {

@@ -1,6 +1,7 @@
 //! etcdtop on a kubeadm control plane. `make test-kubernetes` runs these tests.
 
 mod laptop;
+mod writers;
 
 use serde_json::Value;
 
@@ -56,6 +57,12 @@ fn kubeconfig_is_enough_on_a_laptop() {
     laptop::check_rights_and_secret(nodes, laptop);
     laptop::check_stateful_set(nodes, laptop);
     laptop::check_outages(nodes, laptop);
+}
+
+#[test]
+#[ignore = "needs Kubernetes: make test-kubernetes"]
+fn real_clients_are_named_only_on_evidence() {
+    writers::check_writers(&ControlPlane::start(3).nodes);
 }
 
 /// Follows the comment in `assets/kubernetes/secret/kustomization.yaml`.

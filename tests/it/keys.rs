@@ -1,5 +1,6 @@
 //! Counts, sizes and differences of keys on real clusters.
 
+mod culprits;
 mod screen;
 mod writers;
 

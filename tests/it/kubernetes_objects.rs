@@ -4,7 +4,7 @@ use std::io::{BufRead, BufReader};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use etcdtop::kubernetes::{DecodedValue, decode, decode_object, manager, remove_server_fields, to_yaml};
+use etcdtop::kubernetes::{DecodedValue, decode, decode_object, remove_server_fields, to_yaml};
 use etcdtop::model::text::printable_lines;
 use flate2::read::GzDecoder;
 use itertools::Itertools;
@@ -82,7 +82,7 @@ fn metadata_and_manager_match_the_api_server() {
             json!([o.kind, o.namespace, o.name, o.uid, o.created_at]),
             json!([real.json["kind"], m["namespace"], m["name"], m["uid"], m["creationTimestamp"]])
         );
-        assert_eq!(manager(&real.value), Some(real.manager), "{}", real.key);
+        assert_eq!(o.managers[0].name.raw(), real.manager, "{}", real.key);
     }
     assert_eq!(decode(&real_object(ENCRYPTED_KIND).value), DecodedValue::Encrypted("aescbc:v1:key1".into()));
 }

@@ -147,11 +147,11 @@ async fn measure_writers() -> Result<()> {
         let (mut kv, hot_writes, is_hot) = (client.kv_client(), Arc::clone(&hot_writes), worker < 12);
         let (resource, manager, keys) =
             if is_hot { ("configmaps", "hot-operator", 5) } else { ("pods", "kubelet", 5_000) };
-        let value = sample_object("Pod", "shop", "web", manager, jiff::Timestamp::now(), 2_000);
         load.spawn(async move {
             let mut ticks = interval(Duration::from_millis(50));
             for first in (0..keys).step_by(5).cycle() {
                 ticks.tick().await;
+                let value = sample_object("Pod", "shop", "web", manager, jiff::Timestamp::now(), 2_000);
                 let put =
                     |i| TxnOp::put(format!("/registry/{resource}/team-{worker}/{i}"), value.clone(), None);
                 if kv.txn(Txn::new().and_then((first..first + 5).map(put).collect::<Vec<_>>())).await.is_ok()

@@ -5,7 +5,8 @@ use std::os::unix::ffi::OsStrExt;
 use std::time::Duration;
 
 use clap::Args;
-use color_eyre::Result;
+use color_eyre::{Report, Result};
+use itertools::Itertools;
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
@@ -14,13 +15,14 @@ use crate::cli::connect::output_format;
 use crate::cli::exit::Exit;
 use crate::cli::global_args::GlobalArgs;
 use crate::cli::output::key_groups::GroupRows;
-use crate::cli::output::{self, or_dash, print_result, section, table};
+use crate::cli::output::{self, MAX_NAME, or_dash, print_result, table};
 use crate::cli::runtime::wait_for_end_without_suspend;
-use crate::config::{OutputFormat, parse_positive_duration};
+use crate::config::{OutputFormat, Settings, parse_positive_duration};
 use crate::dashboard::terminal::Signals;
 use crate::diagnose::DiagnosisInput;
-use crate::keys::{WriteTally, WriteWatcher};
-use crate::model::keys::{KeyLevel, WriteCounts, WriteReport, share};
+use crate::keys::{KeyReader, KeysError, TempDirectories, WriteTally, WriteWatcher, read_kept_writes};
+use crate::model::keys::{KeyLevel, UnknownCause, WriteCounts, WriteReport, WriterName, share};
+use crate::model::text::shortened;
 use crate::model::units::{percent, span, thousands};
 use crate::model::{Bytes, ClusterView, UntrustedText};
 use crate::poll::history::ClusterHistory;
@@ -41,19 +43,36 @@ pub struct WritersArgs {
 #[derive(Serialize)]
 struct WritersJson {
     #[serde(flatten)]
-    keys: KeysJson<WritesJson>,
+    watched: ReportJson,
     seconds: f64,
     missed_revisions: u64,
-    writers: Vec<NamedWritesJson>,
-    most_written: Vec<NamedWritesJson>,
+    kept_revisions: Option<ReportJson>,
     findings: Vec<KeyFindingJson>,
 }
 
 #[derive(Serialize)]
-struct NamedWritesJson {
+struct ReportJson {
+    #[serde(flatten)]
+    keys: KeysJson<WritesJson>,
+    writers: Vec<WriterJson>,
+    most_written: Vec<WrittenKeyJson>,
+}
+
+#[derive(Serialize)]
+struct WriterJson {
     path: String,
     #[serde(flatten)]
     writes: WritesJson,
+    unknown_cause: Option<UnknownCause>,
+    candidates: Vec<UntrustedText>,
+}
+
+#[derive(Serialize)]
+struct WrittenKeyJson {
+    path: String,
+    #[serde(flatten)]
+    writes: WritesJson,
+    rivals: Vec<UntrustedText>,
 }
 
 #[derive(Serialize)]
@@ -76,19 +95,44 @@ pub(in crate::cli) fn run(global: &GlobalArgs, args: &WritersArgs) -> Result<Exi
     with_reader(global, async |settings, reader| {
         let mut signals = Signals::listen()?;
         output::start(None);
-        let mut tally = WriteTally::default();
+        let (mut tally, mut kept) = (WriteTally::default(), None);
         let watcher = WriteWatcher::new(reader.clone(), args.prefix.as_bytes());
+        let read = async {
+            let exit = watch(watcher, args.duration, &mut tally).await?;
+            if reader.poll.view().has_no_space() {
+                match read_kept(&reader, settings, args).await {
+                    Ok(report) => kept = Some(report),
+                    Err(error) => stderr_line!("etcdtop: warning: cannot read the kept revisions: {error}"),
+                }
+            }
+            Ok::<_, Report>(exit)
+        };
         // A suspended program would be a slow watcher.
         let exit = tokio::select! {
             signal = wait_for_end_without_suspend(&mut signals) => Exit::Signal(signal),
-            exit = watch(watcher, args.duration, &mut tally) => exit?,
+            exit = read => exit?,
         };
         output::keep_signals(signals, matches!(exit, Exit::Signal(_)));
         if !tally.span.is_zero() {
-            print_report(&tally.into_report(), args, output_format(settings), &reader.poll.view())?;
+            let (report, view) = (tally.into_report(), reader.poll.view());
+            print_reports(&report, kept.as_ref(), args, output_format(settings), &view)?;
         }
         Ok(exit)
     })
+}
+
+async fn read_kept(
+    reader: &KeyReader,
+    settings: &Settings,
+    args: &WritersArgs,
+) -> Result<WriteReport, KeysError> {
+    let member = reader.connect().await?;
+    let size = member.db_size.map_or_else(String::new, |size| format!(" ({size})"));
+    stderr_line!(
+        "etcdtop: NOSPACE stops all puts, so a snapshot of {}{size} must show who wrote",
+        member.name
+    );
+    read_kept_writes(&member, TempDirectories::from_settings(settings), args.prefix.as_bytes().to_vec()).await
 }
 
 async fn watch(mut watcher: WriteWatcher, duration: Duration, tally: &mut WriteTally) -> Result<Exit> {
@@ -114,62 +158,91 @@ async fn watch(mut watcher: WriteWatcher, duration: Duration, tally: &mut WriteT
     Ok(exit)
 }
 
-fn print_report(
+fn print_reports(
     report: &WriteReport,
+    kept: Option<&WriteReport>,
     args: &WritersArgs,
     format: OutputFormat,
     view: &ClusterView,
 ) -> Result<()> {
+    let mut text = format!("watch on {} for {}", view.name_of(report.member), span(report.span));
+    let (tables, watched) = format_report(report, args, format);
+    if kept.is_some() && report.total.writes() == 0 {
+        text += ": no writes\n";
+    } else {
+        text += &format!("; all numbers are per second\n\n{tables}");
+    }
+    let kept_revisions = kept.map(|kept| {
+        let (tables, json) = format_report(kept, args, format);
+        text += &format!(
+            "\nrevisions that {} has kept; all numbers are sums\n\n{tables}",
+            view.name_of(kept.member)
+        );
+        json
+    });
+    let history = ClusterHistory::default();
+    let mut input = DiagnosisInput::new(view, &history);
+    // The rules need the writes to all keys.
+    if args.prefix.is_empty() {
+        (input.writes, input.kept_writes) = (Some(report), kept);
+    }
+    let findings = findings(&input);
+    text += &format_findings(&findings);
+    let (seconds, missed_revisions) = (report.span.as_secs_f64(), report.missed);
+    print_result(format, &text, &WritersJson { watched, seconds, missed_revisions, kept_revisions, findings })
+}
+
+/// The tables have rates for a watch, and sums for kept revisions, which have no time.
+fn format_report(report: &WriteReport, args: &WritersArgs, format: OutputFormat) -> (String, ReportJson) {
     let level = KeyLevel::from_sums(args.prefix.as_bytes(), &report.groups, &report.total);
     let rows = GroupRows::new(&level, &report.groups, &report.total, args.limit, format);
-    let rate = |count| report.format_rate(count);
-    let bytes = |counts: &WriteCounts| report.byte_rate(counts).to_string();
-    let mut text = format!(
-        "watch on {} for {}; all numbers are per second\n\n",
-        view.name_of(report.member),
-        span(report.span)
-    );
-    text += &rows.format_table(["WRITES", "CREATES", "UPDATES", "DELETES", "BYTES"], |c| {
-        [rate(c.writes()), rate(c.creates), rate(c.updates), rate(c.deletes), bytes(c)]
+    let has_rates = !report.span.is_zero();
+    let number = |count| if has_rates { report.format_rate(count) } else { thousands(count) };
+    let bytes = |c: &WriteCounts| if has_rates { report.byte_rate(c) } else { c.bytes }.to_string();
+    let mut text = rows.format_table(["WRITES", "CREATES", "UPDATES", "DELETES", "BYTES"], |c| {
+        [number(c.writes()), number(c.creates), number(c.updates), number(c.deletes), bytes(c)]
     });
     if report.missed > 0 {
         text += &format!(
-            "Not in these numbers: {} revisions ({}/s), because the watch was at its limit or interrupted.\n",
+            "Not in these numbers: {} revisions of any key ({}/s), because the watch was at its limit or interrupted.\n",
             thousands(report.missed),
-            rate(report.missed)
+            number(report.missed)
         );
     }
-    let writers = report.writers.iter().take(TOP_ROWS).map(|(writer, c)| {
-        let part = percent(share(c.writes(), report.total.writes()));
-        [writer.manager.to_string(), writer.resource.label(), rate(c.writes()), bytes(c), part]
+    let writers = report.writers.iter().take(TOP_ROWS);
+    let resource = |writer: &WriterName| shortened(&writer.resource.label(), MAX_NAME);
+    let cells = writers.clone().map(|(writer, c)| {
+        let [of_writes, of_bytes] =
+            [share(c.writes(), report.total.writes()), c.bytes.share_of(report.total.bytes)].map(percent);
+        [writer.label(), resource(writer), number(c.writes()), of_writes, bytes(c), of_bytes]
     });
-    if writers.len() > 0 {
-        text +=
-            &format!("\n{}", table(&["WRITER", "RESOURCE", "WRITES", "BYTES", "SHARE"], writers, &[2, 3, 4]));
+    if cells.len() > 0 {
+        let head = ["WRITER", "RESOURCE", "WRITES", "OF WRITES", "BYTES", "OF BYTES"];
+        text += &format!("\n{}", table(&head, cells, &[2, 3, 4, 5]));
     }
-    let keys: Vec<_> = report.groups.iter().filter(|(group, _)| !group.is_prefix).take(TOP_ROWS).collect();
-    let cells =
-        keys.iter().map(|(key, c)| [key.to_string(), rate(c.writes()), bytes(c), or_dash(c.main_writer())]);
-    text += &section(["MOST WRITTEN KEYS", "WRITES", "BYTES", "WRITER"], cells);
-    let history = ClusterHistory::default();
-    // The rules need the writes to all keys.
-    let of_all_keys = args.prefix.is_empty().then_some(report);
-    let findings = findings(&DiagnosisInput { writes: of_all_keys, ..DiagnosisInput::new(view, &history) });
-    text += &format_findings(&findings);
-    let writers = report.writers.iter().map(|(writer, counts)| NamedWritesJson {
-        path: writer.resource.to_string(),
-        writes: WritesJson { writer: Some(writer.manager.clone()), ..counts.into() },
+    for (writer, counts) in writers {
+        if let Some(cause) = writer.cause {
+            text += &format!("Unknown writer of {}: {}.\n", resource(writer), cause.explain(counts));
+        }
+    }
+    let keys = report.groups.iter().filter(|(group, _)| !group.is_prefix).take(TOP_ROWS).collect_vec();
+    let cells = keys.iter().map(|(key, c)| {
+        [shortened(&key.to_string(), MAX_NAME), number(c.writes()), bytes(c), or_dash(c.describe_writers())]
     });
-    let json = WritersJson {
-        keys: KeysJson { member_id: report.member, rows: rows.map(|counts| (&counts).into()) },
-        seconds: report.span.as_secs_f64(),
-        missed_revisions: report.missed,
-        writers: writers.collect(),
-        most_written: keys
-            .iter()
-            .map(|(key, c)| NamedWritesJson { path: key.to_string(), writes: c.into() })
-            .collect(),
-        findings,
-    };
-    print_result(format, &text, &json)
+    if cells.len() > 0 {
+        text += &format!("\n{}", table(&["MOST WRITTEN KEYS", "WRITES", "BYTES", "WRITER"], cells, &[1, 2]));
+    }
+    let writers = report.writers.iter().map(|(writer, counts)| WriterJson {
+        path: writer.resource.to_string(),
+        writes: WritesJson { writer: writer.known_manager().cloned(), ..counts.into() },
+        unknown_cause: writer.cause,
+        candidates: counts.main_candidates().cloned().collect(),
+    });
+    let most_written = keys.iter().map(|(key, counts)| WrittenKeyJson {
+        path: key.to_string(),
+        writes: counts.into(),
+        rivals: counts.rivals().into_iter().cloned().collect(),
+    });
+    let keys = KeysJson { member_id: report.member, rows: rows.map(|counts| (&counts).into()) };
+    (text, ReportJson { keys, writers: writers.collect(), most_written: most_written.collect() })
 }

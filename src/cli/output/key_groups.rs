@@ -2,9 +2,10 @@
 
 use serde::Serialize;
 
-use super::table::table;
+use super::table::{MAX_NAME, table};
 use crate::config::OutputFormat;
-use crate::model::keys::{KeyGroup, KeyLevel, Summable};
+use crate::model::keys::{KeyGroup, KeyLevel, MAX_PATH, Summable};
+use crate::model::text::shortened;
 
 const DEFAULT_TABLE_ROWS: usize = 50;
 
@@ -63,7 +64,7 @@ impl<T: Summable> GroupRows<T> {
         let others = (self.others.weight() > 0).then_some(("OTHERS", &self.others, ""));
         let rows = groups.chain(others).chain([("TOTAL", &self.total, "")]);
         let rows = rows.map(|(name, values, path)| {
-            [&[name.to_owned()], &cells(values)[..], &[path.to_owned()]].concat()
+            [&[shortened(name, MAX_NAME)], &cells(values)[..], &[shortened(path, MAX_PATH)]].concat()
         });
         let head: Vec<_> = [self.title].into_iter().chain(head).chain(has_paths.then_some("PATH")).collect();
         table(&head, rows, &(1..=N).collect::<Vec<_>>())

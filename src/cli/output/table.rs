@@ -5,7 +5,10 @@ use std::fmt::Display;
 use itertools::Itertools;
 use unicode_width::UnicodeWidthStr;
 
-use crate::model::text::printable;
+use crate::model::text::{printable, shortened};
+
+/// The limit is in characters. A key can have a megabyte, and each row of its table would be as wide.
+pub(in crate::cli) const MAX_NAME: usize = 100;
 
 /// The cell of a value that may be unknown.
 pub(in crate::cli) fn or_dash(value: Option<impl Display>) -> String {
@@ -36,11 +39,15 @@ pub(in crate::cli) fn table(
     out
 }
 
-/// An empty line and a table with numbers after its first column. Empty if there are no rows.
+/// An empty line and a table with numbers after its first column, which is shortened. Empty if there are no rows.
 pub(in crate::cli) fn section<const N: usize>(
     head: [&str; N],
     rows: impl ExactSizeIterator<Item = [String; N]>,
 ) -> String {
+    let rows = rows.map(|mut row| {
+        row[0] = shortened(&row[0], MAX_NAME);
+        row
+    });
     if rows.len() == 0 { String::new() } else { format!("\n{}", table(&head, rows, &[1, 2, 3, 4])) }
 }
 

@@ -30,6 +30,8 @@ struct ResourceSummary {
     writes: u64,
     bytes: Bytes,
     writer: Option<String>,
+    #[serde(skip)]
+    writers_text: String,
 }
 
 impl Default for RecordedWrites {
@@ -56,6 +58,7 @@ impl RecordedWrites {
                 writes: counts.writes(),
                 bytes: counts.bytes,
                 writer: counts.main_writer().map(ToString::to_string),
+                writers_text: counts.describe_writers().unwrap_or_default(),
             });
         let Self { seconds, total, missed: missed_revisions, .. } = self;
         (seconds > 0.0).then(|| WritesSummary {
@@ -81,7 +84,7 @@ impl WritesSummary {
                 thousands(r.writes),
                 percent(share(r.writes, self.total)),
                 r.bytes.to_string(),
-                r.writer.clone().unwrap_or_default(),
+                r.writers_text.clone(),
             ];
             out += &format!("| {} |\n", cells.map(|cell| cell.replace('|', "\\|")).join(" | "));
         }

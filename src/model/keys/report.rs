@@ -9,12 +9,11 @@ use serde::{Deserialize, Serialize};
 use super::group::{KeyGroup, prefixes};
 use super::level::KeyLevel;
 use super::sums::Summable;
-use crate::model::{Bytes, MemberId, Revision, UntrustedText};
+use super::writes::{WriteCounts, WriterName};
+use crate::model::{Bytes, MemberId, Revision};
 
 /// A recording keeps this many rows of each kind.
 const RECORDED_ROWS: usize = 30;
-/// This many writers are counted for each group.
-const WRITERS_PER_GROUP: usize = 8;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -49,6 +48,9 @@ pub struct KeySizes {
     pub largest: Vec<(KeyGroup, Bytes)>,
     pub most_revised: Vec<(KeyGroup, u64)>,
     pub leases_without_keys: u64,
+    /// These are the writes that the snapshot has kept. They are only read under NOSPACE.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub kept_writes: Option<WriteReport>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -59,7 +61,7 @@ pub struct GroupSizes {
     pub old: Bytes,
 }
 
-/// This holds the writes of all levels, from a watch.
+/// This holds the writes of all levels, from a watch or from the revisions of a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WriteReport {
     /// `span` ends at this time.
@@ -73,26 +75,8 @@ pub struct WriteReport {
     pub groups: Vec<(KeyGroup, WriteCounts)>,
     /// If false, a group that is missing may still have writes.
     pub is_exact: bool,
-    /// The most active writer comes first.
+    /// The writer with the most writes and bytes comes first.
     pub writers: Vec<(WriterName, WriteCounts)>,
-}
-
-/// A writer is a Kubernetes client and a resource that it writes.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct WriterName {
-    pub manager: UntrustedText,
-    pub resource: KeyGroup,
-}
-
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct WriteCounts {
-    pub creates: u64,
-    pub updates: u64,
-    pub deletes: u64,
-    /// This is the size of keys and values.
-    pub bytes: Bytes,
-    /// These are the most active writers with their writes, the largest number first.
-    pub managers: Vec<(UntrustedText, u64)>,
 }
 
 impl GroupSizes {
@@ -115,53 +99,6 @@ impl Summable for GroupSizes {
 
     fn weight(&self) -> u64 {
         self.live.0.saturating_add(self.old.0)
-    }
-}
-
-impl WriteCounts {
-    pub const fn writes(&self) -> u64 {
-        self.creates.saturating_add(self.updates).saturating_add(self.deletes)
-    }
-
-    /// Returns the most active writer, unless it makes less than a quarter of the puts: its name would mislead.
-    pub(crate) fn main_writer(&self) -> Option<&UntrustedText> {
-        let (name, puts) = self.managers.first()?;
-        (*puts >= self.creates.saturating_add(self.updates) / 4).then_some(name)
-    }
-}
-
-impl Summable for WriteCounts {
-    const GROWS_OVER_TIME: bool = true;
-
-    fn without(self, part: &Self) -> Self {
-        Self {
-            creates: self.creates.saturating_sub(part.creates),
-            updates: self.updates.saturating_sub(part.updates),
-            deletes: self.deletes.saturating_sub(part.deletes),
-            bytes: self.bytes.saturating_sub(part.bytes),
-            managers: Vec::new(),
-        }
-    }
-
-    fn add(&mut self, other: &Self) {
-        self.creates.add(&other.creates);
-        self.updates.add(&other.updates);
-        self.deletes.add(&other.deletes);
-        self.bytes.0.add(&other.bytes.0);
-        for (name, puts) in &other.managers {
-            if let Some((_, sum)) = self.managers.iter_mut().find(|(known, _)| known == name) {
-                sum.add(puts);
-            } else {
-                // The newest writer always gets a place, so that it can overtake the others.
-                self.managers.truncate(WRITERS_PER_GROUP - 1);
-                self.managers.push((name.clone(), *puts));
-            }
-            self.managers.sort_by_key(|(_, puts)| std::cmp::Reverse(*puts));
-        }
-    }
-
-    fn weight(&self) -> u64 {
-        self.writes()
     }
 }
 
@@ -223,6 +160,7 @@ impl KeyReport {
                 groups: resources(&all.groups),
                 largest: Vec::new(),
                 most_revised: Vec::new(),
+                kept_writes: all.kept_writes.as_ref().map(|kept| kept.with_groups(resources(&kept.groups))),
                 ..**all
             })),
             Self::Writes(all) => Self::Writes(Arc::new(all.with_groups(resources(&all.groups)))),

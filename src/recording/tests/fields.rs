@@ -88,7 +88,8 @@ const SEARCHED: &[&str] = &[
 /// Fields of `RecordingMeta`, which `Anonymiser::entry` replaces or removes.
 const REPLACED: &[&str] = &["lost", "notices", "origin", "proof_key", "read_only"];
 /// Names of writers, a gRPC method, and the path in `UserAction::Verify`.
-const OTHERS: &[&str] = &["manager", "managers", "GrpcMethod", "Verify"];
+const OTHERS: &[&str] =
+    &["manager", "managers", "manager_bytes", "takeovers", "candidates", "GrpcMethod", "Verify"];
 /// Types without a text, and other words in type declarations.
 const IGNORED_TYPES: &[&str] = &[
     "Arc",

@@ -38,7 +38,7 @@ async fn screen_leads_to_the_hot_key_and_watches_only_while_it_is_open() {
     wait_for_watchers(&cluster, 0);
     p.keys("8");
     p.wait_words("widgets.acme.io 10 acme-operator");
-    wait_for_watchers(&cluster, 1);
+    wait_for_watchers(&cluster, 2);
     p.wait("press u (reads");
     p.keys("u");
     p.wait("live values");

@@ -2,6 +2,7 @@
 
 mod top_lists;
 
+use itertools::Itertools;
 use ratatui::layout::Rect;
 
 use crate::dashboard::state::keys::{KeyQuery, KeyRow};
@@ -17,7 +18,7 @@ use crate::dashboard::ui::widgets::table::{Column, Table, TableRow, sortable};
 use crate::diagnose::is_about_keys;
 use crate::model::keys::{KeyGroup, WriteCounts, WriteReport, share};
 use crate::model::units::{age, percent, thousands};
-use crate::model::{Bytes, MemberView, UntrustedText};
+use crate::model::{Bytes, MemberView};
 use crate::ops::Progress;
 
 const NAME: Column<KeyRow> = sortable(
@@ -43,8 +44,8 @@ const BYTES: Column<KeyRow> = sortable(
     }),
 );
 const WRITER: Column<KeyRow> = Column::drawn("MAIN WRITER", [14, 40], 5, |r, canvas, area| {
-    let name = r.row.writes.as_ref().and_then(WriteCounts::main_writer);
-    canvas.text(area, 0, &name.map(UntrustedText::printable).unwrap_or_default(), r.theme.text);
+    let names = r.row.writes.as_ref().and_then(WriteCounts::describe_writers);
+    canvas.text(area, 0, &names.unwrap_or_default(), r.theme.text);
 });
 
 const WITHOUT_SIZES: &[Column<KeyRow>] = &[NAME, KEYS, WRITES, BYTES, WRITER];
@@ -163,7 +164,12 @@ fn draw_status(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, locatio
     let findings = findings.map(|f| {
         (canvas.glyphs.severity(f.severity), format!("{}. Next: {}", f.line, next_step(state, f)), theme.text)
     });
-    let messages: Vec<_> = errors.chain(missed).chain(findings).chain(inexact).collect();
+    let has_kept_writes = data.sizes.as_ref().is_some_and(|sizes| sizes.kept_writes.is_some());
+    let is_offered = state.shown.view.has_no_space() && !has_kept_writes && data.sizes_progress.is_none();
+    let offer = possible_key(state, ActionId::ReadSizes)
+        .filter(|_| is_offered)
+        .map(|key| warning(format!("NOSPACE stops all puts: press {key} to see who filled the db")));
+    let messages: Vec<_> = errors.chain(offer).chain(missed).chain(findings).chain(inexact).collect();
     let mut rest = below(area, 1);
     for (glyph, text, style) in messages {
         if rest.height <= area.height * 7 / 8 {
@@ -258,6 +264,10 @@ fn draw_key(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, key: &KeyG
         && let Some((_, counts)) = report.groups.iter().find(|(group, _)| group == key)
     {
         values.push(("writes", describe_writes(report, counts)));
+        values.extend(counts.describe_writers().map(|names| ("writers", names)));
+        if !counts.candidates.is_empty() {
+            values.push(("candidates", counts.main_candidates().join(", ")));
+        }
     }
     let fields =
         values.into_iter().map(|(label, value)| Field { label: label.into(), value, style: theme.text });

@@ -4,9 +4,10 @@ use super::*;
 use crate::dashboard::state::Effect;
 use crate::dashboard::state::keys::KeysEvent;
 use crate::model::keys::{
-    GroupSizes, GroupSums, KeyCounts, KeyGroup, KeyLevel, KeyReport, KeySizes, WriteCounts, WriteReport,
-    WriterName,
+    GroupSizes, GroupSums, KeyCounts, KeyGroup, KeyLevel, KeyReport, KeySizes, LargestSums, UnknownCause,
+    WriteCounts, WriteReport, WriterName,
 };
+use crate::model::{Alarm, AlarmKind};
 
 /// Key, live MiB, old MiB, writes per second, writer.
 type SampleKey = (&'static str, u64, u64, u64, &'static str);
@@ -33,7 +34,10 @@ fn with_keys(keys: &[SampleKey], missed: u64) -> State {
         let written =
             WriteCounts { updates, bytes: Bytes(updates * 4_000), managers, ..WriteCounts::default() };
         writes.add(key, &written);
-        names.push((WriterName { manager: manager.into(), resource: level.group_of(key) }, written));
+        names.push((
+            WriterName { manager: manager.into(), resource: level.group_of(key), cause: None },
+            written,
+        ));
     }
     names.sort_by_key(|(_, written)| std::cmp::Reverse(written.updates));
     let counts = KeyCounts {
@@ -54,6 +58,7 @@ fn with_keys(keys: &[SampleKey], missed: u64) -> State {
         largest: vec![(KeyGroup::key(keys[0].0), Bytes(900_000))],
         most_revised: vec![(KeyGroup::key(keys[0].0), 4_000)],
         leases_without_keys: 999,
+        kept_writes: None,
     };
     let (span, total) = (Duration::from_secs(10), writes.total.clone());
     let writes = WriteReport {
@@ -161,7 +166,7 @@ fn findings_name_the_writer_and_end_when_their_numbers_are_old() {
         findings(&s)[0],
         (
             "dominant_writer",
-            "cert-manager makes 86% of the writes (180/s), to certificaterequests.cert-manager.io"
+            "cert-manager makes 86% of the writes (180/s), to certificaterequests.cert-manager.io, mostly shop/tls"
         )
     );
     poll_after(&mut s, 180);
@@ -171,6 +176,89 @@ fn findings_name_the_writer_and_end_when_their_numbers_are_old() {
     );
     poll_after(&mut s, 900);
     assert!(findings(&s).is_empty());
+}
+
+/// Each of the `keys` is a key, a manager and a size. An empty manager stands for an encrypted value. Each happens `updates`
+/// times in one second, and takes a field from another manager.
+fn report_of(keys: &[(&str, &str, u64)], updates: u64) -> WriteReport {
+    let (mut groups, mut writers) = (GroupSums::new(99, 99), LargestSums::new(99));
+    for (key, manager, size) in keys.iter().copied() {
+        let key = format!("/registry/{key}").into_bytes();
+        let resource = KeyLevel::new(b"").group_of(&key);
+        let mut counts = WriteCounts { updates, bytes: Bytes(updates * size), ..WriteCounts::default() };
+        let name = if manager.is_empty() {
+            counts.encrypted = updates;
+            WriterName::unknown(resource, UnknownCause::Encrypted)
+        } else {
+            counts.managers = vec![(manager.into(), updates)];
+            counts.takeovers = counts.managers.clone();
+            WriterName { manager: manager.into(), resource, cause: None }
+        };
+        groups.add(&key, &counts);
+        writers.add(&name, &counts);
+    }
+    WriteReport {
+        at: jiff::Timestamp::UNIX_EPOCH,
+        span: Duration::from_secs(1),
+        member: crate::model::MemberId(0),
+        total: groups.total.clone(),
+        missed: 0,
+        groups: groups.into_groups(),
+        is_exact: true,
+        writers: writers.into_sorted().collect(),
+    }
+}
+
+fn with_writes(report: WriteReport) -> State {
+    let mut s = with_keys(&HOT_LOOP[4..], 0);
+    s.shown.keys.writes = Some(Arc::new(WriteReport { at: s.shown.view.at, ..report }));
+    poll_after(&mut s, 1);
+    s
+}
+
+#[test]
+fn findings_name_large_writes_encrypted_writes_and_fights() {
+    let pods =
+        [("pods/a/1", "x", 300), ("pods/a/2", "y", 300), ("jobs/a/1", "y", 300), ("jobs/a/2", "x", 300)];
+    for (writes, expected) in [
+        (
+            [&pods[..], &[("configmaps/shop/big", "reporter", 100_000)]].concat(),
+            "reporter makes 99% of the bytes (2.9 MiB/s), to configmaps, mostly shop/big",
+        ),
+        (
+            vec![("secrets/shop/a", "", 0), ("secrets/shop/b", "", 0)],
+            "100% of the writes (60/s) go to secrets, mostly in namespace shop; the writer is unknown: the API server \
+             encrypts these values",
+        ),
+        (
+            vec![("pods/a/1", "kubelet", 300), ("pods/a/2", "kubelet", 300), ("pods/a/3", "labeller", 300)],
+            "100% of the writes (90/s) go to pods, mostly in namespace a; written by kubelet and labeller",
+        ),
+        (
+            vec![("pods/a/1", "blue", 900), ("pods/a/1", "green", 300)],
+            "blue and green overwrite each other in pods/a/1 (60 writes/s)",
+        ),
+    ] {
+        assert_eq!(findings(&with_writes(report_of(&writes, 30)))[0].1, expected);
+    }
+    assert_eq!(findings(&with_writes(report_of(&[("configmaps/a/b", "helm", 900_000)], 1))), []);
+}
+
+#[test]
+fn kept_writes_name_the_writer_only_under_nospace() {
+    let mut s = with_keys(&HOT_LOOP[4..], 0);
+    let kept = WriteReport { at: s.shown.view.at, ..report_of(&[("pods/a/1", "hot", 100_000)], 30) };
+    Arc::make_mut(s.shown.keys.sizes.as_mut().unwrap()).kept_writes = Some(kept);
+    poll_after(&mut s, 1);
+    assert_eq!(findings(&s), []);
+    let mut view = ClusterView { at: s.shown.view.at + Duration::from_secs(1), ..healthy(3) };
+    view.alarms.push(Alarm { member: view.members[0].id.unwrap(), kind: AlarmKind::NoSpace });
+    update(&mut s, Message::Recorded(RecordingEntry::View(Arc::new(view))));
+    let line = "hot wrote 100% of the kept bytes (2.9 MiB), to pods, mostly a/1";
+    assert_eq!(findings(&s), [("filled_by_writer", line)]);
+    let recorded = KeyReport::Sizes(s.shown.keys.sizes.unwrap()).by_resource();
+    let json = serde_json::to_string(&recorded).unwrap();
+    assert!(json.contains("hot") && !json.contains("pods/a"), "{json}");
 }
 
 #[test]

@@ -5,10 +5,11 @@ use ratatui::layout::Rect;
 use super::{MIN_LIST_ROWS, writes};
 use crate::dashboard::state::State;
 use crate::dashboard::ui::canvas::{ThemedBuffer, below, row, to_u16, width};
-use crate::model::keys::KeyGroup;
+use crate::model::keys::{KeyGroup, UNKNOWN_WRITER, WriteCounts, WriteReport};
 use crate::model::units::thousands;
 
 const MAX_ROWS: usize = 12;
+const RATES: &str = "writes/s  bytes/s";
 
 struct TopList {
     title: &'static str,
@@ -31,22 +32,26 @@ pub(super) fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, columns: &[Rect
 
 fn lists(state: &State, parent: &KeyGroup) -> Vec<TopList> {
     let mut lists = Vec::new();
+    let kept = state.shown.keys.sizes.as_ref().and_then(|sizes| sizes.kept_writes.as_ref());
+    if let Some(kept) = kept.filter(|_| parent.path.is_empty() && state.shown.view.has_no_space()) {
+        let rows = writers(kept, |counts| counts.bytes.to_string());
+        lists.push(TopList { title: "WRITERS BEFORE NOSPACE", unit: "kept", rows });
+    }
     if let Some(report) = writes(state) {
-        let rows = if parent.path.is_empty() {
-            let writers = report.writers.iter().take(MAX_ROWS);
-            writers
-                .map(|(w, c)| {
-                    (format!("{}: {}", w.manager, w.resource.label()), report.format_rate(c.writes()))
-                })
-                .collect()
-        } else {
-            let managers =
-                report.groups.iter().filter(|(group, _)| group == parent).flat_map(|(_, c)| &c.managers);
-            managers.map(|(name, puts)| (name.to_string(), report.format_rate(*puts))).collect()
+        let rates = |c: &WriteCounts| {
+            format!("{} {:>8}", report.format_rate(c.writes()), report.byte_rate(c).to_string())
         };
-        lists.push(TopList { title: "WRITERS", unit: "writes/s", rows });
-        let rows = keys_below(parent, &report.groups, |counts| report.format_rate(counts.writes()));
-        lists.push(TopList { title: "MOST WRITTEN KEYS", unit: "writes/s", rows });
+        if parent.path.is_empty() {
+            lists.push(TopList { title: "WRITERS", unit: RATES, rows: writers(report, rates) });
+        } else if let Some((_, counts)) = report.groups.iter().find(|(group, _)| group == parent) {
+            lists.push(TopList {
+                title: "WRITERS",
+                unit: "writes/s",
+                rows: writers_of_group(report, counts),
+            });
+        }
+        let rows = keys_below(parent, &report.groups, rates);
+        lists.push(TopList { title: "MOST WRITTEN KEYS", unit: RATES, rows });
     }
     if let Some(sizes) = &state.shown.keys.sizes {
         // The user has asked for the sizes, so this list also gets a place on a small terminal.
@@ -57,6 +62,22 @@ fn lists(state: &State, parent: &KeyGroup) -> Vec<TopList> {
     }
     lists.retain(|list| !list.rows.is_empty());
     lists
+}
+
+fn writers(report: &WriteReport, format: impl Fn(&WriteCounts) -> String) -> Vec<(String, String)> {
+    let writers = report.writers.iter().take(MAX_ROWS);
+    writers.map(|(w, counts)| (format!("{}: {}", w.manager, w.resource.label()), format(counts))).collect()
+}
+
+/// Below Kubernetes objects, the writes without a name get a row too.
+fn writers_of_group(report: &WriteReport, counts: &WriteCounts) -> Vec<(String, String)> {
+    let mut rows: Vec<_> = counts.managers.iter().map(|(name, puts)| (name.to_string(), *puts)).collect();
+    let unknown = counts.unknown_writes();
+    if unknown > 0 && (!rows.is_empty() || counts.describe_writers().is_some()) {
+        rows.push((UNKNOWN_WRITER.into(), unknown));
+        rows.sort_by_key(|(_, writes)| std::cmp::Reverse(*writes));
+    }
+    rows.into_iter().map(|(name, writes)| (name, report.format_rate(writes))).collect()
 }
 
 fn keys_below<T>(

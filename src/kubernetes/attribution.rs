@@ -1,0 +1,140 @@
+//! Finds the client that made one write, from the values before and after it.
+//!
+//! The newest entry of `managedFields` is not evidence. Entries of the scale subresource have no time, times have whole
+//! seconds, and a write that only removes fields updates no entry. There are two kinds of evidence:
+//!
+//! 1. The write has added an entry, or has given it a later time.
+//! 2. The write has changed a field that an entry owns afterwards. The API server gives each changed field to the writer.
+
+use itertools::Itertools;
+use serde_json::{Map, Value};
+
+use super::limited_json::read_json;
+use super::metadata::{DecodedValue, FieldManager, decode};
+use super::object::decode_object;
+use crate::model::UntrustedText;
+use crate::model::keys::MAX_CANDIDATES;
+
+/// The API server makes these entries by itself, during the write of any client.
+const SERVER_ENTRIES: [&str; 2] = ["before-first-apply", "ancient-changes"];
+/// The work grows with the square of both numbers. The API server keeps ten entries of updates.
+const MAX_ENTRIES: usize = 64;
+const MAX_LIST_ITEMS: usize = 500;
+
+#[derive(Clone, Copy, Debug)]
+pub enum PreviousValue<'a> {
+    /// The write has created the key.
+    Absent,
+    /// A compaction has removed the value, or it was not read.
+    Unknown,
+    Value(&'a [u8]),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Attribution {
+    Writer {
+        name: UntrustedText,
+        /// The write has taken a field from another manager.
+        is_takeover: bool,
+    },
+    /// The list has managers of the object, the most likely first. The writer can also be a client without an entry.
+    Candidates(Vec<UntrustedText>),
+    Encrypted,
+    NotKubernetes,
+}
+
+/// Names the client of a put only if the two values show it.
+pub fn attribute_write(previous: PreviousValue<'_>, value: &[u8]) -> Attribution {
+    let after = match decode(value) {
+        DecodedValue::Object(object) => object.managers,
+        DecodedValue::Encrypted(_) => return Attribution::Encrypted,
+        DecodedValue::Unknown => return Attribution::NotKubernetes,
+    };
+    let before = match previous {
+        PreviousValue::Absent => Some((Vec::new(), None)),
+        PreviousValue::Unknown => None,
+        PreviousValue::Value(old) => match decode(old) {
+            DecodedValue::Object(object) => Some((object.managers, Some(old))),
+            _ => None,
+        },
+    };
+    let writer = before.filter(|(before, _)| before.len().max(after.len()) <= MAX_ENTRIES);
+    let writer = writer.and_then(|(before, old)| {
+        let name = find_writer(&before, &after, || owners_of_changes(old?, value))?;
+        let has_lost_fields =
+            |old: &FieldManager| !after.iter().any(|m| m.is_same_entry(old) && m.fields == old.fields);
+        let is_takeover = before.iter().any(|old| old.name != name && has_lost_fields(old));
+        Some(Attribution::Writer { name, is_takeover })
+    });
+    writer.unwrap_or_else(|| {
+        // An entry without a time can be the newest one.
+        let entries = after.iter().filter(|m| is_client(m)).sorted_by_key(|m| m.time.is_some());
+        Attribution::Candidates(entries.map(|m| &m.name).unique().take(MAX_CANDIDATES).cloned().collect())
+    })
+}
+
+fn is_client(entry: &FieldManager) -> bool {
+    !entry.name.is_empty() && !SERVER_ENTRIES.contains(&entry.name.raw())
+}
+
+/// `owners` decodes both objects, so it is only called if the entries do not show the writer.
+fn find_writer(
+    before: &[FieldManager],
+    after: &[FieldManager],
+    owners: impl FnOnce() -> Option<Vec<usize>>,
+) -> Option<UntrustedText> {
+    let is_renewed = |m: &&FieldManager| !before.iter().any(|old| old.is_same_entry(m) && old.time >= m.time);
+    let mut entries = after.iter().filter(is_renewed).filter(|m| is_client(m)).collect_vec();
+    if entries.is_empty() {
+        let owners = owners()?;
+        entries = after.iter().filter(|m| owners.contains(&m.position)).collect();
+    }
+    // An older entry was copied, as in a restore, or a webhook has changed its field.
+    let newest = before.iter().chain(after).filter_map(|m| m.time).max();
+    let is_current = entries.iter().any(|m| is_client(m) && (m.time.is_none() || m.time == newest));
+    entries.iter().map(|m| &m.name).all_equal_value().ok().filter(|_| is_current).cloned()
+}
+
+/// Returns the positions of the entries that own a changed field, or `None` if etcdtop cannot read the objects.
+fn owners_of_changes(old: &[u8], new: &[u8]) -> Option<Vec<usize>> {
+    fn field_sets(object: &Value) -> impl Iterator<Item = &Value> {
+        object["metadata"]["managedFields"].as_array().into_iter().flatten().map(|entry| &entry["fieldsV1"])
+    }
+    let (old, new) = (decode_object(old).ok()?.json, decode_object(new).ok()?.json);
+    let all = field_sets(&old).chain(field_sets(&new)).collect_vec();
+    Some(field_sets(&new).positions(|fields| owns_change(fields, &all, &old, &new)).collect())
+}
+
+/// `fields` is the part of one `FieldsV1` for the values `old` and `new`, and `all` has that part of every entry.
+fn owns_change(fields: &Value, all: &[&Value], old: &Value, new: &Value) -> bool {
+    if new.is_null() || old == new {
+        return false;
+    }
+    if parts(fields).next().is_none() {
+        // An entry can own a map or a list without its items. Then a change of an item says nothing about that entry.
+        return !new.is_object() && all.iter().all(|fields| parts(fields).next().is_none());
+    }
+    parts(fields).any(|(step, fields)| {
+        let all = all.iter().filter_map(|fields| fields.get(step)).collect_vec();
+        let values = select(old, step).zip(select(new, step));
+        values.is_some_and(|(old, new)| owns_change(fields, &all, old, new))
+    })
+}
+
+/// The name `.` stands for the map or the item itself.
+fn parts(fields: &Value) -> impl Iterator<Item = (&String, &Value)> {
+    fields.as_object().into_iter().flatten().filter(|(step, _)| *step != ".")
+}
+
+/// Follows one step of a `FieldsV1`: `f:NAME`, or `k:KEYS` for an item of a list. A missing value is null. The result is
+/// `None` for other steps and for long lists.
+fn select<'a>(parent: &'a Value, step: &str) -> Option<&'a Value> {
+    if let Some(name) = step.strip_prefix("f:") {
+        return Some(&parent[name]);
+    }
+    let keys = read_json(step.strip_prefix("k:")?.as_bytes(), &mut 16)?;
+    let keys: &Map<_, _> = keys.as_object()?;
+    let items = parent.as_array().map_or(&[][..], Vec::as_slice);
+    let is_selected = |item: &&Value| keys.iter().all(|(name, value)| item[name] == *value);
+    (items.len() <= MAX_LIST_ITEMS).then(|| items.iter().find(is_selected).unwrap_or(&Value::Null))
+}
