@@ -65,7 +65,8 @@ install_files() {
   trap 'exit 1' HUP INT TERM
 
   fetch SHA256SUMS || die "cannot get $from/SHA256SUMS. Use --from with the directory of the release files."
-  if have xz && fetch "$name.tar.xz" 2>/dev/null; then
+  # The xz of busybox has no --version, and cannot read the archive.
+  if xz --version >/dev/null 2>&1 && fetch "$name.tar.xz" 2>/dev/null; then
     archive=$name.tar.xz unpack=xz
   else
     archive=$name.tar.gz unpack=gzip

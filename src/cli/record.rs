@@ -23,7 +23,6 @@ use crate::dashboard::terminal::Signals;
 use crate::keys::{KeyReader, REPORT_SPAN, WriteTally, WriteWatcher};
 use crate::model::Bytes;
 use crate::model::keys::KeyReport;
-use crate::model::text::shell_quoted;
 use crate::model::verdict::assess_cluster;
 use crate::ops::snapshot::save::directory_of;
 use crate::poll::{ClusterPoller, PollOptions};
@@ -69,10 +68,6 @@ pub(super) fn names(settings: &Settings) -> Vec<(String, String)> {
     if let Some(pods) = &settings.pods {
         add(pods.name.clone(), "cluster-name");
         add(host_of(&pods.context.server), "named-host");
-    }
-    for flag in settings.plugin_flags.iter().filter(|flag| flag.name != "debug_pod") {
-        let name = flag.name.replace('_', "-");
-        add(format!("--{name}={}", shell_quoted(&flag.value)), &format!("--{name}=hidden"));
     }
     for (i, endpoint) in (1..).zip(&settings.endpoints.value) {
         add(endpoint.host().to_owned(), &format!("endpoint-{i}"));
