@@ -5,7 +5,7 @@ use itertools::Itertools;
 use super::FlapPolicy::Immediate;
 use super::keys::{FROM_WATCH, current_sizes, current_writes, describe_share, is_resource, measured};
 use super::{Chart, DiagnosisInput, FindingCollector, Rule, RuleId};
-use crate::model::keys::{KeyGroup, KeyLevel, WriteCounts, WriteReport, WriterName, share};
+use crate::model::keys::{KeyGroup, KeyLevel, Summable, WriteCounts, WriteReport, WriterName, share};
 use crate::model::text::shortened;
 use crate::model::units::percent;
 use crate::model::{Severity, UntrustedText};
@@ -17,7 +17,7 @@ pub(super) const RULES: &[Rule] = &[
         source: "",
         from: "a snapshot: etcdtop writers, or the sizes on the Keys screen",
         meaning: "Under NOSPACE no put succeeds, so a watch sees no writer. The revisions since the last compaction still \
-            show who filled the db. That client continues as soon as the alarm is disarmed.",
+            show who filled the db. That client can fill it again when the alarm is disarmed.",
         flap_policy: Immediate,
         chart: Chart::KeysScreen,
         find: filled_by_writer,
@@ -67,7 +67,7 @@ struct Culprit<'a> {
 impl<'a> Culprit<'a> {
     fn find(report: &'a WriteReport, measure: Measure) -> Option<Self> {
         let writers = report.writers.iter().map(|(writer, counts)| (Some(writer), &writer.resource, counts));
-        // Kubernetes answers each write of another client with a write of its own. Then the resource shows both.
+        // Kubernetes often only reacts to the writes of another client. So its parts are named alone only above 80%.
         let writers = writers.filter(|(writer, _, counts)| {
             !writer.is_some_and(|writer| is_control_plane(writer.manager.raw()))
                 || share(measure(counts), measure(&report.total)) > 0.8
@@ -167,13 +167,17 @@ fn writers_fight(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     }
 }
 
-/// Returns the fight that explains the writes of a culprit. To stop only one side would be wrong advice.
+/// Returns the largest fight of a culprit, if fights explain at least a quarter of what it writes. To stop only one side would be
+/// wrong advice. But a small fight must not hide a loop on other keys.
 fn fight_of<'a>(report: &'a WriteReport, culprit: &Culprit<'_>) -> Option<&'a (KeyGroup, WriteCounts)> {
-    fights(report).find(|(key, counts)| {
+    let own = fights(report).filter(|(key, counts)| {
         let is_rival = counts.rivals().iter().any(|rival| Some(rival.raw()) == culprit.name());
         is_rival && key.path.starts_with(&culprit.resource.path)
             || culprit.writer.is_none() && culprit.hot_group == Some(key)
-    })
+    });
+    let own = own.collect_vec();
+    let weight = own.iter().map(|(_, counts)| counts.weight()).fold(0, u64::saturating_add);
+    own.first().copied().filter(|_| weight >= culprit.counts.weight() / 4)
 }
 
 fn dominant_writer(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {

@@ -129,7 +129,7 @@ async fn read_kept(
     let member = reader.connect().await?;
     let size = member.db_size.map_or_else(String::new, |size| format!(" ({size})"));
     stderr_line!(
-        "etcdtop: NOSPACE stops all puts, so a snapshot of {}{size} must show who wrote",
+        "etcdtop: NOSPACE stops all puts. Reading a snapshot of {}{size} to find who wrote before; Ctrl-C skips this",
         member.name
     );
     read_kept_writes(&member, TempDirectories::from_settings(settings), args.prefix.as_bytes().to_vec()).await

@@ -61,7 +61,8 @@ pub(super) static SCENARIO: Scenario = Scenario {
             the quota. A typical cause is a controller that writes the current time into an object that it also \
             watches: each write starts the next one.",
         "etcd sees only one client, the API server. But the API server stores the name of each writer in the \
-            object, in metadata.managedFields. etcdtop watches the writes and reads which name each one changes.",
+            object, in metadata.managedFields. etcdtop watches the writes and compares each one with the \
+            previous value to find its writer.",
         "Stop the writer first, or the space fills again. A real API server compacts every five minutes, so the \
             file holds up to ten minutes of writes. Only a defragmentation makes it smaller.",
     ],

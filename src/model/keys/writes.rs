@@ -104,24 +104,28 @@ impl WriteCounts {
         self.creates.saturating_add(self.updates).saturating_add(self.deletes)
     }
 
-    /// Also counts the writes of the least active writers, if the group has very many.
+    /// Counts the writes that `managers` does not have. In a group with very many writers, that includes the least active ones.
     pub(crate) fn unknown_writes(&self) -> u64 {
         self.managers.iter().fold(self.writes(), |rest, (_, puts)| rest.saturating_sub(*puts))
     }
 
-    /// Returns the most active writer, unless it has less than a quarter of the writes, or fewer than have no known writer.
-    /// Its name would mislead then.
-    pub(crate) fn main_writer(&self) -> Option<&UntrustedText> {
-        let (name, puts) = self.managers.first()?;
-        (*puts >= self.unknown_writes().max(self.writes().div_ceil(4))).then_some(name)
+    fn unknown_puts(&self) -> u64 {
+        self.unknown_writes().saturating_sub(self.deletes)
     }
 
-    /// Returns why a large part has no known writer: a quarter of the puts, or half of the bytes.
+    /// Returns the most active writer. It needs a quarter of the writes, and at least as many puts as the unknown writers.
+    /// Otherwise its name would mislead.
+    pub(crate) fn main_writer(&self) -> Option<&UntrustedText> {
+        let (name, puts) = self.managers.first()?;
+        (*puts >= self.unknown_puts().max(self.writes().div_ceil(4))).then_some(name)
+    }
+
+    /// Returns why a large part has no known writer: a quarter of the writes, or half of the bytes.
     pub(crate) fn unknown_cause(&self) -> Option<UnknownCause> {
         if self.encrypted == 0 && self.candidates.is_empty() && self.managers.is_empty() {
             return None;
         }
-        let puts = self.unknown_writes().saturating_sub(self.deletes);
+        let puts = self.unknown_puts();
         let bytes = self.manager_bytes.iter().fold(self.bytes.0, |rest, (_, n)| rest.saturating_sub(*n));
         // Recordings of 0.2.0 have no bytes by writer.
         let has_most_bytes = !self.manager_bytes.is_empty() && puts > 0 && bytes > self.bytes.0 / 2;
@@ -176,13 +180,13 @@ fn add_by_name(sums: &mut Vec<(UntrustedText, u64)>, other: &[(UntrustedText, u6
 impl Summable for WriteCounts {
     const GROWS_OVER_TIME: bool = true;
 
+    /// The result says nothing about writers, because the lists of names are not complete.
     fn without(self, part: &Self) -> Self {
         Self {
             creates: self.creates.saturating_sub(part.creates),
             updates: self.updates.saturating_sub(part.updates),
             deletes: self.deletes.saturating_sub(part.deletes),
             bytes: self.bytes.saturating_sub(part.bytes),
-            encrypted: self.encrypted.saturating_sub(part.encrypted),
             ..Self::default()
         }
     }
@@ -202,5 +206,27 @@ impl Summable for WriteCounts {
     /// Each KiB counts as one more write, so that both many small writes and a few large ones get a high rank.
     fn weight(&self) -> u64 {
         self.writes().saturating_add(self.bytes.0 >> 10)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn creates_by(name: &str, creates: u64) -> WriteCounts {
+        WriteCounts { creates, managers: vec![(name.into(), creates)], ..WriteCounts::default() }
+    }
+
+    #[test]
+    fn unknown_puts_hide_the_main_writer_and_deletes_do_not() {
+        let counts = WriteCounts { deletes: 51, ..creates_by("runner", 50) };
+        assert_eq!(counts.main_writer().map(UntrustedText::raw), Some("runner"));
+        assert_eq!(WriteCounts { updates: 51, ..creates_by("helm", 50) }.main_writer(), None);
+    }
+
+    #[test]
+    fn row_of_others_does_not_call_known_writers_unknown() {
+        let total = WriteCounts { updates: 1, encrypted: 1, ..creates_by("kubelet", 100) };
+        assert_eq!(total.without(&creates_by("kubelet", 10)).describe_writers(), None);
     }
 }

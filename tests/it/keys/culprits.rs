@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::io::{BufRead, BufReader};
+use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -100,6 +101,8 @@ fn repeat(mut client: Client, cases: &[&str]) -> JoinSet<()> {
                 client.delete(&*write.key, None).await.unwrap();
             }
             write.send(&mut client).await;
+            // Without a pause, the large values fill the quota while a slow watch starts.
+            tokio::time::sleep(Duration::from_millis(5)).await;
         }
     }])
 }
@@ -109,7 +112,7 @@ async fn wait_for_finding(host: &JobHost, parts: &[&str]) -> Value {
     let mut report = Value::Null;
     let watch = async {
         while !parts.iter().all(|part| report["findings"].to_string().contains(part)) {
-            report = run(host, &["writers", "--for", "1s"]).await;
+            report = run(host, &["writers", "--for", "3s"]).await;
         }
     };
     let result = tokio::time::timeout(wait_timeout(), watch).await;

@@ -238,6 +238,10 @@ fn findings_name_large_writes_encrypted_writes_and_fights() {
             vec![("pods/a/1", "blue", 900), ("pods/a/1", "green", 300)],
             "blue and green overwrite each other in pods/a/1 (60 writes/s)",
         ),
+        (
+            vec![("pods/a/1", "blue", 300), ("pods/a/1", "green", 300), ("pods/b/1", "blue", 100_000)],
+            "blue makes 67% of the writes (60/s), to pods",
+        ),
     ] {
         assert_eq!(findings(&with_writes(report_of(&writes, 30)))[0].1, expected);
     }
