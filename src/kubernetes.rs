@@ -2,7 +2,9 @@
 //! Every client of etcd can write such a value, so nothing in it is trusted.
 
 mod attribution;
+mod encryption;
 mod envelope;
+mod export;
 mod key_details;
 mod limited_json;
 mod manifest;
@@ -13,6 +15,11 @@ mod schema;
 mod yaml;
 
 pub use attribution::{Attribution, PreviousValue, attribute_write};
+pub use encryption::{DecryptError, EncryptionConfig, EncryptionConfigError, decrypt};
+pub use export::{
+    ExportNote, ObjectExport, apply_position, definition_name, export_object, reason_to_leave_out,
+    split_namespaced_key,
+};
 pub use key_details::KeyDetails;
 pub use manifest::remove_server_fields;
 pub use metadata::{DecodedValue, FieldManager, ObjectMetadata, decode};

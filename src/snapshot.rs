@@ -2,6 +2,7 @@
 //! uses a fixed amount of memory, and a few bytes for each distinct key.
 
 mod bbolt;
+mod changes;
 mod compression;
 mod damage;
 mod defrag_estimate;
@@ -34,6 +35,7 @@ mod verify;
 mod wal;
 
 pub use crate::model::text::hex;
+pub use changes::{StoredChange, ValueReader, visit_changes};
 pub use compression::is_compressed;
 pub use damage::{Damage, IntegrityCheck, SnapshotError};
 pub use directory::{

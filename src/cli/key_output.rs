@@ -39,10 +39,10 @@ pub struct KeyOutputArgs {
     raw: bool,
     /// Allow the value of a Kubernetes Secret in the output
     #[arg(long)]
-    show_secret: bool,
+    pub(super) show_secret: bool,
     /// Print an object of a newer Kubernetes without the fields that etcdtop does not know
     #[arg(long)]
-    skip_unknown_fields: bool,
+    pub(super) skip_unknown_fields: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -128,7 +128,7 @@ impl KeyOutputArgs {
         let key = &details.key;
         if let Some(provider) = &details.encryption {
             bail!(
-                "{key} is encrypted with {provider}: only an API server with that key can read it; {RAW_HINT}"
+                "{key} is encrypted with {provider}: snapshot get can decrypt aescbc, aesgcm and secretbox with --encryption-config FILE; {RAW_HINT}"
             );
         }
         let Some(object) = &details.object else {

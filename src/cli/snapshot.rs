@@ -6,6 +6,7 @@ mod directory;
 mod drill;
 mod get;
 mod inspect;
+mod namespace;
 mod rclone;
 mod rclone_secrets;
 pub(super) mod restore;
@@ -51,7 +52,7 @@ pub enum SnapshotCommand {
     Restore(MemberRestoreArgs),
     /// Print the commands that restore a cluster from a snapshot
     RestorePlan(RestorePlanArgs),
-    /// Print one key of a snapshot, also a deleted one; by default as a manifest for kubectl
+    /// Print one key of a snapshot, or a namespace (--namespace), also a deleted one; by default for kubectl
     Get(SnapshotGetArgs),
     /// Restore drill: restore a snapshot into a temporary directory, start etcd from it, and compare the data
     Drill(DrillArgs),
@@ -94,7 +95,11 @@ pub(super) fn run(global: &GlobalArgs, command: &SnapshotCommand) -> Result<Exit
         SnapshotCommand::Prune(args) => directory::run_prune(&settings, args),
         SnapshotCommand::Restore(args) => restore::run(global, &settings, args),
         SnapshotCommand::RestorePlan(args) => restore_plan::run(args, format),
-        SnapshotCommand::Get(args) => get::run(args, format),
+        SnapshotCommand::Get(args) => match (&args.key, &global.namespace) {
+            (Some(key), None) => get::run(args, key, format),
+            (None, Some(namespace)) => namespace::run(args, namespace, format),
+            _ => Err(usage_error!("snapshot get needs either a KEY or --namespace NAME")),
+        },
         SnapshotCommand::Status(SnapshotFile { file }) => verify::run_status(file, format),
         SnapshotCommand::Drill(args) => {
             require_linux("a restore drill", "run it on a Linux host, or use etcdtop snapshot verify")?;

@@ -14,12 +14,20 @@ const SERVER_METADATA: [&str; 8] = [
     "uid",
 ];
 
+/// Kubernetes never binds a claim that has this annotation.
+pub(super) const BIND_COMPLETED: &str = "pv.kubernetes.io/bind-completed";
+
 /// Keeps the status: a custom resource can have data there, and the API server ignores it for most other kinds.
 pub fn remove_server_fields(object: &mut Value) {
     remove(object, "/metadata", &SERVER_METADATA);
     // With the uid of a deleted claim the volume counts as released, and Kubernetes may delete its data.
     if object["kind"] == "PersistentVolume" {
         remove(object, "/spec/claimRef", &["uid", "resourceVersion"]);
+    }
+    if object["apiVersion"] == "v1" && object["kind"] == "PersistentVolumeClaim" {
+        let binding =
+            [BIND_COMPLETED, "pv.kubernetes.io/bound-by-controller", "volume.kubernetes.io/selected-node"];
+        remove(object, "/metadata/annotations", &binding);
     }
     // Only Kubernetes 1.24 to 1.27 have this field.
     if object["apiVersion"] == "networking.k8s.io/v1" && object["kind"] == "NetworkPolicy" {
@@ -36,7 +44,12 @@ pub fn remove_server_fields(object: &mut Value) {
     }
 }
 
-fn remove(object: &mut Value, pointer: &str, names: &[&str]) {
+/// Returns nothing if the value is not a list.
+pub(super) fn items(list: &Value) -> impl Iterator<Item = &Value> {
+    list.as_array().into_iter().flatten()
+}
+
+pub(super) fn remove(object: &mut Value, pointer: &str, names: &[&str]) {
     if let Some(Value::Object(fields)) = object.pointer_mut(pointer) {
         fields.retain(|name, _| !names.contains(&name.as_str()));
     }

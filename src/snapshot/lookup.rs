@@ -22,12 +22,21 @@ pub(super) fn last_entry(
     bucket: &[u8],
     max_key: &[u8],
 ) -> Result<Option<KeyAndValue>, Damage> {
-    let mut reader = snapshot.reader();
-    let entry = last_in_tree(&mut reader, snapshot.meta().root, bucket)?;
+    last_entry_with_reader(snapshot, &mut snapshot.reader(), bucket, max_key)
+}
+
+/// Works like [`last_entry`]. Many searches are faster with one reader, because it keeps the upper pages of the tree.
+pub(super) fn last_entry_with_reader(
+    snapshot: &Snapshot,
+    reader: &mut PageReader<'_>,
+    bucket: &[u8],
+    max_key: &[u8],
+) -> Result<Option<KeyAndValue>, Damage> {
+    let entry = last_in_tree(reader, snapshot.meta().root, bucket)?;
     let Some((_, header)) = entry.filter(|(name, _)| name == bucket) else { return Ok(None) };
     match bbolt::bucket_root(&header) {
         Some(PageId(0)) => Ok(last_in_leaf(&header[BUCKET_HEADER_SIZE..], max_key)),
-        Some(root) => last_in_tree(&mut reader, root, max_key),
+        Some(root) => last_in_tree(reader, root, max_key),
         None => Ok(None),
     }
 }

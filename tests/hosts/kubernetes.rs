@@ -1,6 +1,7 @@
 //! etcdtop on a kubeadm control plane. `make test-kubernetes` runs these tests.
 
 mod laptop;
+mod namespace;
 mod writers;
 
 use serde_json::Value;
@@ -63,6 +64,12 @@ fn kubeconfig_is_enough_on_a_laptop() {
 #[ignore = "needs Kubernetes: make test-kubernetes"]
 fn real_clients_are_named_only_on_evidence() {
     writers::check_writers(&ControlPlane::start(3).nodes);
+}
+
+#[test]
+#[ignore = "needs Kubernetes: make test-kubernetes"]
+fn deleted_namespace_comes_back_with_its_data() {
+    namespace::check_deleted_namespace(&ControlPlane::start(3).nodes);
 }
 
 /// Follows the comment in `assets/kubernetes/secret/kustomization.yaml`.

@@ -36,7 +36,7 @@ fn get(cluster: &TestCluster, args: &[&str]) -> RunOutput {
 }
 
 #[track_caller]
-fn assert_fails(output: &RunOutput, code: i32, message: &str) {
+pub fn assert_fails(output: &RunOutput, code: i32, message: &str) {
     assert!(output.code == code && output.out.is_empty() && output.err.contains(message), "{}", output.all());
 }
 

@@ -318,7 +318,11 @@ async fn anonymised_files_have_no_names_of_kubernetes() {
     let laptop = Laptop::for_cluster(TestCluster::shared().await);
     laptop.try_run("plugin -n acme-shop -l app=acme diagnose --for 0s --bundle bundle.json --anonymise");
     let bundle = laptop.read("bundle.json");
-    assert!(bundle.contains(" snapshot save") && !["acme", "kubernetes-admin", "10.77."].iter().any(|name| bundle.contains(name)), "{bundle}");
+    assert!(
+        bundle.contains(" snapshot save")
+            && !["acme", "kubernetes-admin", "10.77."].iter().any(|name| bundle.contains(name)),
+        "{bundle}"
+    );
     laptop.expect(
         "plugin record all.etcdtop --for 3s && plugin replay all.etcdtop --anonymise hidden.etcdtop",
         0,

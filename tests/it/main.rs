@@ -40,6 +40,7 @@ mod matrix;
 mod member;
 mod misleading_states;
 mod mixin;
+mod namespace_export;
 mod nightly_snapshots;
 mod operating;
 mod ops;
