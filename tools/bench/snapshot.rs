@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 use color_eyre::Result;
 use color_eyre::eyre::{OptionExt, bail};
 use etcd_client::{Client, Txn, TxnOp};
+use etcdtop::kubernetes::sample_object;
 use etcdtop::lab::{LabCluster, LabClusterOptions};
 use etcdtop::snapshot::SnapshotMetadata;
 use tokio::task::JoinSet;
@@ -21,6 +22,17 @@ const VALUE_SIZE: usize = 1_100;
 const KEYS: usize = 200_000;
 const PUTS: usize = 1_000_000;
 const BATCH: usize = 64;
+/// One of so many puts is an object of the namespace `shop`, which gives 2,000 objects in all parts of the file.
+const SHOP_INTERVAL: usize = 500;
+
+fn shop_object(number: usize) -> TxnOp {
+    let (key, kind, namespace, name) = match number {
+        0 => ("namespaces", "Namespace", "", "shop".to_owned()),
+        _ => ("configmaps/shop", "ConfigMap", "shop", number.to_string()),
+    };
+    let value = sample_object(kind, namespace, &name, "bench", jiff::Timestamp::UNIX_EPOCH, VALUE_SIZE);
+    TxnOp::put(format!("/registry/{key}/{name}"), value, None)
+}
 
 async fn fill(cluster: &LabCluster) -> Result<()> {
     let endpoint = cluster.endpoints()[0].raw().to_owned();
@@ -31,6 +43,9 @@ async fn fill(cluster: &LabCluster) -> Result<()> {
             let mut value = vec![b'v'; VALUE_SIZE];
             for batch in (worker..PUTS / BATCH).step_by(8) {
                 let puts = (batch * BATCH..(batch + 1) * BATCH).map(|i| {
+                    if i % SHOP_INTERVAL == 0 {
+                        return shop_object(i);
+                    }
                     value[..8].copy_from_slice(&(i as u64).to_le_bytes());
                     TxnOp::put(format!("/registry/pods/ns/{:06}", i % KEYS), value.clone(), None)
                 });
@@ -184,8 +199,8 @@ pub async fn main() -> Result<()> {
     let idle = idle.await?;
     let etcdctl_fsync = fsync_time(&endpoint, || save_with_etcdctl().map(drop)).await?;
     let etcdtop_fsync = fsync_time(&endpoint, || save_with_etcdtop("full").map(drop)).await?;
-    let mut cached: [Vec<TimedRun>; 3] = Default::default();
-    let mut uncached: [Vec<TimedRun>; 3] = Default::default();
+    let mut cached: [Vec<TimedRun>; 4] = Default::default();
+    let mut uncached: [Vec<TimedRun>; 4] = Default::default();
     for (reads, is_cached) in [(&mut uncached, false), (&mut cached, true)] {
         for _ in 0..3 {
             let read = |program: &Path, args: &[&str]| {
@@ -197,6 +212,7 @@ pub async fn main() -> Result<()> {
             reads[0].push(read(&offline_tool, &["snapshot", "status", &etcdtop_file, "-w", "json"])?);
             reads[1].push(read(&program, &["snapshot", "status", &etcdtop_file, "-o", "json"])?);
             reads[2].push(read(&program, &["snapshot", "verify", &etcdtop_file, "-o", "json"])?);
+            reads[3].push(read(&program, &["snapshot", "get", &etcdtop_file, "--namespace", "shop"])?);
         }
     }
     eprintln!("snapshot: {} bytes", std::fs::metadata(&etcdtop_file)?.len());
@@ -215,6 +231,8 @@ pub async fn main() -> Result<()> {
     for (reads, state) in [(&cached, "cached"), (&uncached, "not cached")] {
         row(&format!("snapshot status and etcdutl, file {state}"), &reads[0], &reads[1], "ratio 0.2, 32 MiB");
         row(&format!("snapshot verify and etcdutl status, file {state}"), &reads[0], &reads[2], "-");
+        let export = format!("snapshot get --namespace and snapshot verify, file {state}");
+        row(&export, &reads[2], &reads[3], "ratio 2, 64 MiB");
     }
     Ok(())
 }
