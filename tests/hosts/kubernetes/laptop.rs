@@ -16,7 +16,7 @@ pub(super) fn check_operations(nodes: &[Host], laptop: &Host) {
         .run("cp .kube/config saved; kubectl config set-cluster kubernetes --server https://10.77.0.99:6443");
 
     terminal.type_text("D");
-    let plan = terminal.wait("the API server needs cp1");
+    let plan = terminal.wait("needs cp1: to avoid that");
     terminal.type_text(text_after(&plan, "Type ").split(' ').next().unwrap());
     terminal.wait("to start: tab, then enter");
     terminal.type_text("\t\r");
