@@ -100,8 +100,8 @@ pub static GLOSSARY: &[GlossaryEntry] = &[
         meaning: "hung: the member accepts TCP and does not respond (the process is suspended, the disk is stuck, or \
             etcd has just started and loads its data or waits for a quorum). refused: the host responds, but nothing \
             listens on the port. unreachable: the name does not resolve, there is no route, or packets are dropped. \
-            out of reach: the member has never responded to this host, but nothing proves that it is down. tls, \
-            auth: the certificate or the user is not accepted.",
+            out of reach: the member has never responded to this host, or kubectl cannot connect to its pod, but \
+            nothing proves that it is down. tls, auth: the certificate or the user is not accepted.",
         source: "TCP connect, TLS handshake, Status",
         threshold: "slow above 500 ms; hung after 1.2 s without a response, or after twice the time of the last \
             response",

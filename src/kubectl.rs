@@ -10,5 +10,5 @@ mod forward;
 
 pub use certificates::{DebugPod, PemFile, PemFiles, read_secret};
 pub use discovery::{PodQuery, find_cluster};
-pub use error::{KubectlError, KubernetesError};
+pub use error::{KubectlError, PluginError};
 pub(crate) use forward::{FORWARD_TIMEOUT, check_api_server, forward};

@@ -109,12 +109,12 @@ impl Cli {
         let mut matches = grammar().try_get_matches().unwrap_or_else(|e| exit_with(e));
         let mut cli =
             Self::from_arg_matches_mut(&mut matches).unwrap_or_else(|e| exit_with(e.format(&mut grammar())));
-        cli.global.plugin.is_active = is_started_by_kubectl() && cli.without_kubeconfig().is_none();
+        cli.global.plugin.is_active = is_started_by_kubectl() && cli.other_cluster_source().is_none();
         cli
     }
 
     /// Returns the flag or command that selects the cluster without the kubeconfig, also in `kubectl etcdtop`.
-    fn without_kubeconfig(&self) -> Option<&'static str> {
+    fn other_cluster_source(&self) -> Option<&'static str> {
         let global = &self.global;
         Some(match &self.command {
             _ if !global.endpoints.is_empty() => "--endpoints",
@@ -137,7 +137,7 @@ impl Cli {
         else {
             return Ok(());
         };
-        Err(match self.without_kubeconfig() {
+        Err(match self.other_cluster_source() {
             Some(other) if other.starts_with("--") => {
                 usage_error!(
                     "--{flag} selects a cluster in Kubernetes, and {other} selects another one: remove one of them"

@@ -319,9 +319,9 @@ impl Diagnosis<'_> {
         if self.hashes.as_ref().is_some_and(|h| !h.as_ref().is_ok_and(HashCheck::all_same)) {
             worst = worst.max(Some(Severity::Warning));
         }
-        let is_hidden = self.view.members.iter().all(|m| m.state == MemberState::OutOfReach);
+        let is_all_out_of_reach = self.view.members.iter().all(|m| m.state == MemberState::OutOfReach);
         Exit::Plugin(match (worst, self.verdict.kind) {
-            (_, VerdictKind::Unreachable) if is_hidden => PluginStatus::Unknown,
+            (_, VerdictKind::Unreachable) if is_all_out_of_reach => PluginStatus::Unknown,
             (Some(Severity::Critical), _) | (_, VerdictKind::Unreachable) => PluginStatus::Critical,
             // A degraded cluster without a finding is still a warning.
             (Some(Severity::Warning), _) | (_, VerdictKind::Degraded | VerdictKind::Warning) => {

@@ -9,7 +9,7 @@ use crate::config::ConfigError;
 use crate::dashboard::state::KeymapError;
 use crate::etcd::discovery::DiscoveryError;
 use crate::keys::KeysError;
-use crate::kubectl::KubernetesError;
+use crate::kubectl::PluginError;
 use crate::ops::restore::RestoreError;
 use crate::os::NeedsLinuxError;
 use crate::recording::recorder::RecorderError;
@@ -50,15 +50,14 @@ impl Exit {
         let is_usage = error.is::<ConfigError>()
             || error.is::<KeymapError>()
             || error.is::<NeedsLinuxError>()
-            || matches!(error.downcast_ref(), Some(KubernetesError::Usage(_)))
+            || matches!(error.downcast_ref(), Some(PluginError::Usage(_)))
             || error.downcast_ref().is_some_and(RestoreError::is_usage)
             || matches!(error.downcast_ref(), Some(RecorderError::Exists(_)));
         match (is_plugin, is_usage) {
             (true, _) => Self::Plugin(PluginStatus::Unknown),
             (false, true) => Self::Usage,
-            (false, false) if error.is::<DiscoveryError>() || error.is::<KubernetesError>() => {
-                Self::Unreachable
-            }
+            (false, false) if matches!(error.downcast_ref(), Some(PluginError::Refused(_))) => Self::Refused,
+            (false, false) if error.is::<DiscoveryError>() || error.is::<PluginError>() => Self::Unreachable,
             (false, false) => match error.downcast_ref() {
                 Some(KeysError::NoMember) => Self::Unreachable,
                 Some(KeysError::NoDirectory(_)) => Self::Refused,

@@ -23,7 +23,7 @@ pub struct GlobalArgs {
     /// Use all contexts of the config file: for the dashboard, status, health, diagnose and snapshot save
     #[arg(long, global = true)]
     pub all_contexts: bool,
-    /// Kubernetes namespace
+    /// Kubernetes namespace: of the pods of etcd in the plugin, or of the objects in snapshot get
     #[arg(long, short = 'n', global = true, value_name = "NAME", value_hint = ValueHint::Other)]
     pub namespace: Option<String>,
     /// Read this config file instead of the default one

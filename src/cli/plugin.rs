@@ -6,33 +6,33 @@ use color_eyre::Result;
 
 use super::global_args::GlobalArgs;
 use super::output;
-use super::plugin_args::{DEFAULT_DEBUG_IMAGE, PLUGIN_FLAGS};
+use super::plugin_args::DEFAULT_DEBUG_IMAGE;
 use super::runtime::run_with_workers;
 use crate::config::{Origin, Secret, Settings, Sourced, env};
-use crate::kubectl::{DebugPod, KubernetesError, PemFile, PemFiles, PodQuery, find_cluster, read_secret};
+use crate::kubectl::{DebugPod, PemFile, PemFiles, PluginError, PodQuery, find_cluster, read_secret};
 use crate::model::next_step::ConnectionFlag;
 use crate::model::pods::PodCluster;
 use crate::model::text::printable_lines;
 
-const OTHER_WAYS: &str =
-    "use --secret NAME, or --cacert, --cert and --key; or run etcdtop as root on a host of etcd";
+const OTHER_WAYS: &str = "Without a pod, use --secret NAME, or --cacert, --cert and --key. For the control plane, you can also run \
+    etcdtop as root on its host";
 
 /// Returns the flags of the plugin that the user has given.
 pub(super) fn given_flags(global: &GlobalArgs) -> Vec<ConnectionFlag> {
     let plugin = &global.plugin;
     let debug_pod = plugin.debug_pod.map(|is_on| is_on.to_string());
     let values = [
-        &plugin.kubeconfig,
-        &global.namespace,
-        &plugin.selector,
-        &plugin.secret,
-        &debug_pod,
-        &plugin.debug_image,
+        ("kubeconfig", &plugin.kubeconfig),
+        ("namespace", &global.namespace),
+        ("selector", &plugin.selector),
+        ("secret", &plugin.secret),
+        ("debug_pod", &debug_pod),
+        ("debug_image", &plugin.debug_image),
     ];
     let flag = |(name, value): (_, &Option<String>)| {
         Some(ConnectionFlag { name, value: value.clone()?, is_variable: false })
     };
-    PLUGIN_FLAGS.into_iter().zip(values).filter_map(flag).collect()
+    values.into_iter().filter_map(flag).collect()
 }
 
 /// Finds the pods of etcd, and makes them the cluster of the settings.
@@ -88,18 +88,18 @@ pub(super) fn add_certificates(global: &GlobalArgs, settings: &mut Settings) -> 
 }
 
 async fn read_from_node(global: &GlobalArgs, settings: &Settings, cluster: &PodCluster) -> Result<PemFiles> {
-    let refuse = |reason: &str| {
-        KubernetesError::Usage(format!(
-            "the etcd of {} needs certificates{reason}: {OTHER_WAYS}",
-            cluster.name
-        ))
-    };
+    let explain =
+        |reason: &str| format!("the etcd of {} needs certificates. {reason} {OTHER_WAYS}", cluster.name);
+    let refuse = |reason: &str| PluginError::Refused(explain(reason));
     let image = global.plugin.debug_image.as_deref().unwrap_or(DEFAULT_DEBUG_IMAGE);
-    let pod = DebugPod::new(cluster, image)
-        .filter(|_| global.plugin.debug_pod != Some(false))
-        .ok_or_else(|| refuse(""))?;
+    let Some(pod) = DebugPod::new(cluster, image) else {
+        return Err(PluginError::Usage(explain("A pod can read them from a node only on kubeadm.")).into());
+    };
     if settings.read_only.value {
-        return Err(refuse(", and in read-only mode etcdtop creates no pod to read them").into());
+        return Err(refuse("In read-only mode, etcdtop creates no pod to read them.").into());
+    }
+    if global.plugin.debug_pod == Some(false) {
+        return Err(refuse("With --debug-pod=false, etcdtop creates no pod to read them.").into());
     }
     let is_confirmed = global.plugin.debug_pod == Some(true);
     let has_terminal = std::io::stdin().is_terminal() && std::io::stderr().is_terminal();
@@ -107,17 +107,14 @@ async fn read_from_node(global: &GlobalArgs, settings: &Settings, cluster: &PodC
     output::write_stderr(&printable_lines(&pod.describe()));
     if !is_confirmed {
         if !has_terminal {
-            return Err(
-                refuse(". Without a terminal, --debug-pod confirms the plan above. Other ways").into()
-            );
+            return Err(refuse("Add --debug-pod to confirm the plan above.").into());
         }
         output::write_stderr("Start? [y/N] ");
         let answer = std::io::stdin().lines().next().and_then(Result::ok).unwrap_or_default();
         if !matches!(answer.trim().to_lowercase().as_str(), "y" | "yes") {
-            return Err(refuse(", and no pod was created").into());
+            return Err(refuse("No pod was created.").into());
         }
     }
     let files = pod.read_certificates(|warning| stderr_line!("etcdtop: warning: {warning}")).await;
-    Ok(files
-        .map_err(|reason| KubernetesError::Unreachable(format!("{reason}. Without a pod: {OTHER_WAYS}")))?)
+    Ok(files.map_err(|reason| PluginError::Unreachable(format!("{reason}. {OTHER_WAYS}")))?)
 }

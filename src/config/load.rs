@@ -52,8 +52,8 @@ pub fn load_for_pods(inputs: &Inputs<'_>) -> Result<Settings, ConfigError> {
     variables.extend(inputs.variable("ETCDTOP_CONTEXT").map(|(_, origin)| origin));
     if !variables.is_empty() {
         return Err(ConfigError(format!(
-            "kubectl etcdtop takes the cluster from the kubeconfig, and the environment may mean another one ({}). Nothing was done. \
-             To use the kubeconfig: env -u {} kubectl etcdtop ...",
+            "kubectl etcdtop takes the cluster from the kubeconfig, but these variables may belong to another cluster: {}. \
+             Run: env -u {} kubectl etcdtop ...",
             variables.iter().join(", "),
             variables.iter().join(" -u ")
         )));

@@ -27,8 +27,8 @@ pub(super) const RULES: &[Rule] = &[
     },
     Rule {
         id: RuleId::MemberOutOfReach,
-        when: "a member has never responded to this host, but other members follow it or are connected to it: note; \
-            its advertised URL fails, and no member reports a connection: warning; at once",
+        when: "a member has never responded to this host, or kubectl cannot connect to its pod, but other members \
+            follow it or are connected to it: note; its advertised URL fails, and no member reports a connection: warning; at once",
         source: "",
         from: "Status.leader, etcd_network_active_peers",
         meaning: "A member that this host cannot reach may still work: there may be a tunnel, a load balancer or a \

@@ -60,10 +60,10 @@ impl TlsConfigs {
         };
         let algorithms = provider.signature_verification_algorithms;
         // The API server has identified the pod, and etcdtop does not know which names its certificate has.
-        let accepts_any_name =
+        let is_any_name_accepted =
             options.kubernetes.is_some() && options.server_name.is_none() && !authorities.is_empty();
         let verifier =
-            MemberVerifier { algorithms, chains, trusted: Arc::clone(&authorities), accepts_any_name };
+            MemberVerifier { algorithms, chains, trusted: Arc::clone(&authorities), is_any_name_accepted };
         let builder = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .map_err(no_roots)?

@@ -9,8 +9,8 @@ use itertools::Itertools;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::command::{in_shell, json, require_right, run};
-use super::error::{KubectlError, KubernetesError};
+use super::command::{in_shell, require_right, run, run_json};
+use super::error::{KubectlError, PluginError};
 use crate::model::pods::{KubeContext, PodCluster};
 use crate::model::text::shell_quoted;
 
@@ -36,14 +36,14 @@ const CLIENT_NAMES: [&str; 5] =
 ///
 /// # Errors
 /// Fails if the Secret cannot be read, or has no certificate under a known key.
-pub async fn read_secret(context: &KubeContext, secret: &str) -> Result<PemFiles, KubernetesError> {
+pub async fn read_secret(context: &KubeContext, secret: &str) -> Result<PemFiles, PluginError> {
     let (namespace, name) = secret.split_once('/').unwrap_or((&context.namespace, secret));
     let context = KubeContext { namespace: namespace.to_owned(), ..context.clone() };
-    let object = json(&context, &["get", &format!("secret/{name}")]).await.map_err(|error| match error {
+    let object = run_json(&context, &["get", &format!("secret/{name}")]).await.map_err(|error| match error {
         KubectlError::Other(reason) => {
-            KubernetesError::Usage(format!("--secret {secret} cannot be read in the namespace {namespace}: {reason}; correct the name, or use --secret NAMESPACE/NAME"))
+            PluginError::Usage(format!("--secret {secret} cannot be read in the namespace {namespace}: {reason}; correct the name, or use --secret NAMESPACE/NAME"))
         }
-        other => KubernetesError::from_kubectl(&context, &other),
+        other => PluginError::from_kubectl(&context, &other),
     })?;
     let file = |key: &str| {
         let bytes =
@@ -55,7 +55,7 @@ pub async fn read_secret(context: &KubeContext, secret: &str) -> Result<PemFiles
         CLIENT_NAMES.iter().find_map(|stem| file(&format!("{stem}.crt")).zip(file(&format!("{stem}.key"))));
     if cacert.is_none() && client.is_none() {
         let keys = object["data"].as_object().into_iter().flat_map(|data| data.keys()).join(", ");
-        return Err(KubernetesError::Usage(format!(
+        return Err(PluginError::Usage(format!(
             "--secret {secret} has no known certificate (its keys: {keys}); use a Secret with ca.crt, tls.crt and tls.key"
         )));
     }
@@ -118,9 +118,14 @@ impl DebugPod {
     }
 
     /// Fails if the user lacks a right for this plan, or for the connections after it.
-    pub async fn check_rights(&self) -> Result<(), KubernetesError> {
-        let rights =
-            [("create", "pods/portforward"), ("create", "pods"), ("create", "pods/exec"), ("delete", "pods")];
+    pub async fn check_rights(&self) -> Result<(), PluginError> {
+        let rights = [
+            ("create", "pods/portforward"),
+            ("create", "pods"),
+            ("get", "pods"),
+            ("create", "pods/exec"),
+            ("delete", "pods"),
+        ];
         let checks = rights.map(|(verb, resource)| require_right(&self.context, verb, resource));
         futures_util::future::join_all(checks).await.into_iter().collect()
     }
@@ -193,7 +198,7 @@ impl DebugPod {
             &self.name,
             &image,
             "--restart=Never",
-            "--labels=app.kubernetes.io/name=etcdtop",
+            "--labels=app.kubernetes.io/name=etcdtop-debug",
             &overrides,
         ];
         run(&self.context, &create).await.map_err(|error| match error {
@@ -219,14 +224,14 @@ impl DebugPod {
     async fn wait_until_running(&self) -> Result<(), String> {
         let (deadline, node, image) = (Instant::now() + POD_START_TIMEOUT, &self.node, &self.image);
         while Instant::now() < deadline {
-            let pod = json(&self.context, &["get", "pod", &self.name]).await;
+            let pod = run_json(&self.context, &["get", "pod", &self.name]).await;
             let status = &pod.map_err(|error| format!("the state of the pod is unknown: {error}"))?["status"];
             let waits_for =
                 status["containerStatuses"][0]["state"]["waiting"]["reason"].as_str().unwrap_or_default();
             match status["phase"].as_str() {
                 Some("Running") => return Ok(()),
                 Some("Failed" | "Succeeded") => {
-                    return Err(format!("the pod has failed on {node}: {}", self.read_events()));
+                    return Err(format!("the pod has failed on {node}: {}", self.events_hint()));
                 }
                 _ if waits_for.contains("Image") => {
                     return Err(format!(
@@ -239,11 +244,11 @@ impl DebugPod {
         Err(format!(
             "the pod did not start on {node} within {} s: {}",
             POD_START_TIMEOUT.as_secs(),
-            self.read_events()
+            self.events_hint()
         ))
     }
 
-    fn read_events(&self) -> String {
+    fn events_hint(&self) -> String {
         format!(
             "for the reason, run {}",
             self.context.kubectl(&format!("events --for pod/{}", shell_quoted(&self.name)))

@@ -8,7 +8,7 @@ use serde_json::Value;
 use tokio::process::Command;
 use tokio::time::timeout;
 
-use super::error::{KubectlError, KubernetesError};
+use super::error::{KubectlError, PluginError};
 use crate::model::pods::KubeContext;
 
 /// A call includes the login, which may run another program.
@@ -72,24 +72,24 @@ impl Drop for ProcessGroup {
 }
 
 /// Returns the standard output. It can contain keys, so it is never logged.
-pub(super) fn stdout(output: &Output) -> Result<String, KubectlError> {
+pub(super) fn check_output(output: &Output) -> Result<String, KubectlError> {
     if output.status.success() {
         return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
     }
-    Err(failure(&output.stderr))
+    Err(parse_failure(&output.stderr))
 }
 
-pub(super) fn failure(stderr: &[u8]) -> KubectlError {
+pub(super) fn parse_failure(stderr: &[u8]) -> KubectlError {
     let stderr = String::from_utf8_lossy(stderr);
     tracing::info!(stderr = ?stderr.trim_end(), "kubectl failed");
     KubectlError::from_stderr(&stderr)
 }
 
 pub(super) async fn run(context: &KubeContext, arguments: &[&str]) -> Result<String, KubectlError> {
-    stdout(&output(context, arguments, CALL_TIMEOUT).await?)
+    check_output(&output(context, arguments, CALL_TIMEOUT).await?)
 }
 
-pub(super) async fn json(context: &KubeContext, arguments: &[&str]) -> Result<Value, KubectlError> {
+pub(super) async fn run_json(context: &KubeContext, arguments: &[&str]) -> Result<Value, KubectlError> {
     let text = run(context, &[arguments, &["--output=json"]].concat()).await?;
     serde_json::from_str(&text).map_err(|_| KubectlError::Other("its output is not JSON".into()))
 }
@@ -99,15 +99,15 @@ pub(super) async fn require_right(
     context: &KubeContext,
     verb: &str,
     resource: &str,
-) -> Result<(), KubernetesError> {
+) -> Result<(), PluginError> {
     let (kind, subresource) = resource.split_once('/').unwrap_or((resource, ""));
     let arguments = ["auth", "can-i", verb, kind, &format!("--subresource={subresource}")];
     let answer = output(context, &arguments, CALL_TIMEOUT).await.and_then(|output| {
         if output.stdout.starts_with(b"no") {
             Err(KubectlError::Forbidden(format!("{verb} {resource}")))
         } else {
-            stdout(&output)
+            check_output(&output)
         }
     });
-    answer.map(drop).map_err(|e| KubernetesError::from_kubectl(context, &e))
+    answer.map(drop).map_err(|e| PluginError::from_kubectl(context, &e))
 }

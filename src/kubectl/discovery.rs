@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use itertools::Itertools;
 use serde_json::Value;
 
-use super::command::json;
-use super::error::{KubectlError, KubernetesError};
+use super::command::run_json;
+use super::error::{KubectlError, PluginError};
 use crate::model::endpoint::DEFAULT_CLIENT_PORT;
 use crate::model::pods::{EtcdPod, KubeContext, PodCluster};
 use crate::model::text::shell_quoted;
@@ -26,20 +26,20 @@ pub struct PodQuery {
 
 /// # Errors
 /// Fails if kubectl fails, if no pod runs etcd, or if the pods belong to several clusters and the query has no selector.
-pub async fn find_cluster(query: &PodQuery) -> Result<PodCluster, KubernetesError> {
+pub async fn find_cluster(query: &PodQuery) -> Result<PodCluster, PluginError> {
     let context = read_context(query).await?;
     let is_default = query.selector.is_none() && context.namespace == CONTROL_PLANE_NAMESPACE;
     let selector = query.selector.as_deref().unwrap_or(if is_default { CONTROL_PLANE_SELECTOR } else { "" });
-    let list = json(&context, &["get", "pods", &format!("--selector={selector}")]).await;
-    let list = list.map_err(|e| KubernetesError::from_kubectl(&context, &e))?;
+    let list = run_json(&context, &["get", "pods", &format!("--selector={selector}")]).await;
+    let list = list.map_err(|e| PluginError::from_kubectl(&context, &e))?;
     select_cluster(context, query.selector.as_deref(), items(&list["items"]))
 }
 
-async fn read_context(query: &PodQuery) -> Result<KubeContext, KubernetesError> {
+async fn read_context(query: &PodQuery) -> Result<KubeContext, PluginError> {
     let name = query.context.clone().unwrap_or_default();
     let given = KubeContext { kubeconfig: query.kubeconfig.clone(), name, ..KubeContext::default() };
-    let config = json(&given, &["config", "view", "--minify"]).await.map_err(|error| {
-        KubernetesError::Usage(match error {
+    let config = run_json(&given, &["config", "view", "--minify"]).await.map_err(|error| {
+        PluginError::Usage(match error {
             KubectlError::Other(reason) => format!(
                 "the kubeconfig names no usable context ({reason}); use --kubeconfig FILE, or --context with a name from kubectl \
                  config get-contexts"
@@ -92,7 +92,7 @@ fn select_cluster(
     context: KubeContext,
     selector: Option<&str>,
     pods: &[Value],
-) -> Result<PodCluster, KubernetesError> {
+) -> Result<PodCluster, PluginError> {
     let is_member = |pod: &&Value| match (group_of(pod), selector) {
         (Some(_), None) => etcd_container(pod).is_some(),
         (Some(_), Some(_)) => true,
@@ -115,7 +115,7 @@ fn select_cluster(
                 let label = distinct_label(&own, &members).unwrap_or_else(|| "LABEL".into());
                 format!("-l {} for {}", shell_quoted(&label), group.unwrap_or_default())
             };
-            return Err(KubernetesError::Usage(format!(
+            return Err(PluginError::Usage(format!(
                 "context {name} has several etcd clusters in the namespace {namespace}: add {}",
                 groups.into_iter().map(choice).join(", or ")
             )));
@@ -137,9 +137,9 @@ fn select_cluster(
     })
 }
 
-fn no_pods(context: &KubeContext, selector: Option<&str>) -> KubernetesError {
+fn no_pods(context: &KubeContext, selector: Option<&str>) -> PluginError {
     let (name, namespace) = (&context.name, &context.namespace);
-    KubernetesError::Unreachable(match selector {
+    PluginError::Unreachable(match selector {
         None if namespace == CONTROL_PLANE_NAMESPACE => format!(
             "context {name} shows no pod of etcd: its etcd runs outside of pods, or a provider (EKS, GKE, AKS) hides it. If you can log \
              in to a host of etcd, run etcdtop as root there. For your own etcd in a StatefulSet, use -n NAMESPACE"

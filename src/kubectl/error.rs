@@ -5,7 +5,8 @@ use thiserror::Error;
 use crate::model::pods::KubeContext;
 use crate::model::text::printable;
 
-const ON_HOST: &str = "run etcdtop as root on a host of etcd: it needs no API server";
+/// On the node of a `StatefulSet`, etcdtop would find the etcd of the control plane.
+const ON_HOST: &str = "for the control plane, run etcdtop as root on its host; else use --endpoints";
 
 /// This says why a call of kubectl failed. The text is safe to print.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -15,7 +16,7 @@ pub enum KubectlError {
     #[error("the API server {0}")]
     ApiServer(&'static str),
     /// kubectl has not ended in time, and has given no reason.
-    #[error("your login waits, or the API server does not respond")]
+    #[error("kubectl timed out: the API server or your login does not respond")]
     NoResponse,
     /// The text is a verb and a resource of RBAC, such as `create pods/portforward`.
     #[error("your Kubernetes user may not {}", printable(.0))]
@@ -24,7 +25,7 @@ pub enum KubectlError {
     Login,
     #[error("the API server cannot reach the kubelet of the pod")]
     Kubelet,
-    #[error("its pod does not run")]
+    #[error("its pod is not running")]
     PodDown,
     #[error("nothing listens on localhost in its pod")]
     NotListening,
@@ -91,7 +92,9 @@ impl KubectlError {
     pub const fn remedy(&self) -> &'static str {
         match self {
             Self::NotStarted(_) => "install kubectl, or use --endpoints",
-            Self::Forbidden(_) => "ask for this right, or run etcdtop as root on a host of etcd",
+            Self::Forbidden(_) => {
+                "ask for this right; for the control plane, you can also run etcdtop as root on its host"
+            }
             Self::Login => "log in again, until kubectl get pods works",
             Self::PodDown | Self::NotListening => "read the events and the log of the pod",
             Self::ApiServer(_) | Self::NoResponse | Self::Kubelet | Self::Other(_) => ON_HOST,
@@ -107,20 +110,23 @@ fn missing_right(stderr: &str) -> Option<String> {
 
 /// This says why etcdtop cannot start to use an etcd in Kubernetes, and what to do next. The text is safe to print.
 #[derive(Debug, Error)]
-pub enum KubernetesError {
+pub enum PluginError {
     /// The kubeconfig or a flag is wrong, or a flag is missing.
     #[error("{}", printable(.0))]
     Usage(String),
+    /// The user or read-only mode has not allowed the pod for the certificates.
+    #[error("{}", printable(.0))]
+    Refused(String),
     #[error("{}", printable(.0))]
     Unreachable(String),
 }
 
-impl KubernetesError {
+impl PluginError {
     pub(super) fn from_kubectl(context: &KubeContext, error: &KubectlError) -> Self {
         let detail = match error {
             KubectlError::Forbidden(_) => format!(" in the namespace {}", context.namespace),
             KubectlError::ApiServer(_) | KubectlError::NoResponse => {
-                format!(" at {}, so the state of etcd is unknown", context.server)
+                format!(" ({}), so the state of etcd is unknown", context.server)
             }
             _ => String::new(),
         };

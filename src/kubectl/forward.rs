@@ -15,7 +15,7 @@ use tokio::net::TcpStream;
 use tokio::process::Child;
 use tokio::time::timeout;
 
-use super::command::{failure, in_shell, output, stdout};
+use super::command::{check_output, in_shell, output, parse_failure};
 use super::error::KubectlError;
 use crate::model::pods::KubeContext;
 
@@ -47,14 +47,14 @@ pub(crate) async fn forward(
     match timeout(START_TIMEOUT, start(context, pod, port)).await {
         Ok(result) => result,
         Err(_) => Err(check_api_server(context).await.err().unwrap_or(KubectlError::Other(
-            "no connection to the pod in time: its node is down, or the API server waits for etcd".into(),
+            "the connection timed out: the node is down, or the API server is waiting for etcd".into(),
         ))),
     }
 }
 
 /// Asks the API server for its version, which it returns without etcd.
 pub(crate) async fn check_api_server(context: &KubeContext) -> Result<(), KubectlError> {
-    stdout(&output(context, &["version"], CHECK_TIMEOUT).await?).map(drop)
+    check_output(&output(context, &["version"], CHECK_TIMEOUT).await?).map(drop)
 }
 
 async fn start(context: &KubeContext, pod: &str, port: u16) -> Result<ForwardedStream, KubectlError> {
@@ -65,7 +65,7 @@ async fn start(context: &KubeContext, pod: &str, port: u16) -> Result<ForwardedS
         .zip(shell.stderr.take())
         .ok_or_else(|| not_started(io::ErrorKind::BrokenPipe.into()))?;
     let stderr = tokio::spawn(read_to_end(stderr));
-    let exit_reason = async { failure(&stderr.await.unwrap_or_default()) };
+    let exit_reason = async { parse_failure(&stderr.await.unwrap_or_default()) };
 
     let mut lines = BufReader::new(stdout).lines();
     let local_port: u16 = loop {

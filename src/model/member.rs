@@ -237,7 +237,7 @@ pub struct MemberView {
     /// This is the end of `detail` that says what to do about a TLS error, such as `use https://`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub remedy: Option<UntrustedText>,
-    /// This says whether other members report a connection to it. It is known only if it has never responded to this host.
+    /// This says whether other members report a connection to it. It is known only if it has never responded to this host, or if kubectl fails.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub has_peers: Option<bool>,
     /// The etcd at the URLs of this member belongs to another cluster.

@@ -43,9 +43,9 @@ pub struct EtcdPod {
     /// These are the IP addresses of the pod when etcdtop started.
     pub addresses: Vec<String>,
     pub is_ready: bool,
-    /// This is false if the pod does not show its client URLs, for example because they are in a config file.
+    /// This is true if etcd's first client URL in the pod is https. It is false if the URLs are only in a config file.
     pub has_tls: bool,
-    /// These are the files of etcd's own certificate in the container, each under the name of its flag in etcdctl.
+    /// Each pair is a flag of etcdctl and a file in the container, such as `("cacert", "/pki/ca.crt")`.
     pub tls_files: Vec<(&'static str, String)>,
     /// These are the names of the variables in the container.
     pub variables: Vec<String>,
@@ -95,7 +95,7 @@ impl PodCluster {
 
     /// Returns whether the API server that kubectl uses may depend on the member in this pod. The API server of kubeadm uses only
     /// the member on its own node. Behind a load balancer, that can be any node.
-    pub(crate) fn may_serve_api(&self, pod: &str) -> bool {
+    pub(crate) fn is_needed_by_api_server(&self, pod: &str) -> bool {
         let server = Endpoint::parse(&self.context.server).ok();
         let is_on_its_node = |pod: &&EtcdPod| {
             pod.addresses.iter().any(|a| Some(a.as_str()) == server.as_ref().map(Endpoint::host))
@@ -185,7 +185,8 @@ mod tests {
 
     #[test]
     fn api_server_needs_the_member_of_its_node_or_any_member_behind_a_load_balancer() {
-        let needed = |cluster: PodCluster| ["etcd-1", "etcd-2"].map(|pod| cluster.may_serve_api(pod));
+        let needed =
+            |cluster: PodCluster| ["etcd-1", "etcd-2"].map(|pod| cluster.is_needed_by_api_server(pod));
         assert_eq!(needed(cluster("https://10.0.0.2:6443", true)), [false, true]);
         assert_eq!(needed(cluster("https://api.example:6443", true)), [true, true]);
         assert_eq!(needed(cluster("https://10.0.0.2:6443", false)), [false, false]);

@@ -136,8 +136,6 @@ pub fn lag(view: &ClusterView, m: &MemberView) -> Option<u64> {
     })
 }
 
-pub(super) const RUN_ON_HOST: &str = "run etcdtop as root on a host of etcd";
-
 pub(super) fn is_healthy(m: &MemberView) -> Condition {
     let detail = || m.detail.as_ref().map_or_else(String::new, |d| format!(": {d}"));
     match m.state {
@@ -145,7 +143,8 @@ pub(super) fn is_healthy(m: &MemberView) -> Condition {
         MemberState::Unstarted => failed(format!("{} was never started", m.label()), "start it or remove it"),
         // The API server is often back within seconds.
         MemberState::OutOfReach if m.is_in_pod() => {
-            not_yet(format!("the health of {} is unknown{}", m.label(), detail()), RUN_ON_HOST)
+            let next = m.remedy.as_ref().map_or_else(|| WAIT.to_owned(), ToString::to_string);
+            not_yet(format!("the health of {} is unknown{}", m.label(), detail()), next)
         }
         MemberState::OutOfReach => failed(
             format!("{} is not reachable from this host, so its health is unknown", m.label()),

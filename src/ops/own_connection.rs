@@ -2,15 +2,14 @@
 
 use itertools::Itertools;
 
-use super::conditions::RUN_ON_HOST;
 use super::member::MemberChange;
 use super::plan::StepAction;
 use super::plan_builder::{PlanBuilder, labels};
 use crate::model::MemberView;
 
 impl PlanBuilder<'_> {
-    /// kubectl connects through the API server. That opens no connection while its member does not respond, and the kubelet of
-    /// kubeadm restarts it after 80 s in that state.
+    /// kubectl connects through the API server. While its member does not respond, the API server opens no new connection. After 80 s,
+    /// the kubelet of kubeadm restarts the API server.
     pub(super) fn own_connection_check(&mut self) {
         let view = self.input.view;
         let Some(pods) = &view.connection.pods else { return };
@@ -26,7 +25,8 @@ impl PlanBuilder<'_> {
             .filter(stops_member)
             .filter_map(StepAction::member);
         let serves_api = |m: &&MemberView| {
-            m.state.is_healthy() && m.endpoint.as_ref().is_some_and(|e| pods.may_serve_api(e.host()))
+            m.state.is_healthy()
+                && m.endpoint.as_ref().is_some_and(|e| pods.is_needed_by_api_server(e.host()))
         };
         let needed: Vec<_> = stopped.unique().filter_map(|id| view.member(id)).filter(serves_api).collect();
         let members = match needed.as_slice() {
@@ -35,7 +35,7 @@ impl PlanBuilder<'_> {
             _ => format!("one of {}", labels(&needed)),
         };
         self.warn(format!(
-            "this plan can interrupt etcdtop's connection, because the API server needs {members}: to avoid that, {RUN_ON_HOST}"
+            "this plan can interrupt etcdtop's connection, because the API server needs {members}: to avoid that, run etcdtop as root on a control-plane host"
         ));
     }
 }

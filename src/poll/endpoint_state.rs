@@ -6,7 +6,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 
 use super::report::{EndpointReport, ReportBody};
-use crate::etcd::{EtcdError, ListedMember};
+use crate::etcd::{EtcdError, KubectlError, ListedMember};
 use crate::model::member::{ClockOffset, HUNG_AFTER, SLOW_AFTER};
 use crate::model::units::{self, age};
 use crate::model::{
@@ -115,7 +115,9 @@ impl EndpointState {
                 self.reported = true;
                 // Another process may listen there next time.
                 self.is_proxy = false;
-                self.silent_for = error.silent_for();
+                // The call may still get its response, so a command must not end with this state at once.
+                let is_waiting = error == EtcdError::Kubectl(KubectlError::NoResponse);
+                self.silent_for = error.silent_for().or(is_waiting.then_some(Duration::ZERO));
                 self.enter(error.state(), Some(UntrustedText::new(error.to_string())), at);
                 self.row.remedy = error.remedy().map(UntrustedText::from);
             }

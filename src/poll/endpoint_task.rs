@@ -364,7 +364,8 @@ impl StatusPoller {
         let (dialer, endpoint) = (self.dialer.clone(), self.endpoint.clone());
         let mut probe = pin!(dialer.accepts(&endpoint, HUNG_AFTER.saturating_sub(SLOW_AFTER)));
         // The probe of a pod can take seconds, and the member must not look healthy that long.
-        let mut is_first_wait = endpoint.is_pod() && self.silent_since.is_none();
+        let mut is_first_wait =
+            endpoint.is_pod() && self.silent_since.is_none() && !self.response_time.is_zero();
         let accepts = loop {
             tokio::select! {
                 result = &mut call => return result,

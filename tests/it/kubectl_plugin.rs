@@ -63,7 +63,7 @@ impl Laptop {
         std::fs::read_to_string(self.home().join(file)).unwrap_or_default()
     }
 
-    fn variables(&self) -> [(&'static str, String); 5] {
+    fn variables(&self) -> [(&'static str, String); 6] {
         let home = self.home().display().to_string();
         let path = format!("{home}:{}", std::env::var("PATH").unwrap());
         [
@@ -71,6 +71,7 @@ impl Laptop {
             ("KUBECONFIG", String::new()),
             ("XDG_STATE_HOME", home.clone()),
             ("XDG_DATA_HOME", home.clone()),
+            ("TMPDIR", home.clone()),
             ("HOME", home),
         ]
     }
@@ -132,7 +133,7 @@ fn each_obstacle_has_a_reason_and_a_way_that_works() {
         (
             "error-get",
             REFUSED,
-            "the API server refuses connections at https://10.77.0.1:6443, so the state of etcd is unknown",
+            "the API server refuses connections (https://10.77.0.1:6443), so the state of etcd is unknown",
         ),
         ("error-get", forbidden, "your Kubernetes user may not list pods in the namespace kube-system"),
         ("pods.json", r#"{"items": []}"#, "a provider (EKS, GKE, AKS) hides it"),
@@ -172,14 +173,21 @@ fn no_pod_is_created_without_a_confirmation_or_in_read_only_mode() {
     let laptop = Laptop::new();
     laptop.expect(
         "plugin defrag --yes",
-        2,
-        &["create the pod kube-system/etcdtop-debug-", "--debug-pod confirms"],
+        3,
+        &["create the pod kube-system/etcdtop-debug-", "Add --debug-pod"],
     );
-    laptop.expect("plugin --read-only --debug-pod status", 2, &["creates no pod", "--secret NAME"]);
+    laptop.expect("plugin --read-only --debug-pod status", 3, &["creates no pod", "--secret NAME"]);
     laptop.write("c.toml", "current_context = 'a'\n[contexts.a]\nendpoints = ['a:1']\nread_only = true\n");
-    laptop.expect("plugin --config c.toml --debug-pod status", 2, &["creates no pod"]);
+    laptop.expect("plugin --config c.toml --debug-pod status", 3, &["creates no pod"]);
     laptop.expect("plugin --debug-pod config show", 0, &["pod/etcd-m1:2379"]);
     assert!(!laptop.read("calls").contains(" run "), "{}", laptop.read("calls"));
+}
+
+#[test]
+fn full_etcd_is_named_as_the_reason_why_no_pod_starts() {
+    let laptop = Laptop::new();
+    laptop.write("error-run", "Error from server: etcdserver: mvcc: database space exceeded");
+    laptop.expect("plugin --debug-pod status", 4, &["etcd has raised NOSPACE", "--secret NAME"]);
 }
 
 #[test]
@@ -221,7 +229,11 @@ async fn dashboard_opens_after_the_plan_is_confirmed_and_leaves_no_key_or_proces
         calls.lines().skip(1).all(|call| call.starts_with(&fixed)) && calls.contains(" delete pod "),
         "{calls}"
     );
-    assert!(!calls.contains("ca.key"), "{calls}");
+    let mounts = (calls.matches("hostPath").count(), calls.matches(r#""type":"File""#).count());
+    assert!(
+        mounts == (3, 3) && !calls.contains("ca.key") && calls.contains(r#""activeDeadlineSeconds":120"#),
+        "{calls}"
+    );
     // grep does not follow the links to the certificates.
     laptop.expect("grep -r 'PRIVATE KEY' .", 1, &[]);
     wait_for("the end of each kubectl", || {
@@ -262,8 +274,12 @@ async fn failure_of_kubectl_is_not_a_failure_of_etcd() {
     for index in (0..3).filter(|index| *index != leader) {
         laptop.write(&format!("error-{}", pod(index)), REFUSED);
     }
-    let output = laptop.expect("plugin status", 0, &["out_of_reach", "not reachable from this host"]);
-    assert!(!output.contains("QUORUM") && !output.contains("DEGRADED"), "{output}");
+    // The leader has to connect to both followers first.
+    wait_for("two members out of reach", || {
+        let output = laptop.expect("plugin status", 0, &[]);
+        assert!(!output.contains("QUORUM"), "{output}");
+        (output.matches("out_of_reach").count() == 2 && !output.contains("DEGRADED")).then_some(())
+    });
 
     // The leader knows more than kubectl.
     cluster.kill(follower);
@@ -274,7 +290,7 @@ async fn failure_of_kubectl_is_not_a_failure_of_etcd() {
     laptop.write(&format!("error-{}", pod(leader)), REFUSED);
     laptop.expect("plugin status", 4, &["the state of etcd is unknown: the API server refuses connections"]);
     laptop.expect("plugin health", 3, &["the state of etcd is unknown"]);
-    laptop.expect("plugin diagnose --for 0s", 3, &["it needs no API server"]);
+    laptop.expect("plugin diagnose --for 0s", 3, &["run etcdtop as root"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -359,17 +375,17 @@ async fn advice_for_a_stateful_set_does_not_lead_to_the_control_plane() {
     assert!(!plan.contains("/etc/kubernetes") && !plan.contains("systemctl"), "{plan}");
 }
 
-/// A silent API server keeps the connections open, and each new kubectl waits.
+/// A hung API server keeps the connections open, and each new kubectl waits.
 #[tokio::test(flavor = "multi_thread")]
-async fn silent_member_is_out_of_reach_until_the_api_server_responds() {
+async fn hung_member_is_out_of_reach_until_the_api_server_responds() {
     let cluster = TestCluster::start(LabClusterOptions { members: 1, ..LabClusterOptions::default() }).await;
     let laptop = Laptop::for_cluster(&cluster);
     let terminal = laptop.open(&[]);
     terminal.wait("★ leader");
-    laptop.write("silent", "");
+    laptop.write("api-server-hung", "");
     cluster.suspend(0).unwrap();
-    terminal.wait_words("the state of etcd is unknown: your login waits, or the API server does not respond");
-    std::fs::remove_file(laptop.home().join("silent")).unwrap();
+    terminal.wait_words("the state of etcd is unknown: kubectl timed out");
+    std::fs::remove_file(laptop.home().join("api-server-hung")).unwrap();
     terminal.wait("✖ hung");
     cluster.resume(0).unwrap();
     terminal.wait("★ leader");

@@ -19,7 +19,7 @@ pub(super) struct MemberVerifier {
     /// These are the certificates of `--cacert`.
     pub(super) trusted: Arc<Vec<CertificateDer<'static>>>,
     /// The certificate must have a trusted issuer, but may be for any host.
-    pub(super) accepts_any_name: bool,
+    pub(super) is_any_name_accepted: bool,
 }
 
 fn parse<'a>(der: &'a CertificateDer<'_>) -> Result<X509Certificate<'a>, Error> {
@@ -32,7 +32,7 @@ impl MemberVerifier {
         use CertificateError::{NotValidForName, NotValidForNameContext};
         match result {
             Err(Error::InvalidCertificate(NotValidForName | NotValidForNameContext { .. }))
-                if self.accepts_any_name => {}
+                if self.is_any_name_accepted => {}
             other => other?,
         }
         Ok(ServerCertVerified::assertion())

@@ -12,7 +12,7 @@ const MAX_ENDPOINTS: usize = 64;
 const MAX_MEMBER_ENDPOINTS: usize = 2;
 
 impl Merger {
-    /// Returns where the member list says that a member is. From outside of Kubernetes, the URLs of a pod lead nowhere, or to another cluster.
+    /// Returns the endpoints of a member. With kubectl this is its pod, because its advertised URLs do not work outside of Kubernetes.
     pub(super) fn endpoints_of(&self, member: &ListedMember) -> Vec<Endpoint> {
         match &self.connection.pods {
             Some(pods) if !member.unstarted() => {

@@ -16,7 +16,7 @@ pub(super) fn check_operations(nodes: &[Host], laptop: &Host) {
         .run("cp .kube/config saved; kubectl config set-cluster kubernetes --server https://10.77.0.99:6443");
 
     terminal.type_text("D");
-    let plan = terminal.wait("needs cp1: to avoid that");
+    let plan = terminal.wait("needs cp1: to avoid");
     terminal.type_text(text_after(&plan, "Type ").split(' ').next().unwrap());
     terminal.wait("to start: tab, then enter");
     terminal.type_text("\t\r");
@@ -29,7 +29,7 @@ pub(super) fn check_operations(nodes: &[Host], laptop: &Host) {
     laptop.run("mv saved .kube/config; kubectl etcdtop snapshot get /var/lib/etcdtop/snapshots/*.db /registry/namespaces/default");
     quit(&terminal, laptop);
 
-    assert_eq!(laptop.run("kubectl get pods -A -l app.kubernetes.io/name=etcdtop -o name"), "");
+    assert_eq!(laptop.run("kubectl get pods -A -l app.kubernetes.io/name=etcdtop-debug -o name"), "");
     let key = nodes[0].run("sed -n 2p /etc/kubernetes/pki/etcd/healthcheck-client.key");
     laptop.try_run(&format!("grep -r -l -F -e '{key}' /root /tmp /var /run")).expect_code(1);
     nodes[0].try_run(&format!("grep -r -l -F -e '{key}' /var/log /var/lib/etcd")).expect_code(1);
@@ -82,7 +82,7 @@ pub(super) fn check_outages(nodes: &[Host], laptop: &Host) {
 pub(super) fn check_rights_and_secret(nodes: &[Host], laptop: &Host) {
     nodes[0].run(
         "cd /etc/kubernetes/pki/etcd
-         kubectl -n kube-system create secret generic etcdtop --from-file=ca.crt --from-file=healthcheck-client.{crt,key}",
+         kubectl -n kube-system create secret generic etcdtop --from-file=ca.crt --from-file=tls.crt=healthcheck-client.crt --from-file=tls.key=healthcheck-client.key",
     );
     laptop.run("cp .kube/config bob; kubectl --kubeconfig bob config set users.kubernetes-admin.act-as bob");
     // Each message names the next right that is missing.
@@ -132,7 +132,7 @@ pub(super) fn check_stateful_set(nodes: &[Host], laptop: &Host) {
     terminal.wait(&format!("{CONTEXT}/db/store"));
     terminal.wait("3 of 3 members healthy");
     laptop.run("kubectl -n db scale statefulset/store --replicas 2");
-    terminal.wait("refused: its pod does not run");
+    terminal.wait("refused: its pod is not running");
     laptop.run("kubectl -n db scale statefulset/store --replicas 3");
     terminal.wait("3 of 3 members healthy");
     quit(&terminal, laptop);
