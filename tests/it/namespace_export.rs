@@ -248,6 +248,16 @@ async fn objects_of_other_namespaces_and_clusters_are_never_printed() {
     assert_fails(&export(&file, &[NAMESPACE_KEY]), 2, "either a KEY or --namespace");
     assert_fails(&export(&file, &["--raw"]), 2, "only manifests");
 
+    // kubectl takes each object with the field `items` for a list.
+    let list = json!({
+        "apiVersion": "example.com/v1", "kind": "Widget", "metadata": {"namespace": "shop", "name": "list"},
+        "items": [{"apiVersion": "v1", "kind": "Pod", "metadata": {"namespace": "kube-system", "name": "a"}}],
+    });
+    let list_key = "/registry/example.com/widgets/shop/list";
+    put(&shop.cluster, list_key, list.to_string().as_bytes()).await;
+    assert_fails(&export(&shop.save(), &EVERYTHING), 1, "in the field items");
+    shop.etcdctl(&["del", list_key]);
+
     put(&shop.cluster, "/tenant/namespaces/shop", &namespace).await;
     let file = shop.save();
     assert_fails(&export(&file, &EVERYTHING), 1, "(/registry/, /tenant/); choose one with --etcd-prefix");

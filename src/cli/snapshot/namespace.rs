@@ -84,8 +84,7 @@ struct NamespaceExporter<'a> {
 impl NamespaceExporter<'_> {
     /// Returns the manifests for one object. There are none if it is left out.
     fn export(&mut self, entry: &IndexEntry<'_>, report: &mut ExportReport) -> Result<Vec<Value>> {
-        let is_withheld = entry.resource == "secrets" && !self.args.key_output.show_secret;
-        if is_withheld {
+        if entry.resource == "secrets" && !self.args.key_output.show_secret {
             report.add(entry.delete_revision().map_or(ExportNote::Secret, |_| ExportNote::Deleted), entry);
             return Ok(Vec::new());
         }
@@ -122,23 +121,20 @@ impl NamespaceExporter<'_> {
             report.add(ExportNote::UnknownFields, entry);
         }
         let export = export_object(entry.resource, object.json, volume.map(|volume| volume.json));
+        // Only a large object can exceed the size limit of `to_yaml`.
+        if export.notes.contains(&ExportNote::TooLarge)
+            && let Some(error) = export.manifests.iter().find_map(|manifest| to_yaml(manifest).err())
+        {
+            report.add_unreadable(format!("{error}; copy the bytes with --raw"), entry);
+            return Ok(Vec::new());
+        }
         report.add_exported(export.notes, entry);
         Ok(export.manifests)
     }
 
     fn read(&mut self, entry: &IndexEntry<'_>, report: &mut ExportReport) -> Result<Option<DecodedObject>> {
-        let object = self.objects.read(entry.key, entry.last_put())?.and_then(|object| {
-            // Each client of etcd can write a key. kubectl would put such an object wherever its metadata says.
-            let metadata = &object.json["metadata"];
-            let is_in_place = metadata["name"] == entry.name
-                && metadata["namespace"].as_str() == self.index.namespace_of(entry)
-                && (entry.resource == "secrets"
-                    || object.json["apiVersion"] != "v1"
-                    || object.json["kind"] != "Secret");
-            is_in_place
-                .then_some(object)
-                .ok_or_else(|| "the object does not belong to its key; check it".to_owned())
-        });
+        let object = self.objects.read(entry.key, entry.last_put())?;
+        let object = object.and_then(|object| self.check_identity(entry, &object.json).map(|()| object));
         Ok(match object {
             Ok(object) => Some(object),
             Err(_) if entry.delete_revision().is_some() => {
@@ -150,6 +146,24 @@ impl NamespaceExporter<'_> {
                 None
             }
         })
+    }
+
+    /// kubectl creates what the value describes, whatever its key is, and with the rights of an administrator.
+    fn check_identity(&self, entry: &IndexEntry<'_>, object: &Value) -> Result<(), String> {
+        let metadata = &object["metadata"];
+        let is_secret = object["apiVersion"] == "v1" && object["kind"] == "Secret";
+        if metadata["name"] != entry.name
+            || metadata["namespace"].as_str() != self.index.namespace_of(entry)
+            || is_secret && entry.resource != "secrets"
+        {
+            return Err("the object does not belong to its key; check it with --value".into());
+        }
+        // A user of the namespace can hide any object there, such as a ClusterRoleBinding, in a custom resource.
+        let mut fields = object.as_object().into_iter().flatten();
+        if fields.any(|(name, _)| name.eq_ignore_ascii_case("items")) {
+            return Err("kubectl would create the objects in the field items; check them with --value".into());
+        }
+        Ok(())
     }
 
     fn read_related(

@@ -68,7 +68,8 @@ impl NamespaceIndex {
         }
         let Some(history) = NamespaceHistory::find(snapshot, objects, args, namespace)? else {
             let advice = if compacted.0 > 0 { &older_snapshot } else { "use another snapshot" };
-            bail!("{file} has no namespace {namespace}; check the name, or {advice}");
+            let flag = if args.etcd_prefix.is_some() { " and --etcd-prefix" } else { "" };
+            bail!("{file} has no namespace {namespace}; check the name{flag}, or {advice}");
         };
         let deletion_revision = history.deletion_revision(objects)?;
         let revision = deletion_revision.map_or(args.max_revision(), |deletion| Revision(deletion.0 - 1));
