@@ -125,6 +125,11 @@ pub(super) async fn poll_cluster(
                 --endpoints HOST:2379"
         );
     }
+    if only_endpoint(&view).is_some() && settings.endpoints.origin == Origin::Default {
+        stderr_line!(
+            "etcdtop: no endpoint was given or found on this host; use --endpoints, or kubectl etcdtop with a kubeconfig"
+        );
+    }
     let view = poll.handle().check_memory(view).await;
     known_members::remember(settings, &view);
     Ok((poll, view))

@@ -104,8 +104,10 @@ async fn read_from_node(global: &GlobalArgs, settings: &Settings, cluster: &PodC
     let is_confirmed = global.plugin.debug_pod == Some(true);
     let has_terminal = std::io::stdin().is_terminal() && std::io::stderr().is_terminal();
     pod.check_rights().await?;
-    output::write_stderr(&printable_lines(&pod.describe()));
-    if !is_confirmed {
+    if is_confirmed {
+        stderr_line!("etcdtop: reading the certificates of {} with a short-lived pod", cluster.name);
+    } else {
+        output::write_stderr(&printable_lines(&pod.describe()));
         if !has_terminal {
             return Err(refuse("Add --debug-pod to confirm the plan above.").into());
         }

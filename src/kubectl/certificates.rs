@@ -104,7 +104,7 @@ impl DebugPod {
             image,
         } = self;
         format!(
-            "Read the certificates of etcd in {context}\n  \
+            "Plan: read the certificates of etcd in {context}\n  \
              API server: {server}\n  \
              kubeadm keeps them only on the nodes. They give full access to all data.\n\
              1  create the pod {namespace}/{name} on {node}\n   \

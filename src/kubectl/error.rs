@@ -19,7 +19,7 @@ pub enum KubectlError {
     #[error("kubectl timed out: the API server or your login does not respond")]
     NoResponse,
     /// The text is a verb and a resource of RBAC, such as `create pods/portforward`.
-    #[error("your Kubernetes user may not {}", printable(.0))]
+    #[error("your Kubernetes user is not allowed to {}", printable(.0))]
     Forbidden(String),
     #[error("the API server does not accept your login")]
     Login,

@@ -62,7 +62,9 @@ pub enum ExportNote {
     NewToken,
     #[strum(to_string = "these had not finished, and start again")]
     Unfinished,
-    #[strum(to_string = "warning: left out, because they are secret; add --show-secret")]
+    #[strum(
+        to_string = "warning: left out, because they are secret; add --show-secret, and --encryption-config if they are encrypted"
+    )]
     Secret,
     #[strum(to_string = "warning: these lack fields that etcdtop does not know")]
     UnknownFields,

@@ -208,6 +208,13 @@ impl StatusPoller {
                     EtcdError::AuthTimeout { after } => {
                         EtcdError::AuthTimeout { after: self.silent_for(after) }
                     }
+                    // An API server refuses everybody until it has read its roles.
+                    EtcdError::Kubectl(KubectlError::Forbidden(_)) if !self.response_time.is_zero() => {
+                        KubectlError::ApiServer(
+                            "refuses your user now: it is starting, or you have lost a right",
+                        )
+                        .into()
+                    }
                     error => self.explain(error).await,
                 };
                 self.fail(error).await;

@@ -135,7 +135,11 @@ fn each_obstacle_has_a_reason_and_a_way_that_works() {
             REFUSED,
             "the API server refuses connections (https://10.77.0.1:6443), so the state of etcd is unknown",
         ),
-        ("error-get", forbidden, "your Kubernetes user may not list pods in the namespace kube-system"),
+        (
+            "error-get",
+            forbidden,
+            "your Kubernetes user is not allowed to list pods in the namespace kube-system",
+        ),
         ("pods.json", r#"{"items": []}"#, "a provider (EKS, GKE, AKS) hides it"),
     ] {
         let laptop = Laptop::new();
@@ -314,7 +318,7 @@ async fn plan_warns_about_the_member_of_the_api_server_and_prints_commands_for_k
         laptop.try_run(&format!("KUBECONFIG=/k plugin defrag --member {member} --dry-run -o json")).1
     };
     let (m1, m2) = (plan("m1"), plan("m2"));
-    assert!(m1.contains("can interrupt etcdtop's connection, because the API server needs m1"), "{m1}");
+    assert!(m1.contains("can interrupt etcdtop's connection, because your API server uses m1"), "{m1}");
     assert!(!m2.contains("can interrupt"), "{m2}");
     let etcdctl = format!(
         "kubectl --kubeconfig=/k --context={CONTEXT} --namespace=kube-system exec etcd-m2 -c etcd -- etcdctl"

@@ -88,10 +88,12 @@ impl UnknownCause {
         match self {
             Self::Encrypted => "the API server encrypts these values".into(),
             Self::Delete => "a delete stores no name".into(),
-            Self::NoEvidence if counts.candidates.is_empty() => "these objects name no manager".into(),
+            Self::NoEvidence if counts.candidates.is_empty() => {
+                "etcdtop has found no name for these writes".into()
+            }
             Self::NoEvidence => {
                 format!(
-                    "candidates are {}, or a client that left no name",
+                    "the client left no name, as with kubectl scale. It may be an earlier writer: {}",
                     counts.main_candidates().join(", ")
                 )
             }

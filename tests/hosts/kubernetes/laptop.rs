@@ -16,7 +16,7 @@ pub(super) fn check_operations(nodes: &[Host], laptop: &Host) {
         .run("cp .kube/config saved; kubectl config set-cluster kubernetes --server https://10.77.0.99:6443");
 
     terminal.type_text("D");
-    let plan = terminal.wait("needs cp1: to avoid");
+    let plan = terminal.wait("uses cp1: to avoid");
     terminal.type_text(text_after(&plan, "Type ").split(' ').next().unwrap());
     terminal.wait("to start: tab, then enter");
     terminal.type_text("\t\r");
@@ -94,7 +94,7 @@ pub(super) fn check_rights_and_secret(nodes: &[Host], laptop: &Host) {
                 laptop.try_run("kubectl etcdtop --kubeconfig bob --read-only --secret etcdtop status");
             refused
                 .to_string()
-                .contains(&format!("may not {verb} {resource}"))
+                .contains(&format!("is not allowed to {verb} {resource}"))
                 .then_some(())
                 .ok_or(refused.to_string())
         });
@@ -113,7 +113,7 @@ pub(super) fn check_rights_and_secret(nodes: &[Host], laptop: &Host) {
         laptop.try_run("kubectl etcdtop --kubeconfig bob --read-only --secret etcdtop status -o json").json();
     assert_eq!(status["members_ok"], nodes.len(), "{status:#}");
     let refused = laptop.try_run("kubectl etcdtop --kubeconfig bob --debug-pod status").expect_code(4);
-    assert!(refused.err.contains("may not create pods in the namespace kube-system"), "{refused}");
+    assert!(refused.err.contains("is not allowed to create pods in the namespace kube-system"), "{refused}");
 }
 
 pub(super) fn check_stateful_set(nodes: &[Host], laptop: &Host) {

@@ -170,7 +170,7 @@ async fn kept_revisions_name_the_writer_under_nospace() {
     for part in [
         ": no writes",
         "Unknown writer of podtemplates: the API server encrypts these values.",
-        "Unknown writer of deployments: candidates are helm, or a client that left no name.",
+        "Unknown writer of deployments: the client left no name, as with kubectl scale. It may be an earlier writer: helm.",
     ] {
         assert!(text.contains(part), "{text}");
     }

@@ -55,7 +55,11 @@ fn describe_start(state: &State) -> String {
     if state.replay.is_some() && !state.is_paused() {
         return format!("the recording starts at {at}");
     }
-    let logs = if state.session.lab { "" } else { ": see journalctl -u etcd" };
+    let logs = match &state.shown.view.connection.pods {
+        _ if state.session.lab => "",
+        Some(_) => ": see kubectl logs",
+        None => ": see journalctl -u etcd",
+    };
     format!("etcdtop started {at}; earlier events are unknown{logs}")
 }
 

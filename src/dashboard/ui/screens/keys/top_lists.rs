@@ -13,6 +13,8 @@ const RATES: &str = "writes/s  bytes/s";
 
 struct TopList {
     title: &'static str,
+    /// A key keeps both ends if it is cut. A row of a writer keeps its start, which is the name.
+    has_keys: bool,
     unit: &'static str,
     rows: Vec<(String, String)>,
 }
@@ -35,30 +37,39 @@ fn lists(state: &State, parent: &KeyGroup) -> Vec<TopList> {
     let kept = state.shown.keys.sizes.as_ref().and_then(|sizes| sizes.kept_writes.as_ref());
     if let Some(kept) = kept.filter(|_| parent.path.is_empty() && state.shown.view.has_no_space()) {
         let rows = writers(kept, |counts| counts.bytes.to_string());
-        lists.push(TopList { title: "WRITERS BEFORE NOSPACE", unit: "kept", rows });
+        lists.push(TopList { title: "WRITERS BEFORE NOSPACE", has_keys: false, unit: "kept", rows });
     }
     if let Some(report) = writes(state) {
         let rates = |c: &WriteCounts| {
             format!("{} {:>8}", report.format_rate(c.writes()), report.byte_rate(c).to_string())
         };
         if parent.path.is_empty() {
-            lists.push(TopList { title: "WRITERS", unit: RATES, rows: writers(report, rates) });
+            lists.push(TopList {
+                title: "WRITERS",
+                has_keys: false,
+                unit: RATES,
+                rows: writers(report, rates),
+            });
         } else if let Some((_, counts)) = report.groups.iter().find(|(group, _)| group == parent) {
             lists.push(TopList {
                 title: "WRITERS",
+                has_keys: false,
                 unit: "writes/s",
                 rows: writers_of_group(report, counts),
             });
         }
         let rows = keys_below(parent, &report.groups, rates);
-        lists.push(TopList { title: "MOST WRITTEN KEYS", unit: RATES, rows });
+        lists.push(TopList { title: "MOST WRITTEN KEYS", has_keys: true, unit: RATES, rows });
     }
     if let Some(sizes) = &state.shown.keys.sizes {
         // The user has asked for the sizes, so this list also gets a place on a small terminal.
         let rows = keys_below(parent, &sizes.largest, ToString::to_string);
-        lists.insert(lists.len().min(1), TopList { title: "LARGEST KEYS", unit: "live", rows });
+        lists.insert(
+            lists.len().min(1),
+            TopList { title: "LARGEST KEYS", has_keys: true, unit: "live", rows },
+        );
         let rows = keys_below(parent, &sizes.most_revised, |count| thousands(*count));
-        lists.push(TopList { title: "MOST CHANGED KEYS", unit: "revisions", rows });
+        lists.push(TopList { title: "MOST CHANGED KEYS", has_keys: true, unit: "revisions", rows });
     }
     lists.retain(|list| !list.rows.is_empty());
     lists
@@ -66,7 +77,7 @@ fn lists(state: &State, parent: &KeyGroup) -> Vec<TopList> {
 
 fn writers(report: &WriteReport, format: impl Fn(&WriteCounts) -> String) -> Vec<(String, String)> {
     let writers = report.writers.iter().take(MAX_ROWS);
-    writers.map(|(w, counts)| (format!("{}: {}", w.manager, w.resource.label()), format(counts))).collect()
+    writers.map(|(w, counts)| (format!("{}: {}", w.label(), w.resource.label()), format(counts))).collect()
 }
 
 /// Below Kubernetes objects, the writes without a name get a row too.
@@ -96,7 +107,12 @@ impl TopList {
         let rows = canvas.section(area, self.title);
         canvas.right(area, &format!("{} ", self.unit), canvas.theme.muted);
         for (y, (name, value)) in (0..rows.height).zip(&self.rows) {
-            let name = canvas.glyphs.fit_middle(name, area.width.saturating_sub(width(value).max(3) + 4));
+            let room = area.width.saturating_sub(width(value).max(3) + 4);
+            let name = if self.has_keys {
+                canvas.glyphs.fit_middle(name, room)
+            } else {
+                canvas.glyphs.fit(name, room)
+            };
             canvas.text(row(rows, y), 1, &name, canvas.theme.text);
             canvas.right(row(rows, y), &format!("{value} "), canvas.theme.text);
         }
