@@ -200,7 +200,10 @@ async fn secrets_of_a_namespace_need_a_request_and_the_right_key() {
     let shop = ShopCluster::start().await;
     let file = shop.save();
     let withheld = export(&file, &EVERYTHING[1..]);
-    assert_says(&withheld, &["add --show-secret:\n  secrets: db, web-token\n"]);
+    assert_says(
+        &withheld,
+        &["add --show-secret, and --encryption-config if they are encrypted:\n  secrets: db, web-token\n"],
+    );
     assert!(!withheld.out.contains("kind: Secret"), "{}", withheld.out);
     assert_fails(&export(&file, &["--show-secret"]), 1, "aescbc:v1:key1; add --encryption-config");
     let secret = ["snapshot", "get", &file, "/registry/secrets/shop/db", "--encryption-config", ENCRYPTION];
