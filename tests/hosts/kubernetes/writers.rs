@@ -36,6 +36,15 @@ const SETUP: &str = r#"
       kubectl -n writers create $object --from-literal=a=first --field-manager=helm
     done"#;
 
+/// Argument: the id of a member. A real quota of 2 GiB would take minutes to fill.
+const RAISE_NOSPACE: &str = r#"
+import json, ssl, sys, urllib.request
+tls = ssl._create_unverified_context()
+tls.load_cert_chain("/etc/kubernetes/pki/etcd/healthcheck-client.crt", "/etc/kubernetes/pki/etcd/healthcheck-client.key")
+body = json.dumps({"action": "ACTIVATE", "memberID": str(int(sys.argv[1], 16)), "alarm": "NOSPACE"})
+urllib.request.urlopen("https://127.0.0.1:2379/v3/maintenance/alarm", body.encode(), context=tls)
+"#;
+
 const DEPLOYMENTS: &str = "/apis/apps/v1/namespaces/writers/deployments";
 const CORE: &str = "/api/v1/namespaces/writers";
 
@@ -70,7 +79,30 @@ pub(super) fn check_writers(nodes: &[Host]) {
         has_finding(report, "blue and green overwrite each other in configmaps/writers/shared")
     });
 
-    node.run("kubectl delete namespace writers; rm writers.py writers.pem");
+    check_nospace(node);
+}
+
+/// The objects are only created, so a compaction by the API server removes no evidence.
+fn check_nospace(node: &Host) {
+    node.run(
+        "head -c 900000 /dev/zero >large
+         for number in $(seq 60); do
+           kubectl -n writers create configmap report-$number --from-file=large --field-manager=archiver
+         done",
+    );
+    node.write("/root/nospace.py", RAISE_NOSPACE);
+    let status = node.try_run("etcdtop status -o json").json();
+    node.run(&format!("python3 nospace.py {}", status["members"][0]["id"]));
+    wait_for("a refused write", || {
+        node.try_run("! kubectl -n writers annotate --overwrite configmap shared a=$RANDOM").into_result()
+    });
+
+    let report = node.try_run("etcdtop writers --for 1s -o json").expect_code(0).json();
+    assert!(
+        writers(&report["kept_revisions"]).any(|row| row["writer"] == "archiver" && row["creates"] == 60),
+        "{report:#}"
+    );
+    assert!(has_finding(&report, "archiver"), "{report:#}");
 }
 
 /// Runs the client with these arguments during each watch, until the report is as expected. helm never writes meanwhile.
