@@ -6,7 +6,7 @@ use std::io::{BufRead, BufReader};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use etcdtop::kubernetes::{
-    KeyDetails, PreviousValue, attribute_write, decode_object, remove_server_fields, to_yaml,
+    Attribution, KeyDetails, PreviousValue, attribute_write, decode_object, remove_server_fields, to_yaml,
 };
 use etcdtop::model::stored_key::StoredKey;
 use etcdtop::model::text::is_dangerous;
@@ -35,7 +35,16 @@ fuzz_target!(init: write_seeds("value", seeds()), |value: &[u8]| {
     if let Some(byte) = previous.iter_mut().rfind(|byte| byte.is_ascii_alphanumeric()) {
         *byte ^= 1;
     }
-    attribute_write(PreviousValue::Value(&previous), value);
+    for previous in [PreviousValue::Absent, PreviousValue::Value(&previous)] {
+        let names = match attribute_write(previous, value) {
+            Attribution::Writer { name, .. } => vec![name],
+            Attribution::Candidates(names) => names,
+            Attribution::Encrypted | Attribution::NotKubernetes => Vec::new(),
+        };
+        for name in names {
+            assert!(name.raw().chars().count() <= 128 && !name.to_string().contains(is_dangerous));
+        }
+    }
     let details = KeyDetails::new(&StoredKey { value: value.to_vec(), ..StoredKey::default() });
     assert!(details.fields().iter().all(|(_, text)| !text.contains(is_dangerous)));
     serde_json::to_string(&details).unwrap();

@@ -127,7 +127,7 @@ impl Cli {
         })
     }
 
-    /// Refuses flags for Kubernetes that would be ignored. The user would expect another cluster than the one that etcdtop uses.
+    /// Refuses flags for Kubernetes if this run does not use the kubeconfig. Otherwise etcdtop would connect to the wrong cluster.
     pub(super) fn check_plugin_flags(&self) -> color_eyre::Result<()> {
         let is_export = matches!(self.command, Some(Command::Snapshot { command: SnapshotCommand::Get(_) }));
         let given = given_flags(&self.global).into_iter().map(|flag| flag.name);

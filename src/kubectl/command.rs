@@ -14,8 +14,8 @@ use crate::model::pods::KubeContext;
 /// A call includes the login, which may run another program.
 const CALL_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Returns the flags that select the context. `--server` keeps a changed kubeconfig from leading to another cluster, because all
-/// clusters of kubeadm have contexts with the same name.
+/// Returns the flags that select the context. A new kubeconfig can give the same context name to another cluster, so `--server`
+/// fixes the API server too.
 fn flags(context: &KubeContext) -> Vec<String> {
     let flags = [
         ("kubeconfig", context.kubeconfig.as_ref()),

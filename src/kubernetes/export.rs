@@ -235,7 +235,7 @@ fn bind(volume: Value, claim: Value) -> Vec<Value> {
     vec![volume, claim.clone(), bound, claim]
 }
 
-/// Another Service may have these addresses by now. Those that a client has chosen stay, because others depend on them.
+/// Another Service may have these addresses by now. An address stays if a client has chosen it, because other programs use it.
 fn remove_assigned_addresses(service: &mut Value) -> Option<ExportNote> {
     let before = service["spec"].clone();
     let is_chosen = |name: &str| is_set_by_client(service, &format!("/f:spec/f:{name}"));

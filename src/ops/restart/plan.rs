@@ -5,6 +5,7 @@ use itertools::Itertools;
 use super::checks::{can_go_back, can_stop, order, problem_of, proof, skip_reason};
 use super::{RestartGoal, RestartRequest, VersionGoal};
 use crate::model::member::join_labels;
+use crate::model::text::shell_quoted;
 use crate::model::upgrade::{MinorVersion, UpgradeCheck, downgrade_target, minor_of, release_of};
 use crate::model::{AlarmKind, Bytes, ClusterView, MemberState, MemberView, Quota, Severity};
 use crate::ops::conditions::{Condition, check_member, is_raised};
@@ -44,7 +45,9 @@ impl PlanBuilder<'_> {
             let action = StepAction::Restart { member, has_downtime: m.is_voter() && view.voter_count() < 3 };
             let title = format!("restart {}", m.label());
             let command = match view.connection.stateful_set().zip(m.endpoint.as_ref()) {
-                Some((pods, endpoint)) => pods.context.kubectl(&format!("delete pod {}", endpoint.host())),
+                Some((pods, endpoint)) => {
+                    pods.context.kubectl(&format!("delete pod {}", shell_quoted(endpoint.host())))
+                }
                 None => "systemctl restart etcd".into(),
             };
             self.step(action, Subject::members([m.label()]), title, command);

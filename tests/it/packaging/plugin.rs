@@ -39,7 +39,7 @@ fn help_of_the_plugin_names_kubectl() {
     assert_eq!(wrong.status.code(), Some(2), "{}", output_text(&wrong));
     assert!(output_text(&wrong).contains("Usage: kubectl etcdtop snapshot"), "{}", output_text(&wrong));
     let help = run_successfully(command(program()).arg("--help"));
-    assert!(!help.contains("kubectl etcdtop"), "{help}");
+    assert!(!help.contains("kubectl"), "{help}");
 }
 
 #[test]
