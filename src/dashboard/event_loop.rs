@@ -81,6 +81,7 @@ pub(super) async fn run<S: Source>(
     this.advance()?;
     this.display.draw(this.state)?;
     loop {
+        this.state.toasts.start(Timestamp::now());
         let changes_at = this.next_change();
         let deadline = [this.display.due, changes_at].into_iter().flatten().min();
         let burst_ends_at = this.burst.ends_at().map(Instant::from_std);

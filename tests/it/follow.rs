@@ -42,6 +42,13 @@ fn lab_can_be_followed_from_another_terminal() {
     assert!(stderr.contains("2 labs") && stderr.contains(&format!("process {}", lab.pid())), "{stderr}");
     second.keys("q");
     assert!(second.exit().success());
+    // The follower gets no key for longer than a message stays on screen.
+    let position = |screen: &str| Some(screen.split_once("  at ")?.1.split_once(" of ")?.0.to_owned());
+    for _ in 0..6 {
+        let before = position(&follower.screen());
+        follower
+            .wait_until("the next second", |screen| position(screen).is_some_and(|now| Some(now) != before));
+    }
     lab.keys("q");
     assert!(lab.exit().success());
     follower.wait("the lab has ended");

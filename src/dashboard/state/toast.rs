@@ -19,6 +19,8 @@ pub struct Toast {
     /// It answers a key, so the answer to the next key may replace it.
     is_reply: bool,
     shown_at: Timestamp,
+    /// This is false until the event loop has set `shown_at`.
+    has_started: bool,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -33,7 +35,7 @@ impl ToastQueue {
     /// The answer to a key appears at once, and an unread message returns after it. Any other message waits for its turn, if it
     /// `can_wait`.
     pub(super) fn push(&mut self, text: String, is_error: bool, now: Timestamp, can_wait: bool) {
-        let new = Toast { text, is_error, is_reply: self.is_replying, shown_at: now };
+        let new = Toast { text, is_error, is_reply: self.is_replying, shown_at: now, has_started: false };
         self.waiting.retain(|other| other.text != new.text);
         let is_unread =
             |shown: &Toast| can_wait && shown.text != new.text && now < after(shown, READING_TIME);
@@ -52,6 +54,14 @@ impl ToastQueue {
         }
     }
 
+    /// Starts the time of a new message. The clock of the state stands still while nothing happens, so the message could be over
+    /// before it is drawn.
+    pub(crate) fn start(&mut self, now: Timestamp) {
+        if let Some(toast) = self.current.as_mut().filter(|toast| !toast.has_started) {
+            (toast.shown_at, toast.has_started) = (now, true);
+        }
+    }
+
     /// Returns when the message on screen disappears or gives way to the next one.
     pub(super) fn deadline(&self) -> Option<Timestamp> {
         let shown = self.current.as_ref()?;
@@ -61,7 +71,8 @@ impl ToastQueue {
 
     pub(super) fn advance(&mut self, now: Timestamp) {
         if self.deadline().is_none_or(|deadline| deadline <= now) {
-            self.current = self.waiting.pop_front().map(|next| Toast { shown_at: now, ..next });
+            self.current =
+                self.waiting.pop_front().map(|next| Toast { shown_at: now, has_started: true, ..next });
         }
     }
 }
