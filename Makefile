@@ -90,9 +90,11 @@ bench: rust ## measure the whole program, compared with htop and btop
 	@$(BENCH) snapshot
 	@$(BENCH) keys
 
-bench-fleet: rust ## measure CPU, memory and output with a hundred simulated clusters
+bench-fleet: rust ## measure a hundred simulated clusters, and up to 5,000 from Prometheus, compared with curl; needs Debian
+	@scripts/fetch-tools prometheus promtool victoria-metrics
 	@$(BUILD_DIST) --bin etcdtop --example tools
 	@$(BENCH) fleet
+	@$(BENCH) prometheus
 
 bench-defrag: rust ## compare a rolling defragmentation of 1 GiB files with etcdctl, while clients write
 	@scripts/fetch-tools demo

@@ -54,6 +54,7 @@ pub use output::install_error_reports;
 
 use color_eyre::Result;
 
+use crate::config::load;
 use crate::lab::LabError;
 use crate::model::text::shell_quoted;
 
@@ -92,7 +93,12 @@ fn run_command(cli: &Cli) -> Result<Exit> {
         ));
     }
     cli.check_plugin_flags()?;
-    if global.all_contexts {
+    let can_read_fleet = matches!(cli.command, None | Some(Command::Diagnose(_))) && !global.plugin.is_active;
+    let is_fleet_implied = || {
+        global.prometheus.is_some()
+            && connect::inputs(global).is_ok_and(|inputs| load(&inputs).is_ok_and(|s| fleet::is_implied(&s)))
+    };
+    if global.all_contexts || can_read_fleet && is_fleet_implied() {
         return fleet::run(cli);
     }
     let Some(command) = &cli.command else { return dashboard::run(global) };

@@ -12,6 +12,8 @@ mod error;
 mod file;
 mod layers;
 mod load;
+mod origin;
+mod prometheus;
 mod setting_table;
 mod settings;
 mod target;
@@ -22,11 +24,11 @@ pub use contexts::{FleetContext, FleetContexts, load_contexts, reject_cluster_fl
 pub use environment::{env, journal_directory, snapshot_dir, state_directory};
 pub use error::ConfigError;
 pub use layers::{Flags, Inputs};
-pub use load::{config_path, load, load_for_pods, load_without_cluster};
+pub use load::{config_path, load, load_for_pods, load_without_cluster, named_endpoints};
+pub use origin::{Origin, Sourced};
+pub use prometheus::PrometheusSettings;
 pub use setting_table::{SETTINGS, Setting};
-pub use settings::{
-    ColorChoice, OnHangup, Origin, OutputFormat, Rebinding, Secret, SettingRow, Settings, Sourced, ThemeName,
-};
+pub use settings::{ColorChoice, OnHangup, OutputFormat, Rebinding, Secret, SettingRow, Settings, ThemeName};
 pub use values::{parse_duration, parse_positive_duration, parse_size};
 pub use variables::check_variables;
 

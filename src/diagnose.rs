@@ -181,6 +181,7 @@ pub enum RuleId {
     OpenFiles,
     OtherCluster,
     PeerCut,
+    Prometheus,
     ProposalsFailed,
     ProposalsPending,
     QuorumLost,
@@ -216,7 +217,7 @@ impl RuleId {
         self.into()
     }
 
-    /// `None` for `Interrupted`, `Recording` and `Settings`. The dashboard raises these about etcdtop itself.
+    /// `None` for `Interrupted`, `Prometheus`, `Recording` and `Settings`. These are about etcdtop itself and its sources.
     pub fn rule(self) -> Option<&'static Rule> {
         RULE_GROUPS.iter().flat_map(|group| group.rules).find(|rule| rule.id == self)
     }

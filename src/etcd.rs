@@ -24,5 +24,6 @@ pub use error::EtcdError;
 pub use lease::{LeaseId, LockResult};
 pub use permit::Permit;
 pub use stream::Dialer;
+pub(crate) use tls::https_config;
 
 pub use crate::kubectl::KubectlError;

@@ -89,7 +89,8 @@ pub static GLOSSARY: &[GlossaryEntry] = &[
         term: "fleet",
         meaning: "One row for each context of the config file, worst first, then by name. /metrics are scraped only \
             once a minute here; the dashboard of the cluster shows more. CONFIG ERROR: the settings of the context \
-            cannot be used. The line below gives the reason.",
+            cannot be used. The line below gives the reason. With --prometheus, each other cluster that Prometheus \
+            scrapes has a row too. AGE is the age of its samples, and NO DATA means that the samples have stopped.",
         source: "Status of every member, MemberList",
         threshold: "",
         etcdctl: STATUS,
@@ -286,7 +287,8 @@ pub static GLOSSARY: &[GlossaryEntry] = &[
     },
     GlossaryEntry {
         term: "quota full",
-        meaning: "A linear forecast from the last 10 min to 4 h. After a defragmentation it starts when the file is \
+        meaning: "A linear forecast from the last 10 min to 4 h. With Prometheus, slow growth is measured over 7 days. \
+            After a defragmentation it starts when the file is \
             as large as before. Confidence: high after an hour of linear growth, medium after 20 min, otherwise low. \
             A defragmentation does not reduce the size in use. When that reaches the quota, only deleting keys or a \
             larger quota helps.",

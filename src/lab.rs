@@ -15,6 +15,7 @@ mod fill_data;
 pub(crate) mod load;
 mod network;
 pub(crate) mod observations;
+mod prometheus;
 pub mod scenario;
 pub mod scenarios;
 mod scratch;
@@ -27,6 +28,7 @@ pub use cluster::{LabCluster, LabClusterOptions, LabMember, free_ports};
 pub use error::LabError;
 pub use fill_data::fill_for_maintenance;
 pub use load::{Load, LoadKind};
+pub use prometheus::{LabPrometheus, find_tool};
 pub use scratch::{LabProcess, cleanup_main, running, snapshot_directory, state_directory, temp_dir};
 
 pub use crate::host::child::{MEMBER_ARGUMENT, member_main};

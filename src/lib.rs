@@ -17,6 +17,7 @@ pub mod model;
 pub mod ops;
 mod os;
 pub mod poll;
+pub mod prometheus;
 pub mod recording;
 mod resolver;
 pub mod snapshot;

@@ -18,10 +18,12 @@ pub(crate) mod memory;
 pub mod merge;
 pub(crate) mod metrics_scraper;
 pub(crate) mod pages;
+pub mod past;
 pub(crate) mod phases;
 mod report;
 mod restart;
 mod same_cluster;
+mod sample;
 pub mod scrapes;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};

@@ -4,4 +4,5 @@ pub mod dashboard;
 pub mod defrag;
 pub mod fleet;
 pub mod keys;
+pub mod prometheus;
 pub mod snapshot;

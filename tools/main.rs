@@ -5,19 +5,22 @@ mod run;
 mod screenshots;
 mod soak;
 
-// These two files belong to the tests.
+// These three files belong to the tests.
 #[allow(dead_code, clippy::unwrap_used)]
 #[path = "../tests/it/support/fake.rs"]
 mod fake;
 #[path = "../tests/it/support/pty_process.rs"]
 mod pty_process;
+#[allow(clippy::unwrap_used)]
+#[path = "../tests/it/support/series.rs"]
+mod series;
 
 use std::process::ExitCode;
 
 use color_eyre::Result;
 use color_eyre::eyre::bail;
 
-const USAGE: &str = "usage: tools bench dashboard|defrag|fleet|keys|snapshot
+const USAGE: &str = "usage: tools bench dashboard|defrag|fleet|keys|prometheus|snapshot
        tools soak [MINUTES [VERSION | ROUND]...]
        tools screenshots DIRECTORY [PART]
        tools incident FILE";
@@ -29,6 +32,7 @@ fn main() -> Result<ExitCode> {
         ["bench", "defrag", ..] => bench::defrag::main()?,
         ["bench", "fleet"] => bench::fleet::main()?,
         ["bench", "keys"] => bench::keys::main()?,
+        ["bench", "prometheus"] => bench::prometheus::main()?,
         ["bench", "snapshot"] => bench::snapshot::main()?,
         ["soak", ..] => return soak::main(&args[1..]),
         ["screenshots", directory] => screenshots::main(directory, None)?,

@@ -126,7 +126,7 @@ pub(super) struct DiagnosisJson<'a> {
 pub(super) struct Diagnosis<'k> {
     /// The output names the key of each next step.
     keys: &'k Keymap,
-    view: Arc<ClusterView>,
+    pub(super) view: Arc<ClusterView>,
     history: ClusterHistory,
     pub(super) verdict: Verdict,
     pub(super) findings: Vec<Finding>,
@@ -289,7 +289,24 @@ pub(super) async fn latest_snapshot(
     timeout(DIRECTORY_TIMEOUT, search).await.ok().flatten().unwrap_or_default()
 }
 
-impl Diagnosis<'_> {
+impl<'k> Diagnosis<'k> {
+    /// Creates the diagnosis of one view, without rates and hashes.
+    pub(super) fn from_findings(
+        keys: &'k Keymap,
+        view: ClusterView,
+        verdict: Verdict,
+        findings: Vec<Finding>,
+    ) -> Self {
+        Self {
+            keys,
+            view: Arc::new(view),
+            history: ClusterHistory::default(),
+            verdict,
+            findings,
+            hashes: None,
+        }
+    }
+
     pub(super) fn json(&self) -> DiagnosisJson<'_> {
         DiagnosisJson {
             at: self.view.at,

@@ -16,7 +16,7 @@ use super::logging;
 use super::runtime::run_with_workers;
 use super::screen;
 use super::snapshot::SnapshotCommand;
-use crate::config::{FleetContext, FleetContexts, Settings, load_contexts, reject_cluster_flags};
+use crate::config::{FleetContext, FleetContexts, Origin, Settings, load_contexts, reject_cluster_flags};
 use crate::dashboard::state::fleet::FleetAccess;
 use crate::dashboard::{DisplayOptions, show_fleet};
 use crate::etcd::connection_options::MIN_KEEPALIVE;
@@ -36,9 +36,26 @@ fn load_fleet(global: &GlobalArgs) -> Result<FleetContexts> {
     Ok(contexts)
 }
 
+/// Loads the contexts for a command that must connect to each cluster.
+fn load_contexts_only(global: &GlobalArgs) -> Result<FleetContexts> {
+    let contexts = load_fleet(global)?;
+    if contexts.each.is_empty() {
+        return Err(usage_error!(
+            "--all-contexts: the config file has no context, and only the dashboard and diagnose read the fleet from Prometheus"
+        ));
+    }
+    Ok(contexts)
+}
+
+/// Whether the user has named a Prometheus and no cluster, and this host has no etcd. Then the user means all of its clusters.
+pub(super) fn is_implied(settings: &Settings) -> bool {
+    let is_typed = settings.prometheus.as_ref().is_some_and(|p| matches!(p.url.origin, Origin::Flag(_)));
+    is_typed && *settings.target_origin() == Origin::Default
+}
+
 /// Whether the fleet can be opened from the dashboard of a cluster with these settings.
 pub(super) fn fleet_access(global: &GlobalArgs, settings: &Settings) -> FleetAccess {
-    if !settings.has_contexts {
+    if !settings.has_contexts && settings.prometheus.is_none() {
         return FleetAccess::NoContexts;
     }
     if inputs(global).is_ok_and(|inputs| reject_cluster_flags(&inputs).is_ok()) {
@@ -74,8 +91,8 @@ pub(super) fn run(cli: &Cli) -> Result<Exit> {
         return run_with_workers(1, screen::show(show_fleet(contexts, screen::print_last_line)));
     };
     match command {
-        Command::Status => reports::status(load_fleet(global)?),
-        Command::Health => reports::health(load_fleet(global)?),
+        Command::Status => reports::status(load_contexts_only(global)?),
+        Command::Health => reports::health(load_contexts_only(global)?),
         Command::Diagnose(args) if args.watch => {
             Err(usage_error!("--all-contexts and --watch: use etcdtop --all-contexts to watch all of them"))
         }

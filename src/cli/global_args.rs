@@ -81,6 +81,36 @@ pub struct GlobalArgs {
     /// Interval between scrapes of /metrics, 1s to 1m; 0 turns them off [default: 5s]
     #[arg(long, global = true, value_name = "DURATION", value_hint = ValueHint::Other)]
     pub metrics_interval: Option<String>,
+    /// Read the past and the fleet from this Prometheus, Thanos, Mimir or VictoriaMetrics
+    #[arg(long, global = true, value_name = "URL", value_hint = ValueHint::Other)]
+    pub prometheus: Option<String>,
+    /// Use only the series with these labels, such as cluster=prod
+    #[arg(long, global = true, value_name = "MATCHERS", value_hint = ValueHint::Other)]
+    pub prometheus_selector: Option<String>,
+    /// Labels that tell clusters apart [default: cluster,namespace,job]
+    #[arg(long, global = true, value_name = "LIST", value_hint = ValueHint::Other)]
+    pub prometheus_cluster_labels: Option<String>,
+    /// Tenant of Mimir, Cortex or Thanos
+    #[arg(long, global = true, value_name = "NAME", value_hint = ValueHint::Other)]
+    pub prometheus_tenant: Option<String>,
+    /// File with a bearer token for Prometheus
+    #[arg(long, global = true, value_name = "FILE", value_hint = ValueHint::FilePath)]
+    pub prometheus_token_file: Option<String>,
+    /// User for basic authentication at Prometheus
+    #[arg(long, global = true, value_name = "USER", value_hint = ValueHint::Other)]
+    pub prometheus_user: Option<String>,
+    /// File with the password of that user
+    #[arg(long, global = true, value_name = "FILE", value_hint = ValueHint::FilePath)]
+    pub prometheus_password_file: Option<String>,
+    /// CA certificate for Prometheus
+    #[arg(long, global = true, value_name = "FILE", value_hint = ValueHint::FilePath)]
+    pub prometheus_cacert: Option<String>,
+    /// Client certificate for Prometheus
+    #[arg(long, global = true, value_name = "FILE", value_hint = ValueHint::FilePath)]
+    pub prometheus_cert: Option<String>,
+    /// Key of that certificate
+    #[arg(long, global = true, value_name = "FILE", value_hint = ValueHint::FilePath)]
+    pub prometheus_key: Option<String>,
     /// Refuse every change
     #[arg(long, global = true, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub read_only: Option<String>,

@@ -1,6 +1,7 @@
 //! `etcdtop lab`: starts a real cluster on this machine and shows it on the dashboard.
 
 mod follow;
+mod prometheus;
 mod scenario;
 
 use std::path::{Path, PathBuf};
@@ -11,6 +12,7 @@ use color_eyre::Result;
 use color_eyre::eyre::{Context, eyre};
 use jiff::Timestamp;
 
+use self::prometheus::PrometheusOfLab;
 use super::connect::settings_without_cluster;
 use super::exit::Exit;
 use super::global_args::GlobalArgs;
@@ -67,6 +69,10 @@ pub struct LabArgs {
     /// Print the endpoints and wait for Ctrl-C instead of opening the dashboard
     #[arg(long, conflicts_with = "record")]
     no_dashboard: bool,
+    /// Start a Prometheus that scrapes the lab
+    // It hides the global flag with a URL. clap copies the value to that flag, where an empty text means no Prometheus.
+    #[arg(long, num_args = 0, default_missing_value = "", conflicts_with = "follow")]
+    prometheus: Option<String>,
 }
 
 impl LabArgs {
@@ -91,6 +97,7 @@ pub(super) fn run(global: &GlobalArgs, args: &LabArgs) -> Result<Exit> {
     if args.follow {
         return follow::run(global);
     }
+    prometheus::check(args)?;
     let settings = settings_without_cluster(global)?;
     let launcher = std::env::current_exe().wrap_err("cannot find the etcdtop program itself")?;
     if let Some(name) = &args.scenario {
@@ -114,13 +121,18 @@ async fn run_cluster(
         members: args.members.into(),
         version: args.etcd_version.clone(),
         quota: args.quota,
-        launcher: Some(launcher),
+        launcher: Some(launcher.clone()),
         ..LabClusterOptions::default()
     };
     stderr_line!("etcdtop: starting {} members of etcd ...", options.members);
     let mut signals = Signals::listen()?;
     let mut cluster = tokio::select! {
         cluster = LabCluster::start(&options) => cluster?,
+        number = wait_for_end(&mut signals) => return Ok(Exit::Signal(number)),
+    };
+    let endpoints = cluster.endpoints();
+    let prometheus = tokio::select! {
+        started = PrometheusOfLab::start(args, &endpoints, cluster.access(), cluster.directory(), &launcher) => started?,
         number = wait_for_end(&mut signals) => return Ok(Exit::Signal(number)),
     };
     let load = if args.fragmented {
@@ -135,7 +147,7 @@ async fn run_cluster(
     };
     let kept_directory = args.keep.then(|| cluster.keep_directory());
     let exit = if args.no_dashboard {
-        print_endpoints(&cluster);
+        print_endpoints(&cluster, prometheus.as_ref());
         // Ctrl-C is the normal way to stop a lab without a dashboard.
         wait_for_end(&mut signals).await;
         Ok(Exit::Done)
@@ -147,10 +159,11 @@ async fn run_cluster(
         let directory = cluster.directory();
         let mut options = ClusterOptions::of_lab(settings, options, origin, directory);
         options.recorder = recorder.with_lab(directory);
+        options.session.notices.extend(prometheus.as_ref().map(PrometheusOfLab::notice));
         let display = DisplayOptions::from_settings(settings)?;
         screen::show(show_cluster(display, options, screen::print_last_line)).await
     };
-    drop(load);
+    drop((load, prometheus));
     drop(cluster);
     if let Some(directory) = kept_directory {
         stderr_line!("etcdtop: the lab's directory is kept: {}", directory.display());
@@ -199,7 +212,7 @@ fn random_seed() -> u64 {
     u64::from(Timestamp::now().subsec_nanosecond().unsigned_abs()) / 7
 }
 
-fn print_endpoints(cluster: &LabCluster) {
+fn print_endpoints(cluster: &LabCluster, prometheus: Option<&PrometheusOfLab>) {
     let endpoints: Vec<_> = cluster.endpoints().iter().map(ToString::to_string).collect();
     stderr_line!("etcdtop: lab of etcd {} in {}", cluster.binaries().version, cluster.directory().display());
     for (member, endpoint) in cluster.members().iter().zip(&endpoints) {
@@ -207,6 +220,7 @@ fn print_endpoints(cluster: &LabCluster) {
     }
     let (etcdctl, endpoints) = (cluster.binaries().etcdctl.display(), endpoints.join(","));
     stderr_line!("  {etcdctl} --endpoints={endpoints} endpoint status -w table");
+    prometheus.into_iter().for_each(PrometheusOfLab::print);
     stderr_line!("Ctrl-C stops the lab and removes its files.");
     println!("{endpoints}");
 }

@@ -1,5 +1,6 @@
-//! `etcdtop replay`: shows a recording on the dashboard.
+//! `etcdtop replay`: shows a recording, or the past from Prometheus, on the dashboard.
 
+mod prometheus;
 mod summary;
 mod writes;
 
@@ -8,6 +9,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use color_eyre::Result;
 use color_eyre::eyre::eyre;
+use jiff::Timestamp;
 
 use super::connect::{output_format, settings_without_cluster};
 use super::exit::Exit;
@@ -17,7 +19,6 @@ use super::record;
 use super::runtime::run_async;
 use super::screen;
 use crate::config::Settings;
-use crate::dashboard::tasks::lab_follower::LabFollower;
 use crate::dashboard::{DisplayOptions, ReplayOptions, show_recording};
 use crate::recording::{Anonymiser, Cursor, Recording, RecordingEntry};
 
@@ -39,9 +40,45 @@ pub struct ReplayArgs {
     /// Write a copy with names, hosts, addresses, ids, paths, keys and checksums replaced
     #[arg(long, value_name = "FILE")]
     pub anonymise: Option<PathBuf>,
+    /// Replay from --prometheus, from this time on: 14:02, "2026-12-24 14:02", 2026-12-24T13:02:00Z, or -2h
+    #[arg(long, value_name = "TIME", allow_hyphen_values = true, value_parser = prometheus::parse_time)]
+    #[arg(conflicts_with_all = ["file", "anonymise", "follow"])]
+    pub from: Option<Timestamp>,
+    /// End of the replay from Prometheus [default: now]
+    #[arg(long, value_name = "TIME", allow_hyphen_values = true, value_parser = prometheus::parse_time, requires = "from")]
+    pub to: Option<Timestamp>,
 }
 
 pub(super) fn run(global: &GlobalArgs, args: &ReplayArgs) -> Result<Exit> {
+    let (settings, options) = if let Some(from) = args.from {
+        if !args.summary {
+            screen::require_terminal().map_err(|_| {
+                usage_error!("a replay needs a terminal; with --summary it prints what happened")
+            })?;
+        }
+        let (settings, past) = prometheus::read(global, from, args.to)?;
+        (settings, ReplayOptions::from_prometheus(past))
+    } else {
+        let (settings, recording) = open(global, args)?;
+        (settings, ReplayOptions { follow: args.follow, ..ReplayOptions::new(recording) })
+    };
+    if args.summary {
+        let summary = summary::summarise(&options.recording);
+        print_result(output_format(&settings), &summary.format_markdown(), &summary)?;
+        return Ok(Exit::Done);
+    }
+    match &args.anonymise {
+        Some(copy) => anonymise(&options.recording, copy),
+        None => show(&settings, options),
+    }
+}
+
+fn open(global: &GlobalArgs, args: &ReplayArgs) -> Result<(Settings, Recording)> {
+    if global.prometheus.as_ref().is_some_and(|url| !url.is_empty()) {
+        return Err(usage_error!(
+            "a replay from Prometheus needs --from TIME, such as --from -1h, and no FILE"
+        ));
+    }
     if let Some(flag) = global.cluster_flag() {
         return Err(usage_error!("{flag} selects a cluster, but a replay uses none: remove the flag"));
     }
@@ -50,29 +87,15 @@ pub(super) fn run(global: &GlobalArgs, args: &ReplayArgs) -> Result<Exit> {
         Some(file) => Recording::open(file)?,
         None => Recording::from_bytes(INCLUDED_NAME, INCLUDED.into())?,
     };
-    if args.summary {
-        let summary = summary::summarise(&recording);
-        print_result(output_format(&settings), &summary.format_markdown(), &summary)?;
-        return Ok(Exit::Done);
-    }
-    match &args.anonymise {
-        Some(copy) => anonymise(&recording, copy),
-        None => show(&settings, recording, args.follow, None),
-    }
+    Ok((settings, recording))
 }
 
-/// Shows a recording on the dashboard. `lab` is the directory of the lab that writes it, which may restart.
-pub(super) fn show(
-    settings: &Settings,
-    recording: Recording,
-    follow: bool,
-    lab: Option<LabFollower>,
-) -> Result<Exit> {
+/// Shows a recording on the dashboard.
+pub(super) fn show(settings: &Settings, options: ReplayOptions) -> Result<Exit> {
     let display = DisplayOptions::from_settings(settings)?;
     screen::require_terminal().map_err(|_| {
         usage_error!("a replay needs a terminal; etcdtop replay FILE --summary prints what happened")
     })?;
-    let options = ReplayOptions { recording, follow, lab };
     run_async(screen::show(show_recording(display, options, screen::print_last_line)))
 }
 

@@ -31,7 +31,7 @@ pub(super) async fn show(dashboard: impl Future<Output = Result<ExitReason>>) ->
     output::start(Some(Instant::now()));
     Ok(match reason? {
         ExitReason::Signal(number) => Exit::Signal(number),
-        ExitReason::Quit | ExitReason::Fleet(_) | ExitReason::Context(_) => Exit::Done,
+        ExitReason::Quit | ExitReason::Fleet(_) | ExitReason::Context(_) | ExitReason::Metrics => Exit::Done,
     })
 }
 

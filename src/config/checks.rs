@@ -5,7 +5,8 @@ use std::borrow::Cow;
 use std::path::{Path, PathBuf};
 
 use super::error::ConfigError;
-use super::settings::{Origin, Secret, Settings, Sourced};
+use super::origin::{Origin, Sourced};
+use super::settings::{Secret, Settings};
 use crate::model::endpoint::Transport;
 
 pub(super) type CredentialSettings = (Option<Sourced<String>>, Option<Sourced<Secret>>);

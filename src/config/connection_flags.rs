@@ -5,8 +5,9 @@ use std::path::Path;
 use itertools::Itertools;
 
 use super::file::default_path;
+use super::origin::{Origin, Sourced};
 use super::setting_table::SETTINGS;
-use super::settings::{Origin, Settings, Sourced};
+use super::settings::Settings;
 use crate::model::Endpoint;
 use crate::model::next_step::{ConnectionFlag, ConnectionFlags};
 

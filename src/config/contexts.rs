@@ -5,8 +5,9 @@ use std::path::PathBuf;
 use super::error::ConfigError;
 use super::layers::{Inputs, Layers};
 use super::load::{config_path, read_file, resolve, resolve_without_cluster};
+use super::origin::Origin;
 use super::setting_table::SETTINGS;
-use super::settings::{Origin, Settings};
+use super::settings::Settings;
 use super::target::refuse;
 
 #[derive(Debug)]
@@ -19,9 +20,9 @@ pub struct FleetContext {
 #[derive(Debug)]
 pub struct FleetContexts {
     pub file: PathBuf,
-    /// These settings hold for all contexts: theme, keys, output and log. They contain nothing about a cluster.
+    /// These settings hold for all contexts: theme, keys, output, log and the Prometheus of the fleet. They contain nothing about a cluster.
     pub common: Settings,
-    /// The contexts are sorted by name.
+    /// The contexts are sorted by name. With Prometheus there may be none.
     pub each: Vec<FleetContext>,
 }
 
@@ -41,16 +42,25 @@ pub fn reject_cluster_flags(inputs: &Inputs<'_>) -> Result<(), ConfigError> {
 /// Returns the settings of every context. `current_context` does not matter.
 pub fn load_contexts(inputs: &Inputs<'_>) -> Result<FleetContexts, ConfigError> {
     reject_cluster_flags(inputs)?;
-    let Some(path) = config_path(inputs.config.as_deref(), inputs.env) else {
-        let reason = "there is no directory for a config file: neither XDG_CONFIG_HOME nor HOME is set";
-        return Err(ConfigError(format!("--all-contexts: {reason}; use --config FILE")));
-    };
-    let fail =
-        |reason| ConfigError(format!("--all-contexts: {reason} a table [contexts.NAME] for each cluster"));
-    let file = match read_file(inputs)? {
-        Some(file) if !file.contexts.is_empty() => file,
-        Some(_) => return Err(fail(format!("the config file {} has no context; add", path.display()))),
-        None => return Err(fail(format!("there is no config file at {}; write one with", path.display()))),
+    let (path, file) = (config_path(inputs.config.as_deref(), inputs.env), read_file(inputs)?);
+    let common = resolve_without_cluster(Layers::new(inputs, file.as_ref()))?;
+    let advice = "a table [contexts.NAME] for each cluster, or use --prometheus URL";
+    let fail = |reason: String| Err(ConfigError(format!("--all-contexts: {reason}")));
+    let (path, file) = match (path, file) {
+        (Some(path), Some(file)) if !file.contexts.is_empty() => (path, file),
+        (path, _) if common.prometheus.is_some() => {
+            return Ok(FleetContexts { common, file: path.unwrap_or_default(), each: Vec::new() });
+        }
+        (Some(path), Some(_)) => {
+            return fail(format!("the config file {} has no context; add {advice}", path.display()));
+        }
+        (Some(path), None) => {
+            return fail(format!("there is no config file at {}; write one with {advice}", path.display()));
+        }
+        (None, _) => {
+            let reason = "there is no directory for a config file: neither XDG_CONFIG_HOME nor HOME is set";
+            return fail(format!("{reason}; use --config FILE"));
+        }
     };
     let context = |name: &String| {
         let mut layers = Layers::new(inputs, Some(&file));
@@ -58,7 +68,6 @@ pub fn load_contexts(inputs: &Inputs<'_>) -> Result<FleetContexts, ConfigError> 
         FleetContext { name: name.clone(), settings: resolve(layers) }
     };
     let each = file.contexts.keys().map(context).collect();
-    let common = resolve_without_cluster(Layers::new(inputs, Some(&file)))?;
     Ok(FleetContexts { common, file: path, each })
 }
 

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use thiserror::Error;
 
-use super::settings::Sourced;
+use super::origin::Sourced;
 
 /// A setting, or a file that it names, cannot be used. The text contains the reason and the remedy.
 #[derive(Debug, Error)]

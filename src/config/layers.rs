@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use super::file::ConfigFile;
+use super::origin::Origin;
 use super::setting_table::{SETTINGS, Setting};
-use super::settings::Origin;
 use crate::host::HostFiles;
 
 /// Each flag has its value as text, under the name of its setting.

@@ -10,7 +10,11 @@ use super::checks::{check_transport, check_tunnel, credentials, without_password
 use super::error::ConfigError;
 use super::file::{ConfigFile, default_path};
 use super::layers::{ContextMatch, Inputs, Layers};
-use super::settings::{Origin, Secret, SettingRow, Settings, Sourced};
+use super::origin::{Origin, Sourced};
+use super::prometheus::{
+    DEFAULT_CLUSTER_LABELS, PrometheusSettings, parse_labels, parse_selector, parse_url,
+};
+use super::settings::{Secret, SettingRow, Settings};
 use super::values::{
     parse_choice, parse_interval, parse_metrics_interval, parse_positive_duration, parse_switch, parse_text,
 };
@@ -40,6 +44,20 @@ pub fn load_without_cluster(inputs: &Inputs<'_>) -> Result<Settings, ConfigError
     let mut layers = Layers::new(inputs, file.as_ref());
     layers.choose_context()?;
     resolve_without_cluster(layers)
+}
+
+/// Returns the endpoints of `--endpoints` or of the context, without reading a certificate. The result is `None` if neither is used,
+/// and empty if the context has no endpoints.
+pub fn named_endpoints(inputs: &Inputs<'_>) -> Result<Option<Vec<Endpoint>>, ConfigError> {
+    let file = read_file(inputs)?;
+    let mut layers = Layers::new(inputs, file.as_ref());
+    layers.choose_context()?;
+    let of_context = layers
+        .context
+        .as_ref()
+        .map(|_| layers.find_in_file("endpoints").map(|(text, _)| text).unwrap_or_default());
+    let text = layers.find_flag("endpoints").map(|(text, _)| text).or(of_context);
+    text.map(|text| Endpoint::parse_list(&text).map_err(|error| ConfigError(error.to_string()))).transpose()
 }
 
 /// Loads the settings of `kubectl etcdtop`. The kubeconfig selects the cluster, so only flags can add certificates or a user.
@@ -238,6 +256,58 @@ impl SettingsReader<'_> {
         })
     }
 
+    fn prometheus(&mut self, warnings: &mut Vec<String>) -> Result<Option<PrometheusSettings>, ConfigError> {
+        let url = self.optional("prometheus", parse_url)?;
+        let selector = self.optional("prometheus_selector", parse_selector)?;
+        let cluster_labels =
+            self.value("prometheus_cluster_labels", DEFAULT_CLUSTER_LABELS, parse_labels)?.value;
+        let tenant = self.optional("prometheus_tenant", parse_text)?;
+        let token_file = self.path("prometheus_token_file")?;
+        let user = self.optional("prometheus_user", parse_text)?;
+        let password_file = self.path("prometheus_password_file")?;
+        let cacert = self.path("prometheus_cacert")?;
+        let (cert, key) = (self.path("prometheus_cert")?, self.path("prometheus_key")?);
+        let Some(Sourced { value: Some(url), origin }) = url else { return Ok(None) };
+        for (given, needed, text) in [
+            (cert.is_some(), key.is_some(), "prometheus_cert needs prometheus_key"),
+            (key.is_some(), cert.is_some(), "prometheus_key needs prometheus_cert"),
+            (user.is_some(), password_file.is_some(), "prometheus_user needs prometheus_password_file"),
+            (password_file.is_some(), user.is_some(), "prometheus_password_file needs prometheus_user"),
+        ] {
+            if given && !needed {
+                return Err(ConfigError(format!("{text}: set both, or none")));
+            }
+        }
+        let mut has_foreign = false;
+        let mut is_own = |origin: &Origin| {
+            let is_own = self.layers.is_for_prometheus(origin, &url);
+            has_foreign |= !is_own;
+            is_own
+        };
+        let [tenant, user] = [tenant, user].map(|text| text.filter(|t| is_own(&t.origin)).map(|t| t.value));
+        let [token_file, password_file, cacert, cert, key] = [token_file, password_file, cacert, cert, key]
+            .map(|file| file.filter(|f| is_own(&f.origin)).map(|f| f.value));
+        if has_foreign && !matches!(origin, Origin::Context { .. }) {
+            warnings.push(format!(
+                "{origin} names another Prometheus, so the configured credentials are not sent to it"
+            ));
+        }
+        warnings.extend([&password_file, &key].into_iter().flatten().filter_map(|file| world_readable(file)));
+        let url = Sourced { value: url, origin };
+        Ok(Some(PrometheusSettings {
+            url,
+            selector,
+            cluster_labels,
+            tenant,
+            token_file,
+            user,
+            password_file,
+            cacert,
+            cert,
+            key,
+        }))
+    }
+
     fn read_all(mut self, mut warnings: Vec<String>) -> Result<Settings, ConfigError> {
         let discovery_srv = self.optional("discovery_srv", parse_text)?;
         let endpoints = self.endpoints(discovery_srv.as_ref().map(|d| &d.origin))?;
@@ -285,6 +355,7 @@ impl SettingsReader<'_> {
                 parsed.map(|_| text.to_owned()).map_err(|e| e.reason)
             })?,
             metrics_interval: self.value("metrics_interval", "5s", parse_metrics_interval)?,
+            prometheus: self.prometheus(&mut warnings)?,
             read_only: self.protection("read_only", "false", true)?,
             interval: self.value("interval", "1s", parse_interval)?,
             theme: self.value("theme", "dark", parse_choice)?,

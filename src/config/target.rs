@@ -4,12 +4,13 @@
 //! names comes as a whole. If the environment contradicts it, etcdtop refuses.
 
 use itertools::Itertools;
+use url::Url;
 
 use super::error::ConfigError;
 use super::file::default_path;
 use super::layers::{ContextMatch, Layers, SourcedText};
+use super::origin::Origin;
 use super::setting_table::{SETTINGS, Setting};
-use super::settings::Origin;
 use super::values::parse_switch;
 use crate::model::Endpoint;
 use crate::model::endpoint::Transport;
@@ -47,6 +48,25 @@ impl Layers<'_> {
     pub(super) fn is_other_user(&self, user: &str) -> bool {
         let name = |text: &str| text.split(':').next().unwrap_or_default().to_owned();
         self.find_in_file("user").is_some_and(|(own, _)| name(&own) != name(user))
+    }
+
+    /// Returns whether a credential from this origin belongs to the Prometheus at `url`. It belongs to the server that is named in
+    /// the same place, or else in a weaker one.
+    pub(super) fn is_for_prometheus(&self, credential: &Origin, url: &Url) -> bool {
+        let in_file = || self.find_in_file("prometheus");
+        let own = match credential {
+            Origin::Env(_) => {
+                self.inputs.variable("ETCDTOP_PROMETHEUS").or_else(in_file).map(|(text, _)| text)
+            }
+            Origin::Context { .. } => in_file().map(|(text, _)| text),
+            Origin::File { .. } => self
+                .file
+                .and_then(|file| file.top.get("prometheus"))
+                .map(|(text, _)| text.clone())
+                .or_else(|| Some(in_file()?.0)),
+            _ => return true,
+        };
+        own.is_none_or(|own| Url::parse(&own).is_ok_and(|own| own.origin() == url.origin()))
     }
 
     /// Returns the variables that contradict the context, unless a flag wins over them.

@@ -27,6 +27,8 @@ pub enum ExitReason {
     Fleet(Option<Box<FleetContexts>>),
     /// The user opened this context in the fleet.
     Context(String),
+    /// The user opened a cluster of the fleet that has only metrics.
+    Metrics,
 }
 
 /// A source is what the dashboard shows. It sends messages to the state and carries out the effects that concern it.

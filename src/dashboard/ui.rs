@@ -32,7 +32,7 @@ pub fn draw(state: &State, area: Rect, buffer: &mut Buffer) -> FrameLayout {
         return FrameLayout { max_scroll: u16::MAX, ..FrameLayout::default() };
     }
     let header = match &state.fleet {
-        Some(_) => screens::fleet::HEADER,
+        Some(fleet) => screens::fleet::header_height(fleet, area.width),
         None => widgets::header::height(state, area.width),
     };
     let footer = widgets::footer::HEIGHT + widgets::replay::height(state);

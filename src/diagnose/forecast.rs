@@ -8,11 +8,14 @@ use crate::model::linear_fit::LinearFit;
 use crate::model::units::{age, bytes, time_between};
 use crate::model::{Bytes, ClusterView, MemberView};
 use crate::poll::history::{ClusterHistory, MemberHistory, Sample};
+use crate::poll::past::PAST_SPAN;
 
 /// With less history there is no forecast.
 pub const MIN_SPAN: Duration = Duration::from_secs(10 * 60);
 /// The forecast uses this much history, as the etcd mixin does.
 const WINDOW: Duration = Duration::from_secs(4 * 3600);
+/// The window is divided into at most this many points, which is more than one for each minute of [`WINDOW`].
+const MAX_POINTS: u32 = 300;
 /// The mixin predicts four hours.
 const AHEAD: f64 = 4.0 * 3600.0;
 
@@ -57,7 +60,7 @@ pub enum ForecastResult {
 
 /// When the first member reaches its quota. `None` if the confidence is low or the time is too far away to plan for.
 pub fn time_to_quota(view: &ClusterView, history: &ClusterHistory) -> Option<Duration> {
-    let of = |m: &MemberView| match forecast(m, history.ring(m.id?)?, |s| s.db_size) {
+    let of = |m: &MemberView| match forecast(m, history, |s| s.db_size) {
         ForecastResult::Grows(f) if f.confidence > Confidence::Low => Some(f.full_in),
         _ => None,
     };
@@ -66,21 +69,45 @@ pub fn time_to_quota(view: &ClusterView, history: &ClusterHistory) -> Option<Dur
 
 /// `size_of` selects the db size or the size in use. etcd compares the db size with the quota. A defragmentation cannot
 /// reduce the size in use.
-#[allow(clippy::cast_precision_loss)] // sizes in a forecast
 pub fn forecast(
     m: &MemberView,
-    ring: &MemberHistory,
+    history: &ClusterHistory,
     size_of: fn(&Sample) -> Option<Bytes>,
 ) -> ForecastResult {
+    use ForecastResult::{Grows, Steady};
+    let Some((id, ring)) = m.id.and_then(|id| Some((id, history.ring(id)?))) else {
+        return ForecastResult::Unknown;
+    };
     let newest = ring.fine().iter().rev().find_map(|s| Some((s.at, size_of(s)?)));
     let Some(((now, size), quota)) = newest.zip(m.quota().bytes()) else { return ForecastResult::Unknown };
-    let ago = |at: Timestamp| time_between(at, now);
     if let Some(fast) = fast_growth(ring, size_of, now, quota.saturating_sub(size)) {
-        return ForecastResult::Grows(fast);
+        return Grows(fast);
     }
-    let minutes = ring.coarse().iter().filter(|s| s.at < now && ago(s.at) <= WINDOW);
-    let mut points: Vec<(f64, f64)> =
-        minutes.filter_map(|s| Some((-ago(s.at).as_secs_f64(), size_of(s)?.0 as f64))).collect();
+    let past = history.past_samples(id);
+    let within = |window: Duration| {
+        let samples = past.iter().chain(ring.coarse()).filter(|s| s.at < now);
+        let points = samples.filter_map(|s| Some((time_between(s.at, now), size_of(s)?)));
+        let mut points: Vec<_> = points.filter(|(ago, _)| *ago <= window).collect();
+        // Prometheus supplies more samples around an incident. They must not decide the slope.
+        points.dedup_by(|later, earlier| earlier.0.saturating_sub(later.0) < window / MAX_POINTS);
+        fit(points.into_iter().map(|(ago, size)| (-ago.as_secs_f64(), size.as_f64())).collect(), size, quota)
+    };
+    let near = within(WINDOW);
+    let is_clear = matches!(near, Grows(f) if f.is_full_soon || f.confidence > Confidence::Low);
+    if is_clear || past.first().is_none_or(|first| time_between(first.at, now) <= WINDOW) {
+        return near;
+    }
+    // Slow growth shows only over days.
+    match (near, within(PAST_SPAN)) {
+        (_, Grows(far)) if far.confidence > Confidence::Low => Grows(Forecast { is_full_soon: false, ..far }),
+        (Steady(_), far @ Steady(_)) => far,
+        _ => near,
+    }
+}
+
+/// Each point has its seconds before now, as a negative number, and a size.
+#[allow(clippy::cast_precision_loss)] // sizes in a forecast
+fn fit(mut points: Vec<(f64, f64)>, size: Bytes, quota: Bytes) -> ForecastResult {
     points.push((0.0, size.0 as f64));
     // After a defragmentation the file quickly takes back the pages that it works with. Growth starts when it is as
     // large as before.

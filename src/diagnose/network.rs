@@ -105,6 +105,10 @@ fn out_of_reach(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
             f.evidence = details(members);
         }
     };
+    if input.view.is_from_prometheus {
+        let problem = "connected to its peers, but Prometheus has no metrics of it";
+        return report(Some(true), Severity::Warning, problem, "check its target in Prometheus");
+    }
     let problem = "running, but not reachable from this host";
     report(Some(true), Severity::Note, problem, "use --endpoints with a tunnel or another URL for each");
     let problem = "not reachable from this host, and no member reports a connection to it";

@@ -164,6 +164,11 @@ fn unreachable(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     if failing().any(|m| local_member::explains(input, m)) {
         return;
     }
+    if input.view.is_from_prometheus {
+        let next = "connect to the cluster: etcd may be down, or only out of reach for Prometheus";
+        found.add(Severity::Critical, None, "unreachable: Prometheus can scrape no voter".into(), next);
+        return;
+    }
     if let Some((line, next)) =
         unknown_state_line(input.view).zip(input.view.unreached_pod().and_then(|m| m.remedy.as_ref()))
     {
@@ -288,6 +293,7 @@ fn unhealthy_members(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
                 f.evidence.extend(m.endpoint.as_ref().map(|e| format!("endpoint {e}")));
                 f.evidence.push(match m.status_age(input.view.at) {
                     Some(time) => format!("last response {} ago", age(time)),
+                    None if input.view.is_from_prometheus => "no successful scrape is known".to_owned(),
                     None => "no response since the start of etcdtop".to_owned(),
                 });
                 if m.state == MemberState::Hung {
@@ -332,6 +338,9 @@ fn advise_on_member(
         MemberState::Restarting => critical(RESTARTS),
         MemberState::Hung => (Severity::Critical, NextStep::new(HUNG, Means::OnHost(host))),
         MemberState::Refused => critical("start etcd there, or run etcdtop diagnose on that host"),
+        MemberState::Unreachable if input.view.is_from_prometheus => {
+            critical("connect to the cluster, or run etcdtop diagnose on that host")
+        }
         MemberState::Unreachable => critical("check host, network and firewall"),
         MemberState::Tls => (Severity::Critical, check_certificates()),
         MemberState::Auth => critical("check --user and its role"),

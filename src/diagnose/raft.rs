@@ -78,7 +78,8 @@ fn lag(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     for m in input.view.responding().filter(|m| !m.learner) {
         let Some(status) = &m.status else { continue };
         // Its own apply queue is known also without the index of the leader.
-        let lag = m.lag.unwrap_or(0).max(status.raft_applied_index.behind(status.raft_index));
+        let lag =
+            m.lag.max(status.known_applied_index().map(|index| index.behind(status.raft_index))).unwrap_or(0);
         let growth = describe_growth(input, m, lag);
         let threshold = if growth.is_some() { GROWING_LAG_WARNING } else { LAG_WARNING };
         if lag <= threshold {

@@ -301,7 +301,7 @@ fn quota_large(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
 }
 
 fn quota_soon(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
-    let full_soon = |m| match forecast(m, input.history.ring(m.id?)?, |s| s.db_size) {
+    let full_soon = |m| match forecast(m, input.history, |s| s.db_size) {
         ForecastResult::Grows(f) if f.is_full_soon => Some((m, f)),
         _ => None,
     };

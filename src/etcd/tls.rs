@@ -91,6 +91,20 @@ impl TlsConfigs {
     }
 }
 
+/// Returns a configuration for another server than etcd. Without `files`, it trusts no server and needs no authority on this host.
+pub(crate) fn https_config(files: Option<TlsFiles>) -> Result<ClientConfig, ConfigError> {
+    let Some(tls) = files else {
+        let builder =
+            ClientConfig::builder_with_provider(p521::provider()).with_safe_default_protocol_versions();
+        return Ok(builder
+            .map_err(no_roots)?
+            .with_root_certificates(RootCertStore::empty())
+            .with_no_client_auth());
+    };
+    let configs = TlsConfigs::load(&ConnectionOptions { tls, ..ConnectionOptions::default() })?;
+    Ok(Arc::unwrap_or_clone(configs.http1))
+}
+
 type CertFileTimes = [Option<SystemTime>; 3];
 
 fn file_times(files: &TlsFiles) -> CertFileTimes {

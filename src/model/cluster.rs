@@ -66,6 +66,9 @@ pub struct ClusterView {
     pub conflicts: Vec<Conflict>,
     /// A responding member refused to return the member list for this reason.
     pub list_refused: Option<UntrustedText>,
+    /// The view is made of metrics that Prometheus has scraped. It has no cluster id, term and ping, and its alarms are inferred.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_from_prometheus: bool,
     /// A printed command reaches this cluster with these flags. Recordings do not store them.
     #[serde(skip)]
     pub connection: ConnectionFlags,
@@ -197,6 +200,11 @@ impl ClusterView {
         Self { at, ..Self::default() }
     }
 
+    /// Returns whether Prometheus has no samples of any member for this time.
+    pub fn is_gap(&self) -> bool {
+        self.is_from_prometheus && self.members.iter().all(|m| m.state == MemberState::Connecting)
+    }
+
     /// Returns the members that responded to the last poll.
     pub(crate) fn responding(&self) -> impl Iterator<Item = &MemberView> {
         self.members.iter().filter(|m| m.state.is_responding())
@@ -283,14 +291,14 @@ impl ClusterView {
     /// Returns the name of a member, or its id if it has no name.
     pub fn name_of(&self, id: MemberId) -> String {
         if id == Alarm::WHOLE_CLUSTER {
-            return "the whole cluster".into();
+            return if self.is_from_prometheus { "a member" } else { "the whole cluster" }.into();
         }
         self.member(id).map_or_else(|| id.to_string(), MemberView::label)
     }
 
     /// Returns the leader's commit index. The lag of each member is measured against it.
     pub(crate) fn leader_index(&self) -> Option<RaftIndex> {
-        Some(self.leader_view().filter(|m| m.state.is_responding())?.status.as_ref()?.raft_index)
+        self.leader_view().filter(|m| m.state.is_responding())?.status.as_ref()?.known_index()
     }
 
     pub(crate) fn alarm_member_ids(&self, kind: AlarmKind) -> impl Iterator<Item = MemberId> + '_ {
@@ -309,7 +317,11 @@ impl ClusterView {
 
     /// Returns what an empty list of alarms means. Without a quorum, a member may not know the newest alarms.
     pub(crate) fn describe_no_alarms(&self) -> &'static str {
-        if self.responding().next().is_none() {
+        if self.is_from_prometheus && self.responding().next().is_some() {
+            "not in the metrics, and no sign of one"
+        } else if self.is_gap() {
+            "unknown: no data"
+        } else if self.responding().next().is_none() {
             "unknown: no member responds"
         } else if self.outage().is_some() {
             "none reported by the responding members"

@@ -53,7 +53,7 @@ pub fn diff_views(before: &ClusterView, after: &ClusterView, verdicts: (&Verdict
     }
     for m in &after.members {
         let Some(old) = find_same(before, m) else { continue };
-        if old.state != m.state && old.state != MemberState::Connecting {
+        if old.state != m.state && old.state != MemberState::Connecting && !after.is_gap() {
             push(state_severity(m.state), EventKind::Member, m.id, state_line(old, m));
         }
         if let (Some(a), Some(b)) = (&old.status, &m.status)
@@ -67,9 +67,18 @@ pub fn diff_views(before: &ClusterView, after: &ClusterView, verdicts: (&Verdict
         let line = format!("alarm {} raised by {}", alarm.kind, after.name_of(alarm.member));
         push(Severity::Critical, EventKind::Alarm, MemberId::non_zero(alarm.member.0), line);
     }
-    for alarm in before.alarms.iter().filter(|a| !after.alarms.contains(a)) {
+    for alarm in before.alarms.iter().filter(|a| !after.alarms.contains(a) && !after.is_gap()) {
         let line = format!("alarm {} of {} disarmed", alarm.kind, after.name_of(alarm.member));
         push(Severity::Note, EventKind::Alarm, MemberId::non_zero(alarm.member.0), line);
+    }
+    // With Prometheus, the last member can lose its leader one scrape after the leader has disappeared.
+    let is_leader_lost = after.is_from_prometheus
+        && before.leader.is_none()
+        && before.healthy_count() > 0
+        && after.outage().is_some()
+        && after.responding().next().is_some();
+    if is_leader_lost {
+        push(Severity::Critical, EventKind::Leader, None, "no leader".into());
     }
     if verdicts.0.kind != verdicts.1.kind {
         let v = verdicts.1;
@@ -94,6 +103,8 @@ fn leader_change(before: &ClusterView, after: &ClusterView, push: &mut Push<'_>)
                 push(Severity::Note, EventKind::Leader, Some(leader), line);
             }
         }
+        // Prometheus has not scraped the new leader yet.
+        (_, None) if after.is_from_prometheus && after.outage().is_none() => {}
         // Without a response, the leader is unknown and not lost.
         (Some(old), None) if after.responding().next().is_some() => {
             push(Severity::Critical, EventKind::Leader, Some(old), "no leader".into());

@@ -1,4 +1,4 @@
-//! A summary row for each cluster of the config file.
+//! A summary row for each cluster of the config file and of Prometheus.
 
 use std::fmt;
 use std::time::Duration;
@@ -10,12 +10,14 @@ use super::cluster::ClusterView;
 
 use super::ids::{Bytes, Revision};
 use super::units::time_between;
-use super::verdict::{Verdict, VerdictKind, assess_cluster};
+use super::verdict::{NO_DATA, Verdict, VerdictKind, assess_cluster};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ContextStatus {
     /// The settings cannot be used, so the cluster was not polled.
     ConfigError,
+    /// Prometheus had samples of the cluster within the last hour, and has none now.
+    NoData,
     Polled(VerdictKind),
 }
 
@@ -25,7 +27,7 @@ impl ContextStatus {
         match self {
             Self::Polled(VerdictKind::Healthy) => 0,
             Self::Polled(VerdictKind::Connecting) => 1,
-            Self::ConfigError => 2,
+            Self::ConfigError | Self::NoData => 2,
             Self::Polled(problem) => 1 + problem as u8,
         }
     }
@@ -33,6 +35,7 @@ impl ContextStatus {
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::ConfigError => "CONFIG ERROR",
+            Self::NoData => NO_DATA,
             Self::Polled(kind) => kind.as_str(),
         }
     }
@@ -49,7 +52,7 @@ impl FleetSummary {
     pub(crate) fn from_statuses(statuses: impl Iterator<Item = ContextStatus>) -> Self {
         let counts = statuses.counts();
         let total = counts.values().sum();
-        Self { total, counts: counts.into_iter().sorted_by_key(|(s, _)| s.rank()).rev().collect() }
+        Self { total, counts: counts.into_iter().sorted_by_key(|(s, _)| (s.rank(), *s)).rev().collect() }
     }
 
     pub(crate) fn describe_total(&self) -> String {
@@ -69,7 +72,13 @@ pub fn describe_count(status: ContextStatus, n: usize) -> String {
 impl fmt::Display for FleetSummary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let counts: Vec<_> = self.counts.iter().map(|(s, n)| describe_count(*s, *n)).collect();
-        write!(f, "{}: {}", self.describe_total(), counts.join(", "))
+        write!(
+            f,
+            "{}{}{}",
+            self.describe_total(),
+            if counts.is_empty() { "" } else { ": " },
+            counts.join(", ")
+        )
     }
 }
 
@@ -96,10 +105,16 @@ pub struct ClusterSummary {
     /// A member last responded at this time.
     pub answered: Option<Timestamp>,
     pub interval: Duration,
+    /// This is set if the row comes from Prometheus. These label matchers select the cluster there.
+    pub selector: Option<String>,
 }
 
 /// A response is late if it is older than this and older than two polls.
 const MAX_RESPONSE_AGE: Duration = Duration::from_secs(3);
+/// This covers a scrape interval of 1 min, the 30 s that `VictoriaMetrics` waits, and the time until the next query.
+const MAX_SCRAPE_AGE: Duration = Duration::from_secs(150);
+/// A row from Prometheus says nothing about these.
+pub(crate) const NOT_IN_METRICS: &str = "hung calls, latency, lag, different data, certificates, snapshots";
 
 impl ClusterSummary {
     pub fn new(view: &ClusterView, advice: Option<(String, String)>) -> Self {
@@ -124,13 +139,23 @@ impl ClusterSummary {
             rate: None,
             answered: view.members.iter().filter_map(|m| m.status_at).max(),
             interval: Duration::ZERO,
+            selector: None,
+        }
+    }
+
+    pub(crate) const fn status(&self) -> ContextStatus {
+        match self.verdict.kind {
+            VerdictKind::Connecting if self.selector.is_some() => ContextStatus::NoData,
+            kind => ContextStatus::Polled(kind),
         }
     }
 
     /// Returns the age of the last response, if the next one is late.
     pub(crate) fn late(&self, now: Timestamp) -> Option<Duration> {
         let old = time_between(self.answered?, now);
-        Some(old).filter(|old| *old > MAX_RESPONSE_AGE.max(self.interval * 2))
+        let max_age =
+            if self.selector.is_some() { MAX_SCRAPE_AGE } else { MAX_RESPONSE_AGE.max(self.interval * 2) };
+        Some(old).filter(|old| *old > max_age)
     }
 }
 
@@ -145,9 +170,14 @@ pub struct ContextRow {
 impl ContextRow {
     pub const fn status(&self) -> ContextStatus {
         match &self.summary {
-            Ok(summary) => ContextStatus::Polled(summary.verdict.kind),
+            Ok(summary) => summary.status(),
             Err(_) => ContextStatus::ConfigError,
         }
+    }
+
+    /// Returns the label matchers of a row from Prometheus, and `None` for a context.
+    pub fn selector(&self) -> Option<&str> {
+        self.summary.as_ref().ok()?.selector.as_deref()
     }
 
     /// Returns a text such as `QUORUM LOST 1/3`.

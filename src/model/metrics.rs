@@ -68,7 +68,7 @@ pub struct MetricsSample {
 
 /// etcd computes the start time from the host's clock, which may be adjusted. Start times with a smaller difference
 /// belong to the same process.
-const SAME_START: Duration = Duration::from_secs(5);
+pub(crate) const SAME_START: Duration = Duration::from_secs(5);
 
 impl MetricsSample {
     pub fn rtt_to(&self, peer: MemberId) -> Option<&Histogram> {

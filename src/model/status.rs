@@ -75,6 +75,21 @@ impl MemberStatus {
         self.errors.iter().filter_map(|line| Alarm::from_status_error(line.raw()))
     }
 
+    /// Returns `None` if the status is made of metrics that lack the commit index.
+    pub(crate) fn known_index(&self) -> Option<RaftIndex> {
+        Some(self.raft_index).filter(|index| index.0 > 0)
+    }
+
+    /// Returns `None` if the status is made of metrics that lack the applied index.
+    pub(crate) fn known_applied_index(&self) -> Option<RaftIndex> {
+        Some(self.raft_applied_index).filter(|index| index.0 > 0)
+    }
+
+    /// Returns `None` if the status is made of metrics that lack the revision. The first revision is 1.
+    pub(crate) fn known_revision(&self) -> Option<Revision> {
+        Some(self.revision).filter(|revision| revision.0 > 0)
+    }
+
     /// Returns `None` if a size is unknown.
     pub fn reclaimable(&self) -> Option<Bytes> {
         Some(self.db_size?.saturating_sub(self.db_size_in_use?))

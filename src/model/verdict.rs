@@ -62,6 +62,9 @@ impl VerdictKind {
     }
 }
 
+/// This is the headline for a time without samples in Prometheus.
+pub(crate) const NO_DATA: &str = "NO DATA";
+
 /// Both texts are safe to print.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Verdict {
@@ -75,6 +78,10 @@ pub struct Verdict {
 pub fn assess_cluster(view: &ClusterView, warning: Option<&str>) -> Verdict {
     let plain = |kind: VerdictKind, reason| Verdict { kind, headline: kind.as_str().to_owned(), reason };
 
+    if view.is_gap() {
+        let reason = "Prometheus has no current samples of this cluster".into();
+        return Verdict { kind: VerdictKind::Connecting, headline: NO_DATA.into(), reason };
+    }
     match view.outage() {
         Some(Outage::Unreachable) => {
             return plain(

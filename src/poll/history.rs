@@ -7,24 +7,15 @@ use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
 
-use super::phases::PhaseHistory;
+use super::past::PastHistory;
+use super::phases::{MemberPhase, PhaseHistory};
+pub use super::sample::Sample;
 pub use super::scrapes::COARSE_SPAN;
-use super::scrapes::{MIXIN_WINDOW, ScrapeHistory, ScrapeWindow, shift_time};
+use super::scrapes::{LatencyPoint, MIXIN_WINDOW, ScrapeHistory, ScrapeWindow, shift_time};
 use crate::model::linear_fit::LinearFit;
 use crate::model::metrics::LatencySummary;
 use crate::model::units::time_between;
-use crate::model::{AlarmKind, Bytes, ClusterView, MemberId, MemberState, MemberView, RaftIndex, Revision};
-
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Sample {
-    pub at: Timestamp,
-    pub db_size: Option<Bytes>,
-    pub in_use: Option<Bytes>,
-    pub latency: Option<Duration>,
-    pub raft_index: Option<RaftIndex>,
-    pub lag: Option<u64>,
-    pub revision: Option<Revision>,
-}
+use crate::model::{AlarmKind, ClusterView, MemberId, MemberState, MemberView, Revision};
 
 /// The samples are in the order of their time.
 #[derive(Clone, Debug, Default)]
@@ -127,6 +118,8 @@ pub struct ClusterHistory {
     silent_at: BTreeMap<MemberId, Timestamp>,
     /// This says by how much the host's clock was last set, and a time that separates old times from new ones.
     clock_set: Option<(SignedDuration, Timestamp)>,
+    /// Charts show this where the rings have nothing. In a replay, it also has the times after the newest view.
+    pub past: Option<Arc<PastHistory>>,
 }
 
 impl ClusterHistory {
@@ -218,20 +211,10 @@ impl ClusterHistory {
                 let serves = |peer| view.member(peer).is_some_and(|p| p.state.is_responding());
                 self.scrapes.entry(id).or_default().push(at, sample, serves);
             }
-            let (Some(id), Some(status)) = (m.id, &m.status) else { continue };
-            if !m.state.is_responding() && m.state != MemberState::Defragmenting {
-                continue;
+            if let Some((id, sample)) = m.id.zip(Sample::from_member(view, m)) {
+                let at = self.on_this_clock(sample.at, view.at);
+                self.rings.entry(id).or_default().push(Sample { at, ..sample });
             }
-            let at = self.on_this_clock(m.status_at.unwrap_or(view.at), view.at);
-            self.rings.entry(id).or_default().push(Sample {
-                at,
-                db_size: status.db_size,
-                in_use: status.db_size_in_use,
-                latency: m.latency,
-                raft_index: Some(status.raft_index),
-                lag: m.lag,
-                revision: Some(status.revision),
-            });
         }
         // Without this, a cluster that replaces members often would use more and more memory.
         self.rings.retain(|id, _| view.member(*id).is_some());
@@ -239,12 +222,54 @@ impl ClusterHistory {
         self.silent_at.retain(|id, _| view.member(*id).is_some());
     }
 
-    pub(crate) fn rings(&self) -> impl Iterator<Item = &MemberHistory> {
-        self.rings.values()
+    /// Returns the members that have responded. Without one, it returns those that Prometheus knew last.
+    pub(crate) fn member_ids(&self) -> Vec<MemberId> {
+        match &self.past {
+            Some(past) if self.rings.is_empty() => past.last_members().to_vec(),
+            _ => self.rings.keys().copied().collect(),
+        }
     }
 
-    pub(crate) const fn phases(&self) -> &PhaseHistory {
-        &self.phases
+    /// Returns the part of a list from Prometheus that is older than the first entry of our own, and than the newest view.
+    fn older<'a, T>(&self, past: &'a [T], first: Option<Timestamp>, at: fn(&T) -> Timestamp) -> &'a [T] {
+        let end = first.or(self.latest);
+        &past[..past.partition_point(|entry| Some(at(entry)) < end)]
+    }
+
+    /// Returns the samples from Prometheus that are older than the ring of the member.
+    pub(crate) fn past_samples(&self, id: MemberId) -> &[Sample] {
+        let past = self.past.as_ref().and_then(|past| past.members.get(&id));
+        let first = self.rings.get(&id).and_then(|ring| ring.coarse.front()).map(|sample| sample.at);
+        past.map_or(&[], |past| self.older(&past.samples, first, |sample| sample.at))
+    }
+
+    /// Returns all samples of a member for a chart. One sample before `from` gives the value at that time.
+    pub(crate) fn samples(&self, id: MemberId, from: Timestamp) -> impl Iterator<Item = &Sample> {
+        let past = self.past_samples(id);
+        let past = &past[past.partition_point(|sample| sample.at < from).saturating_sub(1)..];
+        past.iter().chain(self.rings.get(&id).into_iter().flat_map(move |ring| ring.since(from)))
+    }
+
+    /// Returns all latencies of a member for a chart.
+    pub(crate) fn latency_points(&self, id: MemberId) -> impl Iterator<Item = &LatencyPoint> {
+        let own = self.scrapes.get(&id).map_or(&[][..], ScrapeHistory::points);
+        let past = self.past.as_ref().and_then(|past| past.members.get(&id));
+        let past =
+            past.map(|past| self.older(&past.points, own.first().map(|point| point.at), |point| point.at));
+        past.into_iter().flatten().chain(own)
+    }
+
+    /// Returns the most important phase of a member between two times. The result is `None` if nothing is known.
+    pub(crate) fn worst_phase(&self, id: MemberId, from: Timestamp, to: Timestamp) -> Option<MemberPhase> {
+        let past = self.past.as_ref().zip(self.latest).filter(|(_, latest)| from <= *latest);
+        past.and_then(|(past, latest)| past.phases.worst(id, from, to.min(latest)))
+            .max(self.phases.worst(id, from, to))
+    }
+
+    /// Returns the time that charts can show: since the first view, or since the first sample from Prometheus.
+    pub(crate) fn chart_span(&self) -> Duration {
+        let past = self.past.as_ref().and_then(|past| past.start()).zip(self.latest);
+        past.map_or(Duration::ZERO, |(start, latest)| time_between(start, latest)).max(self.span())
     }
 
     pub fn ring(&self, id: MemberId) -> Option<&MemberHistory> {
@@ -344,114 +369,4 @@ impl ClusterHistory {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::model::Alarm;
-    use crate::testing::{healthy, test_time, with_state};
-
-    /// Adds one view per second. The revision grows by ten each time.
-    fn seconds(history: &mut ClusterHistory, from: i64, count: i64) {
-        for s in from..from + count {
-            let at = test_time().checked_add(jiff::SignedDuration::from_secs(s)).unwrap();
-            let mut view = healthy(1);
-            view.at = at;
-            view.members[0].status_at = Some(at);
-            if let Some(status) = &mut view.members[0].status {
-                status.revision = Revision(10 * s);
-            }
-            history.push(&view);
-        }
-    }
-
-    fn ring(history: &ClusterHistory) -> &MemberHistory {
-        history.rings.values().next().unwrap()
-    }
-
-    #[test]
-    fn history_has_15_minutes_by_second_and_a_day_by_minute() {
-        let mut history = ClusterHistory::default();
-        seconds(&mut history, 0, 2_000);
-        assert_eq!(ring(&history).fine().len(), 901);
-        assert_eq!(ring(&history).coarse().len(), 34);
-    }
-
-    #[test]
-    fn history_before_an_alarm_does_not_have_it() {
-        let at = |s| shift_time(test_time(), SignedDuration::from_secs(s));
-        let mut history = ClusterHistory::default();
-        seconds(&mut history, 0, 10);
-        let mut view = ClusterView { at: at(20), ..healthy(1) };
-        view.alarms = vec![Alarm { member: view.members[0].id.unwrap(), kind: AlarmKind::NoSpace }];
-        history.push(&view);
-        assert_eq!(history.time_since_nospace(), Some(Duration::ZERO));
-        let mut before = history.before(at(15), SignedDuration::ZERO);
-        seconds(&mut before, 15, 1);
-        assert_eq!(before.time_since_nospace(), None);
-    }
-
-    #[test]
-    fn rate_is_none_with_less_than_a_third_of_its_window() {
-        let mut history = ClusterHistory::default();
-        seconds(&mut history, 0, 20);
-        assert_eq!(history.revision_rate(), None);
-        seconds(&mut history, 20, 1);
-        assert_eq!(history.revision_rate(), Some(10.0));
-    }
-
-    #[test]
-    fn hung_member_has_no_rate() {
-        let mut history = ClusterHistory::default();
-        seconds(&mut history, 0, 30);
-        assert_eq!(history.revision_rate(), Some(10.0));
-        let mut view = with_state(healthy(1), 0, MemberState::Hung, "accepts TCP");
-        view.at = test_time().checked_add(jiff::SignedDuration::from_secs(40)).unwrap();
-        history.push(&view);
-        assert_eq!(history.revision_rate(), None);
-    }
-
-    #[test]
-    fn clock_change_does_not_change_rates() {
-        for hours in [2, -2] {
-            let by = SignedDuration::from_hours(hours);
-            let mut history = ClusterHistory::default();
-            seconds(&mut history, 0, 60);
-            history.set_clock(by);
-            for s in 60..90 {
-                let mut view = healthy(1);
-                view.at = shift_time(test_time(), by + SignedDuration::from_secs(s));
-                // The first response came before the clock was set.
-                let noted =
-                    if s == 60 { shift_time(test_time(), SignedDuration::from_secs(s)) } else { view.at };
-                view.members[0].status_at = Some(noted);
-                view.members[0].status.as_mut().unwrap().revision = Revision(10 * s);
-                history.push(&view);
-            }
-            assert_eq!(ring(&history).fine().len(), 90, "{hours} h");
-            assert_eq!(history.revision_rate(), Some(10.0), "{hours} h");
-            assert_eq!(history.span(), Duration::from_secs(89), "{hours} h");
-        }
-    }
-
-    #[test]
-    fn clock_that_jumps_back_restarts_the_history() {
-        let mut history = ClusterHistory::default();
-        seconds(&mut history, 100, 50);
-        seconds(&mut history, 0, 3);
-        assert_eq!(ring(&history).fine().len(), 3);
-        assert!(
-            ring(&history).fine().iter().zip(ring(&history).fine().iter().skip(1)).all(|(a, b)| a.at < b.at)
-        );
-    }
-
-    #[test]
-    fn hung_member_gets_no_samples_and_removed_member_no_history() {
-        let mut history = ClusterHistory::default();
-        seconds(&mut history, 0, 3);
-        let mut view = with_state(healthy(1), 0, MemberState::Hung, "accepts TCP");
-        view.at = test_time().checked_add(jiff::SignedDuration::from_secs(9)).unwrap();
-        history.push(&view);
-        assert_eq!(ring(&history).fine().len(), 3);
-        history.push(&healthy(0));
-        assert!(history.rings.is_empty());
-    }
-}
+mod tests;

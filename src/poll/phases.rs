@@ -37,10 +37,25 @@ impl MemberPhase {
 pub struct PhaseHistory(BTreeMap<MemberId, VecDeque<(Timestamp, Option<MemberPhase>)>>);
 
 impl PhaseHistory {
+    /// Adds a view, and forgets removed members and changes that are older than a day.
     pub(super) fn push(&mut self, view: &ClusterView) {
-        for m in &view.members {
-            let Some(id) = m.id else { continue };
-            let (changes, now) = (self.0.entry(id).or_default(), MemberPhase::from_member(m));
+        self.record(view);
+        self.0.retain(|id, _| view.member(*id).is_some());
+        for changes in self.0.values_mut() {
+            // The last change before the span says what the member was at its start.
+            while changes.get(1).is_some_and(|(at, _)| time_between(*at, view.at) > MAX_AGE) {
+                changes.pop_front();
+            }
+        }
+    }
+
+    /// Adds a view, and forgets nothing.
+    pub(super) fn record(&mut self, view: &ClusterView) {
+        for id in view.members.iter().filter_map(|m| m.id) {
+            self.0.entry(id).or_default();
+        }
+        for (id, changes) in &mut self.0 {
+            let now = view.member(*id).and_then(MemberPhase::from_member);
             // The clock was set back, so the existing changes lie in the future.
             if changes.back().is_some_and(|(at, _)| *at > view.at) {
                 changes.clear();
@@ -48,12 +63,7 @@ impl PhaseHistory {
             if changes.back().map(|(_, phase)| *phase) != Some(now) {
                 changes.push_back((view.at, now));
             }
-            // The last change before the span says what the member was at its start.
-            while changes.get(1).is_some_and(|(at, _)| time_between(*at, view.at) > MAX_AGE) {
-                changes.pop_front();
-            }
         }
-        self.0.retain(|id, _| view.member(*id).is_some());
     }
 
     pub(super) fn forget_from(&mut self, at: Timestamp) {

@@ -71,8 +71,7 @@ pub(super) fn shift_time(at: Timestamp, by: SignedDuration) -> Timestamp {
 }
 
 impl ScrapeHistory {
-    /// Adds a new scrape. `serves` says which peers respond: for the others, etcd keeps exporting the last round
-    /// trip.
+    /// Adds a new scrape. `serves` is as in [`latency_point`].
     pub(super) fn push(
         &mut self,
         at: Timestamp,
@@ -83,11 +82,7 @@ impl ScrapeHistory {
             Some(last) if last.at == at => return,
             // The clock was set back, so the existing scrapes lie in the future.
             Some(last) if last.at > at => *self = Self::default(),
-            Some(last) => {
-                let mut point = point(&last.sample, sample, at);
-                point.rtt.retain(|(peer, _)| serves(*peer));
-                self.points.push(point);
-            }
+            Some(last) => self.points.push(latency_point(&last.sample, sample, at, serves)),
             None => {}
         }
         if let Some(revision) = sample.compact_revision
@@ -173,7 +168,13 @@ impl ScrapeHistory {
     }
 }
 
-fn point(before: &MetricsSample, now: &MetricsSample, at: Timestamp) -> LatencyPoint {
+/// `serves` says which peers respond: for the others, etcd keeps exporting the last round trip.
+pub(super) fn latency_point(
+    before: &MetricsSample,
+    now: &MetricsSample,
+    at: Timestamp,
+    serves: impl Fn(MemberId) -> bool,
+) -> LatencyPoint {
     let p99 = |a: Option<&Histogram>, b: Option<&Histogram>| b?.since(a?).quantile(0.99);
     LatencyPoint {
         at,
@@ -182,6 +183,7 @@ fn point(before: &MetricsSample, now: &MetricsSample, at: Timestamp) -> LatencyP
         rtt: now
             .peer_rtt
             .iter()
+            .filter(|(to, _)| serves(*to))
             .filter_map(|(to, h)| Some((*to, p99(before.rtt_to(*to), Some(h))?)))
             .collect(),
     }

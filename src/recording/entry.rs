@@ -44,6 +44,9 @@ pub struct RecordingMeta {
     /// An anonymised copy lists here the missing data of the original recording.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub lost: Vec<String>,
+    /// The views are made of the metrics of the Prometheus at this URL.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub prometheus: Option<String>,
 }
 
 impl RecordingMeta {

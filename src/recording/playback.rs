@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use jiff::civil::DateTime;
+
 use crate::model::units;
 
 /// Each speed is a fraction. The slowest comes first.
@@ -30,6 +32,8 @@ pub enum SeekTarget {
     Back(Duration),
     /// The values are the hours, minutes and seconds of a time of day.
     Clock(i8, i8, i8),
+    /// The time is in the local time zone.
+    Date(DateTime),
 }
 
 impl Playback {
@@ -76,7 +80,7 @@ impl Playback {
 }
 
 impl SeekTarget {
-    /// Parses `14:02:30`, `14:02`, `+5m`, `-30s` or `50%`.
+    /// Parses `14:02:30`, `14:02`, `2026-12-24 14:02`, `+5m`, `-30s` or `50%`.
     pub fn parse(text: &str) -> Result<Self, String> {
         let text = text.trim();
         let target = if let Some(percent) = text.strip_suffix('%') {
@@ -90,7 +94,8 @@ impl SeekTarget {
             match parts.as_deref() {
                 Some([h @ 0..=23, m @ 0..=59]) => Some(Self::Clock(*h, *m, 0)),
                 Some([h @ 0..=23, m @ 0..=59, s @ 0..=59]) => Some(Self::Clock(*h, *m, *s)),
-                _ => None,
+                // The library would ignore an offset.
+                _ => text.parse().ok().filter(|_| text.len() <= "2026-12-24 14:02:30".len()).map(Self::Date),
             }
         };
         target.ok_or_else(|| format!("{text:?} is not a time: enter 14:02:30, +5m, -30s or 50%"))

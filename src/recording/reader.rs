@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use flate2::{Decompress, FlushDecompress, Status};
-use itertools::Itertools;
+use itertools::{Either, Itertools};
 use jiff::Timestamp;
 use serde_json::Value;
 use thiserror::Error;
@@ -100,6 +100,7 @@ pub struct Recording {
     is_complete: bool,
     version: (u16, u16),
     meta: RecordingMeta,
+    known_gaps: Option<Vec<(Duration, Duration)>>,
 }
 
 impl Recording {
@@ -132,6 +133,7 @@ impl Recording {
             is_complete: false,
             version,
             meta: RecordingMeta::default(),
+            known_gaps: None,
         };
         recording.read_new().map_err(|reason| RecordingError::Io { path: recording.path.clone(), reason })?;
         let first_view = recording.records.iter().position(|r| r.kind == kind::FULL_VIEW);
@@ -294,8 +296,21 @@ impl Recording {
         size.saturating_sub(self.end)
     }
 
+    /// Sets the result of [`Self::gaps`], for views whose distance changes on purpose.
+    #[must_use]
+    pub(crate) fn with_gaps(self, gaps: Vec<(Duration, Duration)>) -> Self {
+        Self { known_gaps: Some(gaps), ..self }
+    }
+
     /// Returns the start and the length of each time without views.
     pub fn gaps(&self) -> impl Iterator<Item = (Duration, Duration)> + '_ {
+        match &self.known_gaps {
+            Some(gaps) => Either::Left(gaps.iter().copied()),
+            None => Either::Right(self.long_intervals()),
+        }
+    }
+
+    fn long_intervals(&self) -> impl Iterator<Item = (Duration, Duration)> + '_ {
         let mut usual_interval = Duration::MAX;
         let views = self.records.iter().filter(|r| matches!(r.kind, kind::FULL_VIEW | kind::DELTA));
         views.tuple_windows().filter_map(move |(a, b)| {

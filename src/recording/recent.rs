@@ -81,6 +81,11 @@ impl RecentRecording {
         Ok(())
     }
 
+    /// Returns the time of the oldest view.
+    pub fn start_time(&self) -> Option<Timestamp> {
+        self.parts.front().map(|part| part.started_at)
+    }
+
     /// Returns the memory of all parts.
     pub fn size(&self) -> usize {
         self.parts.iter().map(RecordingPart::size).sum()

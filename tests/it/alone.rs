@@ -3,4 +3,5 @@
 
 mod health;
 mod perf;
+mod prometheus;
 mod upgrade;

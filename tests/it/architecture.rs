@@ -26,6 +26,7 @@ const MODULES: &[(&str, &[&str])] = &[
     ("ops", &["glossary", "config", "diagnose", "etcd", "host", "poll", "snapshot", "os", "model"]),
     ("keys", &["kubernetes", "config", "etcd", "host", "ops", "poll", "snapshot", "model"]),
     ("recording", &["ops", "snapshot", "model"]),
+    ("prometheus", &["config", "diagnose", "etcd", "poll", "recording", "resolver", "model"]),
     (
         "dashboard::state",
         &["kubernetes", "config", "diagnose", "model", "ops", "poll", "recording", "snapshot"],
@@ -61,6 +62,7 @@ const MODULES: &[(&str, &[&str])] = &[
             "ops",
             "os",
             "poll",
+            "prometheus",
             "recording",
             "snapshot",
         ],
@@ -84,6 +86,7 @@ const MODULES: &[(&str, &[&str])] = &[
             "ops",
             "os",
             "poll",
+            "prometheus",
             "recording",
             "snapshot",
         ],

@@ -49,6 +49,7 @@ mod other_process;
 mod packaging;
 mod paste;
 mod printed_commands;
+mod prometheus;
 mod random_faults;
 mod replay;
 mod restart;

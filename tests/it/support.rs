@@ -16,6 +16,7 @@ pub mod process;
 pub mod proxy;
 pub mod pty;
 mod pty_process;
+pub mod series;
 pub mod stalled_defragmentation;
 pub mod watch;
 pub mod writes;

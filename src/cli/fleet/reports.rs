@@ -1,11 +1,15 @@
 //! `status`, `health` and `diagnose` with `--all-contexts`: one row for each cluster. Up to 16 clusters are asked at the
-//! same time, each with its own timeout, so that a hung one does not delay the others.
+//! same time, each with its own timeout, so that a hung one does not delay the others. `diagnose` adds the other clusters
+//! of Prometheus.
 
+use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use color_eyre::Result;
 use color_eyre::eyre::eyre;
 use futures_util::stream::{self, StreamExt};
+use jiff::Timestamp;
 use serde::Serialize;
 use serde::ser::{SerializeMap, Serializer};
 use serde_json::value::{RawValue, to_raw_value};
@@ -13,17 +17,19 @@ use tokio::time::timeout;
 
 use super::{FleetContext, FleetContexts, FleetReport, warn};
 use crate::cli::connect::output_format;
-use crate::cli::diagnose::{self, DiagnoseArgs};
+use crate::cli::diagnose::{self, DiagnoseArgs, Diagnosis};
 use crate::cli::exit::Exit;
 use crate::cli::output::{format_revision, or_dash, print, print_json, table};
 use crate::cli::runtime::run_async;
 use crate::cli::{health, status};
-use crate::config::{OutputFormat, Settings};
+use crate::config::{OutputFormat, PrometheusSettings, Settings};
 use crate::dashboard::keymap;
+use crate::dashboard::state::Keymap;
 use crate::etcd::ConnectionOptions;
-use crate::model::Verdict;
-use crate::model::fleet::{ClusterSummary, ContextStatus, FleetSummary};
-use crate::model::units::{age, latency, percent};
+use crate::model::fleet::{ClusterSummary, ContextStatus, FleetSummary, NOT_IN_METRICS};
+use crate::model::units::{age, latency, percent, time_between};
+use crate::model::{ClusterView, Verdict, VerdictKind};
+use crate::prometheus::{FleetDiagnosis, PrometheusError, ScrapedFleet};
 
 const MAX_PARALLEL: usize = 16;
 
@@ -44,10 +50,22 @@ struct ContextReport {
     cells: Vec<String>,
     /// The same JSON as for a single cluster.
     json: Box<RawValue>,
+    view: Option<Arc<ClusterView>>,
+}
+
+/// The place of a cluster in Prometheus. If Prometheus has failed, only the URL is known.
+#[derive(Serialize)]
+struct PrometheusJson {
+    url: String,
+    name: Option<String>,
+    selector: Option<String>,
+    scraped_at: Option<Timestamp>,
 }
 
 struct ContextResult<'a> {
+    /// The name of the context, or of the cluster in Prometheus.
     context: String,
+    prometheus: Option<PrometheusJson>,
     report: Result<ContextReport>,
     format: &'a ReportFormat,
 }
@@ -64,22 +82,28 @@ pub(super) fn status(contexts: FleetContexts) -> Result<Exit> {
         right: &[0, 1, 3, 4, 6],
         is_plugin: false,
     };
-    run_for_all(contexts, &format, |s| Some(context_timeout(s)), &async |settings: &Settings, access| {
-        let status = status::fetch(settings, access).await?;
-        let summary =
-            ClusterSummary { verdict: status.verdict.clone(), ..ClusterSummary::new(&status.view, None) };
-        let cells = vec![
-            or_dash(summary.members.map(|n| format!("{}/{n}", summary.healthy_count))),
-            or_dash(summary.tolerated_failures),
-            or_dash(summary.leader),
-            or_dash(summary.db),
-            or_dash(summary.db.zip(summary.quota).map(|(size, quota)| percent(size.share_of(quota)))),
-            or_dash(Some(summary.versions).filter(|v| !v.is_empty())),
-            or_dash(summary.revision.map(format_revision)),
-        ];
-        let json = to_raw_value(&status::json(&status.view, &status.verdict))?;
-        Ok(ContextReport { exit: status.exit(), verdict: status.verdict, cells, json })
-    })
+    run_for_all(
+        contexts,
+        &format,
+        None,
+        |s| Some(context_timeout(s)),
+        &async |settings: &Settings, access| {
+            let status = status::fetch(settings, access).await?;
+            let summary =
+                ClusterSummary { verdict: status.verdict.clone(), ..ClusterSummary::new(&status.view, None) };
+            let cells = vec![
+                or_dash(summary.members.map(|n| format!("{}/{n}", summary.healthy_count))),
+                or_dash(summary.tolerated_failures),
+                or_dash(summary.leader),
+                or_dash(summary.db),
+                or_dash(summary.db.zip(summary.quota).map(|(size, quota)| percent(size.share_of(quota)))),
+                or_dash(Some(summary.versions).filter(|v| !v.is_empty())),
+                or_dash(summary.revision.map(format_revision)),
+            ];
+            let json = to_raw_value(&status::json(&status.view, &status.verdict))?;
+            Ok(ContextReport { exit: status.exit(), verdict: status.verdict, cells, json, view: None })
+        },
+    )
 }
 
 pub(super) fn health(contexts: FleetContexts) -> Result<Exit> {
@@ -90,7 +114,7 @@ pub(super) fn health(contexts: FleetContexts) -> Result<Exit> {
         is_plugin: true,
     };
     let limit = |s: &Settings| Some(context_timeout(s) + s.command_timeout.value);
-    run_for_all(contexts, &format, limit, &async |settings: &Settings, access| {
+    run_for_all(contexts, &format, None, limit, &async |settings: &Settings, access| {
         let health = health::fetch(settings, access).await?;
         let status = health.status();
         let healthy = health.members.iter().filter(|m| m.healthy).count();
@@ -100,7 +124,7 @@ pub(super) fn health(contexts: FleetContexts) -> Result<Exit> {
             or_dash(health.members.iter().filter_map(|m| m.read_time).max().map(latency)),
         ];
         let json = to_raw_value(&health.json())?;
-        Ok(ContextReport { exit: Exit::Plugin(status), verdict: health.verdict, cells, json })
+        Ok(ContextReport { exit: Exit::Plugin(status), verdict: health.verdict, cells, json, view: None })
     })
 }
 
@@ -115,26 +139,63 @@ pub(super) fn diagnose(contexts: FleetContexts, args: &DiagnoseArgs) -> Result<E
         ReportFormat { field: "diagnosis", head: &["WORST", "FINDINGS"], right: &[1], is_plugin: true };
     // The duration of a hash check depends on the size of the keys, so there is no timeout for it here.
     let limit = |s: &Settings| (!args.hashkv).then(|| context_timeout(s) + args.duration);
-    run_for_all(contexts, &format, limit, &async |settings: &Settings, access| {
-        let diagnosis = diagnose::observe(settings, access, args, &keys, false).await?;
-        let worst = diagnosis.findings.first();
-        let cells = vec![or_dash(worst.map(|f| f.severity.as_str())), diagnosis.findings.len().to_string()];
-        let reason = worst.map_or_else(|| diagnosis.verdict.reason.clone(), |f| f.line.clone());
-        let (exit, json) = (diagnosis.exit(), to_raw_value(&diagnosis.json())?);
-        Ok(ContextReport { exit, verdict: Verdict { reason, ..diagnosis.verdict }, cells, json })
+    run_for_all(contexts, &format, Some(&keys), limit, &async |settings: &Settings, access| {
+        diagnosis_report(diagnose::observe(settings, access, args, &keys, false).await?)
     })
 }
 
+fn diagnosis_report(diagnosis: Diagnosis<'_>) -> Result<ContextReport> {
+    let worst = diagnosis.findings.first();
+    let cells = vec![or_dash(worst.map(|f| f.severity.as_str())), diagnosis.findings.len().to_string()];
+    let reason = worst.map_or_else(|| diagnosis.verdict.reason.clone(), |f| f.line.clone());
+    let (exit, json) = (diagnosis.exit(), to_raw_value(&diagnosis.json())?);
+    let view = Some(diagnosis.view).filter(|view| !view.is_from_prometheus);
+    Ok(ContextReport { exit, verdict: Verdict { reason, ..diagnosis.verdict }, cells, json, view })
+}
+
+/// Returns the clusters of Prometheus that no context has shown, or one result with the error.
+fn prometheus_results<'a>(
+    fleet: Result<ScrapedFleet, PrometheusError>,
+    settings: &PrometheusSettings,
+    contexts: &[ContextResult<'_>],
+    format: &'a ReportFormat,
+    keys: &Keymap,
+) -> Vec<ContextResult<'a>> {
+    let result = |name: Option<String>, selector, scraped_at, report| ContextResult {
+        context: name.clone().unwrap_or_else(|| "Prometheus".into()),
+        prometheus: Some(PrometheusJson { url: settings.address(), name, selector, scraped_at }),
+        report,
+        format,
+    };
+    let fleet = match fleet {
+        Ok(fleet) => fleet,
+        Err(error) => return vec![result(None, None, None, Err(error.into()))],
+    };
+    if let Some(notice) = &fleet.notice {
+        stderr_line!("etcdtop: {notice}");
+    }
+    let views = contexts.iter().filter_map(|context| context.report.as_ref().ok()?.view.as_deref());
+    let shown: BTreeSet<_> = views.filter_map(|view| fleet.position_of(view)).collect();
+    let others = fleet.diagnoses().enumerate().filter(|(position, _)| !shown.contains(position));
+    let report = |(_, FleetDiagnosis { cluster, view, findings, summary })| {
+        let report = diagnosis_report(Diagnosis::from_findings(keys, view, summary.verdict, findings));
+        result(Some(cluster.name.clone()), summary.selector, summary.answered, report)
+    };
+    others.map(report).collect()
+}
+
 /// Runs `ask` for every context and prints the results, worst first, or in order of arrival with jsonl. `limit` is the
-/// timeout for one context, or `None` if the duration depends on the cluster.
+/// timeout for one context, or `None` if the duration depends on the cluster. With `keys`, Prometheus adds a diagnosis of its clusters.
 fn run_for_all(
     contexts: FleetContexts,
     format: &ReportFormat,
+    keys: Option<&Keymap>,
     limit: impl Fn(&Settings) -> Option<Duration>,
     ask: &impl AsyncFn(&Settings, ConnectionOptions) -> Result<ContextReport>,
 ) -> Result<Exit> {
     warn(&contexts.each);
     let output = output_format(&contexts.common);
+    let prometheus = contexts.common.prometheus.as_ref().zip(keys);
     let ask_one = async |settings: Settings| {
         let asking = async { ask(&settings, ConnectionOptions::from_settings(&settings)?).await };
         let Some(limit) = limit(&settings) else { return asking.await };
@@ -146,7 +207,7 @@ fn run_for_all(
             Ok(settings) => ask_one(settings).await,
             Err(error) => Err(error.into()),
         };
-        ContextResult { context: name, report, format }
+        ContextResult { context: name, prometheus: None, report, format }
     });
     let mut results = Vec::new();
     run_async(async {
@@ -157,15 +218,33 @@ fn run_for_all(
             }
             results.push(result);
         }
+        // This comes last, so that a slow Prometheus delays no line of a context.
+        if let Some((settings, keys)) = prometheus {
+            let others =
+                prometheus_results(ScrapedFleet::read(settings).await, settings, &results, format, keys);
+            if output == OutputFormat::Jsonl {
+                others.iter().try_for_each(print_json)?;
+            }
+            results.extend(others);
+        }
         Ok(())
     })?;
     results.sort_by(|a, b| b.status().rank().cmp(&a.status().rank()).then_with(|| a.context.cmp(&b.context)));
     match output {
         OutputFormat::Table => {
-            let head = [&["CONTEXT", "VERDICT"], format.head, &["REASON"]].concat();
+            let (name, age): (_, &[_]) =
+                if prometheus.is_some() { ("CLUSTER", &["AGE"]) } else { ("CONTEXT", &[]) };
+            let head = [&[name, "VERDICT"], format.head, age, &["REASON"]].concat();
             let right: Vec<_> = format.right.iter().map(|i| i + 2).collect();
-            let summary = FleetSummary::from_statuses(results.iter().map(ContextResult::status));
-            print(&format!("{}\n{summary}\n", table(&head, results.iter().map(ContextResult::row), &right)))?;
+            let clusters = results.iter().filter(|r| r.prometheus.as_ref().is_none_or(|p| p.name.is_some()));
+            let summary = FleetSummary::from_statuses(clusters.map(ContextResult::status));
+            let rows = results.iter().map(|result| result.row(prometheus.is_some()));
+            print(&format!("{}\n{summary}\n", table(&head, rows, &right)))?;
+            if results.iter().any(|result| result.prometheus.is_some() && result.report.is_ok()) {
+                print(&format!(
+                    "Rows with an age come from Prometheus. Alarms are inferred; not checked: {NOT_IN_METRICS}\n"
+                ))?;
+            }
         }
         OutputFormat::Json => print_json(&FleetReport { contexts: &results })?,
         OutputFormat::Jsonl => {}
@@ -179,25 +258,35 @@ impl ContextResult<'_> {
     }
 
     fn status(&self) -> ContextStatus {
-        self.report.as_ref().map_or(ContextStatus::ConfigError, |r| ContextStatus::Polled(r.verdict.kind))
+        match (self.report.as_ref().map(|report| report.verdict.kind), &self.prometheus) {
+            (Ok(VerdictKind::Connecting) | Err(_), Some(_)) => ContextStatus::NoData,
+            (Ok(kind), _) => ContextStatus::Polled(kind),
+            (Err(_), None) => ContextStatus::ConfigError,
+        }
     }
 
-    fn row(&self) -> Vec<String> {
+    fn row(&self, has_age: bool) -> Vec<String> {
         let (headline, cells, reason) = match &self.report {
             Ok(r) => (r.verdict.headline.as_str(), r.cells.clone(), r.verdict.reason.clone()),
             Err(error) => {
                 let cells = vec!["-".to_owned(); self.format.head.len()];
-                (ContextStatus::ConfigError.as_str(), cells, format!("{error:#}"))
+                (self.status().as_str(), cells, format!("{error:#}"))
             }
         };
-        [vec![self.context.clone(), headline.to_owned()], cells, vec![reason]].concat()
+        let old =
+            |p: &PrometheusJson| or_dash(p.scraped_at.map(|at| age(time_between(at, Timestamp::now()))));
+        let age = has_age.then(|| self.prometheus.as_ref().map_or_else(|| "live".into(), old));
+        [vec![self.context.clone(), headline.to_owned()], cells, Vec::from_iter(age), vec![reason]].concat()
     }
 }
 
 impl Serialize for ContextResult<'_> {
     fn serialize<S: Serializer>(&self, s: S) -> Result<S::Ok, S::Error> {
-        let mut map = s.serialize_map(Some(4))?;
-        map.serialize_entry("context", &self.context)?;
+        let mut map = s.serialize_map(None)?;
+        map.serialize_entry("context", &Some(&self.context).filter(|_| self.prometheus.is_none()))?;
+        if let Some(prometheus) = &self.prometheus {
+            map.serialize_entry("prometheus", prometheus)?;
+        }
         map.serialize_entry(self.format.field, &self.report.as_ref().ok().map(|report| &report.json))?;
         map.serialize_entry("error", &self.report.as_ref().err().map(|e| format!("{e:#}")))?;
         map.serialize_entry("exit", &self.exit())?;

@@ -15,7 +15,7 @@ use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::{Child, Command};
 use tokio::time::Instant;
 
-use super::{FleetContext, FleetContexts, FleetReport, load_fleet, warn};
+use super::{FleetContext, FleetContexts, FleetReport, load_contexts_only, warn};
 use crate::cli::connect::output_format;
 use crate::cli::exit::Exit;
 use crate::cli::global_args::GlobalArgs;
@@ -100,7 +100,7 @@ pub(super) fn run(global: &GlobalArgs, args: &SaveArgs) -> Result<Exit> {
     check(args)?;
     // Each process has its own timeout. After the last one, only the output is left.
     output::start(args.run.timeout.map(|_| Instant::now()));
-    let contexts = load_fleet(global)?;
+    let contexts = load_contexts_only(global)?;
     warn(&contexts.each);
     let format = output_format(&contexts.common);
     let arguments = arguments(global, args);

@@ -7,6 +7,7 @@ use crate::cli::connect::settings_without_cluster;
 use crate::cli::exit::Exit;
 use crate::cli::global_args::GlobalArgs;
 use crate::cli::replay;
+use crate::dashboard::ReplayOptions;
 use crate::dashboard::tasks::lab_follower::{LAB_RECORDING, LabFollower};
 use crate::lab;
 use crate::model::text::shell_quoted;
@@ -19,7 +20,8 @@ pub(super) fn run(global: &GlobalArgs) -> Result<Exit> {
     match labs.as_slice() {
         [(_, directory)] => {
             let recording = Recording::open(&directory.join(LAB_RECORDING))?;
-            replay::show(&settings, recording, true, LabFollower::new(directory))
+            let lab = LabFollower::new(directory);
+            replay::show(&settings, ReplayOptions { follow: true, lab, ..ReplayOptions::new(recording) })
         }
         [] => Err(eyre!(
             "there is no lab to follow: start one with etcdtop lab in another terminal; for a lab with \

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use color_eyre::Result;
 
+use super::prometheus::PrometheusOfLab;
 use super::{LabArgs, poll_options, random_seed};
 use crate::cli::exit::Exit;
 use crate::cli::global_args::GlobalArgs;
@@ -49,7 +50,10 @@ pub(super) async fn run(
             session = LabSession::start(&options) => session?,
             number = wait_for_end(&mut signals) => return Ok(Exit::Signal(number)),
         };
-        let exit = show(&settings, &session, recorder).await;
+        let prometheus =
+            PrometheusOfLab::start(args, &session.endpoints, &session.access, &session.directory, launcher)
+                .await?;
+        let exit = show(&settings, &session, recorder, prometheus).await;
         let coach = session.coach.borrow().clone();
         let is_restart_requested = session.is_restart_requested();
         session.stop().await;
@@ -70,7 +74,12 @@ fn file_for_round(file: &Path, round: u32) -> PathBuf {
     file.with_file_name(format!("{stem}-{round}{extension}"))
 }
 
-async fn show(settings: &Settings, session: &LabSession, recorder: SessionRecorder) -> Result<Exit> {
+async fn show(
+    settings: &Settings,
+    session: &LabSession,
+    recorder: SessionRecorder,
+    prometheus: Option<PrometheusOfLab>,
+) -> Result<Exit> {
     let interval = settings.interval.value.min(MAX_INTERVAL);
     // Goals are checked with the polled data, so settings for another cluster must not turn scrapes off.
     let metrics_interval =
@@ -80,6 +89,7 @@ async fn show(settings: &Settings, session: &LabSession, recorder: SessionRecord
     let directory = session.directory.as_path();
     let mut options = ClusterOptions::of_lab(settings, options, origin, directory);
     options.scenario = Some(session);
+    options.session.notices.extend(prometheus.as_ref().map(PrometheusOfLab::notice));
     options.recorder = recorder.with_lab(directory);
     let display = DisplayOptions::from_settings(settings)?;
     screen::show(show_cluster(display, options, screen::print_last_line)).await

@@ -13,7 +13,7 @@ use crate::dashboard::state::Keymap;
 use crate::dashboard::state::dashboard_state::{DisplayStyle, SymbolSet};
 use crate::dashboard::state::replay_seeker::ReplaySeeker;
 use crate::dashboard::state::update::replay::new_state;
-use crate::diagnose::Finding;
+use crate::diagnose::{Finding, RuleId};
 use crate::model::next_step::{ConnectionFlags, Reader};
 use crate::model::units::{latency, percent, span};
 use crate::model::{Bytes, ClusterId, MemberId, MemberView, Severity, VerdictKind};
@@ -30,6 +30,8 @@ pub(super) struct RecordingSummary {
     anonymised: bool,
     /// The version of etcdtop that recorded it.
     etcdtop: String,
+    /// The URL of the Prometheus that the views come from. `None` for a recording.
+    prometheus: Option<String>,
     from: Timestamp,
     to: Timestamp,
     seconds: f64,
@@ -44,6 +46,8 @@ pub(super) struct RecordingSummary {
     /// `None` if no watch ran.
     writes: Option<WritesSummary>,
     findings_at_the_end: Vec<FindingSummary>,
+    #[serde(skip)]
+    ends_in_gap: bool,
     gaps: Vec<GapSummary>,
     notices: Vec<String>,
 }
@@ -181,6 +185,7 @@ pub(super) fn summarise(recording: &Recording) -> RecordingSummary {
         lab: meta.lab,
         anonymised: meta.anonymised,
         etcdtop: meta.etcdtop.clone(),
+        prometheus: meta.prometheus.clone(),
         from: recording.start_time(),
         to: recording.time_at(recording.length()),
         seconds,
@@ -191,7 +196,14 @@ pub(super) fn summarise(recording: &Recording) -> RecordingSummary {
         events,
         operations: operations.into_iter().map(|(o, at)| OperationSummary::new(o, at)).collect(),
         writes: writes.summarise(),
-        findings_at_the_end: state.shown.findings.iter().map(finding).collect(),
+        findings_at_the_end: state
+            .shown
+            .findings
+            .iter()
+            .filter(|f| f.key.rule != RuleId::Prometheus)
+            .map(finding)
+            .collect(),
+        ends_in_gap: state.shown.view.is_gap(),
         gaps: gaps.iter().map(gap).collect(),
         notices: recording.notices(),
     }
@@ -250,14 +262,24 @@ impl RecordingSummary {
         let lab = if self.lab { ", a lab" } else { "" };
         let mut out = format!("# What happened in {}\n\n", cell(&self.name));
         let (from, to, length) = (utc(self.from), utc(self.to), time(self.seconds));
-        out += &format!("- cluster {id}{lab}\n- from {from} to {to} UTC, {length}, {} polls\n", self.views);
+        out += &match &self.prometheus {
+            Some(_) => format!("- from {from} to {to} UTC, {length}\n"),
+            None => {
+                format!("- cluster {id}{lab}\n- from {from} to {to} UTC, {length}, {} polls\n", self.views)
+            }
+        };
         for m in &self.members {
             let versions = m.versions.iter().join(", then ");
             let at = m.endpoint.as_ref().map_or_else(String::new, |e| format!(" at {e}"));
             out += &format!("- member {} ({}){at}: etcd {versions}\n", m.name, m.id);
         }
         let anonymised = if self.anonymised { ", anonymised" } else { "" };
-        out += &format!("- recorded by etcdtop {}{anonymised}\n", self.etcdtop);
+        out += &match &self.prometheus {
+            Some(url) => format!(
+                "- from Prometheus at {url}: each time is that of a scrape, and alarms are inferred from the metrics\n"
+            ),
+            None => format!("- recorded by etcdtop {}{anonymised}\n", self.etcdtop),
+        };
         out += "\n## States of the cluster\n\n| verdict | for | share |\n|---|---:|---:|\n";
         for v in &self.verdicts {
             out += &format!("| {} | {} | {} |\n", v.verdict.as_str(), time(v.seconds), percent(v.share));
@@ -287,7 +309,9 @@ impl RecordingSummary {
         }
         out.extend(self.writes.as_ref().map(WritesSummary::format_markdown));
         out += "\n## Findings at the end\n\n";
-        if self.findings_at_the_end.is_empty() {
+        if self.ends_in_gap {
+            out += "Unknown: there is no data for the end.\n";
+        } else if self.findings_at_the_end.is_empty() {
             out += "None.\n";
         }
         for f in &self.findings_at_the_end {

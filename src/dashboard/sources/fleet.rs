@@ -1,21 +1,25 @@
-//! The fleet on the dashboard: one row for each context of the config file. The user can open the dashboard of a context and return.
+//! The fleet on the dashboard: one row for each context of the config file, and for each other cluster in Prometheus. The user can
+//! open a cluster and return.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use color_eyre::Result;
+use color_eyre::eyre::WrapErr;
 use jiff::Timestamp;
 use rustix::process::{Resource, getrlimit, setrlimit};
 
 use super::live_cluster::{self, ClusterOptions, PollTarget};
+use super::replay::{self, ReplayOptions};
 use crate::config::{FleetContext, FleetContexts, Settings};
 use crate::dashboard::DisplayOptions;
 use crate::dashboard::display::Terminal;
 use crate::dashboard::event_loop::{self, ExitReason, Source};
 use crate::dashboard::state::dashboard_state::SessionInfo;
-use crate::dashboard::state::fleet::{Fleet, FleetAccess};
+use crate::dashboard::state::fleet::{Fleet, FleetAccess, PrometheusStatus};
 use crate::dashboard::state::{Effect, Message, Screen, State};
 use crate::dashboard::tasks::fleet_poller::FleetPoller;
+use crate::dashboard::tasks::prometheus_fleet::PrometheusFleet;
 use crate::etcd::{ConnectionOptions, ListedMember};
 use crate::model::ClusterView;
 use crate::model::fleet::{ClusterSummary, ContextRow};
@@ -35,29 +39,41 @@ pub async fn show(terminal: &mut Terminal, contexts: FleetContexts) -> Result<Ex
     let mut state = State::new(view, session, display.style, display.keymap.clone(), interval);
     let file = printable(&contexts.file.display().to_string()).into_owned();
     let rows = contexts.each.iter().map(|c| first_row(c, now)).collect();
-    state.fleet = Some(Box::new(Fleet::new(file, rows)));
-    state.screen = Screen::Fleet;
-    let mut poller = FleetPoller::start(&contexts.each);
+    let mut fleet = Fleet::new(file, rows);
+    let prometheus = contexts.common.prometheus.clone();
+    fleet.prometheus = prometheus.as_ref().map(|settings| PrometheusStatus::Waiting(settings.address()));
+    (state.fleet, state.screen) = (Some(Box::new(fleet)), Screen::Fleet);
+    let mut source = FleetSource {
+        poller: FleetPoller::start(&contexts.each),
+        prometheus: prometheus.map(PrometheusFleet::new),
+    };
     loop {
-        let name = match event_loop::run(terminal, &mut state, &mut poller).await? {
-            ExitReason::Context(name) => name,
-            reason => return Ok(reason),
-        };
-        let found = contexts.each.iter().find(|c| printable(&c.name) == name);
-        let Some(settings) = found.and_then(|c| c.settings.as_ref().ok()) else { continue };
-        poller.set_min_interval(BACKGROUND_INTERVAL);
+        let reason = event_loop::run(terminal, &mut state, &mut source).await?;
+        let metrics = source.prometheus.as_mut().and_then(PrometheusFleet::take_opened);
+        source.poller.set_min_interval(BACKGROUND_INTERVAL);
         let display =
             DisplayOptions { style: state.display.style, mouse: state.display.mouse, ..display.clone() };
-        let left = show_context(terminal, display, settings, poller.members(&name)).await;
-        poller.set_min_interval(Duration::ZERO);
-        poller.poll_now();
+        let left = match (reason, metrics) {
+            (ExitReason::Context(name), _) => {
+                let found = contexts.each.iter().find(|c| printable(&c.name) == name);
+                let Some(settings) = found.and_then(|c| c.settings.as_ref().ok()) else { continue };
+                show_context(terminal, display, settings, source.poller.members(&name)).await.wrap_err(name)
+            }
+            (ExitReason::Metrics, Some(past)) => {
+                let options = ReplayOptions { is_from_fleet: true, ..ReplayOptions::from_prometheus(past) };
+                Box::pin(replay::show(terminal, display, options)).await
+            }
+            (reason, _) => return Ok(reason),
+        };
+        source.poller.set_min_interval(Duration::ZERO);
+        source.poller.poll_now();
         match left {
             Ok(ExitReason::Fleet(_)) => {}
             Ok(reason) => return Ok(reason),
             // For example, a certificate cannot be read any more. The other contexts still work.
             Err(error) => {
                 state.wall_time = Timestamp::now();
-                state.show_message(printable(&format!("{name}: {error:#}")), true);
+                state.show_message(printable(&format!("{error:#}")), true);
             }
         }
     }
@@ -89,21 +105,38 @@ async fn show_context(
     Box::pin(live_cluster::show(terminal, display, options)).await
 }
 
-impl Source for FleetPoller {
+struct FleetSource {
+    poller: FleetPoller,
+    prometheus: Option<PrometheusFleet>,
+}
+
+impl Source for FleetSource {
     /// A hundred clusters send a hundred rows a second: they are drawn together.
     const FRAME_INTERVAL: Duration = Duration::from_millis(250);
 
     async fn next(&mut self, _state: &mut State) -> Result<Vec<Message>> {
-        let rows = self.next_rows().await;
+        let Self { poller, prometheus } = self;
+        let (rows, events) = tokio::select! {
+            rows = poller.next_rows() => {
+                (Some(rows), prometheus.as_mut().map(|p| p.follow_contexts(&poller.views())).unwrap_or_default())
+            }
+            Some(events) = async { Some(prometheus.as_mut()?.next(|| poller.views()).await) } => (None, events),
+        };
         // A row is late compared with the time on screen.
-        Ok(vec![Message::Tick(Timestamp::now()), Message::Fleet(rows)])
+        let messages = [Message::Tick(Timestamp::now())].into_iter().chain(rows.map(Message::Fleet));
+        Ok(messages.chain(events.into_iter().map(Message::Prometheus)).collect())
     }
 
     fn start(&mut self, effect: Effect, _state: &mut State) -> Option<ExitReason> {
         match effect {
-            Effect::PollNow => self.poll_now(),
-            Effect::SetInterval(interval) => self.set_interval(interval),
+            Effect::PollNow => {
+                self.poller.poll_now();
+                self.prometheus.as_mut()?.read_now();
+            }
+            Effect::SetInterval(interval) => self.poller.set_interval(interval),
             Effect::OpenContext(name) => return Some(ExitReason::Context(name)),
+            Effect::ReadMetrics(name, selector) => self.prometheus.as_mut()?.open(name, selector),
+            Effect::OpenMetrics => return Some(ExitReason::Metrics),
             // Everything else concerns one cluster.
             _ => {}
         }

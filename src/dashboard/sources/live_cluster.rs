@@ -8,11 +8,11 @@ use std::time::Duration;
 use color_eyre::Result;
 use color_eyre::eyre::eyre;
 use jiff::Timestamp;
-use tokio::sync::{Notify, watch};
+use tokio::sync::{Notify, mpsc, watch};
 use tokio::task::{JoinHandle, JoinSet, spawn_blocking};
 use tokio::time::{Instant, timeout};
 
-use crate::config::{ConfigError, FleetContexts, Settings, snapshot_dir};
+use crate::config::{ConfigError, FleetContexts, PrometheusSettings, Settings, snapshot_dir};
 use crate::dashboard::DisplayOptions;
 use crate::dashboard::display::Terminal;
 use crate::dashboard::event_loop::{self, ExitReason, Source};
@@ -30,6 +30,7 @@ use crate::dashboard::tasks::key_tasks::KeyTasks;
 use crate::dashboard::tasks::lock_reader::follow_lock;
 use crate::dashboard::tasks::look_back::LookBack;
 use crate::dashboard::tasks::operation_runner::OperationRunner;
+use crate::dashboard::tasks::past_reader::{PastProgress, read_past};
 use crate::dashboard::tasks::session_recorder::SessionRecorder;
 use crate::dashboard::tasks::snapshot_tasks::SnapshotTasks;
 use crate::etcd::ConnectionOptions;
@@ -66,6 +67,8 @@ pub struct ClusterOptions<'a> {
     pub lab_directory: Option<&'a Path>,
     pub scenario: Option<&'a LabSession>,
     pub fleet_access: FleetAccess,
+    /// The past of the cluster comes from this server.
+    pub prometheus: Option<PrometheusSettings>,
     /// This function reads the contexts of the config file. It is `None` if the fleet is open already.
     pub load_fleet: Option<&'a dyn Fn() -> Result<FleetContexts>>,
 }
@@ -83,6 +86,7 @@ impl<'a> ClusterOptions<'a> {
         let name = settings.context_name().unwrap_or_default().to_owned();
         let mut options = Self::with_target(settings, target, name, settings.access_line());
         options.session.endpoints = settings.given_endpoints();
+        options.prometheus.clone_from(&settings.prometheus);
         Ok(options)
     }
 
@@ -108,6 +112,7 @@ impl<'a> ClusterOptions<'a> {
             lab_directory: None,
             scenario: None,
             fleet_access: FleetAccess::default(),
+            prometheus: None,
             load_fleet: None,
         }
     }
@@ -169,6 +174,8 @@ struct ClusterSource<'a> {
     keys: KeyTasks,
     recorder: SessionRecorder,
     look_back: LookBack,
+    prometheus: Option<PrometheusSettings>,
+    past: Option<mpsc::UnboundedReceiver<PastProgress>>,
     scenario: Option<&'a LabSession>,
     coach: Option<watch::Receiver<CoachView>>,
     load_fleet: Option<&'a dyn Fn() -> Result<FleetContexts>>,
@@ -199,6 +206,8 @@ impl<'a> ClusterSource<'a> {
             keys: KeyTasks::new(directories),
             recorder: options.recorder,
             look_back: LookBack::default(),
+            prometheus: options.prometheus,
+            past: None,
             scenario: options.scenario,
             coach: options.scenario.map(|session| session.coach.clone()),
             load_fleet: options.load_fleet,
@@ -230,6 +239,7 @@ impl<'a> ClusterSource<'a> {
         self.snapshots.cluster = Some(Arc::clone(&lister));
         self.operations.cluster = Some(lister);
         self.views = Some(poller.views());
+        self.past = self.prometheus.take().map(|settings| read_past(settings, poller.views()));
         let (lock, task) = follow_lock(&poller);
         (self.lock, self.lock_task) = (Some(lock), task);
         if let Some(scenario) = self.scenario {
@@ -280,6 +290,10 @@ impl<'a> ClusterSource<'a> {
                 Some(event) = self.keys.next() => return Ok(vec![Message::Keys(event)]),
                 message = self.recorder.next(state) => return Ok(vec![message]),
                 progress = self.look_back.next() => return Ok(self.look_back.apply(progress, state)),
+                Some(progress) = async { self.past.as_mut()?.recv().await } => match progress {
+                    PastProgress::Found(source) => self.look_back.source = Some(*source),
+                    PastProgress::Event(event) => return Ok(vec![Message::Prometheus(event)]),
+                },
                 Some(coach) = next_value(&mut self.coach) => {
                     return Ok(vec![Message::Recorded(RecordingEntry::Coach(Box::new(coach)))]);
                 }
@@ -412,6 +426,8 @@ impl Source for ClusterSource<'_> {
             }
             // The fleet and the event loop carry out these effects.
             Effect::OpenContext(_)
+            | Effect::ReadMetrics(..)
+            | Effect::OpenMetrics
             | Effect::Copy(_)
             | Effect::SetMouse(_)
             | Effect::Notify(_)

@@ -1,6 +1,7 @@
 //! A recording on the dashboard. It can still be written: then the replay follows it, and a lab that is restarted.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use color_eyre::Result;
@@ -11,6 +12,7 @@ use tokio::time::{Instant, sleep_until};
 use crate::dashboard::DisplayOptions;
 use crate::dashboard::display::Terminal;
 use crate::dashboard::event_loop::{self, ExitReason, Source};
+use crate::dashboard::state::fleet::FleetAccess;
 use crate::dashboard::state::message::ReplayEvent;
 use crate::dashboard::state::replay::Replay;
 use crate::dashboard::state::replay_seeker::MAX_MEMORY;
@@ -19,6 +21,8 @@ use crate::dashboard::state::{Effect, Message, State, update};
 use crate::dashboard::tasks::lab_follower::{LabFollower, NextRecording};
 use crate::dashboard::tasks::replay_thread::{ReplayProgress, ReplayThread};
 use crate::model::text::printable;
+use crate::poll::past::PastHistory;
+use crate::prometheus::PastRecording;
 use crate::recording::{Cursor, Recording};
 
 /// A recording that is still being written is read this often.
@@ -34,6 +38,20 @@ pub struct ReplayOptions {
     pub follow: bool,
     /// The follower finds the recording of a lab after it was restarted.
     pub lab: Option<LabFollower>,
+    /// A recording from Prometheus has this history, so that charts can show more than a day.
+    pub past: Option<Arc<PastHistory>>,
+    /// If set, the replay is paused at its end, and the user can return to the fleet.
+    pub is_from_fleet: bool,
+}
+
+impl ReplayOptions {
+    pub const fn new(recording: Recording) -> Self {
+        Self { recording, follow: false, lab: None, past: None, is_from_fleet: false }
+    }
+
+    pub fn from_prometheus(past: PastRecording) -> Self {
+        Self { past: Some(past.history), ..Self::new(past.recording) }
+    }
 }
 
 pub async fn show(
@@ -41,8 +59,9 @@ pub async fn show(
     display: DisplayOptions,
     options: ReplayOptions,
 ) -> Result<ExitReason> {
-    let ReplayOptions { recording, follow, lab } = options;
-    let OpenedRecording { recording, thread, mut state, notice } = open(recording, &display, follow)?;
+    let ReplayOptions { recording, follow, lab, past, is_from_fleet } = options;
+    let OpenedRecording { recording, thread, mut state, notice } = open(recording, past, &display, follow)?;
+    state.display.mouse = display.mouse;
     let now = Instant::now();
     let cursor = Cursor::default();
     let mut player = ReplayPlayer {
@@ -63,9 +82,13 @@ pub async fn show(
     for message in player.messages_until(first_view) {
         update(&mut state, message);
     }
-    if let Some(replay) = state.replay.as_mut().filter(|r| r.follows) {
+    if let Some(replay) = state.replay.as_mut().filter(|r| r.follows || is_from_fleet) {
+        replay.player.playing = replay.follows;
         replay.seeking = Some(replay.length);
         player.thread.seek(replay.length);
+    }
+    if is_from_fleet {
+        state.session.fleet_access = FleetAccess::OpenedFromFleet;
     }
     event_loop::run(terminal, &mut state, &mut player).await
 }
@@ -77,14 +100,23 @@ struct OpenedRecording {
     notice: Option<String>,
 }
 
-fn open(recording: Recording, display: &DisplayOptions, follow: bool) -> Result<OpenedRecording> {
+fn open(
+    recording: Recording,
+    past: Option<Arc<PastHistory>>,
+    display: &DisplayOptions,
+    follow: bool,
+) -> Result<OpenedRecording> {
     let follow = follow && !recording.is_complete();
     let (keymap, style) = (display.keymap.clone(), display.style);
     let meta = recording.meta().clone();
     let from = recording.start_time();
     let notices = if follow { recording.lost_data() } else { recording.notices() };
     let notice = notices.first().cloned();
-    let first_state = move || new_state(&meta, from, notices.clone(), style, keymap.clone());
+    let first_state = move || {
+        let mut state = new_state(&meta, from, notices.clone(), style, keymap.clone());
+        state.shown.history.past.clone_from(&past);
+        state
+    };
     let mut state = first_state();
     state.replay = Some(Box::new(Replay {
         name: printable(&recording.path().display().to_string()).into_owned(),
@@ -184,7 +216,8 @@ impl ReplayPlayer {
             return changed;
         }
         let Some(file) = self.next_recording.take() else { return changed };
-        let opened = Recording::open(&file).map_err(Into::into).and_then(|r| open(r, &self.display, true));
+        let opened =
+            Recording::open(&file).map_err(Into::into).and_then(|r| open(r, None, &self.display, true));
         match opened {
             Ok(next) => Some(self.change_to(next, state)),
             Err(error) => {
@@ -243,9 +276,11 @@ impl Source for ReplayPlayer {
     }
 
     fn start(&mut self, effect: Effect, _state: &mut State) -> Option<ExitReason> {
-        // Everything else needs a cluster.
-        if let Effect::Seek(to) = effect {
-            self.thread.seek(to);
+        match effect {
+            Effect::Seek(to) => self.thread.seek(to),
+            Effect::Fleet => return Some(ExitReason::Fleet(None)),
+            // Everything else needs a cluster.
+            _ => {}
         }
         None
     }

@@ -32,6 +32,7 @@ use crate::model::{ClusterId, ClusterView, Revision, Severity};
 use crate::ops::delete::DeleteTarget;
 use crate::ops::operation::Operation;
 use crate::poll::history::{COARSE_SPAN, FINE_SPAN};
+use crate::poll::past::PAST_SPAN;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ColorDepth {
@@ -141,14 +142,15 @@ pub struct PendingRequests {
     pub deletion: Option<DeleteTarget>,
 }
 
-/// `z` selects these spans of the time axis in this order.
-pub(super) const CHART_SPANS: [Duration; 6] = [
+/// `z` selects these spans of the time axis in this order. Only Prometheus can fill the last one.
+const CHART_SPANS: [Duration; 7] = [
     Duration::from_secs(60),
     Duration::from_secs(120),
     Duration::from_secs(300),
     FINE_SPAN,
     Duration::from_secs(2 * 3_600),
     COARSE_SPAN,
+    PAST_SPAN,
 ];
 
 #[derive(Clone, Debug)]
@@ -252,6 +254,11 @@ impl State {
         at.to_zoned(self.display.zone.clone()).strftime(format).to_string()
     }
 
+    /// Returns `14:02:30`, or `24 Dec 14:02` for a time that is a day or more before the time on screen.
+    pub(crate) fn format_event_time(&self, at: Timestamp) -> String {
+        self.format_time(at, if self.shown.time_since(at) < COARSE_SPAN { "%H:%M:%S" } else { "%d %b %H:%M" })
+    }
+
     pub(crate) fn add_notice(&mut self, line: &str) {
         let meaning = "Other users can read a key or a password, or this user cannot read a certificate.";
         let next = NextStep::new("check the settings", Means::Etcdtop("config show".into()));
@@ -295,9 +302,14 @@ impl State {
 
     pub(super) fn growing_span(&self) -> Duration {
         // While the user looks back, the axis still ends now.
-        let known = if self.replay.is_some() { self.newest() } else { &self.shown }.history.span();
+        let known = if self.replay.is_some() { self.newest() } else { &self.shown }.history.chart_span();
         let wanted = if self.screen == Screen::Storage { known } else { known.min(FINE_SPAN) };
-        CHART_SPANS.into_iter().find(|span| wanted <= *span).unwrap_or(COARSE_SPAN)
+        let spans = self.chart_spans();
+        spans.iter().find(|span| wanted <= **span).copied().unwrap_or(spans[spans.len() - 1])
+    }
+
+    pub(super) fn chart_spans(&self) -> &'static [Duration] {
+        &CHART_SPANS[..CHART_SPANS.len() - usize::from(self.newest().history.past.is_none())]
     }
 
     /// Stores the layout and limits the scroll position, so that one step back always has an effect.

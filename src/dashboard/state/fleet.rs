@@ -1,5 +1,5 @@
-//! The fleet: one row for each context of the config file. The user can look and open a cluster here, but change
-//! nothing: a change needs the screen of the whole cluster.
+//! The fleet: one row for each context of the config file, and for each other cluster in Prometheus. The user can look and open a
+//! cluster here, but change nothing: a change needs the screen of the whole cluster.
 
 use crate::model::fleet::{ContextRow, FleetSummary, worst_first};
 
@@ -8,6 +8,19 @@ pub struct Fleet {
     /// This path of the config file is safe to print.
     pub file: String,
     rows: Vec<ContextRow>,
+    /// This is `None` without Prometheus.
+    pub prometheus: Option<PrometheusStatus>,
+}
+
+/// All texts are safe to print.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum PrometheusStatus {
+    /// The server at this URL has not answered yet.
+    Waiting(String),
+    /// The line names a limit of the data.
+    Answered(Option<String>),
+    /// The rows are those of the last answer.
+    Failed(String),
 }
 
 /// This decides whether the user can open the fleet from the dashboard of a cluster.
@@ -33,11 +46,17 @@ impl Fleet {
 
     pub(super) fn apply_rows(&mut self, changed: Vec<ContextRow>) {
         for row in changed {
-            match self.rows.iter_mut().find(|r| r.context == row.context) {
+            match self.rows.iter_mut().find(|r| r.context == row.context && r.selector().is_none()) {
                 Some(known) => *known = row,
                 None => self.rows.push(row),
             }
         }
+        worst_first(&mut self.rows);
+    }
+
+    pub(super) fn replace_prometheus_rows(&mut self, rows: Vec<ContextRow>) {
+        self.rows.retain(|row| row.selector().is_none());
+        self.rows.extend(rows);
         worst_first(&mut self.rows);
     }
 

@@ -30,6 +30,8 @@ pub enum RowKey {
     Snapshot(PathBuf),
     Event(Timestamp, String),
     Context(String),
+    /// A cluster from Prometheus has this selector.
+    Scraped(String),
     /// `None` is the row OTHERS.
     Keys(Option<KeyGroup>),
 }

@@ -285,7 +285,10 @@ impl ListRow for Event {
 
 impl ListRow for ContextRow {
     fn key(&self) -> Option<RowKey> {
-        Some(RowKey::Context(self.context.clone()))
+        Some(
+            self.selector()
+                .map_or_else(|| RowKey::Context(self.context.clone()), |s| RowKey::Scraped(s.to_owned())),
+        )
     }
 
     fn filter_text(&self, _: &State) -> String {

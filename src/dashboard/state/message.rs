@@ -1,6 +1,8 @@
 //! The types that all files of the state share: actions, messages and effects.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
@@ -8,11 +10,13 @@ use jiff::{SignedDuration, Timestamp};
 use super::key::Key;
 use super::keys::KeysEvent;
 use super::screen::Screen;
+use crate::diagnose::FindingKey;
 use crate::model::fleet::ContextRow;
-use crate::model::{Bytes, Severity};
+use crate::model::{Bytes, Event, Severity};
 use crate::ops::Plan;
 use crate::ops::delete::{DeleteSize, DeleteTarget};
 use crate::ops::other_operation::LockStatus;
+use crate::poll::past::PastHistory;
 use crate::recording::RecordingEntry;
 use crate::snapshot::{SavedSnapshot, SnapshotContents};
 
@@ -111,6 +115,34 @@ pub enum Message {
     Lock(LockStatus),
     Fleet(Vec<ContextRow>),
     Keys(KeysEvent),
+    Prometheus(PrometheusEvent),
+}
+
+/// All lines are safe to print.
+#[derive(Clone, Debug)]
+pub enum PrometheusEvent {
+    /// Prometheus is slow or has failed, as this line says.
+    Problem(String),
+    Past(Box<PastObservation>),
+    /// These rows replace all rows from Prometheus. The line names a limit of the data.
+    Fleet(Vec<ContextRow>, Option<String>),
+    /// The metrics of the cluster that the user has opened were read, or the error says why not.
+    Opened(Result<(), String>),
+}
+
+/// This is what the dashboard would know if it had been open before its start.
+#[derive(Clone, Debug)]
+pub struct PastObservation {
+    pub history: Arc<PastHistory>,
+    /// All events are before this time.
+    pub end: Timestamp,
+    pub events: Vec<Event>,
+    /// These findings still held at the end.
+    pub findings_since: BTreeMap<FindingKey, Timestamp>,
+    /// This line says what was read. It is `None` while older data is still being read.
+    pub summary: Option<String>,
+    /// Each line names a limit of the data.
+    pub notices: Vec<String>,
 }
 
 pub type ContentsResult = Result<Box<SnapshotContents>, String>;
@@ -167,6 +199,10 @@ pub enum Effect {
     Seek(Duration),
     Fleet,
     OpenContext(String),
+    /// Read the metrics of the cluster with this name and this selector from Prometheus.
+    ReadMetrics(String, String),
+    /// Show the metrics that were read.
+    OpenMetrics,
     /// Suspend the program until SIGCONT.
     Suspend,
     Quit,

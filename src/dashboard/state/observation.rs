@@ -38,6 +38,8 @@ pub struct Observation {
     pub hashes: Option<HashCheck>,
     pub history: ClusterHistory,
     pub timeline: VecDeque<Event>,
+    /// This many events at the start of the timeline come from Prometheus.
+    pub(super) past_event_count: usize,
     /// These round trips ignore small changes, so that their cells are not redrawn every second.
     pub pings: BTreeMap<MemberId, Duration>,
     pub interval: Duration,
@@ -65,6 +67,7 @@ impl Observation {
             hashes: None,
             history: ClusterHistory::default(),
             timeline: VecDeque::new(),
+            past_event_count: 0,
             pings: BTreeMap::new(),
             interval,
             operations: OperationsState::default(),

@@ -12,6 +12,7 @@ mod mouse;
 mod operation;
 mod overlay;
 mod plan_dialog;
+mod prometheus;
 mod recording;
 pub mod replay;
 mod snapshot_directory;
@@ -22,7 +23,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 use tui_input::Input;
 
-use super::dashboard_state::{CHART_SPANS, State};
+use super::dashboard_state::State;
 use super::dialog::next_field;
 use super::fleet::FleetAccess;
 use super::frame::FrameLayout;
@@ -80,6 +81,7 @@ fn on_change(state: &mut State, msg: Message) {
         Message::Keys(event) => keys::on_event(state, event),
         Message::Lock(lock) => state.shown.operations.lock = lock,
         Message::Fleet(rows) => fleet::on_rows(state, rows),
+        Message::Prometheus(event) => prometheus::on_event(state, event),
         Message::ClockSet(by) => view::on_clock_set(state, by),
         Message::Tick(now) => {
             // A replay uses the time of the recording.
@@ -229,7 +231,7 @@ fn perform(state: &mut State, id: ActionId) {
         ActionId::Sort => list::sort_by_next_column(state),
         ActionId::Zoom => {
             // After a full round, the axis grows again.
-            let next = next_field(&CHART_SPANS, state.chart_span(), 1);
+            let next = next_field(state.chart_spans(), state.chart_span(), 1);
             state.charts.zoom = (next != state.growing_span()).then_some(next);
         }
         ActionId::Palette => {

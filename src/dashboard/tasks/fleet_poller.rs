@@ -99,6 +99,11 @@ impl FleetPoller {
         }
     }
 
+    /// Returns the newest view of each context that was polled.
+    pub(crate) fn views(&self) -> Vec<Arc<ClusterView>> {
+        self.updates.views.lock().unwrap_or_else(PoisonError::into_inner).values().cloned().collect()
+    }
+
     /// Returns the members of a context that have been found so far.
     pub(crate) fn members(&self, context: &str) -> Vec<ListedMember> {
         let views = self.updates.views.lock().unwrap_or_else(PoisonError::into_inner);

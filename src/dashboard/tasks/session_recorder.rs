@@ -14,6 +14,7 @@ use crate::dashboard::state::keys::KeysEvent;
 use crate::dashboard::state::message::RecordingEvent;
 use crate::dashboard::state::update::replay;
 use crate::dashboard::state::{Effect, Message, State};
+use crate::diagnose::RuleId;
 use crate::keys::REPORT_SPAN;
 use crate::model::Bytes;
 use crate::model::keys::KeyReport;
@@ -234,7 +235,14 @@ fn meta(state: &State) -> RecordingMeta {
         read_only: state.session.read_only.clone(),
         lab: state.session.lab,
         interval_ms: u64::try_from(state.newest().interval.as_millis()).unwrap_or(u64::MAX),
-        notices: state.session.notices.iter().map(|n| n.line.clone()).collect(),
+        // A recording has nothing from Prometheus.
+        notices: state
+            .session
+            .notices
+            .iter()
+            .filter(|n| n.key.rule != RuleId::Prometheus)
+            .map(|n| n.line.clone())
+            .collect(),
         snapshots: state.session.snapshot_path.clone(),
         proof_key: state.session.proof_key.clone(),
         ..RecordingMeta::default()

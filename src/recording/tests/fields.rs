@@ -86,7 +86,7 @@ const SEARCHED: &[&str] = &[
     "Preparing",
 ];
 /// Fields of `RecordingMeta`, which `Anonymiser::entry` replaces or removes.
-const REPLACED: &[&str] = &["lost", "notices", "origin", "proof_key", "read_only"];
+const REPLACED: &[&str] = &["lost", "notices", "origin", "prometheus", "proof_key", "read_only"];
 /// Names of writers, a gRPC method, and the path in `UserAction::Verify`.
 const OTHERS: &[&str] =
     &["manager", "managers", "manager_bytes", "takeovers", "candidates", "GrpcMethod", "Verify"];

@@ -3,6 +3,7 @@
 use jiff::Timestamp;
 
 use super::{AGE_STEP, list};
+use crate::dashboard::state::fleet::PrometheusStatus;
 use crate::dashboard::state::list::ListId;
 use crate::dashboard::state::{Effect, State};
 use crate::model::VerdictKind;
@@ -11,28 +12,58 @@ use crate::model::fleet::{ContextRow, ContextStatus};
 pub(super) fn on_rows(state: &mut State, rows: Vec<ContextRow>) {
     let Some(fleet) = &mut state.fleet else { return };
     fleet.apply_rows(rows);
-    // Until every cluster was polled, the first (worst) row is selected.
-    let is_connecting =
-        fleet.rows().iter().any(|r| r.status() == ContextStatus::Polled(VerdictKind::Connecting));
+    pin_first_selection(state);
+}
+
+/// Until every cluster was polled, the first (worst) row is selected.
+fn pin_first_selection(state: &mut State) {
+    let Some(fleet) = &state.fleet else { return };
+    let is_connecting = matches!(fleet.prometheus, Some(PrometheusStatus::Waiting(_)))
+        || fleet.rows().iter().any(|r| r.status() == ContextStatus::Polled(VerdictKind::Connecting));
     if !is_connecting && !state.lists.selected.contains_key(&ListId::Contexts) {
         list::pin_selection(state);
     }
 }
 
+pub(super) fn on_prometheus_rows(state: &mut State, rows: Vec<ContextRow>, notice: Option<String>) {
+    let Some(fleet) = &mut state.fleet else { return };
+    if matches!(fleet.prometheus, Some(PrometheusStatus::Waiting(_))) {
+        // The first rows do not wait for the next frame.
+        state.effects.push(Effect::Redraw);
+    }
+    fleet.prometheus = Some(PrometheusStatus::Answered(notice));
+    fleet.replace_prometheus_rows(rows);
+    pin_first_selection(state);
+}
+
+pub(super) fn on_prometheus_problem(state: &mut State, line: String) {
+    if let Some(fleet) = &mut state.fleet {
+        fleet.prometheus = Some(PrometheusStatus::Failed(line));
+    }
+}
+
 pub(super) fn open(state: &mut State) {
     let Some(row) = state.contexts().selected().cloned() else { return };
-    if let Err(reason) = row.summary {
+    if let Err(reason) = &row.summary {
         return state.show_message(reason, true);
     }
     list::pin_selection(state);
-    state.effects.push(Effect::OpenContext(row.context));
+    if let Some(selector) = row.selector() {
+        state.show_message(
+            format!("{} has no context: reading its metrics from Prometheus ...", row.context),
+            false,
+        );
+        state.effects.push(Effect::ReadMetrics(row.context.clone(), selector.to_owned()));
+    } else {
+        state.effects.push(Effect::OpenContext(row.context));
+    }
 }
 
-/// Returns when the next age on screen changes. The result is `None` if every cluster responds.
+/// Returns when the next age on screen changes. The result is `None` if every cluster responds, and no row is from Prometheus.
 pub(super) fn next_age(state: &State) -> Option<Timestamp> {
     let is_late =
         |r: &&ContextRow| r.summary.as_ref().is_ok_and(|t| t.late(state.shown.display_time).is_some());
-    state.fleet.as_ref()?.rows().iter().find(is_late)?;
+    state.fleet.as_ref()?.rows().iter().find(|r| is_late(r) || r.selector().is_some())?;
     state.shown.display_time.checked_add(AGE_STEP).ok()
 }
 

@@ -4,11 +4,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
 use jiff::{SignedDuration, Timestamp};
 use tui_input::Input;
 
-use super::{update, view};
+use super::{prometheus, update, view};
 use crate::dashboard::state::dashboard_state::{DisplayStyle, SessionInfo, State};
 use crate::dashboard::state::message::{ReplayEvent, ReplayMarker, SnapshotTask};
 use crate::dashboard::state::overlay::Overlay;
@@ -56,6 +57,10 @@ pub(crate) fn apply_settings(state: &mut State, meta: &RecordingMeta, notices: V
         state.add_notice(line);
     }
     for line in notices {
+        if meta.prometheus.is_some() {
+            state.session.notices.push(prometheus::notice(line));
+            continue;
+        }
         let meaning = "etcdtop replays the valid part of the recording. Lost data is shown as a gap.";
         let next = NextStep::new("for a summary", Means::Offline("replay FILE --summary".into()));
         state.session.notices.push(Finding::new(
@@ -70,11 +75,15 @@ pub(crate) fn apply_settings(state: &mut State, meta: &RecordingMeta, notices: V
     state.shown.findings.clone_from(&state.session.notices);
 }
 
-/// Returns the state at the start of the last hour of a live cluster. The charts already show the time before it.
+/// Returns the state at the start of the last hour of a live cluster, or of a part of its past. The charts already show the time before it.
 pub(crate) fn start_of_last_hour(state: &State, recording: &Recording) -> State {
     let (live, meta) = (state.newest(), recording.meta());
     let mut start =
         new_state(meta, recording.start_time(), Vec::new(), state.display.style, (*state.keymap).clone());
+    if meta.prometheus.is_some() {
+        start.shown.history.past.clone_from(&live.history.past);
+        return start;
+    }
     let mut cursor = Cursor::default();
     let mut entries = std::iter::from_fn(|| cursor.next(recording));
     if let Some((at, view_at)) = entries.find_map(|(record, entry)| Some((record.at, entry.at()?))) {
@@ -133,10 +142,15 @@ fn last_hour(state: &State) -> Replay {
     let live = state.newest();
     let clock = state.shown.recorded_time(state.shown.view.at);
     let end = live.recorded_time(live.view.at);
-    let start = end.checked_sub(live.history.span().min(recent::SPAN)).unwrap_or(end).min(clock);
+    // Prometheus also has the time between its past and the last hour.
+    let history = &live.history;
+    let span = if history.past.is_some() { history.chart_span() } else { history.span().min(recent::SPAN) };
+    let start = end.checked_sub(span).unwrap_or(end).min(clock);
     let at = time_between(start, clock);
+    let name =
+        if history.past.is_some() { "the past from Prometheus, and the last hour" } else { "the last hour" };
     let mut replay =
-        Replay { name: "the last hour".into(), player: Playback::paused_at(at), clock, ..Replay::default() };
+        Replay { name: name.into(), player: Playback::paused_at(at), clock, ..Replay::default() };
     extend(&mut replay, live);
     replay
 }
@@ -200,7 +214,7 @@ pub(super) fn show_time_or_explain(state: &mut State, at: Timestamp) -> bool {
     let is_shown = show_time(state, at);
     if !is_shown {
         let start = earliest_time(state);
-        let start = state.format_time(start, "%H:%M:%S");
+        let start = state.format_event_time(start);
         state.show_message(format!("only times after {start} can be shown"), true);
     }
     is_shown
@@ -358,9 +372,15 @@ pub(super) fn on_time_key(state: &mut State, key: Key) {
 pub(super) fn go_to(state: &mut State, typed: &str) -> Result<(), String> {
     let target = SeekTarget::parse(typed)?;
     let replay = state.replay.as_deref().cloned().unwrap_or_else(|| last_hour(state));
-    let position = position_of(&replay, &state.display.zone, target).ok_or_else(|| match &state.replay {
-        Some(_) if !state.is_paused() => format!("the recording has no {}", typed.trim()),
-        _ => format!("no data for {}: only the last hour is kept", typed.trim()),
+    let is_recording = state.replay.is_some() && !state.is_paused();
+    let position = position_of(&replay, &state.display.zone, target, is_recording).ok_or_else(|| {
+        if is_recording {
+            format!("the recording has no {}", typed.trim())
+        } else if state.newest().history.past.is_some() {
+            format!("no data for {}: it starts at {}", typed.trim(), state.format_event_time(replay.start()))
+        } else {
+            format!("no data for {}: only the last hour is kept", typed.trim())
+        }
     })?;
     state.overlay = None;
     open_last_hour(state);
@@ -368,23 +388,25 @@ pub(super) fn go_to(state: &mut State, typed: &str) -> Result<(), String> {
     Ok(())
 }
 
-/// Returns `None` if the recording does not include the time.
-fn position_of(replay: &Replay, zone: &TimeZone, target: SeekTarget) -> Option<Duration> {
-    let (hour, minute, second) = match target {
-        SeekTarget::Percent(percent) => return Some(replay.length.saturating_mul(percent) / 100),
-        SeekTarget::Forward(by) => return Some(replay.target().saturating_add(by)),
-        SeekTarget::Back(by) => return Some(replay.target().saturating_sub(by)),
-        SeekTarget::Clock(hour, minute, second) => (hour, minute, second),
-    };
+/// Returns `None` if the recording does not include the time. A time of day means its first day in a recording, and its last day on a
+/// live cluster.
+fn position_of(replay: &Replay, zone: &TimeZone, target: SeekTarget, is_recording: bool) -> Option<Duration> {
     let from = replay.start();
-    let mut day = from.to_zoned(zone.clone()).date();
-    // The first matching day of the recording is used.
-    for _ in 0..=replay.length.as_secs() / 86_400 + 1 {
-        let at = day.at(hour, minute, second, 0).to_zoned(zone.clone()).ok()?.timestamp();
-        match Duration::try_from(at.duration_since(from)) {
-            Ok(position) if position <= replay.length => return Some(position),
-            _ => day = day.tomorrow().ok()?,
+    let position = |time: DateTime| {
+        let at = time.to_zoned(zone.clone()).ok()?.timestamp();
+        Duration::try_from(at.duration_since(from)).ok().filter(|position| *position <= replay.length)
+    };
+    match target {
+        SeekTarget::Percent(percent) => Some(replay.length.saturating_mul(percent) / 100),
+        SeekTarget::Forward(by) => Some(replay.target().saturating_add(by)),
+        SeekTarget::Back(by) => Some(replay.target().saturating_sub(by)),
+        SeekTarget::Date(time) => position(time),
+        SeekTarget::Clock(hour, minute, second) => {
+            let days =
+                std::iter::successors(Some(from.to_zoned(zone.clone()).date()), |day| day.tomorrow().ok());
+            let days = days.zip(0..=replay.length.as_secs() / 86_400 + 1);
+            let mut positions = days.filter_map(|(day, _)| position(day.at(hour, minute, second, 0)));
+            if is_recording { positions.next() } else { positions.last() }
         }
     }
-    None
 }

@@ -18,7 +18,7 @@ use crate::ops::operation::Operation;
 use crate::ops::plan::StepAction;
 use crate::poll::history::MemberHistory;
 
-const MAX_EVENTS: usize = 1_000;
+pub(super) const MAX_EVENTS: usize = 1_000;
 
 pub(super) fn on_view(state: &mut State, view: Arc<ClusterView>) {
     state.shown.data_time = view.at;
@@ -171,6 +171,10 @@ fn finding_events(state: &mut State, view: &ClusterView, findings: &[Finding]) -
         }
     }
     state.shown.recent_findings.retain(|key, (seen, finding)| {
+        // Without data, it is unknown whether the problem has ended.
+        if view.is_gap() {
+            return true;
+        }
         // The flap filter has delayed these already.
         let is_delayed = key.rule.rule().is_some_and(|r| r.flap_policy == FlapPolicy::DelayShowAndHide);
         let min_absence = if is_delayed { Duration::ZERO } else { MIN_ABSENCE };
@@ -199,6 +203,8 @@ fn add_event(state: &mut State, event: Event) {
     });
     if !is_repeated {
         state.shown.timeline.push_back(event);
-        state.shown.timeline.drain(..state.shown.timeline.len().saturating_sub(MAX_EVENTS));
+        let dropped =
+            state.shown.timeline.drain(..state.shown.timeline.len().saturating_sub(MAX_EVENTS)).count();
+        state.shown.past_event_count = state.shown.past_event_count.saturating_sub(dropped);
     }
 }

@@ -12,7 +12,7 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, input: &In
     let inner = canvas.popup(area, 78, 8, "Go to a time");
     let theme = canvas.theme;
     canvas.input(row(inner, 0), 0, input, theme.strong);
-    canvas.text(row(inner, 1), 0, "such as 14:02:30, +5m, -30s or 50%", theme.muted);
+    canvas.text(row(inner, 1), 0, "such as 14:02:30, 2026-12-24 14:02, +5m, -30s or 50%", theme.muted);
     draw_keys(canvas, row(inner, 5), &[("enter", "go"), ("esc", "close")]);
     let Some(replay) = &state.replay else { return };
     let name = canvas.glyphs.fit_middle(&printable(&replay.name), inner.width);

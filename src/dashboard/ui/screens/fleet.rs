@@ -1,32 +1,33 @@
-//! Screen 0: one row for each context, worst first. The selected one is explained below.
+//! Screen 0: one row for each cluster, worst first. The selected one is explained below.
 
+use itertools::Itertools;
 use ratatui::layout::Rect;
 use ratatui::style::Style;
 
 use crate::dashboard::state::State;
-use crate::dashboard::state::fleet::Fleet;
+use crate::dashboard::state::fleet::{Fleet, PrometheusStatus};
 use crate::dashboard::state::list::SortColumn;
-use crate::dashboard::ui::canvas::{StyledText, ThemedBuffer, below, row, width, wrap_to};
+use crate::dashboard::ui::canvas::{StyledText, ThemedBuffer, below, row, to_u16, width, wrap_to};
 use crate::dashboard::ui::theme::Theme;
 use crate::dashboard::ui::widgets::table::{Column, Table, TableRow, sortable};
 use crate::dashboard::ui::widgets::{header, rate};
 use crate::model::VerdictKind;
-use crate::model::fleet::{ClusterSummary, ContextRow, ContextStatus, describe_count};
+use crate::model::fleet::{ClusterSummary, ContextRow, ContextStatus, NOT_IN_METRICS, describe_count};
 use crate::model::units::age;
 
-pub const HEADER: u16 = 3;
 const MAX_NAME_WIDTH: u16 = 40;
 /// The name of the selected cluster, its reason and its next step need this many rows.
 const DETAIL_ROWS: u16 = 6;
 
 type FleetRow<'a> = TableRow<'a, ContextRow>;
 
+/// The last column is shown only with Prometheus.
 const COLUMNS: &[Column<ContextRow>] = &[
     Column::fitted("VERDICT", |s| widest(s, |r| width(r.headline()) + 2, 9, 21), 0, verdict),
     sortable(
         SortColumn::Name,
         Column::fitted("CLUSTER", name_width, 0, |r| {
-            (r.glyphs.fit_middle(&r.row.context, name_width(r.state)), r.theme.strong)
+            (r.glyphs.fit_middle(&r.row.context, max_name_width(r.state)), r.theme.strong)
         }),
     ),
     // The cell shows how many of the members are healthy.
@@ -58,7 +59,22 @@ const COLUMNS: &[Column<ContextRow>] = &[
         |r| r.value(r.summary().map(|t| &t.versions).filter(|v| !v.is_empty())),
     ),
     Column::right("WRITES/S", 8, 7, rate),
+    Column::right("AGE", 6, 1, data_age),
 ];
+
+/// The line about Prometheus can need further rows.
+pub fn header_height(fleet: &Fleet, columns: u16) -> u16 {
+    3 + to_u16(prometheus_lines(fleet, columns).len())
+}
+
+fn prometheus_lines(fleet: &Fleet, columns: u16) -> Vec<String> {
+    let text = match &fleet.prometheus {
+        None | Some(PrometheusStatus::Answered(None)) => return Vec::new(),
+        Some(PrometheusStatus::Waiting(address)) => &format!("waiting for Prometheus at {address}"),
+        Some(PrometheusStatus::Answered(Some(line)) | PrometheusStatus::Failed(line)) => line,
+    };
+    wrap_to(text, columns.saturating_sub(2), 3)
+}
 
 pub fn header(state: &State, fleet: &Fleet, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     let theme = canvas.theme;
@@ -77,25 +93,36 @@ pub fn header(state: &State, fleet: &Fleet, canvas: &mut ThemedBuffer<'_>, area:
         }
         x = canvas.text(line, if i == 0 { x } else { x + 1 }, &words, style(canvas.theme, *status));
     }
+    let has_failed = matches!(fleet.prometheus, Some(PrometheusStatus::Failed(_)));
+    for (y, text) in (2..).zip(prometheus_lines(fleet, area.width)) {
+        canvas.text(row(area, y), 1, &text, if has_failed { theme.warning } else { theme.muted });
+    }
     if line != room {
         return;
     }
     let (every, dot) = (state.shown.format_interval(), canvas.glyphs.dot);
-    let facts = format!(
-        "{} {dot} every {every} {dot} from Status alone, no /metrics",
-        state.sort_column().map_or_else(|| "worst first".to_owned(), |column| format!("by {column}")),
-    );
+    let order = state.sort_column().map_or_else(|| "worst first".to_owned(), |column| format!("by {column}"));
+    let contexts = fleet.rows().iter().filter(|r| r.selector().is_none()).count();
+    let facts = match (&fleet.prometheus, contexts) {
+        (None, _) => format!("{order} {dot} every {every} {dot} from Status alone, no /metrics"),
+        (Some(_), 0) => format!("{order} {dot} from Prometheus {dot} alarms are inferred"),
+        (Some(_), n) => format!("{order} {dot} {n} live, {} from Prometheus", fleet.rows().len() - n),
+    };
     let x = canvas.text(row(area, 1), 1, &facts, theme.muted);
     let file = format!(" {dot} contexts of {}", fleet.file);
-    if width(&file) <= area.width.saturating_sub(x) {
+    if contexts > 0 && width(&file) <= area.width.saturating_sub(x) {
         canvas.text(row(area, 1), x, &file, theme.muted);
     }
 }
 
 pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     let details = if area.height >= 12 { DETAIL_ROWS } else { 0 };
-    let mut table = Table::from_list(COLUMNS, state.contexts(), "no context yet");
-    table.is_old = |_, r| r.status() == ContextStatus::Polled(VerdictKind::Unreachable);
+    let mut table = match state.fleet.as_ref().and_then(|fleet| fleet.prometheus.as_ref()) {
+        Some(_) => Table::from_list(COLUMNS, state.contexts(), "no cluster yet"),
+        None => Table::from_list(&COLUMNS[..COLUMNS.len() - 1], state.contexts(), "no context yet"),
+    };
+    table.is_old =
+        |state, r| r.status() == ContextStatus::Polled(VerdictKind::Unreachable) || is_out_of_date(state, r);
     table.draw(state, canvas, Rect { height: area.height - details, ..area });
     if let Some(r) = table.list.selected().filter(|_| details > 0) {
         explain(state, canvas, below(area, area.height - details), r);
@@ -115,6 +142,9 @@ fn explain(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, r: &Context
         }
         texts.push((format!("next  {next}"), canvas.theme.accent));
     }
+    if r.selector().is_some() {
+        texts.push((format!("not checked: {NOT_IN_METRICS}"), canvas.theme.muted));
+    }
     for (text, style) in texts {
         for line in wrap_to(&text, area.width.saturating_sub(2), usize::from(rest.height.max(1))) {
             canvas.text(rest, 1, &line, style);
@@ -127,6 +157,9 @@ fn explain(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, r: &Context
 fn reason(state: &State, r: &ContextRow) -> String {
     let late = r.summary.as_ref().ok().and_then(|t| t.late(state.shown.display_time));
     match late {
+        Some(late) if r.selector().is_some() => {
+            format!("{} ago: {}", age(late), if r.reason().is_empty() { "healthy" } else { r.reason() })
+        }
         Some(late) if r.reason().is_empty() => format!("no response for {}", age(late)),
         Some(late) => format!("{}; no response for {}", r.reason(), age(late)),
         None => r.reason().to_owned(),
@@ -134,7 +167,11 @@ fn reason(state: &State, r: &ContextRow) -> String {
 }
 
 fn name_width(state: &State) -> u16 {
-    widest(state, |r| width(&r.context), 7, if state.display.size.0 < 100 { 17 } else { MAX_NAME_WIDTH })
+    widest(state, |r| width(&r.context), 7, max_name_width(state))
+}
+
+const fn max_name_width(state: &State) -> u16 {
+    if state.display.size.0 < 100 { 17 } else { MAX_NAME_WIDTH }
 }
 
 fn widest(state: &State, text: fn(&ContextRow) -> u16, min: u16, max: u16) -> u16 {
@@ -149,7 +186,7 @@ fn leader(r: &ContextRow) -> &str {
 const fn style(theme: &Theme, status: ContextStatus) -> Style {
     match status {
         ContextStatus::Polled(kind) => theme.verdict(kind),
-        ContextStatus::ConfigError => theme.warning,
+        ContextStatus::ConfigError | ContextStatus::NoData => theme.warning,
     }
 }
 
@@ -162,9 +199,25 @@ impl FleetRow<'_> {
 fn verdict(r: &FleetRow<'_>) -> StyledText {
     let glyph = match r.row.status() {
         ContextStatus::Polled(kind) => r.glyphs.verdict(kind),
-        ContextStatus::ConfigError => r.glyphs.warning,
+        ContextStatus::ConfigError | ContextStatus::NoData => r.glyphs.warning,
     };
-    (format!("{glyph} {}", r.row.headline()), style(r.theme, r.row.status()))
+    let style = if is_out_of_date(r.state, r.row) { r.theme.muted } else { style(r.theme, r.row.status()) };
+    (format!("{glyph} {}", r.row.headline()), style)
+}
+
+/// Returns whether the row is from Prometheus, and much older than a scrape interval.
+fn is_out_of_date(state: &State, r: &ContextRow) -> bool {
+    r.summary.as_ref().is_ok_and(|t| t.selector.is_some() && t.late(state.shown.display_time).is_some())
+}
+
+fn data_age(r: &FleetRow<'_>) -> StyledText {
+    if r.row.selector().is_none() {
+        return ("live".into(), r.style());
+    }
+    let old = r.summary().and_then(|t| Some(r.state.shown.time_since(t.answered?)));
+    // The first unit is enough.
+    let short = old.map(|old| age(old).split(' ').take(2).join(" "));
+    r.value_or_warning(short, is_out_of_date(r.state, r.row))
 }
 
 fn rate(r: &FleetRow<'_>) -> StyledText {

@@ -167,23 +167,25 @@ impl MemberFields<'_> {
         let (state, m) = (self.state, self.m);
         let (status, metrics) = (m.status.as_ref(), m.metrics.as_ref());
         // The leader and the term that a dead member reported last are out of date.
-        let role = m.role.label().zip(status.filter(|_| m.state.is_responding())).map(|(role, s)| {
-            let leader = match (m.role, s.leader) {
-                (Role::Leader, _) => String::new(),
-                (_, Some(id)) => format!(" of {}", state.shown.view.name_of(id)),
-                (_, None) => ", no leader".to_owned(),
-            };
-            format!("{role}{leader}, term {}", s.raft_term.0)
-        });
+        let is_polled = !state.shown.view.is_from_prometheus;
+        let role =
+            m.role.label().zip(status.filter(|_| m.state.is_responding() && is_polled)).map(|(role, s)| {
+                let leader = match (m.role, s.leader) {
+                    (Role::Leader, _) => String::new(),
+                    (_, Some(id)) => format!(" of {}", state.shown.view.name_of(id)),
+                    (_, None) => ", no leader".to_owned(),
+                };
+                format!("{role}{leader}, term {}", s.raft_term.0)
+            });
         let lag = m.lag.map_or_else(|| self.glyphs.dash.to_owned(), thousands);
         let proposals = metrics.and_then(|x| Some((x.proposals_pending?, x.proposals_failed?)));
         let watchers = metrics.and_then(|x| Some((x.watchers?, x.slow_watchers)));
         let fields = vec![
             self.field("role", role.or_else(|| m.role.label().map(str::to_owned))),
-            self.field("committed", status.map(|s| thousands(s.raft_index.0))),
+            self.field("committed", status.and_then(|s| Some(thousands(s.known_index()?.0)))),
             self.field(
                 "applied",
-                status.map(|s| format!("{}, lag {lag}", thousands(s.raft_applied_index.0))),
+                status.and_then(|s| Some(format!("{}, lag {lag}", thousands(s.known_applied_index()?.0)))),
             ),
             self.field(
                 "proposals",
@@ -238,7 +240,10 @@ impl MemberFields<'_> {
         let alarms = list(join(&m.alarms));
         fields.push(match alarms {
             Some(value) => Field { label: "alarms".into(), value, style: self.theme.critical },
-            None => self.field("alarms", status.map(|_| "none")),
+            None => self.field(
+                "alarms",
+                status.filter(|_| !self.state.shown.view.is_from_prometheus).map(|_| "none"),
+            ),
         });
         FieldGroup::new("IDENTITY", self.theme.muted, fields)
     }

@@ -13,6 +13,7 @@ use crate::dashboard::ui::widgets::rate::per_second;
 use crate::dashboard::ui::widgets::table::{Column, sortable};
 use crate::dashboard::ui::widgets::time_chart::{TimeAxis, Values, draw_values, peak};
 use crate::dashboard::ui::widgets::{latency_chart, rows};
+use crate::model::MemberStatus;
 use crate::model::units::{age, latency as latency_text, thousands};
 use crate::model::{MemberId, MemberView, MetricsSample};
 
@@ -29,15 +30,15 @@ const RAFT: &[Column<MemberView>] = &[
     ),
     Column::fitted("LEADER", leader_width, 3, |r| {
         let name = |id| r.glyphs.fit_middle(&r.state.shown.view.name_of(id), leader_width(r.state));
-        r.value(r.status().map(|s| s.leader.map_or_else(|| "none".into(), name)))
+        r.value(polled_status(r).map(|s| s.leader.map_or_else(|| "none".into(), name)))
     }),
-    Column::right("TERM", 5, 2, |r| r.value(r.status().map(|s| s.raft_term.0))),
+    Column::right("TERM", 5, 2, |r| r.value(polled_status(r).map(|s| s.raft_term.0))),
     Column::fitted("COMMITTED", members::index_width, 4, |r: &MemberRow<'_>| {
-        r.value(r.status().map(|s| thousands(s.raft_index.0)))
+        r.value(r.status().and_then(MemberStatus::known_index).map(|index| thousands(index.0)))
     })
     .align_right(),
     Column::fitted("APPLIED", members::index_width, 5, |r: &MemberRow<'_>| {
-        r.value(r.status().map(|s| thousands(s.raft_applied_index.0)))
+        r.value(r.status().and_then(MemberStatus::known_applied_index).map(|index| thousands(index.0)))
     })
     .align_right(),
     members::LAG.with_rank(1),
@@ -50,6 +51,11 @@ const RAFT: &[Column<MemberView>] = &[
 ];
 
 const RATE: Duration = Duration::from_secs(60);
+
+/// Metrics have no term, and do not say which leader a member follows.
+fn polled_status<'a>(r: &'a MemberRow<'_>) -> Option<&'a MemberStatus> {
+    r.status().filter(|_| !r.state.shown.view.is_from_prometheus)
+}
 
 const SINCE_START: &[Column<MemberView>] = &[
     Column::fitted("SINCE START", name_width, 0, members::name),

@@ -186,14 +186,14 @@ fn growth(
         field(canvas, "writes", writes),
         field(canvas, "db size", hourly(|s| s.db_size)),
         field(canvas, "in use", hourly(|s| s.in_use)),
-        field(canvas, "quota full", member.and_then(|(m, ring)| time_to_quota(m, ring))),
+        field(canvas, "quota full", member.and_then(|(m, _)| time_to_quota(state, m))),
     ];
     FieldGroup::new("GROWTH", canvas.theme.muted, fields)
 }
 
 /// Returns the forecast in a few words. The finding has the details.
-fn time_to_quota(m: &MemberView, ring: &MemberHistory) -> Option<String> {
-    Some(match forecast(m, ring, |s| s.db_size) {
+fn time_to_quota(state: &State, m: &MemberView) -> Option<String> {
+    Some(match forecast(m, &state.shown.history, |s| s.db_size) {
         ForecastResult::Unknown => return None,
         ForecastResult::TooShort(_) => "unknown: too little data".into(),
         ForecastResult::Steady(known) => format!("no growth in {}", age(known)),

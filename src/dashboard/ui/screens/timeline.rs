@@ -31,7 +31,7 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     }
     for i in visible {
         let (event, is_selected) = (events.rows[i], i == events.position);
-        let used = draw_event(state, canvas, rest, event, "%Y-%m-%d %H:%M:%S");
+        let used = draw_event(canvas, rest, event, &state.format_time(event.at, "%Y-%m-%d %H:%M:%S"));
         let rows = Rect { height: used.min(rest.height), ..rest };
         if is_selected {
             canvas.text(rows, 0, canvas.glyphs.cursor, canvas.theme.key);
@@ -50,6 +50,12 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
 
 /// Returns why there are no earlier events, and where to find them.
 fn describe_start(state: &State) -> String {
+    if let Some(start) = state.newest().history.past.as_ref().and_then(|past| past.start()) {
+        return format!(
+            "the samples from Prometheus start at {}",
+            state.format_time(start, "%Y-%m-%d %H:%M:%S")
+        );
+    }
     let Some(at) = state.shown.history.started_at() else { return String::new() };
     let at = state.format_time(at, "%H:%M:%S");
     if state.replay.is_some() && !state.is_paused() {
@@ -85,19 +91,18 @@ pub fn draw_latest<'a>(
         canvas.text(rest, 1, "no events yet", canvas.theme.muted);
     }
     while let Some(event) = events.next().filter(|_| rest.height > 0) {
-        rest = below(rest, draw_event(state, canvas, rest, event, "%H:%M:%S"));
+        rest = below(rest, draw_event(canvas, rest, event, &state.format_event_time(event.at)));
     }
 }
 
 /// Wraps a long event, or shortens it if `area` has too few rows. Returns the number of used rows.
-fn draw_event(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, event: &Event, format: &str) -> u16 {
+fn draw_event(canvas: &mut ThemedBuffer<'_>, area: Rect, event: &Event, time: &str) -> u16 {
     let (theme, glyphs) = (canvas.theme, canvas.glyphs);
-    let time = state.format_time(event.at, format);
     let style = theme.severity(event.severity);
     let x = canvas.spans(
         area,
         1,
-        &[(&time, theme.muted), (" ", theme.text), (glyphs.severity(event.severity), style), (" ", style)],
+        &[(time, theme.muted), (" ", theme.text), (glyphs.severity(event.severity), style), (" ", style)],
     );
     let columns = area.width.saturating_sub(x);
     let lines = wrap_to(&event.line, columns, area.height.max(1).into());

@@ -29,7 +29,8 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     let is_current = view.responding().next().is_some();
     canvas.section(area, "ALARMS");
     if view.alarms.is_empty() {
-        let style = if is_current && view.outage().is_none() { theme.ok } else { theme.muted };
+        let is_known = is_current && view.outage().is_none() && !view.is_from_prometheus;
+        let style = if is_known { theme.ok } else { theme.muted };
         canvas.text(area, TEXT_COLUMN, view.describe_no_alarms(), style);
     }
     for (y, (kind, rule)) in (0..).zip(raised(state)) {
@@ -42,6 +43,7 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
         // etcd does not store when an alarm was raised.
         let when = match finding.and_then(|f| state.shown.findings_since.get(&f.key)) {
             _ if !is_current => "  last known state".to_owned(),
+            _ if view.is_from_prometheus => "  inferred from db size and failed calls".to_owned(),
             Some(since) => format!("  seen for {}", age(state.shown.time_since(*since))),
             None => String::new(),
         };

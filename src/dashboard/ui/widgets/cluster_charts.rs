@@ -8,12 +8,14 @@ use ratatui::layout::Rect;
 
 use super::latency_chart::LatencyKind;
 use super::rate::per_second;
-use super::time_chart::{TimeAxis, TimeChart, Values, draw_layers, members_with_phases, peak, round_scale};
+use super::time_chart::{
+    TimeAxis, TimeChart, Values, chart_members, draw_layers, members_with_phases, peak, round_scale,
+};
 use crate::dashboard::state::State;
 use crate::dashboard::state::list_rows::ALWAYS_VISIBLE_MEMBERS;
 use crate::dashboard::ui::canvas::{ThemedBuffer, below, row, to_u16};
 use crate::model::units::latency;
-use crate::model::{Bytes, MemberId};
+use crate::model::{Bytes, MemberId, MemberView};
 use crate::poll::history::{ClusterHistory, Sample};
 
 /// More rows than these do not make a chart clearer.
@@ -24,13 +26,15 @@ pub const MIN_HEIGHT: u16 = 4;
 
 /// Draws as many charts as fit. Returns the number of used rows.
 pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) -> u16 {
-    if area.width < 50 || area.height < 3 || state.shown.history.rings().next().is_none() {
+    if area.width < 50 || area.height < 3 || state.shown.history.member_ids().is_empty() {
         return 0;
     }
     let axis = TimeAxis::new(state, area.width);
     axis.draw_heading(state, canvas, area);
     let mut members = members_with_phases(state, &axis, (area.height - 3).min(area.height / 2).into());
-    if area.height < MIN_HEIGHT + to_u16(state.shown.view.members.len().min(ALWAYS_VISIBLE_MEMBERS)) {
+    if area.height
+        < MIN_HEIGHT + to_u16(state.shown.view.members.len().max(members.len()).min(ALWAYS_VISIBLE_MEMBERS))
+    {
         members.retain(|id| axis.has_problem(*id));
     }
     let mut rest = below(area, 1);
@@ -52,8 +56,10 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) -> u16 {
 /// Returns the revision of the cluster over time. All members have the same revisions, some a little later.
 pub fn revisions(history: &ClusterHistory, from: Timestamp) -> Vec<(Timestamp, f64)> {
     // A restore lowers the revision, so only the last value of each member counts.
-    let mut last = vec![None; history.rings().count()];
-    let rings = history.rings().enumerate().map(|(i, ring)| ring.since(from).map(move |sample| (i, sample)));
+    let ids = history.member_ids();
+    let mut last = vec![None; ids.len()];
+    let rings =
+        ids.into_iter().enumerate().map(|(i, id)| history.samples(id, from).map(move |sample| (i, sample)));
     let highest = |(i, sample): (usize, &Sample)| {
         last[i] = revision(sample);
         Some((sample.at, peak(&last)?))
@@ -99,7 +105,7 @@ fn revision(sample: &Sample) -> Option<f64> {
 /// Draws the fsync of the slowest member.
 fn fsync(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, axis: &TimeAxis) {
     let mut values: Values = Vec::new();
-    for id in state.shown.view.members.iter().filter_map(|m| m.id) {
+    for id in chart_members(state) {
         let of_member = LatencyKind::Fsync.values(state, id, axis);
         values.resize(of_member.len().max(values.len()), None);
         for (slot, value) in values.iter_mut().zip(of_member) {
@@ -126,10 +132,14 @@ fn fsync(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, axis: &TimeAx
 /// Draws the db size, and in front of it the size in use, of the responding member with the largest db.
 fn db_size(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, axis: &TimeAxis) {
     let largest = state.shown.view.members.iter().max_by_key(|m| (m.state.is_responding(), m.db_size()));
-    let Some((member, id)) = largest.and_then(|m| Some((m, m.id?))) else { return };
+    let member = largest.filter(|m| m.id.is_some());
+    let Some(id) = member.and_then(|m| m.id).or_else(|| chart_members(state).first().copied()) else {
+        return;
+    };
     let (size, in_use) = (sizes(state, axis, id, |s| s.db_size), sizes(state, axis, id, |s| s.in_use));
-    let (top, is_quota) = size_scale(peak(&size).unwrap_or(1.0).max(1.0), member.quota().bytes());
-    let now = member.db_size().filter(|_| member.state.is_responding());
+    let (top, is_quota) =
+        size_scale(peak(&size).unwrap_or(1.0).max(1.0), member.and_then(|m| m.quota().bytes()));
+    let now = member.filter(|m| m.state.is_responding()).and_then(MemberView::db_size);
     let theme = canvas.theme;
     let height = |value: f64| value / top.as_f64();
     draw_layers(

@@ -20,6 +20,7 @@ use crate::ops::operation::Operation;
 const MAX_LINES: usize = 2;
 const INDENT: u16 = 3;
 const NEXT: &str = "next  ";
+const FROM_PROMETHEUS: &str = "from Prometheus: no ping, lag and term; alarms are inferred";
 /// An endpoint that is cut to fewer columns says nothing.
 const MIN_ENDPOINT_WIDTH: u16 = 15;
 
@@ -144,8 +145,9 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
         // It uses the empty row, so that nothing moves during the operation.
         x = canvas.spans(last, 1, &[(glyph, style), (" ", style), (&v.reason, style)]);
     }
-    let endpoints = &state.session.endpoints;
-    if *endpoints != name && x + 3 + MIN_ENDPOINT_WIDTH <= last.width {
+    let endpoints =
+        if state.shown.view.is_from_prometheus { FROM_PROMETHEUS } else { &state.session.endpoints };
+    if endpoints != name && x + 3 + MIN_ENDPOINT_WIDTH <= last.width {
         let text = canvas.glyphs.fit_middle(endpoints, last.width - x - 3);
         canvas.right(Rect { width: last.width - 1, ..last }, &text, theme.muted);
     }
@@ -237,7 +239,7 @@ fn facts(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
         facts.push(snapshot);
     }
 
-    facts.push("read-write".into());
+    facts.extend((!view.is_from_prometheus).then(|| "read-write".to_owned()));
     if !state.session.origin.is_empty() {
         facts.push(state.session.origin.clone());
     }
@@ -267,7 +269,7 @@ fn poll_age(state: &State) -> Option<String> {
     let age_of_view = state.shown.time_since(state.shown.view.at);
     let every = (state.shown.interval != Duration::from_secs(1))
         .then(|| format!("every {}", state.shown.format_interval()));
-    if age_of_view < AGE_STEP || state.is_paused() {
+    if age_of_view < AGE_STEP || state.is_paused() || state.shown.view.is_from_prometheus {
         return every;
     }
     let polled = format!("polled {} ago", age(age_of_view));

@@ -15,7 +15,7 @@ use crate::model::member::SLOW_AFTER;
 use crate::model::metrics::LatencySummary;
 use crate::model::units::latency;
 use crate::model::{MemberId, MemberView};
-use crate::poll::scrapes::{LatencyPoint, MIXIN_WINDOW};
+use crate::poll::scrapes::{LatencyPoint, MIXIN_WINDOW, ScrapeHistory};
 
 /// This is the usual scrape interval.
 const STEP: Duration = Duration::from_secs(5);
@@ -89,12 +89,12 @@ impl LatencyKind {
             let points = axis.samples(id).filter_map(|s| Some((s.at, s.latency?.as_secs_f64())));
             return axis.highest(points, state.shown.interval * 3);
         }
-        let Some(scrapes) = axis.history.scrapes(id) else { return Values::new() };
+        let interval = axis.history.scrapes(id).map(ScrapeHistory::interval).unwrap_or_default();
         let valid_for = if matches!(self, Self::RoundTrip(_)) { RTT_MAX_AGE } else { STEP };
-        let points = scrapes.points().iter();
+        let points = axis.history.latency_points(id);
         let points = points.filter_map(|p| Some((p.at, self.latency_of(p)?.as_secs_f64())));
         // A scrape that comes one poll later than usual leaves no gap.
-        axis.highest(points, valid_for.max(scrapes.interval()) + state.shown.interval * 2)
+        axis.highest(points, valid_for.max(interval) + state.shown.interval * 2)
     }
 
     /// Returns a height between 0 and 1, on a logarithmic scale from a tenth of the good value to the warning.

@@ -23,12 +23,13 @@ pub const STATE: Column<MemberView> = sortable(
     SortColumn::State,
     Column::fitted("STATE", state_width, 0, |r| {
         let state = r.row.state;
-        (format!("{} {}", r.glyphs.state(state), state.label()), r.theme.state(state))
+        let label = if r.state.shown.view.is_gap() { "no data" } else { state.label() };
+        (format!("{} {label}", r.glyphs.state(state)), r.theme.state(state))
     }),
 );
 pub const RAFT_INDEX: Column<MemberView> =
     Column::fitted("RAFT INDEX", index_width, 2, |r: &MemberRow<'_>| {
-        r.value(r.status().map(|s| thousands(s.raft_index.0)))
+        r.value(r.status().and_then(MemberStatus::known_index).map(|index| thousands(index.0)))
     })
     .align_right();
 pub const LAG: Column<MemberView> =
@@ -52,7 +53,9 @@ const COLUMNS: &[Column<MemberView>] = &[
     Column::left("ETCD", 7, 6, |r| r.value(r.status().map(|s| &s.version))),
     Column::fitted("ENDPOINT", endpoint_width, 10, |r| (r.value(r.row.endpoint.as_ref()).0, r.theme.muted)),
     Column::left("ID", 16, 11, |r| (r.value(r.row.id).0, r.theme.muted)),
-    Column::right("REVISION", 14, 12, |r| r.value(r.status().map(|s| format_revision(s.revision)))),
+    Column::right("REVISION", 14, 12, |r| {
+        r.value(r.status().and_then(MemberStatus::known_revision).map(format_revision))
+    }),
 ];
 
 /// Returns the heading and a row for each member.

@@ -20,6 +20,8 @@ const PER_CELL: u16 = 2;
 const SCRAPE_MS: u64 = 5_000;
 /// Members report the same revision at slightly different times, so a rate over a shorter time would be wrong.
 const MIN_RATE_SECONDS: f64 = 0.5;
+/// A longer axis has dates. This is in seconds.
+const TWO_DAYS: u64 = 2 * 86_400;
 
 /// Each half cell has a value, oldest first. An unknown value is `None`.
 pub type Values = Vec<Option<f64>>;
@@ -111,10 +113,9 @@ impl<'a> TimeAxis<'a> {
         self.margins[0] + (cells.round().min(f64::from(self.columns)) as u16)
     }
 
-    /// Returns one sample per minute, and one per second for the last 15 minutes.
+    /// Returns one sample per minute, and one per second for the last 15 minutes. Those from Prometheus come before them.
     pub fn samples(&self, member: MemberId) -> impl Iterator<Item = &'a Sample> + use<'a> {
-        let from = self.time_at(0);
-        self.history.ring(member).into_iter().flat_map(move |ring| ring.since(from))
+        self.history.samples(member, self.time_at(0))
     }
 
     /// Returns the word for the values of the time on screen.
@@ -174,10 +175,13 @@ impl<'a> TimeAxis<'a> {
         let mut last = None;
         // Values older than 15 minutes are further apart.
         let valid_for = if self.span() > FINE_SPAN * 2 { valid_for.max(self.cell * 2) } else { valid_for };
-        let valid_for =
-            self.half_cell(self.end) - self.half_cell(self.end.checked_sub(valid_for).unwrap_or(self.end));
+        let half_cells = |at: Timestamp| {
+            let valid_for =
+                self.history.past.as_ref().map_or(valid_for, |past| past.max_age(at).max(valid_for));
+            self.half_cell(self.end) - self.half_cell(self.end.checked_sub(valid_for).unwrap_or(self.end))
+        };
         let mut fill = |from: i64, to: i64, value: f64| {
-            for i in from..=to {
+            for i in from.max(0)..=to {
                 if let Some(slot) = usize::try_from(i).ok().and_then(|i| values.get_mut(i)) {
                     *slot = Some(slot.map_or(value, |known| known.max(value)));
                 }
@@ -185,13 +189,23 @@ impl<'a> TimeAxis<'a> {
         };
         for (at, value) in points {
             let here = self.half_cell(at);
-            if let Some((before, old)) = last.replace((here, value)) {
+            if let Some((before, old, valid_for)) = last.replace((here, value, half_cells(at))) {
                 fill(before + 1, (here - 1).min(before + valid_for), old);
             }
             fill(here, here, value);
         }
-        if let Some((before, old)) = last {
+        if let Some((before, old, valid_for)) = last {
             fill(before + 1, before + valid_for, old);
+        }
+        self.without_gaps(values)
+    }
+
+    /// Removes the values of the times for which Prometheus has no samples.
+    fn without_gaps(&self, mut values: Values) -> Values {
+        for [from, to] in self.history.past.iter().flat_map(|past| past.gaps()) {
+            let [from, to] =
+                [self.half_cell(*from) + 1, self.half_cell(*to)].map(|i| usize::try_from(i).unwrap_or(0));
+            values.iter_mut().take(to).skip(from).for_each(|value| *value = None);
         }
         values
     }
@@ -212,13 +226,13 @@ impl<'a> TimeAxis<'a> {
         for pair in ends.windows(2) {
             let [(from, earlier, before), (to, later, after)] = pair else { continue };
             let seconds = later.duration_since(*earlier).as_secs_f64();
-            for i in from + 1..=*to {
+            for i in (from + 1).max(0)..=*to {
                 if let Some(slot) = usize::try_from(i).ok().and_then(|i| values.get_mut(i)) {
                     *slot = Some((after - before).max(0.0) / seconds);
                 }
             }
         }
-        values
+        self.without_gaps(values)
     }
 
     /// Returns the part of a chart that shows values.
@@ -236,12 +250,20 @@ impl<'a> TimeAxis<'a> {
     pub fn span_title(&self) -> String {
         // The last cell may reach a little further than a whole hour.
         let seconds = self.span().as_secs();
-        if seconds < 3_600 { format!("{} MIN", seconds / 60) } else { format!("{} H", seconds / 3_600) }
+        match seconds {
+            ..3_600 => format!("{} MIN", seconds / 60),
+            3_600..TWO_DAYS => format!("{} H", seconds / 3_600),
+            _ => format!("{} DAYS", seconds / 86_400),
+        }
     }
 
     pub fn draw_titled_heading(&self, state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, title: &str) {
         canvas.section(row(area, 0), title);
-        let format = if self.span() < FINE_SPAN { "%H:%M:%S" } else { "%H:%M" };
+        let format = match self.span() {
+            span if span < FINE_SPAN => "%H:%M:%S",
+            span if span.as_secs() < TWO_DAYS => "%H:%M",
+            _ => "%d %b %H:%M",
+        };
         let mut free_from = width(title) + 3;
         for third in 1..=3_u16 {
             // The label ends at its time.
@@ -272,12 +294,15 @@ impl<'a> TimeAxis<'a> {
 
     /// Returns whether the member had a problem at any time on the axis.
     pub fn has_problem(&self, member: MemberId) -> bool {
-        self.history.phases().worst(member, self.time_at(0), self.end) == Some(MemberPhase::Problem)
+        self.history.worst_phase(member, self.time_at(0), self.end) == Some(MemberPhase::Problem)
     }
 
     /// Draws the name of a member, with a mark if it is the leader.
     pub fn draw_name(&self, state: &State, canvas: &mut ThemedBuffer<'_>, line: Rect, member: MemberId) {
-        let name = state.shown.view.name_of(member);
+        let past = self.history.past.as_ref().filter(|_| state.shown.view.member(member).is_none());
+        let name = past
+            .and_then(|past| past.name_of(member))
+            .map_or_else(|| state.shown.view.name_of(member), str::to_owned);
         let mark = if state.shown.view.leader == Some(member) { canvas.glyphs.leader } else { "" };
         let room = self.margins[0].saturating_sub(width(mark) + 3);
         let x = canvas.text(line, 1, &canvas.glyphs.fit_middle(&name, room), canvas.theme.text);
@@ -291,7 +316,7 @@ impl<'a> TimeAxis<'a> {
         let [leader, healthy, problem] = canvas.glyphs.phases;
         for column in 0..self.columns {
             let (from, to) = (self.time_at(column), self.time_at(column + 1));
-            let (symbol, style) = match self.history.phases().worst(member, from, to) {
+            let (symbol, style) = match self.history.worst_phase(member, from, to) {
                 Some(MemberPhase::Leader) => (leader, theme.accent),
                 Some(MemberPhase::Healthy) => (healthy, theme.ok),
                 Some(MemberPhase::Problem) => (problem, theme.critical),
@@ -402,10 +427,16 @@ pub fn round_scale(most: f64) -> f64 {
     [1.0, 2.0, 5.0].map(|n| n * power).into_iter().find(|top| *top >= most).unwrap_or(10.0 * power)
 }
 
+/// Returns the members of the view. If no member has responded, Prometheus may know them.
+pub fn chart_members(state: &State) -> Vec<MemberId> {
+    let ids: Vec<_> = state.shown.view.members.iter().filter_map(|m| m.id).collect();
+    if ids.is_empty() { state.shown.history.member_ids() } else { ids }
+}
+
 /// Returns the members with a line of their phases: all up to five, else the leader and those with a problem. If the rows are
 /// not enough, those with a problem come first.
 pub fn members_with_phases(state: &State, axis: &TimeAxis, max: usize) -> Vec<MemberId> {
-    let mut ids: Vec<_> = state.shown.view.members.iter().filter_map(|m| m.id).collect();
+    let mut ids = chart_members(state);
     if ids.len() > max.min(ALWAYS_VISIBLE_MEMBERS) {
         ids.retain(|id| state.shown.view.leader == Some(*id) || axis.has_problem(*id));
         ids.sort_by_key(|id| !axis.has_problem(*id));
@@ -415,45 +446,4 @@ pub fn members_with_phases(state: &State, axis: &TimeAxis, max: usize) -> Vec<Me
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::testing::test_time;
-
-    fn axis() -> TimeAxis<'static> {
-        TimeAxis {
-            history: Box::leak(Box::default()),
-            cursor: None,
-            end: test_time(),
-            cell: Duration::from_secs(4),
-            columns: 5,
-            margins: [0, 0],
-        }
-    }
-
-    fn ago(points: &[(u64, f64)]) -> impl Iterator<Item = (Timestamp, f64)> {
-        points.iter().map(|(s, value)| (test_time().checked_sub(Duration::from_secs(*s)).unwrap(), *value))
-    }
-
-    #[test]
-    fn half_cell_has_its_highest_value_and_a_value_ends_after_its_time() {
-        let points = [(19, 3.0), (11, 9.0), (11, 4.0), (2, 1.0)];
-        let values = axis().highest(ago(&points), Duration::from_secs(4));
-        let [a, b, c, d] = [3.0, 9.0, 4.0, 1.0].map(Some);
-        assert_eq!(values, [a, a, None, None, b, c, None, None, None, d]);
-    }
-
-    #[test]
-    fn rate_fills_the_time_between_two_points_with_its_average() {
-        let values = axis().rate(ago(&[(19, 0.0), (13, 60.0), (11, 60.0)]));
-        let ten = Some(10.0);
-        assert_eq!(values[..5], [None, ten, ten, ten, Some(0.0)]);
-        assert!(values[5..].iter().all(Option::is_none));
-    }
-
-    #[test]
-    fn responses_of_one_poll_in_two_cells_give_no_peak() {
-        let at = |ms| test_time().checked_sub(Duration::from_millis(ms)).unwrap();
-        let values = axis().rate([(at(4_001), 0.0), (at(2_001), 20.0), (at(1_999), 21.0)].into_iter());
-        assert_eq!(peak(&values), Some(10.0));
-    }
-}
+mod tests;

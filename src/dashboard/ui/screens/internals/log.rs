@@ -63,6 +63,15 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, part: &[&M
     let inner = canvas.section(area, "RAFT LOG");
     let members = &state.shown.view.members;
     let indices = || members.iter().filter_map(|m| m.status.as_ref());
+    if state.shown.view.is_from_prometheus {
+        canvas.text(
+            inner,
+            1,
+            "not shown: Prometheus scrapes the members at different times",
+            canvas.theme.muted,
+        );
+        return;
+    }
     let Some(head) = state.shown.view.leader_index().or_else(|| indices().map(|s| s.raft_index).max()) else {
         canvas.text(inner, 1, "no index yet", canvas.theme.muted);
         return;

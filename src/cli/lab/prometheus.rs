@@ -1,0 +1,77 @@
+//! `etcdtop lab --prometheus`: starts Prometheus beside a lab, and says what the user can try with it.
+
+use std::path::Path;
+
+use color_eyre::Result;
+use itertools::Itertools;
+
+use super::LabArgs;
+use crate::diagnose::{Finding, RuleId};
+use crate::etcd::ConnectionOptions;
+use crate::lab::{LabPrometheus, find_tool};
+use crate::model::text::shell_quoted;
+use crate::model::{Endpoint, Severity};
+
+pub(super) struct PrometheusOfLab {
+    server: LabPrometheus,
+    /// Each command has its purpose.
+    commands: [(&'static str, String); 3],
+}
+
+/// Fails before the lab starts if Prometheus is missing, or if the flag has a URL.
+pub(super) fn check(args: &LabArgs) -> Result<()> {
+    match args.prometheus.as_deref() {
+        None => Ok(()),
+        Some("") => Ok(find_tool("prometheus").map(drop)?),
+        Some(_) => {
+            Err(usage_error!("a lab starts its own Prometheus: use etcdtop lab --prometheus, without a URL"))
+        }
+    }
+}
+
+impl PrometheusOfLab {
+    /// Returns `None` without `--prometheus`.
+    pub(super) async fn start(
+        args: &LabArgs,
+        endpoints: &[Endpoint],
+        access: &ConnectionOptions,
+        directory: &Path,
+        launcher: &Path,
+    ) -> Result<Option<Self>> {
+        if args.prometheus.is_none() {
+            return Ok(None);
+        }
+        stderr_line!("etcdtop: starting Prometheus ...");
+        let server = LabPrometheus::start(endpoints, access, directory, Some(launcher)).await?;
+        let etcdtop = format!("etcdtop --prometheus={}", server.url());
+        let cacert = access
+            .tls
+            .cacert
+            .as_ref()
+            .map(|file| format!(" --cacert={}", shell_quoted(&file.display().to_string())));
+        let commands = [
+            (
+                "the past on a second dashboard",
+                format!("{etcdtop} --endpoints={}{}", endpoints.iter().join(","), cacert.unwrap_or_default()),
+            ),
+            ("a replay", format!("{etcdtop} --prometheus-selector=cluster=lab replay --from=-1h")),
+            ("the fleet", format!("{etcdtop} --all-contexts")),
+        ];
+        Ok(Some(Self { server, commands }))
+    }
+
+    pub(super) fn print(&self) {
+        stderr_line!("Prometheus scrapes the lab at {}", self.server.url());
+        self.commands.iter().for_each(|(purpose, command)| stderr_line!("  {command}  # {purpose}"));
+    }
+
+    /// The dashboard hides the terminal, so a note has the commands.
+    pub(super) fn notice(&self) -> Finding {
+        let line = format!("Prometheus scrapes this lab at {}", self.server.url());
+        let meaning = "Break the lab, and then run these commands in another terminal. They show the time before their start.";
+        let next = format!("in another terminal: {}; e shows more", self.commands[2].1);
+        let evidence =
+            self.commands.iter().map(|(purpose, command)| format!("{purpose}: {command}")).collect();
+        Finding { evidence, ..Finding::new(RuleId::Prometheus, None, Severity::Note, line, next, meaning) }
+    }
+}

@@ -1,0 +1,166 @@
+//! Reads the time before the start of a live dashboard from Prometheus.
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use jiff::Timestamp;
+use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender};
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+
+use super::prometheus_thread;
+use crate::config::PrometheusSettings;
+use crate::dashboard::state::dashboard_state::DisplayStyle;
+use crate::dashboard::state::message::{PastObservation, PrometheusEvent, ReplayEvent};
+use crate::dashboard::state::update::replay::new_state;
+use crate::dashboard::state::{Keymap, Message, update};
+use crate::model::units::{age, time_between};
+use crate::model::{ClusterView, MemberState};
+use crate::poll::past::PAST_SPAN;
+use crate::prometheus::{
+    PAST_SPANS, PastReader, PastRecording, PrometheusClient, PrometheusError, ScrapedCluster, find_cluster,
+};
+use crate::recording::{RecordingEntry, RecordingMeta};
+
+/// The search waits this long for the ids and the start times of the members.
+const POLL_TIMEOUT: Duration = Duration::from_secs(5);
+const RETRY_INTERVAL: Duration = Duration::from_secs(30);
+/// After this time, a line says that Prometheus is slow.
+const SLOW_AFTER: Duration = Duration::from_secs(5);
+
+/// This is a cluster in a Prometheus.
+#[derive(Clone, Debug)]
+pub(crate) struct PastSource {
+    pub(crate) settings: PrometheusSettings,
+    pub(crate) cluster: ScrapedCluster,
+}
+
+pub(crate) enum PastProgress {
+    /// Prometheus has this cluster, and the user can look back.
+    Found(Box<PastSource>),
+    Event(PrometheusEvent),
+}
+
+pub(crate) type RecordingReceiver = UnboundedReceiver<Result<PastRecording, PrometheusError>>;
+
+impl PastSource {
+    /// Starts to read the longest of these spans before `to`. With `skips_empty_start`, it fails if there is no sample.
+    pub(crate) fn read(
+        self,
+        to: Timestamp,
+        spans: Vec<Duration>,
+        skips_empty_start: bool,
+    ) -> RecordingReceiver {
+        prometheus_thread::start(async move |results| {
+            let read = async {
+                let client = PrometheusClient::new(&self.settings)?;
+                let mut reader = PastReader::new(&client, &self.cluster, to);
+                for span in spans {
+                    reader.read(span).await?;
+                }
+                if skips_empty_start {
+                    reader.skip_empty_start()?;
+                }
+                reader.recording()
+            };
+            // The user may have left.
+            let _ = results.send(read.await);
+        })
+    }
+}
+
+/// Finds the cluster of `views` in Prometheus and reads its past. After a failure it tries again.
+pub(crate) fn read_past(
+    settings: PrometheusSettings,
+    mut views: watch::Receiver<Arc<ClusterView>>,
+) -> UnboundedReceiver<PastProgress> {
+    let end = Timestamp::now();
+    prometheus_thread::start(async move |progress| {
+        let problem = |line| drop(progress.send(PastProgress::Event(PrometheusEvent::Problem(line))));
+        let is_known = |view: &Arc<ClusterView>| {
+            let has_metrics = view.responding().all(|m| m.metrics.is_some() || m.metrics_error.is_some());
+            has_metrics
+                && !view.members.is_empty()
+                && view.members.iter().all(|m| m.state != MemberState::Connecting)
+        };
+        // Without ids, the addresses are used.
+        drop(timeout(POLL_TIMEOUT, views.wait_for(is_known)).await);
+        let (mut has_failed, mut shown) = (false, 0);
+        loop {
+            let outcome = {
+                let mut reading = pin!(read(&settings, &views, end, &mut shown, progress));
+                if let Ok(outcome) = timeout(SLOW_AFTER, &mut reading).await {
+                    outcome
+                } else {
+                    if !has_failed {
+                        problem(format!(
+                            "Prometheus at {} is slow: etcdtop is still reading the past",
+                            settings.address()
+                        ));
+                    }
+                    reading.await
+                }
+            };
+            let Err(error) = outcome else { return };
+            has_failed = true;
+            problem(error.0);
+            // With each attempt, a busy Prometheus would have to read days of samples again.
+            sleep(if shown > 0 { RETRY_INTERVAL * 10 } else { RETRY_INTERVAL }).await;
+        }
+    })
+}
+
+/// Sends the newest part first. `shown` counts the spans that are on screen, so that a second attempt does not shorten the charts.
+async fn read(
+    settings: &PrometheusSettings,
+    views: &watch::Receiver<Arc<ClusterView>>,
+    end: Timestamp,
+    shown: &mut usize,
+    progress: &UnboundedSender<PastProgress>,
+) -> Result<(), PrometheusError> {
+    let (client, view) = (PrometheusClient::new(settings)?, || Arc::clone(&views.borrow()));
+    let cluster = find_cluster(&client, &view(), Timestamp::now(), PAST_SPAN).await?;
+    let mut reader = PastReader::new(&client, &cluster, end);
+    for (count, span) in (1..).zip(PAST_SPANS) {
+        let is_last = count == PAST_SPANS.len();
+        if !reader.read(span).await? && !is_last || count <= *shown {
+            continue;
+        }
+        reader.check_members(&view())?;
+        reader.skip_empty_start()?;
+        let mut past = observe(&reader, end)?;
+        let length = age(past.history.start().map_or(Duration::ZERO, |start| time_between(start, end)));
+        past.summary =
+            is_last.then(|| format!("read the {length} before the start from Prometheus ({})", cluster.name));
+        *shown = count;
+        // The dashboard may have ended.
+        let _ = progress.send(PastProgress::Found(Box::new(PastSource {
+            settings: settings.clone(),
+            cluster: cluster.clone(),
+        })));
+        let _ = progress.send(PastProgress::Event(PrometheusEvent::Past(Box::new(past))));
+    }
+    Ok(())
+}
+
+/// Shows the views to a dashboard without a screen, so that events and findings come from the same code as the live ones.
+fn observe(reader: &PastReader<'_>, end: Timestamp) -> Result<PastObservation, PrometheusError> {
+    let mut state = None;
+    let (history, notices) = reader.views(|view| {
+        let new = || {
+            new_state(
+                &RecordingMeta::default(),
+                view.at,
+                Vec::new(),
+                DisplayStyle::default(),
+                Keymap::default(),
+            )
+        };
+        let entry = Box::new(RecordingEntry::View(Arc::new(view.clone())));
+        update(state.get_or_insert_with(new), Message::Replay(ReplayEvent::Entry(view.at, entry)));
+    })?;
+    let (events, findings_since) =
+        state.map(|state| (state.shown.timeline.into(), state.shown.findings_since)).unwrap_or_default();
+    Ok(PastObservation { history: Arc::new(history), end, events, findings_since, summary: None, notices })
+}

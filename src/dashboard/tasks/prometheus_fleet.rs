@@ -1,0 +1,128 @@
+//! Reads the rows of the fleet from Prometheus, and the metrics of a cluster that the user opens.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use jiff::Timestamp;
+use tokio::sync::mpsc::UnboundedReceiver;
+use tokio::time::{Instant, sleep_until};
+
+use super::past_reader::{PastSource, RecordingReceiver};
+use super::prometheus_thread::{self, receive};
+use crate::config::PrometheusSettings;
+use crate::dashboard::state::message::PrometheusEvent;
+use crate::model::ClusterView;
+use crate::model::fleet::ContextRow;
+use crate::prometheus::{PAST_SPANS, PastRecording, PrometheusError, ScrapedCluster, ScrapedFleet};
+
+/// The next queries start this long after the last answer. kube-prometheus scrapes as often.
+const INTERVAL: Duration = Duration::from_secs(30);
+
+struct FleetAnswer {
+    fleet: ScrapedFleet,
+    rows: Vec<ContextRow>,
+}
+
+/// It asks Prometheus only while [`Self::next`] is called, so not while the user has opened a cluster.
+pub(crate) struct PrometheusFleet {
+    settings: PrometheusSettings,
+    reading: Option<UnboundedReceiver<Result<FleetAnswer, PrometheusError>>>,
+    next_at: Instant,
+    /// This is set after a failure, until the next answer.
+    error: Option<String>,
+    answer: Option<FleetAnswer>,
+    /// The clusters at these positions have the row of a context.
+    hidden: BTreeSet<usize>,
+    opening: Option<RecordingReceiver>,
+    opened: Option<PastRecording>,
+}
+
+impl PrometheusFleet {
+    pub(crate) fn new(settings: PrometheusSettings) -> Self {
+        Self {
+            settings,
+            reading: None,
+            next_at: Instant::now(),
+            error: None,
+            answer: None,
+            hidden: BTreeSet::new(),
+            opening: None,
+            opened: None,
+        }
+    }
+
+    pub(crate) fn read_now(&mut self) {
+        self.next_at = Instant::now();
+    }
+
+    /// Starts to read the last day of a cluster. A later call replaces it.
+    pub(crate) fn open(&mut self, name: String, selector: String) {
+        let source =
+            PastSource { settings: self.settings.clone(), cluster: ScrapedCluster::new(name, selector) };
+        self.opening = Some(source.read(Timestamp::now(), PAST_SPANS[..3].to_vec(), true));
+    }
+
+    /// Also cancels [`Self::open`], so that no cluster opens later by surprise.
+    pub(crate) fn take_opened(&mut self) -> Option<PastRecording> {
+        self.opening = None;
+        self.opened.take()
+    }
+
+    /// `contexts` returns the current views of all contexts.
+    pub(crate) async fn next(
+        &mut self,
+        contexts: impl Fn() -> Vec<Arc<ClusterView>>,
+    ) -> Vec<PrometheusEvent> {
+        loop {
+            let is_idle = self.reading.is_none();
+            tokio::select! {
+                answer = receive(&mut self.reading) => {
+                    (self.next_at, self.error) = (Instant::now() + INTERVAL, answer.as_ref().err().cloned());
+                    match answer {
+                        Ok(answer) => self.answer = Some(answer),
+                        Err(line) => return vec![PrometheusEvent::Problem(line)],
+                    }
+                    self.hidden = self.find_contexts(&contexts());
+                    return self.rows();
+                }
+                opened = receive(&mut self.opening) => {
+                    return vec![PrometheusEvent::Opened(opened.map(|past| self.opened = Some(past)))];
+                }
+                () = sleep_until(self.next_at), if is_idle => self.start_reading(),
+            }
+        }
+    }
+
+    fn start_reading(&mut self) {
+        let settings = self.settings.clone();
+        self.reading = Some(prometheus_thread::start(async move |answers| {
+            let answer = ScrapedFleet::read(&settings).await.map(|fleet| {
+                let rows = fleet
+                    .diagnoses()
+                    .map(|d| ContextRow { context: d.cluster.name.clone(), summary: Ok(d.summary) });
+                FleetAnswer { rows: rows.collect(), fleet }
+            });
+            // The user may have left.
+            let _ = answers.send(answer);
+        }));
+    }
+
+    /// Returns the rows again if a context has begun or ceased to show one of the clusters.
+    pub(crate) fn follow_contexts(&mut self, contexts: &[Arc<ClusterView>]) -> Vec<PrometheusEvent> {
+        let hidden = self.find_contexts(contexts);
+        if std::mem::replace(&mut self.hidden, hidden) == self.hidden { Vec::new() } else { self.rows() }
+    }
+
+    fn find_contexts(&self, contexts: &[Arc<ClusterView>]) -> BTreeSet<usize> {
+        contexts.iter().filter_map(|view| self.answer.as_ref()?.fleet.position_of(view)).collect()
+    }
+
+    fn rows(&self) -> Vec<PrometheusEvent> {
+        let Some(FleetAnswer { fleet, rows }) = &self.answer else { return Vec::new() };
+        let rows =
+            rows.iter().enumerate().filter(|(i, _)| !self.hidden.contains(i)).map(|(_, row)| row.clone());
+        let problem = self.error.clone().map(PrometheusEvent::Problem);
+        [PrometheusEvent::Fleet(rows.collect(), fleet.notice.clone())].into_iter().chain(problem).collect()
+    }
+}

@@ -1,0 +1,38 @@
+//! Work with Prometheus runs on a thread of its own. On the runtime of the dashboard, a large response would delay the polls, and
+//! members would look slow.
+
+use std::future::pending;
+
+use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
+
+use crate::prometheus::PrometheusError;
+
+/// Starts `work`, which sends its results. It is cancelled when the receiver is dropped. If it cannot start, there is no result.
+pub(super) fn start<T: Send + 'static>(
+    work: impl AsyncFnOnce(&UnboundedSender<T>) + Send + 'static,
+) -> UnboundedReceiver<T> {
+    let (results, receiver) = unbounded_channel();
+    let run = move || {
+        let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_all().build() else { return };
+        runtime.block_on(async {
+            tokio::select! {
+                () = work(&results) => {}
+                () = results.closed() => {}
+            }
+        });
+    };
+    if let Err(error) = std::thread::Builder::new().name("prometheus".into()).spawn(run) {
+        tracing::warn!("no thread for Prometheus: {error}");
+    }
+    receiver
+}
+
+/// Waits for the only result of some work, and forgets the receiver. Never returns while there is none.
+pub(super) async fn receive<T>(
+    receiver: &mut Option<UnboundedReceiver<Result<T, PrometheusError>>>,
+) -> Result<T, String> {
+    let Some(results) = receiver else { return pending().await };
+    let result = results.recv().await;
+    *receiver = None;
+    result.ok_or("Prometheus was not read because of an internal error")?.map_err(|error| error.0)
+}

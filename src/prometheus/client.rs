@@ -1,0 +1,222 @@
+//! Sends queries to the HTTP API: <https://prometheus.io/docs/prometheus/latest/querying/api/>.
+
+use std::error::Error;
+use std::path::Path;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use jiff::Timestamp;
+use reqwest::dns::{Addrs, Name, Resolve, Resolving};
+use reqwest::header::LOCATION;
+use reqwest::redirect::Policy;
+use reqwest::{Client, RequestBuilder, StatusCode};
+
+use super::error::PrometheusError;
+use super::response::{Series, quote, read_error, read_series};
+use crate::config::PrometheusSettings;
+use crate::etcd::{TlsFiles, https_config};
+use crate::model::text::printable;
+use crate::model::units::age;
+use crate::resolver::resolve;
+
+/// Each query must be answered within this time.
+const TIMEOUT: Duration = Duration::from_secs(30);
+/// A value for each member of 5,000 clusters needs 2 to 5 MiB.
+const MAX_BODY: usize = 16 << 20;
+const MAX_REDIRECTS: usize = 5;
+/// Mimir and Cortex read the first header, Thanos the second.
+const TENANT_HEADERS: [&str; 2] = ["X-Scope-OrgID", "THANOS-TENANT"];
+
+/// It reads the token, the password and the certificates once. Create a new one for each task, because those files are renewed.
+pub struct PrometheusClient {
+    http: Client,
+    settings: PrometheusSettings,
+    token: Option<String>,
+    password: Option<String>,
+    warning: OnceLock<String>,
+}
+
+/// A static program must not ask glibc for addresses.
+struct NameResolver;
+
+impl Resolve for NameResolver {
+    fn resolve(&self, name: Name) -> Resolving {
+        Box::pin(async move { Ok(Box::new(resolve(name.as_str(), 0).await?.into_iter()) as Addrs) })
+    }
+}
+
+impl PrometheusClient {
+    /// Fails if a file cannot be used, or if a token or a password would be sent in clear text beyond loopback.
+    pub fn new(settings: &PrometheusSettings) -> Result<Self, PrometheusError> {
+        let url = &settings.url.value;
+        let is_tls = url.scheme() == "https";
+        if !is_tls && !settings.is_loopback() && (settings.token_file.is_some() || settings.user.is_some()) {
+            return Err(PrometheusError(format!(
+                "the credentials for Prometheus are not sent in clear text to {}: use https://, or a tunnel",
+                settings.address()
+            )));
+        }
+        let (cacert, cert, key) = (settings.cacert.clone(), settings.cert.clone(), settings.key.clone());
+        let files = TlsFiles { cacert, cert, key, ..TlsFiles::default() };
+        let tls = https_config(is_tls.then_some(files)).map_err(|error| {
+            let rename =
+                |text: String, flag| text.replace(&format!("--{flag}"), &format!("--prometheus-{flag}"));
+            PrometheusError(
+                printable(&["cacert", "cert", "key"].into_iter().fold(error.0, rename)).into_owned(),
+            )
+        })?;
+        // The tenant and the client certificate would follow a redirect, even if the library removes the token.
+        let origin = url.origin();
+        let redirects = Policy::custom(move |attempt| {
+            let is_allowed = attempt.url().origin() == origin && attempt.previous().len() <= MAX_REDIRECTS;
+            if is_allowed { attempt.follow() } else { attempt.stop() }
+        });
+        let builder = Client::builder()
+            .tls_backend_preconfigured(tls)
+            .dns_resolver(Arc::new(NameResolver))
+            .redirect(redirects)
+            .timeout(TIMEOUT)
+            .user_agent(concat!("etcdtop/", env!("CARGO_PKG_VERSION")));
+        // As in Go, loopback is never reached through a proxy.
+        let builder = if settings.is_loopback() { builder.no_proxy() } else { builder };
+        Ok(Self {
+            http: builder
+                .build()
+                .map_err(|e| PrometheusError(format!("no client for Prometheus: {}", cause(&e))))?,
+            token: read_secret("token", settings.token_file.as_deref())?,
+            password: read_secret("password", settings.password_file.as_deref())?,
+            settings: settings.clone(),
+            warning: OnceLock::new(),
+        })
+    }
+
+    pub(super) const fn settings(&self) -> &PrometheusSettings {
+        &self.settings
+    }
+
+    /// Returns the first warning of the server, such as that of Thanos about a partial response.
+    pub(super) fn warning(&self) -> Option<String> {
+        self.warning.get().map(|text| format!("data may be missing, because Prometheus warns: {text}"))
+    }
+
+    /// Evaluates a query at one time, or else now, and calls `each` for every series.
+    pub(super) async fn query(
+        &self,
+        query: &str,
+        at: Option<Timestamp>,
+        each: impl FnMut(Series) -> Result<(), PrometheusError>,
+    ) -> Result<(), PrometheusError> {
+        // A scrape in the same second must be included.
+        let time =
+            Vec::from_iter(at.map(|at| ("time", at.as_second() + i64::from(at.subsec_nanosecond() > 0))));
+        self.read(&self.get("query", query, &time).await?, each)
+    }
+
+    /// Evaluates a query at each step from `start` to `end`. All three are in seconds.
+    pub(super) async fn query_range(
+        &self,
+        query: &str,
+        [start, end, step]: [i64; 3],
+        each: impl FnMut(Series) -> Result<(), PrometheusError>,
+    ) -> Result<(), PrometheusError> {
+        self.read(
+            &self.get("query_range", query, &[("start", start), ("end", end), ("step", step)]).await?,
+            each,
+        )
+    }
+
+    fn read(
+        &self,
+        body: &[u8],
+        each: impl FnMut(Series) -> Result<(), PrometheusError>,
+    ) -> Result<(), PrometheusError> {
+        if let Some(warning) = read_series(body, &self.settings.address(), each)? {
+            self.warning.get_or_init(|| warning);
+        }
+        Ok(())
+    }
+
+    fn request(&self, path: &str, query: &str, numbers: &[(&str, i64)]) -> RequestBuilder {
+        let mut url = self.settings.url.value.clone();
+        url.set_path(&format!("{}/api/v1/{path}", url.path().trim_end_matches('/')));
+        let numbers = numbers.iter().map(|(name, value)| (name, value.to_string()));
+        url.query_pairs_mut().append_pair("query", query).extend_pairs(numbers);
+        let mut request = self.http.get(url);
+        if let Some(tenant) = &self.settings.tenant {
+            request = TENANT_HEADERS.iter().fold(request, |request, name| request.header(*name, tenant));
+        }
+        match (&self.token, &self.settings.user) {
+            (Some(token), _) => request.bearer_auth(token),
+            (None, Some(user)) => request.basic_auth(user, self.password.as_ref()),
+            (None, None) => request,
+        }
+    }
+
+    async fn get(
+        &self,
+        path: &str,
+        query: &str,
+        numbers: &[(&str, i64)],
+    ) -> Result<Vec<u8>, PrometheusError> {
+        tracing::debug!(?numbers, "Prometheus {path}: {query}");
+        let fail =
+            |problem: String| PrometheusError(format!("Prometheus at {} {problem}", self.settings.address()));
+        let failed = |error: reqwest::Error| fail(describe_failure(&error));
+        let mut response = self.request(path, query, numbers).send().await.map_err(failed)?;
+        let mut body = Vec::new();
+        while let Some(chunk) = response.chunk().await.map_err(failed)? {
+            if body.len() + chunk.len() > MAX_BODY {
+                return Err(PrometheusError::too_much(&format!("more than {} MiB", MAX_BODY >> 20)));
+            }
+            body.extend_from_slice(&chunk);
+        }
+        let status = response.status();
+        Err(fail(match status {
+            _ if status.is_success() => return Ok(body),
+            _ if status.is_redirection() => {
+                let to = response.headers().get(LOCATION).and_then(|to| to.to_str().ok()).unwrap_or_default();
+                let to = quote(to.split('?').next().unwrap_or_default());
+                format!(
+                    "redirects to {to}, and etcdtop follows no redirect to another server: correct --prometheus"
+                )
+            }
+            StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => format!(
+                "refuses access ({status}): check --prometheus-token-file, --prometheus-user and --prometheus-tenant"
+            ),
+            StatusCode::NOT_FOUND => {
+                "has no /api/v1/query: add the path before it to --prometheus, such as /prometheus for Mimir"
+                    .into()
+            }
+            _ => format!("answers {status}: {}", read_error(&body)),
+        }))
+    }
+}
+
+fn read_secret(name: &str, file: Option<&Path>) -> Result<Option<String>, PrometheusError> {
+    let read = |file: &Path| match std::fs::read_to_string(file) {
+        Ok(text) => Ok(text.trim_end_matches(['\r', '\n']).to_owned()),
+        Err(error) => {
+            let file = printable(&file.display().to_string()).into_owned();
+            Err(PrometheusError(format!("cannot read --prometheus-{name}-file {file}: {error}")))
+        }
+    };
+    file.map(read).transpose()
+}
+
+/// The outer errors only repeat the URL with the whole query.
+fn cause(error: &(dyn Error + 'static)) -> String {
+    quote(&std::iter::successors(Some(error), |&e| e.source()).last().unwrap_or(error).to_string())
+}
+
+fn describe_failure(error: &reqwest::Error) -> String {
+    if error.is_timeout() {
+        return format!("did not answer within {}: check its load, and the network", age(TIMEOUT));
+    }
+    let cause = cause(error);
+    let remedy = match cause.to_lowercase() {
+        _ if error.is_builder() => "a token and a tenant must be one line of ASCII",
+        text if text.contains("certificate") => "check --prometheus-cacert and --prometheus-cert",
+        _ => "check --prometheus, and that it runs",
+    };
+    format!("cannot be read ({cause}): {remedy}")
+}

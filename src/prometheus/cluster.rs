@@ -1,0 +1,82 @@
+//! The labels of a cluster. etcd has no metric with its cluster id, so only the labels of the targets tell clusters apart.
+
+use std::collections::BTreeMap;
+
+use itertools::Itertools;
+
+use super::response::Series;
+use crate::config::PrometheusSettings;
+use crate::model::MemberId;
+use crate::model::text::{printable, shortened};
+
+/// Every etcd exports this metric, and lists of allowed metrics usually have it. A target with it is a member.
+pub(super) const HAS_LEADER: &str = "etcd_server_has_leader";
+/// Only these calls fail with `ResourceExhausted` under NOSPACE.
+pub(super) const WRITE_CALLS: &str = r#"grpc_service=~"etcdserverpb.+",grpc_method=~"Put|Txn|LeaseGrant""#;
+
+/// These are the values of [`PrometheusSettings::cluster_labels`], in the same order.
+pub(super) type LabelValues = Vec<String>;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ScrapedCluster {
+    /// The name is made of the labels that differ between the clusters. It is safe to print.
+    pub name: String,
+    /// These label matchers, without braces, select only this cluster.
+    pub selector: String,
+    /// Each `instance` has the id of its member. The id is needed while the member is down, or if `etcd_server_id` is missing.
+    pub(super) ids: BTreeMap<String, MemberId>,
+}
+
+impl ScrapedCluster {
+    pub fn new(name: String, selector: String) -> Self {
+        Self { name, selector, ids: BTreeMap::new() }
+    }
+}
+
+pub(super) fn label_values(settings: &PrometheusSettings, series: &Series) -> LabelValues {
+    settings.cluster_labels.iter().map(|name| series.label(name).to_owned()).collect()
+}
+
+/// Returns a string literal of `PromQL`. Its escapes include those of JSON.
+pub(super) fn literal(text: &str) -> String {
+    serde_json::Value::from(text).to_string()
+}
+
+/// Returns `metric{a,b}`. Matchers may be empty.
+pub(super) fn select(metric: &str, matchers: &[&str]) -> String {
+    format!("{metric}{{{}}}", matchers.iter().filter(|matcher| !matcher.is_empty()).join(","))
+}
+
+/// Returns the name of a target for the screen: its pod, or else its instance.
+pub(super) fn member_name(pod: &str, instance: &str) -> String {
+    shortened(if pod.is_empty() { instance } else { pod }, 100)
+}
+
+pub(super) fn parse_id(text: &str) -> Option<MemberId> {
+    MemberId::non_zero(u64::from_str_radix(text, 16).ok()?)
+}
+
+/// Returns the clusters with these labels, in the same order.
+pub(super) fn clusters<'a>(
+    settings: &PrometheusSettings,
+    all: impl Iterator<Item = &'a LabelValues> + Clone,
+) -> Vec<ScrapedCluster> {
+    let differs: Vec<_> = (0..settings.cluster_labels.len())
+        .map(|i| !all.clone().map(|values| &values[i]).all_equal())
+        .collect();
+    let cluster = |values: &LabelValues| {
+        let labels = || settings.cluster_labels.iter().zip(values).zip(&differs);
+        let own = labels().filter(|((_, value), differs)| **differs && !value.is_empty());
+        let mut name = own.map(|((_, value), _)| value).join("/");
+        if name.is_empty() {
+            name = values.iter().find(|value| !value.is_empty()).map_or_else(|| "etcd".into(), Clone::clone);
+        }
+        // A label that no cluster has would only make the selector longer.
+        let needed = labels().filter(|((_, value), differs)| **differs || !value.is_empty());
+        let matchers = needed.map(|((label, value), _)| format!("{label}={}", literal(value)));
+        let selector =
+            settings.selector.iter().map(|own| own.value.clone()).chain(matchers).unique().join(",");
+        ScrapedCluster::new(printable(&shortened(&name, 100)).into_owned(), selector)
+    };
+    all.map(cluster).collect()
+}

@@ -1,0 +1,21 @@
+//! Why Prometheus gave no usable data.
+
+use thiserror::Error;
+
+/// The message is one line, names Prometheus and the next step, and is safe to print.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+#[error("{0}")]
+pub struct PrometheusError(pub String);
+
+impl PrometheusError {
+    pub(super) fn too_much(what: &str) -> Self {
+        Self(format!("Prometheus returned {what}: select fewer series with --prometheus-selector"))
+    }
+
+    pub(super) fn no_instance() -> Self {
+        Self("the series of etcd in Prometheus have no label instance: add one that names the member".into())
+    }
+}
+
+/// This is the remedy if the labels put the members of several clusters together, or those of one cluster apart.
+pub(super) const SET_CLUSTER_LABELS: &str = "name the labels of a cluster with --prometheus-cluster-labels";

@@ -1,0 +1,179 @@
+//! Turns the metrics of members at one time into a cluster view. The past of a cluster and the fleet both use this.
+
+use std::sync::Arc;
+
+use jiff::Timestamp;
+
+use crate::model::next_step::ConnectionFlags;
+use crate::model::{
+    Alarm, AlarmKind, ClusterId, ClusterView, MemberId, MemberState, MemberStatus, MemberView, MetricsSample,
+    RaftIndex, Revision, Role, Term, UntrustedText,
+};
+
+const SCRAPE_FAILS: &str = "Prometheus cannot scrape it";
+const NOT_SCRAPED: &str = "Prometheus has no samples of it";
+
+/// This is one successful scrape of a member.
+#[derive(Clone, Debug, Default)]
+pub(super) struct TargetSample {
+    pub(super) metrics: Arc<MetricsSample>,
+    pub(super) has_leader: bool,
+    pub(super) is_leader: bool,
+    pub(super) is_learner: bool,
+    pub(super) version: UntrustedText,
+    pub(super) revision: Option<Revision>,
+    /// This is `etcd_mvcc_put_total`.
+    pub(super) puts: Option<u64>,
+    /// This many writes have failed with `ResourceExhausted`.
+    pub(super) exhausted_calls: u64,
+    /// This many calls have failed with `DataLoss`.
+    pub(super) data_loss_calls: u64,
+    /// `etcd_network_known_peers` (from 3.6 on) says for each id whether it is in the member list.
+    pub(super) known_peers: Vec<(MemberId, bool)>,
+}
+
+impl TargetSample {
+    /// Returns the db size as a share of the quota, or 0 if one is unknown.
+    pub(super) fn quota_share(&self) -> f64 {
+        self.metrics.db_size.zip(self.metrics.quota).map_or(0.0, |(size, quota)| size.share_of(quota))
+    }
+}
+
+/// Metrics have no cluster id, term and leader id. A number that is missing is 0, which no running etcd reports.
+pub(super) fn responding(
+    id: Option<MemberId>,
+    name: &str,
+    at: Timestamp,
+    sample: &TargetSample,
+) -> MemberView {
+    let metrics = &sample.metrics;
+    let status = MemberStatus {
+        member_id: id.unwrap_or(MemberId(0)),
+        cluster_id: ClusterId(0),
+        version: if sample.version.is_empty() { "unknown".into() } else { sample.version.clone() },
+        storage_version: None,
+        db_size: metrics.db_size,
+        db_size_in_use: metrics.db_size_in_use,
+        db_quota: None,
+        leader: None,
+        raft_term: Term(0),
+        raft_index: RaftIndex(metrics.proposals_committed.unwrap_or(0)),
+        raft_applied_index: RaftIndex(metrics.proposals_applied.unwrap_or(0)),
+        revision: sample.revision.unwrap_or_default(),
+        is_learner: sample.is_learner,
+        errors: Vec::new(),
+        downgrade_target: None,
+    };
+    let role = match sample {
+        TargetSample { is_learner: true, .. } => Role::Learner,
+        TargetSample { is_leader: true, has_leader: true, .. } => Role::Leader,
+        _ => Role::Follower,
+    };
+    MemberView {
+        id,
+        name: name.into(),
+        learner: sample.is_learner,
+        listed: true,
+        role,
+        state: if sample.has_leader { MemberState::Ok } else { MemberState::NoLeader },
+        status: Some(status),
+        status_at: Some(at),
+        metrics: Some(Arc::clone(metrics)),
+        metrics_at: Some(at),
+        ..MemberView::unknown(at)
+    }
+}
+
+/// Returns the row of a member without current metrics. It counts as down, unless another member is connected to it.
+pub(super) fn silent(
+    id: Option<MemberId>,
+    name: &str,
+    at: Timestamp,
+    is_target: bool,
+    has_peers: bool,
+) -> MemberView {
+    MemberView {
+        id,
+        name: name.into(),
+        listed: true,
+        state: if has_peers { MemberState::OutOfReach } else { MemberState::Unreachable },
+        detail: Some(if is_target { SCRAPE_FAILS } else { NOT_SCRAPED }.into()),
+        has_peers: Some(has_peers),
+        ..MemberView::unknown(at)
+    }
+}
+
+/// Adds the members that only their peers report, because service discovery drops a pod or node that is gone. `connected` and
+/// `lost` are the ids that no row has. A row without an id may be one of them, so it is not counted twice.
+pub(super) fn add_peers(
+    members: &mut Vec<MemberView>,
+    connected: &[MemberId],
+    lost: &[MemberId],
+    at: Timestamp,
+) {
+    let without_id = |is_responding| {
+        members.iter().filter(|m| m.id.is_none() && m.state.is_responding() == is_responding).count()
+    };
+    let (connected, failing) = (connected.get(without_id(true)..).unwrap_or_default(), without_id(false));
+    if lost.is_empty() && connected.len() >= failing {
+        for m in members.iter_mut().filter(|m| m.id.is_none() && !m.state.is_responding()) {
+            (m.state, m.has_peers) = (MemberState::OutOfReach, Some(true));
+        }
+    }
+    let peers = lost.iter().map(|id| (id, false)).chain(connected.iter().map(|id| (id, true)));
+    members.extend(peers.skip(failing).map(|(id, has_peers)| silent(Some(*id), "", at, false, has_peers)));
+}
+
+/// etcd has no metric for its alarms. These signs show them, each between the last two scrapes of any member.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct AlarmSigns {
+    /// This is the highest [`TargetSample::quota_share`].
+    pub(super) quota_share: f64,
+    pub(super) has_exhausted_calls: bool,
+    pub(super) has_data_loss_calls: bool,
+    /// This is false if a put was applied, or if that is unknown.
+    pub(super) has_no_puts: bool,
+}
+
+impl AlarmSigns {
+    /// `before` are the alarms of the previous view. They stay while no client writes.
+    pub(super) fn alarms(self, before: &[Alarm]) -> Vec<Alarm> {
+        let stays = |kind| self.has_no_puts && before.iter().any(|alarm| alarm.kind == kind);
+        // A large request raises the alarm below the quota.
+        let is_near = self.quota_share >= 0.9;
+        // A member with a long apply queue also returns `ResourceExhausted`, but it goes on with other puts.
+        let no_space = self.quota_share >= 1.0
+            || self.has_exhausted_calls && (is_near || self.has_no_puts)
+            || is_near && stays(AlarmKind::NoSpace);
+        let corrupt = self.has_data_loss_calls || stays(AlarmKind::Corrupt);
+        let raised = [(AlarmKind::NoSpace, no_space), (AlarmKind::Corrupt, corrupt)].into_iter();
+        raised.filter(|(_, is)| *is).map(|(kind, _)| Alarm { member: Alarm::WHOLE_CLUSTER, kind }).collect()
+    }
+}
+
+pub(super) fn leader_count(members: &[MemberView]) -> usize {
+    members.iter().filter(|m| m.role == Role::Leader).count()
+}
+
+/// Responding members must have an id.
+pub(super) fn cluster_view(at: Timestamp, mut members: Vec<MemberView>, alarms: Vec<Alarm>) -> ClusterView {
+    // Members are scraped at different times, so the old and the new leader can both appear.
+    let leaders = members.iter().filter(|m| m.role == Role::Leader);
+    let leader = leaders.max_by_key(|m| m.status_at).and_then(|m| m.id);
+    for m in members.iter_mut().filter(|m| m.role == Role::Leader && m.id != leader) {
+        m.role = Role::Follower;
+    }
+    members.sort_by(|a, b| (a.name.is_empty(), &a.name, a.id).cmp(&(b.name.is_empty(), &b.name, b.id)));
+    let responding = || members.iter().filter(|m| m.state.is_responding());
+    ClusterView {
+        at,
+        leader,
+        revision: responding().filter_map(|m| m.status.as_ref()?.known_revision()).max(),
+        compact_revision: responding().filter_map(|m| m.metrics.as_ref()?.compact_revision).max(),
+        alarms,
+        connection: ConnectionFlags::unknown(),
+        is_from_prometheus: true,
+        members,
+        ..ClusterView::default()
+    }
+}

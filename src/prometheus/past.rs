@@ -1,0 +1,167 @@
+//! The past of one cluster: as views, as history for the charts, and as a recording for a replay.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use itertools::Itertools;
+use jiff::Timestamp;
+
+use super::client::PrometheusClient;
+use super::cluster::ScrapedCluster;
+use super::error::{PrometheusError, SET_CLUSTER_LABELS};
+use super::range::read_range;
+use super::search::{is_other_process, other_cluster};
+use super::targets::{MemberScrapes, Targets};
+use super::views::for_each_view;
+use crate::model::ClusterView;
+use crate::model::units::{age, time_between};
+use crate::poll::history::{COARSE_SPAN, FINE_SPAN};
+use crate::poll::past::{PAST_SPAN, PastHistory};
+use crate::recording::encoder::Encoder;
+use crate::recording::{Recording, RecordingEntry, RecordingMeta, frame};
+
+/// These are the spans of the time axis. Each is read with the detail that its charts can show.
+pub const PAST_SPANS: [Duration; 4] = [FINE_SPAN, Duration::from_secs(2 * 3_600), COARSE_SPAN, PAST_SPAN];
+
+/// It reads backwards from one time, so that the newest part can be shown first.
+pub struct PastReader<'a> {
+    client: &'a PrometheusClient,
+    cluster: &'a ScrapedCluster,
+    targets: Targets,
+    /// Everything between these two times was read.
+    from: Timestamp,
+    to: Timestamp,
+    /// The views begin at this time instead of `from`.
+    start: Option<Timestamp>,
+    /// Some changes are known only to this time.
+    coarse_step: Option<Duration>,
+}
+
+/// This recording exists only in memory.
+#[derive(Clone, Debug)]
+pub struct PastRecording {
+    pub recording: Recording,
+    pub history: Arc<PastHistory>,
+}
+
+impl<'a> PastReader<'a> {
+    pub fn new(client: &'a PrometheusClient, cluster: &'a ScrapedCluster, to: Timestamp) -> Self {
+        Self { client, cluster, targets: Targets::default(), from: to, to, start: None, coarse_step: None }
+    }
+
+    /// Reads up to `span` before the end. Returns whether there were more samples. After an error, the newer part is still usable.
+    pub async fn read(&mut self, span: Duration) -> Result<bool, PrometheusError> {
+        let (from, count) =
+            (self.to.checked_sub(span).unwrap_or(Timestamp::UNIX_EPOCH), self.targets.count());
+        let range = [from, std::mem::replace(&mut self.from, from)];
+        let step = read_range(self.client, self.cluster, range, &mut self.targets).await?;
+        self.coarse_step = self.coarse_step.max(step);
+        Ok(self.targets.count() > count)
+    }
+
+    /// Lets the past begin with its first sample. Fails if there is none.
+    pub fn skip_empty_start(&mut self) -> Result<(), PrometheusError> {
+        let name = &self.cluster.name;
+        let missing =
+            || PrometheusError(format!("Prometheus has no samples of {name} before {:.0}", self.to));
+        self.start = Some(self.targets.start().ok_or_else(missing)?);
+        Ok(())
+    }
+
+    fn start(&self) -> Timestamp {
+        self.start.unwrap_or(self.from)
+    }
+
+    /// Fails if the samples are of other processes than the members of a live view.
+    pub fn check_members(&self, live: &ClusterView) -> Result<(), PrometheusError> {
+        let (members, _) = self.targets.members(self.cluster)?;
+        let is_other = members.iter().any(|member| {
+            let started = member
+                .scrapes
+                .iter()
+                .rev()
+                .find_map(|s| Some((s.sample.as_ref()?.metrics.started_at?, s.at)));
+            let live = member.id.and_then(|id| live.member(id));
+            live.zip(started).is_some_and(|(live, (started_at, at))| is_other_process(live, started_at, at))
+        });
+        let evidence = "the ids of these members, but other processes";
+        if is_other { Err(other_cluster(self.cluster, evidence)) } else { Ok(()) }
+    }
+
+    /// Calls `each` with every view, the oldest first. Returns the history, and a line for each limit of the data.
+    /// Fails if the members belong to several clusters.
+    pub fn views(
+        &self,
+        mut each: impl FnMut(&ClusterView),
+    ) -> Result<(PastHistory, Vec<String>), PrometheusError> {
+        let (members, has_replicas) = self.targets.members(self.cluster)?;
+        let mut history = PastHistory::default();
+        let has_leaders = for_each_view(&members, [self.start(), self.to], |view, max_age| {
+            history.push(view, max_age);
+            each(view);
+        });
+        if has_leaders {
+            return Err(PrometheusError(format!(
+                "{} in Prometheus has several leaders, so it is several clusters: {SET_CLUSTER_LABELS}",
+                self.cluster.name
+            )));
+        }
+        history.finish(self.to);
+        let has_samples = |m: &&MemberScrapes| m.scrapes.iter().any(|s| s.sample.is_some());
+        let lacks_ids = members.iter().filter(has_samples).any(|m| m.id.is_none());
+        let notices = [
+            self.client.warning(),
+            has_replicas
+                .then(|| "Prometheus has duplicate series, as from two replicas: each counts once".into()),
+            lacks_ids.then(|| {
+                "Prometheus has no etcd_server_id, so the members have numbers instead of ids".into()
+            }),
+            self.coarse_step.map(|step| {
+                format!("too many changes: some have times that are up to {} late, or are missing", age(step))
+            }),
+        ];
+        Ok((history, notices.into_iter().flatten().collect()))
+    }
+
+    /// Fails like [`Self::views`].
+    pub fn recording(&self) -> Result<PastRecording, PrometheusError> {
+        let (mut encoder, mut records) = (Encoder::new(None), Ok(Vec::new()));
+        let mut record = |at, entry: RecordingEntry| {
+            if let Ok(bytes) = &mut records {
+                match encoder.encode(at, &entry) {
+                    Ok(record) => bytes.extend(record.unwrap_or_default()),
+                    Err(reason) => records = Err(reason),
+                }
+            }
+        };
+        let (history, lost) =
+            self.views(|view| record(view.at, RecordingEntry::View(Arc::new(view.clone()))))?;
+        record(self.to, RecordingEntry::End);
+        let (members, _) = self.targets.members(self.cluster)?;
+        let interval =
+            members.iter().filter_map(|m| Some(m.scrapes.last()?.interval)).min().unwrap_or_default();
+        let address = self.client.settings().address();
+        let meta = RecordingMeta {
+            etcdtop: env!("CARGO_PKG_VERSION").into(),
+            name: self.cluster.name.clone(),
+            origin: address.clone(),
+            interval_ms: u64::try_from((interval.as_millis() + 50) / 100 * 100).unwrap_or_default(),
+            prometheus: Some(address),
+            lost,
+            ..RecordingMeta::default()
+        };
+        let meta = Encoder::new(None).encode(self.start(), &RecordingEntry::Meta(Box::new(meta)));
+        let failed =
+            |reason: String| PrometheusError(format!("the data of Prometheus cannot be replayed: {reason}"));
+        let bytes =
+            [frame::first_line(), meta.map_err(failed)?.unwrap_or_default(), records.map_err(failed)?]
+                .concat();
+        let recording =
+            Recording::from_bytes("Prometheus", bytes.into()).map_err(|e| failed(e.to_string()))?;
+        let gaps = history
+            .gaps()
+            .iter()
+            .map(|[from, to]| (time_between(self.start(), *from), time_between(*from, *to)));
+        Ok(PastRecording { recording: recording.with_gaps(gaps.collect_vec()), history: Arc::new(history) })
+    }
+}

@@ -1,0 +1,143 @@
+//! Reads a response of the query API, one series at a time, so that a large one needs little more memory than its text.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use jiff::Timestamp;
+use serde::de::{self, SeqAccess, Visitor};
+use serde::{Deserialize, Deserializer};
+use serde_json::value::RawValue;
+
+use super::error::PrometheusError;
+use crate::model::text::{printable, shortened};
+
+/// The labels of one series have at most this many bytes. Those of Kubernetes have about 300.
+const MAX_LABELS: usize = 16 << 10;
+/// etcdtop asks for some hundred samples of a series at a time, which need 10 KiB.
+const MAX_SAMPLES: usize = 1 << 20;
+
+pub(super) type Labels = BTreeMap<String, String>;
+
+#[derive(Debug)]
+pub(super) struct Series {
+    pub(super) labels: Labels,
+    /// All values are finite.
+    pub(super) points: Vec<(Timestamp, f64)>,
+}
+
+impl Series {
+    /// As in Prometheus, a missing label is empty.
+    pub(super) fn label(&self, name: &str) -> &str {
+        self.labels.get(name).map_or("", String::as_str)
+    }
+
+    pub(super) fn value(&self) -> Option<f64> {
+        self.points.last().map(|(_, value)| *value)
+    }
+}
+
+#[derive(Deserialize)]
+struct ResponseJson<'a> {
+    #[serde(borrow)]
+    data: DataJson<'a>,
+    warnings: Option<&'a RawValue>,
+    /// A cluster of `VictoriaMetrics` sets this if a storage node has failed.
+    #[serde(default, rename = "isPartial")]
+    is_partial: bool,
+}
+
+#[derive(Deserialize)]
+struct DataJson<'a> {
+    #[serde(borrow)]
+    result: &'a RawValue,
+}
+
+#[derive(Deserialize)]
+struct SeriesJson<'a> {
+    #[serde(borrow)]
+    metric: &'a RawValue,
+    value: Option<(f64, &'a str)>,
+    values: Option<&'a RawValue>,
+}
+
+/// Makes a text of the server short and safe to print.
+pub(super) fn quote(text: &str) -> String {
+    printable(&shortened(text.trim(), 160)).into_owned()
+}
+
+/// Returns the reason in the body of an error response.
+pub(super) fn read_error(body: &[u8]) -> String {
+    #[derive(Deserialize)]
+    struct ErrorJson {
+        error: String,
+    }
+    match serde_json::from_slice::<ErrorJson>(body) {
+        Ok(json) => quote(&json.error),
+        Err(_) if body.is_empty() || body.trim_ascii_start().starts_with(b"<") => "check its log".into(),
+        Err(_) => quote(&String::from_utf8_lossy(&body[..body.len().min(1_000)])),
+    }
+}
+
+/// Calls `each` for every series, and returns the warnings of the server. `address` names the server in an error.
+pub(super) fn read_series(
+    body: &[u8],
+    address: &str,
+    each: impl FnMut(Series) -> Result<(), PrometheusError>,
+) -> Result<Option<String>, PrometheusError> {
+    let foreign =
+        |_| PrometheusError(format!("{address} does not answer like Prometheus: correct --prometheus"));
+    let response: ResponseJson<'_> = serde_json::from_slice(body).map_err(foreign)?;
+    let mut reader = SeriesReader { each, error: None };
+    let outcome = serde_json::Deserializer::from_str(response.data.result.get()).deserialize_seq(&mut reader);
+    if let Some(error) = reader.error {
+        return Err(error);
+    }
+    outcome.map_err(foreign)?;
+    let warnings = response.warnings.map(|list| quote(list.get().trim_matches(['[', ']', '"'])));
+    Ok(warnings
+        .filter(|text| !text.is_empty())
+        .or_else(|| response.is_partial.then(|| "partial response".into())))
+}
+
+struct SeriesReader<F> {
+    each: F,
+    error: Option<PrometheusError>,
+}
+
+impl<'de, F: FnMut(Series) -> Result<(), PrometheusError>> Visitor<'de> for &mut SeriesReader<F> {
+    type Value = ();
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a list of series")
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<(), A::Error> {
+        while let Some(json) = list.next_element::<SeriesJson<'de>>()? {
+            let values = json.values.map_or("[]", RawValue::get);
+            let outcome = if json.metric.get().len() > MAX_LABELS || values.len() > MAX_SAMPLES {
+                Err(PrometheusError::too_much("a series that is too large"))
+            } else {
+                let labels = serde_json::from_str(json.metric.get()).map_err(de::Error::custom)?;
+                let values: Vec<(f64, &str)> = serde_json::from_str(values).map_err(de::Error::custom)?;
+                let points = json.value.into_iter().chain(values).filter_map(point).collect();
+                (self.each)(Series { labels, points })
+            };
+            if let Err(error) = outcome {
+                self.error = Some(error);
+                return Err(de::Error::custom("stopped"));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// `VictoriaMetrics` returns the mark for a stale series as NaN.
+fn point((seconds, value): (f64, &str)) -> Option<(Timestamp, f64)> {
+    Some((unix_time(seconds)?, value.parse().ok().filter(|value: &f64| value.is_finite())?))
+}
+
+/// Prometheus stores times in milliseconds.
+#[allow(clippy::cast_possible_truncation)] // the cast saturates, and the conversion refuses the result
+pub(super) fn unix_time(seconds: f64) -> Option<Timestamp> {
+    Timestamp::from_millisecond((seconds * 1_000.0).round() as i64).ok()
+}

@@ -1,0 +1,283 @@
+//! Puts the series of a cluster together again to the scrapes that they came from.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Write;
+use std::sync::Arc;
+use std::time::Duration;
+
+use itertools::Itertools;
+use jiff::Timestamp;
+
+use super::cluster::{HAS_LEADER, ScrapedCluster, member_name, parse_id, select};
+use super::error::PrometheusError;
+use super::member_rows::TargetSample;
+use super::response::{Labels, Series};
+use crate::etcd::metrics;
+use crate::model::text::shortened;
+use crate::model::units::time_between;
+use crate::model::{MemberId, Revision};
+
+/// These are the names that [`metrics::parse`] and [`read_sample`] know.
+const METRICS: &str = "up|grpc_server_handled_total|process_(start_time_seconds|resident_memory_bytes|open_fds|max_fds)\
+    |etcd_cluster_version|etcd_server_(has_leader|is_leader|is_learner|id|version|quota_backend_bytes\
+    |leader_changes_seen_total|proposals_(committed_total|applied_total|pending|failed_total)|slow_apply_total)\
+    |etcd_mvcc_(put_total|db_total_size_in_bytes|db_total_size_in_use_in_bytes)\
+    |etcd_debugging_mvcc_(current_revision|compact_revision|keys_total|watcher_total|slow_watcher_total|db_compaction_last\
+    |db_compaction_total_duration_milliseconds_count)\
+    |etcd_disk_(wal_fsync_duration_seconds_bucket|backend_commit_duration_seconds_bucket|backend_defrag_duration_seconds_count)\
+    |etcd_network_(active_peers|known_peers|peer_sent_failures_total|peer_round_trip_time_seconds_bucket\
+    |client_grpc_received_bytes_total)";
+/// etcd exports 700 counters of calls. The empty alternatives keep all other metrics.
+const CALLS: &str = r#"grpc_method=~"|Range|Put|Txn|LeaseGrant",grpc_code=~"|OK|Unknown|FailedPrecondition|ResourceExhausted|Internal|Unavailable|DataLoss|DeadlineExceeded""#;
+/// etcd sets these labels. All others belong to the target.
+const OWN_LABELS: [&str; 12] = [
+    "__name__",
+    "le",
+    "To",
+    "Local",
+    "Remote",
+    "server_id",
+    "server_version",
+    "cluster_version",
+    "grpc_code",
+    "grpc_method",
+    "grpc_service",
+    "grpc_type",
+];
+
+/// One cluster with two replicas and many replaced pods stays below these limits. A scrape needs 2 KiB.
+const MAX_TARGETS: usize = 200;
+const MAX_SCRAPES: usize = 100_000;
+const MAX_SERIES_OF_TARGET: usize = 1_000;
+const MAX_MEMBERS: usize = 50;
+/// This is the default of Prometheus. It is assumed if a response has only one sample.
+const DEFAULT_INTERVAL: Duration = Duration::from_secs(60);
+
+#[derive(Clone, Debug)]
+pub(super) struct TargetScrape {
+    pub(super) at: Timestamp,
+    /// The next scrape is expected after this time.
+    pub(super) interval: Duration,
+    /// After this time without a newer scrape, nothing is known about the target.
+    pub(super) max_age: Duration,
+    /// This is `None` if the scrape has failed.
+    pub(super) sample: Option<Arc<TargetSample>>,
+}
+
+/// These are the scrapes of one member, from all replicas and addresses, oldest first.
+#[derive(Debug)]
+pub(super) struct MemberScrapes {
+    pub(super) id: Option<MemberId>,
+    pub(super) name: String,
+    pub(super) scrapes: Vec<TargetScrape>,
+}
+
+/// These are the series of one response, by the labels of their target. Each series keeps only etcd's own labels.
+#[derive(Debug, Default)]
+pub(super) struct TargetSeries(BTreeMap<Labels, Vec<Series>>);
+
+/// These are consecutive scrapes of one target that had the same member.
+type ScrapeRun<'a> = (&'a Labels, Vec<&'a TargetScrape>);
+
+#[derive(Debug, Default)]
+pub(super) struct Targets {
+    scrapes: BTreeMap<Labels, BTreeMap<Timestamp, TargetScrape>>,
+}
+
+/// Returns the selector for all series of a cluster that views need.
+pub(super) fn all_series(cluster: &ScrapedCluster) -> String {
+    select("", &[&format!("__name__=~\"{METRICS}\""), CALLS, &cluster.selector])
+}
+
+impl TargetSeries {
+    pub(super) fn add(&mut self, Series { labels, mut points }: Series) -> Result<(), PrometheusError> {
+        let (own, target) = labels.into_iter().partition(|(name, _)| OWN_LABELS.contains(&name.as_str()));
+        let series = self.0.entry(target).or_default();
+        points.sort_by_key(|(at, _)| *at);
+        series.push(Series { labels: own, points });
+        // Other programs with the labels of the cluster have `up` and `process_...` too.
+        if series.len() > MAX_SERIES_OF_TARGET || self.0.len() > 50 * MAX_TARGETS {
+            return Err(PrometheusError::too_much("too many series for one cluster"));
+        }
+        Ok(())
+    }
+}
+
+impl Targets {
+    /// Adds the scrapes between two times. `step` is that of a range query, and `None` for raw samples.
+    pub(super) fn add(
+        &mut self,
+        response: TargetSeries,
+        cluster: &ScrapedCluster,
+        step: Option<Duration>,
+        [from, to]: [Timestamp; 2],
+    ) -> Result<(), PrometheusError> {
+        for (target, mut series) in response.0 {
+            let points =
+                |name| series.iter().filter(move |s| s.label("__name__") == name).flat_map(|s| &s.points);
+            let good: BTreeSet<_> = points(HAS_LEADER).map(|(at, _)| *at).collect();
+            let failed: BTreeSet<_> = points("up").filter(|(_, up)| *up < 1.0).map(|(at, _)| *at).collect();
+            let is_member = !good.is_empty()
+                || self.scrapes.contains_key(&target)
+                || cluster.ids.contains_key(label(&target, "instance"))
+                || label(&target, "job").contains("etcd") && !failed.is_empty();
+            if !is_member {
+                continue;
+            }
+            if label(&target, "instance").is_empty() {
+                return Err(PrometheusError::no_instance());
+            }
+            if self.scrapes.len() >= MAX_TARGETS || self.count() + good.len() + failed.len() > MAX_SCRAPES {
+                return Err(PrometheusError::too_much("too many targets or samples for one cluster"));
+            }
+            let distances =
+                good.union(&failed).tuple_windows().map(|(a, b)| time_between(*a, *b)).sorted().collect_vec();
+            let interval = step.or(distances.get(distances.len() / 2).copied()).unwrap_or(DEFAULT_INTERVAL);
+            // One missing scrape is not a gap.
+            let max_age = if step.is_some() { interval * 3 / 2 } else { interval * 5 / 2 };
+            let lines = exposition_lines(&mut series);
+            let scrapes = self.scrapes.entry(target).or_default();
+            for &at in good.union(&failed).filter(|at| from <= **at && **at <= to) {
+                let sample = (!failed.contains(&at)).then(|| Arc::new(read_sample(&series, &lines, at)));
+                scrapes.insert(at, TargetScrape { at, interval, max_age, sample });
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn count(&self) -> usize {
+        self.scrapes.values().map(BTreeMap::len).sum()
+    }
+
+    pub(super) fn start(&self) -> Option<Timestamp> {
+        self.scrapes.values().filter_map(|scrapes| scrapes.keys().next().copied()).min()
+    }
+
+    /// Returns what decides the verdict at one step of a range query. If two steps differ, something happened between them.
+    pub(super) fn states_at(&self, at: Timestamp) -> impl Iterator<Item = Option<Option<[bool; 4]>>> {
+        let state = |s: &TargetSample| [s.has_leader, s.is_leader, s.is_learner, s.quota_share() >= 1.0];
+        self.scrapes.values().map(move |scrapes| Some(scrapes.get(&at)?.sample.as_deref().map(state)))
+    }
+
+    /// Removes the values of one step of a range query, because raw samples replace them.
+    pub(super) fn remove(&mut self, at: Timestamp) {
+        self.scrapes.values_mut().for_each(|scrapes| _ = scrapes.remove(&at));
+    }
+
+    /// Returns the members, and whether several targets have scraped one of them at the same time.
+    pub(super) fn members(
+        &self,
+        cluster: &ScrapedCluster,
+    ) -> Result<(Vec<MemberScrapes>, bool), PrometheusError> {
+        // A member can change its address, and an address its member.
+        let mut members: BTreeMap<Result<MemberId, &str>, Vec<ScrapeRun<'_>>> = BTreeMap::new();
+        let id_of = |scrape: &TargetScrape| scrape.sample.as_ref()?.metrics.server_id;
+        let mut ids: BTreeMap<_, _> =
+            cluster.ids.iter().map(|(instance, id)| (instance.as_str(), *id)).collect();
+        for (target, scrapes) in &self.scrapes {
+            ids.extend(scrapes.values().find_map(id_of).map(|id| (label(target, "instance"), id)));
+        }
+        for (target, scrapes) in &self.scrapes {
+            let instance = label(target, "instance");
+            let mut id = scrapes.values().find_map(id_of).or_else(|| ids.get(instance).copied());
+            let runs = scrapes.values().chunk_by(|scrape| {
+                id = id_of(scrape).or(id);
+                id
+            });
+            for (id, run) in &runs {
+                members.entry(id.ok_or(instance)).or_default().push((target, run.collect()));
+            }
+        }
+        if members.len() > MAX_MEMBERS {
+            return Err(PrometheusError::too_much("too many members for one cluster"));
+        }
+        let mut has_replicas = false;
+        let member = |(id, mut targets): (Result<MemberId, &str>, Vec<ScrapeRun<'_>>)| {
+            let (newest, _) = targets.iter().max_by_key(|(_, scrapes)| scrapes.last().map(|s| s.at))?;
+            let name = member_name(label(newest, "pod"), label(newest, "instance"));
+            targets.sort_by_key(|(_, scrapes)| std::cmp::Reverse(scrapes.len()));
+            let scrapes = merge(&targets, &mut has_replicas);
+            Some(MemberScrapes { id: id.ok(), name, scrapes })
+        };
+        Ok((members.into_iter().filter_map(member).collect(), has_replicas))
+    }
+}
+
+fn label<'a>(labels: &'a Labels, name: &str) -> &'a str {
+    labels.get(name).map_or("", String::as_str)
+}
+
+/// Uses the first target, and the others where it has no successful scrape. Replicas have different clocks, so a counter could
+/// go back if their scrapes were mixed.
+fn merge(targets: &[ScrapeRun<'_>], has_replicas: &mut bool) -> Vec<TargetScrape> {
+    let mut merged: BTreeMap<Timestamp, (usize, &TargetScrape)> = BTreeMap::new();
+    for is_good in [true, false] {
+        for (i, (_, scrapes)) in targets.iter().enumerate() {
+            let mut duplicates = 0;
+            for scrape in scrapes.iter().filter(|scrape| scrape.sample.is_some() == is_good) {
+                let near = scrape.interval * 3 / 4;
+                let (from, to) = (scrape.at.checked_sub(near), scrape.at.checked_add(near));
+                let mut others = merged.range(from.unwrap_or(scrape.at)..=to.unwrap_or(scrape.at));
+                if others.any(|(_, (target, _))| *target != i) {
+                    duplicates += 1;
+                } else {
+                    merged.insert(scrape.at, (i, scrape));
+                }
+            }
+            // The old and the new address of a pod overlap for a moment.
+            *has_replicas |= is_good && duplicates > 1;
+        }
+    }
+    let mut scrapes = merged.into_values().map(|(_, scrape)| scrape.clone()).collect_vec();
+    // The last raw sample before the steps of a range query is valid until the first step.
+    for i in 1..scrapes.len() {
+        if time_between(scrapes[i - 1].at, scrapes[i].at) <= scrapes[i].max_age {
+            scrapes[i - 1].max_age = scrapes[i - 1].max_age.max(scrapes[i].max_age);
+        }
+    }
+    scrapes
+}
+
+/// Returns the start of the line of each series in `/metrics`, so that the parser for live members can read it.
+fn exposition_lines(series: &mut [Series]) -> Vec<String> {
+    let bound = |s: &Series| s.label("le").parse().unwrap_or(0.0_f64);
+    series.sort_by(|a, b| bound(a).total_cmp(&bound(b)));
+    // A hostile value must not add a line or a label.
+    let is_plain = |text: &str| text.chars().all(|c| c.is_ascii_alphanumeric() || "_.+-".contains(c));
+    let line = |s: &Series| {
+        let labels = s.labels.iter().filter(|(name, value)| *name != "__name__" && is_plain(value));
+        let name = Some(s.label("__name__")).filter(|name| is_plain(name)).unwrap_or_default();
+        format!("{name}{{{}}}", labels.map(|(name, value)| format!("{name}=\"{value}\"")).join(","))
+    };
+    series.iter().map(line).collect()
+}
+
+#[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss)] // the casts saturate
+fn read_sample(series: &[Series], lines: &[String], at: Timestamp) -> TargetSample {
+    let (mut sample, mut text) = (TargetSample::default(), String::new());
+    for (series, line) in series.iter().zip(lines) {
+        let Ok(i) = series.points.binary_search_by_key(&at, |(at, _)| *at) else { continue };
+        let value = series.points[i].1;
+        // Writing to a string cannot fail.
+        let _ = writeln!(text, "{line} {value:e}");
+        match (series.label("__name__"), series.label("grpc_code")) {
+            (HAS_LEADER, _) => sample.has_leader = value > 0.0,
+            ("etcd_server_is_leader", _) => sample.is_leader = value > 0.0,
+            ("etcd_server_is_learner", _) => sample.is_learner = value > 0.0,
+            ("etcd_server_version", _) => {
+                sample.version = shortened(series.label("server_version"), 40).into();
+            }
+            ("etcd_debugging_mvcc_current_revision", _) => sample.revision = Some(Revision(value as i64)),
+            ("etcd_mvcc_put_total", _) => sample.puts = Some(value as u64),
+            ("etcd_network_known_peers", _) => {
+                sample.known_peers.extend(parse_id(series.label("Remote")).map(|id| (id, value > 0.0)));
+            }
+            (_, "ResourceExhausted") if series.label("grpc_method") != "Range" => {
+                sample.exhausted_calls = sample.exhausted_calls.saturating_add(value as u64);
+            }
+            (_, "DataLoss") => sample.data_loss_calls = sample.data_loss_calls.saturating_add(value as u64),
+            _ => {}
+        }
+    }
+    TargetSample { metrics: Arc::new(metrics::parse(text.as_bytes()).unwrap_or_default()), ..sample }
+}

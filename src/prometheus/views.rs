@@ -1,0 +1,236 @@
+//! Turns the scrapes of all members into the cluster views that polls would have given.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use itertools::Itertools;
+use jiff::Timestamp;
+
+use super::member_rows::{
+    AlarmSigns, TargetSample, add_peers, cluster_view, leader_count, responding, silent,
+};
+use super::targets::{MemberScrapes, TargetScrape};
+use crate::model::units::time_between;
+use crate::model::{ClusterView, MemberId, MemberView};
+
+/// The peers of a hung member report a connection to it for up to 15 s. Only later scrapes show that it runs.
+const PEER_DELAY: Duration = Duration::from_secs(20);
+
+/// This is the position in the scrapes of one member.
+struct MemberCursor<'a> {
+    member: &'a MemberScrapes,
+    /// A member without `etcd_server_id` gets its number, because the history needs an id.
+    row_id: MemberId,
+    next: usize,
+    /// These are its last three successful scrapes, the newest first.
+    good: [Option<(Timestamp, &'a TargetSample)>; 3],
+    /// Its newest scrape is in no view yet.
+    is_pending: bool,
+}
+
+impl<'a> MemberCursor<'a> {
+    fn upcoming(&self) -> Option<&'a TargetScrape> {
+        self.member.scrapes.get(self.next)
+    }
+
+    fn advance(&mut self, at: Timestamp) {
+        let Some(scrape) = self.upcoming().filter(|scrape| scrape.at == at) else { return };
+        (self.next, self.is_pending) = (self.next + 1, true);
+        if let Some(sample) = &scrape.sample {
+            self.good = [Some((at, &**sample)), self.good[0], self.good[1]];
+        }
+    }
+
+    fn current(&self, at: Timestamp) -> Option<&'a TargetScrape> {
+        let scrape = self.member.scrapes.get(self.next.checked_sub(1)?)?;
+        (time_between(scrape.at, at) <= scrape.max_age).then_some(scrape)
+    }
+
+    fn sample(&self, at: Timestamp) -> Option<&'a TargetSample> {
+        self.current(at)?.sample.as_deref()
+    }
+
+    /// Returns whether a counter has grown within the last one or two intervals.
+    fn has_grown(&self, intervals: usize, counter: impl Fn(&TargetSample) -> Option<u64>) -> Option<bool> {
+        let ((_, now), (_, before)) = (self.good[0]?, self.good[intervals].or(self.good[1])?);
+        // etcd exports some counters only from their first increase on.
+        let start = if now.metrics.same_process(&before.metrics) { counter(before).unwrap_or(0) } else { 0 };
+        Some(counter(now)? > start)
+    }
+}
+
+/// This is what the members with current metrics say about the others.
+struct PeerReports<'a> {
+    at: Timestamp,
+    reporters: Vec<(&'a MemberCursor<'a>, &'a TargetSample)>,
+}
+
+impl PeerReports<'_> {
+    fn ids(&self) -> BTreeSet<MemberId> {
+        let of = |(_, sample): &(_, &TargetSample)| {
+            let flags = sample.metrics.active_peers.iter().chain(&sample.known_peers).map(|(id, _)| *id);
+            flags.chain(sample.metrics.send_failures.iter().map(|(id, _)| *id)).collect_vec()
+        };
+        self.reporters.iter().flat_map(of).collect()
+    }
+
+    /// Only scrapes from `since` on count.
+    fn is_connected(&self, id: MemberId, since: Option<Timestamp>) -> bool {
+        let is_new = |cursor: &MemberCursor<'_>| cursor.current(self.at).map(|scrape| scrape.at) >= since;
+        self.reporters
+            .iter()
+            .any(|(cursor, s)| is_new(cursor) && s.metrics.active_peers.contains(&(id, true)))
+    }
+
+    /// Returns whether the id is in the member list. The result is `None` before etcd 3.6.
+    fn is_listed(&self, id: MemberId) -> Option<bool> {
+        let lists = self.reporters.iter().map(|(_, s)| &s.known_peers).filter(|list| !list.is_empty());
+        lists.map(|list| list.contains(&(id, true))).max()
+    }
+
+    /// The leader and candidates go on sending to a member that is down, but not to a removed one.
+    fn is_member(&self, id: MemberId) -> bool {
+        let failures =
+            |s: &TargetSample| s.metrics.send_failures.iter().find(|(to, _)| *to == id).map(|(_, n)| *n);
+        let has_failures =
+            || self.reporters.iter().any(|(cursor, _)| cursor.has_grown(2, failures) == Some(true));
+        self.is_listed(id).unwrap_or_else(|| self.is_connected(id, None) || has_failures())
+    }
+
+    fn alarm_signs(&self) -> AlarmSigns {
+        let has_grown = |counter: fn(&TargetSample) -> Option<u64>| {
+            self.reporters.iter().filter_map(|(cursor, _)| cursor.has_grown(1, counter)).max()
+        };
+        AlarmSigns {
+            quota_share: self.reporters.iter().map(|(_, s)| s.quota_share()).fold(0.0, f64::max),
+            has_exhausted_calls: has_grown(|s| Some(s.exhausted_calls)) == Some(true),
+            has_data_loss_calls: has_grown(|s| Some(s.data_loss_calls)) == Some(true),
+            has_no_puts: has_grown(|s| s.puts) == Some(false),
+        }
+    }
+}
+
+/// Calls `each` with the views between two times, and with the time for which each is valid. There is a view for each scrape interval
+/// and for each change. A time without samples begins with a view that [is a gap](ClusterView::is_gap).
+///
+/// Returns whether most views had several leaders. Then the members belong to several clusters.
+pub(super) fn for_each_view<'a>(
+    members: &'a [MemberScrapes],
+    [from, to]: [Timestamp; 2],
+    mut each: impl FnMut(&ClusterView, Duration),
+) -> bool {
+    let cursor = |(number, member): (u64, &'a MemberScrapes)| MemberCursor {
+        member,
+        row_id: member.id.unwrap_or(MemberId(number)),
+        next: 0,
+        good: [None; 3],
+        is_pending: false,
+    };
+    let mut cursors: Vec<MemberCursor<'_>> = (1..).zip(members).map(cursor).collect();
+    let next_time =
+        |cursors: &[MemberCursor<'_>]| cursors.iter().filter_map(|c| Some(c.upcoming()?.at)).min();
+    let first_max_age = cursors.iter().filter_map(|c| Some(c.upcoming()?.max_age)).min().unwrap_or_default();
+    let mut last = gap_view(from, &ClusterView::default());
+    if next_time(&cursors).is_none_or(|first| time_between(from, first) > first_max_age) {
+        each(&last, Duration::ZERO);
+    }
+    let (mut views, mut views_with_leaders) = (0, 0);
+    while let Some(at) = next_time(&cursors) {
+        for cursor in &mut cursors {
+            cursor.advance(at);
+        }
+        // After a gap, the members appear one after the other.
+        let is_expected = |c: &MemberCursor<'_>| {
+            c.current(at).is_none()
+                && c.upcoming().is_some_and(|next| time_between(at, next.at) < next.interval)
+        };
+        if last.is_gap() && cursors.iter().any(is_expected) {
+            continue;
+        }
+        let (view, has_leaders) = view_at(&cursors, at, &last);
+        let next = next_time(&cursors);
+        let current = || cursors.iter().filter_map(|cursor| cursor.current(at));
+        let end =
+            current().filter_map(|scrape| scrape.at.checked_add(scrape.max_age).ok()).max().unwrap_or(at);
+        let has_gap = next.unwrap_or(to) > end;
+        let is_replaced = |c: &MemberCursor<'_>| c.is_pending && c.upcoming().map(|scrape| scrape.at) == next;
+        if has_gap || next.is_none() || cursors.iter().any(is_replaced) || is_change(&last, &view) {
+            each(&view, current().map(|scrape| scrape.max_age).max().unwrap_or_default());
+            for cursor in &mut cursors {
+                cursor.is_pending = false;
+            }
+            (views, views_with_leaders) = (views + 1, views_with_leaders + usize::from(has_leaders));
+            last = view;
+        }
+        if has_gap {
+            last = gap_view(end, &last);
+            each(&last, Duration::ZERO);
+        }
+    }
+    views_with_leaders > 2 && views_with_leaders * 2 > views
+}
+
+fn is_change(before: &ClusterView, after: &ClusterView) -> bool {
+    let state = |m: &MemberView| (m.id, m.state, m.role);
+    before.alarms != after.alarms || before.members.iter().map(state).ne(after.members.iter().map(state))
+}
+
+/// The members keep their rows, so that the screens keep their history and selection.
+fn gap_view(at: Timestamp, last: &ClusterView) -> ClusterView {
+    let row = |m: &MemberView| MemberView { id: m.id, name: m.name.clone(), ..MemberView::unknown(at) };
+    cluster_view(at, last.members.iter().map(row).collect(), Vec::new())
+}
+
+/// Also returns whether several members say that they lead.
+fn view_at(cursors: &[MemberCursor<'_>], at: Timestamp, last: &ClusterView) -> (ClusterView, bool) {
+    let reports =
+        PeerReports { at, reporters: cursors.iter().filter_map(|c| Some((c, c.sample(at)?))).collect() };
+    let (row_ids, mut rows): (Vec<_>, Vec<_>) =
+        cursors.iter().filter_map(|cursor| Some((cursor.row_id, row(cursor, &reports, last)?))).unzip();
+    let is_unknown =
+        |id: &MemberId| cursors.iter().all(|c| c.member.id != Some(*id)) && reports.is_member(*id);
+    let (connected, down): (Vec<_>, Vec<_>) =
+        reports.ids().into_iter().filter(is_unknown).partition(|id| reports.is_connected(*id, None));
+    add_peers(&mut rows, &connected, &down, at);
+    for (row, id) in rows.iter_mut().zip(row_ids) {
+        row.id = Some(id);
+    }
+    if reports.reporters.is_empty() {
+        // No member can report the others, and no member was removed without a quorum.
+        let missing = last.members.iter().filter(|m| m.listed && rows.iter().all(|row| row.id != m.id));
+        rows.extend(missing.map(|m| silent(m.id, m.name.raw(), at, false, false)).collect_vec());
+    }
+    for row in &mut rows {
+        let before = row.id.and_then(|id| last.member(id)).filter(|before| before.state == row.state);
+        row.since = before.map_or(at, |before| before.since);
+    }
+    let alarms = if reports.reporters.is_empty() {
+        last.alarms.clone()
+    } else {
+        reports.alarm_signs().alarms(&last.alarms)
+    };
+    let has_leaders = leader_count(&rows) > 1;
+    (cluster_view(at, rows, alarms), has_leaders)
+}
+
+/// Returns `None` if the member is not in the cluster at this time.
+fn row(cursor: &MemberCursor<'_>, reports: &PeerReports<'_>, last: &ClusterView) -> Option<MemberView> {
+    let (at, MemberScrapes { id, name, .. }) = (reports.at, cursor.member);
+    let last_good = cursor.good[0].map(|(at, sample)| responding(*id, name, at, sample));
+    if cursor.sample(at).is_some() {
+        return last_good;
+    }
+    let is_target = cursor.current(at).is_some();
+    let is_member = match *id {
+        // A scrape configuration can still have a member that was removed.
+        Some(id) if is_target => reports.is_listed(id) != Some(false),
+        Some(id) if reports.reporters.is_empty() => last.member(id).is_some_and(|m| m.listed),
+        Some(id) => reports.is_member(id),
+        None => is_target,
+    };
+    let since = cursor.good[0].filter(|_| is_target).and_then(|(at, _)| at.checked_add(PEER_DELAY).ok());
+    let row = silent(*id, name, at, is_target, id.is_some_and(|id| reports.is_connected(id, since)));
+    // As on the live dashboard, its last values stay.
+    let MemberView { learner, status, status_at, metrics, metrics_at, .. } = last_good.unwrap_or_default();
+    is_member.then_some(MemberView { learner, status, status_at, metrics, metrics_at, ..row })
+}

@@ -1,0 +1,121 @@
+//! A real incident, recorded by etcdtop and scraped by a real Prometheus and a real `VictoriaMetrics` at the same time.
+
+use std::time::Duration;
+
+use etcdtop::lab::LabClusterOptions;
+use etcdtop::model::Bytes;
+use jiff::Timestamp;
+use serde_json::{Value, json};
+
+use crate::prometheus::{SERVERS, replay_summary, start_with};
+use crate::replay::etcdtop;
+use crate::support::cluster::{NEWEST, TestCluster};
+use crate::support::pty::Pty;
+use crate::support::series::{GeneratedSeries, MetricsServer};
+use crate::support::wait_for;
+
+const SCRAPE_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Returns the time of the first event after `since` that announces this verdict.
+fn verdict_time(summary: &Value, verdict: &str, since: Timestamp) -> Option<Timestamp> {
+    let events =
+        summary["events"].as_array()?.iter().filter(|e| e["line"].as_str().unwrap().starts_with(verdict));
+    events.map(|e| e["at"].as_str().unwrap().parse().unwrap()).find(|at| *at >= since)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-rest: Prometheus and VictoriaMetrics"]
+async fn incident_in_prometheus_agrees_with_its_recording() {
+    let options = LabClusterOptions {
+        version: Some(NEWEST.into()),
+        quota: Some(Bytes(4 << 20)),
+        ..LabClusterOptions::default()
+    };
+    let mut cluster = TestCluster::start(options).await;
+    let (endpoints, start) = (cluster.endpoints_text(), Timestamp::now());
+    let targets: Vec<_> = endpoints.split(',').map(|url| url.replace("http://", "")).collect();
+    let job = json!({ "job_name": "etcd", "static_configs": [{ "targets": targets }] });
+    let config =
+        json!({ "global": { "scrape_interval": "5s", "scrape_timeout": "5s" }, "scrape_configs": [job] });
+    let mut servers = Vec::new();
+    for kind in SERVERS {
+        servers.push(start_with(kind, &GeneratedSeries::default(), &config.to_string()).await);
+    }
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("recording").display().to_string();
+    let _recorder = Pty::etcdtop(80, 24, &["--endpoints", &endpoints, "record", &file]);
+    let from = start.to_string();
+    let expect = |verdict: &str, caused_at: Timestamp| {
+        let recorded = wait_for(&format!("{verdict} in the recording"), || {
+            let output = etcdtop(&["replay", &file, "--summary", "-o", "json"]).output().unwrap();
+            verdict_time(&serde_json::from_slice(&output.stdout).ok()?, verdict, caused_at)
+        });
+        let scraped = |server: &MetricsServer| {
+            wait_for(&format!("{verdict} in {}", server.url()), || {
+                // A scrape has the time of its start.
+                verdict_time(
+                    &replay_summary(server.url(), &["--from", &from]).ok()?,
+                    verdict,
+                    caused_at - Duration::from_secs(1),
+                )
+            })
+        };
+        (recorded, servers.iter().map(scraped).max().unwrap())
+    };
+    // The state was true when it was recorded, so the next scrape of each member has it.
+    let agree = |verdict: &str, caused_at| {
+        let (recorded, scraped) = expect(verdict, caused_at);
+        assert!(
+            scraped <= recorded + SCRAPE_INTERVAL,
+            "{verdict}: recorded at {recorded}, scraped at {scraped}"
+        );
+    };
+    expect("HEALTHY", start);
+    let leader = cluster.leader();
+    let followers: Vec<_> = (0..3).filter(|i| *i != leader).collect();
+    for (follower, verdict) in followers.iter().zip(["DEGRADED", "QUORUM LOST 1/3"]) {
+        let now = Timestamp::now();
+        cluster.kill(*follower);
+        agree(verdict, now);
+    }
+    let now = Timestamp::now();
+    for follower in &followers {
+        cluster.restart(*follower).unwrap();
+    }
+    agree("HEALTHY", now);
+    let (now, value) = (Timestamp::now(), "x".repeat(100_000));
+    wait_for("the quota", || {
+        cluster.try_etcdctl(&["put", "a", &value]).err().filter(|e| e.contains("space exceeded"))
+    });
+    agree("READ-ONLY", now);
+
+    let down = format!("{} unreachable (was ok)", targets[followers[0]]);
+    for server in &servers {
+        let mut dashboard = Pty::etcdtop(120, 40, &["--endpoints", &endpoints, "--prometheus", server.url()]);
+        dashboard.wait("before the start from Prometheus");
+        dashboard.keys("7");
+        dashboard.wait(&down);
+        dashboard.keys("/QUORUM LOST\r");
+        dashboard.wait_until("one event", |screen| !screen.contains(&down));
+        dashboard.keys("\r");
+        let screen = dashboard
+            .wait_until("the earlier time", |s| s.lines().next().unwrap().contains("QUORUM LOST 1/3"));
+        assert!(screen.contains("from Prometheus") && screen.contains(" ago "), "{screen}");
+        dashboard.keys("c");
+        dashboard.wait("the screen shows an earlier time");
+    }
+    // The cluster is gone, so only the addresses can identify it.
+    (0..3).for_each(|member| cluster.kill(member));
+    for server in &servers {
+        let mut dashboard = Pty::etcdtop(120, 40, &["--endpoints", &endpoints, "--prometheus", server.url()]);
+        let screen = dashboard.wait("before the start from Prometheus");
+        assert!(screen.contains("UNREACHABLE") && screen.contains("writes/s"), "{screen}");
+        dashboard.keys("7");
+        dashboard.wait(&down);
+        let mut replay = Pty::etcdtop(120, 40, &["replay", "--prometheus", server.url(), "--from", &from]);
+        replay.wait(" REPLAY ");
+        replay.repeat_until(" T100%\r", "the end", |screen| {
+            screen.contains("READ-ONLY") || screen.contains("UNREACHABLE")
+        });
+    }
+}

@@ -1,0 +1,161 @@
+//! A week of generated series, read as a replay and as the past of a live dashboard.
+
+use itertools::Itertools;
+use jiff::Timestamp;
+use serde_json::Value;
+
+use super::{SERVERS, replay_summary, start_with};
+use crate::support::cluster::TestCluster;
+use crate::support::pty::Pty;
+use crate::support::series::{GeneratedSeries, MemberMetrics, ServerKind};
+
+const HOUR: i64 = 3_600;
+/// m2 is down for three scrapes from this time on, in seconds before the end. That is much shorter than a step of a range query.
+const INCIDENT: i64 = 72 * HOUR + 600;
+/// Prometheus has no samples between these two times.
+const GAP: [i64; 2] = [50 * HOUR, 40 * HOUR];
+
+fn time(seconds: i64) -> String {
+    Timestamp::from_second(seconds).unwrap().to_string()
+}
+
+/// Returns six days with one scrape a minute. The members are scraped 7 s apart.
+fn six_days(ids: &[u64], end: i64) -> GeneratedSeries {
+    let mut series = GeneratedSeries::default();
+    for ago in (0..=144 * HOUR / 60)
+        .rev()
+        .map(|minutes| minutes * 60)
+        .filter(|ago| !(GAP[1] + 1..GAP[0]).contains(ago))
+    {
+        for (index, offset) in [14, 7, 0].into_iter().enumerate() {
+            let at = end - ago - offset;
+            let is_up = index != 1 || !(INCIDENT - 120..=INCIDENT).contains(&ago);
+            let mut member = MemberMetrics {
+                is_up,
+                revision: at.unsigned_abs() * 10,
+                ..MemberMetrics::healthy(ids, index)
+            };
+            member.peers.retain(|(id, _)| *id != ids[1]);
+            series.add(at, &format!(r#"job="etcd",instance="m{}""#, index + 1), &member);
+        }
+    }
+    series
+}
+
+fn events(summary: &Value) -> Vec<String> {
+    let line =
+        |event: &Value| format!("{} {}", event["at"].as_str().unwrap(), event["line"].as_str().unwrap());
+    summary["events"].as_array().unwrap().iter().map(line).collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-rest: Prometheus and VictoriaMetrics"]
+async fn short_incident_and_gap_of_days_ago_have_their_times() {
+    let cluster = TestCluster::shared().await;
+    let list = cluster.etcdctl(&["member", "list"]);
+    let rows = list.lines().map(|line| line.split(", ").collect_vec()).sorted_by_key(|row| row[2]);
+    let ids = rows.map(|row| u64::from_str_radix(row[0], 16).unwrap()).collect_vec();
+    let end = Timestamp::now().as_second();
+    let series = six_days(&ids, end);
+    for kind in SERVERS {
+        let server = start_with(kind, &series, "").await;
+        let summary = replay_summary(server.url(), &["--from", "-7d", "--to", &time(end)]).unwrap();
+        let (down, up) = (time(end - INCIDENT - 7), time(end - INCIDENT + 180 - 7));
+        let expected = [
+            format!("{} HEALTHY", time(end - 144 * HOUR)),
+            format!("{down} DEGRADED"),
+            format!("{down} m2 unreachable (was ok): Prometheus cannot scrape it"),
+            format!("{up} HEALTHY"),
+            format!("{up} m2 ok (was unreachable)"),
+            format!(
+                "{} NO DATA: Prometheus has no current samples of this cluster",
+                time(end - GAP[0] + 150)
+            ),
+            format!("{} HEALTHY", time(end - GAP[1])),
+        ];
+        assert_eq!(events(&summary), expected, "{kind:?}");
+        assert_eq!(summary["gaps"].as_array().unwrap().len(), 1, "{kind:?}: {summary:#}");
+        assert_eq!(summary["gaps"][0]["seconds"], 35_850.0, "{kind:?}");
+
+        let args = ["--endpoints", &cluster.endpoints_text(), "--prometheus", server.url()];
+        let mut dashboard = Pty::with_env(120, 40, &args, &[("TZ", "UTC")]);
+        dashboard.wait("before the start from Prometheus");
+        dashboard.keys("zzz");
+        let screen = dashboard.wait("LAST 7 DAYS");
+        let line = screen
+            .lines()
+            .skip_while(|line| !line.contains("LAST 7 DAYS"))
+            .find(|line| line.starts_with(" m2"))
+            .unwrap();
+        let shape: String = line.chars().skip(12).map(|c| if c == '━' { '─' } else { c }).dedup().collect();
+        assert_eq!(shape.trim(), "─█─ ─", "{kind:?}: {screen}");
+        // The chart of the writes has the same gap.
+        let gap = line.chars().skip(30).position(|c| c == ' ').unwrap() + 31;
+        let writes = screen
+            .lines()
+            .skip_while(|line| !line.starts_with(" writes/s"))
+            .nth(2)
+            .unwrap()
+            .chars()
+            .collect_vec();
+        assert!(writes[gap] == ' ' && writes[gap - 4] != ' ', "{kind:?}: {screen}");
+        dashboard.keys(&format!("T{}\r", time(end - INCIDENT).replace('T', " ").replace('Z', "")));
+        let screen = dashboard.wait("DEGRADED   2 of 3");
+        assert!(screen.contains("3 d") && screen.contains("m2 unreachable"), "{screen}");
+        dashboard.keys("T+27h\r");
+        dashboard.wait_until("the gap", |screen| screen.lines().next().unwrap().contains("NO DATA"));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-rest: Prometheus"]
+async fn past_of_another_cluster_is_not_shown() {
+    let cluster = TestCluster::shared_single().await;
+    let (endpoint, now) = (cluster.endpoints_text(), Timestamp::now().as_second());
+    let id =
+        u64::from_str_radix(cluster.etcdctl(&["member", "list"]).split(',').next().unwrap(), 16).unwrap();
+    let mut series = GeneratedSeries::default();
+    for at in (now - 300..now + 900).step_by(15) {
+        let mut add = |name: &str, instance: &str, id| {
+            let labels = format!(r#"job="etcd",cluster="{name}",instance="{instance}""#);
+            series.add(at, &labels, &MemberMetrics::healthy(&[id], 0));
+            // A process that has started later than ours cannot be ours.
+            series.add_other(
+                at,
+                &format!("process_start_time_seconds{{{labels}}}"),
+                now.unsigned_abs() + 3_600,
+            );
+        };
+        add("same-address", &endpoint.replace("http://", ""), 0xabc);
+        add("same-id", "a:2381", id);
+        add("same-id-too", "b:2381", id);
+        add("other", "c:2381", 0xdef);
+    }
+    let server = start_with(ServerKind::Prometheus, &series, "").await;
+    for (selector, line) in [
+        ("job=etcd", "Prometheus has 2 clusters with these members (same-id, same-id-too)"),
+        ("cluster=same-id", "has the ids of these members, but other processes"),
+        ("cluster=same-address", "has the addresses of these members, but other member ids"),
+        ("cluster=other", "no etcd in Prometheus has the id or address of a member"),
+        ("cluster=none", r#"has no samples of etcd_server_has_leader{cluster="none"}"#),
+    ] {
+        let args =
+            ["--endpoints", &endpoint, "--prometheus", server.url(), "--prometheus-selector", selector];
+        let screen = Pty::etcdtop(200, 50, &args).wait_words(line);
+        assert!(screen.contains("LAST 1 MIN") || screen.contains("LAST 2 MIN"), "{screen}");
+    }
+    // The advice of a replay selects a cluster.
+    let error = replay_summary(server.url(), &["--from", "-1h"]).unwrap_err();
+    assert!(error.contains("4 clusters in that time (other, same-address, same-id, ...)"), "{error}");
+    let selector = error.split('\'').nth(1).unwrap();
+    assert_eq!(
+        replay_summary(server.url(), &["--from", "-1h", "--prometheus-selector", selector]).unwrap()["name"],
+        "other"
+    );
+    let error = replay_summary(server.url(), &["--from", "-1h", "--endpoints", "10.0.0.9:2379"]).unwrap_err();
+    assert!(error.contains("no etcd in Prometheus has the address of a member"), "{error}");
+    assert_eq!(
+        replay_summary(server.url(), &["--from", "-1h", "--endpoints", "c:2379"]).unwrap()["name"],
+        "other"
+    );
+}

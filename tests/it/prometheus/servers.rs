@@ -1,0 +1,206 @@
+//! What etcdtop sends to a server, and servers that are slow, hostile or not Prometheus.
+
+use std::io::{BufRead, BufReader, Write};
+use std::net::{TcpListener, TcpStream};
+use std::sync::{Arc, Mutex};
+
+use etcdtop::model::text::is_dangerous;
+
+use crate::replay::etcdtop;
+use crate::support::certs::{TestCerts, acceptor};
+use crate::support::cluster::TestCluster;
+use crate::support::pty::Pty;
+
+const EMPTY: &str = r#"{"status":"success","data":{"resultType":"vector","result":[]}}"#;
+
+/// An HTTP server that keeps the head of each request, in lower case.
+struct ScriptedServer {
+    url: String,
+    requests: Arc<Mutex<Vec<String>>>,
+}
+
+impl ScriptedServer {
+    fn start(reply: impl Fn(&str, &mut TcpStream) -> std::io::Result<()> + Send + Sync + 'static) -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let this =
+            Self { url: format!("http://{}", listener.local_addr().unwrap()), requests: Arc::default() };
+        let (requests, reply) = (Arc::clone(&this.requests), Arc::new(reply));
+        std::thread::spawn(move || {
+            for mut stream in listener.incoming().flatten() {
+                let (requests, reply) = (Arc::clone(&requests), Arc::clone(&reply));
+                std::thread::spawn(move || {
+                    let lines = BufReader::new(&stream)
+                        .lines()
+                        .map_while(Result::ok)
+                        .take_while(|line| !line.is_empty());
+                    let head = lines.collect::<Vec<_>>().join("\n").to_lowercase();
+                    requests.lock().unwrap().push(head.clone());
+                    // etcdtop may close the connection first.
+                    let _ = reply(&head, &mut stream);
+                });
+            }
+        });
+        this
+    }
+
+    /// `status` may be followed by header lines.
+    fn answering(status: &str, body: &str) -> Self {
+        let reply = format!("HTTP/1.0 {status}\r\n\r\n{body}");
+        Self::start(move |_, stream| stream.write_all(reply.as_bytes()))
+    }
+
+    fn requests(&self) -> String {
+        self.requests.lock().unwrap().join("\n")
+    }
+}
+
+/// Returns all output of `diagnose` for the fleet, which must end with "unknown".
+fn failure(args: &[&str]) -> String {
+    let output = etcdtop(&["diagnose", "--all-contexts"]).args(args).output().unwrap();
+    let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    assert_eq!(output.status.code(), Some(3), "{text}");
+    assert!(!text.contains(|c| c != '\n' && is_dangerous(c)) && !text.contains("s3cret"), "{text}");
+    text
+}
+
+fn secret_file() -> tempfile::NamedTempFile {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, "s3cret\n").unwrap();
+    file
+}
+
+#[test]
+fn each_failure_has_one_line() {
+    let series =
+        |labels: &str| format!(r#"{{"data":{{"result":[{{"metric":{{{labels}}},"value":[1,"1"]}}]}}}}"#);
+    let many = (0..21_000).map(|i| format!(r#"{{"metric":{{"job":"{i}","instance":"a"}},"value":[1,"1"]}}"#));
+    let many = format!(r#"{{"data":{{"result":[{}]}}}}"#, many.collect::<Vec<_>>().join(","));
+    for (status, body, line) in [
+        ("200 OK", EMPTY, "has no samples of etcd_server_has_leader"),
+        ("200 OK", "<html>Grafana</html>", "does not answer like Prometheus"),
+        ("200 OK", &EMPTY[..40], "does not answer like Prometheus"),
+        ("200 OK", &series(r#""job":"etcd""#), "have no label instance"),
+        ("200 OK", &series(&format!(r#""job":"{}""#, "x".repeat(100_000))), "a series that is too large"),
+        ("200 OK", &many, "more clusters than etcdtop can show"),
+        ("401 Unauthorized", "", "refuses access (401 Unauthorized): check --prometheus-token-file"),
+        ("404 Not Found", "", "has no /api/v1/query"),
+        ("422 Bad", r#"{"error":"too many\nsamples \u001b[2J"}"#, r"too many\nsamples \x1b[2J"),
+    ] {
+        let text = failure(&["--prometheus", &ScriptedServer::answering(status, body).url]);
+        assert!(text.contains(line) && text.len() < 600, "{line}: {text}");
+    }
+    let endless = ScriptedServer::start(|_, stream| {
+        stream.write_all(b"HTTP/1.0 200 OK\r\n\r\n")?;
+        loop {
+            stream.write_all(&vec![b' '; 1 << 20])?;
+        }
+    });
+    assert!(failure(&["--prometheus", &endless.url]).contains("more than 16 MiB"));
+    assert!(
+        failure(&["--prometheus", "http://127.0.0.1:1"]).contains("check --prometheus, and that it runs")
+    );
+}
+
+#[test]
+fn credentials_are_sent_and_follow_no_redirect_to_another_server() {
+    let (file, other) = (secret_file(), ScriptedServer::answering("200 OK", EMPTY));
+    let file = file.path().to_str().unwrap();
+    let to = other.url.clone();
+    let server = ScriptedServer::start(move |head, stream| {
+        let to = if head.starts_with("get /moved/") { &to } else { "/moved/" };
+        write!(stream, "HTTP/1.0 307 Moved\r\nLocation: {to}\r\n\r\n")
+    });
+    let url = format!("{}/prometheus/", server.url);
+    let text =
+        failure(&["--prometheus", &url, "--prometheus-token-file", file, "--prometheus-tenant", "team-a"]);
+    assert!(text.contains(&format!("redirects to {}", other.url)), "{text}");
+    failure(&["--prometheus", &url, "--prometheus-user", "me", "--prometheus-password-file", file]);
+    let requests = server.requests();
+    let expected = [
+        "get /prometheus/api/v1/query?",
+        "get /moved/",
+        "bearer s3cret\n",
+        "x-scope-orgid: team-a",
+        "basic bwu6cznjcmv0",
+    ];
+    assert!(expected.iter().all(|part| requests.contains(part)), "{requests}");
+    assert_eq!(other.requests(), "");
+    let text = failure(&["--prometheus", "http://192.0.2.1:9090", "--prometheus-token-file", file]);
+    assert!(text.contains("not sent in clear text"), "{text}");
+    assert!(
+        failure(&["--prometheus", "http://me:s3cret@127.0.0.1:1"]).contains("instead of a user in the URL")
+    );
+}
+
+#[test]
+fn credentials_of_the_config_file_go_only_to_its_prometheus() {
+    let (token, config) = (secret_file(), tempfile::NamedTempFile::new().unwrap());
+    let [own, other] = [(); 2].map(|()| ScriptedServer::answering("200 OK", EMPTY));
+    let top =
+        format!("prometheus = \"{}\"\nprometheus_token_file = \"{}\"\n", own.url, token.path().display());
+    let context = format!("[contexts.a]\nendpoints = [\"a:2379\"]\nprometheus = \"{}\"\n", other.url);
+    std::fs::write(&config, top + &context).unwrap();
+    for args in [&["--context", "a"][..], &["--prometheus", &other.url], &[]] {
+        let mut command =
+            etcdtop(&["replay", "--from", "-1h", "--summary", "--config", config.path().to_str().unwrap()]);
+        assert!(
+            String::from_utf8_lossy(&command.args(args).output().unwrap().stderr).contains("has no samples")
+        );
+    }
+    assert!(
+        own.requests().contains("s3cret")
+            && other.requests().contains("get /")
+            && !other.requests().contains("s3cret")
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn certificate_of_the_server_is_verified() {
+    let (certs, foreign) = (TestCerts::new(), TestCerts::new());
+    let acceptor = acceptor(&certs.issue("server", &["localhost"], 2099));
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("https://localhost:{}", listener.local_addr().unwrap().port());
+    let plain = ScriptedServer::answering("200 OK", EMPTY).url.replace("http://", "");
+    tokio::spawn(async move {
+        while let Ok((stream, _)) = listener.accept().await {
+            let (acceptor, plain) = (acceptor.clone(), plain.clone());
+            tokio::spawn(async move {
+                let (mut tls, mut plain) =
+                    (acceptor.accept(stream).await?, tokio::net::TcpStream::connect(plain).await?);
+                tokio::io::copy_bidirectional(&mut tls, &mut plain).await
+            });
+        }
+    });
+    let with =
+        |ca: &std::path::Path| failure(&["--prometheus", &url, "--prometheus-cacert", ca.to_str().unwrap()]);
+    assert!(with(&certs.ca()).contains("has no samples"));
+    assert!(with(&foreign.ca()).contains("check --prometheus-cacert"));
+    assert!(with("/no/such".as_ref()).contains("cannot read --prometheus-cacert /no/such"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn dashboard_and_contexts_work_while_prometheus_hangs_or_is_down() {
+    let endpoints = TestCluster::shared_single().await.endpoints_text();
+    // The kernel accepts the connections, and nothing answers.
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let hung = format!("http://{}", listener.local_addr().unwrap());
+    for (url, lines) in
+        [(&*hung, ["is slow", "did not answer"]), ("http://127.0.0.1:1", ["cannot be read"; 2])]
+    {
+        let mut dashboard = Pty::etcdtop(160, 40, &["--endpoints", &endpoints, "--prometheus", url]);
+        dashboard.wait_until("the line", |screen| {
+            lines.iter().any(|line| screen.contains(line)) && screen.contains("★ leader")
+        });
+        dashboard.open_plan("s", "Save a snapshot");
+    }
+    let config = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(
+        &config,
+        format!("prometheus = \"{hung}\"\n[contexts.prod]\nendpoints = [\"{endpoints}\"]\n"),
+    )
+    .unwrap();
+    let mut fleet = Pty::etcdtop(120, 40, &["--all-contexts", "--config", config.path().to_str().unwrap()]);
+    fleet.wait_until("the context", |screen| screen.contains("1/1") && screen.contains(&hung));
+    fleet.keys("q");
+    assert!(fleet.exit().success());
+}

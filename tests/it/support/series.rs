@@ -1,0 +1,154 @@
+//! Generated metrics of etcd, and real servers that store them. The benchmark uses this file too.
+
+use std::fmt::Write as _;
+use std::io::{Read, Write};
+use std::net::TcpStream;
+use std::path::Path;
+use std::process::Command;
+
+use etcdtop::lab::{LabPrometheus, find_tool, free_ports};
+use tempfile::TempDir;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ServerKind {
+    Prometheus,
+    VictoriaMetrics,
+}
+
+/// The server stops before its directory is removed.
+pub struct MetricsServer {
+    pub server: LabPrometheus,
+    _directory: TempDir,
+}
+
+/// These are the values of one scrape.
+#[derive(Clone, Debug)]
+#[allow(clippy::struct_excessive_bools)] // independent metrics
+pub struct MemberMetrics {
+    pub id: u64,
+    pub is_up: bool,
+    pub has_leader: bool,
+    pub is_leader: bool,
+    pub db_size: u64,
+    pub revision: u64,
+    /// Each peer has its id, and whether the member is connected to it.
+    pub peers: Vec<(u64, bool)>,
+}
+
+impl MemberMetrics {
+    /// Returns a member of a healthy cluster with these ids. The first one leads.
+    pub fn healthy(ids: &[u64], index: usize) -> Self {
+        let peers = ids.iter().filter(|id| **id != ids[index]).map(|id| (*id, true)).collect();
+        Self {
+            id: ids[index],
+            is_up: true,
+            has_leader: true,
+            is_leader: index == 0,
+            db_size: 100 << 20,
+            revision: 7,
+            peers,
+        }
+    }
+}
+
+/// These are samples in the text format, oldest first.
+#[derive(Default)]
+pub struct GeneratedSeries(String);
+
+impl GeneratedSeries {
+    /// Adds a scrape of the target with these labels, at a time in seconds.
+    pub fn add(&mut self, at: i64, labels: &str, member: &MemberMetrics) {
+        let mut add = |name: &str, own: &str, value: u64| {
+            writeln!(self.0, "{name}{{{own}{labels}}} {value} {at}").unwrap();
+        };
+        add("up", "", member.is_up.into());
+        if !member.is_up {
+            return;
+        }
+        add("etcd_server_has_leader", "", member.has_leader.into());
+        add("etcd_server_is_leader", "", member.is_leader.into());
+        add("etcd_server_is_learner", "", 0);
+        add("etcd_server_id", &format!("server_id=\"{:x}\",", member.id), 1);
+        add("etcd_server_version", "server_version=\"3.7.3\",", 1);
+        add("etcd_server_quota_backend_bytes", "", 2 << 30);
+        add("etcd_mvcc_db_total_size_in_bytes", "", member.db_size);
+        add("etcd_mvcc_db_total_size_in_use_in_bytes", "", member.db_size / 10 * 9);
+        add("etcd_debugging_mvcc_current_revision", "", member.revision);
+        add("etcd_mvcc_put_total", "", member.revision);
+        for (peer, is_connected) in &member.peers {
+            let ids = format!("Local=\"{:x}\",Remote=\"{peer:x}\",", member.id);
+            add("etcd_network_active_peers", &ids, (*is_connected).into());
+            if !is_connected {
+                add("etcd_network_peer_sent_failures_total", &format!("To=\"{peer:x}\","), at.unsigned_abs());
+            }
+        }
+    }
+
+    /// Adds a series that [`Self::add`] does not write.
+    pub fn add_other(&mut self, at: i64, series: &str, value: u64) {
+        writeln!(self.0, "{series} {value} {at}").unwrap();
+    }
+}
+
+impl MetricsServer {
+    /// Starts a server with these samples. `config` is its scrape configuration, and `args` are further flags.
+    pub async fn start(
+        kind: ServerKind,
+        series: &GeneratedSeries,
+        config: &str,
+        args: &[String],
+        launcher: &Path,
+    ) -> Self {
+        let directory = tempfile::tempdir().unwrap();
+        let path = |name: &str| directory.path().join(name).display().to_string();
+        std::fs::write(path("config"), config).unwrap();
+        let port = free_ports(1).unwrap()[0];
+        let (name, own) = match kind {
+            ServerKind::Prometheus => {
+                if !series.0.is_empty() {
+                    std::fs::write(path("series"), format!("{}# EOF\n", series.0)).unwrap();
+                    let mut promtool = Command::new(find_tool("promtool").unwrap());
+                    promtool.args(["tsdb", "create-blocks-from", "--max-block-duration=200h", "openmetrics"]);
+                    let output = promtool.args([path("series"), path("data")]).output().unwrap();
+                    assert!(output.status.success(), "{output:?}");
+                }
+                let (config, data) = (format!("--config.file={}", path("config")), path("data"));
+                let own = [
+                    config,
+                    format!("--storage.tsdb.path={data}"),
+                    format!("--web.listen-address=127.0.0.1:{port}"),
+                ];
+                ("prometheus", own)
+            }
+            ServerKind::VictoriaMetrics => {
+                let (config, data) = (format!("-promscrape.config={}", path("config")), path("data"));
+                (
+                    "victoria-metrics",
+                    [config, format!("-storageDataPath={data}"), format!("-httpListenAddr=127.0.0.1:{port}")],
+                )
+            }
+        };
+        let (program, args) = (find_tool(name).unwrap(), [&own, args].concat());
+        let server =
+            LabPrometheus::run(&program, &args, port, directory.path(), Some(launcher)).await.unwrap();
+        if kind == ServerKind::VictoriaMetrics && !series.0.is_empty() {
+            // It reads times in milliseconds.
+            post(port, "/api/v1/import/prometheus", &series.0.replace('\n', "000\n"));
+            post(port, "/internal/force_flush", "");
+        }
+        Self { server, _directory: directory }
+    }
+
+    pub fn url(&self) -> &str {
+        self.server.url()
+    }
+}
+
+fn post(port: u16, path: &str, body: &str) {
+    let mut stream = TcpStream::connect(("127.0.0.1", port)).unwrap();
+    let head = format!("POST {path} HTTP/1.0\r\nContent-Length: {}\r\n\r\n", body.len());
+    stream.write_all([head.as_str(), body].concat().as_bytes()).unwrap();
+    let mut reply = String::new();
+    stream.read_to_string(&mut reply).unwrap();
+    assert!(reply.starts_with("HTTP/1.0 20"), "{reply}");
+}
