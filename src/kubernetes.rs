@@ -21,7 +21,7 @@ pub use export::{
     split_namespaced_key,
 };
 pub use key_details::KeyDetails;
-pub use manifest::remove_server_fields;
+pub use manifest::{HiddenObjectsError, make_manifest};
 pub use metadata::{DecodedValue, FieldManager, ObjectMetadata, decode};
 pub use object::{DecodedObject, ObjectError, decode_object};
 pub use sample::sample_object;

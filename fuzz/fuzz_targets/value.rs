@@ -6,7 +6,7 @@ use std::io::{BufRead, BufReader};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use etcdtop::kubernetes::{
-    Attribution, KeyDetails, PreviousValue, attribute_write, decode_object, remove_server_fields, to_yaml,
+    Attribution, KeyDetails, PreviousValue, attribute_write, decode_object, make_manifest, to_yaml,
 };
 use etcdtop::model::stored_key::StoredKey;
 use etcdtop::model::text::is_dangerous;
@@ -53,6 +53,8 @@ fuzz_target!(init: write_seeds("value", seeds()), |value: &[u8]| {
         assert!(!yaml.contains(|c| c != '\n' && is_dangerous(c)));
         // kubectl would read what follows as a second object.
         assert!(!yaml.contains("\n---"));
-        remove_server_fields(&mut object.json);
+        if make_manifest(&mut object.json).is_ok() {
+            assert!(object.json.get("items").is_none());
+        }
     }
 });

@@ -13,7 +13,7 @@ use serde_json::Value;
 use super::exit::Exit;
 use super::output::{print, print_json, write_raw_stdout};
 use crate::config::OutputFormat;
-use crate::kubernetes::{DecodedObject, KeyDetails, decode_object, remove_server_fields, to_yaml};
+use crate::kubernetes::{DecodedObject, KeyDetails, decode_object, make_manifest, to_yaml};
 use crate::model::Revision;
 use crate::model::stored_key::StoredKey;
 use crate::model::text::printable_lines;
@@ -100,7 +100,7 @@ impl KeyOutputArgs {
             }
             KeyForm::Metadata => None,
             KeyForm::Value => Some(self.read_value(&details, &stored.value)?),
-            KeyForm::Manifest => Some(to_manifest(&details, self.read_value(&details, &stored.value)?)),
+            KeyForm::Manifest => Some(to_manifest(&details, self.read_value(&details, &stored.value)?)?),
         };
         match value {
             _ if format != OutputFormat::Table => {
@@ -163,7 +163,8 @@ fn is_secret(details: &KeyDetails) -> bool {
     }
 }
 
-fn to_manifest(details: &KeyDetails, mut value: Value) -> Value {
+fn to_manifest(details: &KeyDetails, mut value: Value) -> Result<Value> {
+    make_manifest(&mut value).map_err(|e| eyre!("{}: {e}", details.key))?;
     if let Some(object) = details.object.as_ref().filter(|object| !object.owners.is_empty()) {
         stderr_line!(
             "etcdtop: warning: the object belongs to {}; if its owner was deleted too, remove \
@@ -171,6 +172,5 @@ fn to_manifest(details: &KeyDetails, mut value: Value) -> Value {
             object.owners.iter().take(MAX_NAMES).join(", ")
         );
     }
-    remove_server_fields(&mut value);
-    value
+    Ok(value)
 }

@@ -5,7 +5,7 @@
 
 use serde_json::{Value, json};
 
-use super::manifest::{BIND_COMPLETED, items, remove, remove_server_fields};
+use super::manifest::{BIND_COMPLETED, HiddenObjectsError, items, make_manifest, remove};
 
 /// `kubectl apply` copies an object into an annotation. The API server limits all annotations to this many bytes.
 const MAX_ANNOTATIONS_SIZE: usize = 256 << 10;
@@ -149,7 +149,11 @@ pub struct ObjectExport {
 }
 
 /// For a bound claim, `volume` is the newest state of its volume.
-pub fn export_object(resource: &str, mut object: Value, volume: Option<Value>) -> ObjectExport {
+pub fn export_object(
+    resource: &str,
+    mut object: Value,
+    mut volume: Option<Value>,
+) -> Result<ObjectExport, HiddenObjectsError> {
     let mut notes = Vec::new();
     if object["metadata"]["ownerReferences"].is_array() {
         notes.push(ExportNote::OwnersRemoved);
@@ -170,7 +174,10 @@ pub fn export_object(resource: &str, mut object: Value, volume: Option<Value>) -
         "jobs" => notes.push(ExportNote::Unfinished),
         _ => {}
     }
-    remove_old_state(&mut object);
+    remove_old_state(&mut object)?;
+    if let Some(volume) = &mut volume {
+        remove_old_state(volume)?;
+    }
     if definition_name(resource).is_none() {
         remove(&mut object, "", &["status"]);
     }
@@ -179,7 +186,7 @@ pub fn export_object(resource: &str, mut object: Value, volume: Option<Value>) -
     }
     if resource == "persistentvolumeclaims" && object["spec"]["volumeName"].is_string() {
         match reserve_volume(&object, volume) {
-            Ok(volume) => return ObjectExport { manifests: bind(volume, object), notes },
+            Ok(volume) => return Ok(ObjectExport { manifests: bind(volume, object), notes }),
             Err(note) => {
                 if note == ExportNote::VolumeNotRetained {
                     remove(&mut object, "/spec", &["volumeName"]);
@@ -188,14 +195,15 @@ pub fn export_object(resource: &str, mut object: Value, volume: Option<Value>) -
             }
         }
     }
-    ObjectExport { manifests: vec![object], notes }
+    Ok(ObjectExport { manifests: vec![object], notes })
 }
 
-fn remove_old_state(object: &mut Value) {
-    remove_server_fields(object);
+fn remove_old_state(object: &mut Value) -> Result<(), HiddenObjectsError> {
+    make_manifest(object)?;
     // The garbage collector deletes an object if no owner has the uid in its references.
     remove(object, "/metadata", &["ownerReferences"]);
     remove(object, "/metadata/annotations", &[LAST_APPLIED]);
+    Ok(())
 }
 
 /// Returns the manifest that reserves the volume for the new claim.
@@ -209,7 +217,6 @@ fn reserve_volume(claim: &Value, volume: Option<Value>) -> Result<Value, ExportN
     if volume["spec"]["persistentVolumeReclaimPolicy"] != "Retain" {
         return Err(ExportNote::VolumeNotRetained);
     }
-    remove_old_state(&mut volume);
     remove(&mut volume, "", &["status"]);
     // The volume still exists, with the uid of the old claim. `kubectl apply` removes a field only if it is null.
     volume["spec"]["claimRef"] = json!({

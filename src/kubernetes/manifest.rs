@@ -17,8 +17,33 @@ const SERVER_METADATA: [&str; 8] = [
 /// Kubernetes never binds a claim that has this annotation.
 pub(super) const BIND_COMPLETED: &str = "pv.kubernetes.io/bind-completed";
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("kubectl would create the objects in the field items; check them with --value")]
+pub struct HiddenObjectsError;
+
+/// Turns a stored object into a manifest for kubectl. Text stays as it is.
+///
+/// # Errors
+/// kubectl takes each object with the field `items` for a list. So a user can hide any object, such as a `ClusterRoleBinding`,
+/// in a custom resource, and the administrator would create it.
+pub fn make_manifest(value: &mut Value) -> Result<(), HiddenObjectsError> {
+    let has_items = match &*value {
+        Value::Object(fields) => fields.keys().any(|name| name.eq_ignore_ascii_case("items")),
+        // A custom resource is text if its metadata exceeds the limits of etcdtop. kubectl still reads it.
+        Value::String(text) => {
+            text.contains(r#""apiVersion""#) && text.to_ascii_lowercase().contains(r#""items""#)
+        }
+        _ => false,
+    };
+    if has_items {
+        return Err(HiddenObjectsError);
+    }
+    remove_server_fields(value);
+    Ok(())
+}
+
 /// Keeps the status: a custom resource can have data there, and the API server ignores it for most other kinds.
-pub fn remove_server_fields(object: &mut Value) {
+fn remove_server_fields(object: &mut Value) {
     remove(object, "/metadata", &SERVER_METADATA);
     // With the uid of a deleted claim the volume counts as released, and Kubernetes may delete its data.
     if object["kind"] == "PersistentVolume" {

@@ -4,7 +4,7 @@ use std::io::{BufRead, BufReader};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use etcdtop::kubernetes::{DecodedValue, decode, decode_object, remove_server_fields, to_yaml};
+use etcdtop::kubernetes::{DecodedValue, decode, decode_object, make_manifest, to_yaml};
 use etcdtop::model::text::printable_lines;
 use flate2::read::GzDecoder;
 use itertools::Itertools;
@@ -125,7 +125,7 @@ fn kubectl_reads_each_text_unchanged() {
 fn manifest_has_no_trace_of_the_old_uid() {
     for RealObject { mut json, .. } in readable_objects() {
         let uid = json["metadata"]["uid"].to_string();
-        remove_server_fields(&mut json);
+        make_manifest(&mut json).unwrap();
         assert!(!json.to_string().contains(&uid), "{json}");
     }
 }

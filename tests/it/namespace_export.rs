@@ -251,19 +251,34 @@ async fn objects_of_other_namespaces_and_clusters_are_never_printed() {
     assert_fails(&export(&file, &[NAMESPACE_KEY]), 2, "either a KEY or --namespace");
     assert_fails(&export(&file, &["--raw"]), 2, "only manifests");
 
-    // kubectl takes each object with the field `items` for a list.
-    let list = json!({
-        "apiVersion": "example.com/v1", "kind": "Widget", "metadata": {"namespace": "shop", "name": "list"},
-        "items": [{"apiVersion": "v1", "kind": "Pod", "metadata": {"namespace": "kube-system", "name": "a"}}],
-    });
-    let list_key = "/registry/example.com/widgets/shop/list";
-    put(&shop.cluster, list_key, list.to_string().as_bytes()).await;
-    assert_fails(&export(&shop.save(), &EVERYTHING), 1, "in the field items");
-    shop.etcdctl(&["del", list_key]);
-
     put(&shop.cluster, "/tenant/namespaces/shop", &namespace).await;
     let file = shop.save();
     assert_fails(&export(&file, &EVERYTHING), 1, "(/registry/, /tenant/); choose one with --etcd-prefix");
     assert_eq!(export(&file, &[&EVERYTHING[..], &["--etcd-prefix", "/registry"]].concat()).out, expected);
     assert_fails(&export(&file, &["--etcd-prefix", "/tenant"]), 1, "does not belong to its key");
+}
+
+/// kubectl takes each object with the field `items` for a list.
+#[tokio::test(flavor = "multi_thread")]
+async fn objects_hidden_in_a_custom_resource_are_never_printed_for_kubectl() {
+    let shop = ShopCluster::start().await;
+    let key = "/registry/example.com/widgets/shop/list";
+    // With so many finalizers, etcdtop takes the value for text.
+    for finalizers in [0, 10_001] {
+        let list = json!({
+            "apiVersion": "example.com/v1", "kind": "Widget",
+            "metadata": {"namespace": "shop", "name": "list", "finalizers": vec!["a/b"; finalizers]},
+            "items": [{"apiVersion": "v1", "kind": "Pod", "metadata": {"namespace": "kube-system", "name": "a"}}],
+        });
+        put(&shop.cluster, key, list.to_string().as_bytes()).await;
+        let file = shop.save();
+        assert_fails(&export(&file, &EVERYTHING), 1, "in the field items");
+        assert_fails(
+            &run(&["snapshot", "get", &file, key]),
+            1,
+            "in the field items; check them with --value",
+        );
+        assert_fails(&run(&["snapshot", "get", &file, key, "-o", "json"]), 1, "in the field items");
+        assert!(run(&["snapshot", "get", &file, key, "--value"]).out.contains("kube-system"));
+    }
 }

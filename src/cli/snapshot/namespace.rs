@@ -120,7 +120,13 @@ impl NamespaceExporter<'_> {
             }
             report.add(ExportNote::UnknownFields, entry);
         }
-        let export = export_object(entry.resource, object.json, volume.map(|volume| volume.json));
+        let export = match export_object(entry.resource, object.json, volume.map(|volume| volume.json)) {
+            Ok(export) => export,
+            Err(error) => {
+                report.add_unreadable(error.to_string(), entry);
+                return Ok(Vec::new());
+            }
+        };
         // Only a large object can exceed the size limit of `to_yaml`.
         if export.notes.contains(&ExportNote::TooLarge)
             && let Some(error) = export.manifests.iter().find_map(|manifest| to_yaml(manifest).err())
@@ -157,11 +163,6 @@ impl NamespaceExporter<'_> {
             || is_secret && entry.resource != "secrets"
         {
             return Err("the object does not belong to its key; check it with --value".into());
-        }
-        // A user of the namespace can hide any object there, such as a ClusterRoleBinding, in a custom resource.
-        let mut fields = object.as_object().into_iter().flatten();
-        if fields.any(|(name, _)| name.eq_ignore_ascii_case("items")) {
-            return Err("kubectl would create the objects in the field items; check them with --value".into());
         }
         Ok(())
     }

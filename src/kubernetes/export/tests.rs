@@ -56,7 +56,7 @@ fn pod_keeps_only_a_node_that_its_client_chose() {
             "metadata": {"managedFields": [{"fieldsV1": {"f:spec": fields}}]},
             "spec": {"nodeName": "a", "ephemeralContainers": [{}]},
         });
-        assert_eq!(export_object("pods", pod, None).manifests[0]["spec"], spec);
+        assert_eq!(export_object("pods", pod, None).unwrap().manifests[0]["spec"], spec);
     }
 }
 
@@ -65,7 +65,7 @@ fn volume_of_another_claim_is_not_taken() {
     let claim = json!({"metadata": {"namespace": "shop", "name": "data"}, "spec": {"volumeName": "a"}});
     let holder = json!({"namespace": "other", "name": "data"});
     let volume = json!({"spec": {"persistentVolumeReclaimPolicy": "Retain", "claimRef": holder}});
-    let export = export_object("persistentvolumeclaims", claim.clone(), Some(volume));
+    let export = export_object("persistentvolumeclaims", claim.clone(), Some(volume)).unwrap();
     assert_eq!((export.manifests, export.notes), (vec![claim], vec![ExportNote::VolumeUnavailable]));
 }
 
