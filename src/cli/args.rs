@@ -326,6 +326,9 @@ impl Command {
             Self::Snapshot { command: SnapshotCommand::Save(args) } => {
                 return Some(("snapshot save", args.run.metrics_file.as_deref()?));
             }
+            Self::Snapshot { command: SnapshotCommand::Drill(args) } => {
+                return Some(("snapshot drill", args.metrics_file.as_deref()?));
+            }
             _ => return None,
         };
         Some((command, change.run.metrics_file.as_deref()?))

@@ -103,7 +103,7 @@ pub(super) fn run(global: &GlobalArgs, command: &SnapshotCommand) -> Result<Exit
         SnapshotCommand::Status(SnapshotFile { file }) => verify::run_status(file, format),
         SnapshotCommand::Drill(args) => {
             require_linux("a restore drill", "run it on a Linux host, or use etcdtop snapshot verify")?;
-            drill::run(&args.file(&settings)?, format, args.timeout)
+            drill::run_command(&settings, args, format)
         }
         SnapshotCommand::Copy(args) => copy::run(args, format),
         SnapshotCommand::Inspect(SnapshotFile { file }) => inspect::run(file, format),

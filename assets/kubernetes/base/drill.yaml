@@ -69,6 +69,8 @@ spec:
                 - save
                 - --verify=drill
                 - --timeout=1h
+                # The job etcdtop-snapshot has the same series, so both must use the same file.
+                - --metrics-file=/var/lib/etcdtop/snapshot.prom
                 - --output=json
               securityContext:
                 allowPrivilegeEscalation: false

@@ -63,17 +63,26 @@ pub(in crate::cli) fn write_failed_start(file: &Path, command: &str, context: Op
         // The command has printed this error.
         return;
     }
-    let now = jiff::Timestamp::now().as_second();
     update(file, |before| match before {
-        "" => {
-            let cluster = context.map_or_else(String::new, |name| format!("cluster=\"{}\",", escape(name)));
-            let labels = format!("{cluster}command=\"{}\"", escape(command));
-            let mut metrics = MetricsText { text: String::new(), labels };
-            metrics.add_result(now, exit.number());
-            metrics.text
-        }
-        before => set_failed(before, now, exit.number()),
+        "" => format_result(command, context, exit, before),
+        before => set_failed(before, jiff::Timestamp::now().as_second(), exit.number()),
     });
+}
+
+/// Writes the result of a command that has no plan. Without `cluster`, the label of the old file stays.
+pub(in crate::cli) fn write_result(file: &Path, command: &str, cluster: Option<&str>, exit: Exit) {
+    update(file, |before| format_result(command, cluster, exit, before));
+}
+
+fn format_result(command: &str, cluster: Option<&str>, exit: Exit, before: &str) -> String {
+    let cluster = cluster.map(escape).or_else(|| earlier_cluster_label(before));
+    let cluster = cluster.map_or_else(String::new, |label| format!("cluster=\"{label}\","));
+    let labels = format!("{cluster}command=\"{}\"", escape(command));
+    let mut metrics = MetricsText { text: String::new(), labels };
+    let now = jiff::Timestamp::now().as_second();
+    metrics.add_result(now, exit.number());
+    metrics.add_last_success(now, exit.number(), before);
+    metrics.text
 }
 
 /// Replaces the file atomically, readable for the collector. A problem is only a warning, because the run is over.
@@ -147,6 +156,14 @@ impl MetricsText {
         self.add("etcdtop_run_exit_code", "The exit code of the last run.", exit);
     }
 
+    fn add_last_success(&mut self, finished_at: i64, exit: u8, before: &str) {
+        let series = format!("{LAST_SUCCESS}{{{}}} ", self.labels);
+        let earlier = || before.lines().find_map(|l| l.strip_prefix(&series)?.trim().parse().ok());
+        if let Some(at) = if exit == 0 { Some(finished_at) } else { earlier() } {
+            self.add(LAST_SUCCESS, "When the command last succeeded.", at);
+        }
+    }
+
     fn add_steps(&mut self, report: &RunReport<'_>) {
         let states = ["done", "failed", "unknown", "skipped", "not_needed", "not_started"];
         let mut counts: BTreeMap<&str, usize> = states.into_iter().map(|state| (state, 0)).collect();
@@ -216,25 +233,24 @@ fn cluster_label(report: &RunReport<'_>, before: &str) -> String {
     if let Some(id) = report.cluster_id {
         return id.to_string();
     }
-    let earlier = before.lines().find_map(|line| {
+    earlier_cluster_label(before).unwrap_or_else(|| escape(report.cluster))
+}
+
+fn earlier_cluster_label(before: &str) -> Option<String> {
+    before.lines().find_map(|line| {
         let labels = line.strip_prefix("etcdtop_run_timestamp_seconds{cluster=\"")?;
         labels.split_once("\",command=").map(|(cluster, _)| cluster.to_owned())
-    });
-    earlier.unwrap_or_else(|| escape(report.cluster))
+    })
 }
 
 fn format_metrics(report: &RunReport<'_>, newest: &NewestSnapshot, before: &str) -> String {
     let labels =
         format!("cluster=\"{}\",command=\"{}\"", cluster_label(report, before), escape(report.command));
-    let last_success = format!("{LAST_SUCCESS}{{{labels}}} ");
     let mut metrics = MetricsText { text: String::new(), labels };
     let finished_at = report.finished_at.as_second();
     metrics.add_result(finished_at, report.exit);
     metrics.add("etcdtop_run_duration_seconds", "How long the last run took.", report.seconds);
-    let earlier = || before.lines().find_map(|l| l.strip_prefix(&last_success)?.trim().parse().ok());
-    if let Some(at) = if report.exit == 0 { Some(finished_at) } else { earlier() } {
-        metrics.add(LAST_SUCCESS, "When the command last succeeded.", at);
-    }
+    metrics.add_last_success(finished_at, report.exit, before);
     metrics.add_steps(report);
     match newest {
         NewestSnapshot::Saved(saved) => metrics.add_snapshot(Some(saved)),

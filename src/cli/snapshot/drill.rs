@@ -12,6 +12,7 @@ use tokio::task::spawn_blocking;
 
 use super::verify::{print_damages, verify_and_store};
 use crate::cli::exit::Exit;
+use crate::cli::headless::metrics;
 use crate::cli::output::{format_revision, print_json};
 use crate::cli::runtime::{
     Interruption, deadline_after, run_async, unless_interrupted, wait_for_end_without_suspend,
@@ -30,12 +31,15 @@ pub struct DrillArgs {
     path: Option<PathBuf>,
     /// Fail after this time
     #[arg(long, value_name = "DURATION", value_parser = parse_positive_duration)]
-    pub(super) timeout: Option<Duration>,
+    timeout: Option<Duration>,
+    /// Write the result into this file, for the textfile collector of Prometheus' node exporter
+    #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
+    pub(in crate::cli) metrics_file: Option<PathBuf>,
 }
 
 impl DrillArgs {
     /// The newest snapshot is used even if it is damaged: the drill of an older one would hide that.
-    pub(super) fn file(&self, settings: &Settings) -> Result<PathBuf> {
+    fn file(&self, settings: &Settings) -> Result<PathBuf> {
         let directory = match &self.path {
             Some(file) if !file.is_dir() => return Ok(file.clone()),
             directory => directory.clone().unwrap_or_else(|| snapshot_dir(settings)),
@@ -43,6 +47,28 @@ impl DrillArgs {
         let missing = format!("no snapshot in {}", directory.display());
         let newest = list(&directory).map_err(|e| eyre!("{missing}: {e}"))?.snapshots.into_iter().next();
         Ok(newest.ok_or_else(|| eyre!("{missing}: save one, or name another directory"))?.path)
+    }
+}
+
+pub(super) fn run_command(settings: &Settings, args: &DrillArgs, format: OutputFormat) -> Result<Exit> {
+    let file = args.file(settings);
+    let cluster = cluster_label(settings, file.as_deref().ok());
+    let result = file.and_then(|file| run(&file, format, args.timeout));
+    if let Some(metrics_file) = &args.metrics_file {
+        let exit = result.as_ref().map_or(Exit::Failed, |exit| *exit);
+        metrics::write_result(metrics_file, "snapshot drill", cluster.as_deref(), exit);
+    }
+    result
+}
+
+/// Returns the label that `snapshot save` has used. The snapshot can be of another cluster than the context.
+fn cluster_label(settings: &Settings, file: Option<&Path>) -> Option<String> {
+    let context = settings.context.as_ref().map(|context| context.value.clone());
+    match file.and_then(SnapshotMetadata::read_valid) {
+        Some(metadata) if context.is_none() || metadata.cluster_name != context => {
+            metadata.cluster_id.map(|id| id.to_string())
+        }
+        _ => context,
     }
 }
 

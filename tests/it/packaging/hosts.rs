@@ -143,6 +143,8 @@ async fn drill_jobs_run_with_only_etcd_and_etcdutl() {
     host.write_file("/var/lib/etcdtop/snapshots/a.db", snapshot, 0o600, 0);
     let missing = service(&host, "etcdtop-drill.service", &[]);
     assert!(missing.code == 1 && missing.err.contains("/usr/local/bin"), "{}", missing.all());
+    let metrics = |file: &str| std::fs::read_to_string(host.path("/var/lib/etcdtop").join(file)).unwrap();
+    assert!(metrics("drill.prom").contains("etcdtop_run_success{command=\"snapshot drill\"} 0"));
     let binaries = binaries(NEWEST);
     std::fs::create_dir_all(host.path("/usr/local/bin")).unwrap();
     for program in [binaries.etcd, binaries.etcdutl.unwrap()] {
@@ -150,6 +152,7 @@ async fn drill_jobs_run_with_only_etcd_and_etcdutl() {
     }
     let timer = service(&host, "etcdtop-drill.service", &[]);
     assert!(timer.code == 0 && timer.err.contains("started from it"), "{}", timer.all());
+    assert!(metrics("drill.prom").contains("etcdtop_run_success{command=\"snapshot drill\"} 1"));
 
     // A pod has the environment of its image, and cannot use /tmp.
     std::fs::remove_dir(host.path("/tmp")).unwrap();
@@ -163,6 +166,7 @@ async fn drill_jobs_run_with_only_etcd_and_etcdutl() {
     line.extend(args.iter().map(String::as_str));
     let job = host.run(&start, &line);
     assert!(job.code == 0 && json(&job)["verified"] == "drill", "{}", job.all());
+    assert!(metrics("snapshot.prom").contains("how=\"drill\"} 1"));
 }
 
 /// For each distribution: the directory with the certificates, the names of CA, certificate and key, and the user id of their owner.
