@@ -60,7 +60,7 @@ test-faults: rust ## run 200 random sequences of operations and faults on real c
 	@FAULT_SEEDS=$(or $(SEEDS),1-200) $(CARGO) test --locked --test it -- --ignored --nocapture random_faults::sequences
 
 test-kubernetes: dist ## run the tests on a real kubeadm control plane; needs Debian, root, cgroup v1 and 35 minutes
-	@scripts/fetch-tools etcd-3.6
+	@scripts/fetch-tools etcd-3.6 prometheus
 	@scripts/fetch-hosts-tools kubernetes
 	@$(CARGO) test --locked --test hosts -- --ignored --test-threads=1 kubernetes::
 

@@ -2,6 +2,7 @@
 
 mod laptop;
 mod namespace;
+mod prometheus;
 mod writers;
 
 use serde_json::Value;
@@ -70,6 +71,12 @@ fn real_clients_are_named_only_on_evidence() {
 #[ignore = "needs Kubernetes: make test-kubernetes"]
 fn deleted_namespace_comes_back_with_its_data() {
     namespace::check_deleted_namespace(&ControlPlane::start(3).nodes);
+}
+
+#[test]
+#[ignore = "needs Kubernetes: make test-kubernetes"]
+fn prometheus_scrapes_each_member_and_keeps_a_stopped_one() {
+    prometheus::check_scrape(&ControlPlane::start(3).nodes);
 }
 
 /// Follows the comment in `assets/kubernetes/secret/kustomization.yaml`.
