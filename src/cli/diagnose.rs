@@ -141,6 +141,11 @@ pub(super) fn run(global: &GlobalArgs, args: &DiagnoseArgs) -> Result<Exit> {
     let settings = settings(global)?;
     let keys = keymap(&settings)?;
     warn(&settings);
+    if global.prometheus.as_ref().is_some_and(|url| !url.is_empty()) {
+        stderr_line!(
+            "etcdtop: diagnose connects to one cluster and does not use --prometheus; for its fleet, add --all-contexts"
+        );
+    }
     if let Some(file) = &args.bundle {
         bundle::check(file)?;
     }

@@ -76,7 +76,7 @@ pub(super) fn run(global: &GlobalArgs, args: &ReplayArgs) -> Result<Exit> {
 fn open(global: &GlobalArgs, args: &ReplayArgs) -> Result<(Settings, Recording)> {
     if global.prometheus.as_ref().is_some_and(|url| !url.is_empty()) {
         return Err(usage_error!(
-            "a replay from Prometheus needs --from TIME, such as --from -1h, and no FILE"
+            "a replay from Prometheus needs a time instead of a file, such as --from -1h"
         ));
     }
     if let Some(flag) = global.cluster_flag() {

@@ -269,10 +269,10 @@ impl SettingsReader<'_> {
         let (cert, key) = (self.path("prometheus_cert")?, self.path("prometheus_key")?);
         let Some(Sourced { value: Some(url), origin }) = url else { return Ok(None) };
         for (given, needed, text) in [
-            (cert.is_some(), key.is_some(), "prometheus_cert needs prometheus_key"),
-            (key.is_some(), cert.is_some(), "prometheus_key needs prometheus_cert"),
-            (user.is_some(), password_file.is_some(), "prometheus_user needs prometheus_password_file"),
-            (password_file.is_some(), user.is_some(), "prometheus_password_file needs prometheus_user"),
+            (cert.is_some(), key.is_some(), "--prometheus-cert needs --prometheus-key"),
+            (key.is_some(), cert.is_some(), "--prometheus-key needs --prometheus-cert"),
+            (user.is_some(), password_file.is_some(), "--prometheus-user needs --prometheus-password-file"),
+            (password_file.is_some(), user.is_some(), "--prometheus-password-file needs --prometheus-user"),
         ] {
             if given && !needed {
                 return Err(ConfigError(format!("{text}: set both, or none")));

@@ -106,7 +106,7 @@ fn out_of_reach(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
         }
     };
     if input.view.is_from_prometheus {
-        let problem = "connected to its peers, but Prometheus has no metrics of it";
+        let problem = "no metrics in Prometheus, although running";
         return report(Some(true), Severity::Warning, problem, "check its target in Prometheus");
     }
     let problem = "running, but not reachable from this host";

@@ -166,7 +166,7 @@ fn unreachable(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     }
     if input.view.is_from_prometheus {
         let next = "connect to the cluster: etcd may be down, or only out of reach for Prometheus";
-        found.add(Severity::Critical, None, "unreachable: Prometheus can scrape no voter".into(), next);
+        found.add(Severity::Critical, None, "unreachable: Prometheus cannot scrape any voter".into(), next);
         return;
     }
     if let Some((line, next)) =

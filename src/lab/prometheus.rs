@@ -41,7 +41,7 @@ pub fn find_tool(name: &str) -> Result<PathBuf, LabError> {
 }
 
 impl LabPrometheus {
-    /// Starts Prometheus on loopback, with its files below `directory`. The members get the instances `m1`, `m2` and so on.
+    /// Starts Prometheus on loopback, with its files below `directory`. The label `pod` has the names `m1`, `m2` and so on.
     pub async fn start(
         endpoints: &[Endpoint],
         access: &ConnectionOptions,
@@ -50,7 +50,7 @@ impl LabPrometheus {
     ) -> Result<Self, LabError> {
         let target = |(number, endpoint): (u8, &Endpoint)| {
             let address = endpoint.raw().split_once("://").map_or(endpoint.raw(), |(_, address)| address);
-            json!({ "targets": [address], "labels": { "instance": format!("m{number}"), "cluster": "lab" } })
+            json!({ "targets": [address], "labels": { "pod": format!("m{number}"), "cluster": "lab" } })
         };
         let is_tls = endpoints.iter().any(|endpoint| endpoint.transport() == Transport::Tls);
         let tls = &access.tls;

@@ -66,7 +66,7 @@ pub struct ClusterView {
     pub conflicts: Vec<Conflict>,
     /// A responding member refused to return the member list for this reason.
     pub list_refused: Option<UntrustedText>,
-    /// The view is made of metrics that Prometheus has scraped. It has no cluster id, term and ping, and its alarms are inferred.
+    /// The view is made of metrics that Prometheus has scraped. It has no cluster id, term and ping, and its alarms are estimated.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_from_prometheus: bool,
     /// A printed command reaches this cluster with these flags. Recordings do not store them.
@@ -318,7 +318,7 @@ impl ClusterView {
     /// Returns what an empty list of alarms means. Without a quorum, a member may not know the newest alarms.
     pub(crate) fn describe_no_alarms(&self) -> &'static str {
         if self.is_from_prometheus && self.responding().next().is_some() {
-            "not in the metrics, and no sign of one"
+            "probably none: Prometheus cannot see alarms"
         } else if self.is_gap() {
             "unknown: no data"
         } else if self.responding().next().is_none() {

@@ -114,7 +114,7 @@ const MAX_RESPONSE_AGE: Duration = Duration::from_secs(3);
 /// This covers a scrape interval of 1 min, the 30 s that `VictoriaMetrics` waits, and the time until the next query.
 const MAX_SCRAPE_AGE: Duration = Duration::from_secs(150);
 /// A row from Prometheus says nothing about these.
-pub(crate) const NOT_IN_METRICS: &str = "hung calls, latency, lag, different data, certificates, snapshots";
+pub(crate) const NOT_IN_METRICS: &str = "latency, lag, hashes of the data, certificates, snapshots";
 
 impl ClusterSummary {
     pub fn new(view: &ClusterView, advice: Option<(String, String)>) -> Self {

@@ -209,7 +209,9 @@ impl ClusterHistory {
             if let (Some(id), Some(sample), Some(at)) = (m.id, &m.metrics, m.metrics_at) {
                 let at = self.on_this_clock(at, view.at);
                 let serves = |peer| view.member(peer).is_some_and(|p| p.state.is_responding());
-                self.scrapes.entry(id).or_default().push(at, sample, serves);
+                let scrapes = self.scrapes.entry(id).or_default();
+                scrapes.is_irregular = view.is_from_prometheus;
+                scrapes.push(at, sample, serves);
             }
             if let Some((id, sample)) = m.id.zip(Sample::from_member(view, m)) {
                 let at = self.on_this_clock(sample.at, view.at);

@@ -44,6 +44,8 @@ pub struct ScrapeHistory {
     kept: Vec<Scrape>,
     points: Vec<LatencyPoint>,
     compact_revision: Option<CompactRevisionState>,
+    /// The scrapes are from Prometheus. Their distance changes between seconds and hours.
+    pub(super) is_irregular: bool,
 }
 
 /// This follows the compact revision of a member over time.
@@ -93,7 +95,8 @@ impl ScrapeHistory {
         }
         self.kept.push(Scrape { at, sample: Arc::clone(sample) });
         self.merge_old_points(at);
-        self.kept.retain(|s| time_between(s.at, at) <= SCRAPES_SPAN);
+        let previous = self.kept.iter().rev().nth(1).map(|s| s.at).filter(|_| self.is_irregular);
+        self.kept.retain(|s| time_between(s.at, at) <= SCRAPES_SPAN || Some(s.at) == previous);
         let mut i = 1;
         while i + 1 < self.kept.len() {
             let (before, this, after) = (&self.kept[i - 1], &self.kept[i], &self.kept[i + 1]);
@@ -133,9 +136,14 @@ impl ScrapeHistory {
 
     /// Returns the scrapes within `window` before `now`, or `None` with fewer than two or if the last one is old.
     pub fn window(&self, now: Timestamp, window: Duration) -> Option<ScrapeWindow<'_>> {
+        let first_within =
+            |window| self.kept.iter().position(|s| s.at > now || time_between(s.at, now) < window);
         // With a long scrape interval, a short window would contain too few scrapes.
-        let window = window.max(self.interval() * 5 / 2);
-        let first = self.kept.iter().position(|s| s.at > now || time_between(s.at, now) < window)?;
+        let first = if self.is_irregular {
+            first_within(window).unwrap_or(usize::MAX).min(self.kept.len().saturating_sub(2))
+        } else {
+            first_within(window.max(self.interval() * 5 / 2))?
+        };
         let scrapes = &self.kept[first..];
         let is_current =
             scrapes.last().is_some_and(|s| now.duration_since(s.at).unsigned_abs() < self.max_age());
@@ -308,6 +316,22 @@ mod tests {
         let window = seldom.window(at(4 * 60 + 55), Duration::from_secs(60)).unwrap();
         assert_eq!(window.increase(|s| s.proposals_failed), Some(1));
         assert!(scrapes([(0, failed(1))]).window(at(0), MIXIN_WINDOW).is_none(), "one scrape is no rate");
+    }
+
+    #[test]
+    fn window_of_irregular_scrapes_has_the_last_two_and_no_older_ones() {
+        let mut s = ScrapeHistory { is_irregular: true, ..ScrapeHistory::default() };
+        for (second, total, increase) in
+            [(0, 0, None), (15, 9, Some(9)), (315, 9, Some(0)), (3_915, 12, Some(3))]
+        {
+            s.push(at(second), &failed(total), |_| true);
+            let window = s.window(at(second), Duration::from_secs(25));
+            assert_eq!(
+                window.and_then(|window| window.increase(|s| s.proposals_failed)),
+                increase,
+                "{second}"
+            );
+        }
     }
 
     #[test]

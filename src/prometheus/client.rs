@@ -96,7 +96,9 @@ impl PrometheusClient {
 
     /// Returns the first warning of the server, such as that of Thanos about a partial response.
     pub(super) fn warning(&self) -> Option<String> {
-        self.warning.get().map(|text| format!("data may be missing, because Prometheus warns: {text}"))
+        self.warning
+            .get()
+            .map(|text| format!("Prometheus warns ({text}), so data may be missing: check its stores"))
     }
 
     /// Evaluates a query at one time, or else now, and calls `each` for every series.
@@ -184,10 +186,9 @@ impl PrometheusClient {
                 "refuses access ({status}): check --prometheus-token-file, --prometheus-user and --prometheus-tenant"
             ),
             StatusCode::NOT_FOUND => {
-                "has no /api/v1/query: add the path before it to --prometheus, such as /prometheus for Mimir"
-                    .into()
+                "has no /api/v1/query: the URL must end before /api/v1, usually with the port, and for Mimir with /prometheus".into()
             }
-            _ => format!("answers {status}: {}", read_error(&body)),
+            _ => format!("answers {status} ({}): check its log", read_error(&body)),
         }))
     }
 }
@@ -213,10 +214,12 @@ fn describe_failure(error: &reqwest::Error) -> String {
         return format!("did not answer within {}: check its load, and the network", age(TIMEOUT));
     }
     let cause = cause(error);
+    let cause = cause.split(" (os error").next().unwrap_or_default();
     let remedy = match cause.to_lowercase() {
         _ if error.is_builder() => "a token and a tenant must be one line of ASCII",
+        text if text.contains("invalidcontenttype") => "this port has no TLS, so use http://",
         text if text.contains("certificate") => "check --prometheus-cacert and --prometheus-cert",
-        _ => "check --prometheus, and that it runs",
+        _ => "check the URL, and that Prometheus runs",
     };
     format!("cannot be read ({cause}): {remedy}")
 }

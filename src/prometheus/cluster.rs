@@ -52,6 +52,12 @@ pub(super) fn member_name(pod: &str, instance: &str) -> String {
     shortened(if pod.is_empty() { instance } else { pod }, 100)
 }
 
+/// Returns whether two targets, each with its pod and instance, are ports of the same pod or host.
+pub(super) fn is_same_host([pod, instance]: [&str; 2], [other_pod, other_instance]: [&str; 2]) -> bool {
+    let host = |instance: &str| instance.rsplit_once(':').map(|(host, _)| host.to_owned());
+    !pod.is_empty() && pod == other_pod || host(instance).is_some_and(|own| Some(own) == host(other_instance))
+}
+
 pub(super) fn parse_id(text: &str) -> Option<MemberId> {
     MemberId::non_zero(u64::from_str_radix(text, 16).ok()?)
 }
@@ -71,9 +77,8 @@ pub(super) fn clusters<'a>(
         if name.is_empty() {
             name = values.iter().find(|value| !value.is_empty()).map_or_else(|| "etcd".into(), Clone::clone);
         }
-        // A label that no cluster has would only make the selector longer.
-        let needed = labels().filter(|((_, value), differs)| **differs || !value.is_empty());
-        let matchers = needed.map(|((label, value), _)| format!("{label}={}", literal(value)));
+        // An empty value is needed too: another cluster may differ only in that label.
+        let matchers = labels().map(|((label, value), _)| format!("{label}={}", literal(value)));
         let selector =
             settings.selector.iter().map(|own| own.value.clone()).chain(matchers).unique().join(",");
         ScrapedCluster::new(printable(&shortened(&name, 100)).into_owned(), selector)

@@ -13,7 +13,7 @@ impl PrometheusError {
     }
 
     pub(super) fn no_instance() -> Self {
-        Self("the series of etcd in Prometheus have no label instance: add one that names the member".into())
+        Self("series of etcd in Prometheus have no label instance and are not used: add one that names the member".into())
     }
 }
 

@@ -11,6 +11,7 @@ use crate::model::{
 };
 
 const SCRAPE_FAILS: &str = "Prometheus cannot scrape it";
+const ONLY_METRICS_MISSING: &str = "it runs, but Prometheus has no metrics of it";
 const NOT_SCRAPED: &str = "Prometheus has no samples of it";
 
 /// This is one successful scrape of a member.
@@ -30,6 +31,8 @@ pub(super) struct TargetSample {
     pub(super) data_loss_calls: u64,
     /// `etcd_network_known_peers` (from 3.6 on) says for each id whether it is in the member list.
     pub(super) known_peers: Vec<(MemberId, bool)>,
+    /// This is `etcd_network_peer_received_bytes_total` by its label `From`.
+    pub(super) received_bytes: Vec<(MemberId, u64)>,
 }
 
 impl TargetSample {
@@ -84,7 +87,7 @@ pub(super) fn responding(
     }
 }
 
-/// Returns the row of a member without current metrics. It counts as down, unless another member is connected to it.
+/// Returns the row of a member without current metrics. It counts as down, unless it `has_peers`: see [`is_running`].
 pub(super) fn silent(
     id: Option<MemberId>,
     name: &str,
@@ -92,35 +95,50 @@ pub(super) fn silent(
     is_target: bool,
     has_peers: bool,
 ) -> MemberView {
+    let detail = match (has_peers, is_target) {
+        (true, _) => ONLY_METRICS_MISSING,
+        (false, true) => SCRAPE_FAILS,
+        (false, false) => NOT_SCRAPED,
+    };
     MemberView {
         id,
         name: name.into(),
         listed: true,
         state: if has_peers { MemberState::OutOfReach } else { MemberState::Unreachable },
-        detail: Some(if is_target { SCRAPE_FAILS } else { NOT_SCRAPED }.into()),
+        detail: Some(detail.into()),
         has_peers: Some(has_peers),
         ..MemberView::unknown(at)
     }
 }
 
-/// Adds the members that only their peers report, because service discovery drops a pod or node that is gone. `connected` and
+/// Returns whether a member without metrics still runs. Peers report a connection to a hung member for minutes, so they must receive
+/// something from it. Only the leader hears from every member. Without its metrics, the connection must be enough.
+pub(super) fn is_running<'a>(
+    is_sending: bool,
+    is_connected: bool,
+    mut others: impl Iterator<Item = &'a TargetSample> + Clone,
+) -> bool {
+    is_sending || is_connected && others.clone().any(|s| s.has_leader) && !others.any(|s| s.is_leader)
+}
+
+/// Adds the members that only their peers report, because service discovery drops a pod or node that is gone. `running` and
 /// `lost` are the ids that no row has. A row without an id may be one of them, so it is not counted twice.
 pub(super) fn add_peers(
     members: &mut Vec<MemberView>,
-    connected: &[MemberId],
+    running: &[MemberId],
     lost: &[MemberId],
     at: Timestamp,
 ) {
     let without_id = |is_responding| {
         members.iter().filter(|m| m.id.is_none() && m.state.is_responding() == is_responding).count()
     };
-    let (connected, failing) = (connected.get(without_id(true)..).unwrap_or_default(), without_id(false));
-    if lost.is_empty() && connected.len() >= failing {
+    let (running, failing) = (running.get(without_id(true)..).unwrap_or_default(), without_id(false));
+    if lost.is_empty() && running.len() >= failing {
         for m in members.iter_mut().filter(|m| m.id.is_none() && !m.state.is_responding()) {
-            (m.state, m.has_peers) = (MemberState::OutOfReach, Some(true));
+            *m = silent(None, m.name.raw(), at, true, true);
         }
     }
-    let peers = lost.iter().map(|id| (id, false)).chain(connected.iter().map(|id| (id, true)));
+    let peers = lost.iter().map(|id| (id, false)).chain(running.iter().map(|id| (id, true)));
     members.extend(peers.skip(failing).map(|(id, has_peers)| silent(Some(*id), "", at, false, has_peers)));
 }
 

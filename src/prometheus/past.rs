@@ -11,7 +11,7 @@ use super::cluster::ScrapedCluster;
 use super::error::{PrometheusError, SET_CLUSTER_LABELS};
 use super::range::read_range;
 use super::search::{is_other_process, other_cluster};
-use super::targets::{MemberScrapes, Targets};
+use super::targets::{Duplicates, MemberScrapes, Targets};
 use super::views::for_each_view;
 use crate::model::ClusterView;
 use crate::model::units::{age, time_between};
@@ -74,7 +74,7 @@ impl<'a> PastReader<'a> {
 
     /// Fails if the samples are of other processes than the members of a live view.
     pub fn check_members(&self, live: &ClusterView) -> Result<(), PrometheusError> {
-        let (members, _) = self.targets.members(self.cluster)?;
+        let members = self.targets.members(self.cluster)?;
         let is_other = members.iter().any(|member| {
             let started = member
                 .scrapes
@@ -94,15 +94,16 @@ impl<'a> PastReader<'a> {
         &self,
         mut each: impl FnMut(&ClusterView),
     ) -> Result<(PastHistory, Vec<String>), PrometheusError> {
-        let (members, has_replicas) = self.targets.members(self.cluster)?;
+        let members = self.targets.members(self.cluster)?;
+        let duplicates = members.iter().map(|member| member.duplicates).max();
         let mut history = PastHistory::default();
         let has_leaders = for_each_view(&members, [self.start(), self.to], |view, max_age| {
             history.push(view, max_age);
             each(view);
         });
-        if has_leaders {
+        if has_leaders || duplicates == Some(Duplicates::OtherProcesses) {
             return Err(PrometheusError(format!(
-                "{} in Prometheus has several leaders, so it is several clusters: {SET_CLUSTER_LABELS}",
+                "{} in Prometheus has several leaders, or several processes with one id, so it is several clusters: {SET_CLUSTER_LABELS}",
                 self.cluster.name
             )));
         }
@@ -111,13 +112,13 @@ impl<'a> PastReader<'a> {
         let lacks_ids = members.iter().filter(has_samples).any(|m| m.id.is_none());
         let notices = [
             self.client.warning(),
-            has_replicas
-                .then(|| "Prometheus has duplicate series, as from two replicas: each counts once".into()),
+            (duplicates == Some(Duplicates::Replicas))
+                .then(|| "Prometheus has duplicate series, as from two replicas: nothing to do, each counts once".into()),
             lacks_ids.then(|| {
-                "Prometheus has no etcd_server_id, so the members have numbers instead of ids".into()
+                "Prometheus has no etcd_server_id, so the members have numbers instead of ids: keep that metric".into()
             }),
             self.coarse_step.map(|step| {
-                format!("too many changes: some have times that are up to {} late, or are missing", age(step))
+                format!("there were many changes, so some are missing or up to {} late: replay a shorter time", age(step))
             }),
         ];
         Ok((history, notices.into_iter().flatten().collect()))
@@ -137,7 +138,7 @@ impl<'a> PastReader<'a> {
         let (history, lost) =
             self.views(|view| record(view.at, RecordingEntry::View(Arc::new(view.clone()))))?;
         record(self.to, RecordingEntry::End);
-        let (members, _) = self.targets.members(self.cluster)?;
+        let members = self.targets.members(self.cluster)?;
         let interval =
             members.iter().filter_map(|m| Some(m.scrapes.last()?.interval)).min().unwrap_or_default();
         let address = self.client.settings().address();

@@ -1,7 +1,7 @@
 //! Reads the scrapes of a cluster between two times.
 //!
-//! A short range is read raw, so that each change has the time of its scrape. A long range would be too much data. It is read in
-//! steps, and raw only in the steps in which something happened.
+//! A short range is read raw, so that each change has the time of its scrape. A long range would be too much data, so it is read in
+//! steps. A step in which something happened is read again in shorter steps, and at last raw.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -15,24 +15,44 @@ use super::error::PrometheusError;
 use super::response::Series;
 use super::targets::{TargetSeries, Targets, all_series};
 
-/// A chart has fewer columns than this.
-const STEPS: i64 = 300;
-const MIN_STEP: i64 = 60;
-/// A step has the newest values of this many seconds, as in Prometheus itself.
-const LOOKBACK: i64 = 300;
-/// Of each target, at most this many scrapes are read raw: 6 hours at one scrape in 15 s.
-const MAX_RAW_SCRAPES: u64 = 1_500;
+/// Each step, in seconds, has the shorter step that divides it. Caches of Thanos, Mimir and `VictoriaMetrics` move times to multiples
+/// of the step, so all steps are aligned.
+const STEPS: [(i64, i64); 6] = [(60, 0), (300, 60), (900, 60), (3_600, 300), (14_400, 900), (86_400, 14_400)];
+const MAX_STEP_COUNT: i64 = 400;
+/// A step has the newest values of this many seconds, which is more than any usual scrape interval.
+const LOOKBACK: i64 = 150;
+/// A range with at most this many scrapes of a target is read raw: 6 hours at one scrape in 15 s.
+const MAX_RAW_RANGE: u64 = 1_500;
+/// A step with at most this many scrapes is not divided.
+const MAX_RAW_STEP: u64 = 60;
+/// The changes of one range may cost this many raw scrapes, and this many divided steps.
+const MAX_RAW_SCRAPES: u64 = 3_000;
+const MAX_DIVISIONS: usize = 60;
 /// One request reads the series of about this many scrapes, which are 2 MB for three members.
 const SCRAPES_PER_REQUEST: u64 = 240;
 
 /// Each step is named after its end, in seconds since 1970.
-struct StepRange<'a> {
-    client: &'a PrometheusClient,
-    cluster: &'a ScrapedCluster,
-    limits: [Timestamp; 2],
+#[derive(Clone, Copy)]
+struct StepRange {
     first: i64,
     last: i64,
     step: i64,
+    /// The samples may end in the last step, so it is read raw.
+    is_at_end: bool,
+}
+
+/// Each step with samples has their number for one target.
+type ScrapeCounts = BTreeMap<i64, u64>;
+
+struct RangeReader<'a> {
+    client: &'a PrometheusClient,
+    cluster: &'a ScrapedCluster,
+    targets: &'a mut Targets,
+    limits: [Timestamp; 2],
+    raw_scrapes: u64,
+    divisions: usize,
+    /// This is the longest step with a change that was not read raw.
+    unread_step: Option<i64>,
 }
 
 /// Adds the scrapes to `targets`. Returns the length of a step if there were too many changes to read all of them raw.
@@ -42,111 +62,156 @@ pub(super) async fn read_range(
     [from, to]: [Timestamp; 2],
     targets: &mut Targets,
 ) -> Result<Option<Duration>, PrometheusError> {
-    let step = ((to.as_second() - from.as_second()) / STEPS / MIN_STEP + 1) * MIN_STEP;
-    // Caches of Thanos, Mimir and VictoriaMetrics move other times to multiples of the step.
+    let fits = |step: &i64| (to.as_second() - from.as_second()) / step <= MAX_STEP_COUNT;
+    let step = STEPS.map(|(step, _)| step).into_iter().find(fits).ok_or_else(|| {
+        PrometheusError(format!(
+            "etcdtop reads at most {MAX_STEP_COUNT} days from Prometheus: use a later --from"
+        ))
+    })?;
     let end_of = |at: Timestamp| (at.as_second().div_euclid(step) + 1) * step;
-    let range =
-        StepRange { client, cluster, limits: [from, to], first: end_of(from), last: end_of(to), step };
-    let (up, has_leader) = (range.series("up", ""), range.series(HAS_LEADER, ""));
-    let mut counts =
-        range.values(&format!("max(count_over_time({up}) or count_over_time({has_leader}))")).await?;
-    // The newest samples may be missing in a range query: VictoriaMetrics hides the last 30 s.
-    let ends = [range.last, range.last - step];
-    ends.iter().filter(|end| **end >= range.first).for_each(|end| _ = counts.entry(*end).or_default());
-    let mut raw: BTreeSet<i64> = counts.keys().copied().collect();
-    let mut is_complete = true;
-    if counts.values().fold(0, |sum: u64, n| sum.saturating_add(*n)) > MAX_RAW_SCRAPES {
-        let mut budget = MAX_RAW_SCRAPES;
-        raw.clear();
-        for end in ends.into_iter().chain(range.read_steps(&counts, targets).await?).unique() {
-            let Some(&count) = counts.get(&end) else { continue };
-            if count <= budget {
-                budget -= count;
-                raw.insert(end);
-            } else {
-                is_complete = false;
-            }
-        }
-    }
-    range.read_raw(&raw, &counts, targets).await?;
-    Ok((!is_complete).then(|| range.duration()))
+    let range = StepRange { first: end_of(from), last: end_of(to), step, is_at_end: true };
+    let mut reader = RangeReader {
+        client,
+        cluster,
+        targets,
+        limits: [from, to],
+        raw_scrapes: 0,
+        divisions: 0,
+        unread_step: None,
+    };
+    reader.read(range, MAX_RAW_RANGE).await?;
+    Ok(reader.unread_step.map(duration))
 }
 
 fn time(seconds: i64) -> Timestamp {
     Timestamp::from_second(seconds).unwrap_or_default()
 }
 
-impl StepRange<'_> {
-    const fn duration(&self) -> Duration {
-        Duration::from_secs(self.step.unsigned_abs())
+const fn duration(seconds: i64) -> Duration {
+    Duration::from_secs(seconds.unsigned_abs())
+}
+
+impl RangeReader<'_> {
+    /// Reads everything raw if a target has at most `max_raw` scrapes.
+    async fn read(&mut self, range: StepRange, max_raw: u64) -> Result<(), PrometheusError> {
+        let (up, has_leader) = (self.series(range, "up", ""), self.series(range, HAS_LEADER, ""));
+        let query = format!("max(count_over_time({up}) or count_over_time({has_leader}))");
+        let mut counts = self.values(range, &query).await?;
+        // The newest samples may be missing in a range query: VictoriaMetrics hides the last 30 s.
+        let ends = [range.last, range.last - range.step]
+            .into_iter()
+            .filter(|end| range.is_at_end && *end >= range.first);
+        for end in ends.clone() {
+            counts.entry(end).or_default();
+        }
+        if counts.values().fold(0, |sum: u64, count| sum.saturating_add(*count)) <= max_raw {
+            return self.read_raw(range, &counts.keys().copied().collect(), &counts).await;
+        }
+        self.read_steps(range).await?;
+        let changed = self.changed_steps(range, &counts).await?;
+        let shorter = STEPS.iter().find(|(step, _)| *step == range.step).map_or(0, |(_, shorter)| *shorter);
+        let mut raw = BTreeSet::new();
+        for end in ends.chain(changed).unique() {
+            let Some(&count) = counts.get(&end) else { continue };
+            let is_raw = count <= MAX_RAW_STEP || shorter == 0;
+            if self.raw_scrapes >= MAX_RAW_SCRAPES || !is_raw && self.divisions >= MAX_DIVISIONS {
+                self.unread_step = self.unread_step.max(Some(range.step));
+            } else if is_raw {
+                self.raw_scrapes = self.raw_scrapes.saturating_add(count);
+                raw.insert(end);
+            } else {
+                self.divisions += 1;
+                let is_at_end = if end == range.last {
+                    range.is_at_end
+                } else {
+                    !counts.contains_key(&(end + range.step))
+                };
+                let last = end.min((self.limits[1].as_second() / shorter + 1) * shorter);
+                let part = StepRange { first: end - range.step + shorter, last, step: shorter, is_at_end };
+                Box::pin(self.read(part, MAX_RAW_STEP)).await?;
+            }
+        }
+        self.read_raw(range, &raw, &counts).await
     }
 
-    fn series(&self, metric: &str, matchers: &str) -> String {
-        format!("{}[{}s]", select(metric, &[matchers, &self.cluster.selector]), self.step)
+    fn series(&self, range: StepRange, metric: &str, matchers: &str) -> String {
+        format!("{}[{}s]", select(metric, &[matchers, &self.cluster.selector]), range.step)
     }
 
-    /// Returns the value of a query with one series at each step that has one.
+    /// Returns the value of a query with one series, at each step at which it is above 0.
     #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss)] // the cast saturates
-    async fn values(&self, query: &str) -> Result<BTreeMap<i64, u64>, PrometheusError> {
+    async fn values(&self, range: StepRange, query: &str) -> Result<BTreeMap<i64, u64>, PrometheusError> {
         let mut values = BTreeMap::new();
+        let is_step = |end: i64| (range.first..=range.last).contains(&end) && end % range.step == 0;
         let add = |series: Series| {
             let points = series.points.into_iter().map(|(at, value)| (at.as_second(), value as u64));
-            values.extend(
-                points.filter(|(end, _)| (self.first..=self.last).contains(end) && end % self.step == 0),
-            );
+            values.extend(points.filter(|(end, value)| is_step(*end) && *value > 0));
             Ok(())
         };
-        self.client.query_range(query, [self.first, self.last, self.step], add).await?;
-        values.retain(|_, value| *value > 0);
+        self.client.query_range(query, [range.first, range.last, range.step], add).await?;
         Ok(values)
     }
 
-    /// Adds the values at each step. Returns the steps in which something happened: first those with a lasting change, and of
-    /// them the newest first.
-    async fn read_steps(
-        &self,
-        counts: &BTreeMap<i64, u64>,
-        targets: &mut Targets,
-    ) -> Result<Vec<i64>, PrometheusError> {
-        let query = format!("last_over_time({}[{}s])", all_series(self.cluster), self.step.min(LOOKBACK));
-        // Half of the steps at a time keep the response of a large cluster below the limit.
-        let middle = self.first + (self.last - self.first) / self.step / 2 * self.step;
-        for [start, end] in [[self.first, middle], [middle + self.step, self.last]] {
-            let mut response = TargetSeries::default();
-            self.client
-                .query_range(&query, [start.min(end), end, self.step], |series| response.add(series))
-                .await?;
-            targets.add(response, self.cluster, Some(self.duration()), self.limits)?;
+    /// Adds the values at the end of each step.
+    async fn read_steps(&mut self, range: StepRange) -> Result<(), PrometheusError> {
+        let query = format!("last_over_time({}[{}s])", all_series(self.cluster), range.step.min(LOOKBACK));
+        let length = range.step * SCRAPES_PER_REQUEST.cast_signed();
+        for start in std::iter::successors(Some(range.first), |start| Some(start + length))
+            .take_while(|s| *s <= range.last)
+        {
+            let (mut response, end) = (TargetSeries::default(), range.last.min(start + length - range.step));
+            self.client.query_range(&query, [start, end, range.step], |series| response.add(series)).await?;
+            self.targets.add(response, self.cluster, Some(duration(range.step)), self.limits)?;
         }
-        let full = counts.values().copied().sorted().nth(counts.len() / 2).unwrap_or_default();
-        let has_gap = |end: i64| counts.get(&end).is_none_or(|count| count.saturating_add(1) < full);
-        let has_changed = |&end: &i64| {
-            let differs =
-                end > self.first && targets.states_at(time(end)).ne(targets.states_at(time(end - self.step)));
-            differs || has_gap(end) || !counts.contains_key(&(end + self.step))
-        };
-        let lasting = counts.keys().rev().copied().filter(has_changed).collect_vec();
-        let changing =
-            ["up", HAS_LEADER, "etcd_server_leader_changes_seen_total", "process_start_time_seconds"];
-        let failed = format!(r#"{WRITE_CALLS},grpc_code=~"ResourceExhausted|DataLoss""#);
-        let series = changing.map(|metric| self.series(metric, "")).into_iter();
-        let series = series.chain([self.series("grpc_server_handled_total", &failed)]);
-        let changes = series.map(|series| format!("changes({series}) > 0")).join(" or ");
-        let query =
-            format!("count(({changes}) and on (instance) count_over_time({}))", self.series(HAS_LEADER, ""));
-        Ok(lasting.into_iter().chain(self.values(&query).await?.into_keys().rev()).collect())
+        Ok(())
     }
 
-    /// Reads neighbouring steps together, and a step with many scrapes in parts.
-    async fn read_raw(
+    /// Returns the steps in which something happened: those with a lasting change, with a short one, and with missing samples. In each
+    /// group, the newest step comes first.
+    async fn changed_steps(
         &self,
+        range: StepRange,
+        counts: &ScrapeCounts,
+    ) -> Result<Vec<i64>, PrometheusError> {
+        let (ends, step) = (|| counts.keys().rev().copied(), range.step);
+        let states = |end: i64| self.targets.states_at(time(end));
+        // The values of a target that disappears just before the end of a step are still in that step.
+        let loses_target =
+            |end: i64| states(end).zip(states(end + step)).any(|(now, next)| now.is_some() && next.is_none());
+        let lasting = ends()
+            .filter(|end| states(*end).ne(states(end - step)) || *end < range.last && loses_target(*end));
+        let changing = [
+            "up",
+            HAS_LEADER,
+            "etcd_server_leader_changes_seen_total",
+            "process_start_time_seconds",
+            "etcd_network_active_peers",
+        ];
+        let failed = format!(r#"{WRITE_CALLS},grpc_code=~"ResourceExhausted|DataLoss""#);
+        let series = changing.map(|metric| self.series(range, metric, "")).into_iter();
+        let series = series.chain([self.series(range, "grpc_server_handled_total", &failed)]);
+        let changes = series.map(|series| format!("changes({series}) > 0")).join(" or ");
+        let query = format!(
+            "count(({changes}) and on (instance) count_over_time({}))",
+            self.series(range, HAS_LEADER, "")
+        );
+        let short = self.values(range, &query).await?.into_keys().rev();
+        let count = |end: i64| counts.get(&end).copied().unwrap_or_default();
+        let incomplete =
+            ends().filter(|end| count(*end).saturating_add(1) < count(end - step).max(count(end + step)));
+        Ok(lasting.chain(short).chain(incomplete).collect())
+    }
+
+    /// Reads neighbouring steps together, and many scrapes in parts.
+    async fn read_raw(
+        &mut self,
+        range: StepRange,
         ends: &BTreeSet<i64>,
-        counts: &BTreeMap<i64, u64>,
-        targets: &mut Targets,
+        counts: &ScrapeCounts,
     ) -> Result<(), PrometheusError> {
-        let most = counts.values().copied().max().unwrap_or_default().clamp(1, MAX_RAW_SCRAPES);
-        let longest = (self.step * SCRAPES_PER_REQUEST.cast_signed() / most.cast_signed()).max(1);
-        let runs = ends.iter().map(|end| (end - self.step, *end));
+        let most = counts.values().copied().max().unwrap_or_default().clamp(1, MAX_RAW_RANGE);
+        let longest = (range.step * SCRAPES_PER_REQUEST.cast_signed() / most.cast_signed()).max(1);
+        let runs = ends.iter().map(|end| (end - range.step, *end));
         for (start, end) in runs.coalesce(|a, b| if a.1 == b.0 { Ok((a.0, b.1)) } else { Err((a, b)) }) {
             let (start, end) =
                 (start.max(self.limits[0].as_second()), end.min(self.limits[1].as_second() + 1));
@@ -158,8 +223,8 @@ impl StepRange<'_> {
                 let mut response = TargetSeries::default();
                 let query = format!("{}[{}s]", all_series(self.cluster), (to - from).max(1));
                 self.client.query(&query, Some(time(to)), |series| response.add(series)).await?;
-                ends.range(from + 1..=to).for_each(|end| targets.remove(time(*end)));
-                targets.add(response, self.cluster, None, self.limits)?;
+                ends.range(from + 1..=to).for_each(|end| self.targets.remove(time(*end)));
+                self.targets.add(response, self.cluster, None, self.limits)?;
             }
         }
         Ok(())

@@ -73,7 +73,7 @@ pub(super) fn read_error(body: &[u8]) -> String {
     }
     match serde_json::from_slice::<ErrorJson>(body) {
         Ok(json) => quote(&json.error),
-        Err(_) if body.is_empty() || body.trim_ascii_start().starts_with(b"<") => "check its log".into(),
+        Err(_) if body.is_empty() || body.trim_ascii_start().starts_with(b"<") => "no reason given".into(),
         Err(_) => quote(&String::from_utf8_lossy(&body[..body.len().min(1_000)])),
     }
 }
@@ -93,10 +93,14 @@ pub(super) fn read_series(
         return Err(error);
     }
     outcome.map_err(foreign)?;
-    let warnings = response.warnings.map(|list| quote(list.get().trim_matches(['[', ']', '"'])));
-    Ok(warnings
-        .filter(|text| !text.is_empty())
-        .or_else(|| response.is_partial.then(|| "partial response".into())))
+    let warnings = response.warnings.map_or("[]", RawValue::get);
+    let parsed = (warnings.len() <= MAX_LABELS)
+        .then(|| serde_json::from_str::<Option<Vec<String>>>(warnings).ok())
+        .flatten();
+    // Remarks about the query do not mean that data is missing.
+    let mut warnings = parsed.map_or_else(|| vec![quote(warnings)], Option::unwrap_or_default).into_iter();
+    let warning = warnings.find(|text| !text.starts_with("PromQL ")).map(|text| quote(&text));
+    Ok(warning.or_else(|| response.is_partial.then(|| "partial response".into())))
 }
 
 struct SeriesReader<F> {

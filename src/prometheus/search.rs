@@ -57,12 +57,12 @@ pub async fn find_cluster(
         }
     }
     if list(client, HAS_LEADER, "", at, RECENT.min(span)).await?.is_empty() {
-        return Err(no_metrics(client.settings()));
+        return Err(no_metrics(client.settings(), false));
     }
     let what = if own_ids.is_empty() { "address" } else { "id or address" };
     Err(PrometheusError(format!(
         "no etcd in Prometheus has the {what} of a member of this cluster: \
-         etcdtop --prometheus={} --all-contexts shows what it scrapes",
+         etcdtop --prometheus {} --all-contexts shows what it scrapes",
         shell_quoted(&client.settings().address())
     )))
 }
@@ -74,7 +74,7 @@ pub async fn find_only_cluster(
     span: Duration,
 ) -> Result<ScrapedCluster, PrometheusError> {
     let found = only(list(client, HAS_LEADER, "", at, span).await?, "in that time")?;
-    let mut cluster = found.ok_or_else(|| no_metrics(client.settings()))?;
+    let mut cluster = found.ok_or_else(|| no_metrics(client.settings(), true))?;
     cluster.ids = member_ids(client, &cluster, at).await?;
     Ok(cluster)
 }
@@ -120,7 +120,14 @@ pub(super) fn other_cluster(cluster: &ScrapedCluster, evidence: &str) -> Prometh
     ))
 }
 
-pub(super) fn no_metrics(settings: &PrometheusSettings) -> PrometheusError {
+/// `has_time` says whether the user has chosen the time.
+pub(super) fn no_metrics(settings: &PrometheusSettings, has_time: bool) -> PrometheusError {
+    let others = match (settings.selector.is_some(), has_time) {
+        (true, true) => ", the selector, and the time",
+        (true, false) => ", and the selector",
+        (false, true) => ", and the time",
+        (false, false) => "",
+    };
     let series = printable(
         &settings
             .selector
@@ -129,7 +136,7 @@ pub(super) fn no_metrics(settings: &PrometheusSettings) -> PrometheusError {
     )
     .into_owned();
     PrometheusError(format!(
-        "Prometheus at {} has no samples of {series} for that time: check that it scrapes etcd",
+        "Prometheus at {} has no samples of {series}: check that it scrapes etcd{others}",
         settings.address()
     ))
 }

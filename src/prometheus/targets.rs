@@ -8,7 +8,7 @@ use std::time::Duration;
 use itertools::Itertools;
 use jiff::Timestamp;
 
-use super::cluster::{HAS_LEADER, ScrapedCluster, member_name, parse_id, select};
+use super::cluster::{HAS_LEADER, ScrapedCluster, is_same_host, member_name, parse_id, select};
 use super::error::PrometheusError;
 use super::member_rows::TargetSample;
 use super::response::{Labels, Series};
@@ -20,20 +20,21 @@ use crate::model::{MemberId, Revision};
 /// These are the names that [`metrics::parse`] and [`read_sample`] know.
 const METRICS: &str = "up|grpc_server_handled_total|process_(start_time_seconds|resident_memory_bytes|open_fds|max_fds)\
     |etcd_cluster_version|etcd_server_(has_leader|is_leader|is_learner|id|version|quota_backend_bytes\
-    |leader_changes_seen_total|proposals_(committed_total|applied_total|pending|failed_total)|slow_apply_total)\
+    |leader_changes_seen_total|proposals_(committed_total|applied_total|pending|failed_total)|slow_apply_total|heartbeat_send_failures_total)\
     |etcd_mvcc_(put_total|db_total_size_in_bytes|db_total_size_in_use_in_bytes)\
     |etcd_debugging_mvcc_(current_revision|compact_revision|keys_total|watcher_total|slow_watcher_total|db_compaction_last\
     |db_compaction_total_duration_milliseconds_count)\
     |etcd_disk_(wal_fsync_duration_seconds_bucket|backend_commit_duration_seconds_bucket|backend_defrag_duration_seconds_count)\
-    |etcd_network_(active_peers|known_peers|peer_sent_failures_total|peer_round_trip_time_seconds_bucket\
+    |etcd_network_(active_peers|known_peers|peer_sent_failures_total|peer_received_bytes_total|peer_round_trip_time_seconds_bucket\
     |client_grpc_received_bytes_total)";
 /// etcd exports 700 counters of calls. The empty alternatives keep all other metrics.
 const CALLS: &str = r#"grpc_method=~"|Range|Put|Txn|LeaseGrant",grpc_code=~"|OK|Unknown|FailedPrecondition|ResourceExhausted|Internal|Unavailable|DataLoss|DeadlineExceeded""#;
 /// etcd sets these labels. All others belong to the target.
-const OWN_LABELS: [&str; 12] = [
+const OWN_LABELS: [&str; 13] = [
     "__name__",
     "le",
     "To",
+    "From",
     "Local",
     "Remote",
     "server_id",
@@ -70,6 +71,17 @@ pub(super) struct MemberScrapes {
     pub(super) id: Option<MemberId>,
     pub(super) name: String,
     pub(super) scrapes: Vec<TargetScrape>,
+    pub(super) duplicates: Duplicates,
+}
+
+/// This says whether several targets had the id of a member at the same time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Duplicates {
+    None,
+    /// They have scraped the same process, as the replicas of Prometheus do.
+    Replicas,
+    /// Their processes have different start times, so they belong to two clusters with the same ids.
+    OtherProcesses,
 }
 
 /// These are the series of one response, by the labels of their target. Each series keeps only etcd's own labels.
@@ -164,11 +176,7 @@ impl Targets {
         self.scrapes.values_mut().for_each(|scrapes| _ = scrapes.remove(&at));
     }
 
-    /// Returns the members, and whether several targets have scraped one of them at the same time.
-    pub(super) fn members(
-        &self,
-        cluster: &ScrapedCluster,
-    ) -> Result<(Vec<MemberScrapes>, bool), PrometheusError> {
+    pub(super) fn members(&self, cluster: &ScrapedCluster) -> Result<Vec<MemberScrapes>, PrometheusError> {
         // A member can change its address, and an address its member.
         let mut members: BTreeMap<Result<MemberId, &str>, Vec<ScrapeRun<'_>>> = BTreeMap::new();
         let id_of = |scrape: &TargetScrape| scrape.sample.as_ref()?.metrics.server_id;
@@ -177,8 +185,22 @@ impl Targets {
         for (target, scrapes) in &self.scrapes {
             ids.extend(scrapes.values().find_map(id_of).map(|id| (label(target, "instance"), id)));
         }
+        let place = |target| [label(target, "pod"), label(target, "instance")];
+        let has_samples = |scrapes: &BTreeMap<_, TargetScrape>| scrapes.values().any(|s| s.sample.is_some());
+        let places = self
+            .scrapes
+            .iter()
+            .filter(|(_, scrapes)| has_samples(scrapes))
+            .map(|(target, _)| place(target))
+            .collect_vec();
         for (target, scrapes) in &self.scrapes {
             let instance = label(target, "instance");
+            // Service discovery also finds the peer port of a member, and the ports of its sidecars.
+            let is_other_port =
+                |other: &[&str; 2]| other[1] != instance && is_same_host(place(target), *other);
+            if !has_samples(scrapes) && !ids.contains_key(instance) && places.iter().any(is_other_port) {
+                continue;
+            }
             let mut id = scrapes.values().find_map(id_of).or_else(|| ids.get(instance).copied());
             let runs = scrapes.values().chunk_by(|scrape| {
                 id = id_of(scrape).or(id);
@@ -191,15 +213,14 @@ impl Targets {
         if members.len() > MAX_MEMBERS {
             return Err(PrometheusError::too_much("too many members for one cluster"));
         }
-        let mut has_replicas = false;
         let member = |(id, mut targets): (Result<MemberId, &str>, Vec<ScrapeRun<'_>>)| {
             let (newest, _) = targets.iter().max_by_key(|(_, scrapes)| scrapes.last().map(|s| s.at))?;
             let name = member_name(label(newest, "pod"), label(newest, "instance"));
             targets.sort_by_key(|(_, scrapes)| std::cmp::Reverse(scrapes.len()));
-            let scrapes = merge(&targets, &mut has_replicas);
-            Some(MemberScrapes { id: id.ok(), name, scrapes })
+            let (scrapes, duplicates) = merge(&targets);
+            Some(MemberScrapes { id: id.ok(), name, scrapes, duplicates })
         };
-        Ok((members.into_iter().filter_map(member).collect(), has_replicas))
+        Ok(members.into_iter().filter_map(member).collect())
     }
 }
 
@@ -209,25 +230,33 @@ fn label<'a>(labels: &'a Labels, name: &str) -> &'a str {
 
 /// Uses the first target, and the others where it has no successful scrape. Replicas have different clocks, so a counter could
 /// go back if their scrapes were mixed.
-fn merge(targets: &[ScrapeRun<'_>], has_replicas: &mut bool) -> Vec<TargetScrape> {
+fn merge(targets: &[ScrapeRun<'_>]) -> (Vec<TargetScrape>, Duplicates) {
     let mut merged: BTreeMap<Timestamp, (usize, &TargetScrape)> = BTreeMap::new();
+    let (mut same, mut different) = (0, 0);
     for is_good in [true, false] {
         for (i, (_, scrapes)) in targets.iter().enumerate() {
-            let mut duplicates = 0;
             for scrape in scrapes.iter().filter(|scrape| scrape.sample.is_some() == is_good) {
                 let near = scrape.interval * 3 / 4;
                 let (from, to) = (scrape.at.checked_sub(near), scrape.at.checked_add(near));
                 let mut others = merged.range(from.unwrap_or(scrape.at)..=to.unwrap_or(scrape.at));
-                if others.any(|(_, (target, _))| *target != i) {
-                    duplicates += 1;
-                } else {
-                    merged.insert(scrape.at, (i, scrape));
+                match others
+                    .find(|(_, (target, _))| *target != i)
+                    .map(|(_, (_, other))| scrape.sample.as_ref().zip(other.sample.as_ref()))
+                {
+                    None => _ = merged.insert(scrape.at, (i, scrape)),
+                    Some(Some((own, other))) if own.metrics.same_process(&other.metrics) => same += 1,
+                    Some(Some(_)) => different += 1,
+                    Some(None) => {}
                 }
             }
-            // The old and the new address of a pod overlap for a moment.
-            *has_replicas |= is_good && duplicates > 1;
         }
     }
+    // After a restart, the old and the new process or address overlap for a moment.
+    let duplicates = match (same, different) {
+        (_, 3..) if different > same && different * 10 > merged.len() => Duplicates::OtherProcesses,
+        (2.., _) => Duplicates::Replicas,
+        _ => Duplicates::None,
+    };
     let mut scrapes = merged.into_values().map(|(_, scrape)| scrape.clone()).collect_vec();
     // The last raw sample before the steps of a range query is valid until the first step.
     for i in 1..scrapes.len() {
@@ -235,7 +264,7 @@ fn merge(targets: &[ScrapeRun<'_>], has_replicas: &mut bool) -> Vec<TargetScrape
             scrapes[i - 1].max_age = scrapes[i - 1].max_age.max(scrapes[i].max_age);
         }
     }
-    scrapes
+    (scrapes, duplicates)
 }
 
 /// Returns the start of the line of each series in `/metrics`, so that the parser for live members can read it.
@@ -271,6 +300,9 @@ fn read_sample(series: &[Series], lines: &[String], at: Timestamp) -> TargetSamp
             ("etcd_mvcc_put_total", _) => sample.puts = Some(value as u64),
             ("etcd_network_known_peers", _) => {
                 sample.known_peers.extend(parse_id(series.label("Remote")).map(|id| (id, value > 0.0)));
+            }
+            ("etcd_network_peer_received_bytes_total", _) => {
+                sample.received_bytes.extend(parse_id(series.label("From")).map(|id| (id, value as u64)));
             }
             (_, "ResourceExhausted") if series.label("grpc_method") != "Range" => {
                 sample.exhausted_calls = sample.exhausted_calls.saturating_add(value as u64);

@@ -53,7 +53,7 @@ impl Samples {
         self.0.into_iter().for_each(|(labels, points)| response.add(Series { labels, points }).unwrap());
         targets.add(response, &cluster, None, [at(0), at(100)]).unwrap();
         let (mut before, mut events) = (ClusterView::default(), Vec::new());
-        for_each_view(&targets.members(&cluster).unwrap().0, [at(0), at(100)], |view, _| {
+        for_each_view(&targets.members(&cluster).unwrap(), [at(0), at(100)], |view, _| {
             let verdicts = (&assess_cluster(&before, None), &assess_cluster(view, None));
             let second = view.at.duration_since(at(0)).as_secs();
             events.extend(
@@ -115,25 +115,36 @@ fn target_that_disappears_is_down_unless_it_was_removed() {
 }
 
 #[test]
-fn hung_member_is_down_although_its_peers_stay_connected_for_a_moment() {
-    let with_peers_until = |end| {
-        events(|s, second, name, id| match name {
-            "m3" if second > 40 => s.add(second, name, "up=0"),
-            _ => s.add_member(
-                second,
-                name,
-                id,
-                name == "m1",
-                &format!("etcd_network_active_peers,Remote:a3={}", u8::from(second < end)),
-            ),
+fn member_without_metrics_is_down_unless_its_peers_hear_from_it() {
+    let heard_until = |end: u64| {
+        events(|s, second, name, id| {
+            let peer = format!(
+                "etcd_network_active_peers,Remote:a3=1 etcd_network_peer_received_bytes_total,From:a3={}",
+                second.min(end)
+            );
+            if name == "m3" && second > 40 {
+                s.add(second, name, "up=0");
+            } else {
+                s.add_member(second, name, id, name == "m1", &peer);
+            }
         })
     };
+    // It hangs, and its connections stay open.
     let down = ["6 HEALTHY", "46 DEGRADED", "46 m3 unreachable (was ok): Prometheus cannot scrape it"];
-    assert_eq!(with_peers_until(55), down);
+    assert_eq!(heard_until(45), down);
     assert_eq!(
-        with_peers_until(100)[3..],
-        ["60 HEALTHY", "60 m3 out of reach (was unreachable): Prometheus cannot scrape it"]
+        heard_until(100)[3..],
+        ["60 HEALTHY", "60 m3 out of reach (was unreachable): it runs, but Prometheus has no metrics of it"]
     );
+}
+
+#[test]
+fn peer_port_that_cannot_be_scraped_is_not_a_member() {
+    let found = events(|s, second, name, id| {
+        s.add_member(second, &format!("{name}:2381"), id, name == "m1", "");
+        s.add(second, &format!("{name}:2380"), "up=0");
+    });
+    assert_eq!(found, ["6 HEALTHY"]);
 }
 
 #[test]

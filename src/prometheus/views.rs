@@ -7,14 +7,11 @@ use itertools::Itertools;
 use jiff::Timestamp;
 
 use super::member_rows::{
-    AlarmSigns, TargetSample, add_peers, cluster_view, leader_count, responding, silent,
+    AlarmSigns, TargetSample, add_peers, cluster_view, is_running, leader_count, responding, silent,
 };
 use super::targets::{MemberScrapes, TargetScrape};
 use crate::model::units::time_between;
-use crate::model::{ClusterView, MemberId, MemberView};
-
-/// The peers of a hung member report a connection to it for up to 15 s. Only later scrapes show that it runs.
-const PEER_DELAY: Duration = Duration::from_secs(20);
+use crate::model::{ClusterView, MemberId, MemberState, MemberView};
 
 /// This is the position in the scrapes of one member.
 struct MemberCursor<'a> {
@@ -24,6 +21,8 @@ struct MemberCursor<'a> {
     next: usize,
     /// These are its last three successful scrapes, the newest first.
     good: [Option<(Timestamp, &'a TargetSample)>; 3],
+    /// All its scrapes have failed from this time on.
+    failed_since: Option<Timestamp>,
     /// Its newest scrape is in no view yet.
     is_pending: bool,
 }
@@ -36,6 +35,7 @@ impl<'a> MemberCursor<'a> {
     fn advance(&mut self, at: Timestamp) {
         let Some(scrape) = self.upcoming().filter(|scrape| scrape.at == at) else { return };
         (self.next, self.is_pending) = (self.next + 1, true);
+        self.failed_since = self.failed_since.or(Some(at)).filter(|_| scrape.sample.is_none());
         if let Some(sample) = &scrape.sample {
             self.good = [Some((at, &**sample)), self.good[0], self.good[1]];
         }
@@ -74,12 +74,21 @@ impl PeerReports<'_> {
         self.reporters.iter().flat_map(of).collect()
     }
 
+    fn is_connected(&self, id: MemberId) -> bool {
+        self.reporters.iter().any(|(_, s)| s.metrics.active_peers.contains(&(id, true)))
+    }
+
     /// Only scrapes from `since` on count.
-    fn is_connected(&self, id: MemberId, since: Option<Timestamp>) -> bool {
-        let is_new = |cursor: &MemberCursor<'_>| cursor.current(self.at).map(|scrape| scrape.at) >= since;
-        self.reporters
-            .iter()
-            .any(|(cursor, s)| is_new(cursor) && s.metrics.active_peers.contains(&(id, true)))
+    fn is_running(&self, id: MemberId, since: Option<Timestamp>) -> bool {
+        let received =
+            |s: &TargetSample| s.received_bytes.iter().find(|(from, _)| *from == id).map(|(_, n)| *n);
+        let reporters = self.reporters.iter().filter(|(cursor, _)| cursor.good[1].map(|(at, _)| at) >= since);
+        // The first scrape of a range has only the sum since the start of the process.
+        let is_sending = |(cursor, s): &(&MemberCursor<'_>, &TargetSample)| {
+            cursor.has_grown(1, received).unwrap_or_else(|| s.metrics.active_peers.contains(&(id, true)))
+        };
+        let is_connected = reporters.clone().any(|(_, s)| s.metrics.active_peers.contains(&(id, true)));
+        is_running(reporters.clone().any(is_sending), is_connected, self.reporters.iter().map(|(_, s)| *s))
     }
 
     /// Returns whether the id is in the member list. The result is `None` before etcd 3.6.
@@ -94,7 +103,7 @@ impl PeerReports<'_> {
             |s: &TargetSample| s.metrics.send_failures.iter().find(|(to, _)| *to == id).map(|(_, n)| *n);
         let has_failures =
             || self.reporters.iter().any(|(cursor, _)| cursor.has_grown(2, failures) == Some(true));
-        self.is_listed(id).unwrap_or_else(|| self.is_connected(id, None) || has_failures())
+        self.is_listed(id).unwrap_or_else(|| self.is_connected(id) || has_failures())
     }
 
     fn alarm_signs(&self) -> AlarmSigns {
@@ -124,6 +133,7 @@ pub(super) fn for_each_view<'a>(
         row_id: member.id.unwrap_or(MemberId(number)),
         next: 0,
         good: [None; 3],
+        failed_since: None,
         is_pending: false,
     };
     let mut cursors: Vec<MemberCursor<'_>> = (1..).zip(members).map(cursor).collect();
@@ -189,9 +199,9 @@ fn view_at(cursors: &[MemberCursor<'_>], at: Timestamp, last: &ClusterView) -> (
         cursors.iter().filter_map(|cursor| Some((cursor.row_id, row(cursor, &reports, last)?))).unzip();
     let is_unknown =
         |id: &MemberId| cursors.iter().all(|c| c.member.id != Some(*id)) && reports.is_member(*id);
-    let (connected, down): (Vec<_>, Vec<_>) =
-        reports.ids().into_iter().filter(is_unknown).partition(|id| reports.is_connected(*id, None));
-    add_peers(&mut rows, &connected, &down, at);
+    let (running, down): (Vec<_>, Vec<_>) =
+        reports.ids().into_iter().filter(is_unknown).partition(|id| reports.is_running(*id, None));
+    add_peers(&mut rows, &running, &down, at);
     for (row, id) in rows.iter_mut().zip(row_ids) {
         row.id = Some(id);
     }
@@ -228,8 +238,14 @@ fn row(cursor: &MemberCursor<'_>, reports: &PeerReports<'_>, last: &ClusterView)
         Some(id) => reports.is_member(id),
         None => is_target,
     };
-    let since = cursor.good[0].filter(|_| is_target).and_then(|(at, _)| at.checked_add(PEER_DELAY).ok());
-    let row = silent(*id, name, at, is_target, id.is_some_and(|id| reports.is_connected(id, since)));
+    // The peers can hear from a member a moment before its next scrape succeeds.
+    let is_returning = cursor
+        .upcoming()
+        .is_some_and(|next| next.sample.is_some() && time_between(at, next.at) <= next.interval)
+        && last.member(cursor.row_id).is_some_and(|m| m.state == MemberState::Unreachable);
+    let since = cursor.failed_since.filter(|_| cursor.good[0].is_some());
+    let row =
+        silent(*id, name, at, is_target, !is_returning && id.is_some_and(|id| reports.is_running(id, since)));
     // As on the live dashboard, its last values stay.
     let MemberView { learner, status, status_at, metrics, metrics_at, .. } = last_good.unwrap_or_default();
     is_member.then_some(MemberView { learner, status, status_at, metrics, metrics_at, ..row })

@@ -44,7 +44,7 @@ fn commands_of_a_lab_with_prometheus_work() {
     };
     run("# the fleet").repeat_until("r", "the lab", |screen| screen.contains("3/3"));
     run("# a replay").wait(" REPLAY ");
-    run("# the past on a second dashboard").wait("before the start from Prometheus (lab)");
+    run("# the past on a second dashboard").wait("of history from Prometheus (lab)");
     let processes = children(lab.pid());
     lab.send("\x03");
     assert!(lab.exit().success());

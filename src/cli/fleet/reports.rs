@@ -153,7 +153,7 @@ fn diagnosis_report(diagnosis: Diagnosis<'_>) -> Result<ContextReport> {
     Ok(ContextReport { exit, verdict: Verdict { reason, ..diagnosis.verdict }, cells, json, view })
 }
 
-/// Returns the clusters of Prometheus that no context has shown, or one result with the error.
+/// Returns the clusters of Prometheus that no context has shown, and one result with an error if data is missing.
 fn prometheus_results<'a>(
     fleet: Result<ScrapedFleet, PrometheusError>,
     settings: &PrometheusSettings,
@@ -181,7 +181,8 @@ fn prometheus_results<'a>(
         let report = diagnosis_report(Diagnosis::from_findings(keys, view, summary.verdict, findings));
         result(Some(cluster.name.clone()), summary.selector, summary.answered, report)
     };
-    others.map(report).collect()
+    let problem = fleet.problem.clone().map(|error| result(None, None, None, Err(error.into())));
+    others.map(report).chain(problem).collect()
 }
 
 /// Runs `ask` for every context and prints the results, worst first, or in order of arrival with jsonl. `limit` is the
@@ -194,6 +195,9 @@ fn run_for_all(
     ask: &impl AsyncFn(&Settings, ConnectionOptions) -> Result<ContextReport>,
 ) -> Result<Exit> {
     warn(&contexts.each);
+    for warning in contexts.common.warnings.iter().filter(|_| keys.is_some()) {
+        stderr_line!("etcdtop: warning: {warning}");
+    }
     let output = output_format(&contexts.common);
     let prometheus = contexts.common.prometheus.as_ref().zip(keys);
     let ask_one = async |settings: Settings| {
@@ -242,7 +246,7 @@ fn run_for_all(
             print(&format!("{}\n{summary}\n", table(&head, rows, &right)))?;
             if results.iter().any(|result| result.prometheus.is_some() && result.report.is_ok()) {
                 print(&format!(
-                    "Rows with an age come from Prometheus. Alarms are inferred; not checked: {NOT_IN_METRICS}\n"
+                    "AGE is the time since Prometheus scraped the cluster. In those rows, alarms are estimated from the metrics.\nNot checked there: {NOT_IN_METRICS}\n"
                 ))?;
             }
         }

@@ -20,9 +20,10 @@ pub(super) struct PrometheusOfLab {
 
 /// Fails before the lab starts if Prometheus is missing, or if the flag has a URL.
 pub(super) fn check(args: &LabArgs) -> Result<()> {
+    let has_url = args.scenario.as_ref().is_some_and(|name| name.contains("://"));
     match args.prometheus.as_deref() {
         None => Ok(()),
-        Some("") => Ok(find_tool("prometheus").map(drop)?),
+        Some("") if !has_url => Ok(find_tool("prometheus").map(drop)?),
         Some(_) => {
             Err(usage_error!("a lab starts its own Prometheus: use etcdtop lab --prometheus, without a URL"))
         }
@@ -43,18 +44,22 @@ impl PrometheusOfLab {
         }
         stderr_line!("etcdtop: starting Prometheus ...");
         let server = LabPrometheus::start(endpoints, access, directory, Some(launcher)).await?;
-        let etcdtop = format!("etcdtop --prometheus={}", server.url());
+        let etcdtop = format!("etcdtop --prometheus {}", server.url());
         let cacert = access
             .tls
             .cacert
             .as_ref()
-            .map(|file| format!(" --cacert={}", shell_quoted(&file.display().to_string())));
+            .map(|file| format!(" --cacert {}", shell_quoted(&file.display().to_string())));
         let commands = [
             (
                 "the past on a second dashboard",
-                format!("{etcdtop} --endpoints={}{}", endpoints.iter().join(","), cacert.unwrap_or_default()),
+                format!(
+                    "{etcdtop} --endpoints {}{}",
+                    endpoints.iter().map(|e| e.raw().trim_start_matches("http://")).join(","),
+                    cacert.unwrap_or_default()
+                ),
             ),
-            ("a replay", format!("{etcdtop} --prometheus-selector=cluster=lab replay --from=-1h")),
+            ("a replay", format!("{etcdtop} replay --from -1h --prometheus-selector cluster=lab")),
             ("the fleet", format!("{etcdtop} --all-contexts")),
         ];
         Ok(Some(Self { server, commands }))
@@ -68,10 +73,13 @@ impl PrometheusOfLab {
     /// The dashboard hides the terminal, so a note has the commands.
     pub(super) fn notice(&self) -> Finding {
         let line = format!("Prometheus scrapes this lab at {}", self.server.url());
-        let meaning = "Break the lab, and then run these commands in another terminal. They show the time before their start.";
-        let next = format!("in another terminal: {}; e shows more", self.commands[2].1);
-        let evidence =
-            self.commands.iter().map(|(purpose, command)| format!("{purpose}: {command}")).collect();
+        let meaning = "Break the lab, and then run these commands in another terminal. They also show what happened before you ran them.";
+        let next = format!("run {} (e shows more)", self.commands[2].1);
+        let evidence = self
+            .commands
+            .iter()
+            .flat_map(|(purpose, command)| [format!("{purpose}:"), command.clone()])
+            .collect();
         Finding { evidence, ..Finding::new(RuleId::Prometheus, None, Severity::Note, line, next, meaning) }
     }
 }

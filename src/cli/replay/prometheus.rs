@@ -51,9 +51,14 @@ pub(super) fn read(
     };
     let to = to.unwrap_or(Timestamp::MAX).min(Timestamp::now());
     if from >= to {
-        return Err(usage_error!("--from ({from:.0}) must be before --to and before now ({to:.0})"));
+        return Err(usage_error!("--from ({from:.0}) must be before the end of the replay ({to:.0})"));
     }
-    let is_own = |origin: &Origin| matches!(origin, Origin::Flag(_) | Origin::Context { .. });
+    let is_own = |origin: &Origin| match origin {
+        Origin::Flag(_) => true,
+        // Typed endpoints may be of another cluster than the context.
+        Origin::Context { .. } => global.endpoints.is_empty(),
+        _ => false,
+    };
     let has_selector = prometheus.selector.as_ref().is_some_and(|selector| is_own(&selector.origin));
     let endpoints = if has_selector { None } else { named_endpoints(&inputs(global)?)? };
     let span = time_between(from, to);

@@ -276,7 +276,7 @@ impl RecordingSummary {
         let anonymised = if self.anonymised { ", anonymised" } else { "" };
         out += &match &self.prometheus {
             Some(url) => format!(
-                "- from Prometheus at {url}: each time is that of a scrape, and alarms are inferred from the metrics\n"
+                "- from Prometheus at {url}: each time is that of a scrape, and alarms are estimated from the metrics\n"
             ),
             None => format!("- recorded by etcdtop {}{anonymised}\n", self.etcdtop),
         };

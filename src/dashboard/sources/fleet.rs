@@ -42,6 +42,9 @@ pub async fn show(terminal: &mut Terminal, contexts: FleetContexts) -> Result<Ex
     let mut fleet = Fleet::new(file, rows);
     let prometheus = contexts.common.prometheus.clone();
     fleet.prometheus = prometheus.as_ref().map(|settings| PrometheusStatus::Waiting(settings.address()));
+    for warning in &contexts.common.warnings {
+        state.show_message(printable(warning), true);
+    }
     (state.fleet, state.screen) = (Some(Box::new(fleet)), Screen::Fleet);
     let mut source = FleetSource {
         poller: FleetPoller::start(&contexts.each),

@@ -19,7 +19,7 @@ pub enum PrometheusStatus {
     Waiting(String),
     /// The line names a limit of the data.
     Answered(Option<String>),
-    /// The rows are those of the last answer.
+    /// The rows are those of the last answer, or data is missing in them.
     Failed(String),
 }
 

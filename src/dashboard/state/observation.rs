@@ -40,6 +40,10 @@ pub struct Observation {
     pub timeline: VecDeque<Event>,
     /// This many events at the start of the timeline come from Prometheus.
     pub(super) past_event_count: usize,
+    /// These findings held when the past from Prometheus ended, each since its time.
+    pub(super) past_findings: Option<(Timestamp, BTreeMap<FindingKey, Timestamp>)>,
+    /// While Prometheus has no samples, this is the last view with some.
+    pub(super) before_gap: Option<Arc<ClusterView>>,
     /// These round trips ignore small changes, so that their cells are not redrawn every second.
     pub pings: BTreeMap<MemberId, Duration>,
     pub interval: Duration,
@@ -68,6 +72,8 @@ impl Observation {
             history: ClusterHistory::default(),
             timeline: VecDeque::new(),
             past_event_count: 0,
+            past_findings: None,
+            before_gap: None,
             pings: BTreeMap::new(),
             interval,
             operations: OperationsState::default(),
@@ -84,6 +90,18 @@ impl Observation {
     /// Adds an event of etcdtop itself to the timeline.
     pub(super) fn add_event(&mut self, severity: Severity, kind: EventKind, line: String) {
         self.timeline.push_back(Event { at: self.data_time, severity, kind, member: None, line });
+    }
+
+    /// Returns when a finding that appeared at this time has begun. Some findings need a minute to appear after the start of etcdtop.
+    pub(super) fn start_of_finding(&self, key: &FindingKey, appeared_at: Timestamp) -> Timestamp {
+        let past =
+            self.past_findings.as_ref().filter(|(end, _)| time_between(*end, appeared_at).as_secs() <= 90);
+        past.and_then(|(_, findings)| findings.get(key)).map_or(appeared_at, |since| appeared_at.min(*since))
+    }
+
+    /// Returns the word for the state of a member.
+    pub(crate) fn state_label(&self, m: &MemberView) -> &'static str {
+        if self.view.is_gap() { "no data" } else { m.state.label() }
     }
 
     /// Returns the next poll interval for `+` or `-`, or `None` at the end of the range.

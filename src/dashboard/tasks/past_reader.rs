@@ -95,7 +95,7 @@ pub(crate) fn read_past(
                 } else {
                     if !has_failed {
                         problem(format!(
-                            "Prometheus at {} is slow: etcdtop is still reading the past",
+                            "Prometheus at {} is slow: wait, etcdtop is still reading the past",
                             settings.address()
                         ));
                     }
@@ -132,7 +132,7 @@ async fn read(
         let mut past = observe(&reader, end)?;
         let length = age(past.history.start().map_or(Duration::ZERO, |start| time_between(start, end)));
         past.summary =
-            is_last.then(|| format!("read the {length} before the start from Prometheus ({})", cluster.name));
+            is_last.then(|| format!("loaded {length} of history from Prometheus ({})", cluster.name));
         *shown = count;
         // The dashboard may have ended.
         let _ = progress.send(PastProgress::Found(Box::new(PastSource {

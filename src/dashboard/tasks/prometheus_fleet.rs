@@ -122,7 +122,8 @@ impl PrometheusFleet {
         let Some(FleetAnswer { fleet, rows }) = &self.answer else { return Vec::new() };
         let rows =
             rows.iter().enumerate().filter(|(i, _)| !self.hidden.contains(i)).map(|(_, row)| row.clone());
-        let problem = self.error.clone().map(PrometheusEvent::Problem);
+        let problem =
+            self.error.clone().or_else(|| Some(fleet.problem.clone()?.0)).map(PrometheusEvent::Problem);
         [PrometheusEvent::Fleet(rows.collect(), fleet.notice.clone())].into_iter().chain(problem).collect()
     }
 }

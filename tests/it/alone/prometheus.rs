@@ -92,7 +92,7 @@ async fn incident_in_prometheus_agrees_with_its_recording() {
     let down = format!("{} unreachable (was ok)", targets[followers[0]]);
     for server in &servers {
         let mut dashboard = Pty::etcdtop(120, 40, &["--endpoints", &endpoints, "--prometheus", server.url()]);
-        dashboard.wait("before the start from Prometheus");
+        dashboard.wait("of history from Prometheus");
         dashboard.keys("7");
         dashboard.wait(&down);
         dashboard.keys("/QUORUM LOST\r");
@@ -108,7 +108,7 @@ async fn incident_in_prometheus_agrees_with_its_recording() {
     (0..3).for_each(|member| cluster.kill(member));
     for server in &servers {
         let mut dashboard = Pty::etcdtop(120, 40, &["--endpoints", &endpoints, "--prometheus", server.url()]);
-        let screen = dashboard.wait("before the start from Prometheus");
+        let screen = dashboard.wait("of history from Prometheus");
         assert!(screen.contains("UNREACHABLE") && screen.contains("writes/s"), "{screen}");
         dashboard.keys("7");
         dashboard.wait(&down);

@@ -85,7 +85,7 @@ async fn fleet_and_replay_give_each_cluster_its_verdict() {
         ("one-down", "degraded", ".2:2381 unreachable: Prometheus cannot scrape it; tolerates 0 failures"),
         ("one-gone", "degraded", "a3 unreachable: Prometheus has no samples of it; tolerates 0 failures"),
         ("nearly-full", "warning", "88% of its quota"),
-        ("scrape-fails", "warning", "connected to its peers"),
+        ("scrape-fails", "warning", "no metrics in Prometheus, although running"),
         ("vanished", "connecting", "no current samples"),
         ("fine", "healthy", ""),
         (HOSTILE, "healthy", ""),
@@ -168,6 +168,46 @@ async fn other_labels_are_reported_and_the_advice_helps() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-rest: Prometheus and VictoriaMetrics"]
+async fn other_targets_are_no_members_and_clusters_with_the_same_ids_are_not_healthy() {
+    let (mut series, now) = (GeneratedSeries::default(), Timestamp::now().as_second());
+    for (at, index) in itertools::iproduct!((now - 600..now + 900).step_by(30), 0..3) {
+        let mut add = |labels: String, started_at| {
+            series.add(at, &labels, &MemberMetrics::healthy(&[1, 2, 3], index));
+            series.add_other(at, &format!("process_start_time_seconds{{{labels}}}"), started_at);
+        };
+        add(format!(r#"job="etcd",instance="h{index}:2381""#), 1_000);
+        for (site, started_at) in [("a", 1_000), ("b", 2_000)] {
+            add(format!(r#"job="etcd-ids",site="{site}",instance="{site}{index}:2381""#), started_at);
+            add(format!(r#"job="etcd-instances",site="{site}",instance="h{index}:2381""#), started_at);
+        }
+        series.add_other(at, &format!(r#"up{{job="etcd",instance="h{index}:2380"}}"#), 0);
+        series.add_other(
+            at,
+            &format!(r#"up{{job="etcd-node-exporter",instance="h{index}:9100"}}"#),
+            u64::from(index > 0),
+        );
+        series.add_other(at, &format!(r#"etcd_mvcc_db_total_size_in_bytes{{job="sum{index}"}}"#), 1);
+    }
+    for kind in SERVERS {
+        let server = start_with(kind, &series, "").await;
+        let (_, found) = diagnose(&["--prometheus", server.url()]);
+        let verdicts: Vec<_> =
+            found.iter().map(|(name, entry)| format!("{name} {}", entry["diagnosis"]["verdict"])).collect();
+        assert_eq!(
+            verdicts,
+            [r#"etcd "healthy""#, r#"etcd-ids "warning""#, r#"etcd-instances "warning""#],
+            "{kind:?}"
+        );
+        for job in ["job=etcd-ids", "job=etcd-instances"] {
+            let error =
+                replay_summary(server.url(), &["--from", "-1h", "--prometheus-selector", job]).unwrap_err();
+            assert!(error.contains("it is several clusters"), "{kind:?}: {error}");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 #[ignore = "make test-rest: Prometheus"]
 async fn cluster_with_a_context_has_one_row_and_enter_connects() {
     let cluster = TestCluster::shared_single().await;
@@ -198,5 +238,5 @@ async fn cluster_with_a_context_has_one_row_and_enter_connects() {
     screen.keys("/prod\r");
     screen.wait("1 of 2");
     screen.keys("\r");
-    assert!(screen.wait("before the start from Prometheus (ours)").contains("c compact"));
+    assert!(screen.wait("of history from Prometheus (ours)").contains("c compact"));
 }

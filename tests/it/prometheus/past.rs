@@ -79,7 +79,7 @@ async fn short_incident_and_gap_of_days_ago_have_their_times() {
 
         let args = ["--endpoints", &cluster.endpoints_text(), "--prometheus", server.url()];
         let mut dashboard = Pty::with_env(120, 40, &args, &[("TZ", "UTC")]);
-        dashboard.wait("before the start from Prometheus");
+        dashboard.wait("of history from Prometheus");
         dashboard.keys("zzz");
         let screen = dashboard.wait("LAST 7 DAYS");
         let line = screen
@@ -104,6 +104,47 @@ async fn short_incident_and_gap_of_days_ago_have_their_times() {
         assert!(screen.contains("3 d") && screen.contains("m2 unreachable"), "{screen}");
         dashboard.keys("T+27h\r");
         dashboard.wait_until("the gap", |screen| screen.lines().next().unwrap().contains("NO DATA"));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-rest: Prometheus and VictoriaMetrics"]
+async fn pod_that_disappears_for_minutes_is_found_in_a_range_of_any_length() {
+    let (mut series, end) = (GeneratedSeries::default(), Timestamp::now().as_second() / HOUR * HOUR - HOUR);
+    let gone = end - 5 * HOUR + 1_530..end - 5 * HOUR + 2_010;
+    for (at, index) in itertools::iproduct!((end - 10 * HOUR + 3..end).step_by(15), 0..3) {
+        let mut member = MemberMetrics::healthy(&[1, 2, 3], index);
+        member
+            .peers
+            .iter_mut()
+            .for_each(|(id, is_connected)| *is_connected = *id != 3 || !gone.contains(&at));
+        if index < 2 || !gone.contains(&at) {
+            series.add(at, &format!(r#"job="etcd",instance="m{index}""#), &member);
+        }
+        // This cluster differs only in a label that the first one lacks.
+        series.add(
+            at,
+            &format!(r#"job="etcd",cluster="other",instance="n{index}""#),
+            &MemberMetrics::healthy(&[4, 5, 6], index),
+        );
+    }
+    for kind in SERVERS {
+        let server = start_with(kind, &series, "").await;
+        for from in ["-20h", "-6d", "-60d", "-300d"] {
+            let summary =
+                replay_summary(server.url(), &["--from", from, "--to", &time(end), "--endpoints", "m0:2379"])
+                    .unwrap();
+            let mut verdicts = events(&summary);
+            verdicts.retain(|line| !line.contains(" m2 "));
+            let expected =
+                [(end - 10 * HOUR + 3, "HEALTHY"), (gone.start + 33, "DEGRADED"), (gone.end + 3, "HEALTHY")];
+            assert_eq!(
+                verdicts,
+                expected.map(|(at, verdict)| format!("{} {verdict}", time(at))),
+                "{kind:?} {from}"
+            );
+            assert_eq!(summary["notices"], serde_json::json!([]), "{kind:?} {from}");
+        }
     }
 }
 
@@ -158,4 +199,11 @@ async fn past_of_another_cluster_is_not_shown() {
         replay_summary(server.url(), &["--from", "-1h", "--endpoints", "c:2379"]).unwrap()["name"],
         "other"
     );
+    // The selector of the current context does not win over typed endpoints.
+    let config = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&config, "current_context = 'a'\n[contexts.a]\nprometheus_selector = 'cluster=other'\n")
+        .unwrap();
+    let args = ["--from", "-1h", "--config", config.path().to_str().unwrap()];
+    assert_eq!(replay_summary(server.url(), &args).unwrap()["name"], "other");
+    assert!(replay_summary(server.url(), &[&args[..], &["--endpoints", "a:2379"]].concat()).is_err());
 }

@@ -75,6 +75,11 @@ fn each_failure_has_one_line() {
         |labels: &str| format!(r#"{{"data":{{"result":[{{"metric":{{{labels}}},"value":[1,"1"]}}]}}}}"#);
     let many = (0..21_000).map(|i| format!(r#"{{"metric":{{"job":"{i}","instance":"a"}},"value":[1,"1"]}}"#));
     let many = format!(r#"{{"data":{{"result":[{}]}}}}"#, many.collect::<Vec<_>>().join(","));
+    let partial = series(r#""job":"etcd","instance":"a""#).replacen(
+        '{',
+        r#"{"warnings":["PromQL info: x","store is down"],"#,
+        1,
+    );
     for (status, body, line) in [
         ("200 OK", EMPTY, "has no samples of etcd_server_has_leader"),
         ("200 OK", "<html>Grafana</html>", "does not answer like Prometheus"),
@@ -82,12 +87,23 @@ fn each_failure_has_one_line() {
         ("200 OK", &series(r#""job":"etcd""#), "have no label instance"),
         ("200 OK", &series(&format!(r#""job":"{}""#, "x".repeat(100_000))), "a series that is too large"),
         ("200 OK", &many, "more clusters than etcdtop can show"),
+        ("200 OK", &partial, "warns (store is down), so data may be missing"),
         ("401 Unauthorized", "", "refuses access (401 Unauthorized): check --prometheus-token-file"),
         ("404 Not Found", "", "has no /api/v1/query"),
         ("422 Bad", r#"{"error":"too many\nsamples \u001b[2J"}"#, r"too many\nsamples \x1b[2J"),
     ] {
-        let text = failure(&["--prometheus", &ScriptedServer::answering(status, body).url]);
-        assert!(text.contains(line) && text.len() < 600, "{line}: {text}");
+        // Only the question about the replicas has an answer in the partial response.
+        let (reply, is_partial) = (format!("HTTP/1.0 {status}\r\n\r\n{body}"), body == partial);
+        let server = ScriptedServer::start(move |head, stream| {
+            let is_empty = is_partial && !head.contains("instance%2cpod%29+%28etcd_server_has_leader");
+            if is_empty {
+                write!(stream, "HTTP/1.0 200 OK\r\n\r\n{EMPTY}")
+            } else {
+                stream.write_all(reply.as_bytes())
+            }
+        });
+        let text = failure(&["--prometheus", &server.url]);
+        assert!(text.contains(line) && text.len() < 900, "{line}: {text}");
     }
     let endless = ScriptedServer::start(|_, stream| {
         stream.write_all(b"HTTP/1.0 200 OK\r\n\r\n")?;
@@ -97,7 +113,7 @@ fn each_failure_has_one_line() {
     });
     assert!(failure(&["--prometheus", &endless.url]).contains("more than 16 MiB"));
     assert!(
-        failure(&["--prometheus", "http://127.0.0.1:1"]).contains("check --prometheus, and that it runs")
+        failure(&["--prometheus", "http://127.0.0.1:1"]).contains("check the URL, and that Prometheus runs")
     );
 }
 

@@ -78,7 +78,13 @@ impl GeneratedSeries {
         for (peer, is_connected) in &member.peers {
             let ids = format!("Local=\"{:x}\",Remote=\"{peer:x}\",", member.id);
             add("etcd_network_active_peers", &ids, (*is_connected).into());
-            if !is_connected {
+            if *is_connected {
+                add(
+                    "etcd_network_peer_received_bytes_total",
+                    &format!("From=\"{peer:x}\","),
+                    at.unsigned_abs(),
+                );
+            } else {
                 add("etcd_network_peer_sent_failures_total", &format!("To=\"{peer:x}\","), at.unsigned_abs());
             }
         }

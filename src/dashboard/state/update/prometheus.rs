@@ -1,7 +1,5 @@
 //! What Prometheus adds to the dashboard: the past of a cluster, the rows of the fleet, and one line about a problem.
 
-use std::sync::Arc;
-
 use super::fleet;
 use crate::dashboard::state::message::{PastObservation, PrometheusEvent};
 use crate::dashboard::state::{Effect, State};
@@ -16,8 +14,8 @@ pub(super) fn on_event(state: &mut State, event: PrometheusEvent) {
     match event {
         PrometheusEvent::Problem(line) if state.fleet.is_some() => fleet::on_prometheus_problem(state, line),
         PrometheusEvent::Problem(line) => {
-            if !state.session.notices.iter().any(|notice| notice.line == line) {
-                state.show_message(line.clone(), true);
+            if !state.session.notices.contains(&notice(&line)) {
+                state.announce(Severity::Warning, EventKind::Finding, line.clone());
             }
             set_notices(state, &[line]);
         }
@@ -33,37 +31,102 @@ pub(super) fn on_event(state: &mut State, event: PrometheusEvent) {
     }
 }
 
-pub(super) fn notice(line: String) -> Finding {
+/// The part of the line after its last colon is the next step.
+pub(super) fn notice(line: &str) -> Finding {
+    let (problem, next) = line.rsplit_once(": ").unwrap_or((line, "check Prometheus"));
     let meaning = "Prometheus supplies the time before the start of etcdtop. Live values and operations do not need it.";
-    Finding::new(RuleId::Prometheus, None, Severity::Note, line, "see docs/guides/prometheus.md", meaning)
+    Finding::new(RuleId::Prometheus, None, Severity::Note, problem.to_owned(), next, meaning)
 }
 
 fn set_notices(state: &mut State, lines: &[String]) {
     for findings in [&mut state.session.notices, &mut state.shown.findings] {
         findings.retain(|finding| finding.key.rule != RuleId::Prometheus);
-        findings.extend(lines.iter().map(|line| notice(line.clone())));
+        findings.extend(lines.iter().map(|line| notice(line)));
     }
 }
 
 fn on_past(state: &mut State, past: PastObservation) {
+    let PastObservation { history, end, events, findings_since, summary, mut notices } = past;
     let shown = &mut state.shown;
+    if events.len() > MAX_PAST_EVENTS {
+        notices.push(format!("only the newest {MAX_PAST_EVENTS} events from Prometheus are shown: replay --from shows the others"));
+    }
     // An earlier message had a part of these events.
     shown.timeline.drain(..shown.past_event_count.min(shown.timeline.len()));
-    let events = past.events.into_iter().filter(|event| event.at <= past.end).rev().take(MAX_PAST_EVENTS);
-    shown.past_event_count = events.map(|event| shown.timeline.push_front(event)).count();
-    shown.history.past = Some(Arc::clone(&past.history));
-    for (key, since) in &mut shown.findings_since {
-        // A finding that appeared later is a new one, even if the past has the same.
-        let is_from_start = since.duration_since(past.end).as_secs() < 60;
-        *since = past
-            .findings_since
-            .get(key)
-            .copied()
-            .filter(|_| is_from_start)
-            .map_or(*since, |at| at.min(*since));
+    shown.past_event_count = events.len().min(MAX_PAST_EVENTS);
+    for event in events.into_iter().rev().take(MAX_PAST_EVENTS) {
+        shown.timeline.push_front(event);
     }
-    if let Some(line) = past.summary {
+    (shown.history.past, shown.past_findings) = (Some(history), Some((end, findings_since)));
+    let starts =
+        shown.findings_since.iter().map(|(key, since)| (key.clone(), shown.start_of_finding(key, *since)));
+    shown.findings_since = starts.collect();
+    if let Some(line) = summary {
         shown.add_event(Severity::Note, EventKind::Finding, line);
     }
-    set_notices(state, &past.notices);
+    set_notices(state, &notices);
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+    use std::time::Duration;
+
+    use super::*;
+    use crate::dashboard::state::update::tests::state_with;
+    use crate::dashboard::state::{Key, Message, update};
+    use crate::diagnose::FindingKey;
+    use crate::model::{ClusterView, MemberState, MemberView};
+    use crate::poll::past::PastHistory;
+    use crate::recording::RecordingEntry;
+    use crate::testing::{healthy, test_time, with_state};
+
+    fn show(state: &mut State, view: ClusterView) {
+        update(state, Message::Recorded(RecordingEntry::View(Arc::new(view))));
+    }
+
+    #[test]
+    fn finding_that_appears_after_the_past_was_read_has_its_real_start() {
+        let (mut state, start) = (state_with(healthy(3)), test_time() - Duration::from_secs(3_600));
+        let later = |view| ClusterView { at: test_time() + Duration::from_secs(30), ..view };
+        show(&mut state, later(healthy(3)));
+        // The past arrives while the user looks back.
+        update(&mut state, Message::Key(Key::parse(",").unwrap()));
+        let mut history = PastHistory::default();
+        history.push(&ClusterView { at: start, ..healthy(3) }, Duration::from_secs(60));
+        let key =
+            FindingKey { rule: RuleId::MemberNotServing, member: healthy(3).members[1].id, subject: None };
+        let (history, findings_since) = (history.into(), [(key.clone(), start)].into());
+        let past = PastObservation {
+            history,
+            end: test_time(),
+            events: Vec::new(),
+            findings_since,
+            summary: None,
+            notices: Vec::new(),
+        };
+        update(&mut state, Message::Prometheus(PrometheusEvent::Past(Box::new(past))));
+        assert_eq!(state.replay.as_ref().unwrap().start(), start);
+        show(&mut state, later(with_state(healthy(3), 1, MemberState::Hung, "accepts TCP")));
+        assert_eq!(state.newest().findings_since[&key], start);
+    }
+
+    #[test]
+    fn change_during_a_gap_is_an_event_after_it() {
+        let from_prometheus = |view| ClusterView { is_from_prometheus: true, ..view };
+        let mut state = state_with(from_prometheus(healthy(3)));
+        show(
+            &mut state,
+            from_prometheus(ClusterView {
+                members: vec![MemberView::unknown(test_time())],
+                ..ClusterView::empty(test_time())
+            }),
+        );
+        show(&mut state, from_prometheus(healthy(2)));
+        assert!(
+            state.shown.timeline.iter().any(|event| event.line.contains("was removed")),
+            "{:#?}",
+            state.shown.timeline
+        );
+    }
 }

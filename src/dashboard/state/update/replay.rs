@@ -58,7 +58,7 @@ pub(crate) fn apply_settings(state: &mut State, meta: &RecordingMeta, notices: V
     }
     for line in notices {
         if meta.prometheus.is_some() {
-            state.session.notices.push(prometheus::notice(line));
+            state.session.notices.push(prometheus::notice(&line));
             continue;
         }
         let meaning = "etcdtop replays the valid part of the recording. Lost data is shown as a gap.";
@@ -157,6 +157,12 @@ fn last_hour(state: &State) -> Replay {
 
 /// Extends the last hour to the newest data of the live cluster.
 fn extend(replay: &mut Replay, live: &Observation) {
+    // More of the past may have arrived from Prometheus.
+    let past_start = live.history.past.as_ref().and_then(|past| past.start());
+    let earlier = past_start.map_or(Duration::ZERO, |at| time_between(at, replay.start()));
+    for position in [&mut replay.player.at, &mut replay.read].into_iter().chain(&mut replay.seeking) {
+        *position += earlier;
+    }
     let start = replay.start();
     let position = |at: Timestamp| Duration::try_from(at.duration_since(start)).ok();
     replay.length = position(live.recorded_time(live.view.at)).unwrap_or_default();

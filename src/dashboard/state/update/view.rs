@@ -91,8 +91,11 @@ fn apply_view(state: &mut State, view: Arc<ClusterView>) {
     let findings = state.shown.flap_filter.settle(diagnose::findings(&case), &view);
     let verdict = diagnose::verdict(&view, &findings);
     state.shown.time_to_quota = diagnose::forecast::time_to_quota(&view, &state.shown.history);
-    let mut events = diff_views(&state.shown.view, &view, (&state.shown.verdict, &verdict));
-    for event in finding_events(state, &view, &findings) {
+    // The first view after a gap shows what has changed during the gap.
+    let before = state.shown.before_gap.take().unwrap_or_else(|| Arc::clone(&state.shown.view));
+    state.shown.before_gap = view.is_gap().then(|| Arc::clone(&before));
+    let mut events = diff_views(&before, &view, (&state.shown.verdict, &verdict));
+    for event in finding_events(state, &before, &view, &findings) {
         // A finding that changes the verdict is part of that event.
         match events.iter_mut().find(|e| e.kind == EventKind::Verdict && e.line.contains(&event.line)) {
             Some(e) => (e.member, e.severity) = (event.member, e.severity.max(event.severity)),
@@ -118,7 +121,9 @@ fn apply_view(state: &mut State, view: Arc<ClusterView>) {
     state.shown.findings.extend(state.session.notices.iter().cloned());
     interrupted::update_finding(state);
     let known = std::mem::take(&mut state.shown.findings_since);
-    let since = |key: &FindingKey| known.get(key).copied().unwrap_or(state.shown.display_time);
+    let since = |key: &FindingKey| {
+        known.get(key).copied().unwrap_or_else(|| state.shown.start_of_finding(key, state.shown.display_time))
+    };
     state.shown.findings_since =
         state.shown.findings.iter().map(|f| (f.key.clone(), since(&f.key))).collect();
     state.shown.verdict = verdict;
@@ -157,9 +162,14 @@ pub(super) fn on_hash_check(state: &mut State, outcome: Result<HashCheck, String
     state.announce(severity, EventKind::Finding, line);
 }
 
-fn finding_events(state: &mut State, view: &ClusterView, findings: &[Finding]) -> Vec<Event> {
+fn finding_events(
+    state: &mut State,
+    before: &ClusterView,
+    view: &ClusterView,
+    findings: &[Finding],
+) -> Vec<Event> {
     // Findings of the first view are not new.
-    let known = state.shown.view.member_count() > 0;
+    let known = before.member_count() > 0;
     let is_reported =
         |f: &&Finding| !RULES_WITH_OWN_EVENTS.contains(&f.key.rule) && f.severity > Severity::Note;
     let entry =

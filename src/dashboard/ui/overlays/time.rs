@@ -21,6 +21,6 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, input: &In
         && let Ok(to) = from.checked_add(replay.length)
     {
         let [from, to] = [from, to].map(|at| state.format_time(at, "%m-%d %H:%M:%S"));
-        canvas.text(row(inner, 3), 0, &format!("the recording covers {from} to {to}"), theme.muted);
+        canvas.text(row(inner, 3), 0, &format!("the data covers {from} to {to}"), theme.muted);
     }
 }

@@ -105,7 +105,7 @@ pub fn header(state: &State, fleet: &Fleet, canvas: &mut ThemedBuffer<'_>, area:
     let contexts = fleet.rows().iter().filter(|r| r.selector().is_none()).count();
     let facts = match (&fleet.prometheus, contexts) {
         (None, _) => format!("{order} {dot} every {every} {dot} from Status alone, no /metrics"),
-        (Some(_), 0) => format!("{order} {dot} from Prometheus {dot} alarms are inferred"),
+        (Some(_), 0) => format!("{order} {dot} from Prometheus {dot} alarms are estimated"),
         (Some(_), n) => format!("{order} {dot} {n} live, {} from Prometheus", fleet.rows().len() - n),
     };
     let x = canvas.text(row(area, 1), 1, &facts, theme.muted);

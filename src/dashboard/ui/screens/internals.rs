@@ -79,5 +79,8 @@ fn old(state: &State, m: &MemberView) -> Option<String> {
         return None;
     }
     let at = m.status_at.map(|t| state.format_time(t, "%H:%M:%S"));
-    Some(at.map_or_else(|| m.state.label().to_owned(), |at| format!("{}, as of {at}", m.state.label())))
+    Some(at.map_or_else(
+        || state.shown.state_label(m).to_owned(),
+        |at| format!("{}, as of {at}", m.state.label()),
+    ))
 }

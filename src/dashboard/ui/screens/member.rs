@@ -116,12 +116,15 @@ impl MemberFields<'_> {
         let style = self.theme.state(m.state);
         // etcd does not store when a member was added.
         let is_unstarted = m.state == MemberState::Unstarted;
-        let since = if is_unstarted {
+        // The state may be older than the part of the past that was read.
+        let is_older =
+            state.shown.view.is_from_prometheus && Some(m.since) <= state.shown.history.started_at();
+        let since = if is_unstarted || is_older {
             String::new()
         } else {
             format!(" for {}", age(state.shown.time_since(m.since)))
         };
-        let value = format!("{} {}{since}", self.glyphs.state(m.state), m.state.label());
+        let value = format!("{} {}{since}", self.glyphs.state(m.state), state.shown.state_label(m));
         let mut fields = vec![Field { label: "state".into(), value, style }];
         // An operation on the member explains its state better.
         let reason = operation::note(state, m).or_else(|| m.detail.as_ref().map(ToString::to_string));

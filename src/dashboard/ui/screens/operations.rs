@@ -51,7 +51,12 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
         Some(operation) => operation::draw_with_log(state, canvas, area, operation),
         None => area,
     };
-    let table = Table::from_list(COLUMNS, state.past_operations(), "no operations yet");
+    let if_empty = if state.shown.view.is_from_prometheus {
+        "Prometheus does not have this"
+    } else {
+        "no operations yet"
+    };
+    let table = Table::from_list(COLUMNS, state.past_operations(), if_empty);
     // The operation of this session is shown above.
     let is_earlier = |past: &&PastOperation| {
         state.shown.operations.operation.as_ref().is_none_or(|o| o.plan.id != past.plan)

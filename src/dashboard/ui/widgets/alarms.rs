@@ -43,7 +43,7 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
         // etcd does not store when an alarm was raised.
         let when = match finding.and_then(|f| state.shown.findings_since.get(&f.key)) {
             _ if !is_current => "  last known state".to_owned(),
-            _ if view.is_from_prometheus => "  inferred from db size and failed calls".to_owned(),
+            _ if view.is_from_prometheus => "  estimated from db size and failed calls".to_owned(),
             Some(since) => format!("  seen for {}", age(state.shown.time_since(*since))),
             None => String::new(),
         };

@@ -20,7 +20,7 @@ use crate::ops::operation::Operation;
 const MAX_LINES: usize = 2;
 const INDENT: u16 = 3;
 const NEXT: &str = "next  ";
-const FROM_PROMETHEUS: &str = "from Prometheus: no ping, lag and term; alarms are inferred";
+const FROM_PROMETHEUS: &str = "from Prometheus: ping, lag and term are unknown; alarms are estimated";
 /// An endpoint that is cut to fewer columns says nothing.
 const MIN_ENDPOINT_WIDTH: u16 = 15;
 
@@ -127,7 +127,9 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     // Contexts of a kubeconfig are long, and often differ only at their ends.
     let taken = x + 2 + width(&verdict) + notes.last().map_or(0, |shortest| 2 + width(shortest));
     let name_width = room.width.saturating_sub(taken).max(room.width / 3);
-    let name = canvas.glyphs.fit_middle(&state.session.cluster_name(state.shown.view.cluster_id), name_width);
+    // A view from Prometheus has no cluster id.
+    let id = if state.shown.view.is_from_prometheus { state.newest() } else { &state.shown }.view.cluster_id;
+    let name = canvas.glyphs.fit_middle(&state.session.cluster_name(id), name_width);
     let x = canvas.text(room, x, &name, theme.strong);
     let x = canvas.text(room, x + 2, &verdict, theme.verdict_badge(v.kind));
     // The first text that fits is shown.
@@ -269,7 +271,10 @@ fn poll_age(state: &State) -> Option<String> {
     let age_of_view = state.shown.time_since(state.shown.view.at);
     let every = (state.shown.interval != Duration::from_secs(1))
         .then(|| format!("every {}", state.shown.format_interval()));
-    if age_of_view < AGE_STEP || state.is_paused() || state.shown.view.is_from_prometheus {
+    if state.shown.view.is_from_prometheus {
+        return every.map(|every| format!("scraped {every}"));
+    }
+    if age_of_view < AGE_STEP || state.is_paused() {
         return every;
     }
     let polled = format!("polled {} ago", age(age_of_view));

@@ -23,7 +23,7 @@ pub const STATE: Column<MemberView> = sortable(
     SortColumn::State,
     Column::fitted("STATE", state_width, 0, |r| {
         let state = r.row.state;
-        let label = if r.state.shown.view.is_gap() { "no data" } else { state.label() };
+        let label = r.state.shown.state_label(r.row);
         (format!("{} {label}", r.glyphs.state(state)), r.theme.state(state))
     }),
 );
