@@ -106,7 +106,7 @@ fn out_of_reach(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
         }
     };
     if input.view.is_from_prometheus {
-        let problem = "no metrics in Prometheus, although running";
+        let problem = "running, but without metrics in Prometheus";
         return report(Some(true), Severity::Warning, problem, "check its target in Prometheus");
     }
     let problem = "running, but not reachable from this host";

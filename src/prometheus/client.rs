@@ -80,9 +80,12 @@ impl PrometheusClient {
         // As in Go, loopback is never reached through a proxy.
         let builder = if settings.is_loopback() { builder.no_proxy() } else { builder };
         Ok(Self {
-            http: builder
-                .build()
-                .map_err(|e| PrometheusError(format!("no client for Prometheus: {}", cause(&e))))?,
+            http: builder.build().map_err(|e| {
+                PrometheusError(format!(
+                    "Prometheus cannot be asked ({}): check the proxy variables",
+                    cause(&e)
+                ))
+            })?,
             token: read_secret("token", settings.token_file.as_deref())?,
             password: read_secret("password", settings.password_file.as_deref())?,
             settings: settings.clone(),
@@ -188,7 +191,7 @@ impl PrometheusClient {
             StatusCode::NOT_FOUND => {
                 "has no /api/v1/query: the URL must end before /api/v1, usually with the port, and for Mimir with /prometheus".into()
             }
-            _ => format!("answers {status} ({}): check its log", read_error(&body)),
+            _ => format!("returned {status} ({}): check its log", read_error(&body)),
         }))
     }
 }
@@ -198,7 +201,9 @@ fn read_secret(name: &str, file: Option<&Path>) -> Result<Option<String>, Promet
         Ok(text) => Ok(text.trim_end_matches(['\r', '\n']).to_owned()),
         Err(error) => {
             let file = printable(&file.display().to_string()).into_owned();
-            Err(PrometheusError(format!("cannot read --prometheus-{name}-file {file}: {error}")))
+            Err(PrometheusError(format!(
+                "cannot read --prometheus-{name}-file {file} ({error}): correct the path or the permissions"
+            )))
         }
     };
     file.map(read).transpose()
@@ -211,7 +216,7 @@ fn cause(error: &(dyn Error + 'static)) -> String {
 
 fn describe_failure(error: &reqwest::Error) -> String {
     if error.is_timeout() {
-        return format!("did not answer within {}: check its load, and the network", age(TIMEOUT));
+        return format!("did not respond within {}: check its load and the network", age(TIMEOUT));
     }
     let cause = cause(error);
     let cause = cause.split(" (os error").next().unwrap_or_default();

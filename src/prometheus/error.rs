@@ -13,7 +13,7 @@ impl PrometheusError {
     }
 
     pub(super) fn no_instance() -> Self {
-        Self("series of etcd in Prometheus have no label instance and are not used: add one that names the member".into())
+        Self("some series of etcd in Prometheus have no label instance and are ignored: add that label to each member".into())
     }
 }
 

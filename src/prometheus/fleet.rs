@@ -1,7 +1,7 @@
 //! All clusters that Prometheus scrapes, from a fixed number of queries.
 
 mod answers;
-mod questions;
+mod queries;
 
 use std::cell::RefCell;
 use std::collections::HashMap;
@@ -11,8 +11,8 @@ use itertools::Itertools;
 use jiff::Timestamp;
 
 use self::answers::{ClusterAnswers, FleetAnswers, MemberAnswers};
-pub use self::questions::fleet_queries;
-use self::questions::{Question, questions};
+pub use self::queries::fleet_queries;
+use self::queries::{FleetQuery, queries};
 use super::client::PrometheusClient;
 use super::cluster::{ScrapedCluster, clusters};
 use super::error::{PrometheusError, SET_CLUSTER_LABELS};
@@ -53,17 +53,18 @@ impl ScrapedFleet {
     pub async fn read(settings: &PrometheusSettings) -> Result<Self, PrometheusError> {
         let client = PrometheusClient::new(settings)?;
         let answers = RefCell::new(FleetAnswers::default());
-        let ask = async |(question, query): (Question, String)| {
-            client.query(&query, None, |series| answers.borrow_mut().add(settings, question, &series)).await
+        let ask = async |(kind, query): (FleetQuery, String)| {
+            client.query(&query, None, |series| answers.borrow_mut().add(settings, kind, &series)).await
         };
-        stream::iter(questions(settings))
+        stream::iter(queries(settings))
             .map(ask)
             .buffer_unordered(PARALLEL_QUERIES)
             .try_collect::<()>()
             .await?;
-        let FleetAnswers { clusters: mut found, has_replicas, lacks_instances, .. } = answers.into_inner();
+        let FleetAnswers { clusters: mut found, has_replicas, has_series_without_instance, .. } =
+            answers.into_inner();
         found.retain(|_, cluster| cluster.keep_members());
-        let no_instance = lacks_instances.then(PrometheusError::no_instance);
+        let no_instance = has_series_without_instance.then(PrometheusError::no_instance);
         if found.is_empty() {
             return Err(no_instance.unwrap_or_else(|| no_metrics(settings, false)));
         }

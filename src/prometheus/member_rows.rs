@@ -36,6 +36,10 @@ pub(super) struct TargetSample {
 }
 
 impl TargetSample {
+    pub(super) fn is_connected_to(&self, peer: MemberId) -> bool {
+        self.metrics.active_peers.contains(&(peer, true))
+    }
+
     /// Returns the db size as a share of the quota, or 0 if one is unknown.
     pub(super) fn quota_share(&self) -> f64 {
         self.metrics.db_size.zip(self.metrics.quota).map_or(0.0, |(size, quota)| size.share_of(quota))
@@ -43,7 +47,7 @@ impl TargetSample {
 }
 
 /// Metrics have no cluster id, term and leader id. A number that is missing is 0, which no running etcd reports.
-pub(super) fn responding(
+pub(super) fn row_from_sample(
     id: Option<MemberId>,
     name: &str,
     at: Timestamp,
@@ -87,15 +91,15 @@ pub(super) fn responding(
     }
 }
 
-/// Returns the row of a member without current metrics. It counts as down, unless it `has_peers`: see [`is_running`].
-pub(super) fn silent(
+/// Returns the row of a member without current metrics. It counts as down, unless it [`is_running`].
+pub(super) fn row_without_metrics(
     id: Option<MemberId>,
     name: &str,
     at: Timestamp,
     is_target: bool,
-    has_peers: bool,
+    is_running: bool,
 ) -> MemberView {
-    let detail = match (has_peers, is_target) {
+    let detail = match (is_running, is_target) {
         (true, _) => ONLY_METRICS_MISSING,
         (false, true) => SCRAPE_FAILS,
         (false, false) => NOT_SCRAPED,
@@ -104,15 +108,15 @@ pub(super) fn silent(
         id,
         name: name.into(),
         listed: true,
-        state: if has_peers { MemberState::OutOfReach } else { MemberState::Unreachable },
+        state: if is_running { MemberState::OutOfReach } else { MemberState::Unreachable },
         detail: Some(detail.into()),
-        has_peers: Some(has_peers),
+        has_peers: Some(is_running),
         ..MemberView::unknown(at)
     }
 }
 
-/// Returns whether a member without metrics still runs. Peers report a connection to a hung member for minutes, so they must receive
-/// something from it. Only the leader hears from every member. Without its metrics, the connection must be enough.
+/// Returns whether a member without metrics still runs. An open connection is no proof, because it stays open when a member hangs.
+/// So a peer must receive data from it. Followers receive data only from the leader. If the leader is not scraped, the connection counts.
 pub(super) fn is_running<'a>(
     is_sending: bool,
     is_connected: bool,
@@ -135,11 +139,13 @@ pub(super) fn add_peers(
     let (running, failing) = (running.get(without_id(true)..).unwrap_or_default(), without_id(false));
     if lost.is_empty() && running.len() >= failing {
         for m in members.iter_mut().filter(|m| m.id.is_none() && !m.state.is_responding()) {
-            *m = silent(None, m.name.raw(), at, true, true);
+            *m = row_without_metrics(None, m.name.raw(), at, true, true);
         }
     }
     let peers = lost.iter().map(|id| (id, false)).chain(running.iter().map(|id| (id, true)));
-    members.extend(peers.skip(failing).map(|(id, has_peers)| silent(Some(*id), "", at, false, has_peers)));
+    members.extend(
+        peers.skip(failing).map(|(id, is_running)| row_without_metrics(Some(*id), "", at, false, is_running)),
+    );
 }
 
 /// etcd has no metric for its alarms. These signs show them, each between the last two scrapes of any member.

@@ -49,7 +49,7 @@ impl<'a> PastReader<'a> {
         Self { client, cluster, targets: Targets::default(), from: to, to, start: None, coarse_step: None }
     }
 
-    /// Reads up to `span` before the end. Returns whether there were more samples. After an error, the newer part is still usable.
+    /// Reads up to `span` before the end. Returns whether there were more samples.
     pub async fn read(&mut self, span: Duration) -> Result<bool, PrometheusError> {
         let (from, count) =
             (self.to.checked_sub(span).unwrap_or(Timestamp::UNIX_EPOCH), self.targets.count());
@@ -62,8 +62,12 @@ impl<'a> PastReader<'a> {
     /// Lets the past begin with its first sample. Fails if there is none.
     pub fn skip_empty_start(&mut self) -> Result<(), PrometheusError> {
         let name = &self.cluster.name;
-        let missing =
-            || PrometheusError(format!("Prometheus has no samples of {name} before {:.0}", self.to));
+        let missing = || {
+            PrometheusError(format!(
+                "Prometheus has no samples of {name} before {:.0}: choose a later time",
+                self.to
+            ))
+        };
         self.start = Some(self.targets.start().ok_or_else(missing)?);
         Ok(())
     }
@@ -97,11 +101,11 @@ impl<'a> PastReader<'a> {
         let members = self.targets.members(self.cluster)?;
         let duplicates = members.iter().map(|member| member.duplicates).max();
         let mut history = PastHistory::default();
-        let has_leaders = for_each_view(&members, [self.start(), self.to], |view, max_age| {
+        let has_several_leaders = for_each_view(&members, [self.start(), self.to], |view, max_age| {
             history.push(view, max_age);
             each(view);
         });
-        if has_leaders || duplicates == Some(Duplicates::OtherProcesses) {
+        if has_several_leaders || duplicates == Some(Duplicates::OtherProcesses) {
             return Err(PrometheusError(format!(
                 "{} in Prometheus has several leaders, or several processes with one id, so it is several clusters: {SET_CLUSTER_LABELS}",
                 self.cluster.name
@@ -118,7 +122,7 @@ impl<'a> PastReader<'a> {
                 "Prometheus has no etcd_server_id, so the members have numbers instead of ids: keep that metric".into()
             }),
             self.coarse_step.map(|step| {
-                format!("there were many changes, so some are missing or up to {} late: replay a shorter time", age(step))
+                format!("there were many changes, so some events are missing or up to {} late: replay a shorter period", age(step))
             }),
         ];
         Ok((history, notices.into_iter().flatten().collect()))
@@ -152,8 +156,11 @@ impl<'a> PastReader<'a> {
             ..RecordingMeta::default()
         };
         let meta = Encoder::new(None).encode(self.start(), &RecordingEntry::Meta(Box::new(meta)));
-        let failed =
-            |reason: String| PrometheusError(format!("the data of Prometheus cannot be replayed: {reason}"));
+        let failed = |reason: String| {
+            PrometheusError(format!(
+                "the data of Prometheus cannot be replayed ({reason}): select one cluster with --prometheus-selector"
+            ))
+        };
         let bytes =
             [frame::first_line(), meta.map_err(failed)?.unwrap_or_default(), records.map_err(failed)?]
                 .concat();

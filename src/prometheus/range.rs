@@ -15,23 +15,24 @@ use super::error::PrometheusError;
 use super::response::Series;
 use super::targets::{TargetSeries, Targets, all_series};
 
-/// Each step, in seconds, has the shorter step that divides it. Caches of Thanos, Mimir and `VictoriaMetrics` move times to multiples
-/// of the step, so all steps are aligned.
+/// Each pair is a step in seconds, and the shorter step into which it is divided. 0 means that it is not divided. All steps start at a
+/// multiple of their length, because the caches of Thanos, Mimir and `VictoriaMetrics` move other times there.
 const STEPS: [(i64, i64); 6] = [(60, 0), (300, 60), (900, 60), (3_600, 300), (14_400, 900), (86_400, 14_400)];
+/// The longest step is a day, so this is also the longest range in days.
 const MAX_STEP_COUNT: i64 = 400;
-/// A step has the newest values of this many seconds, which is more than any usual scrape interval.
-const LOOKBACK: i64 = 150;
+/// The value of a step is the newest sample of its last seconds. This is more than any usual scrape interval.
+const MAX_SAMPLE_AGE: i64 = 150;
 /// A range with at most this many scrapes of a target is read raw: 6 hours at one scrape in 15 s.
 const MAX_RAW_RANGE: u64 = 1_500;
 /// A step with at most this many scrapes is not divided.
 const MAX_RAW_STEP: u64 = 60;
-/// The changes of one range may cost this many raw scrapes, and this many divided steps.
+/// For the changes in one range, at most this many scrapes are read raw, and this many steps are divided.
 const MAX_RAW_SCRAPES: u64 = 3_000;
 const MAX_DIVISIONS: usize = 60;
 /// One request reads the series of about this many scrapes, which are 2 MB for three members.
 const SCRAPES_PER_REQUEST: u64 = 240;
 
-/// Each step is named after its end, in seconds since 1970.
+/// A step is identified by its end, in seconds since 1970.
 #[derive(Clone, Copy)]
 struct StepRange {
     first: i64,
@@ -41,7 +42,7 @@ struct StepRange {
     is_at_end: bool,
 }
 
-/// Each step with samples has their number for one target.
+/// This maps the end of a step to the highest number of scrapes that a target has in it.
 type ScrapeCounts = BTreeMap<i64, u64>;
 
 struct RangeReader<'a> {
@@ -104,12 +105,14 @@ impl RangeReader<'_> {
         for end in ends.clone() {
             counts.entry(end).or_default();
         }
-        if counts.values().fold(0, |sum: u64, count| sum.saturating_add(*count)) <= max_raw {
+        let shorter = STEPS.iter().find(|(step, _)| *step == range.step).map_or(0, |(_, shorter)| *shorter);
+        // The scrapes may all lie in a small part of a step, and would then be too many for one request.
+        let fits_requests = shorter == 0 || counts.values().all(|count| *count <= SCRAPES_PER_REQUEST);
+        if fits_requests && counts.values().fold(0, |sum: u64, count| sum.saturating_add(*count)) <= max_raw {
             return self.read_raw(range, &counts.keys().copied().collect(), &counts).await;
         }
         self.read_steps(range).await?;
         let changed = self.changed_steps(range, &counts).await?;
-        let shorter = STEPS.iter().find(|(step, _)| *step == range.step).map_or(0, |(_, shorter)| *shorter);
         let mut raw = BTreeSet::new();
         for end in ends.chain(changed).unique() {
             let Some(&count) = counts.get(&end) else { continue };
@@ -154,7 +157,8 @@ impl RangeReader<'_> {
 
     /// Adds the values at the end of each step.
     async fn read_steps(&mut self, range: StepRange) -> Result<(), PrometheusError> {
-        let query = format!("last_over_time({}[{}s])", all_series(self.cluster), range.step.min(LOOKBACK));
+        let query =
+            format!("last_over_time({}[{}s])", all_series(self.cluster), range.step.min(MAX_SAMPLE_AGE));
         let length = range.step * SCRAPES_PER_REQUEST.cast_signed();
         for start in std::iter::successors(Some(range.first), |start| Some(start + length))
             .take_while(|s| *s <= range.last)

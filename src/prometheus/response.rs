@@ -84,8 +84,7 @@ pub(super) fn read_series(
     address: &str,
     each: impl FnMut(Series) -> Result<(), PrometheusError>,
 ) -> Result<Option<String>, PrometheusError> {
-    let foreign =
-        |_| PrometheusError(format!("{address} does not answer like Prometheus: correct --prometheus"));
+    let foreign = |_| PrometheusError(format!("{address} is not a Prometheus API: correct --prometheus"));
     let response: ResponseJson<'_> = serde_json::from_slice(body).map_err(foreign)?;
     let mut reader = SeriesReader { each, error: None };
     let outcome = serde_json::Deserializer::from_str(response.data.result.get()).deserialize_seq(&mut reader);

@@ -118,9 +118,11 @@ fn target_that_disappears_is_down_unless_it_was_removed() {
 fn member_without_metrics_is_down_unless_its_peers_hear_from_it() {
     let heard_until = |end: u64| {
         events(|s, second, name, id| {
+            // Only the leader receives data from a follower.
+            let received = format!("etcd_network_peer_received_bytes_total,From:a3={}", second.min(end));
             let peer = format!(
-                "etcd_network_active_peers,Remote:a3=1 etcd_network_peer_received_bytes_total,From:a3={}",
-                second.min(end)
+                "etcd_network_active_peers,Remote:a3=1 {}",
+                if name == "m1" { &received } else { "" }
             );
             if name == "m3" && second > 40 {
                 s.add(second, name, "up=0");
@@ -132,10 +134,9 @@ fn member_without_metrics_is_down_unless_its_peers_hear_from_it() {
     // It hangs, and its connections stay open.
     let down = ["6 HEALTHY", "46 DEGRADED", "46 m3 unreachable (was ok): Prometheus cannot scrape it"];
     assert_eq!(heard_until(45), down);
-    assert_eq!(
-        heard_until(100)[3..],
-        ["60 HEALTHY", "60 m3 out of reach (was unreachable): it runs, but Prometheus has no metrics of it"]
-    );
+    let running =
+        ["60 HEALTHY", "60 m3 out of reach (was unreachable): it runs, but Prometheus has no metrics of it"];
+    assert_eq!(heard_until(100), [&down[..], &running].concat());
 }
 
 #[test]

@@ -7,7 +7,8 @@ use itertools::Itertools;
 use jiff::Timestamp;
 
 use super::member_rows::{
-    AlarmSigns, TargetSample, add_peers, cluster_view, is_running, leader_count, responding, silent,
+    AlarmSigns, TargetSample, add_peers, cluster_view, is_running, leader_count, row_from_sample,
+    row_without_metrics,
 };
 use super::targets::{MemberScrapes, TargetScrape};
 use crate::model::units::time_between;
@@ -75,7 +76,7 @@ impl PeerReports<'_> {
     }
 
     fn is_connected(&self, id: MemberId) -> bool {
-        self.reporters.iter().any(|(_, s)| s.metrics.active_peers.contains(&(id, true)))
+        self.reporters.iter().any(|(_, s)| s.is_connected_to(id))
     }
 
     /// Only scrapes from `since` on count.
@@ -84,10 +85,11 @@ impl PeerReports<'_> {
             |s: &TargetSample| s.received_bytes.iter().find(|(from, _)| *from == id).map(|(_, n)| *n);
         let reporters = self.reporters.iter().filter(|(cursor, _)| cursor.good[1].map(|(at, _)| at) >= since);
         // The first scrape of a range has only the sum since the start of the process.
-        let is_sending = |(cursor, s): &(&MemberCursor<'_>, &TargetSample)| {
-            cursor.has_grown(1, received).unwrap_or_else(|| s.metrics.active_peers.contains(&(id, true)))
+        let is_sending = |(cursor, s): &(&MemberCursor<'_>, &TargetSample)| match cursor.good[1] {
+            Some(_) => cursor.has_grown(1, received) == Some(true),
+            None => s.is_connected_to(id),
         };
-        let is_connected = reporters.clone().any(|(_, s)| s.metrics.active_peers.contains(&(id, true)));
+        let is_connected = reporters.clone().any(|(_, s)| s.is_connected_to(id));
         is_running(reporters.clone().any(is_sending), is_connected, self.reporters.iter().map(|(_, s)| *s))
     }
 
@@ -157,7 +159,7 @@ pub(super) fn for_each_view<'a>(
         if last.is_gap() && cursors.iter().any(is_expected) {
             continue;
         }
-        let (view, has_leaders) = view_at(&cursors, at, &last);
+        let (view, has_several_leaders) = view_at(&cursors, at, &last);
         let next = next_time(&cursors);
         let current = || cursors.iter().filter_map(|cursor| cursor.current(at));
         let end =
@@ -169,7 +171,7 @@ pub(super) fn for_each_view<'a>(
             for cursor in &mut cursors {
                 cursor.is_pending = false;
             }
-            (views, views_with_leaders) = (views + 1, views_with_leaders + usize::from(has_leaders));
+            (views, views_with_leaders) = (views + 1, views_with_leaders + usize::from(has_several_leaders));
             last = view;
         }
         if has_gap {
@@ -208,7 +210,7 @@ fn view_at(cursors: &[MemberCursor<'_>], at: Timestamp, last: &ClusterView) -> (
     if reports.reporters.is_empty() {
         // No member can report the others, and no member was removed without a quorum.
         let missing = last.members.iter().filter(|m| m.listed && rows.iter().all(|row| row.id != m.id));
-        rows.extend(missing.map(|m| silent(m.id, m.name.raw(), at, false, false)).collect_vec());
+        rows.extend(missing.map(|m| row_without_metrics(m.id, m.name.raw(), at, false, false)).collect_vec());
     }
     for row in &mut rows {
         let before = row.id.and_then(|id| last.member(id)).filter(|before| before.state == row.state);
@@ -219,14 +221,14 @@ fn view_at(cursors: &[MemberCursor<'_>], at: Timestamp, last: &ClusterView) -> (
     } else {
         reports.alarm_signs().alarms(&last.alarms)
     };
-    let has_leaders = leader_count(&rows) > 1;
-    (cluster_view(at, rows, alarms), has_leaders)
+    let has_several_leaders = leader_count(&rows) > 1;
+    (cluster_view(at, rows, alarms), has_several_leaders)
 }
 
 /// Returns `None` if the member is not in the cluster at this time.
 fn row(cursor: &MemberCursor<'_>, reports: &PeerReports<'_>, last: &ClusterView) -> Option<MemberView> {
     let (at, MemberScrapes { id, name, .. }) = (reports.at, cursor.member);
-    let last_good = cursor.good[0].map(|(at, sample)| responding(*id, name, at, sample));
+    let last_good = cursor.good[0].map(|(at, sample)| row_from_sample(*id, name, at, sample));
     if cursor.sample(at).is_some() {
         return last_good;
     }
@@ -244,8 +246,13 @@ fn row(cursor: &MemberCursor<'_>, reports: &PeerReports<'_>, last: &ClusterView)
         .is_some_and(|next| next.sample.is_some() && time_between(at, next.at) <= next.interval)
         && last.member(cursor.row_id).is_some_and(|m| m.state == MemberState::Unreachable);
     let since = cursor.failed_since.filter(|_| cursor.good[0].is_some());
-    let row =
-        silent(*id, name, at, is_target, !is_returning && id.is_some_and(|id| reports.is_running(id, since)));
+    let row = row_without_metrics(
+        *id,
+        name,
+        at,
+        is_target,
+        !is_returning && id.is_some_and(|id| reports.is_running(id, since)),
+    );
     // As on the live dashboard, its last values stay.
     let MemberView { learner, status, status_at, metrics, metrics_at, .. } = last_good.unwrap_or_default();
     is_member.then_some(MemberView { learner, status, status_at, metrics, metrics_at, ..row })

@@ -1,6 +1,6 @@
 //! Prometheus as a source: generated series in real servers, and servers that misbehave. `alone/prometheus.rs` has a real incident.
 
-mod fleet;
+pub mod fleet;
 mod past;
 mod servers;
 

@@ -49,8 +49,11 @@ fn generate(clusters: u64) -> GeneratedSeries {
     series
 }
 
+fn queries_of_fleet(url: &str) -> Result<Vec<String>> {
+    Ok(fleet_queries(&PrometheusSettings::new(Sourced { value: url.parse()?, origin: Origin::Default })))
+}
+
 fn curl(url: &str) -> Result<f64> {
-    let settings = PrometheusSettings::new(Sourced { value: url.parse()?, origin: Origin::Default });
     let mut command = Command::new("curl");
     command.args([
         "--silent",
@@ -61,7 +64,7 @@ fn curl(url: &str) -> Result<f64> {
         "--parallel-max",
         &PARALLEL_QUERIES.to_string(),
     ]);
-    for query in fleet_queries(&settings) {
+    for query in queries_of_fleet(url)? {
         command
             .arg(url::Url::parse_with_params(&format!("{url}/api/v1/query"), [("query", query)])?.as_str());
     }
@@ -117,7 +120,8 @@ pub fn main() -> Result<()> {
             "| {kind:?} | {clusters} | {queries} | {peer:.3} s | {own:.3} s | {:.2} | {peak:.0} MiB |",
             own / peer
         );
-        is_over |= own > peer * MAX_RATIO || peak > PEAK_MIB;
+        is_over |=
+            own > peer * MAX_RATIO || peak > PEAK_MIB || queries != queries_of_fleet(server.url())?.len();
     }
     if is_over {
         bail!("over the budget");

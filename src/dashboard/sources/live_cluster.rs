@@ -291,7 +291,7 @@ impl<'a> ClusterSource<'a> {
                 message = self.recorder.next(state) => return Ok(vec![message]),
                 progress = self.look_back.next() => return Ok(self.look_back.apply(progress, state)),
                 Some(progress) = async { self.past.as_mut()?.recv().await } => match progress {
-                    PastProgress::Found(source) => self.look_back.source = Some(*source),
+                    PastProgress::ClusterFound(source) => self.look_back.source = Some(*source),
                     PastProgress::Event(event) => return Ok(vec![Message::Prometheus(event)]),
                 },
                 Some(coach) = next_value(&mut self.coach) => {

@@ -27,7 +27,7 @@ use crate::recording::{RecordingEntry, RecordingMeta};
 const POLL_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_INTERVAL: Duration = Duration::from_secs(30);
 /// After this time, a line says that Prometheus is slow.
-const SLOW_AFTER: Duration = Duration::from_secs(5);
+const SLOW_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// This is a cluster in a Prometheus.
 #[derive(Clone, Debug)]
@@ -38,19 +38,19 @@ pub(crate) struct PastSource {
 
 pub(crate) enum PastProgress {
     /// Prometheus has this cluster, and the user can look back.
-    Found(Box<PastSource>),
+    ClusterFound(Box<PastSource>),
     Event(PrometheusEvent),
 }
 
 pub(crate) type RecordingReceiver = UnboundedReceiver<Result<PastRecording, PrometheusError>>;
 
 impl PastSource {
-    /// Starts to read the longest of these spans before `to`. With `skips_empty_start`, it fails if there is no sample.
+    /// Starts to read the longest of these spans before `to`. With `is_empty_start_skipped`, it fails if there is no sample.
     pub(crate) fn read(
         self,
         to: Timestamp,
         spans: Vec<Duration>,
-        skips_empty_start: bool,
+        is_empty_start_skipped: bool,
     ) -> RecordingReceiver {
         prometheus_thread::start(async move |results| {
             let read = async {
@@ -59,7 +59,7 @@ impl PastSource {
                 for span in spans {
                     reader.read(span).await?;
                 }
-                if skips_empty_start {
+                if is_empty_start_skipped {
                     reader.skip_empty_start()?;
                 }
                 reader.recording()
@@ -90,7 +90,7 @@ pub(crate) fn read_past(
         loop {
             let outcome = {
                 let mut reading = pin!(read(&settings, &views, end, &mut shown, progress));
-                if let Ok(outcome) = timeout(SLOW_AFTER, &mut reading).await {
+                if let Ok(outcome) = timeout(SLOW_TIMEOUT, &mut reading).await {
                     outcome
                 } else {
                     if !has_failed {
@@ -135,7 +135,7 @@ async fn read(
             is_last.then(|| format!("loaded {length} of history from Prometheus ({})", cluster.name));
         *shown = count;
         // The dashboard may have ended.
-        let _ = progress.send(PastProgress::Found(Box::new(PastSource {
+        let _ = progress.send(PastProgress::ClusterFound(Box::new(PastSource {
             settings: settings.clone(),
             cluster: cluster.clone(),
         })));

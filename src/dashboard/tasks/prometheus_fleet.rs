@@ -19,7 +19,7 @@ use crate::prometheus::{PAST_SPANS, PastRecording, PrometheusError, ScrapedClust
 /// The next queries start this long after the last answer. kube-prometheus scrapes as often.
 const INTERVAL: Duration = Duration::from_secs(30);
 
-struct FleetAnswer {
+struct FleetRows {
     fleet: ScrapedFleet,
     rows: Vec<ContextRow>,
 }
@@ -27,11 +27,11 @@ struct FleetAnswer {
 /// It asks Prometheus only while [`Self::next`] is called, so not while the user has opened a cluster.
 pub(crate) struct PrometheusFleet {
     settings: PrometheusSettings,
-    reading: Option<UnboundedReceiver<Result<FleetAnswer, PrometheusError>>>,
+    reading: Option<UnboundedReceiver<Result<FleetRows, PrometheusError>>>,
     next_at: Instant,
     /// This is set after a failure, until the next answer.
     error: Option<String>,
-    answer: Option<FleetAnswer>,
+    answer: Option<FleetRows>,
     /// The clusters at these positions have the row of a context.
     hidden: BTreeSet<usize>,
     opening: Option<RecordingReceiver>,
@@ -101,7 +101,7 @@ impl PrometheusFleet {
                 let rows = fleet
                     .diagnoses()
                     .map(|d| ContextRow { context: d.cluster.name.clone(), summary: Ok(d.summary) });
-                FleetAnswer { rows: rows.collect(), fleet }
+                FleetRows { rows: rows.collect(), fleet }
             });
             // The user may have left.
             let _ = answers.send(answer);
@@ -119,7 +119,7 @@ impl PrometheusFleet {
     }
 
     fn rows(&self) -> Vec<PrometheusEvent> {
-        let Some(FleetAnswer { fleet, rows }) = &self.answer else { return Vec::new() };
+        let Some(FleetRows { fleet, rows }) = &self.answer else { return Vec::new() };
         let rows =
             rows.iter().enumerate().filter(|(i, _)| !self.hidden.contains(i)).map(|(_, row)| row.clone());
         let problem =

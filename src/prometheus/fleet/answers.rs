@@ -6,7 +6,7 @@ use std::sync::Arc;
 use itertools::Itertools;
 use jiff::Timestamp;
 
-use super::questions::Question;
+use super::queries::FleetQuery;
 use crate::config::PrometheusSettings;
 use crate::model::metrics::SAME_START;
 use crate::model::text::shortened;
@@ -14,11 +14,12 @@ use crate::model::{Bytes, ClusterView, MemberId, MetricsSample};
 use crate::prometheus::cluster::{LabelValues, is_same_host, label_values, literal, member_name, parse_id};
 use crate::prometheus::error::PrometheusError;
 use crate::prometheus::member_rows::{
-    AlarmSigns, TargetSample, add_peers, cluster_view, is_running, leader_count, responding, silent,
+    AlarmSigns, TargetSample, add_peers, cluster_view, is_running, leader_count, row_from_sample,
+    row_without_metrics,
 };
 use crate::prometheus::response::{Series, unix_time};
 
-/// These limits keep the memory below 96 MiB.
+/// These limits stop a hostile response. 5,000 clusters stay well below them.
 const MAX_CLUSTERS: usize = 20_000;
 const MAX_ROWS: usize = 100_000;
 const MAX_LABEL_BYTES: usize = 6 << 20;
@@ -29,9 +30,9 @@ const MAX_MEMBERS: usize = 50;
 #[allow(clippy::struct_excessive_bools)] // independent answers
 pub(super) struct MemberAnswers {
     pod: String,
-    /// This is false if only other metrics than [`HAS_LEADER`] have this instance.
+    /// This is false if only other metrics than `etcd_server_has_leader` have this instance.
     is_scraped: bool,
-    was_scraped: bool,
+    has_earlier_samples: bool,
     has_mixed_processes: bool,
     pub(super) failed_at: Option<Timestamp>,
     has_no_leader: bool,
@@ -63,14 +64,14 @@ pub(super) struct FleetAnswers {
     rows: usize,
     label_bytes: usize,
     pub(super) has_replicas: bool,
-    pub(super) lacks_instances: bool,
+    pub(super) has_series_without_instance: bool,
 }
 
 impl FleetAnswers {
     pub(super) fn add(
         &mut self,
         settings: &PrometheusSettings,
-        question: Question,
+        kind: FleetQuery,
         series: &Series,
     ) -> Result<(), PrometheusError> {
         let Some(value) = series.value() else { return Ok(()) };
@@ -85,21 +86,21 @@ impl FleetAnswers {
             self.rows += 1;
             peers.extend(parse_id(series.label(label)).filter(|_| peers.len() < MAX_MEMBERS));
         };
-        match question {
-            Question::ScrapeTime => cluster.scraped_at = unix_time(value),
-            Question::WriteRate => cluster.write_rate = Some(value),
-            Question::NoPuts => cluster.alarm_signs.has_no_puts = true,
-            Question::FailedCalls if series.label("grpc_code") == "DataLoss" => {
+        match kind {
+            FleetQuery::ScrapeTime => cluster.scraped_at = unix_time(value),
+            FleetQuery::WriteRate => cluster.write_rate = Some(value),
+            FleetQuery::NoPuts => cluster.alarm_signs.has_no_puts = true,
+            FleetQuery::FailedCalls if series.label("grpc_code") == "DataLoss" => {
                 cluster.alarm_signs.has_data_loss_calls = true;
             }
-            Question::FailedCalls => cluster.alarm_signs.has_exhausted_calls = true,
-            Question::ConnectedPeer => add_peer(&mut cluster.connected_peers, "Remote"),
-            Question::SendingPeer => add_peer(&mut cluster.sending_peers, "From"),
-            Question::LostPeer => add_peer(&mut cluster.lost_peers, "To"),
+            FleetQuery::FailedCalls => cluster.alarm_signs.has_exhausted_calls = true,
+            FleetQuery::ConnectedPeer => add_peer(&mut cluster.connected_peers, "Remote"),
+            FleetQuery::SendingPeer => add_peer(&mut cluster.sending_peers, "From"),
+            FleetQuery::LostPeer => add_peer(&mut cluster.lost_peers, "To"),
             _ => {
                 let instance = series.label("instance");
                 if instance.is_empty() {
-                    self.lacks_instances |= question == Question::Replicas;
+                    self.has_series_without_instance |= kind == FleetQuery::Replicas;
                     return Ok(());
                 }
                 if cluster.members.iter().all(|(known, _)| known != instance) {
@@ -110,9 +111,9 @@ impl FleetAnswers {
                     (self.rows, self.label_bytes) = (self.rows + 1, self.label_bytes + instance.len());
                     cluster.members.push((instance.to_owned(), MemberAnswers::default()));
                 }
-                self.has_replicas |= question == Question::Replicas && value > 1.0;
+                self.has_replicas |= kind == FleetQuery::Replicas && value > 1.0;
                 if let Some((_, member)) = cluster.members.iter_mut().find(|(known, _)| known == instance) {
-                    member.add(question, series, value);
+                    member.add(kind, series, value);
                 }
             }
         }
@@ -121,23 +122,23 @@ impl FleetAnswers {
 }
 
 impl MemberAnswers {
-    fn add(&mut self, question: Question, series: &Series, value: f64) {
-        match question {
-            Question::Replicas => (self.is_scraped, self.pod) = (true, shortened(series.label("pod"), 100)),
-            Question::Down => {
+    fn add(&mut self, kind: FleetQuery, series: &Series, value: f64) {
+        match kind {
+            FleetQuery::Replicas => (self.is_scraped, self.pod) = (true, shortened(series.label("pod"), 100)),
+            FleetQuery::Down => {
                 (self.failed_at, self.pod) = (unix_time(value), shortened(series.label("pod"), 100));
             }
-            Question::Silent => self.was_scraped = true,
-            Question::MixedProcesses => self.has_mixed_processes = true,
-            Question::NoLeader => self.has_no_leader = true,
-            Question::Leader => self.is_leader = true,
-            Question::Learner => self.is_learner = true,
-            Question::Id if self.ids.len() < 2 => self.ids.extend(parse_id(series.label("server_id"))),
-            Question::StartTime => self.started_at = unix_time(value),
-            Question::Version => self.version = shortened(series.label("server_version"), 40),
-            Question::DbSize => self.sizes[0] = Some(value),
-            Question::InUse => self.sizes[1] = Some(value),
-            Question::Quota => self.sizes[2] = Some(value),
+            FleetQuery::MissingMetrics => self.has_earlier_samples = true,
+            FleetQuery::MixedProcesses => self.has_mixed_processes = true,
+            FleetQuery::NoLeader => self.has_no_leader = true,
+            FleetQuery::Leader => self.is_leader = true,
+            FleetQuery::Learner => self.is_learner = true,
+            FleetQuery::Id if self.ids.len() < 2 => self.ids.extend(parse_id(series.label("server_id"))),
+            FleetQuery::StartTime => self.started_at = unix_time(value),
+            FleetQuery::Version => self.version = shortened(series.label("server_version"), 40),
+            FleetQuery::DbSize => self.sizes[0] = Some(value),
+            FleetQuery::InUse => self.sizes[1] = Some(value),
+            FleetQuery::Quota => self.sizes[2] = Some(value),
             _ => {}
         }
     }
@@ -166,7 +167,7 @@ impl MemberAnswers {
 impl ClusterAnswers {
     /// Removes the targets that are not members now. Returns whether this is or was a cluster of etcd.
     pub(super) fn keep_members(&mut self) -> bool {
-        let is_etcd = |member: &MemberAnswers| member.is_scraped || member.was_scraped;
+        let is_etcd = |member: &MemberAnswers| member.is_scraped || member.has_earlier_samples;
         let known = self
             .members
             .iter()
@@ -177,7 +178,8 @@ impl ClusterAnswers {
             // Service discovery also finds the peer port of a member, and the ports of its sidecars.
             let is_other_port =
                 || known.iter().any(|(pod, other)| is_same_host([&member.pod, instance], [pod, other]));
-            member.is_scraped || member.failed_at.is_some() && (member.was_scraped || !is_other_port())
+            member.is_scraped
+                || member.failed_at.is_some() && (member.has_earlier_samples || !is_other_port())
         });
         !known.is_empty() || !self.members.is_empty()
     }
@@ -200,11 +202,11 @@ impl ClusterAnswers {
             let (id, name) = (member.ids.first().copied(), member_name(&member.pod, instance));
             // Without marks for stale series, the last values of a member stay for 5 min after its scrape has failed.
             if member.failed_at.is_some() {
-                return silent(id, &name, scraped_at, true, false);
+                return row_without_metrics(id, &name, scraped_at, true, false);
             }
             let sample = member.sample();
             signs.quota_share = signs.quota_share.max(sample.quota_share());
-            responding(id, &name, scraped_at, &sample)
+            row_from_sample(id, &name, scraped_at, &sample)
         };
         // Two jobs or addresses can lead to the same member.
         let rows =
@@ -228,13 +230,13 @@ impl ClusterAnswers {
         }
         let problem = match leader_count(&rows) {
             _ if self.has_too_many_members => {
-                Some(format!("more than {MAX_MEMBERS} members: this is several clusters"))
+                Some(format!("more than {MAX_MEMBERS} members: the labels mix several clusters"))
             }
             leaders @ 2.. => {
-                Some(format!("{leaders} members say that they lead: if that lasts, this is several clusters"))
+                Some(format!("{leaders} members are the leader: if this continues, the labels mix several clusters"))
             }
             _ if self.has_mixed_processes() => {
-                Some("one member has several processes: if that lasts, this is several clusters".into())
+                Some("two processes have the same member id or instance: if this continues, the labels mix several clusters".into())
             }
             _ => None,
         };

@@ -7,14 +7,23 @@ use etcdtop::model::Bytes;
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
+use crate::prometheus::fleet::diagnose;
 use crate::prometheus::{SERVERS, replay_summary, start_with};
 use crate::replay::etcdtop;
 use crate::support::cluster::{NEWEST, TestCluster};
 use crate::support::pty::Pty;
-use crate::support::series::{GeneratedSeries, MetricsServer};
+use crate::support::series::{GeneratedSeries, MetricsServer, request};
 use crate::support::wait_for;
 
-const SCRAPE_INTERVAL: Duration = Duration::from_secs(5);
+/// Returns the lowest number of scrapes of any member between two times.
+fn scrapes_between(server: &MetricsServer, from: Timestamp, to: Timestamp) -> usize {
+    let json: Value =
+        serde_json::from_str(&request(server.url(), "GET /api/v1/query?query=up%5B1h%5D", "")).unwrap();
+    let [from, to] = [from, to].map(|at| at.as_duration().as_secs_f64());
+    let is_between = |point: &&Value| (from..to - 0.001).contains(&point[0].as_f64().unwrap());
+    let count = |series: &Value| series["values"].as_array().unwrap().iter().filter(is_between).count();
+    json["data"]["result"].as_array().unwrap().iter().map(count).min().unwrap()
+}
 
 /// Returns the time of the first event after `since` that announces this verdict.
 fn verdict_time(summary: &Value, verdict: &str, since: Timestamp) -> Option<Timestamp> {
@@ -23,6 +32,7 @@ fn verdict_time(summary: &Value, verdict: &str, since: Timestamp) -> Option<Time
     events.map(|e| e["at"].as_str().unwrap().parse().unwrap()).find(|at| *at >= since)
 }
 
+#[allow(clippy::too_many_lines)] // one incident from its start to its end
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "make test-rest: Prometheus and VictoriaMetrics"]
 async fn incident_in_prometheus_agrees_with_its_recording() {
@@ -60,28 +70,43 @@ async fn incident_in_prometheus_agrees_with_its_recording() {
                 )
             })
         };
-        (recorded, servers.iter().map(scraped).max().unwrap())
+        (recorded, servers.iter().map(scraped).collect::<Vec<_>>())
     };
     // The state was true when it was recorded, so the next scrape of each member has it.
     let agree = |verdict: &str, caused_at| {
         let (recorded, scraped) = expect(verdict, caused_at);
-        assert!(
-            scraped <= recorded + SCRAPE_INTERVAL,
-            "{verdict}: recorded at {recorded}, scraped at {scraped}"
-        );
+        for (server, scraped) in servers.iter().zip(scraped) {
+            let missed = scrapes_between(server, recorded, scraped);
+            assert_eq!(missed, 0, "{verdict}: recorded at {recorded}, scraped at {scraped}");
+        }
+    };
+    let wait_for_fleet = |verdict: &str| {
+        for server in &servers {
+            let row = || diagnose(&["--prometheus", server.url()]).1.remove("etcd");
+            wait_for(&format!("{verdict} in the fleet"), || {
+                row().filter(|row| row["diagnosis"]["verdict"] == verdict)
+            });
+        }
     };
     expect("HEALTHY", start);
-    let leader = cluster.leader();
-    let followers: Vec<_> = (0..3).filter(|i| *i != leader).collect();
-    for (follower, verdict) in followers.iter().zip(["DEGRADED", "QUORUM LOST 1/3"]) {
-        let now = Timestamp::now();
-        cluster.kill(*follower);
-        agree(verdict, now);
+    let (leader, follower) = (cluster.leader(), cluster.follower());
+    let hung_at = Timestamp::now();
+    cluster.suspend(follower).unwrap();
+    agree("DEGRADED", hung_at);
+    // Its connections stay open, but it must not count as running.
+    wait_for_fleet("degraded");
+    for server in &servers {
+        wait_for("more scrapes", || (scrapes_between(server, hung_at, Timestamp::now()) > 3).then_some(()));
+        let summary = replay_summary(server.url(), &["--from", &from]).unwrap();
+        assert!(!summary.to_string().contains("out of reach"), "{summary:#}");
     }
     let now = Timestamp::now();
-    for follower in &followers {
-        cluster.restart(*follower).unwrap();
-    }
+    cluster.kill(leader);
+    agree("QUORUM LOST 1/3", now);
+    wait_for_fleet("quorum_lost");
+    let now = Timestamp::now();
+    cluster.resume(follower).unwrap();
+    cluster.restart(leader).unwrap();
     agree("HEALTHY", now);
     let (now, value) = (Timestamp::now(), "x".repeat(100_000));
     wait_for("the quota", || {
@@ -89,7 +114,7 @@ async fn incident_in_prometheus_agrees_with_its_recording() {
     });
     agree("READ-ONLY", now);
 
-    let down = format!("{} unreachable (was ok)", targets[followers[0]]);
+    let down = format!("{} unreachable (was ok)", targets[follower]);
     for server in &servers {
         let mut dashboard = Pty::etcdtop(120, 40, &["--endpoints", &endpoints, "--prometheus", server.url()]);
         dashboard.wait("of history from Prometheus");

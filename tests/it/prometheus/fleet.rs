@@ -62,7 +62,7 @@ fn fleet(label: &str, clusters: &[&str]) -> GeneratedSeries {
 }
 
 /// Returns the exit code, and the entry of each cluster or context.
-fn diagnose(args: &[&str]) -> (i32, BTreeMap<String, Value>) {
+pub fn diagnose(args: &[&str]) -> (i32, BTreeMap<String, Value>) {
     let output =
         etcdtop(&["diagnose", "--all-contexts", "--for", "0s", "-o", "json"]).args(args).output().unwrap();
     let json: Value = serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{output:?}"));
@@ -85,7 +85,7 @@ async fn fleet_and_replay_give_each_cluster_its_verdict() {
         ("one-down", "degraded", ".2:2381 unreachable: Prometheus cannot scrape it; tolerates 0 failures"),
         ("one-gone", "degraded", "a3 unreachable: Prometheus has no samples of it; tolerates 0 failures"),
         ("nearly-full", "warning", "88% of its quota"),
-        ("scrape-fails", "warning", "no metrics in Prometheus, although running"),
+        ("scrape-fails", "warning", "running, but without metrics in Prometheus"),
         ("vanished", "connecting", "no current samples"),
         ("fine", "healthy", ""),
         (HOSTILE, "healthy", ""),
@@ -96,7 +96,7 @@ async fn fleet_and_replay_give_each_cluster_its_verdict() {
         let (exit, found) = diagnose(&["--prometheus", server.url()]);
         assert_eq!((exit, found.len()), (2, cases.len()), "{kind:?}: {found:#?}");
         for (name, verdict, reason) in cases {
-            let entry = found.get(name).unwrap_or_else(|| found.values().last().unwrap());
+            let entry = if name == HOSTILE { found.values().last().unwrap() } else { &found[name] };
             let diagnosis = &entry["diagnosis"];
             assert_eq!(diagnosis["verdict"], verdict, "{kind:?}: {entry:#}");
             assert!(diagnosis["reason"].as_str().unwrap().contains(reason), "{kind:?}: {entry:#}");

@@ -19,10 +19,10 @@ fn time(seconds: i64) -> String {
     Timestamp::from_second(seconds).unwrap().to_string()
 }
 
-/// Returns six days with one scrape a minute. The members are scraped 7 s apart.
+/// Returns six days before `end` and two hours after it, with one scrape a minute. The members are scraped 7 s apart.
 fn six_days(ids: &[u64], end: i64) -> GeneratedSeries {
     let mut series = GeneratedSeries::default();
-    for ago in (0..=144 * HOUR / 60)
+    for ago in (-120..=144 * HOUR / 60)
         .rev()
         .map(|minutes| minutes * 60)
         .filter(|ago| !(GAP[1] + 1..GAP[0]).contains(ago))
@@ -55,7 +55,8 @@ async fn short_incident_and_gap_of_days_ago_have_their_times() {
     let list = cluster.etcdctl(&["member", "list"]);
     let rows = list.lines().map(|line| line.split(", ").collect_vec()).sorted_by_key(|row| row[2]);
     let ids = rows.map(|row| u64::from_str_radix(row[0], 16).unwrap()).collect_vec();
-    let end = Timestamp::now().as_second();
+    // The gap begins just before the end of a step, where it is the hardest to find.
+    let end = Timestamp::now().as_second() / HOUR * HOUR - 10;
     let series = six_days(&ids, end);
     for kind in SERVERS {
         let server = start_with(kind, &series, "").await;

@@ -82,8 +82,8 @@ fn each_failure_has_one_line() {
     );
     for (status, body, line) in [
         ("200 OK", EMPTY, "has no samples of etcd_server_has_leader"),
-        ("200 OK", "<html>Grafana</html>", "does not answer like Prometheus"),
-        ("200 OK", &EMPTY[..40], "does not answer like Prometheus"),
+        ("200 OK", "<html>Grafana</html>", "is not a Prometheus API"),
+        ("200 OK", &EMPTY[..40], "is not a Prometheus API"),
         ("200 OK", &series(r#""job":"etcd""#), "have no label instance"),
         ("200 OK", &series(&format!(r#""job":"{}""#, "x".repeat(100_000))), "a series that is too large"),
         ("200 OK", &many, "more clusters than etcdtop can show"),
@@ -103,7 +103,7 @@ fn each_failure_has_one_line() {
             }
         });
         let text = failure(&["--prometheus", &server.url]);
-        assert!(text.contains(line) && text.len() < 900, "{line}: {text}");
+        assert!(text.matches(line).count() == 1 && text.len() < 900, "{line}: {text}");
     }
     let endless = ScriptedServer::start(|_, stream| {
         stream.write_all(b"HTTP/1.0 200 OK\r\n\r\n")?;
@@ -146,6 +146,19 @@ fn credentials_are_sent_and_follow_no_redirect_to_another_server() {
     assert!(
         failure(&["--prometheus", "http://me:s3cret@127.0.0.1:1"]).contains("instead of a user in the URL")
     );
+}
+
+#[test]
+fn proxy_of_the_environment_is_used_except_for_loopback() {
+    let proxy = ScriptedServer::answering("200 OK", EMPTY);
+    for (url, line) in
+        [("http://127.0.0.1:1", "cannot be read"), ("http://prometheus.invalid", "has no samples")]
+    {
+        let mut command = etcdtop(&["diagnose", "--all-contexts", "--prometheus", url]);
+        command.env("HTTP_PROXY", &proxy.url).env_remove("NO_PROXY").env_remove("no_proxy");
+        assert!(String::from_utf8_lossy(&command.output().unwrap().stdout).contains(line), "{url}");
+    }
+    assert!(proxy.requests().starts_with("get http://prometheus.invalid/api/v1/query?"));
 }
 
 #[test]
@@ -201,12 +214,14 @@ async fn dashboard_and_contexts_work_while_prometheus_hangs_or_is_down() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let hung = format!("http://{}", listener.local_addr().unwrap());
     for (url, lines) in
-        [(&*hung, ["is slow", "did not answer"]), ("http://127.0.0.1:1", ["cannot be read"; 2])]
+        [(&*hung, ["is slow", "did not respond"]), ("http://127.0.0.1:1", ["cannot be read"; 2])]
     {
         let mut dashboard = Pty::etcdtop(160, 40, &["--endpoints", &endpoints, "--prometheus", url]);
         dashboard.wait_until("the line", |screen| {
             lines.iter().any(|line| screen.contains(line)) && screen.contains("★ leader")
         });
+        let output = String::from_utf8_lossy(&dashboard.bytes()).into_owned();
+        assert!(output.find("did not respond within").is_none_or(|timeout| output[..timeout].contains('★')));
         dashboard.open_plan("s", "Save a snapshot");
     }
     let config = tempfile::NamedTempFile::new().unwrap();

@@ -139,8 +139,8 @@ impl MetricsServer {
             LabPrometheus::run(&program, &args, port, directory.path(), Some(launcher)).await.unwrap();
         if kind == ServerKind::VictoriaMetrics && !series.0.is_empty() {
             // It reads times in milliseconds.
-            post(port, "/api/v1/import/prometheus", &series.0.replace('\n', "000\n"));
-            post(port, "/internal/force_flush", "");
+            request(server.url(), "POST /api/v1/import/prometheus", &series.0.replace('\n', "000\n"));
+            request(server.url(), "POST /internal/force_flush", "");
         }
         Self { server, _directory: directory }
     }
@@ -150,11 +150,13 @@ impl MetricsServer {
     }
 }
 
-fn post(port: u16, path: &str, body: &str) {
-    let mut stream = TcpStream::connect(("127.0.0.1", port)).unwrap();
-    let head = format!("POST {path} HTTP/1.0\r\nContent-Length: {}\r\n\r\n", body.len());
+/// Sends a request such as `GET /path`, and returns the body of the response.
+pub fn request(url: &str, line: &str, body: &str) -> String {
+    let mut stream = TcpStream::connect(url.trim_start_matches("http://")).unwrap();
+    let head = format!("{line} HTTP/1.0\r\nContent-Length: {}\r\n\r\n", body.len());
     stream.write_all([head.as_str(), body].concat().as_bytes()).unwrap();
     let mut reply = String::new();
     stream.read_to_string(&mut reply).unwrap();
     assert!(reply.starts_with("HTTP/1.0 20"), "{reply}");
+    reply.split_once("\r\n\r\n").unwrap().1.to_owned()
 }

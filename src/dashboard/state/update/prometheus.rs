@@ -6,6 +6,7 @@ use crate::dashboard::state::{Effect, State};
 use crate::diagnose::{Finding, RuleId};
 use crate::model::Severity;
 use crate::model::event::EventKind;
+use crate::model::next_step::{Means, NextStep};
 
 /// The timeline keeps room for as many live events.
 const MAX_PAST_EVENTS: usize = super::view::MAX_EVENTS / 2;
@@ -31,11 +32,10 @@ pub(super) fn on_event(state: &mut State, event: PrometheusEvent) {
     }
 }
 
-/// The part of the line after its last colon is the next step.
 pub(super) fn notice(line: &str) -> Finding {
-    let (problem, next) = line.rsplit_once(": ").unwrap_or((line, "check Prometheus"));
+    let next = NextStep::new("to see the settings", Means::Etcdtop("config show".into()));
     let meaning = "Prometheus supplies the time before the start of etcdtop. Live values and operations do not need it.";
-    Finding::new(RuleId::Prometheus, None, Severity::Note, problem.to_owned(), next, meaning)
+    Finding::new(RuleId::Prometheus, None, Severity::Note, line.to_owned(), next, meaning)
 }
 
 fn set_notices(state: &mut State, lines: &[String]) {
