@@ -5,6 +5,7 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::Path;
 use std::process::Command;
+use std::time::{Duration, Instant};
 
 use etcdtop::lab::{LabPrometheus, find_tool, free_ports};
 use tempfile::TempDir;
@@ -140,13 +141,30 @@ impl MetricsServer {
         if kind == ServerKind::VictoriaMetrics && !series.0.is_empty() {
             // It reads times in milliseconds.
             request(server.url(), "POST /api/v1/import/prometheus", &series.0.replace('\n', "000\n"));
-            request(server.url(), "POST /internal/force_flush", "");
+            wait_for_import(server.url(), series.0.lines().count());
         }
         Self { server, _directory: directory }
     }
 
     pub fn url(&self) -> &str {
         self.server.url()
+    }
+}
+
+/// `VictoriaMetrics` responds to an import before all samples can be found.
+fn wait_for_import(url: &str, samples: usize) {
+    let export =
+        "GET /api/v1/export/csv?format=__value__&start=1&end=4000000000&match%5B%5D=%7B__name__!%3D%22%22%7D";
+    let deadline = Instant::now() + Duration::from_secs(600);
+    loop {
+        let found = request(url, export, "").lines().count();
+        // The index of each day can be later than the samples.
+        request(url, "POST /internal/force_flush", "");
+        if found == samples {
+            return;
+        }
+        assert!(Instant::now() < deadline, "VictoriaMetrics has {found} of {samples} samples");
+        std::thread::sleep(Duration::from_millis(100));
     }
 }
 
