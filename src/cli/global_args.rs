@@ -87,7 +87,7 @@ pub struct GlobalArgs {
     /// Use only the series with these labels, such as cluster=prod
     #[arg(long, global = true, value_name = "MATCHERS", value_hint = ValueHint::Other)]
     pub prometheus_selector: Option<String>,
-    /// Labels that tell clusters apart [default: cluster,namespace,job]
+    /// Labels that identify a cluster [default: cluster,namespace,job]
     #[arg(long, global = true, value_name = "LIST", value_hint = ValueHint::Other)]
     pub prometheus_cluster_labels: Option<String>,
     /// Tenant of Mimir, Cortex or Thanos

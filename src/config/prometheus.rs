@@ -7,7 +7,7 @@ use url::{Host, Url};
 
 use super::origin::Sourced;
 
-/// kube-prometheus, Thanos and hosted control planes tell clusters apart by these labels. etcd's mixin uses `job`.
+/// kube-prometheus, Thanos and hosted control planes identify a cluster by these labels. etcd's mixin uses `job`.
 pub(super) const DEFAULT_CLUSTER_LABELS: &str = "cluster,namespace,job";
 
 /// Files are read only when Prometheus is asked, so that a missing token does not stop an operation on etcd.

@@ -105,7 +105,7 @@ impl LabPrometheus {
                 let log = log.lines().last().unwrap_or_default().to_owned();
                 return Err(LabError::NotReady {
                     member: "Prometheus".into(),
-                    reason: "it does not answer".into(),
+                    reason: "it does not respond".into(),
                     log,
                 });
             }

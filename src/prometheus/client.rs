@@ -82,7 +82,7 @@ impl PrometheusClient {
         Ok(Self {
             http: builder.build().map_err(|e| {
                 PrometheusError(format!(
-                    "Prometheus cannot be asked ({}): check the proxy variables",
+                    "cannot create the client for Prometheus ({}): check the proxy variables",
                     cause(&e)
                 ))
             })?,

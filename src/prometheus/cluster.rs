@@ -1,4 +1,4 @@
-//! The labels of a cluster. etcd has no metric with its cluster id, so only the labels of the targets tell clusters apart.
+//! The labels of a cluster. etcd has no metric with its cluster id, so only the labels of its targets identify it.
 
 use std::collections::BTreeMap;
 
@@ -11,8 +11,10 @@ use crate::model::text::{printable, shortened};
 
 /// Every etcd exports this metric, and lists of allowed metrics usually have it. A target with it is a member.
 pub(super) const HAS_LEADER: &str = "etcd_server_has_leader";
-/// Only these calls fail with `ResourceExhausted` under NOSPACE.
-pub(super) const WRITE_CALLS: &str = r#"grpc_service=~"etcdserverpb.+",grpc_method=~"Put|Txn|LeaseGrant""#;
+/// These matchers select the writes that fail because of NOSPACE or CORRUPT.
+pub(super) const FAILED_WRITES: &str = r#"grpc_service=~"etcdserverpb.+",grpc_method=~"Put|Txn|LeaseGrant",grpc_code=~"ResourceExhausted|DataLoss""#;
+/// A cluster has at most this many members, because some rules compare all pairs of members.
+pub(super) const MAX_MEMBERS: usize = 50;
 
 /// These are the values of [`PrometheusSettings::cluster_labels`], in the same order.
 pub(super) type LabelValues = Vec<String>;

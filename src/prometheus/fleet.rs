@@ -75,7 +75,8 @@ impl ScrapedFleet {
             member.ids.first().copied().ok_or_else(|| instance.clone())
         };
         let positions = members.map(|(i, member)| (key(member), i)).into_group_map();
-        let replicas = has_replicas.then(|| "duplicate series, as from two replicas, count once".to_owned());
+        let replicas = has_replicas
+            .then(|| "Prometheus has duplicate series: etcdtop counts each member once".to_owned());
         let problem = client.warning().map(PrometheusError).or(no_instance);
         Ok(Self {
             at: Timestamp::now(),
@@ -114,7 +115,7 @@ impl ScrapedFleet {
             let mut findings = diagnose::findings(&DiagnosisInput::new(&view, &ClusterHistory::default()));
             if let Some(line) = label_problem {
                 let meaning =
-                    "etcd has no metric with its cluster id. Only labels tell clusters and members apart.";
+                    "etcd has no metric with its cluster id. Only labels identify a cluster and its members.";
                 let finding = Finding::new(
                     RuleId::Prometheus,
                     None,

@@ -165,7 +165,7 @@ impl AlarmSigns {
         let stays = |kind| self.has_no_puts && before.iter().any(|alarm| alarm.kind == kind);
         // A large request raises the alarm below the quota.
         let is_near = self.quota_share >= 0.9;
-        // A member with a long apply queue also returns `ResourceExhausted`, but it goes on with other puts.
+        // A member with a long apply queue also returns `ResourceExhausted`, but it still applies other puts.
         let no_space = self.quota_share >= 1.0
             || self.has_exhausted_calls && (is_near || self.has_no_puts)
             || is_near && stays(AlarmKind::NoSpace);

@@ -31,9 +31,9 @@ pub struct PastReader<'a> {
     /// Everything between these two times was read.
     from: Timestamp,
     to: Timestamp,
-    /// The views begin at this time instead of `from`.
+    /// The views start at this time instead of `from`.
     start: Option<Timestamp>,
-    /// Some changes are known only to this time.
+    /// The times of some changes can be wrong by this much.
     coarse_step: Option<Duration>,
 }
 
@@ -59,7 +59,7 @@ impl<'a> PastReader<'a> {
         Ok(self.targets.count() > count)
     }
 
-    /// Lets the past begin with its first sample. Fails if there is none.
+    /// Starts the past at its first sample. Fails if there is none.
     pub fn skip_empty_start(&mut self) -> Result<(), PrometheusError> {
         let name = &self.cluster.name;
         let missing = || {
@@ -117,9 +117,9 @@ impl<'a> PastReader<'a> {
         let notices = [
             self.client.warning(),
             (duplicates == Some(Duplicates::Replicas))
-                .then(|| "Prometheus has duplicate series, as from two replicas: nothing to do, each counts once".into()),
+                .then(|| "Prometheus has duplicate series, probably from two replicas: etcdtop counts each member once".into()),
             lacks_ids.then(|| {
-                "Prometheus has no etcd_server_id, so the members have numbers instead of ids: keep that metric".into()
+                "Prometheus has no etcd_server_id, so the members have numbers instead of ids: let Prometheus store that metric".into()
             }),
             self.coarse_step.map(|step| {
                 format!("there were many changes, so some events are missing or up to {} late: replay a shorter period", age(step))

@@ -10,7 +10,7 @@ use itertools::Itertools;
 use jiff::Timestamp;
 
 use super::client::PrometheusClient;
-use super::cluster::{HAS_LEADER, ScrapedCluster, WRITE_CALLS, select};
+use super::cluster::{FAILED_WRITES, HAS_LEADER, ScrapedCluster, select};
 use super::error::PrometheusError;
 use super::response::Series;
 use super::targets::{TargetSeries, Targets, all_series};
@@ -191,9 +191,8 @@ impl RangeReader<'_> {
             "process_start_time_seconds",
             "etcd_network_active_peers",
         ];
-        let failed = format!(r#"{WRITE_CALLS},grpc_code=~"ResourceExhausted|DataLoss""#);
         let series = changing.map(|metric| self.series(range, metric, "")).into_iter();
-        let series = series.chain([self.series(range, "grpc_server_handled_total", &failed)]);
+        let series = series.chain([self.series(range, "grpc_server_handled_total", FAILED_WRITES)]);
         let changes = series.map(|series| format!("changes({series}) > 0")).join(" or ");
         let query = format!(
             "count(({changes}) and on (instance) count_over_time({}))",

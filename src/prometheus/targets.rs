@@ -1,4 +1,4 @@
-//! Puts the series of a cluster together again to the scrapes that they came from.
+//! Groups the series of a cluster into the original scrapes of each member.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
@@ -8,7 +8,7 @@ use std::time::Duration;
 use itertools::Itertools;
 use jiff::Timestamp;
 
-use super::cluster::{HAS_LEADER, ScrapedCluster, is_same_host, member_name, parse_id, select};
+use super::cluster::{HAS_LEADER, MAX_MEMBERS, ScrapedCluster, is_same_host, member_name, parse_id, select};
 use super::error::PrometheusError;
 use super::member_rows::TargetSample;
 use super::response::{Labels, Series};
@@ -50,7 +50,6 @@ const OWN_LABELS: [&str; 13] = [
 const MAX_TARGETS: usize = 200;
 const MAX_SCRAPES: usize = 100_000;
 const MAX_SERIES_OF_TARGET: usize = 1_000;
-const MAX_MEMBERS: usize = 50;
 /// This is the default of Prometheus. It is assumed if a response has only one sample.
 const DEFAULT_INTERVAL: Duration = Duration::from_secs(60);
 

@@ -169,6 +169,18 @@ fn gap_removes_no_member_and_disarms_no_alarm() {
 }
 
 #[test]
+fn corrupt_lasts_from_a_failed_write_until_a_put_succeeds() {
+    let found = events(|s, second, name, id| {
+        // Writes fail only from 30 s to 40 s. The first put after that succeeds at 70 s.
+        let (failed, puts) = (u8::from(second >= 30), 1 + u8::from(second >= 70));
+        let calls = "grpc_server_handled_total,grpc_method:Put,grpc_code:DataLoss";
+        s.add_member(second, name, id, name == "m1", &format!("{calls}={failed} etcd_mvcc_put_total={puts}"));
+    });
+    let alarms = found.iter().filter(|line| line.contains(" alarm CORRUPT ")).collect_vec();
+    assert_eq!(alarms, ["30 alarm CORRUPT raised by a member", "70 alarm CORRUPT of a member disarmed"]);
+}
+
+#[test]
 fn alarms_are_inferred_from_size_and_calls() {
     let no_space = [Alarm { member: Alarm::WHOLE_CLUSTER, kind: AlarmKind::NoSpace }];
     for (quota_share, has_exhausted_calls, has_no_puts, was_raised, is_raised) in [

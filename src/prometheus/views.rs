@@ -99,7 +99,7 @@ impl PeerReports<'_> {
         lists.map(|list| list.contains(&(id, true))).max()
     }
 
-    /// The leader and candidates go on sending to a member that is down, but not to a removed one.
+    /// The leader and candidates still send to a member that is down, but not to a removed one.
     fn is_member(&self, id: MemberId) -> bool {
         let failures =
             |s: &TargetSample| s.metrics.send_failures.iter().find(|(to, _)| *to == id).map(|(_, n)| *n);

@@ -98,7 +98,9 @@ impl SeekTarget {
                 _ => text.parse().ok().filter(|_| text.len() <= "2026-12-24 14:02:30".len()).map(Self::Date),
             }
         };
-        target.ok_or_else(|| format!("{text:?} is not a time: enter 14:02:30, +5m, -30s or 50%"))
+        target.ok_or_else(|| {
+            format!("{text:?} is not a time: enter 14:02:30, 2026-12-24 14:02, +5m, -30s or 50%")
+        })
     }
 }
 

@@ -130,7 +130,7 @@ pub enum PrometheusEvent {
     Opened(Result<(), String>),
 }
 
-/// This is what the dashboard would know if it had been open before its start.
+/// This holds the history, events and findings of the time before the start of the dashboard.
 #[derive(Clone, Debug)]
 pub struct PastObservation {
     pub history: Arc<PastHistory>,
@@ -139,7 +139,7 @@ pub struct PastObservation {
     pub events: Vec<Event>,
     /// These findings still held at the end.
     pub findings_since: BTreeMap<FindingKey, Timestamp>,
-    /// This line says what was read. It is `None` while older data is still being read.
+    /// This line names the cluster and the length of its history. Only the last message has it.
     pub summary: Option<String>,
     /// Each line names a limit of the data.
     pub notices: Vec<String>,

@@ -92,7 +92,7 @@ impl Observation {
         self.timeline.push_back(Event { at: self.data_time, severity, kind, member: None, line });
     }
 
-    /// Returns when a finding that appeared at this time has begun. Some findings need a minute to appear after the start of etcdtop.
+    /// Returns the start of a finding, which Prometheus may know to be before `appeared_at`. Some findings need a minute to appear after the start of etcdtop.
     pub(super) fn start_of_finding(&self, key: &FindingKey, appeared_at: Timestamp) -> Timestamp {
         let past =
             self.past_findings.as_ref().filter(|(end, _)| time_between(*end, appeared_at).as_secs() <= 90);

@@ -54,8 +54,8 @@ impl ToastQueue {
         }
     }
 
-    /// Starts the time of a new message. The clock of the state stands still while nothing happens, so the message could be over
-    /// before it is drawn.
+    /// Starts the time of a new message. The clock of the state advances only with events. With that clock, the message could
+    /// expire before it is drawn.
     pub(crate) fn start(&mut self, now: Timestamp) {
         if let Some(toast) = self.current.as_mut().filter(|toast| !toast.has_started) {
             (toast.shown_at, toast.has_started) = (now, true);

@@ -108,7 +108,7 @@ impl PrometheusFleet {
         }));
     }
 
-    /// Returns the rows again if a context has begun or ceased to show one of the clusters.
+    /// Returns the rows again if the set of clusters that have the row of a context has changed.
     pub(crate) fn follow_contexts(&mut self, contexts: &[Arc<ClusterView>]) -> Vec<PrometheusEvent> {
         let hidden = self.find_contexts(contexts);
         if std::mem::replace(&mut self.hidden, hidden) == self.hidden { Vec::new() } else { self.rows() }

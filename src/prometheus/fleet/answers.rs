@@ -11,7 +11,9 @@ use crate::config::PrometheusSettings;
 use crate::model::metrics::SAME_START;
 use crate::model::text::shortened;
 use crate::model::{Bytes, ClusterView, MemberId, MetricsSample};
-use crate::prometheus::cluster::{LabelValues, is_same_host, label_values, literal, member_name, parse_id};
+use crate::prometheus::cluster::{
+    LabelValues, MAX_MEMBERS, is_same_host, label_values, literal, member_name, parse_id,
+};
 use crate::prometheus::error::PrometheusError;
 use crate::prometheus::member_rows::{
     AlarmSigns, TargetSample, add_peers, cluster_view, is_running, leader_count, row_from_sample,
@@ -23,8 +25,6 @@ use crate::prometheus::response::{Series, unix_time};
 const MAX_CLUSTERS: usize = 20_000;
 const MAX_ROWS: usize = 100_000;
 const MAX_LABEL_BYTES: usize = 6 << 20;
-/// Some rules compare all pairs of members.
-const MAX_MEMBERS: usize = 50;
 
 #[derive(Debug, Default)]
 #[allow(clippy::struct_excessive_bools)] // independent answers

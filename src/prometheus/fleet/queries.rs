@@ -3,7 +3,7 @@
 
 use crate::config::PrometheusSettings;
 use crate::model::metrics::SAME_START;
-use crate::prometheus::cluster::{HAS_LEADER, WRITE_CALLS, select};
+use crate::prometheus::cluster::{FAILED_WRITES, HAS_LEADER, select};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum FleetQuery {
@@ -48,7 +48,6 @@ pub(super) fn queries(settings: &PrometheusSettings) -> Vec<(FleetQuery, String)
     let max_deviation = SAME_START.as_secs_f64() / 2.0;
     let started = all("process_start_time_seconds");
     let is_down = format!("({} == 0) and on ({member}) {is_etcd}", of_member("up"));
-    let failed = format!(r#"{WRITE_CALLS},grpc_code=~"ResourceExhausted|DataLoss""#);
     // Without `and`, a member that is down would keep its last rate for 5 min.
     let rate =
         |by: &str, series: String| format!("max by ({cluster}{by}) (irate({series}[5m]) and {series})");
@@ -81,7 +80,7 @@ pub(super) fn queries(settings: &PrometheusSettings) -> Vec<(FleetQuery, String)
         (FleetQuery::NoPuts, format!("{} == 0", rate("", all("etcd_mvcc_put_total")))),
         (
             FleetQuery::FailedCalls,
-            format!("{} > 0", rate(",grpc_code", with("grpc_server_handled_total", &failed))),
+            format!("{} > 0", rate(",grpc_code", with("grpc_server_handled_total", FAILED_WRITES))),
         ),
         (FleetQuery::ConnectedPeer, unless_scraped(active_peers, "Remote")),
         (

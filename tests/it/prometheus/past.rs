@@ -206,5 +206,6 @@ async fn past_of_another_cluster_is_not_shown() {
         .unwrap();
     let args = ["--from", "-1h", "--config", config.path().to_str().unwrap()];
     assert_eq!(replay_summary(server.url(), &args).unwrap()["name"], "other");
-    assert!(replay_summary(server.url(), &[&args[..], &["--endpoints", "a:2379"]].concat()).is_err());
+    let error = replay_summary(server.url(), &[&args[..], &["--endpoints", "a:2379"]].concat()).unwrap_err();
+    assert!(error.contains("no etcd in Prometheus has the address of a member"), "{error}");
 }

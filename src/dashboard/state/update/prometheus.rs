@@ -8,7 +8,7 @@ use crate::model::Severity;
 use crate::model::event::EventKind;
 use crate::model::next_step::{Means, NextStep};
 
-/// The timeline keeps room for as many live events.
+/// The other half of the timeline is for live events.
 const MAX_PAST_EVENTS: usize = super::view::MAX_EVENTS / 2;
 
 pub(super) fn on_event(state: &mut State, event: PrometheusEvent) {

@@ -394,8 +394,8 @@ pub(super) fn go_to(state: &mut State, typed: &str) -> Result<(), String> {
     Ok(())
 }
 
-/// Returns `None` if the recording does not include the time. A time of day means its first day in a recording, and its last day on a
-/// live cluster.
+/// Returns `None` if the data does not include the time. A time of day can match several days. A recording uses the first match.
+/// The live dashboard uses the last match.
 fn position_of(replay: &Replay, zone: &TimeZone, target: SeekTarget, is_recording: bool) -> Option<Duration> {
     let from = replay.start();
     let position = |time: DateTime| {

@@ -52,7 +52,7 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
         None => area,
     };
     let if_empty = if state.shown.view.is_from_prometheus {
-        "Prometheus does not have this"
+        "not available from Prometheus"
     } else {
         "no operations yet"
     };

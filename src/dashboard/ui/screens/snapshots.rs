@@ -83,7 +83,7 @@ fn draw_list(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     let save = possible_key(state, ActionId::Snapshot)
         .map_or_else(|| "no snapshots".to_owned(), |key| format!("no snapshots; {key} save a snapshot"));
     let if_empty = match &directory.listing {
-        None if state.shown.view.is_from_prometheus => "Prometheus does not have this",
+        None if state.shown.view.is_from_prometheus => "not available from Prometheus",
         None => "reading the directory",
         Some(Err(reason)) => reason,
         Some(Ok(_)) => &save,
