@@ -392,6 +392,18 @@ pub static GLOSSARY: &[GlossaryEntry] = &[
         etcdctl: STATUS,
         topics: &[Topic::Internals],
     },
+    GlossaryEntry {
+        term: "leases",
+        meaning: "A lease has a time to live (TTL). Each keep-alive of its client sets the time back to the TTL. When \
+            the time is over, etcd deletes the keys of the lease. Only the leader counts down, and a new leader \
+            starts again with the full TTL. etcdtop reads the 20 leases that expire first, while this screen is \
+            open. Kubernetes uses etcd's leases for events and for the addresses of API servers. Its Lease objects \
+            are normal keys.",
+        source: "LeaseLeases and LeaseTimeToLive on the leader; every second, less often if they are slow",
+        threshold: "",
+        etcdctl: "etcdctl lease list; etcdctl lease timetolive --keys ID",
+        topics: &[Topic::Internals],
+    },
 ];
 
 #[cfg(test)]

@@ -8,6 +8,8 @@ mod cluster;
 pub(crate) mod coach;
 mod consumer;
 mod controller;
+pub mod course;
+mod diagrams;
 pub mod docs;
 pub mod drill;
 mod error;
@@ -20,6 +22,7 @@ pub mod scenario;
 pub mod scenarios;
 mod scratch;
 pub mod session;
+pub mod sources;
 pub(crate) mod write_probe;
 
 pub use binaries::Binaries;

@@ -280,7 +280,10 @@ pub(crate) fn sample_coach_view() -> CoachView {
         started_at: Some(second(0)),
         finished_at: None,
         debrief: Vec::new(),
+        sources: Vec::new(),
         watcher: None,
+        diagram: None,
+        observed: Vec::new(),
     }
 }
 

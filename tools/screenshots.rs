@@ -72,14 +72,35 @@ pub fn incident(file: &str) -> Result<()> {
     s.quit()
 }
 
-/// Screenshots of the internals during a scenario, and of a replay.
+/// Screenshots of two diagrams, and of a replay.
 fn lab(directory: &Path) -> Result<()> {
-    let mut s = Session::start(120, 40, &["lab", "watcher", "--seed", "1"])?;
-    s.wait("3 hints left", 60)?;
-    s.keys("9")?;
-    s.wait("REVISIONS", 5)?;
+    let start = |columns, rows, scenario| {
+        let mut s = Session::start(columns, rows, &["lab", scenario, "--seed", "0"])?;
+        s.wait("hints left", 120)?;
+        s.keys("A")?;
+        s.wait("Actions on the lab", 5)?;
+        s.keys("\r")?;
+        s.wait("step 2 of", 60).map(|()| s)
+    };
+    let s = start(80, 24, "write")?;
+    pause(6);
+    s.save_screenshot(directory, "write")?;
+    s.quit()?;
+    let mut s = start(120, 40, "pages")?;
+    s.keys("c")?;
+    s.wait("f1 checks", 5)?;
+    // These keys change the number of revisions to keep from 100 to 0.
+    ["\x1b[A", "\x1b[A", "\x7f\x7f\x7f", "0", "\r"].into_iter().try_for_each(|keys| s.keys(keys))?;
+    s.confirm("lab")?;
+    s.wait("step 3 of", 60)?;
     pause(3);
-    s.save_screenshot(directory, "internals")?;
+    s.keys("D")?;
+    s.wait("f1 checks", 5)?;
+    s.confirm("lab")?;
+    s.wait("SOLVED", 60)?;
+    pause(6);
+    s.show("9")?;
+    s.save_screenshot(directory, "pages")?;
     s.quit()?;
     let mut s = Session::start(120, 40, &["replay"])?;
     s.wait("REPLAY", 10)?;
@@ -250,6 +271,9 @@ fn cluster(directory: &Path) -> Result<()> {
         directory,
         &[("1", "overview"), ("2", "member"), ("3", "storage"), ("4", "raft"), ("7", "timeline")],
     )?;
+    s.show("9")?;
+    pause(2);
+    s.save_screenshot(directory, "internals")?;
     s.show("8")?;
     pause(11);
     s.keys("u")?;

@@ -1,5 +1,7 @@
 //! `etcdtop get`: prints one key of a live cluster.
 
+mod history;
+
 use std::cmp::Reverse;
 use std::ffi::OsString;
 
@@ -14,8 +16,7 @@ use super::global_args::GlobalArgs;
 use super::key_output::{KeyForm, KeyOutputArgs};
 use super::runtime::run_async;
 use crate::config::journal_directory;
-use crate::etcd::{Dialer, EtcdError};
-use crate::model::stored_key::StoredKey;
+use crate::etcd::{Connection, Dialer, EtcdError};
 use crate::model::{AlarmKind, ClusterView, MemberView};
 use crate::ops::operation_history;
 use crate::poll::PollOptions;
@@ -26,6 +27,9 @@ pub struct GetArgs {
     // The id `key` belongs to the global flag `--key`.
     #[arg(id = "KEY")]
     key: OsString,
+    /// List the puts and deletes of the key that etcd still has; --value adds short texts
+    #[arg(long, conflicts_with_all = ["metadata", "manifest", "raw"])]
+    history: bool,
     #[command(flatten)]
     key_output: KeyOutputArgs,
 }
@@ -46,9 +50,19 @@ pub(super) fn run(global: &GlobalArgs, args: &GetArgs) -> Result<Exit> {
             stderr_line!("etcdtop: {}", verdict_line(&first_verdict(&view)));
             return Ok(Exit::Unreachable);
         }
-        let stored = read_key(&view, &dialer, args.key.as_encoded_bytes()).await?.ok_or_else(|| {
+        let (key, limit) = (args.key.as_encoded_bytes(), dialer.options().command_timeout);
+        if args.history {
+            let history = read(&view, &dialer, async |member| member.key_history(key, limit).await).await?;
+            return history::print(
+                history,
+                form == KeyForm::Value,
+                &args.key_output,
+                output_format(&settings),
+            );
+        }
+        let stored = read(&view, &dialer, async |member| member.get_key(key, limit).await).await?.ok_or_else(|| {
             eyre!(
-                "there is no key {}. For a deleted key, use etcdtop snapshot get FILE KEY. To see the whole paths: {}", args.key.display(), view.connection.etcdtop("keys")
+                "there is no key {}. For a deleted key, use --history, or etcdtop snapshot get FILE KEY. To see the whole paths: {}", args.key.display(), view.connection.etcdtop("keys")
             )
         })?;
         args.key_output.print(form, output_format(&settings), &stored, None)
@@ -56,7 +70,11 @@ pub(super) fn run(global: &GlobalArgs, args: &GetArgs) -> Result<Exit> {
 }
 
 /// Asks the member with the newest data first, and the next one after an error. A member with different data comes last.
-async fn read_key(view: &ClusterView, dialer: &Dialer, key: &[u8]) -> Result<Option<StoredKey>> {
+async fn read<T>(
+    view: &ClusterView,
+    dialer: &Dialer,
+    call: impl AsyncFn(&Connection) -> Result<T, EtcdError>,
+) -> Result<T> {
     let members = view.members.iter().filter(|m| m.state.is_responding());
     let history = view.cluster_id.map(|cluster| operation_history::read(&journal_directory(), cluster));
     let different = history.unwrap_or_default().different_data;
@@ -68,8 +86,7 @@ async fn read_key(view: &ClusterView, dialer: &Dialer, key: &[u8]) -> Result<Opt
     let mut errors = Vec::new();
     for member in members {
         let Some(endpoint) = &member.endpoint else { continue };
-        let read =
-            async { dialer.connect(endpoint).await?.get_key(key, dialer.options().command_timeout).await };
+        let read = async { call(&dialer.connect(endpoint).await?).await };
         match read.await {
             Ok(stored) => {
                 if is_different(member) {

@@ -86,11 +86,7 @@ impl KeyOutputArgs {
         delete_revision: Option<Revision>,
     ) -> Result<Exit> {
         let details = KeyDetails::new(stored);
-        if form != KeyForm::Metadata && is_secret(&details) && !self.show_secret {
-            stderr_line!(
-                "etcdtop: refused: {} holds a secret; use --show-secret to print its value",
-                details.key
-            );
+        if form != KeyForm::Metadata && self.refuses_value(&details) {
             return Ok(Exit::Refused);
         }
         let value = match form {
@@ -121,6 +117,18 @@ impl KeyOutputArgs {
             Some(object) => print(&to_yaml(&object).map_err(|e| eyre!("{}: {e}; {RAW_HINT}", details.key))?)?,
         }
         Ok(Exit::Done)
+    }
+
+    /// Prints the refusal if the value is a secret that the user has not asked for.
+    pub(super) fn refuses_value(&self, details: &KeyDetails) -> bool {
+        let is_refused = is_secret(details) && !self.show_secret;
+        if is_refused {
+            stderr_line!(
+                "etcdtop: refused: {} holds a secret; use --show-secret to print its value",
+                details.key
+            );
+        }
+        is_refused
     }
 
     /// A Kubernetes object, or a string.

@@ -1,5 +1,6 @@
 //! `etcdtop lab`: starts a real cluster on this machine and shows it on the dashboard.
 
+mod course;
 mod follow;
 mod prometheus;
 mod scenario;
@@ -13,6 +14,7 @@ use color_eyre::eyre::{Context, eyre};
 use jiff::Timestamp;
 
 use self::prometheus::PrometheusOfLab;
+use self::scenario::ScenarioRunner;
 use super::connect::settings_without_cluster;
 use super::exit::Exit;
 use super::global_args::GlobalArgs;
@@ -33,10 +35,12 @@ use crate::os::require_linux;
 use crate::poll::{HUNG_TIMEOUT, PollOptions};
 use itertools::Itertools;
 
+const COURSE: &str = "course";
+
 #[derive(Args, Debug)]
 #[allow(clippy::struct_excessive_bools)] // flags of a command line
 pub struct LabArgs {
-    /// A scenario, or `mystery` [default: a healthy cluster]
+    /// A scenario, `course` or `mystery` [default: a healthy cluster]
     #[arg(conflicts_with_all = ["members", "quota", "load", "fragmented", "keep", "no_dashboard", "follow"])]
     scenario: Option<String>,
     /// List all scenarios
@@ -101,7 +105,10 @@ pub(super) fn run(global: &GlobalArgs, args: &LabArgs) -> Result<Exit> {
     let settings = settings_without_cluster(global)?;
     let launcher = std::env::current_exe().wrap_err("cannot find the etcdtop program itself")?;
     if let Some(name) = &args.scenario {
-        return run_async(scenario::run(global, settings, name, args, &launcher));
+        let runner = ScenarioRunner::new(global, settings, args, launcher);
+        return run_async(async {
+            if name == COURSE { course::run(&runner).await } else { Ok(runner.play(name, None).await?.0) }
+        });
     }
     run_async(run_cluster(global, &settings, args, launcher))
 }
@@ -204,7 +211,9 @@ fn find_scenario(name: &str) -> Result<&'static Scenario> {
 
 fn format_list() -> String {
     let mystery = [MYSTERY, "Mystery", "a secret scenario: find the problem and fix it, against the clock"];
-    let rows = TABLE.iter().map(|s| [s.name, s.title, s.teaches]).chain([mystery]);
+    let course = [COURSE, "The course", "all scenarios in this order, in three parts of about an hour"];
+    let rows =
+        [course].into_iter().chain(TABLE.iter().map(|s| [s.name, s.title, s.teaches])).chain([mystery]);
     table(&["SCENARIO", "TITLE", "TEACHES"], rows.map(|row| row.map(String::from)), &[])
 }
 

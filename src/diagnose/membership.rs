@@ -125,7 +125,7 @@ fn even_voters(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     let voters = input.view.voter_count();
     // Without a quorum no member can be added or removed.
     if input.view.outage().is_none() && voters > 0 && voters.is_multiple_of(2) {
-        let line = format!("{voters} voters tolerate no more failures than {}", voters - 1);
+        let line = format!("{voters} voters tolerate no more failures than a cluster of {}", voters - 1);
         let next = if voters == 2 { "add a third voter" } else { "add or remove one voter" };
         found.add(Severity::Note, None, line, next);
     }

@@ -348,7 +348,9 @@ fn advise_on_member(
         MemberState::NoLeader if m.status.as_ref().is_some_and(|s| s.leader.is_some()) => {
             critical("its disk may hang: check disk and log, then restart it")
         }
-        MemberState::NoLeader => critical("check its peer URLs, or run etcdtop diagnose on that host"),
+        MemberState::NoLeader => {
+            critical("check its network and peer URLs, or run etcdtop diagnose on that host")
+        }
         MemberState::Unstarted if m.learner => {
             (Severity::Note, NextStep::new("start it, or remove it", member_command("remove", m)))
         }
@@ -397,7 +399,7 @@ fn slow(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
         }
         let leads = if m.role == Role::Leader { ", the leader," } else { "" };
         let line = format!("{}{leads} is slow: Status took up to {}", m.label(), latency(**worst));
-        let f = found.add(Severity::Warning, m.id, line, "check its CPU and memory, then its disk");
+        let f = found.add(Severity::Warning, m.id, line, "check its CPU, memory, disk and network");
         let (late, all) = (late.len(), recent.len());
         f.evidence.push(format!("{late} of {all} Status calls in 30 s took longer than 500 ms"));
     }

@@ -100,6 +100,11 @@ impl EtcdError {
         }
     }
 
+    /// Returns whether the response was larger than the limit of the client, which is 4 MiB by default.
+    pub(crate) fn is_too_large(&self) -> bool {
+        matches!(self, Self::Rpc { code: Code::OutOfRange, message } if message.contains("length too large"))
+    }
+
     /// Marks an error that happened before the call was sent.
     pub(crate) fn not_sent(self) -> Self {
         Self::NotSent(Box::new(self))

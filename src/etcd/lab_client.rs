@@ -2,14 +2,16 @@
 
 use std::time::Duration;
 
-use etcd_client::{AlarmAction, ResponseHeader, WatchClient, WatchOptions, WatchStream};
+use etcd_client::{
+    AlarmAction, GetOptions, KeyValue, ResponseHeader, WatchClient, WatchOptions, WatchStream,
+};
 
 use super::connection::Connection;
 use super::error::EtcdError;
 use super::mutate::alarm_arguments;
 use super::permit::Permit;
 use super::stream::Dialer;
-use crate::model::{AlarmKind, Endpoint, MemberId, Revision};
+use crate::model::{AlarmKind, Endpoint, MemberId, Revision, UntrustedText};
 
 pub(crate) const LIMIT: Duration = Duration::from_secs(2);
 
@@ -18,6 +20,28 @@ impl Connection {
     pub(crate) async fn put(&self, permit: &Permit, key: &str, value: &[u8]) -> Result<Revision, EtcdError> {
         let reply = self.call_with_permit(permit, LIMIT, self.kv().put(key, value, None)).await?;
         Ok(Revision(reply.header().map_or(0, ResponseHeader::revision)))
+    }
+
+    /// Works like [`Self::put`], and waits until etcd itself gives up.
+    pub(crate) async fn put_with_long_timeout(
+        &self,
+        permit: &Permit,
+        key: &str,
+        value: &str,
+    ) -> Result<(), EtcdError> {
+        self.call_with_permit(permit, Duration::from_secs(30), self.kv().put(key, value, None))
+            .await
+            .map(drop)
+    }
+
+    /// Returns the value and the revision of its put, or `None` if the key does not exist.
+    pub(crate) async fn read_text(
+        &self,
+        key: &str,
+        is_linearizable: bool,
+    ) -> Result<Option<(UntrustedText, Revision)>, EtcdError> {
+        let options = (!is_linearizable).then(|| GetOptions::new().with_serializable());
+        Ok(self.call(LIMIT, self.kv().get(key, options)).await?.kvs().first().map(text_and_revision))
     }
 
     /// Returns the new revision.
@@ -40,10 +64,14 @@ impl Connection {
     }
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+fn text_and_revision(kv: &KeyValue) -> (UntrustedText, Revision) {
+    (String::from_utf8_lossy(kv.value()).into_owned().into(), Revision(kv.mod_revision()))
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum LabWatchEvent {
-    /// The watcher has received all events up to this revision.
-    UpTo(i64),
+    /// The watcher has received all events up to this value and its revision.
+    UpTo(UntrustedText, Revision),
     /// etcd cancelled the watch, because its revision is below this compact revision.
     Compacted(i64),
     /// The watch ended for another reason.
@@ -71,14 +99,18 @@ impl LabWatch {
     }
 
     pub(crate) async fn next(&mut self) -> LabWatchEvent {
-        match self.stream.message().await {
-            Ok(Some(reply)) if reply.compact_revision() > 0 => {
-                LabWatchEvent::Compacted(reply.compact_revision())
+        while let Ok(Some(reply)) = self.stream.message().await {
+            if reply.compact_revision() > 0 {
+                return LabWatchEvent::Compacted(reply.compact_revision());
             }
-            Ok(Some(reply)) if !reply.canceled() => LabWatchEvent::UpTo(
-                reply.events().iter().filter_map(|e| Some(e.kv()?.mod_revision())).max().unwrap_or_default(),
-            ),
-            _ => LabWatchEvent::Ended,
+            if reply.canceled() {
+                break;
+            }
+            if let Some((value, revision)) = reply.events().last().and_then(|e| e.kv()).map(text_and_revision)
+            {
+                return LabWatchEvent::UpTo(value, revision);
+            }
         }
+        LabWatchEvent::Ended
     }
 }

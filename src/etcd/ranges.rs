@@ -12,7 +12,7 @@ use super::error::EtcdError;
 use crate::model::Revision;
 
 /// The limit is in bytes. One write can be as large as `--max-request-bytes`, for which etcd suggests at most 10 MiB.
-const MAX_MESSAGE: usize = 64 << 20;
+pub(super) const MAX_MESSAGE: usize = 64 << 20;
 
 pub type KeyRange = Range<Vec<u8>>;
 

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use crate::model::coach::ActionChoice;
+use crate::model::units::thousands;
 use crate::model::{Bytes, ClusterView, MemberId};
 
 /// These Kubernetes operators run in [`InjectedFault::HotLoop`].
@@ -13,6 +14,12 @@ pub(super) const MISTYPED_ADDRESS: &str = "127.0.0.11";
 /// A scenario with [`LabAction::Upgrade`] uses these versions.
 pub const UPGRADE_FROM: &str = "3.6";
 pub const UPGRADE_TO: &str = "3.7";
+
+pub(super) const MESSAGE_KEY: &str = "lab/message";
+pub(super) const PRICE_KEY: &str = "lab/price";
+pub(super) const COLOR_KEY: &str = "lab/color";
+pub(super) const LOCK_KEY: &str = "lab/lock";
+pub(super) const LOCK_TTL: Duration = Duration::from_secs(45);
 
 /// A slot stands for a member in the texts of a scenario. The lab assigns real members at random for each run, so that users
 /// do not learn the names by heart.
@@ -102,6 +109,38 @@ pub enum LabAction {
     Upgrade(MemberSlot),
     Renew(MemberSlot),
     StopOperator(MemberSlot),
+    /// Put this key with this value, through member A.
+    PutKey(&'static str, &'static str),
+    /// Delete this key, through member A.
+    DeleteKey(&'static str),
+    /// Put a key through the leader, and follow it in the diagram.
+    TracePut,
+    /// Put small keys this many times.
+    PutMany(usize),
+    /// Cut a member off from its peers. Clients still reach it.
+    CutOff(MemberSlot),
+    StopLockHolder,
+    StartLockHolder,
+    /// Run `etcdtop diagnose` on the data directory and the log of a member.
+    Diagnose(MemberSlot),
+    /// Delete the data of a member, and start it.
+    StartEmpty(MemberSlot),
+    RecoverQuorum(MemberSlot),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DiagramKind {
+    /// Member C is the delayed one.
+    Write,
+    /// Members A and C read [`PRICE_KEY`].
+    Reads,
+    /// This shows the history of [`COLOR_KEY`].
+    History,
+    /// A client holds [`LOCK_KEY`] with a lease of [`LOCK_TTL`].
+    Leases,
+    Logs,
+    /// This shows the db file of member B.
+    Pages,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -142,6 +181,12 @@ pub enum InjectedFault {
     RaiseCorrupt(MemberSlot),
     /// Disarm an alarm without a check, as a hasty colleague would.
     Disarm,
+    /// Write 10 MiB. Three quarters are the reports of [`LabAction::DeleteReports`].
+    FillWithReports,
+    /// Change one byte in the middle of the WAL of a member, and restart the member. It needs [`Self::Seed`].
+    DamageWal(MemberSlot),
+    Run(LabAction),
+    ShowDiagram(DiagramKind),
 }
 
 impl LabAction {
@@ -157,7 +202,9 @@ impl LabAction {
             Self::Start(_) => ("start {member}", "systemctl start etcd   (on {member})"),
             Self::ShutDown(_) => ("stop {member}", "systemctl stop etcd   (on {member})"),
             Self::Restart(_) => ("restart {member}", "systemctl restart etcd   (on {member})"),
-            Self::RepairNetwork(_) => ("repair the network of {member}", "replace the cable   (on {member})"),
+            Self::RepairNetwork(_) => {
+                ("repair the network of {member}", "# replace the cable   (on {member})")
+            }
             Self::Remove(_) => ("remove {member} from the cluster", "etcdctl member remove <id of {member}>"),
             Self::AddVoter => ("add {member} as a voter", "etcdctl member add {member} --peer-urls=..."),
             Self::AddLearner => {
@@ -174,7 +221,7 @@ impl LabAction {
             Self::Restore(index) => {
                 let (name, id) =
                     (format!("m{}", index + 1), if index == 0 { "" } else { " --restore-id ID" });
-                let command = format!("etcdtop snapshot restore FILE --name {name} --data-dir DIR{id}");
+                let command = format!("etcdtop snapshot restore FILE --name {name}{id} ...");
                 return ActionChoice { title: format!("restore {name} from the newest snapshot"), command };
             }
             Self::StartAll => ("start every member", "systemctl start etcd   (on each)"),
@@ -187,12 +234,52 @@ impl LabAction {
                 let command = format!("kubectl scale deployment {name} --replicas=0");
                 return ActionChoice { title: format!("stop {name}"), command };
             }
+            Self::PutKey(key, value) => {
+                let title = format!("set {key} to {value}");
+                return ActionChoice { title, command: format!("etcdctl put {key} {value}") };
+            }
+            Self::DeleteKey(key) => {
+                return ActionChoice {
+                    title: format!("delete {key}"),
+                    command: format!("etcdctl del {key}"),
+                };
+            }
+            Self::PutMany(count) => {
+                let command = format!("for i in $(seq {count}); do etcdctl put lab/counter $i; done");
+                return ActionChoice { title: format!("write {} times", thousands(count as u64)), command };
+            }
+            Self::TracePut => ("put a key", "etcdctl put lab/message hello-N"),
+            Self::CutOff(_) => {
+                ("cut {member} off from the other members", "# block the peer port 2380   (on {member})")
+            }
+            Self::StopLockHolder => ("pause the worker", "kill -STOP $(pidof worker)   (on its host)"),
+            Self::StartLockHolder => ("resume the worker", "kill -CONT $(pidof worker)   (on its host)"),
+            Self::Diagnose(_) => {
+                ("run diagnose on the host of {member}", "sudo etcdtop diagnose   (on {member})")
+            }
+            Self::StartEmpty(_) => (
+                "delete the data of {member}, and start it",
+                "rm -rf /var/lib/etcd; systemctl start etcd   (on {member})",
+            ),
+            Self::RecoverQuorum(_) => {
+                ("make {member} a new cluster of one member", "sudo etcdtop recover quorum   (on {member})")
+            }
             Self::Renew(_) => {
                 ("renew the certificate of {member}", "kubeadm certs renew etcd-server   (on {member})")
             }
         };
-        let member = slots.name(match self {
+        let member = slots.name(self.member());
+        let fill_in = |text: &str| text.replace("{member}", &member);
+        ActionChoice { title: fill_in(title), command: fill_in(command) }
+    }
+
+    const fn member(self) -> MemberSlot {
+        match self {
             Self::Start(slot)
+            | Self::CutOff(slot)
+            | Self::Diagnose(slot)
+            | Self::StartEmpty(slot)
+            | Self::RecoverQuorum(slot)
             | Self::ShutDown(slot)
             | Self::Restart(slot)
             | Self::RepairNetwork(slot)
@@ -200,9 +287,7 @@ impl LabAction {
             | Self::Upgrade(slot)
             | Self::Renew(slot) => slot,
             _ => MemberSlot::New,
-        });
-        let fill_in = |text: &str| text.replace("{member}", &member);
-        ActionChoice { title: fill_in(title), command: fill_in(command) }
+        }
     }
 }
 

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use super::error::LabError;
 use crate::host::child::clean_command;
+use crate::model::text::shell_quoted;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Binaries {
@@ -17,6 +18,28 @@ pub struct Binaries {
 
 /// The tests use these versions.
 pub const TESTED_VERSIONS: [&str; 4] = ["3.4", "3.5", "3.6", "3.7"];
+
+/// The lab tells the user to download these releases.
+const RELEASES: [&str; 4] = ["3.4.45", "3.5.37", "3.6.16", "3.7.3"];
+
+/// Returns an error with the commands that put an official release into the cache.
+fn missing(problem: &str, wanted: Option<&str>) -> LabError {
+    let cache = cache_directory();
+    let problem = format!("{problem} (looked in {} and in PATH)", cache.display());
+    let mut known = TESTED_VERSIONS.into_iter().zip(RELEASES);
+    let Some((minor, release)) = known.rfind(|(minor, _)| wanted.is_none_or(|wanted| wanted == *minor))
+    else {
+        return LabError::Host(format!("{problem}: use one of {}", TESTED_VERSIONS.join(", ")));
+    };
+    let directory = shell_quoted(&cache.join("etcd").join(minor).display().to_string());
+    let processor = if cfg!(target_arch = "aarch64") { "arm64" } else { "amd64" };
+    LabError::Host(format!(
+        "{problem}.\nThese commands download the official release. They need no root:\n\n  \
+            mkdir -p {directory}\n  \
+            curl -fL https://github.com/etcd-io/etcd/releases/download/v{release}/etcd-v{release}-linux-{processor}.tar.gz |\n    \
+            tar -xz --strip-components=1 --no-same-owner -C {directory}\n"
+    ))
+}
 
 /// Returns `$ETCDTOP_CACHE`, else `etcdtop` in the XDG cache directory.
 pub fn cache_directory() -> PathBuf {
@@ -47,22 +70,17 @@ impl Binaries {
 
     /// Finds the minor version `wanted` (such as `3.6`) or else the newest. Fails if it is missing or does not run.
     pub fn find(wanted: Option<&str>) -> Result<Self, LabError> {
-        if let Some(found) = Self::search(wanted)? {
+        let name = wanted.map_or_else(|| "etcd".to_owned(), |version| format!("etcd {version}"));
+        Self::search(wanted)?.ok_or_else(|| missing(&format!("no {name} on this machine"), wanted))
+    }
+
+    /// Works like [`Self::find`], and also fails without etcdctl, which some distributions pack separately.
+    pub(super) fn find_with_etcdctl(wanted: Option<&str>) -> Result<Self, LabError> {
+        let found = Self::find(wanted)?;
+        if found.etcdctl.is_file() {
             return Ok(found);
         }
-        let (version, remedy) = match wanted {
-            Some(wanted) => (
-                format!("etcd {wanted}"),
-                format!("run scripts/fetch-tools etcd-{wanted} in the source directory of etcdtop"),
-            ),
-            None => (
-                "etcd".into(),
-                "install etcd, or run scripts/fetch-tools demo in the source directory of etcdtop".into(),
-            ),
-        };
-        let cache = cache_directory();
-        let cache = cache.display();
-        Err(LabError::Host(format!("no {version} on this machine (looked in {cache} and in PATH): {remedy}")))
+        Err(missing(&format!("no etcdctl next to {}", found.etcd.display()), wanted))
     }
 
     /// Fails if `etcd` in this directory does not run or does not print its version.

@@ -9,8 +9,10 @@ use super::actions::{LabAction, SlotAssignment};
 use super::error::ActionError;
 use super::observations::{GoalContext, LabSnapshot, ScenarioHistory};
 use super::scenario::{MYSTERY, Scenario};
+use super::sources::CodeSource;
 use super::write_probe::WriteProbeStates;
 use crate::model::coach::{CoachEvent, CoachView, ScenarioState, WatcherView};
+use crate::model::diagram::Diagram;
 use crate::model::event::diff_views;
 use crate::model::hashes::HashCheck;
 use crate::model::text::printable;
@@ -56,6 +58,8 @@ pub struct Coach {
     running_action: Option<String>,
     missing: Option<String>,
     observation: LabObservation,
+    diagram: Option<Diagram>,
+    observed: Vec<String>,
     history: ScenarioHistory,
     /// These are the views at the start of the user's work and at the start of the current step.
     start: Option<Arc<ClusterView>>,
@@ -73,7 +77,7 @@ impl Coach {
             scenario: if is_mystery { scenario.as_mystery() } else { *scenario },
             is_mystery,
             slots,
-            state: ScenarioState::Preparing("the fault is being prepared".into()),
+            state: ScenarioState::Preparing("the lab sets up the cluster".into()),
             injected_at: None,
             step: 0,
             hints: vec![0; scenario.steps.len()],
@@ -82,6 +86,8 @@ impl Coach {
             running_action: None,
             missing: None,
             observation: LabObservation::default(),
+            diagram: None,
+            observed: Vec::new(),
             history: ScenarioHistory::default(),
             start: None,
             step_start: None,
@@ -95,7 +101,7 @@ impl Coach {
     /// All faults were injected. The symptom must follow.
     pub fn faults_injected(&mut self, at: Timestamp) {
         self.injected_at = Some(at);
-        self.state = ScenarioState::Preparing("waiting for the symptom".into());
+        self.state = ScenarioState::Preparing("waiting until the cluster is ready".into());
     }
 
     /// The lab cannot show the scenario.
@@ -137,6 +143,9 @@ impl Coach {
     pub fn finish_action(&mut self, action: LabAction, result: Result<String, ActionError>, at: Timestamp) {
         self.running_action = None;
         self.history.actions.push((action, result.as_ref().err().cloned(), at));
+        if matches!(action, LabAction::Diagnose(_)) {
+            self.history.diagnosis = result.as_ref().ok().cloned();
+        }
         if action == LabAction::DestroyAllDisks && result.is_ok() {
             self.history.are_disks_lost = true;
             self.history.snapshot_at_loss = self.observation.snapshots.first().copied();
@@ -145,6 +154,11 @@ impl Coach {
             Ok(line) => CoachEvent::from_change(at, printable(&line).into_owned()),
             Err(error) => CoachEvent::from_action(at, format!("refused: {}", printable(&error.to_string()))),
         });
+    }
+
+    /// The next view checks the goal with it.
+    pub fn set_diagram(&mut self, diagram: Option<Diagram>) {
+        self.diagram = diagram;
     }
 
     pub fn add_hash_check(&mut self, check: &HashCheck) {
@@ -170,7 +184,8 @@ impl Coach {
         match self.state {
             ScenarioState::Preparing(_) => self.check_symptom(view),
             ScenarioState::Running => self.check_goal(view),
-            ScenarioState::Solved | ScenarioState::Lost(_) => {}
+            // The last step can end before the waiting time of its defragmentation is known.
+            ScenarioState::Solved | ScenarioState::Lost(_) => self.report_defrags(view),
         }
     }
 
@@ -210,6 +225,7 @@ impl Coach {
         }
         let lost = (self.scenario.lost)(&context);
         let goal = (self.scenario.steps[self.step].goal)(&context);
+        let observed = goal.is_ok().then(|| (self.scenario.observed)(&context)).flatten();
         for mistake in mistakes {
             let mistake = self.slots.fill_in_names(mistake);
             if !self.mistakes.contains(&mistake) {
@@ -224,6 +240,11 @@ impl Coach {
         if let Err(missing) = goal {
             self.missing = Some(printable(&self.slots.fill_in_names(&missing)).into_owned());
             return;
+        }
+        if let Some(line) = observed {
+            let line = printable(&self.slots.fill_in_names(&line)).into_owned();
+            self.add_change(view.at, line.clone());
+            self.observed.push(line);
         }
         self.missing = None;
         self.step += 1;
@@ -251,7 +272,9 @@ impl Coach {
                 ms => format!("; puts through it waited up to {ms} ms"),
             });
             let (before, after) = (defrag.before, defrag.after);
-            self.add_change(view.at, format!("{name} defragmented{role}, {before} -> {after}{waited}"));
+            let line = format!("{name} defragmented{role}, {before} -> {after}{waited}");
+            self.observed.extend((!waited.is_empty()).then(|| line.clone()));
+            self.add_change(view.at, line);
             self.reported_defrags += 1;
         }
     }
@@ -267,6 +290,7 @@ impl Coach {
             write_probes: &self.observation.write_probes,
             consumer: self.observation.consumer.as_ref(),
             snapshots: &self.observation.snapshots,
+            diagram: self.diagram.as_ref(),
             slots: &self.slots,
         }
     }
@@ -321,6 +345,7 @@ impl Coach {
         // After the last step, no hint is shown.
         let shown = self.hints.get(self.step).copied().unwrap_or_default();
         let text = |text: &str| self.slots.fill_in_names(text);
+        let (debrief, sources) = if is_over { self.debrief() } else { Default::default() };
         let mut view = CoachView {
             scenario: scenario.name.to_owned(),
             title: text(scenario.title),
@@ -340,8 +365,11 @@ impl Coach {
             score: self.score(),
             started_at: self.start.as_ref().map(|v| v.at),
             finished_at: self.finished_at,
-            debrief: if is_over { self.debrief() } else { Vec::new() },
+            debrief,
+            sources,
             watcher: self.observation.consumer.clone(),
+            diagram: self.diagram.clone(),
+            observed: self.observed.clone(),
         };
         if self.is_mystery && !is_over {
             MYSTERY.clone_into(&mut view.scenario);
@@ -357,14 +385,21 @@ impl Coach {
         view
     }
 
-    fn debrief(&self) -> Vec<String> {
-        let mut lines: Vec<_> =
-            self.scenario.debrief.iter().map(|line| self.slots.fill_in_names(line)).collect();
+    /// Returns the paragraphs and their sources.
+    fn debrief(&self) -> (Vec<String>, Vec<String>) {
+        let (mut lines, mut sources) = (Vec::new(), Vec::new());
+        for (number, (text, of_text)) in (1..).zip(self.scenario.debrief) {
+            lines.push(format!("{} [{number}]", self.slots.fill_in_names(text)));
+            for source in *of_text {
+                let place = CodeSource::parse(source).map_or_else(|| (*source).to_owned(), |code| code.url());
+                sources.push(format!("[{number}] {place}"));
+            }
+        }
         if let Some(elapsed) = self.elapsed().filter(|_| self.state == ScenarioState::Solved) {
             let expected = span(self.scenario.expected_time);
             lines.push(format!("It took {}; an expert needs about {expected}.", span(elapsed)));
         }
-        lines
+        (lines, sources)
     }
 }
 

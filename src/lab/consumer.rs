@@ -55,8 +55,8 @@ async fn watch_keys(
                 biased;
                 _ = async { awake.wait_for(|awake| !*awake).await.map(drop) } => break,
                 event = watch.next() => match event {
-                    LabWatchEvent::UpTo(revision) => {
-                        view.send_modify(|v| v.next_revision = v.next_revision.max(revision + 1));
+                    LabWatchEvent::UpTo(_, revision) => {
+                        view.send_modify(|v| v.next_revision = v.next_revision.max(revision.0 + 1));
                     }
                     // It would have to read all keys again, and never sees the events between.
                     LabWatchEvent::Compacted(at) => {

@@ -4,7 +4,9 @@ mod own_commands;
 mod run_action;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
+use std::fs::File;
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use itertools::Itertools;
@@ -14,6 +16,7 @@ use super::actions::{InjectedFault, MISTYPED_ADDRESS, MemberSlot, SlotAssignment
 use super::binaries::Binaries;
 use super::cluster::{LabCluster, LabClusterOptions, free_ports, parse_endpoint};
 use super::consumer::Consumer;
+use super::diagrams::LabDiagrams;
 use super::error::{ActionResult, LabError};
 use super::fill_data::{self, WAIT_TIMEOUT, retry};
 use super::load::{Load, LoadKind, permit};
@@ -22,7 +25,10 @@ use super::scenario::{ProxyMode, ScenarioCluster};
 use super::write_probe::WriteProbes;
 use crate::etcd::Connection;
 use crate::host::child;
+use crate::host::data_dir::DataDir;
 use crate::model::{AlarmKind, Endpoint, MemberId, MemberStatus};
+
+const FIRST_WAL_FILE: &str = "0000000000000000-0000000000000000.wal";
 
 /// Dropping it stops the whole lab.
 #[derive(Debug)]
@@ -30,6 +36,7 @@ pub(super) struct LabController {
     // Dropped in this order: clients first, the members last.
     pub(super) write_probes: Option<WriteProbes>,
     pub(super) consumer: Option<Consumer>,
+    pub(super) diagrams: LabDiagrams,
     load: Load,
     operators: BTreeMap<&'static str, Load>,
     network: Option<LabNetwork>,
@@ -55,6 +62,7 @@ impl LabController {
             quota: scenario.quota,
             launcher,
             has_member_certs: scenario.tls,
+            extra_args: scenario.flags.iter().map(ToString::to_string).collect(),
             ..LabClusterOptions::default()
         };
         if scenario.is_upgraded {
@@ -62,6 +70,12 @@ impl LabController {
             Binaries::find(Some(UPGRADE_TO))?;
             options.version = Some(UPGRADE_FROM.into());
         }
+        let mut binaries = Binaries::find_with_etcdctl(options.version.as_deref())?;
+        if scenario.is_restored && binaries.etcdutl.is_none() {
+            // 3.4 has no etcdutl.
+            binaries.etcdutl = Binaries::find(Some("3.5"))?.etcdutl;
+        }
+        options.binaries = Some(binaries);
         let mut network = None;
         if scenario.proxies != ProxyMode::Direct {
             let with_clients = scenario.proxies == ProxyMode::PeersAndClients;
@@ -97,6 +111,7 @@ impl LabController {
         Ok(Self {
             write_probes,
             consumer,
+            diagrams: LabDiagrams::new(&cluster, slots.clone()),
             load: Load::default(),
             operators: BTreeMap::new(),
             network,
@@ -109,8 +124,11 @@ impl LabController {
     }
 
     async fn member_status(&self, slot: MemberSlot) -> ActionResult<MemberStatus> {
-        let member = &self.cluster.members()[self.slots.index(slot)];
-        Ok(self.cluster.dialer().connect(&member.client).await?.status(WAIT_TIMEOUT).await?)
+        Ok(self.connect_to(slot).await?.status(WAIT_TIMEOUT).await?)
+    }
+
+    async fn connect_to(&self, slot: MemberSlot) -> ActionResult<Connection> {
+        Ok(self.cluster.dialer().connect(&self.cluster.members()[self.slots.index(slot)].client).await?)
     }
 
     async fn member_id(&self, slot: MemberSlot) -> ActionResult<MemberId> {
@@ -220,6 +238,16 @@ impl LabController {
                 let connection = self.connect().await?;
                 retry(|| fill_data::disarm(&connection)).await?;
             }
+            InjectedFault::FillWithReports => fill_data::fill_with_reports(&self.connect().await?).await?,
+            InjectedFault::DamageWal(slot) => {
+                let (index, name) = (index(slot), self.slots.name(slot));
+                let wal = DataDir { path: self.cluster.directory().join(name) }.wal();
+                wait_until("the WAL has a value", || damage_value(&wal).is_some()).await?;
+                self.cluster.restart(index)?;
+                wait_until("the member has exited", || !self.cluster.is_running(index)).await?;
+            }
+            InjectedFault::Run(action) => drop(Box::pin(self.run_action(action)).await?),
+            InjectedFault::ShowDiagram(kind) => self.diagrams.show(kind),
         }
         Ok(())
     }
@@ -260,6 +288,15 @@ impl LabController {
             }
         }
     }
+}
+
+/// Changes one byte of the first value that [`InjectedFault::Seed`] wrote. Returns `None` if the WAL does not have it yet.
+fn damage_value(wal: &Path) -> Option<()> {
+    let file = File::options().read(true).write(true).open(wal.join(FIRST_WAL_FILE)).ok()?;
+    let mut start = vec![0; 64 << 10];
+    file.read_exact_at(&mut start, 0).ok()?;
+    let offset = start.windows(100).position(|bytes| bytes.iter().all(|byte| *byte == b'x'))?;
+    file.write_all_at(b"y", offset as u64 + 50).ok()
 }
 
 async fn wait_until(what: &str, mut reached: impl FnMut() -> bool) -> ActionResult {

@@ -1,8 +1,12 @@
-//! Generates the scenarios in `docs/guides/lab.md` from their table.
+//! Generates the scenarios in `docs/guides/lab.md` and the lessons in `docs/guides/course.md` from their tables.
+
+use itertools::Itertools;
 
 use super::actions::{LabAction, SlotAssignment};
+use super::course::{PARTS, format_paragraphs, lessons};
 use super::scenario::{AnswerStep, Scenario};
 use super::scenarios::TABLE;
+use super::sources::CodeSource;
 use crate::model::units::span;
 
 pub fn scenarios() -> String {
@@ -19,8 +23,38 @@ pub fn scenarios() -> String {
         }
         text += &format!("\n- solves it: {}\n", describe_answer(s.right, &slots));
         text += &format!("- does not: {}\n", describe_answer(s.wrong, &slots));
-        text += &format!("\n{}\n\n</details>\n", s.debrief.join("\n\n"));
+        text += &format!("\n{}\n\n</details>\n", s.debrief.iter().map(with_links).join("\n\n"));
         out += &slots.fill_in_names(&text);
+    }
+    out
+}
+
+fn with_links((text, sources): &(&str, &[&'static str])) -> String {
+    let link = |source: &&'static str| match CodeSource::parse(source) {
+        Some(code) => format!("[{}]({})", code.word, code.url()),
+        None => format!("[etcdtop]({})", source.replace("etcdtop/docs", "..")),
+    };
+    format!("{text} ({})", sources.iter().map(link).join(", "))
+}
+
+/// Each line fits into 80 columns, and each lesson into 24 rows.
+pub fn course() -> String {
+    let (mut out, mut all) = (String::new(), lessons().zip(TABLE));
+    for (number, part) in (1..).zip(&PARTS) {
+        out += &format!("\n## Part {number}: {} ({} min)\n", part.title, part.minutes());
+        let mut start = 0;
+        for ((number, lesson), scenario) in all.by_ref().take(part.lessons.len()) {
+            let (name, minutes) = (scenario.name, lesson.minutes);
+            out += &format!("\n### {number}. {}\n\n", scenario.title);
+            out += &format!("`etcdtop lab {name}` starts at minute {start} and takes {minutes} min.\n\n");
+            let (question, answer) =
+                (format!("**Ask:** {}", lesson.question), format!("**Answer:** {}", lesson.answer));
+            out += &format!(
+                "{}\n",
+                [lesson.introduction, &question, &answer].map(format_paragraphs).join("\n\n")
+            );
+            start += minutes;
+        }
     }
     out
 }

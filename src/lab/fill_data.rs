@@ -146,6 +146,26 @@ pub(super) async fn seed(connection: &Connection, puts: usize) -> ActionResult {
     Ok(())
 }
 
+/// Writes one small key again and again. Parallel puts share their fsync.
+pub(super) async fn put_many(connection: &Connection, puts: usize) -> ActionResult {
+    stream::iter(0..puts)
+        .map(|_| put(connection, "lab/counter", 4))
+        .buffered(64)
+        .try_collect::<Vec<_>>()
+        .await?;
+    Ok(())
+}
+
+/// Writes 10 MiB. Runs of keys that stay and runs of reports alternate, so that a page map shows both.
+pub(super) async fn fill_with_reports(connection: &Connection) -> ActionResult {
+    let write = |i: usize| async move {
+        let directory = if i % 80 < 20 { "orders" } else { "reports" };
+        put(connection, &format!("lab/{directory}/{i:04}"), 32 << 10).await
+    };
+    stream::iter(0..320).map(write).buffered(8).try_collect::<Vec<_>>().await?;
+    Ok(())
+}
+
 async fn put(connection: &Connection, key: &str, bytes: usize) -> Result<Revision, EtcdError> {
     let value = vec![b'x'; bytes];
     retry(|| async { connection.put(&permit(), key, &value).await }).await

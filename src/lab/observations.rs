@@ -11,6 +11,7 @@ use super::actions::{LabAction, MemberSlot, SlotAssignment};
 use super::error::ActionError;
 use super::write_probe::{WriteProbeState, WriteProbeStates};
 use crate::model::coach::WatcherView;
+use crate::model::diagram::Diagram;
 use crate::model::hashes::{HashCheck, HashCheckResult};
 use crate::model::units::time_between;
 use crate::model::{AlarmKind, Bytes, ClusterView, MemberId, MemberState, MemberView, Outage, Revision};
@@ -39,7 +40,9 @@ pub struct ObservedDefrag {
 pub struct ObservedDowntime {
     pub member: MemberId,
     pub since: Timestamp,
-    pub revision: Option<Revision>,
+    /// The member reported this revision before it stopped.
+    revision: Option<Revision>,
+    pub has_missed_writes: bool,
     pub is_over: bool,
 }
 
@@ -66,6 +69,8 @@ pub struct ScenarioHistory {
     pub disarmed_unchecked: bool,
     /// Each entry has an action, the reason if it was refused, and the time when it ended.
     pub actions: Vec<(LabAction, Option<ActionError>, Timestamp)>,
+    /// This is the result of the last [`LabAction::Diagnose`].
+    pub diagnosis: Option<String>,
     pub are_disks_lost: bool,
     pub snapshot_at_loss: Option<LabSnapshot>,
     last_view: Option<ClusterView>,
@@ -94,11 +99,18 @@ impl ScenarioHistory {
         let down: BTreeSet<_> = listed().filter(is_down).filter_map(|m| m.id).collect();
         self.max_members_down = self.max_members_down.max(down.intersection(&self.members_down).count());
         for member in down.difference(&self.members_down) {
-            let (since, revision) = (view.at, view.revision);
-            self.downtimes.push(ObservedDowntime { member: *member, since, revision, is_over: false });
+            let revision = view.member(*member).and_then(|m| m.status.as_ref()).map(|status| status.revision);
+            self.downtimes.push(ObservedDowntime {
+                member: *member,
+                since: view.at,
+                revision,
+                has_missed_writes: false,
+                is_over: false,
+            });
         }
         self.members_down = down;
         for downtime in self.downtimes.iter_mut().filter(|d| !d.is_over) {
+            downtime.has_missed_writes = downtime.revision < view.revision;
             downtime.is_over = view.member(downtime.member).is_some_and(|m| m.state.is_healthy());
         }
         let mut latest = view.clone();
@@ -152,6 +164,7 @@ pub struct GoalContext<'a> {
     pub consumer: Option<&'a WatcherView>,
     /// These snapshots of this cluster were saved since the user could start. The newest comes first.
     pub snapshots: &'a [LabSnapshot],
+    pub diagram: Option<&'a Diagram>,
     pub slots: &'a SlotAssignment,
 }
 

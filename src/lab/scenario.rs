@@ -28,6 +28,10 @@ pub struct ScenarioCluster {
     pub consumer: bool,
     /// The scenario needs both versions of [`LabAction::Upgrade`], and ignores the version that the user chose.
     pub is_upgraded: bool,
+    /// An action restores data, which needs etcdutl.
+    pub is_restored: bool,
+    /// Each member gets these flags of etcd.
+    pub flags: &'static [&'static str],
 }
 
 impl ScenarioCluster {
@@ -40,6 +44,8 @@ impl ScenarioCluster {
         write_probes: true,
         consumer: false,
         is_upgraded: false,
+        is_restored: false,
+        flags: &[],
     };
 }
 
@@ -110,8 +116,10 @@ pub struct Scenario {
     pub mistakes: &'static [ScenarioMistake],
     /// Returns why the scenario cannot be solved any more.
     pub lost: fn(&GoalContext<'_>) -> Option<String>,
-    /// These paragraphs say what etcd did internally.
-    pub debrief: &'static [&'static str],
+    /// Returns what the lab observed in the step that has just reached its goal.
+    pub observed: fn(&GoalContext<'_>) -> Option<String>,
+    /// These paragraphs say what etcd did internally. Each has its sources, in the format of [`super::sources`].
+    pub debrief: &'static [(&'static str, &'static [&'static str])],
     /// An expert needs this long.
     pub expected_time: Duration,
     pub right: &'static [AnswerStep],
@@ -140,6 +148,7 @@ impl Scenario {
         offers: &[],
         mistakes: &[],
         lost: |_| None,
+        observed: |_| None,
         debrief: &[],
         expected_time: Duration::ZERO,
         right: &[],

@@ -1,18 +1,25 @@
 //! One file for each scenario, and the table of them.
 
+mod catch_up;
 mod certificate;
 mod corrupt;
 mod defrag_leader;
 mod fragmentation;
+mod history;
 mod hot_loop;
 mod leader_crash;
 mod leader_hung;
 mod learner;
+mod leases;
+mod majority_gone;
+mod no_start;
 mod nospace;
 mod nospace_full;
 mod nospace_returns;
+mod pages;
 mod partition;
 mod quorum_lost;
+mod reads;
 mod replace;
 mod restore;
 mod slow_member;
@@ -20,6 +27,7 @@ mod stuck_learner;
 mod tour;
 mod upgrade;
 mod watcher;
+mod write;
 
 use prelude::*;
 
@@ -30,14 +38,17 @@ mod prelude {
         STABLE_TIME, check_free_space, check_healthy, check_healthy_and_writable, check_new_leader,
         check_no_space,
     };
+    pub(super) use crate::lab::actions::DiagramKind;
     pub(super) use crate::lab::actions::InjectedFault::{
-        self, ConsumerSleeps, Crash, Expire, FillWithHistory, FillWithKeys, Fragment, Freeze, HotLoop,
-        Isolate, MakeLeader, RaiseCorrupt, Seed, Slow, Wipe, Write,
+        self, ConsumerSleeps, Crash, DamageWal, Expire, FillWithHistory, FillWithKeys, FillWithReports,
+        Fragment, Freeze, HotLoop, Isolate, MakeLeader, RaiseCorrupt, Run, Seed, ShowDiagram, Slow, Wipe,
+        Write,
     };
     pub(super) use crate::lab::actions::LabAction::{
-        AddLearner, AddVoter, DeleteReports, DestroyAllDisks, DisarmByHand, Promote, Put, RaiseQuota, Remove,
-        Renew, RepairNetwork, Restart, Restore, ShutDown, Start, StartAll, StartNew, StopOperator,
-        WakeConsumer,
+        AddLearner, AddVoter, CutOff, DeleteKey, DeleteReports, DestroyAllDisks, Diagnose, DisarmByHand,
+        Promote, Put, PutKey, PutMany, RaiseQuota, RecoverQuorum, Remove, Renew, RepairNetwork, Restart,
+        Restore, ShutDown, Start, StartAll, StartEmpty, StartLockHolder, StartNew, StopLockHolder,
+        StopOperator, TracePut, WakeConsumer,
     };
     pub(super) use crate::lab::actions::MemberSlot::{self, A, B, C, New};
     pub(super) use crate::lab::observations::{GoalContext, GoalResult, ObservedDefrag, require};
@@ -48,31 +59,40 @@ mod prelude {
     pub(super) use crate::lab::scenario::OfferedAction::{Each, One};
     pub(super) use crate::lab::scenario::{ProxyMode, Scenario, ScenarioCluster, ScenarioStep};
     pub(super) use crate::model::coach::WatcherView;
+    pub(super) use crate::model::diagram::Diagram;
     pub(super) use crate::model::{AlarmKind, Bytes, MemberState, MemberView, Outage, Role};
 }
 
-/// The scenarios are in a good order for learning.
+/// The scenarios are in the order of the course.
 pub static TABLE: &[&Scenario] = &[
     &tour::SCENARIO,
+    &write::SCENARIO,
+    &leader_crash::SCENARIO,
+    &reads::SCENARIO,
+    &partition::SCENARIO,
+    &leader_hung::SCENARIO,
+    &slow_member::SCENARIO,
+    &catch_up::SCENARIO,
+    &leases::SCENARIO,
+    &history::SCENARIO,
+    &watcher::SCENARIO,
+    &pages::SCENARIO,
+    &fragmentation::SCENARIO,
+    &defrag_leader::SCENARIO,
     &nospace::SCENARIO,
     &nospace_returns::SCENARIO,
     &nospace_full::SCENARIO,
-    &fragmentation::SCENARIO,
     &hot_loop::SCENARIO,
-    &defrag_leader::SCENARIO,
-    &leader_crash::SCENARIO,
-    &leader_hung::SCENARIO,
-    &quorum_lost::SCENARIO,
-    &slow_member::SCENARIO,
-    &partition::SCENARIO,
+    &upgrade::SCENARIO,
+    &certificate::SCENARIO,
     &learner::SCENARIO,
     &stuck_learner::SCENARIO,
     &replace::SCENARIO,
-    &upgrade::SCENARIO,
-    &watcher::SCENARIO,
+    &no_start::SCENARIO,
     &corrupt::SCENARIO,
+    &quorum_lost::SCENARIO,
+    &majority_gone::SCENARIO,
     &restore::SCENARIO,
-    &certificate::SCENARIO,
 ];
 
 pub fn find(name: &str) -> Option<&'static Scenario> {
@@ -137,6 +157,7 @@ mod tests {
             );
             assert!(!s.expected_time.is_zero(), "{}", s.name);
             assert!(!s.steps.is_empty() && !s.debrief.is_empty() && !s.right.is_empty(), "{}", s.name);
+            assert!(s.debrief.iter().all(|(_, sources)| !sources.is_empty()), "{}", s.name);
             assert!(s.steps.iter().all(|step| step.hints.len() >= 2), "{}", s.name);
             assert!(!s.wrong.is_empty() && !s.wrong_message.is_empty(), "{}", s.name);
             assert_ne!(s.right, s.wrong, "{}", s.name);

@@ -19,6 +19,7 @@ use super::scratch::snapshot_directory;
 use super::write_probe::WriteProbeStates;
 use crate::etcd::ConnectionOptions;
 use crate::model::coach::{CoachView, WatcherView};
+use crate::model::diagram::Diagram;
 use crate::model::hashes::HashCheck;
 use crate::model::{ClusterView, Endpoint};
 use crate::snapshot;
@@ -93,6 +94,7 @@ impl LabSession {
         let sources = ObservationSources {
             write_probes: controller.write_probes.as_ref().map(|probes| probes.states.clone()),
             consumer: controller.consumer.as_ref().map(|consumer| consumer.view.clone()),
+            diagram: controller.diagrams.subscribe(),
             directory: directory.clone(),
         };
         let mut tasks = JoinSet::new();
@@ -154,6 +156,7 @@ impl LabSession {
 struct ObservationSources {
     write_probes: Option<watch::Receiver<WriteProbeStates>>,
     consumer: Option<watch::Receiver<WatcherView>>,
+    diagram: watch::Receiver<Option<Diagram>>,
     directory: PathBuf,
 }
 
@@ -206,8 +209,10 @@ async fn run_coach(
     progress: watch::Sender<SessionProgress>,
 ) {
     let mut views: Option<watch::Receiver<Arc<ClusterView>>> = None;
+    let mut diagram = sources.diagram.clone();
     loop {
         tokio::select! {
+            Ok(()) = diagram.changed() => coach.set_diagram(diagram.borrow_and_update().clone()),
             view = next_view(&mut views) => coach.observe(&view, sources.observe().await),
             Some(command) = commands.recv() => match command {
                 SessionMessage::Follow(new_views) => views = Some(new_views),

@@ -4,6 +4,8 @@
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
+use super::diagram::Diagram;
+
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ScenarioState {
@@ -90,8 +92,17 @@ pub struct CoachView {
     pub finished_at: Option<Timestamp>,
     /// These paragraphs say what etcd did internally. They are shown after the end.
     pub debrief: Vec<String>,
+    /// Each line has the number of a paragraph of the debrief and a link, such as `[1] https://...`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub sources: Vec<String>,
     /// The Internals screen shows this watching client of the lab.
     pub watcher: Option<WatcherView>,
+    /// The Internals screen draws this.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub diagram: Option<Diagram>,
+    /// These sentences say what the lab observed in the finished steps.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub observed: Vec<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -116,20 +116,16 @@ impl RevisionRange {
         Revision(to.clamp(1, self.last().0))
     }
 
-    /// Returns what a watcher receives that starts at this revision.
+    /// Returns the end of the sentence "A watch from this revision ...".
     pub(crate) fn describe_watch(self, from: Revision) -> String {
         match self.zone(from) {
-            RevisionZone::Compacted => {
-                format!("is cancelled: compact_revision {}", format_revision(Revision(self.oldest())))
-            }
-            RevisionZone::Readable => {
-                // An empty store has revision 1. The first change gets revision 2.
-                match count(from.0.max(2), self.current_revision.0) {
-                    0 => "receives new events: nothing was written yet".into(),
-                    1 => "receives the events of 1 revision, then new ones".into(),
-                    n => format!("receives the events of {} revisions, then new ones", thousands(n)),
-                }
-            }
+            RevisionZone::Compacted => "is cancelled: its first changes are gone".into(),
+            // An empty store has revision 1. The first change gets revision 2.
+            RevisionZone::Readable => match count(from.0.max(2), self.current_revision.0) {
+                0 => "waits for the first change".into(),
+                1 => "gets the last change, then all new ones".into(),
+                n => format!("gets the last {} changes, then all new ones", thousands(n)),
+            },
             RevisionZone::Future => "waits until that revision is written".into(),
         }
     }
@@ -137,7 +133,7 @@ impl RevisionRange {
     pub const fn describe_read(self, at: RevisionZone) -> &'static str {
         match at {
             RevisionZone::Compacted => "fails: required revision has been compacted",
-            RevisionZone::Readable => "returns the keys of that time",
+            RevisionZone::Readable => "returns the keys as they were then",
             RevisionZone::Future => "fails: required revision is a future revision",
         }
     }
@@ -175,9 +171,9 @@ mod tests {
             zones,
             [RevisionZone::Compacted, RevisionZone::Readable, RevisionZone::Readable, RevisionZone::Future]
         );
-        assert_eq!(LINE.describe_watch(Revision(5)), "is cancelled: compact_revision 6");
-        assert_eq!(LINE.describe_watch(Revision(6)), "receives the events of 5 revisions, then new ones");
-        assert_eq!(LINE.describe_watch(Revision(10)), "receives the events of 1 revision, then new ones");
+        assert_eq!(LINE.describe_watch(Revision(5)), "is cancelled: its first changes are gone");
+        assert_eq!(LINE.describe_watch(Revision(6)), "gets the last 5 changes, then all new ones");
+        assert_eq!(LINE.describe_watch(Revision(10)), "gets the last change, then all new ones");
         assert_eq!((LINE.compacted_count(), LINE.readable()), (5, 5));
     }
 
@@ -193,7 +189,7 @@ mod tests {
     #[test]
     fn empty_store_has_revision_1_and_no_event() {
         let empty = RevisionRange { compact_revision: Some(Revision(0)), current_revision: Revision(1) };
-        assert_eq!(empty.describe_watch(Revision(1)), "receives new events: nothing was written yet");
+        assert_eq!(empty.describe_watch(Revision(1)), "waits for the first change");
         let line = RevisionRange { compact_revision: Some(Revision(0)), ..LINE };
         assert_eq!(line.describe_watch(Revision(1)), line.describe_watch(Revision(2)));
     }

@@ -169,17 +169,17 @@ impl PageEvent {
         Self { change, from: before.last, to: after.first, in_use, size, is_reported: false }
     }
 
-    /// Returns a text such as `in use -12 MiB in 3 s: compacted, pages became free`.
+    /// Returns a text such as `compacted: 12 MiB of pages became free`.
     pub fn describe(&self) -> String {
         let took = age(time_between(self.from, self.to).max(Duration::from_secs(1)));
-        let (in_use, size) = (signed(self.in_use), signed(self.size));
+        let (in_use, size) = (unsigned(self.in_use), unsigned(self.size));
         match (self.change, self.is_reported) {
-            (PageChange::Filled, _) => format!("in use {in_use} in {took}: puts use free pages"),
-            (PageChange::Grew, _) => format!("in use {in_use}, file {size} in {took}: puts"),
-            (PageChange::Freed, true) => format!("in use {in_use} in {took}: compacted, pages free"),
-            (PageChange::Freed, false) => format!("in use {in_use} in {took}: pages freed"),
-            (PageChange::Rewritten, true) => format!("file {size} in {took}: defragmented"),
-            (PageChange::Rewritten, false) => format!("file {size} in {took}: replaced"),
+            (PageChange::Filled, _) => format!("puts filled {in_use} of free pages in {took}"),
+            (PageChange::Grew, _) => format!("puts made the file {size} larger in {took}"),
+            (PageChange::Freed, true) => format!("compacted: {in_use} of pages became free"),
+            (PageChange::Freed, false) => format!("{in_use} of pages were freed in {took}"),
+            (PageChange::Rewritten, true) => format!("defragmented: the file is {size} smaller"),
+            (PageChange::Rewritten, false) => format!("replaced by a file that is {size} smaller"),
         }
     }
 
@@ -191,7 +191,7 @@ impl PageEvent {
             (PageChange::Grew, _) => format!("in use {in_use}, file {size}"),
             (PageChange::Freed, true) => format!("in use {in_use}: compacted"),
             (PageChange::Freed, false) => format!("in use {in_use}: freed"),
-            (PageChange::Rewritten, true) => format!("file {size}: defragged"),
+            (PageChange::Rewritten, true) => format!("defragmented: {size}"),
             (PageChange::Rewritten, false) => format!("file {size}: replaced"),
         }
     }
@@ -199,7 +199,11 @@ impl PageEvent {
 
 fn signed(n: i128) -> String {
     let sign = if n < 0 { "-" } else { "+" };
-    format!("{sign}{}", bytes(u64::try_from(n.unsigned_abs()).unwrap_or(u64::MAX)))
+    format!("{sign}{}", unsigned(n))
+}
+
+fn unsigned(n: i128) -> String {
+    bytes(u64::try_from(n.unsigned_abs()).unwrap_or(u64::MAX))
 }
 
 #[cfg(test)]

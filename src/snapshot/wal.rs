@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 
 use itertools::Itertools;
 
+use crate::model::diagram::WalPut;
 use crate::model::local_etcd::WalPosition;
 use crate::model::protobuf::{WireValue, fields};
 use crate::model::{ClusterId, MemberId, RaftIndex, Term};
@@ -35,36 +36,57 @@ pub enum WalError {
 /// Reads all `*.wal` files of a directory, and returns `None` if it has none. An incomplete last write is no error, because etcd removes
 /// it when it starts.
 pub fn read_wal(directory: &Path) -> Result<Option<WalPosition>, WalError> {
-    Ok(read_files(directory)?.map(|reader| reader.position))
+    Ok(read_files(directory, None)?.map(|reader| reader.position))
 }
 
 /// Returns whether a v2 request follows the last raft snapshot. etcd replays the entries from there on when it starts.
 pub fn has_v2_entries_to_replay(directory: &Path) -> Result<bool, WalError> {
-    let reader = read_files(directory)?.ok_or_else(|| io::Error::from(io::ErrorKind::NotFound))?;
+    let reader = read_files(directory, None)?.ok_or_else(|| io::Error::from(io::ErrorKind::NotFound))?;
     Ok(reader.last_v2_entry > reader.last_snapshot)
 }
 
-fn read_files(directory: &Path) -> Result<Option<WalReader>, WalError> {
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct WalContents {
+    pub last_index: RaftIndex,
+    /// The member got a snapshot from the leader instead of the entries of each range. Both ends are included.
+    pub skipped: Vec<(RaftIndex, RaftIndex)>,
+    /// This is the last put of the wanted key, outside transactions.
+    pub last_put: Option<WalPut>,
+}
+
+/// Works like [`read_wal`], for a WAL that still has its first file.
+pub fn read_wal_contents(directory: &Path, key: Option<&str>) -> Result<Option<WalContents>, WalError> {
+    Ok(read_files(directory, key)?.map(|reader| WalContents {
+        last_index: reader.position.last_index,
+        skipped: reader.skipped,
+        last_put: reader.last_put,
+    }))
+}
+
+fn read_files<'a>(directory: &Path, key: Option<&'a str>) -> Result<Option<WalReader<'a>>, WalError> {
     let paths: Vec<PathBuf> = fs::read_dir(directory)?.map_ok(|entry| entry.path()).try_collect()?;
     let is_wal = |path: &PathBuf| path.extension().is_some_and(|e| e == "wal") && path.is_file();
     let files = paths.into_iter().filter(is_wal).sorted().collect_vec();
-    let mut reader = WalReader::new();
+    let mut reader = WalReader::new(key);
     for (i, path) in files.iter().enumerate() {
         reader.read_file(path, i + 1 == files.len())?;
     }
     Ok((!files.is_empty()).then_some(reader))
 }
 
-struct WalReader {
+struct WalReader<'a> {
     checksum: u32,
     position: WalPosition,
     /// These two are raft indices, and 0 without such a record.
     last_snapshot: u64,
     last_v2_entry: u64,
+    skipped: Vec<(RaftIndex, RaftIndex)>,
+    wanted_key: Option<&'a str>,
+    last_put: Option<WalPut>,
 }
 
-impl WalReader {
-    const fn new() -> Self {
+impl<'a> WalReader<'a> {
+    const fn new(wanted_key: Option<&'a str>) -> Self {
         let position = WalPosition {
             cluster_id: ClusterId(0),
             member_id: MemberId(0),
@@ -72,7 +94,15 @@ impl WalReader {
             last_index: RaftIndex(0),
             committed: RaftIndex(0),
         };
-        Self { checksum: 0, position, last_snapshot: 0, last_v2_entry: 0 }
+        Self {
+            checksum: 0,
+            position,
+            last_snapshot: 0,
+            last_v2_entry: 0,
+            skipped: Vec::new(),
+            wanted_key,
+            last_put: None,
+        }
     }
 
     fn read_file(&mut self, path: &Path, is_last: bool) -> Result<(), WalError> {
@@ -101,7 +131,7 @@ impl WalReader {
             frame.clear();
             file.by_ref().take(length + padding).read_to_end(&mut frame)?;
             let record = usize::try_from(length).ok().and_then(|length| frame.get(..length));
-            if let Err(problem) = record.ok_or("wrong length").and_then(|record| self.apply(record)) {
+            if let Err(problem) = record.ok_or("wrong length").and_then(|record| self.apply(record, offset)) {
                 if is_last && offset > 0 && has_empty_sector(&frame, offset + 8) {
                     break;
                 }
@@ -113,7 +143,7 @@ impl WalReader {
         if offset == 0 { damaged(0, "no record") } else { Ok(()) }
     }
 
-    fn apply(&mut self, record: &[u8]) -> Result<(), &'static str> {
+    fn apply(&mut self, record: &[u8], offset: u64) -> Result<(), &'static str> {
         const INVALID: &str = "invalid record";
         let [kind, stored] = numbers(record, [1, 2]).ok_or(INVALID)?;
         let data = bytes(record, 3);
@@ -138,6 +168,13 @@ impl WalReader {
                     self.last_v2_entry = index;
                 }
                 (position.term, position.last_index) = (Term(term), RaftIndex(index));
+                if let Some(key) = self.wanted_key.filter(|_| kind == 0)
+                    && let Some(value) = put_value(data, key)
+                {
+                    let (term, index, key) = (Term(term), RaftIndex(index), key.into());
+                    let value = String::from_utf8_lossy(value).into_owned().into();
+                    self.last_put = Some(WalPut { offset, term, index, key, value, bytes: data.to_vec() });
+                }
             }
             HARD_STATE => position.committed = RaftIndex(numbers(data, [3]).ok_or(INVALID)?[0]),
             // A snapshot from the leader takes the place of the entries that the member has missed.
@@ -145,6 +182,7 @@ impl WalReader {
                 let [index, term] = numbers(data, [1, 2]).ok_or(INVALID)?;
                 self.last_snapshot = self.last_snapshot.max(index);
                 if index > position.last_index.0 {
+                    self.skipped.push((RaftIndex(position.last_index.0 + 1), RaftIndex(index)));
                     (position.term, position.last_index) = (Term(term), RaftIndex(index));
                 }
             }
@@ -153,6 +191,12 @@ impl WalReader {
         }
         Ok(())
     }
+}
+
+/// Field 4 of an entry is an `InternalRaftRequest`, whose field 4 is a `PutRequest` with key and value.
+fn put_value<'a>(entry: &'a [u8], key: &str) -> Option<&'a [u8]> {
+    let put = bytes(bytes(entry, 4)?, 4)?;
+    bytes(put, 2).filter(|_| bytes(put, 1) == Some(key.as_bytes()))
 }
 
 fn bytes(message: &[u8], wanted: u64) -> Option<&[u8]> {

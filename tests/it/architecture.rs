@@ -219,6 +219,7 @@ fn generated_pages_are_current() {
             ),
         ),
         ("guides/changes.md", with_table("guides/changes.md", &etcdtop::ops::hazards::markdown())),
+        ("guides/course.md", with_sections("guides/course.md", &etcdtop::lab::docs::course())),
         ("guides/lab.md", with_sections("guides/lab.md", &etcdtop::lab::docs::scenarios())),
         (
             "runbooks/member-down.md",
@@ -267,8 +268,9 @@ fn only_guard_and_lab_create_permits() {
         assert_eq!(users, files, "{constructor}");
     }
     // Each function that calls a changing method of etcd needs a permit.
-    for file in ["src/etcd/mutate.rs", "src/etcd/lease.rs", "src/etcd/lab_client.rs", "src/etcd/ranges.rs"] {
-        let text = fs::read_to_string(root().join(file)).unwrap();
+    let callers = ["mutate.rs", "lease.rs", "lease_list.rs", "lab_client.rs", "ranges.rs", "key_history.rs"];
+    for file in callers {
+        let text = fs::read_to_string(root().join("src/etcd").join(file)).unwrap();
         for call in [
             ".put(",
             ".delete(",
@@ -290,11 +292,10 @@ fn only_guard_and_lab_create_permits() {
             }
         }
     }
-    for file in sources(&root().join("src")).iter().filter(|f| {
-        !["mutate.rs", "lease.rs", "lab_client.rs", "ranges.rs"]
-            .iter()
-            .any(|n| f.ends_with(format!("etcd/{n}")))
-    }) {
+    for file in sources(&root().join("src"))
+        .iter()
+        .filter(|f| !callers.iter().any(|n| f.ends_with(format!("etcd/{n}"))))
+    {
         let text = fs::read_to_string(file).unwrap();
         let uses = |call: &str| text.contains(call) && !file.ends_with("etcd/connection.rs");
         assert!(

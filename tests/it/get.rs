@@ -29,7 +29,7 @@ async fn start(members: usize) -> TestCluster {
     TestCluster::start(LabClusterOptions { members, extra_args, ..LabClusterOptions::default() }).await
 }
 
-fn get(cluster: &TestCluster, args: &[&str]) -> RunOutput {
+pub fn get(cluster: &TestCluster, args: &[&str]) -> RunOutput {
     let endpoints = cluster.endpoints_text();
     let args = [&["get", "--command-timeout=60s", "--endpoints", &endpoints], args].concat();
     wait_for("a member that responds", || Some(run(&args)).filter(|output| output.code != 4))

@@ -1,6 +1,7 @@
 //! Scenarios of the lab: the right and the wrong answer of each one, the dashboard, a run without root, and the cleanup.
 
 mod answers;
+mod course;
 
 use std::net::TcpStream;
 use std::path::PathBuf;

@@ -1,9 +1,12 @@
 //! `etcdtop lab SCENARIO`: shows a scenario and its coach on the dashboard.
 
+use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use color_eyre::Result;
+use color_eyre::eyre::bail;
+use tokio::sync::watch;
 
 use super::prometheus::PrometheusOfLab;
 use super::{LabArgs, poll_options, random_seed};
@@ -16,52 +19,94 @@ use crate::config::{Origin, Settings};
 use crate::dashboard::tasks::session_recorder::SessionRecorder;
 use crate::dashboard::terminal::Signals;
 use crate::dashboard::{ClusterOptions, DisplayOptions, show_cluster};
-use crate::lab::session::LabSession;
+use crate::lab::course::CourseProgress;
+use crate::lab::session::{LabSession, SessionOptions};
 use crate::model::coach::{CoachView, ScenarioState};
 use crate::model::units::span;
 
 const MAX_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_METRICS_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Runs a scenario until the user quits. A restart assigns new members.
-pub(super) async fn run(
-    global: &GlobalArgs,
-    mut settings: Settings,
-    name: &str,
-    args: &LabArgs,
-    launcher: &Path,
-) -> Result<Exit> {
-    // Read-only mode from a context or a file is for another cluster. A flag or a variable is for this one.
-    if !matches!(settings.read_only.origin, Origin::Flag(_) | Origin::Env(_)) {
-        settings.read_only.value = false;
+pub(super) struct ScenarioRunner<'a> {
+    pub(super) global: &'a GlobalArgs,
+    settings: Settings,
+    args: &'a LabArgs,
+    launcher: PathBuf,
+}
+
+impl<'a> ScenarioRunner<'a> {
+    pub(super) fn new(
+        global: &'a GlobalArgs,
+        mut settings: Settings,
+        args: &'a LabArgs,
+        launcher: PathBuf,
+    ) -> Self {
+        // Read-only mode from a context or a file is for another cluster. A flag or a variable is for this one.
+        if !matches!(settings.read_only.origin, Origin::Flag(_) | Origin::Env(_)) {
+            settings.read_only.value = false;
+        }
+        Self { global, settings, args, launcher }
     }
-    let mut round = 0;
-    loop {
-        round += 1;
-        let seed = args.seed.filter(|_| round == 1).unwrap_or_else(random_seed);
-        let options = args.session_options(name, seed, launcher)?;
-        screen::require_terminal()?;
-        // Before the lab starts, because this may fail.
-        let file = global.recording_file().map(|file| file_for_round(&file, round));
-        let recorder = screen::recorder(file)?;
-        stderr_line!("etcdtop: starting {} members of etcd ...", options.scenario.cluster.members);
-        let mut signals = Signals::listen()?;
-        let session = tokio::select! {
-            session = LabSession::start(&options) => session?,
-            number = wait_for_end(&mut signals) => return Ok(Exit::Signal(number)),
-        };
-        let prometheus =
-            PrometheusOfLab::start(args, &session.endpoints, &session.access, &session.directory, launcher)
-                .await?;
-        let exit = show(&settings, &session, recorder, prometheus).await;
-        let coach = session.coach.borrow().clone();
-        let is_restart_requested = session.is_restart_requested();
-        session.stop().await;
-        if exit.is_err() || !is_restart_requested {
-            print(&format!("{}\n", format_coach(&coach)))?;
-            return exit;
+
+    /// Runs a scenario until the user quits, and also returns whether it was solved. A restart assigns new members. The score
+    /// is added to the file `progress` as soon as the scenario is solved.
+    pub(super) async fn play(&self, name: &str, progress: Option<&Path>) -> Result<(Exit, bool)> {
+        let mut is_solved = false;
+        let mut round = 0;
+        loop {
+            round += 1;
+            let seed = self.args.seed.filter(|_| round == 1).unwrap_or_else(random_seed);
+            let options = self.args.session_options(name, seed, &self.launcher)?;
+            screen::require_terminal()?;
+            // Before the lab starts, because this may fail.
+            let file = self.global.recording_file().map(|file| file_for_round(&file, round));
+            let recorder = screen::recorder(file)?;
+            stderr_line!("etcdtop: starting {} members of etcd ...", options.scenario.cluster.members);
+            let mut signals = Signals::listen()?;
+            let (session, prometheus) = tokio::select! {
+                started = Box::pin(self.start(&options)) => started?,
+                number = wait_for_end(&mut signals) => return Ok((Exit::Signal(number), is_solved)),
+            };
+            let saved = progress.map(|file| tokio::spawn(save_score(session.coach.clone(), file.to_owned())));
+            let exit = Box::pin(show(&self.settings, &session, recorder, prometheus)).await;
+            let coach = session.coach.borrow().clone();
+            let is_restart_requested = session.is_restart_requested();
+            session.stop().await;
+            is_solved |= coach.state == ScenarioState::Solved;
+            if let Some((task, file)) = saved.zip(progress)
+                && let Err(error) = task.await?
+            {
+                bail!(
+                    "your progress was not saved in {}: {error}. To use another directory, set XDG_STATE_HOME",
+                    file.display()
+                );
+            }
+            if exit.is_err() || !is_restart_requested {
+                print(&format!("{}\n", format_coach(&coach)))?;
+                return Ok((exit?, is_solved));
+            }
         }
     }
+
+    async fn start(&self, options: &SessionOptions) -> Result<(LabSession, Option<PrometheusOfLab>)> {
+        let session = LabSession::start(options).await?;
+        let LabSession { endpoints, access, directory, .. } = &session;
+        match PrometheusOfLab::start(self.args, endpoints, access, directory, &self.launcher).await {
+            Ok(prometheus) => Ok((session, prometheus)),
+            Err(error) => {
+                session.stop().await;
+                Err(error)
+            }
+        }
+    }
+}
+
+/// Does nothing if the scenario ends unsolved.
+async fn save_score(mut coach: watch::Receiver<CoachView>, file: PathBuf) -> io::Result<()> {
+    let solved = coach.wait_for(|coach| coach.state == ScenarioState::Solved).await;
+    solved
+        .map(|coach| (coach.scenario.clone(), coach.score))
+        .map_or(Ok(()), |(name, score)| CourseProgress::add(&file, &name, score))
 }
 
 /// The file for each restart: `lab.etcdtop`, `lab-2.etcdtop`.

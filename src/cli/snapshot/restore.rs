@@ -47,9 +47,6 @@ pub struct MemberRestoreArgs {
     /// Stop and start the control plane of kubeadm on this host, by moving its manifests
     #[arg(long)]
     static_pods: bool,
-    /// The directory with the manifests of the static pods
-    #[arg(long, value_name = "DIR", default_value = MANIFEST_DIRECTORY, value_hint = ValueHint::DirPath)]
-    manifest_dir: PathBuf,
     /// The file is a copy of a member's db file, which has no checksum
     #[arg(long)]
     raw: bool,
@@ -59,6 +56,9 @@ pub struct MemberRestoreArgs {
 
 #[derive(Args, Clone, Debug)]
 pub struct RestoreRunArgs {
+    /// The directory with the manifests of the static pods
+    #[arg(long, value_name = "DIR", default_value = MANIFEST_DIRECTORY, value_hint = ValueHint::DirPath)]
+    pub manifest_dir: PathBuf,
     /// etcd's --wal-dir on this host [default: from the settings of etcd]
     #[arg(long, value_name = "DIR", value_hint = ValueHint::DirPath)]
     pub wal_dir: Option<PathBuf>,
@@ -86,7 +86,7 @@ struct RestoreJson<'a> {
 
 pub(super) fn run(global: &GlobalArgs, settings: &Settings, args: &MemberRestoreArgs) -> Result<Exit> {
     require_linux("snapshot restore", "copy the snapshot to the Linux host of the member, and run it there")?;
-    let pods = StaticPods::new(&args.manifest_dir)?;
+    let pods = StaticPods::new(&args.run.manifest_dir)?;
     // This comes first, so that the user also reads it if the snapshot is gone or a flag is wrong.
     if pods.has_stopped_pods() {
         stderr_line!(

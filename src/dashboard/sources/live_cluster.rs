@@ -18,7 +18,7 @@ use crate::dashboard::display::Terminal;
 use crate::dashboard::event_loop::{self, ExitReason, Source};
 use crate::dashboard::state::dashboard_state::SessionInfo;
 use crate::dashboard::state::fleet::FleetAccess;
-use crate::dashboard::state::message::{LabRequest, SnapshotTask};
+use crate::dashboard::state::message::{LabRequest, LeaseResult, SnapshotTask};
 use crate::dashboard::state::overlay::Overlay;
 use crate::dashboard::state::update::replay::back_to_live;
 use crate::dashboard::state::{Effect, Message, Screen, State, update};
@@ -27,6 +27,7 @@ use crate::dashboard::tasks::endpoint_lookup::look_up;
 use crate::dashboard::tasks::host_clock::HostClock;
 use crate::dashboard::tasks::join;
 use crate::dashboard::tasks::key_tasks::KeyTasks;
+use crate::dashboard::tasks::lease_reader::follow_leases;
 use crate::dashboard::tasks::lock_reader::follow_lock;
 use crate::dashboard::tasks::look_back::LookBack;
 use crate::dashboard::tasks::operation_runner::OperationRunner;
@@ -168,6 +169,8 @@ struct ClusterSource<'a> {
     host_task: Option<(HostDemand, JoinSet<()>)>,
     lock: Option<watch::Receiver<LockStatus>>,
     lock_task: JoinSet<()>,
+    leases: Option<watch::Receiver<LeaseResult>>,
+    lease_task: Option<JoinSet<()>>,
     deletion: DeleteMeasurement,
     operations: OperationRunner,
     snapshots: SnapshotTasks,
@@ -200,6 +203,8 @@ impl<'a> ClusterSource<'a> {
             host_task: None,
             lock: None,
             lock_task: JoinSet::new(),
+            leases: None,
+            lease_task: None,
             deletion: DeleteMeasurement::default(),
             operations: OperationRunner::new(settings, options.lab_directory),
             snapshots: SnapshotTasks::new(state.session.snapshot_path.clone()),
@@ -268,6 +273,11 @@ impl<'a> ClusterSource<'a> {
         self.look_back.close_unused(state);
         self.keys.follow(state);
         self.follow_host(state);
+        if state.screen != Screen::Internals || state.is_paused() {
+            (self.leases, self.lease_task) = (None, None);
+        } else if self.lease_task.is_none() && state.newest().view.has_ever_responded() {
+            (self.leases, self.lease_task) = self.keys.reader.clone().map(follow_leases).unzip();
+        }
         loop {
             tokio::select! {
                 biased;
@@ -285,6 +295,7 @@ impl<'a> ClusterSource<'a> {
                     return Ok(vec![Message::Recorded(entry)]);
                 }
                 Some(lock) = next_value(&mut self.lock) => return Ok(vec![Message::Lock(lock)]),
+                Some(leases) = next_value(&mut self.leases) => return Ok(vec![Message::Leases(leases)]),
                 message = self.deletion.next() => return Ok(Vec::from_iter(message)),
                 message = self.snapshots.next() => return Ok(vec![message]),
                 Some(event) = self.keys.next() => return Ok(vec![Message::Keys(event)]),

@@ -221,6 +221,11 @@ impl PlanDialog {
         DialogResult::Open
     }
 
+    /// Returns whether the last key was Enter. The next Enter then needs a pause.
+    pub(crate) const fn is_after_enter(&self) -> bool {
+        self.enter_presses.times.is_some()
+    }
+
     pub(crate) const fn is_text_field(&self) -> bool {
         matches!(
             self.focus,

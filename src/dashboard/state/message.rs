@@ -12,6 +12,7 @@ use super::keys::KeysEvent;
 use super::screen::Screen;
 use crate::diagnose::FindingKey;
 use crate::model::fleet::ContextRow;
+use crate::model::leases::LeaseList;
 use crate::model::{Bytes, Event, Severity};
 use crate::ops::Plan;
 use crate::ops::delete::{DeleteSize, DeleteTarget};
@@ -115,6 +116,7 @@ pub enum Message {
     Lock(LockStatus),
     Fleet(Vec<ContextRow>),
     Keys(KeysEvent),
+    Leases(LeaseResult),
     Prometheus(PrometheusEvent),
 }
 
@@ -144,6 +146,9 @@ pub struct PastObservation {
     /// Each line names a limit of the data.
     pub notices: Vec<String>,
 }
+
+/// The error says why the leases are unknown, and is safe to print.
+pub type LeaseResult = Result<LeaseList, String>;
 
 pub type ContentsResult = Result<Box<SnapshotContents>, String>;
 

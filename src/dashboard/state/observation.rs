@@ -7,6 +7,7 @@ use std::time::Duration;
 use jiff::{SignedDuration, Timestamp};
 
 use super::keys::KeyData;
+use super::message::LeaseResult;
 use super::operations::OperationsState;
 use super::snapshot_directory::SnapshotDirectory;
 use crate::diagnose::{Finding, FindingKey, FlapFilter};
@@ -50,6 +51,8 @@ pub struct Observation {
     pub operations: OperationsState,
     pub snapshots: SnapshotDirectory,
     pub keys: KeyData,
+    /// The leases are read only for the Internals screen, and are not recorded.
+    pub leases: Option<LeaseResult>,
     pub coach: Option<Box<CoachView>>,
     /// Ages on screen are computed with this time.
     pub display_time: Timestamp,
@@ -79,6 +82,7 @@ impl Observation {
             operations: OperationsState::default(),
             snapshots: SnapshotDirectory::default(),
             keys: KeyData::default(),
+            leases: None,
             coach: None,
             display_time: view.at,
             data_time: view.at,

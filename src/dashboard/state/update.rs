@@ -79,6 +79,7 @@ fn on_change(state: &mut State, msg: Message) {
         Message::DeletionMeasured(target, size) => delete::on_size(state, &target, size),
         Message::Recording(event) => recording::on_event(state, event),
         Message::Keys(event) => keys::on_event(state, event),
+        Message::Leases(leases) => state.shown.leases = Some(leases),
         Message::Lock(lock) => state.shown.operations.lock = lock,
         Message::Fleet(rows) => fleet::on_rows(state, rows),
         Message::Prometheus(event) => prometheus::on_event(state, event),

@@ -19,6 +19,7 @@ use crate::recording::RecordingEntry;
 use crate::testing::{healthy, with_state};
 
 mod coach;
+mod diagrams;
 mod fleet;
 mod internals;
 mod keys;

@@ -6,7 +6,7 @@ use itertools::Itertools;
 
 use super::LabController;
 use crate::host::child;
-use crate::lab::binaries::Binaries;
+use crate::lab::actions::MemberSlot;
 use crate::lab::error::ActionResult;
 use crate::lab::scratch::{snapshot_directory, state_directory};
 use crate::snapshot;
@@ -23,28 +23,52 @@ impl LabController {
         Ok(command)
     }
 
+    /// Runs a command that gives the member with this name new data.
+    async fn replace_data(&self, mut command: Command, name: &str) -> ActionResult<String> {
+        let directory = self.cluster.directory();
+        command
+            .args(["-o", "json", "--name", name, "--confirm", name])
+            .arg("--data-dir")
+            .arg(directory.join(name));
+        // The host of the lab can be a control-plane host, so the default directory of manifests must not be read.
+        command.arg("--manifest-dir").arg(directory.join("manifests"));
+        let etcdutl = self.cluster.binaries().etcdutl.as_ref();
+        command.args(etcdutl.map(|path| format!("--etcdutl={}", path.display())));
+        Ok(child::run(command).await.map_err(|line| line.replace("etcdtop: refused: ", ""))?)
+    }
+
+    pub(super) async fn recover_quorum(&self, slot: MemberSlot) -> ActionResult<String> {
+        let (mut command, name) = (self.etcdtop()?, self.slots.name(slot));
+        command.args(["recover", "quorum"]);
+        self.replace_data(command, &name).await?;
+        Ok(format!("{name} has the data of a new cluster; it does not run yet"))
+    }
+
+    /// Returns the worst finding.
+    pub(super) async fn diagnose_files(&self, slot: MemberSlot) -> ActionResult<String> {
+        let (mut command, name) = (self.etcdtop()?, self.slots.name(slot));
+        let data = self.cluster.directory().join(&name);
+        command
+            .args(["diagnose", "-o", "json", "--data-dir"])
+            .arg(&data)
+            .arg("--log")
+            .arg(data.with_extension("log"));
+        // A finding is also a result, but its exit code is not 0.
+        let output = child::output(command).await?;
+        let report: serde_json::Value =
+            serde_json::from_str(&output.stdout).map_err(|_| output.last_error())?;
+        let line = report["findings"][0]["line"].as_str().unwrap_or("no findings");
+        Ok(format!("diagnose on {name}: {line}"))
+    }
+
     pub(super) async fn restore_member(&mut self, index: usize) -> ActionResult<String> {
-        let (directory, name) = (self.cluster.directory(), self.cluster.members()[index].name.clone());
-        let listing = snapshot::list(&snapshot_directory(directory))?;
+        let name = self.cluster.members()[index].name.clone();
+        let listing = snapshot::list(&snapshot_directory(self.cluster.directory()))?;
         let newest = listing.snapshots.first().ok_or("there is no snapshot to restore")?;
         let mut command = self.etcdtop()?;
-        command
-            .args(["snapshot", "restore", "-o", "json", "--name", &name, "--confirm", &name])
-            .arg(&newest.path);
-        // The host of the lab can be a control-plane host, so the default directory of manifests must not be read.
-        command
-            .arg("--data-dir")
-            .arg(directory.join(&name))
-            .arg("--manifest-dir")
-            .arg(directory.join("manifests"));
-        // 3.4 has no etcdutl.
-        let etcdutl = match &self.cluster.binaries().etcdutl {
-            Some(path) => Some(path.clone()),
-            None => Binaries::find(Some("3.5"))?.etcdutl,
-        };
-        command.args(etcdutl.map(|path| format!("--etcdutl={}", path.display())));
+        command.args(["snapshot", "restore"]).arg(&newest.path);
         command.args(self.restore_id.iter().map(|id| format!("--restore-id={id}")));
-        let report = child::run(command).await.map_err(|line| line.replace("etcdtop: refused: ", ""))?;
+        let report = self.replace_data(command, &name).await?;
         let report: serde_json::Value = serde_json::from_str(&report)?;
         let id = report["restore_id"].as_str().ok_or("the restore printed no id")?;
         self.restore_id = Some(id.to_owned());

@@ -3,12 +3,16 @@
 use std::time::Duration;
 
 use itertools::Itertools;
+use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
 use super::{LabController, WAIT_TIMEOUT, wait_until};
-use crate::lab::actions::{LabAction, MemberSlot, UPGRADE_TO};
+use crate::lab::actions::{InjectedFault, LabAction, MemberSlot, UPGRADE_TO};
 use crate::lab::binaries::Binaries;
 use crate::lab::error::{ActionError, ActionResult, LabError};
+use crate::lab::fill_data::{put_many, retry};
+use crate::lab::load::permit;
+use crate::model::units::thousands;
 
 impl LabController {
     /// Returns the result as text for the user.
@@ -62,19 +66,7 @@ impl LabController {
                 promoted.map_err(|e| ActionError::from_promotion(e.to_string()))?;
                 Ok(format!("{learner} is a voter now"))
             }
-            LabAction::WakeConsumer => {
-                let consumer = self.consumer.as_ref().ok_or("no client watches")?;
-                let before = consumer.view.borrow().clone();
-                consumer.awake.send_replace(true);
-                let has_response = || {
-                    let now = consumer.view.borrow();
-                    now.next_revision > before.next_revision || now.cancelled_at.is_some()
-                };
-                if before.paused {
-                    wait_until("the consumer watches again", has_response).await?;
-                }
-                Ok("the consumer was resumed".into())
-            }
+            LabAction::WakeConsumer => self.wake_consumer().await,
             LabAction::DestroyAllDisks => {
                 for index in 0..self.cluster.members().len() {
                     self.cluster.kill(index);
@@ -94,11 +86,69 @@ impl LabController {
                 self.check_started(slot, &result).await
             }
             LabAction::StopOperator(slot) => self.stop_operator(slot),
+            LabAction::PutKey(key, value) => self.change_key(key, Some(value)).await,
+            LabAction::DeleteKey(key) => self.change_key(key, None).await,
+            LabAction::TracePut => self.diagrams.trace_put().await,
+            LabAction::PutMany(count) => {
+                put_many(&self.connect_to(MemberSlot::A).await?, count).await?;
+                Ok(format!("{} puts were written", thousands(count as u64)))
+            }
+            LabAction::CutOff(slot) => {
+                self.inject_fault(InjectedFault::Isolate(slot)).await?;
+                Ok(format!("{} is cut off; clients still reach it", self.slots.name(slot)))
+            }
+            LabAction::StopLockHolder | LabAction::StartLockHolder => {
+                let is_renewed = action == LabAction::StartLockHolder;
+                self.diagrams.set_keep_alives(is_renewed);
+                Ok(format!(
+                    "the worker sends {}",
+                    if is_renewed { "keep-alives again" } else { "no keep-alives" }
+                ))
+            }
+            LabAction::Diagnose(slot) => self.diagnose_files(slot).await,
+            LabAction::StartEmpty(slot) => self.start_empty(slot).await,
+            LabAction::RecoverQuorum(slot) => self.recover_quorum(slot).await,
             LabAction::Renew(slot) => {
                 self.cluster.issue_cert(self.slots.index(slot), true)?;
                 Ok(format!("{} has a new certificate, valid for ten years", self.slots.name(slot)))
             }
         }
+    }
+
+    async fn wake_consumer(&self) -> ActionResult<String> {
+        let consumer = self.consumer.as_ref().ok_or("no client watches")?;
+        let before = consumer.view.borrow().clone();
+        consumer.awake.send_replace(true);
+        let has_response = || {
+            let now = consumer.view.borrow();
+            now.next_revision > before.next_revision || now.cancelled_at.is_some()
+        };
+        if before.paused {
+            wait_until("the consumer watches again", has_response).await?;
+        }
+        Ok("the consumer was resumed".into())
+    }
+
+    /// Without a value, the key is deleted.
+    async fn change_key(&self, key: &str, value: Option<&str>) -> ActionResult<String> {
+        let connection = self.connect_to(MemberSlot::A).await?;
+        if let Some(value) = value {
+            connection.put_with_long_timeout(&permit(), key, value).await?;
+            return Ok(format!("{key} is now {value}"));
+        }
+        retry(|| async { connection.delete(&permit(), key).await }).await?;
+        Ok(format!("{key} was deleted"))
+    }
+
+    async fn start_empty(&mut self, slot: MemberSlot) -> ActionResult<String> {
+        self.check_not_running(slot)?;
+        let index = self.slots.index(slot);
+        self.cluster.delete_data(index)?;
+        self.cluster.restart(index)?;
+        // The member asks its peers before it exits.
+        let deadline = Instant::now() + Duration::from_secs(20);
+        let _ = self.cluster.wait_member_ready(&self.cluster.members()[index], deadline).await;
+        self.check_started(slot, "was started without data").await
     }
 
     async fn disarm_alarms(&self) -> ActionResult<String> {
@@ -147,9 +197,8 @@ impl LabController {
         let deadline = Instant::now() + Duration::from_millis(500);
         while Instant::now() < deadline {
             if !self.cluster.is_running(index) {
-                let log = self.cluster.log_end(index);
-                let last = log.lines().last().unwrap_or_default();
-                let text = format!("{name} {result} and exited immediately: {last}");
+                let reason = exit_reason(&self.cluster.log_end(index));
+                let text = format!("{name} {result} and exited immediately: {reason}");
                 return Err(ActionError::MemberExited(text).into());
             }
             sleep(Duration::from_millis(20)).await;
@@ -254,4 +303,12 @@ impl LabController {
         all.try_for_each(|index| self.cluster.restart(index))?;
         Ok("every member was started".into())
     }
+}
+
+/// Returns the error of the fatal line at the start of `log_end`. etcd 3.4 does not log JSON, and its last line is the reason.
+fn exit_reason(log_end: &str) -> String {
+    let first: Value = serde_json::from_str(log_end.lines().next().unwrap_or_default()).unwrap_or_default();
+    let is_fatal = first["level"] == "fatal" || first["level"] == "panic";
+    let reason = first["error"].as_str().or(first["msg"].as_str()).filter(|_| is_fatal);
+    reason.or(log_end.lines().last()).unwrap_or_default().to_owned()
 }

@@ -12,7 +12,7 @@ pub(super) static SCENARIO: Scenario = Scenario {
     faults: &[MakeLeader(A), Expire(B)],
     check_symptom: |lab| lab.check_state(B, MemberState::Tls, "{B} can still be reached"),
     steps: &[ScenarioStep {
-        task: "Find out why {B} cannot be reached, and repair it.",
+        task: "Find out why {B} cannot be reached, and repair it (press A).",
         where_to_look: "1 Overview: the reason next to its state; 2 Member",
         hints: &[
             "The TLS handshake fails. The reason is in the member's row.",
@@ -30,12 +30,25 @@ pub(super) static SCENARIO: Scenario = Scenario {
         lab.is_removed(B).then(|| "{B} was removed, although only its certificate had expired".into())
     },
     debrief: &[
-        "A certificate is only checked in the TLS handshake, so connections that were open when it expired stay \
-            open. The problem appears when a client connects again, after a restart or a reboot, often months later.",
-        "The peers of this lab do not use TLS, so the member still followed the leader. With TLS between peers it \
-            could not have joined again.",
-        "etcd reads its certificate from the disk for every handshake, so a new file is enough. It reads the CA \
-            certificate only at its start, so a new CA needs a restart.",
+        (
+            "A certificate is only checked in the TLS handshake, so connections that were open when it \
+                expired stay open. The problem appears when a client connects again, for example after a \
+                reboot.",
+            &["etcd/client/pkg/transport/listener_tls.go:153 Handshake"],
+        ),
+        (
+            "etcd has separate TLS settings for clients and for peers. Here only the certificate for client \
+                connections expired, so the member still followed the leader.",
+            &["etcd/server/embed/config.go:244 ClientTLSInfo", "etcd/server/embed/config.go:246 PeerTLSInfo"],
+        ),
+        (
+            "etcd reads its certificate from the disk for every handshake, so a new file is enough. It \
+                reads the CA certificate only at its start, so a new CA needs a restart.",
+            &[
+                "etcd/client/pkg/transport/listener.go:474 GetCertificate",
+                "etcd/client/pkg/transport/listener.go:548 NewCertPool",
+            ],
+        ),
     ],
     expected_time: Duration::from_secs(45),
     right: &[RunAction(Renew(B))],

@@ -28,7 +28,7 @@ pub(super) static SCENARIO: Scenario = Scenario {
     check_symptom: check_corrupt_alarm,
     steps: &[
         ScenarioStep {
-            task: "First find out whether all members have the same data.",
+            task: "First find out whether all members have the same data (press H).",
             where_to_look: "1 Overview: the member with the alarm; H: hash check",
             hints: &[
                 "etcd can compute a hash of all keys and values at one revision, on each member.",
@@ -37,8 +37,9 @@ pub(super) static SCENARIO: Scenario = Scenario {
             goal: check_same_data,
         },
         ScenarioStep {
-            task: "All members have the same data. Disarm the alarm.",
-            where_to_look: "1 Overview: the verdict",
+            task: "All members have the same data: the lab raised this alarm by hand. So disarm it (a), \
+                although the plan warns.",
+            where_to_look: "1 Overview: the top line",
             hints: &["a opens the alarms.", "Press a, then type the name that the plan requires."],
             goal: check_disarmed,
         },
@@ -49,16 +50,38 @@ pub(super) static SCENARIO: Scenario = Scenario {
         "the alarm was disarmed before a hash check: real damage would have spread",
     )],
     debrief: &[
-        "etcd raises CORRUPT when members have different hashes at one revision. It only checks if you configure \
-            it: at an interval (--corrupt-check-time; before 3.6 --experimental-corrupt-check-time), or at \
-            compactions (3.5.5 and later). Both are off by default. With the initial check, a member with different \
-            data does not start. While the alarm is raised, every member refuses writes. Reads still work, also on \
-            the damaged member.",
-        "If you disarm the alarm without a hash check, damage can spread: reads from the damaged member return \
-            wrong data, and so does a snapshot of it.",
-        "If the data had been different: keep a copy of the damaged member's data for analysis, remove the member, \
-            and add it again as a new one, which gets the data of the leader (scenario `replace`). If the leader is \
-            damaged, move the leader first.",
+        (
+            "etcd raises CORRUPT when members have different hashes at one revision. It only checks if you \
+                configure it: at an interval (--corrupt-check-time in etcd 3.7), or after compactions. Both \
+                are off by default. With the initial check, also off by default, a member with different \
+                data does not start.",
+            &[
+                "etcd/server/etcdserver/corrupt.go:179 PeriodicCheck",
+                "etcd/server/etcdserver/server.go:2252 CorruptCheckTime",
+                "etcd/server/features/etcd_features.go:92 CompactHashCheck",
+                "etcd/server/embed/etcd.go:269 InitialCorruptCheck",
+            ],
+        ),
+        (
+            "While the alarm is raised, every member refuses writes. Reads still work, also on the damaged \
+                member. Disarming repairs nothing: reads and snapshots from a damaged member still return \
+                its wrong data. So run a hash check first.",
+            &[
+                "etcd/server/etcdserver/apply/corrupt.go:29 applierV3Corrupt",
+                "etcd/server/etcdserver/v3_server.go:107 Range",
+                "etcd/server/etcdserver/apply/backend.go:126 Deactivate",
+                "etcd/server/etcdserver/api/v3rpc/maintenance.go:135 Snapshot",
+            ],
+        ),
+        (
+            "If the data is different: keep a copy of the damaged member's data for analysis, remove the \
+                member, and add it again as a new one, which gets the data of the leader (scenario \
+                `replace`). If the leader is damaged, move the leader first.",
+            &[
+                "etcd/server/etcdserver/snapshot_merge.go:32 createMergedSnapshotMessage",
+                "etcdtop/docs/runbooks/triage.md",
+            ],
+        ),
     ],
     expected_time: Duration::from_secs(45),
     right: &[HashCheck, WaitForGoal, AnswerStep::Disarm],

@@ -46,7 +46,7 @@ pub(super) static SCENARIO: Scenario = Scenario {
     check_symptom: check_healthy,
     steps: &[
         ScenarioStep {
-            task: "Defragment {A} while it is the leader and clients write. See how long a put through it took.",
+            task: "Select the leader {A} (n), and defragment it (d). See how long its clients wait.",
             where_to_look: "the coach: how long clients waited; 1 Overview: the bar of {A}",
             hints: &[
                 "Select {A}.",
@@ -55,13 +55,13 @@ pub(super) static SCENARIO: Scenario = Scenario {
             goal: |lab| require(find_defrag(lab, A, lab.defrags()).is_some(), "{A} is not defragmented yet"),
         },
         ScenarioStep {
-            task: "{B} has as many free pages. Make it the leader.",
+            task: "Now test the other way with {B}. First select it (n), and make it the leader (L).",
             where_to_look: "4 Raft",
             hints: &["L makes the selected member the leader.", "Select {B}, L, confirm."],
             goal: |lab| require(lab.is_leader(B), "{B} is not the leader yet"),
         },
         ScenarioStep {
-            task: "Defragment {B} too, but make another member the leader first. Compare the two values.",
+            task: "Move the leader away (L), then defragment {B} (d). Do its clients wait less?",
             where_to_look: "the coach: how long clients waited",
             hints: &[
                 "Only its own clients depend on a follower.",
@@ -73,17 +73,38 @@ pub(super) static SCENARIO: Scenario = Scenario {
     offers: &[One(Put)],
     lost: lost_reason,
     debrief: &[
-        "Each member forwards a put to the leader. After replication, the member that received the put applies it \
-            and responds. A member that is being defragmented applies nothing, so its own clients wait, whether it \
-            is the leader or not.",
-        "A leader that is being defragmented still replicates, because Raft does not need the database. So writes \
-            through other members are hardly slower. Leases are different: only the leader renews them, for clients \
-            of all members, and it needs its database for that. A lease that is shorter than the defragmentation \
-            expires, and its keys are deleted. Moving the leader costs an election: writes wait for some \
-            milliseconds up to some tenths of a second.",
-        "So you do not always have to move the leader first. Do it if a defragmentation takes longer than the \
-            shortest lease, or if the member might fail. It always matters which clients are connected to the \
-            member, how long it does not respond, and that no other member is down.",
+        (
+            "A follower forwards a put to the leader. After replication, the member that received the put \
+                applies it and responds. A member that is being defragmented applies nothing, so its own \
+                clients wait, whether it is the leader or not. Raft runs separately, so a leader still \
+                replicates the writes of other members.",
+            &[
+                "raft/raft.go:1720 MsgProp",
+                "etcd/server/etcdserver/v3_server.go:1059 processInternalRaftRequestOnce",
+                "etcd/server/storage/backend/backend.go:485 LockOutsideApply",
+                "etcd/server/etcdserver/server.go:845 Schedule",
+            ],
+        ),
+        (
+            "Only the leader renews leases, for clients of all members. A renewal waits for the database of the leader. \
+                So a lease that is shorter than the defragmentation can expire, and its keys are deleted.",
+            &[
+                "etcd/server/etcdserver/v3_server.go:489 LeaseRenew",
+                "etcd/server/etcdserver/api/v3rpc/lease.go:134 fill",
+                "etcd/server/lease/leasehttp/http.go:85 waitch",
+                "etcd/server/lease/lessor.go:326 Revoke",
+            ],
+        ),
+        (
+            "Moving the leader costs an election: writes stop for tens to hundreds of milliseconds. Do it \
+                if a defragmentation takes longer than the shortest lease, or if the member might fail. \
+                Always check which clients use the member, and that no other member is down.",
+            &[
+                "raft/raft.go:1304 leadTransferee",
+                "raft/raft.go:1758 MsgTimeoutNow",
+                "etcdtop/docs/runbooks/rolling-defragmentation.md",
+            ],
+        ),
     ],
     expected_time: Duration::from_secs(120),
     right: &[Defragment(A), WaitForGoal, MoveLeader(B), WaitForGoal, MoveLeader(C), Defragment(B)],

@@ -49,14 +49,33 @@ pub(super) static SCENARIO: Scenario = Scenario {
     offers: &[Each(Restart), Each(ShutDown), Each(Start)],
     mistakes: &[(|lab| lab.history.max_members_down > 1, "two members were down at the same time")],
     debrief: &[
-        "Deletes and compactions free pages inside the file. bbolt uses them for later writes and never makes the \
-            file smaller. A defragmentation copies the used pages into a new file and replaces the old one.",
-        "Meanwhile the member locks its database: it answers no put, no read and no Status, and applies nothing. \
-            Raft still runs, so the member counts for the quorum. Still defragment one member at a time: its \
-            clients wait, it must catch up before the next one starts, and it may not come back, for example if its \
-            disk is full.",
-        "A defragmentation does not go through Raft, so each member needs its own. Members can have files of \
-            different sizes, which is not a problem.",
+        (
+            "Compactions free pages inside the file. bbolt uses them for later writes and never makes the \
+                file smaller. A defragmentation copies the data into a new file and replaces the old one.",
+            &[
+                "etcd/server/storage/mvcc/kvstore_compaction.go:28 scheduleCompaction",
+                "bbolt/db.go:1165 allocate",
+                "bbolt/README.md:886 truncate",
+                "etcd/server/storage/backend/backend.go:476 defrag",
+            ],
+        ),
+        (
+            "Meanwhile the member locks its database: it answers no put, no read and no Status, and applies \
+                nothing. Raft still runs, so the member counts for the quorum. Still defragment one member \
+                at a time: its clients wait, and it must catch up before the next one starts. Check first \
+                that its disk has space for the new file.",
+            &[
+                "etcd/server/storage/backend/backend.go:485 LockOutsideApply",
+                "etcd/server/storage/backend/backend.go:493 readTx",
+                "etcd/server/etcdserver/server.go:966 Defragment",
+                "etcd/server/etcdserver/server.go:845 Schedule",
+            ],
+        ),
+        (
+            "A defragmentation does not go through Raft, so each member needs its own. So members can have \
+                files of different sizes.",
+            &["etcd/server/etcdserver/api/v3rpc/maintenance.go:119 Defragment"],
+        ),
     ],
     expected_time: Duration::from_secs(60),
     right: &[RollingDefrag { move_leader: false }],

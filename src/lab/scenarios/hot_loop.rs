@@ -29,7 +29,7 @@ pub(super) static SCENARIO: Scenario = Scenario {
     },
     steps: &[
         ScenarioStep {
-            task: "Find the operator that writes most, and stop it. The other two must keep running.",
+            task: "Find the operator that writes most (8), and stop it (A). The other two must keep running.",
             where_to_look: "8 Keys: the writes per second, and the name of the writer",
             hints: &[
                 "Each write of a key adds a revision. Which key has the most writes?",
@@ -57,14 +57,35 @@ pub(super) static SCENARIO: Scenario = Scenario {
         "an operator that worked correctly was stopped",
     )],
     debrief: &[
-        "etcd stores the whole value for each write, and keeps it until a compaction. So one small object can fill \
-            the quota. A typical cause is a controller that writes the current time into an object that it also \
-            watches: each write starts the next one.",
-        "etcd sees only one client, the API server. But the API server stores the name of each writer in the \
-            object, in metadata.managedFields. etcdtop watches the writes and compares each one with the \
-            previous value to find its writer.",
-        "Stop the writer first, or the space fills again. A real API server compacts every five minutes, so the \
-            file holds up to ten minutes of writes. Only a defragmentation makes it smaller.",
+        (
+            "etcd stores the whole value for each write, and keeps it until a compaction. So one small \
+                object can fill the quota. Look for a controller that writes the current time into an \
+                object that it also watches.",
+            &[
+                "etcd/server/storage/mvcc/kvstore_txn.go:223 put",
+                "etcd/server/storage/mvcc/kvstore_compaction.go:28 scheduleCompaction",
+            ],
+        ),
+        (
+            "etcd sees only one client, the API server. But the API server stores the name of each writer \
+                in the object, in metadata.managedFields. etcdtop watches the writes and compares each one \
+                with the previous value to find its writer.",
+            &[
+                "kubernetes/pkg/storage/etcd3/store.go:582 OptimisticPut",
+                "kubernetes/pkg/endpoints/handlers/update.go:164 FieldManager",
+                "etcdtop/docs/runbooks/who-writes.md",
+            ],
+        ),
+        (
+            "Stop the writer first, or the space fills again. By default a real API server compacts every \
+                five minutes, up to the revision of five minutes ago. So the file holds up to ten minutes \
+                of writes. Only a defragmentation makes it smaller.",
+            &[
+                "kubernetes/pkg/storage/storagebackend/config.go:38 DefaultCompactInterval",
+                "kubernetes/pkg/storage/etcd3/compact.go:153 runCompactLoop",
+                "etcd/server/storage/backend/backend.go:476 defrag",
+            ],
+        ),
     ],
     expected_time: Duration::from_secs(90),
     right: &[RunAction(StopOperator(A)), WaitForGoal, Compact(10), RollingDefrag { move_leader: false }],

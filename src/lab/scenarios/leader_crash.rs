@@ -14,7 +14,7 @@ pub(super) static SCENARIO: Scenario = Scenario {
         lab.check_state(A, MemberState::Refused, "{A} is not down yet")
     },
     steps: &[ScenarioStep {
-        task: "Make the cluster tolerate a failure again.",
+        task: "Make the cluster tolerate a failure again (press A).",
         where_to_look: "1 Overview: healthy members and tolerated failures; 7 Timeline: the election",
         hints: &[
             "`refused` means that the host responds, but no process listens on the port. The process has ended.",
@@ -36,14 +36,40 @@ pub(super) static SCENARIO: Scenario = Scenario {
             .then(|| "{A} was removed, although its data was valid: starting it was enough".into())
     },
     debrief: &[
-        "The leader sends a heartbeat every 100 ms. A follower that receives none for an election timeout (1 to 2 s \
-            by default) asks whether the others would vote for it (pre-vote, the default since 3.5). Then it raises \
-            the term and asks for votes. The member with the votes of a quorum becomes the leader. Meanwhile writes \
-            wait or fail. If the old leader had not committed a write, its client does not know the outcome.",
-        "A member that comes back follows the new leader. It removes log entries that only it had, and receives the \
-            missing ones.",
-        "If you remove a member that is only down, its data becomes useless, and it must join as a new member. \
-            Remove members that will not come back, and start the others.",
+        (
+            "The leader sends a heartbeat every 100 ms by default. A follower that receives none for an \
+                election timeout (1 to 2 s by default) asks whether the others would vote for it \
+                (pre-vote).",
+            &[
+                "etcd/server/embed/config.go:533 TickMs",
+                "etcd/server/embed/config.go:534 ElectionMs",
+                "raft/raft.go:2053 resetRandomizedElectionTimeout",
+                "etcd/server/embed/config.go:557 PreVote",
+            ],
+        ),
+        (
+            "Then it raises the term and asks for votes. The member with the votes of a quorum becomes the \
+                leader. Meanwhile writes wait or fail. After a timeout, the client does not know the \
+                outcome of its write.",
+            &[
+                "raft/raft.go:902 becomeCandidate",
+                "raft/raft.go:1673 stepCandidate",
+                "etcd/server/etcdserver/v3_server.go:1130 parseProposeCtxErr",
+            ],
+        ),
+        (
+            "A member that comes back follows the new leader. It replaces log entries that conflict with \
+                the leader's log, and receives the missing ones.",
+            &["raft/raft.go:1100 Term", "raft/log.go:109 maybeAppend"],
+        ),
+        (
+            "If you remove a member that is only down, the others reject its id, and it must join as a new \
+                member. Remove members that will not come back, and start the others.",
+            &[
+                "etcd/server/etcdserver/server.go:705 IsIDRemoved",
+                "etcd/server/etcdserver/api/membership/cluster.go:315 ErrIDRemoved",
+            ],
+        ),
     ],
     expected_time: Duration::from_secs(30),
     right: &[RunAction(Start(A))],

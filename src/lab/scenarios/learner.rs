@@ -15,6 +15,8 @@ fn check_learner_runs(lab: &GoalContext<'_>) -> GoalResult {
 }
 
 pub(super) fn check_promoted(lab: &GoalContext<'_>) -> GoalResult {
+    let is_waiting = lab.member(New).is_some_and(|m| m.learner && m.state.is_healthy());
+    require(!is_waiting, "{New} runs as a learner: if no plan runs, promote it (A)")?;
     let voters = lab.now.voter_count();
     require(voters >= 3, &format!("{voters} voters: {{New}} has no vote yet"))?;
     require(lab.member(New).is_some_and(|m| m.role != Role::Learner), "{New} has no vote yet")?;
@@ -74,15 +76,37 @@ pub(super) static SCENARIO: Scenario = Scenario {
             .then(|| "{New} is already a voter, so it cannot join as a learner any more".into())
     },
     debrief: &[
-        "The quorum is computed from all voters in the member list, as soon as the change is committed. A voter \
-            that does not run yet counts as failed: the cluster needs two of three voters, and one is missing. A \
-            new member that must copy gigabytes is missing for a long time.",
-        "A learner receives the log and does not count for the quorum. If the log no longer contains the oldest \
-            entries that it needs, the leader first sends its whole database. A learner answers Status, \
-            serializable reads and, in newer releases, snapshots. It refuses other calls.",
-        "A promotion also changes the member list. etcd refuses it while the learner has less than 90% of the \
-            leader's index, because the quorum would depend on a member with a lag. At an index of ten million, 90% \
-            still means a million missing entries. So etcdtop waits until the lag is at most 1,000 entries.",
+        (
+            "The quorum is computed from all voters in the member list, as soon as the change is applied. A \
+                voter that does not run yet counts as failed: the cluster needs two of three voters, and \
+                one is missing until it has copied the data.",
+            &[
+                "etcd/server/etcdserver/server.go:2028 ApplyConfChange",
+                "raft/quorum/majority.go:120 CommittedIndex",
+            ],
+        ),
+        (
+            "A learner receives the log and does not count for the quorum. If the log no longer contains \
+                the oldest entries that it needs, the leader first sends its whole database. A learner \
+                answers Status, serializable reads and, in newer releases, snapshots. It refuses other \
+                calls.",
+            &[
+                "raft/tracker/tracker.go:179 Committed",
+                "raft/raft.go:666 maybeSendSnapshot",
+                "etcd/server/etcdserver/api/v3rpc/util.go:143 isRPCSupportedForLearner",
+                "etcd/server/etcdserver/api/v3rpc/interceptor.go:224 snapshotMethod",
+            ],
+        ),
+        (
+            "A promotion also changes the member list. etcd refuses it while the learner has less than 90% \
+                of the leader's index. At an index of ten million, 90% still means a million missing \
+                entries. So etcdtop waits until the lag is at most 1,000 entries.",
+            &[
+                "etcd/server/etcdserver/server.go:109 readyPercentThreshold",
+                "etcd/server/etcdserver/server.go:1560 isLearnerReady",
+                "etcdtop/docs/runbooks/replace-a-member.md",
+            ],
+        ),
     ],
     expected_time: Duration::from_secs(90),
     right: &[AnswerStep::AddMember],

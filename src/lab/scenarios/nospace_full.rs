@@ -2,6 +2,12 @@
 
 use super::prelude::*;
 
+fn check_space_reclaimed(lab: &GoalContext<'_>) -> GoalResult {
+    let is_waiting = lab.has_done(|action| *action == DeleteReports) && !lab.now.alarms.is_empty();
+    require(!is_waiting, "kept revisions still hold the reports: press R, and keep 0 revisions")?;
+    check_free_space(lab)
+}
+
 pub(super) static SCENARIO: Scenario = Scenario {
     name: "nospace-full",
     title: "NOSPACE with nothing to reclaim",
@@ -13,7 +19,7 @@ pub(super) static SCENARIO: Scenario = Scenario {
     check_symptom: check_no_space,
     steps: &[ScenarioStep {
         task: "Make writes work permanently: no alarm, and every db below 80% of its quota.",
-        where_to_look: "3 Storage: the size in use is almost the db size; 6 Snapshots: the size of each prefix",
+        where_to_look: "3 Storage: almost all is in use; 8 Keys: which keys these are",
         hints: &[
             "Almost the whole file is in use, so old revisions are not the reason. Save a snapshot (s) and open it \
                 on screen 6.",
@@ -21,18 +27,41 @@ pub(super) static SCENARIO: Scenario = Scenario {
                 NOSPACE.",
             "A: delete the old reports; then c, keep 0 (the deleted values are old revisions now); then D; then a.",
         ],
-        goal: check_free_space,
+        goal: check_space_reclaimed,
     }],
     offers: &[One(DeleteReports), One(RaiseQuota), One(DisarmByHand)],
     debrief: &[
-        "A compaction only removes old revisions and keeps the newest version of each key. If every key was written \
-            once, there is nothing to remove, and a defragmentation reclaims nothing.",
-        "Deletes work under NOSPACE. But a delete is also a new revision: the old value stays until a compaction, \
-            and its pages stay in the file until a defragmentation. So the order is: delete, compact, defragment, \
-            disarm.",
-        "Or raise the quota: set --quota-backend-bytes on every member, restart one member at a time, then disarm \
-            the alarm. etcd suggests at most 8 GiB, because every member keeps an index of all keys in memory, and \
-            a new member must copy the whole file.",
+        (
+            "A compaction only removes old revisions and keeps the newest version of each key. If every key \
+                was written once, there is nothing to remove, and a defragmentation reclaims almost \
+                nothing.",
+            &[
+                "etcd/server/storage/mvcc/key_index.go:215 compact",
+                "etcd/server/storage/backend/backend.go:616 defragdb",
+            ],
+        ),
+        (
+            "Deletes work under NOSPACE. But a delete is also a new revision: the old value stays until a \
+                compaction, and its pages stay in the file until a defragmentation. So the order is: \
+                delete, compact, defragment, disarm.",
+            &[
+                "etcd/server/etcdserver/apply/capped.go:24 applierV3Capped",
+                "etcd/server/storage/mvcc/kvstore_txn.go:324 Tombstone",
+                "etcd/server/storage/mvcc/kvstore_compaction.go:28 scheduleCompaction",
+                "etcd/server/storage/backend/backend.go:476 defrag",
+            ],
+        ),
+        (
+            "Or raise the quota: set --quota-backend-bytes on every member, restart one member at a time, \
+                then disarm the alarm. etcd suggests at most 8 GiB. Every member keeps an index of all keys \
+                in memory, and a new member must copy the whole file.",
+            &[
+                "etcd/server/embed/config.go:632 QuotaBackendBytes",
+                "etcd/server/storage/quota.go:33 MaxQuotaBytes",
+                "etcd/server/storage/mvcc/index.go:39 treeIndex",
+                "etcd/server/etcdserver/snapshot_merge.go:32 createMergedSnapshotMessage",
+            ],
+        ),
     ],
     expected_time: Duration::from_secs(90),
     right: &[RunAction(DeleteReports), Compact(0), RollingDefrag { move_leader: false }, AnswerStep::Disarm],

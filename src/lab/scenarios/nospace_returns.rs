@@ -32,11 +32,32 @@ pub(super) static SCENARIO: Scenario = Scenario {
         "the alarm was disarmed while the files were above the quota: the next put raised it again",
     )],
     debrief: &[
-        "The alarm is a flag in the cluster. Disarming it is an entry in the Raft log and does not change the file. \
-            The next put compares the db size with the quota and raises the alarm again, within milliseconds.",
-        "etcdtop does not disarm the alarm (key a) while a db is above 90% of its quota, and names the missing \
-            step. `etcdctl alarm disarm` does not check this.",
-        "The right order is: compact (frees pages), defragment every member (makes the files smaller), disarm.",
+        (
+            "The alarm is a flag in the cluster. Disarming it is an entry in the Raft log and does not make \
+                the file smaller. The next put compares the db size with the quota and raises the alarm \
+                again.",
+            &[
+                "etcd/server/etcdserver/v3_server.go:805 Alarm",
+                "etcd/server/etcdserver/apply/backend.go:126 Deactivate",
+                "etcd/server/etcdserver/api/v3rpc/quota.go:40 check",
+            ],
+        ),
+        (
+            "etcdtop does not disarm the alarm (key a) while a db is at or above 90% of its quota, and \
+                names the missing step. `etcdctl alarm disarm` does not check this.",
+            &[
+                "etcdtop/docs/reference/refusals.md",
+                "etcd/etcdctl/ctlv3/command/alarm_command.go:51 alarmDisarmCommandFunc",
+            ],
+        ),
+        (
+            "The right order is: compact (frees pages), defragment every member (makes the files smaller), \
+                disarm.",
+            &[
+                "etcd/server/storage/mvcc/kvstore_compaction.go:28 scheduleCompaction",
+                "etcd/server/storage/backend/backend.go:476 defrag",
+            ],
+        ),
     ],
     expected_time: Duration::from_secs(60),
     right: &[Recover],

@@ -26,9 +26,8 @@ pub(super) static SCENARIO: Scenario = Scenario {
     faults: &[MakeLeader(A), Isolate(A)],
     check_symptom: check_leader_cut_off,
     steps: &[ScenarioStep {
-        task: "{A} was the leader, and no member follows it any more. Find out why, repair it, and wait until it \
-            has caught up.",
-        where_to_look: "9 Internals: the log of {A} does not grow; 4 Raft: the members report different leaders; 7 Timeline",
+        task: "{A} was the leader, and no member follows it any more. Find out why, and repair it (press A).",
+        where_to_look: "4 Raft: {A} responds to you, but gets no entry from its peers",
         hints: &[
             "{A} responds to you, but has no leader. The others have one. So neither your connection nor its \
                 process is the reason.",
@@ -46,13 +45,31 @@ pub(super) static SCENARIO: Scenario = Scenario {
         lab.is_removed(A).then(|| "{A} was removed, although only its network connection was broken".into())
     },
     debrief: &[
-        "A leader that receives nothing from a quorum for an election timeout steps down (CheckQuorum in Raft), \
-            because it cannot commit anything. Linearizable reads were always correct, because the leader asks a \
-            quorum first (ReadIndex). Serializable reads still work there and return old data.",
-        "The other two members elected a leader in a higher term. When the network worked again, the old leader \
-            received the new term, became a follower, removed its uncommitted entries, and received the missing \
-            ones.",
-        "Only clients that used just this member had errors. A client with all three endpoints tries the next one.",
+        (
+            "A leader that receives nothing from a quorum for an election timeout steps down (CheckQuorum \
+                in Raft). Linearizable reads there fail, because the leader asks a quorum first \
+                (ReadIndex). Serializable reads still work there and return old data.",
+            &[
+                "etcd/server/etcdserver/bootstrap.go:548 CheckQuorum",
+                "raft/raft.go:1282 QuorumActive",
+                "raft/raft.go:2152 ReadOnlySafe",
+                "etcd/server/etcdserver/v3_server.go:139 Serializable",
+            ],
+        ),
+        (
+            "The other two members elect a leader in a higher term. When the network works again, the \
+                old leader receives the new term and follows the new leader. It replaces any conflicting \
+                entries, and receives the missing ones.",
+            &["raft/raft.go:850 tickElection", "raft/raft.go:1100 Term", "raft/log.go:109 maybeAppend"],
+        ),
+        (
+            "A client with all three endpoints can have errors too. etcd's Go client uses its connected \
+                endpoints in turn, and does not repeat a write that it has sent.",
+            &[
+                "etcd/client/v3/internal/resolver/resolver.go:44 round_robin",
+                "etcd/client/v3/retry.go:85 isSafeRetryMutableRPC",
+            ],
+        ),
     ],
     expected_time: Duration::from_secs(45),
     right: &[RunAction(RepairNetwork(A))],

@@ -12,7 +12,7 @@ fn check_new_member(lab: &GoalContext<'_>) -> GoalResult {
     }
 }
 
-fn check_three_voters(lab: &GoalContext<'_>) -> GoalResult {
+pub(super) fn check_three_voters(lab: &GoalContext<'_>) -> GoalResult {
     let voters = lab.now.voter_count();
     require(voters >= 3, &format!("there are {voters} voters instead of three"))?;
     lab.check_healthy_for(STABLE_TIME)
@@ -31,7 +31,7 @@ pub(super) static SCENARIO: Scenario = Scenario {
     },
     steps: &[
         ScenarioStep {
-            task: "Remove the dead member from the cluster. M plans the whole replacement.",
+            task: "Select the dead member (n), and replace it (M). Change \"New name\" to {New} there.",
             where_to_look: "1 Overview: 2 of 3 members healthy, tolerates 0 failures",
             hints: &[
                 "A dead member counts for the quorum as long as it is in the member list. If you added another one \
@@ -43,7 +43,7 @@ pub(super) static SCENARIO: Scenario = Scenario {
             },
         },
         ScenarioStep {
-            task: "Add {New} as a learner, unless M did. Then start it (A).",
+            task: "Wait until the plan has added {New}, or add it yourself. Then start it (A).",
             where_to_look: "1 Overview: its row, its role, its state",
             hints: &[
                 "As in the scenario `learner`: it joins without a vote.",
@@ -77,14 +77,32 @@ pub(super) static SCENARIO: Scenario = Scenario {
         ),
     ],
     debrief: &[
-        "With one dead member of three, the quorum is two, and two members are healthy. A fourth voter would raise \
-            the quorum to three, and the cluster could not commit anything, not even the removal of that voter. \
-            etcd refuses this (--strict-reconfig-check) with `unhealthy cluster` or `not enough started members`.",
-        "If you remove the dead member first, two voters are left with a quorum of two, as before. Then add the new \
-            member as a learner, which does not change the quorum, and promote it.",
-        "Never start the dead member with an empty disk under its old id. Raft requires that a member remembers its \
-            votes and the entries that it acknowledged. Without them it could vote twice in one term. So remove it, \
-            and add it as a new member.",
+        (
+            "With one dead member of three, the quorum is two, and two members are healthy. A fourth voter \
+                would raise the quorum to three. Until it runs, the cluster could not commit anything, not \
+                even the removal of that voter. etcd refuses this (--strict-reconfig-check) with `unhealthy \
+                cluster`, even for a learner.",
+            &[
+                "raft/quorum/majority.go:120 CommittedIndex",
+                "etcd/server/etcdserver/server.go:1409 mayAddMember",
+                "etcd/server/etcdserver/util.go:38 isConnectedToQuorumAfterAddingNewMemberSince",
+                "etcd/api/v3rpc/rpctypes/error.go:86 ErrGRPCUnhealthy",
+            ],
+        ),
+        (
+            "If you remove the dead member first, two voters are left with a quorum of two, as before. Then \
+                add the new member as a learner, which does not change the quorum, and promote it.",
+            &[
+                "etcd/server/etcdserver/server.go:1607 mayRemoveMember",
+                "raft/tracker/tracker.go:179 Committed",
+            ],
+        ),
+        (
+            "Never start the dead member with an empty disk under its old id. Raft requires that a member \
+                remembers its votes and the entries that it acknowledged. Without them it could vote twice \
+                in one term. So remove it, and add it as a new member.",
+            &["raft/rawnode.go:191 MustSync", "raft/raft.go:1214 canVote", "raft/log.go:322 commitTo"],
+        ),
     ],
     expected_time: Duration::from_secs(90),
     right: &[AnswerStep::ReplaceMember(C)],

@@ -29,12 +29,12 @@ pub(super) static SCENARIO: Scenario = Scenario {
     title: "Restore a cluster from a snapshot",
     teaches: "a complete restore, and which data it cannot bring back",
     symptom: "Today the cluster will lose all its disks. Prepare for it.",
-    cluster: ScenarioCluster { write_probes: false, ..ScenarioCluster::DEFAULT },
+    cluster: ScenarioCluster { write_probes: false, is_restored: true, ..ScenarioCluster::DEFAULT },
     faults: &[Seed, MakeLeader(A)],
     check_symptom: check_healthy,
     steps: &[
         ScenarioStep {
-            task: "Save a verified snapshot.",
+            task: "Save a verified snapshot (press s).",
             where_to_look: "6 Snapshots: whether it is verified, and its contents",
             hints: &[
                 "s opens the plan for a snapshot.",
@@ -43,13 +43,13 @@ pub(super) static SCENARIO: Scenario = Scenario {
             goal: |lab| lab.check_snapshot("there is no snapshot"),
         },
         ScenarioStep {
-            task: "Start the disaster.",
-            where_to_look: "1 Overview: UNREACHABLE",
+            task: "Destroy all disks (press A).",
+            where_to_look: "1 Overview: the top line",
             hints: &["The key A lists it.", "A: the disaster."],
             goal: |lab| require(lab.history.are_disks_lost, "the disks are not lost yet"),
         },
         ScenarioStep {
-            task: "Restore the cluster with all keys of the snapshot.",
+            task: "Restore each member from the snapshot, and only then start them (press A).",
             where_to_look: "3 Storage: the revision",
             hints: &[
                 "Restore every member from the same file, each with its own name and URLs, before you start any of \
@@ -69,17 +69,44 @@ pub(super) static SCENARIO: Scenario = Scenario {
     ],
     lost: lost_reason,
     debrief: &[
-        "A snapshot is the database of one member. A restore writes it into an empty data directory, with a new log \
-            and a new member list. The result is a new cluster with the old keys. Restore every member from the \
-            same file, with the same --initial-cluster and the same new --initial-cluster-token. With the old \
-            token, a member that still has its old data could join, become the leader, and bring that data back.",
-        "All changes after the snapshot are lost, and the revision goes back. Clients may have seen higher \
-            revisions. So a restored Kubernetes cluster needs --bump-revision and --mark-compacted (etcdutl 3.5.10 \
-            and later): they cancel the old watches, and the clients read all keys again.",
-        "Members with empty disks also form a cluster, without an error message. Controllers then delete everything \
-            that they do not find there.",
-        "`etcdtop snapshot restore` verifies the file, runs etcdutl with these flags, and keeps any old data. The id \
-            from the first member gives all members the same token and revision.",
+        (
+            "A snapshot is the database of one member. A restore writes it into an empty data directory, \
+                with a new log and a new member list. The result is a new cluster with the old keys. \
+                Restore every member from the same file, with the same --initial-cluster and the same new \
+                --initial-cluster-token. With the old token, a member that still has its old data could \
+                join, become the leader, and bring that data back.",
+            &[
+                "etcd/etcdutl/snapshot/v3_snapshot.go:257 Restore",
+                "etcd/server/etcdserver/api/membership/member.go:63 computeMemberID",
+                "etcd/server/etcdserver/api/membership/cluster.go:231 genID",
+                "etcd/server/etcdserver/api/rafthttp/http.go:523 ErrClusterIDMismatch",
+            ],
+        ),
+        (
+            "All changes after the snapshot are lost, and the revision goes back. Clients may have seen \
+                higher revisions. So a restored Kubernetes cluster needs --bump-revision and \
+                --mark-compacted (etcdutl 3.5.10 and later): they cancel the old watches, and the clients \
+                read all keys again.",
+            &[
+                "etcd/etcdutl/snapshot/v3_snapshot.go:374 modifyLatestRevision",
+                "etcd/server/storage/mvcc/watcher_group.go:257 CompactRevision",
+                "kubernetes/pkg/storage/cacher/cacher.go:480 ListAndWatch",
+                "etcdtop/docs/runbooks/restore.md",
+            ],
+        ),
+        (
+            "Members with empty disks also form a healthy cluster. The API server then finds no pods, and \
+                the kubelets stop all containers. So check the revision before you start the clients.",
+            &[
+                "etcd/server/etcdserver/bootstrap.go:351 bootstrapNewClusterNoWAL",
+                "etcdtop/docs/runbooks/restore.md",
+            ],
+        ),
+        (
+            "`etcdtop snapshot restore` verifies the file, runs etcdutl with these flags, and keeps any old \
+                data. The id from the first member gives all members the same token and revision.",
+            &["etcdtop/docs/runbooks/restore.md"],
+        ),
     ],
     expected_time: Duration::from_secs(90),
     right: &[

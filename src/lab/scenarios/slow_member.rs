@@ -20,8 +20,8 @@ pub(super) static SCENARIO: Scenario = Scenario {
     faults: &[MakeLeader(A), Slow(B, Duration::from_millis(300))],
     check_symptom: |lab| lab.check_state(B, MemberState::Slow, "{B} is not slow yet"),
     steps: &[ScenarioStep {
-        task: "Find the slow member and the reason, and repair it without a restart.",
-        where_to_look: "1 Overview: PING; 4 Raft: lag, fsync, commit and round trips of each member",
+        task: "Is a disk slow, or a network? Repair it without a restart (press A).",
+        where_to_look: "1 Overview: compare PING (network) and FSYNC (disk)",
         hints: &[
             "Its fsync and commit are as fast as on the other members, so its disk is not the reason.",
             "Peers and clients both wait for it, so its network is slow.",
@@ -35,12 +35,29 @@ pub(super) static SCENARIO: Scenario = Scenario {
         "a member was restarted: its process was not the reason",
     )],
     debrief: &[
-        "A write needs a quorum: the leader and the faster follower. So a slow follower only slows down its own \
-            clients.",
-        "A slow leader slows down all clients. In that case, move the leader first (L), then look for the reason.",
-        "High fsync (p99) means that the disk of the log is slow; high commit (p99), the disk of the database; high \
-            round trips, the network between peers. If all three are low and Status is slow, check the network \
-            between you and the member, and its CPU.",
+        (
+            "A write needs a quorum: the leader and the faster follower. So a slow follower only slows down \
+                its own clients.",
+            &[
+                "raft/quorum/majority.go:120 CommittedIndex",
+                "etcd/server/etcdserver/v3_server.go:1059 processInternalRaftRequestOnce",
+            ],
+        ),
+        (
+            "All writes and linearizable reads go through the leader, so a slow leader slows down all \
+                clients. In that case, move the leader first (L), then look for the reason.",
+            &["raft/raft.go:1720 MsgProp", "raft/raft.go:1764 MsgReadIndex"],
+        ),
+        (
+            "High fsync (p99) means that the disk of the log is slow; high commit (p99), the disk of the \
+                database; high round trips, the network between peers. If all three are low and Status is \
+                slow, check the network between you and the member, and its CPU.",
+            &[
+                "etcd/server/storage/wal/metrics.go:23 wal_fsync_duration_seconds",
+                "etcd/server/storage/backend/metrics.go:23 backend_commit_duration_seconds",
+                "etcd/server/etcdserver/api/rafthttp/metrics.go:172 peer_round_trip_time_seconds",
+            ],
+        ),
     ],
     expected_time: Duration::from_secs(60),
     right: &[RunAction(RepairNetwork(B))],

@@ -19,7 +19,7 @@ pub(super) static SCENARIO: Scenario = Scenario {
     check_symptom: |lab| require(has_stuck_learner(lab), "the learner is not in the member list yet"),
     steps: &[
         ScenarioStep {
-            task: "Find out why {New} cannot join at 127.0.0.1, and remove the cause (E).",
+            task: "Why can {New} not join at 127.0.0.1? Select the wrong member (n), and remove it (E).",
             where_to_look: "2 Member: the peer URL of the learner",
             hints: &[
                 "A new member must have exactly the peer URL that is in the member list.",
@@ -43,13 +43,34 @@ pub(super) static SCENARIO: Scenario = Scenario {
         |lab| has_stuck_learner(lab) && lab.failed_actions().any(|(action, _)| action == AddLearner),
         "a second learner was added before the first one was removed: etcd refused",
     )],
+    observed: |lab| {
+        (lab.step_number == 1)
+            .then(|| format!("The learner had the address {MISTYPED_ADDRESS}, not 127.0.0.1."))
+    },
     debrief: &[
-        "`member add` only writes a peer URL into the member list. etcd does not check that a host has this address. \
-            A new member compares its --initial-cluster with that list, and exits if they differ.",
-        "By default etcd allows one learner. So a failed join blocks all later ones with `too many learner members in \
-            cluster`. This often happens after a failed `kubeadm join`.",
-        "A learner does not count for the quorum, so the cluster worked all the time, and the removal was harmless. \
-            A voter with the same mistake would count as failed.",
+        (
+            "`member add` only writes a peer URL into the member list. etcd does not check that a host has \
+                this address. A new member compares its --initial-cluster with that list, and exits if they \
+                differ.",
+            &[
+                "etcd/server/etcdserver/api/v3rpc/member.go:43 MemberAdd",
+                "etcd/server/etcdserver/bootstrap.go:331 ValidateClusterAndAssignIDs",
+            ],
+        ),
+        (
+            "By default etcd allows one learner. So a failed join blocks all later learners with `too many \
+                learner members in cluster`. Look for such a learner after a failed `kubeadm join`.",
+            &[
+                "etcd/server/etcdserver/api/membership/cluster_opts.go:17 DefaultMaxLearners",
+                "etcd/server/etcdserver/api/membership/cluster.go:877 ValidateMaxLearnerConfig",
+                "etcd/api/v3rpc/rpctypes/error.go:49 ErrGRPCTooManyLearners",
+            ],
+        ),
+        (
+            "A learner does not count for the quorum, so the cluster worked all the time, and the removal \
+                was harmless. A voter with the same mistake would count as failed.",
+            &["raft/tracker/tracker.go:179 Committed", "etcd/server/etcdserver/server.go:1615 IsLearner"],
+        ),
     ],
     expected_time: Duration::from_secs(120),
     right: &[AnswerStep::RemoveLearner, WaitForGoal, AnswerStep::AddMember],

@@ -15,26 +15,38 @@ fn check_leader_changed(lab: &GoalContext<'_>) -> GoalResult {
 }
 
 fn check_follower_caught_up(lab: &GoalContext<'_>) -> GoalResult {
+    if let Some(stopped) = lab.now.members.iter().find(|m| !m.state.is_responding()) {
+        return Err(format!("{} is stopped: start it after you have put a key", stopped.label()));
+    }
     let downtime = lab.finished_downtimes().last().ok_or("no follower was stopped and started yet")?;
     require(
-        downtime.revision < lab.now.revision,
+        downtime.has_missed_writes,
         "no key was written while it was down: stop it again, write, then start it",
     )?;
     lab.check_healthy_for(Duration::from_secs(1))?;
     lab.check_lag(0)
 }
 
+fn observed(lab: &GoalContext<'_>) -> Option<String> {
+    let (before, now) = (lab.step, lab.now);
+    match lab.step_number {
+        1 => Some(format!("The put raised the revision from {} to {}.", before.revision?.0, now.revision?.0)),
+        2 => Some(format!("The election raised the term from {} to {}.", before.term?.0, now.term?.0)),
+        _ => None,
+    }
+}
+
 pub(super) static SCENARIO: Scenario = Scenario {
     name: "tour",
     title: "Tour: leader, term, revision, index",
     teaches: "what changes the revision, the Raft index, the term and the compact revision",
-    symptom: "This cluster is healthy. Change each of these four numbers, and see what happens to the others.",
+    symptom: "This cluster is healthy. You will change its revision, index, term and compact revision.",
     cluster: ScenarioCluster { write_probes: false, ..ScenarioCluster::DEFAULT },
     faults: &[Seed, MakeLeader(A)],
     check_symptom: check_healthy,
     steps: &[
         ScenarioStep {
-            task: "Write one key. The revision and the Raft index of every member change.",
+            task: "Put one key (press A). The revision and the Raft index grow.",
             where_to_look: "9 Internals: the revision line and the logs",
             hints: &[
                 "The key A lists actions that you would do on a host or with etcdctl.",
@@ -43,8 +55,7 @@ pub(super) static SCENARIO: Scenario = Scenario {
             goal: check_revision_grown,
         },
         ScenarioStep {
-            task: "Make another member the leader. The term grows. The revision does not, because an election \
-                changes no key.",
+            task: "Press n to select a follower, and L to make it the leader. The term grows.",
             where_to_look: "4 Raft: leader and term",
             hints: &[
                 "L makes the selected member the leader.",
@@ -53,7 +64,7 @@ pub(super) static SCENARIO: Scenario = Scenario {
             goal: check_leader_changed,
         },
         ScenarioStep {
-            task: "Stop a follower, write a key, and start it again. Its applied index stops and then catches up.",
+            task: "Stop a follower, put a key, and start the follower (press A for each). Watch its index.",
             where_to_look: "9 Internals: the log of that member; 4 Raft: lag",
             hints: &[
                 "Two of three members are a quorum, so writes still work.",
@@ -62,31 +73,70 @@ pub(super) static SCENARIO: Scenario = Scenario {
             goal: check_follower_caught_up,
         },
         ScenarioStep {
-            task: "Compact. The compact revision grows, and older revisions cannot be read any more. No key is lost.",
+            task: "Compact (press c). Old revisions cannot be read after that. No key is lost.",
             where_to_look: "9 Internals: the compact revision on the revision line",
             hints: &[
-                "c opens a compaction, which keeps the last 1,000 revisions by default.",
-                "Press c, enter 10 as the number of revisions to keep, and type the name of the cluster to confirm.",
+                "c opens the plan of a compaction. In the lab you need no snapshot first.",
+                "Press c, and type lab. Then press tab, and enter.",
             ],
             goal: |lab| {
                 let is_compacted = lab.now.compact_revision.is_some();
-                require(is_compacted, "nothing was compacted yet (/metrics are read every few seconds)")
+                require(is_compacted, "nothing was compacted yet, or it shows in a few seconds")
             },
         },
     ],
     offers: &[One(Put), Each(ShutDown), Each(Start)],
+    observed,
     debrief: &[
-        "The revision counts transactions that change keys, in the whole cluster. The Raft index counts entries of \
-            the log: puts, but also changes of the member list, leases and alarms, and an empty entry of each new \
-            leader. So the index grows faster than the revision.",
-        "The term grows with every election. MoveLeader asks the new leader to start an election immediately \
-            (MsgTimeoutNow), so writes wait only for some milliseconds. After a crash they wait for one to two \
-            seconds.",
-        "A member applies entries that a quorum has committed. A member that was down gets the missing entries from \
-            the leader's log. If the leader no longer has them (it keeps at least 5,000), it sends its whole \
-            database.",
-        "A compaction removes old revisions on every member, as an entry of the log. The newest version of each key \
-            stays. The freed pages stay in the file until a defragmentation.",
+        (
+            "The revision counts transactions that change keys, in the whole cluster. The Raft index counts \
+                entries of the log: puts, but also changes of the member list, leases and alarms, and an \
+                empty entry of each new leader. So the index grows faster than the revision.",
+            &[
+                "etcd/server/storage/mvcc/kvstore_txn.go:214 currentRev",
+                "etcd/server/etcdserver/v3_server.go:1114 Propose",
+                "etcd/server/etcdserver/server.go:1754 configure",
+                "raft/raft.go:961 emptyEnt",
+            ],
+        ),
+        (
+            "The term grows with every election. MoveLeader asks the new leader to start an election \
+                immediately, so writes stop only briefly. After a crash they wait for the \
+                election timeout, 1 to 2 s by default.",
+            &[
+                "raft/raft.go:902 becomeCandidate",
+                "raft/raft.go:1758 MsgTimeoutNow",
+                "raft/raft.go:2053 resetRandomizedElectionTimeout",
+                "etcd/server/embed/config.go:534 ElectionMs",
+            ],
+        ),
+        (
+            "An election changes no key. But each plan of etcdtop puts and deletes a key as its lock, so the \
+                revision grows a little.",
+            &["raft/raft.go:961 emptyEnt", "etcdtop/docs/guides/automation.md"],
+        ),
+        (
+            "A member applies entries that a quorum has committed. A member that was down gets the missing \
+                entries from the leader's log. If the leader no longer has them (it keeps at least 5,000 by \
+                default), it sends its whole database.",
+            &[
+                "raft/raft.go:775 maybeCommit",
+                "raft/raft.go:618 maybeSendAppend",
+                "etcd/server/etcdserver/server.go:85 DefaultSnapshotCatchUpEntries",
+                "etcd/server/etcdserver/snapshot_merge.go:32 createMergedSnapshotMessage",
+            ],
+        ),
+        (
+            "A compaction removes old revisions on every member, as an entry of the log. The newest version \
+                of each key stays, unless the key was deleted. The freed pages stay in the file until a \
+                defragmentation.",
+            &[
+                "etcd/server/etcdserver/v3_server.go:383 Compact",
+                "etcd/server/storage/mvcc/key_index.go:215 compact",
+                "bbolt/README.md:886 truncate",
+                "etcd/server/storage/backend/backend.go:476 defrag",
+            ],
+        ),
     ],
     expected_time: Duration::from_secs(180),
     right: &[

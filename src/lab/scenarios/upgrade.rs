@@ -41,7 +41,7 @@ pub(super) static SCENARIO: Scenario = Scenario {
             goal: check_prepared,
         },
         ScenarioStep {
-            task: "Plan a rolling restart (B) to 3.7. Upgrade each member (A) when the plan names it.",
+            task: "Plan a rolling restart: press B and tab, and type 3.7. Upgrade each member (A) when the plan names it.",
             where_to_look: "1 Overview: the next member",
             hints: &[
                 "The plan names one member at a time, the leader last, and waits until it has caught up.",
@@ -53,12 +53,31 @@ pub(super) static SCENARIO: Scenario = Scenario {
     offers: &[One(UpgradeCheck), Each(Upgrade)],
     lost: lost_reason,
     debrief: &[
-        "Members of two neighbouring minor versions can work together. The cluster uses the features of the oldest \
-            member, and raises its cluster version when the last member is upgraded. Never skip a minor version.",
-        "Until then you can start the old program again on any member. Afterwards the way back is etcd's downgrade \
-            procedure, or a restore of the snapshot from before the upgrade.",
-        "While one of three members restarts, the cluster tolerates no failure. So the next member waits until the \
-            last one has caught up. The leader comes last, so that the leader changes only once.",
+        (
+            "Members of two neighbouring minor versions can work together. The cluster version is that of \
+                the oldest member, and rises when the last member is upgraded. Never skip a minor \
+                version.",
+            &[
+                "etcd/server/etcdserver/cluster_util.go:199 isCompatibleWithVers",
+                "etcd/server/etcdserver/version/monitor.go:67 decideClusterVersion",
+                "etcdtop/docs/runbooks/upgrade.md",
+            ],
+        ),
+        (
+            "Until then you can start the old program again on any member. Afterwards the way back is \
+                etcd's downgrade procedure, or a restore of the snapshot from before the upgrade.",
+            &[
+                "etcd/server/etcdserver/version/downgrade.go:42 MustDetectDowngrade",
+                "etcd/server/etcdserver/v3_server.go:1218 Downgrade",
+                "etcdtop/docs/runbooks/upgrade.md",
+            ],
+        ),
+        (
+            "While one of three members restarts, the cluster tolerates no failure. So the next member \
+                waits until the last one has caught up. The leader comes last, so that the leader changes \
+                only once.",
+            &["raft/quorum/majority.go:120 CommittedIndex", "etcdtop/docs/runbooks/rolling-restart.md"],
+        ),
     ],
     expected_time: Duration::from_secs(150),
     right: &[Snapshot, RunAction(UpgradeCheck), WaitForGoal, AnswerStep::RollingUpgrade],

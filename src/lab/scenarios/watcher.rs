@@ -46,8 +46,8 @@ pub(super) static SCENARIO: Scenario = Scenario {
     faults: &[MakeLeader(A), ConsumerSleeps],
     check_symptom: check_consumer_suspended,
     steps: &[ScenarioStep {
-        task: "Keep no more than 150 revisions, without making the consumer miss an event.",
-        where_to_look: "9 Internals: the compact revision, the current revision, and the consumer on the revision line",
+        task: "Compact (c) to 150 revisions or fewer. The consumer (A) must not miss an event.",
+        where_to_look: "9 Internals: W marks the consumer on the revision line",
         hints: &[
             "A watch below the compact revision is cancelled. Where is the consumer?",
             "First resume the consumer. When it has caught up, compact.",
@@ -58,14 +58,33 @@ pub(super) static SCENARIO: Scenario = Scenario {
     offers: &[One(WakeConsumer), One(Put)],
     lost: lost_reason,
     debrief: &[
-        "A watch can start at any revision from the compact revision on: etcd first reads the old events from its \
-            database, then sends new ones. Below the compact revision some events are missing, so etcd cancels the \
-            watch and returns the compact revision.",
-        "The client must read all keys again, and it misses events: for example a key that was put and deleted in \
-            between. This is what `required revision has been compacted` means in the log of a Kubernetes \
-            component. Its reflectors list all objects again and continue.",
-        "A compaction does not affect a watcher that is connected and has received all events. A slow watcher is \
-            cancelled if the compaction removes events that it has not received yet.",
+        (
+            "A watch can start at any revision from the compact revision on: etcd first reads the old \
+                events from its database, then sends new ones. Below the compact revision some events are \
+                missing, so etcd cancels the watch and returns the compact revision.",
+            &[
+                "etcd/server/storage/mvcc/watchable_store.go:346 syncWatchers",
+                "etcd/server/storage/mvcc/watcher_group.go:257 CompactRevision",
+            ],
+        ),
+        (
+            "The client must read all keys again, and it misses events: for example a key that was put and \
+                deleted in between. This is what `required revision has been compacted` means in the log of \
+                the Kubernetes API server. Its watch cache lists all objects again and continues.",
+            &[
+                "etcd/api/v3rpc/rpctypes/error.go:32 ErrGRPCCompacted",
+                "kubernetes/pkg/storage/etcd3/errors.go:33 ErrCompacted",
+                "kubernetes/pkg/storage/cacher/cacher.go:480 ListAndWatch",
+            ],
+        ),
+        (
+            "A compaction does not affect a watcher that is connected and has received all events. A slow \
+                watcher is cancelled if the compaction removes events that it has not received yet.",
+            &[
+                "etcd/server/storage/mvcc/watchable_store.go:363 unsynced",
+                "etcd/server/storage/mvcc/watcher_group.go:255 compactRev",
+            ],
+        ),
     ],
     expected_time: Duration::from_secs(45),
     right: &[RunAction(WakeConsumer), Compact(100)],

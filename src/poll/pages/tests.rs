@@ -46,14 +46,14 @@ fn puts_compaction_and_defragmentation_are_different_events() {
     assert_eq!(
         describe_events(&story),
         [
-            "in use +30 MiB, file +20 MiB in 2 min: puts",
-            "in use -30 MiB in 3 s: pages freed",
-            "file -40 MiB in 2 s: replaced"
+            "puts made the file 20 MiB larger in 2 min",
+            "30 MiB of pages were freed in 3 s",
+            "replaced by a file that is 40 MiB smaller"
         ]
     );
     assert_eq!(
         describe_events(&[(0, 40, 20_480), (60, 40, 30_720)]),
-        ["in use +10 MiB in 1 min: puts use free pages"]
+        ["puts filled 10 MiB of free pages in 1 min"]
     );
 }
 
@@ -109,11 +109,11 @@ fn counters_distinguish_compaction_and_defragmentation() {
     story.extend((80..100).map(|s| (s, 20, 20, 5, 3)));
     let (history, id) = fed(&story);
     let words: Vec<_> = member_events(&history, id).iter().map(PageEvent::describe).collect();
-    assert_eq!(words, ["in use -30 MiB in 1 s: compacted, pages free", "file -40 MiB in 1 s: defragmented"]);
+    assert_eq!(words, ["compacted: 30 MiB of pages became free", "defragmented: the file is 40 MiB smaller"]);
     // The same sizes without a defragmentation: the file was replaced.
     let mut story: Vec<_> = (0..60).map(|s| (s, 60, 50, 4, 2)).collect();
     story.extend((60..80).map(|s| (s, 20, 20, 4, 2)));
     let (history, id) = fed(&story);
     let words: Vec<_> = member_events(&history, id).iter().map(PageEvent::describe).collect();
-    assert_eq!(words, ["file -40 MiB in 1 s: replaced"]);
+    assert_eq!(words, ["replaced by a file that is 40 MiB smaller"]);
 }

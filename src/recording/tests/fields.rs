@@ -75,6 +75,11 @@ const SEARCHED: &[&str] = &[
     // Labs.
     "command",
     "debrief",
+    "first_keys",
+    "observed",
+    "sources",
+    "value",
+    "Value",
     "running_action",
     "hints",
     "where_to_look",

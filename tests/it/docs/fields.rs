@@ -131,6 +131,7 @@ async fn json_fields_and_metrics_match_the_tables() {
     let pod = real_object("Pod");
     put(&cluster, &pod.key, &pod.value).await;
     compare_fields("get", &paths(&[run(&["get", &pod.key])]));
+    compare_fields("history", &paths(&[run(&["get", &pod.key, "--history"])]));
     let list = |saved: &[&str]| {
         let mut documents = run(saved).as_array().unwrap().clone();
         // The paths in the table start with `[]`, so the documents must be in a list.

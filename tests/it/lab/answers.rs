@@ -94,6 +94,11 @@ async fn check_all_scenarios(version: &str) {
     let mut sessions = TABLE.iter().map(|s| session_options(s, version, &program())).collect_vec();
     let first = session_options(sessions[0].scenario, version, &program());
     sessions.push(SessionOptions { scenario: mystery(first.seed), mystery: true, ..first });
+    // To work on some scenarios, set for example SCENARIOS=write,pages.
+    if let Ok(names) = std::env::var("SCENARIOS") {
+        sessions.retain(|session| names.split(',').any(|name| name == session.scenario.name));
+        assert!(names.split(',').all(|name| find(name).is_some()), "SCENARIOS has an unknown name: {names}");
+    }
     check_answers(&sessions).await;
 }
 
@@ -220,7 +225,10 @@ impl ScenarioPlayer {
         }
         let is_over = |c: &CoachView| matches!(c.state, ScenarioState::Solved | ScenarioState::Lost(_));
         let coach = self.wait_for_coach("it is solved", is_over).await?;
+        // The debrief of a scenario with a diagram has an observation from each step.
+        let has_observations = coach.diagram.is_none() || coach.observed.len() == scenario.steps.len();
         match coach.state {
+            ScenarioState::Solved if !has_observations => Err(format!("observed only {:?}", coach.observed)),
             ScenarioState::Solved if coach.mistakes.is_empty() => Ok(()),
             _ => Err(describe_coach(&coach)),
         }

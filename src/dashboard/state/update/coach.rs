@@ -6,7 +6,7 @@ use jiff::Timestamp;
 
 use crate::dashboard::state::message::LabRequest;
 use crate::dashboard::state::overlay::{LabMenu, Overlay};
-use crate::dashboard::state::{ActionId, Effect, Key, KeyCode, State};
+use crate::dashboard::state::{ActionId, Effect, Key, KeyCode, Screen, State};
 use crate::model::Severity;
 use crate::model::coach::{CoachView, ScenarioState};
 use crate::model::event::EventKind;
@@ -37,6 +37,10 @@ pub(super) fn on_event(state: &mut State, now: Box<CoachView>) {
     let before = state.shown.coach.take().filter(|b| b.scenario == now.scenario);
     let before = before.as_deref();
     let kind = EventKind::Operation;
+    let has_new_diagram = now.diagram.is_some() && before.is_none_or(|b| b.diagram.is_none());
+    if has_new_diagram && state.screen == Screen::Overview && state.replay.is_none() {
+        state.screen = Screen::Internals;
+    }
     if now.state == ScenarioState::Running
         && before.is_none_or(|b| b.step != now.step || b.state != ScenarioState::Running)
     {

@@ -29,8 +29,9 @@ fn lines(state: &State, coach: &CoachView, theme: &Theme, glyphs: &Glyphs, colum
         }
     };
     // After the end, this is the interesting part.
+    paragraph("OBSERVED IN THIS RUN", &coach.observed, theme.text);
     paragraph("WHAT ETCD DID", &coach.debrief, theme.text);
-    paragraph("REPORT", slice::from_ref(&coach.symptom), theme.text);
+    paragraph("SITUATION AT THE START", slice::from_ref(&coach.symptom), theme.text);
     if matches!(coach.state, ScenarioState::Running) {
         paragraph("TASK", slice::from_ref(&coach.task), theme.strong);
         paragraph("NOT SOLVED YET", coach.missing.as_slice(), theme.warning);
@@ -41,6 +42,16 @@ fn lines(state: &State, coach: &CoachView, theme: &Theme, glyphs: &Glyphs, colum
     paragraph("MISTAKES", &coach.mistakes, theme.warning);
     let changes: Vec<_> = coach.changed.iter().map(|c| change(state, c)).collect();
     paragraph("CHANGES", &changes, theme.text);
+    if !coach.sources.is_empty() {
+        lines.extend([(String::new(), theme.text), ("SOURCES".to_owned(), theme.accent)]);
+    }
+    // `wrap` would shorten a link, because it has no spaces.
+    for source in &coach.sources {
+        let chars: Vec<char> = source.chars().collect();
+        lines.extend(
+            chars.chunks(usize::from(columns.max(1))).map(|part| (part.iter().collect(), theme.muted)),
+        );
+    }
     lines
 }
 
@@ -63,7 +74,9 @@ pub fn draw_menu(canvas: &mut ThemedBuffer<'_>, area: Rect, menu: &LabMenu) {
     let theme = canvas.theme;
     let fit = usize::from(inner.height / 2).max(1);
     let first = (menu.chosen + 1).saturating_sub(fit);
-    for (y, (i, (title, command))) in (0_u16..).step_by(2).zip(entries.iter().enumerate().skip(first)) {
+    for (y, (i, (title, command))) in
+        (0_u16..).step_by(2).zip(entries.iter().enumerate().skip(first).take(fit))
+    {
         let line = row(inner, y);
         let number = if i < 9 { (i + 1).to_string() } else { " ".to_owned() };
         if i == menu.chosen {
@@ -76,6 +89,10 @@ pub fn draw_menu(canvas: &mut ThemedBuffer<'_>, area: Rect, menu: &LabMenu) {
         }
     }
     if frame.height > 3 {
+        let hidden = entries.len().saturating_sub(first + fit);
+        if hidden > 0 {
+            canvas.text(row(frame, frame.height - 2), 5, &format!("{hidden} more: press down"), theme.accent);
+        }
         let digits = format!("1 to {}", entries.len().min(9));
         let keys = [(digits.as_str(), "select"), ("enter", "run the selected one"), ("esc", "close")];
         draw_keys(canvas, row(frame, frame.height - 1), &keys);

@@ -286,6 +286,9 @@ fn buttons(state: &State, dialog: &PlanDialog, canvas: &mut ThemedBuffer<'_>, li
             (format!("planned {} ago: esc, and open it again", age(since)), theme.warning)
         }
         None if dialog.focus == PlanField::Name => ("to start: tab, then enter".to_owned(), theme.accent),
+        None if selected[1] && dialog.is_after_enter() => {
+            ("to start: wait 1 s, then enter again".to_owned(), theme.accent)
+        }
         None if selected[1] => ("not started yet: enter starts it".to_owned(), theme.accent),
         None if selected[0] => ("to start: right arrow, then enter".to_owned(), theme.accent),
         None => return,

@@ -1,5 +1,8 @@
-//! Screen 9: revisions, pages of the db file, and the log of each member. It shows only what members report.
+//! Screen 9: revisions, the log and the db file of each member, and leases. It shows only what members report. The diagram of
+//! a lab scenario comes first.
 
+mod diagram;
+mod leases;
 mod log;
 mod pages;
 mod revisions;
@@ -7,37 +10,101 @@ mod revisions;
 use ratatui::layout::Rect;
 
 use crate::dashboard::state::State;
-use crate::dashboard::ui::canvas::{ThemedBuffer, below};
-use crate::dashboard::ui::widgets::rows;
+use crate::dashboard::ui::canvas::{ThemedBuffer, below, row, top};
 use crate::dashboard::ui::widgets::table::{visible_note, visible_rows};
-use crate::model::{MemberView, Role};
+use crate::dashboard::ui::widgets::{rows, size_chart};
+use crate::diagnose::SizeThreshold;
+use crate::model::diagram::Diagram;
+use crate::model::{MemberState, MemberView, Role};
 
 /// The heading, the numbers, the line, the marks and the result of a watch need this many rows.
 const MIN_REVISION_ROWS: u16 = 5;
-const LOG_HEAD: u16 = 1;
-const PAGES_HEAD: u16 = 1;
+/// The log and the pages each have a heading.
+const HEADINGS: u16 = 2;
+/// The heading and three leases need this many rows.
+const LEASE_ROWS: u16 = 4;
+const MIN_LEASE_ROWS: u16 = 2;
+const MIN_CHART_ROWS: u16 = 6;
+
+const LOG_CAPTION: &str = "A majority saves an entry, the leader commits it, and each member applies it.";
+const PAGES_CAPTION: &str = "A compaction frees pages in the file. Only a defragmentation shrinks the file.";
 
 pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
+    let Some(diagram) = state.shown.coach.as_ref().and_then(|coach| coach.diagram.as_ref()) else {
+        // The other scenarios have no leases, and the coach needs the rows.
+        return draw_cluster(state, canvas, area, state.shown.coach.is_none());
+    };
+    let rest = below(area, diagram::draw(state, canvas, area, diagram) + 1);
+    let members = state.members().rows;
+    if rest.height >= min_height(members.len()) {
+        draw_cluster(state, canvas, rest, false);
+    } else if rest.height > height(members.len()) {
+        // The user needs these rows to select a member.
+        match diagram {
+            Diagram::Pages(_) => pages::draw(state, canvas, rest, &members, false, ""),
+            _ => log::draw(state, canvas, rest, &members),
+        }
+    }
+}
+
+fn min_height(members: usize) -> u16 {
+    MIN_REVISION_ROWS + HEADINGS + 2 * height(members)
+}
+
+fn draw_cluster(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, has_leases: bool) {
     let shown = state.members();
+    let log_rows = 1 + height(shown.rows.len());
+    if !has_leases && (MIN_REVISION_ROWS + log_rows..min_height(shown.rows.len())).contains(&area.height) {
+        // Above the coach, the logs of all members say more than the log and the pages of one.
+        revisions::draw(state, canvas, top(area, area.height - log_rows));
+        return log::draw(state, canvas, below(area, area.height - log_rows), &shown.rows);
+    }
+    let min_lease_rows = if has_leases { MIN_LEASE_ROWS } else { 0 };
     // Both tables show the same members around the selected one.
-    let least = |members: usize| MIN_REVISION_ROWS + PAGES_HEAD + LOG_HEAD + 2 * height(members);
-    let fitting = (2..=shown.rows.len()).rev().find(|members| least(*members) <= area.height).unwrap_or(1);
+    let fitting = (2..=shown.rows.len())
+        .rev()
+        .find(|members| min_height(*members) + min_lease_rows <= area.height)
+        .unwrap_or(1);
     let visible = visible_rows(state, canvas, &shown, height(fitting));
     let note = visible_note(&visible, &shown);
     let part = &shown.rows[visible];
-    let spare = area.height.saturating_sub(least(part.len()));
-    // Extra height goes to blank rows, then to sentences, then to events of the pages.
-    let gap = u16::from(spare >= 2);
-    let spare = spare - 2 * gap;
-    let more = revisions::preferred_height(state, area.width).saturating_sub(MIN_REVISION_ROWS).min(spare);
-    let each = ((spare - more) / height(part.len()).max(1)).min(pages::max_event_rows(state, part));
+    let members = height(part.len());
 
-    let revisions = MIN_REVISION_ROWS + more;
-    revisions::draw(state, canvas, Rect { height: revisions.min(area.height), ..area });
-    let rest = below(area, revisions + gap);
-    let pages = PAGES_HEAD + height(part.len()) * (1 + each);
-    pages::draw(state, canvas, Rect { height: pages.min(rest.height), ..rest }, part, each, &note);
-    log::draw(state, canvas, below(rest, pages + gap), part);
+    // Extra height goes to these parts in this order. `take` returns how many of the wanted units fit.
+    let mut spare = area.height.saturating_sub(min_height(part.len()));
+    let mut take = |wanted: u16, rows: u16| {
+        let units = wanted.min(spare / rows.max(1));
+        spare -= units * rows;
+        units
+    };
+    let mut lease_rows = take(1, min_lease_rows) * min_lease_rows;
+    let sentences = take(revisions::preferred_height(state, area.width).saturating_sub(MIN_REVISION_ROWS), 1);
+    let gap = take(1, 3);
+    lease_rows += take(u16::from(lease_rows > 0) * (LEASE_ROWS - MIN_LEASE_ROWS), 1);
+    let caption = take(1, 2);
+    let events = take(1, members);
+    let has_many_leases = leases::rows(state) > LEASE_ROWS;
+    let chart = if spare > MIN_CHART_ROWS && !(has_leases && has_many_leases) { spare } else { 0 };
+
+    let mut rest = area;
+    let mut next = |rows: u16| {
+        let part = top(rest, rows);
+        rest = below(rest, rows + gap);
+        part
+    };
+    revisions::draw(state, canvas, next(MIN_REVISION_ROWS + sentences));
+    let (log, pages) = (next(1 + members + caption), next(1 + members * (1 + events) + caption));
+    log::draw(state, canvas, log, part);
+    pages::draw(state, canvas, pages, part, events > 0, &note);
+    for (section, text) in [(log, LOG_CAPTION), (pages, PAGES_CAPTION)].into_iter().filter(|_| caption > 0) {
+        canvas.text(row(section, section.height.saturating_sub(1)), 1, text, canvas.theme.muted);
+    }
+    if let Some(member) = shown.selected().filter(|_| chart > 0) {
+        size_chart::draw(state, canvas, next(chart - gap), member, SizeThreshold::None);
+    }
+    if lease_rows > 0 {
+        leases::draw(state, canvas, rest);
+    }
 }
 
 fn height(members: usize) -> u16 {
@@ -71,6 +138,16 @@ fn member(state: &State, canvas: &mut ThemedBuffer<'_>, line: Rect, m: &MemberVi
         Role::Learner => canvas.text(room, names + 4, "learner", theme.muted),
         _ => 0,
     };
+}
+
+/// Returns the role of the member with this name, or its state if it is not healthy.
+fn role_or_state(state: &State, name: &str) -> &'static str {
+    match state.shown.view.members.iter().find(|m| m.name.raw() == name) {
+        Some(m) if m.state == MemberState::Refused => "stopped",
+        Some(m) if !m.state.is_healthy() => m.state.label(),
+        Some(m) if m.role == Role::Leader => "leader",
+        _ => "follower",
+    }
 }
 
 /// Returns why the values of a member are old, such as `hung, as of 08:00:03`.

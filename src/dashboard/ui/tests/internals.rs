@@ -129,28 +129,28 @@ fn key_r_shows_results_of_a_watch_and_a_read() {
     press(&mut s, "9");
     let said = |s: &mut State| {
         let shown = text(s, 120, 40);
-        let from = shown.find(" ▲ 1").unwrap();
+        let from = shown.find(" ▲ A watch").unwrap();
         shown[from..].lines().take(2).map(str::trim).collect::<Vec<_>>().join("; ")
     };
-    assert!(said(&mut s).starts_with("▲ 1,285,068: a watcher from there receives the events of 1 revision,"));
+    assert!(said(&mut s).starts_with("▲ A watch from 1,285,068 gets the last change, then"));
     press(&mut s, "j");
     insta::assert_snapshot!("internals_r_to_come", text(&mut s, 80, 24));
     assert!(said(&mut s).contains("waits until that revision is written"), "{}", said(&mut s));
     assert!(said(&mut s).contains("is a future revision"));
     press(&mut s, "k pgup pgup");
     insta::assert_snapshot!("internals_r_readable", text(&mut s, 80, 24));
-    assert!(said(&mut s).contains("returns the keys of that time"), "{}", said(&mut s));
+    assert!(said(&mut s).contains("returns the keys as they were then"), "{}", said(&mut s));
     press(&mut s, "pgup pgup pgup pgup pgup");
     assert!(
-        said(&mut s).starts_with("▲ 1,280,000: a watcher from there receives the events"),
+        said(&mut s).starts_with("▲ A watch from 1,280,000 gets the last 5,069 changes"),
         "{}",
         said(&mut s)
     );
     press(&mut s, "k");
     insta::assert_snapshot!("internals_r_gone", text(&mut s, 80, 24));
-    assert!(said(&mut s).contains("is cancelled: compact_revision 1,280,000"), "{}", said(&mut s));
+    assert!(said(&mut s).contains("is cancelled: its first changes are gone"), "{}", said(&mut s));
     press(&mut s, "g");
-    assert!(said(&mut s).starts_with("▲ 1: a watcher from there is cancelled"), "{}", said(&mut s));
+    assert!(said(&mut s).starts_with("▲ A watch from 1 is cancelled"), "{}", said(&mut s));
     // A selected revision stands still. At the current revision, the selection moves.
     let before = s.mark;
     let mut view = healthy(3);
@@ -159,7 +159,7 @@ fn key_r_shows_results_of_a_watch_and_a_read() {
     assert_eq!((s.mark, before), (Some(Revision(1)), Some(Revision(1))));
     press(&mut s, "G pgup");
     assert_eq!(s.mark, None, "a page back from the end stops at the head");
-    assert!(said(&mut s).starts_with("▲ 1,300,000:"), "{}", said(&mut s));
+    assert!(said(&mut s).starts_with("▲ A watch from 1,300,000 "), "{}", said(&mut s));
 }
 
 #[test]
@@ -180,7 +180,7 @@ fn watcher_of_the_lab_is_on_the_revision_line() {
 }
 
 #[test]
-fn idle_cluster_does_not_change_the_screen() {
+fn idle_cluster_changes_only_the_chart() {
     let quiet = |seconds| {
         let mut s = fed(3, seconds, |_, view| {
             for m in &mut view.members {
@@ -189,7 +189,10 @@ fn idle_cluster_does_not_change_the_screen() {
             view.revision = Some(Revision(1_285_023));
         });
         press(&mut s, "9");
-        text(&mut s, 120, 40).lines().skip(1).map(str::to_owned).collect::<Vec<_>>()
+        let (small, large) = (text(&mut s, 80, 24), text(&mut s, 120, 40));
+        let above = large.lines().skip(1).take_while(|line| !line.contains(" MIN "));
+        let below = large.lines().skip_while(|line| !line.contains("LEASES"));
+        small.lines().skip(1).chain(above).chain(below).map(str::to_owned).collect::<Vec<_>>()
     };
     let first = quiet(25);
     assert!(first.iter().any(|l| l.contains("no change above 6.6 MiB yet")), "{first:#?}");

@@ -13,6 +13,8 @@ use crate::model::coach::{CoachEvent, CoachView, ScenarioState};
 
 /// From this width on, the coach is a column.
 const WIDE: u16 = 110;
+/// A diagram and the members below it need this many rows.
+const DIAGRAM_ROWS: u16 = 12;
 
 /// Returns the area of the screen and the area of the coach.
 pub fn split(state: &State, canvas: &ThemedBuffer<'_>, body: Rect) -> (Rect, Option<Rect>) {
@@ -22,12 +24,10 @@ pub fn split(state: &State, canvas: &ThemedBuffer<'_>, body: Rect) -> (Rect, Opt
         let view = Rect { width: body.width - columns - 1, ..body };
         return (view, Some(Rect { x: view.right() + 1, width: columns, ..body }));
     }
-    let usual = match body.height {
-        ..12 => 3,
-        12..18 => 5,
-        18..30 => 6,
-        _ => 7,
-    };
+    // The Overview needs two tables of members and the row of alarms.
+    let screen_rows =
+        if coach.diagram.is_some() { DIAGRAM_ROWS } else { to_u16(2 * state.shown.view.members.len() + 3) };
+    let usual = if body.height < 12 { 3 } else { body.height.saturating_sub(screen_rows).clamp(5, 8) };
     // The heading, the keys and the essential texts must not be cut.
     let needed = 2 + essential_rows(coach, canvas, strip_columns(body));
     let rows = needed.max(usual).min(body.height * 3 / 5);
@@ -91,7 +91,7 @@ fn pieces(coach: &CoachView, theme: &Theme, glyphs: &Glyphs) -> Vec<(u8, String,
     }
     let runs = coach.state == ScenarioState::Running;
     if !coach.symptom.is_empty() && !is_over(coach) && coach.step <= 1 {
-        add(if runs { 5 } else { 4 }, coach.symptom.clone(), theme.text);
+        add(if runs { 6 } else { 4 }, coach.symptom.clone(), theme.text);
     }
     if runs {
         add(0, coach.task.clone(), theme.strong);
@@ -99,7 +99,7 @@ fn pieces(coach: &CoachView, theme: &Theme, glyphs: &Glyphs) -> Vec<(u8, String,
             add(1, format!("not solved yet: {missing}"), theme.warning);
         }
         if !coach.where_to_look.is_empty() {
-            add(6, format!("look at {}", coach.where_to_look), theme.muted);
+            add(7, format!("look at {}", coach.where_to_look), theme.muted);
         }
         for (i, hint) in coach.hints.iter().enumerate() {
             // The newest hint was just requested.
@@ -110,7 +110,7 @@ fn pieces(coach: &CoachView, theme: &Theme, glyphs: &Glyphs) -> Vec<(u8, String,
         }
     }
     for mistake in &coach.mistakes {
-        add(7, format!("{} {mistake}", glyphs.warning), theme.warning);
+        add(5, format!("{} {mistake}", glyphs.warning), theme.warning);
     }
     pieces
 }
@@ -120,7 +120,7 @@ fn keys(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, coach: &CoachV
     let number = |n: usize, noun: &str| format!("{n} {noun}{}", if n == 1 { "" } else { "s" });
     let hint = format!("{} left", number(coach.hints_left, "hint"));
     let (actions, all) = if is_over(coach) {
-        ("restart".to_owned(), "what etcd did")
+        ("repeat".to_owned(), "what etcd did")
     } else {
         (number(coach.choices.len(), "action"), "all")
     };
@@ -231,8 +231,8 @@ fn strip(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, coach: &Coach
     order.sort_by_key(|(_, (rank, ..))| *rank);
     let (mut chosen, mut used) = (Vec::new(), 0);
     for (i, (rank, text, _)) in order {
-        // Other texts are shortened to a row. The window of the coach shows them completely.
-        let rows = if *rank <= ESSENTIAL { room - used } else { 1 };
+        // Other texts are shortened to two rows. The window of the coach shows them completely.
+        let rows = if *rank <= ESSENTIAL { room - used } else { (room - used).min(2) };
         if used < room {
             let lines = wrap_to(text, columns, rows);
             used += lines.len();
@@ -246,7 +246,7 @@ fn strip(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, coach: &Coach
         canvas.text(
             Rect { width: at.width.saturating_sub(1), ..at },
             1,
-            &canvas.glyphs.fit_clauses(text, columns),
+            &canvas.glyphs.fit(text, columns),
             style,
         );
     }

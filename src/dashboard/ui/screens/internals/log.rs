@@ -102,7 +102,7 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, part: &[&M
         thousands(window.first.saturating_add(window.entries))
     );
     let legend = format!(
-        "{scale}: applied {} committed {} missing {}",
+        "{scale}   {} applied  {} committed  {} missing",
         glyphs.in_use, glyphs.reclaimable, glyphs.free
     );
     let short = Rect { width: lead + track, ..head_line };

@@ -124,6 +124,10 @@ fn sentences(
             last.map_or_else(String::new, |at| format!(" as of {}", state.format_time(at, "%H:%M:%S")));
         say(format!("no member responds: the values are{when}"), theme.warning);
     }
+    if let Some(watcher) = state.shown.coach.as_ref().and_then(|c| c.watcher.as_ref()) {
+        let style = if watcher.cancelled_at.is_some() { theme.warning } else { theme.text };
+        say(of_the_lab(watcher, line), style);
+    }
     let r = state.mark.unwrap_or(line.current_revision);
     let zone = line.zone(r);
     let style = if zone == RevisionZone::Compacted { theme.warning } else { theme.text };
@@ -133,39 +137,27 @@ fn sentences(
         (RevisionZone::Readable, None) => ", unless it was compacted",
         _ => "",
     };
-    say(format!("{mark} {}: a watcher from there {watcher}{unless}", format_revision(r)), style);
-    say(format!("a read at {mark} {read}{unless}"), style);
-    if let Some(watcher) = state.shown.coach.as_ref().and_then(|c| c.watcher.as_ref()) {
-        let style = if watcher.cancelled_at.is_some() { theme.warning } else { theme.text };
-        say(of_the_lab(watcher, line), style);
-    }
+    say(format!("{mark} A watch from {} {watcher}{unless}.", format_revision(r)), style);
+    say(format!("{mark} A read at {} {read}{unless}.", format_revision(r)), style);
     say(zones_in_words(state, line), theme.muted);
     said
 }
 
 /// Returns what the watcher of the lab does.
 fn of_the_lab(w: &WatcherView, line: RevisionRange) -> String {
-    let next = Revision(w.next_revision);
-    if let Some(compact) = w.cancelled_at {
-        let compact = format_revision(Revision(compact));
+    let next = format_revision(Revision(w.next_revision));
+    if w.cancelled_at.is_some() {
         return format!(
-            "W, the watcher, asked for {}: cancelled, compact_revision {compact}",
-            format_revision(next)
+            "W The consumer needed revision {next}, which is compacted. etcd cancelled its watch."
         );
     }
     if w.paused {
-        let would = line.describe_watch(next);
-        return format!("W, the watcher, is paused. It continues at {}: it {would}", format_revision(next));
+        return format!("W The consumer is paused. It will watch from {next}.");
     }
-    let behind = line.current_revision.0.saturating_add(1).saturating_sub(w.next_revision);
-    let behind = u64::try_from(behind).unwrap_or_default();
-    match behind {
-        0 => format!("W, the watcher, has all events; the next one is {}", format_revision(next)),
-        n => format!(
-            "W, the watcher, needs {} more revisions; the next one is {}",
-            thousands(n),
-            format_revision(next)
-        ),
+    let lag = line.current_revision.0.saturating_add(1).saturating_sub(w.next_revision);
+    match u64::try_from(lag).unwrap_or_default() {
+        0 => format!("W The consumer has all changes, and waits for revision {next}."),
+        n => format!("W The consumer is at revision {next}. It still needs {} more.", thousands(n)),
     }
 }
 
@@ -173,20 +165,18 @@ fn zones_in_words(state: &State, line: RevisionRange) -> String {
     let readable = thousands(line.readable());
     match line.compact_revision {
         None => format!(
-            "No /metrics: the compact revision is unknown, so some of the {readable} revisions may be compacted"
+            "No /metrics: the compact revision is unknown, so some of the {readable} revisions may be compacted."
         ),
         Some(_) if line.current_revision.0 <= 1 => {
-            "Nothing was written yet: the first change gets revision 2".into()
+            "Nothing was written yet: the first change gets revision 2.".into()
         }
         Some(_) if line.compacted_count() == 0 => {
-            format!("Nothing is compacted: all {readable} revisions can be read, and they use space")
+            format!("Nothing is compacted: all {readable} revisions can be read, and they use space.")
         }
         Some(compact) => {
-            let written = written(state, compact).map_or_else(String::new, |w| format!(" (written {w})"));
-            format!(
-                "{} revisions compacted{written}, except the newest version of each key; {readable} revisions readable",
-                thousands(line.compacted_count())
-            )
+            let written =
+                written(state, compact).map_or_else(String::new, |w| format!(" The oldest is {w}."));
+            format!("{readable} revisions can still be read.{written}")
         }
     }
 }
@@ -196,10 +186,10 @@ fn written(state: &State, r: Revision) -> Option<String> {
     let (old, exact) = state.shown.history.age_of(r)?;
     let old = if old < Duration::from_secs(60) { "a minute".to_owned() } else { age(old) };
     Some(match (exact, old.as_str()) {
-        (true, "a minute") => "within the last minute".to_owned(),
-        (true, old) => format!("{old} ago"),
+        (true, "a minute") => "less than 1 min old".to_owned(),
+        (true, old) => format!("{old} old"),
         // It was written before the first poll, so nothing more exact than a minute is known.
         (false, "a minute") => return None,
-        (false, old) => format!("at least {old} ago"),
+        (false, old) => format!("at least {old} old"),
     })
 }

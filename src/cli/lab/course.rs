@@ -1,0 +1,160 @@
+//! `etcdtop lab course`: leads through all scenarios. Each page fits into 80x24.
+
+use std::io::stdin;
+use std::ops::ControlFlow::{self, Break, Continue};
+use std::path::Path;
+
+use color_eyre::Result;
+use color_eyre::eyre::eyre;
+use itertools::Itertools;
+use tokio::sync::oneshot;
+
+use super::find_scenario;
+use super::scenario::ScenarioRunner;
+use crate::cli::exit::Exit;
+use crate::cli::output::{print, write_stdout};
+use crate::cli::runtime::wait_for_end;
+use crate::cli::screen::require_terminal;
+use crate::config::state_directory;
+use crate::dashboard::terminal::Signals;
+use crate::lab::LabError;
+use crate::lab::course::{CourseProgress, Lesson, PARTS, format_paragraphs, lessons};
+
+const COLUMNS: usize = 78;
+const PART_COLUMNS: usize = COLUMNS / PARTS.len();
+
+const KEYS: &str = "\
+The coach at the bottom or on the right shows your task. Capitals need shift.
+  A  actions on the cluster    1 to 9  screens    n  select the next member
+  C  all texts of the coach    i       a hint. Hints and time cost points.
+In a plan, up and down select a field. To run it, select Start and press enter.
+When the coach says SOLVED, press C to read what etcd did. Then esc, and q.";
+
+pub(super) async fn run(runner: &ScenarioRunner<'_>) -> Result<Exit> {
+    if runner.global.recording_file().is_some() {
+        return Err(usage_error!("--record needs one scenario, such as etcdtop lab tour --record FILE"));
+    }
+    let directory = state_directory().ok_or_else(|| eyre!("no directory for the progress: set HOME"))?;
+    let file = directory.join("course.json");
+    let mut last = 0;
+    loop {
+        let progress = CourseProgress::read(&file).map_err(|e| {
+            eyre!("{} cannot be read: {e}. Delete it to start the course again", file.display())
+        })?;
+        let next = progress.next_lesson(last);
+        print(&format_contents(&progress, next))?;
+        if require_terminal().is_err() {
+            return Ok(Exit::Done);
+        }
+        let (number, lesson) = match choose(next).await? {
+            Continue(chosen) => chosen,
+            Break(exit) => return Ok(exit),
+        };
+        match teach(runner, number, lesson, &file).await? {
+            Continue(true) => last = number,
+            // The same lesson is offered again.
+            Continue(false) => last = number - 1,
+            Break(exit) => return Ok(exit),
+        }
+    }
+}
+
+async fn choose(next: Option<usize>) -> Result<ControlFlow<Exit, (usize, &'static Lesson)>> {
+    let offer =
+        next.map_or_else(|| "Type".to_owned(), |number| format!("Press enter for lesson {number}, or type"));
+    loop {
+        let line = match ask(&format!("{offer} the number of a lesson, or q to quit:")).await? {
+            Continue(line) => line,
+            Break(exit) => return Ok(Break(exit)),
+        };
+        let wanted = if line.is_empty() { next } else { line.parse().ok() };
+        match lessons().find(|(number, lesson)| Some(*number) == wanted || lesson.scenario == line) {
+            Some(chosen) => return Ok(Continue(chosen)),
+            None => print(&format!("The lessons have the numbers 1 to {}.\n", lessons().count()))?,
+        }
+    }
+}
+
+/// Returns whether the scenario was solved.
+async fn teach(
+    runner: &ScenarioRunner<'_>,
+    number: usize,
+    lesson: &Lesson,
+    file: &Path,
+) -> Result<ControlFlow<Exit, bool>> {
+    let title = find_scenario(lesson.scenario)?.title;
+    // The page starts at the top, so that a class sees nothing else.
+    write_stdout("\x1b[H\x1b[2J")?;
+    print(&format!("Lesson {number}: {title}\n\n{}\n\n{KEYS}\n\n", format_paragraphs(lesson.introduction)))?;
+    if let Break(exit) = ask("Press enter to start:").await? {
+        return Ok(Break(exit));
+    }
+    let is_solved = match runner.play(lesson.scenario, Some(file)).await {
+        Ok((Exit::Done, is_solved)) => is_solved,
+        Ok((exit, _)) => return Ok(Break(exit)),
+        // One lesson needs a second etcd. The others still work.
+        Err(error) if error.is::<LabError>() => {
+            print(&format!("\nThis lesson cannot start: {error}\n"))?;
+            return Ok(ask("Press enter for the list of lessons:").await?.map_continue(|_| false));
+        }
+        Err(error) => return Err(error),
+    };
+    if is_solved {
+        write_stdout("\x1b[H\x1b[2J")?;
+        print(&format!(
+            "Lesson {number} is solved. A question:\n\n{}\n\n",
+            format_paragraphs(lesson.question)
+        ))?;
+        if let Break(exit) = ask("Press enter for the answer:").await? {
+            return Ok(Break(exit));
+        }
+        print(&format!("\n{}\n\n", format_paragraphs(lesson.answer)))?;
+        return Ok(ask("Press enter for the list of lessons:").await?.map_continue(|_| true));
+    }
+    Ok(Continue(false))
+}
+
+/// Reads one line. `q`, the end of the input and a signal end the course.
+async fn ask(prompt: &str) -> Result<ControlFlow<Exit, String>> {
+    let mut signals = Signals::listen()?;
+    print(&format!("{prompt} "))?;
+    let (sender, line) = oneshot::channel();
+    std::thread::spawn(move || sender.send(stdin().lines().next()));
+    let exit = tokio::select! {
+        line = line => match line {
+            Ok(Some(Ok(line))) if line.trim() == "q" => return Ok(Break(Exit::Done)),
+            Ok(Some(Ok(line))) => return Ok(Continue(line.trim().to_owned())),
+            _ => Exit::Done,
+        },
+        number = wait_for_end(&mut signals) => Exit::Signal(number),
+    };
+    print("\n")?;
+    Ok(Break(exit))
+}
+
+/// Each part is a column. A solved lesson has its score.
+fn format_contents(progress: &CourseProgress, next: Option<usize>) -> String {
+    let mut all = lessons();
+    let row = |(number, lesson): (usize, &Lesson)| {
+        let mark = if Some(number) == next { '>' } else { ' ' };
+        let score = progress.score(lesson).map_or_else(String::new, |score| score.to_string());
+        format!("{mark}{number:>2} {:<16}{score:>3}", lesson.scenario)
+    };
+    let mut columns = Vec::new();
+    for (number, part) in (1..).zip(&PARTS) {
+        let head = [format!("Part {number}, {} min", part.minutes()), part.title.to_uppercase()];
+        columns.push(head.into_iter().chain(all.by_ref().take(part.lessons.len()).map(row)).collect_vec());
+    }
+    let line = |y: usize| {
+        let cell =
+            |column: &Vec<String>| format!("{:PART_COLUMNS$}", column.get(y).map_or("", String::as_str));
+        columns.iter().map(cell).join("").trim_end().to_owned()
+    };
+    let rows = (0..columns.iter().map(Vec::len).max().unwrap_or_default()).map(line).join("\n");
+    let solved = lessons().filter(|(_, lesson)| progress.score(lesson).is_some()).count();
+    format!(
+        "\nA course on etcd, with real clusters on this machine\n\n{rows}\n\n\
+            You have solved {solved} of {} lessons. Your scores are kept for the next time.\n",
+        lessons().count()
+    )
+}

@@ -1,0 +1,70 @@
+//! Reads the leases from the leader while the Internals screen is open.
+
+use std::time::Duration;
+
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep};
+
+use crate::dashboard::state::message::LeaseResult;
+use crate::etcd::EtcdError;
+use crate::keys::{KeyReader, KeysError, MemberReader};
+use crate::model::MemberState;
+
+const MIN_INTERVAL: Duration = Duration::from_secs(1);
+/// The pause after a read is so many times as long as the read, because the leader sorts all leases for each one.
+const PAUSE_FACTOR: u32 = 20;
+/// This pause follows an error that will come again. etcd logs each refused call, and a huge list is expensive for it.
+const LONG_PAUSE: Duration = Duration::from_secs(300);
+
+/// Reads until the returned task is dropped.
+pub(crate) fn follow_leases(reader: KeyReader) -> (watch::Receiver<LeaseResult>, JoinSet<()>) {
+    let (results, changes) = watch::channel(Err(String::new()));
+    (changes, JoinSet::from_iter([read_leases(reader, results)]))
+}
+
+async fn read_leases(reader: KeyReader, results: watch::Sender<LeaseResult>) {
+    // The user may only pass through this screen.
+    let mut pause = Duration::from_millis(150);
+    let mut open = None;
+    loop {
+        sleep(std::mem::replace(&mut pause, MIN_INTERVAL)).await;
+        let view = reader.poll.view();
+        let Some(leader) = view.leader_view().filter(|m| m.state.is_responding()) else {
+            let reason = match view.leader_view() {
+                Some(m) if m.state == MemberState::OutOfReach => {
+                    format!("the leader {} is out of reach. Add its endpoint", m.label())
+                }
+                _ => "no leader responds. Only the leader knows the times".into(),
+            };
+            results.send_modify(|result| *result = Err(reason));
+            continue;
+        };
+        let list = async {
+            let member = match open.take().filter(|open: &MemberReader| Some(open.id) == leader.id) {
+                Some(member) => member,
+                None => reader.connect_to(leader).await?,
+            };
+            let started_at = Instant::now();
+            let list = member.connection.lease_list(member.timeout).await.map_err(|e| member.error(e));
+            pause = pause.max(started_at.elapsed().min(Duration::from_secs(1)) * PAUSE_FACTOR);
+            // After an error, the next read uses a new connection.
+            open = list.is_ok().then_some(member);
+            list
+        };
+        let result = list.await.map_err(|error| {
+            let reason = match error {
+                KeysError::Member(_, EtcdError::PermissionDenied) => {
+                    "permission denied. Use a user with the role root"
+                }
+                KeysError::Member(_, error) if error.is_too_large() => {
+                    "there are too many to list, more than 300,000"
+                }
+                _ => return error.to_string(),
+            };
+            pause = LONG_PAUSE;
+            reason.into()
+        });
+        results.send_modify(|old| *old = result);
+    }
+}

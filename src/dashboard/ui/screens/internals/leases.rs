@@ -1,0 +1,80 @@
+//! The leases that expire first, with their keys and a countdown.
+
+use std::time::Duration;
+
+use itertools::Itertools;
+use ratatui::layout::Rect;
+
+use crate::dashboard::state::State;
+use crate::dashboard::ui::canvas::{ThemedBuffer, row, to_u16};
+use crate::dashboard::ui::widgets::bar;
+use crate::model::leases::{LeaseList, LeaseView};
+use crate::model::units::{span, thousands};
+
+/// An older list says when it was read.
+const MAX_AGE: Duration = Duration::from_secs(3);
+const BAR_COLUMN: u16 = 19;
+const TIME_COLUMNS: u16 = 18;
+
+/// Returns the rows that the heading and all known leases need.
+pub fn rows(state: &State) -> u16 {
+    1 + to_u16(state.shown.leases.iter().flatten().map(|list| list.first.len()).sum())
+}
+
+pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
+    let (text, style) = match &state.shown.leases {
+        Some(Ok(list)) => return draw_list(state, canvas, area, list),
+        Some(Err(reason)) => (format!("unknown: {reason}"), canvas.theme.warning),
+        None if state.replay.is_some() || state.is_paused() => {
+            ("only read while the display is live".into(), canvas.theme.muted)
+        }
+        None => ("not read yet".into(), canvas.theme.muted),
+    };
+    let inner = canvas.section(area, "LEASES");
+    canvas.text(inner, 1, &text, style);
+}
+
+pub fn draw_list(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, list: &LeaseList) {
+    let (theme, glyphs) = (canvas.theme, canvas.glyphs);
+    let inner = canvas.section(area, "LEASES");
+    let shown = to_u16(list.first.len()).min(inner.height);
+    let mut note = match list.count {
+        0 => String::new(),
+        count if count > shown.into() => format!("{shown} of {}, the next to expire", thousands(count)),
+        _ => "time left, and the keys that expire with it".into(),
+    };
+    if state.shown.time_since(list.at) > MAX_AGE {
+        note += &format!("   as of {}", state.format_time(list.at, "%H:%M:%S"));
+    }
+    canvas.text(area, 10, &note, theme.muted);
+    if list.count == 0 {
+        canvas.text(inner, 1, "There is no lease, so no key expires by itself.", theme.muted);
+    }
+    let bar_width = area.width.saturating_sub(BAR_COLUMN + TIME_COLUMNS) / 3;
+    let time =
+        |seconds| if seconds < 120 { format!("{seconds} s") } else { span(Duration::from_secs(seconds)) };
+    for (y, lease) in (0..shown).zip(&list.first) {
+        let line = row(inner, y);
+        canvas.text(line, 1, &format!("{:016x}", lease.lease), theme.muted);
+        #[allow(clippy::cast_precision_loss)] // a share of a bar
+        let share = lease.remaining.map_or(0.0, |left| left as f64 / lease.ttl.max(1) as f64);
+        let cells = bar::cells(share.min(1.0), bar_width);
+        let mut parts = bar::segments(theme, glyphs, [cells, cells, bar_width]);
+        parts[0].1 = if share < 0.5 { theme.warning } else { theme.accent };
+        let x = canvas.styled(line, BAR_COLUMN, &parts);
+        let left = lease.remaining.map_or_else(|| glyphs.dash.to_owned(), time);
+        let text = format!("{left} of {}", time(lease.ttl));
+        let x = canvas.text(line, x, &format!(" {text:>0$}", usize::from(TIME_COLUMNS)), theme.text);
+        canvas.text(line, x + 2, &describe_keys(lease), theme.strong);
+    }
+}
+
+fn describe_keys(lease: &LeaseView) -> String {
+    let keys = lease.first_keys.iter().join(", ");
+    match lease.key_count {
+        None => "too many keys to list".into(),
+        Some(0) => "no key".into(),
+        Some(1) => keys,
+        Some(count) => format!("{} keys: {keys}", thousands(count)),
+    }
+}

@@ -1,0 +1,114 @@
+//! The diagrams of the lab and the leases on the Internals screen.
+
+use serde_json::{Value, json};
+
+use super::{press, state, text};
+use crate::dashboard::state::dashboard_state::SymbolSet;
+use crate::dashboard::state::{Message, State, update};
+use crate::model::coach::CoachView;
+use crate::recording::RecordingEntry;
+use crate::testing::{healthy, sample_coach_view, test_time};
+
+fn lease_list(count: u64) -> Value {
+    let lock = json!({"lease": 7, "ttl": 45, "remaining": 12, "key_count": 1, "first_keys": ["lab/lock"]});
+    let web =
+        json!({"lease": 8, "ttl": 90, "remaining": 88, "key_count": 2, "first_keys": ["web/1", "web/2"]});
+    json!({"at": test_time(), "count": count, "first": [lock, web]})
+}
+
+/// Returns each diagram by its name, as a recording stores it.
+fn diagrams() -> [(&'static str, Value); 6] {
+    let progress = |name, logged, applied: Option<u64>| {
+        json!({"name": name, "is_delayed": name == "m3", "was_running": true,
+            "logged_after": logged, "committed_after": applied, "applied_after": applied})
+    };
+    let members = [progress("m1", 10, Some(20)), progress("m2", 10, Some(20)), progress("m3", 1_200, None)];
+    let entry =
+        json!({"offset": 912, "term": 2, "index": 9, "key": "k", "value": "hi", "bytes": b"\x08\x02k\x1bhi"});
+    let (new, old) = (json!({"value": ["20", 3]}), json!({"value": ["10", 2]}));
+    let reads = [
+        json!({"name": "m1", "serializable": new, "linearizable": new, "watch": new}),
+        json!({"name": "m3", "serializable": old, "linearizable": "timed_out", "watch": old}),
+    ];
+    let put = |at, version, created, value| json!({"revision": at, "put": {"version": version, "create_revision": created, "value_size": 4, "value": value}});
+    let changes = [put(2, 1, 2, "red"), put(3, 2, 2, "green"), json!({"revision": 4}), put(5, 1, 5, "blue")];
+    let history = json!({"key": "color", "current_revision": 5, "compact_revision": 3, "changes": changes});
+    let log = |name, skipped: &[[u64; 2]]| json!({"name": name, "last_index": 9_000, "skipped": skipped});
+    let map = |stage, size: u64, in_use: u64, parts: [u8; 4]| json!({"stage": stage, "size": size << 20, "in_use": in_use << 20, "parts": parts});
+    let maps = [
+        map("start", 8, 8, [100; 4]),
+        map("deleted", 8, 8, [100; 4]),
+        map("compacted", 8, 3, [100, 0, 50, 0]),
+        map("defragmented", 3, 3, [100; 4]),
+    ];
+    [
+        (
+            "write",
+            json!({"leader": "m1", "answered_after": 20, "has_failed": false, "entry": entry, "members": members}),
+        ),
+        ("reads", json!(reads)),
+        ("history", json!({"history": history, "removed": 1})),
+        (
+            "leases",
+            json!({"list": lease_list(2), "is_renewed": false, "lock_remaining": 12, "refill": [30, 45]}),
+        ),
+        ("logs", json!([log("m1", &[]), log("m2", &[]), log("m3", &[[900, 8_000]])])),
+        ("pages", json!({"name": "m2", "maps": maps})),
+    ]
+}
+
+fn with_diagram(name: &str, diagram: &Value) -> State {
+    let mut s = state(&[healthy(3)]);
+    let diagram = Some(serde_json::from_value(json!({name: diagram})).unwrap());
+    let coach = CoachView { diagram, hints: Vec::new(), ..sample_coach_view() };
+    update(&mut s, Message::Recorded(RecordingEntry::Coach(Box::new(coach))));
+    s
+}
+
+#[test]
+fn diagrams_open_by_themselves_and_match_stored_screens() {
+    for (name, diagram) in diagrams() {
+        let mut s = with_diagram(name, &diagram);
+        insta::assert_snapshot!(format!("diagram_{name}_80x24"), text(&mut s, 80, 24));
+        s.display.style.symbols = SymbolSet::Ascii;
+        assert!(text(&mut s, 120, 40).is_ascii(), "{name}");
+    }
+}
+
+fn replace_values(value: &mut Value, number: i64) {
+    match value {
+        Value::Number(_) => *value = number.into(),
+        Value::String(text) if ["m1", "m2", "red", "hi", "lab/lock"].contains(&text.as_str()) => {
+            *text = "\x1b[2J".repeat(100);
+        }
+        Value::Array(values) => values.iter_mut().for_each(|value| replace_values(value, number)),
+        Value::Object(fields) => {
+            // The numbers of these two fields are bytes.
+            let others = fields.iter_mut().filter(|(name, _)| !["bytes", "parts"].contains(&name.as_str()));
+            others.for_each(|(_, value)| replace_values(value, number));
+        }
+        _ => {}
+    }
+}
+
+#[test]
+fn hostile_diagram_of_a_recording_is_drawn_at_each_size() {
+    for ((name, mut diagram), number) in itertools::iproduct!(diagrams(), [0, i64::MAX]) {
+        replace_values(&mut diagram, number);
+        let mut s = with_diagram(name, &diagram);
+        for (width, height) in [(1, 1), (40, 12), (60, 16), (80, 24), (120, 40), (500, 200)] {
+            assert!(!text(&mut s, width, height).contains('\x1b'), "{name}");
+        }
+    }
+}
+
+#[test]
+fn leases_are_visible_at_80x24_with_any_number_of_members() {
+    for members in [1, 3, 5, 9] {
+        let mut s = state(&[healthy(members)]);
+        press(&mut s, "9");
+        update(&mut s, Message::Leases(Ok(serde_json::from_value(lease_list(50_000)).unwrap())));
+        let shown = text(&mut s, 80, 24);
+        assert!(shown.contains("of 50,000") && shown.contains("12 s of 45 s  lab/lock"), "{shown}");
+    }
+}

@@ -1,0 +1,124 @@
+//! The course: all scenarios in an order that builds up, and the progress of a student.
+
+mod lessons;
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::io::{self, Write};
+use std::os::unix::fs::DirBuilderExt;
+use std::path::Path;
+
+use itertools::Itertools;
+
+use crate::model::text::wrap;
+
+pub use lessons::PARTS;
+
+#[derive(Debug)]
+pub struct CoursePart {
+    pub title: &'static str,
+    pub lessons: &'static [Lesson],
+}
+
+#[derive(Debug)]
+pub struct Lesson {
+    /// This is the name of a scenario.
+    pub scenario: &'static str,
+    /// A class of beginners needs this long, with the question.
+    pub minutes: u32,
+    /// It defines the terms that the scenario needs and no earlier lesson has defined.
+    pub introduction: &'static str,
+    /// The class answers it after the scenario.
+    pub question: &'static str,
+    pub answer: &'static str,
+}
+
+impl CoursePart {
+    pub fn minutes(&self) -> u32 {
+        self.lessons.iter().map(|lesson| lesson.minutes).sum()
+    }
+}
+
+/// Wraps a text of a lesson for a terminal of 80 columns. A line break in the text starts a new paragraph.
+pub fn format_paragraphs(text: &str) -> String {
+    text.lines().map(|paragraph| wrap(paragraph, 78_u16).join("\n")).join("\n\n")
+}
+
+/// Returns the lessons of all parts, each with its number. The first number is 1.
+pub fn lessons() -> impl Iterator<Item = (usize, &'static Lesson)> {
+    (1..).zip(PARTS.iter().flat_map(|part| part.lessons))
+}
+
+/// This has the best score of each solved scenario, by its name.
+#[derive(Debug, Default)]
+pub struct CourseProgress(BTreeMap<String, u32>);
+
+impl CourseProgress {
+    /// Without the file, nothing is solved.
+    ///
+    /// # Errors
+    /// Fails if the file cannot be read or is damaged.
+    pub fn read(file: &Path) -> io::Result<Self> {
+        match fs::read(file) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Self::default()),
+            bytes => Ok(Self(serde_json::from_slice(&bytes?)?)),
+        }
+    }
+
+    /// Reads the file again, because another terminal may have changed it, and replaces it in one step.
+    pub fn add(file: &Path, scenario: &str, score: u32) -> io::Result<()> {
+        let mut scores = Self::read(file)?.0;
+        let best = scores.entry(scenario.to_owned()).or_default();
+        *best = score.max(*best);
+        let directory = file.parent().ok_or(io::ErrorKind::InvalidInput)?;
+        fs::DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
+        let mut new = tempfile::NamedTempFile::new_in(directory)?;
+        new.write_all(&serde_json::to_vec(&scores)?)?;
+        new.as_file().sync_all()?;
+        new.persist(file)?;
+        Ok(())
+    }
+
+    pub fn score(&self, lesson: &Lesson) -> Option<u32> {
+        self.0.get(lesson.scenario).copied()
+    }
+
+    /// Returns the number of the first unsolved lesson after lesson `after`, or else before it.
+    pub fn next_lesson(&self, after: usize) -> Option<usize> {
+        let unsolved = lessons().filter(|(_, lesson)| self.score(lesson).is_none());
+        unsolved.map(|(number, _)| number).min_by_key(|number| (*number <= after, *number))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::lab::scenarios::TABLE;
+
+    #[test]
+    fn course_has_each_scenario_once_in_parts_of_about_an_hour() {
+        let in_course: Vec<_> = lessons().map(|(_, lesson)| lesson.scenario).collect();
+        assert_eq!(in_course, TABLE.iter().map(|scenario| scenario.name).collect::<Vec<_>>());
+        assert!(PARTS.iter().all(|part| (55..=65).contains(&part.minutes())));
+    }
+
+    #[test]
+    fn progress_keeps_the_best_score_and_skipped_lessons_come_last() {
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("new/course.json");
+        for (scenario, score) in [("write", 90), ("write", 70), ("restore", 0)] {
+            CourseProgress::add(&file, scenario, score).unwrap();
+        }
+        let progress = CourseProgress::read(&file).unwrap();
+        assert_eq!(progress.score(&PARTS[0].lessons[1]), Some(90));
+        assert_eq!([0, 1, 27].map(|after| progress.next_lesson(after)), [Some(1), Some(3), Some(1)]);
+    }
+
+    #[test]
+    fn damaged_progress_is_not_overwritten() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        fs::write(&file, "{\"tour\": 9").unwrap();
+        assert!(CourseProgress::add(file.path(), "write", 100).is_err());
+        assert_eq!(fs::read_to_string(&file).unwrap(), "{\"tour\": 9");
+    }
+}

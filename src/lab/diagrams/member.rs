@@ -1,0 +1,88 @@
+//! What the tasks of all diagrams need.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use tokio::sync::watch;
+use tokio::task::spawn_blocking;
+
+use crate::etcd::lab_client::LIMIT;
+use crate::etcd::{Connection, Dialer, EtcdError};
+use crate::host::data_dir::DataDir;
+use crate::lab::cluster::{LabCluster, LabMember};
+use crate::model::diagram::Diagram;
+use crate::model::{Endpoint, MemberStatus};
+use crate::snapshot::{WalContents, read_wal_contents};
+
+/// Most diagrams are read this often.
+pub(super) const INTERVAL: Duration = Duration::from_millis(500);
+
+#[derive(Clone, Debug)]
+pub(super) struct ObservedMember {
+    pub(super) name: String,
+    pub(super) endpoint: Endpoint,
+    pub(super) dialer: Dialer,
+    pub(super) db: PathBuf,
+    wal: PathBuf,
+}
+
+impl ObservedMember {
+    pub(super) fn new(cluster: &LabCluster, member: &LabMember) -> Self {
+        let data = DataDir { path: cluster.directory().join(&member.name) };
+        let (name, endpoint, dialer) = (member.name.clone(), member.client.clone(), cluster.dialer().clone());
+        Self { name, endpoint, dialer, db: data.database(), wal: data.wal() }
+    }
+
+    pub(super) async fn connect(&self) -> Result<Connection, EtcdError> {
+        Box::pin(self.dialer.connect(&self.endpoint)).await
+    }
+
+    pub(super) async fn status(&self) -> Option<(MemberStatus, Connection)> {
+        let connection = self.connect().await.ok()?;
+        Some((connection.status(LIMIT).await.ok()?, connection))
+    }
+
+    /// Returns `None` if the WAL cannot be read, which can happen while the member writes it.
+    pub(super) async fn read_wal(&self, key: Option<&'static str>) -> Option<WalContents> {
+        let wal = self.wal.clone();
+        spawn_blocking(move || read_wal_contents(&wal, key)).await.ok()?.ok()?
+    }
+}
+
+pub(super) async fn find_leader(members: &[ObservedMember]) -> Option<(&ObservedMember, Connection)> {
+    for member in members {
+        if let Some((status, connection)) = member.status().await
+            && status.leader == Some(status.member_id)
+        {
+            return Some((member, connection));
+        }
+    }
+    None
+}
+
+/// Receivers are woken only by a real change, because the recording of the lab stores each one.
+#[derive(Clone, Debug, Default)]
+pub(super) struct DiagramSender(watch::Sender<Option<Diagram>>);
+
+impl DiagramSender {
+    pub(super) fn subscribe(&self) -> watch::Receiver<Option<Diagram>> {
+        self.0.subscribe()
+    }
+
+    pub(super) fn current(&self) -> Option<Diagram> {
+        self.0.borrow().clone()
+    }
+
+    pub(super) fn set(&self, diagram: Diagram) {
+        self.0.send_if_modified(|current| current.replace(diagram) != *current);
+    }
+
+    /// Does nothing before the first [`Self::set`].
+    pub(super) fn change(&self, change: impl FnOnce(&mut Diagram)) {
+        self.0.send_if_modified(|current| {
+            let before = current.clone();
+            current.as_mut().map(change);
+            before != *current
+        });
+    }
+}

@@ -1,0 +1,150 @@
+//! The live diagrams of lab scenarios. The lab fills them from the responses and the files of real members, goals are checked
+//! with them, and the Internals screen draws them.
+
+use serde::{Deserialize, Serialize};
+
+use super::key_history::KeyHistory;
+use super::leases::LeaseList;
+use super::{Bytes, RaftIndex, Revision, Term, UntrustedText};
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Diagram {
+    Write(WriteDiagram),
+    Reads(Vec<MemberReads>),
+    History(HistoryDiagram),
+    Leases(LeaseDiagram),
+    Logs(Vec<MemberLog>),
+    Pages(PagesDiagram),
+}
+
+/// This follows one put through all members. Times are in milliseconds since the client sent it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WriteDiagram {
+    /// The client sent the put to the member with this name. It is `None` before the first put.
+    pub leader: Option<String>,
+    /// The client got OK after this time.
+    pub answered_after: Option<u64>,
+    /// The client got an error or no answer.
+    pub has_failed: bool,
+    /// This is `None` until a member has the put in its WAL.
+    pub entry: Option<WalPut>,
+    pub members: Vec<WriteProgress>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WriteProgress {
+    pub name: String,
+    /// The lab delays the traffic between this member and its peers.
+    pub is_delayed: bool,
+    /// The member responded right before the put.
+    pub was_running: bool,
+    pub logged_after: Option<u64>,
+    pub committed_after: Option<u64>,
+    pub applied_after: Option<u64>,
+}
+
+/// This is a put as a WAL file stores it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WalPut {
+    /// The record starts at this byte of its file.
+    pub offset: u64,
+    pub term: Term,
+    pub index: RaftIndex,
+    pub key: UntrustedText,
+    pub value: UntrustedText,
+    /// This is the encoded `raftpb.Entry`.
+    pub bytes: Vec<u8>,
+}
+
+/// These are the newest answers of one member for the same key.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MemberReads {
+    pub name: String,
+    pub serializable: ReadAnswer,
+    pub linearizable: ReadAnswer,
+    /// This is the last event while the watch is open.
+    pub watch: ReadAnswer,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ReadAnswer {
+    #[default]
+    Waiting,
+    /// The value was written at this revision.
+    Value(UntrustedText, Revision),
+    TimedOut,
+    Failed(UntrustedText),
+}
+
+impl ReadAnswer {
+    pub const fn revision(&self) -> Option<Revision> {
+        if let Self::Value(_, revision) = self { Some(*revision) } else { None }
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HistoryDiagram {
+    /// Its changes include those that the lab read before a compaction removed them.
+    pub history: KeyHistory,
+    /// A compaction has removed this many changes at the start of the list.
+    pub removed: usize,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LeaseDiagram {
+    pub list: LeaseList,
+    /// The holder of the lock sends keep-alives.
+    pub is_renewed: bool,
+    /// The lease of the lock has this many seconds left. It is `None` if the lock does not exist.
+    pub lock_remaining: Option<u64>,
+    /// The lease had these seconds left before and after a leader change, with no keep-alive between.
+    pub refill: Option<(u64, u64)>,
+}
+
+/// This says which entries a member has written to its WAL.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MemberLog {
+    pub name: String,
+    pub last_index: RaftIndex,
+    /// The member got a snapshot instead of the entries of each range. Both ends are included.
+    pub skipped: Vec<(RaftIndex, RaftIndex)>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PagesDiagram {
+    /// The maps show the db file of the member with this name.
+    pub name: String,
+    /// The first map is that of the start, and the last one is that of now.
+    pub maps: Vec<FileMap>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FileMap {
+    pub stage: FileStage,
+    pub size: Bytes,
+    pub in_use: Bytes,
+    /// The file is divided into equal parts. Each number is the percentage of the pages of its part that are in use.
+    pub parts: Vec<u8>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum FileStage {
+    Start,
+    Deleted,
+    Compacted,
+    Defragmented,
+}
+
+impl FileStage {
+    pub const fn describe(self) -> &'static str {
+        match self {
+            Self::Start => "At the start",
+            Self::Deleted => "After the delete",
+            Self::Compacted => "After the compaction",
+            Self::Defragmented => "After the defragmentation",
+        }
+    }
+}
