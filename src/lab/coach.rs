@@ -260,7 +260,9 @@ impl Coach {
     fn report_defrags(&mut self, view: &ClusterView) {
         while let Some(defrag) = self.history.defrags.get(self.reported_defrags).copied() {
             let name = view.name_of(defrag.member);
-            let probe = self.observation.write_probes.get(&name);
+            // Under an alarm, puts are refused at once.
+            let can_write = self.start.as_ref().is_some_and(|start| start.alarms.is_empty());
+            let probe = self.observation.write_probes.get(&name).filter(|_| can_write);
             let waited = probe.and_then(|probe| probe.longest(defrag.period.0, defrag.period.1));
             let can_wait = view.at.duration_since(defrag.period.1).as_secs() < 3;
             if probe.is_some() && waited.is_none() && can_wait {
@@ -380,7 +382,10 @@ impl Coach {
                 "Find the problem and fix it: all members are healthy, writes work, and no data is lost."
                     .into();
             view.where_to_look = "1 Overview; e explains".into();
-            view.missing = view.missing.map(|_| "the problem still exists".into());
+            // Without the alarm, no screen shows that a hash check is still needed.
+            if !self.history.disarmed_unchecked {
+                view.missing = view.missing.map(|_| "the problem still exists".into());
+            }
         }
         view
     }

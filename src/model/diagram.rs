@@ -39,6 +39,8 @@ pub struct WriteProgress {
     pub is_delayed: bool,
     /// The member responded right before the put.
     pub was_running: bool,
+    /// A new leader has put another entry at the same index.
+    pub is_overwritten: bool,
     pub logged_after: Option<u64>,
     pub committed_after: Option<u64>,
     pub applied_after: Option<u64>,

@@ -95,7 +95,7 @@ pub fn percent(share: f64) -> String {
 /// Formats milliseconds as seconds with one decimal, such as `1.4 s`.
 pub fn tenths_of_seconds(milliseconds: u64) -> String {
     let tenths = milliseconds.saturating_add(50) / 100;
-    format!("{}.{} s", tenths / 10, tenths % 10)
+    if tenths == 0 { "<0.1 s".into() } else { format!("{}.{} s", tenths / 10, tenths % 10) }
 }
 
 #[cfg(test)]

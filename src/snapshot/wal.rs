@@ -48,9 +48,10 @@ pub fn has_v2_entries_to_replay(directory: &Path) -> Result<bool, WalError> {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WalContents {
     pub last_index: RaftIndex,
+    pub last_term: Term,
     /// The member got a snapshot from the leader instead of the entries of each range. Both ends are included.
     pub skipped: Vec<(RaftIndex, RaftIndex)>,
-    /// This is the last put of the wanted key, outside transactions.
+    /// This is the last put of the wanted key, outside transactions. It is `None` if a new leader has overwritten its entry.
     pub last_put: Option<WalPut>,
 }
 
@@ -58,6 +59,7 @@ pub struct WalContents {
 pub fn read_wal_contents(directory: &Path, key: Option<&str>) -> Result<Option<WalContents>, WalError> {
     Ok(read_files(directory, key)?.map(|reader| WalContents {
         last_index: reader.position.last_index,
+        last_term: reader.position.term,
         skipped: reader.skipped,
         last_put: reader.last_put,
     }))
@@ -168,6 +170,7 @@ impl<'a> WalReader<'a> {
                     self.last_v2_entry = index;
                 }
                 (position.term, position.last_index) = (Term(term), RaftIndex(index));
+                self.last_put.take_if(|put| put.index.0 >= index);
                 if let Some(key) = self.wanted_key.filter(|_| kind == 0)
                     && let Some(value) = put_value(data, key)
                 {
@@ -232,10 +235,10 @@ mod tests {
     use super::*;
     use crate::model::protobuf::{bytes_field, varint_field};
 
-    /// Returns two files with two entries each. `tests/hosts/incidents.rs` reads the files of a real etcd.
-    fn files() -> [Vec<u8>; 2] {
+    /// Returns a function that encodes one record after another.
+    fn encoder() -> impl FnMut(u64, &[Vec<u8>]) -> Vec<u8> {
         let mut checksum = 0;
-        let mut frame = |kind: u64, data: &[Vec<u8>]| {
+        move |kind: u64, data: &[Vec<u8>]| {
             let data = data.concat();
             checksum = crc32c::crc32c_append(checksum, &data);
             let mut record =
@@ -244,7 +247,12 @@ mod tests {
             record.resize(record.len() + padding, 0);
             let flag = if padding == 0 { 0 } else { (0x80 | padding as u64) << 56 };
             [(length | flag).to_le_bytes().to_vec(), record].concat()
-        };
+        }
+    }
+
+    /// Returns two files with two entries each. `tests/hosts/incidents.rs` reads the files of a real etcd.
+    fn files() -> [Vec<u8>; 2] {
+        let mut frame = encoder();
         [1, 3].map(|first| {
             let entry = |index| [varint_field(2, 7), varint_field(3, index), bytes_field(4, [b'x'; 2_000])];
             [
@@ -293,6 +301,19 @@ mod tests {
             assert_eq!(read(&[first.clone(), last.clone()]), Ok((3, 3)));
             interrupt(&mut first);
             assert!(read(&[first, last]).is_err());
+        }
+    }
+
+    #[test]
+    fn put_is_gone_only_if_a_new_leader_has_overwritten_its_entry() {
+        for (next_index, is_kept) in [(6, true), (5, false), (4, false)] {
+            let (mut frame, directory) = (encoder(), tempfile::tempdir().unwrap());
+            let request = bytes_field(4, [bytes_field(1, "key"), bytes_field(2, "value")].concat());
+            let put = frame(ENTRY, &[varint_field(2, 2), varint_field(3, 5), bytes_field(4, request)]);
+            let next = frame(ENTRY, &[varint_field(2, 3), varint_field(3, next_index)]);
+            fs::write(directory.path().join("0.wal"), [put, next].concat()).unwrap();
+            let wal = read_wal_contents(directory.path(), Some("key")).unwrap().unwrap();
+            assert_eq!(wal.last_put.map(|put| put.value), is_kept.then(|| "value".into()));
         }
     }
 

@@ -94,7 +94,12 @@ async fn old_delete_is_found_and_the_output_says_that_changes_may_be_missing() {
     cluster.etcdctl(&["del", "color"]);
     stream::iter(0..4_000).map(put_other).buffered(64).count().await;
     assert_eq!(changes(&history(&cluster, "color")), "2 v1 red, 104 delete");
-    assert_fails(&get(&cluster, &["colour", "--history"]), 1, "may be missing");
+    cluster.etcdctl(&["compact", "104"]);
+    assert_fails(
+        &get(&cluster, &["color", "--history"]),
+        1,
+        "limits its reads. The changes up to revision 104",
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

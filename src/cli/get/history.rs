@@ -11,6 +11,7 @@ use crate::kubernetes::KeyDetails;
 use crate::model::key_history::{KeyChange, KeyHistory};
 use crate::model::stored_key::StoredKey;
 
+const COMPLETE: &str = "Nothing was compacted, so the history is complete.";
 const OLDER_CHANGES: &str = "For an older state, use etcdtop snapshot get FILE KEY.";
 
 pub(super) fn print(
@@ -27,14 +28,21 @@ pub(super) fn print(
         put.value.take_if(|_| !has_values);
     }
     if history.changes.is_empty() {
-        bail!("there is no key {}, and no change of it was found. {}", history.key, describe_limit(&history));
+        bail!(
+            "there is no key {}, and no change of it was found. {}",
+            history.key,
+            describe_limits(&history).join(" ")
+        );
     }
-    let head = ["REVISION", "CHANGE", "VERSION", "CREATED", "SIZE", "VALUE"];
+    let head = ["REVISION", "CHANGE", "VERSION", "CREATE REVISION", "SIZE", "VALUE"];
     let columns = head.len() - usize::from(!has_values);
     let rows = table(&head[..columns], history.changes.iter().map(row), &[0, 2, 3, 4]);
     let current = format_revision(history.current_revision);
     let hint = if has_values { "" } else { " To see short values, add --value." };
-    let text = format!("{rows}\nThe current revision is {current}.{hint}\n{}\n", describe_limit(&history));
+    let text = format!(
+        "{rows}\nThe current revision is {current}.{hint}\n{}\n",
+        describe_limits(&history).join("\n")
+    );
     print_result(format, &text, &history)?;
     Ok(Exit::Done)
 }
@@ -51,17 +59,18 @@ fn row(change: &KeyChange) -> [String; 6] {
     ]
 }
 
-/// Says where the history ends, and why.
-fn describe_limit(history: &KeyHistory) -> String {
-    match (history.incomplete_before, history.compact_revision) {
-        (Some(first), _) => format!(
-            "Changes before revision {} may be missing: etcdtop limits its reads.\n{OLDER_CHANGES}",
-            format_revision(first)
-        ),
-        (None, compact) if compact.0 > 0 => format!(
-            "A compaction has removed the changes before revision {}, except the value at that time.\n{OLDER_CHANGES}",
-            format_revision(compact)
-        ),
-        (None, _) => "Nothing was compacted, so the history is complete.".into(),
+/// Returns sentences that say where the history ends, and why.
+fn describe_limits(history: &KeyHistory) -> Vec<String> {
+    let mut sentences = Vec::new();
+    if let Some(first) = history.incomplete_before.map(format_revision) {
+        sentences.push(format!("Changes before revision {first} may be missing: etcdtop limits its reads."));
     }
+    if history.compact_revision.0 > 0 {
+        let compact = format_revision(history.compact_revision);
+        sentences.push(format!(
+            "The changes up to revision {compact} are compacted, except the value at that time."
+        ));
+    }
+    sentences.push(if sentences.is_empty() { COMPLETE } else { OLDER_CHANGES }.into());
+    sentences
 }

@@ -24,10 +24,10 @@ const COLUMNS: usize = 78;
 const PART_COLUMNS: usize = COLUMNS / PARTS.len();
 
 const KEYS: &str = "\
-The coach at the bottom or on the right shows your task. Capitals need shift.
+The coach at the bottom or on the right shows your task. A means shift+a.
   A  actions on the cluster    1 to 9  screens    n  select the next member
   C  all texts of the coach    i       a hint. Hints and time cost points.
-In a plan, up and down select a field. To run it, select Start and press enter.
+In a plan, up and down select a field. Fill it in, select Start, press enter.
 When the coach says SOLVED, press C to read what etcd did. Then esc, and q.";
 
 pub(super) async fn run(runner: &ScenarioRunner<'_>) -> Result<Exit> {

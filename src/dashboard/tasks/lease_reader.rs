@@ -35,6 +35,9 @@ async fn read_leases(reader: KeyReader, results: watch::Sender<LeaseResult>) {
                 Some(m) if m.state == MemberState::OutOfReach => {
                     format!("the leader {} is out of reach. Add its endpoint", m.label())
                 }
+                _ if view.members.iter().any(|m| m.state == MemberState::Auth) => {
+                    "the authentication failed. Check --user".into()
+                }
                 _ => "no leader responds. Only the leader knows the times".into(),
             };
             results.send_modify(|result| *result = Err(reason));

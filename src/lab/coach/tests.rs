@@ -212,6 +212,22 @@ fn election_does_not_count_as_downtime() {
 }
 
 #[test]
+fn member_misses_only_the_writes_during_its_downtime() {
+    for (written_at, is_missed) in [(1, true), (2, true), (4, false)] {
+        let mut history = ScenarioHistory::default();
+        for second in 0..6 {
+            let mut view = ClusterView::clone(&healthy_view(second));
+            view.revision = view.revision.map(|r| Revision(r.0 + i64::from(second >= written_at)));
+            if (1..3).contains(&second) {
+                view.members[2].state = MemberState::Refused;
+            }
+            history.add_view(&view);
+        }
+        assert_eq!(history.downtimes[0].has_missed_writes, is_missed, "{written_at}");
+    }
+}
+
+#[test]
 fn watcher_scenario_names_the_most_revisions_to_keep() {
     let mut coach = Coach::new(find("watcher").unwrap(), SlotAssignment::assign(3, 0), false);
     coach.faults_injected(at(0));

@@ -63,8 +63,14 @@ impl TracedPut {
             write.entry.get_or_insert(entry);
         });
         loop {
+            // The WAL is read again after the status, because the commit index can also belong to an entry of a new leader.
             if let Some((status, _)) = member.status().await.filter(|(status, _)| status.raft_index >= index)
+                && let Some(wal) = member.read_wal(Some(MESSAGE_KEY)).await
+                && wal.last_term >= status.raft_term
             {
+                if wal.last_put.is_none() {
+                    return self.change(|write, _| write.members[row].is_overwritten = true);
+                }
                 let is_applied = status.raft_applied_index >= index;
                 self.change(|write, now| {
                     write.members[row].committed_after.get_or_insert(now);

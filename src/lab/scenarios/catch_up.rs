@@ -7,6 +7,8 @@ use crate::model::units::thousands;
 const FEW: usize = 100;
 /// The leader keeps 5,000 entries before its last raft snapshot, which it takes every 1,000 entries here.
 const MANY: usize = 8_000;
+/// The members are read at different times, while a client writes.
+const MAX_LAG: u64 = 10;
 
 fn log_of_c<'a>(lab: &GoalContext<'a>) -> Result<&'a MemberLog, String> {
     let Some(Diagram::Logs(logs)) = lab.diagram else { return Err("the WAL was not read yet".into()) };
@@ -21,8 +23,9 @@ fn check_caught_up(lab: &GoalContext<'_>) -> GoalResult {
     let has_missed_writes = lab.finished_downtimes().any(|downtime| downtime.has_missed_writes);
     require(has_missed_writes, "{C} has not missed a write yet: stop it first")?;
     lab.check_healthy_for(Duration::from_secs(1))?;
-    lab.check_lag(0)?;
-    require(Some(log_of_c(lab)?.last_index) >= lab.now.leader_index(), "{C} has not caught up yet")
+    lab.check_lag(MAX_LAG)?;
+    let leader_index = lab.now.leader_index().ok_or("there is no leader")?;
+    require(log_of_c(lab)?.last_index.behind(leader_index) <= MAX_LAG, "{C} has not caught up yet")
 }
 
 fn check_snapshot_received(lab: &GoalContext<'_>) -> GoalResult {
@@ -31,7 +34,7 @@ fn check_snapshot_received(lab: &GoalContext<'_>) -> GoalResult {
         return Err("{C} got each entry from the log: it must miss more than 5,000".into());
     }
     lab.check_healthy_for(Duration::from_secs(1))?;
-    lab.check_lag(0)
+    lab.check_lag(MAX_LAG)
 }
 
 fn observed(lab: &GoalContext<'_>) -> Option<String> {
@@ -59,12 +62,14 @@ pub(super) static SCENARIO: Scenario = Scenario {
         flags: &["--snapshot-count=1000"],
         ..ScenarioCluster::DEFAULT
     },
-    faults: &[Seed, MakeLeader(A), ShowDiagram(DiagramKind::Logs)],
+    // A snapshot does not update the applied index of etcd. Until the next entry, a starting member then refuses its own first request
+    // as "too many requests", and serves no client. So a client writes all the time.
+    faults: &[Seed, MakeLeader(A), Write { size: Bytes(8), per_second: 1 }, ShowDiagram(DiagramKind::Logs)],
     check_symptom: |lab| check_healthy(lab).and_then(|()| log_of_c(lab).map(drop)),
     steps: &[
         ScenarioStep {
             task: "Stop {C}, write 100 times, and start it again (press A for each).",
-            where_to_look: "9 Internals: the line of {C} falls back, and grows again",
+            where_to_look: "9 Internals: the line of {C} is shorter while it is stopped",
             hints: &[
                 "Two of three members are a quorum, so writes still work.",
                 "A: stop {C}. A: write 100 times. A: start {C}.",
@@ -86,7 +91,7 @@ pub(super) static SCENARIO: Scenario = Scenario {
     debrief: &[
         (
             "The leader sends missing entries from its memory. It removes old entries there, and keeps at \
-                least the last 5,000. At 100 writes a second, these are 50 seconds.",
+                least the last 5,000. At 100 writes a second, this is enough for 50 seconds.",
             &[
                 "raft/raft.go:618 maybeSendAppend",
                 "etcd/server/etcdserver/server.go:2139 compactRaftLog",

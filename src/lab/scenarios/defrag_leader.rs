@@ -61,7 +61,7 @@ pub(super) static SCENARIO: Scenario = Scenario {
             goal: |lab| require(lab.is_leader(B), "{B} is not the leader yet"),
         },
         ScenarioStep {
-            task: "Move the leader away (L), then defragment {B} (d). Do its clients wait less?",
+            task: "Defragment {B} (d), and mark \"move the leader first\" with space. Do its clients still wait?",
             where_to_look: "the coach: how long clients waited",
             hints: &[
                 "Only its own clients depend on a follower.",
@@ -76,7 +76,8 @@ pub(super) static SCENARIO: Scenario = Scenario {
         (
             "A follower forwards a put to the leader. After replication, the member that received the put \
                 applies it and responds. A member that is being defragmented applies nothing, so its own \
-                clients wait, whether it is the leader or not. Raft runs separately, so a leader still \
+                clients wait, whether it is the leader or not. The time differs from run to run. \
+                Raft runs separately, so a leader still \
                 replicates the writes of other members.",
             &[
                 "raft/raft.go:1720 MsgProp",

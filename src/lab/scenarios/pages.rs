@@ -52,7 +52,7 @@ pub(super) static SCENARIO: Scenario = Scenario {
             },
         },
         ScenarioStep {
-            task: "The file has holes and is not smaller. Press n to select {B}, and d to defragment it.",
+            task: "The file has holes and is not smaller. Defragment {B}: press d while it is selected (n selects).",
             where_to_look: "9 Internals: the length of the map",
             hints: &[
                 "A defragmentation changes the file of one member only.",

@@ -73,10 +73,10 @@ pub(super) static SCENARIO: Scenario = Scenario {
             goal: check_follower_caught_up,
         },
         ScenarioStep {
-            task: "Compact (press c). Old revisions cannot be read after that. No key is lost.",
+            task: "Compact (press c). Old revisions cannot be read after that. In the lab you need no snapshot first.",
             where_to_look: "9 Internals: the compact revision on the revision line",
             hints: &[
-                "c opens the plan of a compaction. In the lab you need no snapshot first.",
+                "c opens the plan of a compaction. No key is lost.",
                 "Press c, and type lab. Then press tab, and enter.",
             ],
             goal: |lab| {

@@ -6,6 +6,9 @@ use crate::model::units::tenths_of_seconds;
 
 fn write<'a>(lab: &GoalContext<'a>) -> Result<&'a WriteDiagram, String> {
     match lab.diagram {
+        Some(Diagram::Write(write)) if write.has_failed => {
+            Err("the put failed: start a quorum, and put again".into())
+        }
         Some(Diagram::Write(write)) if write.leader.is_some() => Ok(write),
         _ => Err("no key was put yet".into()),
     }
@@ -20,7 +23,7 @@ fn check_applied(lab: &GoalContext<'_>) -> GoalResult {
     if let Some(member) = write.members.iter().find(|m| m.applied_after.is_none()) {
         return Err(format!("{} has not applied the put yet", member.name));
     }
-    require(write.answered_after.is_some(), "the client has no answer: put again")
+    require(write.answered_after.is_some(), "the client has no answer yet")
 }
 
 fn check_all_members_used(lab: &GoalContext<'_>) -> GoalResult {
@@ -97,7 +100,7 @@ pub(super) static SCENARIO: Scenario = Scenario {
     observed,
     debrief: &[
         (
-            "The member proposes the put as an entry of the Raft log. Each member writes the entry to its \
+            "The leader proposes the put as an entry of the Raft log. Each member writes the entry to its \
                 WAL. The entry has a term, an index and the request. It has no revision: the key gets that \
                 when a member applies the entry.",
             &[

@@ -287,7 +287,7 @@ fn buttons(state: &State, dialog: &PlanDialog, canvas: &mut ThemedBuffer<'_>, li
         }
         None if dialog.focus == PlanField::Name => ("to start: tab, then enter".to_owned(), theme.accent),
         None if selected[1] && dialog.is_after_enter() => {
-            ("to start: wait 1 s, then enter again".to_owned(), theme.accent)
+            ("to start: enter again, after a pause".to_owned(), theme.accent)
         }
         None if selected[1] => ("not started yet: enter starts it".to_owned(), theme.accent),
         None if selected[0] => ("to start: right arrow, then enter".to_owned(), theme.accent),

@@ -19,7 +19,7 @@ fn lease_list(count: u64) -> Value {
 /// Returns each diagram by its name, as a recording stores it.
 fn diagrams() -> [(&'static str, Value); 6] {
     let progress = |name, logged, applied: Option<u64>| {
-        json!({"name": name, "is_delayed": name == "m3", "was_running": true,
+        json!({"name": name, "is_delayed": name == "m3", "was_running": true, "is_overwritten": false,
             "logged_after": logged, "committed_after": applied, "applied_after": applied})
     };
     let members = [progress("m1", 10, Some(20)), progress("m2", 10, Some(20)), progress("m3", 1_200, None)];

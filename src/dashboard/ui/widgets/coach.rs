@@ -24,9 +24,10 @@ pub fn split(state: &State, canvas: &ThemedBuffer<'_>, body: Rect) -> (Rect, Opt
         let view = Rect { width: body.width - columns - 1, ..body };
         return (view, Some(Rect { x: view.right() + 1, width: columns, ..body }));
     }
-    // The Overview needs two tables of members and the row of alarms.
-    let screen_rows =
-        if coach.diagram.is_some() { DIAGRAM_ROWS } else { to_u16(2 * state.shown.view.members.len() + 3) };
+    // The Overview needs two tables of members, the row of alarms, and some steps of an operation.
+    let step_rows = if state.shown.operations.on_screen(state.screen).is_some() { 3 } else { 0 };
+    let overview_rows = to_u16(2 * state.shown.view.members.len() + 3 + step_rows);
+    let screen_rows = if coach.diagram.is_some() { DIAGRAM_ROWS } else { overview_rows };
     let usual = if body.height < 12 { 3 } else { body.height.saturating_sub(screen_rows).clamp(5, 8) };
     // The heading, the keys and the essential texts must not be cut.
     let needed = 2 + essential_rows(coach, canvas, strip_columns(body));

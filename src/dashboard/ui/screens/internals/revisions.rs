@@ -173,6 +173,7 @@ fn zones_in_words(state: &State, line: RevisionRange) -> String {
         Some(_) if line.compacted_count() == 0 => {
             format!("Nothing is compacted: all {readable} revisions can be read, and they use space.")
         }
+        Some(_) if line.readable() == 1 => "Only the current revision can be read.".into(),
         Some(compact) => {
             let written =
                 written(state, compact).map_or_else(String::new, |w| format!(" The oldest is {w}."));

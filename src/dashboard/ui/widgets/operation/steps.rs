@@ -71,6 +71,10 @@ const COLUMNS: &[Column<StepRow>] = &[MEMBER, ROLE, STEP, BEFORE, AFTER, BAR, SI
 const OVERVIEW_COLUMNS: &[Column<StepRow>] = &[MEMBER, STEP, BEFORE, AFTER, SILENCE, OTHERS];
 
 pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, progress: &OperationProgress) {
+    // A heading needs at least one step below it.
+    if area.height < 2 {
+        return;
+    }
     let steps = &progress.steps;
     let is_rolling = steps.iter().all(|s| s.action.defragmented_member().is_some());
     let largest = steps.iter().filter_map(|s| s.before.max(s.after)).max().unwrap_or_default();

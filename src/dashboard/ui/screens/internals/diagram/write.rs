@@ -42,11 +42,17 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, write: &Wr
     }
     let members = to_u16(write.members.len()).min(inner.height);
     let rest = below(inner, members);
-    let saved = write.members.iter().filter(|m| m.logged_after.is_some()).count();
+    let saved = write.members.iter().filter(|m| m.logged_after.is_some() && !m.is_overwritten).count();
     let (all, majority) = (write.members.len(), write.members.len() / 2 + 1);
     let wals = format!("{saved} of {all} members have the entry in their WAL. The quorum is {majority}.");
     let (client, style) = match (&write.leader, write.answered_after) {
         (None, _) => ("The client has not sent a put yet.".to_owned(), theme.muted),
+        _ if write.members.iter().any(|m| m.is_overwritten) => {
+            ("No quorum had the entry, and a new leader has overwritten it.".to_owned(), theme.critical)
+        }
+        (_, None) if write.has_failed && write.members.iter().any(|m| m.committed_after.is_some()) => {
+            ("The client got no OK, but the entry was committed later.".to_owned(), theme.warning)
+        }
         (_, None) if write.has_failed => {
             ("The client got no OK. The entry may still be committed later.".to_owned(), theme.critical)
         }
