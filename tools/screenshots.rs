@@ -83,7 +83,7 @@ fn lab(directory: &Path) -> Result<()> {
         s.wait("step 2 of", 60).map(|()| s)
     };
     let s = start(80, 24, "write")?;
-    pause(6);
+    pause(12);
     s.save_screenshot(directory, "write")?;
     s.quit()?;
     let mut s = start(120, 40, "pages")?;
@@ -98,7 +98,7 @@ fn lab(directory: &Path) -> Result<()> {
     s.wait("f1 checks", 5)?;
     s.confirm("lab")?;
     s.wait("SOLVED", 60)?;
-    pause(6);
+    pause(12);
     s.show("9")?;
     s.save_screenshot(directory, "pages")?;
     s.quit()?;
