@@ -270,11 +270,11 @@ impl Coach {
             }
             let role = if defrag.was_leader { " as the leader" } else { "" };
             let waited = waited.map_or_else(String::new, |waited| match waited.as_millis() {
-                0 => "; no put through it had to wait".into(),
-                ms => format!("; puts through it waited up to {ms} ms"),
+                0 => "; no put had to wait".into(),
+                ms => format!("; its puts waited up to {ms} ms"),
             });
             let (before, after) = (defrag.before, defrag.after);
-            let line = format!("{name} defragmented{role}, {before} -> {after}{waited}");
+            let line = format!("{name} defragmented{role}{waited}; {before} -> {after}");
             self.observed.extend((!waited.is_empty()).then(|| line.clone()));
             self.add_change(view.at, line);
             self.reported_defrags += 1;

@@ -50,7 +50,7 @@ pub(super) static SCENARIO: Scenario = Scenario {
             goal: check_learner_runs,
         },
         ScenarioStep {
-            task: "Make {New} a voter.",
+            task: "Wait: the plan makes {New} a voter. Without a plan, promote it (A).",
             where_to_look: "1 Overview: tolerates 0 failures, then 1",
             hints: &[
                 "etcd refuses this while the lag of the learner is too large.",

@@ -3,7 +3,10 @@
 use super::prelude::*;
 
 fn check_recovered(lab: &GoalContext<'_>) -> GoalResult {
-    require(lab.state(C).is_some_and(MemberState::is_responding), "{C} does not run")?;
+    if !lab.state(C).is_some_and(MemberState::is_responding) {
+        require(lab.has_done(|action| *action == RecoverQuorum(C)), "{C} is not a new cluster yet")?;
+        return Err("{C} does not run yet".into());
+    }
     require(lab.now.voter_count() == 1, "the member list still has the lost members")?;
     lab.check_healthy_for(STABLE_TIME)?;
     require(lab.now.revision >= lab.start.revision, "the new cluster has an older revision")
@@ -40,9 +43,9 @@ pub(super) static SCENARIO: Scenario = Scenario {
             },
         },
         ScenarioStep {
-            task: "The others will never return. So stop {C}, make it a new cluster, and start it (press A \
+            task: "The others will never return, so ignore \"do not restart\". Stop {C}, make it a new cluster, and start it (press A \
                 for each).",
-            where_to_look: "1 Overview: the members. Ignore warnings about the old addresses",
+            where_to_look: "1 Overview: the members. Warnings about old addresses are normal here",
             hints: &[
                 "Removing the lost members needs a quorum. So the member list must be replaced in the files \
                     of {C}, while it is stopped.",

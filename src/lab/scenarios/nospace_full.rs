@@ -4,7 +4,7 @@ use super::prelude::*;
 
 fn check_space_reclaimed(lab: &GoalContext<'_>) -> GoalResult {
     let is_waiting = lab.has_done(|action| *action == DeleteReports) && !lab.now.alarms.is_empty();
-    require(!is_waiting, "kept revisions still hold the reports: press R, and keep 0 revisions")?;
+    require(!is_waiting, "old revisions hold the reports: press R, and change \"Keep the last\" to 0")?;
     check_free_space(lab)
 }
 

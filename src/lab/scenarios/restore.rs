@@ -3,6 +3,14 @@
 use super::prelude::*;
 
 fn check_restored(lab: &GoalContext<'_>) -> GoalResult {
+    if lab.now.outage() == Some(Outage::Unreachable) {
+        let empty =
+            (0..SCENARIO.cluster.members).find(|index| !lab.has_done(|action| *action == Restore(*index)));
+        return Err(empty.map_or_else(
+            || "all are restored, and none runs yet".into(),
+            |index| format!("m{} is not restored yet", index + 1),
+        ));
+    }
     lab.check_healthy_for(STABLE_TIME)?;
     let saved = lab.history.snapshot_at_loss.map(|snapshot| snapshot.revision);
     let (now, saved) = lab.now.revision.zip(saved).ok_or("the revision is unknown")?;

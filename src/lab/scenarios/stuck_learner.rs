@@ -19,7 +19,7 @@ pub(super) static SCENARIO: Scenario = Scenario {
     check_symptom: |lab| require(has_stuck_learner(lab), "the learner is not in the member list yet"),
     steps: &[
         ScenarioStep {
-            task: "Why can {New} not join at 127.0.0.1? Select the wrong member (n), and remove it (E).",
+            task: "Why can {New} not join at 127.0.0.1? Select the learner (n), and remove it (E).",
             where_to_look: "2 Member: the peer URL of the learner",
             hints: &[
                 "A new member must have exactly the peer URL that is in the member list.",
