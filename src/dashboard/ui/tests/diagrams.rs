@@ -112,3 +112,15 @@ fn leases_are_visible_at_80x24_with_any_number_of_members() {
         assert!(shown.contains("of 50,000") && shown.contains("12 s of 45 s  lab/lock"), "{shown}");
     }
 }
+
+#[test]
+fn keys_of_short_and_long_leases_start_in_one_column() {
+    let (mut s, mut list) = (state(&[healthy(3)]), lease_list(2));
+    (list["first"][1]["ttl"], list["first"][1]["remaining"]) = (3_660.into(), 785.into());
+    press(&mut s, "9");
+    update(&mut s, Message::Leases(Ok(serde_json::from_value(list).unwrap())));
+    let shown = text(&mut s, 120, 40);
+    let column =
+        |keys| shown.lines().find_map(|line| Some(line.split_once(keys)?.0.chars().count())).unwrap();
+    assert!(shown.contains("13:05 of 1:01:00") && column("lab/lock") == column("2 keys"), "{shown}");
+}

@@ -8,13 +8,13 @@ use ratatui::layout::Rect;
 use crate::dashboard::state::State;
 use crate::dashboard::ui::canvas::{ThemedBuffer, row, to_u16};
 use crate::dashboard::ui::widgets::bar;
+use crate::dashboard::ui::widgets::replay::format_position;
 use crate::model::leases::{LeaseList, LeaseView};
-use crate::model::units::{span, thousands};
+use crate::model::units::thousands;
 
 /// An older list says when it was read.
 const MAX_AGE: Duration = Duration::from_secs(3);
 const BAR_COLUMN: u16 = 19;
-const TIME_COLUMNS: u16 = 18;
 
 /// Returns the rows that the heading and all known leases need.
 pub fn rows(state: &State) -> u16 {
@@ -50,9 +50,9 @@ pub fn draw_list(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, list:
     if list.count == 0 {
         canvas.text(inner, 1, "There is no lease, so no key expires by itself.", theme.muted);
     }
-    let bar_width = area.width.saturating_sub(BAR_COLUMN + TIME_COLUMNS) / 3;
-    let time =
-        |seconds| if seconds < 120 { format!("{seconds} s") } else { span(Duration::from_secs(seconds)) };
+    // The time left is at most a little longer than the TTL, so the columns stay in place.
+    let time_columns = list.first.iter().map(|lease| format_time(lease.ttl).len()).max().unwrap_or_default();
+    let bar_width = area.width.saturating_sub(BAR_COLUMN) / 4;
     for (y, lease) in (0..shown).zip(&list.first) {
         let line = row(inner, y);
         canvas.text(line, 1, &format!("{:016x}", lease.lease), theme.muted);
@@ -62,11 +62,16 @@ pub fn draw_list(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, list:
         let mut parts = bar::segments(theme, glyphs, [cells, cells, bar_width]);
         parts[0].1 = if share < 0.5 { theme.warning } else { theme.accent };
         let x = canvas.styled(line, BAR_COLUMN, &parts);
-        let left = lease.remaining.map_or_else(|| glyphs.dash.to_owned(), time);
-        let text = format!("{left} of {}", time(lease.ttl));
-        let x = canvas.text(line, x, &format!(" {text:>0$}", usize::from(TIME_COLUMNS)), theme.text);
+        let left = lease.remaining.map_or_else(|| glyphs.dash.to_owned(), format_time);
+        let text = format!("{left:>0$} of {1:>time_columns$}", time_columns + 2, format_time(lease.ttl));
+        let x = canvas.text(line, x, &text, theme.text);
         canvas.text(line, x + 2, &describe_keys(lease), theme.strong);
     }
+}
+
+/// Returns a text such as `45 s`, `13:05` or `1:00:00`.
+fn format_time(seconds: u64) -> String {
+    if seconds < 100 { format!("{seconds} s") } else { format_position(Duration::from_secs(seconds)) }
 }
 
 fn describe_keys(lease: &LeaseView) -> String {
