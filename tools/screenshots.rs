@@ -196,7 +196,7 @@ fn hung_member(directory: &Path) -> Result<()> {
     s.wait("3 of 3 members healthy", 20)?;
     pause(2);
     s.save_animation(directory, "hung-animated", from)?;
-    pause(20);
+    pause(24);
     s.keys(",,,")?;
     s.wait("back to now", 10)?;
     pause(1);
