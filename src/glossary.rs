@@ -123,8 +123,8 @@ pub static GLOSSARY: &[GlossaryEntry] = &[
         term: "db size, in use, reclaimable",
         meaning: "db size is what the file has allocated. A compaction removes old revisions and frees pages inside \
             the file: the size in use falls, and the file keeps its size. Only a defragmentation makes the file \
-            smaller. Reclaimable is the space that it would free. The bars are scaled to the largest db. If a db \
-            uses more than half of its quota, they are scaled to the quota, which gets a mark.",
+            smaller. Reclaimable is the space that it would free. The size above the bars is their scale: the \
+            quota, halved up to five times while the largest db since the start of etcdtop fits.",
         source: "Status.dbSize, Status.dbSizeInUse",
         threshold: "warning when less than half is in use and the size in use is above 100 MiB (etcd's alerts)",
         etcdctl: STATUS,

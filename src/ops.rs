@@ -25,6 +25,7 @@ pub(crate) mod dispatch;
 pub(crate) mod engine;
 pub(crate) mod engine_api;
 pub(crate) mod event;
+pub(crate) mod evidence;
 pub(crate) mod guard;
 pub mod hazards;
 pub mod journal;
@@ -52,9 +53,8 @@ pub use event::{EngineTimeouts, OperationEvent, Progress, StopMode, StopRequest}
 pub use guard::{AccessMode, ConfirmError, ConfirmedPlan, confirm};
 pub use outcome::StopReason;
 pub use plan::{Plan, PlanRequest};
-pub use recovery::plan::sufficient_keep;
+pub(crate) use plan_builder::confirmation_name;
 pub use snapshot::list::{
-    SnapshotLister, last_good_snapshot, last_snapshot, last_snapshots_elsewhere, name_in_metadata,
-    newest_good_snapshot,
+    SnapshotLister, last_good_snapshot, last_snapshots_elsewhere, name_in_metadata, newest_good_snapshot,
 };
 pub use snapshot::plan::is_generated_name;

@@ -62,7 +62,7 @@ pub fn incident(file: &str) -> Result<()> {
         pause(8);
     }
     s.keys("R")?;
-    s.wait("f1 checks", 10)?;
+    s.wait("f1 details", 10)?;
     pause(3);
     s.confirm("lab")?;
     s.wait("SOLVED", 90)?;
@@ -88,14 +88,14 @@ fn lab(directory: &Path) -> Result<()> {
     s.quit()?;
     let mut s = start(120, 40, "pages")?;
     s.keys("c")?;
-    s.wait("f1 checks", 5)?;
-    // These keys change the number of revisions to keep from 100 to 0.
-    ["\x1b[A", "\x1b[A", "\x7f\x7f\x7f", "0", "\r"].into_iter().try_for_each(|keys| s.keys(keys))?;
+    s.wait("f1 details", 5)?;
+    // These keys change the number of revisions to keep to 0.
+    ["\x1b[A", "\x1b[A", "0", "\x1b[B"].into_iter().try_for_each(|keys| s.keys(keys))?;
     s.confirm("lab")?;
     s.wait("step 3 of", 60)?;
     pause(3);
     s.keys("D")?;
-    s.wait("f1 checks", 5)?;
+    s.wait("f1 details", 5)?;
     s.confirm("lab")?;
     s.wait("SOLVED", 60)?;
     pause(12);
@@ -232,13 +232,13 @@ fn rolling_defragmentation(directory: &Path) -> Result<()> {
     pause(10);
     let name = s.text().split_whitespace().nth(1).ok_or_eyre("the screen has no name")?.to_owned();
     s.keys("D")?;
-    s.wait("f1 checks", 10)?;
+    s.wait("f1 details", 10)?;
     s.save_screenshot(directory, "plan")?;
     s.keys(&name)?;
     pause(1);
     let from = Instant::now();
     pause(2);
-    s.keys("\t\r")?;
+    s.keys("\r")?;
     s.wait("esc close", 120)?;
     pause(1);
     s.save_animation(directory, "defragmentation-animated", from)?;
@@ -255,15 +255,14 @@ fn cluster(directory: &Path) -> Result<()> {
     s.wait("HEALTHY", 60)?;
     pause(HISTORY_SECONDS - 40);
     s.keys("s")?;
-    s.wait("f1 checks", 5)?;
-    s.keys("\x1b[Z\r")?;
+    s.wait("f1 details", 5)?;
+    s.keys("\r")?;
     s.wait("esc close", 60)?;
     s.keys("\x1b")?;
     pause(10);
     s.keys("d")?;
-    s.wait("f1 checks", 5)?;
-    // The leader needs its name, and a follower does not.
-    if s.text().contains("to confirm") { s.confirm("m1") } else { s.keys("\x1b[Z\r") }?;
+    s.wait("f1 details", 5)?;
+    s.confirm("m1")?;
     s.wait("esc close", 60)?;
     s.keys("\x1b")?;
     pause(25);

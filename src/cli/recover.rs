@@ -17,7 +17,6 @@ use super::snapshot::missing_directory;
 use crate::config::{Settings, parse_positive_duration, snapshot_dir};
 use crate::ops::plan::PlanRequest;
 use crate::ops::run_options::{Permille, RunOptions};
-use crate::ops::sufficient_keep;
 
 #[derive(Debug, Subcommand)]
 pub enum RecoverCommand {
@@ -29,9 +28,9 @@ pub enum RecoverCommand {
 
 #[derive(Args, Debug)]
 pub struct RecoverArgs {
-    /// Number of revisions that the compaction keeps [default: 1000, or fewer if so many would fill the quota]
-    #[arg(long, value_name = "N")]
-    keep: Option<u64>,
+    /// Number of revisions that the compaction keeps. Any of them can hold deleted or overwritten values
+    #[arg(long, value_name = "N", default_value_t = 0)]
+    keep: u64,
     /// Do not save a snapshot first
     #[arg(long)]
     no_snapshot: bool,
@@ -58,12 +57,7 @@ pub(super) fn run(global: &GlobalArgs, command: &RecoverCommand) -> Result<Exit>
     };
     let command = PlanCommand { name: "recover nospace", args: &args.change, options };
     let directory = if args.no_snapshot { None } else { Some(snapshot_directory(&settings)?) };
-    headless::run(&settings, &command, |view| {
-        Ok(PlanRequest::RecoverNoSpace {
-            directory,
-            keep: args.keep.unwrap_or_else(|| sufficient_keep(view)),
-        })
-    })
+    headless::run(&settings, &command, |_| Ok(PlanRequest::RecoverNoSpace { directory, keep: args.keep }))
 }
 
 /// The directory for the snapshot of a command that has `--no-snapshot`.

@@ -11,7 +11,7 @@ use jiff::Timestamp;
 use tokio::time::{Instant, sleep_until};
 
 use super::display::{Display, Terminal};
-use super::state::burst::{InputBatch, KeyBurst};
+use super::state::burst::KeyBurst;
 use super::state::update::next_deadline;
 use super::state::{Effect, Message, State, update};
 use super::terminal::{Signal, TerminalInput, clipboard, progress, signals};
@@ -97,22 +97,20 @@ pub(super) async fn run<S: Source>(
             messages = input.next() => {
                 // The terminal was closed.
                 let Some(messages) = messages else { return Ok(ExitReason::Signal(1)) };
-                let now = Instant::now();
-                if burst_ends_at.is_some_and(|at| at <= now)
-                    && let Some(reason) = this.finish_burst()?
-                {
+                // Keys whose pause is over come first.
+                if let Some(reason) = this.handle_input()? {
                     return Ok(reason);
                 }
-                let batch = this.burst.push(this.state, messages, now.into_std());
+                this.burst.push(this.state, messages, Instant::now().into_std());
+                if let Some(reason) = this.handle_input()? {
+                    return Ok(reason);
+                }
                 if this.burst.is_paste() {
                     TerminalInput::discard_unread();
                 }
-                if let Some(reason) = this.handle_input(batch)? {
-                    return Ok(reason);
-                }
             }
             () = sleep_until(burst_ends_at.unwrap_or_else(Instant::now)), if burst_ends_at.is_some() => {
-                if let Some(reason) = this.finish_burst()? {
+                if let Some(reason) = this.handle_input()? {
                     return Ok(reason);
                 }
             }
@@ -150,23 +148,21 @@ impl<S: Source> EventLoop<'_, S> {
         Ok(())
     }
 
-    fn finish_burst(&mut self) -> Result<Option<ExitReason>> {
-        let batch = self.burst.finish(self.state);
-        self.handle_input(batch)
-    }
-
     /// Handles all keys before it draws, because a held key must not queue up frames.
-    fn handle_input(&mut self, batch: InputBatch) -> Result<Option<ExitReason>> {
-        if batch.messages.is_empty() {
-            return Ok(None);
+    fn handle_input(&mut self) -> Result<Option<ExitReason>> {
+        let (now, mut has_changed) = (Instant::now().into_std(), false);
+        while let Some(message) = self.burst.pop(self.state, now) {
+            if !std::mem::replace(&mut has_changed, true) {
+                self.advance()?;
+            }
+            if let Some(reason) = self.handle(message)? {
+                return Ok(Some(reason));
+            }
         }
-        self.advance()?;
-        self.state.is_paste = batch.is_paste;
-        let reason = self.handle_all(batch.messages)?;
-        if reason.is_none() {
+        if has_changed {
             self.display.draw(self.state)?;
         }
-        Ok(reason)
+        Ok(None)
     }
 
     /// Returns a reason if the user leaves the dashboard.

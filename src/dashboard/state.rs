@@ -2,6 +2,7 @@
 
 mod bindings;
 pub(crate) mod burst;
+pub(crate) mod confirmation;
 pub mod dashboard_state;
 pub(crate) mod dialog;
 mod disabled_reason;

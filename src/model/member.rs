@@ -392,6 +392,12 @@ impl MemberView {
         })
     }
 
+    /// Returns whether a snapshot on the disk of this member would leave too little space for a defragmentation.
+    pub(crate) fn can_snapshot_fill_disk(&self) -> bool {
+        let left = self.data_disk().zip(self.db_size()).map(|(disk, size)| disk.free.saturating_sub(size));
+        left.zip(self.space_to_defragment()).is_some_and(|(left, needed)| left < needed)
+    }
+
     #[cfg(test)]
     pub(crate) fn metrics_mut(&mut self) -> &mut MetricsSample {
         Arc::make_mut(self.metrics.get_or_insert_default())

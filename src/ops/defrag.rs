@@ -1,5 +1,6 @@
 //! Rolling defragmentation: one voter at a time, the leader last.
 
+pub(crate) mod announcement;
 pub(super) mod checks;
 mod disk_space;
 pub(super) mod plan;

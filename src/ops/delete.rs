@@ -168,7 +168,7 @@ pub(super) fn format_keys(count: u64) -> String {
 /// Returns the commands that free the space of deleted keys. `deleted_at` is the revision of the last batch, if it is known.
 pub(super) fn reclaim_commands(view: &ClusterView, deleted_at: Option<Revision>) -> String {
     if view.alarm_member_ids(AlarmKind::NoSpace).next().is_some() {
-        return view.connection.etcdtop("recover nospace --keep 0");
+        return view.connection.etcdtop("recover nospace");
     }
     let range = deleted_at.map_or_else(|| "--keep 0".into(), |at| format!("--revision {}", at.0));
     format!(

@@ -10,6 +10,7 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use super::conditions::{MAX_LAG, lag};
+use super::defrag::announcement::MemberTurn;
 use super::guard::ConfirmedPlan;
 use super::plan::PlanId;
 pub use crate::etcd::lease::KEY;
@@ -58,6 +59,15 @@ pub enum LockError {
     OtherCluster,
 }
 
+/// Returns the lines of the lock that follow its holder: the title of the step, and the defragmentations as JSON if there are any.
+pub(super) fn describe_step(title: &str, turns: &[MemberTurn]) -> String {
+    let title = printable(title);
+    match serde_json::to_string(turns) {
+        Ok(json) if !turns.is_empty() => format!("{title}\n{json}"),
+        _ => title.into_owned(),
+    }
+}
+
 /// Returns the healthy voters that this host can reach, the leader first.
 pub(super) fn reachable_voters(view: &ClusterView) -> Vec<&MemberView> {
     let is_reachable = |m: &&MemberView| m.is_voter() && m.state.is_healthy() && m.endpoint.is_some();
@@ -92,7 +102,7 @@ struct LockState {
     lease: Mutex<Option<LockLease>>,
     /// The revision that wrote the key for the first time.
     revision: OnceLock<Revision>,
-    /// The title of the current step, until the key has it.
+    /// The lines about the current step, until the key has them.
     unwritten_step: watch::Sender<Option<String>>,
 }
 
@@ -169,8 +179,8 @@ impl ClusterLock {
 
     /// Tells other processes which step runs next. The operation does not depend on it, so after a failure the next renewal of the
     /// lock tries again.
-    pub(crate) async fn announce(&self, step: &str) {
-        self.holder.unwritten_step.send_replace(Some(printable(step).into_owned()));
+    pub(crate) async fn announce(&self, step: &str, turns: &[MemberTurn]) {
+        self.holder.unwritten_step.send_replace(Some(describe_step(step, turns)));
         let _ = timeout(ANNOUNCE_TIMEOUT, Box::pin(self.holder.write_step())).await;
     }
 

@@ -55,15 +55,6 @@ pub enum MemberRequest {
     },
 }
 
-impl MemberRequest {
-    pub(crate) const fn new_member(&self) -> Option<&NewMember> {
-        match self {
-            Self::Add { new, .. } | Self::Replace { new, .. } => Some(new),
-            _ => None,
-        }
-    }
-}
-
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NewMember {
     pub name: String,

@@ -104,11 +104,6 @@ impl Operation {
         self.log.first().map_or(self.plan.made_at, |(at, _)| *at)
     }
 
-    /// Returns the times of a step, counted from 0. `None` if it was not started.
-    pub(crate) fn time_of(&self, step: usize) -> Option<StepTime> {
-        self.times.iter().find(|t| t.step == step).copied()
-    }
-
     /// The clock of this host was set. All times move with it, so that durations stay right.
     pub(crate) fn set_clock(&mut self, by: SignedDuration) {
         let shift = |at: &mut Timestamp| *at = at.checked_add(by).unwrap_or(*at);
@@ -141,6 +136,10 @@ impl Operation {
             StepState::Running(since) => Some((i, step, *since)),
             _ => None,
         })
+    }
+
+    pub(crate) fn has_defragmentation(&self) -> bool {
+        self.steps.iter().any(|(step, _)| step.action.defragmented_member().is_some())
     }
 
     /// Returns the member that is being defragmented, or was and is not healthy again yet.

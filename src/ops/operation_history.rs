@@ -20,7 +20,7 @@ use super::plan::{PlanId, PlanRequest, StepAction, Subject};
 use super::run_options::RunOptions;
 use super::table::StepKind;
 use crate::model::text::printable;
-use crate::model::{ClusterId, ClusterView, MemberId, RecordMark};
+use crate::model::{ClusterId, MemberId, RecordMark};
 
 /// It limits the wait for the disk of the last snapshot, which can be on a server that does not respond.
 pub(super) const FILE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -200,19 +200,6 @@ pub struct OperationHistory {
 }
 
 impl OperationHistory {
-    /// Returns whether keys were deleted within the last day, and no compaction has followed.
-    pub(crate) fn has_uncompacted_deletion(&self, view: &ClusterView) -> bool {
-        let is_recent =
-            |past: &&PastOperation| past.at.is_some_and(|at| view.at.duration_since(at).as_hours() < 24);
-        let mut steps = self.operations.iter().filter(is_recent).flat_map(|past| &past.steps);
-        steps.any(|step| match &step.action {
-            Some(StepAction::Delete { size, .. }) => {
-                step.is_started && view.compact_revision <= Some(size.revision)
-            }
-            _ => false,
-        })
-    }
-
     /// Returns the operation that another process runs now, and that process.
     pub(crate) fn running_elsewhere(&self) -> Option<(&PastOperation, &str)> {
         let holder = self.lock_holder.as_deref()?;

@@ -8,9 +8,10 @@ use jiff::Timestamp;
 use tokio::time::{sleep, timeout};
 
 use super::conditions::{Refusal, WAIT};
+use super::defrag::announcement::{MemberTurn, TurnState};
 use super::journal;
 use super::lock::{reachable_voters, removal_advice};
-use super::operation_history::OperationHistory;
+use super::operation_history::{OperationHistory, PastStep};
 use super::plan::PlanId;
 use crate::config::env;
 use crate::etcd::EtcdError;
@@ -26,6 +27,8 @@ const READ_TIMEOUT: Duration = Duration::from_secs(2);
 const NEXT_VOTER_DELAY: Duration = Duration::from_millis(200);
 /// Any client can write the key, so the rest of a longer value is ignored.
 const MAX_VALUE_CHARS: usize = 500;
+/// The defragmentations of about 50 members fit into this many bytes.
+const MAX_TURNS_BYTES: usize = 8_192;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum LockStatus {
@@ -47,6 +50,8 @@ pub struct OtherOperation {
     pub by: String,
     pub since: Option<Timestamp>,
     pub plan: Option<PlanId>,
+    /// The defragmentations of the operation, in their order. The journal has neither their sizes nor their times.
+    pub turns: Vec<MemberTurn>,
     /// It is false if only the journal shows the operation.
     has_lock: bool,
 }
@@ -59,9 +64,11 @@ pub(super) fn describe_owner(title: &str) -> String {
 }
 
 impl OtherOperation {
-    /// Reads the value of the cluster lock: `USER on HOST, process N, TITLE since TIME, plan ID`, and the step in a second line.
-    /// Any other value is shown as it is.
+    /// Reads the value of the cluster lock: `USER on HOST, process N, TITLE since TIME, plan ID`, the step in a second line, and the
+    /// defragmentations in a third one. Any other value is shown as it is.
     pub fn parse(value: &str) -> Self {
+        let turns = value.lines().nth(2).filter(|line| line.len() <= MAX_TURNS_BYTES);
+        let turns = turns.and_then(|line| serde_json::from_str(line).ok()).unwrap_or_default();
         let value: String = value.chars().take(MAX_VALUE_CHARS).collect();
         let mut lines = value.lines().map(|line| printable(line).into_owned());
         let (holder, step) = (lines.next().unwrap_or_default(), lines.next());
@@ -73,12 +80,18 @@ impl OtherOperation {
             Some((title.to_owned(), format!("{user}, process {process}"), since.parse().ok()))
         };
         let (title, by, since) = parts().unwrap_or_else(|| ("An operation".into(), holder.clone(), None));
-        Self { title, step, by, since, plan, has_lock: true }
+        Self { title, step, by, since, plan, turns, has_lock: true }
     }
 
-    /// Returns the operation that runs now. A killed process leaves its lock, so a lock is ignored if the journal of this host shows that its
+    /// Returns the operation that another process runs now. The lock and the journal are read with a delay, so they can still show the
+    /// `own` plan of this process.
+    pub fn find(history: &OperationHistory, lock: &LockStatus, own: Option<&PlanId>) -> Option<Self> {
+        Self::find_any(history, lock).filter(|other| own.is_none() || other.plan.as_ref() != own)
+    }
+
+    /// A killed process leaves its lock, so a lock is ignored if the journal of this host shows that its
     /// process has ended.
-    pub fn find(history: &OperationHistory, lock: &LockStatus) -> Option<Self> {
+    fn find_any(history: &OperationHistory, lock: &LockStatus) -> Option<Self> {
         let here = history.running_elsewhere();
         if let LockStatus::Held(held) = lock {
             let has_ended = |plan: &PlanId| {
@@ -97,6 +110,7 @@ impl OtherOperation {
             by: format!("{}, {process}, for {}", text(&past.by), text(past.selector())),
             since: past.at,
             plan: Some(past.plan.clone()),
+            turns: past.steps.iter().filter_map(turn_of).collect(),
             has_lock: false,
         })
     }
@@ -107,6 +121,16 @@ impl OtherOperation {
         let next = if self.has_lock { format!("{WAIT}. {}", removal_advice(flags)) } else { WAIT.into() };
         Refusal::new(format!("{} by {}{since}", self.title, self.by), next)
     }
+}
+
+fn turn_of(step: &PastStep) -> Option<MemberTurn> {
+    let state = match step.end {
+        Some(_) if step.is_done() => TurnState::Done,
+        Some(_) => TurnState::Missed,
+        None if step.is_started => TurnState::Running,
+        None => TurnState::Pending,
+    };
+    Some(MemberTurn::new(step.action.as_ref()?.defragmented_member()?, state))
 }
 
 /// Reads the cluster lock on the open connections of the poller.
@@ -151,13 +175,21 @@ mod tests {
 
     #[test]
     fn value_of_the_lock_is_read_back() {
-        let other = OtherOperation::find(&OperationHistory::default(), &lock("p1")).unwrap();
+        let other = OtherOperation::find(&OperationHistory::default(), &lock("p1"), None).unwrap();
         assert_eq!(
             (other.title.as_str(), other.step.as_deref()),
             ("Roll, since noon", Some("defragment m2"))
         );
         assert!(other.by.ends_with(&format!(", process {}", std::process::id())), "{}", other.by);
         assert_eq!((other.since.is_some(), other.plan), (true, Some(PlanId("p1".into()))));
+    }
+
+    #[test]
+    fn defragmentations_in_the_lock_are_read_back() {
+        let turns = [MemberTurn::new(crate::model::MemberId(7), TurnState::Running); 9];
+        let step = crate::ops::lock::describe_step("defragment\nm2", &turns);
+        assert_eq!(OtherOperation::parse(&format!("holder\n{step}")).turns, turns);
+        assert_eq!(OtherOperation::parse("holder\nstep\n[{}]").turns, []);
     }
 
     #[test]
@@ -186,7 +218,7 @@ mod tests {
                 lock_holder: holder.map(str::to_owned),
                 ..OperationHistory::default()
             };
-            let found = OtherOperation::find(&history, &lock).map(|other| other.has_lock);
+            let found = OtherOperation::find(&history, &lock, None).map(|other| other.has_lock);
             assert_eq!(found, has_lock, "{host}, {holder:?}, {lock:?}");
         }
     }

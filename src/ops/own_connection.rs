@@ -35,7 +35,7 @@ impl PlanBuilder<'_> {
             _ => format!("one of {}", labels(&needed)),
         };
         self.warn(format!(
-            "this plan can interrupt etcdtop's connection, because your API server uses {members}: to avoid that, run etcdtop as root on a control-plane host"
+            "this plan can interrupt etcdtop's connection: your API server uses {members}. To avoid that, run etcdtop as root on a control-plane host"
         ));
     }
 }

@@ -84,14 +84,11 @@ pub struct PreflightCheck {
     #[serde(alias = "verdict")]
     pub result: CheckResult,
     pub line: String,
-    /// Whether it blocks the plan because too few voters are healthy. No file stores a blocked plan.
-    #[serde(skip)]
-    pub is_quorum_block: bool,
 }
 
 impl PreflightCheck {
     pub fn new(result: CheckResult, line: impl Into<String>) -> Self {
-        Self { result, line: line.into(), is_quorum_block: false }
+        Self { result, line: line.into() }
     }
 }
 
@@ -191,7 +188,7 @@ impl Plan {
         self.checks.iter().filter(|c| c.result == CheckResult::Block).map(|c| c.line.as_str())
     }
 
-    /// Returns the name that must be typed to confirm the plan. None if pressing the button is enough.
+    /// Returns the name that must be typed to confirm the plan. `None` if the plan needs no name.
     pub(crate) fn required_name(&self) -> Option<&str> {
         let has_warning = || self.checks.iter().any(|c| c.result == CheckResult::Warn);
         let is_required = self.changes_cluster() && (self.confirm_reason.is_some() || has_warning());

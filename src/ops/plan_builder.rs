@@ -101,6 +101,13 @@ pub(super) fn name_to_type(name: &str, id: &str) -> String {
     if can_be_typed { name.to_owned() } else { id.to_owned() }
 }
 
+/// Returns the name that the user types to confirm a change of the whole cluster.
+pub(crate) fn confirmation_name(view: &ClusterView, cluster: ClusterId, name: &str) -> String {
+    // A name that many clusters have would also confirm a plan for the wrong one.
+    let is_shared = view.connection.pods.as_ref().is_some_and(|pods| pods.context.has_default_name());
+    name_to_type(if is_shared { "" } else { name }, &cluster.short_name())
+}
+
 pub(super) struct PlanBuilder<'a> {
     pub(super) input: PlanInput<'a>,
     pub(super) plan: Plan,
@@ -110,10 +117,6 @@ impl<'a> PlanBuilder<'a> {
     pub(super) fn new(input: PlanInput<'a>, cluster: ClusterId, request: &PlanRequest) -> Self {
         let at = input.view.at;
         let (nanoseconds, process) = (Timestamp::now().subsec_nanosecond(), std::process::id());
-        // A name that many clusters have would also confirm a plan for the wrong one.
-        let is_shared =
-            input.view.connection.pods.as_ref().is_some_and(|pods| pods.context.has_default_name());
-        let own_name = if is_shared { "" } else { input.cluster_name };
         let plan = Plan {
             id: PlanId(format!("{}.{nanoseconds:09}-{process:x}", at.strftime("%Y%m%dT%H%M%S"))),
             request: request.clone(),
@@ -132,7 +135,7 @@ impl<'a> PlanBuilder<'a> {
             checks: Vec::new(),
             different_data: input.different_data.into(),
             confirm_reason: None,
-            confirm_name: name_to_type(own_name, &cluster.short_name()),
+            confirm_name: confirmation_name(input.view, cluster, input.cluster_name),
             after_failure: OnStepFailure::Stop,
             options: input.options.cloned().unwrap_or_default(),
         };

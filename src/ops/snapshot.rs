@@ -32,3 +32,6 @@ pub enum VerifyLevel {
     #[default]
     Full,
 }
+
+/// The format of the time in the name of a snapshot, in UTC.
+const TIME_IN_NAME: &str = "%Y%m%dT%H%M%SZ";

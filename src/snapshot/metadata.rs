@@ -120,7 +120,7 @@ impl SnapshotMetadata {
     }
 
     /// Returns whether a file has the checksum of the snapshot at the right position.
-    pub(super) fn matches_trailer(&self, snapshot: &Path) -> std::io::Result<bool> {
+    pub(crate) fn matches_trailer(&self, snapshot: &Path) -> std::io::Result<bool> {
         let mut trailer = [0; TRAILER_SIZE];
         std::fs::File::open(snapshot)?.read_exact_at(&mut trailer, self.size.0)?;
         Ok(hex(&trailer) == self.sha256)

@@ -22,10 +22,6 @@ impl<'a> HostTerminal<'a> {
         }
     }
 
-    pub fn press_right(&self) {
-        self.0.run(r"printf '\e[C' >keys; sleep 0.2");
-    }
-
     /// Returns the screen when it has the text.
     #[track_caller]
     pub fn wait(&self, text: &str) -> String {

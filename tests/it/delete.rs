@@ -87,11 +87,9 @@ impl DeleteTest {
         let env = [("XDG_STATE_HOME", state.as_str()), ("XDG_DATA_HOME", data.as_str())];
         let mut pty = Pty::with_env(120, 40, &["--endpoints", &self.proxy.address], &env);
         pty.wait(finding);
-        pty.open_plan(key, " to confirm:");
+        pty.open_plan(key, " and press enter:");
         let screen = pty.wait(plan_text);
         pty.keys(screen.split_once("Type ").unwrap().1.split(' ').next().unwrap());
-        pty.keys("\t");
-        pty.wait("enter starts it");
         pty.keys("\r");
         pty.wait(result);
     }
@@ -124,9 +122,9 @@ async fn recovery_on_the_dashboard_frees_the_deleted_keys() {
     fill(&test.cluster, 1_000, 1, 512);
     let report = json(&test.job.expect_exit(0, &["del", "/fill/", "--prefix", "--yes", "-o", "json"]).await);
     let status: Value = serde_json::from_str(&test.cluster.etcdctl(&["get", "x", "-w", "json"])).unwrap();
-    assert!(note(&report).ends_with("--keep 0"));
+    assert!(note(&report).ends_with("recover nospace"));
     let compaction = format!("compact to revision {}", status["header"]["revision"]);
-    test.run_on_dashboard(&compaction, "R", "Keep the last 0 ", "finished ");
+    test.run_on_dashboard(&compaction, "R", "0 ›  newest revisions", "done in ");
     test.put("after").await;
 }
 

@@ -22,8 +22,8 @@ fn wait_for_sizes(p: &Pty, what: &str, is_expected: impl Fn(usize, f64, f64) -> 
 }
 
 fn run_plan(p: &mut Pty, key: &str, name: &str, title: &str) {
-    p.open_plan(key, &format!("Type {name} to confirm"));
-    p.keys(&format!("{name}\t\r"));
+    p.open_plan(key, &format!("Type {name} and press enter"));
+    p.keys(&format!("{name}\r"));
     p.wait(&format!("{title}  done in"));
 }
 
@@ -42,7 +42,7 @@ fn compaction_defragmentation_and_snapshot_each_have_an_effect() {
     run_plan(&mut p, "D", "lab", "Rolling defragmentation");
     wait_for_sizes(&p, "smaller dbs", |_, _, size| size < 40.0);
     p.open_plan("s", " passed");
-    p.keys("\x1b[Z\r");
+    p.keys("\r");
     p.wait("saved and verified: lab-2");
     p.keys("q");
     assert!(p.exit().success());

@@ -193,7 +193,7 @@ async fn dashboard_shows_latencies_and_runs_a_hash_check() {
         p.keys("\u{1b}");
         p.wait("LATENCY P99");
         p.open_plan("H", " passed");
-        p.keys("\t\r");
+        p.keys("\r");
         p.wait("3 members have the same data at revision");
         p.keys("7");
         p.wait("TIMELINE");

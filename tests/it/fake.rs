@@ -184,7 +184,7 @@ async fn hash_check_can_be_stopped() {
         let mut p = Pty::with_env(120, 40, &["--endpoints", &endpoints.join(",")], &env);
         p.wait("HEALTHY");
         p.open_plan("H", " passed");
-        p.keys("\t\r");
+        p.keys("\r");
         let is_running = |line: &str| line.contains(" compare m2, m1") && !line.contains(['·', '│']);
         p.wait_until("the hash check", |s| s.lines().any(is_running));
         p.keys("x");

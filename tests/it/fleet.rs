@@ -237,8 +237,8 @@ async fn fleet_does_not_open_during_an_operation() {
     p.wait("etcdtop c1");
     p.wait("found 1 member");
     p.keys("s");
-    p.wait("f1 checks");
-    p.keys("\x1b[Z\r");
+    p.wait("f1 details");
+    p.keys("\r");
     p.wait("x stop");
     p.keys("0");
     let refusal = "an operation runs: wait until it has finished";

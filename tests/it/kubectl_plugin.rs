@@ -318,7 +318,7 @@ async fn plan_warns_about_the_member_of_the_api_server_and_prints_commands_for_k
         laptop.try_run(&format!("KUBECONFIG=/k plugin defrag --member {member} --dry-run -o json")).1
     };
     let (m1, m2) = (plan("m1"), plan("m2"));
-    assert!(m1.contains("can interrupt etcdtop's connection, because your API server uses m1"), "{m1}");
+    assert!(m1.contains("can interrupt etcdtop's connection: your API server uses m1"), "{m1}");
     assert!(!m2.contains("can interrupt"), "{m2}");
     let etcdctl = format!(
         "kubectl --kubeconfig=/k --context={CONTEXT} --namespace=kube-system exec etcd-m2 -c etcd -- etcdctl"

@@ -3,6 +3,7 @@
 use etcdtop::lab::LabClusterOptions;
 use etcdtop::model::Bytes;
 
+use crate::cli::json;
 use crate::support::cluster::TestCluster;
 use crate::support::job::JobHost;
 use crate::support::writes::{client, put_unless_full};
@@ -49,4 +50,21 @@ async fn recovery_from_large_revisions_needs_one_run_also_after_a_compaction() {
         }
         job.expect_exit(0, &["recover", "nospace", "--yes"]).await;
     }
+}
+
+/// The deleted values belong to the newest revisions, so any kept revision would keep them.
+#[tokio::test(flavor = "multi_thread")]
+async fn recovery_frees_keys_that_another_client_has_deleted() {
+    let (cluster, job) = start(64).await;
+    let mut kv = client(&cluster).await.kv_client();
+    let mut keys = 0;
+    while put_unless_full(&mut kv, &format!("large/{keys}"), &vec![b'x'; 500_000]).await.is_some() {
+        keys += 1;
+    }
+    cluster.etcdctl(&["del", "large/", "--prefix"]);
+    let report =
+        json(&job.expect_exit(0, &["recover", "nospace", "--no-snapshot", "--yes", "-o", "json"]).await);
+    let defragmentation =
+        report["steps"].as_array().unwrap().iter().find(|step| step["action"] == "defragment");
+    assert!(defragmentation.unwrap()["after"].as_u64().unwrap() < 1 << 20, "{report}");
 }

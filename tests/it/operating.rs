@@ -97,19 +97,31 @@ impl OperationTest {
         Pty::program(120, 40, "unshare", &["-Urm", "sh", "-c", &script], &env)
     }
 
-    /// Opens the plan of a rolling defragmentation and types the name. After that, Tab and Enter start the operation.
+    /// Opens the plan of a rolling defragmentation that has no other steps, and types the name. Enter then starts the operation.
     fn open_defragmentation(&self, p: &mut Pty) {
-        p.wait_until("three healthy members", |s| s.contains("3 of 3 members healthy"));
-        p.open_plan("D", " to confirm:");
+        p.wait_until("healthy members", |s| {
+            s.contains("3 of 3 members healthy") || s.contains("1 of 1 members healthy")
+        });
+        p.open_plan("D", " and press enter:");
+        p.wait_until("the choice about a snapshot", |s| {
+            s.contains("[x] save one first") || s.contains("too little space")
+        });
+        for option in ["Snapshot", "Leader"] {
+            if p.screen().contains(&format!("  {option}  ")) {
+                p.keys("\x1b[A");
+                if p.wait(&format!("▸ {option}")).contains(&format!("▸ {option:<11}[x]")) {
+                    p.keys(" ");
+                }
+                p.wait(&format!("▸ {option:<11}[ ]"));
+            }
+        }
         self.type_name(p);
     }
 
     fn type_name(&self, p: &mut Pty) {
         let name = self.cluster.short_name();
         p.keys(&name);
-        p.wait_until("the accepted name", |s| {
-            !s.contains(&format!("type {name} first")) && !s.contains(&format!("the name is not {name}"))
-        });
+        p.wait(&format!("press enter: {name}"));
     }
 
     fn journal(&self) -> String {
@@ -149,7 +161,7 @@ impl OperationTest {
     fn stall_defragmentation(&self, p: &mut Pty) -> StalledDefragmentation {
         self.open_defragmentation(p);
         let call = HeldCall::new(&self.proxies, "Defragment");
-        p.keys("\t\r");
+        p.keys("\r");
         self.runtime.block_on(StalledDefragmentation::from_call(&self.cluster, call))
     }
 }
@@ -166,7 +178,7 @@ fn plan_is_not_confirmed_by_accident() {
     let etcd = StableEtcd::new();
     let mut p = etcd.pty(120, 80, &["lab", "--load", "light"], &env);
     p.wait("HEALTHY");
-    let shown = p.open_plan("D", "type lab first");
+    let shown = p.open_plan("D", "[x] save one first");
     assert!(shown.contains("checks passed") && shown.contains("Defragment all members of lab"), "{shown}");
     p.keys("\x1bOP");
     let shown = p.wait("Details of the plan");
@@ -176,7 +188,7 @@ fn plan_is_not_confirmed_by_accident() {
         "{shown}"
     );
     p.keys("\x1b");
-    p.wait_until("the closed details", |s| !s.contains("Details of the plan") && s.contains("f1 checks"));
+    p.wait_until("the closed details", |s| !s.contains("Details of the plan") && s.contains("f1 details"));
     // Enter does not start the plan without the name.
     p.keys("\r");
     p.wait_until("the message about the missing name", |s| {
@@ -192,14 +204,13 @@ fn plan_is_not_confirmed_by_accident() {
     p.keys("\x1b");
     p.wait("cancelled: nothing was changed");
     // A paste that the terminal does not mark is recognised by its speed.
-    p.open_plan("D", "type lab first");
-    p.send("lab\t\r\r\r");
+    p.open_plan("D", "[x] save one first");
+    p.send("lab\r\r\r");
     p.wait_until("the message about pasted text", |s| {
         s.lines().last().is_some_and(|l| l.contains("this looks like pasted text"))
     });
-    assert!(p.screen().contains("f1 checks"), "{}", p.screen());
-    // With the name it runs. A held Enter key would repeat within a second.
-    std::thread::sleep(Duration::from_millis(1_100));
+    assert!(p.screen().contains("f1 details"), "{}", p.screen());
+    // The name is there, so a typed Enter starts the plan.
     p.keys("\r");
     p.wait("OPERATION LOG");
     let shown =
@@ -213,8 +224,8 @@ fn plan_is_not_confirmed_by_accident() {
     let journal = journal.filter(|p| p.extension().is_some_and(|e| e == "jsonl")).collect::<Vec<_>>();
     assert_eq!(
         std::fs::read_to_string(&journal[0]).unwrap().lines().count(),
-        11,
-        "the plan, three lines for each of three steps, and the outcome"
+        17,
+        "the plan, the outcome, and three lines each for the snapshot, the leader and three members"
     );
     p.keys("q");
     assert!(p.exit().success() && p.is_restored());
@@ -272,13 +283,11 @@ fn quit_right_after_confirmation_does_not_drop_the_plan() {
     let test = OperationTest::behind_a_proxy();
     let mut p = test.etcdtop();
     let open = |p: &mut Pty| {
-        p.wait("1 of 1 members healthy");
-        p.open_plan("D", " to confirm:");
-        test.type_name(p);
+        test.open_defragmentation(p);
         test.set_fault(ProxyFault::Delay(Duration::from_millis(300)));
     };
     open(&mut p);
-    p.keys("\t\rq");
+    p.keys("\rq");
     p.wait("any other key: stay");
     test.set_fault(ProxyFault::Pass);
     p.keys("w");
@@ -287,7 +296,7 @@ fn quit_right_after_confirmation_does_not_drop_the_plan() {
     // After a signal no step starts, and the journal says so.
     let mut p = test.etcdtop();
     open(&mut p);
-    p.keys("\t\r");
+    p.keys("\r");
     p.wait("OPERATION LOG");
     send(p.pid(), Signal::TERM);
     assert_eq!(p.exit().exit_code(), 143);
@@ -306,7 +315,7 @@ fn blocked_terminal_does_not_keep_operation_from_ending() {
     test.open_defragmentation(&mut p);
     let follower = test.cluster.follower();
     test.cluster.suspend(follower).unwrap();
-    p.keys("\t\r");
+    p.keys("\r");
     p.wait("waiting: ");
     p.block_output();
     send(p.pid(), Signal::TERM);
@@ -346,8 +355,8 @@ fn signal_right_after_confirmation_keeps_the_plan() {
     test.open_defragmentation(&mut p);
     // The operation waits for this member, so it cannot finish before the signal.
     test.cluster.suspend(test.cluster.follower()).unwrap();
-    p.keys("\t\r");
-    p.wait_until("the closed dialog", |s| !s.contains("f1 checks"));
+    p.keys("\r");
+    p.wait_until("the closed dialog", |s| !s.contains("f1 details"));
     send(p.pid(), Signal::TERM);
     p.exit();
     let journal = test.journal();
@@ -363,7 +372,7 @@ fn killed_operation_is_shown_and_does_not_block_the_next() {
     let mut p = test.etcdtop();
     test.open_defragmentation(&mut p);
     test.cluster.suspend(follower).unwrap();
-    p.keys("\t\r");
+    p.keys("\r");
     p.wait("waiting: ");
     send(p.pid(), Signal::KILL);
     p.exit();
@@ -373,7 +382,7 @@ fn killed_operation_is_shown_and_does_not_block_the_next() {
     let mut next = test.etcdtop();
     next.wait("was interrupted after");
     test.open_defragmentation(&mut next);
-    next.keys("\t\r");
+    next.keys("\r");
     next.wait_until("the end of the operation", |s| s.contains("Rolling defragmentation  done in"));
     next.wait_until("no finding about the interrupted operation", |s| !s.contains("was interrupted"));
     next.keys("q");
@@ -393,9 +402,9 @@ fn operation_killed_during_a_step_is_resumed() {
     next.wait_words("was interrupted in step");
     next.wait("resume it");
     next.wait_until("three healthy members", |s| s.contains("3 of 3 members healthy"));
-    next.open_plan("o", " to confirm:");
+    next.open_plan("o", "[x] save one first");
     test.type_name(&mut next);
-    next.keys("\t\r");
+    next.keys("\r");
     next.wait_until("the end of the operation", |s| {
         s.contains("  done in") && s.to_lowercase().contains("defragmentation")
     });
@@ -415,7 +424,7 @@ fn snapshot_survives_suspension_and_is_resumed_after_kill() {
     test.set_fault(ProxyFault::Delay(Duration::from_millis(20)));
     let start = |p: &mut Pty, key: &str| {
         p.open_plan(key, " passed");
-        p.keys("\x1b[Z\r");
+        p.keys("\r");
         test.wait_for_partial_file(1 << 20);
     };
     start(&mut p, "s");
@@ -433,7 +442,7 @@ fn snapshot_survives_suspension_and_is_resumed_after_kill() {
     wait_for("the removal of the partial file", || (!test.has_partial_file()).then_some(()));
     test.set_fault(ProxyFault::Pass);
     next.open_plan("o", " passed");
-    next.keys("\x1b[Z\r");
+    next.keys("\r");
     next.wait_until("the end of the operation", |s| s.lines().last().is_some_and(|l| l.contains(": done")));
     assert_eq!(test.snapshot_files().len(), 4, "{:?}", test.snapshot_files());
     next.keys("q");
@@ -451,7 +460,7 @@ fn full_disk_fails_the_snapshot_and_leaves_no_file() {
     p.wait("1 of 1 members healthy");
     test.set_fault(ProxyFault::Delay(Duration::from_millis(20)));
     p.open_plan("s", " passed");
-    p.keys("\x1b[Z\r");
+    p.keys("\r");
     p.wait_words("128 MiB must stay free");
     let directory = PathBuf::from(format!("/proc/{}/root{}", p.pid(), test.snapshots().display()));
     let left: Vec<_> = std::fs::read_dir(directory).unwrap().flatten().map(|e| e.file_name()).collect();
@@ -471,7 +480,7 @@ fn no_step_starts_while_the_disk_of_the_journal_is_full() {
     let mut p =
         test.etcdtop_on_a_small_disk(&journals, "64k", "head -c 1m /dev/zero > junk 2>/dev/null; true");
     test.open_defragmentation(&mut p);
-    p.keys("\t\r");
+    p.keys("\r");
     p.wait_words("journal cannot be written: No space left on device");
     p.keys("q");
     assert!(p.exit().success());
@@ -497,7 +506,7 @@ fn leader_can_be_moved_while_the_disk_of_the_journal_is_full() {
         p.keys("j");
     }
     p.open_plan("L", "3 checks passed");
-    p.keys("\x1b[Z\r");
+    p.keys("\r");
     p.wait_until("the end of the operation", |s| s.lines().last().is_some_and(|l| l.contains(": done")));
     assert_ne!(test.cluster.leader(), leader);
     p.keys("q");

@@ -25,7 +25,12 @@ async fn operation_of_another_host_is_visible_and_blocks_plans_until_it_ends() {
     let mut run = there.start(&["defrag", "--confirm", &name, "--wait", "10m"]);
     let planned = run.wait_for_event("the plan", |e| e["event"] == "planned").await;
     let second = planned["steps"][1]["title"].as_str().unwrap();
-    p.wait(&format!("Rolling defragmentation runs in another etcdtop: waiting to {second}"));
+    let shown = p.wait(&format!(" reclaimed; waiting to {second}"));
+    for expected in
+        ["Rolling defragmentation  █████████░", "2 of 3", "  1 ✓ ", "  2   about ", "runs in another etcdtop"]
+    {
+        assert!(shown.contains(expected), "{expected}:\n{shown}");
+    }
     p.wait(&format!(", process {}", run.pid()));
     p.keys("x");
     p.wait("stop it there");
@@ -40,9 +45,9 @@ async fn operation_of_another_host_is_visible_and_blocks_plans_until_it_ends() {
     send(run.pid(), Signal::INT);
     assert_eq!(run.wait_for_exit().await.0, 130);
     p.wait_until("the new plan", |s| {
-        s.contains(&format!("Type {name} to confirm")) && !s.contains("another etcdtop")
+        s.contains(&format!("Type {name} and press enter")) && !s.contains("another etcdtop")
     });
-    p.keys(&format!("{name}\t\r"));
+    p.keys(&format!("{name}\r"));
     p.wait("Rolling defragmentation  done in");
 }
 

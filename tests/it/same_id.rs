@@ -169,7 +169,7 @@ fn dashboard_does_not_count_or_remove_snapshots_of_another_cluster_with_the_same
     // Keep only the last one.
     p.keys("P");
     p.wait("Remove old snapshots");
-    p.keys("\t\x7f1\t\t\x7f0\t\x7f0\t");
+    p.keys("\t\x7f1\t\t\x7f0\t\x7f0");
     p.wait_until("the retention policy in the dialog", |s| {
         s.contains("weekly 0") && s.contains("two clusters have its id")
     });
@@ -215,7 +215,7 @@ fn interrupted_operation_of_another_cluster_with_the_same_id_is_not_resumed() {
     p.keys("o");
     p.wait_words("this cluster does not have the data of that time");
     p.keys("\x1b");
-    p.wait_until("the closed dialog", |s| !s.contains("f1 checks"));
+    p.wait_until("the closed dialog", |s| !s.contains("f1 details"));
     p.keys("q");
     assert!(p.exit().success());
 }

@@ -258,7 +258,7 @@ fn dashboard_lists_verifies_and_prunes_snapshots() {
     p.wait_until("the number of snapshots to remove", |s| {
         s.contains("weekly 0") && s.contains("Removes 1 of 2")
     });
-    p.keys("\r");
+    p.keys(&format!("{}\r", test.cluster.short_name()));
     p.wait("1 removed");
     p.wait_until("the removal of the older snapshot", |s| !s.contains(&name(&old)));
     let mut left = test.snapshot_files();

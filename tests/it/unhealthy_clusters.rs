@@ -67,7 +67,7 @@ async fn recovery_runs_with_one_of_five_voters_down() {
     cluster.kill(down);
     let job = JobHost::new(cluster.endpoints_text());
     let ran = job.expect_exit(0, &recover_args()).await;
-    assert!(ran.err.contains(&format!("{name}: no response, so its db is assumed")), "{}", ran.all());
+    assert!(ran.err.contains(&format!("no response from {name}, so its db is assumed")), "{}", ran.all());
     cluster.etcdctl(&["put", "k", "v"]);
 }
 

@@ -26,7 +26,7 @@ impl Session {
 
     pub fn keys(&mut self, keys: &str) -> Result<()> {
         // Keys without a pause between them are a paste.
-        std::thread::sleep(Duration::from_millis(50));
+        std::thread::sleep(Duration::from_millis(80));
         self.run.write(keys)
     }
 
@@ -76,7 +76,7 @@ impl Session {
 
     /// Starts the open plan.
     pub fn confirm(&mut self, name: &str) -> Result<()> {
-        [name, "\t", "\r"].into_iter().try_for_each(|keys| self.keys(keys))
+        [name, "\r"].into_iter().try_for_each(|keys| self.keys(keys))
     }
 
     /// Saves each screen by its key and name, and returns to the Overview.

@@ -25,14 +25,15 @@ use crate::diagnose::{DiagnosisInput, findings};
 use crate::etcd::Dialer;
 use crate::model::ClusterView;
 use crate::model::units::short_duration;
-use crate::ops::conditions::{self, Condition, Refusal, WAIT};
+use crate::ops::conditions::{self, Condition, Refusal};
+use crate::ops::evidence::{EvidenceSources, PlanEvidence, PlanOptions};
 use crate::ops::guard::refusal;
 use crate::ops::journal::Journal;
 use crate::ops::launch::{self, PreparedOperation, access_mode};
 use crate::ops::operation_history::OperationHistory;
-use crate::ops::other_operation::{LockStatus, OtherOperation, read_lock};
+use crate::ops::other_operation::{LockStatus, read_lock};
 use crate::ops::plan::{CheckResult, Plan, PlanRequest};
-use crate::ops::planner::{self, PlanError, PlanInput};
+use crate::ops::planner::PlanError;
 use crate::ops::snapshot::save::remove_stale_parts;
 use crate::ops::{ConfirmError, ConfirmedPlan, SnapshotLister, confirm, dispatch, operation_history};
 use crate::poll::history::ClusterHistory;
@@ -210,13 +211,12 @@ pub(super) fn without_numbers(reason: &str) -> String {
 async fn plan(
     settings: &Settings,
     command: &PlanCommand<'_>,
-    view: &ClusterView,
+    view: &Arc<ClusterView>,
     poll: &PollHandle,
     lister: &SnapshotLister,
     request: &PlanRequest,
     directory: &Path,
 ) -> Result<(Plan, OperationHistory, OldSnapshots), PlanError> {
-    let (name, endpoints) = (settings.cluster_name(view.cluster_id), settings.given_endpoints());
     let mut history = match view.cluster_id {
         Some(cluster) => {
             let directory = directory.to_owned();
@@ -224,8 +224,7 @@ async fn plan(
         }
         None => OperationHistory::default(),
     };
-    lister.look_for_records(&mut history).await;
-    let test_key = format!("{}proof", settings.test_key_prefix.value);
+    lister.check_journal(&mut history).await;
     let mut old_snapshots = OldSnapshots::default();
     if let (PlanRequest::Snapshot { directory, .. }, Some(policy)) = (request, command.args.retention) {
         old_snapshots = OldSnapshots::find(settings, view, lister, directory, policy).await;
@@ -244,34 +243,26 @@ async fn plan(
     }
     let needs_lock = request.properties().needs_lock;
     let lock = if needs_lock { read_lock(poll).await.unwrap_or_default() } else { LockStatus::Unknown };
-    let on_host = history
-        .lock_holder
-        .as_ref()
-        .map(|holder| Refusal::new(format!("another etcdtop on this host ({holder})"), WAIT));
-    let running =
-        OtherOperation::find(&history, &lock).map(|other| other.describe_with_advice(&view.connection));
-    let running = running.or(on_host).filter(|_| needs_lock);
     // Only a warning needs this directory, so a hung one must not block the plan.
-    let newest = timeout(DIRECTORY_TIMEOUT, lister.newest(snapshot_dir(settings), &history)).await;
-    let newest = newest.ok().and_then(Result::ok).flatten();
-    let findings = findings(&DiagnosisInput::new(view, &ClusterHistory::default()));
-    let input = PlanInput {
+    let snapshot_directory = snapshot_dir(settings);
+    let listing = timeout(DIRECTORY_TIMEOUT, lister.list_known(snapshot_directory.clone())).await;
+    let evidence = PlanEvidence::collect(EvidenceSources {
         view,
-        cluster_name: &name,
-        endpoints: &endpoints,
-        rates: &history.rates,
-        last_snapshot: newest.as_ref().map(|s| s.taken_at),
-        last_snapshot_file: newest.as_ref().map(|s| s.path.as_path()),
-        snapshot_first: None,
-        different_data: &history.different_data,
+        findings: &findings(&DiagnosisInput::new(view, &ClusterHistory::default())),
+        cluster_name: &settings.cluster_name(view.cluster_id),
+        endpoints: &settings.given_endpoints(),
+        test_key: &format!("{}proof", settings.test_key_prefix.value),
+        journal: &history,
+        lock: &lock,
+        own_operation: None,
+        hashes: None,
+        snapshot_directory: &snapshot_directory,
+        snapshots: &listing.ok().and_then(Result::ok).unwrap_or_default().snapshots,
         snapshot_space: space.as_ref(),
-        running_operation: running.as_ref(),
-        findings: &findings,
-        is_lock_read: lock != LockStatus::Unknown,
-        test_key: &test_key,
-        options: Some(&command.options),
-    };
-    Ok((planner::plan(request, input)?, history, old_snapshots))
+    });
+    let plan =
+        evidence.plan(request, PlanOptions { run: Some(&command.options), ..PlanOptions::default() })?;
+    Ok((plan, history, old_snapshots))
 }
 
 #[cfg(test)]

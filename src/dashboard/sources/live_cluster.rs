@@ -131,8 +131,9 @@ impl<'a> ClusterOptions<'a> {
         for warning in &settings.warnings {
             state.add_notice(warning);
         }
-        state.session.snapshot_path =
-            self.lab_directory.map_or_else(|| snapshot_dir(settings), snapshot_directory);
+        let snapshots = self.lab_directory.map_or_else(|| snapshot_dir(settings), snapshot_directory);
+        // The screen says where a snapshot goes.
+        state.session.snapshot_path = std::path::absolute(&snapshots).unwrap_or(snapshots);
         state.session.proof_key = format!("{}proof", settings.test_key_prefix.value);
         state.display.mouse = display.mouse;
         state.display.notifies = settings.notifications.value;

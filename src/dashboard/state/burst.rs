@@ -1,6 +1,9 @@
 //! Tells typed keys from pasted text. Without bracketed paste (`tmux paste-buffer`, some SSH clients), a terminal sends both in
 //! the same way, and only their timing differs.
+//!
+//! Navigation acts at once. Any other key waits for a short pause, because more text may follow it.
 
+use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 use itertools::Itertools;
@@ -11,104 +14,107 @@ use super::keymap::{Group, action};
 use super::message::{ActionId, Message};
 use super::overlay::Overlay;
 
-/// Keys that follow each other within this time belong to one burst. A held key repeats after 25 ms or more.
-const KEY_GAP: Duration = Duration::from_millis(10);
+/// Text that follows within this time is not typed by hand. Serial consoles and some SSH clients paste a character every 30 ms.
+const KEY_GAP: Duration = Duration::from_millis(45);
 /// A long paste arrives in parts. It has ended after a pause of this length.
 const PASTE_GAP: Duration = Duration::from_millis(250);
-/// A slow link can deliver this many typed keys at once.
-const MAX_TYPED_KEYS: usize = 3;
-/// It can deliver this many keys of a word for the filter or the palette, such as `:storage` and Enter.
-const MAX_TYPED_WORD: usize = 10;
-/// A burst of this length is a paste, also in a text field. Further keys are dropped.
+/// A slow link can deliver this many typed keys at once, such as `:storage` and enter.
+const MAX_TYPED_KEYS: usize = 12;
+/// Text of this length is a paste, also in a text field. Further characters are dropped.
 const MAX_KEYS: usize = 250;
 
-/// A burst holds keys that arrived without a pause. They wait until it is known whether the user has typed them.
+/// The input that the dashboard has not handled yet.
 #[derive(Debug, Default)]
 pub struct KeyBurst {
-    keys: Vec<Key>,
-    /// The first key was passed on without waiting.
-    is_first_handled: bool,
+    queue: VecDeque<QueuedInput>,
+    /// When the last character arrived. `None` after any other key.
+    text_at: Option<Instant>,
+    /// The text at the front of the queue is a paste.
     is_paste: bool,
     ends_at: Option<Instant>,
 }
 
-#[derive(Debug, Default)]
-pub struct InputBatch {
-    pub messages: Vec<Message>,
-    /// The keys arrived too fast to confirm anything.
-    pub is_paste: bool,
+#[derive(Debug)]
+struct QueuedInput {
+    message: Message,
+    /// The time since the character before it.
+    gap: Duration,
 }
 
 impl KeyBurst {
-    /// Returns when [`Self::finish`] is due. The result is `None` if there is no burst.
+    /// Returns when [`Self::pop`] has the waiting keys. The result is `None` if no key waits.
     pub const fn ends_at(&self) -> Option<Instant> {
         self.ends_at
     }
 
-    /// Returns whether the keys so far are a paste, so that the rest of it can be discarded.
+    /// Returns whether the waiting keys are a paste, so that the rest of it can be discarded.
     pub const fn is_paste(&self) -> bool {
         self.is_paste
     }
 
-    /// Adds the messages that the terminal has delivered together. Returns those that need not wait.
-    pub fn push(&mut self, state: &State, messages: Vec<Message>, now: Instant) -> InputBatch {
-        let was_empty = self.keys.is_empty();
-        let mut batch = InputBatch::default();
+    /// Adds the messages that the terminal has delivered together.
+    pub fn push(&mut self, state: &State, messages: Vec<Message>, now: Instant) {
         for message in messages {
             match message {
                 Message::Key(key) => {
-                    for key in split_escape(state, key) {
-                        // Esc can close a text field, and the keys after it are judged without that field.
-                        if self.keys.is_empty() && !is_text(key) {
-                            batch.messages.push(Message::Key(key));
-                        } else if self.keys.len() < MAX_KEYS {
-                            self.keys.push(key);
-                        }
-                    }
+                    split_escape(state, key).into_iter().for_each(|key| self.push_key(key, now))
                 }
-                // Earlier keys come first, because they may open the field for this input.
-                Message::Paste(_) | Message::Click(..) | Message::Wheel(_) => {
-                    batch.append(self.finish(state));
-                    batch.messages.push(message);
+                // A new size does not end a paste.
+                Message::Resize(..) if !self.queue.is_empty() => {
+                    self.queue.retain(|input| !matches!(input.message, Message::Resize(..)));
+                    self.queue.push_front(QueuedInput { message, gap: Duration::MAX });
                 }
-                _ => batch.messages.push(message),
+                _ => self.queue.push_back(QueuedInput { message, gap: Duration::MAX }),
             }
         }
-        if self.keys.is_empty() {
-            return batch;
-        }
-        if let [key] = self.keys[..]
-            && was_empty
-            && batch.messages.is_empty()
-            && can_act_at_once(state, key)
-        {
-            self.is_first_handled = true;
-            batch.messages.push(Message::Key(key));
-        }
-        self.is_paste = !is_typed(state, &self.keys);
-        self.ends_at = Some(now + if self.is_paste { PASTE_GAP } else { KEY_GAP });
-        batch
     }
 
-    /// Ends the burst. Returns its keys if they were typed, and otherwise one [`Message::Paste`].
-    pub fn finish(&mut self, state: &State) -> InputBatch {
-        let Self { keys, is_first_handled, .. } = std::mem::take(self);
-        let waiting = &keys[usize::from(is_first_handled)..];
-        let messages = if waiting.is_empty() || is_typed(state, &keys) {
-            waiting.iter().copied().map(Message::Key).collect()
-        } else {
-            vec![Message::Paste(waiting.iter().filter_map(|key| character(*key)).collect())]
+    fn push_key(&mut self, key: Key, now: Instant) {
+        let before = std::mem::replace(&mut self.text_at, is_text(key).then_some(now));
+        let gap = before.filter(|_| is_text(key)).map_or(Duration::MAX, |at| now.duration_since(at));
+        if !is_text(key) || self.queue.len() < MAX_KEYS {
+            self.queue.push_back(QueuedInput { message: Message::Key(key), gap });
+        }
+    }
+
+    /// Returns the next message that need not wait, and sets [`State::is_paste`] for it. Each message must be handled before the next
+    /// call, because it can change what the following keys mean.
+    pub fn pop(&mut self, state: &mut State, now: Instant) -> Option<Message> {
+        self.ends_at = None;
+        let gap = self.queue.front()?.gap;
+        let text = self.queue.iter().map_while(|input| text_key(&input.message)).collect_vec();
+        let Some(&first) = text.first() else {
+            state.is_paste = false;
+            return self.queue.pop_front().map(|input| input.message);
         };
-        let is_line =
-            keys.iter().any(|key| character(*key).is_some()) && keys.iter().any(|key| is_line_end(*key));
-        InputBatch { messages, is_paste: is_line || keys.len() > MAX_TYPED_KEYS }
+        self.is_paste |= !is_typed(state, &text);
+        // The shell would run the rest of a paste, so a key that quits waits longer if it follows other text.
+        let needs_long_pause = self.is_paste || gap < PASTE_GAP && is_final(state, first);
+        let ends_at = self.text_at.map(|at| at + if needs_long_pause { PASTE_GAP } else { KEY_GAP });
+        let has_ended = text.len() < self.queue.len() || ends_at.is_none_or(|at| at <= now);
+        if !has_ended && (self.is_paste || !can_act_at_once(state, first)) {
+            self.ends_at = ends_at;
+            return None;
+        }
+        if std::mem::take(&mut self.is_paste) {
+            self.replace_paste(state, &text);
+        }
+        state.is_paste = gap < KEY_GAP || text.len() > 1;
+        self.queue.pop_front().map(|input| input.message)
     }
-}
 
-impl InputBatch {
-    fn append(&mut self, other: Self) {
-        self.messages.extend(other.messages);
-        self.is_paste |= other.is_paste;
+    /// Replaces `text` by one [`Message::Paste`]. A few keys may be typed ones that a slow link has joined, so their navigation stays.
+    fn replace_paste(&mut self, state: &State, text: &[Key]) {
+        self.queue.drain(..text.len());
+        let is_short = text.len() <= MAX_TYPED_KEYS && !state.has_text_field();
+        // The keys after one that opens a field or a dialog were meant for that.
+        let before_window = text.iter().take_while(|key| is_short && !opens_window(state, **key));
+        let navigation =
+            before_window.copied().filter(|key| !is_line_end(*key) && is_move(state, *key)).collect_vec();
+        let paste = Message::Paste(text.iter().copied().filter_map(character).collect());
+        for message in navigation.into_iter().map(Message::Key).chain([paste]).rev() {
+            self.queue.push_front(QueuedInput { message, gap: Duration::ZERO });
+        }
     }
 }
 
@@ -137,68 +143,106 @@ fn is_text(key: Key) -> bool {
     character(key).is_some() || is_line_end(key) || key.code == KeyCode::Tab
 }
 
+fn text_key(message: &Message) -> Option<Key> {
+    match message {
+        Message::Key(key) if is_text(*key) => Some(*key),
+        _ => None,
+    }
+}
+
+/// Returns whether the key selects a screen or a row.
+fn is_move(state: &State, key: Key) -> bool {
+    state.keymap.action(key).and_then(action).is_some_and(|a| matches!(a.group, Group::Screens | Group::Move))
+}
+
 /// Returns whether the key only selects what the screen shows.
 fn is_navigation(state: &State, key: Key) -> bool {
-    state.keymap.action(key).and_then(action).is_some_and(|action| {
-        matches!(action.group, Group::Screens | Group::Move | Group::Replay)
-            || matches!(action.id, ActionId::Help | ActionId::Explain | ActionId::Faster | ActionId::Slower)
+    use ActionId::{Explain, Faster, GoToTime, Help, Quit, ShowChart, Slower, Sort, Zoom};
+    let is_reading =
+        matches!(state.overlay, Some(Overlay::Help { .. } | Overlay::Explain { .. } | Overlay::Coach { .. }));
+    state.keymap.action(key).and_then(action).is_some_and(|action| match action.id {
+        Help | Explain | Faster | Slower | ShowChart | Sort | Zoom => true,
+        // It only closes the window.
+        Quit => is_reading,
+        GoToTime => false,
+        _ => matches!(action.group, Group::Screens | Group::Move | Group::Replay),
     })
 }
 
-/// Returns whether the key is harmless even as the first character of a paste.
-fn can_act_at_once(state: &State, key: Key) -> bool {
-    let is_harmless = match state.overlay {
-        _ if state.has_text_field() => true,
-        Some(Overlay::Plan(_) | Overlay::ConfirmQuit | Overlay::LabMenu(_)) => false,
-        _ => is_navigation(state, key),
-    };
-    is_harmless && !is_line_end(key)
+/// Returns whether the key ends the program or the operation at once.
+fn is_final(state: &State, key: Key) -> bool {
+    let id = if state.running_now().is_some() { ActionId::Stop } else { ActionId::Quit };
+    state.keymap.action(key) == Some(id)
 }
 
-fn is_typed(state: &State, keys: &[Key]) -> bool {
-    let text = keys.iter().copied().filter(|key| is_text(*key)).collect_vec();
+/// Returns whether the key is harmless even as a character of a paste.
+fn can_act_at_once(state: &State, key: Key) -> bool {
+    match state.overlay {
+        _ if state.has_text_field() => !is_line_end(key),
+        Some(Overlay::ConfirmQuit | Overlay::LabMenu(_)) => false,
+        _ => is_navigation(state, key),
+    }
+}
+
+/// Returns whether a user can have typed this text: navigation, then one command or one word for a field.
+fn is_typed(state: &State, text: &[Key]) -> bool {
+    if text.len() >= MAX_KEYS {
+        return false;
+    }
     // The user pressed one key, or holds it.
-    if text.iter().all_equal() && keys.len() < MAX_KEYS {
+    if text.iter().all_equal() {
         return true;
     }
     if state.has_text_field() {
-        // After the field has closed, the rest acts as commands.
-        let rest = keys.iter().copied().skip_while(|key| !is_line_end(*key) && key.code != KeyCode::Esc);
-        let commands = rest.filter(|key| is_text(*key) && !is_line_end(*key)).collect_vec();
-        return keys.len() < MAX_KEYS
-            && commands.len() < MAX_TYPED_KEYS
-            && commands.iter().all(|key| is_navigation(state, *key));
+        // In a dialog, a tab would send the rest of the text to an option.
+        let changes_field = text.iter().any(|key| key.code == KeyCode::Tab)
+            && matches!(state.overlay, Some(Overlay::Plan(_) | Overlay::Prune(_)));
+        return !changes_field && has_only_moves_after_line(state, text);
     }
     if matches!(state.overlay, Some(Overlay::ConfirmQuit)) {
         return false;
     }
-    let action = |key: &Key| state.keymap.action(*key);
-    let opens_field = |key: &Key| {
-        state.overlay.is_none()
-            && matches!(action(key), Some(ActionId::Filter | ActionId::Palette | ActionId::GoToTime))
-    };
-    let moves = text.iter().take_while(|key| is_navigation(state, **key) && !opens_field(key)).count();
+    let moves = text.iter().take_while(|key| is_navigation(state, **key)).count();
     match &text[moves..] {
-        [first, word @ ..] if moves < MAX_TYPED_KEYS && opens_field(first) => is_word(word),
-        _ if text.len() > MAX_TYPED_KEYS => false,
-        [] => true,
-        [last] => action(last).is_some_and(|id| !matches!(id, ActionId::Quit | ActionId::Stop)),
-        _ => false,
+        [] | [_] => true,
+        [first, word @ ..] => {
+            opens_field(state, *first) && is_word(word) && has_only_moves_after_line(state, word)
+        }
     }
 }
 
-/// Returns whether the keys are one short word, perhaps with Enter. A path or a command line is not.
+/// Returns whether the first line is one short word. A path or a command line is not.
 fn is_word(keys: &[Key]) -> bool {
-    let word = keys.strip_suffix(&[Key::plain(KeyCode::Enter)]).unwrap_or(keys);
-    word.len() <= MAX_TYPED_WORD && word.iter().all(|key| character(*key).is_some_and(|c| !" /".contains(c)))
+    let word = keys.split(|key| is_line_end(*key)).next().unwrap_or_default();
+    word.len() < MAX_TYPED_KEYS && word.iter().all(|key| character(*key).is_some_and(|c| !" /".contains(c)))
+}
+
+/// After enter has closed a field, the rest acts as commands.
+fn has_only_moves_after_line(state: &State, text: &[Key]) -> bool {
+    text.iter().skip_while(|key| !is_line_end(**key)).all(|key| is_line_end(*key) || is_move(state, *key))
+}
+
+fn opens_field(state: &State, key: Key) -> bool {
+    let id = state.keymap.action(key);
+    state.overlay.is_none() && matches!(id, Some(ActionId::Filter | ActionId::Palette | ActionId::GoToTime))
+}
+
+fn opens_window(state: &State, key: Key) -> bool {
+    let is_plan = state
+        .keymap
+        .action(key)
+        .and_then(action)
+        .is_some_and(|a| a.group == Group::Change && a.id != ActionId::Stop);
+    is_plan || opens_field(state, key)
 }
 
 impl State {
     /// Returns whether a typed letter goes into an input line now.
-    pub(super) fn has_text_field(&self) -> bool {
+    pub(super) const fn has_text_field(&self) -> bool {
         match &self.overlay {
-            Some(Overlay::Palette { .. } | Overlay::GoToTime { .. } | Overlay::Prune(_)) => true,
-            Some(Overlay::Plan(dialog)) => dialog.takes_text(),
+            Some(
+                Overlay::Palette { .. } | Overlay::GoToTime { .. } | Overlay::Prune(_) | Overlay::Plan(_),
+            ) => true,
             Some(_) => false,
             None => self.lists.is_editing,
         }

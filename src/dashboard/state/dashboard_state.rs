@@ -181,8 +181,10 @@ pub struct State {
     /// The running recording writes to this file.
     pub recording: Option<PathBuf>,
     pub keymap: Arc<Keymap>,
-    /// The current key arrived together with several others, as in a paste.
+    /// The current key arrived together with other text, as in a paste.
     pub is_paste: bool,
+    /// The last key was enter, and the user may still hold it.
+    pub(super) is_after_enter: bool,
     /// This is the current time, also in a replay.
     pub wall_time: Timestamp,
     /// `update` returns these effects when it has handled the current message.
@@ -219,6 +221,7 @@ impl State {
             recording: None,
             keymap: Arc::new(keymap),
             is_paste: false,
+            is_after_enter: false,
             effects: Vec::new(),
         }
     }
@@ -298,6 +301,16 @@ impl State {
     /// further, because sizes change slowly.
     pub(crate) fn chart_span(&self) -> Duration {
         self.charts.zoom.unwrap_or_else(|| self.growing_span())
+    }
+
+    /// Returns the shortest span of a time axis that shows `start`, and some time before it. A short operation needs half a minute.
+    pub(crate) fn span_since(&self, start: Timestamp) -> Duration {
+        let wanted = self.shown.time_since(start).saturating_add(Duration::from_secs(10));
+        [Duration::from_secs(30)]
+            .into_iter()
+            .chain(CHART_SPANS)
+            .find(|span| wanted <= *span)
+            .unwrap_or(PAST_SPAN)
     }
 
     pub(super) fn growing_span(&self) -> Duration {

@@ -17,7 +17,7 @@ use crate::model::hashes::HashCheck;
 use crate::model::revisions::RevisionRange;
 use crate::model::units::{age, time_between};
 use crate::model::verdict::assess_cluster;
-use crate::model::{ClusterView, Event, MemberId, MemberView, Severity, Verdict};
+use crate::model::{Bytes, ClusterView, Event, MemberId, MemberView, Severity, Verdict};
 use crate::poll::history::ClusterHistory;
 
 /// `+` and `-` select these poll intervals, in milliseconds.
@@ -36,6 +36,8 @@ pub struct Observation {
     pub flap_filter: FlapFilter,
     /// The first member reaches its quota after this time. It is `None` without a reliable forecast.
     pub time_to_quota: Option<Duration>,
+    /// The largest db size of this cluster since etcdtop was started. The scale of the bars depends on it.
+    pub largest_db: Bytes,
     pub hashes: Option<HashCheck>,
     pub history: ClusterHistory,
     pub timeline: VecDeque<Event>,
@@ -71,6 +73,7 @@ impl Observation {
             recent_findings: BTreeMap::new(),
             flap_filter: FlapFilter::default(),
             time_to_quota: None,
+            largest_db: Bytes(0),
             hashes: None,
             history: ClusterHistory::default(),
             timeline: VecDeque::new(),
@@ -89,6 +92,14 @@ impl Observation {
             clock_ahead: SignedDuration::ZERO,
             view,
         }
+    }
+
+    /// Updates [`Self::largest_db`] with a view that is not shown yet.
+    pub(super) fn track_largest_db(&mut self, view: &ClusterView) {
+        let is_other_cluster = view.cluster_id.zip(self.view.cluster_id).is_some_and(|(new, old)| new != old);
+        let earlier = (!is_other_cluster).then_some(self.largest_db);
+        self.largest_db =
+            view.members.iter().filter_map(MemberView::db_size).chain(earlier).max().unwrap_or_default();
     }
 
     /// Adds an event of etcdtop itself to the timeline.

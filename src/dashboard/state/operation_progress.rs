@@ -8,7 +8,8 @@ use super::{Observation, State};
 use crate::model::units::time_between;
 use crate::model::{Bytes, MemberId};
 use crate::ops::Progress;
-use crate::ops::operation::{Operation, StepState};
+use crate::ops::operation::{Operation, StepState, StepTime};
+use crate::ops::other_operation::OtherOperation;
 use crate::ops::outcome::StepOutcome;
 use crate::ops::plan::{Step, StepAction};
 
@@ -48,7 +49,7 @@ impl StepProgress {
         self.span.filter(|_| is_called).map(|(from, to)| to.saturating_sub(from))
     }
 
-    fn reclaimed(&self) -> Option<Bytes> {
+    pub fn reclaimed(&self) -> Option<Bytes> {
         Some(self.before?.saturating_sub(self.after?))
     }
 }
@@ -61,14 +62,54 @@ pub struct OperationProgress {
     pub elapsed: Duration,
     /// The whole operation is expected to take this long. It is `None` if the duration of a step is unknown.
     pub expected: Option<Duration>,
+    pub is_running: bool,
+    /// How far the running step is.
+    progress: Progress,
+}
+
+/// The steps of an operation of this process or of another one.
+struct KnownSteps<'a> {
+    steps: &'a [(Step, StepState)],
+    times: &'a [StepTime],
+    progress: Progress,
+    started_at: Timestamp,
+    ended_at: Option<Timestamp>,
 }
 
 impl OperationProgress {
     pub fn new(observation: &Observation, operation: &Operation) -> Self {
-        let started_at = operation.started_at();
-        let now = operation.end.as_ref().map_or(observation.data_time, |(_, at)| *at);
-        let elapsed = time_between(started_at, now);
-        let mut this = Self { steps: Vec::new(), started_at, elapsed, expected: Some(elapsed) };
+        let known = KnownSteps {
+            steps: &operation.steps,
+            times: &operation.times,
+            progress: operation.progress,
+            started_at: operation.started_at(),
+            ended_at: operation.end.as_ref().map(|(_, at)| *at),
+        };
+        Self::from_steps(observation, &known)
+    }
+
+    /// Returns the progress of the defragmentations of another process. The result is `None` if it has none.
+    pub fn of_other(observation: &Observation, other: &OtherOperation) -> Option<Self> {
+        let now = observation.data_time;
+        let steps: Vec<_> = other.turns.iter().map(|turn| turn.to_step(now)).collect();
+        let times: Vec<_> = other.turns.iter().enumerate().filter_map(|(i, turn)| turn.time(i)).collect();
+        let started_at = other.since.unwrap_or(now).min(now);
+        let known = KnownSteps {
+            steps: &steps,
+            times: &times,
+            progress: Progress::Unknown,
+            started_at,
+            ended_at: None,
+        };
+        (!steps.is_empty()).then(|| Self::from_steps(observation, &known))
+    }
+
+    fn from_steps(observation: &Observation, operation: &KnownSteps<'_>) -> Self {
+        let KnownSteps { started_at, ended_at, progress, .. } = *operation;
+        let elapsed = time_between(started_at, ended_at.unwrap_or(observation.data_time));
+        let is_running = ended_at.is_none();
+        let mut this =
+            Self { steps: Vec::new(), started_at, elapsed, expected: Some(elapsed), is_running, progress };
         let rate = defragmentation_rate(operation);
         for (i, (step, step_state)) in operation.steps.iter().enumerate() {
             let (before, after) = sizes(observation, operation, i);
@@ -78,7 +119,7 @@ impl OperationProgress {
                 }
                 _ => estimate(operation, step, step_state),
             };
-            let span = match operation.time_of(i) {
+            let span = match operation.times.iter().find(|time| time.step == i) {
                 Some(time) => {
                     let from = time_between(started_at, time.started_at);
                     let to = time.finished_at.map_or(elapsed, |at| time_between(started_at, at));
@@ -100,7 +141,7 @@ impl OperationProgress {
                 slowest_other,
             });
         }
-        if operation.end.is_some() {
+        if !is_running {
             this.expected = Some(elapsed);
         }
         this
@@ -133,15 +174,32 @@ impl OperationProgress {
         self.expected?.checked_sub(self.elapsed).filter(|left| *left >= Duration::from_secs(1))
     }
 
-    /// Returns the progress between 0 and 1: by time if that is known, else by steps.
-    #[allow(clippy::cast_precision_loss)] // a few steps
+    /// Returns the progress between 0 and 1. Each step that takes time has the same share, so that a new estimate changes little.
     pub fn share(&self) -> f64 {
-        let by_steps = || {
-            let ended = self.steps.iter().filter(|s| s.is_ended()).count();
-            ended as f64 / self.steps.len().max(1) as f64
+        let steps = self.steps.iter().filter(|s| !is_instant(&s.action));
+        let (sum, count) =
+            steps.fold((0.0, 0.0), |(sum, count), step| (sum + self.share_of(step), count + 1.0));
+        sum / f64::max(count, 1.0)
+    }
+
+    fn share_of(&self, step: &StepProgress) -> f64 {
+        let share = match (&step.state, self.progress) {
+            (StepState::Pending, _) => 0.0,
+            (StepState::Settling(..) | StepState::Ended(..), _) => return 1.0,
+            (_, Progress::Bytes { done, of, .. }) => of.map_or(0.0, |of| done.share_of(of)),
+            (_, Progress::Keys { done, of }) => Bytes(done).share_of(Bytes(of)),
+            (_, Progress::Verifying | Progress::RemovingKeys) => 1.0,
+            (_, Progress::Unknown) => step.span.zip(step.estimate).map_or(0.0, |((from, to), whole)| {
+                to.saturating_sub(from).as_secs_f64() / whole.as_secs_f64().max(0.1)
+            }),
         };
-        let by_time = |expected: Duration| self.elapsed.as_secs_f64() / expected.as_secs_f64().max(0.1);
-        self.expected.map_or_else(by_steps, by_time).clamp(0.0, 1.0)
+        // A running step must not look finished.
+        share.min(0.9)
+    }
+
+    /// Returns the defragmentation of a member, and its turn from 1.
+    pub fn turn_of(&self, member: Option<MemberId>) -> Option<(usize, &StepProgress)> {
+        (1..).zip(self.defragmentations()).find(|(_, step)| step.action.member() == member)
     }
 
     /// Returns steps that defragment a member.
@@ -168,6 +226,16 @@ impl OperationProgress {
     }
 }
 
+/// Returns the defragmentations that the screen shows: the running ones of this process or of another one, or the last ones until
+/// their result was read.
+pub fn shown_defragmentations(state: &State) -> Option<OperationProgress> {
+    let operations = &state.shown.operations;
+    let other = operations.elsewhere().filter(|_| operations.running().is_none());
+    let of_other = other.and_then(|other| OperationProgress::of_other(&state.shown, &other));
+    let own = operations.on_screen(state.screen).filter(|own| own.has_defragmentation());
+    of_other.or_else(|| own.map(|own| OperationProgress::new(&state.shown, own)))
+}
+
 /// Returns how far the running operation is now, for the terminal, also while the screen shows an earlier time. The result is `None` if no
 /// operation runs, or if the user has turned this off.
 pub fn operation_share(state: &State) -> Option<f64> {
@@ -180,7 +248,11 @@ fn add(at: Timestamp, by: Duration) -> Timestamp {
 }
 
 /// Returns the db size before and after a defragmentation. Before it, the expected size is what is in use now.
-fn sizes(observation: &Observation, operation: &Operation, step: usize) -> (Option<Bytes>, Option<Bytes>) {
+fn sizes(
+    observation: &Observation,
+    operation: &KnownSteps<'_>,
+    step: usize,
+) -> (Option<Bytes>, Option<Bytes>) {
     let Some((of, step_state)) = operation.steps.get(step) else { return (None, None) };
     let Some(member) = of.action.defragmented_member() else { return (None, None) };
     if let StepState::Ended(_, stats) = step_state {
@@ -192,11 +264,12 @@ fn sizes(observation: &Observation, operation: &Operation, step: usize) -> (Opti
     let is_compaction_left = operation.steps[..step].iter().any(|(s, state)| {
         matches!(s.action, StepAction::Compact { .. }) && !matches!(state, StepState::Ended(..))
     });
-    (size, in_use.filter(|_| !is_compaction_left))
+    // A poll can have the new size before the step has ended.
+    (size.max(of.before), in_use.filter(|_| !is_compaction_left))
 }
 
 /// Returns the bytes per second of the slowest member that this operation has defragmented.
-fn defragmentation_rate(operation: &Operation) -> Option<f64> {
+fn defragmentation_rate(operation: &KnownSteps<'_>) -> Option<f64> {
     let rates = operation.steps.iter().filter_map(|(step, state)| match state {
         StepState::Ended(StepOutcome::Done, stats) => {
             step.action.defragmented_member()?;
@@ -208,10 +281,14 @@ fn defragmentation_rate(operation: &Operation) -> Option<f64> {
     rates.reduce(f64::min)
 }
 
-fn estimate(operation: &Operation, step: &Step, state: &StepState) -> Option<Duration> {
+/// Returns whether the step is over as soon as the members have agreed on it.
+const fn is_instant(action: &StepAction) -> bool {
+    matches!(action, StepAction::MoveLeader { .. } | StepAction::Disarm { .. } | StepAction::TestWrite { .. })
+}
+
+fn estimate(operation: &KnownSteps<'_>, step: &Step, state: &StepState) -> Option<Duration> {
     match (&step.action, state, operation.progress) {
-        // These are over as soon as the leader has committed them.
-        (StepAction::Disarm { .. } | StepAction::TestWrite { .. }, ..) => Some(Duration::ZERO),
+        (action, ..) if is_instant(action) => Some(Duration::ZERO),
         (
             StepAction::Snapshot { .. },
             StepState::Running(_),

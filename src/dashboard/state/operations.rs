@@ -61,10 +61,7 @@ impl OperationsState {
 
     /// Returns the operation that another process runs on this cluster.
     pub fn elsewhere(&self) -> Option<OtherOperation> {
-        // The lock and the journal are read with a delay, so they can still show the operation of this dashboard.
-        let own = self.operation.as_ref().map(|o| &o.plan.id);
-        OtherOperation::find(&self.history, &self.lock)
-            .filter(|other| own.is_none() || other.plan.as_ref() != own)
+        OtherOperation::find(&self.history, &self.lock, self.operation.as_ref().map(|own| &own.plan.id))
     }
 
     /// Returns whether an operation of the journal still runs, here or in another etcdtop.

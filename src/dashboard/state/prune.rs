@@ -4,18 +4,17 @@
 use jiff::Timestamp;
 use tui_input::{Input, InputRequest};
 
-use super::dialog::{DialogResult, next_field};
+use super::confirmation::{Confirmation, DialogResult, next_field};
 use super::key::{Key, KeyCode};
 use crate::model::Bytes;
 use crate::snapshot::{RetentionPolicy, SavedSnapshot, apply_retention};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PruneField {
-    /// This button is selected when the dialog opens.
-    Cancel,
     /// The value is an index into [`PruneDialog::counts`].
     Count(usize),
-    Run,
+    /// The name that confirms the removal.
+    Name,
 }
 
 pub const KINDS: [&str; 4] = ["last", "hourly", "daily", "weekly"];
@@ -29,14 +28,16 @@ pub struct PruneDialog {
     pub at: Timestamp,
     pub counts: [Input; 4],
     pub focus: PruneField,
+    pub confirmation: Confirmation,
     pub scroll: u16,
 }
 
 impl PruneDialog {
-    pub(super) fn new(snapshots: Vec<SavedSnapshot>, at: Timestamp) -> Self {
+    pub(super) fn new(snapshots: Vec<SavedSnapshot>, at: Timestamp, name: String) -> Self {
         let counts = DEFAULTS.map(|n| Input::new(n.to_owned()));
-        let mut this =
-            Self { snapshots, reasons: Vec::new(), at, counts, focus: PruneField::Cancel, scroll: 0 };
+        let confirmation = Confirmation { name, is_required: true, typed: Input::default() };
+        let focus = PruneField::Name;
+        let mut this = Self { snapshots, reasons: Vec::new(), at, counts, focus, confirmation, scroll: 0 };
         this.decide();
         this
     }
@@ -78,39 +79,34 @@ impl PruneDialog {
         }
     }
 
-    /// Handles a key. `is_paste` is set if the key arrived together with others, as in a paste that the terminal does not mark.
-    pub(super) fn key(&mut self, key: Key, is_paste: bool) -> DialogResult {
-        use PruneField::{Cancel, Count, Run};
-        const FIELDS: [PruneField; 6] = [Cancel, Count(0), Count(1), Count(2), Count(3), Run];
-        match (key.code, self.focus) {
-            (KeyCode::Esc, _) | (KeyCode::Enter, Cancel) => return DialogResult::Close,
-            (KeyCode::Tab | KeyCode::Down, _) => self.focus = next_field(&FIELDS, self.focus, 1),
-            (KeyCode::BackTab | KeyCode::Up, _) => self.focus = next_field(&FIELDS, self.focus, -1),
-            // If the user holds Enter, the next field would be the button that removes.
-            (KeyCode::Enter, Count(_)) => {
-                return DialogResult::Refused("press tab for the next field".into());
-            }
-            (KeyCode::Enter, Run) if is_paste => {
-                return DialogResult::Refused("this looks like pasted text: press enter again".into());
-            }
-            (KeyCode::Enter, Run) => {
+    pub(super) fn on_key(&mut self, key: Key) -> DialogResult {
+        use PruneField::{Count, Name};
+        const FIELDS: [PruneField; 5] = [Count(0), Count(1), Count(2), Count(3), Name];
+        match key.code {
+            KeyCode::Esc => return DialogResult::Close,
+            KeyCode::Enter => {
                 let refused = self.disabled_reason().map(|reason| DialogResult::Refused(reason.into()));
-                return refused.unwrap_or(DialogResult::Confirmed);
+                return refused.unwrap_or_else(|| self.confirmation.on_enter());
             }
-            (KeyCode::PageDown, _) => self.scroll = self.scroll.saturating_add(5),
-            (KeyCode::PageUp, _) => self.scroll = self.scroll.saturating_sub(5),
-            (KeyCode::Right, Cancel) => self.focus = Run,
-            (KeyCode::Left, Run) => self.focus = Cancel,
-            (_, Count(i)) => {
-                let is_letter =
-                    |r: &InputRequest| matches!(r, InputRequest::InsertChar(c) if !c.is_ascii_digit());
-                if let Some(request) = key.edit_request().filter(|r| !is_letter(r)) {
-                    self.counts[i].handle(request);
-                    self.decide();
-                }
-            }
-            _ => {}
+            KeyCode::Tab | KeyCode::Down => self.focus = next_field(&FIELDS, self.focus, 1),
+            KeyCode::BackTab | KeyCode::Up => self.focus = next_field(&FIELDS, self.focus, -1),
+            KeyCode::PageDown => self.scroll = self.scroll.saturating_add(5),
+            KeyCode::PageUp => self.scroll = self.scroll.saturating_sub(5),
+            _ => key.edit_request().into_iter().for_each(|request| self.insert(request)),
         }
         DialogResult::Open
+    }
+
+    /// Letters go to the name. A name that was typed for other counts does not confirm the new ones.
+    fn insert(&mut self, request: InputRequest) {
+        let is_letter = matches!(request, InputRequest::InsertChar(c) if !c.is_ascii_digit());
+        if let (PruneField::Count(i), false) = (self.focus, is_letter) {
+            self.counts[i].handle(request);
+            self.confirmation.typed.reset();
+            self.decide();
+        } else {
+            self.focus = PruneField::Name;
+            self.confirmation.typed.handle(request);
+        }
     }
 }

@@ -23,8 +23,8 @@ use std::time::Duration;
 use jiff::Timestamp;
 use tui_input::Input;
 
+use super::confirmation::next_field;
 use super::dashboard_state::State;
-use super::dialog::next_field;
 use super::fleet::FleetAccess;
 use super::frame::FrameLayout;
 use super::key::{Key, KeyCode};
@@ -41,6 +41,11 @@ use crate::recording::RecordingEntry;
 /// Returns what the event loop must do.
 pub fn update(state: &mut State, msg: Message) -> Vec<Effect> {
     state.toasts.is_replying = matches!(msg, Message::Key(_) | Message::Paste(_) | Message::Click(..));
+    match &msg {
+        Message::Key(key) => state.is_after_enter = key.code == KeyCode::Enter,
+        Message::Click(..) => (state.is_after_enter, state.is_paste) = (false, false),
+        _ => {}
+    }
     delete::before_message(state, &msg);
     let is_input = matches!(msg, Message::Key(_) | Message::Wheel(_) | Message::Tick(_));
     match msg {
@@ -166,7 +171,7 @@ fn on_key(state: &mut State, key: Key) {
     let is_too_small = state.display.size.0 < MIN_SIZE.0 || state.display.size.1 < MIN_SIZE.1;
     if is_too_small && !matches!(state.overlay, Some(Overlay::ConfirmQuit)) {
         if action == Some(ActionId::Quit) {
-            operation::quit(state);
+            perform(state, ActionId::Quit);
         }
     } else if state.overlay.is_some() {
         overlay::on_key(state, key);
@@ -200,6 +205,7 @@ fn perform(state: &mut State, id: ActionId) {
         return state.show_message(reason, true);
     }
     match id {
+        ActionId::Quit | ActionId::Stop if state.is_paste => state.show_message(overlay::PASTE_IGNORED, true),
         ActionId::Show(Screen::Fleet) => state.effects.push(Effect::Fleet),
         ActionId::Show(screen) => show(state, screen),
         ActionId::NextScreen => show(state, next_field(SCREENS, state.screen, 1)),

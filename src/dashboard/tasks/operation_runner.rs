@@ -126,7 +126,7 @@ impl OperationRunner {
         self.reading = Some(tokio::spawn(async move {
             let (state, mut history) = read.await.ok()??;
             if let Some(lister) = lister {
-                lister.look_for_records(&mut history).await;
+                lister.check_journal(&mut history).await;
             }
             Some((state, history))
         }));

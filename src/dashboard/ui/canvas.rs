@@ -140,10 +140,15 @@ impl<'a> ThemedBuffer<'a> {
 
     /// Draws an input line with its cursor. Returns the column after it.
     pub fn input(&mut self, area: Rect, x: u16, input: &Input, style: Style) -> u16 {
+        self.styled(area, x, &self.input_texts(input, style))
+    }
+
+    /// Returns the text of an input line before, under and after its cursor.
+    pub fn input_texts(&self, input: &Input, style: Style) -> [StyledText; 3] {
         let mut chars = input.value().chars();
-        let before: String = chars.by_ref().take(input.cursor()).collect();
+        let before = chars.by_ref().take(input.cursor()).collect();
         let under = chars.next().map_or_else(|| " ".to_owned(), String::from);
-        self.spans(area, x, &[(&before, style), (&under, self.theme.badge), (chars.as_str(), style)])
+        [(before, style), (under, self.theme.badge), (chars.collect(), style)]
     }
 
     /// Draws an empty box with a title in the middle of `area`, and returns its inside.

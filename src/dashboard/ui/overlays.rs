@@ -6,6 +6,7 @@ mod help;
 mod palette;
 mod plan;
 mod plan_details;
+mod plan_options;
 mod plan_steps;
 mod prune;
 mod quit;
@@ -13,11 +14,13 @@ mod time;
 
 use ratatui::layout::Rect;
 use ratatui::style::Style;
+use tui_input::Input;
 
 use crate::dashboard::state::State;
+use crate::dashboard::state::confirmation::Confirmation;
 use crate::dashboard::state::overlay::Overlay;
 
-use super::canvas::{StyledText, ThemedBuffer, row, to_u16, wrap};
+use super::canvas::{StyledText, ThemedBuffer, row, to_u16, width, wrap};
 use super::theme::Theme;
 
 pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, overlay: &Overlay) {
@@ -71,28 +74,49 @@ fn draw_more(canvas: &mut ThemedBuffer<'_>, line: Rect, first: usize) {
     }
 }
 
-/// Draws "Cancel" and the button that starts something. `selected` is for both. Returns the column of the next text.
-fn draw_buttons(
-    canvas: &mut ThemedBuffer<'_>,
-    line: Rect,
-    run: &str,
-    selected: [bool; 2],
-    can_run: bool,
-) -> u16 {
+/// One row of a dialog.
+type Row = Vec<StyledText>;
+
+/// Returns an input line. Only the selected one has a cursor.
+fn input_line(canvas: &ThemedBuffer<'_>, input: &Input, is_selected: bool) -> Row {
     let theme = canvas.theme;
-    let [cancel_style, run_style] = selected.map(|s| if s { theme.badge } else { theme.strong });
-    let x = canvas.text(line, 1, " Cancel ", cancel_style);
-    let run_style = if can_run || selected[1] { run_style } else { theme.muted };
-    canvas.text(line, x + 3, &format!(" {run} "), run_style) + 3
+    if is_selected {
+        canvas.input_texts(input, theme.key).into()
+    } else {
+        vec![(input.value().to_owned(), theme.text)]
+    }
+}
+
+/// Returns the mark in front of a field.
+fn field_mark(canvas: &ThemedBuffer<'_>, is_selected: bool) -> StyledText {
+    (format!("{} ", if is_selected { canvas.glyphs.cursor } else { " " }), canvas.theme.key)
+}
+
+/// Returns the row that asks for the name.
+fn name_prompt(canvas: &ThemedBuffer<'_>, confirmation: &Confirmation, is_selected: bool) -> Row {
+    let (theme, name) = (canvas.theme, confirmation.name.clone());
+    // The row has space for the longest name twice, but not for all words.
+    let end = if width(&name) <= 24 { " and press enter: " } else { ": " };
+    let mut row = vec![
+        field_mark(canvas, is_selected),
+        ("Type ".into(), theme.text),
+        (name, theme.key),
+        (end.into(), theme.text),
+    ];
+    row.extend(input_line(canvas, &confirmation.typed, is_selected));
+    row
+}
+
+fn key_row(theme: &Theme, keys: &[(&str, &str)]) -> Row {
+    let texts = keys
+        .iter()
+        .flat_map(|(key, word)| [((*key).to_owned(), theme.key), (format!(" {word}   "), theme.muted)]);
+    texts.collect()
 }
 
 /// Draws the keys of a window with what they do.
 fn draw_keys(canvas: &mut ThemedBuffer<'_>, line: Rect, keys: &[(&str, &str)]) {
-    let theme = canvas.theme;
-    let mut x = 0;
-    for (key, word) in keys {
-        x = canvas.spans(line, x, &[(key, theme.key), (" ", theme.muted), (word, theme.muted)]) + 3;
-    }
+    canvas.styled(line, 0, &key_row(canvas.theme, keys));
 }
 
 /// Returns a text such as `1 step` and `3 steps`.

@@ -189,7 +189,13 @@ pub struct Glyphs {
     /// The parts of a bar are lower than a cell, so that the bars of two rows do not merge.
     pub in_use: &'static str,
     pub reclaimable: &'static str,
+    /// The part of a bar that an operation has reclaimed.
+    pub reclaimed: &'static str,
     pub free: &'static str,
+    /// They enclose a value that left and right change.
+    pub choice: [&'static str; 2],
+    /// The names of the keys up and down, and of the keys left and right.
+    pub arrow_keys: [&'static str; 2],
     /// This glyph fills the revisions that can still be read.
     pub history: &'static str,
     pub points_up: &'static str,
@@ -198,7 +204,7 @@ pub struct Glyphs {
     /// Each level is an eighth of a cell. ASCII has three levels.
     pub levels: &'static [&'static str],
     pub dot: &'static str,
-    /// In a plan over time, these mark when a member did not respond, and when it will not respond.
+    /// They mark the time in which a member did not respond, and the rest of a progress bar.
     pub plan: [char; 2],
     /// The order is upper left, upper right, lower left, lower right.
     pub corners: [&'static str; 4],
@@ -232,7 +238,10 @@ impl Glyphs {
             block: pick("█", "#"),
             in_use: pick("▆", "#"),
             reclaimable: pick("▂", "_"),
+            reclaimed: if symbols == SymbolSet::Unicode { "╌" } else { "-" },
             free: pick("·", "."),
+            choice: [pick("‹", "<"), pick("›", ">")],
+            arrow_keys: [pick("↑↓", "up/down"), pick("←→", "left/right")],
             history: pick("━", "="),
             points_up: pick("▲", "^"),
             sorted: pick("▼", "v"),

@@ -33,7 +33,7 @@ impl PlanBuilder<'_> {
             }
             if self.can_snapshot_fill_disk(m) {
                 self.warn(format!(
-                    "if the snapshot is saved on the disk of {name}, too little may be left to defragment it: use another disk"
+                    "the snapshot may leave too little space to defragment {name}: save it on another disk than the data of {name}"
                 ));
             }
         }
@@ -50,9 +50,8 @@ impl PlanBuilder<'_> {
     }
 
     pub(super) fn can_snapshot_fill_disk(&self, m: &MemberView) -> bool {
-        let left = m.data_disk().zip(m.db_size()).map(|(disk, size)| disk.free.saturating_sub(size));
         self.plan.steps.iter().any(|s| matches!(s.action, StepAction::Snapshot { .. }))
-            && left.zip(m.space_to_defragment()).is_some_and(|(left, needed)| left < needed)
+            && m.can_snapshot_fill_disk()
     }
 }
 

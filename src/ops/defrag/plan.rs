@@ -107,7 +107,10 @@ impl<'a> PlanBuilder<'a> {
             }
             self.compact_step(Revision(revision));
         } else {
-            let reason = format!("the plan keeps {} revisions, and there are no older ones", thousands(keep));
+            let reason = match keep {
+                0 => "there are no old revisions".into(),
+                _ => format!("the plan keeps {} revisions, and there are no older ones", thousands(keep)),
+            };
             self.plan.skipped.push(format!("compaction: {reason}"));
         }
     }
@@ -124,7 +127,7 @@ impl<'a> PlanBuilder<'a> {
             voters.iter().copied().partition(|m| m.state.is_healthy());
         let count = format!("{} of {} voters healthy", healthy.len(), voters.len());
         let out_of_reach = view.out_of_reach_names();
-        let check = |line: String| PreflightCheck { result, line, is_quorum_block: !is_safe };
+        let check = |line: String| PreflightCheck::new(result, line);
         if unhealthy.is_empty() {
             self.pass(count);
         } else if out_of_reach.is_empty() {
@@ -207,21 +210,24 @@ impl<'a> PlanBuilder<'a> {
         if targets.is_empty() {
             return;
         }
-        let leader_in_place = !options.move_leader && targets.iter().any(|m| m.id == self.input.view.leader);
+        let has_leader = targets.iter().any(|m| m.id == self.input.view.leader);
         let voters = self.voters().len();
         if voters < 3 {
             let plural = if voters == 1 { "" } else { "s" };
             self.warn(format!(
                 "only {voters} voter{plural}: clients may have to wait while a member is defragmented"
             ));
-        } else if leader_in_place {
+        } else if has_leader && !options.move_leader {
             self.plan.confirm_reason =
                 Some("the leader is not moved first: its clients wait, and short leases expire".into());
+        } else if targets.len() > 1 || has_leader {
+            self.plan.confirm_reason.get_or_insert("the clients of each member wait during its turn".into());
         }
     }
 
-    /// Warns of releases that can lose data when a member is defragmented.
+    /// Warns of releases that can lose data when a member is defragmented, unless there is a new snapshot.
     pub(in crate::ops) fn defect_checks(&mut self, targets: &[&'a MemberView]) {
+        let mut found = Vec::new();
         for defect in DEFECTS.iter().filter(|d| d.condition == DefectCondition::Defragmentation) {
             let affected = |m: &&MemberView| {
                 let release = Release::parse(m.status.as_ref()?.version.raw())?;
@@ -229,9 +235,16 @@ impl<'a> PlanBuilder<'a> {
             };
             let (releases, members): (Vec<_>, Vec<_>) = targets.iter().filter_map(affected).unzip();
             if let Some(release) = releases.first() {
-                let (members, defect) = (members.join(", "), defect.describe(*release));
-                self.warn(format!("{members}: {defect}; update etcd first, or save a snapshot"));
+                found.push((*release, format!("{}: {}", members.join(", "), defect.describe(*release))));
             }
+        }
+        let Some((release, _)) = found.first() else { return };
+        let risk = format!("etcd {release} can lose data in a defragmentation");
+        let defects = found.iter().map(|(_, defect)| defect).join("; ");
+        if self.has_new_snapshot() {
+            self.pass(format!("{risk}, but there is a new snapshot. {defects}"));
+        } else {
+            self.warn(format!("{risk}: save a snapshot first. {defects}"));
         }
     }
 

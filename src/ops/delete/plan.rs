@@ -66,7 +66,8 @@ impl PlanBuilder<'_> {
         // Events have no finalizers, and etcd itself deletes them when their lease expires.
         if target.kubernetes_path().map_or(size.has_kubernetes_objects, |path| !path.starts_with(b"events/"))
         {
-            self.warn("Kubernetes runs no finalizers for these objects, so volumes or load balancers can stay behind, and it deletes the objects that they own. Use kubectl delete if it works");
+            self.warn("Kubernetes runs no finalizers: volumes or load balancers can stay behind. Use kubectl delete if it works");
+            self.warn("Kubernetes also deletes the objects that these objects own");
         }
         let others = size.keys.saturating_sub(size.below_slash);
         if target.lacks_slash() && size.below_slash == 0 {

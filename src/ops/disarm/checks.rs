@@ -42,17 +42,10 @@ pub(in crate::ops) fn resolve(
     Some(StepOutcome::Done)
 }
 
-/// Returns the command that removes more old revisions than the last recovery did. None if there are none.
+/// Returns the command that removes all old revisions. `None` if there are none.
 pub(in crate::ops) fn recovery_command(view: &ClusterView) -> Option<String> {
-    let revision = |r: Option<Revision>| r.map_or(0, |r| r.0);
-    let keep = match revision(view.revision).saturating_sub(revision(view.compact_revision)) {
-        // A recovery keeps 1,000 by default, and writes a few itself.
-        kept if kept > 1_100 => "",
-        11.. => " --keep 10",
-        1.. => " --keep 0",
-        _ => return None,
-    };
-    Some(view.connection.etcdtop(&format!("recover nospace{keep}")))
+    let has_old_revisions = view.revision? > view.compact_revision.unwrap_or(Revision(0));
+    has_old_revisions.then(|| view.connection.etcdtop("recover nospace"))
 }
 
 /// Returns whether the size in use may be from before the last compaction. etcd updates it only several commits later, and under

@@ -69,10 +69,10 @@ impl PlanBuilder<'_> {
         let (responding, down): (Vec<_>, Vec<_>) = started.partition(|m| m.state.is_responding());
         let unknown: Vec<_> = responding.into_iter().filter(|m| m.quota() == Quota::Unknown).collect();
         if !down.is_empty() {
-            self.warn(labels(&down) + ": no response, so its db is assumed to be below the quota; if it is full, it raises the alarm again when it is back: defragment it then");
+            self.warn(format!("no response from {}, so its db is assumed to be below the quota; if it is full, it raises the alarm again when it is back: defragment it then", labels(&down)));
         }
         if !unknown.is_empty() {
-            self.warn(labels(&unknown) + ": its quota is unknown (--metrics-url), so its db is assumed to be below it; if it is not, the next write raises the alarm again");
+            self.warn(format!("the quota of {} is unknown (--metrics-url). Its db is assumed to be below it; if it is not, the next write raises the alarm again", labels(&unknown)));
         }
     }
 }

@@ -9,6 +9,7 @@ use crate::etcd::{EtcdError, Permit};
 use crate::model::ClusterView;
 use crate::model::units::age;
 use crate::ops::conditions::Condition;
+use crate::ops::defrag::announcement::MemberTurn;
 use crate::ops::engine_api::{CallResult, ClusterApi, PollScope};
 use crate::ops::event::{EngineTimeouts, OperationEvent, Progress, StopMode, StopRequest};
 use crate::ops::guard::ConfirmedPlan;
@@ -39,6 +40,10 @@ pub struct Engine<C, J, F> {
     /// The members when the plan's compaction had ended.
     pub(in crate::ops) after_compaction: Option<Arc<ClusterView>>,
     pub(in crate::ops) restart_turn: RestartTurn,
+    /// The defragmentations that have ended, for the cluster lock.
+    pub(in crate::ops) ended_turns: Vec<MemberTurn>,
+    /// When the cluster lock first showed the current step as running.
+    pub(in crate::ops) announced_at: Option<jiff::Timestamp>,
 }
 
 /// Why the engine does not wait any longer before or after a step.
@@ -91,6 +96,8 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
             started_at,
             after_compaction: None,
             restart_turn: RestartTurn::default(),
+            ended_turns: Vec::new(),
+            announced_at: None,
         }
     }
 
@@ -159,9 +166,10 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
     }
 
     pub(in crate::ops) async fn end_step(&mut self, end: StepOutcome, stats: StepStats) -> StepOutcome {
-        let ended = OperationEvent::StepEnded { step: self.current, end: end.clone(), stats };
+        let ended = OperationEvent::StepEnded { step: self.current, end: end.clone(), stats: stats.clone() };
         (self.report)(ended.clone());
         let _ = self.write(&ended).await;
+        self.end_turn(&end, &stats).await;
         end
     }
 

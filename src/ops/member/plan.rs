@@ -79,20 +79,21 @@ impl PlanBuilder<'_> {
             view.local_etcd.as_deref().filter(|etcd| view.row_of(etcd).is_some_and(|row| row.id == m.id));
         let is_stopped = local
             .is_some_and(|etcd| !etcd.has_process && etcd.log.as_ref().is_some_and(|log| log.is_stopped));
-        let risk = "After the removal it could start as an empty cluster";
         let name = m.label();
         let is_down =
             matches!(m.state, MemberState::Refused | MemberState::Restarting | MemberState::Starting);
         if is_down && local.is_some_and(|etcd| etcd.is_static_pod) {
             self.block(
-                format!("the kubelet starts {name} again. {risk}"),
+                format!(
+                    "the kubelet starts {name} again. After the removal it could start as an empty cluster"
+                ),
                 format!("first {}", stop_command(local)),
             );
         } else if m.separate.is_some() {
             self.block(format!("{name} runs as a separate cluster"), "first stop etcd on its host");
         } else if is_down && !is_stopped {
             self.warn(format!(
-                "systemd or the kubelet may start {name} again. {risk}: first stop etcd on its host"
+                "first stop etcd on the host of {name}: it could start as an empty cluster. systemd or the kubelet may start {name} again after the removal"
             ));
         }
     }
@@ -178,7 +179,7 @@ impl MemberPlanner<'_, '_> {
             builder.warn(warning);
         }
         builder.stop_check(m);
-        if m.is_voter() && self.expected.voter_count() == 1 {
+        if m.is_voter() && self.expected.voter_count() == 1 && !builder.has_new_snapshot() {
             builder.warn("one voter is left, with the only copy of the data: save a snapshot first");
         }
         if m.state.is_responding() {

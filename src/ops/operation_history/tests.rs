@@ -1,5 +1,6 @@
 use super::*;
 use crate::model::AlarmKind;
+use crate::model::ClusterView;
 use crate::model::Revision;
 use crate::ops::compact::KeepRevisions;
 use crate::ops::defrag::DefragOptions;

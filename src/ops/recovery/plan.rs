@@ -28,7 +28,7 @@ impl<'a> PlanBuilder<'a> {
             if let Some(advice) = self.input.view.advise_larger_quota(size).filter(|_| size >= quota) {
                 let label = m.label();
                 self.warn(format!(
-                    "the quota of {label} is {quota}. Instead of this recovery, {advice}; then disarm the alarm"
+                    "the quota of {label} is {quota}, so its db is soon full again. Instead of this recovery, {advice}; then disarm the alarm"
                 ));
             }
         }
@@ -113,40 +113,23 @@ impl<'a> PlanBuilder<'a> {
         // The kept revisions may be old ones too.
         let advice = match recovery_command(self.input.view).filter(|_| keep > 0) {
             Some(command) => {
-                format!("to keep fewer revisions, run: {command}. If that frees too little, delete keys")
+                format!("to keep no old revision, run: {command}. If that frees too little, delete keys")
             }
             None => "delete keys".to_owned(),
         };
         let advice = format!("{advice}, or {raise}");
-        let reason = format!("the plan keeps all revisions (up to {})", thousands(keep));
+        let reason = match keep {
+            0 => "there are no old revisions".into(),
+            _ => format!("the plan keeps all revisions (up to {})", thousands(keep)),
+        };
         if may_be_in_use_stale(m) {
             self.warn(format!("{line}. That value may be from before the last compaction, so the defragmentation may free enough. If not: {advice}"));
         } else if is_full {
             self.block(format!("{line}, and {reason}, so it would free nothing"), advice);
         } else {
-            self.warn(format!("{line}, and {reason}, so the db is soon full again: {advice}"));
+            self.warn(format!("the db is soon full again: {line}, and {reason}; {advice}"));
         }
     }
-}
-
-/// Returns how many revisions a recovery keeps by default: 1,000, or fewer if so many would still fill the quota. The estimate takes all
-/// revisions to have the same size. If keys fill the quota, no number helps, and the result is 1,000.
-pub fn sufficient_keep(view: &ClusterView) -> u64 {
-    const USUAL: u64 = 1_000;
-    let compacted = view.compact_revision.map_or(0, |r| r.0.max(0));
-    let revisions = view.revision.map_or(0, |r| r.0.abs_diff(compacted));
-    let is_sufficient = |keep: &u64| {
-        view.responding().all(|m| {
-            let known =
-                || Some((m.status.as_ref()?.db_size_in_use?, m.quota().bytes()?, m.metrics.as_ref()?.keys?));
-            let Some((in_use, quota, keys)) = known() else { return true };
-            // The newest value of a key may be older than the compact revision.
-            let stored = if compacted > 0 { keys.saturating_add(revisions) } else { revisions.max(keys) };
-            let left = keys.saturating_add(*keep).min(stored);
-            Bytes((in_use.0 / stored.max(1)).saturating_mul(left)).share_of(quota) < MAX_IN_USE
-        })
-    };
-    [USUAL, 100, 10, 0].into_iter().find(is_sufficient).unwrap_or(USUAL)
 }
 
 /// A resumed recovery saves no second snapshot.
@@ -249,19 +232,29 @@ mod tests {
     }
 
     #[test]
-    fn defragmentation_warns_of_releases_that_can_lose_data() {
+    fn defragmentation_warns_once_of_releases_that_can_lose_data_until_a_snapshot_is_saved() {
         for (version, sources) in
             [("3.5.5", &["etcd#20271", "etcd#14733"][..]), ("3.5.22", &["etcd#20271"]), ("3.5.23", &[])]
         {
             let mut view = with_alarms(healthy(3), &[AlarmKind::NoSpace]);
             view.members[1].status.as_mut().unwrap().version = version.into();
-            for request in [PlanRequest::Defragment(DefragOptions::default()), RECOVER] {
-                let checks = plan_for(&request, &view).checks;
-                let warnings: Vec<_> = checks.iter().filter(|c| c.line.contains("etcd#")).collect();
-                assert_eq!(warnings.len(), sources.len(), "{version}: {warnings:?}");
-                for (check, source) in warnings.iter().zip(sources) {
-                    let is_named = check.line.starts_with("m2: ") && check.line.contains(source);
-                    assert!(is_named && check.result == CheckResult::Warn, "{version}: {check:?}");
+            let old = PlanInput {
+                last_snapshot: Some(view.at - std::time::Duration::from_secs(7_200)),
+                ..PlanInput::new(&view, "prod", "k")
+            };
+            for (input, result) in [
+                (old, CheckResult::Warn),
+                (PlanInput { last_snapshot: Some(view.at), ..old }, CheckResult::Pass),
+                (PlanInput { snapshot_first: Some(Path::new("/x")), ..old }, CheckResult::Pass),
+            ] {
+                for request in [PlanRequest::Defragment(DefragOptions::default()), RECOVER] {
+                    let checks = plan(&request, input).unwrap().checks;
+                    let found: Vec<_> = checks.iter().filter(|c| c.line.contains("etcd#")).collect();
+                    assert_eq!(found.len(), sources.len().min(1), "{version}: {found:?}");
+                    for source in sources {
+                        let is_named = found[0].line.contains("m2: ") && found[0].line.contains(source);
+                        assert!(is_named && found[0].result == result, "{version}: {found:?}");
+                    }
                 }
             }
         }
@@ -284,18 +277,16 @@ mod tests {
             plan.blocking_checks().next().map(str::to_owned)
         };
         for (revisions, advice) in [
-            (60, "run: etcdtop recover nospace --keep 10. If that frees too little, delete keys"),
-            (8, "run: etcdtop recover nospace --keep 0. If that"),
+            (60, "run: etcdtop recover nospace. If that frees too little, delete keys"),
             // A single deletion since the last compaction.
-            (1, "run: etcdtop recover nospace --keep 0. If that"),
+            (1, "run: etcdtop recover nospace. If that"),
             (0, "delete keys, or raise --quota-backend-bytes"),
         ] {
             let refused = refusal(revisions, 1_000).unwrap();
             assert!(refused.contains(advice), "{revisions}: {refused}");
         }
         // The command that it proposes has a compaction, so that it can help.
-        assert_eq!(refusal(60, 10), None);
-        assert_eq!(refusal(8, 0), None);
+        assert_eq!([refusal(60, 0), refusal(1, 0)], [None, None]);
     }
 
     /// A restore with a higher revision compacts at the first start, and one write after it does not update the size in use.
@@ -309,7 +300,7 @@ mod tests {
             view.members[0].metrics_mut().compactions = compactions;
             let plan = plan_for(&RECOVER, &view);
             assert_eq!(plan.blocking_checks().count(), blocks, "{compactions:?}");
-            assert!(plan.checks.iter().any(|check| check.line.contains("recover nospace --keep 0")));
+            assert!(plan.checks.iter().any(|check| check.line.contains("run: etcdtop recover nospace.")));
         }
     }
 
@@ -327,7 +318,7 @@ mod tests {
         );
         let warned =
             |text| plan.checks.iter().any(|c| c.result == CheckResult::Warn && c.line.contains(text));
-        assert!(warned("m5: no response, so its db is assumed"));
+        assert!(warned("no response from m5, so its db is assumed"));
         assert!(warned("the connection to m5 is refused (4 of 5 voters healthy)"));
     }
 }

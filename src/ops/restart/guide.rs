@@ -73,7 +73,7 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
                 }
                 _ if started_at.is_none() => {
                     let title = self.step().title.clone();
-                    self.cluster.announce_step(&title).await;
+                    self.cluster.announce_step(&title, &[]).await;
                     self.start_step().await?;
                     (started_at, self.restart_turn.announced) = (Some(self.cluster.clock()), Some(member));
                     continue;

@@ -69,22 +69,33 @@ impl SnapshotLister {
         let Some(cluster) = self.poll.view().cluster_id else { return Ok(None) };
         let elsewhere = history.last_snapshot_file.clone().filter(|file| !is_in_directory(file, &directory));
         let mut saved = self.list_known(directory).await?.snapshots;
-        // Clusters with the same id share the journal, so it does not say which of them was saved.
         if let Some(file) = elsewhere.filter(|_| !saved.iter().any(|s| s.is_of_other_cluster)) {
-            let (view, record) = (self.poll.view(), self.record().await);
-            let reading = spawn_blocking(move || {
-                let mut read = [read_elsewhere(file)?];
-                mark_others(&mut read, &view, record.as_ref());
-                Some(read)
-            });
-            saved.extend(reading.await.ok().flatten().into_iter().flatten());
+            saved.extend(self.read_from_journal(file).await);
             saved.sort_by_key(|s| std::cmp::Reverse(s.taken_at));
         }
         Ok(newest(&saved, cluster).cloned())
     }
 
-    /// Checks whether the cluster still has the records from the time when its operations were started.
-    pub(crate) async fn look_for_records(&self, history: &mut OperationHistory) {
+    /// Reads a snapshot that the journal names. Clusters with the same id share the journal, so it may be of another cluster.
+    async fn read_from_journal(&self, file: PathBuf) -> Option<SavedSnapshot> {
+        // The journal changes with each step of an operation, and a member that is being defragmented does not answer a read.
+        let known = self.record.lock().await.clone();
+        let (view, record) = (self.poll.view(), if known.is_some() { known } else { self.record().await });
+        let reading = spawn_blocking(move || {
+            let mut read = [read_elsewhere(file)?];
+            mark_others(&mut read, &view, record.as_ref());
+            read.into_iter().next()
+        });
+        reading.await.ok().flatten()
+    }
+
+    /// Checks that the last snapshot and the interrupted operations of a journal belong to the polled cluster.
+    pub(crate) async fn check_journal(&self, history: &mut OperationHistory) {
+        if let Some((file, cluster)) = history.last_snapshot_file.clone().zip(self.poll.view().cluster_id)
+            && newest(self.read_from_journal(file).await.as_slice(), cluster).is_none()
+        {
+            history.last_snapshot = None;
+        }
         // Only an operation that can be resumed is worth a read.
         if history.resumable_operation().is_none_or(|past| past.record.is_none()) {
             return;
@@ -182,19 +193,21 @@ pub fn last_snapshots_elsewhere(journals: &Path, directory: &Path) -> Vec<SavedS
     elsewhere.filter_map(read_elsewhere).collect()
 }
 
-/// Returns the time of the last snapshot of a cluster that still exists. `saved` are the snapshots in `directory`. The journal knows snapshots in
-/// other directories; it is ignored if `directory` has snapshots of another cluster with the same id, because the clusters share it.
-pub fn last_snapshot(
-    journal: &OperationHistory,
+/// Returns the time and the file of the last snapshot of a cluster that still exists. `saved` are the snapshots in `directory`. The journal
+/// knows snapshots in other directories; it is ignored if `directory` has snapshots of another cluster with the same id, because the
+/// clusters share it.
+pub(in crate::ops) fn last_snapshot<'a>(
+    journal: &'a OperationHistory,
     directory: &Path,
-    saved: &[SavedSnapshot],
+    saved: &'a [SavedSnapshot],
     cluster: Option<ClusterId>,
-) -> Option<Timestamp> {
-    let here = cluster.and_then(|cluster| newest(saved, cluster)).map(|s| s.taken_at);
-    let is_elsewhere =
-        journal.last_snapshot_file.as_ref().is_none_or(|file| !is_in_directory(file, directory));
+) -> Option<(Timestamp, Option<&'a Path>)> {
+    let here =
+        cluster.and_then(|cluster| newest(saved, cluster)).map(|s| (s.taken_at, Some(s.path.as_path())));
+    let file = journal.last_snapshot_file.as_deref();
+    let is_elsewhere = file.is_none_or(|file| !is_in_directory(file, directory));
     let is_unique = !saved.iter().any(|s| s.is_of_other_cluster);
-    here.max(journal.last_snapshot.filter(|_| is_elsewhere && is_unique))
+    here.max(journal.last_snapshot.filter(|_| is_elsewhere && is_unique).map(|at| (at, file)))
 }
 
 #[cfg(test)]
@@ -211,8 +224,9 @@ mod tests {
             ..OperationHistory::default()
         };
         let (cluster, mut saved) = (healthy(3).cluster_id, listing().snapshots);
-        let last =
-            |saved: &[SavedSnapshot]| last_snapshot(&journal, Path::new("/var/lib/etcdtop"), saved, cluster);
+        let last = |saved: &[SavedSnapshot]| {
+            last_snapshot(&journal, Path::new("/var/lib/etcdtop"), saved, cluster).map(|(at, _)| at)
+        };
         assert_eq!(last(&saved), Some(test_time()));
         saved[0].is_of_other_cluster = true;
         assert_eq!(last(&saved), Some(saved[1].taken_at));
@@ -230,7 +244,7 @@ mod tests {
             ..OperationHistory::default()
         };
         let (cluster, saved) = (healthy(3).cluster_id, listing().snapshots);
-        assert_eq!(last_snapshot(&journal, directory, &saved, cluster), Some(saved[0].taken_at));
+        assert_eq!(last_snapshot(&journal, directory, &saved, cluster).unwrap().0, saved[0].taken_at);
         assert_eq!(last_snapshot(&journal, directory, &[], cluster), None);
     }
 }

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use super::VerifyLevel;
+use super::{TIME_IN_NAME, VerifyLevel};
 use crate::model::text::shell_quoted;
 use crate::model::units::{age, thousands, time_between};
 use crate::model::{ClusterView, MemberId, MemberView, Role};
@@ -18,6 +18,8 @@ use crate::snapshot::cluster_in_name;
 
 /// Backup practice is one snapshot every 1 to 24 h.
 const MAX_SNAPSHOT_AGE: Duration = Duration::from_secs(24 * 3600);
+/// A warning that asks for a snapshot first is answered by a snapshot of up to this age.
+const NEW_SNAPSHOT_AGE: Duration = Duration::from_secs(3600);
 
 /// Replaces characters that a file system may not allow.
 fn safe_name(cluster: &str) -> String {
@@ -48,8 +50,17 @@ impl<'a> PlanBuilder<'a> {
         if old < MAX_SNAPSHOT_AGE {
             self.pass(format!("last snapshot {} ago{place}", age(old)));
         } else {
-            self.warn(format!("the last snapshot is {} old{place}: save a new one first", age(old)));
+            self.warn(format!("save a new snapshot first: the last snapshot is {} old{place}", age(old)));
         }
+    }
+
+    /// Returns whether the plan saves a snapshot, or the user has just saved one.
+    pub(in crate::ops) fn has_new_snapshot(&self) -> bool {
+        self.plan.steps.iter().any(|step| step.action.kind() == StepKind::Snapshot)
+            || self
+                .input
+                .last_snapshot
+                .is_some_and(|at| time_between(at, self.input.view.at) < NEW_SNAPSHOT_AGE)
     }
 
     /// Returns whether a member has different data, according to a hash check, a CORRUPT alarm or its revision.
@@ -125,10 +136,10 @@ impl<'a> PlanBuilder<'a> {
         }
     }
 
-    /// The name has the cluster and the time in UTC: `prod-eu1-20261121T080000Z.db`.
+    /// The name has the cluster and the time of the plan: `prod-eu1-20261121T080000Z.db`. The final name gets the time of the snapshot.
     fn snapshot_name(&self) -> String {
         let cluster = safe_name(self.input.cluster_name);
-        format!("{cluster}-{}.db", self.input.view.at.strftime("%Y%m%dT%H%M%SZ"))
+        format!("{cluster}-{}.db", self.input.view.at.strftime(TIME_IN_NAME))
     }
 
     pub(in crate::ops) fn snapshot_step(

@@ -11,6 +11,7 @@ use rustix::fs::{CWD, RenameFlags};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
+use super::TIME_IN_NAME;
 use super::list::name_in_metadata;
 use super::stream::{STREAM_TIMEOUT, copy};
 use super::writer::{DiskLimits, SnapshotWriter, WrittenSnapshot, disk_error, internal_error};
@@ -26,7 +27,8 @@ use crate::ops::outcome::CHECKSUM_PREFIX;
 use crate::ops::plan::{StepAction, VerifyLevel};
 use crate::snapshot::{
     LeafScanner, LeafSummaries, MIN_PARTIAL_FILE_AGE, MetadataMember, Snapshot, SnapshotError,
-    SnapshotMetadata, Verification, check_directory, remove_partial_file, verify_fast, verify_streamed,
+    SnapshotMetadata, Verification, check_directory, cluster_in_name, remove_partial_file, verify_fast,
+    verify_streamed,
 };
 
 /// It limits the removal of the partial file after an error, because the disk may hang.
@@ -91,7 +93,7 @@ const MAX_SAVES: u32 = 20;
 #[derive(Clone, Copy, Debug)]
 pub struct SaveOptions<'a> {
     pub file: &'a Path,
-    /// Whether the revision is added to the name.
+    /// Whether the name gets the time and the revision of the snapshot.
     pub numbered: bool,
     pub verify: VerifyLevel,
 }
@@ -246,6 +248,14 @@ fn clear_metadata_file(file: &Path) -> Result<(), EtcdError> {
     Err(EtcdError::LocalFile { reason })
 }
 
+/// Replaces the time in a generated name. The plan may have waited for its confirmation, or for another snapshot.
+pub(super) fn with_time(file: &Path, at: jiff::Timestamp) -> PathBuf {
+    let name = file.file_name().unwrap_or_default().to_string_lossy();
+    let Some(cluster) = cluster_in_name(&name) else { return file.to_owned() };
+    let rest = name[cluster.len()..].split_once('Z').map_or("", |(_, rest)| rest);
+    file.with_file_name(format!("{cluster}-{}{rest}", at.strftime(TIME_IN_NAME)))
+}
+
 /// Returns `x-rev1285023.db` for `x.db`, or `x-rev1285023-2.db` if that exists.
 fn with_revision(file: &Path, revision: Revision) -> PathBuf {
     let with_suffix = |suffix: String| {
@@ -294,7 +304,11 @@ fn finalize(
     if let Some(damage) = damages.first() {
         return Err(invalid(damage.to_string()));
     }
-    let file = &if numbered { with_revision(file, metadata.revision) } else { file.to_owned() };
+    let file = &if numbered {
+        with_revision(&with_time(file, metadata.taken_at), metadata.revision)
+    } else {
+        file.to_owned()
+    };
     check_absent(file)?;
     metadata.file = file.file_name().unwrap_or_default().to_string_lossy().into_owned();
     let text =
@@ -372,25 +386,28 @@ pub fn remove_stale_parts(history: &OperationHistory) -> Vec<String> {
     });
     let remove = |file: &PathBuf| {
         let part = part_of(file);
+        let metadata = find_metadata_file(&part);
         let is_removed = remove_partial_file(&part, Duration::ZERO).unwrap_or(false);
-        remove_stale_metadata(file);
+        if let Some(metadata) = metadata.filter(|_| is_removed) {
+            let _ = fs::remove_file(metadata);
+        }
         is_removed.then(|| part.display().to_string())
     };
     files.filter_map(remove).collect()
 }
 
-/// Removes metadata files whose snapshot never got its final name.
-fn remove_stale_metadata(file: &Path) {
-    let stem = format!("{}-rev", file.file_stem().unwrap_or_default().to_string_lossy());
-    for entry in fs::read_dir(directory_of(file)).into_iter().flatten().flatten() {
-        let (path, name) = (entry.path(), entry.file_name());
-        let is_of_file = name.to_string_lossy().strip_prefix(&stem).is_some_and(|n| {
-            n.strip_suffix(".db.json").is_some_and(|n| n.bytes().all(|b| b.is_ascii_digit()))
-        });
-        if is_of_file && !path.with_extension("").exists() {
-            let _ = fs::remove_file(path);
-        }
-    }
+/// Returns the metadata file of a complete partial file. Its name differs, so the checksum tells which one it is.
+fn find_metadata_file(part: &Path) -> Option<PathBuf> {
+    // Opening a named pipe could block for ever.
+    fs::symlink_metadata(part).ok().filter(fs::Metadata::is_file)?;
+    let is_of_part = |path: &PathBuf| {
+        let snapshot = path.with_extension("");
+        path.extension().is_some_and(|extension| extension == "json")
+            && !snapshot.exists()
+            && SnapshotMetadata::read_valid(&snapshot)
+                .is_some_and(|m| m.matches_trailer(part).unwrap_or(false))
+    };
+    fs::read_dir(directory_of(part)).ok()?.flatten().map(|entry| entry.path()).find(is_of_part)
 }
 
 fn create_file(path: &Path, text: &[u8]) -> io::Result<()> {

@@ -16,10 +16,9 @@ pub(super) fn check_operations(nodes: &[Host], laptop: &Host) {
         .run("cp .kube/config saved; kubectl config set-cluster kubernetes --server https://10.77.0.99:6443");
 
     terminal.type_text("D");
-    let plan = terminal.wait("uses cp1: to avoid");
+    let plan = terminal.wait("can interrupt etcdtop's connection");
     terminal.type_text(text_after(&plan, "Type ").split(' ').next().unwrap());
-    terminal.wait("to start: tab, then enter");
-    terminal.type_text("\t\r");
+    terminal.type_text("\r");
     terminal.wait("Rolling defragmentation  done");
     for node in nodes {
         let size: u64 = node.run("stat -c %s /var/lib/etcd/member/snap/db").parse().unwrap();
@@ -150,8 +149,7 @@ fn open_dashboard(laptop: &Host) -> HostTerminal<'_> {
 
 fn save_snapshot(terminal: &HostTerminal<'_>) {
     terminal.type_text("s");
-    terminal.wait("to start: right arrow, then enter");
-    terminal.press_right();
+    terminal.wait("enter save");
     terminal.type_text("\r");
     terminal.wait("saved and verified");
 }

@@ -71,11 +71,11 @@ async fn nospace_screen_leads_to_the_delete_of_one_resource() {
     p.wait("press 8 to find and delete them");
     p.keys("8");
     p.wait("▸events");
-    p.open_plan("X", " to confirm:");
+    p.open_plan("X", " and press enter:");
     let name = cluster.short_name();
     p.keys(&name);
-    p.wait(&format!("confirm: {name}"));
-    p.keys("\t\r");
+    p.wait(&format!("press enter: {name}"));
+    p.keys("\r");
     p.wait(": done");
     assert_eq!(cluster.etcdctl(&["get", "/", "--prefix", "--keys-only"]).trim(), "/registry/pods/shop/web");
 }

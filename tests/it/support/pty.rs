@@ -12,8 +12,8 @@ use super::cluster::program;
 use super::pty_process::{PtyProcess, size};
 use super::{wait_for, wait_timeout};
 
-/// The time between two keys of a very fast typist. Keys with less than 10 ms between them are a paste.
-const KEY_PAUSE: Duration = Duration::from_millis(15);
+/// The time between two keys of a very fast typist. Keys with less than 45 ms between them are a paste.
+const KEY_PAUSE: Duration = Duration::from_millis(55);
 
 /// The number of bytes of the first key: a character, or an escape sequence.
 fn key_length(keys: &str) -> usize {
@@ -187,7 +187,7 @@ impl Pty {
     /// Opens a plan with `key`, and waits until its dialog has `text`. Returns the screen.
     pub fn open_plan(&mut self, key: &str, text: &str) -> String {
         self.keys(key);
-        self.wait_until(text, |screen| screen.contains("f1 checks") && screen.contains(text))
+        self.wait_until(text, |screen| screen.contains("f1 details") && screen.contains(text))
     }
 
     /// Types `keys` until `check` returns true for the screen. The long pause lets a busy program answer first.

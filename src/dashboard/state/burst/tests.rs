@@ -21,21 +21,19 @@ fn keys(text: &str) -> Vec<Key> {
 /// Delivers `part` keys at a time, with `gap` between the parts, as the event loop does. Returns all effects.
 fn send(state: &mut State, keys: &[Key], part: usize, gap: Duration) -> Vec<Effect> {
     let (mut burst, mut now, mut effects) = (KeyBurst::default(), Instant::now(), Vec::new());
-    let mut handle = |state: &mut State, batch: InputBatch| {
-        state.is_paste = batch.is_paste;
-        effects.extend(batch.messages.into_iter().flat_map(|message| update(state, message)));
+    let mut handle = |burst: &mut KeyBurst, state: &mut State, now| {
+        while let Some(message) = burst.pop(state, now) {
+            effects.extend(update(state, message));
+        }
     };
     for part in keys.chunks(part) {
-        let batch = burst.push(state, part.iter().copied().map(Message::Key).collect(), now);
-        handle(state, batch);
+        burst.push(state, part.iter().copied().map(Message::Key).collect(), now);
+        handle(&mut burst, state, now);
         now += gap;
-        if burst.ends_at().is_some_and(|at| at <= now) {
-            let batch = burst.finish(state);
-            handle(state, batch);
-        }
+        handle(&mut burst, state, now);
     }
-    let batch = burst.finish(state);
-    handle(state, batch);
+    handle(&mut burst, state, now + PASTE_GAP);
+    assert!(burst.queue.is_empty() && burst.ends_at().is_none());
     effects
 }
 
@@ -44,7 +42,7 @@ fn at_once(state: &mut State, text: &str) -> Vec<Effect> {
 }
 
 fn type_slowly(state: &mut State, text: &str) -> Vec<Effect> {
-    send(state, &keys(text), 1, Duration::from_millis(25))
+    send(state, &keys(text), 1, Duration::from_millis(60))
 }
 
 #[test]
@@ -64,17 +62,40 @@ fn pasted_text_neither_quits_nor_stops_nor_opens_a_plan() {
         ":q\r",
         ":stop\r",
     ];
-    // The last two are a serial console, and a link that stalls in the middle of the text.
-    for (text, (part, gap_ms)) in iproduct!(texts, [(usize::MAX, 0), (1, 2), (14, 200)]) {
+    // The last three are serial consoles, and a link that stalls in the middle of the text.
+    for (text, (part, gap_ms), is_running) in
+        iproduct!(texts, [(usize::MAX, 0), (1, 2), (1, 30), (14, 200)], [false, true])
+    {
         let mut s = state_with(healthy(3));
-        s.shown.operations.operation = Some(running_defrag());
+        s.shown.operations.operation = is_running.then(running_defrag);
         let effects = send(&mut s, &keys(text), part, Duration::from_millis(gap_ms));
-        assert!(effects.is_empty() && s.filter().is_empty(), "{text:?}, {part}");
+        assert!(effects.is_empty() && s.filter().is_empty(), "{text:?}, {part}: {effects:?}");
         // If characters arrive one at a time, the first one can still change what the screen shows.
-        assert_eq!(s.overlay.is_some(), (text, part) == ("exit", 1), "{text:?}, {part}");
         assert!(
-            s.toasts.current.unwrap().text.starts_with("this looks like pasted text"),
+            matches!(s.overlay, None | Some(Overlay::Explain { .. } | Overlay::Palette { .. })),
             "{text:?}, {part}"
+        );
+        let is_refused = s.toasts.current.is_some_and(|toast| toast.is_error);
+        assert!(is_refused || s.overlay.is_some(), "{text:?}, {part}");
+    }
+}
+
+/// At these speeds, the keys of a paste cannot be told from typed ones.
+#[test]
+fn very_slow_paste_neither_quits_nor_starts_a_plan() {
+    let texts = [
+        "jq .header\r",
+        "kubectl get pods | jq .\rls\r",
+        "sudo -i\r",
+        "df -h\r",
+        "helm list -q -A\r",
+        "jq\rrm x\r",
+    ];
+    for (text, gap_ms) in iproduct!(texts, [30, 50, 100, 200]) {
+        let effects = send(&mut state_with(healthy(3)), &keys(text), 1, Duration::from_millis(gap_ms));
+        assert!(
+            !effects.iter().any(|e| matches!(e, Effect::Quit | Effect::Start(..))),
+            "{text:?}, {gap_ms} ms"
         );
     }
 }
@@ -89,23 +110,38 @@ fn pasted_lines_stay_in_the_open_text_field() {
 
 #[test]
 fn pasted_name_does_not_confirm_a_plan() {
-    for text in ["prod\t\r", "prod\r\r\r", "prod\r\rq"] {
+    for (text, (part, gap_ms)) in iproduct!(["prod\r", "prod\r\r\r", "prod\r\rq"], [(usize::MAX, 0), (1, 30)])
+    {
         let mut s = state_with(healthy(3));
         s.session.name = "prod".into();
         type_slowly(&mut s, "D");
-        assert_eq!(at_once(&mut s, text), [], "{text:?}");
+        assert_eq!(send(&mut s, &keys(text), part, Duration::from_millis(gap_ms)), [], "{text:?}");
         assert!(
-            matches!(&s.overlay, Some(Overlay::Plan(dialog)) if dialog.typed.value().starts_with("prod"))
+            matches!(&s.overlay, Some(Overlay::Plan(dialog)) if dialog.confirmation.typed.value().starts_with("prod"))
         );
     }
+}
+
+#[test]
+fn short_paste_and_a_typed_enter_start_nothing_and_change_no_option() {
+    for text in ["ls", "10s", "30d"] {
+        let mut s = state_with(healthy(3));
+        at_once(&mut s, text);
+        assert_eq!(at_once(&mut s, "\r"), [], "{text}");
+    }
+    let mut s = state_with(healthy(3));
+    at_once(&mut s, "c");
+    at_once(&mut s, "foo\t5");
+    assert!(matches!(&s.overlay, Some(Overlay::Plan(dialog)) if dialog.keep() == Some(1_000)));
 }
 
 #[test]
 fn fast_typing_works() {
     let mut s = state_with(healthy(3));
     s.session.name = "prod".into();
-    assert!(matches!(type_slowly(&mut s, "3jjDprod\t\r")[..], [Effect::Start(..)]));
+    assert!(matches!(type_slowly(&mut s, "3jjDprod\r")[..], [Effect::Start(..)]));
     assert_eq!(type_slowly(&mut s, "1x"), [Effect::StopOperation]);
+    assert_eq!(type_slowly(&mut state_with(healthy(3)), "jjq"), [Effect::Quit]);
 }
 
 #[test]
@@ -114,6 +150,14 @@ fn keys_that_a_slow_link_delivers_together_work() {
         ("↓↓↓↓↓↓↓↓↓↓↓↓", Screen::Overview, "m3"),
         ("jjjjjjjjjjjj", Screen::Overview, "m3"),
         ("3j", Screen::Storage, "m2"),
+        ("jjk43", Screen::Storage, "m2"),
+        ("jkjkjkjkjkjkjkjkj2345674321l", Screen::Member, "m2"),
+        ("?q3zj", Screen::Storage, "m2"),
+        ("jbj3", Screen::Storage, "m3"),
+        ("/m\rj", Screen::Overview, "m2"),
+        ("dnode-2", Screen::Overview, "m1"),
+        ("jw3", Screen::Storage, "m2"),
+        ("D\x1b↓↓3", Screen::Storage, "m3"),
         ("j↓\r", Screen::Member, "m3"),
         (":storage\r", Screen::Storage, "m1"),
         ("3/m2\r", Screen::Storage, "m2"),
@@ -135,17 +179,16 @@ fn keys_that_a_slow_link_delivers_together_work() {
     let mut s = state_with(healthy(3));
     at_once(&mut s, "jd");
     at_once(&mut s, "m2");
-    assert!(matches!(at_once(&mut s, "\t\r")[..], [Effect::Start(..)]));
+    assert!(matches!(at_once(&mut s, "\r")[..], [Effect::Start(..)]));
     assert_eq!(at_once(&mut state_with(healthy(3)), "\x1bq"), [Effect::Quit]);
 }
 
 #[test]
 fn navigation_does_not_wait_for_the_next_key() {
-    let s = state_with(healthy(3));
-    for (text, is_immediate) in [("4", true), ("↓", true), ("\x1b", true), ("q", false), ("w", false)] {
-        let messages = keys(text).into_iter().map(Message::Key).collect();
-        let batch = KeyBurst::default().push(&s, messages, Instant::now());
-        assert_eq!(batch.messages.len(), usize::from(is_immediate), "{text:?}");
+    for (text, count) in [("4", 1), ("↓", 1), ("\x1b", 1), ("jjk\r", 4), ("jq", 1), ("w", 0)] {
+        let (mut s, mut burst, now) = (state_with(healthy(3)), KeyBurst::default(), Instant::now());
+        burst.push(&s, keys(text).into_iter().map(Message::Key).collect(), now);
+        assert_eq!(std::iter::from_fn(|| burst.pop(&mut s, now)).count(), count, "{text:?}");
     }
 }
 

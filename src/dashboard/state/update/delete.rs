@@ -55,7 +55,7 @@ pub(super) fn on_size(state: &mut State, target: &DeleteTarget, size: Result<Del
         Ok(size) => {
             let directory = Some(state.session.snapshot_path.clone());
             let request = DeleteRequest { target, size: Some(size), directory, is_resumed: false };
-            plan_dialog::open_request(state, None, PlanRequest::Delete(request));
+            plan_dialog::open_request(state, PlanRequest::Delete(request), None);
         }
     }
 }
@@ -90,8 +90,8 @@ mod tests {
         respond(&mut s, b"earlier/");
         assert!(s.overlay.is_none());
         respond(&mut s, b"jobs/");
-        assert_eq!(press(&mut s, "tab enter"), []);
-        let effects = press(&mut s, "e u tab enter");
+        assert_eq!(press(&mut s, "enter"), []);
+        let effects = press(&mut s, "e u enter");
         let [Effect::Start(plan, _)] = &effects[..] else { panic!("{effects:?}") };
         let steps: Vec<&str> = plan.steps.iter().map(|s| (&s.action).into()).collect();
         assert_eq!(steps, ["snapshot", "delete"]);

@@ -7,9 +7,10 @@ use crate::dashboard::state::list::ListId;
 use crate::dashboard::state::list_rows::ListRow;
 use crate::dashboard::state::overlay::Overlay;
 use crate::dashboard::state::palette::{self, PaletteEntry};
+use crate::dashboard::state::prune::PruneField;
 use crate::dashboard::state::{ActionId, Key, KeyCode, State, keymap};
 
-const PASTE_IGNORED: &str = "this looks like pasted text and is ignored: press keys one at a time";
+pub(super) const PASTE_IGNORED: &str = "this looks like pasted text and is ignored: press keys one at a time";
 
 /// Explains the screen, or the plan in an open dialog.
 pub(super) fn explain(state: &mut State) {
@@ -33,6 +34,9 @@ pub(super) fn on_key(state: &mut State, key: Key) {
             }
         }
         Some(Overlay::Palette { .. }) => on_palette_key(state, key),
+        Some(Overlay::Plan(_) | Overlay::Prune(_)) if key.code == KeyCode::Enter && state.is_paste => {
+            state.show_message("this looks like pasted text: press enter again", true);
+        }
         // All letters are for the name that confirms the plan.
         Some(Overlay::Plan(_)) if key.code == KeyCode::F(1) => explain(state),
         Some(Overlay::Plan(_)) => plan_dialog::on_key(state, key),
@@ -89,9 +93,6 @@ fn run(state: &mut State, entry: &PaletteEntry) {
     let reason = keymap::action(entry.action()).and_then(|a| a.disabled_reason(state));
     match (entry, reason) {
         (_, Some(reason)) => state.show_message(reason, true),
-        _ if state.is_paste && matches!(entry.action(), ActionId::Quit | ActionId::Stop) => {
-            state.show_message(PASTE_IGNORED, true);
-        }
         (PaletteEntry::Action(action), None) => perform(state, action.id),
         (PaletteEntry::Member(index), None) => {
             // A filter may hide the member.
@@ -114,7 +115,8 @@ fn run(state: &mut State, entry: &PaletteEntry) {
 pub(super) fn on_paste(state: &mut State, text: &str) {
     let input = match &mut state.overlay {
         Some(Overlay::Palette { input, .. } | Overlay::GoToTime { input }) => input,
-        Some(Overlay::Plan(dialog)) if dialog.is_text_field() => return dialog.paste(text),
+        Some(Overlay::Plan(dialog)) => return dialog.on_paste(text),
+        Some(Overlay::Prune(prune)) if prune.focus == PruneField::Name => &mut prune.confirmation.typed,
         None if state.lists.is_editing => state.lists.filters.entry(state.screen.list()).or_default(),
         _ => return state.show_message(PASTE_IGNORED, true),
     };

@@ -1,24 +1,20 @@
 //! Opens the dialog of a plan, and starts the plan when the user confirms it.
 
-use std::sync::Arc;
-
 use super::interrupted;
-use crate::dashboard::state::dialog::{DialogContext, DialogResult, PlanDialog, revisions_to_keep};
+use crate::dashboard::state::confirmation::DialogResult;
+use crate::dashboard::state::dialog::{PlanDialog, revisions_to_keep};
 use crate::dashboard::state::operations::OperationFollowUp;
 use crate::dashboard::state::overlay::Overlay;
 use crate::dashboard::state::{ActionId, Effect, Key, Observation, State};
 use crate::model::Role;
-use crate::model::hashes::HashCheck;
-use crate::ops::conditions::{Refusal, WAIT};
-use crate::ops::delete::DeleteRequest;
+use crate::ops::Plan;
+use crate::ops::evidence::{EvidenceSources, PlanEvidence};
 use crate::ops::member::checks::listed;
 use crate::ops::member::{MemberRequest, NewMember};
 use crate::ops::operation::Operation;
-use crate::ops::other_operation::LockStatus;
+use crate::ops::operation_history::PastOperation;
 use crate::ops::plan::{DefragOptions, KeepRevisions, PlanRequest, VerifyLevel};
 use crate::ops::restart::{RestartGoal, RestartRequest};
-use crate::ops::sufficient_keep;
-use crate::ops::{Plan, last_snapshot};
 
 pub(super) fn open(state: &mut State, id: ActionId) {
     let Observation { view, operations, .. } = state.newest();
@@ -73,104 +69,92 @@ pub(super) fn open(state: &mut State, id: ActionId) {
             .map(PlanRequest::Member)
             .ok_or("it is not in the member list"),
         (ActionId::Resume, _) => match interrupted::remaining_request(history, view) {
-            // The dashboard knows the free space only of its own directory.
-            Some(Ok(PlanRequest::Delete(rest))) => {
-                let directory = rest.directory.map(|_| state.session.snapshot_path.clone());
-                Ok(PlanRequest::Delete(DeleteRequest { directory, ..rest }))
-            }
-            Some(Ok(rest)) => Ok(rest),
+            Some(Ok(rest)) => return open_request(state, rest, history.resumable_operation().cloned()),
             Some(Err(reason)) => {
                 return state.show_message(format!("nothing left to resume: {reason}"), false);
             }
             None => Err("there is no interrupted operation"),
         },
-        (ActionId::Recover, _) => Ok(PlanRequest::RecoverNoSpace {
-            directory: Some(directory),
-            keep: recovery_keep(state.newest()),
-        }),
+        (ActionId::Recover, _) => Ok(recovery_request(state)),
         _ => return,
     };
     match request {
-        Ok(request) => open_request(state, Some(id), request),
+        Ok(request) => open_request(state, request, None),
         Err(reason) => state.show_message(reason, true),
     }
 }
 
-/// `id` is the action that made the request, if it did so directly.
-pub(super) fn open_request(state: &mut State, id: Option<ActionId>, request: PlanRequest) {
-    match PlanDialog::open(request, dialog_context(state, id)) {
-        Ok(dialog) => state.overlay = Some(Overlay::Plan(Box::new(dialog))),
-        Err(reason) => state.show_message(reason, true),
+pub(super) fn open_request(state: &mut State, request: PlanRequest, resumed: Option<PastOperation>) {
+    match PlanDialog::open(request, evidence(state), resumed) {
+        Ok(dialog) => {
+            state.overlay = Some(Overlay::Plan(Box::new(dialog)));
+            guard_against_accident(state);
+        }
+        Err(error) => state.show_message(error.to_string(), true),
+    }
+}
+
+/// A terminal does not report the release of a key. If a plan appears after enter, the user may still hold that key.
+/// If pasted text has opened it, the user may press enter for that text.
+fn guard_against_accident(state: &mut State) {
+    if let (Some(Overlay::Plan(dialog)), true) = (&mut state.overlay, state.is_after_enter || state.is_paste)
+    {
+        dialog.require_name();
     }
 }
 
 /// Lets an open dialog follow the cluster until its checks have cleared.
 pub(super) fn plan_again(state: &mut State) {
     let Some(Overlay::Plan(dialog)) = &state.overlay else { return };
-    if !dialog.is_waiting_for_checks() && !dialog.has_older_probes(&state.newest().view) {
+    let Observation { view, operations, .. } = state.newest();
+    let resumable = operations.history.resumable_operation().map(|past| &past.plan);
+    if !dialog.follows(view) || dialog.resumed.as_ref().is_some_and(|past| Some(&past.plan) != resumable) {
         return;
     }
-    let id = match dialog.request {
-        _ if dialog.is_resume() => Some(ActionId::Resume),
-        PlanRequest::Snapshot { .. } => Some(ActionId::Snapshot),
-        _ => None,
-    };
-    let context = dialog_context(state, id);
-    if let Some(Overlay::Plan(dialog)) = &mut state.overlay
-        && dialog.update_checks(context)
-    {
+    let (evidence, was_required) = (evidence(state), dialog.confirmation.is_required);
+    let Some(Overlay::Plan(dialog)) = &mut state.overlay else { return };
+    if dialog.update_checks(evidence) {
         state.show_message("a check passes now: the plan was updated", false);
+        guard_against_accident(state);
+    } else {
+        dialog.confirmation.is_required |= was_required;
     }
 }
 
-/// Only a compaction up to a deletion frees its space, and under NOSPACE the deletion has the newest revisions.
-fn recovery_keep(Observation { view, operations, .. }: &Observation) -> u64 {
-    if operations.history.has_uncompacted_deletion(view) {
-        0
-    } else {
-        revisions_to_keep(view).min(sufficient_keep(view))
-    }
+/// Any kept revision can hold deleted or overwritten values, so only a compaction of all of them frees what can be freed.
+fn recovery_request(state: &State) -> PlanRequest {
+    PlanRequest::RecoverNoSpace { directory: Some(state.session.snapshot_path.clone()), keep: 0 }
 }
 
 /// Returns what a recovery from NOSPACE would do now.
 pub(super) fn recovery_plan(state: &State) -> Option<Plan> {
-    let directory = Some(state.session.snapshot_path.clone());
-    let request = PlanRequest::RecoverNoSpace { directory, keep: recovery_keep(state.newest()) };
-    PlanDialog::open(request, dialog_context(state, None)).ok().map(|dialog| dialog.plan)
+    PlanDialog::open(recovery_request(state), evidence(state), None).ok().map(|dialog| dialog.plan)
 }
 
 /// A plan is made from the newest observation, never from an earlier time on screen.
-fn dialog_context(state: &State, id: Option<ActionId>) -> DialogContext {
+fn evidence(state: &State) -> PlanEvidence {
     let Observation { view, operations, snapshots, hashes, findings, .. } = state.newest();
-    let (history, session) = (&operations.history, &state.session);
-    // The journal may have a newer check, or lack the check of this session.
-    let different = hashes.iter().flat_map(HashCheck::different_members);
-    DialogContext {
-        view: Arc::clone(view),
-        cluster_name: session.cluster_name(view.cluster_id),
-        endpoints: session.endpoints.clone(),
-        rates: history.rates.clone(),
-        last_snapshot: last_snapshot(history, &session.snapshot_path, snapshots.saved(), view.cluster_id),
-        different_data: different.chain(history.different_data.iter().copied()).collect(),
-        findings: findings.clone(),
-        running_operation: operations.running().map(|o| Refusal::new(&o.plan.title, WAIT)).or_else(|| {
-            // A snapshot may run at the same time.
-            let other = operations.elsewhere().filter(|_| id != Some(ActionId::Snapshot))?;
-            Some(other.describe_with_advice(&view.connection))
-        }),
-        is_lock_read: operations.lock != LockStatus::Unknown,
-        snapshots: session.snapshot_path.clone(),
-        snapshot_space: snapshots.free_space.clone(),
-        test_key: session.proof_key.clone(),
-        continues: history.resumable_operation().filter(|_| id == Some(ActionId::Resume)).cloned(),
-    }
+    PlanEvidence::collect(EvidenceSources {
+        view,
+        findings,
+        cluster_name: &state.session.cluster_name(view.cluster_id),
+        endpoints: &state.session.endpoints,
+        test_key: &state.session.proof_key,
+        journal: &operations.history,
+        lock: &operations.lock,
+        own_operation: operations.operation.as_ref(),
+        hashes: hashes.as_ref(),
+        snapshot_directory: &state.session.snapshot_path,
+        snapshots: snapshots.saved(),
+        snapshot_space: snapshots.free_space.as_ref(),
+    })
 }
 
 pub(super) const CANCELLED: &str = "cancelled: nothing was changed";
 
 pub(super) fn on_key(state: &mut State, key: Key) {
     let Some(Overlay::Plan(dialog)) = &mut state.overlay else { return };
-    match dialog.key(key, state.is_paste, state.wall_time) {
+    match dialog.on_key(key) {
         DialogResult::Open => {}
         DialogResult::Close => {
             state.overlay = None;
@@ -178,7 +162,7 @@ pub(super) fn on_key(state: &mut State, key: Key) {
         }
         DialogResult::Refused(reason) => state.show_message(reason, true),
         DialogResult::Confirmed => {
-            let (plan, typed) = (dialog.plan.clone(), dialog.typed.value().to_owned());
+            let (plan, typed) = (dialog.plan.clone(), dialog.confirmation.typed.value().to_owned());
             state.overlay = None;
             let operations = &mut state.shown.operations;
             operations.operation = Some(Operation::new(plan.clone(), state.shown.data_time));

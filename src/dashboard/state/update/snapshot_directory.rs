@@ -2,12 +2,13 @@
 
 use std::path::{Path, PathBuf};
 
-use crate::dashboard::state::dialog::DialogResult;
+use crate::dashboard::state::confirmation::DialogResult;
 use crate::dashboard::state::message::{ContentsResult, SnapshotTask};
 use crate::dashboard::state::overlay::Overlay;
 use crate::dashboard::state::prune::PruneDialog;
 use crate::dashboard::state::snapshot_directory::{VerifyResult, name_of};
 use crate::dashboard::state::{Effect, Key, Screen, State};
+use crate::ops::confirmation_name;
 
 pub(super) fn open(state: &mut State) {
     let Some(path) = state.selected_snapshot().map(|s| s.path.clone()) else { return };
@@ -48,12 +49,15 @@ pub(super) fn prune(state: &mut State) {
             saved.is_damaged = true;
         }
     }
-    state.overlay = Some(Overlay::Prune(Box::new(PruneDialog::new(snapshots, state.shown.data_time))));
+    let view = &state.shown.view;
+    let Some(cluster) = view.cluster_id else { return };
+    let name = confirmation_name(view, cluster, &state.session.cluster_name(view.cluster_id));
+    state.overlay = Some(Overlay::Prune(Box::new(PruneDialog::new(snapshots, state.shown.data_time, name))));
 }
 
 pub(super) fn on_prune_key(state: &mut State, key: Key) {
     let Some(Overlay::Prune(prune)) = &mut state.overlay else { return };
-    match prune.key(key, state.is_paste) {
+    match prune.on_key(key) {
         DialogResult::Open => {}
         DialogResult::Close => {
             state.overlay = None;

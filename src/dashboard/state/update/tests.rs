@@ -26,7 +26,7 @@ fn state() -> State {
     state
 }
 
-pub(in crate::dashboard::state::update) fn press(state: &mut State, keys: &str) -> Vec<Effect> {
+pub(in crate::dashboard::state) fn press(state: &mut State, keys: &str) -> Vec<Effect> {
     keys.split(' ').flat_map(|k| update(state, Message::Key(Key::parse(k).unwrap()))).collect()
 }
 

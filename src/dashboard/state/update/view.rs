@@ -73,6 +73,7 @@ fn apply_view(state: &mut State, view: Arc<ClusterView>) {
     let view = with_own_defragmentation(state, state.shown.history.correct_since(view));
     state.shown.display_time = view.at;
     state.shown.history.push(&view);
+    state.shown.track_largest_db(&view);
     let snapshots = &state.shown.snapshots;
     // `diagnose` also looks in the directory of the last snapshot in the journal, which may have a newer one.
     let last_file = state.shown.operations.history.last_snapshot_file.as_deref();

@@ -1,13 +1,14 @@
 //! All details of a plan (`f1` in its dialog): effects, steps, checks, and the same as etcdctl commands.
 
-use super::plan::problems;
-use super::plan_steps::about;
+use std::time::Duration;
+
 use super::{indented, sections};
 use crate::dashboard::state::dialog::PlanDialog;
 use crate::dashboard::ui::canvas::StyledText;
 use crate::dashboard::ui::theme::{Glyphs, Theme};
 use crate::dashboard::ui::widgets::fields::wrap_all;
 use crate::dashboard::ui::widgets::operation::instructions::wrap_instruction;
+use crate::model::units::age;
 use crate::ops::plan::{CheckResult, Step};
 use crate::ops::table::StepKind;
 
@@ -19,11 +20,15 @@ pub fn lines(dialog: &PlanDialog, theme: &Theme, glyphs: &Glyphs, columns: u16) 
         indented(&mut effects, text, columns, theme.text);
     }
     let mut checks = Vec::new();
-    for (mark, (text, style)) in problems(dialog, theme, glyphs) {
-        indented(&mut checks, &format!("{mark} {text}"), columns, style);
-    }
-    for check in plan.checks.iter().filter(|c| c.result == CheckResult::Pass) {
-        indented(&mut checks, &format!("{} {}", glyphs.done, check.line), columns, theme.ok);
+    for (result, mark, style) in [
+        (CheckResult::Block, glyphs.critical, theme.critical),
+        (CheckResult::Warn, glyphs.warning, theme.warning),
+        (CheckResult::Pass, glyphs.done, theme.ok),
+    ] {
+        let reason = plan.confirm_reason.iter().filter(|_| result == CheckResult::Warn);
+        for line in reason.chain(plan.checks.iter().filter(|c| c.result == result).map(|c| &c.line)) {
+            indented(&mut checks, &format!("{mark} {line}"), columns, style);
+        }
     }
     let mut steps = Vec::new();
     for (i, step) in plan.steps.iter().enumerate() {
@@ -72,6 +77,11 @@ fn wrap_command(command: &str, columns: u16) -> Vec<String> {
         format!("{}{row}{end}", std::mem::replace(&mut indent, next_indent))
     };
     wrap_all(&text, columns.saturating_sub(4)).into_iter().map(continued).collect()
+}
+
+/// Returns a text such as `~2 s`.
+fn about(time: Duration) -> String {
+    if time.as_secs() == 0 { "< 1 s".into() } else { format!("~{}", age(time)) }
 }
 
 fn describe(step: &Step, glyphs: &Glyphs) -> String {

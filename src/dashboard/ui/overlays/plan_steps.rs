@@ -1,86 +1,91 @@
-//! The steps of a plan, a row each.
+//! The steps of a plan. Similar ones share a row, and a step that an option already shows has none.
 
-use std::time::Duration;
+use itertools::Itertools;
 
+use super::Row;
 use crate::dashboard::state::dialog::PlanDialog;
-use crate::dashboard::ui::canvas::{StyledText, width, wrap};
-use crate::dashboard::ui::theme::{Glyphs, Theme};
-use crate::model::Role;
-use crate::model::units::{age, thousands};
-use crate::ops::plan::{Step, StepAction};
+use crate::dashboard::ui::canvas::{ThemedBuffer, width, wrap};
+use crate::dashboard::ui::widgets::{bar, recovery_plan};
+use crate::model::Bytes;
+use crate::ops::plan::{PlanRequest, StepAction};
+use crate::ops::table::StepKind;
 
-/// Returns a text such as `~2 s`.
-pub fn about(time: Duration) -> String {
-    if time.as_secs() == 0 { "< 1 s".into() } else { format!("~{}", age(time)) }
-}
+/// The longest bar of a member.
+const BAR_WIDTH: u16 = 18;
 
-const GAP: u16 = 2;
-
-/// Returns number, member or title, role, db size before and after, duration, and the effect. What the plan skips comes last.
-pub fn step_rows(dialog: &PlanDialog, theme: &Theme, glyphs: &Glyphs, columns: u16) -> Vec<Vec<StyledText>> {
-    let steps = &dialog.plan.steps;
-    let cells: Vec<_> = steps.iter().map(|s| cells(dialog, s, glyphs)).collect();
-    let widest = |i: usize| cells.iter().map(|cells| width(&cells[i])).max().unwrap_or(0);
-    let mut widths = [widest(0), widest(1), widest(2), widest(3), widest(4)];
-    // A long name gives way.
-    let others = widths[1..].iter().filter(|w| **w > 0).map(|w| w + GAP).sum::<u16>();
-    widths[0] = widths[0].min(columns.saturating_sub(others + 3));
-    let styles = [theme.strong, theme.text, theme.text, theme.text, theme.warning];
-    let row = |(i, cells): (usize, &[String; 5])| {
-        let mut row = vec![(format!("{:<3}", i + 1), theme.muted)];
-        for (i, text) in cells.iter().enumerate().filter(|(i, _)| widths[*i] > 0) {
-            let gap = if widths[i + 1..].iter().any(|w| *w > 0) { GAP } else { 0 };
-            let text = glyphs.pad(&glyphs.fit_middle(text, widths[i]), widths[i] + gap, false);
-            row.push((text, styles[i]));
+/// What the plan skips comes last.
+pub fn step_rows(dialog: &PlanDialog, canvas: &ThemedBuffer<'_>, columns: u16) -> Vec<Row> {
+    let (plan, theme) = (&dialog.plan, canvas.theme);
+    let is_rolling =
+        plan.steps.iter().all(|s| s.action.is_rolling() || s.action.kind() == StepKind::Snapshot);
+    let mut rows = match plan.request {
+        PlanRequest::Defragment(_) if is_rolling => member_rows(dialog, canvas, columns),
+        PlanRequest::Defragment(_) | PlanRequest::RecoverNoSpace { .. } => {
+            table(canvas, &recovery_plan::steps(&dialog.evidence.view, plan), columns)
         }
-        row
+        // The effect has said all.
+        PlanRequest::Compact(_) | PlanRequest::Snapshot { .. } | PlanRequest::Delete(_) => Vec::new(),
+        _ => {
+            let steps = (1..)
+                .zip(&plan.steps)
+                .map(|(i, s)| (format!("{i}  {}", s.title), s.note.clone().unwrap_or_default()));
+            table(canvas, &steps.collect_vec(), columns)
+        }
     };
-    let mut rows: Vec<_> = cells.iter().enumerate().map(row).collect();
-    for skipped in &dialog.plan.skipped {
-        let lines = wrap(&format!("skipped: {skipped}"), columns.saturating_sub(2));
-        rows.extend(lines.into_iter().enumerate().map(|(i, line)| {
-            let mark = if i == 0 { glyphs.note } else { " " };
-            vec![(format!("{mark} {line}"), theme.muted)]
-        }));
-    }
+    let word = if plan.steps.is_empty() { "nothing to do" } else { "skipped" };
+    let skipped =
+        plan.skipped.iter().flat_map(|text| wrap(&format!("{word}: {text}"), columns.saturating_sub(2)));
+    let style = if plan.steps.is_empty() { theme.text } else { theme.muted };
+    rows.extend(skipped.map(|line| vec![(format!("  {line}"), style)]));
     rows
 }
 
-fn cells(dialog: &PlanDialog, step: &Step, glyphs: &Glyphs) -> [String; 5] {
+/// Returns a row for each title and its note. A long title gives way.
+fn table(canvas: &ThemedBuffer<'_>, steps: &[(String, String)], columns: u16) -> Vec<Row> {
+    let (theme, glyphs) = (canvas.theme, canvas.glyphs);
+    let notes = steps.iter().map(|(_, note)| width(note)).max().unwrap_or(0);
+    let titles =
+        steps.iter().map(|(title, _)| width(title)).max().unwrap_or(0).min(columns.saturating_sub(notes + 4));
+    let row = |(title, note): &(String, String)| {
+        let title = glyphs.pad(&glyphs.fit_middle(title, titles), titles, false);
+        vec![(format!("  {title}  "), theme.text), (note.clone(), theme.muted)]
+    };
+    steps.iter().map(row).collect()
+}
+
+/// Returns a row for each member: its turn, name, role, db size before and after, and a bar.
+fn member_rows(dialog: &PlanDialog, canvas: &ThemedBuffer<'_>, columns: u16) -> Vec<Row> {
+    let (theme, glyphs, view) = (canvas.theme, canvas.glyphs, &dialog.evidence.view);
     let steps = &dialog.plan.steps;
-    let moves_leader = steps.iter().any(|s| matches!(s.action, StepAction::MoveLeader { .. }));
-    // If all steps do the same, the member says enough.
-    let only_members = steps.iter().all(|s| s.action.defragmented_member().is_some());
-    let member = step.action.defragmented_member().and_then(|id| dialog.member(id));
-    let is_leader = member.is_some_and(|m| m.role == Role::Leader);
-    let compaction = steps.iter().find(|s| matches!(s.action, StepAction::Compact { .. }));
-    let removed = match step.action {
-        StepAction::Compact { revision } if compaction == Some(step) => dialog.removed_revisions(revision),
+    let members =
+        steps.iter().filter_map(|s| Some((view.member(s.action.defragmented_member()?)?, s))).collect_vec();
+    let names = members.iter().map(|(m, _)| width(&m.label())).max().unwrap_or(0).min(22);
+    let largest = members.iter().filter_map(|(_, step)| step.before).max().unwrap_or_default();
+    let new_leader = steps.iter().find_map(|step| match step.action {
+        StepAction::MoveLeader { from, to } => Some((from, format!("  {} leads by then", view.name_of(to)))),
         _ => None,
-    };
-    let (title, role) = match member {
-        Some(m) if only_members => (m.label(), m.role.label().unwrap_or_default()),
-        Some(_) if is_leader => (format!("{} (leader)", step.title), ""),
-        _ if removed.is_some() => ("compact".to_owned(), ""),
-        _ if matches!(step.action, StepAction::Compact { .. }) && compaction != Some(step) => {
-            ("compact again".to_owned(), "")
-        }
-        // The text above the steps names the key.
-        _ if matches!(step.action, StepAction::Delete { .. }) => ("delete".to_owned(), ""),
-        _ => (step.title.clone(), ""),
-    };
-    let sizes = match (step.before, step.after) {
-        // The compaction frees an unknown amount.
-        (Some(before), Some(after)) if compaction.is_none() => {
-            format!("{before:>8} {} {after}", glyphs.arrow)
-        }
-        (Some(before), _) => format!("{before:>8}"),
-        _ => step.note.clone().unwrap_or_default(),
-    };
-    let effect = match removed {
-        Some(n) => format!("removes {} revisions", thousands(n)),
-        None if is_leader && !moves_leader => "its clients wait".to_owned(),
-        None => String::new(),
-    };
-    [title, role.to_owned(), sizes, step.estimate.map_or_else(String::new, about), effect]
+    });
+    let mut rows = Vec::new();
+    for (turn, (m, step)) in (1..).zip(members) {
+        let [before, after] =
+            [step.before, step.after].map(|size| size.map_or(glyphs.dash.into(), |size| size.to_string()));
+        let role = m.role.label().unwrap_or_default();
+        let mut row = vec![
+            (format!("  {turn}  "), theme.muted),
+            (glyphs.pad(&glyphs.fit_middle(&m.label(), names), names, false), theme.strong),
+            (format!("  {role:<8}  {before:>8} {} {after:<8}  ", glyphs.arrow), theme.text),
+        ];
+        let room = columns.saturating_sub(row.iter().map(|(text, _)| width(text)).sum());
+        let note = new_leader.as_ref().filter(|(_, note)| width(note) + BAR_WIDTH / 2 <= room);
+        let length = room.saturating_sub(note.map_or(0, |(_, note)| width(note))).min(BAR_WIDTH);
+        let cells = |size: Option<Bytes>| bar::cells(size.unwrap_or_default().share_of(largest), length);
+        row.extend(bar::segments(
+            theme,
+            glyphs,
+            [cells(step.after.or(step.before)), cells(step.before), length],
+        ));
+        row.extend(note.filter(|(from, _)| m.id == Some(*from)).map(|(_, note)| (note.clone(), theme.muted)));
+        rows.push(row);
+    }
+    rows
 }

@@ -2,15 +2,14 @@
 
 use ratatui::layout::Rect;
 
-use super::plan::input;
-use super::{draw_buttons, draw_keys, draw_more};
+use super::{draw_keys, draw_more, field_mark, input_line, name_prompt};
 use crate::dashboard::state::State;
 use crate::dashboard::state::prune::{KINDS, PruneDialog, PruneField};
 use crate::dashboard::state::snapshot_directory::name_of;
 use crate::dashboard::ui::canvas::{StyledText, ThemedBuffer, below, row, to_u16, width};
 use crate::model::units::{age, time_between};
 
-/// An empty row, the counts, the total, the buttons and the keys are below the list.
+/// An empty row, the counts, the total, the name and the keys are below the list.
 const CONTROLS: u16 = 5;
 const MAX_WIDTH: u16 = 110;
 
@@ -45,18 +44,25 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, prune: &Pr
     let controls = below(inner, list.height);
     draw_more(canvas, row(controls, 0), first);
     let line = row(controls, 1);
-    let mut x = canvas.text(line, 0, "Keep   ", theme.text);
+    let mut counts = vec![field_mark(canvas, prune.focus != PruneField::Name), ("Keep".into(), theme.text)];
     for (i, (kind, count)) in KINDS.iter().zip(&prune.counts).enumerate() {
-        x = canvas.text(line, x, &format!("{kind} "), theme.text);
-        x = input(canvas, line, x, count, prune.focus == PruneField::Count(i), 4) + 2;
+        counts.push((format!("   {kind} "), theme.muted));
+        counts.extend(input_line(canvas, count, prune.focus == PruneField::Count(i)));
     }
+    canvas.styled(line, 0, &counts);
     let (removed, bytes) = prune.removal_total();
     let text = format!("Removes {removed} of {count} ({bytes}), after verifying the newest one.");
-    canvas.text(row(controls, 2), 0, &text, theme.text);
-    let reason = prune.disabled_reason();
-    let selected = [PruneField::Cancel, PruneField::Run].map(|button| prune.focus == button);
-    let line = row(controls, 3);
-    let x = draw_buttons(canvas, line, "Remove", selected, reason.is_none());
-    canvas.text(line, x, reason.unwrap_or_default(), theme.muted);
-    draw_keys(canvas, row(controls, 4), &[("tab", "next field"), ("pgdn pgup", "scroll"), ("esc", "cancel")]);
+    canvas.text(row(controls, 2), 2, &text, theme.text);
+    let prompt = match prune.disabled_reason() {
+        Some(reason) => vec![(format!("  {reason}"), theme.warning)],
+        None => name_prompt(canvas, &prune.confirmation, prune.focus == PruneField::Name),
+    };
+    canvas.styled(row(controls, 3), 0, &prompt);
+    let keys = [
+        ("enter", "remove"),
+        (canvas.glyphs.arrow_keys[0], "options"),
+        ("pgdn pgup", "scroll"),
+        ("esc", "cancel"),
+    ];
+    draw_keys(canvas, row(controls, 4), &keys);
 }

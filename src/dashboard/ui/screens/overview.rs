@@ -4,6 +4,7 @@ use ratatui::layout::Rect;
 
 use crate::dashboard::state::State;
 use crate::dashboard::state::list::SortColumn;
+use crate::dashboard::state::operation_progress::shown_defragmentations;
 use crate::dashboard::ui::canvas::{StyledText, ThemedBuffer, below, columns_of, top};
 use crate::dashboard::ui::screens::timeline;
 use crate::dashboard::ui::widgets::members::{self, MemberRow};
@@ -19,11 +20,8 @@ const WIDE: u16 = 170;
 /// The events need a heading and one row.
 const MIN_EVENT_ROWS: u16 = 2;
 
-const STORAGE: &[Column<MemberView>] = &[sizes::NAME, sizes::IN_USE, sizes::DB_SIZE, sizes::BAR];
-const WIDE_STORAGE: &[Column<MemberView>] =
-    &[sizes::NAME, sizes::IN_USE, sizes::DB_SIZE, sizes::RECLAIMABLE, sizes::BAR];
 /// Members and storage share one table if there are too few rows for two.
-const COMBINED: &[Column<MemberView>] = &[
+const COMBINED: [Column<MemberView>; 8] = [
     sortable(
         SortColumn::Name,
         Column::fitted("MEMBER", |state| short_name_width(state) + 2, 0, name_with_leader_mark),
@@ -38,7 +36,11 @@ const COMBINED: &[Column<MemberView>] = &[
 ];
 
 pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
-    if let Some(operation) = operation::of_overview(state) {
+    if let Some(progress) = shown_defragmentations(state) {
+        let rest = draw_panes(state, canvas, area, operation::MIN_DEFRAGMENTATION_ROWS);
+        return operation::draw_defragmentations(state, canvas, rest, &progress);
+    }
+    if let Some(operation) = operation::of_members(state) {
         let rest = draw_panes(state, canvas, area, operation::preferred_height(state, area.width, operation));
         return operation::draw(state, canvas, rest, operation);
     }
@@ -74,12 +76,17 @@ fn draw_panes(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, rows_bel
     let tables = if has_two_tables { 2 } else { 1 };
     let table = table.min(room.max(2));
     let gap = u16::from(room.saturating_sub(rows_below) > tables * (table + 1));
+    let last = if shown_defragmentations(state).is_some() { sizes::STEP } else { sizes::QUOTA };
     if has_two_tables {
         members::draw(state, canvas, top(area, table));
-        let columns = if area.width < MEDIUM { STORAGE } else { WIDE_STORAGE };
-        members::draw_columns(state, canvas, top(below(area, table + gap), table), columns);
+        let mut columns = vec![sizes::NAME, sizes::IN_USE, sizes::DB_SIZE];
+        columns.extend(
+            (area.width >= MEDIUM).then_some(sizes::RECLAIMABLE).into_iter().chain([sizes::BAR, last]),
+        );
+        members::draw_columns(state, canvas, top(below(area, table + gap), table), &columns);
     } else {
-        members::draw_columns(state, canvas, top(area, table), COMBINED);
+        let columns: Vec<_> = COMBINED.into_iter().chain([last.with_width(|_| sizes::SHARE_WIDTH)]).collect();
+        members::draw_columns(state, canvas, top(area, table), &columns);
     }
     let rest = below(area, tables * (table + gap));
     alarms::draw(state, canvas, rest);
@@ -89,12 +96,10 @@ fn draw_panes(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, rows_bel
 /// Returns the width that the values of the combined table leave for the names.
 fn short_name_width(state: &State) -> u16 {
     // The shortest bar, the two marks, and the gaps between the columns need this width.
-    const FIXED: u16 = 29;
+    const FIXED: u16 = 30;
     let others =
         FIXED + 2 * sizes::size_width(state) + members::state_width(state) + members::index_width(state);
-    let columns =
-        if state.shown.coach.is_some() { state.display.size.0.min(80) } else { state.display.size.0 };
-    rows::names_width(state, 4, columns.saturating_sub(others).clamp(6, 22))
+    rows::names_width(state, 4, members::available_width(state).saturating_sub(others).clamp(6, 22))
 }
 
 fn name_with_leader_mark(r: &MemberRow<'_>) -> StyledText {

@@ -20,10 +20,9 @@ use crate::model::{Bytes, MemberView, Quota, Revision};
 use crate::poll::history::{FINE_SPAN, MemberHistory, Sample};
 
 const COLUMNS: &[Column<MemberView>] =
-    &[members::NAME, sizes::IN_USE, sizes::DB_SIZE, sizes::RECLAIMABLE, BAR];
+    &[members::NAME, sizes::IN_USE, sizes::DB_SIZE, sizes::RECLAIMABLE, BAR, sizes::QUOTA];
 /// The legend has a row of its own here.
-const BAR: Column<MemberView> =
-    sizes::BAR.with_title(|state, _, _| bar::describe_quota(&state.shown.view.members));
+const BAR: Column<MemberView> = sizes::BAR.with_title(|state, _, _| bar::scale_title(state));
 
 const MIN_CHART_ROWS: u16 = 6;
 const MAX_CHART_ROWS: u16 = 15;
@@ -85,11 +84,8 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
 
 /// Draws the parts of the bars, and the age of the oldest values.
 fn draw_legend(state: &State, canvas: &mut ThemedBuffer<'_>, line: Rect) {
-    let (members, scale) = (&state.shown.view.members, bar::scale(state));
+    let members = &state.shown.view.members;
     let mut parts = vec![bar::legend(canvas.glyphs)];
-    if members.iter().filter_map(|m| m.quota().bytes()).any(|quota| quota <= scale) {
-        parts.push(format!("{} quota", canvas.glyphs.side));
-    }
     let silent = members.iter().filter(|m| !m.state.is_responding());
     let ages: Vec<_> = silent.filter_map(|m| Some((m.status_age(state.shown.display_time)?, m))).collect();
     if let Some(oldest) = ages.iter().map(|(old, _)| *old).max() {

@@ -92,12 +92,12 @@ fn slow_disk_is_shown_with_its_latency_and_next_step() {
 #[test]
 fn explanation_of_a_plan_returns_to_the_plan() {
     let mut s = slow_disk();
-    press(&mut s, "D shift-tab shift-tab space f1 G");
+    press(&mut s, "D f1 G");
     let explained = text(&mut s, 120, 40);
     assert!(explained.contains("step: defragment") && explained.contains("step: move leader"), "{explained}");
     assert!(!explained.contains("step: snapshot"), "{explained}");
     press(&mut s, "esc");
-    assert!(text(&mut s, 120, 40).contains("f1 checks"));
+    assert!(text(&mut s, 120, 40).contains("f1 details"));
     press(&mut s, "esc");
     assert!(s.overlay.is_none());
 }

@@ -77,8 +77,8 @@ fn chart_of_a_full_quota_shows_the_fullest_member() {
 #[test]
 fn sort_key_marks_each_column_in_turn() {
     for (key, headings) in [
-        ("1", "STATE,PING,LAG,FSYNC,IN USE,DB SIZE,quota 2.00 GiB,MEMBER"),
-        ("3", "IN USE,DB SIZE,RECLAIMABLE,quota 2.00 GiB,MEMBER"),
+        ("1", "STATE,PING,LAG,FSYNC,IN USE,DB SIZE,OF QUOTA 2 GiB,MEMBER"),
+        ("3", "IN USE,DB SIZE,RECLAIMABLE,OF QUOTA 2 GiB,MEMBER"),
         ("4", "STATE,LAG"),
         ("5", "OUTCOME,OPERATION"),
         ("6", "REVISION,SIZE,FILE"),

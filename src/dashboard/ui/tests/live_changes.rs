@@ -1,9 +1,9 @@
 //! The screen follows the cluster: open plans, the selection, the name, and operations of other processes.
 
+use itertools::Itertools;
+
 use super::*;
 use crate::dashboard::state::Effect;
-use crate::dashboard::state::dialog::PlanField;
-use crate::dashboard::state::overlay::Overlay;
 use crate::model::{ClusterId, MemberId};
 use crate::ops::other_operation::{LockStatus, OtherOperation};
 
@@ -36,7 +36,7 @@ fn held_lock() -> Message {
 #[test]
 fn blocked_plan_is_made_again_for_the_same_member_and_needs_a_new_confirmation() {
     let mut s = state(&[with_hung(2)]);
-    press(&mut s, "j d shift-tab");
+    press(&mut s, "g j d m 2");
     assert_shows(&mut s, "blocked: m3 is hung");
     feed(&mut s, with_hung(1));
     assert_shows(&mut s, "m2 is hung");
@@ -44,8 +44,8 @@ fn blocked_plan_is_made_again_for_the_same_member_and_needs_a_new_confirmation()
     for expected in ["Defragment m2", "checks passed", "the plan was updated"] {
         assert_shows(&mut s, expected);
     }
-    assert_eq!(effects_of(&mut s, "enter"), [], "Start was selected for the old plan");
-    press(&mut s, "m 2 tab");
+    assert_eq!(effects_of(&mut s, "enter"), [], "the name was typed for the old plan");
+    press(&mut s, "m 2");
     assert!(matches!(effects_of(&mut s, "enter")[..], [Effect::Start(..)]));
 }
 
@@ -67,10 +67,7 @@ fn blocked_plan_stays_blocked_on_another_cluster_and_with_a_wrong_field() {
     assert_shows(&mut s, "blocked: m3 is hung");
 
     let mut s = state(&[healthy(3)]);
-    press(&mut s, "B");
-    let Some(Overlay::Plan(dialog)) = &mut s.overlay else { panic!("{:?}", s.toasts.current) };
-    dialog.focus = PlanField::Version;
-    press(&mut s, "x");
+    press(&mut s, "B down x");
     feed(&mut s, healthy(3));
     assert_shows(&mut s, "blocked: ");
 }
@@ -126,6 +123,38 @@ fn operation_of_another_process_is_shown_and_blocks_plans_until_it_ends() {
     assert_shows(&mut s, "blocked: another operation is running");
     update(&mut s, Message::Lock(LockStatus::Free));
     assert_shows(&mut s, "checks passed");
+}
+
+#[test]
+fn second_dashboard_shows_the_progress_of_the_first() {
+    let mut s = operation::rolling(4_800);
+    let storage = |shown: &str| shown.lines().skip_while(|l| !l.starts_with(" STORAGE")).take(4).join("\n");
+    let first = text(&mut s, 80, 24);
+    let time = |ms: u64| format!("\"{}\"", crate::testing::test_time() + Duration::from_millis(30_000 + ms));
+    let turns = [
+        (2, "done", 438, time(200), "2100"),
+        (1, "running", 657, time(2_900), "null"),
+        (0, "pending", 1_311, "null".into(), "null"),
+    ];
+    let mut turns = turns.into_iter().map(|(i, state, before, started_at, ms)| {
+        let member = serde_json::to_string(&s.shown.view.members[i].id).unwrap();
+        let (before, after): (u64, u64) = (before << 20, 281 << 20);
+        format!(r#"{{"member":{member},"state":"{state}","before":{before},"after":{after},"started_at":{started_at},"ms":{ms}}}"#)
+    });
+    let since = time(0).replace('"', "");
+    let value = format!(
+        "alice on cp2, process 7, Rolling defragmentation of prod-eu1 since {since}, plan p\ndefragment m2\n[{}]",
+        turns.join(",")
+    );
+    s.shown.operations.operation = None;
+    update(&mut s, Message::Lock(LockStatus::Held(Box::new(OtherOperation::parse(&value)))));
+    let second = text(&mut s, 80, 24);
+    assert_eq!(storage(&second), storage(&first));
+    for expected in
+        first.lines().skip(1).take(2).chain([" runs in another etcdtop, by alice on cp2, process 7"])
+    {
+        assert!(second.lines().any(|line| line == expected), "{expected}:\n{second}");
+    }
 }
 
 #[test]

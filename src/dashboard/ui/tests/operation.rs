@@ -126,12 +126,58 @@ fn recovery_shows_each_step() {
 
 #[test]
 fn time_left_is_known_after_the_first_member() {
-    for (ms, text) in
-        [(1_500, "member 1 of 3  "), (2_800, "member 2 of 3, about "), (4_800, "157 MiB of 1.53 GiB")]
-    {
+    for (ms, text) in [(1_500, "  1 of 3\n"), (2_800, "  2 of 3, about "), (4_800, "157 MiB of 1.53 GiB")] {
         let shown = super::text(&mut rolling(ms), 120, 40);
         assert!(shown.contains(text), "{ms} ms:\n{shown}");
     }
+}
+
+#[test]
+fn each_member_appears_once_in_each_pane_and_works_from_the_moment_of_the_call() {
+    // No poll has seen the call yet.
+    let shown = text(&mut rolling(300), 80, 24);
+    let rows: Vec<_> =
+        shown.lines().filter(|line| line.get(1..).is_some_and(|rest| rest.starts_with("m3 "))).collect();
+    assert!(
+        rows.len() == 2 && rows[0].contains("▸ defragmenting") && rows[1].ends_with("1 ▸ 0 s"),
+        "{shown}"
+    );
+}
+
+#[test]
+fn progress_bar_never_moves_back() {
+    let cells = |ms| text(&mut rolling(ms), 80, 24).lines().nth(1).unwrap().matches('█').count();
+    let lengths: Vec<_> = (0..16).map(|i| cells(i * 500)).collect();
+    assert!(lengths.is_sorted() && lengths[0] == 0 && lengths[15] > 24, "{lengths:?}");
+}
+
+#[test]
+fn warnings_have_one_row_each_and_hide_no_step_of_a_recovery() {
+    let mut view = with_state(healthy(5), 4, MemberState::Refused, "nothing listens");
+    view.alarms = no_space().alarms;
+    view.members.iter_mut().for_each(|m| m.status.as_mut().unwrap().version = "3.5.5".into());
+    let mut s = state(&[view]);
+    press(&mut s, "R up space");
+    insta::assert_snapshot!("recovery_warnings_80x24", text(&mut s, 80, 24));
+}
+
+#[test]
+fn snapshot_names_its_directory_before_and_after() {
+    let mut s = state(&[healthy(3)]);
+    s.session.snapshot_path = "/var/lib/etcdtop/snapshots".into();
+    press(&mut s, "s");
+    assert!(text(&mut s, 80, 24).contains("To         /var/lib/etcdtop/snapshots/   on this host"));
+    press(&mut s, "enter");
+    let name = "prod-eu1-20261121T080000Z-rev1285023.db";
+    let stats = StepStats { file: Some(s.session.snapshot_path.join(name)), ..StepStats::default() };
+    for event in [
+        OperationEvent::StepEnded { step: 0, end: StepOutcome::Done, stats },
+        OperationEvent::Ended(OperationOutcome::Done),
+    ] {
+        send(&mut s, RecordingEntry::Operation(event));
+    }
+    let shown = text(&mut s, 80, 24);
+    assert!(shown.contains(name) && shown.contains(" /var/lib/etcdtop/snapshots/"), "{shown}");
 }
 
 #[test]
@@ -179,7 +225,7 @@ fn replacement_shows_the_quorums_and_then_how_to_start_the_member() {
     press(&mut s, "G M");
     insta::assert_snapshot!("replacement_plan_80x24", text(&mut s, 80, 24));
     update(&mut s, Message::Paste("8e9e05c52164694f".into()));
-    press(&mut s, "tab enter");
+    press(&mut s, "enter");
     s.shown.operations.is_starting = false;
     for step in 0..2 {
         assert!(!text(&mut s, 80, 24).contains("--initial-cluster"));
@@ -199,10 +245,14 @@ fn replacement_shows_the_quorums_and_then_how_to_start_the_member() {
 #[test]
 fn new_member_is_added_with_the_typed_name_and_url() {
     let mut s = state(&[healthy(3)]);
-    press(&mut s, "I m 4 enter");
+    press(&mut s, "I");
+    insta::assert_snapshot!("empty_form_80x24", text(&mut s, 80, 24));
+    press(&mut s, "m 4 enter");
+    assert!(!text(&mut s, 80, 24).contains("blocked"));
+    press(&mut s, "h t t p s");
     assert!(text(&mut s, 80, 24).contains("blocked: the peer URL is not valid"));
-    update(&mut s, Message::Paste("https://10.0.0.4:2380".into()));
-    press(&mut s, "tab enter");
+    update(&mut s, Message::Paste("://10.0.0.4:2380".into()));
+    press(&mut s, "enter p r o d - e u 1 enter");
     let step = &s.shown.operations.running().unwrap().plan.steps[0];
     assert_eq!(step.etcdctl, "etcdctl member add m4 --learner --peer-urls=https://10.0.0.4:2380");
 }
@@ -211,9 +261,9 @@ fn new_member_is_added_with_the_typed_name_and_url() {
 fn selected_member_gets_the_typed_peer_url() {
     let mut s = state(&[healthy(3)]);
     press(&mut s, "n O");
-    assert!(text(&mut s, 80, 24).contains("blocked: the peer URL is not valid"));
+    assert!(!text(&mut s, 80, 24).contains("blocked"));
     update(&mut s, Message::Paste("https://10.0.0.4:2380".into()));
-    press(&mut s, "tab m 2 tab enter");
+    press(&mut s, "down m 2 enter");
     let (step, id) =
         (&s.shown.operations.running().unwrap().plan.steps[0], s.shown.view.members[1].id.unwrap());
     assert_eq!(step.etcdctl, format!("etcdctl member update {id} --peer-urls=https://10.0.0.4:2380"));
@@ -223,11 +273,11 @@ fn selected_member_gets_the_typed_peer_url() {
 fn restart_takes_a_goal_and_a_paused_display_shows_the_withdrawn_instruction() {
     use crate::ops::restart::{Instruction, InstructionKind};
     let mut s = state(&[healthy(3)]);
-    press(&mut s, "B shift-tab 4 G i x");
+    press(&mut s, "B up 4 G i x");
     assert!(text(&mut s, 80, 24).contains("blocked: \"4Gix\" is not a size"));
     press(&mut s, "backspace B");
     insta::assert_snapshot!("restart_plan_80x24", text(&mut s, 80, 24));
-    press(&mut s, "tab enter");
+    press(&mut s, "enter p r o d - e u 1 enter");
     s.shown.operations.is_starting = false;
     let member = s.shown.view.members[1].id.unwrap();
     for (kind, line) in
@@ -250,7 +300,7 @@ fn upgrade_from_an_early_patch_release_is_blocked() {
     let mut view = healthy(3);
     view.members.iter_mut().for_each(|m| m.status.as_mut().unwrap().version = "3.6.4".into());
     let mut s = state(&[view]);
-    press(&mut s, "B shift-tab shift-tab 3 . 7");
+    press(&mut s, "B down 3 . 7");
     let screen = text(&mut s, 120, 40);
     assert!(screen.contains("blocked: 3.6.4 on m1, m2, m3 is too old"), "{screen}");
 }

@@ -102,33 +102,47 @@ fn alarms_pane_says_none_only_with_evidence() {
 }
 
 #[test]
-fn bars_are_scaled_to_the_largest_db_or_to_a_near_quota() {
-    for (sizes, expected, has_mark) in [
-        ([(43, 43), (10, 20)], [(43, 0), (10, 10)], false),
-        ([(45, 1_485), (45, 45)], [(1, 30), (1, 0)], true),
-        // The mark covers one cell of a db that is larger than its quota.
-        ([(1_000, 4_300), (1_000, 1_000)], [(10, 32), (10, 0)], true),
+fn scale_is_the_quota_halved_while_the_largest_db_fits() {
+    for (sizes, scale, expected, share) in [
+        ([(0, 1), (0, 1)], "64 MiB", [(0, 1), (0, 1)], "············  <1%"),
+        ([(64, 64), (16, 32)], "64 MiB", [(30, 0), (8, 7)], "············   3%"),
+        ([(65, 65), (16, 32)], "128 MiB", [(15, 0), (4, 4)], "············   3%"),
+        ([(45, 1_485), (45, 45)], "2 GiB", [(1, 21), (1, 0)], "█████████···  73%"),
+        ([(1_024, 4_300), (1_024, 1_024)], "2 GiB", [(15, 15), (15, 0)], "████████████ 210%"),
     ] {
         let shown = text(&mut state(&[sized(&sizes)]), 80, 24);
-        assert_eq!(bars(&shown), expected, "{shown}");
-        assert_eq!(shown.contains('│'), has_mark, "{shown}");
-        assert!(shown.contains("quota 2.00 GiB\n"), "{shown}");
+        assert!(shown.contains(&format!(" {scale}  OF QUOTA 2 GiB\n")) && shown.contains(share), "{shown}");
+        let rows = shown.lines().skip_while(|line| !line.starts_with(" STORAGE")).skip(1).take(2);
+        let lengths = rows.map(|line| (line.matches('▆').count(), line.matches('▂').count())).collect_vec();
+        assert_eq!(lengths, expected, "{shown}");
     }
 }
 
 #[test]
-fn defragmented_members_have_short_bars_and_the_scale_stays() {
-    for screen in ["1", "5"] {
-        let [before, during, after] = [100, 4_800, 9_000].map(|ms| {
-            let mut s = operation::rolling(ms);
-            press(&mut s, screen);
-            bars(&text(&mut s, 80, 24)).into_iter().sorted().collect_vec()
-        });
-        let short = (before[0].0, 0);
-        assert!(!before.contains(&short), "{screen}: {before:?}");
-        assert_eq!(during, [short, before[1], before[2]], "{screen}");
-        assert_eq!(after, [short; 3], "{screen}");
+fn scale_shrinks_only_for_another_cluster() {
+    let other = ClusterView { cluster_id: Some(ClusterId(1)), ..sized(&[(45, 45)]) };
+    for (view, scale) in [(sized(&[(45, 45)]), " 1 GiB  OF QUOTA"), (other, " 64 MiB  OF QUOTA")] {
+        let shown = text(&mut state(&[sized(&[(45, 900)]), view]), 80, 24);
+        assert!(shown.contains(scale), "{shown}");
     }
+}
+
+#[test]
+fn bars_keep_their_length_when_the_result_is_closed() {
+    let mut s = operation::rolling(9_000);
+    let with_result = bars(&text(&mut s, 80, 24));
+    press(&mut s, "esc");
+    assert_eq!((bars(&text(&mut s, 80, 24)), with_result.len()), (with_result, 3));
+}
+
+#[test]
+fn defragmented_members_have_short_bars_and_the_scale_stays() {
+    let [before, during, after] = [100, 4_800, 9_000]
+        .map(|ms| bars(&text(&mut operation::rolling(ms), 80, 24)).into_iter().sorted().collect_vec());
+    let short = (before[0].0, 0);
+    assert!(!before.contains(&short), "{before:?}");
+    assert_eq!(during, [short, before[1], before[2]]);
+    assert_eq!(after, [short; 3]);
 }
 
 #[test]
@@ -164,14 +178,14 @@ fn time_axis_stays_where_z_chose_and_grows_again_after_a_full_round() {
 }
 
 #[test]
-fn bars_keep_a_legend_and_the_quota_with_a_filter_and_with_long_names() {
+fn bars_keep_a_legend_and_their_scale_with_a_filter_and_with_long_names() {
     let mut long = healthy(3);
     long.members[0].name = "k8s-control-plane-1".into();
     for (view, keys) in [(healthy(3), "/ m 1 enter"), (long, "")] {
         let mut s = state(&[view]);
         press(&mut s, keys);
         let shown = text(&mut s, 80, 24);
-        assert!(shown.contains("▂ reclaimable") && shown.contains("quota 2.00 GiB"), "{shown}");
+        assert!(shown.contains("▂ reclaimable") && shown.contains(" 2 GiB  "), "{shown}");
     }
 }
 

@@ -1,4 +1,4 @@
-//! Bars for the db size. Each shows the size in use and the reclaimable size. A db above half of its quota also shows the rest of the quota.
+//! Bars for the db size. Each shows the size in use and the reclaimable size, and all have the same scale.
 
 use itertools::Itertools;
 use ratatui::layout::Rect;
@@ -8,13 +8,18 @@ use crate::dashboard::state::State;
 use crate::dashboard::ui::canvas::{StyledText, ThemedBuffer};
 use crate::dashboard::ui::theme::{Glyphs, Theme};
 use crate::model::{Bytes, MemberView, Quota};
-use crate::ops::operation::StepState;
+
+/// The quota is halved this often at most, so that a small db has a short bar.
+const MAX_HALVINGS: u32 = 5;
+/// Without a quota, the scale starts where etcd's default of 2 GiB would start.
+const MIN_SCALE: u64 = (2 << 30) >> MAX_HALVINGS;
 
 #[derive(Clone, Copy, Debug)]
 pub struct DbSizeBar {
     pub in_use: Option<Bytes>,
     pub size: Bytes,
-    pub quota: Option<Bytes>,
+    /// The db size before a defragmentation whose result is on screen.
+    pub before: Option<Bytes>,
     /// The member does not respond, so these are its last known sizes.
     pub is_old: bool,
 }
@@ -26,46 +31,44 @@ impl DbSizeBar {
         Some(Self {
             in_use: status.db_size_in_use,
             size: status.db_size?,
-            quota: m.quota().bytes(),
+            before: None,
             is_old: !m.state.is_responding(),
         })
     }
 
-    /// Draws the bar so that `scale` bytes fill `area`. The quota gets a mark if the scale includes it.
+    /// Draws the bar so that `scale` bytes fill `area`.
     pub fn draw(self, canvas: &mut ThemedBuffer<'_>, area: Rect, scale: Bytes) {
-        let theme = canvas.theme;
-        // The last column is for the mark.
-        let length = |size: Bytes| cells(size.share_of(scale), area.width.saturating_sub(1));
-        let mark = self.quota.filter(|quota| *quota <= scale).map(length);
+        let (theme, glyphs) = (canvas.theme, canvas.glyphs);
+        let length = |size: Bytes| cells(size.share_of(scale), area.width);
         // If the size in use is unknown, nothing may look reclaimable.
-        let ends = [length(self.in_use.unwrap_or(self.size)), length(self.size), mark.unwrap_or(0)];
-        let parts = segments(theme, canvas.glyphs, ends)
+        let ends = [length(self.in_use.unwrap_or(self.size)), length(self.size), area.width];
+        let parts = segments(theme, glyphs, ends)
             .map(|(text, style)| (text, if self.is_old { style.patch(theme.muted) } else { style }));
         canvas.styled(area, 0, &parts);
-        if let Some(x) = mark {
-            canvas.text(area, x, canvas.glyphs.side, theme.warning);
-        }
+        let reclaimed = self.before.map_or(0, length).saturating_sub(ends[1]);
+        canvas.text(area, ends[1], &glyphs.reclaimed.repeat(reclaimed.into()), theme.ok);
     }
 }
 
-/// Returns the size that fills a whole bar: the largest db, or a quota of which more than half is used.
-///
-/// While an operation is on screen, the sizes before its steps count too. Otherwise all bars would grow back to their
-/// full length after the last defragmentation.
+/// Returns the size that fills a whole bar: the quota, halved as long as the largest db since the start of etcdtop fits. So the scale
+/// never shrinks, and a defragmentation makes a bar shorter for good.
 pub fn scale(state: &State) -> Bytes {
-    let steps = state.shown.operations.on_screen(state.screen).map_or(&[][..], |operation| &operation.steps);
-    let of_member = |m: &MemberView| {
-        let own_steps =
-            steps.iter().filter(|(step, _)| m.id.is_some() && step.action.defragmented_member() == m.id);
-        let before = own_steps.filter_map(|(step, state)| match state {
-            StepState::Ended(_, measured) => measured.before.max(step.before),
-            _ => step.before,
-        });
-        let size = before.chain(m.db_size()).max()?;
-        let near_quota = m.quota().bytes().filter(|quota| size.0 > quota.0 / 2);
-        near_quota.max(Some(size))
+    let largest = state.shown.largest_db.0;
+    let Some(quota) = state.shown.view.members.iter().filter_map(|m| m.quota().bytes()).max() else {
+        return Bytes(largest.checked_next_power_of_two().unwrap_or(u64::MAX).max(MIN_SCALE));
     };
-    state.shown.view.members.iter().filter_map(of_member).max().unwrap_or_default()
+    let halves = (1..=MAX_HALVINGS).map(|n| quota.0 >> n).take_while(|half| largest <= *half);
+    halves.last().map_or(quota, Bytes)
+}
+
+/// Returns the scale as text. It is empty until a member has reported its size.
+pub fn scale_title(state: &State) -> String {
+    if state.shown.largest_db.0 == 0 { String::new() } else { round_size(scale(state)) }
+}
+
+/// Formats a scale or a quota without decimals that are zero: `2 GiB`.
+pub fn round_size(size: Bytes) -> String {
+    size.to_string().replace(".00 ", " ").replace(".0 ", " ")
 }
 
 /// Explains the parts of a bar.
@@ -73,11 +76,11 @@ pub fn legend(glyphs: &Glyphs) -> String {
     format!("{} in use  {} reclaimable", glyphs.in_use, glyphs.reclaimable)
 }
 
-/// Returns the quota of all members, such as `quota 2.00 GiB`.
+/// Returns the quota of all members, such as `quota 2 GiB`.
 pub fn describe_quota(members: &[MemberView]) -> String {
     let known = members.iter().map(MemberView::quota).filter(|quota| *quota != Quota::Unknown);
     match known.map(Quota::bytes).all_equal_value() {
-        Ok(Some(quota)) => format!("quota {quota}"),
+        Ok(Some(quota)) => format!("quota {}", round_size(quota)),
         Ok(None) => "no quota".into(),
         Err(Some(_)) => "quotas differ".into(),
         Err(None) => "quota unknown".into(),

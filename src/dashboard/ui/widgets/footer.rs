@@ -12,7 +12,6 @@ use crate::dashboard::ui::canvas::{ThemedBuffer, columns_of, row, width, wrap_to
 use crate::dashboard::ui::screens;
 use crate::dashboard::ui::widgets::{findings, operation};
 use crate::model::MemberView;
-use crate::ops::operation::Operation;
 
 pub const HEIGHT: u16 = 2;
 /// The count includes the key for help. More keys would hide the important ones.
@@ -84,8 +83,9 @@ fn helpful_actions(state: &State) -> Vec<&'static Action> {
     let mut actions: Vec<&Action> = Vec::new();
     let all = [ActionId::Help, ActionId::Stop].into_iter().filter_map(action);
     // The Overview shows a part of the log.
-    let has_steps =
-        state.screen == Screen::Overview && operation::of_overview(state).is_some_and(Operation::is_running);
+    let has_steps = state.screen == Screen::Overview
+        && state.shown.operations.running().is_some()
+        && operation::fills_overview(state);
     let of_operation = action(ActionId::Show(Screen::Operations)).filter(|_| has_steps);
     for a in all.chain(of_operation).chain(of_finding).chain(of_replay).chain(of_screen) {
         if a.disabled_reason(state).is_none() && !actions.iter().any(|known| known.id == a.id) {
@@ -124,7 +124,10 @@ fn labels(state: &State, columns: u16) -> Vec<(ActionId, String, String)> {
         } else {
             action.footer?
         };
-        Some((action.id, state.keymap.keys(action.id).first()?.to_string(), word.to_owned()))
+        let operation = state.shown.operations.running().filter(|_| action.id == ActionId::Stop);
+        let word =
+            operation.map_or_else(|| word.to_owned(), |own| format!("{word} {}", operation::stop_point(own)));
+        Some((action.id, state.keymap.keys(action.id).first()?.to_string(), word))
     };
     let mut labels: Vec<_> = helpful_actions(state).into_iter().filter_map(label).take(MAX_KEYS).collect();
     // The name of the selected member must not push out the keys for the daily work.

@@ -7,6 +7,7 @@ use ratatui::layout::Rect;
 use super::findings::{self, explained_finding};
 use super::operation;
 use super::rate::per_second;
+use crate::dashboard::state::operation_progress::OperationProgress;
 use crate::dashboard::state::update::AGE_STEP;
 use crate::dashboard::state::{Observation, Screen, State};
 use crate::dashboard::ui::canvas::{ThemedBuffer, below, row, to_u16, width, wrap_to};
@@ -14,7 +15,7 @@ use crate::model::VerdictKind;
 use crate::model::next_step::replace_connection_flags;
 use crate::model::units::{age, percent, time_between};
 use crate::model::verdict::tolerated_failures_text;
-use crate::ops::operation::Operation;
+use crate::ops::operation::{Operation, StepState};
 
 /// A cause or a next step gets up to two rows.
 const MAX_LINES: usize = 2;
@@ -34,6 +35,7 @@ enum HeaderLine {
     NextStep(String),
     Facts,
     OtherOperation { text: String, is_first: bool },
+    OtherProgress(String, Box<OperationProgress>),
     OtherProcess(String),
 }
 
@@ -44,6 +46,17 @@ fn lines(state: &State, columns: u16) -> Vec<HeaderLine> {
     lines.retain(|line| !matches!(line, HeaderLine::Facts));
     let title =
         operation::without_cluster(&other.title, &state.session.cluster_name(state.shown.view.cluster_id));
+    if let Some(progress) = OperationProgress::of_other(&state.shown, &other) {
+        let is_defragmenting = progress.steps.iter().any(|s| matches!(s.state, StepState::Running(_)));
+        let reclaimed =
+            other.turns.iter().any(|turn| turn.before.is_some()).then(|| operation::reclaimed(&progress));
+        let detail =
+            itertools::join(reclaimed.into_iter().chain(other.step.filter(|_| !is_defragmenting)), "; ");
+        lines.push(HeaderLine::OtherProgress(title, Box::new(progress)));
+        lines.push(HeaderLine::OtherProcess(detail));
+        lines.push(HeaderLine::OtherProcess(format!("runs in another etcdtop, by {}", other.by)));
+        return lines;
+    }
     let step = other.step.map(|step| format!(": {step}")).unwrap_or_default();
     let since = other.since.map(|at| state.format_time(at, "since %H:%M:%S, ")).unwrap_or_default();
     let text = format!("{title} runs in another etcdtop{step}");
@@ -173,14 +186,17 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
                 canvas.text(at, 1, if is_first { canvas.glyphs.cursor } else { "" }, theme.accent);
                 canvas.text(at, INDENT, &text, theme.accent);
             }
-            HeaderLine::OtherProcess(text) => _ = canvas.text(at, INDENT, &text, theme.text),
+            HeaderLine::OtherProgress(title, progress) => {
+                operation::draw_position(canvas, at, &title, &progress)
+            }
+            HeaderLine::OtherProcess(text) => _ = canvas.text(at, 1, &text, theme.text),
         }
     }
 }
 
 /// Returns whether an operation has taken the place of the finding that explains the verdict.
 fn is_reason_hidden(state: &State) -> bool {
-    let lists_findings = state.screen == Screen::Overview && operation::of_overview(state).is_none();
+    let lists_findings = state.screen == Screen::Overview && !operation::fills_overview(state);
     state.shown.operations.on_screen(state.screen).is_some()
         && findings::needs_reason(state.shown.verdict.kind)
         && explained_finding(state).is_none()

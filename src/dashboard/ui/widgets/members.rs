@@ -8,6 +8,7 @@ use super::table::{Column, Table, TableRow, sortable};
 use crate::dashboard::state::State;
 use crate::dashboard::state::list::SortColumn;
 use crate::dashboard::state::list_rows::LATENCY_WINDOW;
+use crate::dashboard::state::operation_progress::shown_defragmentations;
 use crate::dashboard::ui::canvas::{StyledText, ThemedBuffer, to_u16, width};
 use crate::model::revisions::format_revision;
 use crate::model::units::{latency, thousands};
@@ -22,6 +23,9 @@ pub const NAME: Column<MemberView> =
 pub const STATE: Column<MemberView> = sortable(
     SortColumn::State,
     Column::fitted("STATE", state_width, 0, |r| {
+        if is_defragmenting(r.state, r.row) {
+            return (format!("{} {}", r.glyphs.cursor, MemberState::Defragmenting.label()), r.theme.badge);
+        }
         let state = r.row.state;
         let label = r.state.shown.state_label(r.row);
         (format!("{} {label}", r.glyphs.state(state)), r.theme.state(state))
@@ -71,10 +75,27 @@ pub fn draw_columns(
     state: &State,
     canvas: &mut ThemedBuffer<'_>,
     area: Rect,
-    columns: &'static [Column<MemberView>],
+    columns: &[Column<MemberView>],
 ) {
     let table = Table::from_list(columns, state.members(), "no endpoint yet");
-    Table { is_old: |_, m: &MemberView| !m.state.is_responding(), ..table }.draw(state, canvas, area);
+    Table {
+        is_old: |state, m: &MemberView| !m.state.is_responding() && !is_defragmenting(state, m),
+        ..table
+    }
+    .draw(state, canvas, area);
+}
+
+/// A poll shows a defragmentation only after its timeout. This process knows its own one from the moment of the call.
+fn is_defragmenting(state: &State, m: &MemberView) -> bool {
+    let step =
+        state.shown.operations.running().zip(m.id).and_then(|(operation, id)| operation.step_on_member(id));
+    m.state == MemberState::Defragmenting
+        || m.state.is_healthy() && step.is_some_and(|(step, _)| step.action.defragmented_member().is_some())
+}
+
+/// Returns the width of the screen without the coach.
+pub fn available_width(state: &State) -> u16 {
+    if state.shown.coach.is_some() { state.display.size.0.min(80) } else { state.display.size.0 }
 }
 
 /// Names get more space if an address is the only other information.
@@ -86,9 +107,7 @@ pub fn name_width(state: &State) -> u16 {
 pub fn state_width(state: &State) -> u16 {
     let widest = state.shown.view.members.iter().map(|m| width(m.state.label()) + 2).max();
     // The expected states fit without moving the other columns.
-    let is_defragmenting = state.shown.operations.running().is_some_and(|operation| {
-        operation.steps.iter().any(|(step, _)| step.action.defragmented_member().is_some())
-    });
+    let is_defragmenting = shown_defragmentations(state).is_some();
     let expected = if is_defragmenting { MemberState::Defragmenting } else { MemberState::Refused };
     widest.unwrap_or(0).max(width(expected.label()) + 2)
 }
@@ -131,7 +150,11 @@ impl MemberRow<'_> {
 }
 
 pub fn name(r: &MemberRow<'_>) -> StyledText {
-    let style = if r.row.state.is_healthy() { r.theme.strong } else { r.style() };
+    let style = match r.row.state {
+        _ if is_defragmenting(r.state, r.row) => r.theme.key,
+        state if state.is_healthy() => r.theme.strong,
+        _ => r.style(),
+    };
     (rows::name(r.state, r.row, name_width(r.state), r.glyphs), style)
 }
 

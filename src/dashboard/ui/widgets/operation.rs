@@ -9,25 +9,58 @@ mod steps;
 use ratatui::layout::Rect;
 
 use crate::dashboard::state::operation_progress::OperationProgress;
+use crate::dashboard::state::operation_progress::shown_defragmentations;
 use crate::dashboard::state::{Screen, State};
 use crate::dashboard::ui::canvas::{ThemedBuffer, below, to_u16, top};
 use crate::model::MemberView;
 use crate::model::units::{latency, time_between};
 use crate::ops::operation::Operation;
 use crate::ops::plan::PlanRequest;
-pub use header::{draw as draw_header, height as header_height, without_cluster};
+pub use header::{
+    draw as draw_header, draw_position, height as header_height, reclaimed, stop_point, without_cluster,
+};
 
 /// The log keeps a heading and its newest lines.
 const MIN_LOG: u16 = 4;
+/// The smallest chart of a defragmentation, and one line of its log.
+pub const MIN_DEFRAGMENTATION_ROWS: u16 = chart::MIN_HEIGHT + 1;
 
-/// Returns the operation that replaces the charts of the Overview, because members stop responding or because it has several steps.
-pub fn of_overview(state: &State) -> Option<&Operation> {
+/// Returns the change of members or the restart that replaces the charts of the Overview, because the user takes part in it.
+pub fn of_members(state: &State) -> Option<&Operation> {
     state.shown.operations.on_screen(state.screen).filter(|operation| {
-        operation.steps.len() > 1
+        operation.plan.request.is_member_operation() && operation.steps.len() > 1
             || operation.has_new_learner()
             || matches!(operation.plan.request, PlanRequest::Restart(_))
-            || operation.steps.iter().any(|(s, _)| s.action.defragmented_member().is_some())
     })
+}
+
+/// Returns whether an operation takes the place of findings and charts on the Overview.
+pub fn fills_overview(state: &State) -> bool {
+    of_members(state).is_some() || shown_defragmentations(state).is_some()
+}
+
+/// Draws the effect of the defragmentations on clients, the condition for the next step, and the log, as they fit.
+pub fn draw_defragmentations(
+    state: &State,
+    canvas: &mut ThemedBuffer<'_>,
+    area: Rect,
+    progress: &OperationProgress,
+) {
+    let is_large = area.height > chart::MIN_HEIGHT + 2 * MIN_LOG;
+    let rows = area.height.saturating_sub(if is_large { MIN_LOG + 3 } else { 2 }).max(chart::MIN_HEIGHT);
+    let used = chart::draw(state, canvas, top(area, rows), progress);
+    let rest = below(area, used + u16::from(area.height > used + 1));
+    // Only this process has the log of its operation.
+    let own =
+        state.shown.operations.on_screen(state.screen).filter(|own| own.is_running() == progress.is_running);
+    match own {
+        Some(operation) if is_large => {
+            let used = steps::draw_condition(state, canvas, rest, operation);
+            log::draw(state, canvas, below(rest, used + used.min(1)), operation);
+        }
+        Some(operation) => log::draw_lines(state, canvas, rest, operation),
+        None => {}
+    }
 }
 
 /// Returns the rows for the steps, their condition and instructions, and the smallest log.
@@ -36,7 +69,7 @@ pub fn preferred_height(state: &State, columns: u16, operation: &Operation) -> u
     to_u16(operation.steps.len() + instructions.len() + 2).saturating_add(MIN_LOG)
 }
 
-/// Draws steps, chart and log, as they fit.
+/// Draws steps, instructions and log, as they fit.
 pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, operation: &Operation) {
     let progress = OperationProgress::new(&state.shown, operation);
     let instruction_rows = instructions::paragraphs(state, area.width.saturating_sub(2)).concat().len();
@@ -47,10 +80,6 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, operation:
         return;
     }
     let rest = draw_steps(state, canvas, area, operation, &progress);
-    // On a small terminal the chart replaces the log, which the Operations screen has too.
-    let rows = rest.height.saturating_sub(MIN_LOG).max(chart::min_height(&progress));
-    let used = chart::draw(state, canvas, top(rest, rows), &progress);
-    let rest = if used > 0 { below(rest, used + 1) } else { rest };
     if rest.height > 1 {
         log::draw(state, canvas, rest, operation);
     }

@@ -12,7 +12,7 @@ use crate::ops::plan::{CheckResult, StepAction};
 
 const RESULT_COLUMN: u16 = 46;
 /// A longer list of members would reach that column.
-const MAX_NAMES_WIDTH: u16 = 28;
+const MAX_NAMES_WIDTH: u16 = 20;
 
 fn shown_plan(state: &State) -> Option<&Plan> {
     state
@@ -88,8 +88,8 @@ fn draw_checks(canvas: &mut ThemedBuffer<'_>, area: Rect, plan: &Plan) -> u16 {
     used
 }
 
-/// Returns what is done, and the expected result. The defragmentations are one row. The numbers are those of the dialog.
-fn steps(view: &ClusterView, plan: &Plan) -> Vec<(String, String)> {
+/// Returns what is done, and the expected result. The defragmentations are one row.
+pub fn steps(view: &ClusterView, plan: &Plan) -> Vec<(String, String)> {
     let mut rows: Vec<(String, String)> = Vec::new();
     let mut compaction = None;
     let defragmented: Vec<_> =
@@ -137,7 +137,6 @@ fn steps(view: &ClusterView, plan: &Plan) -> Vec<(String, String)> {
                 ("disarm NOSPACE".into(), format!("needs every db below {} of quota", percent(below.share())))
             }
             StepAction::TestWrite { .. } => (step.title.clone(), "puts and deletes a test key".into()),
-            // A recovery has no other steps.
             _ => (step.title.clone(), String::new()),
         };
         rows.push((format!("{numbers:<3} {title}"), result));

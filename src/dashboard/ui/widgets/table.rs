@@ -131,6 +131,11 @@ impl<R> Column<R> {
         Self { is_right: true, ..self }
     }
 
+    /// Computes the width from the contents.
+    pub const fn with_width(self, measure: fn(&State) -> u16) -> Self {
+        Self { measure: Some(measure), ..self }
+    }
+
     pub const fn with_rank(self, rank: u8) -> Self {
         Self { rank, ..self }
     }
@@ -145,7 +150,7 @@ pub const fn sortable<R>(by: SortColumn, column: Column<R>) -> Column<R> {
 }
 
 pub struct Table<'a, R: 'static> {
-    pub columns: &'static [Column<R>],
+    pub columns: &'a [Column<R>],
     /// Replaces the title of the first column. The numbers of the visible rows then follow it, and cover no other title.
     pub title: Option<&'a str>,
     pub list: ShownRows<'a, R>,
@@ -155,13 +160,13 @@ pub struct Table<'a, R: 'static> {
 }
 
 impl<'a, R> Table<'a, R> {
-    pub fn new(columns: &'static [Column<R>], rows: &'a [R], if_empty: &'a str) -> Self {
+    pub fn new(columns: &'a [Column<R>], rows: &'a [R], if_empty: &'a str) -> Self {
         let list =
             ShownRows { rows: rows.iter().collect(), position: 0, has_selection: false, total: rows.len() };
         Self { columns, title: None, list, if_empty, is_old: |_, _| false, key: |_| None }
     }
 
-    pub fn from_list(columns: &'static [Column<R>], list: ShownRows<'a, R>, if_empty: &'a str) -> Self
+    pub fn from_list(columns: &'a [Column<R>], list: ShownRows<'a, R>, if_empty: &'a str) -> Self
     where
         R: ListRow,
     {

@@ -72,7 +72,8 @@ impl<'a> TimeAxis<'a> {
         }
     }
 
-    fn with_span(data: &'a Observation, columns: u16, margins: [u16; 2], span: Duration) -> Self {
+    /// Creates an axis of this length that ends at the time of `data`.
+    pub fn with_span(data: &'a Observation, columns: u16, margins: [u16; 2], span: Duration) -> Self {
         let columns = columns.saturating_sub(margins[0] + margins[1]).max(1);
         let span_ms = span.as_secs() * 1_000;
         let cell =
@@ -91,26 +92,9 @@ impl<'a> TimeAxis<'a> {
         }
     }
 
-    /// Creates an axis that starts with an operation and does not move.
-    pub fn of_operation(state: &'a State, start: Timestamp, span: Duration, columns: u16) -> Self {
-        let margins = margins(columns);
-        let columns = columns.saturating_sub(margins[0] + margins[1]).max(1);
-        let end = start.checked_add(span).unwrap_or(start);
-        Self {
-            history: &state.shown.history,
-            cursor: None,
-            end,
-            cell: span / u32::from(columns),
-            columns,
-            margins,
-        }
-    }
-
-    /// Returns the column of a time after the start of the axis, from the left end of the chart.
-    #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss)] // limited to the columns
-    pub fn column_at(&self, since_start: Duration) -> u16 {
-        let cells = since_start.as_secs_f64() / self.cell.as_secs_f64().max(f64::EPSILON);
-        self.margins[0] + (cells.round().min(f64::from(self.columns)) as u16)
+    /// Returns the column of a time in the [plot](Self::plot). A time outside the axis gets the first or the last column.
+    pub fn column_of(&self, at: Timestamp) -> u16 {
+        u16::try_from(self.half_cell(at)).unwrap_or(0) / PER_CELL
     }
 
     /// Returns one sample per minute, and one per second for the last 15 minutes. Those from Prometheus come before them.
@@ -141,12 +125,6 @@ impl<'a> TimeAxis<'a> {
         canvas.underlay(self.plot(row(area, y)), canvas.glyphs.rule, canvas.theme.warning);
         canvas.text(row(area, y), self.notes_column(), label, canvas.theme.warning);
         y
-    }
-
-    /// Removes values of the future.
-    pub fn cut_after(&self, values: &mut Values, now: Timestamp) {
-        let known = usize::try_from(self.half_cell(now) + 1).unwrap_or_default();
-        values.iter_mut().skip(known).for_each(|value| *value = None);
     }
 
     pub fn span(&self) -> Duration {
@@ -251,7 +229,8 @@ impl<'a> TimeAxis<'a> {
         // The last cell may reach a little further than a whole hour.
         let seconds = self.span().as_secs();
         match seconds {
-            ..3_600 => format!("{} MIN", seconds / 60),
+            ..60 => format!("{seconds} S"),
+            60..3_600 => format!("{} MIN", seconds / 60),
             3_600..TWO_DAYS => format!("{} H", seconds / 3_600),
             _ => format!("{} DAYS", seconds / 86_400),
         }

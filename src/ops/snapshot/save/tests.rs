@@ -47,3 +47,30 @@ fn snapshots_of_one_second_get_different_names() {
         fs::write(directory.path().join(expected), "").unwrap();
     }
 }
+
+#[test]
+fn generated_name_gets_the_time_of_the_snapshot() {
+    let at = "2026-11-21T08:05:09Z".parse().unwrap();
+    for (planned, expected) in [
+        ("/x/prod-20261121T080000Z.db", "/x/prod-20261121T080509Z.db"),
+        ("/x/Zone-1-20261121T080000Z-2.db", "/x/Zone-1-20261121T080509Z-2.db"),
+        ("/x/mine.db", "/x/mine.db"),
+    ] {
+        assert_eq!(with_time(Path::new(planned), at), Path::new(expected));
+    }
+}
+
+#[test]
+fn partial_file_owns_only_the_metadata_file_with_its_checksum() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = |name: &str| directory.path().join(name);
+    let (part, stored) = (path("prod-20261121T080000Z.db.part"), Path::new("tests/data/0.2.0"));
+    let metadata = path("prod-20261121T080509Z-rev7.db.json");
+    fs::copy(stored.join("prod.db.json"), &metadata).unwrap();
+    let mut bytes = fs::read(stored.join("prod.db")).unwrap();
+    fs::write(&part, &bytes).unwrap();
+    assert_eq!(find_metadata_file(&part), Some(metadata));
+    *bytes.last_mut().unwrap() ^= 1;
+    fs::write(&part, &bytes).unwrap();
+    assert_eq!(find_metadata_file(&part), None);
+}

@@ -3,17 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tui_input::Input;
-
 use super::*;
 use crate::dashboard::state::Message;
-use crate::dashboard::state::dialog::PlanField;
-use crate::dashboard::state::update::plan_dialog::CANCELLED;
 use crate::dashboard::state::update::tests::{press, state_with};
 use crate::dashboard::state::update::update;
-use crate::model::{Alarm, AlarmKind, Bytes};
 use crate::recording::RecordingEntry;
-use crate::snapshot::DirectorySpace;
 use crate::testing::healthy;
 
 /// The plan on screen is the plan that runs, whatever changes meanwhile.
@@ -36,75 +30,18 @@ fn plan_does_not_change_while_its_dialog_is_open() {
     update(&mut s, Message::Wheel(1));
     assert_eq!(planned(&s), before);
     // There is a warning (no known snapshot), so the user must type m2.
-    press(&mut s, "tab enter");
+    press(&mut s, "enter");
     assert!(
         s.toasts.current.as_ref().is_some_and(|t| t.is_error && t.text.contains("type m2 first")),
         "{:?}",
         s.toasts.current
     );
-    press(&mut s, "shift-tab m 2 tab");
+    press(&mut s, "m 2");
     let effects = press(&mut s, "enter");
     assert!(
         matches!(&effects[..], [Effect::Start(plan, typed)] if plan.title == "Defragmentation of m2" && typed == "m2"),
         "{effects:?}"
     );
-}
-
-#[test]
-fn changed_options_make_a_new_plan_from_the_same_view() {
-    let mut s = state_with(healthy(3));
-    s.session.name = "prod".into();
-    press(&mut s, "c shift-tab shift-tab backspace backspace backspace backspace 5 0 0");
-    let plan = match &s.overlay {
-        Some(Overlay::Plan(d)) => d.plan.clone(),
-        other => panic!("{other:?}"),
-    };
-    assert_eq!(plan.steps[0].title, "compact to revision 1,284,523");
-    press(&mut s, "esc D shift-tab shift-tab space tab space");
-    let plan = match &s.overlay {
-        Some(Overlay::Plan(d)) => d.plan.clone(),
-        other => panic!("{other:?}"),
-    };
-    let titles: Vec<_> = plan.steps.iter().map(|s| s.title.as_str()).collect();
-    assert_eq!(
-        titles,
-        ["save a snapshot of m2", "defragment m3", "defragment m2", "move leader m1 to m2", "defragment m1"]
-    );
-    assert_eq!(plan.required_name(), None, "the warning is answered by the snapshot: {:?}", plan.checks);
-}
-
-#[test]
-fn only_a_pasted_number_changes_how_many_revisions_are_kept() {
-    let mut s = state_with(healthy(3));
-    s.session.name = "prod".into();
-    press(&mut s, "c shift-tab shift-tab ctrl-u");
-    for (text, keep) in [("10k", ""), ("prod-eu1", ""), ("1,500\n", "1500")] {
-        update(&mut s, Message::Paste(text.into()));
-        let Some(Overlay::Plan(dialog)) = &s.overlay else { panic!("no dialog: {:?}", s.toasts.current) };
-        assert_eq!(dialog.keep.as_ref().unwrap().value(), keep, "{text}");
-    }
-}
-
-/// The disk for snapshots may be full while the cluster needs help.
-#[test]
-fn recovery_can_skip_its_snapshot() {
-    let mut view = healthy(3);
-    view.alarms = vec![Alarm { member: view.members[0].id.unwrap(), kind: AlarmKind::NoSpace }];
-    let mut s = state_with(view);
-    s.shown.snapshots.free_space = Some(Ok(DirectorySpace { free: Bytes(1 << 20) }));
-    let planned = |s: &State| match &s.overlay {
-        Some(Overlay::Plan(d)) => {
-            (d.plan.steps[0].title.clone(), d.plan.blocking_checks().map(str::to_owned).collect())
-        }
-        other => panic!("{other:?}"),
-    };
-    press(&mut s, "R");
-    let (first, blocks): (String, Vec<String>) = planned(&s);
-    assert!(first.contains("snapshot") && blocks[0].contains("run without a snapshot"), "{blocks:?}");
-    press(&mut s, "tab tab space");
-    assert_eq!(planned(&s), ("compact to revision 1,284,023".into(), Vec::new()));
-    press(&mut s, "space");
-    assert_eq!(planned(&s), (first, blocks));
 }
 
 #[test]
@@ -195,7 +132,7 @@ fn quit_during_an_operation_asks_and_interrupted_operation_is_shown() {
 pub(in crate::dashboard::state::update) fn confirmed() -> State {
     let mut s = state_with(healthy(3));
     s.session.name = "prod".into();
-    let effects = press(&mut s, "D p r o d tab enter");
+    let effects = press(&mut s, "D p r o d enter");
     assert!(matches!(effects[..], [Effect::Start(..)]), "{effects:?}");
     s
 }
@@ -270,131 +207,10 @@ fn any_other_key_cancels_a_chosen_quit() {
 }
 
 #[test]
-fn held_enter_does_not_start_a_plan() {
-    for keys in ["c tab", "c tab tab tab", "D tab", "D p r o d", "s tab", "d m 2"] {
-        let mut s = state_with(healthy(3));
-        s.session.name = "prod".into();
-        press(&mut s, "j");
-        press(&mut s, keys);
-        for _ in 0..20 {
-            assert_eq!(press(&mut s, "enter"), [], "{keys}");
-        }
-    }
-}
-
-fn wait(s: &mut State, ms: u64) {
-    let now = s.wall_time.checked_add(Duration::from_millis(ms)).unwrap();
-    update(s, Message::Tick(now));
-}
-
-/// The name of a cluster, and the keys that type it. Its letters are keys of the dashboard.
-fn with_name(name: &str) -> (State, String) {
-    let mut s = state_with(healthy(3));
-    s.session.name = name.into();
-    (s, name.chars().map(String::from).collect::<Vec<_>>().join(" "))
-}
-
-#[test]
-fn letters_go_to_the_name_whatever_is_selected() {
-    for selected in ["", "tab ", "tab tab ", "shift-tab ", "shift-tab shift-tab "] {
-        let (mut s, name) = with_name("prod-eqx1");
-        press(&mut s, &format!("D {selected}{name}"));
-        let Some(Overlay::Plan(dialog)) = &s.overlay else { panic!("{selected}: {:?}", s.overlay) };
-        assert_eq!((dialog.typed.value(), dialog.blocked_reason()), ("prod-eqx1", None), "{selected}");
-    }
-    // Digits in the field for the revisions stay there.
-    let (mut s, _) = with_name("prod");
-    press(&mut s, "c shift-tab shift-tab 5");
-    let Some(Overlay::Plan(dialog)) = &s.overlay else { panic!("{:?}", s.overlay) };
-    assert_eq!((dialog.typed.value(), dialog.keep.as_ref().map(Input::value)), ("", Some("10005")));
-}
-
-#[test]
-fn enter_after_the_name_selects_start_and_a_second_enter_starts() {
-    let (mut s, name) = with_name("prod");
-    press(&mut s, &format!("D {name}"));
-    assert_eq!(press(&mut s, "enter"), []);
-    let Some(Overlay::Plan(dialog)) = &s.overlay else { panic!("{:?}", s.overlay) };
-    assert_eq!(dialog.focus, PlanField::Run);
-    // A held key repeats after 0.2 to 1 s, and then often.
-    wait(&mut s, 660);
-    for _ in 0..100 {
-        assert_eq!(press(&mut s, "enter"), []);
-        wait(&mut s, 40);
-    }
-    assert!(
-        s.toasts.current.as_ref().is_some_and(|t| t.text.contains("release enter")),
-        "{:?}",
-        s.toasts.current
-    );
-    wait(&mut s, 600);
-    assert!(matches!(press(&mut s, "enter")[..], [Effect::Start(..)]));
-}
-
-#[test]
-fn enter_without_the_complete_name_keeps_the_dialog_open_and_gives_the_reason() {
-    for (keys, reason) in [("enter", "type prod first"), ("p r o enter", "the name is not prod")] {
-        let (mut s, _) = with_name("prod");
-        assert_eq!(press(&mut s, &format!("D {keys}")), []);
-        assert!(matches!(s.overlay, Some(Overlay::Plan(_))), "{keys}");
-        assert_eq!(s.toasts.current.as_ref().map(|t| t.text.as_str()), Some(reason));
-        press(&mut s, "esc");
-        assert_eq!(s.toasts.current.as_ref().map(|t| t.text.as_str()), Some(CANCELLED));
-    }
-}
-
-#[test]
-fn blocked_plan_gives_a_short_reason_and_takes_no_name() {
-    let (mut s, name) = with_name("prod-e");
-    let hung = crate::testing::with_state(healthy(3), 1, crate::model::MemberState::Hung, "no response");
-    update(&mut s, Message::Recorded(RecordingEntry::View(Arc::new(hung))));
-    press(&mut s, &format!("D {name}"));
-    let Some(Overlay::Plan(dialog)) = &s.overlay else { panic!("{:?}", s.overlay) };
-    assert_eq!(dialog.blocked_reason().as_deref(), Some("blocked: m2 is hung"));
-    assert_eq!(s.toasts.current.as_ref().map(|t| t.text.as_str()), Some("blocked: m2 is hung"));
-}
-
-#[test]
-fn compaction_proposes_a_number_that_removes_revisions() {
-    for (compacted, keep) in [(1_280_000, 1_000), (1_284_023, 100), (1_284_951, 10), (1_285_022, 1)] {
-        let mut view = healthy(3);
-        view.compact_revision = Some(crate::model::Revision(compacted));
-        view.alarms = vec![Alarm { member: view.members[0].id.unwrap(), kind: AlarmKind::NoSpace }];
-        for key in ["c", "R"] {
-            let mut s = state_with(view.clone());
-            press(&mut s, key);
-            let Some(Overlay::Plan(dialog)) = &s.overlay else { panic!("{:?}", s.toasts.current) };
-            let proposed = dialog.keep.as_ref().map(|k| k.value().to_owned());
-            assert_eq!(proposed, Some(keep.to_string()), "{key}, compacted to {compacted}");
-        }
-    }
-    // The user can change it, and is told when it removes nothing.
-    let mut view = healthy(3);
-    view.compact_revision = Some(crate::model::Revision(1_284_951));
-    let mut s = state_with(view);
-    press(&mut s, "c shift-tab shift-tab 0 0");
-    let Some(Overlay::Plan(dialog)) = &s.overlay else { panic!("{:?}", s.toasts.current) };
-    assert_eq!(dialog.blocked_reason().as_deref(), Some("there are only 72 revisions: keep fewer"));
-}
-
-#[test]
-fn f1_opens_the_details_of_a_plan_and_esc_returns_to_it() {
-    let (mut s, _) = with_name("prod");
-    press(&mut s, "D p r f1");
-    assert!(matches!(&s.overlay, Some(Overlay::Explain { under: Some(_), .. })), "{:?}", s.overlay);
-    press(&mut s, "esc o d");
-    let Some(Overlay::Plan(dialog)) = &s.overlay else { panic!("{:?}", s.overlay) };
-    assert_eq!(dialog.typed.value(), "prod");
-}
-
-#[test]
 fn hash_check_has_a_plan_and_is_refused_in_read_only_mode() {
     let mut s = state_with(healthy(3));
-    assert!(
-        press(&mut s, "H enter").is_empty(),
-        "a single key makes no member wait, and the dialog opens on Cancel"
-    );
-    let effects = press(&mut s, "H tab enter");
+    assert!(press(&mut s, "H").is_empty(), "a single key makes no member wait");
+    let effects = press(&mut s, "enter");
     assert!(
         matches!(&effects[..], [Effect::Start(plan, _)] if plan.request == PlanRequest::HashCheck),
         "{effects:?}"

@@ -90,19 +90,26 @@ fn one_snapshot_is_verified_at_a_time_and_only_verified_ones_are_trusted() {
     );
 }
 
+const KEEP_LAST: &str = "tab backspace 1 tab tab backspace 0 tab backspace 0";
+/// The short name of the cluster.
+const NAME: &str = "e t c d - c d f 8";
+
 #[test]
 fn prune_needs_explicit_confirmation() {
-    // Cancel is selected first, Esc cancels, a burst of keys is a paste, and "keep nothing" is refused.
-    for keys in ["P enter", "P esc", "P tab backspace 0 tab tab backspace 0 tab backspace 0 tab enter"] {
+    // The name is needed, esc cancels, "keep nothing" is refused, and so is a name for other counts.
+    for keys in [
+        format!("P {KEEP_LAST} enter"),
+        format!("P {KEEP_LAST} {NAME} esc"),
+        format!("P tab backspace 0 tab tab backspace 0 tab backspace 0 {NAME} enter"),
+        format!("P {NAME} {KEEP_LAST} enter"),
+    ] {
         let mut s = state();
         press(&mut s, "6");
-        assert_eq!(removed(&press(&mut s, keys)), None, "{keys}");
+        assert_eq!(removed(&press(&mut s, &keys)), None, "{keys}");
     }
     let mut s = state();
-    press(&mut s, "6 P shift-tab");
-    assert_eq!(removed(&press(&mut s, "enter")), None, "the usual keeps all");
-    // Keep only the last one.
-    press(&mut s, "esc P tab backspace 1 tab tab backspace 0 tab backspace 0 tab");
+    assert_eq!(removed(&press(&mut s, &format!("6 P {NAME} enter"))), None, "the usual keeps all");
+    press(&mut s, &format!("esc P {KEEP_LAST} {NAME}"));
     s.is_paste = true;
     assert_eq!(removed(&press(&mut s, "enter")), None);
     s.is_paste = false;
@@ -123,7 +130,7 @@ fn prune_touches_only_the_cluster_on_screen() {
     older.taken_at = older.taken_at.checked_sub(Duration::from_secs(3_600)).unwrap();
     both.snapshots.push(older);
     update(&mut s, Message::Recorded(RecordingEntry::Listed(Ok(both), Err("full".into()))));
-    let effects = press(&mut s, "6 P tab backspace 1 tab tab backspace 0 tab backspace 0 tab enter");
+    let effects = press(&mut s, &format!("6 P {KEEP_LAST} {NAME} enter"));
     let Some(Effect::Snapshots(SnapshotTask::Remove(decisions))) = effects.last() else {
         panic!("{effects:?}")
     };
@@ -145,7 +152,7 @@ fn snapshot_of_another_cluster_with_the_same_id_is_not_counted_and_stops_prune()
     mixed.snapshots[0].is_of_other_cluster = true;
     update(&mut s, Message::Recorded(RecordingEntry::Listed(Ok(mixed), Err("full".into()))));
     assert_eq!(s.shown.snapshots.newest(id).map(|s| &s.path), Some(&listing().snapshots[1].path));
-    let effects = press(&mut s, "6 P tab backspace 1 tab tab backspace 0 tab backspace 0 tab enter");
+    let effects = press(&mut s, &format!("6 P {KEEP_LAST} {NAME} enter"));
     assert_eq!(removed(&effects), None);
     assert!(
         s.toasts.current.as_ref().is_some_and(|t| t.text.contains("the same id")),
@@ -157,7 +164,7 @@ fn snapshot_of_another_cluster_with_the_same_id_is_not_counted_and_stops_prune()
 #[test]
 fn prune_removes_only_files_that_were_listed_when_the_dialog_opened() {
     let mut s = state();
-    press(&mut s, "6 P tab backspace 1 tab tab backspace 0 tab backspace 0 tab");
+    press(&mut s, &format!("6 P {KEEP_LAST} {NAME}"));
     let mut other = listing();
     other.snapshots.remove(1);
     update(&mut s, Message::Recorded(RecordingEntry::Listed(Ok(other), Err("full".into()))));
@@ -179,7 +186,7 @@ fn snapshot_found_damaged_does_not_count_as_newest() {
         &mut s,
         Message::Recorded(RecordingEntry::Verified(newest.clone(), vec!["trailer: another".into()])),
     );
-    let effects = press(&mut s, "P tab backspace 1 tab tab backspace 0 tab backspace 0 tab enter");
+    let effects = press(&mut s, &format!("P {KEEP_LAST} {NAME} enter"));
     let Some(Effect::Snapshots(SnapshotTask::Remove(decisions))) = effects.last() else {
         panic!("{effects:?}")
     };

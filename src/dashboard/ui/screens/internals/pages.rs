@@ -28,7 +28,7 @@ pub fn draw(
     let inner = canvas.section(area, "PAGES");
     let lead = lead(state);
     let legend =
-        format!("{}   {}", bar::legend(canvas.glyphs), bar::describe_quota(&state.shown.view.members));
+        format!("{}   a whole bar is {}", bar::legend(canvas.glyphs), bar::round_size(bar::scale(state)));
     canvas.text(row(area, 0), lead, &legend, canvas.theme.muted);
     if !note.is_empty() {
         canvas.right(row(area, 0), &format!(" {note} "), canvas.theme.accent);

@@ -1,5 +1,4 @@
-//! The plan over time: the db size of each member, and when it does not respond. It is drawn once from the start to the
-//! expected end and fills from the left.
+//! The effect of a defragmentation on clients: when each member did not respond, the writes, and the ping of the other members.
 
 use std::time::Duration;
 
@@ -7,186 +6,120 @@ use jiff::Timestamp;
 use ratatui::layout::Rect;
 
 use crate::dashboard::state::State;
-use crate::dashboard::state::operation_progress::{OperationProgress, Span, StepProgress};
-use crate::dashboard::ui::canvas::{ThemedBuffer, below, row, to_u16, width};
+use crate::dashboard::state::operation_progress::{OperationProgress, StepProgress};
+use crate::dashboard::ui::canvas::{ThemedBuffer, below, row, top, width};
 use crate::dashboard::ui::widgets::cluster_charts::{draw_writes, revisions};
-use crate::dashboard::ui::widgets::time_chart::{TimeAxis, draw_values, newest};
-use crate::model::units::age;
-use crate::model::{Bytes, MemberId};
+use crate::dashboard::ui::widgets::latency_chart::LatencyKind;
+use crate::dashboard::ui::widgets::time_chart::{TimeAxis, TimeChart, Values, newest, peak};
+use crate::model::units::{latency, time_between};
 use crate::ops::operation::StepState;
 
-const MIN_SPAN: Duration = Duration::from_secs(5);
-/// Two labels of the axis are one of these numbers of seconds apart.
-const LABEL_STEPS: [u64; 14] = [1, 2, 5, 10, 20, 30, 60, 120, 300, 600, 1_200, 1_800, 3_600, 7_200];
-const MAX_LABELS: u64 = 5;
-/// A member that responds has one sample per second.
-const SAMPLE_TIME: Duration = Duration::from_secs(3);
+/// The heading, the times without response, and two rows of writes.
+pub const MIN_HEIGHT: u16 = 4;
+const MAX_CHART_ROWS: u16 = 5;
 /// The rate before the operation is the average of this time.
 const TIME_BEFORE: Duration = Duration::from_secs(60);
-const MAX_WRITE_ROWS: u16 = 4;
-
-/// The heading and each member need one row.
-pub fn min_height(progress: &OperationProgress) -> u16 {
-    to_u16(1 + progress.defragmentations().count())
-}
+/// The poll that has waited for a defragmentation gets its response up to this long after the engine.
+const POLL_DELAY: Duration = Duration::from_secs(1);
 
 /// Returns the number of used rows.
 pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, progress: &OperationProgress) -> u16 {
-    let members: Vec<_> = progress.defragmentations().collect();
-    let count = to_u16(members.len());
-    if count == 0 || area.width < 50 || area.height < min_height(progress) {
+    if area.width < 50 || area.height < 2 {
         return 0;
     }
-    let (span, label_step) = axis_span(progress);
-    let axis = TimeAxis::of_operation(state, progress.started_at, span, area.width);
-    heading(canvas, row(area, 0), &axis, span, label_step);
-    // If there is space for that and for the writes, each member gets two rows and an empty one.
-    let is_large = area.height >= 1 + 3 * count + 3;
-    let (height, gap) = if is_large { (2, 1) } else { (1, 0) };
-    let now = progress.started_at.checked_add(progress.elapsed).unwrap_or(progress.started_at);
-    let largest = members.iter().filter_map(|s| s.before.max(s.after)).max().unwrap_or_default();
-    let mut used = 1;
-    for step in members {
-        member(
-            state,
-            canvas,
-            Rect { height, ..below(area, used) },
-            &axis,
-            (step, progress.started_at, now, largest),
-        );
-        used += height + gap;
+    let margins = if area.width < 100 { [13, 12] } else { [16, 18] };
+    let axis = TimeAxis::with_span(&state.shown, area.width, margins, state.span_since(progress.started_at));
+    axis.draw_heading(state, canvas, area);
+    draw_silences(state, canvas, row(area, 1), &axis, progress);
+    let mut rest = below(area, 2);
+    let has_others = rest.height >= 8 && state.shown.view.member_count() > 1;
+    let gap = u16::from(has_others);
+    let height = (rest.height / (1 + gap) - gap).min(MAX_CHART_ROWS);
+    writes(state, canvas, top(below(rest, gap), height), &axis, progress.started_at);
+    rest = below(rest, gap + height);
+    if has_others {
+        others(state, canvas, top(below(rest, gap), height), &axis, progress);
+        rest = below(rest, gap + height);
     }
-    let rest = below(area, used);
-    if rest.height >= 2 {
-        let height = rest.height.min(if is_large { MAX_WRITE_ROWS } else { 3 });
-        writes(state, canvas, Rect { height, ..rest }, &axis, [progress.started_at, now]);
-        used += height;
-    }
-    used.min(area.height)
+    area.height - rest.height
 }
 
-/// Returns the length of the axis in whole label steps, so that it seldom changes.
-fn axis_span(progress: &OperationProgress) -> (Duration, u64) {
-    // Without an estimate, half of the axis is free.
-    let end = progress.expected.unwrap_or(progress.elapsed * 2).max(progress.elapsed).max(MIN_SPAN);
-    let seconds = end.as_secs() + u64::from(end.subsec_nanos() > 0);
-    let step = LABEL_STEPS.into_iter().find(|step| seconds / step <= MAX_LABELS).unwrap_or(86_400);
-    let span = match progress.expected {
-        Some(_) => seconds,
-        None => seconds.next_power_of_two(),
-    };
-    (Duration::from_secs(span), step)
+/// Returns when the member of a step did not respond.
+fn silence(progress: &OperationProgress, step: &StepProgress) -> Option<[Timestamp; 2]> {
+    let (from, to) = step.span.filter(|_| step.state != StepState::Pending)?;
+    Some([progress.started_at.checked_add(from).ok()?, progress.started_at.checked_add(to).ok()?])
 }
 
-fn heading(canvas: &mut ThemedBuffer<'_>, line: Rect, axis: &TimeAxis, span: Duration, step: u64) {
-    canvas.section(line, "PLAN");
-    let style = canvas.theme.muted;
+/// Draws a mark for each member, with its name at the start of the mark, or else in front of it.
+fn draw_silences(
+    state: &State,
+    canvas: &mut ThemedBuffer<'_>,
+    line: Rect,
+    axis: &TimeAxis,
+    progress: &OperationProgress,
+) {
+    let (theme, plot) = (canvas.theme, axis.plot(line));
+    canvas.text(line, 1, "no response", theme.text);
     let mut free_from = 0;
-    for at in (0..span.as_secs()).step_by(usize::try_from(step).unwrap_or(1)) {
-        let (x, label) = (axis.column_at(Duration::from_secs(at)), age(Duration::from_secs(at)));
-        if x >= free_from && x + width(&label) + 2 <= axis.notes_column() {
-            free_from = canvas.text(line, x, &label, style) + 2;
+    for step in progress.defragmentations() {
+        let Some(([from, to], member)) = silence(progress, step).zip(step.action.member()) else { continue };
+        let start = axis.column_of(from);
+        let end = axis.column_of(to) + 1;
+        let style = if step.is_ended() { theme.muted } else { theme.accent };
+        (start..end).for_each(|x| canvas.symbol(plot, x, canvas.glyphs.plan[0], style));
+        let name = state.shown.view.name_of(member);
+        if width(&name) < end.saturating_sub(start) {
+            canvas.text(plot, start, &name, theme.text);
+        } else if let Some(x) = start.checked_sub(width(&name)).filter(|x| *x >= free_from) {
+            canvas.text(plot, x, &name, theme.text);
         }
-    }
-    let legend = format!("{} no response", canvas.glyphs.plan[0]);
-    if line.width >= 100 {
-        canvas.text(line, axis.notes_column(), &legend, style);
+        free_from = end;
     }
 }
 
-type MemberPlan<'a> = (&'a StepProgress, Timestamp, Timestamp, Bytes);
-
-fn member(
-    state: &State,
-    canvas: &mut ThemedBuffer<'_>,
-    area: Rect,
-    axis: &TimeAxis,
-    (step, start, now, largest): MemberPlan<'_>,
-) {
-    let (theme, glyphs) = (canvas.theme, canvas.glyphs);
-    let Some(id) = step.action.member() else { return };
-    axis.draw_name(state, canvas, area, id);
-    let points = db_sizes(state, id, step, start);
-    let size = if step.is_ended() { step.after } else { step.before };
-    let mut values = axis.highest(points.into_iter(), SAMPLE_TIME);
-    axis.cut_after(&mut values, now);
-    let plot = axis.plot(area);
-    draw_values(canvas, plot, &values, &|value| value / largest.as_f64().max(1.0), &|_| theme.accent);
-    let is_called = step.state != StepState::Pending;
-    let ends = step.estimate.zip(step.span).map(|(estimate, (from, _))| from + estimate);
-    let [silent, planned] = [(glyphs.plan[0], theme.muted), (glyphs.plan[1], theme.muted)];
-    for (is_drawn, span, (symbol, style)) in [
-        (is_called, step.span, silent),
-        // This part is the rest of a running step, or all of a planned one.
-        (
-            matches!(step.state, StepState::Running(_)),
-            step.span.zip(ends).map(|((_, to), end)| (to, end)),
-            planned,
-        ),
-        (!is_called, step.span, planned),
-    ] {
-        let Some(span) = span.filter(|(from, to)| is_drawn && to > from) else { continue };
-        fill(canvas, plot, axis, span, |canvas, line, x| canvas.symbol(line, x, symbol, style));
-    }
-    let note = size.map_or_else(|| glyphs.dash.to_owned(), |size| size.to_string());
-    canvas.text(area, axis.notes_column(), &note, theme.text);
-}
-
-/// Calls `draw` for each cell of a time span. A short one has at least one column.
-fn fill(
-    canvas: &mut ThemedBuffer<'_>,
-    plot: Rect,
-    axis: &TimeAxis,
-    (from, to): Span,
-    draw: impl Fn(&mut ThemedBuffer<'_>, Rect, u16),
-) {
-    let left = axis.column_at(Duration::ZERO);
-    let [first, end] = [from, to].map(|at| axis.column_at(at).saturating_sub(left));
-    for x in first..end.max(first + 1).min(plot.width) {
-        for y in 0..plot.height {
-            draw(canvas, row(plot, y), x);
-        }
-    }
-}
-
-/// Returns the sizes that the member reported. The response to the defragmentation is newer than the next poll.
-fn db_sizes(state: &State, id: MemberId, step: &StepProgress, start: Timestamp) -> Vec<(Timestamp, f64)> {
-    let samples = state.shown.history.ring(id).into_iter().flat_map(|ring| ring.since(start));
-    let mut points: Vec<_> = samples.filter_map(|s| Some((s.at, s.db_size?.as_f64()))).collect();
-    if let (true, Some((_, to)), Some(after)) = (step.is_ended(), step.span, step.after)
-        && let Ok(at) = start.checked_add(to)
-    {
-        let next = points.partition_point(|(t, _)| *t < at);
-        points.insert(next, (at, after.as_f64()));
-    }
-    points
-}
-
-fn writes(
-    state: &State,
-    canvas: &mut ThemedBuffer<'_>,
-    area: Rect,
-    axis: &TimeAxis,
-    [start, now]: [Timestamp; 2],
-) {
-    let points = revisions(&state.shown.history, start.checked_sub(TIME_BEFORE).unwrap_or(start));
-    let before: Vec<_> = points
-        .iter()
-        .filter(|(at, _)| *at <= start && start.duration_since(*at).unsigned_abs() <= TIME_BEFORE)
-        .copied()
-        .collect();
+fn writes(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, axis: &TimeAxis, start: Timestamp) {
+    let from = start.checked_sub(TIME_BEFORE).unwrap_or(start);
+    let points = revisions(&state.shown.history, from.min(axis.time_at(0)));
+    let before: Vec<_> = points.iter().filter(|(at, _)| (from..=start).contains(at)).collect();
     let before = before.first().zip(before.last()).and_then(|((from, low), (to, high))| {
-        let seconds = to.duration_since(*from).as_secs_f64();
+        let seconds = time_between(*from, *to).as_secs_f64();
         (seconds >= 5.0).then(|| (high - low) / seconds)
     });
-    let mut values = axis.rate(points.into_iter());
-    axis.cut_after(&mut values, now);
-    let newest = newest(&values);
-    // The chart ends with the operation, and stays on screen.
-    let name = match state.shown.operations.running() {
-        Some(_) => "now",
-        None if area.width < 100 => "last",
-        None => "at the end",
-    };
-    draw_writes(canvas, area, axis, values, [(newest, name), (before, "before")]);
+    let values = axis.rate(points.into_iter());
+    let now = newest(&values);
+    draw_writes(canvas, area, axis, values, [(now, "now"), (before, "before")]);
+}
+
+/// Draws the slowest response of the members that were not being defragmented.
+fn others(
+    state: &State,
+    canvas: &mut ThemedBuffer<'_>,
+    area: Rect,
+    axis: &TimeAxis,
+    progress: &OperationProgress,
+) {
+    let mut values = Values::new();
+    for id in state.shown.view.members.iter().filter_map(|m| m.id) {
+        let own = progress.turn_of(Some(id)).and_then(|(_, step)| silence(progress, step));
+        let is_own = |at| own.is_some_and(|[from, to]| from <= at && time_between(to, at) <= POLL_DELAY);
+        let pings =
+            axis.samples(id).filter(|s| !is_own(s.at)).filter_map(|s| Some((s.at, s.latency?.as_secs_f64())));
+        let of_member = axis.highest(pings, state.shown.interval * 2);
+        values.resize(of_member.len(), None);
+        values.iter_mut().zip(of_member).for_each(|(slot, value)| *slot = peak(&[*slot, value]));
+    }
+    let (theme, kind) = (canvas.theme, LatencyKind::Ping);
+    let notes = [(newest(&values), "now"), (peak(&values), "highest")].map(|(seconds, word)| {
+        seconds.map_or_else(String::new, |seconds| {
+            format!("{} {word}", latency(Duration::from_secs_f64(seconds)))
+        })
+    });
+    TimeChart {
+        name: if area.width < 100 { "others" } else { "ping of others" },
+        values,
+        height: &|value| kind.height(Duration::from_secs_f64(value)),
+        style: &|height| kind.style(theme, kind.at_height(height)),
+        notes,
+    }
+    .draw(canvas, area, axis);
 }

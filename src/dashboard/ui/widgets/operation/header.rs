@@ -4,13 +4,12 @@ use std::path::Path;
 use std::time::Duration;
 
 use ratatui::layout::Rect;
-use ratatui::style::Style;
 
 use super::instructions;
 use crate::dashboard::state::operation_progress::{OperationProgress, StepProgress};
 use crate::dashboard::state::{ActionId, State};
 use crate::dashboard::ui::canvas::{ThemedBuffer, row, to_u16, width, wrap, wrap_to};
-use crate::dashboard::ui::theme::Theme;
+use crate::dashboard::ui::widgets::bar;
 use crate::model::AlarmKind;
 use crate::model::text::printable;
 use crate::model::units::{age, latency, short_duration};
@@ -18,16 +17,20 @@ use crate::ops::Progress;
 use crate::ops::journal::OperationOutcome;
 use crate::ops::operation::{Operation, StepState};
 use crate::ops::plan::StepAction;
+use crate::ops::table::StepKind;
 
 /// The rows do not change with the text, so that nothing below moves.
-const ROWS: usize = 2;
+const ROWS: u16 = 2;
 /// The reason of a failure must be readable completely.
 const MAX_ROWS: usize = 4;
+const MAX_BAR_WIDTH: u16 = 28;
+/// The bar leaves this many columns for the position, so that its length never changes.
+const POSITION_WIDTH: u16 = 26;
 
 /// Returns 0 without an operation.
 pub fn height(state: &State, columns: u16) -> u16 {
     let operation = state.shown.operations.on_screen(state.screen);
-    operation.map_or(0, |o| to_u16(OperationText::new(state, o, columns).lines.len()))
+    operation.map_or(0, |operation| to_u16(result_lines(state, operation, columns).len()).max(ROWS))
 }
 
 pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) -> u16 {
@@ -42,68 +45,64 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) -> u16 {
 
 /// Returns the number of used rows.
 pub fn draw_summary(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, operation: &Operation) -> u16 {
-    let theme = canvas.theme;
-    let text = OperationText::new(state, operation, area.width);
-    let style = text_style(operation, theme);
-    let detail_style = instructions::current(state).map_or(theme.text, |i| instructions::style(i, theme));
-    let x = canvas.text(area, 1, &text.name, theme.strong) + 2;
-    for (y, line) in (0..).zip(&text.lines) {
-        canvas.text(
-            row(area, y),
-            x,
-            line,
-            if y == 0 || operation.end.is_some() { style } else { detail_style },
-        );
+    let (theme, name) = (canvas.theme, short_title(operation));
+    let style = match &operation.end {
+        None => {
+            let progress = OperationProgress::new(&state.shown, operation);
+            draw_position(canvas, area, &name, &progress);
+            let (text, style) = match instructions::current(state) {
+                Some(instruction) => (instruction.line.clone(), instructions::style(instruction, theme)),
+                None if operation.is_stopping => (format!("stops {}", stop_point(operation)), theme.warning),
+                None => (detail(state, operation, &progress), theme.text),
+            };
+            canvas.text(row(area, 1), 1, &text, style);
+            return ROWS;
+        }
+        Some((OperationOutcome::Done, _)) => theme.ok,
+        Some((OperationOutcome::StoppedByUser(_), _)) => theme.warning,
+        Some(_) => theme.critical,
+    };
+    let x = canvas.text(area, 1, &name, theme.strong) + 2;
+    let lines = result_lines(state, operation, area.width);
+    for (y, line) in (0..).zip(&lines) {
+        canvas.text(row(area, y), if y == 0 { x } else { 1 }, line, style);
     }
-    let right = Rect { width: area.width.saturating_sub(1), ..area };
-    canvas.right(right, &text.right, if operation.is_running() { theme.accent } else { theme.muted });
-    to_u16(text.lines.len())
+    canvas.right(
+        Rect { width: area.width.saturating_sub(1), ..area },
+        &end_time(state, operation),
+        theme.muted,
+    );
+    to_u16(lines.len()).max(ROWS)
+}
+
+/// Draws the name of a running operation, its progress bar, and a text such as `2 of 3, about 20 s left`.
+pub fn draw_position(canvas: &mut ThemedBuffer<'_>, line: Rect, name: &str, progress: &OperationProgress) {
+    let (theme, glyphs) = (canvas.theme, canvas.glyphs);
+    let name = glyphs.fit_middle(name, line.width / 2);
+    let x = canvas.text(line, 1, &name, theme.strong) + 2;
+    let length = line.width.saturating_sub(x + POSITION_WIDTH).min(MAX_BAR_WIDTH);
+    let done = bar::cells(progress.share(), length);
+    let (filled, rest) =
+        (glyphs.block.repeat(done.into()), glyphs.plan[1].to_string().repeat((length - done).into()));
+    let x = canvas.spans(line, x, &[(&filled, theme.accent), (&rest, theme.muted), ("  ", theme.text)]);
+    canvas.text(line, x, &glyphs.fit_clauses(&position(progress), line.width.saturating_sub(x)), theme.text);
 }
 
 fn close_key(state: &State) -> String {
     format!("{} close", state.keymap.first(ActionId::Back))
 }
 
-fn text_style(operation: &Operation, theme: &Theme) -> Style {
-    match &operation.end {
-        None if operation.is_stopping => theme.warning,
-        None => theme.text,
-        Some((OperationOutcome::Done, _)) => theme.ok,
-        Some((OperationOutcome::StoppedByUser(_), _)) => theme.warning,
-        Some(_) => theme.critical,
-    }
+fn end_time(state: &State, operation: &Operation) -> String {
+    operation.end.as_ref().map_or_else(String::new, |(_, at)| state.format_time(*at, "at %H:%M:%S"))
 }
 
-struct OperationText {
-    name: String,
-    lines: Vec<String>,
-    /// This text says how to stop the operation, or when it finished.
-    right: String,
-}
-
-impl OperationText {
-    fn new(state: &State, operation: &Operation, columns: u16) -> Self {
-        let name = short_title(operation);
-        let progress = OperationProgress::new(&state.shown, operation);
-        let right = match &operation.end {
-            Some((_, at)) => format!("finished {}", state.format_time(*at, "%H:%M:%S")),
-            // A recording cannot be stopped.
-            None if state.replay.is_some() && !operation.is_stopping => String::new(),
-            None if operation.is_stopping => format!("stops {}", stop_point(operation)),
-            None => format!("{} stop {}", state.keymap.first(ActionId::Stop), stop_point(operation)),
-        };
-        let room = columns.saturating_sub(width(&name) + 4);
-        let first = room.saturating_sub(width(&right) + 2);
-        let mut lines = match &operation.end {
-            None => vec![position(state, operation, &progress), detail(state, operation, &progress)],
-            Some((end, _)) => {
-                let below = room.saturating_sub(width(&close_key(state)) + 2);
-                wrap_result(&result(state, end, &progress), first, below)
-            }
-        };
-        lines.resize(lines.len().max(ROWS), String::new());
-        Self { name, lines, right }
-    }
+/// Returns the result of an operation that has ended. The first row stands beside its name.
+fn result_lines(state: &State, operation: &Operation, columns: u16) -> Vec<String> {
+    let Some((end, _)) = &operation.end else { return Vec::new() };
+    let first =
+        columns.saturating_sub(width(&short_title(operation)) + width(&end_time(state, operation)) + 6);
+    let below = columns.saturating_sub(width(&close_key(state)) + 4);
+    wrap_result(&result(state, end, &OperationProgress::new(&state.shown, operation)), first, below)
 }
 
 /// The first row has less space. Breaks after a comma if possible.
@@ -138,37 +137,37 @@ pub fn without_cluster(title: &str, cluster: &str) -> String {
 }
 
 /// Returns a text such as `after m2`. A defragmentation is named by its member alone.
-fn stop_point(operation: &Operation) -> String {
+pub fn stop_point(operation: &Operation) -> String {
     let point = operation.safe_point_with(|step| {
         step.action.defragmented_member().and(step.subject.only_member()).unwrap_or(&step.title)
     });
     point.split(';').next().unwrap_or_default().to_owned()
 }
 
-/// Returns a text such as `member 2 of 3, about 3 s left`.
-fn position(state: &State, operation: &Operation, progress: &OperationProgress) -> String {
-    if state.shown.operations.is_starting {
-        return "starting: checking for other operations".into();
-    }
-    let is_rolling = operation.steps.iter().all(|(s, _)| s.action.is_rolling());
+/// A rolling defragmentation counts its members, and any other operation its steps.
+fn position(progress: &OperationProgress) -> String {
+    let is_rolling = progress.defragmentations().next().is_some()
+        && progress.steps.iter().all(|s| s.action.is_rolling() || s.action.kind() == StepKind::Snapshot);
     let counted =
         || progress.steps.iter().filter(|s| !is_rolling || s.action.defragmented_member().is_some());
     let (all, ended) = (counted().count(), counted().filter(|s| s.is_ended()).count());
-    let left = progress.left().map(|left| format!("about {} left", short_duration(round_up(left))));
-    let word = if is_rolling && all > 0 { "member" } else { "step" };
-    let number = (all > 1).then(|| format!("{word} {} of {all}", (ended + 1).min(all)));
-    let parts: Vec<_> = number.into_iter().chain(left).collect();
-    if parts.is_empty() { "running".into() } else { parts.join(", ") }
+    let is_saving = progress.steps.iter().any(|s| s.action.kind() == StepKind::Snapshot && !s.is_ended());
+    let number = match is_rolling {
+        true if is_saving => Some("snapshot first".into()),
+        _ => (all > 1).then(|| format!("{} of {all}", (ended + 1).min(all))),
+    };
+    let left = progress.left().map(|left| format!("about {} left", age(round_up(left))));
+    itertools::join(number.into_iter().chain(left), ", ")
 }
 
 fn round_up(left: Duration) -> Duration {
-    Duration::from_secs(left.as_secs() + u64::from(left.subsec_nanos() > 0))
+    Duration::from_secs(left.as_secs().saturating_add(u64::from(left.subsec_nanos() > 0)))
 }
 
 /// Returns the progress of the running step, what the operation waits for, or the size that it has reclaimed.
 fn detail(state: &State, operation: &Operation, progress: &OperationProgress) -> String {
-    if let Some(instruction) = instructions::current(state) {
-        return instruction.line.clone();
+    if state.shown.operations.is_starting {
+        return "starting: checking for other operations".into();
     }
     let current =
         operation.steps.iter().find(|(_, s)| matches!(s, StepState::Running(_) | StepState::Settling(..)));
@@ -176,7 +175,7 @@ fn detail(state: &State, operation: &Operation, progress: &OperationProgress) ->
         (Some((step, _)), _) if step.action.restarted_member().is_some() => {
             return "checking the quorum".into();
         }
-        (Some((step, StepState::Running(_))), _) if !step.action.is_rolling() => {
+        (Some((step, StepState::Running(_))), None) if !step.action.is_rolling() => {
             let since = operation.current().map_or(Duration::ZERO, |(_, _, at)| state.shown.time_since(at));
             let known = if operation.progress == Progress::Unknown {
                 age(since)
@@ -188,9 +187,14 @@ fn detail(state: &State, operation: &Operation, progress: &OperationProgress) ->
         _ if !instructions::pending(state).is_empty() => {
             return format!("start the new member now: {} shows how", state.keymap.first(ActionId::Explain));
         }
-        (None, Some(reason)) => return format!("waiting: {reason}"),
+        (_, Some(reason)) => return format!("waiting: {reason}"),
         _ => {}
     }
+    reclaimed(progress)
+}
+
+/// Returns a text such as `347 MiB of 1.03 GiB reclaimed`. It is empty without a defragmentation.
+pub fn reclaimed(progress: &OperationProgress) -> String {
     let reclaimed = progress.reclaimed();
     match progress.reclaimable() {
         _ if progress.defragmentations().next().is_none() => String::new(),
@@ -220,10 +224,14 @@ fn result(state: &State, end: &OperationOutcome, progress: &OperationProgress) -
             )
         });
     }
-    if let [StepProgress { state: StepState::Ended(_, measured), .. }] = &progress.steps[..]
-        && let Some(name) = measured.file.as_deref().and_then(Path::file_name)
-    {
-        parts.push(format!("saved and verified: {}", printable(&name.to_string_lossy())));
+    // A defragmentation has the file in its log.
+    let saved = progress.steps.iter().find_map(|step| match &step.state {
+        StepState::Ended(_, stats) if progress.defragmentations().next().is_none() => stats.file.as_deref(),
+        _ => None,
+    });
+    if let Some((name, directory)) = saved.and_then(Path::file_name).zip(saved.and_then(Path::parent)) {
+        let text = format!("saved and verified: {} in {}", name.display(), directory.join("").display());
+        parts.push(printable(&text).into_owned());
     }
     // After a recovery it matters more that writes work.
     let tests_writes = progress.steps.iter().any(|s| matches!(s.action, StepAction::TestWrite { .. }));

@@ -19,7 +19,13 @@ fn lines(line: &str, columns: u16) -> Vec<String> {
 }
 
 pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, operation: &Operation) {
-    let mut rest = canvas.section(area, "OPERATION LOG");
+    let rest = canvas.section(area, "OPERATION LOG");
+    draw_lines(state, canvas, rest, operation);
+}
+
+/// Draws the log without its heading. The last line that fits is shortened.
+pub fn draw_lines(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, operation: &Operation) {
+    let mut rest = area;
     for (at, line) in operation.log.iter().rev() {
         if rest.height == 0 {
             break;
@@ -28,7 +34,10 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, operation:
         canvas.text(rest, 1, &state.format_time(*at, "%H:%M:%S"), canvas.theme.muted);
         canvas.text(rest, INDENT - 2, &sign, style);
         // Long lines are wrapped here, so that file names and reasons are complete.
-        let lines = lines(line, area.width);
+        let mut lines = lines(line, area.width);
+        if lines.len() > rest.height.into() {
+            lines = vec![canvas.glyphs.fit_clauses(line, area.width.saturating_sub(INDENT + 1))];
+        }
         for (y, part) in (0..rest.height).zip(&lines) {
             canvas.text(row(rest, y), INDENT, part, canvas.theme.text);
         }

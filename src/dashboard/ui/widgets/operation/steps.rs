@@ -3,15 +3,14 @@
 use ratatui::layout::Rect;
 
 use super::instructions;
+use crate::dashboard::state::State;
 use crate::dashboard::state::operation_progress::{OperationProgress, StepProgress};
-use crate::dashboard::state::{Screen, State};
 use crate::dashboard::ui::canvas::{StyledText, ThemedBuffer, row, to_u16, width, wrap_to};
-use crate::dashboard::ui::widgets::bar::DbSizeBar;
 use crate::dashboard::ui::widgets::table::{Column, Table, TableRow};
 use crate::dashboard::ui::widgets::{members, rows};
 use crate::model::units::{age, latency, short_duration, thousands};
 use crate::model::upgrade::release_of;
-use crate::model::{Bytes, MemberView, Role};
+use crate::model::{MemberView, Role};
 use crate::ops::EngineTimeouts;
 use crate::ops::conditions::MAX_LAG;
 use crate::ops::operation::{Operation, StepState};
@@ -22,7 +21,6 @@ struct StepRow {
     step: StepProgress,
     is_rolling: bool,
     is_next: bool,
-    largest: Bytes,
 }
 
 type Cell<'a> = TableRow<'a, StepRow>;
@@ -56,19 +54,11 @@ const AFTER: Column<StepRow> = Column::right("AFTER", 9, 1, |r| {
     let sign = if r.row.step.is_ended() { "" } else { "~" };
     r.value(r.row.step.after.map(|size| format!("{sign}{size}")))
 });
-const BAR: Column<StepRow> = Column::drawn("DB SIZE", [9, 26], 2, |r, canvas, area| {
-    let step = &r.row.step;
-    if let Some(size) = step.after.filter(|_| step.is_ended()).or(step.before) {
-        DbSizeBar { in_use: step.after, size, quota: None, is_old: false }.draw(canvas, area, r.row.largest);
-    }
-});
 const SILENCE: Column<StepRow> = Column::right("NO RESPONSE", 17, 1, silence);
 const OTHERS: Column<StepRow> =
     Column::right("PING OF OTHERS", 14, 5, |r| r.value(r.row.step.slowest_other.map(latency)));
 
-const COLUMNS: &[Column<StepRow>] = &[MEMBER, ROLE, STEP, BEFORE, AFTER, BAR, SILENCE, OTHERS, LAG];
-/// The panes of the Overview already show roles, bars and lag.
-const OVERVIEW_COLUMNS: &[Column<StepRow>] = &[MEMBER, STEP, BEFORE, AFTER, SILENCE, OTHERS];
+const COLUMNS: &[Column<StepRow>] = &[MEMBER, ROLE, STEP, BEFORE, AFTER, SILENCE, OTHERS, LAG];
 
 pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, progress: &OperationProgress) {
     // A heading needs at least one step below it.
@@ -77,19 +67,14 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, progress: 
     }
     let steps = &progress.steps;
     let is_rolling = steps.iter().all(|s| s.action.defragmented_member().is_some());
-    let largest = steps.iter().filter_map(|s| s.before.max(s.after)).max().unwrap_or_default();
     let is_current = |s: &StepProgress| matches!(s.state, StepState::Running(_) | StepState::Settling(..));
     let next = steps.iter().position(|s| s.state == StepState::Pending);
     let at = steps.iter().position(is_current).or(next).unwrap_or(steps.len().saturating_sub(1));
-    let row = |i: usize| StepRow { step: steps[i].clone(), is_rolling, is_next: next == Some(i), largest };
+    let row = |i: usize| StepRow { step: steps[i].clone(), is_rolling, is_next: next == Some(i) };
     let rows: Vec<_> = (0..steps.len()).map(row).collect();
     let is_of_members =
         steps.iter().any(|s| matches!(s.action, StepAction::Member { .. } | StepAction::Restart { .. }));
-    let columns = match state.screen {
-        _ if is_of_members => MEMBER_COLUMNS,
-        Screen::Overview => OVERVIEW_COLUMNS,
-        _ => COLUMNS,
-    };
+    let columns = if is_of_members { MEMBER_COLUMNS } else { COLUMNS };
     let mut table = Table::new(columns, &rows, "");
     (table.list.position, table.list.has_selection) = (at, steps.iter().any(is_current));
     table.draw(state, canvas, area);
@@ -183,7 +168,7 @@ pub fn draw_condition(
     let current = current.filter(|(step, _)| step.action.defragmented_member().is_some());
     let Some(now) = current.and_then(|(step, _)| name(&step.action)) else { return 0 };
     let before = match pending.next() {
-        Some((next, _)) if next.action.is_rolling() => {
+        Some((next, _)) if next.action.defragmented_member().is_some() => {
             format!("before {}", name(&next.action).unwrap_or_default())
         }
         Some((next, _)) => format!("before \"{}\"", next.title),

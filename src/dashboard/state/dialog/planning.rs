@@ -1,0 +1,205 @@
+//! Makes the plan of a dialog: when it opens, after the user has changed an option, and after a check has cleared.
+
+use std::collections::BTreeMap;
+
+use tui_input::Input;
+
+use super::{PlanDialog, PlanField};
+use crate::dashboard::state::confirmation::Confirmation;
+use crate::diagnose::upgrade::check_restart;
+use crate::model::text::printable;
+use crate::model::{ClusterView, MemberView};
+use crate::ops::delete::DeleteRequest;
+use crate::ops::evidence::{PlanEvidence, PlanOptions};
+use crate::ops::member::MemberRequest;
+use crate::ops::operation_history::PastOperation;
+use crate::ops::plan::{CheckResult, Plan, PlanRequest, PreflightCheck};
+use crate::ops::planner::PlanError;
+use crate::ops::restart::RestartGoal;
+use crate::ops::table::StepKind;
+
+impl PlanDialog {
+    /// Opens the dialog with the safe choice of each option.
+    ///
+    /// # Errors
+    /// Fails if there is no plan for this request.
+    pub fn open(
+        request: PlanRequest,
+        evidence: PlanEvidence,
+        resumed: Option<PastOperation>,
+    ) -> Result<Self, PlanError> {
+        let mut dialog = Self {
+            plan: evidence.plan(&request, PlanOptions::default())?,
+            texts: if resumed.is_none() { text_fields(&request) } else { BTreeMap::new() },
+            has_snapshot: request.snapshot_directory().is_some(),
+            can_save_snapshot: true,
+            focus: PlanField::Name,
+            confirmation: Confirmation::default(),
+            is_typing_number: false,
+            is_edited: false,
+            request,
+            evidence,
+            resumed,
+        };
+        dialog.make_plan();
+        dialog.choose_safe_options();
+        dialog.select_first_field();
+        Ok(dialog)
+    }
+
+    /// Asks for the name, also if the plan needs none.
+    pub(in crate::dashboard::state) fn require_name(&mut self) {
+        self.confirmation.is_required = true;
+        self.select_first_field();
+    }
+
+    fn select_first_field(&mut self) {
+        let first = if self.needs_name() { PlanField::Name } else { self.fields()[0] };
+        self.select(self.empty_field().unwrap_or(first));
+    }
+
+    fn choose_safe_options(&mut self) {
+        let fields = self.fields();
+        if fields.contains(&PlanField::SnapshotFirst) {
+            let other = self.with_other(PlanField::SnapshotFirst);
+            let [with, without] = if self.has_snapshot { [&*self, &other] } else { [&other, &*self] };
+            let fits = with.count(CheckResult::Block) <= without.count(CheckResult::Block)
+                && !self.can_snapshot_prevent_defragmentation();
+            let ends_warning = with.count(CheckResult::Warn) < without.count(CheckResult::Warn)
+                && self.evidence.snapshot_space.is_some()
+                && !without.plan.steps.is_empty();
+            if self.has_snapshot != (fits && (self.has_snapshot || ends_warning)) {
+                *self = other;
+            }
+            self.can_save_snapshot = fits;
+        }
+        // A resumed operation keeps the choice that the user has made for it.
+        if fields.contains(&PlanField::MoveLeader) && self.resumed.is_none() {
+            let other = self.with_other(PlanField::MoveLeader);
+            let is_no_worse = |result| other.count(result) <= self.count(result);
+            let moves_leader = other.plan.steps.iter().any(|s| s.action.kind() == StepKind::MoveLeader);
+            if moves_leader && is_no_worse(CheckResult::Block) && is_no_worse(CheckResult::Warn) {
+                *self = other;
+            }
+        }
+    }
+
+    /// A snapshot directory with much more space than the disk of a member is on another disk.
+    fn can_snapshot_prevent_defragmentation(&self) -> bool {
+        let Some(Ok(space)) = self.evidence.snapshot_space else { return false };
+        let may_share_disk =
+            |m: &MemberView| m.data_disk().is_some_and(|disk| space.free.0 / 2 <= disk.free.0);
+        let mut members =
+            self.plan.steps.iter().filter_map(|s| self.evidence.view.member(s.action.defragmented_member()?));
+        members.any(|m| m.can_snapshot_fill_disk() && may_share_disk(m))
+    }
+
+    fn with_other(&self, option: PlanField) -> Self {
+        let mut other = self.clone();
+        other.change(option, 1);
+        other.make_plan();
+        other
+    }
+
+    fn count(&self, result: CheckResult) -> usize {
+        self.plan.checks.iter().filter(|check| check.result == result).count()
+    }
+
+    /// Makes the plan from the fields. A name that was typed for the earlier plan does not confirm it.
+    pub(super) fn make_plan(&mut self) {
+        match self.plan_from_fields() {
+            Ok(plan) => self.plan = plan,
+            Err(error) => self.plan.checks = vec![PreflightCheck::new(CheckResult::Block, error.to_string())],
+        }
+        // In a form, enter also leads to the next field.
+        let is_required = self.plan.required_name().is_some() || !self.texts.is_empty();
+        self.confirmation =
+            Confirmation { name: self.plan.confirm_name.clone(), is_required, typed: Input::default() };
+    }
+
+    fn plan_from_fields(&mut self) -> Result<Plan, PlanError> {
+        let text = |field| self.texts.get(&field).map_or("", |input| input.value().trim());
+        let urls = text(PlanField::PeerUrls).split(',').map(|url| url.trim().to_owned()).collect();
+        match &mut self.request {
+            PlanRequest::RecoverNoSpace { directory, .. }
+            | PlanRequest::Delete(DeleteRequest { directory, .. }) => {
+                *directory = self.has_snapshot.then(|| self.evidence.snapshot_directory.clone());
+            }
+            _ if self.texts.is_empty() => {}
+            PlanRequest::Member(MemberRequest::Add { new, .. } | MemberRequest::Replace { new, .. }) => {
+                (new.name, new.peer_urls) = (text(PlanField::NewName).to_owned(), urls);
+            }
+            PlanRequest::Member(MemberRequest::Update { peer_urls, .. }) => *peer_urls = urls,
+            PlanRequest::Restart(restart) => {
+                let goal = RestartGoal::parse(text(PlanField::Version), text(PlanField::Quota));
+                restart.goal = goal.map_err(PlanError::Impossible)?;
+            }
+            _ => {}
+        }
+        let resumed = self.resumed.as_ref();
+        let options =
+            PlanOptions { has_snapshot: self.has_snapshot, run: resumed.map(|past| &past.options), resumed };
+        let mut plan = self.evidence.plan(&self.request, options)?;
+        if let Some(target) = plan.new_minor_version(&self.evidence.view) {
+            plan.add_upgrade_checks(&check_restart(&self.evidence.view, target, None));
+        }
+        Ok(plan)
+    }
+
+    /// Returns whether a newer view may replace the plan. A plan that can start does not change once the user has begun to confirm it.
+    pub(in crate::dashboard::state) fn follows(&self, view: &ClusterView) -> bool {
+        let has_warning = self.count(CheckResult::Warn) > 0 && self.confirmation.typed.value().is_empty();
+        view.cluster_id == Some(self.plan.cluster)
+            && (self.count(CheckResult::Block) > 0 || has_warning || self.has_older_probes(view))
+    }
+
+    /// The peer URLs are probed only after the dialog has opened.
+    fn has_older_probes(&self, view: &ClusterView) -> bool {
+        self.request.is_member_operation() && self.evidence.view.closed_peer_urls != view.closed_peer_urls
+    }
+
+    /// Plans the same request with newer evidence. A blocked plan is always replaced, so that its reason stays current. Any other plan is
+    /// replaced only if a warning has gone. Returns whether a check has cleared.
+    pub(in crate::dashboard::state) fn update_checks(&mut self, evidence: PlanEvidence) -> bool {
+        let has_older_probes = self.has_older_probes(&evidence.view);
+        let mut new = Self { evidence, ..self.clone() };
+        new.make_plan();
+        if !new.is_edited {
+            new.choose_safe_options();
+        }
+        let was_blocked = self.count(CheckResult::Block) > 0;
+        let has_cleared = new.count(CheckResult::Block) == 0
+            && (was_blocked || new.count(CheckResult::Warn) < self.count(CheckResult::Warn));
+        if !new.fields().contains(&new.focus) || has_cleared && !new.is_edited {
+            new.select_first_field();
+        }
+        if has_cleared || was_blocked || has_older_probes {
+            *self = new;
+        }
+        has_cleared
+    }
+}
+
+fn text_fields(request: &PlanRequest) -> BTreeMap<PlanField, Input> {
+    let fields = match request {
+        PlanRequest::Member(MemberRequest::Add { new, .. } | MemberRequest::Replace { new, .. }) => {
+            vec![(PlanField::NewName, new.name.clone()), (PlanField::PeerUrls, new.peer_urls.join(","))]
+        }
+        PlanRequest::Member(MemberRequest::Update { peer_urls, .. }) => {
+            vec![(PlanField::PeerUrls, peer_urls.join(","))]
+        }
+        PlanRequest::Restart(_) => {
+            vec![(PlanField::Version, String::new()), (PlanField::Quota, String::new())]
+        }
+        _ => Vec::new(),
+    };
+    fields.into_iter().map(|(field, text)| (field, Input::new(printable(&text).into_owned()))).collect()
+}
+
+/// Returns how many revisions a compaction keeps by default: 1,000, or fewer if it would then remove nothing.
+pub(in crate::dashboard::state) fn revisions_to_keep(view: &ClusterView) -> u64 {
+    // If the compact revision is unknown, the cluster was probably never compacted. The plan assumes the same.
+    let compacted = view.compact_revision.map_or(0, |r| r.0.max(0));
+    let count = view.revision.map_or(u64::MAX, |current| current.0.abs_diff(compacted));
+    [1_000, 100, 10].into_iter().find(|keep| count > *keep).unwrap_or(1)
+}

@@ -1,0 +1,102 @@
+//! The options and text fields of a plan, a row each: label, value, and a hint.
+
+use super::{Row, field_mark, input_line};
+use crate::dashboard::state::dialog::{PlanDialog, PlanField};
+use crate::dashboard::ui::canvas::{StyledText, ThemedBuffer, width};
+use crate::dashboard::ui::widgets::fields::wrap_all;
+use crate::model::text::printable;
+use crate::model::units::{age, thousands, time_between};
+use crate::ops::plan::{PlanRequest, VerifyLevel};
+
+const LABEL_WIDTH: u16 = 11;
+
+pub fn option_rows(dialog: &PlanDialog, canvas: &ThemedBuffer<'_>, columns: u16) -> Vec<Row> {
+    let mut rows = Vec::new();
+    if let PlanRequest::Snapshot { directory, .. } = &dialog.request {
+        let space = dialog.evidence.snapshot_space.as_ref().and_then(|space| space.as_ref().ok());
+        let place =
+            space.map_or_else(|| "on this host".into(), |space| format!("on this host, {} free", space.free));
+        let room = columns.saturating_sub(LABEL_WIDTH + 2);
+        let mut lines = wrap_all(&printable(&directory.join("").to_string_lossy()), room);
+        if lines.last().is_some_and(|last| width(last) + 3 + width(&place) > room) {
+            lines.push(String::new());
+        }
+        for (label, line) in std::iter::once("To").chain(std::iter::repeat("")).zip(&lines) {
+            let gap = if line.is_empty() || lines.last() != Some(line) { "" } else { "   " };
+            rows.push(vec![
+                field_mark(canvas, false),
+                label_text(canvas, label),
+                (format!("{line}{gap}"), canvas.theme.text),
+            ]);
+        }
+        rows.last_mut().into_iter().for_each(|row| row.push((place.clone(), canvas.theme.muted)));
+    }
+    rows.extend(dialog.fields().into_iter().filter_map(|field| option_row(dialog, canvas, field)));
+    rows
+}
+
+fn label_text(canvas: &ThemedBuffer<'_>, label: &str) -> StyledText {
+    (canvas.glyphs.pad(label, LABEL_WIDTH, false), canvas.theme.text)
+}
+
+fn option_row(dialog: &PlanDialog, canvas: &ThemedBuffer<'_>, field: PlanField) -> Option<Row> {
+    let (theme, is_selected) = (canvas.theme, dialog.focus == field);
+    let style = if is_selected { theme.key } else { theme.text };
+    let [left, right] = canvas.glyphs.choice;
+    let choice =
+        |value: &str, hint: String| vec![(format!("{left} {value} {right}  "), style), (hint, theme.muted)];
+    let switch = |is_on: bool, text: &str, hint: StyledText| {
+        vec![(format!("[{}] {text:<17}", if is_on { 'x' } else { ' ' }), style), hint]
+    };
+    let text = |example: &str| {
+        let input = dialog.texts.get(&field)?;
+        let hint = input
+            .value()
+            .is_empty()
+            .then(|| (format!("{}{example}", if is_selected { " " } else { "  " }), theme.muted));
+        Some(input_line(canvas, input, is_selected).into_iter().chain(hint).collect())
+    };
+    let (label, value): (_, Row) = match (field, &dialog.request) {
+        (PlanField::NewName, _) => ("New name", text("its --name")?),
+        (PlanField::PeerUrls, _) => ("Peer URL", text("such as https://10.0.0.4:2380")?),
+        (PlanField::Version, _) => ("Version", text("only for an upgrade, such as 3.7")?),
+        (PlanField::Quota, _) => ("Quota", text("only for a new quota, such as 4GiB")?),
+        (PlanField::Keep, _) => ("Keep", choice(&thousands(dialog.keep()?), "newest revisions".into())),
+        (PlanField::Source, _) => {
+            let m = dialog.source()?;
+            let size = m.db_size().map_or_else(String::new, |size| format!(", {size}"));
+            let hint = format!("{}{size}", m.role.label().unwrap_or(m.state.label()));
+            ("From", choice(&canvas.glyphs.fit_middle(&m.label(), 32), hint))
+        }
+        (PlanField::Verify, PlanRequest::Snapshot { verify: VerifyLevel::Full, .. }) => {
+            ("Verify", choice("every byte", String::new()))
+        }
+        (PlanField::Verify, _) => ("Verify", choice("fast", "the checksum, and a few pages".into())),
+        (PlanField::MoveLeader, PlanRequest::Defragment(options)) => {
+            let style = if options.move_leader { theme.muted } else { theme.warning };
+            (
+                "Leader",
+                switch(
+                    options.move_leader,
+                    "move it first",
+                    ("otherwise short leases can expire".into(), style),
+                ),
+            )
+        }
+        (PlanField::SnapshotFirst, _) => {
+            ("Snapshot", switch(dialog.has_snapshot, "save one first", (snapshot_hint(dialog), theme.muted)))
+        }
+        (PlanField::MoveLeader | PlanField::Name, _) => return None,
+    };
+    Some([field_mark(canvas, is_selected), label_text(canvas, label)].into_iter().chain(value).collect())
+}
+
+fn snapshot_hint(dialog: &PlanDialog) -> String {
+    let evidence = &dialog.evidence;
+    match (&evidence.snapshot_space, evidence.last_snapshot) {
+        (Some(Err(_)), _) => "its directory cannot be written".into(),
+        _ if !dialog.can_save_snapshot => "the disk has too little space".into(),
+        (_, Some(at)) => format!("the last one is {} old", age(time_between(at, evidence.view.at))),
+        (_, None) => "none is known".into(),
+    }
+}
