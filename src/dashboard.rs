@@ -16,7 +16,7 @@ pub use self::event_loop::ExitReason;
 pub use self::sources::live_cluster::{ClusterOptions, PollTarget};
 pub use self::sources::replay::ReplayOptions;
 use self::sources::{fleet, live_cluster, replay};
-use self::state::dashboard_state::{DisplayStyle, SymbolSet};
+use self::state::dashboard_state::{Background, DisplayStyle, SymbolSet};
 use self::state::{Keymap, KeymapError};
 use crate::config::{ColorChoice, FleetContexts, Settings};
 
@@ -45,14 +45,17 @@ impl DisplayOptions {
             ColorChoice::Never => Some(false),
         };
         let colors = terminal::color::depth(color, &|name| std::env::var(name).ok());
+        // The Linux console is black, and does not answer the query for its background.
+        let is_console = std::env::var("TERM").is_ok_and(|term| term == "linux");
+        let background = if is_console { Background::Dark } else { Background::Unknown };
         let symbols = match settings.ascii.value {
             true => SymbolSet::Ascii,
-            false if std::env::var("TERM").is_ok_and(|term| term == "linux") => SymbolSet::NoBraille,
+            false if is_console => SymbolSet::NoBraille,
             false => SymbolSet::Unicode,
         };
         Ok(Self {
             keymap: keymap(settings)?,
-            style: DisplayStyle { theme: settings.theme.value, colors, symbols },
+            style: DisplayStyle { theme: settings.theme.value, background, colors, symbols },
             mouse: false,
         })
     }
@@ -65,7 +68,7 @@ pub(crate) async fn show_cluster(
     options: ClusterOptions<'_>,
     print: PrintLine,
 ) -> Result<ExitReason> {
-    let mut terminal = Terminal::acquire(print)?;
+    let mut terminal = Terminal::acquire(print, display.style)?;
     match Box::pin(live_cluster::show(&mut terminal, display, options)).await? {
         ExitReason::Fleet(Some(contexts)) => Box::pin(fleet::show(&mut terminal, *contexts)).await,
         reason => Ok(reason),
@@ -75,7 +78,7 @@ pub(crate) async fn show_cluster(
 /// Shows all contexts of the config file, and each context that the user opens, until the user leaves.
 /// Fails when the terminal or the keys of the config file cannot be used.
 pub(crate) async fn show_fleet(contexts: FleetContexts, print: PrintLine) -> Result<ExitReason> {
-    let mut terminal = Terminal::acquire(print)?;
+    let mut terminal = Terminal::acquire(print, DisplayOptions::from_settings(&contexts.common)?.style)?;
     Box::pin(fleet::show(&mut terminal, contexts)).await
 }
 
@@ -86,6 +89,6 @@ pub(crate) async fn show_recording(
     options: ReplayOptions,
     print: PrintLine,
 ) -> Result<ExitReason> {
-    let mut terminal = Terminal::acquire(print)?;
+    let mut terminal = Terminal::acquire(print, display.style)?;
     Box::pin(replay::show(&mut terminal, display, options)).await
 }

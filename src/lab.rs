@@ -22,6 +22,7 @@ pub mod scenario;
 pub mod scenarios;
 mod scratch;
 pub mod session;
+mod slow_defrag;
 pub mod sources;
 pub(crate) mod write_probe;
 
@@ -29,10 +30,11 @@ pub use binaries::Binaries;
 pub use certs::LabTls;
 pub use cluster::{LabCluster, LabClusterOptions, LabMember, free_ports};
 pub use error::LabError;
-pub use fill_data::fill_for_maintenance;
+pub use fill_data::{MAINTENANCE_QUOTA, fill_for_maintenance};
 pub use load::{Load, LoadKind};
 pub use prometheus::{LabPrometheus, find_tool};
 pub use scratch::{LabProcess, cleanup_main, running, snapshot_directory, state_directory, temp_dir};
+pub use slow_defrag::slow_down_defrags;
 
 pub use crate::host::child::{MEMBER_ARGUMENT, member_main};
 

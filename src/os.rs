@@ -16,6 +16,7 @@ use linux as system;
 use macos as system;
 pub use system::{
     bypass_page_cache, is_mount_root, kill_with_parent, memory_file, open_pinned, pin_file, set_direct_io,
+    watch_new_files,
 };
 
 pub const IS_LINUX: bool = cfg!(target_os = "linux");

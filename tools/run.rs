@@ -32,6 +32,8 @@ impl Run {
         let mut command = CommandBuilder::new(program);
         command.args(args);
         command.env("TERM", "xterm-256color");
+        // This terminal does not report its background.
+        command.env("ETCDTOP_THEME", "dark");
         command.env("TZ", "UTC");
         command.env_remove("NO_COLOR");
         // Settings, snapshots and journals must not go into the user's directories.

@@ -136,7 +136,7 @@ pub struct GlobalArgs {
     /// When to use colour [default: auto]
     #[arg(long, global = true, value_name = "WHEN", value_parser = ["auto", "always", "never"])]
     pub color: Option<String>,
-    /// Theme [default: dark]
+    /// Theme [default: auto, which follows the background of the terminal]
     #[arg(long, global = true, value_name = "NAME", value_parser = ["dark", "light", "mono", "colorblind"])]
     pub theme: Option<String>,
     /// Use ASCII characters only

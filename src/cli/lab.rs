@@ -5,6 +5,7 @@ mod follow;
 mod prometheus;
 mod scenario;
 
+use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -18,17 +19,20 @@ use self::scenario::ScenarioRunner;
 use super::connect::settings_without_cluster;
 use super::exit::Exit;
 use super::global_args::GlobalArgs;
-use super::output::{print, table};
+use super::output::{print, table, write_stderr};
 use super::runtime::{run_async, wait_for_end};
 use super::screen;
 use crate::config::{ConfigError, Settings, parse_size};
+use crate::dashboard::state::demo::DemoGuide;
 use crate::dashboard::terminal::Signals;
 use crate::dashboard::{ClusterOptions, DisplayOptions, show_cluster};
 use crate::etcd::{ConnectionOptions, Dialer};
 use crate::lab::scenario::{MYSTERY, Scenario};
 use crate::lab::scenarios::{TABLE, find, mystery};
 use crate::lab::session::SessionOptions;
-use crate::lab::{LabCluster, LabClusterOptions, Load, LoadKind, fill_for_maintenance};
+use crate::lab::{
+    LabCluster, LabClusterOptions, Load, LoadKind, MAINTENANCE_QUOTA, fill_for_maintenance, slow_down_defrags,
+};
 use crate::model::next_step::ConnectionFlags;
 use crate::model::{Bytes, Endpoint};
 use crate::os::require_linux;
@@ -36,6 +40,8 @@ use crate::poll::{HUNG_TIMEOUT, PollOptions};
 use itertools::Itertools;
 
 const COURSE: &str = "course";
+/// With this, a rolling defragmentation of three members takes about ten seconds.
+const DEFRAG_DELAY: Duration = Duration::from_secs(3);
 
 #[derive(Args, Debug)]
 #[allow(clippy::struct_excessive_bools)] // flags of a command line
@@ -61,7 +67,7 @@ pub struct LabArgs {
     /// Write load on the cluster
     #[arg(long, value_enum, default_value_t = LoadKind::Light)]
     load: LoadKind,
-    /// Start with 90 MiB of old revisions and free pages, for a compaction and a defragmentation
+    /// Start with old revisions and free pages, and lead through compaction, defragmentation and snapshot
     #[arg(long, conflicts_with = "quota")]
     fragmented: bool,
     /// Keep the temporary directory
@@ -127,7 +133,7 @@ async fn run_cluster(
     let options = LabClusterOptions {
         members: args.members.into(),
         version: args.etcd_version.clone(),
-        quota: args.quota,
+        quota: if args.fragmented { Some(MAINTENANCE_QUOTA) } else { args.quota },
         launcher: Some(launcher.clone()),
         ..LabClusterOptions::default()
     };
@@ -143,9 +149,8 @@ async fn run_cluster(
         number = wait_for_end(&mut signals) => return Ok(Exit::Signal(number)),
     };
     let load = if args.fragmented {
-        stderr_line!("etcdtop: writing old revisions ...");
         tokio::select! {
-            filled = fill_for_maintenance(&cluster) => filled.map_err(|e| eyre!("the lab cannot be filled: {e}"))?,
+            filled = fill(&cluster) => filled?,
             number = wait_for_end(&mut signals) => return Ok(Exit::Signal(number)),
         }
         Load::with_rare_compactions(&cluster, args.load)
@@ -165,6 +170,11 @@ async fn run_cluster(
         let origin = format!("{} members of etcd {version} on this machine", args.members);
         let directory = cluster.directory();
         let mut options = ClusterOptions::of_lab(settings, options, origin, directory);
+        if args.fragmented {
+            // The demo also works at the real speed.
+            let delay = slow_down_defrags(&cluster, DEFRAG_DELAY).map(|()| DEFRAG_DELAY);
+            options.session.demo = Some(DemoGuide::new(delay.ok()));
+        }
         options.recorder = recorder.with_lab(directory);
         options.session.notices.extend(prometheus.as_ref().map(PrometheusOfLab::notice));
         let display = DisplayOptions::from_settings(settings)?;
@@ -176,6 +186,28 @@ async fn run_cluster(
         stderr_line!("etcdtop: the lab's directory is kept: {}", directory.display());
     }
     exit
+}
+
+/// Writes old revisions and free pages. A terminal shows the progress.
+async fn fill(cluster: &LabCluster) -> Result<()> {
+    const TEXT: &str = "etcdtop: writing old revisions";
+    const BAR_WIDTH: usize = 20;
+    let filled = if std::io::stderr().is_terminal() {
+        let filled = fill_for_maintenance(cluster, |written, total| {
+            let cells = usize::try_from(written.0 * BAR_WIDTH as u64 / total.0).unwrap_or(BAR_WIDTH);
+            write_stderr(&format!(
+                "\r{TEXT} [{:.<BAR_WIDTH$}] {written} of {total}\x1b[K",
+                "#".repeat(cells)
+            ));
+        })
+        .await;
+        write_stderr("\n");
+        filled
+    } else {
+        stderr_line!("{TEXT} ...");
+        fill_for_maintenance(cluster, |_, _| ()).await
+    };
+    filled.map_err(|e| eyre!("the lab cannot be filled: {e}"))
 }
 
 fn poll_options(

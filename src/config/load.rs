@@ -358,7 +358,7 @@ impl SettingsReader<'_> {
             prometheus: self.prometheus(&mut warnings)?,
             read_only: self.protection("read_only", "false", true)?,
             interval: self.value("interval", "1s", parse_interval)?,
-            theme: self.value("theme", "dark", parse_choice)?,
+            theme: self.value("theme", "auto", parse_choice)?,
             color: self.value("color", "auto", parse_choice)?,
             ascii: self.ascii()?,
             notifications: self.value("notifications", "true", parse_switch)?,

@@ -48,6 +48,8 @@ pub enum ColorChoice {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum ThemeName {
+    /// Dark or light, as the background of the terminal.
+    Auto,
     Dark,
     Light,
     Mono,

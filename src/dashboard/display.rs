@@ -6,8 +6,9 @@ use color_eyre::Result;
 use tokio::time::Instant;
 
 use super::state::State;
+use super::state::dashboard_state::DisplayStyle;
 use super::state::operation_progress::operation_share;
-use super::terminal::{Painter, Signals, TerminalGuard, TerminalInput, output, progress};
+use super::terminal::{Painter, Signals, TerminalGuard, TerminalInput, background, output, progress};
 use super::{PrintLine, ui};
 
 pub(super) struct Terminal {
@@ -18,11 +19,15 @@ pub(super) struct Terminal {
 }
 
 impl Terminal {
-    /// Switches the terminal to the full screen.
-    pub(super) fn acquire(print: PrintLine) -> Result<Self> {
+    /// Switches the terminal to the full screen, and asks for its background if `style` depends on it.
+    pub(super) fn acquire(print: PrintLine, style: DisplayStyle) -> Result<Self> {
         // The signals are registered before the guard, so that a signal from now on ends the loop, which restores the terminal.
         let signals = Signals::listen()?;
-        Ok(Self { guard: TerminalGuard::acquire()?, signals, input: TerminalInput::default(), print })
+        let guard = TerminalGuard::acquire()?;
+        if style.needs_background() {
+            background::query();
+        }
+        Ok(Self { guard, signals, input: TerminalInput::default(), print })
     }
 
     /// Restores the terminal and prints a line below.

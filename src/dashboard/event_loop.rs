@@ -77,6 +77,7 @@ pub(super) async fn run<S: Source>(
     source: &mut S,
 ) -> Result<ExitReason> {
     let Terminal { guard, signals, input, .. } = terminal;
+    state.display.style.set_background(input.background());
     let display = Display::new(guard, S::FRAME_INTERVAL, state);
     let mut this = EventLoop { state, source, display, burst: KeyBurst::default() };
     // The first frame is drawn before anything is connected.
@@ -97,6 +98,9 @@ pub(super) async fn run<S: Source>(
             messages = input.next() => {
                 // The terminal was closed.
                 let Some(messages) = messages else { return Ok(ExitReason::Signal(1)) };
+                if this.state.display.style.set_background(input.background()) {
+                    this.display.request_draw();
+                }
                 let now = Instant::now();
                 if burst_ends_at.is_some_and(|at| at <= now)
                     && let Some(reason) = this.finish_burst()?

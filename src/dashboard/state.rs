@@ -3,6 +3,7 @@
 mod bindings;
 pub(crate) mod burst;
 pub mod dashboard_state;
+pub(crate) mod demo;
 pub(crate) mod dialog;
 mod disabled_reason;
 pub(crate) mod evidence;

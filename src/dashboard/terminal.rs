@@ -1,5 +1,6 @@
 //! The only user of crossterm: terminal modes, output, input, signals and clipboard.
 
+pub(crate) mod background;
 pub(crate) mod clipboard;
 pub(crate) mod color;
 pub(crate) mod guard;

@@ -19,7 +19,7 @@ use theme::{Glyphs, Theme};
 
 pub fn draw(state: &State, area: Rect, buffer: &mut Buffer) -> FrameLayout {
     let area = area.intersection(buffer.area);
-    let theme = Theme::new(state.display.style.theme, state.display.style.colors);
+    let theme = Theme::new(state.display.style);
     let glyphs = Glyphs::new(state.display.style.symbols);
     let mut canvas = ThemedBuffer::new(buffer, &theme, &glyphs);
     if area.width < MIN_SIZE.0 || area.height < MIN_SIZE.1 {
@@ -44,6 +44,7 @@ pub fn draw(state: &State, area: Rect, buffer: &mut Buffer) -> FrameLayout {
         widgets::header::draw(state, &mut canvas, top);
     }
     let (view, coach) = widgets::coach::split(state, &canvas, body);
+    let view = widgets::demo::draw(state, &mut canvas, view);
     screens::draw(state, &mut canvas, view);
     if let Some(place) = coach {
         widgets::coach::draw(state, &mut canvas, place, body);
@@ -54,7 +55,9 @@ pub fn draw(state: &State, area: Rect, buffer: &mut Buffer) -> FrameLayout {
         canvas.layout.max_scroll = 0;
         overlays::draw(state, &mut canvas, body, overlay);
     }
-    canvas.layout
+    let layout = canvas.layout;
+    buffer.content.iter_mut().for_each(|cell| theme.complete_colors(cell));
+    layout
 }
 
 #[cfg(test)]

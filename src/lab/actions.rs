@@ -92,6 +92,8 @@ pub enum LabAction {
     ShutDown(MemberSlot),
     /// Stop a member, with SIGKILL if it ignores SIGTERM, and start it again.
     Restart(MemberSlot),
+    /// Move the leader with etcdctl. Unlike a plan of etcdtop, that writes no lock, so the revision stays.
+    Elect(MemberSlot),
     RepairNetwork(MemberSlot),
     Remove(MemberSlot),
     /// Add a voter to the member list, without starting it.
@@ -202,6 +204,7 @@ impl LabAction {
             Self::Start(_) => ("start {member}", "systemctl start etcd   (on {member})"),
             Self::ShutDown(_) => ("stop {member}", "systemctl stop etcd   (on {member})"),
             Self::Restart(_) => ("restart {member}", "systemctl restart etcd   (on {member})"),
+            Self::Elect(_) => ("make {member} the leader", "etcdctl move-leader <id of {member}>"),
             Self::RepairNetwork(_) => {
                 ("repair the network of {member}", "# replace the cable   (on {member})")
             }
@@ -276,6 +279,7 @@ impl LabAction {
     const fn member(self) -> MemberSlot {
         match self {
             Self::Start(slot)
+            | Self::Elect(slot)
             | Self::CutOff(slot)
             | Self::Diagnose(slot)
             | Self::StartEmpty(slot)

@@ -10,7 +10,7 @@ use super::cluster::LabCluster;
 use super::error::ActionResult;
 use super::load::{object, operator_object, permit};
 use crate::etcd::{Connection, EtcdError};
-use crate::model::{AlarmKind, Revision};
+use crate::model::{AlarmKind, Bytes, Revision};
 
 /// The size is in bytes, and well below etcd's limit of 1.5 MiB for a request.
 const LARGE_VALUE: usize = 256 << 10;
@@ -107,26 +107,35 @@ async fn compact(connection: &Connection, revision: Revision) -> Result<(), Etcd
     retry(compact).await
 }
 
-/// Gives each maintenance action a visible effect. Each member gets a db of about 90 MiB: 40 MiB are free pages for a
-/// defragmentation, and 40 MiB are old revisions for a compaction.
+/// [`fill_for_maintenance`] fills more than half of this quota. Only then are the free pages of a small db a finding.
+pub const MAINTENANCE_QUOTA: Bytes = Bytes(160 << 20);
+
+/// Gives each maintenance action a visible effect. Each member gets a db of 85 to 100 MiB: more than half are free pages for a
+/// defragmentation, and 22 MiB are old revisions for a compaction. `report` gets the written bytes and their total.
 ///
 /// # Errors
 /// Fails if the data does not fit into the quota, or if the cluster does not accept writes for two minutes.
-pub async fn fill_for_maintenance(cluster: &LabCluster) -> ActionResult {
+pub async fn fill_for_maintenance(cluster: &LabCluster, report: impl Fn(Bytes, Bytes)) -> ActionResult {
+    const LARGE_PUTS: usize = 328;
     let endpoints = cluster.endpoints();
     let connection = &cluster.dialer().connect(endpoints.first().ok_or("the lab has no member")?).await?;
     let put_object = |(key, value): (String, Vec<u8>)| async move {
         retry(|| async { connection.put(&permit(), &key, &value).await }).await
     };
     let dashboard = |i: usize| {
-        object("ConfigMap", "monitoring", &format!("dashboard-{:02}", i % 20), "helm", LARGE_VALUE as u64)
+        object("ConfigMap", "monitoring", &format!("dashboard-{:02}", i % 40), "helm", LARGE_VALUE as u64)
     };
     let lease = |i: usize| object("Lease", "kube-node-lease", &format!("node-{:02}", i % 20), "kubelet", 330);
     // Parallel puts share their fsync.
-    let revisions: Vec<Revision> =
-        stream::iter((0..340).map(dashboard)).map(put_object).buffered(4).try_collect().await?;
+    let mut puts = stream::iter((0..LARGE_PUTS).map(dashboard)).map(put_object).buffered(4);
+    let mut revisions = Vec::new();
+    while let Some(revision) = puts.try_next().await? {
+        revisions.push(revision);
+        let [written, total] = [revisions.len(), LARGE_PUTS].map(|puts| Bytes((puts * LARGE_VALUE) as u64));
+        report(written, total);
+    }
     stream::iter((0..SMALL_PUTS).map(lease)).map(put_object).buffered(32).try_collect::<Vec<_>>().await?;
-    Ok(compact(connection, revisions[180]).await?)
+    Ok(compact(connection, revisions[240]).await?)
 }
 
 /// Writes 8 MiB of old revisions. Large values need few puts.

@@ -46,8 +46,8 @@ mod prelude {
     };
     pub(super) use crate::lab::actions::LabAction::{
         AddLearner, AddVoter, CutOff, DeleteKey, DeleteReports, DestroyAllDisks, Diagnose, DisarmByHand,
-        Promote, Put, PutKey, PutMany, RaiseQuota, RecoverQuorum, Remove, Renew, RepairNetwork, Restart,
-        Restore, ShutDown, Start, StartAll, StartEmpty, StartLockHolder, StartNew, StopLockHolder,
+        Elect, Promote, Put, PutKey, PutMany, RaiseQuota, RecoverQuorum, Remove, Renew, RepairNetwork,
+        Restart, Restore, ShutDown, Start, StartAll, StartEmpty, StartLockHolder, StartNew, StopLockHolder,
         StopOperator, TracePut, WakeConsumer,
     };
     pub(super) use crate::lab::actions::MemberSlot::{self, A, B, C, New};

@@ -1,11 +1,14 @@
 //! The calls of Linux. `macos.rs` has the same functions.
 
+use std::ffi::OsStr;
 use std::fs::File;
 use std::io;
+use std::mem::MaybeUninit;
 use std::os::fd::{AsFd, AsRawFd};
-use std::path::Path;
+use std::os::unix::ffi::OsStrExt;
+use std::path::{Path, PathBuf};
 
-use rustix::fs::{Advice, AtFlags, CWD, MemfdFlags, Mode, OFlags, StatxAttributes, StatxFlags};
+use rustix::fs::{Advice, AtFlags, CWD, MemfdFlags, Mode, OFlags, StatxAttributes, StatxFlags, inotify};
 use rustix::process::{Signal, set_parent_process_death_signal};
 use rustix::time::ClockId;
 
@@ -47,4 +50,21 @@ pub fn kill_with_parent() -> io::Result<()> {
 pub fn is_mount_root(path: &Path) -> bool {
     rustix::fs::statx(CWD, path, AtFlags::SYMLINK_NOFOLLOW, StatxFlags::empty())
         .is_ok_and(|stat| stat.stx_attributes.contains(StatxAttributes::MOUNT_ROOT))
+}
+
+/// Calls `on_new` in another thread for each file that is created in `directory`, until the directory is removed.
+pub fn watch_new_files(directory: &Path, on_new: impl Fn(PathBuf) + Send + 'static) -> io::Result<()> {
+    let watch = inotify::init(inotify::CreateFlags::CLOEXEC)?;
+    inotify::add_watch(&watch, directory, inotify::WatchFlags::CREATE)?;
+    let directory = directory.to_owned();
+    std::thread::Builder::new().name("new files".into()).spawn(move || {
+        let mut buffer = [MaybeUninit::uninit(); 1024];
+        let mut events = inotify::Reader::new(watch, &mut buffer);
+        while let Ok(event) = events.next()
+            && let Some(name) = event.file_name()
+        {
+            on_new(directory.join(OsStr::from_bytes(name.to_bytes())));
+        }
+    })?;
+    Ok(())
 }

@@ -3,7 +3,7 @@
 use std::fs::File;
 use std::io::{self, ErrorKind};
 use std::os::fd::AsFd;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use rustix::fs::{Mode, OFlags, fcntl_nocache};
 use rustix::time::ClockId;
@@ -40,4 +40,8 @@ pub fn kill_with_parent() -> io::Result<()> {
 /// macOS does not report this. `true` is the safe answer, because it blocks a restore.
 pub fn is_mount_root(_path: &Path) -> bool {
     true
+}
+
+pub fn watch_new_files(_directory: &Path, _on_new: impl Fn(PathBuf) + Send + 'static) -> io::Result<()> {
+    Err(ErrorKind::Unsupported.into())
 }

@@ -24,6 +24,9 @@ fn wait_for_sizes(p: &Pty, what: &str, is_expected: impl Fn(usize, f64, f64) -> 
 fn run_plan(p: &mut Pty, key: &str, name: &str, title: &str) {
     p.open_plan(key, &format!("Type {name} to confirm"));
     p.keys(&format!("{name}\t\r"));
+    if key != "c" {
+        p.wait("as a slow disk would");
+    }
     p.wait(&format!("{title}  done in"));
 }
 
@@ -34,16 +37,23 @@ fn compaction_defragmentation_and_snapshot_each_have_an_effect() {
     let args: Vec<_> = ["lab"].into_iter().chain(command.lines().next().unwrap().split(' ')).collect();
     let etcd = StableEtcd::new();
     let mut p = etcd.pty(80, 24, &args, &[]);
-    wait_for_sizes(&p, "history and free pages", |_, in_use, size| in_use > 40.0 && size > in_use + 30.0);
+    wait_for_sizes(&p, "history and free pages", |_, in_use, size| in_use > 30.0 && size > 2.0 * in_use);
+    assert!(String::from_utf8_lossy(&p.bytes()).contains("[##########..........] 41 MiB of 82 MiB"));
+    p.wait_words("reclaimable next press c: compact");
+    p.wait("1/3  Press c");
     run_plan(&mut p, "c", "lab", "Compaction");
-    wait_for_sizes(&p, "less in use", |_, in_use, size| in_use < 30.0 && size > 80.0);
+    p.wait("2/3  Press D");
+    wait_for_sizes(&p, "less in use", |_, in_use, size| in_use < 20.0 && size > 80.0);
     run_plan(&mut p, "d", "m1", "Defragmentation of m1");
     wait_for_sizes(&p, "a smaller db of m1", |i, _, size| (size < 40.0) == (i == 0));
+    p.wait("2/3  Press D");
     run_plan(&mut p, "D", "lab", "Rolling defragmentation");
     wait_for_sizes(&p, "smaller dbs", |_, _, size| size < 40.0);
+    p.wait("3/3  Press s");
     p.open_plan("s", " passed");
     p.keys("\x1b[Z\r");
     p.wait("saved and verified: lab-2");
+    p.wait("DEMO  Done.");
     p.keys("q");
     assert!(p.exit().success());
 }

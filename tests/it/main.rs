@@ -5,6 +5,7 @@
 
 mod alone;
 mod architecture;
+mod background;
 mod backup_formats;
 mod backups;
 mod blocked_output;

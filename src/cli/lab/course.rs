@@ -27,7 +27,8 @@ const KEYS: &str = "\
 The coach at the bottom or on the right shows your task. A means shift+a.
   A  actions on the cluster    1 to 9  screens    n  select the next member
   C  all texts of the coach    i       a hint. Hints and time cost points.
-In a plan, up and down select a field. Fill it in, select Start, press enter.
+In a plan, up and down select an option, and space changes it. To start the
+plan, type the name if it asks for one, and press enter.
 When the coach says SOLVED, press C to read what etcd did. Then esc, and q.";
 
 pub(super) async fn run(runner: &ScenarioRunner<'_>) -> Result<Exit> {

@@ -1,7 +1,7 @@
 //! The state of the dashboard. Only `update` changes it, and `ui` reads it.
 
 use std::collections::BTreeMap;
-use std::mem::swap;
+use std::mem::{replace, swap};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,6 +11,7 @@ use jiff::tz::TimeZone;
 use tui_input::Input;
 
 use super::bindings::Keymap;
+use super::demo::DemoGuide;
 use super::evidence::Evidence;
 use super::fleet::{Fleet, FleetAccess};
 use super::frame::FrameLayout;
@@ -50,16 +51,45 @@ pub enum SymbolSet {
     Ascii,
 }
 
+/// The background of the terminal.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Background {
+    #[default]
+    Unknown,
+    Dark,
+    Light,
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DisplayStyle {
     pub theme: ThemeName,
+    pub background: Background,
     pub colors: ColorDepth,
     pub symbols: SymbolSet,
 }
 
 impl Default for DisplayStyle {
     fn default() -> Self {
-        Self { theme: ThemeName::Dark, colors: ColorDepth::Ansi256, symbols: SymbolSet::Unicode }
+        Self {
+            theme: ThemeName::Dark,
+            background: Background::Unknown,
+            colors: ColorDepth::Ansi256,
+            symbols: SymbolSet::Unicode,
+        }
+    }
+}
+
+impl DisplayStyle {
+    /// Returns whether the colours depend on a background that is not known yet.
+    pub(crate) fn needs_background(self) -> bool {
+        matches!(self.theme, ThemeName::Auto | ThemeName::Colorblind)
+            && self.colors != ColorDepth::Mono
+            && self.background == Background::Unknown
+    }
+
+    /// Stores what the terminal has reported, if anything. Returns whether that is new.
+    pub(crate) fn set_background(&mut self, reported: Background) -> bool {
+        reported != Background::Unknown && replace(&mut self.background, reported) != reported
     }
 }
 
@@ -75,6 +105,7 @@ pub struct SessionInfo {
     /// If changes are not possible, this names the cause, such as `--read-only`.
     pub read_only: Option<String>,
     pub lab: bool,
+    pub demo: Option<DemoGuide>,
     /// The coach belongs to another etcdtop or to a recording, so no request is possible.
     pub follower: bool,
     pub fleet_access: FleetAccess,

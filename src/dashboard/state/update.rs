@@ -35,6 +35,7 @@ use super::message::{ActionId, Effect, LabRequest, Message, SnapshotTask};
 use super::overlay::Overlay;
 use super::screen::{SCREENS, Screen};
 use crate::config::ThemeName;
+use crate::dashboard::state::dashboard_state::Background;
 use crate::model::Revision;
 use crate::recording::RecordingEntry;
 
@@ -69,7 +70,12 @@ pub fn update(state: &mut State, msg: Message) -> Vec<Effect> {
 /// Handles a message that is not about the time on screen.
 fn on_change(state: &mut State, msg: Message) {
     match msg {
-        Message::Recorded(entry) => on_entry(state, entry),
+        Message::Recorded(entry) => {
+            on_entry(state, entry);
+            if let Some(guide) = &mut state.session.demo {
+                guide.follow(&mut state.shown);
+            }
+        }
         Message::Inspected(path, found) => snapshot_directory::on_contents(state, &path, found),
         Message::NotVerified(reason) => {
             state.shown.snapshots.verifying = None;
@@ -206,6 +212,11 @@ fn perform(state: &mut State, id: ActionId) {
         ActionId::PreviousScreen => show(state, next_field(SCREENS, state.screen, -1)),
         ActionId::Up => move_by(state, -1),
         ActionId::Down => move_by(state, 1),
+        // On this screen, a page is one of the leases, if they do not fit.
+        ActionId::PageUp if state.screen == Screen::Internals && state.scroll > 0 => state.scroll -= 1,
+        ActionId::PageDown if state.screen == Screen::Internals && state.display.frame.max_scroll > 0 => {
+            state.scroll = state.scroll.saturating_add(1);
+        }
         ActionId::PageUp => move_by(state, -10),
         ActionId::PageDown => move_by(state, 10),
         ActionId::First => move_by(state, i16::MIN),
@@ -405,7 +416,8 @@ fn set_interval(state: &mut State, is_faster: bool) {
 
 fn next_theme(state: &mut State) {
     let (theme, name) = match state.display.style.theme {
-        ThemeName::Dark => (ThemeName::Light, "light"),
+        ThemeName::Auto if state.display.style.background == Background::Light => (ThemeName::Dark, "dark"),
+        ThemeName::Auto | ThemeName::Dark => (ThemeName::Light, "light"),
         ThemeName::Light => (ThemeName::Colorblind, "colorblind"),
         ThemeName::Colorblind => (ThemeName::Mono, "mono"),
         ThemeName::Mono => (ThemeName::Dark, "dark"),

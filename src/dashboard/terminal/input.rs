@@ -10,7 +10,10 @@ use futures_util::FutureExt;
 use futures_util::stream::{SelectAll, StreamExt, select_all};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::termios::{QueueSelector, tcflush};
+use tokio::time::timeout_at;
 
+use super::background::{ReplyFilter, time_left_for_reply};
+use crate::dashboard::state::dashboard_state::Background;
 use crate::dashboard::state::{Key, KeyCode, Message};
 
 /// Input that never pauses must not keep the event loop from handling signals.
@@ -23,17 +26,37 @@ const DISCARD_TIMEOUT: Duration = Duration::from_secs(2);
 /// `SelectAll` polls the stream only after the stream has woken it. Each other poll would spin on a lock of crossterm and
 /// yield the CPU seven times, which delays a frame by tens of milliseconds on a busy host.
 #[derive(Debug)]
-pub struct TerminalInput(SelectAll<EventStream>);
+pub struct TerminalInput {
+    events: SelectAll<EventStream>,
+    reply: ReplyFilter,
+}
 
 impl Default for TerminalInput {
     fn default() -> Self {
-        Self(select_all([EventStream::new()]))
+        Self { events: select_all([EventStream::new()]), reply: ReplyFilter::default() }
     }
 }
 
 impl TerminalInput {
-    /// Waits for input, and returns all messages that have arrived together. Returns `None` if the terminal was closed.
+    /// Waits for input, and returns all messages that have arrived together. There are none if only the reply about the
+    /// background came. Returns `None` if the terminal was closed.
     pub async fn next(&mut self) -> Option<Vec<Message>> {
+        let messages = match self.reply.release_at {
+            Some(at) => timeout_at(at.into(), self.read()).await,
+            None => Ok(self.read().await),
+        };
+        Some(match messages {
+            Ok(messages) => self.reply.filter(messages?),
+            Err(_) => self.reply.release(),
+        })
+    }
+
+    /// Returns what the terminal has reported so far.
+    pub(crate) const fn background(&self) -> Background {
+        self.reply.background
+    }
+
+    async fn read(&mut self) -> Option<Vec<Message>> {
         let mut messages = vec![self.next_message().await?];
         let ready = std::iter::from_fn(|| self.next_message().now_or_never().flatten());
         for message in ready.take(MAX_MESSAGES) {
@@ -51,7 +74,7 @@ impl TerminalInput {
 
     async fn next_message(&mut self) -> Option<Message> {
         loop {
-            if let Some(msg) = message(self.0.next().await?.ok()?) {
+            if let Some(msg) = message(self.events.next().await?.ok()?) {
                 return Some(msg);
             }
         }
@@ -75,6 +98,10 @@ fn join_arrow_key(messages: &mut Vec<Message>) {
 /// Discards input until the terminal pauses. Otherwise the shell would run the rest of a pasted text.
 pub(super) fn discard_pending() {
     let stdin = rustix::stdio::stdin();
+    if let Ok(time_left) = Timespec::try_from(time_left_for_reply()) {
+        // Without any flag, only a closed terminal ends the wait.
+        let _ = poll(&mut [PollFd::new(&stdin, PollFlags::empty())], Some(&time_left));
+    }
     let until = Instant::now() + DISCARD_TIMEOUT;
     // The flush fails when the terminal is closed.
     while tcflush(stdin, QueueSelector::IFlush).is_ok() && Instant::now() < until {

@@ -1,9 +1,12 @@
 //! Colours and glyphs by meaning. Each colour comes with a word or a glyph, so that colour is never the only sign.
 
+mod palette;
+
+use ratatui::buffer::Cell;
 use ratatui::style::{Color, Modifier, Style};
 
-use crate::config::ThemeName;
-use crate::dashboard::state::dashboard_state::{ColorDepth, SymbolSet};
+use self::palette::ThemeColors;
+use crate::dashboard::state::dashboard_state::{ColorDepth, DisplayStyle, SymbolSet};
 use crate::model::{MemberState, Severity, VerdictKind};
 
 #[derive(Debug)]
@@ -24,61 +27,27 @@ pub struct Theme {
     /// A badge is a text on a coloured background, such as the active screen or `LAB`.
     pub badge: Style,
     is_mono: bool,
+    /// `None` with fewer than 256 colours: such a theme has no backgrounds.
+    colors: Option<&'static ThemeColors>,
 }
 
-/// The first index is for 256 colours, the second one for 16. With `None`, the terminal's own colour is used.
-type ThemeColor = (u8, Option<u8>);
-
 impl Theme {
-    pub fn new(name: ThemeName, colors: ColorDepth) -> Self {
-        match name {
-            _ if colors == ColorDepth::Mono => Self::mono(),
-            ThemeName::Mono => Self::mono(),
-            ThemeName::Dark => Self::with_colors(
-                colors,
-                [
-                    (249, Some(7)),
-                    (114, Some(10)),
-                    (221, Some(11)),
-                    (210, Some(9)),
-                    (117, Some(14)),
-                    (110, Some(6)),
-                ],
-                [236, 237],
-            ),
-            ThemeName::Light => Self::with_colors(
-                colors,
-                [(240, Some(8)), (22, None), (58, None), (124, Some(1)), (25, Some(4)), (60, Some(6))],
-                [254, 189],
-            ),
-            // This palette of Okabe and Ito suits all common kinds of colour blindness.
-            ThemeName::Colorblind => Self::with_colors(
-                colors,
-                [
-                    (249, Some(7)),
-                    (75, Some(12)),
-                    (221, Some(11)),
-                    (208, Some(9)),
-                    (116, Some(14)),
-                    (110, Some(6)),
-                ],
-                [236, 237],
-            ),
+    pub fn new(style: DisplayStyle) -> Self {
+        match ThemeColors::of(style.theme, style.background) {
+            Some(colors) if style.colors != ColorDepth::Mono => Self::with_colors(colors, style.colors),
+            _ => Self::mono(),
         }
     }
 
-    /// `backgrounds` are for headings and for the selected row. With 16 colours no background is readable in every
-    /// terminal, so headings are underlined and the selected row is reversed.
-    fn with_colors(colors: ColorDepth, foregrounds: [ThemeColor; 6], backgrounds: [u8; 2]) -> Self {
+    /// With 16 colours no background is readable in every terminal, so headings are underlined and the selected row is reversed.
+    fn with_colors(colors: &'static ThemeColors, depth: ColorDepth) -> Self {
         let plain = Style::new();
-        let has_256 = colors == ColorDepth::Ansi256;
+        let has_256 = depth == ColorDepth::Ansi256;
+        let indexes = if has_256 { colors.of_256.map(Some) } else { colors.of_16 };
         let [muted, ok, warning, critical, accent, reclaimable] =
-            foregrounds.map(|(of_256, of_16)| match if has_256 { Some(of_256) } else { of_16 } {
-                Some(n) => plain.fg(Color::Indexed(n)),
-                None => plain,
-            });
+            indexes.map(|index| index.map_or(plain, |n| plain.fg(Color::Indexed(n))));
         let [band, selected] = if has_256 {
-            backgrounds.map(|n| plain.bg(Color::Indexed(n)))
+            colors.tints.map(|n| plain.bg(Color::Indexed(n)))
         } else {
             [Modifier::UNDERLINED, Modifier::REVERSED].map(|m| plain.add_modifier(m))
         };
@@ -97,6 +66,7 @@ impl Theme {
             selected,
             badge: accent.add_modifier(Modifier::REVERSED | Modifier::BOLD),
             is_mono: false,
+            colors: has_256.then_some(colors),
         }
     }
 
@@ -118,6 +88,18 @@ impl Theme {
             selected: reversed,
             badge: reversed,
             is_mono: true,
+            colors: None,
+        }
+    }
+
+    /// Gives a drawn cell with a background of the theme a text colour that suits it. The terminal's own one may not.
+    pub fn complete_colors(&self, cell: &mut Cell) {
+        let Some(colors) = self.colors else { return };
+        if cell.modifier.contains(Modifier::REVERSED) && cell.fg != Color::Reset {
+            cell.bg = Color::Indexed(colors.badge_text);
+        } else if cell.bg != Color::Reset {
+            let role = colors.of_256.iter().position(|n| Color::Indexed(*n) == cell.fg);
+            cell.fg = Color::Indexed(role.map_or(colors.text, |role| colors.on_tint[role]));
         }
     }
 
@@ -288,63 +270,4 @@ impl Glyphs {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// Returns the colours of xterm from 16 on: a cube of 6, and greys.
-    fn rgb(n: u8) -> [u8; 3] {
-        const LEVELS: [u8; 6] = [0, 95, 135, 175, 215, 255];
-        if n >= 232 {
-            return [8 + (n - 232) * 10; 3];
-        }
-        let n = usize::from(n - 16);
-        [LEVELS[n / 36], LEVELS[n / 6 % 6], LEVELS[n % 6]]
-    }
-
-    /// Computes the contrast ratio of WCAG 2.
-    fn contrast(a: [u8; 3], b: [u8; 3]) -> f64 {
-        let luminance = |color: [u8; 3]| {
-            let linear = color.map(|c| {
-                let c = f64::from(c) / 255.0;
-                if c <= 0.039_28 { c / 12.92 } else { ((c + 0.055) / 1.055).powf(2.4) }
-            });
-            0.2126 * linear[0] + 0.7152 * linear[1] + 0.0722 * linear[2]
-        };
-        let (a, b) = (luminance(a) + 0.05, luminance(b) + 0.05);
-        a.max(b) / a.min(b)
-    }
-
-    #[test]
-    fn texts_have_enough_contrast_on_every_background() {
-        // The backgrounds of terminals range from black to Nord, and from white to Solarized.
-        let dark = [[0, 0, 0], [0x2E, 0x34, 0x40]];
-        let light = [[255, 255, 255], [0xFD, 0xF6, 0xE3]];
-        for (name, terminal) in
-            [(ThemeName::Dark, dark), (ThemeName::Colorblind, dark), (ThemeName::Light, light)]
-        {
-            let theme = Theme::new(name, ColorDepth::Ansi256);
-            let index = |color: Option<Color>| match color {
-                Some(Color::Indexed(n)) => n,
-                other => panic!("{other:?}"),
-            };
-            let own = [theme.band, theme.selected].map(|style| rgb(index(style.bg)));
-            for style in [theme.muted, theme.ok, theme.warning, theme.critical, theme.accent] {
-                let text = rgb(index(style.fg));
-                for background in terminal.into_iter().chain(own) {
-                    assert!(contrast(text, background) >= 4.5, "{name:?}: {style:?} on {background:?}");
-                }
-            }
-        }
-    }
-
-    #[test]
-    fn without_color_attributes_distinguish_states() {
-        for theme in
-            [Theme::new(ThemeName::Dark, ColorDepth::Mono), Theme::new(ThemeName::Mono, ColorDepth::Ansi256)]
-        {
-            let styles = [theme.ok, theme.warning, theme.critical];
-            assert!(styles.iter().all(|s| s.fg.is_none() && s.bg.is_none()));
-            assert!(styles[0] != styles[1] && styles[1] != styles[2] && theme.band != theme.selected);
-        }
-    }
-}
+mod tests;

@@ -4,6 +4,7 @@ pub(crate) mod alarms;
 pub(crate) mod bar;
 pub(crate) mod cluster_charts;
 pub(crate) mod coach;
+pub(crate) mod demo;
 pub(crate) mod evidence;
 pub(crate) mod fields;
 pub(crate) mod findings;

@@ -36,6 +36,10 @@ impl LabController {
                 }
                 self.start_member(slot, "was restarted").await
             }
+            LabAction::Elect(slot) => {
+                self.run_etcdctl(&["move-leader", &self.listed_id(slot).await?]).await?;
+                Ok(format!("{} was elected", self.slots.name(slot)))
+            }
             LabAction::RepairNetwork(slot) => {
                 let (index, name) = (self.slots.index(slot), self.slots.name(slot));
                 let had_fault = self.network.as_ref().is_some_and(|network| network.clear_faults(index));

@@ -134,8 +134,8 @@ pub static PARTS: [CoursePart; 3] = [
                 introduction: "Each put or delete of a key makes a new revision, and the old value stays in \
                     the database. A key has three numbers. create_revision is the revision that created it. \
                     mod_revision is the revision of its last change. version counts its puts. etcd stores a \
-                    delete as a marker, the tombstone. A compaction removes old revisions. Its plan asks \
-                    for a snapshot as a backup, which you do not need in the lab.",
+                    delete as a marker, the tombstone. A compaction removes old revisions. It cannot be \
+                    undone, so its plan first saves a snapshot as a backup, unless a recent one exists.",
                 question: "You read a key twice, and its version is 1 both times. Can you be sure that the \
                     key has not changed in between?",
                 answer: "No. A client may have deleted the key and put it again. Then the version starts \

@@ -40,7 +40,10 @@ pub(super) static SCENARIO: Scenario = Scenario {
             task: "All members have the same data: the lab raised this alarm by hand. So disarm it (a), \
                 although the plan warns.",
             where_to_look: "1 Overview: the top line",
-            hints: &["a opens the alarms.", "Press a, then type the name that the plan requires."],
+            hints: &[
+                "a opens the alarms.",
+                "Press a, type the name that the plan asks for, and press enter.",
+            ],
             goal: check_disarmed,
         },
     ],

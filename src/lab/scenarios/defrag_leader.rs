@@ -46,11 +46,11 @@ pub(super) static SCENARIO: Scenario = Scenario {
     check_symptom: check_healthy,
     steps: &[
         ScenarioStep {
-            task: "Select the leader {A} (n), and defragment it (d). See how long its clients wait.",
+            task: "Select the leader {A} (n). Defragment it (d) with \"move it first\" off. How long do its clients wait?",
             where_to_look: "the coach: how long clients waited; 1 Overview: the bar of {A}",
             hints: &[
                 "Select {A}.",
-                "Press d on {A}, and type its name: the plan warns that it is the leader.",
+                "Press d on {A}. Up and down select \"Leader\", and space changes it. Type {A}, and press enter.",
             ],
             goal: |lab| require(find_defrag(lab, A, lab.defrags()).is_some(), "{A} is not defragmented yet"),
         },
@@ -61,11 +61,11 @@ pub(super) static SCENARIO: Scenario = Scenario {
             goal: |lab| require(lab.is_leader(B), "{B} is not the leader yet"),
         },
         ScenarioStep {
-            task: "Defragment {B} (d), and mark \"move the leader first\" with space. Do its clients still wait?",
+            task: "Defragment {B} (d) with \"move it first\" on. Do its clients still wait?",
             where_to_look: "the coach: how long clients waited",
             hints: &[
                 "Only its own clients depend on a follower.",
-                "Select {A} or {C}, L, confirm; then select {B}, d, confirm.",
+                "Press d on {B}. Up and down select \"Leader\", and space changes it. Type {B}, and press enter.",
             ],
             goal: check_follower_defragmented,
         },

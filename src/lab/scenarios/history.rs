@@ -68,11 +68,11 @@ pub(super) static SCENARIO: Scenario = Scenario {
             goal: |lab| Ok(new_life(diagram(lab)?).map(drop)?),
         },
         ScenarioStep {
-            task: "The deleted values can still be read. Remove them: compact (press c), and change \"Keep the last\" to 0.",
+            task: "The deleted values can still be read. Remove them: compact (press c), and change \"Keep\" to 0.",
             where_to_look: "9 Internals: the compaction removes changes from the left",
             hints: &[
                 "The plan keeps the newest revisions. Keep none of them.",
-                "Press c, and the up arrow twice. Change the number to 0. Press enter, and type lab.",
+                "Press c. Select \"Keep\" with up or down, and change it to 0. Then type lab, and press enter.",
             ],
             goal: |lab| {
                 let diagram = diagram(lab)?;

@@ -35,7 +35,7 @@ pub(super) static SCENARIO: Scenario = Scenario {
         ScenarioStep {
             task: "Only one disk has the data. Save a snapshot of {C} first (press s).",
             where_to_look: "1 Overview: the member that responds",
-            hints: &["A snapshot needs no quorum.", "Press s, and confirm."],
+            hints: &["A snapshot needs no quorum.", "Press s, then enter."],
             goal: |lab| match lab.check_snapshot("there is no snapshot of {C}") {
                 // After a restart without a quorum, the member answers no client. Its files are still there.
                 Err(_) if lab.has_done(|action| *action == ShutDown(C)) => Ok(()),

@@ -4,7 +4,7 @@ use super::prelude::*;
 
 fn check_space_reclaimed(lab: &GoalContext<'_>) -> GoalResult {
     let is_waiting = lab.has_done(|action| *action == DeleteReports) && !lab.now.alarms.is_empty();
-    require(!is_waiting, "old revisions hold the reports: press R, and change \"Keep the last\" to 0")?;
+    require(!is_waiting, "old revisions hold the reports: press R, and change \"Keep\" to 0")?;
     check_free_space(lab)
 }
 
@@ -64,7 +64,13 @@ pub(super) static SCENARIO: Scenario = Scenario {
         ),
     ],
     expected_time: Duration::from_secs(90),
-    right: &[RunAction(DeleteReports), Compact(0), RollingDefrag { move_leader: false }, AnswerStep::Disarm],
+    right: &[
+        RunAction(DeleteReports),
+        Snapshot,
+        Compact(0),
+        RollingDefrag { move_leader: true },
+        AnswerStep::Disarm,
+    ],
     wrong: &[Compact(0), RollingDefrag { move_leader: false }],
     wrong_message: "NOSPACE is still active",
     ..Scenario::DEFAULT

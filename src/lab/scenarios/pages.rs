@@ -40,11 +40,11 @@ pub(super) static SCENARIO: Scenario = Scenario {
             goal: check_deleted,
         },
         ScenarioStep {
-            task: "Free the pages of the reports: compact (press c), and change \"Keep the last\" to 0.",
+            task: "Free the pages of the reports: compact (press c), and change \"Keep\" to 0.",
             where_to_look: "9 Internals: holes in the map",
             hints: &[
                 "The old revisions still hold the reports.",
-                "Press c, and the up arrow twice. Change the number to 0. Press enter, and type lab.",
+                "Press c. Select \"Keep\" with up or down, and change it to 0. Then type lab, and press enter.",
             ],
             goal: |lab| {
                 let (start, now) = maps(lab)?;

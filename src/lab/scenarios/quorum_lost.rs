@@ -20,7 +20,7 @@ pub(super) static SCENARIO: Scenario = Scenario {
             where_to_look: "1 Overview: the member that responds; 6 Snapshots",
             hints: &[
                 "A snapshot is read from the file of one member and needs no quorum.",
-                "Press s, and confirm.",
+                "Press s, then enter.",
             ],
             goal: |lab| lab.check_snapshot("there is no snapshot of the remaining member"),
         },

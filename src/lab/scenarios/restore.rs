@@ -46,7 +46,7 @@ pub(super) static SCENARIO: Scenario = Scenario {
             where_to_look: "6 Snapshots: whether it is verified, and its contents",
             hints: &[
                 "s opens the plan for a snapshot.",
-                "Press s, and confirm. The snapshot is verified before it gets its name.",
+                "Press s, then enter. The snapshot is verified before it gets its name.",
             ],
             goal: |lab| lab.check_snapshot("there is no snapshot"),
         },

@@ -8,9 +8,9 @@ fn check_revision_grown(lab: &GoalContext<'_>) -> GoalResult {
 }
 
 fn check_leader_changed(lab: &GoalContext<'_>) -> GoalResult {
-    let has_moved = lab.now.leader.is_some() && lab.now.leader != lab.step.leader;
+    let has_moved = lab.now.leader.is_some() && lab.now.leader != lab.start.leader;
     require(has_moved, "{A} is still the leader")?;
-    require(lab.now.term > lab.step.term, "the term has not changed")?;
+    require(lab.now.term > lab.start.term, "the term has not changed")?;
     lab.check_healthy_for(Duration::from_secs(1))
 }
 
@@ -31,7 +31,16 @@ fn observed(lab: &GoalContext<'_>) -> Option<String> {
     let (before, now) = (lab.step, lab.now);
     match lab.step_number {
         1 => Some(format!("The put raised the revision from {} to {}.", before.revision?.0, now.revision?.0)),
-        2 => Some(format!("The election raised the term from {} to {}.", before.term?.0, now.term?.0)),
+        2 => {
+            let term = format!("The election raised the term from {} to {}.", lab.start.term?.0, now.term?.0);
+            Some(if now.revision == before.revision {
+                format!("{term} The revision stayed at {}.", now.revision?.0)
+            } else {
+                format!(
+                    "{term} The revision grew only because a key was written, such as the lock of a plan."
+                )
+            })
+        }
         _ => None,
     }
 }
@@ -55,11 +64,11 @@ pub(super) static SCENARIO: Scenario = Scenario {
             goal: check_revision_grown,
         },
         ScenarioStep {
-            task: "Press n to select a follower, and L to make it the leader. The term grows.",
-            where_to_look: "4 Raft: leader and term",
+            task: "Make {B} the leader (press A). The term grows, and the revision does not.",
+            where_to_look: "4 Raft: leader and term; 9 Internals: the revision",
             hints: &[
-                "L makes the selected member the leader.",
-                "Select a follower, press L, and confirm the plan.",
+                "The leader can ask a follower to start an election.",
+                "A, then `make {B} the leader`: etcdctl move-leader.",
             ],
             goal: check_leader_changed,
         },
@@ -73,11 +82,11 @@ pub(super) static SCENARIO: Scenario = Scenario {
             goal: check_follower_caught_up,
         },
         ScenarioStep {
-            task: "Compact (press c). Old revisions cannot be read after that. In the lab you need no snapshot first.",
+            task: "Compact (press c). Old revisions cannot be read after that.",
             where_to_look: "9 Internals: the compact revision on the revision line",
             hints: &[
                 "c opens the plan of a compaction. No key is lost.",
-                "Press c, and type lab. Then press tab, and enter.",
+                "Press c, type lab, and press enter. The plan also saves a snapshot, as a backup.",
             ],
             goal: |lab| {
                 let is_compacted = lab.now.compact_revision.is_some();
@@ -85,7 +94,7 @@ pub(super) static SCENARIO: Scenario = Scenario {
             },
         },
     ],
-    offers: &[One(Put), Each(ShutDown), Each(Start)],
+    offers: &[One(Put), One(Elect(B)), Each(ShutDown), Each(Start)],
     observed,
     debrief: &[
         (
@@ -111,8 +120,8 @@ pub(super) static SCENARIO: Scenario = Scenario {
             ],
         ),
         (
-            "An election changes no key. But each plan of etcdtop puts and deletes a key as its lock, so the \
-                revision grows a little.",
+            "An election changes no key, so the revision stays. The key L of etcdtop also moves the leader. Like \
+                each change by etcdtop, it puts and deletes a key as its lock, and that raises the revision.",
             &["raft/raft.go:961 emptyEnt", "etcdtop/docs/guides/automation.md"],
         ),
         (
@@ -142,7 +151,7 @@ pub(super) static SCENARIO: Scenario = Scenario {
     right: &[
         RunAction(Put),
         WaitForGoal,
-        MoveLeader(B),
+        RunAction(Elect(B)),
         WaitForGoal,
         RunAction(ShutDown(C)),
         RunAction(Put),

@@ -36,16 +36,16 @@ pub(super) static SCENARIO: Scenario = Scenario {
             where_to_look: "6 Snapshots",
             hints: &[
                 "etcd 3.6 cannot start from a snapshot of 3.7. So you need one from before the upgrade.",
-                "Press s, and confirm. Then A: run upgrade-check.",
+                "Press s, then enter. Then A: run upgrade-check.",
             ],
             goal: check_prepared,
         },
         ScenarioStep {
-            task: "Plan a rolling restart: press B and tab, and type 3.7. Upgrade each member (A) when the plan names it.",
+            task: "Plan a rolling restart: press B, and set the version to 3.7. Upgrade each member (A) when the plan names it.",
             where_to_look: "1 Overview: the next member",
             hints: &[
                 "The plan names one member at a time, the leader last, and waits until it has caught up.",
-                "Press B, enter the version 3.7, and confirm. Then A: upgrade the member that the plan names.",
+                "Press B. Select the version with up or down, type 3.7, and confirm the plan. Then A: upgrade the member that the plan names.",
             ],
             goal: check_upgraded,
         },

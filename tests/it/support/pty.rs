@@ -88,6 +88,8 @@ impl Pty {
             }
         }
         command.env("TERM", "xterm-256color");
+        // This terminal does not report its background, and an early exit would wait for that.
+        command.env("ETCDTOP_THEME", "dark");
         command.env_remove("NO_COLOR");
         command.env_remove("COLORTERM");
         for (name, value) in env {

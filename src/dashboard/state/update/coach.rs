@@ -44,11 +44,15 @@ pub(super) fn on_event(state: &mut State, now: Box<CoachView>) {
     if now.state == ScenarioState::Running
         && before.is_none_or(|b| b.step != now.step || b.state != ScenarioState::Running)
     {
-        let line = format!("lab: step {} of {}: {}", now.step, now.step_count, now.task);
+        // The coach shows the task, beside the events and above the messages.
         if now.step > 1 {
-            state.announce(Severity::Note, kind, line);
+            state.announce(
+                Severity::Note,
+                kind,
+                format!("lab: step {} of {} is done", now.step - 1, now.step_count),
+            );
         } else {
-            state.shown.add_event(Severity::Note, kind, line);
+            state.shown.add_event(Severity::Note, kind, format!("lab: {} has started", now.scenario));
         }
     }
     // The timeline of a recording also contains the user's actions and mistakes.

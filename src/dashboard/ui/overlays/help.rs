@@ -61,7 +61,8 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, scroll: u1
     let (columns, groups) = if area.width >= 110 {
         (116, vec![vec![Screens, Move, Lab, Replay], vec![Change, Display, Program]])
     } else {
-        (78, vec![vec![Screens, Change, Move, Display, Lab, Program, Replay]])
+        // The tab bar already shows the keys of the screens.
+        (78, vec![vec![Change, Screens, Move, Display, Lab, Program, Replay]])
     };
     let columns = columns.min(area.width);
     let share = columns.saturating_sub(4) / to_u16(groups.len());

@@ -31,6 +31,9 @@ const PAGES_CAPTION: &str = "A compaction frees pages in the file. Only a defrag
 
 pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     let Some(diagram) = state.shown.coach.as_ref().and_then(|coach| coach.diagram.as_ref()) else {
+        if state.scroll > 0 && leases::rows(state) > 1 {
+            return leases::draw_page(state, canvas, area);
+        }
         // The other scenarios have no leases, and the coach needs the rows.
         return draw_cluster(state, canvas, area, state.shown.coach.is_none());
     };

@@ -182,9 +182,24 @@ fn draw_status(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, locatio
         }
     }
     if location.is_prefix {
-        canvas.text(rest, 1, &location.to_string(), theme.accent);
+        let path = location.to_string();
+        canvas.text(rest, 1, &path, theme.accent);
+        draw_busiest(state, canvas, rest, if path.is_empty() { 1 } else { width(&path).saturating_add(4) });
     }
     below(rest, 1)
+}
+
+/// Names the row with the most writes. The table is not sorted by them, so that row may be out of sight.
+fn draw_busiest(state: &State, canvas: &mut ThemedBuffer<'_>, line: Rect, x: u16) {
+    let rows = state.keys.table.rows.iter().filter(|row| row.group.is_some());
+    let written =
+        rows.filter_map(|row| Some((row, row.writes.as_ref().filter(|counts| counts.writes() > 0)?)));
+    let busiest = written.max_by_key(|(_, counts)| counts.writes());
+    let Some(((row, counts), report)) = busiest.zip(writes(state)) else { return };
+    let (theme, name) = (canvas.theme, canvas.glyphs.fit_middle(&row.label, 36));
+    let writers = counts.describe_writers().map(|names| format!("  {names}")).unwrap_or_default();
+    let rate = format!("  {}/s{writers}", report.format_rate(counts.writes()));
+    canvas.spans(line, x, &[("most writes: ", theme.muted), (&name, theme.strong), (&rate, theme.text)]);
 }
 
 /// Returns the cost is on screen before the user presses the key.

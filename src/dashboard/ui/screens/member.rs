@@ -52,7 +52,7 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
         host.draw_values(canvas, below(area, fields::height(area, &groups) + 1));
         host.draw_log(canvas, below(area, page));
         let at = below(area, top + 1);
-        latency_chart::draw(state, canvas, Rect { width: main.width, ..at }, "", &charts);
+        latency_chart::draw(state, canvas, Rect { width: main.width, ..at }, &charts);
         if let Some(side) = side {
             requests::draw(state, canvas, Rect { x: side.x, width: side.width, ..at }, &requests);
         }

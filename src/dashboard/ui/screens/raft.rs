@@ -78,7 +78,7 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
         members::draw_columns(state, canvas, part(0), RAFT);
         members::draw_columns(state, canvas, part(1), SINCE_START);
         draw_round_trips(state, canvas, part(2));
-        latency_chart::draw(state, canvas, below(area, tables), "LATENCY P99", &charts);
+        latency_chart::draw(state, canvas, below(area, tables), &charts);
     });
 }
 

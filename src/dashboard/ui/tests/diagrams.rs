@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::{press, state, text};
+use super::{draw_frame, press, state, text};
 use crate::dashboard::state::dashboard_state::SymbolSet;
 use crate::dashboard::state::{Message, State, update};
 use crate::model::coach::CoachView;
@@ -123,4 +123,26 @@ fn keys_of_short_and_long_leases_start_in_one_column() {
     let column =
         |keys| shown.lines().find_map(|line| Some(line.split_once(keys)?.0.chars().count())).unwrap();
     assert!(shown.contains("13:05 of 1:01:00") && column("lab/lock") == column("2 keys"), "{shown}");
+}
+
+#[test]
+fn leases_that_do_not_fit_have_pages() {
+    let mut list: crate::model::leases::LeaseList = serde_json::from_value(lease_list(57)).unwrap();
+    let sample = list.first[0].clone();
+    list.first = (1..=20).map(|lease| crate::model::leases::LeaseView { lease, ..sample.clone() }).collect();
+    let mut s = state(&[healthy(3)]);
+    press(&mut s, "9");
+    update(&mut s, Message::Leases(Ok(list)));
+    for (key, wanted) in [
+        ("", ["REVISIONS", "pgdn more"]),
+        ("pgdn", ["0000000000000009", "pgup back  pgdn more"]),
+        ("pgdn", ["0000000000000014", "to 20 of 57"]),
+        ("pgdn", ["0000000000000014", "pgup back\n"]),
+        ("pgup pgup", ["REVISIONS", "pgdn more"]),
+    ] {
+        press(&mut s, key);
+        draw_frame(&mut s);
+        let shown = text(&mut s, 80, 24);
+        assert!(wanted.iter().all(|text| shown.contains(text)), "{key}: {shown}");
+    }
 }

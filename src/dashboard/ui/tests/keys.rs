@@ -304,3 +304,11 @@ fn high_write_rate_leads_to_the_screen_without_a_watch() {
         assert_eq!(screen.contains("press 8: see who writes"), is_found, "{screen}");
     }
 }
+
+#[test]
+fn busiest_resource_is_named_if_its_row_is_out_of_sight() {
+    let large = (0..30).map(|i| (&*format!("/registry/kind{i}/shop/a").leak(), 9, 0, 1, "helm"));
+    let keys: Vec<SampleKey> = large.chain([("/registry/leases/nodes/n1", 1, 0, 11, "kubelet")]).collect();
+    let shown = text(&mut with_keys(&keys, 0), 80, 24);
+    assert!(shown.contains("most writes: leases  11/s  kubelet") && !shown.contains("\n leases"), "{shown}");
+}

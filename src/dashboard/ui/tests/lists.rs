@@ -153,3 +153,17 @@ fn next_member_after_the_last_one_is_the_first() {
     press(&mut s, "N");
     assert_eq!(selected(&s), "m3");
 }
+
+#[test]
+fn first_page_of_the_help_has_the_keys_for_maintenance() {
+    for (view, (width, height)) in
+        itertools::iproduct!([healthy(3), hung(), no_space()], [(80, 24), (120, 40)])
+    {
+        let mut s = state(&[view]);
+        press(&mut s, "?");
+        let shown = text(&mut s, width, height).split_whitespace().collect::<Vec<_>>().join(" ");
+        for row in ["c compact: remove", "d defragment the", "D defragment all", "s save a snapshot"] {
+            assert!(shown.contains(row), "{row}: {shown}");
+        }
+    }
+}

@@ -152,17 +152,10 @@ impl<'a> LatencyChart<'a> {
 }
 
 /// Draws a heading with times, and the charts below each other with their current values.
-pub fn draw(
-    state: &State,
-    canvas: &mut ThemedBuffer<'_>,
-    area: Rect,
-    title: &str,
-    charts: &[LatencyChart<'_>],
-) {
+pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, charts: &[LatencyChart<'_>]) {
     let names = charts.iter().map(|c| width(&c.name)).max().unwrap_or(0).clamp(9, 24);
     let axis = TimeAxis::with_margins(state, area.width, [names + 2, 10]);
-    let title = if title.is_empty() { axis.span_title() } else { format!("{title}, {}", axis.span_title()) };
-    axis.draw_titled_heading(state, canvas, area, &title);
+    axis.draw_titled_heading(state, canvas, area, &format!("LATENCY P99, {}", axis.span_title()));
     canvas.text(row(area, 0), axis.notes_column(), &format!("p99 {}", axis.now_label()), canvas.theme.muted);
     let mut rest = below(area, 1);
     for chart in charts {

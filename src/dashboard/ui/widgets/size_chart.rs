@@ -20,7 +20,7 @@ pub fn draw(
     let Some(id) = m.id else { return };
     let theme = canvas.theme;
     let axis = TimeAxis::with_margins(state, area.width, if area.width < 100 { [11, 15] } else { [12, 18] });
-    axis.draw_titled_heading(state, canvas, area, &axis.span_title());
+    axis.draw_titled_heading(state, canvas, area, &format!("DB SIZE, {}", axis.span_title()));
     canvas.text(area, axis.notes_column(), &m.label(), theme.strong);
     let area = below(area, 1);
     let (size, in_use) = (sizes(state, &axis, id, |s| s.db_size), sizes(state, &axis, id, |s| s.in_use));

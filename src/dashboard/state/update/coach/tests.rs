@@ -133,8 +133,8 @@ fn each_scenario_step_is_in_the_timeline_once() {
     assert_eq!(
         lines,
         [
-            "lab: step 1 of 3: Find the member that accepts connections and answers nothing, and select it.",
-            "lab: step 2 of 3: Bring it back.",
+            "lab: hung-member has started",
+            "lab: step 1 of 3 is done",
             "lab: you: start m2 again",
             "lab: mistake: m3 was restarted, which was well: the cluster stood without quorum for 2 s",
             "lab: solved in 4 min, 85 points"
@@ -143,7 +143,7 @@ fn each_scenario_step_is_in_the_timeline_once() {
     assert!(s.overlay.is_none() && s.screen == Screen::Overview, "it opens nothing by itself");
     assert!(last_message(&mut s).0.starts_with("lab: solved"));
     update(&mut s, Message::Recorded(RecordingEntry::Coach(Box::new(sample_coach_view()))));
-    assert!(s.shown.timeline.back().unwrap().line.starts_with("lab: step 1"), "it was restarted");
+    assert!(s.shown.timeline.back().unwrap().line.ends_with("has started"), "it was restarted");
     let lost = CoachView { state: ScenarioState::Lost("m2's data is gone".into()), ..sample_coach_view() };
     update(&mut s, Message::Recorded(RecordingEntry::Coach(Box::new(lost))));
     assert_eq!(s.shown.timeline.back().unwrap().line, "lab: lost: m2's data is gone");

@@ -29,7 +29,7 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, diagram: &
 /// The height is fixed, so that the rows below stay in place when a lease expires.
 fn draw_leases(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, leases: &LeaseDiagram) -> u16 {
     let theme = canvas.theme;
-    draw_list(state, canvas, top(area, 4), &leases.list);
+    draw_list(state, canvas, top(area, 4), &leases.list, 0);
     let (text, style) = match leases {
         LeaseDiagram { is_renewed: true, .. } => {
             ("The worker sends keep-alives for lab/lock.".into(), theme.ok)

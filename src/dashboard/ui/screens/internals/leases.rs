@@ -5,7 +5,7 @@ use std::time::Duration;
 use itertools::Itertools;
 use ratatui::layout::Rect;
 
-use crate::dashboard::state::State;
+use crate::dashboard::state::{ActionId, State};
 use crate::dashboard::ui::canvas::{ThemedBuffer, row, to_u16};
 use crate::dashboard::ui::widgets::bar;
 use crate::dashboard::ui::widgets::replay::format_position;
@@ -23,7 +23,14 @@ pub fn rows(state: &State) -> u16 {
 
 pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     let (text, style) = match &state.shown.leases {
-        Some(Ok(list)) => return draw_list(state, canvas, area, list),
+        Some(Ok(list)) => {
+            draw_list(state, canvas, area, list, 0);
+            if rows(state) > area.height {
+                canvas.layout.max_scroll = 1;
+                draw_keys(state, canvas, area);
+            }
+            return;
+        }
         Some(Err(reason)) => (format!("unknown: {reason}"), canvas.theme.warning),
         None if state.replay.is_some() || state.is_paused() => {
             ("only read while the display is live".into(), canvas.theme.muted)
@@ -34,12 +41,31 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     canvas.text(inner, 1, &text, style);
 }
 
-pub fn draw_list(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, list: &LeaseList) {
+/// Fills the screen with leases. `state.scroll` is the number of the page, from 1.
+pub fn draw_page(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
+    let Some(Ok(list)) = &state.shown.leases else { return };
+    let per_page = area.height.saturating_sub(1).max(1);
+    let pages = to_u16(list.first.len()).div_ceil(per_page);
+    canvas.layout.max_scroll = pages;
+    draw_list(state, canvas, area, list, state.scroll.min(pages).saturating_sub(1) * per_page);
+    draw_keys(state, canvas, area);
+}
+
+fn draw_keys(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
+    let back = (state.scroll > 0).then(|| format!("{} back ", state.keymap.first(ActionId::PageUp)));
+    let has_more = state.scroll < canvas.layout.max_scroll;
+    let more = has_more.then(|| format!("{} more ", state.keymap.first(ActionId::PageDown)));
+    canvas.right(area, &[back, more].into_iter().flatten().join(" "), canvas.theme.accent);
+}
+
+/// Draws the leases that fit, without the first `skipped` ones.
+pub fn draw_list(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, list: &LeaseList, skipped: u16) {
     let (theme, glyphs) = (canvas.theme, canvas.glyphs);
     let inner = canvas.section(area, "LEASES");
-    let shown = to_u16(list.first.len()).min(inner.height);
+    let shown = to_u16(list.first.len()).saturating_sub(skipped).min(inner.height);
     let mut note = match list.count {
         0 => String::new(),
+        count if skipped > 0 => format!("{} to {} of {}", skipped + 1, skipped + shown, thousands(count)),
         count if count > shown.into() => format!("{shown} of {}, the next to expire", thousands(count)),
         _ => "time left, and the keys that expire with it".into(),
     };
@@ -53,7 +79,7 @@ pub fn draw_list(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect, list:
     // The time left is at most a little longer than the TTL, so the columns stay in place.
     let time_columns = list.first.iter().map(|lease| format_time(lease.ttl).len()).max().unwrap_or_default();
     let bar_width = area.width.saturating_sub(BAR_COLUMN) / 4;
-    for (y, lease) in (0..shown).zip(&list.first) {
+    for (y, lease) in (0..shown).zip(list.first.iter().skip(skipped.into())) {
         let line = row(inner, y);
         canvas.text(line, 1, &format!("{:016x}", lease.lease), theme.muted);
         #[allow(clippy::cast_precision_loss)] // a share of a bar

@@ -20,7 +20,7 @@ const GRAPHIC: u16 = 4;
 
 pub fn preferred_height(state: &State, columns: u16) -> u16 {
     // The height depends on the words only.
-    let theme = Theme::new(state.display.style.theme, state.display.style.colors);
+    let theme = Theme::new(state.display.style);
     let glyphs = Glyphs::new(state.display.style.symbols);
     let lines =
         state.shown.revisions().map_or(1, |line| sentences(state, line, columns, &theme, &glyphs).len());

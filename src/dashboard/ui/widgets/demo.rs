@@ -1,0 +1,42 @@
+//! The row of the demo's guide, below the open screen.
+
+use ratatui::layout::Rect;
+
+use crate::dashboard::state::State;
+use crate::dashboard::state::demo::DemoGuide;
+use crate::dashboard::ui::canvas::{ThemedBuffer, row, top};
+use crate::ops::plan::PlanRequest;
+
+/// Draws the guide in the last row of `area`, and returns the area above.
+pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) -> Rect {
+    let Some(guide) = state.session.demo else { return area };
+    let (theme, rows_above) = (canvas.theme, area.height.saturating_sub(1));
+    let line = row(area, rows_above);
+    let x = canvas.spans(line, 1, &[(" DEMO ", theme.badge), (" ", theme.text)]);
+    let running = state.running_now().map(|operation| &operation.plan.request);
+    match (running, DemoGuide::STEPS.get(guide.done_steps)) {
+        (Some(request), _) => {
+            let text = match guide.defrag_delay.filter(|_| matches!(request, PlanRequest::Defragment(_))) {
+                Some(delay) => format!(
+                    "The lab adds {} s to each defragmentation, as a slow disk would.",
+                    delay.as_secs()
+                ),
+                None => "Wait until the operation is done.".into(),
+            };
+            canvas.text(line, x, &text, theme.text)
+        }
+        (None, Some((action, text))) => {
+            let step = format!("{}/{}  ", guide.done_steps + 1, DemoGuide::STEPS.len());
+            let x = canvas.spans(line, x, &[(&step, theme.muted), ("Press ", theme.strong)]);
+            let x = canvas.text(line, x, &state.keymap.first(*action), theme.key);
+            canvas.text(line, x + 1, text, theme.strong)
+        }
+        (None, None) => canvas.text(
+            line,
+            x,
+            "Done. Try the screens 1 to 9. For lessons, run: etcdtop lab course",
+            theme.text,
+        ),
+    };
+    top(area, rows_above)
+}
