@@ -212,13 +212,8 @@ fn perform(state: &mut State, id: ActionId) {
         ActionId::PreviousScreen => show(state, next_field(SCREENS, state.screen, -1)),
         ActionId::Up => move_by(state, -1),
         ActionId::Down => move_by(state, 1),
-        // On this screen, a page is one of the leases, if they do not fit.
-        ActionId::PageUp if state.screen == Screen::Internals && state.scroll > 0 => state.scroll -= 1,
-        ActionId::PageDown if state.screen == Screen::Internals && state.display.frame.max_scroll > 0 => {
-            state.scroll = state.scroll.saturating_add(1);
-        }
-        ActionId::PageUp => move_by(state, -10),
-        ActionId::PageDown => move_by(state, 10),
+        ActionId::PageUp => move_by_page(state, -1),
+        ActionId::PageDown => move_by_page(state, 1),
         ActionId::First => move_by(state, i16::MIN),
         ActionId::Last => move_by(state, i16::MAX),
         ActionId::NextMember => next_member(state, 1),
@@ -378,6 +373,15 @@ fn move_by(state: &mut State, rows: i16) {
         Screen::Snapshots if state.opened_snapshot.is_some() => state.scroll = scrolled,
         Screen::Storage | Screen::Raft => select_or_scroll(state, rows),
         screen => _ = list::select_by(state, screen.list(), rows),
+    }
+}
+
+/// The Internals screen has pages only for the leases that do not fit.
+fn move_by_page(state: &mut State, pages: i16) {
+    if state.screen == Screen::Internals && state.overlay.is_none() && state.display.frame.max_scroll > 0 {
+        state.scroll = state.scroll.saturating_add_signed(pages);
+    } else {
+        move_by(state, pages * 10);
     }
 }
 

@@ -36,10 +36,7 @@ impl LabController {
                 }
                 self.start_member(slot, "was restarted").await
             }
-            LabAction::Elect(slot) => {
-                self.run_etcdctl(&["move-leader", &self.listed_id(slot).await?]).await?;
-                Ok(format!("{} was elected", self.slots.name(slot)))
-            }
+            LabAction::Elect(slot) => self.elect(slot).await,
             LabAction::RepairNetwork(slot) => {
                 let (index, name) = (self.slots.index(slot), self.slots.name(slot));
                 let had_fault = self.network.as_ref().is_some_and(|network| network.clear_faults(index));
@@ -117,6 +114,11 @@ impl LabController {
                 Ok(format!("{} has a new certificate, valid for ten years", self.slots.name(slot)))
             }
         }
+    }
+
+    async fn elect(&self, slot: MemberSlot) -> ActionResult<String> {
+        self.run_etcdctl(&["move-leader", &self.listed_id(slot).await?]).await?;
+        Ok(format!("{} was elected", self.slots.name(slot)))
     }
 
     async fn wake_consumer(&self) -> ActionResult<String> {
