@@ -35,6 +35,7 @@ use super::message::{ActionId, Effect, LabRequest, Message, SnapshotTask};
 use super::overlay::Overlay;
 use super::screen::{SCREENS, Screen};
 use crate::config::ThemeName;
+use crate::dashboard::state::dashboard_state::Background;
 use crate::model::Revision;
 use crate::recording::RecordingEntry;
 
@@ -74,7 +75,12 @@ pub fn update(state: &mut State, msg: Message) -> Vec<Effect> {
 /// Handles a message that is not about the time on screen.
 fn on_change(state: &mut State, msg: Message) {
     match msg {
-        Message::Recorded(entry) => on_entry(state, entry),
+        Message::Recorded(entry) => {
+            on_entry(state, entry);
+            if let Some(guide) = &mut state.session.demo {
+                guide.follow(&mut state.shown);
+            }
+        }
         Message::Inspected(path, found) => snapshot_directory::on_contents(state, &path, found),
         Message::NotVerified(reason) => {
             state.shown.snapshots.verifying = None;
@@ -212,8 +218,8 @@ fn perform(state: &mut State, id: ActionId) {
         ActionId::PreviousScreen => show(state, next_field(SCREENS, state.screen, -1)),
         ActionId::Up => move_by(state, -1),
         ActionId::Down => move_by(state, 1),
-        ActionId::PageUp => move_by(state, -10),
-        ActionId::PageDown => move_by(state, 10),
+        ActionId::PageUp => move_by_page(state, -1),
+        ActionId::PageDown => move_by_page(state, 1),
         ActionId::First => move_by(state, i16::MIN),
         ActionId::Last => move_by(state, i16::MAX),
         ActionId::NextMember => next_member(state, 1),
@@ -376,6 +382,15 @@ fn move_by(state: &mut State, rows: i16) {
     }
 }
 
+/// The Internals screen has pages only for the leases that do not fit.
+fn move_by_page(state: &mut State, pages: i16) {
+    if state.screen == Screen::Internals && state.overlay.is_none() && state.display.frame.max_scroll > 0 {
+        state.scroll = state.scroll.saturating_add_signed(pages);
+    } else {
+        move_by(state, pages * 10);
+    }
+}
+
 /// The members are at the top of the page. Below the last one, the page scrolls.
 fn select_or_scroll(state: &mut State, rows: i16) {
     if rows < 0 && state.scroll > 0 {
@@ -411,7 +426,8 @@ fn set_interval(state: &mut State, is_faster: bool) {
 
 fn next_theme(state: &mut State) {
     let (theme, name) = match state.display.style.theme {
-        ThemeName::Dark => (ThemeName::Light, "light"),
+        ThemeName::Auto if state.display.style.background == Background::Light => (ThemeName::Dark, "dark"),
+        ThemeName::Auto | ThemeName::Dark => (ThemeName::Light, "light"),
         ThemeName::Light => (ThemeName::Colorblind, "colorblind"),
         ThemeName::Colorblind => (ThemeName::Mono, "mono"),
         ThemeName::Mono => (ThemeName::Dark, "dark"),
