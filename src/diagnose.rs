@@ -47,7 +47,7 @@ use crate::model::metrics::LatencySummary;
 use crate::model::next_step::{Means, NextStep, Reader};
 use crate::model::units::{age, latency, thousands};
 use crate::model::verdict::assess_cluster;
-use crate::model::{ClusterView, MemberId, MemberView, MetricsSample, Severity, Verdict};
+use crate::model::{ClusterView, MemberId, MemberView, MetricsSample, Revision, Severity, Verdict};
 use crate::poll::history::ClusterHistory;
 use crate::poll::scrapes::{MIN_SCRAPE_AGE, ScrapeHistory, ScrapeWindow};
 
@@ -76,13 +76,15 @@ pub struct DiagnosisInput<'a> {
     pub backup: LatestSnapshot,
     /// The file of that snapshot.
     pub backup_file: Option<&'a Path>,
+    /// The revision of that snapshot, if it was verified.
+    pub backup_revision: Option<Revision>,
     /// The last hash check, if there was one.
     pub hashes: Option<&'a HashCheck>,
     pub key_sizes: Option<&'a KeySizes>,
     pub writes: Option<&'a WriteReport>,
     /// The writes in a snapshot, if they were read without `key_sizes`.
     pub kept_writes: Option<&'a WriteReport>,
-    /// The member that this program defragments now. It is expected not to respond.
+    /// The member that etcdtop defragments now, in this process or another. It is expected not to respond.
     pub defragmented_by_us: Option<MemberId>,
     /// An older scrape does not count as current. Where the history has scrapes, their interval decides instead.
     pub max_scrape_age: Duration,
@@ -97,6 +99,7 @@ impl<'a> DiagnosisInput<'a> {
             history,
             backup: LatestSnapshot::Unknown,
             backup_file: None,
+            backup_revision: None,
             hashes: None,
             key_sizes: None,
             writes: None,
@@ -110,6 +113,11 @@ impl<'a> DiagnosisInput<'a> {
     /// The scrapes of a member within the last `span`.
     fn window(&self, m: &MemberView, span: Duration) -> Option<ScrapeWindow<'a>> {
         self.history.window(m.id?, span)
+    }
+
+    /// The same without the times of operations. A rule about speed uses this, because a plan announces what it slows down.
+    fn undisturbed_window(&self, m: &MemberView, span: Duration) -> Option<ScrapeWindow<'a>> {
+        self.history.undisturbed_window(m.id?, span)
     }
 
     /// The metrics of a member if they are current. Screens keep showing old ones.

@@ -101,7 +101,7 @@ pub static GLOSSARY: &[GlossaryEntry] = &[
         meaning: "hung: the member accepts TCP and does not respond (the process is suspended, the disk is stuck, or \
             etcd has just started and loads its data or waits for a quorum). refused: the host responds, but nothing \
             listens on the port. unreachable: the name does not resolve, there is no route, or packets are dropped. \
-            out of reach: the member has never responded to this host, or kubectl cannot connect to its pod, but \
+            not visible: the member has never responded to this host, or kubectl cannot connect to its pod, but \
             nothing proves that it is down. tls, auth: the certificate or the user is not accepted.",
         source: "TCP connect, TLS handshake, Status",
         threshold: "slow above 500 ms; hung after 1.2 s without a response, or after twice the time of the last \
@@ -126,7 +126,7 @@ pub static GLOSSARY: &[GlossaryEntry] = &[
             smaller. Reclaimable is the space that it would free. The bars are scaled to the largest db. If a db \
             uses more than half of its quota, they are scaled to the quota, which gets a mark.",
         source: "Status.dbSize, Status.dbSizeInUse",
-        threshold: "warning when less than half is in use and the size in use is above 100 MiB (etcd's alerts)",
+        threshold: "warning when less than half is in use, in a db above 200 MiB or above half of its quota",
         etcdctl: STATUS,
         topics: &[Topic::Cluster, Topic::Member, Topic::Storage, Topic::Internals],
     },

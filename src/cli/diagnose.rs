@@ -34,7 +34,7 @@ use crate::etcd::ConnectionOptions;
 use crate::model::hashes::HashCheck;
 use crate::model::next_step::ConnectionFlags;
 use crate::model::units::{age, time_between};
-use crate::model::{ClusterId, ClusterView, MemberId, MemberState, Severity, Verdict, VerdictKind};
+use crate::model::{ClusterId, ClusterView, MemberId, MemberState, Revision, Severity, Verdict, VerdictKind};
 use crate::ops::snapshot::save::directory_of;
 use crate::ops::{SnapshotLister, last_good_snapshot, operation_history};
 use crate::poll::PollOptions;
@@ -238,6 +238,7 @@ pub(super) async fn observe<'k>(
 pub(super) struct KnownSnapshot {
     latest: LatestSnapshot,
     file: Option<PathBuf>,
+    verified_revision: Option<Revision>,
 }
 
 impl KnownSnapshot {
@@ -246,8 +247,13 @@ impl KnownSnapshot {
         view: &'a ClusterView,
         history: &'a ClusterHistory,
     ) -> DiagnosisInput<'a> {
-        let backup_file = self.file.as_deref();
-        DiagnosisInput { backup: self.latest, backup_file, ..DiagnosisInput::new(view, history) }
+        let (backup_file, backup_revision) = (self.file.as_deref(), self.verified_revision);
+        DiagnosisInput {
+            backup: self.latest,
+            backup_file,
+            backup_revision,
+            ..DiagnosisInput::new(view, history)
+        }
     }
 }
 
@@ -263,7 +269,7 @@ pub(super) async fn latest_snapshot(
             last_good_snapshot(state_directory().as_deref(), &directory, cluster, change.as_ref())
         });
         let found = timeout(DIRECTORY_TIMEOUT, search).await.ok().and_then(Result::ok).flatten();
-        return KnownSnapshot { latest: LatestSnapshot::Unknown, file: found.map(|saved| saved.path) };
+        return KnownSnapshot { file: found.map(|saved| saved.path), ..KnownSnapshot::default() };
     }
     let Some(cluster) = view.cluster_id else { return KnownSnapshot::default() };
     let search = async {
@@ -273,11 +279,11 @@ pub(super) async fn latest_snapshot(
         let history = reading.await.ok().flatten().unwrap_or_default();
         let directory = snapshot_dir(settings);
         let Some(newest) = lister.newest(directory.clone(), &history).await.ok()? else {
-            return Some(KnownSnapshot { latest: LatestSnapshot::None, file: None });
+            return Some(KnownSnapshot { latest: LatestSnapshot::None, ..KnownSnapshot::default() });
         };
         if newest.metadata.is_none() {
             let latest = LatestSnapshot::OfOtherTool { age: time_between(newest.taken_at, view.at) };
-            return Some(KnownSnapshot { latest, file: Some(newest.path) });
+            return Some(KnownSnapshot { latest, file: Some(newest.path), verified_revision: None });
         }
         let mut drilled_at = None;
         for directory in BTreeSet::from([directory, directory_of(&newest.path).to_owned()]) {
@@ -289,7 +295,8 @@ pub(super) async fn latest_snapshot(
             verified: newest.is_verified(),
             drill_age: drilled_at.map(|at| time_between(at, view.at)),
         };
-        Some(KnownSnapshot { latest, file: Some(newest.path) })
+        let verified_revision = newest.metadata.as_ref().filter(|_| newest.is_verified()).map(|m| m.revision);
+        Some(KnownSnapshot { latest, file: Some(newest.path), verified_revision })
     };
     timeout(DIRECTORY_TIMEOUT, search).await.ok().flatten().unwrap_or_default()
 }

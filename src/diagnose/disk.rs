@@ -54,7 +54,9 @@ fn disk(
 ) {
     let mut notes: Vec<(&MemberView, LatencySummary)> = Vec::new();
     for m in input.view.responding() {
-        let Some(spread) = input.window(m, MIXIN_WINDOW).and_then(|w| w.spread(histogram)) else { continue };
+        let Some(spread) = input.undisturbed_window(m, MIXIN_WINDOW).and_then(|w| w.spread(histogram)) else {
+            continue;
+        };
         let Some(severity) = slow.severity(&spread) else { continue };
         if severity == Severity::Note {
             notes.push((m, spread));
@@ -94,7 +96,7 @@ fn faster_voter<'a>(
     histogram: fn(&MetricsSample) -> Option<&Histogram>,
     than: Duration,
 ) -> Option<&'a MemberView> {
-    let p99 = |m: &MemberView| Some(input.window(m, MIXIN_WINDOW)?.spread(histogram)?.p99);
+    let p99 = |m: &MemberView| Some(input.undisturbed_window(m, MIXIN_WINDOW)?.spread(histogram)?.p99);
     let voters = input.view.members.iter().filter(|m| m.is_voter() && m.state.is_healthy());
     let (took, fastest) = voters.filter_map(|m| Some((p99(m)?, m))).min_by_key(|(took, _)| *took)?;
     (took * 2 < than).then_some(fastest)

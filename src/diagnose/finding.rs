@@ -73,6 +73,24 @@ impl Finding {
         Self { key, severity, line, next, chart: Chart::None, evidence: Vec::new(), is_over: false, meaning }
     }
 
+    /// Returns whether it is advice about how the cluster is set up, and not about its state now.
+    pub(crate) fn can_wait(&self) -> bool {
+        use RuleId::{
+            EvenVoters, NeverRestored, QuotaLarge, SingleVoter, UpgradeAtRisk, VersionKnownBad,
+            VersionUnsupported,
+        };
+        let rules = [
+            EvenVoters,
+            NeverRestored,
+            QuotaLarge,
+            SingleVoter,
+            UpgradeAtRisk,
+            VersionKnownBad,
+            VersionUnsupported,
+        ];
+        self.severity == Severity::Note && rules.contains(&self.key.rule)
+    }
+
     #[must_use]
     pub(crate) fn with_subject(mut self, subject: impl Into<String>) -> Self {
         self.key.subject = Some(subject.into());

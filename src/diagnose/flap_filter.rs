@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
-use super::{Finding, FindingKey, FlapPolicy, worst_first};
+use super::{Finding, FindingKey, FlapPolicy, RuleId, worst_first};
 use crate::model::{ClusterView, Severity};
 
 /// A finding with this policy is shown after it lasted this long, which is two scrapes.
@@ -74,6 +74,11 @@ impl FlapFilter {
         shown
     }
 
+    /// Hides the findings of a rule without a delay, because their cause is known to be gone.
+    pub(crate) fn forget(&mut self, rule: RuleId) {
+        self.tracked.retain(|key, _| key.rule != rule);
+    }
+
     fn track(&mut self, mut finding: Finding, at: Timestamp) {
         let Some(tracked) = self.tracked.get_mut(&finding.key) else {
             let tracked = TrackedFinding { since: at, last: at, worst: at, shown: false, finding };
@@ -106,7 +111,6 @@ impl TrackedFinding {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::diagnose::RuleId;
     use crate::testing::test_time;
 
     fn at(seconds: i64) -> Timestamp {

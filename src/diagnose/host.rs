@@ -55,7 +55,8 @@ fn disk_space(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
             found.add(severity(free), m.id, line, next).key.subject = Some("WAL".into());
         }
         // During a defragmentation the member does not respond, and the copy already takes its space.
-        let shortage = m.disk_shortage().filter(|_| m.state.is_responding());
+        let shortage =
+            m.disk_shortage().filter(|_| m.state.is_responding() && !input.history.is_in_maintenance());
         let low =
             (disk.free < LOW_SPACE).then(|| format!("the disk of {} has only {} free", m.label(), disk.free));
         let Some(line) = shortage.or(low) else { continue };

@@ -122,9 +122,13 @@ fn rtt(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     let stable = || input.view.responding().filter(|m| !input.history.came_back(m, 2 * MIXIN_WINDOW));
     for m in stable() {
         for to in stable().filter_map(|peer| peer.id) {
-            let recent = input.window(m, MIXIN_WINDOW).and_then(|window| window.spread(|s| s.rtt_to(to)));
+            let recent =
+                input.undisturbed_window(m, MIXIN_WINDOW).and_then(|window| window.spread(|s| s.rtt_to(to)));
             let Some(spread) = recent else {
-                rtt_since_start(input, m, to, found);
+                if input.window(m, MIXIN_WINDOW).and_then(|window| window.spread(|s| s.rtt_to(to))).is_none()
+                {
+                    rtt_since_start(input, m, to, found);
+                }
                 continue;
             };
             let Some(severity) = RTT.severity(&spread) else { continue };

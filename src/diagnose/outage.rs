@@ -11,7 +11,7 @@ use crate::model::member::{SLOW_AFTER, join_labels};
 use crate::model::next_step::{Action, Means, NextStep};
 use crate::model::units::{age, latency};
 use crate::model::verdict::{conflict_line, unknown_state_line};
-use crate::model::{Conflict, MemberState, MemberView, Outage, Role, Severity};
+use crate::model::{ClusterView, Conflict, MemberState, MemberView, Outage, Role, Severity};
 
 pub(super) const RULES: &[Rule] = &[
     Rule {
@@ -130,7 +130,7 @@ pub(super) const RULES: &[Rule] = &[
     },
     Rule {
         id: RuleId::StrayEndpoint,
-        when: "an endpoint from the command line belongs to no member, or to a removed one: warning",
+        when: "an endpoint from the command line belongs to no member, or to a removed one that still runs: warning",
         source: "",
         from: "MemberList",
         meaning: "etcdtop reaches every member of the member list through other endpoints. This one is not needed.",
@@ -147,6 +147,8 @@ const ELECTION_TIMEOUT: Duration = Duration::from_secs(1);
 const START_STOPPED: &str = "start the stopped members: without a quorum, a started member hangs";
 /// With a quorum, a restart of the one member is safe.
 const HUNG: &str = "run etcdtop diagnose, read dmesg; if it stays hung, restart this member";
+
+const HUNG_IN_OPERATION: &str = "wait, and do not restart it: the operation may keep its disk busy";
 
 const HUNG_AFTER_START: &str =
     "a member that just started looks the same until it has loaded its data: then wait";
@@ -165,7 +167,7 @@ fn unreachable(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
         return;
     }
     if input.view.is_from_prometheus {
-        let next = "connect to the cluster: etcd may be down, or only out of reach for Prometheus";
+        let next = "connect to the cluster: etcd may be down, or only Prometheus cannot reach it";
         found.add(Severity::Critical, None, "unreachable: Prometheus cannot scrape any voter".into(), next);
         return;
     }
@@ -229,10 +231,18 @@ fn quorum_lost(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
         return;
     }
     // After a restart, a member answers no client until there is a quorum. Then no snapshot is possible.
-    let next = format!(
-        "save a snapshot now: it needs no quorum; then repair the other voters, and do not restart {responding}"
-    );
-    found.add(Severity::Critical, None, line, NextStep::with_action(next, Action::SaveSnapshot));
+    let repair = format!("repair the other voters, and do not restart {responding}");
+    let next = if input.backup_revision.is_some() && input.backup_revision >= input.view.revision {
+        repair.into()
+    } else {
+        NextStep::with_action(
+            format!("save a snapshot now: it needs no quorum; then {repair}"),
+            Action::SaveSnapshot,
+        )
+    };
+    let voters = input.view.members.iter().filter(|m| m.is_voter());
+    found.add(Severity::Critical, None, line, next).evidence =
+        voters.map(|m| format!("{}{}", m.describe_state(), leadership(input.view, m))).collect();
 }
 
 fn quorum_recovery(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
@@ -288,17 +298,10 @@ fn unhealthy_members(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
             for m in group {
                 let host = host_of(m).map(|host| host.to_string());
                 let next = advise_on_member(input, m, host).map_or_else(|| next.clone(), |(_, own)| own);
-                let f = found.add(severity, m.id, format!("{} {}", m.label(), m.state_with_detail()), next);
+                let line = format!("{} {}{}", m.label(), m.state_with_detail(), leadership(input.view, m));
+                let f = found.add(severity, m.id, line, next);
                 f.key.subject = m.id.is_none().then(|| m.label());
-                f.evidence.extend(m.endpoint.as_ref().map(|e| format!("endpoint {e}")));
-                f.evidence.push(match m.status_age(input.view.at) {
-                    Some(time) => format!("last response {} ago", age(time)),
-                    None if input.view.is_from_prometheus => "no successful scrape is known".to_owned(),
-                    None => "no response since the start of etcdtop".to_owned(),
-                });
-                if m.state == MemberState::Hung {
-                    f.evidence.push(HUNG_AFTER_START.into());
-                }
+                f.evidence = member_evidence(input.view, m);
             }
             continue;
         }
@@ -307,6 +310,37 @@ fn unhealthy_members(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
         f.key.subject = Some(m.state.label().to_owned());
         f.evidence = details(group);
     }
+}
+
+/// Returns the end of the line about an unhealthy member that is or was the leader.
+fn leadership(view: &ClusterView, m: &MemberView) -> &'static str {
+    if m.id.is_some() && m.id == view.leader {
+        "; it is the leader"
+    } else if m.status.as_ref().is_some_and(|last| last.leader == Some(last.member_id)) {
+        "; it was the leader"
+    } else {
+        ""
+    }
+}
+
+fn member_evidence(view: &ClusterView, m: &MemberView) -> Vec<String> {
+    let response = match m.status_age(view.at) {
+        Some(time) => format!("last response {} ago", age(time)),
+        None if view.is_from_prometheus => "no successful scrape is known".to_owned(),
+        None => "no response since the start of etcdtop".to_owned(),
+    };
+    let mut evidence =
+        vec![m.endpoint.as_ref().map_or_else(|| response.clone(), |e| format!("{e}: {response}"))];
+    if let Some((quorum, leader)) = view.quorum().zip(view.leader).filter(|_| view.outage().is_none()) {
+        let (healthy, voters, leader) =
+            (view.healthy_voter_count(), view.voter_count(), view.name_of(leader));
+        evidence.push(format!("healthy voters: {healthy} of {voters}, needed: {quorum}, leader: {leader}"));
+    }
+    // The poller notices the restart of a member that has responded before.
+    if m.state == MemberState::Hung && m.status.is_none() {
+        evidence.push(HUNG_AFTER_START.into());
+    }
+    evidence
 }
 
 /// `None` if another finding covers the state of the member. `host` is the name of its host, if it is known.
@@ -336,6 +370,11 @@ fn advise_on_member(
         ),
         MemberState::Starting => (Severity::Note, "wait: it loads its data".into()),
         MemberState::Restarting => critical(RESTARTS),
+        MemberState::Hung
+            if input.history.is_in_maintenance() && input.history.has_maintenance_at(m.since) =>
+        {
+            critical(HUNG_IN_OPERATION)
+        }
         MemberState::Hung => (Severity::Critical, NextStep::new(HUNG, Means::OnHost(host))),
         MemberState::Refused => critical("start etcd there, or run etcdtop diagnose on that host"),
         MemberState::Unreachable if input.view.is_from_prometheus => {
@@ -385,7 +424,7 @@ fn slow(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
         let recent: Vec<_> = match m.id.and_then(|id| input.history.ring(id)) {
             Some(ring) => {
                 let fine = ring.fine().iter().rev().take_while(|s| ago(s.at) <= SPAN);
-                fine.filter_map(|s| s.latency).collect()
+                fine.filter(|s| !input.history.has_maintenance_at(s.at)).filter_map(|s| s.latency).collect()
             }
             // `health` and `status` poll only once.
             None => m.latency.into_iter().collect(),

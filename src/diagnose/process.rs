@@ -64,6 +64,8 @@ fn memory(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     for m in &input.view.members {
         let Some(metrics) = input.fresh(m) else { continue };
         let Some((memory, size)) = metrics.resident_memory.zip(m.db_size()) else { continue };
+        // The scrape may be from before a defragmentation, when etcd still had the larger file in its memory.
+        let size = metrics.db_size.map_or(size, |scraped| scraped.max(size));
         if memory > MIN_MEMORY && memory.0 / 3 > size.0 {
             let line = format!("{} uses {memory} of memory for a db size of {size}", m.label());
             let f = found.add(Severity::Warning, m.id, line, "look for slow watchers and large ranges");

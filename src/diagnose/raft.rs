@@ -74,6 +74,10 @@ pub(super) const RULES: &[Rule] = &[
 ];
 
 fn lag(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
+    // A member applies nothing while it is defragmented, and catches up afterwards.
+    if input.history.is_in_maintenance() {
+        return;
+    }
     // A new learner has to catch up. Its lag is part of the rule `learner`.
     for m in input.view.responding().filter(|m| !m.learner) {
         let Some(status) = &m.status else { continue };
@@ -116,7 +120,9 @@ fn leader_changes(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     let seen = input.history.leader_changes() as u64;
     // The counters of the members include leader changes between two polls.
     let members = input.view.members.iter();
-    let counted = members.filter_map(|m| input.window(m, SCRAPES_SPAN)?.increase(|s| s.leader_changes)).max();
+    let counted = members
+        .filter_map(|m| input.undisturbed_window(m, SCRAPES_SPAN)?.increase(|s| s.leader_changes))
+        .max();
     let changes = seen.max(counted.unwrap_or(0));
     if changes >= 4 {
         let minutes = LEADERS_SPAN.as_secs() / 60;
@@ -148,6 +154,9 @@ fn proposals_failed(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
 }
 
 fn proposals_pending(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
+    if input.history.is_in_maintenance() {
+        return;
+    }
     for m in &input.view.members {
         let Some(pending) = input.fresh(m).and_then(|x| x.proposals_pending).filter(|n| *n > 100) else {
             continue;
@@ -160,7 +169,7 @@ fn proposals_pending(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
 
 fn slow_applies(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     for m in &input.view.members {
-        let Some(window) = input.window(m, MIXIN_WINDOW) else { continue };
+        let Some(window) = input.undisturbed_window(m, MIXIN_WINDOW) else { continue };
         let Some(slow) = window.increase(|s| s.slow_applies).filter(|n| *n >= 20) else { continue };
         let seconds = window.span().as_secs();
         let line = format!("{}: {} slow requests in {seconds} s", m.label(), thousands(slow));

@@ -15,7 +15,8 @@ pub(super) const RULES: &[Rule] = &[
         id: RuleId::RequestsFailed,
         when: "more than 1% of the calls of a method fail over 5 min: warning; more than 5%: critical; fewer than 10 \
             failures, none in the last 30 s or since a NOSPACE alarm, or a stream (Watch, LeaseKeepAlive): note; from 5 \
-            failures on; not for KV/Txn and Lease/LeaseGrant under NOSPACE, and not for MemberAdd and MemberPromote",
+            failures on; not for KV/Txn and Lease/LeaseGrant under NOSPACE, and not for MemberAdd and MemberPromote; \
+            during an operation of etcdtop, one failure a second of the methods that it calls does not count",
         source: "etcd's alert etcdHighNumberOfFailedGRPCRequests",
         from: "grpc_server_handled_total",
         meaning: "These codes count: Unknown, FailedPrecondition, ResourceExhausted, Internal, Unavailable, \
@@ -45,6 +46,9 @@ const MIN_FAILED: u64 = 10;
 const MIN_REPORTED: u64 = 5;
 /// etcdtop calls them for its cluster lock, and again if they fail. Under a NOSPACE alarm they always fail.
 const LOCK_METHODS: [&str; 2] = ["KV/Txn", "Lease/LeaseGrant"];
+/// An operation calls them for its lock and its conditions. etcd counts a call as failed if etcdtop stops waiting for it.
+const OPERATION_METHODS: [&str; 5] =
+    ["KV/Range", "KV/Txn", "Lease/LeaseGrant", "Lease/LeaseKeepAlive", "Maintenance/Status"];
 /// `kubeadm join` repeats these calls until the cluster or the learner is ready, so most of them fail.
 const REPEATED_METHODS: [&str; 2] = ["Cluster/MemberAdd", "Cluster/MemberPromote"];
 /// Without a failure for this long, the problem is over.
@@ -58,34 +62,46 @@ const SLOW: LatencyThresholds = LatencyThresholds {
     critical: Duration::from_millis(150),
 };
 
-fn methods<'a>(
-    input: &DiagnosisInput<'a>,
+fn methods(window: ScrapeWindow<'_>) -> impl Iterator<Item = &GrpcMethod> {
+    window.newest().into_iter().flat_map(|sample| &sample.methods).map(|(method, _)| method)
+}
+
+/// A method without an earlier entry had 0 calls before.
+fn count(window: ScrapeWindow<'_>, method: &GrpcMethod, number: fn(&MethodStats) -> u64) -> Option<u64> {
+    window.increase(|s| Some(s.calls(method).map_or(0, number)))
+}
+
+/// Returns how many failures within `span` can be calls of an operation. It gives up at most one call a second.
+fn own_failures(
+    input: &DiagnosisInput<'_>,
     m: &MemberView,
-) -> Option<(ScrapeWindow<'a>, Vec<&'a GrpcMethod>)> {
-    let window = input.window(m, MIXIN_WINDOW)?;
-    let methods = window.newest()?.methods.iter().map(|(m, _)| m).collect();
-    Some((window, methods))
+    method: &GrpcMethod,
+    span: Duration,
+) -> Option<u64> {
+    let undisturbed =
+        input.undisturbed_window(m, span).filter(|_| OPERATION_METHODS.contains(&&*method.0))?;
+    let all = count(input.window(m, span)?, method, |c| c.failed)?;
+    let during_operations = all.saturating_sub(count(undisturbed, method, |c| c.failed)?);
+    Some(during_operations.min(undisturbed.skipped_time().as_secs()))
 }
 
 #[allow(clippy::cast_precision_loss)] // shares of calls
 fn failed(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     let since_alarm = input.history.time_since_nospace().filter(|time| *time < MIXIN_WINDOW);
     for m in input.view.responding() {
-        let Some((window, methods)) = methods(input, m) else { continue };
+        let Some(window) = input.window(m, MIXIN_WINDOW) else { continue };
         // A shorter window also has scrapes from before.
         let min_window =
             m.id.and_then(|id| input.history.scrapes(id)).map_or(MIXIN_WINDOW, |s| s.interval() * 3);
-        for method in methods.into_iter().filter(|method| !REPEATED_METHODS.contains(&&*method.0)) {
+        for method in methods(window).filter(|method| !REPEATED_METHODS.contains(&&*method.0)) {
             // The finding about the alarm explains the failures of that time.
             let after_alarm = since_alarm.map(|time| input.window(m, time).filter(|_| time > min_window));
             let is_of_lock = LOCK_METHODS.contains(&&*method.0);
             let Some(window) = after_alarm.filter(|_| is_of_lock).unwrap_or(Some(window)) else { continue };
-            // A method without an earlier entry had 0 calls before.
-            let count = |window: ScrapeWindow<'_>, number: fn(&MethodStats) -> u64| {
-                window.increase(|s| Some(s.calls(method).map_or(0, number)))
-            };
-            let handled = count(window, |c| c.handled).unwrap_or(0);
-            let failed = count(window, |c| c.failed).unwrap_or(0);
+            let span = since_alarm.filter(|_| is_of_lock).unwrap_or(MIXIN_WINDOW);
+            let own = own_failures(input, m, method, span).unwrap_or(0);
+            let handled = count(window, method, |c| c.handled).unwrap_or(0);
+            let failed = count(window, method, |c| c.failed).unwrap_or(0).saturating_sub(own);
             let share = failed as f64 / handled.max(1) as f64;
             if share <= 0.01 || failed < MIN_REPORTED {
                 continue;
@@ -93,9 +109,10 @@ fn failed(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
             let stream = window.newest().and_then(|s| s.calls(method)).is_some_and(|c| c.stream);
             // The window contains old failures for minutes.
             let is_alarm_over = since_alarm.is_some_and(|time| !time.is_zero());
-            let new_failures = after_alarm.flatten().and_then(|w| count(w, |c| c.failed)).unwrap_or(0);
+            let new_failures =
+                after_alarm.flatten().and_then(|w| count(w, method, |c| c.failed)).unwrap_or(0);
             let over = is_alarm_over && new_failures == 0
-                || input.window(m, RECENT).and_then(|w| count(w, |c| c.failed)) == Some(0);
+                || input.window(m, RECENT).and_then(|w| count(w, method, |c| c.failed)) == Some(0);
             let severity = match share {
                 _ if over => Severity::Note,
                 // On older releases, a watcher that disconnects counts as a failed stream.
@@ -125,8 +142,8 @@ fn failed(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
 
 fn slow(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     for m in input.view.responding() {
-        let Some((window, methods)) = methods(input, m) else { continue };
-        for method in methods.into_iter().filter(|m| !m.0.ends_with("/Defragment")) {
+        let Some(window) = input.undisturbed_window(m, MIXIN_WINDOW) else { continue };
+        for method in methods(window).filter(|m| !m.0.ends_with("/Defragment")) {
             let Some(spread) = window.spread(|s| s.calls(method)?.handling.as_ref()) else { continue };
             let Some(severity) = SLOW.severity(&spread).filter(|_| spread.count >= MIN_CALLS) else {
                 continue;

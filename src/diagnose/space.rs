@@ -93,9 +93,10 @@ pub(super) const RULES: &[Rule] = &[
     },
     Rule {
         id: RuleId::Fragmented,
-        when: "less than half of the file is in use, and the size in use is above 100 MiB: warning; more than 200 MiB and a \
-            quarter of the file are free, or only a learner is fragmented: note",
-        source: "etcd's alert etcdDatabaseHighFragmentationRatio (OpenShift: 45% free and 100 MB)",
+        when: "less than half of the file is in use, and the file is above 200 MiB or half of the quota: warning; more than \
+            200 MiB and a quarter of the file are free, or only a learner is fragmented: note; not beside a finding about the \
+            quota that has the same cause",
+        source: "etcd's alert etcdDatabaseHighFragmentationRatio, which ignores a file with less than 100 MiB in use",
         from: "Status.dbSizeInUse, Status.dbSize: their largest difference within 15 min",
         meaning: "A compaction frees pages inside the file. Only a defragmentation makes the file smaller. etcd uses \
             free pages first, so a half empty file does not grow. It costs disk space, memory and time for copies. \
@@ -106,7 +107,8 @@ pub(super) const RULES: &[Rule] = &[
     },
     Rule {
         id: RuleId::SizesDiffer,
-        when: "the db of one member is more than twice as large as another and above 100 MiB: note",
+        when: "the db of one member is more than twice as large as another and above 100 MiB: note; not if \
+            another finding has its free pages, and not during an operation",
         source: "runbooks",
         from: "Status.dbSize",
         meaning: "All members have the same data. A db that is twice as large was not defragmented.",
@@ -147,6 +149,8 @@ fn corrupt(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
                 "disarm the alarm: the hash check found the same data on all members",
                 Action::Disarm,
             )
+        } else if input.hashes.is_some_and(|check| !check.different_members().is_empty()) {
+            "replace the member that the hash check found".into()
         } else {
             NextStep::with_action("find the member with different data, and replace it", Action::HashCheck)
         };
@@ -184,9 +188,14 @@ fn no_space(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     let line = format!("{} raised by {raisers}: puts fail on every member", AlarmKind::NoSpace);
     let f = found.add(Severity::Critical, None, line, next);
 
-    for (m, size) in sizes(input) {
-        f.evidence.extend(m.quota().bytes().map(|quota| format!("{}: db {size} / quota {quota}", m.label())));
-    }
+    f.evidence.extend(sizes(input).map(|(m, size)| describe_sizes(m, size)));
+}
+
+/// Returns a text such as `m1: db 1.45 GiB, 45 MiB in use, quota 2.00 GiB`.
+fn describe_sizes(m: &MemberView, size: Bytes) -> String {
+    let in_use = m.status.as_ref().and_then(|s| s.db_size_in_use).map(|in_use| format!("{in_use} in use"));
+    let quota = m.quota().bytes().map(|quota| format!("quota {quota}"));
+    [Some(format!("{}: db {size}", m.label())), in_use, quota].into_iter().flatten().join(", ")
 }
 
 /// The share of its quota that a member's db uses.
@@ -250,9 +259,8 @@ fn quota(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
         f.chart = Chart::Sizes(PercentOfQuota(QUOTA_CRITICAL));
     }
     for u in &over {
-        f.evidence.push(format!("{}: db {} / quota {} = {:.3}", u.member.label(), u.size, u.quota, u.share));
+        f.evidence.push(describe_sizes(u.member, u.size));
     }
-    f.evidence.push("warning above 0.80, critical above 0.95".into());
 }
 
 /// A quota of `None` means that the member has no limit.
@@ -336,21 +344,39 @@ fn defragment(text: &str) -> NextStep {
 
 const DEFRAGMENT_LATER: &str = "defragment when all members are healthy again";
 
+/// Returns how bad it is that `free` of a file of `size` are free pages. Less in use is never less severe.
+fn fragmentation_severity(m: &MemberView, size: Bytes, free: Bytes) -> Option<Severity> {
+    let in_use = size.saturating_sub(free).share_of(size);
+    // The smallest file for which the alert of the etcd mixin can fire has 200 MiB.
+    let is_large = size.0 > 200 * MIB || m.quota().bytes().is_some_and(|quota| size.share_of(quota) > 0.5);
+    if is_large && in_use < to_share(IN_USE_WARNING) {
+        return Some(if m.learner { Severity::Note } else { Severity::Warning });
+    }
+    // A large file always has some free pages.
+    (free.0 > 200 * MIB && in_use < to_share(IN_USE_NOTE)).then_some(Severity::Note)
+}
+
+/// Returns whether the finding about the quota or about NOSPACE already leads to a defragmentation.
+fn is_quota_reached_by_free_pages(input: &DiagnosisInput<'_>) -> bool {
+    quota_use(input).first().is_some_and(|fullest| {
+        fullest.share > to_share(QUOTA_WARNING)
+            && advise_on_space(input, fullest).action() == Some(&Action::Defragment)
+    })
+}
+
 /// One finding for all members, because one rolling defragmentation fixes it.
 fn fragmentation(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
+    if is_quota_reached_by_free_pages(input) {
+        return;
+    }
     let view = input.view;
-    // The rule of the etcd mixin. A file with little data in use wastes disk and memory too, so it gives a note.
     let mut is_warning = false;
     let mut over: Vec<(f64, &MemberView, Bytes)> = Vec::new();
     for (m, size) in sizes(input) {
         let Some(free) = max_reclaimable(input, m, size) else { continue };
-        let in_use = size.saturating_sub(free);
-        let is_fragmented = in_use.0 > 100 * MIB && in_use.share_of(size) < to_share(IN_USE_WARNING);
-        // A large file always has some free pages.
-        if is_fragmented || free.0 > 200 * MIB && in_use.share_of(size) < to_share(IN_USE_NOTE) {
-            over.push((in_use.share_of(size), m, free));
-        }
-        is_warning |= is_fragmented && !m.learner;
+        let Some(severity) = fragmentation_severity(m, size, free) else { continue };
+        over.push((size.saturating_sub(free).share_of(size), m, free));
+        is_warning |= severity == Severity::Warning;
     }
     // etcd does not defragment learners.
     if over.iter().any(|(_, m, _)| !m.learner) {
@@ -359,12 +385,8 @@ fn fragmentation(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     over.sort_by(|a, b| a.0.total_cmp(&b.0));
     let Some((in_use, m, free)) = over.first() else { return };
     let others = others(&over, |(_, m, _)| m.label());
-    let mut line =
+    let line =
         format!("{}: {} of the db size is reclaimable ({free}){others}", m.label(), percent(1.0 - in_use));
-    // etcd maps the whole file into its memory.
-    if let Some(memory) = m.metrics.as_ref().and_then(|s| s.resident_memory).filter(|_| !is_warning) {
-        line.push_str(&format!("; its etcd uses {memory} of memory"));
-    }
     let all_healthy = view.healthy_voter_count() == view.voter_count();
     let next = match over.len() {
         _ if m.learner => "promote it first: etcd does not defragment learners".into(),
@@ -380,12 +402,10 @@ fn fragmentation(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     if !is_warning {
         f.chart = Chart::Sizes(PercentOfDbSize(IN_USE_NOTE));
     }
-    for (share, m, free) in &over {
-        f.evidence.push(format!("{}: in_use / db_size = {share:.3}, {free} free", m.label()));
-    }
-    f.evidence.push(
-        "note above 200 MiB and a quarter free; warning below 0.5 with more than 100 MiB in use".into(),
-    );
+    f.evidence.extend(over.iter().filter_map(|(_, m, _)| Some(describe_sizes(m, m.db_size()?))));
+    // etcd maps the whole file into its memory.
+    let memory = m.metrics.as_ref().and_then(|s| s.resident_memory);
+    f.evidence.extend(memory.map(|memory| format!("{} uses {memory} of memory", m.label())));
 }
 
 fn sizes_differ(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
@@ -393,6 +413,9 @@ fn sizes_differ(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     if let Some(((small, a), (large, b))) = voters.minmax_by_key(|(_, size)| *size).into_option()
         && b.0 > 100 * MIB
         && b.0 / 2 > a.0
+        && max_reclaimable(input, large, b).and_then(|free| fragmentation_severity(large, b, free)).is_none()
+        && !is_quota_reached_by_free_pages(input)
+        && !input.history.is_in_maintenance()
     {
         let line = format!("the db of {} has {b}, the db of {} only {a}", large.label(), small.label());
         let can_defragment = input.view.healthy_voter_count() == input.view.voter_count();

@@ -4,7 +4,9 @@ mod advice;
 mod history;
 mod incidents;
 mod mixin;
+mod operations;
 pub(super) mod rule_table;
+mod sizes;
 mod steady;
 
 use std::time::Duration;
@@ -127,7 +129,7 @@ fn members_near_their_quota_share_one_finding() {
     let found = diagnosed(&view);
     assert_eq!(found.len(), 1, "{found:#?}");
     assert_eq!(found[0].line, "m3: db 1.86 GiB is 93% of its quota 2.00 GiB; m2, m1 too");
-    assert_eq!(found[0].evidence.len(), 4, "{found:#?}");
+    assert_eq!(found[0].evidence.len(), 3, "{found:#?}");
 }
 
 #[test]
@@ -180,7 +182,7 @@ fn each_rule_finds_its_problem() {
         ("quotas_differ", Severity::Warning, changed(|v| quota(v, 1, 1 << 30))),
         ("quota_large", Severity::Note, changed(|v| (0..3).for_each(|i| quota(v, i, 9 << 30)))),
         ("fragmented", Severity::Warning, changed(|v| size(v, 0, 500 * MIB, 200 * MIB))),
-        ("sizes_differ", Severity::Note, changed(|v| size(v, 0, 900 * MIB, 600 * MIB))),
+        ("sizes_differ", Severity::Note, changed(|v| size(v, 0, 900 * MIB, 800 * MIB))),
         ("lag", Severity::Warning, changed(|v| v.members[1].lag = Some(1_001))),
         ("lag", Severity::Critical, changed(|v| v.members[1].lag = Some(10_001))),
         // The leader does not respond, but the member's own apply queue shows it.
@@ -311,7 +313,7 @@ fn value_below_its_threshold_gives_no_finding() {
     const MIB: u64 = 1 << 20;
     for view in [
         expires_in(31),
-        // Half is free, but little is in use: a defragmentation is not worth it (mixin).
+        // Half is free, but the file is small and far from its quota.
         changed(|v| (0..3).for_each(|i| size(v, i, 190 * MIB, 90 * MIB))),
         changed(|v| size(v, 0, 500 * MIB, 310 * MIB)),
         changed(|v| v.members[1].lag = Some(1_000)),

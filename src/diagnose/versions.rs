@@ -4,6 +4,7 @@ use itertools::Itertools;
 
 use super::FlapPolicy::Immediate;
 use super::{Chart, DiagnosisInput, FindingCollector, Rule, RuleId};
+use crate::model::hashes::HashCheck;
 use crate::model::known_defects::{
     DefectCondition, Release, UPGRADE_TO_3_6, UPGRADE_TO_3_7, defects_of, is_supported,
 };
@@ -134,11 +135,14 @@ fn version_known_bad(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
         let (major, minor) = (release.0, release.1);
         let f = if let Some(worst) = defects.iter().find(|d| d.condition == DefectCondition::AlwaysDataLoss) {
             let line = format!("etcd {version}: {}", worst.what);
-            let next = format!(
-                "compare the data, then update to the newest {major}.{minor} patch release, not to a later minor \
-                    version"
-            );
-            found.add(Severity::Warning, None, line, NextStep::with_action(next, Action::HashCheck))
+            let update =
+                format!("update to the newest {major}.{minor} patch release, not to a later minor version");
+            let next = if input.hashes.is_some_and(HashCheck::all_same) {
+                update.into()
+            } else {
+                NextStep::with_action(format!("compare the data, then {update}"), Action::HashCheck)
+            };
+            found.add(Severity::Warning, None, line, next)
         } else {
             let defects = if count == 1 { "a known defect".into() } else { format!("{count} known defects") };
             let line = format!("etcd {version} has {defects}, fixed in {newest}");

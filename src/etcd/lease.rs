@@ -119,11 +119,11 @@ impl Connection {
     }
 
     pub async fn lock_holder(&self) -> Result<Option<String>, EtcdError> {
-        Ok(self.lock_value().await?.as_deref().map(holder_of))
+        Ok(self.lock_value(LOCK_TIMEOUT).await?.as_deref().map(holder_of))
     }
 
-    pub(crate) async fn lock_value(&self) -> Result<Option<String>, EtcdError> {
-        let reply = self.call(LOCK_TIMEOUT, self.kv().get(KEY, None)).await?;
+    pub(crate) async fn lock_value(&self, limit: Duration) -> Result<Option<String>, EtcdError> {
+        let reply = self.call(limit, self.kv().get(KEY, None)).await?;
         Ok(reply.kvs().first().map(|kv| String::from_utf8_lossy(kv.value()).into_owned()))
     }
 

@@ -133,7 +133,7 @@ fn membership(before: &ClusterView, after: &ClusterView, push: &mut Push<'_>) {
     for m in before.members.iter().filter(|m| m.listed && after.member_count() > 0) {
         let Some(id) = m.id.filter(|id| !after.member(*id).is_some_and(|now| now.listed)) else { continue };
         let line = format!("member {} ({id}) was removed", m.label());
-        push(Severity::Warning, EventKind::Membership, m.id, line);
+        push(Severity::Note, EventKind::Membership, m.id, line);
     }
 }
 

@@ -180,7 +180,7 @@ impl ContextRow {
         self.summary.as_ref().ok()?.selector.as_deref()
     }
 
-    /// Returns a text such as `QUORUM LOST 1/3`.
+    /// Returns a text such as `QUORUM LOST`.
     pub fn headline(&self) -> &str {
         self.summary.as_ref().map_or(self.status().as_str(), |summary| &summary.verdict.headline)
     }

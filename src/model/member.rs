@@ -91,7 +91,7 @@ impl MemberState {
     pub const fn label(self) -> &'static str {
         match self {
             Self::NoLeader => "no leader",
-            Self::OutOfReach => "out of reach",
+            Self::OutOfReach => "not visible",
             other => other.as_str(),
         }
     }

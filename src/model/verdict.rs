@@ -56,6 +56,11 @@ impl VerdictKind {
         }
     }
 
+    /// Returns whether a member or the cluster fails now.
+    pub(crate) const fn is_incident(self) -> bool {
+        !matches!(self, Self::Connecting | Self::Healthy | Self::Warning)
+    }
+
     /// Returns whether writes work, as far as this verdict shows.
     pub const fn is_writable(self) -> bool {
         matches!(self, Self::Healthy | Self::Warning | Self::Degraded)
@@ -89,9 +94,8 @@ pub fn assess_cluster(view: &ClusterView, warning: Option<&str>) -> Verdict {
                 unknown_state_line(view).into_iter().chain(problems(view)).join("; "),
             );
         }
-        Some(outage @ Outage::QuorumLost { responding, voters, .. }) => {
-            let headline = format!("{} {responding}/{voters}", VerdictKind::QuorumLost.as_str());
-            return Verdict { kind: VerdictKind::QuorumLost, headline, reason: outage_reason(view, outage) };
+        Some(outage @ Outage::QuorumLost { .. }) => {
+            return plain(VerdictKind::QuorumLost, outage_reason(view, outage));
         }
         Some(outage @ Outage::NoLeader { .. }) => {
             return plain(VerdictKind::NoLeader, outage_reason(view, outage));

@@ -13,7 +13,7 @@ use super::lock::{reachable_voters, removal_advice};
 use super::operation_history::OperationHistory;
 use super::plan::PlanId;
 use crate::config::env;
-use crate::etcd::EtcdError;
+use crate::etcd::{Connection, EtcdError};
 use crate::host::host_name;
 use crate::model::AlarmKind;
 use crate::model::next_step::ConnectionFlags;
@@ -24,6 +24,8 @@ use crate::poll::PollHandle;
 const READ_TIMEOUT: Duration = Duration::from_secs(2);
 /// The next voter is asked after this time, because a member does not respond while it is defragmented.
 const NEXT_VOTER_DELAY: Duration = Duration::from_millis(200);
+/// A read waits for the end of a defragmentation.
+const MAX_READ_TIME: Duration = Duration::from_secs(120);
 /// Any client can write the key, so the rest of a longer value is ignored.
 const MAX_VALUE_CHARS: usize = 500;
 
@@ -123,7 +125,7 @@ pub async fn read_lock(poll: &PollHandle) -> Result<LockStatus, EtcdError> {
             if i > 0 {
                 sleep(NEXT_VOTER_DELAY * i).await;
             }
-            let Some(value) = connection.lock_value().await? else { return Ok(LockStatus::Free) };
+            let Some(value) = read_to_the_end(connection.clone()).await? else { return Ok(LockStatus::Free) };
             // Under CORRUPT etcd does not remove expired leases, so the key of an ended process stays.
             if is_corrupt && connection.is_lock_expired().await? {
                 return Ok(LockStatus::Free);
@@ -137,6 +139,13 @@ pub async fn read_lock(poll: &PollHandle) -> Result<LockStatus, EtcdError> {
     }
     let first = timeout(READ_TIMEOUT, select_ok(reads)).await;
     first.unwrap_or(Err(EtcdError::Timeout { after: READ_TIMEOUT })).map(|(status, _)| status)
+}
+
+/// Reads the value of the lock in a task that goes on when the caller stops waiting. etcd counts a cancelled read as a failed call,
+/// which raises its alert about failed requests.
+async fn read_to_the_end(connection: Connection) -> Result<Option<String>, EtcdError> {
+    let read = tokio::spawn(async move { connection.lock_value(MAX_READ_TIME).await });
+    read.await.unwrap_or_else(|error| Err(EtcdError::ConnectionLost { reason: error.to_string() }))
 }
 
 #[cfg(test)]

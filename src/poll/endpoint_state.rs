@@ -53,6 +53,8 @@ pub(super) struct EndpointState {
     pub(super) is_other: bool,
     /// This cluster responded here while the cluster on screen responded too. It never takes the place of that one.
     pub(super) neighbour: Option<ClusterId>,
+    /// The cluster whose member list has had a member at this endpoint.
+    pub(super) listed_in: Option<ClusterId>,
     /// This is true if it has reported in this tick.
     pub(super) reported: bool,
 }
@@ -82,6 +84,7 @@ impl EndpointState {
             is_proxy: false,
             is_other: false,
             neighbour: None,
+            listed_in: None,
             reported: false,
         }
     }

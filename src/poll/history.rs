@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
 
+use super::maintenance::MaintenancePeriods;
 use super::past::PastHistory;
 use super::phases::{MemberPhase, PhaseHistory};
 pub use super::sample::Sample;
@@ -107,6 +108,7 @@ pub struct ClusterHistory {
     rings: BTreeMap<MemberId, MemberHistory>,
     scrapes: BTreeMap<MemberId, ScrapeHistory>,
     phases: PhaseHistory,
+    maintenance: MaintenancePeriods,
     started_at: Option<Timestamp>,
     latest: Option<Timestamp>,
     leader: Option<MemberId>,
@@ -136,6 +138,7 @@ impl ClusterHistory {
         }
         self.scrapes.values_mut().for_each(|s| s.set_clock(by));
         self.phases.set_clock(by);
+        self.maintenance.set_clock(by);
     }
 
     /// Returns the samples before a time, which is on a clock that was set ahead by `clock_ahead` since.
@@ -153,6 +156,7 @@ impl ClusterHistory {
             ring.coarse.retain(|s| s.at < at);
         }
         before.phases.forget_from(at);
+        before.maintenance.forget_from(at);
         before.leader_changes.retain(|t| *t < at);
         before.started_at = before.started_at.filter(|t| *t < at);
         before.nospace_at = before.nospace_at.filter(|t| *t < at);
@@ -287,6 +291,26 @@ impl ClusterHistory {
         self.scrapes.get(&id)?.window(self.latest?, span)
     }
 
+    /// Records that an operation of etcdtop, in this process or another, has slowed the cluster down in this time.
+    pub(crate) fn add_maintenance(&mut self, from: Timestamp, to: Timestamp) {
+        self.maintenance.add(from, to);
+    }
+
+    /// Returns whether an operation slowed the cluster down at this time, or had ended seconds before.
+    pub(crate) fn has_maintenance_at(&self, at: Timestamp) -> bool {
+        self.maintenance.overlaps(at, at)
+    }
+
+    /// Returns [`Self::has_maintenance_at`] for the newest view.
+    pub(crate) fn is_in_maintenance(&self) -> bool {
+        self.latest.is_some_and(|now| self.has_maintenance_at(now))
+    }
+
+    /// Returns [`Self::window`] without what was measured during operations.
+    pub(crate) fn undisturbed_window(&self, id: MemberId, span: Duration) -> Option<ScrapeWindow<'_>> {
+        Some(self.window(id, span)?.without(&self.maintenance))
+    }
+
     /// Returns the latency of the WAL fsync within `span`.
     pub fn fsync(&self, id: MemberId, span: Duration) -> Option<LatencySummary> {
         self.window(id, span)?.spread(|s| s.wal_fsync.as_ref())
@@ -364,9 +388,9 @@ impl ClusterHistory {
             .and_then(|r| r.rate(window, |s| s.revision.map(|r| i128::from(r.0))))
     }
 
-    /// Returns the number of leader changes within [`LEADERS_SPAN`].
+    /// Returns the number of leader changes within [`LEADERS_SPAN`], without those during operations.
     pub(crate) fn leader_changes(&self) -> usize {
-        self.leader_changes.len()
+        self.leader_changes.iter().filter(|at| !self.has_maintenance_at(**at)).count()
     }
 }
 

@@ -127,7 +127,20 @@ impl Merger {
         }
         self.separate_clusters();
         self.compare_lists(at);
+        self.mark_listed();
         true
+    }
+
+    /// Notes which endpoints lead to a member, so that the endpoint of a removed member differs from a wrong one.
+    fn mark_listed(&mut self) {
+        let Some((_, list)) = self.newest_list() else { return };
+        let members = list.members.iter().map(|m| (m.id, self.endpoints_of(m))).collect_vec();
+        let cluster = self.cluster_id();
+        for source in self.sources.values_mut() {
+            if members.iter().any(|(id, urls)| source.leads_to(*id, urls)) {
+                source.listed_in = cluster;
+            }
+        }
     }
 
     /// Returns the started members of the newest list.
@@ -256,6 +269,9 @@ impl Merger {
             rest.retain(|s| !s.leads_to(listed.id, &urls));
             members.push(self.listed_row(listed, &urls, &own, now));
         }
+        // A member that was removed and has stopped needs no attention.
+        let cluster = self.newest_list().and(self.cluster_id());
+        rest.retain(|s| s.row.state.is_responding() || cluster.is_none() || s.listed_in != cluster);
         rest.sort_by_key(|s| s.member());
         let same_member =
             |a: &&EndpointState, b: &&EndpointState| a.member().is_some() && a.member() == b.member();

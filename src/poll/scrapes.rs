@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
 
+use super::maintenance::MaintenancePeriods;
 use crate::model::metrics::{Histogram, LatencySummary, MetricsSample};
 use crate::model::units::time_between;
 use crate::model::{MemberId, Revision};
@@ -147,7 +148,7 @@ impl ScrapeHistory {
         let scrapes = &self.kept[first..];
         let is_current =
             scrapes.last().is_some_and(|s| now.duration_since(s.at).unsigned_abs() < self.max_age());
-        (is_current && scrapes.len() > 1).then_some(ScrapeWindow { scrapes })
+        (is_current && scrapes.len() > 1).then_some(ScrapeWindow { scrapes, skipped: None })
     }
 
     /// Returns the time between the last two scrapes. The result is zero with only one.
@@ -201,9 +202,25 @@ pub(super) fn latency_point(
 #[derive(Clone, Copy, Debug)]
 pub struct ScrapeWindow<'a> {
     scrapes: &'a [Scrape],
+    skipped: Option<&'a MaintenancePeriods>,
 }
 
 impl<'a> ScrapeWindow<'a> {
+    /// Ignores what was counted between two scrapes if one of the periods lies there.
+    pub(super) const fn without(self, periods: &'a MaintenancePeriods) -> Self {
+        Self { skipped: Some(periods), ..self }
+    }
+
+    fn is_skipped(&self, from: Timestamp, to: Timestamp) -> bool {
+        self.skipped.is_some_and(|periods| periods.overlaps(from, to))
+    }
+
+    /// Returns the part of [`Self::span`] that is ignored.
+    pub(crate) fn skipped_time(&self) -> Duration {
+        let pairs = self.scrapes.iter().zip(&self.scrapes[1..]);
+        pairs.filter(|(a, b)| self.is_skipped(a.at, b.at)).map(|(a, b)| time_between(a.at, b.at)).sum()
+    }
+
     pub fn span(&self) -> Duration {
         self.scrapes
             .first()
@@ -217,13 +234,13 @@ impl<'a> ScrapeWindow<'a> {
 
     /// After a restart of the process, the counter starts at 0 again.
     pub(crate) fn increase(&self, counter: impl Fn(&MetricsSample) -> Option<u64>) -> Option<u64> {
-        let mut values = self.scrapes.iter().filter_map(|s| counter(&s.sample));
-        let mut last = values.next()?;
+        let mut values = self.scrapes.iter().filter_map(|s| Some((s.at, counter(&s.sample)?)));
+        let (mut last_at, mut last) = values.next()?;
         let mut grown = None;
-        for now in values {
-            let more = now.checked_sub(last).unwrap_or(now);
+        for (at, now) in values {
+            let more = if self.is_skipped(last_at, at) { 0 } else { now.checked_sub(last).unwrap_or(now) };
             grown = Some(grown.unwrap_or(0_u64).saturating_add(more));
-            last = now;
+            (last_at, last) = (at, now);
         }
         grown
     }
@@ -237,17 +254,20 @@ impl<'a> ScrapeWindow<'a> {
 
     /// Returns `None` if nothing was observed.
     pub fn spread(&self, histogram: impl Fn(&MetricsSample) -> Option<&Histogram>) -> Option<LatencySummary> {
-        let mut values = self.scrapes.iter().filter_map(|s| histogram(&s.sample));
-        let mut first = values.next()?;
+        let mut values = self.scrapes.iter().filter_map(|s| Some((s.at, histogram(&s.sample)?)));
+        let (mut last_at, mut first) = values.next()?;
         let (mut last, mut sum) = (first, Histogram::default());
-        // Between two restarts of the process, the first and the last scrape are enough.
-        for now in values {
-            if now.count() < last.count() {
+        // Between two restarts of the process or two skipped periods, the first and the last scrape are enough.
+        for (at, now) in values {
+            let is_skipped = self.is_skipped(last_at, at);
+            if is_skipped || now.count() < last.count() {
                 sum.add(&last.since(first));
-                sum.add(now);
+                if !is_skipped {
+                    sum.add(now);
+                }
                 first = now;
             }
-            last = now;
+            (last_at, last) = (at, now);
         }
         sum.add(&last.since(first));
         sum.spread(self.span())

@@ -135,7 +135,7 @@ fn member_without_metrics_is_down_unless_its_peers_hear_from_it() {
     let down = ["6 HEALTHY", "46 DEGRADED", "46 m3 unreachable (was ok): Prometheus cannot scrape it"];
     assert_eq!(heard_until(45), down);
     let running =
-        ["60 HEALTHY", "60 m3 out of reach (was unreachable): it runs, but Prometheus has no metrics of it"];
+        ["60 HEALTHY", "60 m3 not visible (was unreachable): it runs, but Prometheus has no metrics of it"];
     assert_eq!(heard_until(100), [&down[..], &running].concat());
 }
 

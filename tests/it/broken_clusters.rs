@@ -5,7 +5,7 @@ use std::sync::Arc;
 use etcdtop::etcd::ConnectionOptions;
 use etcdtop::lab::LabClusterOptions;
 use etcdtop::model::verdict::assess_cluster;
-use etcdtop::model::{AlarmKind, Bytes, Endpoint, MemberState, Role, VerdictKind};
+use etcdtop::model::{AlarmKind, Bytes, Endpoint, MemberState, Outage, Role, VerdictKind};
 
 use crate::cli::{json, run, run_blocking};
 use crate::support::cluster::{TestCluster, test_each_version};
@@ -43,7 +43,8 @@ async fn quorum_is_lost_with_two_dead_members_and_returns() {
     cluster.kill(2);
     let view = watch.wait_for_verdict(VerdictKind::QuorumLost).await;
     let verdict = assess_cluster(&view, None);
-    assert_eq!(verdict.headline, "QUORUM LOST 1/3");
+    assert_eq!(verdict.headline, "QUORUM LOST");
+    assert!(verdict.reason.starts_with("1 of 3 voters responds"), "{verdict:?}");
     assert!(
         verdict.reason.contains("m2 refused") && verdict.reason.contains("m3 refused"),
         "{}",
@@ -295,7 +296,7 @@ async fn responding_learner_does_not_hide_a_lost_quorum() {
     cluster.kill(index(&leader));
     cluster.kill(other);
     let view = watch.wait_for_verdict(VerdictKind::QuorumLost).await;
-    assert_eq!(assess_cluster(&view, None).headline, "QUORUM LOST 1/3");
+    assert_eq!(view.outage(), Some(Outage::QuorumLost { responding: 1, voters: 3, quorum: 2 }));
     assert_eq!((view.leader, view.tolerated_failures()), (None, Some(0)));
     // `health` reports the same, although the learner is healthy.
     let endpoints = format!("{},{}", cluster.endpoints_text(), learner.url);
@@ -306,7 +307,7 @@ async fn responding_learner_does_not_hide_a_lost_quorum() {
     cluster.kill(last);
     watch
         .wait_until("the verdict without a responding voter", |v| {
-            assess_cluster(v, None).headline == "QUORUM LOST 0/3"
+            v.outage() == Some(Outage::QuorumLost { responding: 0, voters: 3, quorum: 2 })
         })
         .await;
     let diagnosis = run_blocking(&["diagnose", "--for", "0s", "--endpoints", &endpoints]).await;

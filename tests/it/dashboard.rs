@@ -43,11 +43,11 @@ fn lab_shows_a_cluster_and_removes_it_on_quit() {
     p.keys("m\x1b[<0;5;39M\x1b[<0;5;39m");
     p.wait("ALARMS   none");
     send(members[2], Signal::KILL);
-    p.wait("QUORUM LOST 1/3");
+    p.wait("quorum lost: 1 of 3 voters responds");
     send(members[1], Signal::CONT);
     p.wait_until("two healthy members", |s| s.contains("DEGRADED") && s.contains("2 of 3 members"));
     p.keys("7");
-    let timeline = p.wait_until("the timeline", |s| s.contains("TIMELINE") && s.contains("QUORUM LOST 1/3"));
+    let timeline = p.wait_until("the timeline", |s| s.contains("TIMELINE") && s.contains("QUORUM LOST"));
     let was_hung = timeline.contains("hung (was ok)") || timeline.contains("hung (was slow)");
     assert!(was_hung && timeline.contains("refused"), "{timeline}");
     let pid = p.pid();

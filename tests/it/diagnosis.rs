@@ -251,7 +251,11 @@ async fn fragmented_and_skipped_members_are_found() {
         .output()
         .unwrap();
     assert!(done.status.success(), "{done:?}");
-    diagnosis_watch.wait_for_finding("sizes_differ", |f| f.line.contains("m1")).await;
+    diagnosis_watch
+        .wait_for_finding("fragmented", |f| !f.line.contains("m1") && f.line.contains("too"))
+        .await;
+    let findings = &diagnosis_watch.findings;
+    assert!(findings.iter().all(|f| f.key.rule.as_str() != "sizes_differ"), "{findings:#?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

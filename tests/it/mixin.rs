@@ -127,10 +127,11 @@ fn findings_match_the_alerts_that_fire() {
         ("slow-disk", "Critical requests_slow m3, Warning commit_slow m3, Warning fsync_slow m3"),
         ("slower-disk", "Critical fsync_slow m3, Critical requests_slow m3, Warning commit_slow m3"),
         ("slow-link", "Warning rtt_slow m1, Warning rtt_slow m2"),
+        // The mixin also fires for the fragmentation. The finding about the quota has that cause already.
         (
             "failing",
             "Critical quota_nearly_full, Critical requests_failed m1, Critical requests_failed m2, \
-                Critical requests_failed m3, Warning fragmented",
+                Critical requests_failed m3",
         ),
         ("churn", "Warning leader_changes"),
     ] {

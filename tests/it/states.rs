@@ -91,21 +91,21 @@ const STATES: [ClusterState; 16] = [
         "Two of three members are stopped.",
         &[Follower, OtherFollower],
         &[],
-        "QUORUM LOST 1/3",
+        "QUORUM LOST 1 of 3 voters responds",
         NO_QUORUM,
     ),
     members_down(
         "The processes of two of three members have ended.",
         &[],
         &[Leader, Follower],
-        "QUORUM LOST 1/3",
+        "QUORUM LOST 1 of 3 voters responds",
         NO_QUORUM,
     ),
     members_down(
         "One member is stopped, the process of another has ended.",
         &[Leader],
         &[Follower],
-        "QUORUM LOST 1/3",
+        "QUORUM LOST 1 of 3 voters responds",
         NO_QUORUM,
     ),
     members_down(
@@ -166,7 +166,7 @@ const STATES: [ClusterState; 16] = [
         suspended: &[],
         killed: &[Follower],
         extra_fault: ExtraFault::Added { learner: false },
-        verdict: "QUORUM LOST 2/4",
+        verdict: "QUORUM LOST 2 of 4 voters respond",
         advice: NO_QUORUM,
     },
 ];

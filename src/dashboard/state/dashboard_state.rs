@@ -28,7 +28,7 @@ use crate::diagnose::RuleId;
 use crate::model::event::EventKind;
 use crate::model::ids::cluster_name;
 use crate::model::next_step::{Means, NextStep};
-use crate::model::{ClusterId, ClusterView, Revision, Severity};
+use crate::model::{ClusterId, ClusterView, MemberId, Revision, Severity};
 use crate::ops::delete::DeleteTarget;
 use crate::ops::operation::Operation;
 use crate::poll::history::{COARSE_SPAN, FINE_SPAN};
@@ -110,6 +110,10 @@ pub struct Lists {
     pub is_editing: bool,
     /// Without an entry, the first row is selected.
     pub selected: BTreeMap<ListId, RowKey>,
+    /// The time when the user last selected a member.
+    pub(super) member_selected_at: Option<Timestamp>,
+    /// The members that had a critical finding in the last view.
+    pub(super) failing_members: Vec<MemberId>,
     /// Without an entry, the list has its default order.
     pub sorted_by: BTreeMap<Screen, SortColumn>,
 }

@@ -105,7 +105,7 @@ static OTHER_ACTIONS: &[Action] = &[
     action!(Sort, "sort", ["S"], Display, "sort by the next column", "sort"),
     action!(ReadSizes, "sizes", ["u"], Display, "read the sizes of keys from a snapshot", "sizes"),
     action!(Zoom, "zoom", ["z"], Display, "time axis: from 1 min to 24 h", "zoom"),
-    action!(Explain, "explain", ["e"], Display, "explain the values on this screen", "explain"),
+    action!(Explain, "explain", ["e"], Display, "explain the findings and the values", "explain"),
     action!(Freeze, "freeze", ["p"], Display, "pause the display; polling continues", "pause"),
     action!(
         ShowChart,

@@ -8,7 +8,7 @@ use jiff::Timestamp;
 
 use crate::diagnose::LatestSnapshot;
 use crate::model::units::time_between;
-use crate::model::{Bytes, ClusterId};
+use crate::model::{Bytes, ClusterId, Revision};
 use crate::snapshot::{DirectoryListing, DirectorySpace, FileStamp, SavedSnapshot, last_drill, newest};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -61,6 +61,11 @@ impl SnapshotDirectory {
 
     pub fn newest(&self, cluster: ClusterId) -> Option<&SavedSnapshot> {
         newest(self.saved(), cluster)
+    }
+
+    /// Returns the revision of the newest snapshot, if that was verified.
+    pub(super) fn verified_revision(&self, cluster: ClusterId) -> Option<Revision> {
+        Some(self.newest(cluster).filter(|saved| self.is_verified(saved))?.metadata.as_ref()?.revision)
     }
 
     pub fn backup(&self, cluster: Option<ClusterId>, now: Timestamp) -> LatestSnapshot {

@@ -54,6 +54,24 @@ impl ToastQueue {
         }
     }
 
+    /// Removes the message on screen, because the user has pressed a key. A message that was not drawn yet stays.
+    pub(super) fn dismiss(&mut self) {
+        if self.current.take_if(|toast| toast.has_started || toast.is_reply).is_some() {
+            self.show_next();
+        }
+    }
+
+    /// Removes the answer to a key, because the state that it describes has ended.
+    pub(super) fn remove_reply(&mut self) {
+        if self.current.take_if(|toast| toast.is_reply).is_some() {
+            self.show_next();
+        }
+    }
+
+    fn show_next(&mut self) {
+        self.current = self.waiting.pop_front().map(|next| Toast { has_started: false, ..next });
+    }
+
     /// Starts the time of a new message. The clock of the state advances only with events. With that clock, the message could
     /// expire before it is drawn.
     pub(crate) fn start(&mut self, now: Timestamp) {
@@ -106,6 +124,19 @@ mod tests {
             s.show_message(text, is_error);
         }
         assert_eq!(shown(&mut s), [("failed".into(), 4), ("saved".into(), 2), ("removed".into(), 4)]);
+    }
+
+    #[test]
+    fn next_key_removes_the_message_on_screen() {
+        let mut s = state_with(healthy(3));
+        s.show_message("failed", true);
+        s.toasts.start(s.wall_time);
+        update(&mut s, Message::Key(Key::parse("j").unwrap()));
+        assert_eq!(s.toasts.current, None);
+        for key in ["x", "j"] {
+            update(&mut s, Message::Key(Key::parse(key).unwrap()));
+            assert_eq!(s.toasts.current.is_some(), key == "x");
+        }
     }
 
     #[test]

@@ -8,6 +8,7 @@ mod follow_up;
 mod interrupted;
 mod keys;
 mod list;
+mod maintenance;
 mod mouse;
 mod operation;
 mod overlay;
@@ -43,6 +44,11 @@ pub fn update(state: &mut State, msg: Message) -> Vec<Effect> {
     state.toasts.is_replying = matches!(msg, Message::Key(_) | Message::Paste(_) | Message::Click(..));
     delete::before_message(state, &msg);
     let is_input = matches!(msg, Message::Key(_) | Message::Wheel(_) | Message::Tick(_));
+    let is_from_user = state.toasts.is_replying || matches!(msg, Message::Wheel(_));
+    let selected = is_from_user.then(|| list::selected_member(state));
+    if matches!(msg, Message::Key(_) | Message::Click(..)) && !state.is_paste {
+        state.toasts.dismiss();
+    }
     match msg {
         Message::Key(key) => on_key(state, key),
         Message::Paste(text) => overlay::on_paste(state, &text),
@@ -58,6 +64,13 @@ pub fn update(state: &mut State, msg: Message) -> Vec<Effect> {
             }
             replay::extend_to_now(state);
         }
+    }
+    match selected {
+        Some(before) if before != list::selected_member(state) => {
+            state.lists.member_selected_at = Some(state.wall_time);
+        }
+        Some(_) => {}
+        None => list::select_failing_member(state),
     }
     if !is_input || state.keys.table.parent != Some(state.keys.location()) {
         state.update_key_table();

@@ -33,7 +33,7 @@ async fn read_leases(reader: KeyReader, results: watch::Sender<LeaseResult>) {
         let Some(leader) = view.leader_view().filter(|m| m.state.is_responding()) else {
             let reason = match view.leader_view() {
                 Some(m) if m.state == MemberState::OutOfReach => {
-                    format!("the leader {} is out of reach. Add its endpoint", m.label())
+                    format!("this host cannot reach the leader {}. Add its endpoint", m.label())
                 }
                 _ if view.members.iter().any(|m| m.state == MemberState::Auth) => {
                     "the authentication failed. Check --user".into()

@@ -21,6 +21,7 @@ use crate::testing::{healthy, with_state};
 mod coach;
 mod diagrams;
 mod fleet;
+mod incident;
 mod internals;
 mod keys;
 mod latency;
@@ -330,7 +331,7 @@ fn member_states_are_readable_at_80x24() {
 #[test]
 fn control_characters_of_a_cluster_are_escaped() {
     let mut s = state(&[hostile()]);
-    for keys in ["1", "2", "3", "4", "7", "9"] {
+    for keys in ["g", "2", "3", "4", "7", "9"] {
         press(&mut s, keys);
         for (width, height) in [(80, 24), (200, 50)] {
             let shown = text(&mut s, width, height);

@@ -141,10 +141,10 @@ fn fragmented_learner_is_promoted_first() {
 
 #[test]
 fn no_defragmentation_is_recommended_while_a_member_is_hung() {
-    let mut view = changed(|v| sizes(v, 0, 1_200, 300, 2_048));
-    for (state, action) in [(MemberState::Ok, Some(&Action::Defragment)), (MemberState::Hung, None)] {
-        view.members[1].state = state;
-        for rule in ["fragmented", "sizes_differ"] {
+    for (rule, in_use) in [("fragmented", 300), ("sizes_differ", 1_100)] {
+        let mut view = changed(|v| sizes(v, 0, 1_200, in_use, 2_048));
+        for (state, action) in [(MemberState::Ok, Some(&Action::Defragment)), (MemberState::Hung, None)] {
+            view.members[1].state = state;
             assert_eq!(found(&view, rule).next.action(), action, "{rule}, {state:?}");
         }
     }
@@ -152,14 +152,15 @@ fn no_defragmentation_is_recommended_while_a_member_is_hung() {
 
 /// The usual case after many keys were deleted and compacted.
 #[test]
-fn large_file_with_little_data_gives_a_note_with_its_memory() {
+fn large_file_with_little_data_gives_a_warning_with_its_memory() {
     let view = changed(|v| {
         sizes(v, 0, 1_485, 45, 2_048);
         v.members[0].metrics_mut().resident_memory = Some(Bytes(1_690 << 20));
     });
     let f = found(&view, "fragmented");
-    assert_eq!((f.severity, f.next.action()), (Severity::Note, Some(&Action::Defragment)), "{f:?}");
-    assert_eq!(f.line, "m1: 97% of the db size is reclaimable (1.41 GiB); its etcd uses 1.65 GiB of memory");
+    assert_eq!((f.severity, f.next.action()), (Severity::Warning, Some(&Action::Defragment)), "{f:?}");
+    assert_eq!(f.line, "m1: 97% of the db size is reclaimable (1.41 GiB)");
+    assert_eq!(f.evidence, ["m1: db 1.45 GiB, 45 MiB in use, quota 2.00 GiB", "m1 uses 1.65 GiB of memory"]);
 }
 
 #[test]

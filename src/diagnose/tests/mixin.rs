@@ -37,7 +37,8 @@ fn findings_start_at_the_thresholds_of_the_mixin() {
     let elections: SetValue = |m, count, s| m.metrics_mut().leader_changes = Some(1 + (s / 100).min(count));
     let db_size: SetValue = |m, mib, _| set_sizes(m, mib, mib);
     let free: SetValue = |m, mib, _| set_sizes(m, 600, 600 - mib);
-    let in_use: SetValue = |m, mib, _| set_sizes(m, 600, mib);
+    // The mixin needs more than 100 MiB in use, so its smallest file has 200 MiB. etcdtop also warns if less is in use.
+    let file: SetValue = |m, mib, _| set_sizes(m, mib, 99);
     // The alert of the mixin, the rule, its severity, the highest value without it, and the lowest value with it.
     for (alert, rule, severity, set_value, below, above) in [
         ("etcdHighFsyncDurations", "fsync_slow", Warning, fsync, 500, 501),
@@ -51,7 +52,7 @@ fn findings_start_at_the_thresholds_of_the_mixin() {
         ("etcdHighNumberOfLeaderChanges", "leader_changes", Warning, elections, 3, 4),
         ("etcdDatabaseQuotaLowSpace", "quota_nearly_full", Critical, db_size, 950, 951),
         ("etcdDatabaseHighFragmentationRatio", "fragmented", Warning, free, 300, 301),
-        ("etcdDatabaseHighFragmentationRatio", "fragmented", Warning, in_use, 100, 101),
+        ("etcdDatabaseHighFragmentationRatio", "fragmented", Warning, file, 200, 201),
     ] {
         for (value, is_expected) in [(below, false), (above, true)] {
             let history =

@@ -37,8 +37,10 @@ pub(in crate::ops) fn check_compacted(before: &ClusterView, now: &ClusterView) -
         if !m.state.is_responding() {
             // A member that is down continues when it starts again.
             if old.state.is_responding() && m.state == MemberState::Hung {
-                let reason =
-                    format!("{} is hung, so it is unknown whether it is still compacting", m.label());
+                let reason = format!(
+                    "{} does not respond, so it is unknown whether it is still compacting",
+                    m.label()
+                );
                 return not_yet(reason, REPAIR_MEMBER);
             }
             continue;

@@ -57,7 +57,7 @@ impl fmt::Display for LearnerState {
         match self {
             Self::NeverStarted => f.write_str("never started, or still loading its data"),
             Self::Unhealthy(MemberState::OutOfReach) => {
-                f.write_str("unknown: it is out of reach, or refuses --user as all learners do")
+                f.write_str("unknown: this host cannot reach it, or it refuses --user as all learners do")
             }
             Self::Unhealthy(state) => write!(f, "not healthy ({})", state.label()),
             Self::Lagging(None) => f.write_str("running, with an unknown lag"),
@@ -241,7 +241,7 @@ pub(in crate::ops) fn check_after(
         }
         MemberChange::PromoteLearner { peer_urls } => {
             match member_at(view, peer_urls).map_or(Met, |m| check_member(view, m)) {
-                // A learner that has refused the password is out of reach until the poller connects again.
+                // A learner that has refused the password is not visible until the poller connects again.
                 Failed(reason) => NotYet(reason),
                 other => other,
             }

@@ -213,7 +213,8 @@ fn quorum_is_not_lost_while_a_member_has_a_leader() {
     assert_eq!(w.view().outage(), None, "m1 still follows m3: it may live, unseen from here");
     w.responds("http://10.0.0.1:2379", status(1, 0));
     let verdict = assess_cluster(&w.view(), None);
-    assert_eq!((verdict.kind, verdict.headline.as_str()), (VerdictKind::QuorumLost, "QUORUM LOST 1/3"));
+    assert_eq!((verdict.kind, verdict.headline.as_str()), (VerdictKind::QuorumLost, "QUORUM LOST"));
+    assert!(verdict.reason.starts_with("1 of 3 voters responds"), "{verdict:?}");
     assert!(verdict.reason.contains("m2 refused"), "{}", verdict.reason);
 }
 

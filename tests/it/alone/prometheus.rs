@@ -98,11 +98,11 @@ async fn incident_in_prometheus_agrees_with_its_recording() {
     for server in &servers {
         wait_for("more scrapes", || (scrapes_between(server, hung_at, Timestamp::now()) > 3).then_some(()));
         let summary = replay_summary(server.url(), &["--from", &from]).unwrap();
-        assert!(!summary.to_string().contains("out of reach"), "{summary:#}");
+        assert!(!summary.to_string().contains("not visible"), "{summary:#}");
     }
     let now = Timestamp::now();
     cluster.kill(leader);
-    agree("QUORUM LOST 1/3", now);
+    agree("QUORUM LOST", now);
     wait_for_fleet("quorum_lost");
     let now = Timestamp::now();
     cluster.resume(follower).unwrap();
@@ -123,8 +123,8 @@ async fn incident_in_prometheus_agrees_with_its_recording() {
         dashboard.keys("/QUORUM LOST\r");
         dashboard.wait_until("one event", |screen| !screen.contains(&down));
         dashboard.keys("\r");
-        let screen = dashboard
-            .wait_until("the earlier time", |s| s.lines().next().unwrap().contains("QUORUM LOST 1/3"));
+        let screen =
+            dashboard.wait_until("the earlier time", |s| s.lines().next().unwrap().contains("QUORUM LOST"));
         assert!(screen.contains("from Prometheus") && screen.contains(" ago "), "{screen}");
         dashboard.keys("c");
         dashboard.wait("the screen shows an earlier time");

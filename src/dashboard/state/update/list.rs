@@ -1,10 +1,16 @@
 //! Selects, sorts and copies the rows of a list.
 
+use std::time::Duration;
+
 use crate::dashboard::state::list::{ListId, RowKey, SortColumn};
 use crate::dashboard::state::list_rows::ListRow;
-use crate::dashboard::state::{ActionId, Effect, State};
-use crate::model::MemberId;
+use crate::dashboard::state::{ActionId, Effect, Screen, State};
 use crate::model::keys::KeyGroup;
+use crate::model::units::time_between;
+use crate::model::{MemberId, Severity};
+
+/// For this time after the user has selected a member, an incident does not move the selection.
+const SELECTION_AGE: Duration = Duration::from_secs(5 * 60);
 
 /// Returns whether another row is selected now.
 pub(super) fn select_by(state: &mut State, list: ListId, rows: i16) -> bool {
@@ -33,7 +39,7 @@ pub(super) fn follow_member(state: &mut State, id: MemberId, name: &str) {
         let key = state.keymap.first(ActionId::NextMember);
         state.show_message(
             format!("{name} has left the cluster, so no member is selected: {key} selects one"),
-            true,
+            false,
         );
     } else if is_other_selected(state) && !state.lists.is_editing {
         state.lists.filters.remove(&ListId::Members);
@@ -41,6 +47,29 @@ pub(super) fn follow_member(state: &mut State, id: MemberId, name: &str) {
             format!("{name} does not match the filter any more, so the filter was cleared"),
             true,
         );
+    }
+}
+
+pub(super) fn selected_member(state: &State) -> Option<MemberId> {
+    state.members().selected()?.id
+}
+
+/// Selects a member once, when it starts to fail. The selection stays while the user works with it.
+pub(super) fn select_failing_member(state: &mut State) {
+    if state.is_paused() {
+        return;
+    }
+    let critical = state.shown.findings.iter().filter(|f| f.severity == Severity::Critical);
+    let failing: Vec<_> = critical.filter_map(|f| f.key.member).collect();
+    let before = std::mem::replace(&mut state.lists.failing_members, failing.clone());
+    let Some(new) = failing.iter().find(|id| !before.contains(id)) else { return };
+    let is_in_use = state.overlay.is_some()
+        || state.charts.evidence.is_some()
+        || matches!(state.screen, Screen::Member | Screen::Internals)
+        || !state.lists.filter(ListId::Members).is_empty()
+        || state.lists.member_selected_at.is_some_and(|at| time_between(at, state.wall_time) < SELECTION_AGE);
+    if !is_in_use && !selected_member(state).is_some_and(|id| failing.contains(&id)) {
+        state.lists.selected.insert(ListId::Members, RowKey::Member(*new));
     }
 }
 

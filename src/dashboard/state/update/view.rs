@@ -5,17 +5,15 @@ use std::time::Duration;
 
 use jiff::SignedDuration;
 
-use super::{follow_up, interrupted, list};
+use super::{follow_up, interrupted, list, maintenance};
 use crate::dashboard::state::State;
 use crate::diagnose::{self, DiagnosisInput, Finding, FindingKey, FlapPolicy, RuleId};
 use crate::model::event::{EventKind, diff_views};
 use crate::model::hashes::{HashCheck, HashCheckResult};
 use crate::model::units::age;
 
-use crate::model::{ClusterView, Event, MemberState, MemberView, Role, Severity};
+use crate::model::{ClusterView, Event, Severity};
 use crate::ops::newest_good_snapshot;
-use crate::ops::operation::Operation;
-use crate::ops::plan::StepAction;
 use crate::poll::history::MemberHistory;
 
 pub(super) const MAX_EVENTS: usize = 1_000;
@@ -49,28 +47,9 @@ pub(super) fn on_clock_set(state: &mut State, by: SignedDuration) {
     add_event(state, Event { at, severity, kind, member: None, line });
 }
 
-/// A member that etcdtop defragments does not respond, and is neither hung nor slow.
-fn with_own_defragmentation(state: &State, mut view: Arc<ClusterView>) -> Arc<ClusterView> {
-    let Some((_, step, since)) = state.shown.operations.running().and_then(Operation::current) else {
-        return view;
-    };
-    let StepAction::Defragment { member } = step.action else { return view };
-    let is_silent =
-        |m: &MemberView| m.id == Some(member) && matches!(m.state, MemberState::Hung | MemberState::Slow);
-    if let Some(i) = view.members.iter().position(is_silent) {
-        let has_leader = view.leader.is_some();
-        let m = &mut Arc::make_mut(&mut view).members[i];
-        (m.state, m.since) = (MemberState::Defragmenting, since);
-        if m.role == Role::Unknown && has_leader {
-            m.role = Role::Follower;
-        }
-        m.detail = Some("being defragmented; responds again when that ends".into());
-    }
-    view
-}
-
 fn apply_view(state: &mut State, view: Arc<ClusterView>) {
-    let view = with_own_defragmentation(state, state.shown.history.correct_since(view));
+    let view = state.shown.history.correct_since(view);
+    let view = maintenance::explain_states(&mut state.shown, view);
     state.shown.display_time = view.at;
     state.shown.history.push(&view);
     let snapshots = &state.shown.snapshots;
@@ -82,13 +61,22 @@ fn apply_view(state: &mut State, view: Arc<ClusterView>) {
     let case = DiagnosisInput {
         backup: snapshots.backup(view.cluster_id.filter(|_| view.lost_cluster().is_none()), view.at),
         backup_file: lost.and_then(good).map(|saved| saved.path.as_path()),
+        backup_revision: view.cluster_id.and_then(|cluster| snapshots.verified_revision(cluster)),
         hashes: state.shown.hashes.as_ref(),
         key_sizes: state.shown.keys.sizes.as_deref(),
         writes: state.shown.keys.writes.as_deref(),
-        defragmented_by_us: state.shown.operations.running().and_then(Operation::defragmented_member),
+        defragmented_by_us: maintenance::defragmented_member(&state.shown, &view),
         ..DiagnosisInput::new(&view, &state.shown.history)
     };
-    let findings = state.shown.flap_filter.settle(diagnose::findings(&case), &view);
+    let mut found = diagnose::findings(&case);
+    if state.session.lab || state.shown.coach.is_some() {
+        // No lesson is about this advice, and the user did not set up the cluster.
+        found.retain(|f| !f.can_wait());
+    }
+    if has_smaller_db(&state.shown.view, &view) {
+        state.shown.flap_filter.forget(RuleId::QuotaSoon);
+    }
+    let findings = state.shown.flap_filter.settle(found, &view);
     let verdict = diagnose::verdict(&view, &findings);
     state.shown.time_to_quota = diagnose::forecast::time_to_quota(&view, &state.shown.history);
     // The first view after a gap shows what has changed during the gap.
@@ -102,7 +90,10 @@ fn apply_view(state: &mut State, view: Arc<ClusterView>) {
             None => events.push(event),
         }
     }
-    for event in events {
+    for mut event in events {
+        if maintenance::explains(&state.shown, &view, &event) {
+            event.severity = Severity::Note;
+        }
         add_event(state, event);
     }
     for id in view.members.iter().filter_map(|m| m.id) {
@@ -128,6 +119,12 @@ fn apply_view(state: &mut State, view: Arc<ClusterView>) {
         state.shown.findings.iter().map(|f| (f.key.clone(), since(&f.key))).collect();
     state.shown.verdict = verdict;
     follow_up::on_view(state);
+}
+
+/// Returns whether a member was defragmented between the two views.
+fn has_smaller_db(before: &ClusterView, after: &ClusterView) -> bool {
+    let mut sizes = after.members.iter().filter_map(|m| before.member(m.id?)?.db_size().zip(m.db_size()));
+    sizes.any(|(before, after)| after < before)
 }
 
 /// A finding must be absent for this long before it counts as gone.

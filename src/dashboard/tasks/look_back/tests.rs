@@ -175,8 +175,11 @@ fn each_key_shows_its_time() {
 #[test]
 fn screens_of_an_earlier_time_are_those_that_were_live() {
     let mut d = Dashboard::new();
+    // The selection does not depend on the time on screen, and the incident would move it.
+    d.poll(5, &healthy(3));
+    d.press("j");
     let mut live = Vec::new();
-    for (seconds, view) in [(200, healthy(3)), (5, hung()), (95, hung()), (100, healthy(3))] {
+    for (seconds, view) in [(195, healthy(3)), (5, hung()), (95, hung()), (100, healthy(3))] {
         d.poll(seconds, &view);
         live.push((d.shown(), d.screens()));
     }
@@ -349,7 +352,7 @@ fn enter_on_an_event_shows_its_time_also_after_the_clock_was_set() {
 fn member_screen_at_an_earlier_time_has_the_events_until_then() {
     let mut d = after_incident();
     d.go_to(350);
-    d.press("2 n");
+    d.press("2");
     assert!(d.row_with("hung (was ok)").is_some());
     assert!(d.row_with("was hung").is_none());
     d.press("space");

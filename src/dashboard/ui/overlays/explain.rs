@@ -1,6 +1,7 @@
-//! Explains the values of the open screen, from the glossary.
+//! Explains the findings of this cluster, and the values of the open screen from the glossary.
 
 use ratatui::layout::Rect;
+use ratatui::style::Style;
 
 use super::{draw_lines, indented, plan_details, text_columns};
 use crate::dashboard::state::overlay::Overlay;
@@ -8,7 +9,7 @@ use crate::dashboard::state::{Screen, State};
 use crate::dashboard::ui::canvas::{StyledText, ThemedBuffer, wrap};
 use crate::dashboard::ui::screens;
 use crate::dashboard::ui::theme::Theme;
-use crate::dashboard::ui::widgets::findings::next_step;
+use crate::dashboard::ui::widgets::findings::{is_counted_only, next_step};
 use crate::dashboard::ui::widgets::operation::instructions;
 use crate::dashboard::ui::widgets::rows::scroll_keys;
 use crate::diagnose;
@@ -21,27 +22,16 @@ fn lines(state: &State, theme: &Theme, columns: u16) -> Vec<StyledText> {
         lines.push((instructions::heading(state), theme.strong));
         lines.extend(instructions.into_iter().chain([String::new()]).map(|line| (line, theme.text)));
     }
-    let findings: Vec<_> = state
-        .shown
-        .findings
-        .iter()
-        .filter(|f| state.screen != Screen::Keys || diagnose::is_about_keys(f))
-        .collect();
-    if !findings.is_empty() {
-        lines.push(("FINDINGS".to_owned(), theme.strong));
-    }
-    for f in findings {
+    let findings =
+        state.shown.findings.iter().filter(|f| state.screen != Screen::Keys || diagnose::is_about_keys(f));
+    let (notes, current): (Vec<_>, Vec<_>) = findings.partition(|f| is_counted_only(state, f));
+    for f in current.into_iter().chain(notes) {
         lines.extend(wrap(&f.line, columns).into_iter().map(|l| (l, theme.severity(f.severity))));
-        indented(&mut lines, f.meaning, columns, theme.text);
-        for evidence in &f.evidence {
-            indented(&mut lines, evidence, columns, theme.muted);
+        labelled(&mut lines, "next", &[next_step(state, f)], columns, theme.accent);
+        labelled(&mut lines, "evidence", &f.evidence, columns, theme.text);
+        if state.shown.findings.first() == Some(f) {
+            labelled(&mut lines, "why", &[f.meaning.to_owned()], columns, theme.muted);
         }
-        if let Some(rule) = f.key.rule.rule() {
-            let source = if rule.source.is_empty() { String::new() } else { format!(" ({})", rule.source) };
-            indented(&mut lines, &format!("found when {}{source}", rule.when), columns, theme.muted);
-            indented(&mut lines, &format!("from {}", rule.from), columns, theme.muted);
-        }
-        indented(&mut lines, &format!("next: {}", next_step(state, f)), columns, theme.accent);
         lines.push((String::new(), theme.text));
     }
     lines.push(("VALUES ON THIS SCREEN".to_owned(), theme.strong));
@@ -50,6 +40,14 @@ fn lines(state: &State, theme: &Theme, columns: u16) -> Vec<StyledText> {
     }
     lines.pop();
     lines
+}
+
+/// Adds texts in a column, with the label before the first one.
+fn labelled(lines: &mut Vec<StyledText>, label: &str, texts: &[String], columns: u16, style: Style) {
+    const INDENT: u16 = 12;
+    let rows = texts.iter().flat_map(|text| wrap(text, columns.saturating_sub(INDENT)));
+    let labels = std::iter::once(label).chain(std::iter::repeat(""));
+    lines.extend(labels.zip(rows).map(|(label, row)| (format!("  {label:10}{row}"), style)));
 }
 
 fn explain(lines: &mut Vec<StyledText>, entry: &GlossaryEntry, theme: &Theme, columns: u16) {

@@ -36,7 +36,7 @@ fn held_lock() -> Message {
 #[test]
 fn blocked_plan_is_made_again_for_the_same_member_and_needs_a_new_confirmation() {
     let mut s = state(&[with_hung(2)]);
-    press(&mut s, "j d shift-tab");
+    press(&mut s, "k d shift-tab");
     assert_shows(&mut s, "blocked: m3 is hung");
     feed(&mut s, with_hung(1));
     assert_shows(&mut s, "m2 is hung");

@@ -70,10 +70,10 @@ fn members_storage_and_alarms_are_visible_at_80x24_in_every_state() {
             s.shown.view.alarms.iter().all(|alarm| alarms.contains(&format!("✖ {}  ", alarm.kind))),
             "{shown}"
         );
-        for key in ["c compact", "d defrag", "D defrag all", "s snapshot"] {
+        for key in ["c compact", "d defrag", "D defrag all"] {
             assert_eq!(
                 shown.lines().last().unwrap().contains(key),
-                activity != "operation",
+                activity != "operation" && !s.shown.verdict.kind.is_incident(),
                 "{key}:\n{shown}"
             );
         }

@@ -8,8 +8,8 @@ use crate::dashboard::state::action_of;
 use crate::dashboard::state::operations::is_outage;
 use crate::dashboard::state::{ActionId, State};
 use crate::dashboard::ui::canvas::{ThemedBuffer, below, row, to_u16, width, wrap};
-use crate::diagnose::Finding;
-use crate::model::next_step::{ConnectionFlags, Reader, replace_connection_flags};
+use crate::diagnose::{Finding, RuleId};
+use crate::model::next_step::{Action, ConnectionFlags, Reader, replace_connection_flags};
 use crate::model::{Severity, VerdictKind};
 
 const INDENT: u16 = 3;
@@ -32,10 +32,20 @@ pub const fn needs_reason(verdict: VerdictKind) -> bool {
     matches!(verdict, VerdictKind::Warning | VerdictKind::Degraded)
 }
 
-/// Returns the findings that the header does not explain.
+/// Returns whether the pane only counts a finding. In an incident, an old snapshot can wait too.
+pub fn is_counted_only(state: &State, finding: &Finding) -> bool {
+    finding.can_wait() || finding.key.rule == RuleId::NoBackup && state.shown.verdict.kind.is_incident()
+}
+
+fn note_count(state: &State) -> usize {
+    state.shown.findings.iter().filter(|f| is_counted_only(state, f)).count()
+}
+
+/// Returns the findings that the pane lists.
 fn others(state: &State) -> Vec<&Finding> {
     let explained = explained_finding(state);
-    state.shown.findings.iter().filter(|f| !explained.is_some_and(|e| std::ptr::eq(e, *f))).collect()
+    let others = state.shown.findings.iter().filter(|f| !explained.is_some_and(|e| std::ptr::eq(e, *f)));
+    others.filter(|f| !is_counted_only(state, f)).collect()
 }
 
 fn wrapped(state: &State, columns: u16) -> Vec<FindingRows<'_>> {
@@ -46,7 +56,7 @@ fn wrapped(state: &State, columns: u16) -> Vec<FindingRows<'_>> {
 /// Returns the rows of the heading and of all findings with their next steps. It is 0 without findings.
 pub fn preferred_height(state: &State, columns: u16) -> u16 {
     let rows: usize = wrapped(state, columns).iter().map(FindingRows::preferred_height).sum();
-    to_u16(if rows == 0 { 0 } else { rows + 1 })
+    to_u16(rows + usize::from(rows + note_count(state) > 0))
 }
 
 /// Returns the rows that matter more than the charts: the heading, and all findings except notes.
@@ -57,6 +67,12 @@ pub fn min_height(state: &State, columns: u16) -> u16 {
 
 /// Returns the next step with its command, or with its key if the action is possible now.
 pub fn next_step(state: &State, finding: &Finding) -> String {
+    let frees_space =
+        matches!(finding.next.action(), Some(Action::Compact | Action::Defragment | Action::Recover));
+    let operations = &state.shown.operations;
+    if frees_space && (operations.running().is_some() || operations.elsewhere().is_some()) {
+        return "wait until the operation has finished".into();
+    }
     let key = action_of(&finding.next).and_then(|id| possible_key(state, id));
     finding.next.print(Reader::Dashboard { key: key.as_deref() }, &connection(state))
 }
@@ -132,20 +148,27 @@ fn share(wanted: &[[usize; 2]], height: usize) -> Vec<usize> {
 pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) -> u16 {
     let theme = canvas.theme;
     let blocks = wrapped(state, area.width);
+    let (key, note_count) = (state.keymap.first(ActionId::Explain), note_count(state));
+    let notes = format!("{note_count} {}: ", if note_count == 1 { "note" } else { "notes" });
     if blocks.is_empty() {
-        return 0;
+        if note_count == 0 || area.is_empty() {
+            return 0;
+        }
+        canvas.spans(area, 1, &[(&notes, theme.muted), (&key, theme.key)]);
+        return 1;
     }
-    let title = if blocks.len() < state.shown.findings.len() { "OTHER FINDINGS" } else { "FINDINGS" };
+    let title = if explained_finding(state).is_some() { "OTHER FINDINGS" } else { "FINDINGS" };
     let mut rest = canvas.section(area, title);
     let wanted: Vec<_> = blocks.iter().map(|block| [block.lines.len(), block.preferred_height()]).collect();
     let rows = share(&wanted, rest.height.into());
     if !rows.iter().eq(wanted.iter().map(|[_, full]| full)) {
-        let key = state.keymap.first(ActionId::Explain);
-        let note = match blocks.len() - rows.len() {
+        let note = match blocks.len() - rows.len() + note_count {
             0 => format!("{key} shows all next steps "),
             hidden => format!("{key} shows {hidden} more "),
         };
         canvas.right(area, &note, theme.accent);
+    } else if note_count > 0 {
+        canvas.right(area, &format!("{notes}{key} "), theme.accent);
     }
     for (block, rows) in blocks.iter().zip(rows) {
         let severity = block.finding.severity;

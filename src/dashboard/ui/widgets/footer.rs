@@ -11,7 +11,7 @@ use crate::dashboard::state::{ActionId, State};
 use crate::dashboard::ui::canvas::{ThemedBuffer, columns_of, row, width, wrap_to};
 use crate::dashboard::ui::screens;
 use crate::dashboard::ui::widgets::{findings, operation};
-use crate::model::MemberView;
+use crate::model::{MemberView, VerdictKind};
 use crate::ops::operation::Operation;
 
 pub const HEIGHT: u16 = 2;
@@ -74,13 +74,16 @@ fn filter(state: &State, canvas: &mut ThemedBuffer<'_>, line: Rect, has_message:
 /// of a replay, and those of the screen. Keys that do nothing now are only in the help.
 fn helpful_actions(state: &State) -> Vec<&'static Action> {
     let finding = findings::explained_finding(state);
-    let of_finding = finding.and_then(|f| action(action_of(&f.next)?)).into_iter();
-    let of_replay = ACTIONS.iter().filter(|a| a.group == Group::Replay && state.replay.is_some());
-    let keys = screens::info(state.screen).keys;
+    let is_incident = state.shown.verdict.kind.is_incident();
+    let keys = screen_keys(state);
     let (main_keys, other_keys) = keys.split_at(keys.len().min(MAIN_KEYS));
-    let chart = finding.map(|_| &ActionId::ShowChart);
-    let of_screen =
-        main_keys.iter().chain(chart).chain(other_keys).chain(COMMON_KEYS).filter_map(|id| action(*id));
+    // The keys for the daily work keep their places.
+    let next = finding.and_then(|f| action_of(&f.next)).filter(|id| is_incident || !main_keys.contains(id));
+    let of_finding = next.into_iter().chain(is_incident.then_some(ActionId::Explain)).filter_map(action);
+    let of_replay = ACTIONS.iter().filter(|a| a.group == Group::Replay && state.replay.is_some());
+    let about_finding = finding.into_iter().flat_map(|_| &[ActionId::Explain, ActionId::ShowChart]);
+    let of_screen = main_keys.iter().chain(about_finding).chain(other_keys).chain(COMMON_KEYS);
+    let of_screen = of_screen.filter_map(|id| action(*id)).filter(|action| can_help(state, action));
     let mut actions: Vec<&Action> = Vec::new();
     let all = [ActionId::Help, ActionId::Stop].into_iter().filter_map(action);
     // The Overview shows a part of the log.
@@ -93,6 +96,32 @@ fn helpful_actions(state: &State) -> Vec<&'static Action> {
         }
     }
     actions
+}
+
+fn screen_keys(state: &State) -> &'static [ActionId] {
+    use ActionId::{Compact, Open, RollingDefrag, Show, ShowChart, Snapshot};
+    match state.shown.verdict.kind {
+        VerdictKind::ReadOnly if state.screen == Screen::Overview => {
+            &[Show(Screen::Keys), Compact, RollingDefrag, Snapshot]
+        }
+        kind if kind.is_incident() && state.screen == Screen::Overview => &[Open, ShowChart, Snapshot],
+        _ => screens::info(state.screen).keys,
+    }
+}
+
+/// Returns false for a change that is useless or risky until the incident is over. Its key still opens a plan, which says why.
+fn can_help(state: &State, action: &Action) -> bool {
+    let verdict = state.shown.verdict.kind;
+    match action.id {
+        _ if action.group != Group::Change => true,
+        ActionId::Snapshot => verdict != VerdictKind::Unreachable,
+        _ if state.shown.view.outage().is_some() => false,
+        ActionId::Compact | ActionId::Defragment | ActionId::RollingDefrag => {
+            !matches!(verdict, VerdictKind::Degraded | VerdictKind::Corrupt)
+        }
+        ActionId::MoveLeader => state.members().selected().is_none_or(|m| m.state.is_healthy()),
+        _ => true,
+    }
 }
 
 /// Every screen offers these actions after its own.

@@ -10,10 +10,10 @@ use super::rate::per_second;
 use crate::dashboard::state::update::AGE_STEP;
 use crate::dashboard::state::{Observation, Screen, State};
 use crate::dashboard::ui::canvas::{ThemedBuffer, below, row, to_u16, width, wrap_to};
-use crate::model::VerdictKind;
 use crate::model::next_step::replace_connection_flags;
 use crate::model::units::{age, percent, time_between};
 use crate::model::verdict::tolerated_failures_text;
+use crate::model::{MemberState, VerdictKind};
 use crate::ops::operation::Operation;
 
 /// A cause or a next step gets up to two rows.
@@ -58,6 +58,9 @@ fn verdict_lines(state: &State, columns: u16) -> Vec<HeaderLine> {
     let room = columns.saturating_sub(INDENT + 1);
     let cause = |text: &str| wrap_to(text, room, MAX_LINES).into_iter().map(HeaderLine::Cause);
     if let Some(finding) = explained_finding(state) {
+        if finding.next.action().is_some() && has_unpolled_operation(state) {
+            return cause(&finding.line).collect();
+        }
         let next = findings::next_step(state, finding);
         let command = finding.next.command(&findings::connection(state)).unwrap_or_default();
         let next = wrap_next_step(&next, &command, room.saturating_sub(width(NEXT)));
@@ -69,6 +72,12 @@ fn verdict_lines(state: &State, columns: u16) -> Vec<HeaderLine> {
     let reason = Some(state.shown.verdict.reason.as_str()).filter(|reason| !reason.is_empty());
     let has_facts = state.shown.verdict.kind == VerdictKind::Healthy;
     reason.into_iter().flat_map(cause).chain(has_facts.then_some(HeaderLine::Facts)).collect()
+}
+
+/// Returns whether the findings do not know the result of the operation on screen. It may be doing their next step.
+fn has_unpolled_operation(state: &State) -> bool {
+    let operation = state.shown.operations.on_screen(state.screen);
+    operation.is_some_and(|operation| operation.end.as_ref().is_none_or(|(_, at)| state.shown.view.at <= *at))
 }
 
 /// If `command` does not fit in one row, dots replace its flags, so that it cannot run. The explanation has the whole command.
@@ -193,12 +202,17 @@ fn verdict_notes(state: &State) -> Vec<String> {
     if state.shown.verdict.kind == VerdictKind::ReadOnly {
         return vec!["puts fail, reads and deletes work".into(), "reads and deletes work".into()];
     }
-    // In an outage, the verdict contains the numbers.
+    if state.shown.verdict.kind == VerdictKind::QuorumLost {
+        return vec!["writes and linearizable reads fail".into(), "writes fail".into()];
+    }
+    // In an outage, the cause contains the numbers.
     if listed == 0 || view.outage().is_some() {
         return Vec::new();
     }
     let healthy = view.healthy_count();
-    if let Some(member) = state.shown.operations.running().and_then(Operation::defragmented_member) {
+    let own = state.shown.operations.running().and_then(Operation::defragmented_member);
+    let other = view.members.iter().find(|m| m.state == MemberState::Defragmenting).and_then(|m| m.id);
+    if let Some(member) = own.or(other) {
         let name = view.name_of(member);
         let responding = view.members.iter().filter(|m| m.listed && m.state.is_responding()).count();
         return vec![

@@ -1,5 +1,7 @@
 //! The table of members, with as many columns as fit.
 
+use std::time::Duration;
+
 use ratatui::layout::Rect;
 
 use super::latency_chart::{self, LatencyKind};
@@ -9,8 +11,9 @@ use crate::dashboard::state::State;
 use crate::dashboard::state::list::SortColumn;
 use crate::dashboard::state::list_rows::LATENCY_WINDOW;
 use crate::dashboard::ui::canvas::{StyledText, ThemedBuffer, to_u16, width};
+use crate::model::member::HUNG_AFTER;
 use crate::model::revisions::format_revision;
-use crate::model::units::{latency, thousands};
+use crate::model::units::{age, latency, thousands, time_between};
 use crate::model::{MemberState, MemberStatus, MemberView, Role};
 use crate::ops::conditions::MAX_LAG;
 
@@ -24,7 +27,8 @@ pub const STATE: Column<MemberView> = sortable(
     Column::fitted("STATE", state_width, 0, |r| {
         let state = r.row.state;
         let label = r.state.shown.state_label(r.row);
-        (format!("{} {label}", r.glyphs.state(state)), r.theme.state(state))
+        let time = problem_time(r.state, r.row).map_or_else(String::new, |time| format!(" {time}"));
+        (format!("{} {label}{time}", r.glyphs.state(state)), r.theme.state(state))
     }),
 );
 pub const RAFT_INDEX: Column<MemberView> =
@@ -83,8 +87,22 @@ pub fn name_width(state: &State) -> u16 {
     rows::names_width(state, 7, if named { 22 } else { 34 })
 }
 
+/// Returns for how long a member has been unhealthy. `>` means that it already was when etcdtop started.
+fn problem_time(state: &State, m: &MemberView) -> Option<String> {
+    if m.state.is_healthy() || !m.state.has_problem() || m.state == MemberState::Unstarted {
+        return None;
+    }
+    let unnoticed = if m.state == MemberState::Hung { HUNG_AFTER } else { Duration::ZERO };
+    let time = time_between(m.since, state.shown.view.at) + unnoticed;
+    let is_older =
+        m.status.is_none() || state.shown.history.started_at().is_some_and(|start| m.since <= start);
+    (time.as_secs() > 0).then(|| format!("{}{}", if is_older { ">" } else { "" }, age(time)))
+}
+
 pub fn state_width(state: &State) -> u16 {
-    let widest = state.shown.view.members.iter().map(|m| width(m.state.label()) + 2).max();
+    // The width does not change within the first minutes.
+    let time_width = |m| problem_time(state, m).map_or(0, |time| 1 + width(&time).max(5));
+    let widest = state.shown.view.members.iter().map(|m| width(m.state.label()) + 2 + time_width(m)).max();
     // The expected states fit without moving the other columns.
     let is_defragmenting = state.shown.operations.running().is_some_and(|operation| {
         operation.steps.iter().any(|(step, _)| step.action.defragmented_member().is_some())

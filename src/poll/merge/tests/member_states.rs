@@ -1,6 +1,7 @@
 //! Members that are cut off, removed, new, or learners.
 
 use super::*;
+use crate::model::Outage;
 use crate::poll::former_leader::FormerLeaderDetector;
 
 /// The majority disarms the alarm with a log entry that a cut-off member does not receive.
@@ -53,6 +54,23 @@ fn running_removed_member_is_shown_as_removed() {
 }
 
 #[test]
+fn removed_member_that_has_stopped_has_no_row_but_a_wrong_endpoint_has_one() {
+    let [m1, m2, m3, wrong] = [1, 2, 3, 9].map(|host| format!("http://10.0.0.{host}:2379"));
+    for has_responded in [true, false] {
+        let mut w = TestMembers::typed(&[&m1, &m2, &m3, &wrong]);
+        w.responds(&m1, status(1, 1)).responds(&m2, status(2, 1)).lists(&m1, three());
+        if has_responded {
+            w.responds(&m3, status(3, 1));
+        }
+        w.report(&m3, ReportBody::Failed(refused())).report(&wrong, ReportBody::Failed(refused()));
+        assert_eq!(w.view().members.len(), 4);
+        w.lists(&m1, three()[..2].to_vec());
+        let labels: Vec<_> = w.view().members.iter().map(MemberView::label).collect();
+        assert_eq!(labels, ["m1", "m2", &wrong]);
+    }
+}
+
+#[test]
 fn new_member_is_not_shown_as_removed_with_an_older_list() {
     let mut w = TestMembers::typed(&["http://10.0.0.1:2379", "http://10.0.0.3:2379"]);
     w.responds("http://10.0.0.1:2379", status(1, 1)).lists("http://10.0.0.1:2379", three()[..2].to_vec());
@@ -79,7 +97,7 @@ fn responding_learner_does_not_hide_unreachable_voters() {
     for dead in ["http://10.0.0.2:2379", "http://10.0.0.3:2379"] {
         w.report(dead, ReportBody::Failed(refused()));
     }
-    assert_eq!(assess_cluster(&w.view(), None).headline, "QUORUM LOST 0/3");
+    assert_eq!(w.view().outage(), Some(Outage::QuorumLost { responding: 0, voters: 3, quorum: 2 }));
 }
 
 #[test]
@@ -159,8 +177,8 @@ fn responding_learner_is_not_a_quorum() {
     w.responds("http://10.0.0.3:2379", learner);
     let view = w.view();
     assert_eq!(
-        (view.leader, assess_cluster(&view, None).headline),
-        (None, "QUORUM LOST 1/2".into()),
+        (view.leader, view.outage()),
+        (None, Some(Outage::QuorumLost { responding: 1, voters: 2, quorum: 2 })),
         "{view:#?}"
     );
 }

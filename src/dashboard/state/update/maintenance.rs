@@ -1,0 +1,135 @@
+//! What operations do to the members. A plan announces that, so it is not an incident.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use jiff::Timestamp;
+
+use crate::dashboard::state::Observation;
+use crate::model::event::EventKind;
+use crate::model::units::time_between;
+use crate::model::{ClusterView, Event, MemberId, MemberState, MemberView, Role, Severity};
+use crate::ops::operation::{Operation, StepState};
+use crate::ops::plan::StepAction;
+
+/// `Status` and `/metrics` both wait for a commit of the db, which can take this long during a compaction.
+const MAX_COMMIT_TIME: Duration = Duration::from_secs(10);
+/// A member that answers only `/metrics` for longer than this is hung, whatever the cause.
+const MAX_BUSY_TIME: Duration = Duration::from_secs(60);
+/// A member that does not respond is scraped every second or two.
+const MAX_SCRAPE_AGE: Duration = Duration::from_secs(3);
+/// The cluster lock does not say what kind of step runs, and a rolling restart can hold it for hours.
+const MAX_OTHER_OPERATION_AGE: Duration = Duration::from_secs(15 * 60);
+
+/// The steps that have loaded the cluster since the view on screen.
+struct Maintenance {
+    since: Timestamp,
+    until: Timestamp,
+    /// Whether every member has work to do, as in a compaction.
+    loads_all_members: bool,
+}
+
+/// Records the time of running steps in the history, and returns `view` with the states that they explain.
+pub(super) fn explain_states(shown: &mut Observation, view: Arc<ClusterView>) -> Arc<ClusterView> {
+    let mut view = with_own_defragmentation(shown, view);
+    let Some(maintenance) = own_steps(shown, view.at).or_else(|| other_operation(shown, &view)) else {
+        return view;
+    };
+    shown.history.add_maintenance(maintenance.since, maintenance.until);
+    // A member without a leader proves that the others really are gone.
+    let has_outage = view.members.iter().any(|m| m.state == MemberState::NoLeader);
+    let now = view.at;
+    if !has_outage && view.members.iter().any(|m| is_busy(m, &maintenance, now)) {
+        let view = Arc::make_mut(&mut view);
+        view.leader = view.leader.or(shown.view.leader);
+        view.term = view.term.or(shown.view.term);
+        for m in view.members.iter_mut().filter(|m| is_busy(m, &maintenance, now)) {
+            (m.state, m.detail) = (MemberState::Slow, Some("the operation keeps it busy".into()));
+            if m.role == Role::Unknown {
+                m.role = if m.id == view.leader { Role::Leader } else { Role::Follower };
+            }
+        }
+    }
+    view
+}
+
+fn own_steps(shown: &Observation, now: Timestamp) -> Option<Maintenance> {
+    let operation = shown.operations.operation.as_ref()?;
+    let recent = operation.times.iter().filter_map(|time| {
+        let (step, state) = operation.steps.get(time.step)?;
+        let is_current =
+            operation.is_running() && matches!(state, StepState::Running(_) | StepState::Settling(..));
+        // A step can start and finish between two polls.
+        let until = if is_current { now } else { time.finished_at.filter(|at| *at >= shown.view.at)? };
+        let is_load = step.action.blocks_clients() || matches!(step.action, StepAction::Snapshot { .. });
+        let loads_all_members = is_current && step.action.blocks_clients() && !step.action.is_rolling();
+        is_load.then_some(Maintenance { since: time.started_at, until, loads_all_members })
+    });
+    recent.reduce(|first, last| Maintenance { since: first.since, ..last })
+}
+
+fn other_operation(shown: &Observation, view: &ClusterView) -> Option<Maintenance> {
+    let started_at = shown.operations.elsewhere()?.since?;
+    let is_defragmenting = view.members.iter().any(|m| m.state == MemberState::Defragmenting);
+    let since = if time_between(started_at, view.at) < MAX_OTHER_OPERATION_AGE {
+        // The start is on the clock of another host, which may be ahead.
+        started_at.min(shown.view.at)
+    } else {
+        is_defragmenting.then_some(shown.view.at)?
+    };
+    Some(Maintenance { since, until: view.at, loads_all_members: !is_defragmenting })
+}
+
+/// Returns whether a member that does not answer `Status` probably works on the operation.
+fn is_busy(m: &MemberView, maintenance: &Maintenance, now: Timestamp) -> bool {
+    let silent = time_between(m.since, now);
+    let answers_scrapes =
+        m.metrics_at.is_some_and(|at| at >= m.since && time_between(at, now) < MAX_SCRAPE_AGE);
+    m.state == MemberState::Hung
+        && m.status.is_some()
+        && m.since >= maintenance.since
+        && (maintenance.loads_all_members && silent < MAX_COMMIT_TIME
+            || answers_scrapes && silent < MAX_BUSY_TIME)
+}
+
+/// A member that etcdtop defragments does not respond, and is neither hung nor slow.
+fn with_own_defragmentation(shown: &Observation, mut view: Arc<ClusterView>) -> Arc<ClusterView> {
+    let Some((_, step, since)) = shown.operations.running().and_then(Operation::current) else {
+        return view;
+    };
+    let StepAction::Defragment { member } = step.action else { return view };
+    let is_silent =
+        |m: &MemberView| m.id == Some(member) && matches!(m.state, MemberState::Hung | MemberState::Slow);
+    if let Some(i) = view.members.iter().position(is_silent) {
+        let has_leader = view.leader.is_some();
+        let m = &mut Arc::make_mut(&mut view).members[i];
+        (m.state, m.since) = (MemberState::Defragmenting, since);
+        if m.role == Role::Unknown && has_leader {
+            m.role = Role::Follower;
+        }
+        m.detail = Some("being defragmented; responds again when that ends".into());
+    }
+    view
+}
+
+/// Returns the member that etcdtop defragments, in this process or another.
+pub(super) fn defragmented_member(shown: &Observation, view: &ClusterView) -> Option<MemberId> {
+    match shown.operations.running() {
+        Some(own) => own.defragmented_member(),
+        None => shown
+            .operations
+            .elsewhere()
+            .and(view.members.iter().find(|m| m.state == MemberState::Defragmenting)?.id),
+    }
+}
+
+/// Returns whether an operation explains an event of `view`: a slow member, or a new leader while no member fails.
+pub(super) fn explains(shown: &Observation, view: &ClusterView, event: &Event) -> bool {
+    shown.history.is_in_maintenance()
+        && event.severity == Severity::Warning
+        && matches!(event.kind, EventKind::Member | EventKind::Leader)
+        && view.members.iter().all(|m| m.state.is_healthy() || !m.state.has_problem())
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,111 @@
+//! In an incident, the screen shows the incident.
+
+use super::*;
+use crate::model::Revision;
+use crate::testing::{cluster_without_findings, listing, test_time};
+
+fn feed(s: &mut State, second: u64, view: ClusterView) {
+    let view = ClusterView { at: test_time() + Duration::from_secs(second), ..view };
+    update(s, Message::Recorded(RecordingEntry::View(Arc::new(view))));
+}
+
+fn selected(s: &State) -> String {
+    s.members().selected().unwrap().label()
+}
+
+fn footer(s: &mut State) -> String {
+    text(s, 80, 24).lines().last().unwrap().trim_end_matches("q quit").trim().to_owned()
+}
+
+fn old_cluster() -> ClusterView {
+    let mut view = cluster_without_findings(3);
+    view.members.iter_mut().for_each(|m| m.status.as_mut().unwrap().version = "3.5.16".into());
+    view
+}
+
+#[test]
+fn advice_that_can_wait_is_one_row_and_absent_in_the_lab() {
+    let mut s = state(&[old_cluster()]);
+    let shown = text(&mut s, 120, 40);
+    assert!(shown.contains("\n 2 notes: e\n") && !shown.contains("known defects"), "{shown}");
+    press(&mut s, "e");
+    assert!(text(&mut s, 120, 40).contains("known defects"));
+
+    s.session.lab = true;
+    feed(&mut s, 1, old_cluster());
+    assert_eq!(s.shown.findings, []);
+}
+
+#[test]
+fn cursor_goes_to_the_failing_member_once() {
+    let mut s = state(&[healthy(3), hung()]);
+    assert_eq!(selected(&s), "m2");
+    press(&mut s, "k");
+    feed(&mut s, 3_600, hung());
+    assert_eq!(selected(&s), "m1");
+}
+
+#[test]
+fn cursor_stays_while_the_user_works_with_a_member() {
+    for (keys, second, expected) in [
+        ("G", 10, "m3"),
+        ("G", 3_600, "m2"),
+        ("2", 10, "m1"),
+        ("d", 10, "m1"),
+        ("p", 10, "m1"),
+        ("3", 10, "m2"),
+    ] {
+        let mut s = state(&[healthy(3)]);
+        press(&mut s, keys);
+        feed(&mut s, second, hung());
+        assert_eq!(selected(&s), expected, "{keys}, {second} s");
+    }
+}
+
+#[test]
+fn table_says_for_how_long_and_header_says_that_it_was_the_leader() {
+    let mut view = with_state(healthy(3), 0, MemberState::Refused, "why");
+    (view.leader, view.members[0].since) = (view.members[1].id, test_time() + Duration::from_secs(1));
+    let mut s = state(&[healthy(3)]);
+    feed(&mut s, 130, view);
+    let shown = text(&mut s, 80, 24);
+    assert!(
+        shown.contains("✖ refused 2 min") && shown.contains("m1 refused: why; it was the leader"),
+        "{shown}"
+    );
+}
+
+#[test]
+fn footer_has_the_keys_that_help_now() {
+    let daily = "? help  c compact  d defrag m1  D defrag all  s snapshot  e explain";
+    for (view, expected) in [
+        (cluster_without_findings(3), daily),
+        (healthy(3), daily),
+        (hung(), "? help  e explain  enter open  f chart  s snapshot  , look back"),
+        (quorum_lost(), "? help  s snapshot  e explain  enter open  f chart  , look back"),
+        (no_space(), "? help  R recover  e explain  8 keys  c compact  D defrag all"),
+    ] {
+        assert_eq!(footer(&mut state(&[view])), expected);
+    }
+    for screen in ["2", "3", "4", "5"] {
+        let mut s = state(&[quorum_lost()]);
+        press(&mut s, screen);
+        let keys = footer(&mut s);
+        assert!(["compact", "defrag", "leader", "replace"].iter().all(|key| !keys.contains(key)), "{keys}");
+    }
+}
+
+#[test]
+fn advice_to_save_a_snapshot_ends_when_one_has_the_current_revision() {
+    let mut s = state(&[quorum_lost()]);
+    s.shown.snapshots.listing = Some(Ok(listing()));
+    let saved = s.shown.snapshots.newest(healthy(3).cluster_id.unwrap()).unwrap();
+    let revision = saved.metadata.as_ref().unwrap().revision;
+    for (current, next) in
+        [(Revision(revision.0 + 1), "next  press s: save"), (revision, "next  repair the other voters")]
+    {
+        feed(&mut s, 1, ClusterView { revision: Some(current), ..quorum_lost() });
+        let shown = text(&mut s, 80, 24);
+        assert!(shown.contains(next), "{shown}");
+    }
+}
