@@ -137,9 +137,12 @@ fn each_member_appears_once_in_each_pane_and_works_from_the_moment_of_the_call()
     // No poll has seen the call yet.
     let shown = text(&mut rolling(300), 80, 24);
     let rows: Vec<_> =
-        shown.lines().filter(|line| line.get(1..).is_some_and(|rest| rest.starts_with("m3 "))).collect();
+        shown.lines().filter(|line| line.starts_with("▸m3 ") || line.starts_with(" m3 ")).collect();
     assert!(
-        rows.len() == 2 && rows[0].contains("▸ defragmenting") && rows[1].ends_with("1 ▸ 0 s"),
+        rows.len() == 2
+            && rows[0].starts_with("▸m3")
+            && rows[0].contains("▸ defragmenting")
+            && rows[1].ends_with("1 ▸ 0 s"),
         "{shown}"
     );
 }
