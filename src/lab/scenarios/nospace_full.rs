@@ -4,7 +4,7 @@ use super::prelude::*;
 
 fn check_space_reclaimed(lab: &GoalContext<'_>) -> GoalResult {
     let is_waiting = lab.has_done(|action| *action == DeleteReports) && !lab.now.alarms.is_empty();
-    require(!is_waiting, "old revisions hold the reports: press R, and change \"Keep\" to 0")?;
+    require(!is_waiting, "old revisions hold the reports: press R")?;
     check_free_space(lab)
 }
 

@@ -35,7 +35,7 @@ pub fn explained_finding(state: &State) -> Option<&Finding> {
 
 /// Returns whether a running defragmentation is the next step of this finding. Its progress then says more.
 pub fn is_being_repaired(state: &State, finding: &Finding) -> bool {
-    finding.next.action() == Some(Action::Defragment)
+    finding.next.action() == Some(&Action::Defragment)
         && shown_defragmentations(state).is_some_and(|progress| progress.is_running)
 }
 
