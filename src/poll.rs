@@ -14,7 +14,7 @@ pub mod history;
 mod host;
 pub(crate) mod known_members;
 mod local;
-mod maintenance;
+pub(crate) mod maintenance;
 pub(crate) mod memory;
 pub mod merge;
 pub(crate) mod metrics_scraper;

@@ -8,8 +8,8 @@ use jiff::{SignedDuration, Timestamp};
 use super::scrapes::{SCRAPES_SPAN, shift_time};
 use crate::model::units::time_between;
 
-/// After a step, a member answers the calls that have waited, and catches up.
-const AFTERMATH: Duration = Duration::from_secs(5);
+/// After an operation, a member answers the calls that have waited, and catches up.
+pub(crate) const AFTERMATH: Duration = Duration::from_secs(5);
 
 /// Periods of the last 15 minutes, the oldest first. They do not overlap.
 #[derive(Clone, Debug, Default)]

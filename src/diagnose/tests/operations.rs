@@ -44,7 +44,7 @@ fn symptom_counts_only_outside_of_an_operation() {
         }),
         ("fsync_slow", |view, seconds, _| view.members[1].metrics_mut().wal_fsync = Some(slow(seconds))),
         ("commit_slow", |view, seconds, _| {
-            view.members[1].metrics_mut().backend_commit = Some(slow(seconds))
+            view.members[1].metrics_mut().backend_commit = Some(slow(seconds));
         }),
         ("rtt_slow", |view, seconds, _| {
             let peer = view.members[0].id.unwrap();
@@ -58,7 +58,7 @@ fn symptom_counts_only_outside_of_an_operation() {
         ("member_slow", |view, _, lasts| view.members[1].latency = lasts.then_some(Duration::from_secs(1))),
         ("lag", |view, _, lasts| view.members[1].lag = lasts.then_some(5_000)),
         ("proposals_pending", |view, _, lasts| {
-            view.members[1].metrics_mut().proposals_pending = lasts.then_some(500)
+            view.members[1].metrics_mut().proposals_pending = lasts.then_some(500);
         }),
     ];
     for (rule, symptom) in symptoms {

@@ -9,8 +9,9 @@ use crate::dashboard::state::Observation;
 use crate::model::event::EventKind;
 use crate::model::units::time_between;
 use crate::model::{ClusterView, Event, MemberId, MemberState, MemberView, Role, Severity};
-use crate::ops::operation::{Operation, StepState};
+use crate::ops::operation::Operation;
 use crate::ops::plan::StepAction;
+use crate::poll::maintenance::AFTERMATH;
 
 /// `Status` and `/metrics` both wait for a commit of the db, which can take this long during a compaction.
 const MAX_COMMIT_TIME: Duration = Duration::from_secs(10);
@@ -21,7 +22,7 @@ const MAX_SCRAPE_AGE: Duration = Duration::from_secs(3);
 /// The cluster lock does not say what kind of step runs, and a rolling restart can hold it for hours.
 const MAX_OTHER_OPERATION_AGE: Duration = Duration::from_secs(15 * 60);
 
-/// The steps that have loaded the cluster since the view on screen.
+/// An operation that has loaded the cluster since the view on screen.
 struct Maintenance {
     since: Timestamp,
     until: Timestamp,
@@ -29,10 +30,10 @@ struct Maintenance {
     loads_all_members: bool,
 }
 
-/// Records the time of running steps in the history, and returns `view` with the states that they explain.
+/// Records the time of an operation in the history, and returns `view` with the states that they explain.
 pub(super) fn explain_states(shown: &mut Observation, view: Arc<ClusterView>) -> Arc<ClusterView> {
     let mut view = with_own_defragmentation(shown, view);
-    let Some(maintenance) = own_steps(shown, view.at).or_else(|| other_operation(shown, &view)) else {
+    let Some(maintenance) = other_operation(shown, &view).or_else(|| own_operation(shown, view.at)) else {
         return view;
     };
     shown.history.add_maintenance(maintenance.since, maintenance.until);
@@ -53,19 +54,17 @@ pub(super) fn explain_states(shown: &mut Observation, view: Arc<ClusterView>) ->
     view
 }
 
-fn own_steps(shown: &Observation, now: Timestamp) -> Option<Maintenance> {
-    let operation = shown.operations.operation.as_ref()?;
-    let recent = operation.times.iter().filter_map(|time| {
-        let (step, state) = operation.steps.get(time.step)?;
-        let is_current =
-            operation.is_running() && matches!(state, StepState::Running(_) | StepState::Settling(..));
-        // A step can start and finish between two polls.
-        let until = if is_current { now } else { time.finished_at.filter(|at| *at >= shown.view.at)? };
-        let is_load = step.action.blocks_clients() || matches!(step.action, StepAction::Snapshot { .. });
-        let loads_all_members = is_current && step.action.blocks_clients() && !step.action.is_rolling();
-        is_load.then_some(Maintenance { since: time.started_at, until, loads_all_members })
-    });
-    recent.reduce(|first, last| Maintenance { since: first.since, ..last })
+/// The time before the first step and after the last one counts too, because the cluster lock is written then.
+fn own_operation(shown: &Observation, now: Timestamp) -> Option<Maintenance> {
+    // A plan about members waits for the user, possibly for hours.
+    let operation = shown.operations.operation.as_ref().filter(|o| !o.plan.request.is_member_operation())?;
+    let until = operation.end.as_ref().map_or(now, |(_, at)| *at);
+    // An operation can start and finish between two polls.
+    let is_recent = until >= shown.view.at || time_between(until, now) <= AFTERMATH;
+    let mut actions = operation.steps.iter().map(|(step, _)| &step.action);
+    let loads_all_members = operation.defragmented_member().is_none()
+        && actions.any(|action| action.blocks_clients() && !action.is_rolling());
+    is_recent.then(|| Maintenance { since: operation.started_at(), until, loads_all_members })
 }
 
 fn other_operation(shown: &Observation, view: &ClusterView) -> Option<Maintenance> {

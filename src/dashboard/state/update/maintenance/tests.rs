@@ -5,6 +5,7 @@ use crate::dashboard::state::update::tests::state_with;
 use crate::dashboard::state::{Message, State, update};
 use crate::model::VerdictKind;
 use crate::ops::OperationEvent;
+use crate::ops::journal::OperationOutcome;
 use crate::ops::other_operation::{LockStatus, OtherOperation};
 use crate::ops::plan::{DefragOptions, KeepRevisions, PlanRequest};
 use crate::recording::RecordingEntry;
@@ -56,6 +57,22 @@ fn members_that_are_busy_with_an_operation_raise_no_alarm() {
             assert_eq!(verdict_after(&mut s, view_at(6, [Ok; 3])), VerdictKind::Healthy);
             assert!(s.shown.timeline.iter().all(|e| e.severity == Severity::Note), "{:#?}", s.shown.timeline);
         }
+    }
+}
+
+#[test]
+fn members_may_be_busy_while_the_lock_is_taken_and_released() {
+    let view = cluster_without_findings(3);
+    let operation = Operation::new(defrag_plan(&view, &COMPACT), at(0));
+    let mut s = state_with(view);
+    update(&mut s, Message::Recorded(RecordingEntry::Started(Box::new(operation))));
+    assert_eq!(verdict_after(&mut s, view_at(2, [MemberState::Hung; 3])), VerdictKind::Healthy);
+    let ended = OperationEvent::Ended(OperationOutcome::Done);
+    update(&mut s, Message::Recorded(RecordingEntry::Operation(ended)));
+    for (second, expected) in
+        [(3, VerdictKind::Healthy), (5, VerdictKind::Healthy), (9, VerdictKind::Unreachable)]
+    {
+        assert_eq!(verdict_after(&mut s, view_at(second, [MemberState::Hung; 3])), expected, "{second} s");
     }
 }
 
