@@ -19,6 +19,7 @@ pub(crate) mod restore;
 pub(crate) mod snapshot;
 
 // What all operations share.
+pub(crate) mod announcement;
 pub(crate) mod call;
 pub(crate) mod conditions;
 pub(crate) mod dispatch;

@@ -252,7 +252,7 @@ const HISTORY_SECONDS: u64 = 110;
 /// The cluster of `make demo`.
 fn cluster(directory: &Path) -> Result<()> {
     let mut s = Session::start(120, 40, &["lab", "--members", "3", "--load", "kubernetes", "--fragmented"])?;
-    s.wait("HEALTHY", 60)?;
+    s.wait("1/3  Press c", 120)?;
     pause(HISTORY_SECONDS - 40);
     s.keys("s")?;
     s.wait("f1 details", 5)?;

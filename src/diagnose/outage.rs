@@ -232,7 +232,7 @@ fn quorum_lost(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     }
     // After a restart, a member answers no client until there is a quorum. Then no snapshot is possible.
     let repair = format!("repair the other voters, and do not restart {responding}");
-    let next = if input.backup_revision.is_some() && input.backup_revision >= input.view.revision {
+    let next = if input.backup_revision.is_some() && input.backup_revision == input.view.revision {
         repair.into()
     } else {
         NextStep::with_action(

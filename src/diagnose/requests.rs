@@ -16,7 +16,7 @@ pub(super) const RULES: &[Rule] = &[
         when: "more than 1% of the calls of a method fail over 5 min: warning; more than 5%: critical; fewer than 10 \
             failures, none in the last 30 s or since a NOSPACE alarm, or a stream (Watch, LeaseKeepAlive): note; from 5 \
             failures on; not for KV/Txn and Lease/LeaseGrant under NOSPACE, and not for MemberAdd and MemberPromote; \
-            during an operation of etcdtop, one failure a second of the methods that it calls does not count",
+            failures that an operation of etcdtop may cause are ignored (at most one a second)",
         source: "etcd's alert etcdHighNumberOfFailedGRPCRequests",
         from: "grpc_server_handled_total",
         meaning: "These codes count: Unknown, FailedPrecondition, ResourceExhausted, Internal, Unavailable, \
@@ -71,7 +71,7 @@ fn count(window: ScrapeWindow<'_>, method: &GrpcMethod, number: fn(&MethodStats)
     window.increase(|s| Some(s.calls(method).map_or(0, number)))
 }
 
-/// Returns how many failures within `span` can be calls of an operation. It gives up at most one call a second.
+/// Returns how many failures within `span` can be calls of an operation. An operation cancels at most one call a second.
 fn own_failures(
     input: &DiagnosisInput<'_>,
     m: &MemberView,

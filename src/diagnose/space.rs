@@ -94,8 +94,8 @@ pub(super) const RULES: &[Rule] = &[
     Rule {
         id: RuleId::Fragmented,
         when: "less than half of the file is in use, and the file is above 200 MiB or half of the quota: warning; more than \
-            200 MiB and a quarter of the file are free, or only a learner is fragmented: note; not beside a finding about the \
-            quota that has the same cause",
+            200 MiB and a quarter of the file are free, or only a learner is fragmented: note; no finding if the \
+            finding about the quota already advises a defragmentation",
         source: "etcd's alert etcdDatabaseHighFragmentationRatio, which ignores a file with less than 100 MiB in use",
         from: "Status.dbSizeInUse, Status.dbSize: their largest difference within 15 min",
         meaning: "A compaction frees pages inside the file. Only a defragmentation makes the file smaller. etcd uses \
@@ -108,7 +108,7 @@ pub(super) const RULES: &[Rule] = &[
     Rule {
         id: RuleId::SizesDiffer,
         when: "the db of one member is more than twice as large as another and above 100 MiB: note; not if \
-            another finding has its free pages, and not during an operation",
+            another finding reports the free pages of this member, and not during an operation",
         source: "runbooks",
         from: "Status.dbSize",
         meaning: "All members have the same data. A db that is twice as large was not defragmented.",
@@ -344,7 +344,7 @@ fn defragment(text: &str) -> NextStep {
 
 const DEFRAGMENT_LATER: &str = "defragment when all members are healthy again";
 
-/// Returns how bad it is that `free` of a file of `size` are free pages. Less in use is never less severe.
+/// Returns the severity for a db of `size` with `free` reclaimable bytes. Less in use is never less severe.
 fn fragmentation_severity(m: &MemberView, size: Bytes, free: Bytes) -> Option<Severity> {
     let in_use = size.saturating_sub(free).share_of(size);
     // The smallest file for which the alert of the etcd mixin can fire has 200 MiB.

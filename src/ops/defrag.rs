@@ -1,6 +1,5 @@
 //! Rolling defragmentation: one voter at a time, the leader last.
 
-pub(crate) mod announcement;
 pub(super) mod checks;
 mod disk_space;
 pub(super) mod plan;

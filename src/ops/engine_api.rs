@@ -7,7 +7,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 use tokio::sync::watch;
 
-use super::defrag::announcement::MemberTurn;
+use super::announcement::Announcement;
 use super::event::{Progress, StopRequest};
 use super::outcome::OperationOutcome;
 use super::perf::report::PerfReport;
@@ -71,7 +71,7 @@ pub trait ClusterApi: Send {
         std::future::ready(Ok(()))
     }
     /// Shows the title of the next step, and the progress of all defragmentations, to other processes.
-    fn announce_step(&mut self, _: &str, _: &[MemberTurn]) -> impl Future<Output = ()> + Send {
+    fn announce_step(&mut self, _: &str, _: &Announcement) -> impl Future<Output = ()> + Send {
         std::future::ready(())
     }
     /// Connects to the member that is to carry an action out. The action itself is not sent yet.

@@ -6,8 +6,8 @@ use std::time::Duration;
 use jiff::Timestamp;
 use tokio::sync::watch;
 
+use super::announcement::Announcement;
 use super::call::CallContext;
-use super::defrag::announcement::MemberTurn;
 use super::dispatch;
 use super::engine_api::{CallOutput, CallResult, ClusterApi, PollScope};
 use super::event::{Progress, StopRequest};
@@ -207,9 +207,9 @@ impl ClusterApi for LiveCluster {
         lock.check(is_leader_defrag).await.map_err(|e| e.to_string())
     }
 
-    async fn announce_step(&mut self, title: &str, turns: &[MemberTurn]) {
+    async fn announce_step(&mut self, title: &str, announcement: &Announcement) {
         if let Some(lock) = &self.lock {
-            lock.announce(title, turns).await;
+            lock.announce(title, announcement).await;
         }
     }
 

@@ -9,8 +9,8 @@ use tokio::sync::{Mutex, watch};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
+use super::announcement::Announcement;
 use super::conditions::{MAX_LAG, lag};
-use super::defrag::announcement::MemberTurn;
 use super::guard::ConfirmedPlan;
 use super::plan::PlanId;
 pub use crate::etcd::lease::KEY;
@@ -59,11 +59,11 @@ pub enum LockError {
     OtherCluster,
 }
 
-/// Returns the lines of the lock that follow its holder: the title of the step, and the defragmentations as JSON if there are any.
-pub(super) fn describe_step(title: &str, turns: &[MemberTurn]) -> String {
+/// Returns the lines of the lock that follow its holder: the title of the step, and the announcement unless it is empty.
+pub(super) fn describe_step(title: &str, announcement: &Announcement) -> String {
     let title = printable(title);
-    match serde_json::to_string(turns) {
-        Ok(json) if !turns.is_empty() => format!("{title}\n{json}"),
+    match serde_json::to_string(announcement) {
+        Ok(json) if *announcement != Announcement::default() => format!("{title}\n{json}"),
         _ => title.into_owned(),
     }
 }
@@ -179,8 +179,8 @@ impl ClusterLock {
 
     /// Tells other processes which step runs next. The operation does not depend on it, so after a failure the next renewal of the
     /// lock tries again.
-    pub(crate) async fn announce(&self, step: &str, turns: &[MemberTurn]) {
-        self.holder.unwritten_step.send_replace(Some(describe_step(step, turns)));
+    pub(crate) async fn announce(&self, step: &str, announcement: &Announcement) {
+        self.holder.unwritten_step.send_replace(Some(describe_step(step, announcement)));
         let _ = timeout(ANNOUNCE_TIMEOUT, Box::pin(self.holder.write_step())).await;
     }
 

@@ -7,12 +7,12 @@ use futures_util::future::select_ok;
 use jiff::Timestamp;
 use tokio::time::{sleep, timeout};
 
+use super::announcement::{AnnouncedState, AnnouncedStep, Announcement};
 use super::conditions::{Refusal, WAIT};
-use super::defrag::announcement::{MemberTurn, TurnState};
 use super::journal;
 use super::lock::{reachable_voters, removal_advice};
 use super::operation_history::{OperationHistory, PastStep};
-use super::plan::PlanId;
+use super::plan::{PlanId, PlanRequest};
 use crate::config::env;
 use crate::etcd::{Connection, EtcdError};
 use crate::host::host_name;
@@ -30,7 +30,7 @@ const MAX_READ_TIME: Duration = Duration::from_secs(120);
 /// Any client can write the key, so the rest of a longer value is ignored.
 const MAX_VALUE_CHARS: usize = 500;
 /// The defragmentations of about 50 members fit into this many bytes.
-const MAX_TURNS_BYTES: usize = 8_192;
+const MAX_ANNOUNCEMENT_BYTES: usize = 8_192;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum LockStatus {
@@ -52,8 +52,8 @@ pub struct OtherOperation {
     pub by: String,
     pub since: Option<Timestamp>,
     pub plan: Option<PlanId>,
-    /// The defragmentations of the operation, in their order. The journal has neither their sizes nor their times.
-    pub turns: Vec<MemberTurn>,
+    /// The journal gives no sizes and no times.
+    pub announcement: Announcement,
     /// It is false if only the journal shows the operation.
     has_lock: bool,
 }
@@ -67,10 +67,10 @@ pub(super) fn describe_owner(title: &str) -> String {
 
 impl OtherOperation {
     /// Reads the value of the cluster lock: `USER on HOST, process N, TITLE since TIME, plan ID`, the step in a second line, and the
-    /// defragmentations in a third one. Any other value is shown as it is.
+    /// [`Announcement`] in a third one. Any other value is shown as it is.
     pub fn parse(value: &str) -> Self {
-        let turns = value.lines().nth(2).filter(|line| line.len() <= MAX_TURNS_BYTES);
-        let turns = turns.and_then(|line| serde_json::from_str(line).ok()).unwrap_or_default();
+        let announcement = value.lines().nth(2).filter(|line| line.len() <= MAX_ANNOUNCEMENT_BYTES);
+        let announcement = announcement.and_then(|line| serde_json::from_str(line).ok()).unwrap_or_default();
         let value: String = value.chars().take(MAX_VALUE_CHARS).collect();
         let mut lines = value.lines().map(|line| printable(line).into_owned());
         let (holder, step) = (lines.next().unwrap_or_default(), lines.next());
@@ -82,7 +82,7 @@ impl OtherOperation {
             Some((title.to_owned(), format!("{user}, process {process}"), since.parse().ok()))
         };
         let (title, by, since) = parts().unwrap_or_else(|| ("An operation".into(), holder.clone(), None));
-        Self { title, step, by, since, plan, turns, has_lock: true }
+        Self { title, step, by, since, plan, announcement, has_lock: true }
     }
 
     /// Returns the operation that another process runs now. The lock and the journal are read with a delay, so they can still show the
@@ -112,7 +112,10 @@ impl OtherOperation {
             by: format!("{}, {process}, for {}", text(&past.by), text(past.selector())),
             since: past.at,
             plan: Some(past.plan.clone()),
-            turns: past.steps.iter().filter_map(turn_of).collect(),
+            announcement: Announcement {
+                is_member_operation: past.request.as_ref().is_some_and(PlanRequest::is_member_operation),
+                defragmentations: past.steps.iter().filter_map(to_announced).collect(),
+            },
             has_lock: false,
         })
     }
@@ -125,14 +128,14 @@ impl OtherOperation {
     }
 }
 
-fn turn_of(step: &PastStep) -> Option<MemberTurn> {
+fn to_announced(step: &PastStep) -> Option<AnnouncedStep> {
     let state = match step.end {
-        Some(_) if step.is_done() => TurnState::Done,
-        Some(_) => TurnState::Missed,
-        None if step.is_started => TurnState::Running,
-        None => TurnState::Pending,
+        Some(_) if step.is_done() => AnnouncedState::Done,
+        Some(_) => AnnouncedState::Missed,
+        None if step.is_started => AnnouncedState::Running,
+        None => AnnouncedState::Pending,
     };
-    Some(MemberTurn::new(step.action.as_ref()?.defragmented_member()?, state))
+    Some(AnnouncedStep::new(step.action.as_ref()?.defragmented_member()?, state))
 }
 
 /// Reads the cluster lock on the open connections of the poller.
@@ -195,10 +198,12 @@ mod tests {
 
     #[test]
     fn defragmentations_in_the_lock_are_read_back() {
-        let turns = [MemberTurn::new(crate::model::MemberId(7), TurnState::Running); 9];
-        let step = crate::ops::lock::describe_step("defragment\nm2", &turns);
-        assert_eq!(OtherOperation::parse(&format!("holder\n{step}")).turns, turns);
-        assert_eq!(OtherOperation::parse("holder\nstep\n[{}]").turns, []);
+        let defragmentations =
+            vec![AnnouncedStep::new(crate::model::MemberId(7), AnnouncedState::Running); 9];
+        let announcement = Announcement { is_member_operation: false, defragmentations };
+        let step = crate::ops::lock::describe_step("defragment\nm2", &announcement);
+        assert_eq!(OtherOperation::parse(&format!("holder\n{step}")).announcement, announcement);
+        assert_eq!(OtherOperation::parse("holder\nstep\n{").announcement, Announcement::default());
     }
 
     #[test]

@@ -294,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn member_with_a_slow_disk_is_not_hung_while_it_answers_scrapes() {
+    fn member_with_a_slow_disk_is_not_hung_while_it_has_recent_scrape() {
         let state_after = |slow_writes: u64, silent: u64, last_scrape: u64| {
             let start = crate::testing::test_time();
             let mut state = EndpointState::new(Endpoint::parse("a:1").unwrap(), true, start);

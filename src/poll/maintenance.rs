@@ -9,7 +9,7 @@ use super::scrapes::{SCRAPES_SPAN, shift_time};
 use crate::model::units::time_between;
 
 /// After an operation, a member answers the calls that have waited, and catches up.
-pub(crate) const AFTERMATH: Duration = Duration::from_secs(5);
+pub(crate) const CATCH_UP_TIME: Duration = Duration::from_secs(5);
 
 /// Periods of the last 15 minutes, the oldest first. They do not overlap.
 #[derive(Clone, Debug, Default)]
@@ -27,7 +27,9 @@ impl MaintenancePeriods {
 
     /// Returns whether a period, or the seconds after it, touch the time between `from` and `to`.
     pub(crate) fn overlaps(&self, from: Timestamp, to: Timestamp) -> bool {
-        self.0.iter().any(|period| *period.start() <= to && time_between(*period.end(), from) <= AFTERMATH)
+        self.0
+            .iter()
+            .any(|period| *period.start() <= to && time_between(*period.end(), from) <= CATCH_UP_TIME)
     }
 
     pub(super) fn forget_from(&mut self, at: Timestamp) {

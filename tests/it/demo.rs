@@ -22,8 +22,9 @@ fn wait_for_sizes(p: &Pty, what: &str, is_expected: impl Fn(usize, f64, f64) -> 
 }
 
 fn run_plan(p: &mut Pty, key: &str, name: &str, title: &str) {
-    p.open_plan(key, &format!("Type {name} and press enter"));
-    p.keys(&format!("{name}\r"));
+    // The defragmentation of a follower needs no name, and any member can be the leader.
+    let needs_name = p.open_plan(key, " passed").contains(&format!("Type {name} and press enter"));
+    p.keys(&format!("{}\r", if needs_name { name } else { "" }));
     if key != "c" {
         p.wait("as a slow disk would");
     }

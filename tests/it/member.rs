@@ -106,7 +106,7 @@ async fn replace_dead_member(version: &str) {
     }
 
     let with_yes = ["member", "replace", &name, "--yes"];
-    assert!(job.expect_exit(3, &with_yes).await.err.contains("first stop etcd on its host"));
+    assert!(job.expect_exit(3, &with_yes).await.err.contains("first stop etcd on the host of"));
     let old_id = old.clone().unwrap().0;
     let replace = ["member", "replace", &name, "--confirm", &old_id];
     kill_when(&job, &replace, || has_started(&job, "remove_member")).await;

@@ -213,7 +213,7 @@ fn interrupted_operation_of_another_cluster_with_the_same_id_is_not_resumed() {
     let mut p = Pty::with_env(120, 40, &["--endpoints", &endpoint], &host.env());
     p.wait_words("here or on another cluster with the same id");
     p.keys("o");
-    p.wait_words("this cluster does not have the data of that time");
+    p.wait("this may be another cluster with the same id");
     p.keys("\x1b");
     p.wait_until("the closed dialog", |s| !s.contains("f1 details"));
     p.keys("q");

@@ -42,7 +42,7 @@ struct QueuedInput {
 }
 
 impl KeyBurst {
-    /// Returns when [`Self::pop`] has the waiting keys. The result is `None` if no key waits.
+    /// Returns when the waiting keys are ready for [`Self::pop`]. The result is `None` if no key waits.
     pub const fn ends_at(&self) -> Option<Instant> {
         self.ends_at
     }
@@ -103,12 +103,13 @@ impl KeyBurst {
         self.queue.pop_front().map(|input| input.message)
     }
 
-    /// Replaces `text` by one [`Message::Paste`]. A few keys may be typed ones that a slow link has joined, so their navigation stays.
+    /// Replaces `text` by one [`Message::Paste`]. A slow link can join typed keys, so a short text, or nearly pure navigation, keeps its moves.
     fn replace_paste(&mut self, state: &State, text: &[Key]) {
         self.queue.drain(..text.len());
-        let is_short = text.len() <= MAX_TYPED_KEYS && !state.has_text_field();
+        let other_keys = text.iter().filter(|key| !is_move(state, **key)).count();
+        let may_be_typed = (text.len() <= MAX_TYPED_KEYS || other_keys <= 2) && !state.has_text_field();
         // The keys after one that opens a field or a dialog were meant for that.
-        let before_window = text.iter().take_while(|key| is_short && !opens_window(state, **key));
+        let before_window = text.iter().take_while(|key| may_be_typed && !opens_window(state, **key));
         let navigation =
             before_window.copied().filter(|key| !is_line_end(*key) && is_move(state, *key)).collect_vec();
         let paste = Message::Paste(text.iter().copied().filter_map(character).collect());

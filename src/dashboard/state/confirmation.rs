@@ -28,7 +28,7 @@ impl Confirmation {
         match self.typed.value().trim() {
             typed if typed == self.name || !self.needs_name() => DialogResult::Confirmed,
             "" => DialogResult::Refused(format!("type {} first", self.name)),
-            _ => DialogResult::Refused(format!("the name is not {}", self.name)),
+            _ => DialogResult::Refused(format!("the name is not {}: correct it", self.name)),
         }
     }
 }

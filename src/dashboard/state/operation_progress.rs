@@ -91,8 +91,15 @@ impl OperationProgress {
     /// Returns the progress of the defragmentations of another process. The result is `None` if it has none.
     pub fn of_other(observation: &Observation, other: &OtherOperation) -> Option<Self> {
         let now = observation.data_time;
-        let steps: Vec<_> = other.turns.iter().map(|turn| turn.to_step(now)).collect();
-        let times: Vec<_> = other.turns.iter().enumerate().filter_map(|(i, turn)| turn.time(i)).collect();
+        let steps: Vec<_> =
+            other.announcement.defragmentations.iter().map(|step| step.to_step(now)).collect();
+        let times: Vec<_> = other
+            .announcement
+            .defragmentations
+            .iter()
+            .enumerate()
+            .filter_map(|(i, step)| step.time(i))
+            .collect();
         let started_at = other.since.unwrap_or(now).min(now);
         let known = KnownSteps {
             steps: &steps,
@@ -197,8 +204,8 @@ impl OperationProgress {
         share.min(0.9)
     }
 
-    /// Returns the defragmentation of a member, and its turn from 1.
-    pub fn turn_of(&self, member: Option<MemberId>) -> Option<(usize, &StepProgress)> {
+    /// Returns the defragmentation of a member, and its number from 1.
+    pub fn defragmentation_of(&self, member: Option<MemberId>) -> Option<(usize, &StepProgress)> {
         (1..).zip(self.defragmentations()).find(|(_, step)| step.action.member() == member)
     }
 

@@ -14,7 +14,7 @@ const QUERY: &[u8] = b"\x1b]11;?\x1b\\";
 const REPLY_START: &str = "\x1b]11;";
 const REPLY_ENDS: [&str; 2] = ["\x1b\\", "\x07"];
 /// After this time without a reply, the terminal probably sends none.
-const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(1);
 /// Keys that look like the start of a reply wait this long for the rest.
 const START_TIMEOUT: Duration = Duration::from_millis(100);
 
@@ -41,7 +41,7 @@ pub(super) struct ReplyFilter {
     pub(super) background: Background,
     /// Keys that are, or may become, a reply.
     held: Vec<Key>,
-    /// When `held` counts as typed. `None` once it is certainly a reply.
+    /// When `held` counts as typed, or as a reply that was cut off.
     pub(super) release_at: Option<Instant>,
 }
 
@@ -64,12 +64,10 @@ impl ReplyFilter {
 
     /// Returns the held keys, unless they are a reply that was cut off.
     pub(super) fn release(&mut self) -> Vec<Message> {
+        self.release_at = None;
         let held = std::mem::take(&mut self.held);
-        if self.release_at.take().is_some() {
-            held.into_iter().map(Message::Key).collect()
-        } else {
-            Vec::new()
-        }
+        let is_reply = held.iter().map(|key| sent_text(*key)).collect::<String>().starts_with(REPLY_START);
+        held.into_iter().filter(|_| !is_reply).map(Message::Key).collect()
     }
 
     fn push(&mut self, key: Key, passed: &mut Vec<Message>) {
@@ -80,7 +78,8 @@ impl ReplyFilter {
             self.background = parse(color).unwrap_or(self.background);
         } else if body.map_or_else(|| REPLY_START.starts_with(&text), is_start_of_color) {
             self.held.push(key);
-            self.release_at = body.is_none().then(|| Instant::now() + START_TIMEOUT);
+            self.release_at =
+                Some(Instant::now() + if body.is_some() { REPLY_TIMEOUT } else { START_TIMEOUT });
         } else if self.held.is_empty() {
             passed.push(Message::Key(key));
         } else {

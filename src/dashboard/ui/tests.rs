@@ -241,14 +241,21 @@ fn screens_and_overlays_match_stored_screens() {
 
 #[test]
 fn dialogs_match_stored_screens() {
-    for (name, keys) in
-        [("roll", "D"), ("compact", "c"), ("recover", "R"), ("move_leader", "j L"), ("details", "D f1")]
-    {
+    for (name, keys) in [
+        ("roll", "D"),
+        ("compact", "c"),
+        ("recover", "R"),
+        ("move_leader", "j L"),
+        ("details", "D f1"),
+        ("snapshot", "s"),
+    ] {
         for (width, height) in [(80, 24), (120, 40)] {
             let mut s = state(&[healthy(3), if name == "recover" { no_space() } else { healthy(3) }]);
             s.display.size = (width, height);
             s.session.snapshot_path = "/var/lib/etcdtop".into();
             s.session.proof_key = "etcdtop/proof".into();
+            s.shown.snapshots.free_space =
+                Some(Ok(crate::snapshot::DirectorySpace { free: Bytes(12 << 30) }));
             press(&mut s, keys);
             insta::assert_snapshot!(format!("dialog_{name}_{width}x{height}"), text(&mut s, width, height));
         }

@@ -174,6 +174,8 @@ pub struct Glyphs {
     /// The part of a bar that an operation has reclaimed.
     pub reclaimed: &'static str,
     pub free: &'static str,
+    /// It fills the gauge of the quota, and also leaves a gap to the next row.
+    pub gauge: &'static str,
     /// They enclose a value that left and right change.
     pub choice: [&'static str; 2],
     /// The names of the keys up and down, and of the keys left and right.
@@ -222,6 +224,7 @@ impl Glyphs {
             reclaimable: pick("▂", "_"),
             reclaimed: if symbols == SymbolSet::Unicode { "╌" } else { "-" },
             free: pick("·", "."),
+            gauge: pick("▇", "#"),
             choice: [pick("‹", "<"), pick("›", ">")],
             arrow_keys: [pick("↑↓", "up/down"), pick("←→", "left/right")],
             history: pick("━", "="),

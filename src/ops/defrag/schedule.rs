@@ -3,11 +3,11 @@
 
 use std::time::Duration;
 
-use super::announcement::TurnState;
 use super::checks::{check_before, snapshot_of};
 use super::rule::{DefragRule, RuleResult};
 use crate::model::units::{age, short_duration};
 use crate::model::{Bytes, ClusterView, MemberView};
+use crate::ops::announcement::AnnouncedState;
 use crate::ops::compact::checks::is_in_use_updated;
 use crate::ops::conditions::Condition;
 use crate::ops::engine::state::{Engine, WaitError};
@@ -77,7 +77,7 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
             self.report_waiting(format!("{} between two members, as requested", short_duration(wait)));
             let until = self.cluster.clock() + wait;
             let next = format!("waiting to {}", self.step().title);
-            self.announce(&next, TurnState::Pending).await;
+            self.announce(&next, AnnouncedState::Pending).await;
             while self.cluster.clock() < until {
                 self.check_stop()?;
                 let left = until.saturating_sub(self.cluster.clock());

@@ -7,8 +7,8 @@ use super::state::{Engine, MAX_REORDERS, WaitError};
 use crate::etcd::EtcdError;
 use crate::model::ClusterView;
 use crate::model::units::age;
+use crate::ops::announcement::AnnouncedState;
 use crate::ops::conditions::{Condition, all};
-use crate::ops::defrag::announcement::TurnState;
 use crate::ops::defrag::checks::{find_full_disk, find_unplanned_leader, snapshot_of};
 use crate::ops::delete::plan::has_keys_to_delete;
 use crate::ops::engine_api::{ClusterApi, PollScope};
@@ -142,7 +142,7 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
         self.cluster.check_lock(&step.action).await.map_err(WaitError::NotMet)?;
         let is_worth_naming = self.steps.len() > 1 || step.action.defragmented_member().is_some();
         if is_worth_naming && preparation.last_error.is_none() {
-            self.announce(&step.title, TurnState::Running).await;
+            self.announce(&step.title, AnnouncedState::Running).await;
         }
         Ok(())
     }

@@ -8,8 +8,8 @@ use tokio::sync::watch;
 use crate::etcd::{EtcdError, Permit};
 use crate::model::ClusterView;
 use crate::model::units::age;
+use crate::ops::announcement::AnnouncedStep;
 use crate::ops::conditions::Condition;
-use crate::ops::defrag::announcement::MemberTurn;
 use crate::ops::engine_api::{CallResult, ClusterApi, PollScope};
 use crate::ops::event::{EngineTimeouts, OperationEvent, Progress, StopMode, StopRequest};
 use crate::ops::guard::ConfirmedPlan;
@@ -41,7 +41,7 @@ pub struct Engine<C, J, F> {
     pub(in crate::ops) after_compaction: Option<Arc<ClusterView>>,
     pub(in crate::ops) restart_turn: RestartTurn,
     /// The defragmentations that have ended, for the cluster lock.
-    pub(in crate::ops) ended_turns: Vec<MemberTurn>,
+    pub(in crate::ops) ended_defragmentations: Vec<AnnouncedStep>,
     /// When the cluster lock first showed the current step as running.
     pub(in crate::ops) announced_at: Option<jiff::Timestamp>,
 }
@@ -96,7 +96,7 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
             started_at,
             after_compaction: None,
             restart_turn: RestartTurn::default(),
-            ended_turns: Vec::new(),
+            ended_defragmentations: Vec::new(),
             announced_at: None,
         }
     }
@@ -169,7 +169,7 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
         let ended = OperationEvent::StepEnded { step: self.current, end: end.clone(), stats: stats.clone() };
         (self.report)(ended.clone());
         let _ = self.write(&ended).await;
-        self.end_turn(&end, &stats).await;
+        self.announce_outcome(&end, &stats).await;
         end
     }
 

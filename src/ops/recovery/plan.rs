@@ -28,7 +28,7 @@ impl<'a> PlanBuilder<'a> {
             if let Some(advice) = self.input.view.advise_larger_quota(size).filter(|_| size >= quota) {
                 let label = m.label();
                 self.warn(format!(
-                    "the quota of {label} is {quota}, so its db is soon full again. Instead of this recovery, {advice}; then disarm the alarm"
+                    "the quota of {label} is {quota}, so its db will soon be full again. Instead of this recovery, {advice}; then disarm the alarm"
                 ));
             }
         }
@@ -127,7 +127,7 @@ impl<'a> PlanBuilder<'a> {
         } else if is_full {
             self.block(format!("{line}, and {reason}, so it would free nothing"), advice);
         } else {
-            self.warn(format!("the db is soon full again: {line}, and {reason}; {advice}"));
+            self.warn(format!("the db will soon be full again: {line}, and {reason}; {advice}"));
         }
     }
 }

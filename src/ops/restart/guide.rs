@@ -7,6 +7,7 @@ use super::checks::{can_go_back, can_stop, order, problem_of, proof};
 use super::{Instruction, InstructionKind, RestartRequest, RestartTurn, VersionGoal};
 use crate::model::upgrade::minor_of;
 use crate::model::{AlarmKind, ClusterId, ClusterView, Endpoint, MemberId, MemberState, MemberView};
+use crate::ops::announcement::AnnouncedState;
 use crate::ops::conditions::{Condition, has_leader, is_raised};
 use crate::ops::engine::state::{Engine, MAX_REORDERS, WaitError};
 use crate::ops::engine_api::{ClusterApi, PollScope};
@@ -73,7 +74,7 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
                 }
                 _ if started_at.is_none() => {
                     let title = self.step().title.clone();
-                    self.cluster.announce_step(&title, &[]).await;
+                    self.announce(&title, AnnouncedState::Running).await;
                     self.start_step().await?;
                     (started_at, self.restart_turn.announced) = (Some(self.cluster.clock()), Some(member));
                     continue;

@@ -64,11 +64,12 @@ impl PlanDialog {
             let other = self.with_other(PlanField::SnapshotFirst);
             let [with, without] = if self.has_snapshot { [&*self, &other] } else { [&other, &*self] };
             let fits = with.count(CheckResult::Block) <= without.count(CheckResult::Block)
-                && !self.can_snapshot_prevent_defragmentation();
+                && !self.can_snapshot_fill_member_disk();
             let ends_warning = with.count(CheckResult::Warn) < without.count(CheckResult::Warn)
                 && self.evidence.snapshot_space.is_some()
                 && !without.plan.steps.is_empty();
-            if self.has_snapshot != (fits && (self.has_snapshot || ends_warning)) {
+            let should_save = fits && (self.has_snapshot || ends_warning);
+            if should_save != self.has_snapshot {
                 *self = other;
             }
             self.can_save_snapshot = fits;
@@ -85,7 +86,7 @@ impl PlanDialog {
     }
 
     /// A snapshot directory with much more space than the disk of a member is on another disk.
-    fn can_snapshot_prevent_defragmentation(&self) -> bool {
+    fn can_snapshot_fill_member_disk(&self) -> bool {
         let Some(Ok(space)) = self.evidence.snapshot_space else { return false };
         let may_share_disk =
             |m: &MemberView| m.data_disk().is_some_and(|disk| space.free.0 / 2 <= disk.free.0);
@@ -147,7 +148,7 @@ impl PlanDialog {
     }
 
     /// Returns whether a newer view may replace the plan. A plan that can start does not change once the user has begun to confirm it.
-    pub(in crate::dashboard::state) fn follows(&self, view: &ClusterView) -> bool {
+    pub(in crate::dashboard::state) fn can_update(&self, view: &ClusterView) -> bool {
         let has_warning = self.count(CheckResult::Warn) > 0 && self.confirmation.typed.value().is_empty();
         view.cluster_id == Some(self.plan.cluster)
             && (self.count(CheckResult::Block) > 0 || has_warning || self.has_older_probes(view))

@@ -53,7 +53,7 @@ fn message(s: &State) -> &str {
 }
 
 #[test]
-fn name_and_enter_start_every_plan_whatever_is_selected() {
+fn name_and_enter_start_a_plan_whatever_is_selected() {
     for (opener, name) in [
         ("c", "p r o d"),
         ("D", "p r o d"),
@@ -96,8 +96,8 @@ fn enter_alone_starts_only_a_plan_that_needs_no_name() {
 fn wrong_name_or_stray_text_starts_nothing() {
     for (keys, reason) in [
         ("D enter", "type prod first"),
-        ("D p r o enter", "the name is not prod"),
-        ("s u d o enter", "the name is not prod"),
+        ("D p r o enter", "the name is not prod: correct it"),
+        ("s u d o enter", "the name is not prod: correct it"),
     ] {
         let mut s = prod(healthy(3), 9 * GIB);
         assert_eq!((press(&mut s, keys), message(&s)), (vec![], reason), "{keys}");

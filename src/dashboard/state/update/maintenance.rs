@@ -11,7 +11,7 @@ use crate::model::units::time_between;
 use crate::model::{ClusterView, Event, MemberId, MemberState, MemberView, Role, Severity};
 use crate::ops::operation::Operation;
 use crate::ops::plan::StepAction;
-use crate::poll::maintenance::AFTERMATH;
+use crate::poll::maintenance::CATCH_UP_TIME;
 
 /// `Status` and `/metrics` both wait for a commit of the db, which can take this long during a compaction.
 const MAX_COMMIT_TIME: Duration = Duration::from_secs(10);
@@ -19,7 +19,7 @@ const MAX_COMMIT_TIME: Duration = Duration::from_secs(10);
 const MAX_BUSY_TIME: Duration = Duration::from_secs(60);
 /// A member that does not respond is scraped every second or two.
 const MAX_SCRAPE_AGE: Duration = Duration::from_secs(3);
-/// The cluster lock does not say what kind of step runs, and a rolling restart can hold it for hours.
+/// The lock of a killed process can stay, and any client can write it.
 const MAX_OTHER_OPERATION_AGE: Duration = Duration::from_secs(15 * 60);
 
 /// An operation that has loaded the cluster since the view on screen.
@@ -30,7 +30,7 @@ struct Maintenance {
     loads_all_members: bool,
 }
 
-/// Records the time of an operation in the history, and returns `view` with the states that they explain.
+/// Records the time of an operation in the history, and returns `view` with the states that it explains.
 pub(super) fn explain_states(shown: &mut Observation, view: Arc<ClusterView>) -> Arc<ClusterView> {
     let mut view = with_own_defragmentation(shown, view);
     let Some(maintenance) = other_operation(shown, &view).or_else(|| own_operation(shown, view.at)) else {
@@ -60,7 +60,7 @@ fn own_operation(shown: &Observation, now: Timestamp) -> Option<Maintenance> {
     let operation = shown.operations.operation.as_ref().filter(|o| !o.plan.request.is_member_operation())?;
     let until = operation.end.as_ref().map_or(now, |(_, at)| *at);
     // An operation can start and finish between two polls.
-    let is_recent = until >= shown.view.at || time_between(until, now) <= AFTERMATH;
+    let is_recent = until >= shown.view.at || time_between(until, now) <= CATCH_UP_TIME;
     let mut actions = operation.steps.iter().map(|(step, _)| &step.action);
     let loads_all_members = operation.defragmented_member().is_none()
         && actions.any(|action| action.blocks_clients() && !action.is_rolling());
@@ -68,27 +68,35 @@ fn own_operation(shown: &Observation, now: Timestamp) -> Option<Maintenance> {
 }
 
 fn other_operation(shown: &Observation, view: &ClusterView) -> Option<Maintenance> {
-    let started_at = shown.operations.elsewhere()?.since?;
-    let is_defragmenting = view.members.iter().any(|m| m.state == MemberState::Defragmenting);
-    let since = if time_between(started_at, view.at) < MAX_OTHER_OPERATION_AGE {
+    let other = shown.operations.elsewhere().filter(|other| !other.announcement.is_member_operation)?;
+    let started_at = other.since?;
+    let is_defragmenting = defragmented_member(shown, view).is_some();
+    let since = if view.at.duration_since(started_at).unsigned_abs() < MAX_OTHER_OPERATION_AGE {
         // The start is on the clock of another host, which may be ahead.
         started_at.min(shown.view.at)
     } else {
         is_defragmenting.then_some(shown.view.at)?
     };
-    Some(Maintenance { since, until: view.at, loads_all_members: !is_defragmenting })
+    Some(Maintenance {
+        since,
+        until: view.at,
+        loads_all_members: other.announcement.defragmentations.is_empty(),
+    })
 }
 
 /// Returns whether a member that does not answer `Status` probably works on the operation.
 fn is_busy(m: &MemberView, maintenance: &Maintenance, now: Timestamp) -> bool {
-    let silent = time_between(m.since, now);
-    let answers_scrapes =
+    let hung_time = time_between(m.since, now);
+    let has_recent_scrape =
         m.metrics_at.is_some_and(|at| at >= m.since && time_between(at, now) < MAX_SCRAPE_AGE);
     m.state == MemberState::Hung
         && m.status.is_some()
         && m.since >= maintenance.since
-        && (maintenance.loads_all_members && silent < MAX_COMMIT_TIME
-            || answers_scrapes && silent < MAX_BUSY_TIME)
+        && match (maintenance.loads_all_members, has_recent_scrape) {
+            (true, true) => hung_time < MAX_BUSY_TIME,
+            (true, false) | (false, true) => hung_time < MAX_COMMIT_TIME,
+            (false, false) => false,
+        }
 }
 
 /// A member that etcdtop defragments does not respond, and is neither hung nor slow.
@@ -97,9 +105,9 @@ fn with_own_defragmentation(shown: &Observation, mut view: Arc<ClusterView>) -> 
         return view;
     };
     let StepAction::Defragment { member } = step.action else { return view };
-    let is_silent =
+    let is_hung_or_slow =
         |m: &MemberView| m.id == Some(member) && matches!(m.state, MemberState::Hung | MemberState::Slow);
-    if let Some(i) = view.members.iter().position(is_silent) {
+    if let Some(i) = view.members.iter().position(is_hung_or_slow) {
         let has_leader = view.leader.is_some();
         let m = &mut Arc::make_mut(&mut view).members[i];
         (m.state, m.since) = (MemberState::Defragmenting, since);
@@ -115,15 +123,16 @@ fn with_own_defragmentation(shown: &Observation, mut view: Arc<ClusterView>) -> 
 pub(super) fn defragmented_member(shown: &Observation, view: &ClusterView) -> Option<MemberId> {
     match shown.operations.running() {
         Some(own) => own.defragmented_member(),
-        None => shown
-            .operations
-            .elsewhere()
-            .and(view.members.iter().find(|m| m.state == MemberState::Defragmenting)?.id),
+        None => {
+            let announced = shown.operations.elsewhere()?.announcement.defragmentations;
+            let mut members = announced.iter().map(|step| step.member);
+            members.find(|id| view.member(*id).is_some_and(|m| m.state == MemberState::Defragmenting))
+        }
     }
 }
 
 /// Returns whether an operation explains an event of `view`: a slow member, or a new leader while no member fails.
-pub(super) fn explains(shown: &Observation, view: &ClusterView, event: &Event) -> bool {
+pub(super) fn is_caused_by_operation(shown: &Observation, view: &ClusterView, event: &Event) -> bool {
     shown.history.is_in_maintenance()
         && event.severity == Severity::Warning
         && matches!(event.kind, EventKind::Member | EventKind::Leader)

@@ -108,7 +108,7 @@ pub(super) fn plan_again(state: &mut State) {
     let Some(Overlay::Plan(dialog)) = &state.overlay else { return };
     let Observation { view, operations, .. } = state.newest();
     let resumable = operations.history.resumable_operation().map(|past| &past.plan);
-    if !dialog.follows(view) || dialog.resumed.as_ref().is_some_and(|past| Some(&past.plan) != resumable) {
+    if !dialog.can_update(view) || dialog.resumed.as_ref().is_some_and(|past| Some(&past.plan) != resumable) {
         return;
     }
     let (evidence, was_required) = (evidence(state), dialog.confirmation.is_required);

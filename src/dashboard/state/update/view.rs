@@ -92,7 +92,7 @@ fn apply_view(state: &mut State, view: Arc<ClusterView>) {
         }
     }
     for mut event in events {
-        if maintenance::explains(&state.shown, &view, &event) {
+        if maintenance::is_caused_by_operation(&state.shown, &view, &event) {
             event.severity = Severity::Note;
         }
         add_event(state, event);

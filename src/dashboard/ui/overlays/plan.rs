@@ -21,22 +21,30 @@ const WIDTH: u16 = 78;
 /// The start of a warning must have this many columns to be understood without the rest.
 const MIN_SUMMARY: usize = 24;
 
+// The parts of the dialog, from the top.
+const EFFECT: usize = 0;
+const STEPS: usize = 1;
+const OPTIONS: usize = 2;
+const CHECKS: usize = 3;
+const NAME: usize = 4;
+const KEYS: usize = 5;
+
 /// Draws the dialog as high as its contents. On a small terminal empty rows give way first, then steps, and then checks.
 pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, body: Rect, dialog: &PlanDialog) {
     let columns = WIDTH.min(body.width).saturating_sub(4);
     let effect = effect(state, dialog).into_iter().flat_map(|text| wrap_all(&text, columns));
     let mut parts: [Vec<Row>; 6] = Default::default();
-    parts[0] = effect.map(|line| vec![(line, canvas.theme.text)]).collect();
-    parts[2] = option_rows(dialog, canvas, columns);
+    parts[EFFECT] = effect.map(|line| vec![(line, canvas.theme.text)]).collect();
+    parts[OPTIONS] = option_rows(dialog, canvas, columns);
     // An empty field is no mistake of the user, so the plan appears when the form is filled in.
     if dialog.empty_field().is_none() {
-        parts[1] = step_rows(dialog, canvas, columns);
-        parts[3] = check_rows(state, dialog, canvas, columns);
+        parts[STEPS] = step_rows(dialog, canvas, columns);
+        parts[CHECKS] = check_rows(state, dialog, canvas, columns);
     }
     if dialog.needs_name() {
-        parts[4] = vec![name_prompt(canvas, &dialog.confirmation, dialog.focus == PlanField::Name)];
+        parts[NAME] = vec![name_prompt(canvas, &dialog.confirmation, dialog.focus == PlanField::Name)];
     }
-    parts[5] = vec![key_row(canvas.theme, &keys(dialog, canvas))];
+    parts[KEYS] = vec![key_row(canvas.theme, &keys(dialog, canvas))];
 
     let needed = |parts: &[Vec<Row>]| parts.iter().map(Vec::len).sum::<usize>() + 2;
     // A high dialog leaves only the verdict above it, and the row for messages below it.
@@ -45,7 +53,7 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, body: Rect, dialog: &P
     } else {
         Rect { y: 1, height: body.bottom(), ..body }
     };
-    for part in [1, 3, 0] {
+    for part in [STEPS, CHECKS, EFFECT] {
         let excess = needed(&parts).saturating_sub(area.height.into());
         if excess > 0 && parts[part].len() > 1 {
             let hidden = parts[part].len().min(excess + 1);

@@ -53,7 +53,7 @@ fn table(canvas: &ThemedBuffer<'_>, steps: &[(String, String)], columns: u16) ->
     steps.iter().map(row).collect()
 }
 
-/// Returns a row for each member: its turn, name, role, db size before and after, and a bar.
+/// Returns a row for each member: its number, name, role, db size before and after, and a bar.
 fn member_rows(dialog: &PlanDialog, canvas: &ThemedBuffer<'_>, columns: u16) -> Vec<Row> {
     let (theme, glyphs, view) = (canvas.theme, canvas.glyphs, &dialog.evidence.view);
     let steps = &dialog.plan.steps;
@@ -66,12 +66,12 @@ fn member_rows(dialog: &PlanDialog, canvas: &ThemedBuffer<'_>, columns: u16) -> 
         _ => None,
     });
     let mut rows = Vec::new();
-    for (turn, (m, step)) in (1..).zip(members) {
+    for (number, (m, step)) in (1..).zip(members) {
         let [before, after] =
             [step.before, step.after].map(|size| size.map_or(glyphs.dash.into(), |size| size.to_string()));
         let role = m.role.label().unwrap_or_default();
         let mut row = vec![
-            (format!("  {turn}  "), theme.muted),
+            (format!("  {number}  "), theme.muted),
             (glyphs.pad(&glyphs.fit_middle(&m.label(), names), names, false), theme.strong),
             (format!("  {role:<8}  {before:>8} {} {after:<8}  ", glyphs.arrow), theme.text),
         ];

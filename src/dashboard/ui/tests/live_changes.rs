@@ -131,20 +131,20 @@ fn second_dashboard_shows_the_progress_of_the_first() {
     let storage = |shown: &str| shown.lines().skip_while(|l| !l.starts_with(" STORAGE")).take(4).join("\n");
     let first = text(&mut s, 80, 24);
     let time = |ms: u64| format!("\"{}\"", crate::testing::test_time() + Duration::from_millis(30_000 + ms));
-    let turns = [
+    let steps = [
         (2, "done", 438, time(200), "2100"),
         (1, "running", 657, time(2_900), "null"),
         (0, "pending", 1_311, "null".into(), "null"),
     ];
-    let mut turns = turns.into_iter().map(|(i, state, before, started_at, ms)| {
+    let mut steps = steps.into_iter().map(|(i, state, before, started_at, ms)| {
         let member = serde_json::to_string(&s.shown.view.members[i].id).unwrap();
         let (before, after): (u64, u64) = (before << 20, 281 << 20);
-        format!(r#"{{"member":{member},"state":"{state}","before":{before},"after":{after},"started_at":{started_at},"ms":{ms}}}"#)
+        format!(r#"{{"member":{member},"state":"{state}","before":{before},"after":{after},"started_at":{started_at},"duration_ms":{ms}}}"#)
     });
     let since = time(0).replace('"', "");
     let value = format!(
-        "alice on cp2, process 7, Rolling defragmentation of prod-eu1 since {since}, plan p\ndefragment m2\n[{}]",
-        turns.join(",")
+        "alice on cp2, process 7, Rolling defragmentation of prod-eu1 since {since}, plan p\ndefragment m2\n{{\"defragmentations\":[{}]}}",
+        steps.join(",")
     );
     s.shown.operations.operation = None;
     update(&mut s, Message::Lock(LockStatus::Held(Box::new(OtherOperation::parse(&value)))));

@@ -64,7 +64,7 @@ fn members_storage_and_alarms_are_visible_at_80x24_in_every_state() {
             assert!(line.contains(m.state.label()), "{shown}");
             assert_eq!(line.contains('★'), m.role == Role::Leader, "{shown}");
         }
-        assert_eq!(shown.matches("45 MiB   150 MiB  ▆").count(), count, "{shown}");
+        assert_eq!(shown.matches("45 MiB  150 MiB  ▆").count(), count, "{shown}");
         let (_, alarms) = shown.split_once("\n ALARMS").unwrap_or_else(|| panic!("{shown}"));
         assert!(
             s.shown.view.alarms.iter().all(|alarm| alarms.contains(&format!("✖ {}  ", alarm.kind))),
@@ -105,10 +105,10 @@ fn alarms_pane_says_none_only_with_evidence() {
 fn scale_is_the_quota_halved_while_the_largest_db_fits() {
     for (sizes, scale, expected, share) in [
         ([(0, 1), (0, 1)], "64 MiB", [(0, 1), (0, 1)], "············  <1%"),
-        ([(64, 64), (16, 32)], "64 MiB", [(30, 0), (8, 7)], "············   3%"),
-        ([(65, 65), (16, 32)], "128 MiB", [(15, 0), (4, 4)], "············   3%"),
-        ([(45, 1_485), (45, 45)], "2 GiB", [(1, 21), (1, 0)], "█████████···  73%"),
-        ([(1_024, 4_300), (1_024, 1_024)], "2 GiB", [(15, 15), (15, 0)], "████████████ 210%"),
+        ([(64, 64), (16, 32)], "64 MiB", [(32, 0), (8, 8)], "············   3%"),
+        ([(65, 65), (16, 32)], "128 MiB", [(16, 0), (4, 4)], "············   3%"),
+        ([(45, 1_485), (45, 45)], "2 GiB", [(1, 21), (1, 0)], "▇▇▇▇▇▇▇▇▇···  73%"),
+        ([(1_024, 4_300), (1_024, 1_024)], "2 GiB", [(15, 15), (15, 0)], "▇▇▇▇▇▇▇▇▇▇▇▇ 210%"),
     ] {
         let shown = text(&mut state(&[sized(&sizes)]), 80, 24);
         assert!(shown.contains(&format!(" {scale}  OF QUOTA 2 GiB\n")) && shown.contains(share), "{shown}");

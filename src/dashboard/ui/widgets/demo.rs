@@ -9,7 +9,9 @@ use crate::ops::plan::PlanRequest;
 
 /// Draws the guide in the last row of `area`, and returns the area above.
 pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) -> Rect {
-    let Some(guide) = state.session.demo else { return area };
+    let Some(guide) = state.session.demo.filter(|_| !state.shown.verdict.kind.is_incident()) else {
+        return area;
+    };
     let (theme, rows_above) = (canvas.theme, area.height.saturating_sub(1));
     let line = row(area, rows_above);
     let x = canvas.spans(line, 1, &[(" DEMO ", theme.badge), (" ", theme.text)]);

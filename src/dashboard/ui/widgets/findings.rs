@@ -35,7 +35,7 @@ pub fn explained_finding(state: &State) -> Option<&Finding> {
 
 /// Returns whether a running defragmentation is the next step of this finding. Its progress then says more.
 pub fn is_being_repaired(state: &State, finding: &Finding) -> bool {
-    finding.next.action() == Some(&Action::Defragment)
+    (finding.key.rule == RuleId::Fragmented || finding.next.action() == Some(&Action::Defragment))
         && shown_defragmentations(state).is_some_and(|progress| progress.is_running)
 }
 
@@ -82,7 +82,10 @@ pub fn next_step(state: &State, finding: &Finding) -> String {
     let frees_space =
         matches!(finding.next.action(), Some(Action::Compact | Action::Defragment | Action::Recover));
     let operations = &state.shown.operations;
-    if frees_space && (operations.running().is_some() || operations.elsewhere().is_some()) {
+    if frees_space
+        && (operations.running().is_some()
+            || operations.elsewhere().is_some_and(|other| other.since.is_some()))
+    {
         return "wait until the operation has finished".into();
     }
     let key = action_of(&finding.next).and_then(|id| possible_key(state, id));

@@ -48,8 +48,12 @@ fn lines(state: &State, columns: u16) -> Vec<HeaderLine> {
         operation::without_cluster(&other.title, &state.session.cluster_name(state.shown.view.cluster_id));
     if let Some(progress) = OperationProgress::of_other(&state.shown, &other) {
         let is_defragmenting = progress.steps.iter().any(|s| matches!(s.state, StepState::Running(_)));
-        let reclaimed =
-            other.turns.iter().any(|turn| turn.before.is_some()).then(|| operation::reclaimed(&progress));
+        let reclaimed = other
+            .announcement
+            .defragmentations
+            .iter()
+            .any(|step| step.before.is_some())
+            .then(|| operation::reclaimed(&progress));
         let detail =
             itertools::join(reclaimed.into_iter().chain(other.step.filter(|_| !is_defragmenting)), "; ");
         lines.push(HeaderLine::OtherProgress(title, Box::new(progress)));
@@ -158,7 +162,12 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     if let Some(note) = notes.iter().find(|note| x + 2 + width(note) <= room.width) {
         canvas.text(room, x + 2, note, theme.text);
     }
-    let first_line = 1 + operation::draw_header(state, canvas, below(area, 1));
+    // The cause of an outage stays in the first three rows, above the result of an operation.
+    let lines = lines(state, area.width);
+    let is_cause_first = state.shown.operations.running().is_none() && v.kind.is_incident();
+    let operation_row = 1 + if is_cause_first { to_u16(lines.len()) } else { 0 };
+    let operation_rows = operation::draw_header(state, canvas, below(area, operation_row));
+    let first_line = 1 + if is_cause_first { 0 } else { operation_rows };
     let (glyph, style) = match explained_finding(state) {
         Some(f) => (canvas.glyphs.severity(f.severity), theme.severity(f.severity)),
         None => (canvas.glyphs.verdict(v.kind), theme.verdict(v.kind)),
@@ -176,7 +185,7 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
         canvas.right(Rect { width: last.width - 1, ..last }, &text, theme.muted);
     }
     let mut is_first_step = true;
-    for (y, line) in (first_line..).zip(lines(state, area.width)) {
+    for (y, line) in (first_line..).zip(lines) {
         let at = row(area, y);
         match line {
             HeaderLine::Cause(text) => {
@@ -235,6 +244,14 @@ fn verdict_notes(state: &State) -> Vec<String> {
         return vec![
             format!("{responding} of {listed} members responding, {name} is being defragmented"),
             format!("{name} is being defragmented"),
+        ];
+    }
+    // The members do not respond, and only the operation explains why they do not count as hung yet.
+    let waiting = view.members.iter().filter(|m| m.state == MemberState::Slow && m.latency.is_none()).count();
+    if waiting > 0 && state.shown.history.is_in_maintenance() {
+        return vec![
+            format!("{waiting} of {listed} members busy with the operation"),
+            format!("{waiting}/{listed} busy"),
         ];
     }
     let word = if view.out_of_reach_names().is_empty() { "healthy" } else { "reachable" };

@@ -40,7 +40,7 @@ pub const QUOTA: Column<MemberView> = sortable(
     SortColumn::Quota,
     Column::drawn("", [0, 0], 1, draw_gauge).with_title(quota_title).with_width(last_width),
 );
-/// The turn of the member in a defragmentation. It takes the place of [`QUOTA`], so that the bars keep their length.
+/// The step of the member in a defragmentation. It takes the place of [`QUOTA`], so that the bars keep their length.
 pub const STEP: Column<MemberView> = Column::drawn("STEP", [0, 0], 1, draw_step).with_width(last_width);
 
 /// The width of `>999%`.
@@ -56,8 +56,10 @@ fn last_width(state: &State) -> u16 {
 }
 
 pub fn size_width(state: &State) -> u16 {
-    let largest = state.shown.view.members.iter().filter_map(MemberView::db_size).max();
-    width(&largest.unwrap_or_default().to_string()).max(8)
+    let statuses = state.shown.view.members.iter().filter_map(|m| m.status.as_ref());
+    let sizes =
+        statuses.flat_map(|s| [s.db_size, s.db_size_in_use]).flatten().chain([state.shown.largest_db]);
+    sizes.map(|size| width(&size.to_string())).max().unwrap_or(0).max(width("DB SIZE"))
 }
 
 /// Returns the legend, and the scale above the right end of the bars.
@@ -66,14 +68,14 @@ fn bar_title(state: &State, glyphs: &Glyphs, columns: u16) -> String {
     let room = columns.saturating_sub(width(&scale));
     let legend = bar::legend(glyphs);
     let legends = [legend.clone(), legend.replace("  ", " "), format!("{} reclaimable", glyphs.reclaimable)];
-    let legend = legends.iter().find(|legend| room > width(legend));
+    let legend = legends.iter().find(|legend| room >= width(legend) + 2);
     legend.map_or_else(String::new, |legend| glyphs.pad(legend, room, false)) + &scale
 }
 
 fn draw_bar(r: &MemberRow<'_>, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     let Some(sizes) = DbSizeBar::new(r.row) else { return };
     let progress = shown_defragmentations(r.state);
-    let step = progress.as_ref().and_then(|progress| progress.turn_of(r.row.id));
+    let step = progress.as_ref().and_then(|progress| progress.defragmentation_of(r.row.id));
     let before = step.filter(|(_, step)| step.state != StepState::Pending).and_then(|(_, step)| step.before);
     DbSizeBar { before, is_old: r.is_old, ..sizes }.draw(canvas, area, bar::scale(r.state));
 }
@@ -96,7 +98,7 @@ fn draw_gauge(r: &MemberRow<'_>, canvas: &mut ThemedBuffer<'_>, area: Rect) {
         let filled = if share * f64::from(length) < 0.5 { 0 } else { bar::cells(share, length) };
         let [(_, plain), _, free] = bar::segments(r.theme, r.glyphs, [filled, filled, length]);
         let colour = r.theme.quota_share(share).unwrap_or(r.theme.muted).fg;
-        let gauge = (r.glyphs.block.repeat(filled.into()), colour.map_or(plain, |colour| plain.fg(colour)));
+        let gauge = (r.glyphs.gauge.repeat(filled.into()), colour.map_or(plain, |colour| plain.fg(colour)));
         canvas.styled(area, 0, &[gauge, free]);
     }
     canvas.right(area, &text, style);
@@ -104,9 +106,9 @@ fn draw_gauge(r: &MemberRow<'_>, canvas: &mut ThemedBuffer<'_>, area: Rect) {
 
 fn draw_step(r: &MemberRow<'_>, canvas: &mut ThemedBuffer<'_>, area: Rect) {
     let Some(progress) = shown_defragmentations(r.state) else { return };
-    let Some((turn, step)) = progress.turn_of(r.row.id) else { return };
+    let Some((number, step)) = progress.defragmentation_of(r.row.id) else { return };
     let ((mark, style), texts) = describe_step(r, step, progress.is_running);
-    let texts = texts.into_iter().chain([String::new()]).map(|text| format!("{turn} {mark} {text}"));
+    let texts = texts.into_iter().chain([String::new()]).map(|text| format!("{number} {mark} {text}"));
     let text = texts.into_iter().find(|text| width(text.trim_end()) <= area.width).unwrap_or_default();
     canvas.text(area, 0, text.trim_end(), style);
 }

@@ -65,7 +65,7 @@ fn partial_file_owns_only_the_metadata_file_with_its_checksum() {
     let directory = tempfile::tempdir().unwrap();
     let path = |name: &str| directory.path().join(name);
     let (part, stored) = (path("prod-20261121T080000Z.db.part"), Path::new("tests/data/0.2.0"));
-    let metadata = path("prod-20261121T080509Z-rev7.db.json");
+    let metadata = path("prod.db.json");
     fs::copy(stored.join("prod.db.json"), &metadata).unwrap();
     let mut bytes = fs::read(stored.join("prod.db")).unwrap();
     fs::write(&part, &bytes).unwrap();

@@ -29,8 +29,14 @@ fn running(request: &PlanRequest) -> State {
 }
 
 fn second_dashboard() -> State {
+    with_lock(at(0), "")
+}
+
+/// `announcement` is the third line of the lock.
+fn with_lock(since: Timestamp, announcement: &str) -> State {
     let mut s = state_with(cluster_without_findings(3));
-    let lock = OtherOperation::parse(&format!("a on b, process 1, Compaction since {}, plan p", at(0)));
+    let lock =
+        OtherOperation::parse(&format!("a on b, process 1, X since {since}, plan p\nstep\n{announcement}"));
     update(&mut s, Message::Lock(LockStatus::Held(Box::new(lock))));
     s
 }
@@ -79,13 +85,13 @@ fn members_may_be_busy_while_the_lock_is_taken_and_released() {
 #[test]
 fn member_that_stays_silent_is_hung_and_is_not_to_be_restarted() {
     use MemberState::{Hung, Ok};
-    for (second, answers_scrapes, expected) in [
+    for (second, has_recent_scrape, expected) in [
         (20, true, VerdictKind::Healthy),
         (20, false, VerdictKind::Degraded),
         (90, true, VerdictKind::Degraded),
     ] {
         let (mut s, mut view) = (running(&COMPACT), view_at(second, [Ok, Hung, Ok]));
-        view.members[1].metrics_at = answers_scrapes.then_some(view.at);
+        view.members[1].metrics_at = has_recent_scrape.then_some(view.at);
         assert_eq!(verdict_after(&mut s, view), expected, "{second} s");
         let mut critical = s.shown.findings.iter().filter(|f| f.severity == Severity::Critical);
         assert!(critical.all(|f| f.next.to_string().contains("do not restart")), "{:#?}", s.shown.findings);
@@ -119,6 +125,18 @@ fn failures_that_no_operation_explains_are_shown_at_once() {
 fn defragmentation_by_another_etcdtop_is_no_warning() {
     use MemberState::{Defragmenting, Ok};
     let view = view_at(2, [Ok, Defragmenting, Ok]);
-    assert_eq!(verdict_after(&mut second_dashboard(), view.clone()), VerdictKind::Healthy);
+    let member = serde_json::to_string(&view.members[1].id).unwrap();
+    let announcement = format!(r#"{{"defragmentations":[{{"member":{member},"state":"running"}}]}}"#);
+    assert_eq!(verdict_after(&mut with_lock(at(0), &announcement), view.clone()), VerdictKind::Healthy);
+    assert_eq!(verdict_after(&mut second_dashboard(), view.clone()), VerdictKind::Warning);
     assert_eq!(verdict_after(&mut state_with(cluster_without_findings(3)), view), VerdictKind::Warning);
+}
+
+#[test]
+fn lock_without_load_or_with_a_wrong_time_hides_no_hung_member() {
+    use MemberState::{Hung, Ok};
+    for (since, announcement) in [(at(0), r#"{"is_member_operation":true}"#), (at(86_400), "")] {
+        let verdict = verdict_after(&mut with_lock(since, announcement), view_at(2, [Ok, Hung, Ok]));
+        assert_eq!(verdict, VerdictKind::Degraded, "{since} {announcement}");
+    }
 }

@@ -100,7 +100,7 @@ fn others(
 ) {
     let mut values = Values::new();
     for id in state.shown.view.members.iter().filter_map(|m| m.id) {
-        let own = progress.turn_of(Some(id)).and_then(|(_, step)| silence(progress, step));
+        let own = progress.defragmentation_of(Some(id)).and_then(|(_, step)| silence(progress, step));
         let is_own = |at| own.is_some_and(|[from, to]| from <= at && time_between(to, at) <= POLL_DELAY);
         let pings =
             axis.samples(id).filter(|s| !is_own(s.at)).filter_map(|s| Some((s.at, s.latency?.as_secs_f64())));

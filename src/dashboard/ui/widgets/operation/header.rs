@@ -1,6 +1,5 @@
 //! Rows 2 and 3 of every screen while an operation runs, and on the Overview until its result was read.
 
-use std::path::Path;
 use std::time::Duration;
 
 use ratatui::layout::Rect;
@@ -224,12 +223,11 @@ fn result(state: &State, end: &OperationOutcome, progress: &OperationProgress) -
             )
         });
     }
-    // A defragmentation has the file in its log.
-    let saved = progress.steps.iter().find_map(|step| match &step.state {
-        StepState::Ended(_, stats) if progress.defragmentations().next().is_none() => stats.file.as_deref(),
-        _ => None,
-    });
-    if let Some((name, directory)) = saved.and_then(Path::file_name).zip(saved.and_then(Path::parent)) {
+    // A longer plan has the file in its log.
+    if let [StepProgress { state: StepState::Ended(_, stats), .. }] = &progress.steps[..]
+        && let Some((name, directory)) =
+            stats.file.as_deref().and_then(|file| file.file_name().zip(file.parent()))
+    {
         let text = format!("saved and verified: {} in {}", name.display(), directory.join("").display());
         parts.push(printable(&text).into_owned());
     }
