@@ -314,9 +314,13 @@ fn unhealthy_members(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
 
 /// Returns the end of the line about an unhealthy member that is or was the leader.
 fn leadership(view: &ClusterView, m: &MemberView) -> &'static str {
+    let term_as_leader = |m: &MemberView| {
+        m.status.as_ref().filter(|last| last.leader == Some(last.member_id)).map(|last| last.raft_term)
+    };
+    let last_term = view.members.iter().filter(|m| !m.state.is_responding()).filter_map(term_as_leader).max();
     if m.id.is_some() && m.id == view.leader {
         "; it is the leader"
-    } else if m.status.as_ref().is_some_and(|last| last.leader == Some(last.member_id)) {
+    } else if term_as_leader(m).is_some_and(|term| Some(term) >= last_term) {
         "; it was the leader"
     } else {
         ""
@@ -364,10 +368,12 @@ fn advise_on_member(
         | MemberState::Removed
         | MemberState::Slow => return None,
         MemberState::Refused if m.is_in_pod() => critical(READ_POD),
-        MemberState::Hung | MemberState::Starting if has_outage => (
-            Severity::Critical,
-            NextStep::new("systemctl status etcd, dmesg", Means::OnHost(host)).after(START_STOPPED),
-        ),
+        MemberState::Hung | MemberState::Starting if has_outage => {
+            let next = NextStep::new("systemctl status etcd, dmesg", Means::OnHost(host));
+            // The poller notices a restart, so a hung member that has responded before waits for no quorum.
+            let may_wait = m.state == MemberState::Starting || m.status.is_none();
+            (Severity::Critical, if may_wait { next.after(START_STOPPED) } else { next })
+        }
         MemberState::Starting => (Severity::Note, "wait: it loads its data".into()),
         MemberState::Restarting => critical(RESTARTS),
         MemberState::Hung

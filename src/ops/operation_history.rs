@@ -20,7 +20,7 @@ use super::plan::{PlanId, PlanRequest, StepAction, Subject};
 use super::run_options::RunOptions;
 use super::table::StepKind;
 use crate::model::text::printable;
-use crate::model::{ClusterId, MemberId, RecordMark};
+use crate::model::{Bytes, ClusterId, MemberId, RecordMark};
 
 /// It limits the wait for the disk of the last snapshot, which can be on a server that does not respond.
 pub(super) const FILE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -250,8 +250,7 @@ impl OperationHistory {
             }
             StepAction::Defragment { member } => {
                 if let (Some(after), Some(took_ms @ 1..)) = (stats.after, stats.took_ms) {
-                    #[allow(clippy::cast_precision_loss)] // a rate for estimates
-                    let rate = after.0 as f64 / Duration::from_millis(took_ms).as_secs_f64();
+                    let rate = defragmentation_work(after) / Duration::from_millis(took_ms).as_secs_f64();
                     self.rates.insert(*member, rate);
                 }
             }
@@ -268,6 +267,11 @@ impl OperationHistory {
             _ => {}
         }
     }
+}
+
+/// Returns the bytes that count for the time of a defragmentation. The time for a small db does not depend on its size.
+pub(super) fn defragmentation_work(in_use: Bytes) -> f64 {
+    in_use.max(Bytes(16 << 20)).as_f64()
 }
 
 /// Returns whether a file surely does not exist. A disk that hangs does not tell.

@@ -36,6 +36,16 @@ pub enum PlanField {
 /// Left and right select one of these numbers of revisions. Digits give any other number.
 const KEEP_CHOICES: [u64; 7] = [0, 1, 10, 100, 1_000, 10_000, 100_000];
 
+/// The kind of text that the user has typed since the last move or change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Typing {
+    Nothing,
+    /// The first digit has replaced the number of revisions, and further digits extend it.
+    Number,
+    /// The plan cannot start, so it takes no name. The digits of the name must not change an option.
+    IgnoredName,
+}
+
 #[derive(Clone, Debug)]
 pub struct PlanDialog {
     pub request: PlanRequest,
@@ -50,8 +60,7 @@ pub struct PlanDialog {
     /// Whether a snapshot fits on the disk.
     pub can_save_snapshot: bool,
     pub(super) resumed: Option<PastOperation>,
-    /// The first digit replaces the number of revisions, and further digits extend it.
-    is_typing_number: bool,
+    typing: Typing,
     /// The options stay as they are once the user has changed one.
     is_edited: bool,
 }
@@ -154,7 +163,7 @@ impl PlanDialog {
     }
 
     const fn select(&mut self, field: PlanField) {
-        (self.focus, self.is_typing_number) = (field, false);
+        (self.focus, self.typing) = (field, Typing::Nothing);
     }
 
     /// Text goes to the name, unless the selected field takes it.
@@ -165,7 +174,7 @@ impl PlanDialog {
             }
         } else if let Some(keep) = self.typed_number(request) {
             self.edit(|this| this.set_keep(keep));
-            self.is_typing_number = true;
+            self.typing = Typing::Number;
         } else if self.can_start() {
             self.confirmation.typed.handle(request);
             if self.needs_name() {
@@ -173,22 +182,22 @@ impl PlanDialog {
             } else if self.focus == PlanField::Name {
                 self.select(self.fields()[0]);
             }
+        } else if matches!(request, InputRequest::InsertChar(_)) {
+            self.typing = Typing::IgnoredName;
         }
     }
 
     fn typed_number(&self, request: InputRequest) -> Option<u64> {
         let keep = self.keep().filter(|_| self.focus == PlanField::Keep)?;
-        match request {
-            InputRequest::InsertChar(c)
-                if !self.is_typing_number && self.confirmation.name.starts_with(c) =>
-            {
-                None
+        match (request, self.typing) {
+            (_, Typing::IgnoredName) => None,
+            (InputRequest::InsertChar(c), Typing::Number) => {
+                Some(keep.saturating_mul(10).saturating_add(c.to_digit(10)?.into()))
             }
-            InputRequest::InsertChar(c) => {
-                let before = if self.is_typing_number { keep.saturating_mul(10) } else { 0 };
-                Some(before.saturating_add(c.to_digit(10)?.into()))
+            (InputRequest::InsertChar(c), _) if !self.confirmation.name.starts_with(c) => {
+                c.to_digit(10).map(u64::from)
             }
-            InputRequest::DeletePrevChar => Some(keep / 10),
+            (InputRequest::DeletePrevChar, _) => Some(keep / 10),
             _ => None,
         }
     }
@@ -196,7 +205,7 @@ impl PlanDialog {
     /// Makes a new plan after a change by the user.
     fn edit(&mut self, change: impl FnOnce(&mut Self)) {
         change(self);
-        (self.is_edited, self.is_typing_number) = (true, false);
+        (self.is_edited, self.typing) = (true, Typing::Nothing);
         self.make_plan();
     }
 

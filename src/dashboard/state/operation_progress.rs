@@ -192,7 +192,8 @@ impl OperationProgress {
     fn share_of(&self, step: &StepProgress) -> f64 {
         let share = match (&step.state, self.progress) {
             (StepState::Pending, _) => 0.0,
-            (StepState::Settling(..) | StepState::Ended(..), _) => return 1.0,
+            (StepState::Ended(..), _) => return 1.0,
+            (StepState::Settling(..), _) => 1.0,
             (_, Progress::Bytes { done, of, .. }) => of.map_or(0.0, |of| done.share_of(of)),
             (_, Progress::Keys { done, of }) => Bytes(done).share_of(Bytes(of)),
             (_, Progress::Verifying | Progress::RemovingKeys) => 1.0,

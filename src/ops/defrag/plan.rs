@@ -16,6 +16,7 @@ use crate::ops::conditions::{
     Condition, MAX_LAG, REPAIR_MEMBER, diagnose, has_leader, is_raised, lag, no_corrupt,
 };
 use crate::ops::move_leader::plan::move_to_best_voter;
+use crate::ops::operation_history::defragmentation_work;
 use crate::ops::operation_history::{PastOperation, PastStep};
 use crate::ops::plan::{
     CheckResult, OnStepFailure, PlanRequest, PreflightCheck, Step, StepAction, Subject, etcdctl_for_member,
@@ -281,8 +282,7 @@ impl<'a> PlanBuilder<'a> {
     fn estimate(&self, id: MemberId, in_use: Option<Bytes>) -> Option<Duration> {
         let rates = self.input.rates;
         let rate = rates.get(&id).or_else(|| rates.values().next()).filter(|r| **r > 0.0)?;
-        #[allow(clippy::cast_precision_loss)] // an estimate
-        Duration::try_from_secs_f64(in_use?.0 as f64 / rate).ok()
+        Duration::try_from_secs_f64(defragmentation_work(in_use?) / rate).ok()
     }
 
     fn move_step(&mut self, from: MemberId, targets: &[&'a MemberView]) {

@@ -50,7 +50,11 @@ fn interrupted_operation_resumes_with_pending_members() {
         panic!("{open:?}")
     };
     assert_eq!(members, [view.members[2].id.unwrap(), view.members[0].id.unwrap()]);
-    assert_eq!(history.rates.values().collect::<Vec<_>>(), [&2000.0]);
+    assert_eq!(
+        history.rates.values().collect::<Vec<_>>(),
+        [&f64::from(8 << 20)],
+        "4,000 bytes count as 16 MiB"
+    );
 }
 
 /// A skipped step has no start in the journal, and its number can differ from the plan.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use tui_input::Input;
 
-use super::{PlanDialog, PlanField};
+use super::{PlanDialog, PlanField, Typing};
 use crate::dashboard::state::confirmation::Confirmation;
 use crate::diagnose::upgrade::check_restart;
 use crate::model::text::printable;
@@ -35,7 +35,7 @@ impl PlanDialog {
             can_save_snapshot: true,
             focus: PlanField::Name,
             confirmation: Confirmation::default(),
-            is_typing_number: false,
+            typing: Typing::Nothing,
             is_edited: false,
             request,
             evidence,
@@ -147,11 +147,18 @@ impl PlanDialog {
         Ok(plan)
     }
 
-    /// Returns whether a newer view may replace the plan. A plan that can start does not change once the user has begun to confirm it.
+    /// Returns whether a newer view may replace the plan. Once the user has begun to confirm a plan, only a failed member can stop it.
     pub(in crate::dashboard::state) fn can_update(&self, view: &ClusterView) -> bool {
         let has_warning = self.count(CheckResult::Warn) > 0 && self.confirmation.typed.value().is_empty();
         view.cluster_id == Some(self.plan.cluster)
-            && (self.count(CheckResult::Block) > 0 || has_warning || self.has_older_probes(view))
+            && (self.count(CheckResult::Block) > 0
+                || has_warning
+                || self.has_older_probes(view)
+                || self.has_lost_member(view))
+    }
+
+    fn has_lost_member(&self, view: &ClusterView) -> bool {
+        self.evidence.view.responding().any(|old| !view.responding().any(|m| m.id == old.id))
     }
 
     /// The peer URLs are probed only after the dialog has opened.
@@ -160,21 +167,23 @@ impl PlanDialog {
     }
 
     /// Plans the same request with newer evidence. A blocked plan is always replaced, so that its reason stays current. Any other plan is
-    /// replaced only if a warning has gone. Returns whether a check has cleared.
+    /// replaced only if a warning has gone, or if a failed member blocks it. Returns whether a check has cleared.
     pub(in crate::dashboard::state) fn update_checks(&mut self, evidence: PlanEvidence) -> bool {
         let has_older_probes = self.has_older_probes(&evidence.view);
+        let has_lost_member = self.has_lost_member(&evidence.view);
         let mut new = Self { evidence, ..self.clone() };
         new.make_plan();
         if !new.is_edited {
             new.choose_safe_options();
         }
         let was_blocked = self.count(CheckResult::Block) > 0;
-        let has_cleared = new.count(CheckResult::Block) == 0
-            && (was_blocked || new.count(CheckResult::Warn) < self.count(CheckResult::Warn));
+        let is_blocked = new.count(CheckResult::Block) > 0;
+        let has_cleared =
+            !is_blocked && (was_blocked || new.count(CheckResult::Warn) < self.count(CheckResult::Warn));
         if !new.fields().contains(&new.focus) || has_cleared && !new.is_edited {
             new.select_first_field();
         }
-        if has_cleared || was_blocked || has_older_probes {
+        if has_cleared || was_blocked || has_older_probes || is_blocked && has_lost_member {
             *self = new;
         }
         has_cleared

@@ -180,6 +180,31 @@ fn name_that_starts_with_a_digit_does_not_change_the_revisions() {
 }
 
 #[test]
+fn digits_of_a_name_do_not_change_a_plan_that_cannot_start() {
+    let mut s = prod(healthy(3), 9 * GIB);
+    press(&mut s, "c up up right");
+    let keep = dialog(&s).keep();
+    assert!(!dialog(&s).can_start());
+    press(&mut s, "e u 0 3");
+    assert_eq!(dialog(&s).keep(), keep);
+    press(&mut s, "left 3");
+    assert_eq!(dialog(&s).keep(), Some(3));
+}
+
+#[test]
+fn member_that_fails_blocks_the_open_plan() {
+    for keys in ["D", "D p r o d"] {
+        let mut s = prod(healthy(3), 9 * GIB);
+        press(&mut s, keys);
+        let view = with_state(healthy(3), 1, MemberState::Hung, "no response");
+        update(&mut s, Message::Recorded(RecordingEntry::View(Arc::new(view))));
+        assert!(!dialog(&s).can_start() && !starts(&mut s, "enter"), "{keys}");
+        update(&mut s, Message::Recorded(RecordingEntry::View(Arc::new(healthy(3)))));
+        assert!(starts(&mut s, "p r o d enter"), "{keys}");
+    }
+}
+
+#[test]
 fn safe_options_follow_late_evidence_unless_the_user_has_chosen() {
     for (keys, has_snapshot) in [("c", true), ("c up space space", false), ("c p", false)] {
         let mut s = prod(healthy(3), 0);

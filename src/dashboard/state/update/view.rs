@@ -186,12 +186,14 @@ fn finding_events(
         // The flap filter has delayed these already.
         let is_delayed = key.rule.rule().is_some_and(|r| r.flap_policy == FlapPolicy::DelayShowAndHide);
         let min_absence = if is_delayed { Duration::ZERO } else { MIN_ABSENCE };
-        let is_gone = view.at.duration_since(*seen).unsigned_abs() > min_absence;
+        let absence = view.at.duration_since(*seen).unsigned_abs();
+        let is_gone = absence > min_absence;
         // The finding about the alarm replaces that about the quota, whose problem has not ended.
         let is_replaced = key.rule == RuleId::QuotaNearlyFull
             && findings.iter().any(|f| f.key.rule == RuleId::AlarmNospace);
         if is_gone && !is_replaced {
-            events.push(entry(Severity::Note, key.member, format!("ended: {}", finding.line)));
+            let ago = if is_delayed { String::new() } else { format!(" {} ago", age(absence)) };
+            events.push(entry(Severity::Note, key.member, format!("ended{ago}: {}", finding.line)));
         }
         !is_gone
     });

@@ -90,7 +90,7 @@ fn effect(state: &State, dialog: &PlanDialog) -> Vec<String> {
         [only] => {
             format!("{} does not respond meanwhile.", only.subject.only_member().unwrap_or("The member"))
         }
-        _ => "One member at a time does not respond.".to_owned(),
+        _ => "Each member stops responding during its step.".to_owned(),
     };
     let sentences = match (&plan.request, compaction) {
         _ if plan.steps.is_empty() && dialog.empty_field().is_none() => Vec::new(),

@@ -97,6 +97,6 @@ fn snapshot_hint(dialog: &PlanDialog) -> String {
         (Some(Err(_)), _) => "its directory cannot be written".into(),
         _ if !dialog.can_save_snapshot => "the disk has too little space".into(),
         (_, Some(at)) => format!("the last one is {} old", age(time_between(at, evidence.view.at))),
-        (_, None) => "none is known".into(),
+        (_, None) => "no snapshot is known".into(),
     }
 }

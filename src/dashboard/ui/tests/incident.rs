@@ -1,7 +1,8 @@
 //! In an incident, the screen shows the incident.
 
 use super::*;
-use crate::model::Revision;
+use crate::diagnose::RuleId;
+use crate::model::{Revision, Term};
 use crate::testing::{cluster_without_findings, listing, test_time};
 
 fn feed(s: &mut State, second: u64, view: ClusterView) {
@@ -72,6 +73,28 @@ fn table_says_for_how_long_and_header_says_that_it_was_the_leader() {
     assert!(
         shown.contains("✖ refused 2 min") && shown.contains("m1 refused: why; it was the leader"),
         "{shown}"
+    );
+}
+
+#[test]
+fn only_the_last_of_two_hung_leaders_was_the_leader() {
+    let mut view = with_state(healthy(3), 2, MemberState::NoLeader, "no leader");
+    for i in 0..2 {
+        view = with_state(view, i, MemberState::Hung, "why");
+        let last = view.members[i].status.as_mut().unwrap();
+        (last.leader, last.raft_term) = (Some(last.member_id), Term(7 + i as u64));
+    }
+    view.leader = None;
+    let s = state(&[view]);
+    let of_members = s.shown.findings.iter().filter(|f| f.key.rule == RuleId::MemberNotServing);
+    let found: Vec<_> =
+        of_members.map(|f| (f.line.ends_with("was the leader"), f.next.to_string())).collect();
+    assert_eq!(
+        found,
+        [
+            (false, "on 10.0.0.1: systemctl status etcd, dmesg".to_owned()),
+            (true, "on 10.0.0.2: systemctl status etcd, dmesg".to_owned())
+        ]
     );
 }
 

@@ -115,6 +115,10 @@ fn wrap_result(parts: &[String], first: u16, room: u16) -> Vec<String> {
         }
         (beside, rest) = (joined, others);
     }
+    if !beside.is_empty() && rest.len() < MAX_ROWS && width(&rest.join(", ")) > room {
+        let below = rest.iter().flat_map(|part| wrap(part, room));
+        return std::iter::once(beside).chain(below).take(MAX_ROWS).collect();
+    }
     let mut rest = rest.join(", ");
     if beside.is_empty() {
         let mut words = wrap(&rest, first).into_iter();
@@ -228,8 +232,11 @@ fn result(state: &State, end: &OperationOutcome, progress: &OperationProgress) -
         && let Some((name, directory)) =
             stats.file.as_deref().and_then(|file| file.file_name().zip(file.parent()))
     {
-        let text = format!("saved and verified: {} in {}", name.display(), directory.join("").display());
-        parts.push(printable(&text).into_owned());
+        let texts = [
+            format!("saved and verified: {}", name.display()),
+            format!("in {}", directory.join("").display()),
+        ];
+        parts.extend(texts.map(|text| printable(&text).into_owned()));
     }
     // After a recovery it matters more that writes work.
     let tests_writes = progress.steps.iter().any(|s| matches!(s.action, StepAction::TestWrite { .. }));
