@@ -63,7 +63,7 @@ impl AnnouncedStep {
     pub(crate) fn to_step(self, now: Timestamp) -> (Step, StepState) {
         let Self { member, before, after, duration_ms, .. } = self;
         let stats = StepStats { before, after, took_ms: duration_ms, ..StepStats::default() };
-        let state = match self.state {
+        let step_state = match self.state {
             AnnouncedState::Pending => StepState::Pending,
             AnnouncedState::Running => StepState::Running(self.started_at.unwrap_or(now)),
             AnnouncedState::Done => StepState::Ended(StepOutcome::Done, stats),
@@ -71,7 +71,7 @@ impl AnnouncedStep {
         };
         let step =
             Step::new(StepAction::Defragment { member }, Subject::Unknown, String::new(), String::new());
-        (Step { before, after, estimate: duration_ms.map(Duration::from_millis), ..step }, state)
+        (Step { before, after, estimate: duration_ms.map(Duration::from_millis), ..step }, step_state)
     }
 
     /// Returns the times of the call, for the step with this index.
@@ -111,11 +111,11 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
         let started_at = self.announced_at.take().filter(|_| stats.before.is_some());
         let Some(member) = self.step().action.defragmented_member() else { return };
         let is_done = matches!(outcome, StepOutcome::Done | StepOutcome::NotNeeded(_));
-        let state = if is_done { AnnouncedState::Done } else { AnnouncedState::Missed };
+        let end = if is_done { AnnouncedState::Done } else { AnnouncedState::Missed };
         let StepStats { before, after, took_ms: duration_ms, .. } = *stats;
         self.ended_defragmentations.push(AnnouncedStep {
             member,
-            state,
+            state: end,
             before,
             after,
             started_at,

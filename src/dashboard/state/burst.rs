@@ -57,7 +57,9 @@ impl KeyBurst {
         for message in messages {
             match message {
                 Message::Key(key) => {
-                    split_escape(state, key).into_iter().for_each(|key| self.push_key(key, now))
+                    for key in split_escape(state, key) {
+                        self.push_key(key, now);
+                    }
                 }
                 // A new size does not end a paste.
                 Message::Resize(..) if !self.queue.is_empty() => {

@@ -126,7 +126,7 @@ impl PlanDialog {
             KeyCode::Tab | KeyCode::Down => self.select(next_field(&self.fields(), self.focus, 1)),
             KeyCode::BackTab | KeyCode::Up => self.select(next_field(&self.fields(), self.focus, -1)),
             KeyCode::Right | KeyCode::Char(' ') if is_on_option => {
-                self.edit(|this| this.change(this.focus, 1))
+                self.edit(|this| this.change(this.focus, 1));
             }
             KeyCode::Left if is_on_option => self.edit(|this| this.change(this.focus, -1)),
             _ => key.edit_request().into_iter().for_each(|request| self.insert(request)),

@@ -193,10 +193,9 @@ impl OperationProgress {
         let share = match (&step.state, self.progress) {
             (StepState::Pending, _) => 0.0,
             (StepState::Ended(..), _) => return 1.0,
-            (StepState::Settling(..), _) => 1.0,
+            (StepState::Settling(..), _) | (_, Progress::Verifying | Progress::RemovingKeys) => 1.0,
             (_, Progress::Bytes { done, of, .. }) => of.map_or(0.0, |of| done.share_of(of)),
             (_, Progress::Keys { done, of }) => Bytes(done).share_of(Bytes(of)),
-            (_, Progress::Verifying | Progress::RemovingKeys) => 1.0,
             (_, Progress::Unknown) => step.span.zip(step.estimate).map_or(0.0, |((from, to), whole)| {
                 to.saturating_sub(from).as_secs_f64() / whole.as_secs_f64().max(0.1)
             }),

@@ -149,13 +149,14 @@ fn snapshot_is_preselected_only_if_it_fits_and_none_is_recent() {
     unwritable.shown.snapshots.free_space = Some(Err("/backups is not writable".into()));
     let mut recent = prod(healthy(3), 9 * GIB);
     recent.shown.operations.history.last_snapshot = Some(recent.shown.view.at - Duration::from_secs(360));
-    for (case, mut s, key) in [
+    let cases = vec![
         ("full directory", prod(healthy(3), 1 << 20), "D"),
         ("full directory under NOSPACE", prod(no_space(), 1 << 20), "R"),
         ("nearly full disk of a member", prod(with_host(healthy(3), 0, free_disk(1_600)), 1_600 << 20), "D"),
         ("directory that cannot be written", unwritable, "c"),
         ("recent snapshot", recent, "c"),
-    ] {
+    ];
+    for (case, mut s, key) in cases {
         press(&mut s, key);
         assert!(dialog(&s).can_start() && !has_step(&s, StepKind::Snapshot), "{case}: {:?}", problems(&s));
         press(&mut s, "up space");

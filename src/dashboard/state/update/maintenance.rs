@@ -121,14 +121,12 @@ fn with_own_defragmentation(shown: &Observation, mut view: Arc<ClusterView>) -> 
 
 /// Returns the member that etcdtop defragments, in this process or another.
 pub(super) fn defragmented_member(shown: &Observation, view: &ClusterView) -> Option<MemberId> {
-    match shown.operations.running() {
-        Some(own) => own.defragmented_member(),
-        None => {
-            let announced = shown.operations.elsewhere()?.announcement.defragmentations;
-            let mut members = announced.iter().map(|step| step.member);
-            members.find(|id| view.member(*id).is_some_and(|m| m.state == MemberState::Defragmenting))
-        }
+    if let Some(own) = shown.operations.running() {
+        return own.defragmented_member();
     }
+    let announced = shown.operations.elsewhere()?.announcement.defragmentations;
+    let mut members = announced.iter().map(|step| step.member);
+    members.find(|id| view.member(*id).is_some_and(|m| m.state == MemberState::Defragmenting))
 }
 
 /// Returns whether an operation explains an event of `view`: a slow member, or a new leader while no member fails.

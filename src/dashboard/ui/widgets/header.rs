@@ -205,7 +205,7 @@ pub fn draw(state: &State, canvas: &mut ThemedBuffer<'_>, area: Rect) {
                 canvas.text(at, INDENT, &text, theme.accent);
             }
             HeaderLine::OtherProgress(title, progress) => {
-                operation::draw_position(canvas, at, &title, &progress)
+                operation::draw_position(canvas, at, &title, &progress);
             }
             HeaderLine::OtherProcess(text) => _ = canvas.text(at, 1, &text, theme.text),
         }

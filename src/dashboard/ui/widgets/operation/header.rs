@@ -155,9 +155,10 @@ fn position(progress: &OperationProgress) -> String {
         || progress.steps.iter().filter(|s| !is_rolling || s.action.defragmented_member().is_some());
     let (all, ended) = (counted().count(), counted().filter(|s| s.is_ended()).count());
     let is_saving = progress.steps.iter().any(|s| s.action.kind() == StepKind::Snapshot && !s.is_ended());
-    let number = match is_rolling {
-        true if is_saving => Some("snapshot first".into()),
-        _ => (all > 1).then(|| format!("{} of {all}", (ended + 1).min(all))),
+    let number = if is_rolling && is_saving {
+        Some("snapshot first".into())
+    } else {
+        (all > 1).then(|| format!("{} of {all}", (ended + 1).min(all)))
     };
     let left = progress.left().map(|left| format!("about {} left", age(round_up(left))));
     itertools::join(number.into_iter().chain(left), ", ")
