@@ -213,9 +213,10 @@ fn fragmented_lab() -> Result<Lab> {
         let all: Vec<_> = endpoints.split(',').collect();
         let mut client = etcd_client::Client::connect(all, None).await?;
         let mut revision = 0;
-        for i in 0..700 {
+        // etcd keeps these writes in memory. More of them would cause a warning about its memory.
+        for i in 0..220 {
             let value = vec![u8::try_from(i % 251)?; 1 << 20];
-            let response = client.put(format!("/demo/{}", i % 350), value, None).await?;
+            let response = client.put(format!("/demo/{}", i % 100), value, None).await?;
             revision = response.header().map_or(0, etcd_client::ResponseHeader::revision);
         }
         client.compact(revision, Some(etcd_client::CompactionOptions::new().with_physical())).await?;
@@ -254,9 +255,9 @@ fn cluster(directory: &Path) -> Result<()> {
     let mut s = Session::start(120, 40, &["lab", "--members", "3", "--load", "kubernetes", "--fragmented"])?;
     s.wait("1/3  Press c", 120)?;
     pause(HISTORY_SECONDS - 40);
-    s.keys("s")?;
+    s.keys("c")?;
     s.wait("f1 details", 5)?;
-    s.keys("\r")?;
+    s.confirm("lab")?;
     s.wait("esc close", 60)?;
     s.keys("\x1b")?;
     pause(10);
