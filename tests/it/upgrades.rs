@@ -98,6 +98,8 @@ async fn entries_of_3_5_block_the_upgrade_to_3_7_until_a_raft_snapshot() {
     restart(&mut cluster, 0, "3.6").await;
     cluster.remove_flag(0, "--snapshot-count");
     restart(&mut cluster, 0, "3.6").await;
+    // After a restart, etcd can report the storage version 3.5 for some seconds.
+    wait_for_version(&cluster, "3.6");
     expect_plan(&job, "3.7", 0, "").await;
     restart(&mut cluster, 0, "3.7").await;
     wait_for_version(&cluster, "3.7");
