@@ -115,7 +115,7 @@ impl<'a> DiagnosisInput<'a> {
         self.history.window(m.id?, span)
     }
 
-    /// The same without the times of operations. A rule about speed uses this, because a plan announces what it slows down.
+    /// The same without the times of operations. Rules about speed use this, because an operation is expected to slow the members.
     fn undisturbed_window(&self, m: &MemberView, span: Duration) -> Option<ScrapeWindow<'a>> {
         self.history.undisturbed_window(m.id?, span)
     }

@@ -130,7 +130,7 @@ pub(super) const RULES: &[Rule] = &[
     },
     Rule {
         id: RuleId::StrayEndpoint,
-        when: "an endpoint from the command line belongs to no member, or to a removed one that still runs: warning",
+        when: "an endpoint from the command line belongs to no member, or its member was removed and still runs: warning",
         source: "",
         from: "MemberList",
         meaning: "etcdtop reaches every member of the member list through other endpoints. This one is not needed.",

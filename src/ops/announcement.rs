@@ -1,4 +1,4 @@
-//! What the cluster lock tells other processes about an operation, such as the progress of a rolling defragmentation.
+//! The facts about an operation that other processes read from the cluster lock, such as its progress.
 
 use std::time::Duration;
 

@@ -19,7 +19,7 @@ use crate::model::hashes::HashCheck;
 use crate::model::{ClusterView, MemberId};
 use crate::snapshot::{DirectorySpace, SavedSnapshot};
 
-/// What etcdtop has read from the cluster and from this host.
+/// The data that etcdtop has read from the cluster and from this host.
 #[derive(Clone, Copy, Debug)]
 pub struct EvidenceSources<'a> {
     pub view: &'a Arc<ClusterView>,

@@ -306,7 +306,7 @@ impl ClusterHistory {
         self.latest.is_some_and(|now| self.has_maintenance_at(now))
     }
 
-    /// Returns [`Self::window`] without what was measured during operations.
+    /// Returns [`Self::window`] without the measurements from the time of an operation.
     pub(crate) fn undisturbed_window(&self, id: MemberId, span: Duration) -> Option<ScrapeWindow<'_>> {
         Some(self.window(id, span)?.without(&self.maintenance))
     }

@@ -206,7 +206,7 @@ pub struct ScrapeWindow<'a> {
 }
 
 impl<'a> ScrapeWindow<'a> {
-    /// Ignores what was counted between two scrapes if one of the periods lies there.
+    /// Ignores each interval between two scrapes that overlaps one of the periods.
     pub(super) const fn without(self, periods: &'a MaintenancePeriods) -> Self {
         Self { skipped: Some(periods), ..self }
     }

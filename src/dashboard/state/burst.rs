@@ -80,7 +80,7 @@ impl KeyBurst {
     }
 
     /// Returns the next message that need not wait, and sets [`State::is_paste`] for it. Each message must be handled before the next
-    /// call, because it can change what the following keys mean.
+    /// call, because it can change the meaning of the following keys.
     pub fn pop(&mut self, state: &mut State, now: Instant) -> Option<Message> {
         self.ends_at = None;
         let gap = self.queue.front()?.gap;
@@ -110,7 +110,7 @@ impl KeyBurst {
         self.queue.drain(..text.len());
         let other_keys = text.iter().filter(|key| !is_move(state, **key)).count();
         let may_be_typed = (text.len() <= MAX_TYPED_KEYS || other_keys <= 2) && !state.has_text_field();
-        // The keys after one that opens a field or a dialog were meant for that.
+        // If a key opens a field or a dialog, the following keys are its input, not navigation.
         let before_window = text.iter().take_while(|key| may_be_typed && !opens_window(state, **key));
         let navigation =
             before_window.copied().filter(|key| !is_line_end(*key) && is_move(state, *key)).collect_vec();

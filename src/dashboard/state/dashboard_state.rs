@@ -87,7 +87,7 @@ impl DisplayStyle {
             && self.background == Background::Unknown
     }
 
-    /// Stores what the terminal has reported, if anything. Returns whether that is new.
+    /// Stores the background if the terminal has reported it. Returns whether it has changed.
     pub(crate) fn set_background(&mut self, reported: Background) -> bool {
         reported != Background::Unknown && replace(&mut self.background, reported) != reported
     }

@@ -21,7 +21,7 @@ pub struct DemoGuide {
 }
 
 impl DemoGuide {
-    /// The action of each step, and what follows "Press KEY".
+    /// The action of each step, and the text after "Press KEY".
     pub const STEPS: [(ActionId, &str); 3] = [
         (ActionId::Compact, "to compact. That turns old revisions into free pages."),
         (ActionId::RollingDefrag, "to defragment all members. That shrinks the files."),

@@ -31,7 +31,7 @@ pub(crate) fn query() {
     output::write(QUERY);
 }
 
-/// Returns how long a reply is still expected. The shell would read one that comes after the exit as a command.
+/// Returns how long the reply can still take. If it arrives after the exit, the shell reads it as a command.
 pub(super) fn time_left_for_reply() -> Duration {
     reply_deadline().map_or(Duration::ZERO, |at| at.saturating_duration_since(Instant::now()))
 }
@@ -89,7 +89,7 @@ impl ReplyFilter {
     }
 }
 
-/// Returns what the terminal has sent for a key. Keys that no reply contains give a replacement character.
+/// Returns the text that the terminal has sent for a key, or U+FFFD if a reply cannot contain the key.
 fn sent_text(key: Key) -> String {
     match key {
         Key { code: KeyCode::Esc, .. } => "\x1b".into(),

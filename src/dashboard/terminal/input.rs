@@ -51,7 +51,7 @@ impl TerminalInput {
         })
     }
 
-    /// Returns what the terminal has reported so far.
+    /// Returns the background that the terminal has reported so far.
     pub(crate) const fn background(&self) -> Background {
         self.reply.background
     }

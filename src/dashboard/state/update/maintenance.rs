@@ -1,4 +1,4 @@
-//! What operations do to the members. A plan announces that, so it is not an incident.
+//! The effects of operations on the members. A plan announces them, so they are not an incident.
 
 use std::sync::Arc;
 use std::time::Duration;

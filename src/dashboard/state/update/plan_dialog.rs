@@ -121,7 +121,7 @@ pub(super) fn plan_again(state: &mut State) {
     }
 }
 
-/// Any kept revision can hold deleted or overwritten values, so only a compaction of all of them frees what can be freed.
+/// Keeps no old revision, because each of them can hold large deleted or overwritten values.
 fn recovery_request(state: &State) -> PlanRequest {
     PlanRequest::RecoverNoSpace { directory: Some(state.session.snapshot_path.clone()), keep: 0 }
 }

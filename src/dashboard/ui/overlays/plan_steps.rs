@@ -13,7 +13,7 @@ use crate::ops::table::StepKind;
 /// The longest bar of a member.
 const BAR_WIDTH: u16 = 18;
 
-/// What the plan skips comes last.
+/// Skipped steps come last.
 pub fn step_rows(dialog: &PlanDialog, canvas: &ThemedBuffer<'_>, columns: u16) -> Vec<Row> {
     let (plan, theme) = (&dialog.plan, canvas.theme);
     let is_rolling =

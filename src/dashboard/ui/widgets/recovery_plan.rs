@@ -88,7 +88,7 @@ fn draw_checks(canvas: &mut ThemedBuffer<'_>, area: Rect, plan: &Plan) -> u16 {
     used
 }
 
-/// Returns what is done, and the expected result. The defragmentations are one row.
+/// Returns the steps and their expected results. The defragmentations are one row.
 pub fn steps(view: &ClusterView, plan: &Plan) -> Vec<(String, String)> {
     let mut rows: Vec<(String, String)> = Vec::new();
     let mut compaction = None;
