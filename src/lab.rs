@@ -34,7 +34,7 @@ pub use fill_data::{MAINTENANCE_QUOTA, fill_for_maintenance};
 pub use load::{Load, LoadKind};
 pub use prometheus::{LabPrometheus, find_tool};
 pub use scratch::{LabProcess, cleanup_main, running, snapshot_directory, state_directory, temp_dir};
-pub use slow_defrag::slow_down_defrags;
+pub use slow_defrag::{db_directories, slow_down_defrag};
 
 pub use crate::host::child::{MEMBER_ARGUMENT, member_main};
 

@@ -31,11 +31,12 @@ use crate::lab::scenario::{MYSTERY, Scenario};
 use crate::lab::scenarios::{TABLE, find, mystery};
 use crate::lab::session::SessionOptions;
 use crate::lab::{
-    LabCluster, LabClusterOptions, Load, LoadKind, MAINTENANCE_QUOTA, fill_for_maintenance, slow_down_defrags,
+    LabCluster, LabClusterOptions, Load, LoadKind, MAINTENANCE_QUOTA, db_directories, fill_for_maintenance,
+    slow_down_defrag,
 };
 use crate::model::next_step::ConnectionFlags;
 use crate::model::{Bytes, Endpoint};
-use crate::os::require_linux;
+use crate::os::{require_linux, watch_new_files};
 use crate::poll::{HUNG_TIMEOUT, PollOptions};
 use itertools::Itertools;
 
@@ -172,8 +173,9 @@ async fn run_cluster(
         let mut options = ClusterOptions::of_lab(settings, options, origin, directory);
         if args.fragmented {
             // The demo also works at the real speed.
-            let delay = slow_down_defrags(&cluster, DEFRAG_DELAY).map(|()| DEFRAG_DELAY);
-            options.session.demo = Some(DemoGuide::new(delay.ok()));
+            let is_slowed = db_directories(&cluster)
+                .all(|db| watch_new_files(&db, |file| slow_down_defrag(file, DEFRAG_DELAY)).is_ok());
+            options.session.demo = Some(DemoGuide::new(is_slowed.then_some(DEFRAG_DELAY)));
         }
         options.recorder = recorder.with_lab(directory);
         options.session.notices.extend(prometheus.as_ref().map(PrometheusOfLab::notice));

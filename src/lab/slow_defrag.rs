@@ -5,30 +5,26 @@
 
 use std::fs::File;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::Duration;
 
 use super::cluster::LabCluster;
-use crate::os::watch_new_files;
 
 /// `defrag` in etcd's `server/storage/backend/backend.go` creates this file.
 const TEMPORARY_DB: &str = "db.tmp";
 
-/// Adds `delay` to each later defragmentation of a member.
-///
-/// # Errors
-/// Fails if the data directories cannot be watched.
-pub fn slow_down_defrags(cluster: &LabCluster, delay: Duration) -> io::Result<()> {
-    for member in cluster.members() {
-        watch_new_files(&cluster.directory().join(&member.name).join("member/snap"), move |file| {
-            if file.file_name().is_some_and(|name| name.to_string_lossy().starts_with(TEMPORARY_DB)) {
-                // If etcd is faster than the lab, this defragmentation has its real speed, and the thread waits until the next one.
-                thread::spawn(move || hold_lock(&file, delay));
-            }
-        })?;
+/// Returns the directory of each member in which a defragmentation creates its temporary file.
+pub fn db_directories(cluster: &LabCluster) -> impl Iterator<Item = PathBuf> {
+    cluster.members().iter().map(|member| cluster.directory().join(&member.name).join("member/snap"))
+}
+
+/// Adds `delay` to the defragmentation that has just created `file`. Any other file is ignored.
+pub fn slow_down_defrag(file: PathBuf, delay: Duration) {
+    if file.file_name().is_some_and(|name| name.to_string_lossy().starts_with(TEMPORARY_DB)) {
+        // If etcd is faster than the lab, this defragmentation has its real speed.
+        thread::spawn(move || hold_lock(&file, delay));
     }
-    Ok(())
 }
 
 fn hold_lock(path: &Path, delay: Duration) -> io::Result<()> {

@@ -2,7 +2,7 @@
 
 use jiff::Timestamp;
 
-use super::cluster::ClusterView;
+use super::cluster::{ClusterView, Outage};
 use super::ids::MemberId;
 use super::member::{MemberState, MemberView};
 use super::severity::Severity;
@@ -84,7 +84,11 @@ pub fn diff_views(before: &ClusterView, after: &ClusterView, verdicts: (&Verdict
         let v = verdicts.1;
         // Other events of the same time explain the verdict. But the cause of WARNING is a finding, which may be older.
         let is_explained = v.kind != VerdictKind::Warning && !events.is_empty() || v.reason.is_empty();
-        let line = if is_explained { v.headline.clone() } else { format!("{}: {}", v.headline, v.reason) };
+        let line = match after.outage() {
+            Some(outage @ Outage::QuorumLost { .. }) if is_explained => format!("{}: {outage}", v.headline),
+            _ if is_explained => v.headline.clone(),
+            _ => format!("{}: {}", v.headline, v.reason),
+        };
         let severity = v.kind.severity();
         events.insert(0, Event { at: after.at, severity, kind: EventKind::Verdict, member: None, line });
     }

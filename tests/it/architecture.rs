@@ -22,7 +22,7 @@ const MODULES: &[(&str, &[&str])] = &[
     ("snapshot", &["model"]),
     ("poll", &["config", "etcd", "host", "model"]),
     ("diagnose", &["glossary", "poll", "model"]),
-    ("lab", &["kubernetes", "etcd", "host", "snapshot", "os", "model"]),
+    ("lab", &["kubernetes", "etcd", "host", "snapshot", "model"]),
     ("ops", &["glossary", "config", "diagnose", "etcd", "host", "poll", "snapshot", "os", "model"]),
     ("keys", &["kubernetes", "config", "etcd", "host", "ops", "poll", "snapshot", "model"]),
     ("recording", &["ops", "snapshot", "model"]),

@@ -47,7 +47,8 @@ fn lab_shows_a_cluster_and_removes_it_on_quit() {
     send(members[1], Signal::CONT);
     p.wait_until("two healthy members", |s| s.contains("DEGRADED") && s.contains("2 of 3 members"));
     p.keys("7");
-    let timeline = p.wait_until("the timeline", |s| s.contains("TIMELINE") && s.contains("QUORUM LOST"));
+    let timeline =
+        p.wait_until("the timeline", |s| s.contains("TIMELINE") && s.contains("QUORUM LOST: 1 of 3"));
     let was_hung = timeline.contains("hung (was ok)") || timeline.contains("hung (was slow)");
     assert!(was_hung && timeline.contains("refused"), "{timeline}");
     let pid = p.pid();

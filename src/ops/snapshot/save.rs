@@ -396,7 +396,7 @@ pub fn remove_stale_parts(history: &OperationHistory) -> Vec<String> {
     files.filter_map(remove).collect()
 }
 
-/// Returns the metadata file of a complete partial file. Its name differs, so the checksum tells which one it is.
+/// Returns the metadata file of a complete partial file. The names differ, so the checksum identifies it.
 fn find_metadata_file(part: &Path) -> Option<PathBuf> {
     // Opening a named pipe could block for ever.
     fs::symlink_metadata(part).ok().filter(fs::Metadata::is_file)?;

@@ -102,7 +102,7 @@ async fn incident_in_prometheus_agrees_with_its_recording() {
     }
     let now = Timestamp::now();
     cluster.kill(leader);
-    agree("QUORUM LOST", now);
+    agree("QUORUM LOST: 1 of 3", now);
     wait_for_fleet("quorum_lost");
     let now = Timestamp::now();
     cluster.resume(follower).unwrap();
@@ -125,6 +125,7 @@ async fn incident_in_prometheus_agrees_with_its_recording() {
         dashboard.keys("\r");
         let screen =
             dashboard.wait_until("the earlier time", |s| s.lines().next().unwrap().contains("QUORUM LOST"));
+        assert!(screen.contains("quorum lost: 1 of 3"), "{screen}");
         assert!(screen.contains("from Prometheus") && screen.contains(" ago "), "{screen}");
         dashboard.keys("c");
         dashboard.wait("the screen shows an earlier time");

@@ -8,7 +8,7 @@ use super::{PlanDialog, PlanField, Typing};
 use crate::dashboard::state::confirmation::Confirmation;
 use crate::diagnose::upgrade::check_restart;
 use crate::model::text::printable;
-use crate::model::{ClusterView, MemberView};
+use crate::model::{ClusterView, MemberState, MemberView};
 use crate::ops::delete::DeleteRequest;
 use crate::ops::evidence::{PlanEvidence, PlanOptions};
 use crate::ops::member::MemberRequest;
@@ -158,7 +158,9 @@ impl PlanDialog {
     }
 
     fn has_lost_member(&self, view: &ClusterView) -> bool {
-        self.evidence.view.responding().any(|old| !view.responding().any(|m| m.id == old.id))
+        let is_working = |m: &&MemberView| m.state.is_responding() && m.state != MemberState::NoLeader;
+        let works_now = |old: &MemberView| view.members.iter().filter(is_working).any(|m| m.id == old.id);
+        !self.evidence.view.members.iter().filter(is_working).all(works_now)
     }
 
     /// The peer URLs are probed only after the dialog has opened.

@@ -194,14 +194,17 @@ fn digits_of_a_name_do_not_change_a_plan_that_cannot_start() {
 
 #[test]
 fn member_that_fails_blocks_the_open_plan() {
-    for keys in ["D", "D p r o d"] {
+    let failures = [MemberState::Hung, MemberState::Refused, MemberState::Unreachable, MemberState::NoLeader];
+    let plans =
+        [("D", "p r o d"), ("D p r o d", "p r o d"), ("d", "m 1"), ("j d", "m 2"), ("j L", "p r o d")];
+    for (failure, (keys, name)) in itertools::iproduct!(failures, plans) {
         let mut s = prod(healthy(3), 9 * GIB);
         press(&mut s, keys);
-        let view = with_state(healthy(3), 1, MemberState::Hung, "no response");
+        let view = with_state(healthy(3), 1, failure, "why");
         update(&mut s, Message::Recorded(RecordingEntry::View(Arc::new(view))));
-        assert!(!dialog(&s).can_start() && !starts(&mut s, "enter"), "{keys}");
+        assert!(!dialog(&s).can_start() && !starts(&mut s, "enter"), "{failure:?}: {keys}");
         update(&mut s, Message::Recorded(RecordingEntry::View(Arc::new(healthy(3)))));
-        assert!(starts(&mut s, "p r o d enter"), "{keys}");
+        assert!(starts(&mut s, &format!("{name} enter")), "{failure:?}: {keys}");
     }
 }
 

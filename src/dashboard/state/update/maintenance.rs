@@ -37,7 +37,7 @@ pub(super) fn explain_states(shown: &mut Observation, view: Arc<ClusterView>) ->
         return view;
     };
     shown.history.add_maintenance(maintenance.since, maintenance.until);
-    // A member without a leader proves that the others really are gone.
+    // If a member has no leader, the others have failed and are not only busy.
     let has_outage = view.members.iter().any(|m| m.state == MemberState::NoLeader);
     let now = view.at;
     if !has_outage && view.members.iter().any(|m| is_busy(m, &maintenance, now)) {

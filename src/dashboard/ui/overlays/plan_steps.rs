@@ -23,7 +23,7 @@ pub fn step_rows(dialog: &PlanDialog, canvas: &ThemedBuffer<'_>, columns: u16) -
         PlanRequest::Defragment(_) | PlanRequest::RecoverNoSpace { .. } => {
             table(canvas, &recovery_plan::steps(&dialog.evidence.view, plan), columns)
         }
-        // The effect has said all.
+        // The sentence about the effect already describes the steps.
         PlanRequest::Compact(_) | PlanRequest::Snapshot { .. } | PlanRequest::Delete(_) => Vec::new(),
         _ => {
             let steps = (1..)
