@@ -20,9 +20,10 @@ mod metrics;
 mod network;
 mod outage;
 mod process;
+mod quorum_recovery;
 mod raft;
 mod reclaimable;
-mod repair;
+pub(crate) mod repair;
 mod requests;
 mod revisions;
 mod space;
@@ -34,7 +35,6 @@ mod writers;
 pub use finding::{Chart, Finding, FindingKey, SizeThreshold};
 pub use flap_filter::FlapFilter;
 pub use reclaimable::ReclaimablePeaks;
-pub(crate) use repair::stop_command;
 pub use revisions::kept_revisions;
 
 use std::path::Path;
@@ -201,6 +201,7 @@ pub enum RuleId {
     Recording,
     RequestsFailed,
     RequestsSlow,
+    Restored,
     RevisionsDiffer,
     RevisionsPileUp,
     RttSlow,

@@ -24,6 +24,7 @@ pub mod next_step;
 pub mod pods;
 pub mod protobuf;
 mod record;
+pub mod repair;
 pub mod revisions;
 mod severity;
 pub(crate) mod status;

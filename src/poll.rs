@@ -26,6 +26,7 @@ mod restart;
 mod same_cluster;
 mod sample;
 pub mod scrapes;
+pub(crate) mod survey;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, PoisonError};

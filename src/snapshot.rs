@@ -69,7 +69,7 @@ pub use retention::{PruneDecision, PruneResult, RetentionPolicy, apply_retention
 pub use verify::{
     FastVerifyReport, SnapshotStatus, VerifyDepth, VerifyReport, verify_fast, verify_file, verify_streamed,
 };
-pub use wal::{WalContents, WalError, has_v2_entries_to_replay, read_wal, read_wal_contents};
+pub use wal::{WalContents, WalError, has_v2_entries_to_replay, read_wal, read_wal_contents, read_wal_ids};
 
 #[cfg(test)]
 mod hostile_tests;

@@ -10,7 +10,7 @@ use crate::dashboard::state::KeymapError;
 use crate::etcd::discovery::DiscoveryError;
 use crate::keys::KeysError;
 use crate::kubectl::PluginError;
-use crate::ops::restore::RestoreError;
+use crate::ops::restore::{RestoreError, SurvivorError};
 use crate::os::NeedsLinuxError;
 use crate::recording::recorder::RecorderError;
 
@@ -58,6 +58,7 @@ impl Exit {
             (false, true) => Self::Usage,
             (false, false) if matches!(error.downcast_ref(), Some(PluginError::Refused(_))) => Self::Refused,
             (false, false) if error.is::<DiscoveryError>() || error.is::<PluginError>() => Self::Unreachable,
+            (false, false) if error.is::<SurvivorError>() => Self::Refused,
             (false, false) => match error.downcast_ref() {
                 Some(KeysError::NoMember) => Self::Unreachable,
                 Some(KeysError::NoDirectory(_)) => Self::Refused,

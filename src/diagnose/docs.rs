@@ -3,7 +3,7 @@
 use super::{FlapPolicy, RULE_GROUPS, Rule};
 use crate::glossary::{GLOSSARY, GlossaryEntry};
 use crate::model::known_defects::DEFECTS;
-use crate::model::known_errors::{EXIT_ERRORS, JOIN_ERRORS, Repair};
+use crate::model::known_errors::{EXIT_ERRORS, JOIN_ERRORS, Remedy};
 
 /// Lists every rule and the known defects of etcd, for `docs/reference/findings.md`.
 pub fn findings() -> String {
@@ -58,10 +58,10 @@ pub fn known_errors() -> String {
     let mut out = "| etcd logs | cause | repair |\n|---|---|---|\n".to_owned();
     for error in EXIT_ERRORS.iter().chain(JOIN_ERRORS) {
         let texts: Vec<_> = error.texts.iter().map(|text| format!("`{}`", text.trim())).collect();
-        let repair = match error.repair {
-            Repair::OnHost(advice) => advice,
-            Repair::NewData => "new data",
-            Repair::OneCluster => "finish the restore, or replace the member that has lost its data",
+        let repair = match error.remedy {
+            Remedy::OnHost(advice) => advice,
+            Remedy::NewData | Remedy::Membership => "new data",
+            Remedy::OneCluster => "finish the restore, or replace the member that has lost its data",
         };
         out.push_str(&format!("| {} | {} | {repair} |\n", texts.join(", "), error.cause));
     }

@@ -3,6 +3,7 @@
 use super::FlapPolicy::{DelayShowAndHide, Immediate};
 use super::{Chart, DiagnosisInput, FindingCollector, Rule, RuleId};
 use crate::model::host::{WAL_SEGMENT, is_zero};
+use crate::model::local_etcd::LocalEtcd;
 use crate::model::{Bytes, Severity};
 
 pub(super) const RULES: &[Rule] = &[
@@ -48,7 +49,11 @@ const LOW_SPACE: Bytes = Bytes(4 * WAL_SEGMENT.0);
 fn disk_space(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     for m in &input.view.members {
         let Some(disk) = m.data_disk() else { continue };
-        let next = "free space on that disk, or enlarge it; delete nothing in etcd's data directory";
+        let local = input.view.local_etcd.as_deref().filter(|etcd| input.view.row_of(etcd) == Some(m));
+        let of_restore = local.and_then(LocalEtcd::advise_on_restore_directory);
+        let next = of_restore
+            .as_deref()
+            .unwrap_or("free space on that disk, or enlarge it; delete nothing in etcd's data directory");
         let severity = |free| if free < WAL_SEGMENT { Severity::Critical } else { Severity::Warning };
         if let Some(free) = disk.wal_free.filter(|free| *free < LOW_SPACE) {
             let line = format!("the WAL disk of {} has only {free} free", m.label());

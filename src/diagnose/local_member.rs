@@ -6,26 +6,31 @@ use itertools::Itertools;
 
 use super::FlapPolicy::Immediate;
 use super::membership::expiry;
-use super::repair::{advise_on_lost_data, start_command};
-use super::{Chart, DiagnosisInput, FindingCollector, Rule, RuleId};
+use super::repair::{
+    ClusterRequest, ObjectionKind, Repair, RepairChoice, advise, check_new_cluster, choose_repair,
+    describe_cause, repair_evidence, start_command,
+};
+use super::{Chart, DiagnosisInput, FindingCollector, Rule, RuleId, lost_data};
 use crate::model::host::WAL_SEGMENT;
-use crate::model::known_errors::{DISK_FULL, MORE_MEMORY, Repair};
+use crate::model::known_errors::{DISK_FULL, MORE_MEMORY, Remedy};
 use crate::model::local_etcd::{
     CertificateFile, CertificateRole, DataReport, LocalEtcd, LogError, PortState,
 };
 use crate::model::next_step::{Means, NextStep};
+use crate::model::repair::{OwnData, RepairEvidence};
+use crate::model::text::shell_quoted;
 use crate::model::units::{age, time_between};
-use crate::model::{MemberState, MemberView, Severity};
+use crate::model::{MemberState, MemberView, Revision, Severity};
 
 pub(super) const RULES: &[Rule] = &[
     Rule {
         id: RuleId::LocalMemberDown,
         when: "the member of this host is not healthy, and its log, its data, its peer certificate or a peer port shows why: critical",
         source: "the errors in etcd's source; docs/runbooks/member-down.md lists them",
-        from: "the settings, log, WAL, db and certificates on this host; the log of the kernel; the peer ports",
+        from: "the settings, log, WAL, db and certificates on this host; the log of the kernel; the replies of the other members; the snapshots",
         meaning: "A member that exits at its start cannot say why to a client. etcdtop reads the evidence on its host, and \
             changes nothing. Errors of the host or of the settings leave the data intact. A member with damaged or lost \
-            data needs new data: from the other members if they have a quorum, else from a snapshot.",
+            data needs new data: from the other members if they have a quorum, else from the newest copy that this host knows.",
         flap_policy: Immediate,
         chart: Chart::None,
         find: member_down,
@@ -62,7 +67,9 @@ pub(super) fn explains(input: &DiagnosisInput<'_>, m: &MemberView) -> bool {
 
 fn member_down(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     let Some(etcd) = input.view.local_etcd.as_deref() else { return };
-    let Some(Cause { text, next }) = find_cause(input, etcd).or_else(|| interruption(etcd)) else { return };
+    let Some(Cause { text, next }) = find_cause(input, etcd).or_else(|| interruption(input, etcd)) else {
+        return;
+    };
     let row = input.view.row_of(etcd);
     let f = found.add(Severity::Critical, row.and_then(|m| m.id), format!("{} {text}", etcd.name), next);
     f.evidence.extend(row.map(MemberView::state_with_detail));
@@ -91,18 +98,87 @@ fn find_cause(input: &DiagnosisInput<'_>, etcd: &LocalEtcd) -> Option<Cause> {
         return None;
     }
     let is_down = !state.is_some_and(MemberState::is_responding);
-    let exit = || interruption(etcd).or_else(|| exit_cause(input, etcd)).or_else(|| oom_kill(input, etcd));
-    let exit = is_down.then(exit).flatten();
+    let interrupted = is_down.then(|| interruption(input, etcd)).flatten();
+    let exit = || is_down.then(|| exit_cause(input, etcd).or_else(|| oom_kill(input, etcd))).flatten();
     let is_absent = !etcd.has_process && state == Some(MemberState::Refused);
     // The kubelet stops a pod that does not become ready, and starts it again minutes later.
     let join = || (!is_absent || etcd.is_static_pod).then(|| join_cause(input, etcd, state)).flatten();
-    exit.or_else(join).or_else(|| is_absent.then(|| absence(etcd)))
+    let cause = interrupted.or_else(|| displacement(input, etcd)).or_else(exit).or_else(join);
+    cause.or_else(|| is_absent.then(|| absence(input, etcd)))
 }
 
-fn interruption(etcd: &LocalEtcd) -> Option<Cause> {
-    let arguments = etcd.interrupted_restore.as_ref()?.to_string();
-    let next = NextStep::new("resume it", Means::Offline(arguments));
-    Some(Cause { text: "is not fully restored: its restore was interrupted".into(), next })
+fn choose(input: &DiagnosisInput<'_>) -> Option<(RepairEvidence, RepairChoice)> {
+    let evidence = repair_evidence(input.view)?;
+    let choice = choose_repair(&evidence);
+    Some((evidence, choice))
+}
+
+/// Returns whether a start would fail, or would make an empty cluster.
+fn needs_data(evidence: &RepairEvidence, choice: &RepairChoice) -> bool {
+    match choice.repair {
+        Repair::Start => false,
+        // Only a member that has started empty has good data, no peers, and another repair than a start.
+        _ if evidence.peers.iter().all(|peer| !peer.is_listed) => true,
+        _ => !matches!(evidence.own.data, OwnData::Good(_) | OwnData::Unreadable),
+    }
+}
+
+/// Returns whether the finding about the member of this host already has the repair as its next step.
+pub(super) fn has_repair(input: &DiagnosisInput<'_>, next: &NextStep) -> bool {
+    let cause = input.view.local_etcd.as_deref().and_then(|etcd| find_cause(input, etcd));
+    cause.is_some_and(|cause| cause.next == *next)
+}
+
+fn advise_on_lost_data(input: &DiagnosisInput<'_>, etcd: &LocalEtcd) -> NextStep {
+    if let Some((evidence, choice)) = choose(input) {
+        return advise(&evidence, &choice);
+    }
+    let path = etcd.data_dir.as_ref().map(|path| shell_quoted(&path.display().to_string()));
+    let command = format!("recover quorum --dry-run --data-dir={}", path.as_deref().unwrap_or("DIR"));
+    NextStep::new("keep its data, and compare it with the other copies on its host", Means::Offline(command))
+        .after("if the other members have a quorum, run etcdtop member replace there. If not, stop etcd")
+}
+
+fn interruption(input: &DiagnosisInput<'_>, etcd: &LocalEtcd) -> Option<Cause> {
+    let restore = etcd.interrupted_restore.as_ref()?;
+    let members: Vec<_> = restore.other_members.iter().map(|name| (name.clone(), Vec::new())).collect();
+    let request = ClusterRequest {
+        is_recovery: restore.is_recovery,
+        revision: Revision(i64::MAX),
+        name: etcd.name.raw(),
+        members: &members,
+        former_names: &[],
+    };
+    let objections = repair_evidence(input.view).map(|evidence| check_new_cluster(&evidence, &request));
+    let objection =
+        objections.into_iter().flatten().find(|objection| objection.kind != ObjectionKind::Warning);
+    let text = "is not fully restored: its restore was interrupted";
+    let undo = restore.undo_command.as_ref().map(|command| Cause {
+        text: "has its control plane stopped by a restore that is no longer needed".into(),
+        next: format!("put the manifests back: {command}").into(),
+    });
+    match (&restore.arguments, objection) {
+        (None, _) => undo,
+        (_, Some(objection)) if objection.kind == ObjectionKind::ClusterIsBack && undo.is_some() => undo,
+        (_, Some(objection)) => {
+            Some(Cause { text: format!("{text}, and {}", objection.reason), next: objection.next })
+        }
+        (Some(arguments), None) => Some(Cause {
+            text: text.into(),
+            next: NextStep::new("resume it", Means::Offline(arguments.to_string())),
+        }),
+    }
+}
+
+/// The member must not start as it is: its disk is missing, or another cluster has taken the place of its own.
+fn displacement(input: &DiagnosisInput<'_>, etcd: &LocalEtcd) -> Option<Cause> {
+    let (evidence, choice) = choose(input).filter(|_| !lost_data::is_left_behind(input.view))?;
+    let known = etcd.log.as_ref().and_then(|log| log.exit_error.as_ref()?.known);
+    // The finding for such an error has the same step, and quotes the log.
+    if known.is_some_and(|known| known.remedy.needs_new_data()) && evidence.missing_disk.is_none() {
+        return None;
+    }
+    Some(Cause { text: describe_cause(&evidence, &choice.repair)?, next: advise(&evidence, &choice) })
 }
 
 /// An error of the host comes first: its repair keeps the data, and the damage may be its result.
@@ -115,8 +191,7 @@ fn exit_cause(input: &DiagnosisInput<'_>, etcd: &LocalEtcd) -> Option<Cause> {
     {
         *known = &DISK_FULL;
     }
-    let is_of_host =
-        error.as_ref().and_then(|e| e.known).is_some_and(|known| known.repair != Repair::NewData);
+    let is_of_host = error.as_ref().and_then(|e| e.known).is_some_and(|known| !known.remedy.needs_new_data());
     match etcd.data.as_ref().and_then(DataReport::damage).filter(|_| !is_of_host) {
         Some(damage) => {
             Some(Cause { text: format!("does not start: {damage}"), next: advise_on_lost_data(input, etcd) })
@@ -146,21 +221,29 @@ fn from_log(input: &DiagnosisInput<'_>, etcd: &LocalEtcd, state: &str, error: &L
         let next = format!("etcdtop does not know this error: read the lines before it in {source}");
         return Cause { text: format!("{state}. Its log says: {}", error.quote), next: next.into() };
     };
-    let next = match (known.repair, &etcd.restore) {
-        (Repair::OnHost(advice), _) => advice.into(),
-        (Repair::NewData, _) => advise_on_lost_data(input, etcd),
-        (Repair::OneCluster, Some(restore)) => {
-            format!("this member is restored: restore the others too, with --restore-id={}", restore.id).into()
+    let next = match (known.remedy, &etcd.restore) {
+        (Remedy::OnHost(advice), _) if *known == DISK_FULL => {
+            etcd.advise_on_restore_directory().unwrap_or_else(|| advice.into()).into()
         }
-        (Repair::OneCluster, None) => {
-            "run etcdtop diagnose on each host: finish a restore, or replace the member that has lost its data".into()
+        (Remedy::OnHost(advice), _) => advice.into(),
+        (Remedy::NewData | Remedy::Membership, _) => advise_on_lost_data(input, etcd),
+        (Remedy::OneCluster, Some(restore)) if !restore.other_members.is_empty() => {
+            format!("this member is restored: restore the others too, with --restore-id={}", restore.id)
+                .into()
+        }
+        (Remedy::OneCluster, _) => {
+            "run etcdtop diagnose on the other hosts: it names the member with the wrong data".into()
         }
     };
     Cause { text: format!("{state}: {}. Its log says: {}", known.cause, error.quote), next }
 }
 
-fn absence(etcd: &LocalEtcd) -> Cause {
-    let start = start_command(etcd);
+fn absence(input: &DiagnosisInput<'_>, etcd: &LocalEtcd) -> Cause {
+    if let Some((evidence, choice)) = choose(input).filter(|(evidence, choice)| needs_data(evidence, choice))
+    {
+        return Cause { text: "does not run, and lacks its data".into(), next: advise(&evidence, &choice) };
+    }
+    let start = start_command(etcd.is_static_pod);
     let (text, next) = match &etcd.log {
         Some(log) if log.is_stopped => ("was stopped", start.to_owned()),
         Some(_) => (
@@ -193,14 +276,18 @@ fn join_cause(input: &DiagnosisInput<'_>, etcd: &LocalEtcd, state: Option<Member
 
 fn closed_peer_port(etcd: &LocalEtcd) -> Option<Cause> {
     // A host behind NAT may not reach its own public address, so only a refusal counts for it.
-    if let Some(own) = etcd.peer_probes.iter().find(|probe| probe.is_own && probe.state == PortState::Refused)
-    {
+    let refused = etcd.peer_probes.iter().find(|probe| probe.is_own && probe.state == PortState::Refused);
+    if let Some(own) = refused.filter(|_| !etcd.listens_at_peer_url) {
         return Some(Cause {
             text: format!("cannot join: it does not listen at its peer URL {}", own.url),
             next: "save a snapshot if it responds; then put that address into --listen-peer-urls, and restart it".into(),
         });
     }
-    let closed = etcd.peer_probes.iter().filter(|probe| !probe.is_own && probe.state != PortState::Open);
+    let closed = etcd.peer_probes.iter().filter(|probe| match probe.state {
+        PortState::Open => false,
+        PortState::Refused => true,
+        PortState::Unreachable => !probe.is_own,
+    });
     let urls = closed.map(|probe| &probe.url).join(", ");
     (!urls.is_empty()).then(|| Cause {
         text: format!("cannot join: this host cannot connect to {urls}, although etcd runs there"),

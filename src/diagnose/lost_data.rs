@@ -1,12 +1,19 @@
 //! Rules about a cluster that has lost data or has split, although its members may respond.
 
+use itertools::Itertools;
+
 use super::FlapPolicy::Immediate;
-use super::repair::{advise_restore, advise_restore_of, host_of, stop_command};
+use super::repair::{
+    Repair, TWO_CLUSTERS, advise, advise_remote_restore, advise_restore_of, choose_repair, host_of,
+    old_members, repair_evidence, stop_command,
+};
 use super::{Chart, DiagnosisInput, FindingCollector, Rule, RuleId, member_command};
 use crate::model::member::join_labels;
 use crate::model::next_step::{Action, Means, NextStep};
+use crate::model::repair::{CopyKind, PeerState, RepairEvidence};
 use crate::model::revisions::format_revision;
 use crate::model::text::{printable, shell_quoted};
+use crate::model::units::{age, time_between};
 use crate::model::verdict::conflict_line;
 use crate::model::{ClusterView, Conflict, MemberState, MemberView, Severity};
 
@@ -26,24 +33,37 @@ pub(super) const RULES: &[Rule] = &[
     },
     Rule {
         id: RuleId::SeparateCluster,
-        when: "the etcd at the URLs of a member belongs to another cluster, and no member is connected to it: critical",
+        when: "the etcd at the URLs of a member belongs to another cluster, and no member is connected to it: critical; \
+            after a restore on this host, the old cluster has a quorum: critical; an old member runs: warning",
         source: "etcd#12227",
-        from: "Status and MemberList at the advertised URL; etcd_network_active_peers",
+        from: "Status and MemberList at the advertised URL; etcd_network_active_peers; the peer URLs in the old data",
         meaning: "A member that has lost its data starts a cluster of its own if its --initial-cluster names only itself. \
-            Its clients read and write other data than those of the other members.",
+            After `recover quorum`, old members that return can have a quorum too. The clients of each cluster \
+            then read and write other data, and the writes of one cluster are lost when the two become one.",
         flap_policy: Immediate,
         chart: Chart::MemberScreen,
         find: separate,
     },
     Rule {
         id: RuleId::NotRestored,
-        when: "some members were restored from a snapshot, and others were not: critical",
+        when: "some members were restored from a snapshot, and others were not; or etcd runs without its restored data: critical",
         source: "",
         from: "the member lists of both clusters; the data directory of this host",
         meaning: "A restore makes a new cluster. A member with the old data cannot join it.",
         flap_policy: Immediate,
         chart: Chart::MemberScreen,
         find: not_restored,
+    },
+    Rule {
+        id: RuleId::Restored,
+        when: "etcdtop has restored the member of this host in the last three days, and it runs with that data: note",
+        source: "",
+        from: "the cluster id in Status, and in the journal of the restore",
+        meaning: "A restore gives the cluster a new id. So this note proves that etcd uses the restored data. It ends \
+            when you delete the directory with the old data.",
+        flap_policy: Immediate,
+        chart: Chart::None,
+        find: restored,
     },
     Rule {
         id: RuleId::RevisionsDiffer,
@@ -80,15 +100,31 @@ fn changed(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     let Some(change) = &input.view.change else { return };
     // The old data may be back, or the user may have added members to the new cluster.
     let is_still_empty = change.is_emptied() && input.view.revision < Some(change.before.revision);
-    let next = match change.separate_member() {
+    let repair = repair_evidence(input.view).map(|evidence| (choose_repair(&evidence), evidence));
+    // Another member is on screen, and the finding about the member of this host says what to do.
+    if repair
+        .as_ref()
+        .is_some_and(|(choice, e)| !e.own.has_quorum && matches!(choice.repair, Repair::Join(_)))
+    {
+        return;
+    }
+    let is_local = repair.is_some();
+    let repair = repair.filter(|(choice, e)| e.own.has_quorum && choice.repair != Repair::Nothing);
+    // If this host reaches none of the other members, they probably still run.
+    let repair = repair.filter(|(_, evidence)| {
+        change.separate_member().is_none()
+            || evidence.peers.iter().any(|peer| peer.state != PeerState::Unreachable)
+    });
+    let next = match (change.separate_member(), repair) {
         _ if !change.is_alarm => "check that these endpoints lead to the cluster that you mean".into(),
+        (_, Some((choice, evidence))) => advise(&evidence, &choice),
         // While this member runs, a command on this host reaches it, and not the other members.
-        Some(name) if input.view.member_count() == 1 => {
+        (Some(name), _) if input.view.member_count() == 1 => {
             let replace = Means::Etcdtop(format!("member replace {}", shell_quoted(name.raw())));
-            let stop = stop_command(input.view.local_etcd.as_deref());
+            let stop = stop_command(input.view.local_etcd.as_ref().is_some_and(|etcd| etcd.is_static_pod));
             NextStep::new("replace it", replace).after(&format!("on {name}, {stop}"))
         }
-        _ if is_still_empty => advise_restore(input, ""),
+        _ if is_still_empty && !is_local => advise_remote_restore(input),
         _ => {
             let file =
                 input.backup_file.map_or_else(|| "a snapshot".into(), |file| file.display().to_string());
@@ -109,21 +145,109 @@ fn changed(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     }
 }
 
+/// Returns whether a member is in another cluster that has writes of its own.
+pub(super) fn has_second_cluster(view: &ClusterView) -> bool {
+    view.members.iter().any(|m| m.separate.is_some_and(|other| !other.is_emptied))
+}
+
 fn separate(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     let view = input.view;
-    for m in view.members.iter().filter(|m| m.separate.is_some() && !is_left_behind(view)) {
+    let ours = format!(
+        "{} at revision {}",
+        join_labels(view.responding()),
+        format_revision(view.revision.unwrap_or_default())
+    );
+    for m in view.members.iter().filter(|_| !is_left_behind(view)) {
+        let Some(other) = m.separate else { continue };
+        let (name, revision) = (m.label(), format_revision(other.revision));
         let stop = format!("stop etcd on {}", host_of(m).map_or_else(|| m.label(), |host| host.to_string()));
-        let next = match view.outage() {
-            None => NextStep::new("replace it", member_command("replace", m)),
-            Some(_) => "repair the other voters, and replace it when they have a quorum".into(),
+        let loss = if other.revision.0 > 1 {
+            format!(" (loses its writes up to revision {revision})")
+        } else {
+            String::new()
         };
-        let line = format!("{} is a separate cluster: its clients use other data", m.label());
-        found.add(Severity::Critical, m.id, line, next.after(&stop));
+        let separate = format!("{name} is a separate cluster: its clients use other data");
+        let (line, next) = match (other.is_emptied, view.outage()) {
+            (true, None) => (
+                separate,
+                NextStep::new(format!("replace it{loss}"), member_command("replace", m)).after(&stop),
+            ),
+            (true, Some(_)) => {
+                let next = format!("repair the other voters, and replace it when they have a quorum{loss}");
+                (separate, NextStep::from(next).after(&stop))
+            }
+            (false, None) => (
+                format!("two clusters accept writes: {name} at revision {revision}, and {ours}"),
+                TWO_CLUSTERS.into(),
+            ),
+            (false, Some(_)) => (
+                format!("{name} is a separate cluster at revision {revision}, without {ours}"),
+                format!("keep {name} running, and follow etcdtop diagnose on the other hosts").into(),
+            ),
+        };
+        found.add(Severity::Critical, m.id, line, next);
     }
+    if let Some(evidence) = repair_evidence(view).filter(|e| e.own.has_quorum && found.list.is_empty()) {
+        old_cluster(&evidence, &ours, found);
+    }
+}
+
+/// The member list of a restored cluster does not have the old members, so only the old data of this host leads to them.
+fn old_cluster(evidence: &RepairEvidence, ours: &str, found: &mut FindingCollector) {
+    let old = old_members(evidence).iter().map(|peer| peer.label()).join(", ");
+    if let Repair::KeepOneCluster { others, revision } = choose_repair(evidence).repair {
+        let revision = revision.map_or_else(|| "unknown".into(), format_revision);
+        let line = format!(
+            "two clusters accept writes: {ours}, and {} at revision {revision}",
+            others.iter().join(", ")
+        );
+        let common = evidence.copies.iter().find(|copy| copy.kind == CopyKind::OldData);
+        let common = common.map(|copy| {
+            format!("this host left the old cluster at revision {}", format_revision(copy.revision))
+        });
+        found.add(Severity::Critical, None, line, TWO_CLUSTERS).evidence.extend(common);
+    } else if evidence.own.is_restored && !old.is_empty() {
+        let line = format!("etcd on {old} runs with the data from before the restore");
+        let next = format!(
+            "stop etcd on {old} before the old cluster has a quorum, and follow etcdtop diagnose there"
+        );
+        found.add(Severity::Warning, None, line, next);
+    }
+}
+
+/// Returns whether the member of this host has the id that its restore has given to the cluster. `None` if either is unknown.
+fn runs_with_restored_data(view: &ClusterView) -> Option<bool> {
+    let etcd = view.local_etcd.as_deref()?;
+    let status = view.row_of(etcd).filter(|m| m.state.is_responding())?.status.as_ref()?;
+    Some(status.cluster_id == etcd.restore.as_ref()?.cluster_id?)
+}
+
+fn restored(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
+    let view = input.view;
+    let Some(etcd) = view.local_etcd.as_deref().filter(|_| runs_with_restored_data(view) == Some(true))
+    else {
+        return;
+    };
+    let Some((restore, (path, size))) = etcd.restore.as_ref().zip(etcd.restore_directories.iter().max())
+    else {
+        return;
+    };
+    let line = format!(
+        "{} runs with the data that was restored {} ago",
+        etcd.name,
+        age(time_between(restore.at, view.at))
+    );
+    let path = shell_quoted(&path.display().to_string());
+    found.add(Severity::Note, None, line, format!("when you are sure, delete the old data ({size}): {path}"));
 }
 
 fn not_restored(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     let view = input.view;
+    if let Some(etcd) = view.local_etcd.as_deref().filter(|_| runs_with_restored_data(view) == Some(false)) {
+        let line = format!("{} runs without its restored data: it has the id of another cluster", etcd.name);
+        let next = "stop etcd, and restore it again with the --wal-dir of its settings";
+        found.add(Severity::Critical, None, line, next);
+    }
     let restored = join_labels(view.members.iter().filter(|m| m.separate.is_some()));
     let restored_host = view.members.iter().find(|m| m.separate.is_some()).and_then(host_of);
     let restored_host = Means::OnHost(restored_host.map(|host| host.to_string()));

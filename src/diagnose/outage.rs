@@ -6,6 +6,7 @@ use super::FlapPolicy::Immediate;
 use super::repair::host_of;
 use super::{
     Chart, DiagnosisInput, FindingCollector, Rule, RuleId, details, local_member, lost_data, member_command,
+    quorum_recovery,
 };
 use crate::model::member::{SLOW_AFTER, join_labels};
 use crate::model::next_step::{Action, Means, NextStep};
@@ -36,17 +37,7 @@ pub(super) const RULES: &[Rule] = &[
         chart: Chart::RaftStates,
         find: quorum_lost,
     },
-    Rule {
-        id: RuleId::QuorumRecovery,
-        when: "the quorum is lost: note; it needs a voter that was never started: critical; at once",
-        source: "etcd#6420",
-        from: "MemberList",
-        meaning: "A voter counts for the quorum from the moment when it is added. Without a quorum it cannot be removed, \
-            and its URL cannot be changed. `etcdtop recover quorum` makes a new cluster from the data of one member.",
-        flap_policy: Immediate,
-        chart: Chart::MemberScreen,
-        find: quorum_recovery,
-    },
+    quorum_recovery::RULE,
     Rule {
         id: RuleId::NoLeader,
         when: "no responding voter has a leader: critical, at once",
@@ -220,7 +211,8 @@ fn unreachable(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
 
 fn quorum_lost(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     let Some(outage @ Outage::QuorumLost { .. }) = input.view.outage() else { return };
-    if lost_data::is_left_behind(input.view) {
+    // If the old quorum returned, two clusters would accept writes.
+    if lost_data::is_left_behind(input.view) || lost_data::has_second_cluster(input.view) {
         return;
     }
     let responding = join_labels(input.view.responding().filter(|m| m.is_voter()));
@@ -243,32 +235,6 @@ fn quorum_lost(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     let voters = input.view.members.iter().filter(|m| m.is_voter());
     found.add(Severity::Critical, None, line, next).evidence =
         voters.map(|m| format!("{}{}", m.describe_state(), leadership(input.view, m))).collect();
-}
-
-fn quorum_recovery(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
-    let Some(Outage::QuorumLost { quorum, voters, .. }) = input.view.outage() else { return };
-    let unstarted: Vec<_> =
-        input.view.members.iter().filter(|m| m.is_voter() && m.state == MemberState::Unstarted).collect();
-    if voters - unstarted.len() < quorum {
-        let line =
-            format!("the quorum cannot return until {} starts at exactly this URL", join_labels(unstarted));
-        let text = "if the URL is wrong, make a new cluster on the host of a member that has data";
-        found.add(
-            Severity::Critical,
-            None,
-            line,
-            NextStep::new(text, Means::EtcdtopOnHost("recover quorum".into())),
-        );
-    } else if input.view.responding().any(MemberView::is_voter) && !lost_data::is_left_behind(input.view) {
-        let text = "if so, make a new cluster on the host of a member that is left";
-        let next = NextStep::new(text, Means::EtcdtopOnHost("recover quorum".into()));
-        found.add(
-            Severity::Note,
-            None,
-            "if the other voters are gone for good, the quorum cannot return".into(),
-            next,
-        );
-    }
 }
 
 fn no_leader(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {

@@ -19,6 +19,7 @@ use super::stream::{Dialer, LastError, Protocol};
 use crate::model::endpoint::Address;
 use crate::model::member::PeerCertificate;
 use crate::model::stored_key::StoredKey;
+use crate::model::upgrade::MemberRecord;
 use crate::model::{
     Bytes, ClusterId, Endpoint, KeyRecord, MemberId, MemberStatus, MemberView, RaftIndex, Revision, Term,
     UntrustedText,
@@ -45,6 +46,12 @@ impl ListedMember {
 
     pub(crate) fn unstarted(&self) -> bool {
         self.name.is_empty() && self.client_urls.is_empty()
+    }
+}
+
+impl From<ListedMember> for MemberRecord {
+    fn from(ListedMember { id, name, peer_urls, client_urls, learner }: ListedMember) -> Self {
+        Self { id, name, peer_urls, client_urls, is_learner: learner }
     }
 }
 

@@ -12,7 +12,7 @@ use tokio::time::timeout;
 use super::connection::authority;
 use super::error::EtcdError;
 use super::stream::{Dialer, Protocol};
-use crate::model::Endpoint;
+use crate::model::{ClusterId, Endpoint};
 
 /// A real `/metrics` response has about 170 KiB.
 pub(crate) const MAX_BODY: usize = 8 << 20;
@@ -29,6 +29,8 @@ pub struct HttpReply {
     pub status: StatusCode,
     /// This is the member's time, in whole seconds.
     pub date: Option<Timestamp>,
+    /// The header `X-Etcd-Cluster-ID`, which the peer port sends.
+    pub cluster_id: Option<ClusterId>,
     pub body: Bytes,
 }
 
@@ -80,6 +82,8 @@ impl HttpConnection {
         let reply = sender.send_request(request).await.map_err(lost)?;
         let status = reply.status();
         let date = reply.headers().get(hyper::header::DATE).and_then(|d| d.to_str().ok()).and_then(date);
+        let cluster_id = reply.headers().get("x-etcd-cluster-id").and_then(|id| id.to_str().ok());
+        let cluster_id = cluster_id.and_then(|id| u64::from_str_radix(id, 16).ok()).map(ClusterId);
         let body = Limited::new(reply.into_body(), MAX_BODY).collect().await.map_err(|e| {
             let reason = if e.is::<LengthLimitError>() {
                 format!("{path} is larger than {} MiB and was not read", MAX_BODY >> 20)
@@ -89,7 +93,7 @@ impl HttpConnection {
             EtcdError::ConnectionLost { reason }
         })?;
         self.sender = Some(sender);
-        Ok(HttpReply { status, date, body: body.to_bytes() })
+        Ok(HttpReply { status, date, cluster_id, body: body.to_bytes() })
     }
 }
 

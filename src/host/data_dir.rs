@@ -22,11 +22,13 @@ use std::os::fd::AsRawFd;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt, lchown};
 use std::path::{Path, PathBuf};
 
+use itertools::Itertools;
 use rustix::fs::{FlockOperation, Mode, OFlags, XattrFlags, fcntl_lock, flock, getxattr, lsetxattr};
 use rustix::io::Errno;
 
 use super::files::{entries, is_same_file, read_end};
 use super::process::HostProcess;
+use crate::model::Bytes;
 
 const MARKER: &str = "member/etcdtop-restore";
 const SELINUX_LABEL: &str = "security.selinux";
@@ -79,6 +81,22 @@ impl DataDir {
     pub fn restore_ids(&self) -> impl Iterator<Item = String> {
         entries(&self.path)
             .filter_map(|p| Some(p.file_name()?.to_str()?.strip_prefix("restore-")?.to_owned()))
+    }
+
+    /// Returns the db files that restores have moved aside. The data from before the last restore is first.
+    pub fn old_databases(&self) -> Vec<PathBuf> {
+        // The user of etcd must not choose the data that root is advised to restore.
+        let ids = self.restore_ids().filter(|id| self.open_restore_directory(id).is_ok()).sorted().rev();
+        let directories = ids.flat_map(|id| entries(&self.restore_directory(&id)).sorted());
+        directories.map(|old| old.join("snap/db")).filter(|db| db.is_file()).collect()
+    }
+
+    /// Returns each `restore-ID` with the space that it takes on the disk.
+    pub fn restore_directories(&self) -> Vec<(PathBuf, Bytes)> {
+        let ids = self.restore_ids().filter(|id| self.open_restore_directory(id).is_ok());
+        ids.map(|id| self.restore_directory(&id))
+            .map(|path| (path.clone(), Bytes(disk_usage(&path))))
+            .collect()
     }
 
     pub fn stage(&self, id: &str) -> RestoreStage {
@@ -167,6 +185,14 @@ impl DataDir {
         let directory = open_directory(&path)?;
         check_private(&path, &directory.metadata()?)?;
         Ok(directory)
+    }
+}
+
+fn disk_usage(path: &Path) -> u64 {
+    match path.symlink_metadata() {
+        Ok(stat) if stat.is_dir() => entries(path).map(|entry| disk_usage(&entry)).sum(),
+        Ok(stat) => stat.blocks() * 512,
+        Err(_) => 0,
     }
 }
 

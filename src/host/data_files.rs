@@ -9,8 +9,7 @@ use super::files::entries;
 use crate::model::UntrustedText;
 use crate::model::local_etcd::{DataReport, DbPosition, WalPosition};
 use crate::snapshot::{
-    IntegrityCheck, Snapshot, SnapshotError, VerifyDepth, WalError, applied_index, read_wal, stored_members,
-    verify_file,
+    IntegrityCheck, Snapshot, SnapshotError, VerifyDepth, WalError, applied_index, read_wal, verify_file,
 };
 
 /// Each file has its path, its size and the time of its last change.
@@ -77,6 +76,5 @@ fn read_db(file: &Path) -> Reading<DbPosition> {
         let is_new = damage.check == IntegrityCheck::Buckets && report.status.revision.0 == 0;
         return Err((!is_new).then(|| damage.to_string().into()));
     }
-    let member_count = stored_members(&db).map_or(0, |members| members.len());
-    Ok(DbPosition { revision: report.status.revision, applied: applied_index(&db), member_count })
+    Ok(DbPosition { revision: report.status.revision, applied: applied_index(&db) })
 }

@@ -4,17 +4,21 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use jiff::Timestamp;
+
 use super::data_dir::DataDir;
 use super::data_files::DataReader;
-use super::files::{HostFiles, entries};
+use super::files::HostFiles;
 use super::log::{read_log_file, report_log};
 use super::manifest::PodManifest;
 use super::process::HostProcess;
+use super::repair_evidence::{MemberFiles, RememberedState};
 use super::settings::EtcdSettings;
-use super::static_pods::{API_SERVER, ETCD, MANIFEST_DIRECTORY, STOPPED_DIRECTORY};
+use super::static_pods::{API_SERVER, ETCD, MANIFEST_DIRECTORY, STOPPED_DIRECTORY, StaticPods};
 use crate::model::endpoint::Transport;
-use crate::model::known_errors::Repair;
+use crate::model::known_errors::Remedy;
 use crate::model::local_etcd::{CertificateFile, CertificateRole, LocalEtcd, LocalRestore, LogReport};
+use crate::model::repair::{OwnData, OwnRole, RepairEvidence};
 use crate::model::units::time_between;
 use crate::model::{ClusterView, Endpoint};
 use crate::os::IS_LINUX;
@@ -24,6 +28,8 @@ use crate::snapshot::DirectorySpace;
 const START_TIME: Duration = Duration::from_secs(10);
 /// After this time, a member with another cluster id has a new problem, and must not get the old snapshot.
 const MAX_RESTORE_AGE: Duration = Duration::from_secs(3 * 86_400);
+/// The kubelet starts a container again within five minutes. An older error may be about other data.
+const MAX_ERROR_AGE: Duration = Duration::from_secs(600);
 const DEFAULT_CLIENT_URL: &str = "http://127.0.0.1:2379";
 
 /// The settings of one etcd on this host.
@@ -40,6 +46,22 @@ impl EtcdSetup {
 
     pub fn peer_urls(&self) -> impl Iterator<Item = &str> {
         self.settings.get("initial-advertise-peer-urls").unwrap_or("http://localhost:2380").split(',')
+    }
+
+    pub const fn is_static_pod(&self) -> bool {
+        self.pod.is_some()
+    }
+
+    /// etcd listens only at IP addresses and at `localhost`. So for a name in the peer URL, any address but loopback counts.
+    fn listens_at_peer_url(&self) -> bool {
+        let parse = |url: &str| Some((Endpoint::parse(url).ok()?, url.rsplit_once(':')?.1.to_owned()));
+        let listen = self.settings.get("listen-peer-urls").unwrap_or("http://localhost:2380").split(',');
+        listen.filter_map(parse).any(|(listen, listen_port)| {
+            self.peer_urls().filter_map(parse).filter(|(_, port)| *port == listen_port).any(|(url, _)| {
+                let is_name = url.host().parse::<std::net::IpAddr>().is_err();
+                ["0.0.0.0", "::", url.host()].contains(&listen.host()) || is_name && !listen.is_loopback()
+            })
+        })
     }
 
     fn initial_peer_urls(&self) -> impl Iterator<Item = &str> {
@@ -74,12 +96,14 @@ impl HostFiles {
     }
 
     /// Returns `None` if no etcd of this host belongs to the cluster of `view`. `is_found_here` means that the user has not selected
-    /// the cluster. The files of a member are read only if it is down, and has not been stopped on purpose.
+    /// the cluster. The files of a member are verified only if it is down, and has not been stopped on purpose. `memory` gets
+    /// whether this is the first etcd of the host.
     pub fn inspect(
         &self,
         view: &ClusterView,
         is_found_here: bool,
         reader: &mut DataReader,
+        memory: impl FnOnce(bool) -> RememberedState,
     ) -> Option<LocalEtcd> {
         if !IS_LINUX {
             // Without `/proc`, a running etcd would count as stopped.
@@ -90,19 +114,20 @@ impl HostFiles {
             processes.iter().filter_map(|p| Some(EtcdSetup { settings: p.etcd_settings().ok()?, pod: None }));
         let stored = self.stored_setups().enumerate().map(|(i, setup)| (i == 0, setup));
         let mut setups = stored.chain(running.map(|setup| (false, setup)));
-        let (setup, mut etcd, row) = setups.find_map(|(is_default_setup, setup)| {
+        let (setup, is_default, mut etcd, row) = setups.find_map(|(is_default, setup)| {
             let etcd = LocalEtcd {
                 name: setup.name().into(),
                 peer_urls: setup.peer_urls().map(Into::into).collect(),
                 initial_peer_urls: setup.initial_peer_urls().map(Into::into).collect(),
                 client_url: setup.client_url().filter(|_| is_found_here),
                 is_static_pod: setup.pod.is_some(),
-                is_default_setup,
+                listens_at_peer_url: setup.listens_at_peer_url(),
+                peer_credentials: setup.peer_credentials(),
                 data_dir: setup.path("data-dir"),
                 ..LocalEtcd::default()
             };
             let row = view.row_of(&etcd)?;
-            Some((setup, etcd, row))
+            Some((setup, is_default, etcd, row))
         })?;
         // The settings of a protected process are unknown, so it may be this etcd.
         let is_same = |p: &&HostProcess| {
@@ -128,28 +153,28 @@ impl HostFiles {
         let free =
             |path: &PathBuf| rustix::fs::statvfs(path).ok().map(|stat| DirectorySpace::from(stat).free);
         etcd.disk_free = [&data.path, &wal].into_iter().filter_map(free).min();
-        if let Some(((id, _), at)) = data.last_restore().zip(data.restored_at()) {
-            if time_between(at, view.at) < MAX_RESTORE_AGE {
-                let others = data.restore_arguments(&id).into_iter().flat_map(|(_, others)| others);
-                let other_members = others.map(|(name, arguments)| (name.into(), arguments.into())).collect();
-                etcd.restore = Some(LocalRestore { id: id.into(), other_members });
-            }
-            // An older error is about the data before the restore, unless it is an error of the host.
-            let is_old = |log: &&mut LogReport| {
-                let known = log.exit_error.as_ref().and_then(|error| error.known);
-                log.last_line_at.is_some_and(|last| last < at)
-                    && known.is_none_or(|k| k.repair == Repair::NewData)
-            };
-            if let Some(log) = etcd.log.as_mut().filter(is_old) {
-                (log.exit_error, log.join_error, log.is_stopped) = (None, None, true);
-            }
-        }
-        let has_stopped_pods = entries(&self.path(stopped_manifests())).next().is_some();
-        if has_stopped_pods || !has_started {
-            etcd.interrupted_restore = data.interrupted_restore(has_stopped_pods).map(Into::into);
+        etcd.restore_directories = data.restore_directories();
+        read_last_restore(&data, &mut etcd, view.at);
+        let pods =
+            StaticPods { running: self.path(MANIFEST_DIRECTORY), stopped: self.path(stopped_manifests()) };
+        if pods.has_stopped_pods() || !has_started {
+            etcd.interrupted_restore = data.interrupted_restore(&pods);
         }
         if !has_started && !etcd.log.as_ref().is_some_and(|log| log.is_stopped) {
             etcd.data = Some(reader.read(&data.database(), &wal));
+        }
+        let has_problem =
+            !row.state.is_healthy() || view.outage().is_some() || view.alarming_change().is_some();
+        // After a restore, the members of the old cluster may start again.
+        if has_problem || !etcd.restore_directories.is_empty() {
+            let files =
+                MemberFiles { data: &data, wal: &wal, setup: Some(&setup), report: etcd.data.as_ref() };
+            let mut evidence = self.repair_evidence(files, &memory(is_default));
+            evidence.own.setup.is_default = is_default;
+            if let Some(log) = &mut etcd.log {
+                apply_exit_error(log, &mut evidence, view.at);
+            }
+            etcd.repair = Some(evidence);
         }
         Some(etcd)
     }
@@ -169,6 +194,42 @@ impl HostFiles {
             ),
         ];
         files.into_iter().filter_map(|(role, path, hosts)| self.certificate(role, &path?, hosts)).collect()
+    }
+}
+
+fn read_last_restore(data: &DataDir, etcd: &mut LocalEtcd, now: Timestamp) {
+    let Some(((id, _), at)) = data.last_restore().zip(data.restored_at()) else { return };
+    if time_between(at, now) < MAX_RESTORE_AGE {
+        let start = data.restore_start(&id);
+        let cluster_id = start.as_ref().and_then(|start| start.cluster_id);
+        let others = start.into_iter().flat_map(|start| start.other_members);
+        let other_members = others.map(|(name, arguments)| (name.into(), arguments.into())).collect();
+        etcd.restore = Some(LocalRestore { id: id.into(), at, cluster_id, other_members });
+    }
+    // An older error is about the data before the restore, unless it is an error of the host.
+    let is_old = |log: &&mut LogReport| {
+        let known = log.exit_error.as_ref().and_then(|error| error.known);
+        log.last_line_at.is_some_and(|last| last < at) && known.is_none_or(|k| k.remedy.needs_new_data())
+    };
+    if let Some(log) = etcd.log.as_mut().filter(is_old) {
+        (log.exit_error, log.join_error, log.is_stopped) = (None, None, true);
+    }
+}
+
+/// etcd finds problems that valid files do not show. But an old error counts less than files that are valid now: a start loses nothing.
+fn apply_exit_error(log: &mut LogReport, evidence: &mut RepairEvidence, now: Timestamp) {
+    let known = log.exit_error.as_ref().and_then(|error| error.known);
+    let Some(remedy) = known.map(|known| known.remedy).filter(|remedy| remedy.needs_new_data()) else {
+        return;
+    };
+    let is_old = log.last_line_at.is_some_and(|at| time_between(at, now) > MAX_ERROR_AGE);
+    if is_old && matches!(evidence.own.data, OwnData::Good(_)) {
+        (log.exit_error, log.is_stopped) = (None, true);
+        return;
+    }
+    evidence.own.data = evidence.own.data.rejected();
+    if remedy == Remedy::Membership {
+        evidence.own.role = OwnRole::Removed;
     }
 }
 

@@ -11,6 +11,9 @@ use serde::{Deserialize, Serialize};
 
 use super::data_dir::{DataDir, RestoreDirectory, RestoreStage, path_of};
 use super::files::read_end;
+use super::static_pods::StaticPods;
+use crate::model::ClusterId;
+use crate::model::local_etcd::InterruptedRestore;
 
 const FILE: &str = "journal";
 const MAX_READ: u64 = 1 << 20;
@@ -18,18 +21,22 @@ const MAX_READ: u64 = 1 << 20;
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(tag = "event", rename_all = "snake_case")]
 pub enum RestoreEntry {
-    Started {
-        at: Timestamp,
-        by: String,
-        /// etcdtop continues this restore with these arguments.
-        arguments: String,
-        /// The key is the name of another member, and the value has the arguments for its host.
-        other_members: BTreeMap<String, String>,
-    },
-    Step {
-        at: Timestamp,
-        title: String,
-    },
+    Started(RestoreStart),
+    Step { at: Timestamp, title: String },
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub struct RestoreStart {
+    pub at: Timestamp,
+    pub by: String,
+    /// The arguments with which etcdtop continues this restore.
+    pub arguments: String,
+    /// The arguments for the host of each other member, by its name.
+    pub other_members: BTreeMap<String, String>,
+    #[serde(default)]
+    pub is_recovery: bool,
+    /// The id of the new cluster.
+    pub cluster_id: Option<ClusterId>,
 }
 
 impl RestoreDirectory<'_> {
@@ -44,30 +51,40 @@ impl RestoreDirectory<'_> {
 }
 
 impl DataDir {
-    /// Returns the arguments for this host and for the others, from the last run of a restore.
-    pub(super) fn restore_arguments(&self, id: &str) -> Option<(String, BTreeMap<String, String>)> {
+    /// Returns the first entry of the last run of a restore.
+    pub(super) fn restore_start(&self, id: &str) -> Option<RestoreStart> {
         // The user of etcd owns the data directory, and must not choose the commands that root is advised to run.
         let directory = self.open_restore_directory(id).ok()?;
         let journal = read_end(&path_of(&directory).join(FILE), MAX_READ, None).ok()?;
         journal.lines().rev().find_map(|line| match serde_json::from_str(line).ok()? {
-            RestoreEntry::Started { arguments, other_members, .. } => Some((arguments, other_members)),
+            RestoreEntry::Started(start) => Some(start),
             RestoreEntry::Step { .. } => None,
         })
     }
 
-    /// Returns the arguments that continue the last restore, if it has left the member down.
-    pub(super) fn interrupted_restore(&self, has_stopped_pods: bool) -> Option<String> {
+    /// Returns the last restore, if it has left the member or the static pods down.
+    pub(super) fn interrupted_restore(&self, pods: &StaticPods) -> Option<InterruptedRestore> {
+        let has_stopped_pods = pods.has_stopped_pods();
         let modified = |file: &Path| file.metadata().and_then(|stat| stat.modified()).ok();
         let journals = self.restore_ids().map(|id| (modified(&self.restore_directory(&id).join(FILE)), id));
         let (written_at, id) = journals.max()?;
-        let is_interrupted = match self.stage(&id) {
+        let (stage, is_in_place) = (self.stage(&id), self.last_restore().is_some_and(|(last, _)| last == id));
+        let is_interrupted = match stage {
             RestoreStage::NotPrepared | RestoreStage::Finished => false,
             RestoreStage::Prepared => has_stopped_pods || !self.member().is_dir(),
             // If etcd has run since, the member is down for a new reason.
             RestoreStage::Replaced => {
-                has_stopped_pods || modified(&self.database()).is_some_and(|at| Some(at) <= written_at)
+                has_stopped_pods
+                    || is_in_place && modified(&self.database()).is_some_and(|at| Some(at) <= written_at)
             }
         };
-        (is_interrupted && !self.is_being_restored()).then(|| Some(self.restore_arguments(&id)?.0))?
+        let start = (is_interrupted && !self.is_being_restored()).then(|| self.restore_start(&id))??;
+        let can_undo = has_stopped_pods && !is_in_place && self.member().is_dir();
+        Some(InterruptedRestore {
+            arguments: (stage == RestoreStage::Prepared || is_in_place).then(|| start.arguments.into()),
+            is_recovery: start.is_recovery,
+            other_members: start.other_members.into_keys().collect(),
+            undo_command: can_undo.then(|| pods.start_command()),
+        })
     }
 }

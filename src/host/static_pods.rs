@@ -8,6 +8,7 @@ use super::data_dir::move_durably;
 use super::files::{HostFiles, entries};
 use super::manifest::PodManifest;
 use super::settings::SettingsError;
+use crate::model::text::shell_quoted;
 
 pub const MANIFEST_DIRECTORY: &str = "/etc/kubernetes/manifests";
 /// This directory is next to the manifest directory.
@@ -68,6 +69,12 @@ impl StaticPods {
     pub fn stop(&self) -> io::Result<()> {
         fs::create_dir_all(&self.stopped)?;
         move_existing(&MANIFESTS, &self.running, &self.stopped)
+    }
+
+    /// Returns the shell command that starts all stopped pods.
+    pub fn start_command(&self) -> String {
+        let quoted = |path: &Path| shell_quoted(&path.display().to_string());
+        format!("mv {}/*.yaml {}/", quoted(&self.stopped), quoted(&self.running))
     }
 
     pub fn start(&self, names: &[&str]) -> io::Result<()> {

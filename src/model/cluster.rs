@@ -81,6 +81,9 @@ pub struct ClusterView {
     /// These members respond, and do not listen at their peer URLs. Only plans ask for this, and recordings do not store it.
     #[serde(skip)]
     pub closed_peer_urls: Vec<MemberId>,
+    /// These members have never joined, and an etcd of another cluster runs at their peer URLs. Only plans ask for this.
+    #[serde(skip)]
+    pub separate_new_members: Vec<MemberId>,
 }
 
 /// This says why the cluster can commit nothing, as far as this host can see it.
@@ -172,11 +175,9 @@ impl ClusterView {
         self.change.as_deref().filter(|change| change.is_alarm)
     }
 
-    /// Returns the id of a cluster that has lost its data, or whose member on this host is down while no other one responds.
+    /// Returns the id of a cluster that has lost its data.
     pub(crate) fn lost_cluster(&self) -> Option<ClusterId> {
-        let wal = self.local_etcd.as_ref().and_then(|etcd| etcd.data.as_ref()?.wal);
-        let of_wal = wal.filter(|_| self.responding().next().is_none()).map(|wal| wal.cluster_id);
-        self.alarming_change().map(|change| change.before.cluster_id).or(of_wal)
+        self.alarming_change().map(|change| change.before.cluster_id)
     }
 
     /// Returns whether a CORRUPT alarm names the member, or its revision contradicts a majority. Only a hash check finds more.

@@ -26,10 +26,15 @@ pub struct ClusterChange {
     pub is_alarm: bool,
 }
 
+/// Returns whether a cluster with `revision` has started without the data that had reached `before`. A recovery loses far less.
+pub const fn is_emptied(revision: Revision, before: Revision) -> bool {
+    revision.0 <= 1 && before.0 > 1 || revision.0 < before.0 / 2
+}
+
 impl ClusterChange {
-    /// Returns whether the cluster has started again without its data. A recovery that is intended loses only the last revisions.
+    /// Returns whether the cluster has started again without its data.
     pub fn is_emptied(&self) -> bool {
-        self.after.revision.0 < self.before.revision.0 / 2
+        is_emptied(self.after.revision, self.before.revision)
     }
 
     /// Returns the name of a member that is now alone, and was one of several before.

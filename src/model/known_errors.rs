@@ -8,27 +8,29 @@ pub struct KnownError {
     /// The message or its error contains one of these texts.
     pub texts: &'static [&'static str],
     pub cause: &'static str,
-    pub repair: Repair,
+    pub remedy: Remedy,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Repair {
+pub enum Remedy {
     /// The data is good. The text is an instruction for the host of the member.
     OnHost(&'static str),
     /// The member cannot use its data. The repair depends on the other members.
     NewData,
+    /// The cluster does not list the member any more.
+    Membership,
     /// The members must become one cluster again.
     OneCluster,
 }
 
-use Repair::{NewData, OnHost, OneCluster};
+use Remedy::{Membership, NewData, OnHost, OneCluster};
 
 pub const MORE_MEMORY: &str = "give it more memory; when it runs, compact and defragment";
 
 pub const DISK_FULL: KnownError = KnownError {
     texts: &["no space left on device", "disk quota exceeded"],
     cause: "its disk is full",
-    repair: OnHost("free space on that disk, or enlarge it; delete nothing in the data directory"),
+    remedy: OnHost("free space on that disk, or enlarge it; delete nothing in the data directory"),
 };
 
 /// etcd exits after each of these errors.
@@ -37,41 +39,41 @@ pub const EXIT_ERRORS: &[KnownError] = &[
     KnownError {
         texts: &["read-only file system", "input/output error"],
         cause: "its disk fails or is read-only",
-        repair: OnHost(
+        remedy: OnHost(
             "read dmesg, and repair the disk or its mount; if the disk is lost, replace the member",
         ),
     },
     KnownError {
         texts: &["permission denied", "operation not permitted"],
         cause: "it may not use one of its files",
-        repair: OnHost("give that file or directory to the user of etcd, with chown -R; check SELinux too"),
+        remedy: OnHost("give that file or directory to the user of etcd, with chown -R; check SELinux too"),
     },
     KnownError {
         texts: &["address already in use"],
         cause: "another program listens on its port",
-        repair: OnHost("find that program with ss -ltnp, and stop it"),
+        remedy: OnHost("find that program with ss -ltnp, and stop it"),
     },
     KnownError {
         texts: &["cannot assign requested address"],
         cause: "the host does not have its address",
-        repair: OnHost(
+        remedy: OnHost(
             "give the host its old address; for a new one, change etcd's URLs and certificates, and use etcdtop member update",
         ),
     },
     KnownError {
         texts: &["too many open files", "file descriptor limit"],
         cause: "it may open too few files",
-        repair: OnHost("raise LimitNOFILE of its service"),
+        remedy: OnHost("raise LimitNOFILE of its service"),
     },
     KnownError {
         texts: &["OOM killer", "oom-kill", "out of memory", "cannot allocate memory"],
         cause: "it has too little memory",
-        repair: OnHost(MORE_MEMORY),
+        remedy: OnHost(MORE_MEMORY),
     },
     KnownError {
         texts: &["file already locked"],
         cause: "another process uses its data directory",
-        repair: OnHost("find that process with lslocks, and stop it"),
+        remedy: OnHost("find that process with lslocks, and stop it"),
     },
     KnownError {
         texts: &[
@@ -80,24 +82,24 @@ pub const EXIT_ERRORS: &[KnownError] = &[
             "failed to find any PEM data",
         ],
         cause: "a certificate or its key is not usable",
-        repair: OnHost("put back the key and the certificate that belong together, or issue new ones"),
+        remedy: OnHost("put back the key and the certificate that belong together, or issue new ones"),
     },
     KnownError {
         texts: &["KeyFile and CertFile", "TLS key/cert"],
         cause: "it has an https URL without a certificate",
-        repair: OnHost(
+        remedy: OnHost(
             "set --cert-file and --key-file for clients, and --peer-cert-file and --peer-key-file for peers",
         ),
     },
     KnownError {
         texts: &["flag provided but not defined", "is not a valid flag"],
         cause: "this version of etcd does not have one of its flags",
-        repair: OnHost("remove or rename that flag; etcd's upgrade guide lists the new names"),
+        remedy: OnHost("remove or rename that flag; etcd's upgrade guide lists the new names"),
     },
     KnownError {
         texts: &["conflicting environment variable"],
         cause: "a setting is both a flag and a variable",
-        repair: OnHost("remove the flag or the variable"),
+        remedy: OnHost("remove the flag or the variable"),
     },
     KnownError {
         texts: &[
@@ -106,14 +108,14 @@ pub const EXIT_ERRORS: &[KnownError] = &[
             "error setting up initial cluster",
         ],
         cause: "its name or peer URL does not match --initial-cluster",
-        repair: OnHost(
+        remedy: OnHost(
             "make --name and --initial-advertise-peer-urls equal to its entry in --initial-cluster",
         ),
     },
     KnownError {
         texts: &["failed to verify flags", "error verifying flags", "invalid value"],
         cause: "one of its settings is not valid",
-        repair: OnHost("correct that setting"),
+        remedy: OnHost("correct that setting"),
     },
     KnownError {
         texts: &[
@@ -123,7 +125,7 @@ pub const EXIT_ERRORS: &[KnownError] = &[
             "\" is not supported",
         ],
         cause: "its data is of a newer etcd",
-        repair: OnHost("start the newer version of etcd again, and keep the data"),
+        remedy: OnHost("start the newer version of etcd again, and keep the data"),
     },
     KnownError {
         texts: &[
@@ -133,30 +135,34 @@ pub const EXIT_ERRORS: &[KnownError] = &[
             "unmarshal should never fail",
         ],
         cause: "its data is not ready for this version of etcd",
-        repair: OnHost("start the previous version again, and run etcdtop upgrade-check"),
+        remedy: OnHost("start the previous version again, and run etcdtop upgrade-check"),
     },
     KnownError {
         texts: &["incompatible with current running cluster"],
         cause: "its version does not fit the cluster",
-        repair: OnHost("start the version of etcd that the other members have"),
+        remedy: OnHost("start the version of etcd that the other members have"),
     },
     KnownError {
         texts: &["cannot fetch cluster info from peer urls"],
         cause: "it has no data, and reaches no other member",
-        repair: OnHost(
+        remedy: OnHost(
             "check --data-dir and its mount, then --initial-cluster, peer certificates and firewall",
         ),
     },
     KnownError {
         texts: &["has already been bootstrapped"],
         cause: "its data directory is empty, but the cluster knows it; if a disk is not mounted, mount it",
-        repair: NewData,
+        remedy: NewData,
     },
-    KnownError { texts: &["permanently removed"], cause: "it was removed from the cluster", repair: NewData },
+    KnownError {
+        texts: &["permanently removed"],
+        cause: "it was removed from the cluster",
+        remedy: Membership,
+    },
     KnownError {
         texts: &["error validating peerURLs"],
         cause: "its --initial-cluster differs from the member list",
-        repair: NewData,
+        remedy: NewData,
     },
     KnownError {
         texts: &[
@@ -165,12 +171,12 @@ pub const EXIT_ERRORS: &[KnownError] = &[
             "conflict with committed entry",
         ],
         cause: "its data is older than the cluster remembers",
-        repair: NewData,
+        remedy: NewData,
     },
     KnownError {
         texts: &["data inconsistency with peers", "checkInitialHashKV failed"],
         cause: "its data differs from that of another member; first run etcdtop diagnose --hashkv on the others",
-        repair: NewData,
+        remedy: NewData,
     },
     KnownError {
         texts: &[
@@ -179,12 +185,12 @@ pub const EXIT_ERRORS: &[KnownError] = &[
             "of the backend is missing",
         ],
         cause: "its db is missing, or older than its WAL",
-        repair: NewData,
+        remedy: NewData,
     },
     KnownError {
         texts: &["walpb: ", "wal: ", "failed to open WAL", "failed to read WAL", "failed to repair WAL"],
         cause: "its WAL is damaged",
-        repair: NewData,
+        remedy: NewData,
     },
     KnownError {
         texts: &[
@@ -195,12 +201,12 @@ pub const EXIT_ERRORS: &[KnownError] = &[
             "Page expected to be",
         ],
         cause: "its db is damaged",
-        repair: NewData,
+        remedy: NewData,
     },
     KnownError {
         texts: &["no such file or directory"],
         cause: "one of its files is missing",
-        repair: OnHost("put that file back, or correct its path in the settings"),
+        remedy: OnHost("put that file back, or correct its path in the settings"),
     },
 ];
 
@@ -209,12 +215,12 @@ pub const JOIN_ERRORS: &[KnownError] = &[
     KnownError {
         texts: &["db file is flocked", "holds the file lock"],
         cause: "another process has locked its db, or the db still loads",
-        repair: OnHost("look for that process with lslocks, and stop it; if there is none, wait"),
+        remedy: OnHost("look for that process with lslocks, and stop it; if there is none, wait"),
     },
     KnownError {
         texts: &["cluster ID mismatch"],
         cause: "it and a peer have different cluster ids",
-        repair: OneCluster,
+        remedy: OneCluster,
     },
     KnownError {
         texts: &[
@@ -223,41 +229,48 @@ pub const JOIN_ERRORS: &[KnownError] = &[
             "does not match any of DNSNames",
         ],
         cause: "the peer certificate of another member lacks its address",
-        repair: OnHost("run etcdtop diagnose on the host of that member, which names the file"),
+        remedy: OnHost("run etcdtop diagnose on the host of that member, which names the file"),
     },
     KnownError {
         texts: &["x509: certificate has expired", "x509: certificate specifies an incompatible key usage"],
         cause: "the peer certificate of another member is not valid",
-        repair: OnHost("compare the clocks, and run etcdtop diagnose on the host of that member"),
+        remedy: OnHost("compare the clocks, and run etcdtop diagnose on the host of that member"),
     },
     KnownError {
         texts: &["x509: certificate signed by unknown authority", "remote error: tls: "],
         cause: "it and another member do not trust each other",
-        repair: OnHost(
+        remedy: OnHost(
             "use the same --peer-trusted-ca-file on all members, and peer certificates of that CA",
         ),
     },
     KnownError {
         texts: &["HTTP response to HTTPS client", "does not look like a TLS handshake"],
         cause: "only one of two members uses TLS between them",
-        repair: OnHost("use the scheme of the member list in --listen-peer-urls of each member"),
+        remedy: OnHost("use the scheme of the member list in --listen-peer-urls of each member"),
     },
     KnownError {
         texts: &["version is too low", "version incompatibility"],
         cause: "its version does not fit that of another member",
-        repair: OnHost("start the version of etcd that the other members have"),
+        remedy: OnHost("start the version of etcd that the other members have"),
     },
     KnownError {
         texts: &["no such host"],
         cause: "it cannot resolve the name of another member",
-        repair: OnHost("repair DNS, or add the name to /etc/hosts"),
+        remedy: OnHost("repair DNS, or add the name to /etc/hosts"),
     },
     KnownError {
         texts: &["too many open files"],
         cause: "it may open too few files",
-        repair: OnHost("find the client with many connections, or raise LimitNOFILE of its service"),
+        remedy: OnHost("find the client with many connections, or raise LimitNOFILE of its service"),
     },
 ];
+
+impl Remedy {
+    /// Returns whether etcd cannot start with its present data.
+    pub const fn needs_new_data(self) -> bool {
+        matches!(self, NewData | Membership)
+    }
+}
 
 impl KnownError {
     pub fn matches(&self, text: &str) -> bool {

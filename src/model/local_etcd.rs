@@ -7,7 +7,8 @@ use jiff::Timestamp;
 use super::endpoint::Endpoint;
 use super::ids::{Bytes, ClusterId, MemberId, RaftIndex, Revision, Term};
 use super::known_errors::KnownError;
-use super::text::UntrustedText;
+use super::repair::RepairEvidence;
+use super::text::{UntrustedText, shell_quoted};
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct LocalEtcd {
@@ -19,16 +20,20 @@ pub struct LocalEtcd {
     pub client_url: Option<Endpoint>,
     pub is_static_pod: bool,
     pub has_process: bool,
-    /// These are the first settings on this host, so `recover quorum` finds them without a flag.
-    pub is_default_setup: bool,
+    /// Whether `--listen-peer-urls` covers its peer URL.
+    pub listens_at_peer_url: bool,
     /// This is the path on the host, which can differ from that in a container.
     pub data_dir: Option<PathBuf>,
     /// The disks of the data directory and of the WAL have at least this much free space.
     pub disk_free: Option<Bytes>,
     /// This is set if etcdtop has restored the data within the last days.
     pub restore: Option<LocalRestore>,
-    /// A restore has not finished. etcdtop continues it with these arguments.
-    pub interrupted_restore: Option<UntrustedText>,
+    pub interrupted_restore: Option<InterruptedRestore>,
+    /// The directories `restore-ID` in the data directory, with their sizes.
+    pub restore_directories: Vec<(PathBuf, Bytes)>,
+    /// `None` while nothing needs a repair, and for files that the user has named.
+    pub repair: Option<RepairEvidence>,
+    pub peer_credentials: Option<PeerCredentials>,
     /// This is `None` if no log was read.
     pub log: Option<LogReport>,
     /// This is `None` if the files were not read, for example because etcd writes them.
@@ -42,8 +47,31 @@ pub struct LocalEtcd {
 #[derive(Clone, Debug, PartialEq)]
 pub struct LocalRestore {
     pub id: UntrustedText,
+    pub at: Timestamp,
+    /// The id of the restored cluster.
+    pub cluster_id: Option<ClusterId>,
     /// Each entry has the name of a member, and the arguments with which etcdtop restores it on its host.
     pub other_members: Vec<(UntrustedText, UntrustedText)>,
+}
+
+/// A restore or a `recover quorum` that has left etcd or the control plane down.
+#[derive(Clone, Debug, PartialEq)]
+pub struct InterruptedRestore {
+    /// The arguments with which etcdtop continues it. `None` if other data has taken the place of the restored data.
+    pub arguments: Option<UntrustedText>,
+    pub is_recovery: bool,
+    /// The names of the other members of the new cluster.
+    pub other_members: Vec<String>,
+    /// The command that starts the stopped static pods, if there are any and the old data is in place.
+    pub undo_command: Option<String>,
+}
+
+/// The paths of the files with which an etcd connects to its peers.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PeerCredentials {
+    pub cacert: PathBuf,
+    pub cert: PathBuf,
+    pub key: PathBuf,
 }
 
 /// The kernel has killed processes with the name `etcd` for lack of memory, since the boot.
@@ -117,7 +145,6 @@ pub struct DbPosition {
     pub revision: Revision,
     /// The db contains the entries of the WAL up to this one.
     pub applied: Option<RaftIndex>,
-    pub member_count: usize,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -136,6 +163,17 @@ pub struct CertificateFile {
     pub not_after: Timestamp,
     /// A peer URL of the member has this host, and its peer certificate is not valid for it.
     pub missing_host: Option<UntrustedText>,
+}
+
+impl LocalEtcd {
+    /// Returns the next step for a full data disk. `None` unless a restore has left files there.
+    pub fn advise_on_restore_directory(&self) -> Option<String> {
+        let (path, size) = self.restore_directories.iter().max_by_key(|(_, size)| *size)?;
+        let path = shell_quoted(&path.display().to_string());
+        Some(format!(
+            "move {path} ({size}, left by a restore) to another disk, or enlarge this one; delete nothing in member/"
+        ))
+    }
 }
 
 impl DataReport {

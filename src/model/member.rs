@@ -10,7 +10,7 @@ use strum::IntoStaticStr;
 
 use super::endpoint::Endpoint;
 use super::host::{DataDisk, HostValue, MemberHost, WAL_SEGMENT};
-use super::ids::{Bytes, MemberId};
+use super::ids::{Bytes, MemberId, Revision};
 use super::metrics::MetricsSample;
 use super::status::{AlarmKind, MemberStatus};
 use super::text::UntrustedText;
@@ -199,10 +199,16 @@ impl PeerCertificate {
     }
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SeparateCluster {
     /// It also lists the peer URL of a member that still responds in this cluster. A restore that is half done looks like this.
     pub has_our_members: bool,
+    /// Its current revision, or 0 if that is unknown.
+    #[serde(default)]
+    pub revision: Revision,
+    /// Whether it has only one member, and far less data than this cluster.
+    #[serde(default)]
+    pub is_emptied: bool,
 }
 
 /// This describes one member, or an endpoint that has never responded.

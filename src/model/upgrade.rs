@@ -54,13 +54,43 @@ impl fmt::Display for MinorVersion {
 }
 
 /// etcd 3.5 reads these entries of the member list from its v2 store, 3.6 from the `members` bucket of the database.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[serde(from = "StoredMember")]
 pub struct MemberRecord {
     pub id: MemberId,
-    /// This is empty if the member was never started.
+    /// Empty if the member was added, and never started.
     pub name: UntrustedText,
     pub peer_urls: Vec<UntrustedText>,
+    /// Empty until the member has joined, also after a restore.
+    pub client_urls: Vec<UntrustedText>,
     pub is_learner: bool,
+}
+
+impl MemberRecord {
+    pub fn has_peer_url(&self, urls: &[UntrustedText]) -> bool {
+        self.peer_urls.iter().any(|url| urls.contains(url))
+    }
+}
+
+/// etcd's JSON for a member, in its db and at its peer URL.
+#[derive(Deserialize)]
+struct StoredMember {
+    id: u64,
+    #[serde(default)]
+    name: UntrustedText,
+    #[serde(rename = "peerURLs")]
+    peer_urls: Option<Vec<UntrustedText>>,
+    #[serde(rename = "clientURLs")]
+    client_urls: Option<Vec<UntrustedText>>,
+    #[serde(default, rename = "isLearner")]
+    is_learner: bool,
+}
+
+impl From<StoredMember> for MemberRecord {
+    fn from(StoredMember { id, name, peer_urls, client_urls, is_learner }: StoredMember) -> Self {
+        let (peer_urls, client_urls) = (peer_urls.unwrap_or_default(), client_urls.unwrap_or_default());
+        Self { id: MemberId(id), name, peer_urls, client_urls, is_learner }
+    }
 }
 
 /// The text has the id, because a removed member often has the name of its successor.

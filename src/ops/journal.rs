@@ -15,10 +15,11 @@ use thiserror::Error;
 
 use super::event::OperationEvent;
 use super::journal_format::{JournalPlan, encode_event, encode_plan};
-use super::plan::{Plan, PlanId, Step};
+use super::plan::{Plan, PlanId, Step, StepAction};
 use crate::host::host_name;
 use crate::model::text::{printable, printable_json};
 use crate::model::{ClusterId, RecordMark};
+use crate::poll::survey::remember_snapshot_directory;
 
 pub use super::outcome::{OperationOutcome, StepOutcome, StepStats, step_line};
 
@@ -149,6 +150,15 @@ impl JournalWriter for Journal {
         by: &str,
         record: Option<RecordMark>,
     ) -> Result<(), JournalError> {
+        let state = self.path.parent().filter(|_| self.file.is_some());
+        for step in &plan.steps {
+            if let (Some(state), StepAction::Snapshot { file, .. }) = (state, &step.action) {
+                let (state, directory) = (state.to_owned(), file.with_file_name(""));
+                // The result only helps a later repair, so a failure does not stop the plan.
+                _ = tokio::task::spawn_blocking(move || remember_snapshot_directory(&state, &directory))
+                    .await;
+            }
+        }
         let plan = JournalPlan { by: by.to_owned(), host: host_id(), record, body: plan };
         self.append(encode_plan(at, plan)).await
     }

@@ -10,6 +10,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::host::BlockingState;
 use super::memory::{Comparison, MemoryFile, PolledRecord};
+use super::survey::SurveyOptions;
 use crate::config::{Origin, Settings};
 use crate::etcd::probe::probe_peer_port;
 use crate::host::{DataReader, HostFiles};
@@ -37,6 +38,7 @@ pub struct LocalOptions {
     /// The member at that endpoint has these peer URLs.
     pub(super) peer_urls: Vec<UntrustedText>,
     memory: Option<MemoryFile>,
+    survey: SurveyOptions,
 }
 
 impl LocalOptions {
@@ -49,7 +51,12 @@ impl LocalOptions {
                 host.stored_setups().find(|s| s.client_url().is_some_and(|url| url.same_address(endpoint)));
             peer_urls.extend(setup.iter().flat_map(|setup| setup.peer_urls().map(Into::into)));
         }
-        Self { is_found_here, peer_urls, memory: MemoryFile::new(settings) }
+        Self {
+            is_found_here,
+            peer_urls,
+            memory: MemoryFile::new(settings),
+            survey: SurveyOptions::new(settings),
+        }
     }
 }
 
@@ -58,6 +65,7 @@ struct LocalEvidence {
     etcd: Option<Arc<LocalEtcd>>,
     change: Option<Arc<ClusterChange>>,
     closed_peer_urls: Vec<MemberId>,
+    separate_new_members: Vec<MemberId>,
     peer_urls: Vec<Vec<UntrustedText>>,
 }
 
@@ -83,6 +91,7 @@ impl LocalPoller {
         view.local_etcd.clone_from(&evidence.etcd);
         view.change.clone_from(&evidence.change);
         view.closed_peer_urls.clone_from(&evidence.closed_peer_urls);
+        view.separate_new_members.clone_from(&evidence.separate_new_members);
     }
 
     /// After `member update`, a member is healthy until its old connections break. If no peer URL is open, this host is probably not in
@@ -100,6 +109,21 @@ impl LocalPoller {
         self.evidence().closed_peer_urls = closed.collect();
     }
 
+    /// A new member with its old data or its old flags never joins, and has no client URL in the member list.
+    async fn find_separate_new_members(&self, view: &ClusterView) {
+        let credentials = view.local_etcd.as_ref().and_then(|etcd| etcd.peer_credentials.as_ref());
+        let is_separate = async |m: &MemberView| {
+            let (cluster, members) = self.options.survey.ask_peer_urls(&m.peer_urls, credentials).await?;
+            m.id.filter(|_| Some(cluster) != view.cluster_id || members.len() == 1)
+        };
+        let new = view
+            .members
+            .iter()
+            .filter(|m| m.state == MemberState::Unstarted && view.connection.pods.is_none());
+        let separate = join_all(new.map(is_separate)).await;
+        self.evidence().separate_new_members = separate.into_iter().flatten().collect();
+    }
+
     /// A member with TLS logs a warning for each probe. So they are repeated only after a change, and while a peer URL is closed.
     pub(super) async fn follow_peer_urls(self, views: Views, is_for_plan: bool) {
         let mut is_due = is_for_plan;
@@ -111,6 +135,9 @@ impl LocalPoller {
             is_due |= !before.is_empty() && before != urls || !self.evidence().closed_peer_urls.is_empty();
             if std::mem::take(&mut is_due) {
                 self.probe_peer_urls(&view).await;
+            }
+            if is_for_plan {
+                self.find_separate_new_members(&view).await;
             }
             sleep(PROBLEM_INTERVAL).await;
         }
@@ -124,20 +151,31 @@ impl LocalPoller {
             return;
         }
         if is_found_here || view.members.iter().flat_map(|m| &m.peer_urls).any(is_remote) {
-            let inspected = Arc::clone(&view);
-            let inspect =
-                move |reader: &mut DataReader| HostFiles::this().inspect(&inspected, is_found_here, reader);
+            let (inspected, options) = (Arc::clone(&view), Arc::clone(&self.options));
+            let inspect = move |reader: &mut DataReader| {
+                let memory = |is_first| options.survey.memory(is_first);
+                HostFiles::this().inspect(&inspected, is_found_here, reader, memory)
+            };
             let mut etcd = self.data_reader.run(INSPECT_TIMEOUT, inspect).await.flatten();
             if let Some(etcd) = &mut etcd {
-                etcd.peer_probes = probe_peers(&view, etcd).await;
+                let mut repair = etcd.repair.take();
+                let survey = async {
+                    let Some(evidence) = &mut repair else { return };
+                    evidence.merge_view(&view, view.row_of(etcd));
+                    self.options.survey.ask_peers(evidence, etcd.peer_credentials.as_ref()).await;
+                };
+                let (probes, ()) = tokio::join!(probe_peers(&view, etcd), survey);
+                (etcd.peer_probes, etcd.repair) = (probes, repair);
             }
             self.evidence().etcd = etcd.map(Arc::new);
         }
     }
 
     pub(super) async fn follow_etcd(self, mut views: Views) {
-        let states =
-            |view: &ClusterView| view.members.iter().map(|m| m.state.is_healthy()).collect::<Vec<_>>();
+        let states = |view: &ClusterView| {
+            let members = view.members.iter().map(|m| m.state.is_healthy());
+            members.chain([view.alarming_change().is_none()]).collect::<Vec<_>>()
+        };
         loop {
             let view = Arc::clone(&views.borrow_and_update());
             let before = states(&view);

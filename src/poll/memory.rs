@@ -1,7 +1,9 @@
 //! Remembers the id, the members and the revision of a cluster between runs. A cluster that has lost its data is healthy in every
 //! other respect.
 
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::time::SystemTime;
 use std::{fs, io};
 
 use itertools::Itertools;
@@ -26,11 +28,17 @@ struct Memory {
     changed_into: Option<ClusterRecord>,
     /// etcdtop has restored the member of this host, so a new cluster with at least this revision is intended.
     restored_revision: Option<Revision>,
+    /// The data on this host when `record` was stored. After a change, it is kept only if that data was not in place any more.
+    #[serde(default)]
+    data: Option<DataStamp>,
 }
 
+/// The inode of the directory `member`, and the time of its creation. A new directory can get the inode of a deleted one.
+type DataStamp = (u64, Option<SystemTime>);
+
 impl Memory {
-    fn new(now: &PolledRecord) -> Self {
-        Self { record: now.record.clone(), changed_into: None, restored_revision: None }
+    fn new(now: &PolledRecord, data: Option<DataStamp>) -> Self {
+        Self { record: now.record.clone(), changed_into: None, restored_revision: None, data }
     }
 }
 
@@ -74,6 +82,8 @@ pub struct MemoryFile {
     path: PathBuf,
     /// Without an alarm, a change is accepted at once.
     raises_alarm: bool,
+    /// The directory `member` of the etcd on this host.
+    member_directory: Option<PathBuf>,
 }
 
 impl MemoryFile {
@@ -101,17 +111,24 @@ impl MemoryFile {
         let digest = ring::digest::digest(&ring::digest::SHA256, key.as_bytes());
         let name = hex(&digest.as_ref()[..8]);
         let path = directory.join(format!("{}{name}.json", if is_here { THIS_HOST } else { "" }));
-        Some(Self { path, raises_alarm: is_here || is_fixed || origin.is_config_file() })
+        let setup = is_here.then(|| HostFiles::this().stored_setups().next()).flatten();
+        let member_directory = setup.and_then(|setup| setup.path("data-dir")).map(|data| data.join("member"));
+        Some(Self { path, raises_alarm: is_here || is_fixed || origin.is_config_file(), member_directory })
+    }
+
+    fn data_stamp(&self) -> Option<DataStamp> {
+        let stat = self.member_directory.as_ref()?.metadata().ok()?;
+        Some((stat.ino(), stat.created().ok()))
     }
 
     /// Replaces the memory by the cluster as it is now.
     pub(super) fn accept(&self, now: &PolledRecord) -> io::Result<()> {
-        write_json(&self.path, &Memory::new(now))
+        write_json(&self.path, &Memory::new(now, self.data_stamp()))
     }
 
     /// Compares a poll with the memory, and stores it. A change is stored only if it `is_confirmed`.
     pub(super) fn compare(&self, now: &PolledRecord, is_confirmed: bool) -> Comparison {
-        let accepted = Memory::new(now);
+        let accepted = Memory::new(now, self.data_stamp());
         let is_restored = |m: &Memory| {
             m.record.cluster_id != now.record.cluster_id
                 && m.restored_revision.is_some_and(|min| now.record.revision >= min)
@@ -122,18 +139,21 @@ impl MemoryFile {
             return Comparison::Same;
         };
         let is_contradicted = now.contradicts(&memory.record);
-        let after =
-            memory.changed_into.clone().filter(|after| is_contradicted || !has_returned(&memory, after, now));
+        // A disk that was not mounted, or a directory that was moved away, is back.
+        let has_same_data = memory.data.is_some() && memory.data == accepted.data;
+        let is_back = |after: &ClusterRecord| has_same_data || has_returned(&memory, after, now);
+        let after = memory.changed_into.clone().filter(|after| is_contradicted || !is_back(after));
         if after.is_none() && !is_contradicted {
             let revision = memory.record.revision.max(now.record.revision);
             let record = ClusterRecord { revision, ..accepted.record };
-            write(&self.path, &Memory { record, changed_into: None, ..memory });
+            write(&self.path, &Memory { record, changed_into: None, data: accepted.data, ..memory });
             return Comparison::Same;
         }
         let Some(after) = after.or_else(|| is_confirmed.then(|| now.record.clone())) else {
             return Comparison::Unconfirmed;
         };
         memory.changed_into = Some(after.clone());
+        memory.data.take_if(|_| has_same_data);
         write(&self.path, if self.raises_alarm { &memory } else { &accepted });
         Comparison::Changed(ClusterChange { before: memory.record, after, is_alarm: self.raises_alarm })
     }
@@ -190,7 +210,7 @@ mod tests {
     /// Returns the change at each poll, or an empty text.
     fn changes(raises_alarm: bool, polls: &[PolledRecord]) -> Vec<String> {
         let directory = tempfile::tempdir().unwrap();
-        let file = MemoryFile { path: directory.path().join("a.json"), raises_alarm };
+        let file = MemoryFile { path: directory.path().join("a.json"), raises_alarm, member_directory: None };
         let describe = |poll| match file.compare(poll, true) {
             Comparison::Changed(change) => change.describe(),
             _ => String::new(),
@@ -217,6 +237,24 @@ mod tests {
     }
 
     #[test]
+    fn alarm_ends_only_when_the_old_data_directory_is_back() {
+        let directory = tempfile::tempdir().unwrap();
+        let [member, old, empty] = ["member", "old", "empty"].map(|name| directory.path().join(name));
+        let path = directory.path().join("a.json");
+        let file = MemoryFile { path, raises_alarm: true, member_directory: Some(member.clone()) };
+        let has_alarm = |revision| file.compare(&polled(1, 1, revision), true) != Comparison::Same;
+        fs::create_dir(&member).unwrap();
+        assert!(!has_alarm(334));
+        fs::rename(&member, &old).unwrap();
+        fs::create_dir(&member).unwrap();
+        assert!(has_alarm(1) && has_alarm(400));
+        fs::rename(&member, &empty).unwrap();
+        fs::rename(&old, &member).unwrap();
+        assert!(!has_alarm(334));
+        assert!(has_alarm(28) && has_alarm(400), "the files in the same directory were replaced");
+    }
+
+    #[test]
     fn lag_of_a_follower_or_of_a_new_leader_is_no_loss() {
         let behind = |max_revision| PolledRecord { max_revision, ..polled(1, 3, 300) };
         assert_eq!(changes(true, &[polled(1, 3, 334), behind(None), behind(Some(334))]), ["", "", ""]);
@@ -225,7 +263,8 @@ mod tests {
     #[test]
     fn unconfirmed_change_is_not_stored() {
         let directory = tempfile::tempdir().unwrap();
-        let file = MemoryFile { path: directory.path().join("a.json"), raises_alarm: true };
+        let file =
+            MemoryFile { path: directory.path().join("a.json"), raises_alarm: true, member_directory: None };
         file.compare(&polled(1, 1, 334), false);
         assert_eq!(file.compare(&polled(1, 1, 333), false), Comparison::Unconfirmed);
         assert_eq!(file.compare(&polled(1, 1, 335), true), Comparison::Same);

@@ -39,6 +39,16 @@ pub fn read_wal(directory: &Path) -> Result<Option<WalPosition>, WalError> {
     Ok(read_files(directory, None)?.map(|reader| reader.position))
 }
 
+/// Returns the ids of the cluster and of the member. It reads only the first records of a file, so later damage does not matter.
+pub fn read_wal_ids(directory: &Path) -> Option<(ClusterId, MemberId)> {
+    wal_paths(directory).ok()?.iter().find_map(|path| {
+        let mut reader = WalReader { stops_at_ids: true, ..WalReader::new(None) };
+        reader.read_file(path, false).ok()?;
+        let WalPosition { cluster_id, member_id, .. } = reader.position;
+        (member_id.0 != 0).then_some((cluster_id, member_id))
+    })
+}
+
 /// Returns whether a v2 request follows the last raft snapshot. etcd replays the entries from there on when it starts.
 pub fn has_v2_entries_to_replay(directory: &Path) -> Result<bool, WalError> {
     let reader = read_files(directory, None)?.ok_or_else(|| io::Error::from(io::ErrorKind::NotFound))?;
@@ -65,10 +75,14 @@ pub fn read_wal_contents(directory: &Path, key: Option<&str>) -> Result<Option<W
     }))
 }
 
-fn read_files<'a>(directory: &Path, key: Option<&'a str>) -> Result<Option<WalReader<'a>>, WalError> {
+fn wal_paths(directory: &Path) -> io::Result<Vec<PathBuf>> {
     let paths: Vec<PathBuf> = fs::read_dir(directory)?.map_ok(|entry| entry.path()).try_collect()?;
     let is_wal = |path: &PathBuf| path.extension().is_some_and(|e| e == "wal") && path.is_file();
-    let files = paths.into_iter().filter(is_wal).sorted().collect_vec();
+    Ok(paths.into_iter().filter(is_wal).sorted().collect())
+}
+
+fn read_files<'a>(directory: &Path, key: Option<&'a str>) -> Result<Option<WalReader<'a>>, WalError> {
+    let files = wal_paths(directory)?;
     let mut reader = WalReader::new(key);
     for (i, path) in files.iter().enumerate() {
         reader.read_file(path, i + 1 == files.len())?;
@@ -85,6 +99,7 @@ struct WalReader<'a> {
     skipped: Vec<(RaftIndex, RaftIndex)>,
     wanted_key: Option<&'a str>,
     last_put: Option<WalPut>,
+    stops_at_ids: bool,
 }
 
 impl<'a> WalReader<'a> {
@@ -104,6 +119,7 @@ impl<'a> WalReader<'a> {
             skipped: Vec::new(),
             wanted_key,
             last_put: None,
+            stops_at_ids: false,
         }
     }
 
@@ -115,7 +131,7 @@ impl<'a> WalReader<'a> {
             let file = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
             Err(WalError::Damaged { file, offset, problem })
         };
-        while offset + 8 <= size {
+        while offset + 8 <= size && !(self.stops_at_ids && self.position.member_id.0 != 0) {
             let mut header = [0; 8];
             file.read_exact(&mut header)?;
             // etcd allocates each file in advance, so zeros follow the last record.

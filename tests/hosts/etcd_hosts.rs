@@ -22,6 +22,11 @@ impl EtcdHosts {
 
     /// Only the first `count` hosts have a member.
     pub fn start_members(count: usize) -> Self {
+        Self::start_with("", count)
+    }
+
+    /// `settings` are further lines of `/etc/default/etcd`.
+    pub fn start_with(settings: &str, count: usize) -> Self {
         let network = Network::start();
         let binaries = Binaries::find(Some("3.7")).unwrap_or_else(|e| panic!("{e}"));
         let hosts = [1, 2, 3].map(|number| {
@@ -38,6 +43,7 @@ impl EtcdHosts {
             members.iter().map(|h| format!("{}=https://{}:2380", h.name, h.address)).join(",");
         for host in members {
             install_etcd(host, &authority, &initial_cluster);
+            host.run(&format!("echo '{settings}' >>/etc/default/etcd"));
         }
         for host in members {
             host.run("systemctl start etcd");

@@ -2,6 +2,8 @@
 
 mod lost_data;
 mod member_down;
+mod random_recoveries;
+mod recovery;
 mod slow_cluster;
 
 use serde_json::Value;
@@ -43,6 +45,12 @@ impl Diagnosis {
 fn expect_no_problem(host: &Host) {
     let report = host.try_run("etcdtop diagnose --for 0s -o json").json();
     assert_eq!(report["verdict"], "healthy", "{report:#}");
+}
+
+/// Returns the path of the snapshot.
+fn save_snapshot(host: &Host) -> String {
+    let saved = host.try_run("etcdtop snapshot save /var/backups/ -o json").expect_code(0).json();
+    format!("/var/backups/{}", saved["file"].as_str().unwrap())
 }
 
 fn put_keys(host: &Host, prefix: &str, count: u32) {

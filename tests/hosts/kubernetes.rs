@@ -270,12 +270,12 @@ fn check_restore(nodes: &[Host]) {
     for node in nodes {
         wait_until_ready(node);
     }
-    let revision = text_after(&printed, "etcdtop status must show revision ").split(' ').next().unwrap();
-    let revision: u64 = revision.replace(',', "").parse().unwrap();
+    let proof = first.try_run("etcdtop diagnose --for 0s").out;
+    assert!(proof.contains("runs with the data that was restored"), "{proof}");
     let status = first.try_run("etcdtop status -o json").json();
     assert_eq!(status["members_ok"], nodes.len(), "{status:#}");
     assert_ne!(status["cluster_id"], saved["cluster_id"]);
-    assert!((revision..revision + 10_000).contains(&status["revision"].as_u64().unwrap()), "{status:#}");
+    assert!(status["revision"].as_u64().unwrap() > 1_000_000_000_000, "the revision is raised: {status:#}");
     assert!(printed.contains("restart every kubelet"), "{printed}");
     for node in nodes {
         node.run("systemctl restart kubelet");

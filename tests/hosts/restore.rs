@@ -19,7 +19,8 @@ fn wal_directory_comes_from_the_settings_of_etcd() {
         m1.run(&format!("{}; rm -f saved.db*; etcdtop snapshot save saved.db", etcdctl(m1, "put key saved")));
         let printed = m1.run(&format!("systemctl stop etcd; etcdtop {restore}; systemctl start etcd"));
         wait_until_healthy(&cluster.hosts[..1]);
-        assert_eq!(m1.run(printed.lines().find(|line| line.ends_with("echo restored")).unwrap()), "restored");
+        let proof = m1.run(printed.lines().find(|line| line.ends_with("etcdtop diagnose")).unwrap());
+        assert!(proof.contains("m1 runs with the data that was restored"), "{proof}");
         assert_eq!(m1.run("etcdtop get key --raw"), "saved");
     }
 }

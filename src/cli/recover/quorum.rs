@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::{Args, ValueHint};
 use color_eyre::Result;
 
-use crate::cli::connect::{access, poll_cluster, warn};
+use crate::cli::connect::warn;
 use crate::cli::exit::Exit;
 use crate::cli::runtime::run_async;
 use crate::cli::snapshot::restore::{RestoreRunArgs, check_and_restore};
@@ -15,7 +15,7 @@ use crate::host::static_pods::{ETCD, StaticPods};
 use crate::lab::binaries::cache_directory;
 use crate::ops::restore::{MemberRestore, RestoreError, RestoreRequest, Survivor};
 use crate::os::require_linux;
-use crate::poll::PollOptions;
+use crate::poll::survey::SurveyOptions;
 
 #[derive(Args, Debug)]
 pub struct QuorumArgs {
@@ -42,32 +42,23 @@ pub(super) fn run(settings: &Settings, args: &QuorumArgs) -> Result<Exit> {
     let name = args.name.as_deref().or_else(|| setup.as_ref()?.settings.get("name"));
     let own_setup = setup.as_ref().filter(|setup| setup.path("data-dir").as_ref() == Some(&data.path));
     let wal = args.run.wal_dir.clone().or_else(|| own_setup?.path("wal-dir")).unwrap_or_else(|| data.wal());
-    let mut survivor = Survivor::read(&data, &wal, name)?;
-    let access = access(settings)?;
-    run_async(async {
-        let (_poll, view) = poll_cluster(settings, PollOptions::discover(settings, access).await?).await?;
-        survivor.check_cluster(&view).await;
-        let name = survivor.member.name.raw().to_owned();
-        let restore = MemberRestore::new(RestoreRequest {
-            file: survivor.file.clone(),
-            is_raw: true,
-            members: survivor
-                .member
-                .peer_urls
-                .iter()
-                .map(|url| (name.clone(), url.raw().to_owned()))
-                .collect(),
-            name: Some(name),
-            data_dir: Some(data.path),
-            wal_dir: args.run.wal_dir.clone(),
-            restore_id: None,
-            pods,
-            moves_pods: pod.is_some(),
-            etcdutl: args.run.etcdutl.clone(),
-            cache: cache_directory(),
-            survivor: Some(survivor),
-            connection: view.connection.clone(),
-        })?;
-        check_and_restore(settings, &args.run, &restore).await
-    })
+    let survivor = Survivor::read(&data, &wal, name)?;
+    let name = survivor.member.name.raw().to_owned();
+    let restore = MemberRestore::new(RestoreRequest {
+        file: survivor.file.clone(),
+        is_raw: true,
+        members: survivor.member.peer_urls.iter().map(|url| (name.clone(), url.raw().to_owned())).collect(),
+        name: Some(name),
+        data_dir: Some(data.path),
+        wal_dir: args.run.wal_dir.clone(),
+        restore_id: None,
+        pods,
+        moves_pods: pod.is_some(),
+        etcdutl: args.run.etcdutl.clone(),
+        cache: cache_directory(),
+        survivor: Some(survivor),
+        connection: settings.connection_flags(&settings.endpoints.value),
+        survey: SurveyOptions::new(settings),
+    })?;
+    run_async(check_and_restore(settings, &args.run, &restore))
 }

@@ -24,6 +24,7 @@ use crate::ops::restore::{
     RestoreRunError,
 };
 use crate::os::require_linux;
+use crate::poll::survey::SurveyOptions;
 
 const WIDTH: u16 = 100;
 
@@ -68,6 +69,9 @@ pub struct RestoreRunArgs {
     /// Show the plan and its checks, and change nothing
     #[arg(long)]
     dry_run: bool,
+    /// Also show the checks that pass, and the flags for etcdutl
+    #[arg(long)]
+    explain: bool,
     /// Confirm a plan without warnings
     #[arg(short, long)]
     yes: bool,
@@ -94,8 +98,8 @@ pub(super) fn run(global: &GlobalArgs, settings: &Settings, args: &MemberRestore
             pods.stopped.display()
         );
     }
-    // The restore connects to no cluster, so it must also work if these settings are wrong.
-    let connection = load(&inputs(global)?).map(|all| all.connection_flags(&all.endpoints.value));
+    // The restore needs no cluster, so it must also work if these settings are wrong.
+    let all = load(&inputs(global)?).ok();
     let restore = MemberRestore::new(RestoreRequest {
         file: args.file.clone(),
         is_raw: args.raw,
@@ -109,7 +113,8 @@ pub(super) fn run(global: &GlobalArgs, settings: &Settings, args: &MemberRestore
         etcdutl: args.run.etcdutl.clone(),
         cache: cache_directory(),
         survivor: None,
-        connection: connection.unwrap_or_default(),
+        connection: all.as_ref().map(|all| all.connection_flags(&all.endpoints.value)).unwrap_or_default(),
+        survey: SurveyOptions::new(all.as_ref().unwrap_or(settings)),
     })?;
     run_async(check_and_restore(settings, &args.run, &restore))
 }
@@ -129,15 +134,18 @@ pub(in crate::cli) async fn check_and_restore(
         checks.block_or_warn(!args.dry_run, reason, "a restore needs a run without that setting");
     }
     let steps = RestoreAction::remaining(restore);
-    let mut report = RestoreReport::new(restore, &steps, &checks.all);
+    let mut report = RestoreReport::new(restore, &steps, &checks);
     let finish = |report: &RestoreReport, text: &str, exit: Exit, reason: Option<String>| {
         if let Some(reason) = &reason {
             stderr_line!("etcdtop: {}: {reason}", if exit == Exit::Refused { "refused" } else { "failed" });
         }
         print_result(output_format(settings), text, &RestoreJson { report, exit, reason }).map(|()| exit)
     };
-    let plan = format_plan(&report);
+    let plan = format_plan(&report, args);
     if let Some(reason) = checks.first(CheckResult::Block) {
+        if !args.dry_run && !settings.read_only.value {
+            report_undo(&checks.undo_earlier_run(restore));
+        }
         return finish(&report, &plan, Exit::Refused, Some(reason.into()));
     }
     if args.dry_run {
@@ -158,20 +166,38 @@ pub(in crate::cli) async fn check_and_restore(
     };
     for step in &steps {
         stderr_line!("step {} of {}: {}", report.steps_done + 1, steps.len(), step.title());
-        if let Err(e) = run.run_step(*step).await {
-            return finish(
-                &report,
-                "",
-                Exit::Failed,
-                Some(format!("{e}. {}", restore.advice_after_failure())),
-            );
+        match Box::pin(run.run_step(*step)).await {
+            Ok(()) => report.steps_done += 1,
+            Err(RestoreRunError::Refused { reason, undo }) => {
+                report_undo(&undo);
+                let has_replaced = steps[..report.steps_done].contains(&RestoreAction::Replace);
+                return finish(
+                    &report,
+                    "",
+                    if has_replaced { Exit::Failed } else { Exit::Refused },
+                    Some(reason),
+                );
+            }
+            Err(e) => {
+                return finish(
+                    &report,
+                    "",
+                    Exit::Failed,
+                    Some(format!("{e}. {}", restore.advice_after_failure())),
+                );
+            }
         }
-        report.steps_done += 1;
     }
     report.set_done(restore);
     finish(&report, &format_result(&report), Exit::Done, None)?;
     run.finish()?;
     Ok(Exit::Done)
+}
+
+fn report_undo(sentence: &str) {
+    if !sentence.is_empty() {
+        stderr_line!("etcdtop: {sentence}");
+    }
 }
 
 /// The error says why the plan is not confirmed.
@@ -196,15 +222,17 @@ fn confirm(args: &RestoreRunArgs, name: &str, checks: &RestoreChecks) -> Result<
     }
 }
 
-fn format_plan(report: &RestoreReport) -> String {
+fn format_plan(report: &RestoreReport, args: &RestoreRunArgs) -> String {
     let mut out = format!("Restore {} into {}\n", printable(&report.member), printable(&report.data_dir));
-    for line in report.notes.iter().flat_map(|note| wrap(&printable(note), WIDTH - 2)) {
+    let details = report.details.iter().filter(|_| args.explain);
+    for line in report.notes.iter().chain(details).flat_map(|note| wrap(&printable(note), WIDTH - 2)) {
         out += &format!("  {line}\n");
     }
     for (number, title) in (1..).zip(&report.steps) {
         out += &format!("{number:>7}  {title}\n");
     }
-    out + &format_checks(&report.checks, WIDTH)
+    let checks = report.checks.iter().filter(|check| args.explain || check.result != CheckResult::Pass);
+    out + &format_checks(&checks.cloned().collect::<Vec<_>>(), WIDTH)
 }
 
 fn format_result(report: &RestoreReport) -> String {

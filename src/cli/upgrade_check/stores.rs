@@ -81,10 +81,8 @@ async fn current_list(member: &MemberReader, view: &ClusterView) -> Result<Vec<M
         member.connection.members(member.timeout).await.map_err(|e| member.error(e))?
     };
     let record = |m: ListedMember| MemberRecord {
-        id: m.id,
-        name: m.name,
-        peer_urls: m.peer_urls,
         is_learner: m.learner || (is_learner && m.id == member.id),
+        ..m.into()
     };
     Ok(list.into_iter().map(record).collect())
 }

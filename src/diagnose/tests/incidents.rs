@@ -4,12 +4,17 @@ use std::sync::Arc;
 
 use super::{changed, clean, diagnosed, leaderless};
 use crate::diagnose::{Finding, RuleId, verdict};
+use crate::etcd::ListedMember;
 use crate::model::cluster_change::{ClusterChange, ClusterRecord};
 use crate::model::known_errors::EXIT_ERRORS;
 use crate::model::local_etcd::{
-    CertificateFile, CertificateRole, DataReport, DbPosition, LocalEtcd, LogError, LogReport, OomKills,
+    CertificateFile, CertificateRole, DataReport, DbPosition, LocalEtcd, LocalRestore, LogError, LogReport,
+    OomKills, PeerProbe, PortState,
 };
 use crate::model::member::SeparateCluster;
+use crate::model::next_step::Reader;
+use crate::model::repair::{OwnData, OwnMember, RepairEvidence};
+use crate::model::upgrade::MemberRecord;
 use crate::model::{Bytes, ClusterId, ClusterView, Conflict, MemberState, Revision, Severity, VerdictKind};
 use crate::testing::{test_time, with_state};
 
@@ -26,25 +31,102 @@ fn with_local(mut view: ClusterView, etcd: LocalEtcd) -> ClusterView {
     view
 }
 
+/// The db is valid, and has `member_count` members.
 fn damaged_wal(member_count: usize) -> LocalEtcd {
-    let db = Some(DbPosition { revision: Revision(9), applied: None, member_count });
+    let db = Some(DbPosition { revision: Revision(9), applied: None });
     let data = DataReport { db, wal_damage: Some("wrong checksum".into()), ..DataReport::default() };
-    LocalEtcd { data: Some(data), ..LocalEtcd::default() }
+    let repair = Some(evidence(OwnData::DbOnly(Revision(9)), member_count));
+    LocalEtcd { data: Some(data), repair, ..LocalEtcd::default() }
+}
+
+fn evidence(data: OwnData, member_count: usize) -> RepairEvidence {
+    let mut records = clean()
+        .members
+        .iter()
+        .filter_map(ListedMember::from_view)
+        .map(MemberRecord::from)
+        .collect::<Vec<_>>();
+    let own = records.pop().unwrap();
+    let own = OwnMember {
+        name: own.name,
+        peer_urls: own.peer_urls,
+        id: Some(own.id),
+        data,
+        ..OwnMember::default()
+    };
+    let mut evidence = RepairEvidence { own, ..RepairEvidence::default() };
+    for record in records.into_iter().take(member_count - 1) {
+        evidence.add_peer(record, true);
+    }
+    evidence
 }
 
 #[test]
 fn damaged_member_is_replaced_only_while_the_others_have_a_quorum() {
-    let command = |view, members| {
+    let next = |view, members| {
         let view = with_local(view, damaged_wal(members));
-        first(&view, RuleId::LocalMemberDown).next.command(&view.connection)
+        first(&view, RuleId::LocalMemberDown).next.print(Reader::Shell, &view.connection)
     };
     let one_down = with_state(clean(), 2, MemberState::Refused, "why");
-    assert!(command(one_down, 3).is_some_and(|command| command.contains("member replace")));
-    assert_eq!(command(leaderless(1), 3), None);
-    assert_eq!(command(leaderless(0), 1), None, "the db may be older than the member list");
+    assert!(next(one_down, 3).ends_with("member replace m3"));
+    assert!(next(leaderless(1), 3).starts_with("start etcd on m2, which loses nothing"));
+    assert!(
+        next(leaderless(0), 1).starts_with("start etcd on m1, m2"),
+        "the db may be older than the member list"
+    );
     let mut alone = leaderless(0);
     alone.members[..2].iter_mut().for_each(|m| m.listed = false);
-    assert!(command(alone, 1).is_some_and(|command| command.contains("recover quorum")));
+    assert!(next(alone, 1).ends_with("recover quorum"));
+}
+
+#[test]
+fn refused_peer_port_is_a_firewall_if_the_settings_have_its_address() {
+    let line = |listens_at_peer_url| {
+        let peer_probes =
+            vec![PeerProbe { url: "https://m3:2380".into(), is_own: true, state: PortState::Refused }];
+        let etcd = LocalEtcd { has_process: true, listens_at_peer_url, peer_probes, ..LocalEtcd::default() };
+        first(
+            &with_local(with_state(clean(), 2, MemberState::NoLeader, "why"), etcd),
+            RuleId::LocalMemberDown,
+        )
+        .line
+    };
+    assert!(line(true).contains("this host cannot connect to"));
+    assert!(line(false).contains("does not listen at its peer URL"));
+}
+
+#[test]
+fn restore_is_proven_by_the_cluster_id() {
+    let restored = |cluster_id| {
+        let restore =
+            Some(LocalRestore { id: "1".into(), at: test_time(), cluster_id, other_members: Vec::new() });
+        let restore_directories = vec![("/var/lib/etcd/restore-1".into(), Bytes(1 << 30))];
+        with_local(clean(), LocalEtcd { restore, restore_directories, ..LocalEtcd::default() })
+    };
+    let proof = first(&restored(clean().cluster_id), RuleId::Restored);
+    assert!(proof.severity == Severity::Note && proof.next.to_string().ends_with("/var/lib/etcd/restore-1"));
+    assert!(
+        first(&restored(Some(ClusterId(7))), RuleId::NotRestored).line.contains("without its restored data")
+    );
+}
+
+#[test]
+fn full_disk_names_the_directory_of_a_restore() {
+    let known = EXIT_ERRORS.iter().find(|known| known.matches("no space left on device"));
+    let log =
+        Some(LogReport { exit_error: Some(LogError { known, quote: "".into() }), ..LogReport::default() });
+    let restore_directories = vec![("/data/restore-1".into(), Bytes(1 << 30))];
+    let etcd = LocalEtcd { log, restore_directories, ..LocalEtcd::default() };
+    let view = with_local(with_state(clean(), 2, MemberState::Refused, "why"), etcd);
+    assert!(first(&view, RuleId::LocalMemberDown).next.to_string().starts_with("move /data/restore-1 (1"));
+}
+
+#[test]
+fn last_learner_is_a_source_for_a_new_cluster() {
+    let mut view = leaderless(1);
+    view.members[0].learner = true;
+    let found = diagnosed(&view).into_iter().find(|f| f.key.rule == RuleId::QuorumRecovery).unwrap();
+    assert!(found.next.to_string().contains("on the host of the learner"));
 }
 
 #[test]
@@ -115,9 +197,9 @@ fn restore_is_advised_only_while_the_cluster_is_still_empty() {
         let change =
             ClusterChange { before: record(Revision(334)), after: record(Revision(after)), is_alarm: true };
         let view = ClusterView { change: Some(Arc::new(change)), revision: Some(Revision(now)), ..clean() };
-        first(&view, RuleId::ClusterChanged).next.command(&view.connection).unwrap()
+        first(&view, RuleId::ClusterChanged).next.print(Reader::Shell, &view.connection)
     };
-    assert!(command(28, 30).ends_with("snapshot list"));
+    assert!(command(28, 30).ends_with("it compares the copies of the data"));
     assert!(command(28, 340).ends_with("--accept-change"), "its disk may be mounted again");
     assert!(command(330, 330).ends_with("--accept-change"), "its quorum may have been recovered");
 }
@@ -125,11 +207,16 @@ fn restore_is_advised_only_while_the_cluster_is_still_empty() {
 #[test]
 fn side_without_a_quorum_is_the_one_to_restore() {
     let mut one = with_state(clean(), 2, MemberState::Unreachable, "why");
-    one.members[2].separate = Some(SeparateCluster { has_our_members: false });
-    assert_eq!(first(&one, RuleId::SeparateCluster).key.member, one.members[2].id);
+    for (is_emptied, next) in [(true, "replace it"), (false, "save a snapshot of each cluster")] {
+        one.members[2].separate = Some(SeparateCluster { is_emptied, ..SeparateCluster::default() });
+        let found = first(&one, RuleId::SeparateCluster);
+        assert!(found.key.member == one.members[2].id && found.next.to_string().contains(next));
+    }
 
     let mut two = leaderless(1);
-    two.members[1..].iter_mut().for_each(|m| m.separate = Some(SeparateCluster { has_our_members: true }));
+    two.members[1..].iter_mut().for_each(|m| {
+        m.separate = Some(SeparateCluster { has_our_members: true, ..SeparateCluster::default() })
+    });
     let lines: Vec<_> = diagnosed(&two).into_iter().map(|f| f.line).collect();
     assert_eq!(lines, ["m1 is not restored yet"]);
 }

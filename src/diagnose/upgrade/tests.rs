@@ -57,6 +57,7 @@ fn wrong_list_on_one_member_stops_a_running_upgrade() {
         id: MemberId(id),
         name: "m".into(),
         peer_urls: vec![url.into()],
+        client_urls: Vec::new(),
         is_learner: false,
     };
     let current = vec![member(1, "http://new"), member(2, "http://other")];

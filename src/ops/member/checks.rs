@@ -173,6 +173,15 @@ pub(super) fn check_learner(view: &ClusterView, peer_urls: &[String]) -> Conditi
         return failed("the learner was removed", "add it again");
     };
     match LearnerState::new(view, m) {
+        LearnerState::NeverStarted if m.id.is_some_and(|id| view.separate_new_members.contains(&id)) => {
+            not_yet(
+                format!(
+                    "{}: never started in this cluster; its etcd runs as a separate cluster. Stop it, move its data aside, and start it with the printed flags",
+                    m.label()
+                ),
+                "wait until it has caught up",
+            )
+        }
         state if m.learner && state != LearnerState::Ready => {
             not_yet(format!("{}: {state}", m.label()), "start it, and wait until it has caught up")
         }

@@ -7,8 +7,11 @@ use super::checks::{
     LearnerState, check_before, finished_reason, has_started, listed, may_be_healthy_voter, member_at,
 };
 use super::{MemberChange, MemberRequest, NewMember};
-use crate::diagnose::stop_command;
+use crate::diagnose::repair::{
+    Repair, TWO_CLUSTERS, advise, choose_repair, describe_losses, repair_evidence, stop_command,
+};
 use crate::model::known_defects::Release;
+use crate::model::next_step::Reader;
 use crate::model::text::{printable, shell_quoted};
 use crate::model::upgrade::release_of;
 use crate::model::{ClusterView, MemberId, MemberState, MemberView};
@@ -68,6 +71,24 @@ impl PlanBuilder<'_> {
         Ok(())
     }
 
+    /// The member that is removed is on this host, so its data is known.
+    fn compare_with_repair(&mut self, name: &str) {
+        let view = self.input.view;
+        let Some(evidence) = repair_evidence(view).filter(|evidence| !evidence.own.has_quorum) else {
+            return;
+        };
+        let choice = choose_repair(&evidence);
+        let next = advise(&evidence, &choice).print(Reader::Shell, &view.connection);
+        match (&choice.repair, describe_losses(&choice.losses)) {
+            (Repair::Mount(_), _) => self.block(format!("the disk of {name} is not mounted"), next),
+            (Repair::Start | Repair::Reconnect(_), _) => {
+                self.warn(format!("the files of {name} are valid. Unless its data is wrong, first {next}"));
+            }
+            (_, Some(losses)) => self.warn(format!("writes that only {name} has are lost: {losses}")),
+            _ => {}
+        }
+    }
+
     /// A member without data crashes while the leader talks to it. After its removal it starts as an empty cluster that accepts
     /// writes, if its `--initial-cluster` names only itself. That is so for the first member of kubeadm.
     fn stop_check(&mut self, m: &MemberView) {
@@ -82,13 +103,18 @@ impl PlanBuilder<'_> {
         let name = m.label();
         let is_down =
             matches!(m.state, MemberState::Refused | MemberState::Restarting | MemberState::Starting);
+        if local.is_some() {
+            self.compare_with_repair(&name);
+        }
         if is_down && local.is_some_and(|etcd| etcd.is_static_pod) {
             self.block(
                 format!(
                     "the kubelet starts {name} again. After the removal it could start as an empty cluster"
                 ),
-                format!("first {}", stop_command(local)),
+                format!("first {}", stop_command(true)),
             );
+        } else if m.separate.is_some_and(|other| !other.is_emptied) {
+            self.block(format!("{name} runs as a separate cluster with writes of its own"), TWO_CLUSTERS);
         } else if m.separate.is_some() {
             self.block(format!("{name} runs as a separate cluster"), "first stop etcd on its host");
         } else if is_down && !is_stopped {

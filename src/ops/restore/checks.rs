@@ -8,6 +8,7 @@ use itertools::Itertools;
 
 use super::target::{MemberRestore, quoted};
 use super::wal::{WalSetting, has_foreign_link};
+use crate::diagnose::repair::ObjectionKind;
 use crate::host::Etcdutl;
 use crate::host::data_dir::{RestoreStage, is_wal_in_use, wal_files};
 use crate::host::static_pods::{API_SERVER, ETCD, MANIFESTS};
@@ -25,6 +26,10 @@ pub struct RestoreChecks {
     pub all: Vec<PreflightCheck>,
     /// It is `None` if etcdutl is missing or no longer needed.
     pub(super) etcdutl: Option<Etcdutl>,
+    /// The places of writes that the new cluster lacks.
+    pub(super) losses: Option<String>,
+    /// The kind of the objection that blocks the restore.
+    pub(super) objection: Option<ObjectionKind>,
 }
 
 impl RestoreChecks {
@@ -32,18 +37,26 @@ impl RestoreChecks {
 
     /// Changes nothing, except that it may mount the image of etcd for a moment. `warn` reports an image that stays mounted.
     pub async fn new(restore: &MemberRestore, warn: impl Fn(&str)) -> Self {
-        let all = restore.request.survivor.iter().flat_map(|survivor| survivor.checks.clone()).collect();
-        let mut checks = Self { all, etcdutl: None };
-        checks.check_snapshot(restore);
+        let mut checks = Self { all: Vec::new(), etcdutl: None, losses: None, objection: None };
+        if restore.request.survivor.is_none() {
+            checks.check_snapshot(restore);
+        }
         checks.check_peer_urls(restore);
         checks.check_id(restore);
+        if restore.stage < RestoreStage::Finished || restore.request.pods.has_stopped_pods() {
+            checks.check_cluster(restore).await;
+        }
+        // A member with a damaged db needs no recovery if the others have a quorum, so that refusal comes first.
+        if restore.request.survivor.is_some() {
+            checks.check_snapshot(restore);
+        }
         checks.check_static_pods(restore);
         if restore.stage < RestoreStage::Replaced {
             checks.check_etcd_is_stopped(restore);
             checks.check_data_dir(restore);
             checks.check_wal_dir(restore);
             if restore.request.survivor.is_none() {
-                checks.check_old_cluster(restore).await;
+                checks.check_same_cluster(restore);
             }
         }
         checks.check_write_access(restore);

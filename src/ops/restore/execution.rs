@@ -12,9 +12,10 @@ use super::checks::RestoreChecks;
 use super::survivor::Survivor;
 use super::target::{MemberRestore, quoted};
 use crate::config::env;
+use crate::diagnose::repair::ObjectionKind;
 use crate::host::data_dir::{RestoreDirectory, RestoreStage, resolve};
 use crate::host::static_pods::{ETCD, MANIFESTS};
-use crate::host::{Etcdutl, RestoreEntry, child};
+use crate::host::{Etcdutl, RestoreEntry, RestoreStart, child};
 use crate::ops::conditions::WAIT;
 use crate::ops::journal::current_user;
 use crate::poll::memory::expect_restored_cluster;
@@ -64,6 +65,9 @@ impl RestoreAction {
 pub enum RestoreRunError {
     #[error("{}: {WAIT}", RestoreChecks::LOCKED)]
     Locked,
+    /// A check has failed since the plan was made. `undo` says what has become of the stopped pods, or is empty.
+    #[error("{reason}")]
+    Refused { reason: String, undo: String },
     #[error("{}: {reason}", path.display())]
     DataDirectory { path: PathBuf, reason: io::Error },
     #[error("etcdutl: {0}")]
@@ -103,8 +107,15 @@ impl<'a> RestoreRun<'a> {
         }
     }
 
+    /// Asks the other members again first: they may have returned since the last step.
     pub async fn run_step(&self, step: RestoreAction) -> Result<(), RestoreRunError> {
         let MemberRestore { request, data, id, .. } = self.restore;
+        let objections = self.restore.survey().await.objections;
+        if let Some(objection) = objections.iter().find(|objection| objection.kind != ObjectionKind::Warning)
+        {
+            let undo = self.restore.undo_and_describe(objection.kind);
+            return Err(RestoreRunError::Refused { reason: self.restore.describe(objection), undo });
+        }
         self.directory
             .write_journal(&RestoreEntry::Step { at: Timestamp::now(), title: step.title().into() })?;
         match step {
@@ -173,7 +184,7 @@ impl<'a> RestoreRun<'a> {
 fn start_entry(restore: &MemberRestore) -> RestoreEntry {
     let arguments_for = |name: &str| restore.command_for(name).trim_start_matches("etcdtop ").to_owned();
     let others = restore.members.iter().map(|(name, _)| name).filter(|name| **name != restore.name);
-    RestoreEntry::Started {
+    RestoreEntry::Started(RestoreStart {
         at: Timestamp::now(),
         by: current_user(&env),
         arguments: if restore.request.survivor.is_some() {
@@ -188,7 +199,9 @@ fn start_entry(restore: &MemberRestore) -> RestoreEntry {
             arguments_for(&restore.name)
         },
         other_members: others.map(|name| (name.clone(), arguments_for(name))).collect(),
-    }
+        is_recovery: restore.request.survivor.is_some(),
+        cluster_id: Some(restore.cluster_id()),
+    })
 }
 
 async fn wait_for_kubelet(

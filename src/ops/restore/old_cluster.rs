@@ -1,27 +1,24 @@
 //! Compares the snapshot with the cluster that it replaces: the old data directory, and what etcdtop remembers of this host.
 
-use futures_util::future::join_all;
 use itertools::Itertools;
 
 use super::checks::RestoreChecks;
 use super::target::MemberRestore;
-use crate::etcd::probe::probe_peer_port;
 use crate::host::HostFiles;
 use crate::host::data_dir::resolve;
 use crate::model::cluster_change::ClusterRecord;
-use crate::model::local_etcd::{PortState, WalPosition};
 use crate::model::revisions::format_revision;
 use crate::model::upgrade::MemberRecord;
-use crate::model::{ClusterId, MemberId, Revision, UntrustedText};
+use crate::model::{ClusterId, MemberId, Revision};
 use crate::poll::memory::cluster_of_this_host;
 use crate::snapshot::{
-    HistoryComparison, Snapshot, compare_history, newest_revision, read_wal, stored_members,
+    HistoryComparison, Snapshot, compare_history, newest_revision, read_wal_ids, stored_members,
 };
 
 /// A part that is missing or damaged is empty.
 struct OldCluster {
     members: Vec<MemberRecord>,
-    wal: Option<WalPosition>,
+    wal_ids: Option<(ClusterId, MemberId)>,
     /// This is the newest revision of the old db, and how its history compares with that of the snapshot.
     history: Option<(Revision, HistoryComparison)>,
     remembered: Option<ClusterRecord>,
@@ -39,16 +36,10 @@ impl OldCluster {
         let is_first = first.is_none_or(|path| resolve(&path) == restore.data.path);
         Self {
             members: db.as_ref().and_then(|db| stored_members(db).ok()).unwrap_or_default(),
-            wal: read_wal(&restore.wal_dir.clone().unwrap_or_else(|| restore.data.wal())).ok().flatten(),
+            wal_ids: read_wal_ids(&restore.wal_dir.clone().unwrap_or_else(|| restore.data.wal())),
             history: db.as_ref().and_then(compare),
             remembered: cluster_of_this_host().filter(|_| is_first),
         }
-    }
-
-    /// Returns whether this was the member of this host, which can have another name in the new cluster.
-    fn is_own(&self, id: MemberId) -> bool {
-        self.wal.is_some_and(|wal| wal.member_id == id)
-            || matches!(&self.members[..], [only] if only.id == id)
     }
 
     /// Returns the id of the old cluster if the snapshot has another one. The memory comes first: the data directory can hold an empty
@@ -56,10 +47,10 @@ impl OldCluster {
     fn other_id(&self, restore: &MemberRestore) -> Option<ClusterId> {
         let (id, members) = match &self.remembered {
             Some(record) => (record.cluster_id, record.members.iter().map(|(id, _)| *id).collect_vec()),
-            None => (
-                self.wal?.cluster_id,
-                self.members.iter().map(|m| m.id).chain([self.wal?.member_id]).collect(),
-            ),
+            None => {
+                let (cluster, member) = self.wal_ids?;
+                (cluster, self.members.iter().map(|m| m.id).chain([member]).collect())
+            }
         };
         let saved = restore.metadata.as_ref().and_then(|metadata| metadata.cluster_id);
         let has_member = || restore.former_members.iter().any(|m| members.contains(&m.id));
@@ -68,14 +59,9 @@ impl OldCluster {
 }
 
 impl RestoreChecks {
-    pub(super) async fn check_old_cluster(&mut self, restore: &MemberRestore) {
-        let old = OldCluster::read(restore);
-        self.check_same_cluster(restore, &old);
-        self.check_missing_members(restore, &old).await;
-    }
-
     /// Only the data is a proof: each restore changes the ids, and two clusters can have the same ids and peer URLs.
-    fn check_same_cluster(&mut self, restore: &MemberRestore, old: &OldCluster) {
+    pub(super) fn check_same_cluster(&mut self, restore: &MemberRestore) {
+        let old = OldCluster::read(restore);
         let urls = old.members.iter().flat_map(|member| &member.peer_urls).collect_vec();
         let has_url = restore.former_members.iter().flat_map(|m| &m.peer_urls).any(|url| urls.contains(&url));
         let reason = match (old.history, old.other_id(restore)) {
@@ -103,36 +89,5 @@ impl RestoreChecks {
         self.warn(format!(
             "the snapshot may be of another cluster: {reason}. Check that this is the right file"
         ));
-    }
-
-    /// Old members that are not restored stay a cluster of their own.
-    async fn check_missing_members(&mut self, restore: &MemberRestore, old: &OldCluster) {
-        let new_urls = restore.members.iter().flat_map(|(_, urls)| urls).map(String::as_str).collect_vec();
-        let is_kept = |m: &MemberRecord| {
-            old.is_own(m.id)
-                || restore.has_member(m.name.raw())
-                || m.peer_urls.iter().any(|url| new_urls.contains(&url.raw()))
-        };
-        let (kept, missing): (Vec<_>, Vec<_>) = old.members.iter().partition(|m| is_kept(m));
-        let voters = missing.iter().filter(|m| !m.is_learner && !m.name.is_empty()).collect_vec();
-        let probes = join_all(voters.iter().map(|m| probe_peer_port(&m.peer_urls))).await;
-        let running = voters.iter().zip(probes).filter(|(_, probe)| *probe == PortState::Open);
-        let running = running.map(|(m, _)| &m.name).sorted_by_key(|name| name.raw()).join(", ");
-        if !running.is_empty() {
-            let member = restore.data.member();
-            return self.block(format!("the old cluster still runs on {running}, which this restore does not include, so two clusters could accept writes"), format!("Stop etcd there, or list all members with --initial-cluster. If only this member is broken, run etcdtop member replace on a healthy host instead. If this host has left that cluster, move {} away", member.display()));
-        }
-        let saved = restore.former_members.iter().filter(|m| !is_kept(m));
-        let remembered = old.remembered.iter().filter(|r| r.members.len() > 1).flat_map(|r| &r.members);
-        let remembered = remembered.filter(|(id, name)| {
-            !restore.has_member(name.raw()) && !kept.iter().any(|m| m.id == *id) && !old.is_own(*id)
-        });
-        let names = missing.into_iter().chain(saved).map(|m| &m.name).chain(remembered.map(|(_, name)| name));
-        let names = names.map(UntrustedText::raw).filter(|name| !name.is_empty()).sorted().dedup().join(", ");
-        if !names.is_empty() {
-            self.warn(format!(
-                "not in the new cluster: {names}. Keep etcd stopped there, or two clusters can accept writes"
-            ));
-        }
     }
 }

@@ -3,56 +3,69 @@
 use itertools::Itertools;
 use serde::Serialize;
 
+use super::checks::RestoreChecks;
 use super::execution::RestoreAction;
-use super::survivor::Survivor;
 use super::target::MemberRestore;
 use super::wal::WalSetting;
 use crate::host::static_pods::API_SERVER;
-use crate::model::Revision;
 use crate::model::revisions::format_revision;
 use crate::model::text::{printable, shell_quoted};
 use crate::model::units::thousands;
+use crate::model::{ClusterId, Revision};
 use crate::ops::lock;
 use crate::ops::plan::PreflightCheck;
-use crate::snapshot::{Platform, RestoreCommand, proof_command, restored_cluster_id};
+use crate::snapshot::{Platform, RestoreCommand};
 
 #[derive(Serialize)]
 pub struct RestoreReport {
     pub member: String,
     pub data_dir: String,
     pub notes: Vec<String>,
+    /// The text shows these lines only with `--explain`.
+    pub details: Vec<String>,
     pub steps: Vec<&'static str>,
     pub checks: Vec<PreflightCheck>,
     pub steps_done: usize,
     /// This field and the next ones are empty until the restore is done, because the id of a dry run must not be used.
     restore_id: Option<String>,
     revision: Option<Revision>,
+    cluster_id: Option<ClusterId>,
     pub other_members: Vec<RestoreCommand>,
     pub next: Vec<String>,
 }
 
 impl RestoreReport {
-    pub fn new(restore: &MemberRestore, steps: &[RestoreAction], checks: &[PreflightCheck]) -> Self {
+    pub fn new(restore: &MemberRestore, steps: &[RestoreAction], checks: &RestoreChecks) -> Self {
         let (revision, keys) =
             (format_revision(restore.status.revision), thousands(restore.status.total_key));
         let taken = restore.metadata.as_ref().map(|m| m.taken_at.strftime(", taken %F %T UTC").to_string());
+        let source = match &restore.request.survivor {
+            Some(survivor) => format!("the db of {}", survivor.member.name),
+            None => restore.file.display().to_string(),
+        };
+        let names = restore.members.iter().map(|(name, _)| name).join(", ");
         let mut notes = vec![
             format!(
-                "{} holds revision {revision} with {keys} keys{}. Later changes are lost.",
-                restore.file.display(),
+                "Kept: revision {revision} with {keys} keys, from {source}{}.",
                 taken.unwrap_or_default()
             ),
             format!(
-                "This makes a new cluster: {}. Restore each of its members. A member that keeps its old data is a separate cluster, and can accept writes until you stop it.",
-                restore.initial_cluster
+                "Lost: all later writes{}.",
+                checks.losses.as_ref().map_or_else(String::new, |l| format!(" ({l})"))
             ),
+            format!("New cluster: {names}. The old data stays on this host."),
         ];
-        if let Some(survivor) = &restore.request.survivor {
-            notes = survivor.notes();
+        if restore.members.len() > 1 {
+            notes.push("Restore each member. One with its old data stays in the old cluster.".into());
         }
-        let flags = restore.etcdutl_flags().iter().map(|flag| shell_quoted(flag)).join(" ");
-        notes.push(format!("etcdutl snapshot restore gets these flags: {flags}"));
-        if restore.platform == Platform::Kubernetes && restore.request.survivor.is_none() {
+        let survivor = restore.request.survivor.as_ref();
+        if survivor.is_some_and(|survivor| !survivor.others.is_empty()) {
+            notes.push(
+                "If another member still has its data, compare it first: run this with --dry-run there."
+                    .into(),
+            );
+        }
+        if restore.platform == Platform::Kubernetes && survivor.is_none() {
             let manifest = restore.request.pods.read(API_SERVER).ok().flatten();
             let config = manifest.and_then(|manifest| manifest.flag("encryption-provider-config"));
             notes.push(format!(
@@ -60,15 +73,21 @@ impl RestoreReport {
                 config.as_deref().unwrap_or("if the API server had one")
             ));
         }
+        let mut details =
+            Vec::from_iter(survivor.filter(|s| !s.is_resumed).into_iter().flat_map(|s| s.data.describe()));
+        let flags = restore.etcdutl_flags().iter().map(|flag| shell_quoted(flag)).join(" ");
+        details.push(format!("etcdutl snapshot restore gets these flags: {flags}"));
         Self {
             member: restore.name.clone(),
             data_dir: restore.data.path.display().to_string(),
             notes,
+            details,
             steps: steps.iter().map(|step| step.title()).collect(),
-            checks: checks.iter().map(|c| PreflightCheck::new(c.result, printable(&c.line))).collect(),
+            checks: checks.all.iter().map(|c| PreflightCheck::new(c.result, printable(&c.line))).collect(),
             steps_done: 0,
             restore_id: None,
             revision: None,
+            cluster_id: None,
             other_members: Vec::new(),
             next: Vec::new(),
         }
@@ -84,35 +103,31 @@ impl RestoreReport {
         if restore.wal_setting == WalSetting::Unknown && restore.request.wal_dir.is_none() {
             self.next.push("If etcd runs with --wal-dir, move the old *.wal files out of that directory, and those of member/wal into it.".into());
         }
-        if !moves_pods {
-            self.next.push("Start etcd on every restored host. Do not change its configuration.".into());
-        }
-        let cluster = restored_cluster_id(&restore.members, &restore.token());
-        self.next.push(format!(
-            "When all members run, check on this host: etcdtop status must show revision {} or a little more, and the cluster id must be {cluster}. Then this command prints \"restored\":",
-            format_revision(restore.revision())
-        ));
-        self.next.push(format!("  {}", proof_command(flags, cluster, restore.revision())));
+        let start = if moves_pods {
+            "When all members run"
+        } else {
+            "Start etcd with its old settings. When all members run"
+        };
+        self.next.push(format!("{start}, this must say that {} runs with the restored data:", restore.name));
+        self.next.push(format!("  {}", flags.etcdtop("diagnose")));
         for (text, command) in restore.state.steps(flags, Some(flags.etcdctl(&format!("del {}", lock::KEY))))
         {
             self.next.push(text.into());
             self.next.extend(command.map(|command| format!("  {command}")));
         }
-        let clients = match restore.platform {
-            _ if moves_pods => "Then restart every kubelet.",
-            Platform::Other => "Only then start the clients.",
-            _ => "Only then start the API servers. Restart controller-manager, scheduler and every kubelet.",
-        };
-        self.next.push(clients.into());
-        self.next.extend(restore.request.survivor.iter().flat_map(Survivor::next_steps));
+        self.next.extend(match restore.platform {
+            _ if moves_pods => Some("Then restart every kubelet.".into()),
+            Platform::Other => None,
+            _ => Some(
+                "Only then start the API servers. Restart controller-manager, scheduler and every kubelet."
+                    .into(),
+            ),
+        });
+        self.next.extend(restore.request.survivor.iter().flat_map(|survivor| survivor.next_steps(flags)));
+        let wal = restore.wal_dir.as_ref().map(|wal| format!(" and {}/restore-{id}", wal.display()));
         let directory = restore.data.restore_directory(&id);
-        self.next.push(format!(
-            "Any old data is in {}. Delete that directory when you are sure.",
-            directory.display()
-        ));
-        self.next.extend(restore.wal_dir.as_ref().map(|wal| {
-            format!("Any old WAL is in {}/restore-{id}. Delete it together with the old data.", wal.display())
-        }));
+        self.next.push(format!("The old data is in {}{}.", directory.display(), wal.unwrap_or_default()));
+        self.cluster_id = Some(restore.cluster_id());
         (self.restore_id, self.revision) = (Some(id), Some(restore.revision()));
     }
 }

@@ -8,6 +8,7 @@ use ring::digest::{SHA256, digest};
 use super::survivor::Survivor;
 use crate::host::static_pods::StaticPods;
 use crate::model::next_step::ConnectionFlags;
+use crate::poll::survey::SurveyOptions;
 use crate::snapshot::hex;
 
 /// A field that is `None` or empty is taken from etcd's static pod, the metadata file or an earlier run.
@@ -31,6 +32,7 @@ pub struct RestoreRequest {
     pub survivor: Option<Survivor>,
     /// The printed commands reach the restored cluster with these flags.
     pub connection: ConnectionFlags,
+    pub survey: SurveyOptions,
 }
 
 /// The cluster token contains the whole id. So members with different data or revisions can never form one cluster.

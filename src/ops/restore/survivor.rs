@@ -6,28 +6,28 @@
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use futures_util::future::join_all;
 use itertools::Itertools;
 
-use crate::etcd::probe::probe_peer_port;
 use crate::host::data_dir::{DataDir, RestoreStage};
 use crate::host::{DataReader, is_same_file};
-use crate::model::local_etcd::{DataReport, PortState};
+use crate::model::UntrustedText;
+use crate::model::local_etcd::DataReport;
 use crate::model::next_step::ConnectionFlags;
 use crate::model::text::shell_quoted;
 use crate::model::upgrade::MemberRecord;
-use crate::model::{ClusterView, UntrustedText};
-use crate::ops::plan::CheckResult::{Block, Pass, Warn};
-use crate::ops::plan::PreflightCheck;
-use crate::snapshot::{Snapshot, SnapshotError, stored_members};
+use crate::snapshot::{Snapshot, SnapshotError, read_wal_ids, stored_members};
 
 /// This is a hard link in the data directory. A resumed run finds the old db by it, after the data was replaced.
 const LINK: &str = "recover-quorum.db";
 
 #[derive(Debug, thiserror::Error)]
 pub enum SurvivorError {
-    #[error("the db of this member cannot be used: {0}. Use another member, or restore a snapshot")]
+    #[error("the db of this member cannot be used: {0}. etcdtop diagnose says which repair loses least")]
     Database(SnapshotError),
+    #[error(
+        "this member was removed from its cluster, which has {0}. Stop and disable etcd here, and run etcdtop diagnose there"
+    )]
+    Removed(String),
     #[error("name the member of this host with --name: {0}")]
     UnknownName(String),
 }
@@ -40,11 +40,10 @@ pub struct Survivor {
     pub file: PathBuf,
     /// An earlier run has already moved the old data aside.
     pub is_resumed: bool,
-    data: DataReport,
+    /// The number of members in the db, with those that were never started.
+    pub(super) member_count: usize,
+    pub(super) data: DataReport,
     link: PathBuf,
-    /// These checks are about the other members.
-    pub(super) checks: Vec<PreflightCheck>,
-    connection: ConnectionFlags,
 }
 
 impl Survivor {
@@ -65,114 +64,41 @@ impl Survivor {
         let report = if is_resumed { DataReport::default() } else { DataReader::default().read(&file, wal) };
 
         let name = name.or(last_restore.as_ref().map(|(_, name)| name.as_str()));
-        let position = others.iter().position(|m| report.wal.is_some_and(|wal| wal.member_id == m.id));
-        let position = position.or_else(|| others.iter().position(|m| Some(m.name.raw()) == name));
-        let Some(position) = position.or((others.len() == 1).then_some(0)) else {
-            return Err(SurvivorError::UnknownName(others.iter().map(|m| &m.name).join(", ")));
+        let wal_id = read_wal_ids(wal).map(|(_, id)| id).filter(|_| !is_resumed);
+        // After a restore, a separate WAL directory can still have the old ids.
+        let wal_id = wal_id.filter(|id| last_restore.is_none() || others.iter().any(|m| m.id == *id));
+        let names = others.iter().map(|m| &m.name).join(", ");
+        let position = if let Some(id) = wal_id {
+            others.iter().position(|m| m.id == id).ok_or(SurvivorError::Removed(names))?
+        } else {
+            let by_name = others.iter().position(|m| Some(m.name.raw()) == name);
+            by_name.or((others.len() == 1).then_some(0)).ok_or(SurvivorError::UnknownName(names))?
         };
+        let member_count = others.len();
         let member = others.remove(position);
-        let mut checks = Vec::new();
-        if others.is_empty()
-            && !is_resumed
-            && report.wal_damage.is_none()
-            && data.is_database_open().unwrap_or(false)
-        {
-            checks.push(PreflightCheck::new(
-                Block,
-                "etcd runs as the only member, so it has a quorum: run etcdtop diagnose",
-            ));
-        }
         // A member that was never started has no data, and its URL may be wrong.
         others.retain(|m| !m.name.is_empty());
-        let connection = ConnectionFlags::default();
-        Ok(Self { member, others, file, is_resumed, data: report, link, checks, connection })
+        others.sort_by(|a, b| a.name.cmp(&b.name));
+        Ok(Self { member, others, file, is_resumed, member_count, data: report, link })
     }
 
-    /// Checks that no quorum exists, and that the other members are stopped.
-    pub async fn check_cluster(&mut self, view: &ClusterView) {
-        self.connection = view.connection.clone();
-        if self.is_resumed {
-            return;
+    /// Returns the command that adds each other member, after a sentence that introduces them.
+    pub(super) fn next_steps(&self, connection: &ConnectionFlags) -> Vec<String> {
+        if self.others.is_empty() {
+            return Vec::new();
         }
-        let is_ours = view.members.iter().any(|m| m.id == Some(self.member.id))
-            || self.data.wal.is_some_and(|wal| Some(wal.cluster_id) == view.cluster_id);
-        if is_ours && view.leader.is_some() && view.outage().is_none() {
-            let line = format!(
-                "the cluster has a quorum and needs no recovery. Find out what this member needs: {}",
-                view.connection.etcdtop("diagnose")
-            );
-            return self.checks.push(PreflightCheck::new(Block, line));
-        }
-        let probes = join_all(self.others.iter().map(|m| probe_peer_port(&m.peer_urls))).await;
-        for (m, port) in self.others.iter().zip(probes) {
-            let name = &m.name;
-            let status =
-                view.member(m.id).filter(|m| m.state.is_responding()).and_then(|m| m.status.as_ref());
-            let position = status.map_or_else(String::new, |s| {
-                format!(
-                    " (term {}, applied index {}, revision {})",
-                    s.raft_term.0, s.raft_applied_index.0, s.revision.0
-                )
-            });
-            let (result, line) = match status.map_or(port, |_| PortState::Open) {
-                PortState::Open => (
-                    Block,
-                    format!(
-                        "{name} still runs{position}: stop etcd there. If its data is newer, recover from that member instead"
-                    ),
-                ),
-                PortState::Refused => (Pass, format!("nothing listens at the peer URL of {name}")),
-                PortState::Unreachable => (
-                    Warn,
-                    format!(
-                        "the host of {name} does not respond. If it is only cut off, the old cluster may still accept writes"
-                    ),
-                ),
-            };
-            self.checks.push(PreflightCheck::new(result, line));
-        }
-        let indices = self.data.wal.zip(self.data.db.and_then(|db| db.applied));
-        if let Some(entries @ 1..) = indices.map(|(wal, applied)| applied.behind(wal.committed)) {
-            let line = format!(
-                "{entries} committed entries of the WAL are not in the db, and would be lost. If etcd can start, let it run for a minute: it applies them"
-            );
-            self.checks.push(PreflightCheck::new(Warn, line));
-        }
-        self.checks.push(PreflightCheck::new(Warn, "writes that this db does not have are lost for good"));
-    }
-
-    pub(super) fn notes(&self) -> Vec<String> {
-        let mut notes = vec![format!(
-            "{} becomes the only member of a new cluster. Its old data is kept.",
-            self.member.name
-        )];
-        if !self.is_resumed {
-            notes.extend(self.data.describe());
-        }
-        if !self.others.is_empty() {
-            let compare = "If another member still has its data, run this command with --dry-run on its host too. Use the member with the highest applied index.";
-            notes.push(compare.into());
-        }
-        notes
-    }
-
-    pub(super) fn next_steps(&self) -> Vec<String> {
         let add = |m: &MemberRecord| {
             let urls = shell_quoted(&m.peer_urls.iter().map(UntrustedText::raw).join(","));
             format!(
                 "  {}",
-                self.connection
-                    .etcdtop(&format!("member add {} --peer-urls={urls}", shell_quoted(m.name.raw())))
+                connection.etcdtop(&format!("member add {} --peer-urls={urls}", shell_quoted(m.name.raw())))
             )
         };
-        if self.others.is_empty() {
-            return Vec::new();
-        }
-        let mut lines =
-            vec!["Then add members, one at a time. Each command says how to start its member:".to_owned()];
-        lines.extend(self.others.iter().map(add));
-        lines.push("On other hosts, etcdtop reports that the cluster has changed. Run etcdtop diagnose --accept-change there.".into());
-        lines
+        let names = self.others.iter().map(|m| &m.name).join(", ");
+        let first = format!(
+            "Keep etcd stopped on {names}: with its old data it can start a second cluster. Add each as a new member:"
+        );
+        [first].into_iter().chain(self.others.iter().map(add)).collect()
     }
 
     pub(super) fn create_link(&self) -> io::Result<()> {

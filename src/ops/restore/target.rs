@@ -14,12 +14,12 @@ use crate::host::static_pods::{ETCD, MANIFEST_DIRECTORY, StaticPods};
 use crate::host::{EtcdSettings, HostFiles, PodManifest, SettingsError};
 use crate::model::text::shell_quoted;
 use crate::model::upgrade::MemberRecord;
-use crate::model::{MemberId, Revision};
+use crate::model::{ClusterId, MemberId, Revision};
 use crate::ops::lock;
 use crate::snapshot::{
     Damage, IntegrityCheck, Platform, RestoredState, Snapshot, SnapshotError, SnapshotMetadata,
     SnapshotStatus, UnknownMembersError, VerifyDepth, check_trailer_and_metadata, compact_revision, inspect,
-    needed_release, restored_members, stored_members, verify_file,
+    needed_release, restored_cluster_id, restored_members, stored_members, verify_file,
 };
 
 /// The reason why a request does not describe a restore. Nothing was changed.
@@ -207,10 +207,6 @@ impl MemberRestore {
         advice.into()
     }
 
-    pub(super) fn has_member(&self, name: &str) -> bool {
-        self.members.iter().any(|(member, _)| member == name)
-    }
-
     /// Returns the member whose data the file has, if that is known.
     pub(super) fn source(&self) -> Option<MemberId> {
         let survivor = self.request.survivor.as_ref().map(|survivor| survivor.member.id);
@@ -219,6 +215,10 @@ impl MemberRestore {
 
     pub(super) fn token(&self) -> String {
         format!("restored-{}", self.id)
+    }
+
+    pub(super) fn cluster_id(&self) -> ClusterId {
+        restored_cluster_id(&self.members, &self.token())
     }
 
     pub(super) fn bump(&self) -> Option<i64> {

@@ -3,6 +3,7 @@
 
 use super::Merger;
 use crate::etcd::ListedMember;
+use crate::model::cluster_change::is_emptied;
 use crate::model::member::SeparateCluster;
 use crate::model::{Endpoint, MemberId, MemberState, MemberView, UntrustedText};
 use crate::poll::endpoint_state::EndpointState;
@@ -48,7 +49,12 @@ impl Merger {
             |m: &&ListedMember| responding().any(|s| self.in_cluster(s) && s.member() == Some(m.id));
         let mut ours = self.list()?.iter().filter(responds);
         let has_our_members = ours.any(|ours| theirs.iter().any(|m| has_same_url(m, ours)));
-        (self.is_connected(listed.id) == Some(false)).then_some(SeparateCluster { has_our_members })
+        let revision = other.row.status.as_ref()?.revision;
+        let own_revisions = responding().filter(|s| self.in_cluster(s)).filter_map(|s| s.row.status.as_ref());
+        let newest = own_revisions.map(|status| status.revision).max().unwrap_or_default();
+        let is_emptied = theirs.len() == 1 && (revision.0 <= 1 || is_emptied(revision, newest));
+        let separate = SeparateCluster { has_our_members, revision, is_emptied };
+        (self.is_connected(listed.id) == Some(false)).then_some(separate)
     }
 
     /// Corrects the row of a member that has never responded to this host. `is_typed`: the user typed one of its

@@ -1,18 +1,12 @@
 //! A cluster that has lost its quorum or its data, or has split.
 
 use super::{
-    damage_wal, diagnose, expect_keys, expect_no_problem, join_with, put_keys, restart_after,
+    damage_wal, diagnose, expect_keys, expect_no_problem, join_with, put_keys, restart_after, save_snapshot,
     wait_for_crash_loop, wait_for_dashboard, wait_until_leaderless,
 };
 use crate::column;
 use crate::etcd_hosts::{EtcdHosts, etcdctl, wait_until_healthy};
 use crate::host::Host;
-
-/// Returns the path of the snapshot.
-fn save_snapshot(host: &Host) -> String {
-    let saved = host.try_run("etcdtop snapshot save /var/backups/ -o json").expect_code(0).json();
-    format!("/var/backups/{}", saved["file"].as_str().unwrap())
-}
 
 /// etcd#11220
 #[test]
@@ -95,10 +89,10 @@ fn quorum_is_recovered_from_the_last_member_and_the_others_join_again() {
     assert!(refusal().contains("the cluster has a quorum"));
     m1.run("systemctl stop etcd");
     wait_until_leaderless(m2);
-    assert!(refusal().contains("m2 still runs (term "));
+    assert!(refusal().contains("etcd runs on m2, so the quorum can return"));
     m2.run("systemctl stop etcd");
 
-    let plan = m3.run("etcdtop recover quorum --dry-run");
+    let plan = m3.run("etcdtop recover quorum --dry-run --explain");
     assert!(plan.contains("db: revision 6, applied index ") && plan.contains("WAL: term "), "{plan}");
     m3.try_run("etcdtop recover quorum --yes").expect_code(3);
     // The result cannot be printed, so the run ends after it has replaced the data, and before it is finished.

@@ -24,9 +24,10 @@ async fn snapshot_of_one_member_does_not_split_a_cluster_of_three() {
     retry(&three, &["endpoint", "health"]);
     retry(&three, &["defrag"]);
     three.kill(0);
+    retry(&three, &["put", "proof of", "a new leader"]);
     let (data, url) = (three.directory().join("m1"), &three.members()[0].peer_url);
     let flags = format!("--data-dir={} --initial-cluster=m1={url}", data.display());
-    host.expect(&format!("{flags} --confirm=m1"), 3, "refused: the old cluster still runs on m2, m3,");
+    host.expect(&format!("{flags} --confirm=m1"), 3, "refused: the cluster has a quorum on m2, m3,");
     three.kill(1);
     three.kill(2);
     host.expect(&format!("{flags} --yes"), 3, "not in the new cluster: m2, m3.");
@@ -48,7 +49,7 @@ async fn snapshot_of_another_cluster_with_the_same_ids_is_a_warning() {
     member.put("owner", "later");
     let check = |member: &SingleMember, file: &str, code, text: &str| {
         fs::copy(member.host.path(file), member.host.path("prod.db")).unwrap();
-        member.host.expect(&format!("{} --dry-run --yes", member.flags), code, text);
+        member.host.expect(&format!("{} --dry-run --yes --explain", member.flags), code, text);
     };
     member.stop();
     check(&member, "own.db", 0, "the same history as the snapshot, and ends at revision 4");
@@ -69,10 +70,10 @@ async fn restore_with_wal_directory(version: &str) {
     member.stop();
     member.host.expect(&format!("{} --confirm=m1", member.flags), 3, "Name that directory with --wal-dir");
     member.host.expect(&format!("{} --wal-dir=@/mistyped --yes", member.flags), 3, "with a warning");
-    let (report, commands) = member.restore("--wal-dir=@/wal --yes");
+    let (report, _) = member.restore("--wal-dir=@/wal --yes");
     member.restart().await;
     assert_eq!(member.get("key"), "saved");
-    assert!(member.prints_restored(&commands[0]));
+    assert!(member.has_restored_data(&report));
     let old = format!("wal/restore-{}/old-1", report["restore_id"].as_str().unwrap());
     assert_eq!(fs::read_dir(member.host.path(&old)).unwrap().count(), 1);
 
@@ -83,7 +84,7 @@ async fn restore_with_wal_directory(version: &str) {
     member.restart().await;
     assert_eq!(member.get("key"), "saved");
     assert!(member.prints_restored(&plan[3]));
-    assert!(!member.prints_restored(&commands[0]), "this is the cluster of another restore");
+    assert!(!member.has_restored_data(&report), "this is the cluster of another restore");
 }
 
 test_each_version!(separate_wal_directory_is_replaced_too, restore_with_wal_directory);
@@ -107,10 +108,10 @@ async fn replacement_of_the_wal_continues_after_a_kill_at_each_step() {
         assert_eq!((killed.code, data.join("member").is_dir()), (-1, has_data), "{}", killed.all());
     }
     member.host.expect(&flags, 3, "use the same --wal-dir");
-    let (_, commands) = member.restore("--wal-dir=@/wal --confirm=m1");
+    let (report, _) = member.restore("--wal-dir=@/wal --confirm=m1");
     member.restart().await;
     assert_eq!(member.get("key"), "saved");
-    assert!(member.prints_restored(&commands[0]) && restore_directories(&data).len() == 1);
+    assert!(member.has_restored_data(&report) && restore_directories(&data).len() == 1);
 }
 
 #[test]
@@ -122,7 +123,7 @@ fn wal_directory_of_a_static_pod_is_found_on_the_host() {
         pod.replace("HOST_PATH", host.path("data").to_str().unwrap()),
     )
     .unwrap();
-    let flags = format!("{} --static-pods --dry-run", super::ALONE);
+    let flags = format!("{} --static-pods --dry-run --explain", super::ALONE);
     host.expect(&flags, 0, &format!("the WAL in {} is replaced", host.path("data/wal").display()));
     host.expect(&format!("{flags} --wal-dir=@/other"), 3, "remove --wal-dir");
 }

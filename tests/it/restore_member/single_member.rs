@@ -101,6 +101,13 @@ impl SingleMember {
         assert!(output.status.success(), "{line}: {output:?}");
     }
 
+    /// Returns whether the member runs with the id and the revision in the report of a restore.
+    pub fn has_restored_data(&self, report: &Value) -> bool {
+        let status: Value = serde_json::from_slice(&self.shell("etcdtop status -o json").stdout).unwrap();
+        status["cluster_id"] == report["cluster_id"]
+            && status["revision"].as_i64() >= report["revision"].as_i64()
+    }
+
     pub fn prints_restored(&self, proof: &str) -> bool {
         assert!(proof.ends_with("echo restored"), "{proof}");
         self.shell(proof).stdout == b"restored\n"

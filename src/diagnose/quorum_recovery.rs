@@ -1,0 +1,69 @@
+//! The rule for a quorum that may not return.
+
+use super::FlapPolicy::Immediate;
+use super::repair::{Repair, advise, choose_repair, repair_evidence};
+use super::{Chart, DiagnosisInput, FindingCollector, Rule, RuleId, local_member, lost_data};
+use crate::model::member::join_labels;
+use crate::model::next_step::{Means, NextStep};
+use crate::model::{ClusterView, MemberState, Outage, Severity};
+
+pub(super) const RULE: Rule = Rule {
+    id: RuleId::QuorumRecovery,
+    when: "the quorum is lost: note; it needs a voter that was never started or has no data: critical; at once",
+    source: "etcd#6420",
+    from: "MemberList; on the host of a member also its data, the replies of the other members, and the snapshots",
+    meaning: "A voter counts for the quorum from the moment when it is added. Without a quorum it cannot be removed, \
+        and its URL cannot be changed. `etcdtop recover quorum` makes a new cluster from the data of one member, \
+        which can be a learner.",
+    flap_policy: Immediate,
+    chart: Chart::MemberScreen,
+    find: quorum_recovery,
+};
+
+const GONE: &str = "if the other voters are gone for good, the quorum cannot return";
+
+fn quorum_recovery(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
+    let view = input.view;
+    if view.outage().is_none() || lost_data::is_left_behind(view) || lost_data::has_second_cluster(view) {
+        return;
+    }
+    let blocked = describe_unstarted_voters(view);
+    let next = match repair_evidence(view) {
+        Some(evidence) => {
+            let choice = choose_repair(&evidence);
+            let next = advise(&evidence, &choice);
+            let is_needed = matches!(choice.repair, Repair::StartOthers { .. } | Repair::NewCluster(_));
+            (is_needed && !local_member::has_repair(input, &next)).then_some(next)
+        }
+        None => advise_from_afar(view, blocked.is_some()),
+    };
+    match (next, blocked) {
+        (Some(next), Some(line)) => _ = found.add(Severity::Critical, None, line, next),
+        (Some(next), None) => _ = found.add(Severity::Note, None, GONE.into(), next),
+        (None, _) => {}
+    }
+}
+
+/// Returns `None` if the voters that were started are enough for a quorum.
+fn describe_unstarted_voters(view: &ClusterView) -> Option<String> {
+    let Some(Outage::QuorumLost { quorum, voters, .. }) = view.outage() else { return None };
+    let unstarted: Vec<_> =
+        view.members.iter().filter(|m| m.is_voter() && m.state == MemberState::Unstarted).collect();
+    (voters - unstarted.len() < quorum).then(|| {
+        format!("the quorum cannot return until {} starts at exactly this URL", join_labels(unstarted))
+    })
+}
+
+/// Only the host of a member can compare the copies of the data. `recover quorum` does that too.
+fn advise_from_afar(view: &ClusterView, has_wrong_url: bool) -> Option<NextStep> {
+    let has_only_learners = view.responding().next().is_some() && view.responding().all(|m| m.learner);
+    let text = match view.outage()? {
+        _ if has_wrong_url => "if the URL is wrong, make a new cluster on the host of a member that has data",
+        _ if has_only_learners => "if so, make a new cluster on the host of the learner",
+        Outage::QuorumLost { responding: 1.., .. } => {
+            "if so, make a new cluster on the host of a member that is left"
+        }
+        _ => return None,
+    };
+    Some(NextStep::new(text, Means::EtcdtopOnHost("recover quorum".into())))
+}

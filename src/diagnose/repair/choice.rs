@@ -1,0 +1,257 @@
+//! The order of repairs: mount, reconnect or start; then replace; then a new cluster from the newest copy of the data.
+
+use std::path::PathBuf;
+
+use super::sides::{RunningPeer, Side, has_lost_data, is_alone, running_peers, started_members, voter_count};
+use crate::model::cluster_change::is_emptied;
+use crate::model::repair::{DataCopy, OwnData, OwnRole, Peer, RepairEvidence};
+use crate::model::upgrade::MemberRecord;
+use crate::model::{Revision, UntrustedText};
+
+type Names = Vec<UntrustedText>;
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct RepairChoice {
+    pub repair: Repair,
+    /// The writes that the repair gives up. For [`Repair::StartOthers`], those of its last resort.
+    pub losses: Vec<Loss>,
+    /// These members may have newer data, and do not say so.
+    pub unknown: Names,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub enum Repair {
+    /// The member has a quorum and its data.
+    Nothing,
+    Mount(PathBuf),
+    /// These members run, and this host cannot connect to their peer ports.
+    Reconnect(Names),
+    /// Start etcd with the data that it has.
+    Start,
+    /// The quorum returns with these members. `last_resort` is for the case that they are gone for good.
+    StartOthers {
+        members: Names,
+        last_resort: NewCluster,
+    },
+    /// These members run and are enough for a quorum, but have no leader.
+    RepairOthers(Names),
+    /// This member has a quorum, and its cluster gives the member of this host new data.
+    Replace(Box<Peer>),
+    /// The cluster of this member has a quorum, and does not list the member of this host.
+    Join(Box<Peer>),
+    /// The cluster waits for the first start of this member. It has these members.
+    StartAsNew(Vec<MemberRecord>),
+    /// The member was removed, and no member of its cluster responds.
+    Disable,
+    /// This member was restored, and waits for the same snapshot on this host.
+    RestoreHere(UntrustedText),
+    /// This host was restored, and these members of the new cluster still have their old data.
+    RestoreOthers(Names),
+    /// These members have a quorum of their own. Only the user knows which writes matter.
+    KeepOneCluster {
+        others: Names,
+        revision: Option<Revision>,
+    },
+    NewCluster(NewCluster),
+}
+
+/// A cluster of one member, which the others join later.
+#[derive(Clone, Debug, PartialEq)]
+pub struct NewCluster {
+    pub source: RepairSource,
+    /// These other members run, and must stop first.
+    pub running: Names,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub enum RepairSource {
+    OwnDb(Revision),
+    Member(UntrustedText, Revision),
+    File(DataCopy),
+    /// No copy of the data is known.
+    Unknown,
+}
+
+/// Writes that a repair gives up, and their place.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Loss {
+    OwnDb(Revision),
+    WalEntries(u64),
+    Member(UntrustedText, Revision),
+    File(DataCopy),
+    /// The cluster had this revision, and no known copy has it.
+    Remembered(Revision),
+}
+
+impl RepairSource {
+    pub const fn revision(&self) -> Option<Revision> {
+        match self {
+            Self::OwnDb(revision) | Self::Member(_, revision) => Some(*revision),
+            Self::File(copy) => Some(copy.revision),
+            Self::Unknown => None,
+        }
+    }
+}
+
+/// Returns the repair for the member of this host that loses the fewest writes.
+pub fn choose_repair(evidence: &RepairEvidence) -> RepairChoice {
+    let running = running_peers(evidence);
+    let repair = match &evidence.missing_disk {
+        Some(path) if !evidence.own.has_quorum || is_alone(evidence) => Repair::Mount(path.clone()),
+        _ if evidence.own.has_quorum && !has_lost_data(evidence) => repair_with_quorum(evidence, &running),
+        _ => repair_in_own_cluster(evidence, &running)
+            .or_else(|| repair_in_other_cluster(evidence, &running))
+            .unwrap_or_else(|| repair_without_quorum(evidence, &running)),
+    };
+    let (losses, unknown) = match &repair {
+        Repair::NewCluster(new) | Repair::StartOthers { last_resort: new, .. } => {
+            (losses(evidence, &new.source), members_with_unknown_data(evidence))
+        }
+        // The cluster of this host has all its committed writes. Another cluster may lack them.
+        Repair::Replace(_) | Repair::Join(_) | Repair::RestoreHere(_)
+            if has_lost_data(evidence) || !running.iter().any(|p| p.side == Side::Own && p.has_quorum) =>
+        {
+            (Vec::from_iter(written_revision(evidence).map(Loss::OwnDb)), Vec::new())
+        }
+        _ => (Vec::new(), Vec::new()),
+    };
+    RepairChoice { repair, losses, unknown }
+}
+
+/// An etcd without writes has revision 1.
+fn written_revision(evidence: &RepairEvidence) -> Option<Revision> {
+    evidence.own.data.revision().filter(|revision| revision.0 > 1)
+}
+
+fn names<'a>(peers: impl IntoIterator<Item = &'a RunningPeer<'a>>) -> Names {
+    peers.into_iter().map(|p| p.peer.label().clone()).collect()
+}
+
+/// The member of this host accepts writes.
+fn repair_with_quorum(evidence: &RepairEvidence, running: &[RunningPeer<'_>]) -> Repair {
+    let own = &evidence.own;
+    let others: Vec<_> = running.iter().filter(|p| p.side == Side::Other && p.has_quorum).collect();
+    let Some(other) = others.iter().max_by_key(|p| (p.etcd.is_polled, p.etcd.revision)) else {
+        return Repair::Nothing;
+    };
+    let is_far_behind = own.data.revision().zip(other.etcd.revision).is_some_and(|(a, b)| is_emptied(a, b));
+    if is_alone(evidence) && !own.is_restored && is_far_behind {
+        return rejoin(other);
+    }
+    Repair::KeepOneCluster { revision: other.etcd.revision, others: names(others) }
+}
+
+/// Returns `None` unless the cluster of this host has a quorum.
+fn repair_in_own_cluster(evidence: &RepairEvidence, running: &[RunningPeer<'_>]) -> Option<Repair> {
+    let quorum: Vec<_> = running.iter().filter(|p| p.side == Side::Own && p.has_quorum).collect();
+    let member = quorum.iter().max_by_key(|p| p.etcd.is_polled)?;
+    Some(match evidence.own.data {
+        _ if has_lost_data(evidence) => rejoin(member),
+        OwnData::Good(_) | OwnData::Unreadable if quorum.iter().all(|p| p.etcd.is_peer_port_closed) => {
+            Repair::Reconnect(names(quorum))
+        }
+        OwnData::Good(_) | OwnData::Unreadable => Repair::Start,
+        OwnData::DbOnly(_) | OwnData::Damaged | OwnData::Missing => rejoin(member),
+    })
+}
+
+/// Returns `None` unless another cluster has taken the place of that of this host, or is about to.
+fn repair_in_other_cluster(evidence: &RepairEvidence, running: &[RunningPeer<'_>]) -> Option<Repair> {
+    let others = || running.iter().filter(|p| p.side == Side::Other);
+    // A restore writes the names of all members. A member adds its client URLs when it joins.
+    let is_awaited = |m: &MemberRecord| !m.name.is_empty() && m.client_urls.is_empty();
+    if let Some(restored) = others().find(|p| p.entry.is_some_and(is_awaited)) {
+        return Some(Repair::RestoreHere(restored.peer.label().clone()));
+    }
+    let has_not_joined = |p: &&RunningPeer<'_>| p.peer.is_listed && p.peer.record.client_urls.is_empty();
+    let old = names(others().filter(has_not_joined).filter(|p| p.entry.is_some()));
+    if evidence.own.is_restored && !old.is_empty() {
+        return Some(Repair::RestoreOthers(old));
+    }
+    others().filter(|p| p.has_quorum).max_by_key(|p| (p.etcd.revision, p.etcd.is_polled)).map(rejoin)
+}
+
+/// Gives the member of this host the data of the cluster of `member`, which has a quorum.
+fn rejoin(member: &RunningPeer<'_>) -> Repair {
+    match member.entry {
+        Some(entry) if entry.name.is_empty() => Repair::StartAsNew(member.etcd.members.clone()),
+        None if !member.etcd.members.is_empty() => Repair::Join(member.peer.clone().into()),
+        _ => Repair::Replace(member.peer.clone().into()),
+    }
+}
+
+fn repair_without_quorum(evidence: &RepairEvidence, running: &[RunningPeer<'_>]) -> Repair {
+    let own = &evidence.own;
+    if own.role == OwnRole::Removed {
+        return Repair::Disable;
+    }
+    let is_new_host = evidence.remembered_revision.is_none() && evidence.copies.is_empty();
+    if own.data == OwnData::Missing && is_new_host && running.iter().all(|p| p.etcd.revision.is_none()) {
+        return Repair::Start;
+    }
+    let on_own_side = || running.iter().filter(|p| p.side == Side::Own);
+    let cut_off = names(on_own_side().filter(|p| p.etcd.is_peer_port_closed));
+    if !cut_off.is_empty() {
+        return Repair::Reconnect(cut_off);
+    }
+    let voters = names(on_own_side().filter(|p| !p.peer.record.is_learner));
+    let can_start = matches!(own.data, OwnData::Good(_) | OwnData::Unreadable) && !has_lost_data(evidence);
+    let votes = voters.len() + usize::from(can_start && own.role == OwnRole::Voter);
+    let quorum = voter_count(evidence) / 2 + 1;
+    if voters.len() >= quorum {
+        return Repair::RepairOthers(voters);
+    }
+    if votes >= quorum {
+        return Repair::Start;
+    }
+    let can_return =
+        started_members(evidence).filter(|peer| !peer.record.is_learner && peer.running().is_none());
+    let members: Names = can_return.map(|peer| peer.label().clone()).collect();
+    let last_resort = new_cluster(evidence, running);
+    if votes + members.len() >= quorum {
+        Repair::StartOthers { members, last_resort }
+    } else {
+        Repair::NewCluster(last_resort)
+    }
+}
+
+/// Of equal copies, the db of this host needs the fewest steps.
+fn new_cluster(evidence: &RepairEvidence, running: &[RunningPeer<'_>]) -> NewCluster {
+    let files = evidence.copies.iter().rev().filter(|copy| copy.is_current).cloned().map(RepairSource::File);
+    let on_own_side = running.iter().filter(|p| p.side == Side::Own);
+    let members =
+        on_own_side.filter_map(|p| Some(RepairSource::Member(p.peer.label().clone(), p.etcd.revision?)));
+    let own = evidence.own.data.revision().filter(|_| !has_lost_data(evidence)).map(RepairSource::OwnDb);
+    let newest = members.chain(files).chain(own).max_by_key(RepairSource::revision);
+    let source = newest.or_else(|| evidence.copies.first().cloned().map(RepairSource::File));
+    NewCluster { source: source.unwrap_or(RepairSource::Unknown), running: names(running) }
+}
+
+/// Returns the writes that a new cluster from `source` lacks. Data of another history counts whatever its revision is.
+pub(super) fn losses(evidence: &RepairEvidence, source: &RepairSource) -> Vec<Loss> {
+    let Some(kept) = source.revision() else { return Vec::new() };
+    let mut losses = Vec::new();
+    let own = written_revision(evidence).filter(|own| *own > kept || has_lost_data(evidence));
+    losses.extend(own.map(Loss::OwnDb));
+    let entries = evidence.own.unapplied_entries;
+    let last_in_wal = evidence.own.data.revision().map(|db| db.0.saturating_add_unsigned(entries));
+    losses.extend((entries > 0 && last_in_wal > Some(kept.0)).then_some(Loss::WalEntries(entries)));
+    for p in running_peers(evidence) {
+        let revision = p.etcd.revision.filter(|r| *r > kept || p.side != Side::Own && r.0 > 1);
+        losses.extend(revision.map(|revision| Loss::Member(p.peer.label().clone(), revision)));
+    }
+    for is_current in [true, false] {
+        let newer = evidence.copies.iter().filter(|c| c.is_current == is_current && c.revision > kept);
+        losses.extend(newer.rev().max_by_key(|copy| copy.revision).cloned().map(Loss::File));
+    }
+    let newest_copy = evidence.copies.iter().filter(|copy| copy.is_current).map(|copy| copy.revision).max();
+    let newest = newest_copy.max(evidence.own.data.revision()).max(Some(kept));
+    losses.extend(evidence.remembered_revision.filter(|r| Some(*r) > newest).map(Loss::Remembered));
+    losses
+}
+
+fn members_with_unknown_data(evidence: &RepairEvidence) -> Names {
+    let silent =
+        started_members(evidence).filter(|peer| peer.running().is_none_or(|etcd| etcd.revision.is_none()));
+    silent.map(|peer| peer.label().clone()).collect()
+}

@@ -1,0 +1,212 @@
+//! Compares a request for a new cluster with the repair that loses least.
+
+use itertools::Itertools;
+
+use super::advice::{advise, advise_new_cluster, describe_copy};
+use super::choice::{Loss, NewCluster, Repair, RepairSource, choose_repair, losses};
+use super::sides::{RunningPeer, Side, running_peers, started_members};
+use crate::model::next_step::NextStep;
+use crate::model::repair::{OwnRole, Peer, PeerState, RepairEvidence};
+use crate::model::revisions::format_revision;
+use crate::model::{Revision, UntrustedText};
+
+/// A restore or a `recover quorum` on this host.
+#[derive(Clone, Copy, Debug)]
+pub struct ClusterRequest<'a> {
+    /// Whether the data comes from the db of this host. Otherwise the user has chosen a file, maybe an old one on purpose.
+    pub is_recovery: bool,
+    pub revision: Revision,
+    /// The member that this host becomes.
+    pub name: &'a str,
+    /// The names and peer URLs of all new members.
+    pub members: &'a [(String, Vec<String>)],
+    /// The other members in the file.
+    pub former_names: &'a [UntrustedText],
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct Objection {
+    pub kind: ObjectionKind,
+    pub reason: String,
+    pub next: NextStep,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ObjectionKind {
+    /// The user must confirm it.
+    Warning,
+    Block,
+    /// It blocks because the old cluster works, or can work. A run that has stopped anything must start it again.
+    ClusterIsBack,
+}
+
+impl Objection {
+    fn block(reason: impl Into<String>, next: impl Into<NextStep>) -> Self {
+        Self { kind: ObjectionKind::Block, reason: reason.into(), next: next.into() }
+    }
+
+    fn warn(reason: impl Into<String>, next: impl Into<NextStep>) -> Self {
+        Self { kind: ObjectionKind::Warning, ..Self::block(reason, next) }
+    }
+}
+
+impl ClusterRequest<'_> {
+    /// Returns the name of the new member that has one of these peer URLs.
+    fn member_at(&self, urls: &[UntrustedText]) -> Option<&str> {
+        let has_url = |own: &[String]| urls.iter().any(|url| own.iter().any(|own| own == url.raw()));
+        self.members.iter().find(|(_, own)| has_url(own)).map(|(name, _)| name.as_str())
+    }
+
+    fn has_name(&self, name: &UntrustedText) -> bool {
+        self.members.iter().any(|(member, _)| member == name.raw())
+    }
+
+    /// Returns whether the user restores this peer too, on its host.
+    fn includes(&self, peer: &Peer) -> bool {
+        self.member_at(&peer.record.peer_urls).is_some_and(|name| name != self.name)
+            || self.has_name(&peer.record.name) && peer.record.name.raw() != self.name
+    }
+}
+
+/// Returns what speaks against the request. The first objection that blocks is the most important one.
+pub fn check_new_cluster(evidence: &RepairEvidence, request: &ClusterRequest<'_>) -> Vec<Objection> {
+    if let Some(objection) = find_better_repair(evidence, request).or_else(|| check_host(evidence, request)) {
+        return vec![objection];
+    }
+    let mut objections = Vec::from_iter(check_source(evidence, request));
+    objections.extend(check_running(evidence, request));
+    objections.extend(check_silent(evidence, request));
+    objections
+}
+
+/// Returns the writes that the new cluster lacks.
+pub fn losses_of(evidence: &RepairEvidence, request: &ClusterRequest<'_>) -> Vec<Loss> {
+    losses(evidence, &RepairSource::OwnDb(request.revision))
+}
+
+fn join<'a>(peers: impl IntoIterator<Item = &'a RunningPeer<'a>>) -> String {
+    peers.into_iter().map(|p| p.peer.label()).sorted().join(", ")
+}
+
+/// A cluster that does not list this host cannot be split by a restore of a file.
+fn is_apart(p: &RunningPeer<'_>, request: &ClusterRequest<'_>) -> bool {
+    !request.is_recovery && p.side == Side::Other && p.entry.is_none() && !p.etcd.members.is_empty()
+}
+
+/// Blocks a new cluster while the old one works or can work again. No objection ever says to stop a quorum.
+fn find_better_repair(evidence: &RepairEvidence, request: &ClusterRequest<'_>) -> Option<Objection> {
+    let (choice, running) = (choose_repair(evidence), running_peers(evidence));
+    let left_out = || running.iter().filter(|p| !request.includes(p.peer) && !is_apart(p, request));
+    let quorum = join(left_out().filter(|p| p.has_quorum && p.side != Side::Emptied));
+    let of_own_side = join(left_out().filter(|p| p.side == Side::Own));
+    let reason = match &choice.repair {
+        Repair::Mount(path) => format!("{} is not mounted, and its disk may have the data", path.display()),
+        _ if !quorum.is_empty() && request.is_recovery => format!("the cluster has a quorum on {quorum}"),
+        _ if !quorum.is_empty() => {
+            format!("the cluster has a quorum on {quorum}, which --initial-cluster does not list")
+        }
+        Repair::Nothing if request.is_recovery && evidence.peers.iter().any(|peer| peer.is_listed) => {
+            "the cluster has a quorum".into()
+        }
+        Repair::Disable if request.is_recovery => "this member was removed from its cluster".into(),
+        Repair::Reconnect(_) if !of_own_side.is_empty() => format!("etcd runs on {of_own_side}"),
+        Repair::Start | Repair::RepairOthers(_) if !of_own_side.is_empty() => {
+            format!("etcd runs on {of_own_side}, so the quorum can return without a loss")
+        }
+        _ => return None,
+    };
+    let must_stay_down = matches!(choice.repair, Repair::Mount(_) | Repair::Disable);
+    let kind = if must_stay_down { ObjectionKind::Block } else { ObjectionKind::ClusterIsBack };
+    Some(Objection { kind, reason, next: advise(evidence, &choice) })
+}
+
+/// Blocks the command of one member on the host of another. Two hosts would then be the same member.
+fn check_host(evidence: &RepairEvidence, request: &ClusterRequest<'_>) -> Option<Objection> {
+    let (own, name) = (&evidence.own, request.name);
+    let is_other = match request.member_at(&own.peer_urls) {
+        Some(member) => member != name,
+        None if own.name.is_empty() || own.role == OwnRole::Removed => false,
+        None => {
+            evidence.peers.iter().any(|peer| request.member_at(&peer.record.peer_urls) == Some(name))
+                || own.name.raw() != name && request.has_name(&own.name)
+        }
+    };
+    is_other.then(|| {
+        Objection::block(
+            format!("this host is {}, and the command is for {name}", own.name),
+            format!("Run it on the host of {name}. If this host takes its place, first change the settings of etcd"),
+        )
+    })
+}
+
+/// A recovery takes the newest data. A restore can go back on purpose.
+fn check_source(evidence: &RepairEvidence, request: &ClusterRequest<'_>) -> Option<Objection> {
+    let newer = losses_of(evidence, request).into_iter().filter_map(|loss| match loss {
+        Loss::File(copy) if copy.is_current => Some(RepairSource::File(copy)),
+        _ => None,
+    });
+    let running = running_peers(evidence);
+    let members = running.iter().filter(|p| p.side == Side::Own && request.is_recovery);
+    let members =
+        members.filter_map(|p| Some(RepairSource::Member(p.peer.label().clone(), p.etcd.revision?)));
+    let source = members.chain(newer).max_by_key(RepairSource::revision)?;
+    let place = match &source {
+        RepairSource::File(copy) => describe_copy(copy),
+        RepairSource::Member(name, revision) if *revision > request.revision => {
+            format!("{name} has revision {}", format_revision(*revision))
+        }
+        _ => return None,
+    };
+    let reason = format!("{place}, and this data only {}", format_revision(request.revision));
+    if !request.is_recovery {
+        return Some(Objection::warn(reason, "use that file, unless you go back on purpose"));
+    }
+    let running = running.iter().map(|p| p.peer.label().clone()).collect();
+    Some(Objection::block(reason, advise_new_cluster(evidence, &NewCluster { source, running }, "", &[])))
+}
+
+fn check_running(evidence: &RepairEvidence, request: &ClusterRequest<'_>) -> Vec<Objection> {
+    let running = running_peers(evidence);
+    let (included, left_out): (Vec<&RunningPeer<'_>>, Vec<&RunningPeer<'_>>) =
+        running.iter().partition(|p| request.includes(p.peer));
+    let (apart, in_the_way): (Vec<_>, Vec<_>) = left_out.into_iter().partition(|p| is_apart(p, request));
+    let mut objections = Vec::new();
+    if !in_the_way.is_empty() {
+        let reason = format!("etcd still runs on {}, outside the new cluster", join(in_the_way));
+        objections.push(Objection::block(reason, "stop it there"));
+    }
+    if !apart.is_empty() {
+        let reason = format!("another cluster runs on {}, so two clusters will accept writes", join(apart));
+        objections.push(Objection::warn(reason, "check which one the clients use"));
+    }
+    // Members that are already restored list this host without its client URLs.
+    let has_joined = |p: &&RunningPeer<'_>| p.entry.is_none_or(|entry| !entry.client_urls.is_empty());
+    let working =
+        join(included.into_iter().filter(|p| p.side == Side::Own && p.has_quorum).filter(has_joined));
+    if !working.is_empty() {
+        let reason = format!("the cluster has a quorum on {working}, and its later writes will be lost");
+        objections.push(Objection::warn(reason, "if only this member is broken, use etcdtop member replace"));
+    }
+    objections
+}
+
+fn check_silent(evidence: &RepairEvidence, request: &ClusterRequest<'_>) -> Vec<Objection> {
+    let left_out = || started_members(evidence).filter(|peer| !request.includes(peer));
+    let mut objections = Vec::new();
+    let unreachable =
+        left_out().filter(|peer| peer.state == PeerState::Unreachable).map(Peer::label).join(", ");
+    if !unreachable.is_empty() {
+        let reason =
+            format!("no response from the host of {unreachable}, where etcd may still accept writes");
+        objections.push(Objection::warn(reason, "make sure that it is switched off"));
+    }
+    let is_left_out =
+        |name: &&UntrustedText| !name.is_empty() && !request.has_name(name) && **name != evidence.own.name;
+    let silent = left_out().filter(|peer| peer.running().is_none()).map(Peer::label);
+    let names = silent.chain(request.former_names.iter().filter(is_left_out)).sorted().dedup().join(", ");
+    if !names.is_empty() {
+        let next = "Keep etcd stopped there, also after a reboot, or two clusters can accept writes";
+        objections.push(Objection::warn(format!("not in the new cluster: {names}"), next));
+    }
+    objections
+}

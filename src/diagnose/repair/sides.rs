@@ -1,0 +1,110 @@
+//! Sorts the members that run into the cluster of this host and other clusters.
+
+use crate::model::cluster_change::is_emptied;
+use crate::model::repair::{OwnData, OwnRole, Peer, RepairEvidence, RunningEtcd};
+use crate::model::upgrade::MemberRecord;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Side {
+    Own,
+    /// A cluster from before or after a restore, or the cluster that has removed the member of this host.
+    Other,
+    /// A member that has lost its data, and has started alone.
+    Emptied,
+}
+
+/// A member that runs.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct RunningPeer<'a> {
+    pub(super) peer: &'a Peer,
+    pub(super) etcd: &'a RunningEtcd,
+    pub(super) side: Side,
+    /// Its entry for the peer URL of this host.
+    pub(super) entry: Option<&'a MemberRecord>,
+    /// Whether it has a leader. If it does not say so, whether enough voters of its cluster run.
+    pub(super) has_quorum: bool,
+}
+
+/// Returns the members that run. An unrelated cluster that now has the address of a member is not among them.
+pub(super) fn running_peers(evidence: &RepairEvidence) -> Vec<RunningPeer<'_>> {
+    let running = evidence.peers.iter().filter_map(|peer| Some((peer, peer.running()?)));
+    running.filter_map(|(peer, etcd)| classify(evidence, peer, etcd)).collect()
+}
+
+fn classify<'a>(evidence: &RepairEvidence, peer: &'a Peer, etcd: &'a RunningEtcd) -> Option<RunningPeer<'a>> {
+    let own = &evidence.own;
+    let entry = etcd.members.iter().find(|m| m.has_peer_url(&own.peer_urls) || Some(m.id) == own.id);
+    let has_same_id = own.cluster_id.zip(etcd.cluster_id).map(|(own, theirs)| own == theirs);
+    let has_same_name = etcd.members.iter().any(|m| m.name == peer.record.name);
+    if !etcd.members.is_empty() && entry.is_none() && !has_same_name && has_same_id != Some(true) {
+        return None;
+    }
+    let lists_own = etcd.members.is_empty() || entry.is_some_and(|m| own.id.is_none_or(|id| id == m.id));
+    // A member that starts alone with its old settings gets its old ids again.
+    let is_apart = !peer.is_listed && is_alone(evidence);
+    let newest = own.data.revision().max(evidence.remembered_revision);
+    // After such a start, the ids of this host say nothing about its real cluster.
+    let is_real_cluster = has_lost_data(evidence) && is_member(evidence, peer) && entry.is_some();
+    let side = if is_real_cluster || has_same_id != Some(false) && lists_own && !is_apart {
+        Side::Own
+    } else if etcd.members.len() == 1 && etcd.revision.zip(newest).is_some_and(|(a, b)| is_emptied(a, b)) {
+        Side::Emptied
+    } else {
+        Side::Other
+    };
+    let has_quorum = etcd.has_leader.unwrap_or_else(|| has_enough_voters(evidence, peer, etcd));
+    Some(RunningPeer { peer, etcd, side, entry, has_quorum })
+}
+
+/// Returns whether the voters that run in the cluster of `etcd` can have a quorum without this host.
+fn has_enough_voters(evidence: &RepairEvidence, member: &Peer, etcd: &RunningEtcd) -> bool {
+    let may_vote = |peer: &&Peer| {
+        peer.running().is_some_and(|other| {
+            let lists_member = other.members.iter().any(|m| m.has_peer_url(&member.record.peer_urls));
+            let is_same = other.cluster_id.zip(etcd.cluster_id).is_none_or(|(a, b)| a == b)
+                && (lists_member || other.members.is_empty());
+            let entry = etcd.members.iter().find(|m| m.has_peer_url(&peer.record.peer_urls));
+            let entry = entry.or(etcd.members.is_empty().then_some(&peer.record));
+            is_same && other.has_leader != Some(false) && entry.is_some_and(|m| !m.is_learner)
+        })
+    };
+    let voters = match etcd.members.iter().filter(|m| !m.is_learner).count() {
+        0 if is_alone(evidence) => evidence.peers.len() + 1,
+        0 => voter_count(evidence),
+        known => known,
+    };
+    evidence.peers.iter().filter(may_vote).count() > voters / 2
+}
+
+/// Returns whether the member list in the db of this host has no other member.
+pub(super) fn is_alone(evidence: &RepairEvidence) -> bool {
+    evidence.own.data.revision().is_some() && !evidence.peers.iter().any(|peer| peer.is_listed)
+}
+
+/// Returns whether the member of this host has started alone, without the data that an earlier run has seen.
+pub(super) fn has_lost_data(evidence: &RepairEvidence) -> bool {
+    let OwnData::Good(revision) = evidence.own.data else { return false };
+    is_alone(evidence) && evidence.remembered_revision.is_some_and(|before| is_emptied(revision, before))
+}
+
+/// Returns whether the peer belongs to the cluster that this host must return to.
+pub(super) fn is_member(evidence: &RepairEvidence, peer: &Peer) -> bool {
+    peer.is_listed || has_lost_data(evidence) && evidence.remembered_names.contains(&peer.record.name)
+}
+
+/// Returns the members that were started, and so may have data.
+pub(super) fn started_members(evidence: &RepairEvidence) -> impl Iterator<Item = &Peer> {
+    evidence.peers.iter().filter(|peer| is_member(evidence, peer) && !peer.record.name.is_empty())
+}
+
+pub(super) fn voter_count(evidence: &RepairEvidence) -> usize {
+    let others = evidence.peers.iter().filter(|peer| is_member(evidence, peer) && !peer.record.is_learner);
+    others.count() + usize::from(evidence.own.role == OwnRole::Voter)
+}
+
+/// Returns the members that run with the data from before the restore of this host.
+pub fn old_members(evidence: &RepairEvidence) -> Vec<&Peer> {
+    let running = running_peers(evidence).into_iter();
+    let old = running.filter(|p| p.side == Side::Other && !p.peer.is_listed && p.entry.is_some());
+    old.map(|p| p.peer).collect()
+}

@@ -1,0 +1,208 @@
+//! The evidence for a repair: every known copy of the data, and every member that runs or may run.
+
+use std::path::PathBuf;
+
+use super::cluster::ClusterView;
+use super::ids::{ClusterId, MemberId, Revision};
+use super::member::MemberView;
+use super::text::UntrustedText;
+use super::upgrade::MemberRecord;
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct RepairEvidence {
+    pub own: OwnMember,
+    pub peers: Vec<Peer>,
+    /// Snapshots, and the old data that a restore has kept. The newest file is first.
+    pub copies: Vec<DataCopy>,
+    /// The highest revision of this cluster that an earlier run has seen.
+    pub remembered_revision: Option<Revision>,
+    /// The members that the cluster had at that time.
+    pub remembered_names: Vec<UntrustedText>,
+    /// A mount point of the data directory or of the WAL whose disk is not mounted.
+    pub missing_disk: Option<PathBuf>,
+}
+
+/// The member of this host.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct OwnMember {
+    /// Empty if neither the settings nor the data have it.
+    pub name: UntrustedText,
+    pub peer_urls: Vec<UntrustedText>,
+    pub client_urls: Vec<UntrustedText>,
+    pub id: Option<MemberId>,
+    pub cluster_id: Option<ClusterId>,
+    pub role: OwnRole,
+    pub data: OwnData,
+    /// The number of committed entries of the WAL that the db lacks.
+    pub unapplied_entries: u64,
+    /// Whether etcdtop has made the data, by a restore or by `recover quorum`.
+    pub is_restored: bool,
+    /// Whether it runs as a voter and has a leader.
+    pub has_quorum: bool,
+    pub setup: OwnSetup,
+}
+
+/// How commands find and stop the etcd of this host.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct OwnSetup {
+    pub data_dir: Option<PathBuf>,
+    pub is_static_pod: bool,
+    /// Whether these are the first settings on this host, which `recover quorum` finds without a flag.
+    pub is_default: bool,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum OwnRole {
+    #[default]
+    Voter,
+    Learner,
+    Removed,
+}
+
+/// The state of the data directory. A revision is that of the db.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum OwnData {
+    /// etcd can start with it.
+    Good(Revision),
+    /// The db is valid, but etcd cannot start with it.
+    DbOnly(Revision),
+    Damaged,
+    Missing,
+    #[default]
+    Unreadable,
+}
+
+impl OwnData {
+    pub const fn revision(self) -> Option<Revision> {
+        match self {
+            Self::Good(revision) | Self::DbOnly(revision) => Some(revision),
+            Self::Damaged | Self::Missing | Self::Unreadable => None,
+        }
+    }
+
+    /// Returns the state if etcd cannot start with this data.
+    #[must_use]
+    pub const fn rejected(self) -> Self {
+        match self.revision() {
+            Some(revision) => Self::DbOnly(revision),
+            None => Self::Damaged,
+        }
+    }
+}
+
+/// Another member, now or at an earlier time.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Peer {
+    pub record: MemberRecord,
+    /// Whether the member list of this host has it. Otherwise it is from the settings, an earlier run, or the data before a restore.
+    pub is_listed: bool,
+    pub state: PeerState,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub enum PeerState {
+    /// Its host refuses connections.
+    Stopped,
+    /// Its host does not respond, or was not asked.
+    Unreachable,
+    Running(RunningEtcd),
+}
+
+/// The replies of an etcd at its peer and client URLs. `None` and an empty list mean unknown.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct RunningEtcd {
+    pub cluster_id: Option<ClusterId>,
+    /// Always `None` for a learner, which may report a dead leader.
+    pub has_leader: Option<bool>,
+    pub revision: Option<Revision>,
+    pub members: Vec<MemberRecord>,
+    pub is_peer_port_closed: bool,
+    /// Whether the connection flags of this run reach it.
+    pub is_polled: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DataCopy {
+    pub path: PathBuf,
+    pub revision: Revision,
+    pub kind: CopyKind,
+    /// Whether it has the history of the present cluster. Revisions from before a restore cannot be compared with later ones.
+    pub is_current: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CopyKind {
+    /// Its metadata file lists the member of this host, and no other.
+    SnapshotOfOwnMember,
+    Snapshot,
+    /// The db that a restore has moved aside.
+    OldData,
+}
+
+impl Peer {
+    pub const fn running(&self) -> Option<&RunningEtcd> {
+        if let PeerState::Running(etcd) = &self.state { Some(etcd) } else { None }
+    }
+
+    /// Returns the name, or the peer URL of a member that was never started.
+    pub fn label(&self) -> &UntrustedText {
+        let MemberRecord { name, peer_urls, .. } = &self.record;
+        peer_urls.first().filter(|_| name.is_empty()).unwrap_or(name)
+    }
+}
+
+impl RepairEvidence {
+    /// Adds a member as unreachable. Returns its position, or `None` if it is the member of this host.
+    pub fn add_peer(&mut self, record: MemberRecord, is_listed: bool) -> Option<usize> {
+        if record.has_peer_url(&self.own.peer_urls) || Some(record.id) == self.own.id {
+            return None;
+        }
+        if let Some(at) = self.peers.iter().position(|peer| peer.record.has_peer_url(&record.peer_urls)) {
+            let known = &mut self.peers[at].record;
+            if known.client_urls.is_empty() {
+                known.client_urls = record.client_urls;
+            }
+            return Some(at);
+        }
+        self.peers.push(Peer { record, is_listed, state: PeerState::Unreachable });
+        Some(self.peers.len() - 1)
+    }
+
+    /// Adds what the poller knows, which is newer than the files. `own_row` is the row of the member of this host.
+    pub fn merge_view(&mut self, view: &ClusterView, own_row: Option<&MemberView>) {
+        let members: Vec<_> = view.members.iter().filter_map(record_of).collect();
+        let is_own_cluster = self.own.cluster_id.zip(view.cluster_id).is_none_or(|(own, shown)| own == shown);
+        for m in &view.members {
+            let status = m.status.as_ref().filter(|_| m.state.is_responding());
+            if own_row.is_some_and(|own| std::ptr::eq(own, m)) {
+                self.own.has_quorum = m.state.is_healthy() && !m.learner;
+                if let Some(status) = status {
+                    (self.own.id, self.own.cluster_id) = (Some(status.member_id), Some(status.cluster_id));
+                    self.own.data = OwnData::Good(status.revision);
+                    self.own.role = if m.learner { OwnRole::Learner } else { OwnRole::Voter };
+                }
+                continue;
+            }
+            let at = record_of(m).and_then(|record| self.add_peer(record, is_own_cluster));
+            let Some((peer, status)) = at.map(|at| &mut self.peers[at]).zip(status) else { continue };
+            peer.state = PeerState::Running(RunningEtcd {
+                cluster_id: Some(status.cluster_id),
+                has_leader: (!m.learner).then(|| m.state.is_healthy()),
+                revision: Some(status.revision),
+                members: members.clone(),
+                is_peer_port_closed: peer.running().is_some_and(|etcd| etcd.is_peer_port_closed),
+                is_polled: true,
+            });
+        }
+    }
+}
+
+fn record_of(m: &MemberView) -> Option<MemberRecord> {
+    Some(MemberRecord {
+        id: m.id.filter(|_| m.listed)?,
+        name: m.name.clone(),
+        peer_urls: m.peer_urls.clone(),
+        client_urls: m.client_urls.clone(),
+        is_learner: m.learner,
+    })
+}

@@ -1,0 +1,184 @@
+//! Asks the members that this host knows whether they run, in which cluster, and with a leader.
+//!
+//! A member that has started without a quorum answers no client, but it answers at its peer URL. No password is sent: the URLs come
+//! from files and from members of other clusters, and etcd issues no token without a quorum.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use futures_util::future::join_all;
+
+use super::known_members::{self, write_json};
+use super::memory::cluster_of_this_host;
+use crate::config::{Settings, Sourced, snapshot_dir, state_directory};
+use crate::etcd::http::HttpConnection;
+use crate::etcd::probe::probe_peer_port;
+use crate::etcd::{ConnectionOptions, Dialer, TlsFiles};
+use crate::host::RememberedState;
+use crate::model::local_etcd::{PeerCredentials, PortState};
+use crate::model::repair::{OwnRole, PeerState, RepairEvidence, RunningEtcd};
+use crate::model::upgrade::MemberRecord;
+use crate::model::{ClusterId, Endpoint, MemberStatus, UntrustedText};
+
+const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
+/// The path is relative to the state directory of etcdtop.
+const DIRECTORIES_FILE: &str = "snapshot-directories.json";
+const MAX_DIRECTORIES: usize = 8;
+
+/// The settings for a survey. The default has no certificates and no memory.
+#[derive(Clone, Debug, Default)]
+pub struct SurveyOptions {
+    client: ConnectionOptions,
+    known_members: Vec<MemberRecord>,
+    snapshot_directory: Option<PathBuf>,
+}
+
+impl SurveyOptions {
+    pub fn new(settings: &Settings) -> Self {
+        let path = |path: &Option<Sourced<PathBuf>>| path.as_ref().map(|p| p.value.clone());
+        let tls = TlsFiles {
+            cacert: path(&settings.cacert),
+            cert: path(&settings.cert),
+            key: path(&settings.key),
+            ..TlsFiles::default()
+        };
+        let insecure_skip_verify = settings.insecure_skip_tls_verify.value;
+        Self {
+            client: ConnectionOptions { tls, insecure_skip_verify, ..ConnectionOptions::default() },
+            known_members: known_members::recall(settings).into_iter().map(Into::into).collect(),
+            snapshot_directory: Some(snapshot_dir(settings)),
+        }
+    }
+
+    /// Reads the memory of earlier runs. Its cluster is that of the first etcd of this host, so `is_first` must say whether this is meant.
+    pub fn memory(&self, is_first: bool) -> RememberedState {
+        let mut snapshot_directories =
+            state_directory().map(|state| saved_directories(&state)).unwrap_or_default();
+        snapshot_directories.extend(self.snapshot_directory.clone());
+        RememberedState {
+            cluster: cluster_of_this_host().filter(|_| is_first),
+            members: if is_first { self.known_members.clone() } else { Vec::new() },
+            snapshot_directories,
+        }
+    }
+
+    /// Asks all peers at once, and sets their states. Takes at most about ten seconds.
+    pub async fn ask_peers(&self, evidence: &mut RepairEvidence, credentials: Option<&PeerCredentials>) {
+        let asked = evidence.peers.iter().map(|peer| self.ask_member(&peer.record, credentials));
+        let states = join_all(asked).await;
+        for (peer, state) in evidence.peers.iter_mut().zip(states) {
+            peer.state = state;
+        }
+    }
+
+    /// Asks the etcd of this host whether it has a leader. Its process must run.
+    pub async fn ask_own_member(&self, evidence: &mut RepairEvidence, credentials: Option<&PeerCredentials>) {
+        let own = &mut evidence.own;
+        let status = self.ask_clients(&own.client_urls, credentials).await.map(|(status, _)| status);
+        let status = status.filter(|status| Some(status.member_id) == own.id);
+        own.has_quorum = own.role == OwnRole::Voter && status.is_some_and(|status| status.leader.is_some());
+    }
+
+    async fn ask_member(&self, record: &MemberRecord, credentials: Option<&PeerCredentials>) -> PeerState {
+        let port = probe_peer_port(&record.peer_urls).await;
+        let mut etcd = RunningEtcd { is_peer_port_closed: port != PortState::Open, ..RunningEtcd::default() };
+        if port == PortState::Open
+            && let Some((cluster_id, members)) = self.ask_peer_urls(&record.peer_urls, credentials).await
+        {
+            (etcd.cluster_id, etcd.members) = (Some(cluster_id), members);
+        }
+        let entry = etcd.members.iter().find(|m| m.has_peer_url(&record.peer_urls)).unwrap_or(record);
+        // A loopback address of a member on another host would lead to the etcd of this host.
+        let is_local = |url: &UntrustedText| Endpoint::parse(url.raw()).is_ok_and(|url| url.is_loopback());
+        let is_on_this_host = record.peer_urls.iter().any(is_local);
+        let urls: Vec<_> =
+            entry.client_urls.iter().filter(|url| is_on_this_host || !is_local(url)).cloned().collect();
+        let reply = self.ask_clients(&urls, credentials).await;
+        // The client URL can lead to a load balancer, or to another member.
+        let is_same = |status: &MemberStatus, members: &[MemberRecord]| {
+            let theirs = members.iter().find(|m| m.id == status.member_id);
+            status.member_id == entry.id || theirs.is_some_and(|m| m.has_peer_url(&record.peer_urls))
+        };
+        match (reply.filter(|(status, members)| is_same(status, members)), port) {
+            (Some((status, members)), _) => {
+                etcd.cluster_id = Some(status.cluster_id);
+                etcd.has_leader = (!status.is_learner).then_some(status.leader.is_some());
+                etcd.revision = Some(status.revision);
+                if !members.is_empty() {
+                    etcd.members = members;
+                }
+                PeerState::Running(etcd)
+            }
+            (None, PortState::Open) => PeerState::Running(etcd),
+            (None, PortState::Refused) => PeerState::Stopped,
+            (None, PortState::Unreachable) => PeerState::Unreachable,
+        }
+    }
+
+    /// Returns the cluster id and the member list from `GET /members` (`peerMembersHandler` in etcd 3.4 to 3.7).
+    pub(super) async fn ask_peer_urls(
+        &self,
+        urls: &[UntrustedText],
+        credentials: Option<&PeerCredentials>,
+    ) -> Option<(ClusterId, Vec<MemberRecord>)> {
+        let options = self.options_with(credentials);
+        let ask = async |url: &UntrustedText| {
+            let (url, dialer) = (Endpoint::parse(url.raw()).ok()?, dialer_for(&options, url)?);
+            let reply = HttpConnection::default().get(&dialer, &url, "/members", REPLY_TIMEOUT).await.ok()?;
+            Some((reply.cluster_id?, serde_json::from_slice(&reply.body).ok()?))
+        };
+        join_all(urls.iter().map(ask)).await.into_iter().flatten().next()
+    }
+
+    fn options_with(&self, credentials: Option<&PeerCredentials>) -> ConnectionOptions {
+        let mut options = self.client.clone();
+        if let Some(PeerCredentials { cacert, cert, key }) = credentials.cloned() {
+            options.tls = TlsFiles { cacert: Some(cacert), cert: Some(cert), key: Some(key), ..options.tls };
+        }
+        options
+    }
+
+    /// The member list is empty if the member refuses it.
+    async fn ask_clients(
+        &self,
+        urls: &[UntrustedText],
+        credentials: Option<&PeerCredentials>,
+    ) -> Option<(MemberStatus, Vec<MemberRecord>)> {
+        // etcdtop finds no client certificate while a restore has stopped the static pod. kubeadm has one CA for peers and clients.
+        let options = self.options_with(credentials.filter(|_| self.client.tls.cacert.is_none()));
+        let ask = async |url: &UntrustedText| {
+            let (url, dialer) = (Endpoint::parse(url.raw()).ok()?, dialer_for(&options, url)?);
+            let connection = Box::pin(dialer.connect(&url)).await.ok()?;
+            let status = connection.status(REPLY_TIMEOUT).await.ok()?;
+            let members = connection.members(REPLY_TIMEOUT).await.unwrap_or_default();
+            Some((status, members.into_iter().map(Into::into).collect()))
+        };
+        join_all(urls.iter().map(ask)).await.into_iter().flatten().next()
+    }
+}
+
+/// A URL without TLS needs no certificates, so files that cannot be read do not matter for it.
+fn dialer_for(options: &ConnectionOptions, url: &UntrustedText) -> Option<Dialer> {
+    let has_tls = ["https:", "unixs:"].iter().any(|scheme| url.raw().starts_with(scheme));
+    Dialer::new(if has_tls { options.clone() } else { ConnectionOptions::default() }, &[]).ok()
+}
+
+fn saved_directories(state: &Path) -> Vec<PathBuf> {
+    let text = std::fs::read(state.join(DIRECTORIES_FILE)).unwrap_or_default();
+    serde_json::from_slice(&text).unwrap_or_default()
+}
+
+/// Notes that snapshots are saved into `directory`, so that a later repair finds them. `state` is the state directory of etcdtop.
+pub fn remember_snapshot_directory(state: &Path, directory: &Path) {
+    let Ok(directory) = std::path::absolute(directory) else { return };
+    let mut directories = saved_directories(state);
+    if directories.first() == Some(&directory) {
+        return;
+    }
+    directories.retain(|known| *known != directory);
+    directories.insert(0, directory);
+    directories.truncate(MAX_DIRECTORIES);
+    if let Err(e) = write_json(&state.join(DIRECTORIES_FILE), &directories) {
+        tracing::warn!("the directory of the snapshot cannot be remembered: {e}");
+    }
+}

@@ -1,0 +1,248 @@
+//! Random sequences of failures, partitions, recoveries and returning members. At the end a user follows etcdtop on each host.
+//!
+//! - A recovery or restore that runs must have named each other member, and no host that it reaches may have a quorum.
+//! - A host that can see two clusters must say so.
+//! - The advice must lead to one cluster of three members, and must name a loss if it has one.
+
+use std::collections::BTreeSet;
+
+use fastrand::Rng;
+use itertools::Itertools;
+
+use super::{Diagnosis, join_with, save_snapshot};
+use crate::etcd_hosts::{EtcdHosts, etcdctl};
+use crate::host::Host;
+use crate::wait_for;
+
+const STEPS: usize = 6;
+const MAX_REPAIRS: usize = 12;
+
+#[derive(Clone, Copy, Debug)]
+enum Step {
+    Stop(usize),
+    /// The hosts of all other members lose their power.
+    StopOthers(usize),
+    StartAll,
+    DamageWal(usize),
+    /// The firewall of the host drops all packets, or only those of peers.
+    CutOff(usize),
+    ClosePeerPort(usize),
+    Snapshot(usize),
+    /// The user runs `recover quorum` and confirms its warnings, whatever the state is.
+    Recover(usize),
+}
+
+struct RecoverySite {
+    cluster: EtcdHosts,
+    /// The keys that a cluster has acknowledged.
+    keys: BTreeSet<String>,
+    /// Whether a plan that ran, or advice that was followed, has announced a loss.
+    has_announced_loss: bool,
+    is_cut_off: [bool; 3],
+}
+
+/// Returns the cluster id if the member of this host has a quorum.
+fn working_cluster(host: &Host) -> Option<String> {
+    let read = etcdctl(host, "get key -w fields --dial-timeout 2s --command-timeout 2s");
+    let output = host.try_run(&format!("systemctl is-active etcd && {read}")).into_result().ok()?;
+    output.lines().find(|line| line.contains("ClusterID")).map(str::to_owned)
+}
+
+impl RecoverySite {
+    fn start() -> Self {
+        let cluster = EtcdHosts::start_with("ETCD_HEARTBEAT_INTERVAL=100\nETCD_ELECTION_TIMEOUT=1000", 3);
+        let mut site =
+            Self { cluster, keys: BTreeSet::new(), has_announced_loss: false, is_cut_off: [false; 3] };
+        site.write();
+        site
+    }
+
+    fn write(&mut self) {
+        for host in &self.cluster.hosts {
+            let key = format!("key{}-{}", self.keys.len(), host.name);
+            let put = etcdctl(host, &format!("put {key} value --dial-timeout 1s --command-timeout 1s"));
+            if host.try_run(&format!("systemctl is-active etcd && {put}")).code == Some(0) {
+                self.keys.insert(key);
+            }
+        }
+    }
+
+    fn apply(&mut self, step: Step) {
+        let hosts = &self.cluster.hosts;
+        match step {
+            Step::Stop(i) => _ = hosts[i].run("systemctl stop etcd"),
+            Step::StopOthers(i) => {
+                (0..3).filter(|j| *j != i).for_each(|j| _ = hosts[j].run("systemctl stop etcd"))
+            }
+            Step::StartAll => hosts.iter().for_each(|host| _ = host.run("systemctl start etcd")),
+            // The WAL of a restored member has no put, but each WAL has the peer URLs.
+            Step::DamageWal(i) => {
+                _ = hosts[i].try_run(&format!("systemctl stop etcd; {}", super::damage_wal("peerURLs")));
+            }
+            Step::CutOff(i) => {
+                hosts[i].run("ip link set eth0 down");
+                self.is_cut_off[i] = true;
+            }
+            Step::ClosePeerPort(i) => {
+                _ = hosts[i].try_run(
+                    "ip rule add pref 10 dport 2380 prohibit; ip rule add pref 11 sport 2380 prohibit",
+                );
+            }
+            Step::Snapshot(i) if working_cluster(&hosts[i]).is_some() => _ = save_snapshot(&hosts[i]),
+            Step::Snapshot(_) => {}
+            Step::Recover(i) => self.recover(i),
+        }
+        self.write();
+    }
+
+    fn recover(&mut self, i: usize) {
+        let hosts = &self.cluster.hosts;
+        let is_visible = |j: &usize| *j != i && !self.is_cut_off[i] && !self.is_cut_off[*j];
+        hosts[i].run("systemctl stop etcd");
+        let working =
+            (0..3).filter(is_visible).filter(|j| working_cluster(&hosts[*j]).is_some()).collect_vec();
+        let is_first = hosts[i].try_run("ls /var/lib/etcd/restore-*").code != Some(0);
+        let output = hosts[i].try_run(&format!("etcdtop recover quorum --confirm {}", hosts[i].name));
+        println!("  exit {:?}: {}", output.code, output.err.lines().last().unwrap_or_default());
+        if output.code != Some(3) {
+            let output = output.expect_code(0);
+            assert!(working.is_empty(), "a second cluster beside {working:?}: {output}");
+            let warning =
+                output.err.lines().find(|line| line.contains("not in the new cluster")).unwrap_or_default();
+            let is_named = |j: usize| j == i || warning.contains(&hosts[j].name);
+            assert!(!is_first || (0..3).all(is_named), "a member that may return is not named: {output}");
+            self.has_announced_loss = true;
+        }
+        hosts[i].run("systemctl start etcd");
+    }
+
+    fn heal(&self) {
+        for host in &self.cluster.hosts {
+            host.run(
+                "ip link set eth0 up; ip route replace default dev eth0; ip neighbour flush all
+                 for pref in 10 11; do ip rule delete pref $pref 2>/dev/null || true; done",
+            );
+        }
+    }
+
+    fn is_repaired(&self) -> bool {
+        self.cluster.hosts.iter().map(working_cluster).all_equal_value().is_ok_and(|id| id.is_some())
+    }
+
+    /// Follows the first advice that asks for a change, on any host.
+    fn repair_once(&mut self) -> Result<(), String> {
+        let hosts = &self.cluster.hosts;
+        let mut ignored = Vec::new();
+        let mut found = Vec::new();
+        for host in hosts {
+            let report = host.try_run("etcdtop diagnose --for 0s -o json").json();
+            let findings = report["findings"].as_array().unwrap().iter();
+            let names = ["separate_cluster", "local_member_down", "quorum_recovery"];
+            let relevant = findings.filter(|f| names.iter().any(|name| f["name"] == *name));
+            found.extend(relevant.map(|f| (host, Diagnosis::new(serde_json::json!({"findings": [f]})))));
+        }
+        let clusters = hosts.iter().filter_map(working_cluster).unique().count();
+        let has_split = found.iter().any(|(_, f)| f.line.starts_with("two clusters"));
+        if clusters > 1 && !has_split {
+            return Err(format!(
+                "{clusters} clusters, and no host says so: {:?}",
+                found.iter().map(|(_, f)| &f.line).collect_vec()
+            ));
+        }
+        // A user starts what can be started before any step that loses writes.
+        found.sort_by_key(|(_, f)| (!f.next.starts_with("start it"), f.next.contains("gone for good")));
+        for (host, Diagnosis { line, next, command, .. }) in found {
+            let runner =
+                hosts.iter().find(|h| next.contains(&format!("on the host of {}", h.name))).unwrap_or(host);
+            let is_own = line.starts_with(&format!("{} ", host.name)) && !line.contains("separate");
+            if line.starts_with("two clusters") {
+                let own = working_cluster(host);
+                hosts
+                    .iter()
+                    .filter(|h| working_cluster(h) == own)
+                    .collect_vec()
+                    .iter()
+                    .for_each(|h| _ = h.run("systemctl stop etcd"));
+            } else if next.starts_with("start it") || next.starts_with("start etcd on this host") {
+                host.run("systemctl start etcd");
+            } else if is_own && command.contains(" member ") {
+                host.run("systemctl stop etcd");
+                if runner.try_run(&format!("{command} --dry-run")).code != Some(0) {
+                    ignored.push(runner.try_run(&format!("{command} --dry-run")).to_string());
+                    continue;
+                }
+                join_with(runner, host, &command);
+            } else if command.contains("recover quorum") || command.contains("snapshot restore") {
+                let stopped = next
+                    .split("stop etcd on ")
+                    .nth(1)
+                    .and_then(|rest| rest.split(';').next())
+                    .unwrap_or_default();
+                hosts
+                    .iter()
+                    .filter(|h| stopped.contains(&h.name) || h.name == host.name)
+                    .for_each(|h| _ = h.run("systemctl stop etcd"));
+                runner.run(&format!("{command} --confirm {}; systemctl start etcd", runner.name));
+            } else {
+                ignored.push(format!("{}: {line}: {next}", host.name));
+                continue;
+            }
+            println!("  {}: {line}: {next}: {command}", host.name);
+            self.has_announced_loss |= next.contains("loses");
+            return Ok(());
+        }
+        if self.is_repaired() { Ok(()) } else { Err(format!("no advice can be followed: {ignored:#?}")) }
+    }
+
+    /// Waits until each running member has a leader, has exited, or cannot get one.
+    fn settle(&self) {
+        for host in &self.cluster.hosts {
+            working_cluster(host).or_else(|| working_cluster(host));
+        }
+    }
+}
+
+fn run_sequence(seed: u64) {
+    let (mut rng, mut site) = (Rng::with_seed(seed), RecoverySite::start());
+    for _ in 0..STEPS {
+        use Step::{ClosePeerPort, CutOff, DamageWal, Recover, Snapshot, StartAll, Stop, StopOthers};
+        let i = rng.usize(..3);
+        let choices = [
+            &[Stop(i)][..],
+            &[StartAll],
+            &[DamageWal(i)],
+            &[CutOff(i)],
+            &[ClosePeerPort(i)],
+            &[Snapshot(i)],
+            &[Recover(i)],
+            &[StopOthers(i), Recover(i)],
+        ];
+        for step in rng.choice(choices).unwrap() {
+            println!("seed {seed}: {step:?}");
+            site.apply(*step);
+        }
+    }
+    site.heal();
+    site.apply(Step::StartAll);
+    for repairs in 0.. {
+        site.settle();
+        if site.is_repaired() {
+            break;
+        }
+        assert!(repairs < MAX_REPAIRS, "seed {seed}: the advice does not end");
+        // Elections and crash loops need time before they show.
+        wait_for("advice", || site.repair_once());
+    }
+    let host = &site.cluster.hosts[0];
+    let keys = host.run(&etcdctl(host, "get key --prefix --keys-only"));
+    let lost = site.keys.iter().filter(|key| !keys.lines().contains(&key.as_str())).collect_vec();
+    assert!(lost.is_empty() || site.has_announced_loss, "seed {seed}: {lost:?} are lost without a word");
+}
+
+/// `RECOVERY_SEEDS` is one seed, or a range such as `1-200`.
+#[test]
+fn sequences_do_no_harm() {
+    let seeds = std::env::var("RECOVERY_SEEDS").unwrap_or_else(|_| "1".into());
+    let (first, last) = seeds.split_once('-').unwrap_or((&seeds, &seeds));
+    (first.parse().unwrap()..=last.parse().unwrap()).for_each(run_sequence);
+}
