@@ -12,7 +12,7 @@ TOOLS := $(TARGET)/release/examples/tools
 BENCH := $(TARGET)/dist/examples/tools bench
 
 .DEFAULT_GOAL := help
-.PHONY: help demo run build test test-rest test-faults test-kubernetes test-dist lint lint-release check bench bench-fleet bench-defrag soak incident screenshots fuzz dist fetch rust clean
+.PHONY: help demo run build test test-rest test-faults test-recoveries test-kubernetes test-dist lint lint-release check bench bench-fleet bench-defrag soak incident screenshots fuzz dist fetch rust clean
 
 help: ## list all targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "%-16s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -58,6 +58,11 @@ test-rest: rust ## run the other tests: older versions of etcd, packages, test h
 test-faults: rust ## run 200 random sequences of operations and faults on real clusters; for others: SEEDS=17 or SEEDS=201-400
 	@$(call fetch-during,etcd-3.7,$(CARGO) test --locked --test it --no-run)
 	@FAULT_SEEDS=$(or $(SEEDS),1-200) $(CARGO) test --locked --test it -- --ignored --nocapture random_faults::sequences
+
+test-recoveries: rust ## run 200 random sequences of partitions and recoveries on test hosts; for others: SEEDS=17; needs Debian and root
+	@$(call fetch-during,all,$(CARGO) test --locked --test hosts --no-run)
+	@scripts/fetch-hosts-tools hosts
+	@RECOVERY_SEEDS=$(or $(SEEDS),1-200) $(CARGO) test --locked --test hosts -- --nocapture random_recoveries::
 
 test-kubernetes: dist ## run the tests on a real kubeadm control plane; needs Debian, root, cgroup v1 and 35 minutes
 	@scripts/fetch-tools etcd-3.6 prometheus

@@ -348,7 +348,7 @@ fn describe_latency(spread: &LatencySummary) -> String {
 
 /// A command such as `member remove ID`. Unlike a name, an id is unique and needs no quotes.
 fn member_command(verb: &str, m: &MemberView) -> Means {
-    m.id.map_or(Means::Advice, |id| Means::Etcdtop(format!("member {verb} {id}")))
+    m.id.map_or(Means::Advice, |_| Means::Etcdtop(format!("member {verb} {}", m.argument())))
 }
 
 /// The reason for the state of each member, as evidence.

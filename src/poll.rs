@@ -220,6 +220,11 @@ impl PollHandle {
         Ok(())
     }
 
+    /// Looks for new members that run as a separate cluster, until the returned task is dropped.
+    pub(crate) fn follow_new_members(&self) -> JoinSet<()> {
+        JoinSet::from_iter([self.local.clone().follow_new_members(self.views.clone())])
+    }
+
     /// Reads the host, and compares the cluster with earlier runs, until the returned tasks are dropped.
     pub(crate) fn follow_host(&self, demand: HostDemand) -> JoinSet<()> {
         let mut poll = self.clone();

@@ -449,7 +449,7 @@ mod tests {
             Action::Defragment,
             Action::Disarm,
             Action::HashCheck,
-            Action::MoveLeader(MemberId(1)),
+            Action::MoveLeader("m1".into()),
             Action::Recover,
             Action::SaveSnapshot,
             Action::ShowWriters,

@@ -37,7 +37,7 @@ use crate::ops::journal::JournalError;
 use crate::ops::launch::{LaunchError, PreparedOperation, launch};
 use crate::ops::operation::Operation;
 use crate::ops::outcome::OperationOutcome;
-use crate::ops::plan::{Plan, PlanRequest};
+use crate::ops::plan::{CheckResult, Plan, PlanRequest, PreflightCheck};
 use crate::ops::planner::PlanError;
 use crate::ops::run_options::RunOptions;
 use crate::poll::ClusterPoller;
@@ -127,6 +127,16 @@ impl CommandRun {
         (self.exit, self.result) = (exit, result);
         self.reason = (!reason.is_empty()).then_some(reason);
         self.last_line = self.reason.clone().filter(|_| exit != Exit::Done);
+    }
+
+    /// Adds a check to the plan of a dry run. A check that blocks makes it a refusal.
+    pub(super) fn add_check(&mut self, check: PreflightCheck) {
+        if check.result == CheckResult::Block && self.exit == Exit::Done {
+            self.set_result(Exit::Refused, RunResult::Refused, &check.line);
+        }
+        if let Some(plan) = &mut self.plan {
+            plan.checks.push(check);
+        }
     }
 
     /// Sets the result of a plan that was not started.

@@ -66,10 +66,10 @@ fn disk(
         let role = if is_leader { ", the leader" } else { "" };
         let line = format!("{}{role}: {what} takes {} (p99)", m.label(), latency(spread.p99));
         let faster = faster_voter(input, histogram, spread.p99).filter(|_| is_leader);
-        let next = match faster.and_then(|other| Some((other.label(), other.id?))) {
-            Some((name, id)) => NextStep::with_action(
-                format!("move the leader to {name}: its disk is faster; then check this disk"),
-                Action::MoveLeader(id),
+        let next = match faster {
+            Some(other) => NextStep::with_action(
+                format!("move the leader to {}: its disk is faster; then check this disk", other.label()),
+                Action::MoveLeader(other.argument()),
             ),
             None => "check its disk: which other program writes to it?".into(),
         };

@@ -88,6 +88,10 @@ fn member_down(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     for (name, arguments) in etcd.restore.iter().flat_map(|restore| &restore.other_members) {
         f.evidence.push(format!("to restore {name}, run on its host: etcdtop {arguments}"));
     }
+    let undo = etcd.interrupted_restore.as_ref().and_then(|restore| restore.undo_command.as_ref());
+    f.evidence.extend(
+        undo.map(|command| format!("to start the stopped control plane after the repair: {command}")),
+    );
     f.evidence.extend(etcd.disk_free.map(|free| format!("free disk space: {free}")));
 }
 
@@ -150,11 +154,10 @@ fn interruption(input: &DiagnosisInput<'_>, etcd: &LocalEtcd) -> Option<Cause> {
         former_names: &[],
     };
     let objections = repair_evidence(input.view).map(|evidence| check_new_cluster(&evidence, &request));
-    let objection =
-        objections.into_iter().flatten().find(|objection| objection.kind != ObjectionKind::Warning);
+    let objection = objections.into_iter().flatten().find(|objection| objection.kind.is_blocking());
     let text = "is not fully restored: its restore was interrupted";
     let undo = restore.undo_command.as_ref().map(|command| Cause {
-        text: "has its control plane stopped by a restore that is no longer needed".into(),
+        text: "and its control plane were stopped by a restore, which is no longer needed".into(),
         next: format!("put the manifests back: {command}").into(),
     });
     match (&restore.arguments, objection) {

@@ -147,7 +147,13 @@ fn changed(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
 
 /// Returns whether a member is in another cluster that has writes of its own.
 pub(super) fn has_second_cluster(view: &ClusterView) -> bool {
-    view.members.iter().any(|m| m.separate.is_some_and(|other| !other.is_emptied))
+    view.members.iter().any(|m| m.separate.is_some() && !has_started_empty(view, m))
+}
+
+/// A restore of an old snapshot has a low revision too. Only the evidence on the host of a member shows the difference.
+fn has_started_empty(view: &ClusterView, m: &MemberView) -> bool {
+    let is_target = |evidence| matches!(choose_repair(&evidence).repair, Repair::Join(peer) if peer.record.name == m.name);
+    m.separate.is_some_and(|other| other.is_emptied) && !repair_evidence(view).is_some_and(is_target)
 }
 
 fn separate(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
@@ -167,7 +173,7 @@ fn separate(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
             String::new()
         };
         let separate = format!("{name} is a separate cluster: its clients use other data");
-        let (line, next) = match (other.is_emptied, view.outage()) {
+        let (line, next) = match (has_started_empty(view, m), view.outage()) {
             (true, None) => (
                 separate,
                 NextStep::new(format!("replace it{loss}"), member_command("replace", m)).after(&stop),
@@ -182,7 +188,7 @@ fn separate(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
             ),
             (false, Some(_)) => (
                 format!("{name} is a separate cluster at revision {revision}, without {ours}"),
-                format!("keep {name} running, and follow etcdtop diagnose on the other hosts").into(),
+                format!("keep {name} running, and run etcdtop diagnose on the other hosts").into(),
             ),
         };
         found.add(Severity::Critical, m.id, line, next);
@@ -209,7 +215,7 @@ fn old_cluster(evidence: &RepairEvidence, ours: &str, found: &mut FindingCollect
     } else if evidence.own.is_restored && !old.is_empty() {
         let line = format!("etcd on {old} runs with the data from before the restore");
         let next = format!(
-            "stop etcd on {old} before the old cluster has a quorum, and follow etcdtop diagnose there"
+            "stop etcd on {old} before the old cluster has a quorum. Then add it with etcdtop member add"
         );
         found.add(Severity::Warning, None, line, next);
     }
@@ -228,17 +234,21 @@ fn restored(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     else {
         return;
     };
-    let Some((restore, (path, size))) = etcd.restore.as_ref().zip(etcd.restore_directories.iter().max())
-    else {
+    let Some(restore) = &etcd.restore else { return };
+    let name = format!("restore-{}", restore.id.raw());
+    let Some((path, size)) = etcd.restore_directories.iter().find(|(path, _)| path.ends_with(&name)) else {
         return;
     };
     let line = format!(
-        "{} runs with the data that was restored {} ago",
+        "{} runs with the restored data (restored {} ago)",
         etcd.name,
         age(time_between(restore.at, view.at))
     );
     let path = shell_quoted(&path.display().to_string());
-    found.add(Severity::Note, None, line, format!("when you are sure, delete the old data ({size}): {path}"));
+    // etcdtop finds the old members in the old data.
+    let next =
+        format!("when the keys are right and no old member can return, delete the old data ({size}): {path}");
+    found.add(Severity::Note, None, line, next);
 }
 
 fn not_restored(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {

@@ -348,6 +348,10 @@ fn advise_on_member(
             critical(HUNG_IN_OPERATION)
         }
         MemberState::Hung => (Severity::Critical, NextStep::new(HUNG, Means::OnHost(host))),
+        // `kubeadm reset` leaves the member in the list if it cannot reach the cluster.
+        MemberState::Refused if !has_outage && m.listed => critical(
+            "start etcd there, or run etcdtop diagnose on that host. If the host was reset, use etcdtop member remove",
+        ),
         MemberState::Refused => critical("start etcd there, or run etcdtop diagnose on that host"),
         MemberState::Unreachable if input.view.is_from_prometheus => {
             critical("connect to the cluster, or run etcdtop diagnose on that host")

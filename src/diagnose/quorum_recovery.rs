@@ -9,7 +9,7 @@ use crate::model::{ClusterView, MemberState, Outage, Severity};
 
 pub(super) const RULE: Rule = Rule {
     id: RuleId::QuorumRecovery,
-    when: "the quorum is lost: note; it needs a voter that was never started or has no data: critical; at once",
+    when: "the quorum is lost: note; it needs a voter that was never started or has no data, or only a learner responds: critical; at once",
     source: "etcd#6420",
     from: "MemberList; on the host of a member also its data, the replies of the other members, and the snapshots",
     meaning: "A voter counts for the quorum from the moment when it is added. Without a quorum it cannot be removed, \
@@ -21,13 +21,19 @@ pub(super) const RULE: Rule = Rule {
 };
 
 const GONE: &str = "if the other voters are gone for good, the quorum cannot return";
+const NO_VOTERS: &str = "the quorum is lost: too few voters respond to the host of this learner";
 
 fn quorum_recovery(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     let view = input.view;
-    if view.outage().is_none() || lost_data::is_left_behind(view) || lost_data::has_second_cluster(view) {
+    // A learner returns no member list and may report a dead leader, so only the evidence of its host shows the outage.
+    let is_hidden = view.outage().is_none() && view.responding().all(|m| m.learner);
+    if view.outage().is_none() && !is_hidden
+        || lost_data::is_left_behind(view)
+        || lost_data::has_second_cluster(view)
+    {
         return;
     }
-    let blocked = describe_unstarted_voters(view);
+    let blocked = describe_unstarted_voters(view).or_else(|| is_hidden.then(|| NO_VOTERS.into()));
     let next = match repair_evidence(view) {
         Some(evidence) => {
             let choice = choose_repair(&evidence);

@@ -1,6 +1,7 @@
 //! Chooses the repair that loses least, for a member or a cluster that has lost its quorum or its data. No I/O.
 //!
-//! Findings print the choice. A restore, `recover quorum` and `member replace` compare their request with it.
+//! Findings print the choice. A restore and `recover quorum` compare their request with it. `member replace` does that if it
+//! runs on the host of the member, because only that host has the evidence.
 
 mod advice;
 mod choice;
@@ -11,8 +12,8 @@ mod tests;
 
 pub use advice::{TWO_CLUSTERS, advise, describe_losses, stop_command};
 pub(super) use advice::{describe_cause, start_command};
-pub use choice::{Repair, RepairChoice, choose_repair};
-pub use request::{ClusterRequest, Objection, ObjectionKind, check_new_cluster, losses_of};
+pub use choice::{Repair, RepairChoice, choose_repair, losses};
+pub use request::{ClusterRequest, Objection, ObjectionKind, check_new_cluster};
 pub(super) use sides::old_members;
 
 use super::DiagnosisInput;

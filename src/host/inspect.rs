@@ -163,8 +163,11 @@ impl HostFiles {
         if !has_started && !etcd.log.as_ref().is_some_and(|log| log.is_stopped) {
             etcd.data = Some(reader.read(&data.database(), &wal));
         }
-        let has_problem =
-            !row.state.is_healthy() || view.outage().is_some() || view.alarming_change().is_some();
+        // A learner still reports a leader that is dead.
+        let has_problem = !row.state.is_healthy()
+            || row.learner
+            || view.outage().is_some()
+            || view.alarming_change().is_some();
         // After a restore, the members of the old cluster may start again.
         if has_problem || !etcd.restore_directories.is_empty() {
             let files =

@@ -61,7 +61,11 @@ impl PodManifest {
 
     /// Returns a flag of a program other than etcd, such as the API server. For etcd, use [`Self::etcd_settings`].
     pub fn flag(&self, name: &str) -> Option<String> {
-        parse_flags(&self.command_line()).remove(name)
+        let words = self.command_line();
+        // `sh -c` has the whole command in one word.
+        let script = words.iter().skip_while(|word| *word != "-c").nth(1).map_or("", String::as_str);
+        let in_script: Vec<_> = script.split_whitespace().map(|word| word.replace(['"', '\''], "")).collect();
+        parse_flags(&words).remove(name).or_else(|| parse_flags(&in_script).remove(name))
     }
 
     /// Fails if a script starts etcd, or if etcd has a config file that cannot be read through a `hostPath`.

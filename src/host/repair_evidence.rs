@@ -11,12 +11,12 @@ use super::files::HostFiles;
 use super::inspect::EtcdSetup;
 use crate::model::cluster_change::{ClusterRecord, is_emptied};
 use crate::model::local_etcd::{DataReport, PeerCredentials};
-use crate::model::repair::{CopyKind, DataCopy, OwnData, OwnMember, OwnRole, OwnSetup, RepairEvidence};
+use crate::model::repair::{CopyKind, DataCopy, OwnData, OwnMember, OwnRole, OwnSetup, Peer, RepairEvidence};
 use crate::model::upgrade::MemberRecord;
 use crate::model::{ClusterId, MemberId, Revision, UntrustedText};
 use crate::snapshot::{
     HistoryComparison, SavedSnapshot, Snapshot, compare_history, is_compressed, list, newest_revision,
-    read_wal_ids, stored_members,
+    read_wal_ids, restored_cluster_id, stored_members,
 };
 
 /// The files of one member.
@@ -67,7 +67,10 @@ impl HostFiles {
         for member in memory.members.iter().cloned().chain(old_members).chain(of_settings) {
             // The memory is newer than the old data, and than `--initial-cluster`, which only counts at the first start.
             let was_member = remembered.is_none() || evidence.remembered_names.contains(&member.name);
-            evidence.add_peer(member, !has_list && was_member);
+            // The member of this host may have had another URL.
+            if member.name != evidence.own.name {
+                evidence.add_peer(member, !has_list && was_member);
+            }
         }
         for (id, name) in remembered.iter().flat_map(|record| record.members.iter().cloned()) {
             let is_known =
@@ -82,6 +85,8 @@ impl HostFiles {
         }
         evidence.peers.sort_by_key(|peer| peer.label().clone());
 
+        evidence.first_start_ids = first_start_ids(files.setup, &evidence.peers);
+
         let revision = evidence.own.data.revision();
         let has_started_empty =
             revision.zip(evidence.remembered_revision).is_some_and(|(a, b)| is_emptied(a, b));
@@ -90,6 +95,7 @@ impl HostFiles {
             // An etcd that has started empty has a history of its own.
             db: db.as_ref().filter(|_| revision.is_some() && !has_started_empty),
             own: &evidence.own,
+            remembered,
         };
         let directories =
             memory.snapshot_directories.iter().filter_map(|path| path.canonicalize().ok()).unique();
@@ -111,8 +117,10 @@ fn is_about(record: &ClusterRecord, own: &OwnMember) -> bool {
 fn read_own_member(files: MemberFiles<'_>, db: Option<&Snapshot>, members: &[MemberRecord]) -> OwnMember {
     let ids = read_wal_ids(files.wal);
     let restored_name = files.data.last_restore().map(|(_, name)| name);
-    let name = files.setup.map(EtcdSetup::name).or(restored_name.as_deref());
-    let urls: Vec<UntrustedText> = files.setup.iter().flat_map(|s| s.peer_urls()).map(Into::into).collect();
+    let configured_name = files.setup.map(EtcdSetup::name).filter(|name| is_literal(name));
+    let name = configured_name.or(restored_name.as_deref());
+    let urls = files.setup.iter().flat_map(|s| s.peer_urls()).filter(|url| is_literal(url));
+    let urls: Vec<UntrustedText> = urls.map(Into::into).collect();
     let by_name = || members.iter().find(|m| Some(m.name.raw()) == name || m.has_peer_url(&urls));
     let by_id = members.iter().find(|m| ids.is_some_and(|(_, id)| id == m.id));
     let is_unknown = ids.is_none() && name.is_none();
@@ -124,7 +132,7 @@ fn read_own_member(files: MemberFiles<'_>, db: Option<&Snapshot>, members: &[Mem
     };
     // `--initial-advertise-peer-urls` is out of date after `member update`.
     let named =
-        record.filter(|m| files.setup.is_none() || Some(m.name.raw()) == name || m.has_peer_url(&urls));
+        record.filter(|m| configured_name.is_none() || Some(m.name.raw()) == name || m.has_peer_url(&urls));
     let wal = files.report.and_then(|report| report.wal.zip(report.db?.applied));
     OwnMember {
         name: named
@@ -145,6 +153,9 @@ fn read_own_member(files: MemberFiles<'_>, db: Option<&Snapshot>, members: &[Mem
             data_dir: Some(files.data.path.clone()),
             is_static_pod: files.setup.is_some_and(EtcdSetup::is_static_pod),
             is_default: false,
+            missing_wal: Some(files.data.wal()).filter(|wal| {
+                files.setup.is_some_and(|setup| setup.settings.get("wal-dir").is_none()) && !wal.exists()
+            }),
         },
     }
 }
@@ -165,10 +176,25 @@ fn read_data_state(files: MemberFiles<'_>, db: Option<&Snapshot>, has_wal: bool)
     }
 }
 
+/// The kubelet replaces `$(NAME)` in the command of a pod.
+fn is_literal(value: &str) -> bool {
+    !value.contains("$(")
+}
+
+/// etcd computes the id of a new cluster from the peer URLs and the token, which is the same in the settings of all members.
+fn first_start_ids(setup: Option<&EtcdSetup>, peers: &[Peer]) -> Vec<ClusterId> {
+    let token = setup.and_then(|setup| setup.settings.get("initial-cluster-token")).unwrap_or("etcd-cluster");
+    let entry =
+        |m: &MemberRecord| (String::new(), m.peer_urls.iter().map(|url| url.raw().to_owned()).collect());
+    let alone = peers.iter().map(|peer| vec![entry(&peer.record)]);
+    let together = setup.map(|setup| initial_members(setup).iter().map(entry).collect());
+    alone.chain(together).map(|members| restored_cluster_id(&members, token)).collect()
+}
+
 /// Returns the members in `--initial-cluster`. Their ids are unknown.
 fn initial_members(setup: &EtcdSetup) -> Vec<MemberRecord> {
     let entries = setup.settings.get("initial-cluster").unwrap_or_default().split(',');
-    let others = entries.filter_map(|entry| entry.split_once('=')).filter(|(name, _)| *name != setup.name());
+    let entries = entries.filter(|entry| is_literal(entry)).filter_map(|entry| entry.split_once('='));
     let record = |(name, urls): (&str, Vec<&str>)| MemberRecord {
         id: MemberId(0),
         name: name.into(),
@@ -176,7 +202,7 @@ fn initial_members(setup: &EtcdSetup) -> Vec<MemberRecord> {
         client_urls: Vec::new(),
         is_learner: false,
     };
-    others.into_group_map().into_iter().map(record).collect()
+    entries.into_group_map().into_iter().map(record).collect()
 }
 
 impl EtcdSetup {
@@ -193,6 +219,7 @@ struct ClusterIdentity<'a> {
     cluster_id: Option<ClusterId>,
     db: Option<&'a Snapshot>,
     own: &'a OwnMember,
+    remembered: Option<&'a ClusterRecord>,
 }
 
 impl ClusterIdentity<'_> {
@@ -222,8 +249,11 @@ impl ClusterIdentity<'_> {
         };
         // Two clusters can have the same ids.
         let comparison = self.db.zip(file.as_ref()).and_then(|(db, file)| compare_history(db, file).ok());
-        let is_current =
-            has_ids == Some(true) && !matches!(comparison, Some(HistoryComparison::DiffersAt(_)));
+        let is_of_earlier_history =
+            self.remembered.is_some_and(|r| saved.taken_at < r.at && revision > r.revision);
+        let is_current = has_ids == Some(true)
+            && !is_of_earlier_history
+            && !matches!(comparison, Some(HistoryComparison::DiffersAt(_)));
         (!saved.is_damaged && (is_current || has_url)).then(|| DataCopy {
             path: saved.path.clone(),
             revision,

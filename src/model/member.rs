@@ -316,6 +316,17 @@ impl MemberView {
         }
     }
 
+    /// Returns the word for a command, quoted for a shell: the name if it is unique, otherwise the id.
+    pub fn argument(&self) -> String {
+        let name = self.name.raw();
+        match self.id {
+            Some(id) if name.is_empty() || name.starts_with('-') || self.distinct_name.is_some() => {
+                id.to_string()
+            }
+            _ => super::text::shell_quoted(name),
+        }
+    }
+
     /// Returns its name if no other member has the same name. Otherwise its endpoint, its host or its id.
     pub fn label(&self) -> String {
         if let Some(name) = &self.distinct_name {

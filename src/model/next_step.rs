@@ -6,7 +6,6 @@
 use std::fmt;
 use std::sync::Arc;
 
-use super::ids::MemberId;
 use super::pods::PodCluster;
 use super::text::shell_quoted;
 
@@ -185,7 +184,8 @@ pub enum Action {
     Defragment,
     Disarm,
     HashCheck,
-    MoveLeader(MemberId),
+    /// Has the new leader as an argument of a command.
+    MoveLeader(String),
     Recover,
     /// Only the dashboard resumes an operation.
     Resume,

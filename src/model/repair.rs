@@ -18,6 +18,8 @@ pub struct RepairEvidence {
     pub remembered_revision: Option<Revision>,
     /// The members that the cluster had at that time.
     pub remembered_names: Vec<UntrustedText>,
+    /// The ids of the clusters that members make when they start without data: each one alone, or all of `--initial-cluster`.
+    pub first_start_ids: Vec<ClusterId>,
     /// A mount point of the data directory or of the WAL whose disk is not mounted.
     pub missing_disk: Option<PathBuf>,
 }
@@ -47,6 +49,8 @@ pub struct OwnMember {
 pub struct OwnSetup {
     pub data_dir: Option<PathBuf>,
     pub is_static_pod: bool,
+    /// The directory of the WAL, if the settings have no `--wal-dir` and it does not exist.
+    pub missing_wal: Option<PathBuf>,
     /// Whether these are the first settings on this host, which `recover quorum` finds without a flag.
     pub is_default: bool,
 }
@@ -154,6 +158,7 @@ impl Peer {
 impl RepairEvidence {
     /// Adds a member as unreachable. Returns its position, or `None` if it is the member of this host.
     pub fn add_peer(&mut self, record: MemberRecord, is_listed: bool) -> Option<usize> {
+        self.correct_role(&record);
         if record.has_peer_url(&self.own.peer_urls) || Some(record.id) == self.own.id {
             return None;
         }
@@ -166,6 +171,19 @@ impl RepairEvidence {
         }
         self.peers.push(Peer { record, is_listed, state: PeerState::Unreachable });
         Some(self.peers.len() - 1)
+    }
+
+    /// A voter never becomes a learner again, and etcd 3.5.1 to 3.5.19 leave a promoted member as a learner in the db (etcd#19557).
+    pub fn correct_role(&mut self, record: &MemberRecord) {
+        if record.is_learner {
+            return;
+        }
+        if self.own.id == Some(record.id) && self.own.role == OwnRole::Learner {
+            self.own.role = OwnRole::Voter;
+        }
+        for peer in self.peers.iter_mut().filter(|peer| peer.record.id == record.id) {
+            peer.record.is_learner = false;
+        }
     }
 
     /// Adds what the poller knows, which is newer than the files. `own_row` is the row of the member of this host.

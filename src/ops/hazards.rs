@@ -133,6 +133,12 @@ struct FoundHazard {
     refusal: Refusal,
 }
 
+/// Returns whether the member has wrong data, so that it must not become the leader. The arguments are those of [`find_in_view`].
+pub(super) fn has_wrong_data(view: &ClusterView, different_data: &[MemberId], m: &MemberView) -> bool {
+    let mut found = find_in_view(view, different_data).into_iter();
+    found.any(|found| found.hazard == Hazard::DifferentData && found.member == m.id)
+}
+
 /// `different_data` has the members that the last hash check has named.
 fn find_in_view(view: &ClusterView, different_data: &[MemberId]) -> Vec<FoundHazard> {
     let mut found = Vec::new();
@@ -191,14 +197,13 @@ fn find_in_view(view: &ClusterView, different_data: &[MemberId]) -> Vec<FoundHaz
 
 /// The leader cannot be replaced while another voter is down, and a learner cannot be replaced at all.
 fn advise_repair(view: &ClusterView, m: &MemberView, different_data: &[MemberId]) -> String {
-    let command = |arguments: &str, id: Option<MemberId>| {
-        view.connection.etcdtop(&format!("{arguments} {}", id.iter().join("")))
-    };
+    let command = |verb: &str, m: &MemberView| view.connection.etcdtop(&format!("{verb} {}", m.argument()));
     let from = m.id.filter(|_| m.id == view.leader);
-    match from.and_then(|from| move_to_best_voter(view, from, different_data, |_| true)) {
-        Some(step) => format!("first move the leader: {}", command("move-leader", step.action.member())),
-        None if m.learner => format!("remove it, and add it again: {}", command("member remove", m.id)),
-        None => format!("replace it: {}", command("member replace", m.id)),
+    let step = from.and_then(|from| move_to_best_voter(view, from, different_data, |_| true));
+    match step.and_then(|step| view.member(step.action.member()?)) {
+        Some(to) => format!("first move the leader: {}", command("move-leader", to)),
+        None if m.learner => format!("remove it, and add it again: {}", command("member remove", m)),
+        None => format!("replace it: {}", command("member replace", m)),
     }
 }
 

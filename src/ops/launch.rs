@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use thiserror::Error;
 use tokio::sync::{mpsc, watch};
-use tokio::task::{JoinError, JoinHandle, spawn_blocking};
+use tokio::task::{JoinError, JoinHandle, JoinSet, spawn_blocking};
 
 use super::journal::{self, Journal, JournalError, OperationOutcome};
 use super::live_cluster::LiveCluster;
@@ -46,6 +46,8 @@ pub struct PreparedOperation {
     pub warning: Option<String>,
     live_cluster: LiveCluster,
     journal: Journal,
+    /// The task that watches the members that the plan adds.
+    new_members: Option<JoinSet<()>>,
 }
 
 impl PreparedOperation {
@@ -121,14 +123,15 @@ pub async fn prepare(
         warning = warning.or(problem.map(|e| e.to_string()));
     }
     let changes_members = confirmed.plan().steps.iter().any(|s| s.action.member_change().is_some());
+    let new_members = changes_members.then(|| poll.follow_new_members());
     let live_cluster =
         LiveCluster::new(dialer, cluster, poll).with_lock(lock).with_member_changes(changes_members);
-    Ok(PreparedOperation { confirmed, warning, live_cluster, journal })
+    Ok(PreparedOperation { confirmed, warning, live_cluster, journal, new_members })
 }
 
 /// Hands a plan to its engine.
 pub fn launch(prepared: PreparedOperation, timeouts: EngineTimeouts) -> RunningOperation {
-    let PreparedOperation { confirmed, live_cluster, journal, .. } = prepared;
+    let PreparedOperation { confirmed, live_cluster, journal, new_members, .. } = prepared;
     let (event_sender, events) = mpsc::unbounded_channel();
     let (stop, stopped) = watch::channel(None);
     let (progress_tx, progress) = watch::channel(Progress::default());
@@ -138,6 +141,9 @@ pub fn launch(prepared: PreparedOperation, timeouts: EngineTimeouts) -> RunningO
     };
     let engine = Engine::new(confirmed, live_cluster, journal, report, timeouts, stopped, progress_tx);
     let by = journal::current_user(&env);
-    let task = tokio::spawn(async move { Box::pin(engine.run(&by)).await });
+    let task = tokio::spawn(async move {
+        let _new_members = new_members;
+        Box::pin(engine.run(&by)).await
+    });
     RunningOperation { events, progress, stop, task }
 }

@@ -59,6 +59,13 @@ pub enum LockError {
     OtherCluster,
 }
 
+/// Returns whether the value of the lock names another cluster. A restore has then brought it back, and no process holds it.
+pub(super) fn is_from_snapshot(value: &str, cluster: ClusterId) -> bool {
+    let holder = value.lines().next().and_then(|line| line.rsplit_once(", plan "));
+    let named = holder.and_then(|(holder, _)| holder.rsplit_once(", cluster ")).map(|(_, id)| id);
+    named.is_some_and(|id| u64::from_str_radix(id, 16).is_ok_and(|id| id != cluster.0))
+}
+
 /// Returns the lines of the lock that follow its holder: the title of the step, and the announcement unless it is empty.
 pub(super) fn describe_step(title: &str, announcement: &Announcement) -> String {
     let title = printable(title);
@@ -94,7 +101,7 @@ struct LockState {
     poll: PollHandle,
     cluster: ClusterId,
     permit: Permit,
-    /// The value of the key: user, host and process, and the plan at the end.
+    /// The value of the key: user, host and process, and the cluster and the plan at the end.
     value: String,
     /// Operations of this host whose processes have ended. A killed process leaves its lock.
     ended: Vec<PlanId>,
@@ -132,7 +139,7 @@ impl ClusterLock {
             poll,
             cluster: plan.cluster,
             permit: confirmed.permit(),
-            value: format!("{owner}, plan {}", plan.id),
+            value: format!("{owner}, cluster {}, plan {}", plan.cluster, plan.id),
             ended,
             ttl,
             lease: Mutex::new(None),
@@ -235,7 +242,8 @@ impl LockState {
     }
 
     fn may_replace(&self, value: &str) -> bool {
-        value == self.value || self.ended.iter().any(|plan| value.ends_with(&format!(", plan {plan}")))
+        let has_ended = self.ended.iter().any(|plan| value.ends_with(&format!(", plan {plan}")));
+        value == self.value || has_ended || is_from_snapshot(value, self.cluster)
     }
 
     /// Puts the key under a new lease.

@@ -10,7 +10,7 @@ use tokio::time::{sleep, timeout};
 use super::announcement::{AnnouncedState, AnnouncedStep, Announcement};
 use super::conditions::{Refusal, WAIT};
 use super::journal;
-use super::lock::{reachable_voters, removal_advice};
+use super::lock::{is_from_snapshot, reachable_voters, removal_advice};
 use super::operation_history::{OperationHistory, PastStep};
 use super::plan::{PlanId, PlanRequest};
 use crate::config::env;
@@ -66,7 +66,7 @@ pub(super) fn describe_owner(title: &str) -> String {
 }
 
 impl OtherOperation {
-    /// Reads the value of the cluster lock: `USER on HOST, process N, TITLE since TIME, plan ID`, the step in a second line, and the
+    /// Reads the value of the cluster lock: `USER on HOST, process N, TITLE since TIME, cluster ID, plan ID`, the step in a second line, and the
     /// [`Announcement`] in a third one. Any other value is shown as it is.
     pub fn parse(value: &str) -> Self {
         let announcement = value.lines().nth(2).filter(|line| line.len() <= MAX_ANNOUNCEMENT_BYTES);
@@ -79,7 +79,11 @@ impl OtherOperation {
             let (rest, since) = holder.rsplit_once(", plan ")?.0.rsplit_once(" since ")?;
             let (user, rest) = rest.split_once(", process ")?;
             let (process, title) = rest.split_once(", ")?;
-            Some((title.to_owned(), format!("{user}, process {process}"), since.parse().ok()))
+            Some((
+                title.to_owned(),
+                format!("{user}, process {process}"),
+                since.split(',').next()?.parse().ok(),
+            ))
         };
         let (title, by, since) = parts().unwrap_or_else(|| ("An operation".into(), holder.clone(), None));
         Self { title, step, by, since, plan, announcement, has_lock: true }
@@ -145,6 +149,7 @@ fn to_announced(step: &PastStep) -> Option<AnnouncedStep> {
 pub async fn read_lock(poll: &PollHandle) -> Result<LockStatus, EtcdError> {
     let view = poll.view();
     let is_corrupt = view.alarm_member_ids(AlarmKind::Corrupt).next().is_some();
+    let cluster = view.cluster_id;
     let connections =
         reachable_voters(&view).into_iter().filter_map(|m| poll.connection(m.endpoint.as_ref()?));
     let reads = (0..).zip(connections).map(|(i, connection)| {
@@ -152,7 +157,9 @@ pub async fn read_lock(poll: &PollHandle) -> Result<LockStatus, EtcdError> {
             if i > 0 {
                 sleep(NEXT_VOTER_DELAY * i).await;
             }
-            let Some(value) = read_to_the_end(connection.clone()).await? else { return Ok(LockStatus::Free) };
+            let value = read_to_the_end(connection.clone()).await?;
+            let value = value.filter(|value| !cluster.is_some_and(|id| is_from_snapshot(value, id)));
+            let Some(value) = value else { return Ok(LockStatus::Free) };
             // Under CORRUPT etcd does not remove expired leases, so the key of an ended process stays.
             if is_corrupt && connection.is_lock_expired().await? {
                 return Ok(LockStatus::Free);
@@ -181,7 +188,7 @@ mod tests {
     use crate::ops::operation_history::PastOperation;
 
     fn lock(plan: &str) -> LockStatus {
-        let value = format!("{}, plan {plan}\ndefragment m2", describe_owner("Roll, since noon"));
+        let value = format!("{}, cluster 1a, plan {plan}\ndefragment m2", describe_owner("Roll, since noon"));
         LockStatus::Held(Box::new(OtherOperation::parse(&value)))
     }
 

@@ -6,9 +6,9 @@
 mod checks;
 mod execution;
 mod old_cluster;
+mod repair_check;
 mod report;
 mod request;
-mod survey;
 mod survivor;
 mod target;
 mod wal;

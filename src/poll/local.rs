@@ -124,6 +124,14 @@ impl LocalPoller {
         self.evidence().separate_new_members = separate.into_iter().flatten().collect();
     }
 
+    pub(super) async fn follow_new_members(self, views: Views) {
+        loop {
+            let view = Arc::clone(&views.borrow());
+            self.find_separate_new_members(&view).await;
+            sleep(PROBLEM_INTERVAL).await;
+        }
+    }
+
     /// A member with TLS logs a warning for each probe. So they are repeated only after a change, and while a peer URL is closed.
     pub(super) async fn follow_peer_urls(self, views: Views, is_for_plan: bool) {
         let mut is_due = is_for_plan;
@@ -135,9 +143,6 @@ impl LocalPoller {
             is_due |= !before.is_empty() && before != urls || !self.evidence().closed_peer_urls.is_empty();
             if std::mem::take(&mut is_due) {
                 self.probe_peer_urls(&view).await;
-            }
-            if is_for_plan {
-                self.find_separate_new_members(&view).await;
             }
             sleep(PROBLEM_INTERVAL).await;
         }
@@ -189,6 +194,14 @@ impl LocalPoller {
         }
     }
 
+    /// While the member of this host is down, its former peers can lead to a cluster without it. That is not the cluster of this host.
+    fn record_of(&self, view: &ClusterView) -> Option<PolledRecord> {
+        let own_urls = &self.options.peer_urls;
+        let is_listed = view.members.iter().flat_map(|m| &m.peer_urls).any(|url| own_urls.contains(url));
+        let is_down = view.members.iter().any(|m| !m.listed && !m.state.is_healthy());
+        PolledRecord::from_view(view).filter(|_| own_urls.is_empty() || is_listed || !is_down)
+    }
+
     async fn compare(&self, polled: PolledRecord, is_confirmed: bool) -> Option<Comparison> {
         let file = self.options.memory.clone()?;
         self.memory_access.run(MEMORY_TIMEOUT, move |()| file.compare(&polled, is_confirmed)).await
@@ -196,7 +209,7 @@ impl LocalPoller {
 
     /// Compares the newest view with the memory. Before it reports a change, it waits for one more poll.
     pub(super) async fn check_memory(&self, mut views: Views) -> Option<()> {
-        let polled = PolledRecord::from_view(&views.borrow())?;
+        let polled = self.record_of(&views.borrow())?;
         let mut comparison = self.compare(polled, false).await?;
         if comparison == Comparison::Unconfirmed {
             let since = jiff::Timestamp::now();
@@ -204,7 +217,7 @@ impl LocalPoller {
             let is_new =
                 |view: &Arc<ClusterView>| view.responding().all(|m| m.status_requested_at > Some(since));
             let view = Arc::clone(&*timeout(MEMORY_INTERVAL, views.wait_for(is_new)).await.ok()?.ok()?);
-            let polled = PolledRecord::from_view(&view)?;
+            let polled = self.record_of(&view)?;
             comparison = self.compare(polled, true).await?;
         }
         let mut evidence = self.evidence();
@@ -230,7 +243,7 @@ impl LocalPoller {
     pub(super) async fn follow_memory(self, mut views: Views) {
         let (mut last, mut due_at) = (None::<PolledRecord>, Instant::now());
         while self.options.memory.is_some() && views.changed().await.is_ok() {
-            let Some(now) = PolledRecord::from_view(&views.borrow_and_update()) else { continue };
+            let Some(now) = self.record_of(&views.borrow_and_update()) else { continue };
             let contradicted = last.replace(now.clone()).filter(|last| now.contradicts(&last.record));
             if let Some(last) = contradicted {
                 // The file can be older than the last poll.

@@ -66,6 +66,10 @@ impl SurveyOptions {
     pub async fn ask_peers(&self, evidence: &mut RepairEvidence, credentials: Option<&PeerCredentials>) {
         let asked = evidence.peers.iter().map(|peer| self.ask_member(&peer.record, credentials));
         let states = join_all(asked).await;
+        for state in &states {
+            let PeerState::Running(etcd) = state else { continue };
+            etcd.members.iter().for_each(|member| evidence.correct_role(member));
+        }
         for (peer, state) in evidence.peers.iter_mut().zip(states) {
             peer.state = state;
         }

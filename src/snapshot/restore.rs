@@ -27,7 +27,7 @@ pub enum Platform {
     Other,
     /// Has objects of an API server, with any `--etcd-prefix`.
     Kubernetes,
-    /// k3s and RKE2 start etcd themselves.
+    /// k3s and RKE2 start etcd themselves, unless they have a `--datastore-endpoint`.
     K3s,
     /// Has its objects below `/kubernetes.io/` and `/openshift.io/`.
     OpenShift,
@@ -45,6 +45,13 @@ impl Platform {
         } else {
             Self::Other
         }
+    }
+
+    /// Returns the platform of a restore into `data_dir`. An external etcd of k3s is restored like that of any API server.
+    #[must_use]
+    pub(crate) fn for_data_dir(self, data_dir: &Path) -> Self {
+        let is_embedded = data_dir.ends_with("db/etcd") || data_dir.starts_with("/var/lib/rancher");
+        if self == Self::K3s && !is_embedded { Self::Kubernetes } else { self }
     }
 }
 
@@ -185,12 +192,9 @@ fn start(
             "Wait until the command prints \"restored\". The cluster id must be {cluster}. The revision must be {number} or a little more, because leases expire and their keys are deleted. If it never prints that, etcd has not started from this file: {warning}"
         );
         let member = members.first().map(|(name, _)| name.clone());
-        let on_one_host = options.state.steps(&flags, None).into_iter().map(|(text, command)| RestoreStep {
+        let on_one_host = options.state.steps(&flags).into_iter().map(|(text, command)| RestoreStep {
             text: text.into(),
-            commands: command
-                .map(|command| RestoreCommand { member: member.clone(), command })
-                .into_iter()
-                .collect(),
+            commands: vec![RestoreCommand { member: member.clone(), command }],
         });
         let health = step(
             "Wait until every member is healthy. If etcdtop reports another cluster than before, run `etcdtop diagnose --accept-change`.",
@@ -300,7 +304,7 @@ fn notes(metadata: Option<&SnapshotMetadata>, options: &RestoreOptions<'_>, memb
         notes.push("This is an OpenShift cluster. If you have a backup of cluster-backup.sh, use /usr/local/bin/cluster-restore.sh instead: it also restores certificates and manifests.".into());
     }
     if options.platform == Platform::K3s {
-        notes.push("This is a k3s or RKE2 cluster, which starts etcd itself: do not follow the steps below. Stop the service on every server, and run `k3s server --cluster-reset --cluster-reset-restore-path=FILE` on one of them, or `rke2 server` with the same flags. Then follow its instructions.".into());
+        notes.push("This is a k3s or RKE2 cluster. The steps below are only for an external etcd (--datastore-endpoint). Otherwise stop the service on every server, and run `k3s server --cluster-reset --cluster-reset-restore-path=FILE` on one of them, or `rke2 server` with the same flags. Then follow its instructions.".into());
     }
     let warnings = options.state.warnings(metadata.map(|s| s.taken_from));
     notes.extend(warnings.iter().map(|line| format!("Warning: {line}.")));

@@ -1,11 +1,10 @@
-//! The alarms and the cluster lock in a snapshot. A restore brings them back, and they block the new cluster.
+//! The alarms in a snapshot. A restore brings them back, and they block the new cluster.
 
 use super::file::Snapshot;
-use super::find_key::find_key;
 use super::lookup::entries_from_end;
 use crate::model::next_step::ConnectionFlags;
 use crate::model::protobuf::{WireValue, fields};
-use crate::model::{Alarm, AlarmKind, MemberId, Revision};
+use crate::model::{Alarm, AlarmKind, MemberId};
 
 /// Each member can raise two alarms.
 const MAX_ALARMS: usize = 1_000;
@@ -13,18 +12,13 @@ const MAX_ALARMS: usize = 1_000;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RestoredState {
     pub alarms: Vec<Alarm>,
-    pub has_lock: bool,
 }
 
 impl RestoredState {
     /// Ignores what cannot be read: the verification reports damage.
-    pub fn read(snapshot: &Snapshot, lock_key: &str) -> Self {
+    pub fn read(snapshot: &Snapshot) -> Self {
         let entries = entries_from_end(snapshot, b"alarm", vec![u8::MAX]).take(MAX_ALARMS);
-        let lock = find_key(snapshot, lock_key.as_bytes(), Revision(i64::MAX)).unwrap_or_default();
-        Self {
-            alarms: entries.flatten().filter_map(|(key, _)| read_alarm(&key)).collect(),
-            has_lock: lock.last_value.is_some() && lock.delete_revision.is_none(),
-        }
+        Self { alarms: entries.flatten().filter_map(|(key, _)| read_alarm(&key)).collect() }
     }
 
     fn has_alarm(&self, kind: AlarmKind) -> bool {
@@ -46,36 +40,21 @@ impl RestoredState {
         if self.has_alarm(AlarmKind::NoSpace) {
             lines.push("the file has a NOSPACE alarm, so the restored cluster refuses puts until you free space and disarm it. The last steps say how".into());
         }
-        if self.has_lock {
-            lines.push("the file has the cluster lock of an operation of etcdtop, which blocks other operations after the restore. The last steps say what to do".into());
-        }
         lines
     }
 
-    /// Returns texts with their commands, for one host of the restored cluster. Without `unlock`, the user waits for the lock.
-    pub fn steps(
-        &self,
-        flags: &ConnectionFlags,
-        unlock: Option<String>,
-    ) -> Vec<(&'static str, Option<String>)> {
-        let is_corrupt = self.has_alarm(AlarmKind::Corrupt);
+    /// Returns texts with their commands, for one host of the restored cluster.
+    pub fn steps(&self, flags: &ConnectionFlags) -> Vec<(&'static str, String)> {
         let mut steps = Vec::new();
-        if self.has_lock {
-            // Under CORRUPT etcd deletes no key.
-            steps.push(match unlock.filter(|_| !is_corrupt) {
-                None => ("The cluster lock came back with the data. Wait until it expires, usually 2 minutes after the start.", None),
-                unlock => ("Remove the cluster lock that came back with the data:", unlock),
-            });
-        }
         // Up to etcd 3.5, disarming one alarm allows writes, whatever else is raised.
-        if is_corrupt {
+        if self.has_alarm(AlarmKind::Corrupt) {
             let text =
                 "Disarm the CORRUPT alarm that came back with the data. All members now have the same data:";
-            steps.push((text, Some(flags.etcdtop("alarms disarm"))));
+            steps.push((text, flags.etcdtop("alarms disarm")));
         }
         if self.has_alarm(AlarmKind::NoSpace) {
             let text = "Free space, and disarm the NOSPACE alarm that came back with the data:";
-            steps.push((text, Some(flags.etcdtop("recover nospace"))));
+            steps.push((text, flags.etcdtop("recover nospace")));
         }
         steps
     }

@@ -30,8 +30,12 @@ pub(super) fn some_key() -> Vec<u8> {
 
 /// The damages that a full verification finds.
 fn damages(bytes: &[u8]) -> Vec<String> {
+    damages_at(VerifyDepth::Full, bytes)
+}
+
+fn damages_at(depth: VerifyDepth, bytes: &[u8]) -> Vec<String> {
     let (_directory, path) = write_file(bytes);
-    match Snapshot::open(&path).and_then(|s| verify_file(&s, VerifyDepth::Full)) {
+    match Snapshot::open(&path).and_then(|s| verify_file(&s, depth)) {
         Ok(found) => found.damages.iter().map(ToString::to_string).collect(),
         Err(SnapshotError::Damaged { damage, .. }) => vec![damage.to_string()],
         Err(other) => panic!("{other}"),
@@ -191,12 +195,17 @@ fn damage_is_found_without_a_checksum() {
     with_list("a free page in use", "also in use", &|b| {
         b[list + HEADER_SIZE..list + HEADER_SIZE + 8].copy_from_slice(&((leaf / PAGE) as u64).to_le_bytes());
     });
+    with_list("a page that is freed twice", "listed twice", &|b| {
+        b.copy_within(list + HEADER_SIZE..list + HEADER_SIZE + 8, list + HEADER_SIZE + 8);
+    });
     with_list("a lost page", "neither in use nor in the free list", &|b| b[list + 10] -= 1);
     with_list("a free page that does not exist", "does not exist", &|b| b[list + HEADER_SIZE + 6] = 1);
     with_list("an endless free list", "longer than its page", &|b| b[list + 11] = 0x40);
     with_list("a free list that is a leaf", "but it is another page", &|b| b[list + 8] = 2);
     for (what, bytes, expected) in cases {
-        let found = damages(&bytes);
+        // etcdutl accepts a file with one valid meta page too.
+        let depth = if what == "a meta page" { VerifyDepth::Full } else { VerifyDepth::Status };
+        let found = damages_at(depth, &bytes);
         assert!(
             found.iter().any(|line| line.contains(&expected)),
             "{what}: {expected:?} is not in {found:#?}"

@@ -16,9 +16,9 @@ use crate::model::{Bytes, Revision};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum VerifyDepth {
-    /// Reads every page in use, as etcdutl does.
+    /// Checks every page in use and the free list. This includes all checks of etcdutl (`Tx.Check` of bbolt).
     Status,
-    /// Also makes all checks of [`IntegrityCheck`].
+    /// Also checks the SHA-256 and the older meta page.
     Full,
 }
 
@@ -54,13 +54,16 @@ pub struct VerifyReport {
 /// Damage is not an error. It is part of the report.
 pub fn verify_file(snapshot: &Snapshot, depth: VerifyDepth) -> Result<VerifyReport, SnapshotError> {
     let is_full = depth == VerifyDepth::Full;
-    let walker = TreeWalker::new(snapshot, is_full);
+    let walker = TreeWalker::new(snapshot, true);
     let (status, sha256) = std::thread::scope(|scope| {
         // The checksum needs the bytes in file order, the tree needs the pages in key order: one thread for each.
         let checksum = is_full.then(|| scope.spawn(|| check_trailer(&walker)));
         let status = read_status(&walker, None);
         (status, checksum.and_then(|thread| thread.join().ok().flatten()))
     });
+    if is_full {
+        check_other_meta(&walker);
+    }
     finish_report(walker, status, sha256)
 }
 
@@ -73,6 +76,7 @@ pub fn verify_streamed(
     let walker = TreeWalker::new(snapshot, true);
     let status =
         read_status(&walker, summaries.filter(|s| s.page_size == snapshot.meta().page_size as usize));
+    check_other_meta(&walker);
     finish_report(walker, status, None)
 }
 
@@ -82,10 +86,7 @@ fn finish_report(
     sha256: Option<[u8; 32]>,
 ) -> Result<VerifyReport, SnapshotError> {
     let snapshot = walker.snapshot;
-    if walker.is_full {
-        check_other_meta(&walker);
-        check_freelist(&walker);
-    }
+    check_freelist(&walker);
     let damages = walker.into_damages();
     if let Some(failed) = damages.iter().find(|d| d.check == IntegrityCheck::Read) {
         let reason = std::io::Error::other(failed.to_string());
@@ -137,9 +138,7 @@ fn read_status(walker: &TreeWalker<'_>, summaries: Option<&LeafSummaries>) -> Sn
         let new_visitor = || StatusPart { summaries, ..StatusPart::new(walker, &hasher, has_revisions) };
         walker.visit_bucket(bucket, new_visitor, |part| total.append(part));
     }
-    if walker.is_full {
-        check_buckets(walker, &buckets);
-    }
+    check_buckets(walker, &buckets);
     SnapshotStatus {
         hash: total.crc,
         revision: Revision(total.revision),
@@ -220,7 +219,7 @@ impl<'w, 'a> StatusPart<'w, 'a> {
         };
         // `etcdutl snapshot restore --bump-revision` writes the first new revision without a key and a value, and etcd keeps it.
         let is_bump = value.is_empty() && !revision.tombstone;
-        if self.walker.is_full && !is_bump && !kv.is_of(revision) {
+        if !is_bump && !kv.is_of(revision) {
             let what = format!("the value of revision {} has another revision, or no key", revision.main);
             self.walker.add_at(IntegrityCheck::Value, page, what);
         }

@@ -271,7 +271,7 @@ fn check_restore(nodes: &[Host]) {
         wait_until_ready(node);
     }
     let proof = first.try_run("etcdtop diagnose --for 0s").out;
-    assert!(proof.contains("runs with the data that was restored"), "{proof}");
+    assert!(proof.contains("runs with the restored data"), "{proof}");
     let status = first.try_run("etcdtop status -o json").json();
     assert_eq!(status["members_ok"], nodes.len(), "{status:#}");
     assert_ne!(status["cluster_id"], saved["cluster_id"]);

@@ -20,7 +20,7 @@ fn wal_directory_comes_from_the_settings_of_etcd() {
         let printed = m1.run(&format!("systemctl stop etcd; etcdtop {restore}; systemctl start etcd"));
         wait_until_healthy(&cluster.hosts[..1]);
         let proof = m1.run(printed.lines().find(|line| line.ends_with("etcdtop diagnose")).unwrap());
-        assert!(proof.contains("m1 runs with the data that was restored"), "{proof}");
+        assert!(proof.contains("m1 runs with the restored data"), "{proof}");
         assert_eq!(m1.run("etcdtop get key --raw"), "saved");
     }
 }
@@ -30,6 +30,7 @@ fn host_without_data_compares_the_snapshot_with_the_remembered_cluster() {
     let cluster = EtcdHosts::start();
     let m1 = &cluster.hosts[0];
     m1.run("etcdtop status; systemctl stop etcd; rm -r /var/lib/etcd/member");
+    cluster.hosts[1..].iter().for_each(|host| _ = host.run("systemctl stop etcd"));
     m1.write("/root/other.db", include_bytes!("../data/snapshot-3.7.db"));
     let restore = "etcdtop snapshot restore other.db --data-dir /var/lib/etcd --initial-cluster m1=https://10.77.0.1:2380";
     let plan = m1.run(&format!("{restore} --dry-run"));

@@ -121,6 +121,17 @@ async fn copy_has_its_metadata_and_overwrites_nothing() {
 async fn failed_copy_fails_the_job_and_keeps_the_snapshots() {
     let host = BackupHost::with_rclone().await;
     let save = "snapshot save @/first/b.db --copy-to=@/unmounted --metrics-file=@/m.prom";
+    for (target, code, text) in [
+        ("@/unmounted", 3, "no such directory"),
+        ("@/first", 3, "the snapshot itself"),
+        ("rclone:unknown:x", 3, "rclone lsf failed"),
+        ("@/second", 0, ""),
+        (REMOTE, 0, ""),
+    ] {
+        let plan =
+            host.expect(&format!("snapshot save @/first/b.db --copy-to={target} --dry-run"), code, text);
+        assert!(plan.out.contains("copied to") && host.copied_files() == 0, "{}", plan.all());
+    }
     host.expect(save, 1, "saved and verified, but the copy failed");
     let metrics = fs::read_to_string(host.path("m.prom")).unwrap();
     assert!(metrics.lines().any(|l| l.starts_with("etcdtop_run_success") && l.ends_with(" 0")), "{metrics}");

@@ -340,8 +340,11 @@ async fn slow_disk_is_found_before_its_member_fails() {
     let is_about_leader =
         |f: &Finding| f.severity >= Severity::Warning && f.line.contains(&words) && f.next.action().is_some();
     let slow = diagnosis_watch.wait_for_finding("fsync_slow", is_about_leader).await;
-    let mut followers = view.members.iter().filter_map(|m| m.id).filter(|id| Some(*id) != view.leader);
-    assert!(followers.any(|id| slow.next.action() == Some(&Action::MoveLeader(id))), "{slow:?}");
+    let mut followers = view.members.iter().filter(|m| m.id != view.leader);
+    assert!(
+        followers.any(|m| slow.next.action() == Some(&Action::MoveLeader(m.name.to_string()))),
+        "{slow:?}"
+    );
     // It is a note until there are enough samples.
     let is_expected = |f: &Finding| f.severity == Severity::Critical && f.line.contains("KV/Put");
     diagnosis_watch.wait_for_finding("requests_slow", is_expected).await;

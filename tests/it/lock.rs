@@ -103,7 +103,7 @@ async fn lock_is_renewed_while_it_is_held_and_then_removed() {
     wait_for_async("the other lease to expire", is_expired).await;
     assert_eq!(test.lease().map(|(lease, _)| lease), Some(lease));
     match test.acquire("second", Vec::new()).await {
-        Err(LockError::Held(value, _)) => assert!(value.starts_with("first, plan "), "{value}"),
+        Err(LockError::Held(value, _)) => assert!(value.starts_with("first, cluster "), "{value}"),
         other => panic!("{other:?}"),
     }
     first.release().await;
@@ -181,7 +181,7 @@ async fn check_lock_during_long_defragmentation(ttl: Duration) {
     }
     assert!(!run.is_finished(), "the defragmentation did not wait for the snapshot");
     match test.acquire_for(&second, "second", Vec::new(), ttl).await {
-        Err(LockError::Held(value, _)) => assert!(value.starts_with("first, plan "), "{value}"),
+        Err(LockError::Held(value, _)) => assert!(value.starts_with("first, cluster "), "{value}"),
         other => panic!("a second operation got the lock: {other:?}"),
     }
     drop(snapshot);
@@ -207,7 +207,7 @@ async fn lock_of_killed_process_expires_or_is_replaced_by_its_host() {
     // A dropped lock is neither renewed nor removed, like the lock of a killed process.
     drop(test.acquire("first", Vec::new()).await.unwrap());
     let value = test.cluster.etcdctl(&["get", KEY, "--print-value-only"]);
-    let killed = PlanId(value.trim().trim_start_matches("first, plan ").to_owned());
+    let killed = PlanId(value.trim().rsplit_once(", plan ").unwrap().1.to_owned());
     drop(test.acquire("second", vec![killed]).await.unwrap());
     assert!(matches!(test.acquire("third", vec![PlanId::default()]).await, Err(LockError::Held(..))));
     wait_for_async("the lock to expire", || test.lease().is_none().then_some(())).await;

@@ -24,11 +24,13 @@ use crate::config::{OutputFormat, parse_positive_duration};
 use crate::dashboard::terminal::Signals;
 use crate::host::is_same_file;
 use crate::model::text::shell_quoted;
+use crate::ops::operation_history::call_with_timeout;
 use crate::ops::snapshot::copy::copy_snapshot;
 use crate::os::require_linux;
-use crate::snapshot::{SnapshotMetadata, Verification, check_trailer_and_metadata};
+use crate::snapshot::{SnapshotMetadata, Verification, check_directory, check_trailer_and_metadata};
 
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(3_600);
+const RCLONE_PROBE_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Args, Debug)]
 pub struct CopyArgs {
@@ -90,6 +92,25 @@ impl CopyTarget {
         }
     }
 
+    /// Fails if a copy of a snapshot in `source` cannot be made now. Writes nothing.
+    pub(super) fn probe(&self, source: &Path) -> Result<()> {
+        match self.clone() {
+            Self::Directory(directory) => {
+                let source = source.to_owned();
+                let probe = move || {
+                    check_target_directory(&directory, &source)?;
+                    check_directory(&directory).map(drop).map_err(|reason| eyre!(reason))
+                };
+                call_with_timeout(DIRECTORY_TIMEOUT, probe).ok_or_eyre("its disk does not respond")?
+            }
+            Self::Rclone(remote) => run_async(async {
+                let listed = timeout(RCLONE_PROBE_TIMEOUT, Box::pin(rclone::check(&remote))).await;
+                let listed = listed.map_err(|_| eyre!("rclone does not respond"))?;
+                listed.map(drop).map_err(|e| eyre!(hide_secrets(&format!("{e:#}"), &remote)))
+            }),
+        }
+    }
+
     /// Returns the text with its secrets, for another process.
     pub(in crate::cli) fn argument(&self) -> String {
         match self {
@@ -148,6 +169,16 @@ pub(super) fn run(args: &CopyArgs, format: OutputFormat) -> Result<Exit> {
     Ok(Exit::Done)
 }
 
+fn check_target_directory(directory: &Path, source: &Path) -> Result<()> {
+    ensure!(
+        directory.is_dir(),
+        "there is no such directory: mount or create it, or use rclone:REMOTE:DIRECTORY"
+    );
+    let is_source = source.metadata().is_ok_and(|a| directory.metadata().is_ok_and(|b| is_same_file(&a, &b)));
+    ensure!(!is_source, "it is the directory of the snapshot itself: use another one");
+    Ok(())
+}
+
 /// Returns the path of the copy.
 async fn verify_and_copy(file: &Path, target: &CopyTarget) -> Result<String> {
     // The name and the metadata file are those of the snapshot, not of a link to it.
@@ -166,10 +197,7 @@ async fn verify_and_copy(file: &Path, target: &CopyTarget) -> Result<String> {
     let name = file.file_name().and_then(|name| name.to_str()).ok_or_eyre("its name is not UTF-8")?;
     match target {
         CopyTarget::Directory(directory) => {
-            ensure!(
-                directory.is_dir(),
-                "there is no such directory: mount or create it, or use rclone:REMOTE:DIRECTORY"
-            );
+            check_target_directory(directory, file.parent().unwrap_or(&file))?;
             let (copy, original) = (directory.join(name), file.metadata()?);
             let is_original = copy.metadata().is_ok_and(|found| is_same_file(&found, &original));
             ensure!(!is_original, "the file there is the snapshot itself: use another directory");

@@ -20,14 +20,19 @@ const EXIT_DIRECTORY_NOT_FOUND: i32 = 3;
 /// The limit applies to listings and to metadata files.
 const MAX_TEXT_SIZE: u64 = 64 << 20;
 
-/// An existing copy is only compared, and gets its metadata file if that is missing.
-pub(super) async fn copy(file: &Path, directory: &str, name: &str) -> Result<()> {
+/// Returns the names in the directory. Fails if rclone is missing, or cannot list the directory.
+pub(super) async fn check(directory: &str) -> Result<Vec<String>> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     ensure!(
         std::env::split_paths(&path).any(|p| p.join("rclone").is_file()),
         "rclone is not in PATH: install it"
     );
-    let (names, metadata_name) = (list(directory).await?, format!("{name}.json"));
+    list(directory).await
+}
+
+/// An existing copy is only compared, and gets its metadata file if that is missing.
+pub(super) async fn copy(file: &Path, directory: &str, name: &str) -> Result<()> {
+    let (names, metadata_name) = (check(directory).await?, format!("{name}.json"));
     let (metadata, has_metadata) = (SnapshotMetadata::read_valid(file), names.contains(&metadata_name));
     if has_metadata {
         let text = run(&["cat", "--", &format!("{directory}{metadata_name}")], read_text).await?;

@@ -144,7 +144,7 @@ pub(in crate::cli) async fn check_and_restore(
     let plan = format_plan(&report, args);
     if let Some(reason) = checks.first(CheckResult::Block) {
         if !args.dry_run && !settings.read_only.value {
-            report_undo(&checks.undo_earlier_run(restore));
+            report_undo(checks.undo_earlier_run(restore));
         }
         return finish(&report, &plan, Exit::Refused, Some(reason.into()));
     }
@@ -169,7 +169,7 @@ pub(in crate::cli) async fn check_and_restore(
         match Box::pin(run.run_step(*step)).await {
             Ok(()) => report.steps_done += 1,
             Err(RestoreRunError::Refused { reason, undo }) => {
-                report_undo(&undo);
+                report_undo(undo);
                 let has_replaced = steps[..report.steps_done].contains(&RestoreAction::Replace);
                 return finish(
                     &report,
@@ -194,8 +194,8 @@ pub(in crate::cli) async fn check_and_restore(
     Ok(Exit::Done)
 }
 
-fn report_undo(sentence: &str) {
-    if !sentence.is_empty() {
+fn report_undo(sentence: Option<String>) {
+    if let Some(sentence) = sentence {
         stderr_line!("etcdtop: {sentence}");
     }
 }

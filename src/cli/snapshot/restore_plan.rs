@@ -10,7 +10,6 @@ use jiff::Timestamp;
 use crate::cli::exit::Exit;
 use crate::cli::output::print_result;
 use crate::config::OutputFormat;
-use crate::ops::lock;
 use crate::ops::restore::WalSetting;
 use crate::snapshot::{
     Platform, RestoreOptions, RestoredState, Snapshot, SnapshotMetadata, VerifyDepth,
@@ -67,7 +66,7 @@ pub(super) fn run(args: &RestorePlanArgs, format: OutputFormat) -> Result<Exit> 
         bump_revision: now.as_millisecond(),
         compact_revision: compact_revision(&snapshot),
         release: needed_release(&snapshot),
-        state: RestoredState::read(&snapshot, lock::KEY),
+        state: RestoredState::read(&snapshot),
     };
     let metadata = SnapshotMetadata::read_valid(&args.file);
     let (path, unpack) = super::verify::file_for_etcdutl(&snapshot)?;

@@ -21,7 +21,7 @@ use crate::config::{OutputFormat, Settings, snapshot_dir};
 use crate::dashboard::terminal::Signals;
 use crate::model::{ClusterId, ClusterView};
 use crate::ops::operation_history::call_with_timeout;
-use crate::ops::plan::{PlanRequest, VerifyLevel};
+use crate::ops::plan::{CheckResult, PlanRequest, PreflightCheck, VerifyLevel};
 use crate::ops::run_options::RunOptions;
 use crate::os::require_linux;
 use crate::snapshot::{
@@ -108,6 +108,15 @@ pub(super) fn run(settings: &Settings, args: &SaveArgs) -> Result<Exit> {
         let command = PlanCommand { name: COMMAND, args, options: RunOptions::default() };
         Box::pin(run_plan(settings, &command, request, Signals::listen()?)).await
     })?;
+    // A real run saves the snapshot even if the copy will fail.
+    if let Some(target) = args.copy_to.as_ref().filter(|_| args.run.dry_run) {
+        run.add_check(match target.probe(&directory) {
+            Ok(()) => PreflightCheck::new(CheckResult::Pass, format!("it is then copied to {target}")),
+            Err(e) => {
+                PreflightCheck::new(CheckResult::Block, format!("it cannot be copied to {target}: {e:#}"))
+            }
+        });
+    }
     let format = output_format(settings);
     let file = run.report().steps.iter().find_map(|s| s.saved_file().map(Path::to_owned));
     if let Some(file) = &file {

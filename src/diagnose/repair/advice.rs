@@ -14,7 +14,7 @@ use crate::model::upgrade::MemberRecord;
 
 /// The step is the same on both sides.
 pub const TWO_CLUSTERS: &str = "stop the clients, and save a snapshot of each cluster: etcdtop snapshot diff shows their writes. \
-    Then stop etcd on all members of the cluster that you give up, and follow etcdtop diagnose on their hosts";
+    Then stop etcd on all members of the cluster that you give up, and add them to the other one with etcdtop member add";
 
 pub const fn stop_command(is_static_pod: bool) -> &'static str {
     if is_static_pod {
@@ -41,10 +41,10 @@ pub fn describe_cause(evidence: &RepairEvidence, repair: &Repair) -> Option<Stri
     let has_good_data = matches!(evidence.own.data, OwnData::Good(_));
     Some(match repair {
         Repair::Replace(peer) if has_good_data => {
-            format!("has the data of another cluster than the one that runs on {}", peer.label())
+            format!("has data of a different cluster than {}", peer.label())
         }
         Repair::StartAsNew(_) if has_good_data => "was added as a new member, and still has old data".into(),
-        Repair::Mount(path) => format!("lacks its disk: {} is not mounted", quoted(path)),
+        Repair::Mount(path) => format!("cannot use its data: {} is not mounted", quoted(path)),
         Repair::Join(peer) => format!("is not a member of the cluster that runs on {}", peer.label()),
         Repair::Disable => "was removed from its cluster".into(),
         Repair::RestoreHere(name) => format!("is not restored yet, and {name} is"),
@@ -57,8 +57,7 @@ pub fn advise(evidence: &RepairEvidence, choice: &RepairChoice) -> NextStep {
     let own = &evidence.own;
     let stop = stop_command(own.setup.is_static_pod);
     let list = |names: &[UntrustedText]| names.iter().join(", ");
-    let loss = describe_losses(&choice.losses)
-        .map_or_else(String::new, |text| format!(" (loses the writes that only this host has: {text})"));
+    let loss = describe_own_loss(choice);
     // A member that has started empty accepts writes until it is stopped.
     let first_stop = if own.has_quorum { format!("{stop}; then ") } else { String::new() };
     match &choice.repair {
@@ -76,10 +75,14 @@ pub fn advise(evidence: &RepairEvidence, choice: &RepairChoice) -> NextStep {
         Repair::Start if own.setup.is_static_pod => start_command(true).into(),
         Repair::Start => "start etcd on this host (systemctl start etcd)".into(),
         Repair::StartOthers { members, last_resort } => {
-            let first = format!(
+            let mut first = format!(
                 "{first_stop}start etcd on {}, which loses nothing. If they are gone for good",
                 list(members)
             );
+            let unknown = choice.unknown.iter().filter(|name| !members.contains(name)).join(", ");
+            if !unknown.is_empty() {
+                first += &format!(", and etcdtop diagnose on {unknown} finds no quorum and no newer data");
+            }
             advise_new_cluster(evidence, last_resort, &first, &choice.losses)
         }
         Repair::RepairOthers(names) => format!(
@@ -110,7 +113,7 @@ pub fn advise(evidence: &RepairEvidence, choice: &RepairChoice) -> NextStep {
         Repair::Disable => {
             let others = evidence.peers.iter().filter(|peer| peer.is_listed).map(Peer::label).join(", ");
             let place = if others.is_empty() { "the other hosts" } else { &others };
-            format!("{stop}, and disable it. Keep its data until etcdtop diagnose on {place} is healthy")
+            format!("{stop}, and disable it. Keep its data until etcdtop diagnose on {place} reports a healthy cluster")
                 .into()
         }
         Repair::RestoreHere(name) => format!(
@@ -126,10 +129,27 @@ pub fn advise(evidence: &RepairEvidence, choice: &RepairChoice) -> NextStep {
         }
         Repair::NewCluster(new) => {
             let unknown = list(&choice.unknown);
-            let first = format!("run etcdtop diagnose on {unknown}, whose data may be newer. If it is not");
+            let first = format!("run etcdtop diagnose on {unknown}. If it finds no quorum and no newer data");
             advise_new_cluster(evidence, new, &first, &choice.losses)
         }
     }
+}
+
+/// Returns the loss of a member that gets the data of another cluster, in brackets, or an empty text.
+fn describe_own_loss(choice: &RepairChoice) -> String {
+    let [Loss::OwnDb(own)] = choice.losses[..] else { return String::new() };
+    let behind = match &choice.repair {
+        Repair::Replace(peer) | Repair::Join(peer) => {
+            let revision = peer.running().and_then(|etcd| etcd.revision).filter(|theirs| *theirs < own);
+            revision.map(|theirs| format!("; {} has only {}", peer.label(), format_revision(theirs)))
+        }
+        _ => None,
+    };
+    format!(
+        " (loses the writes on this host, up to revision {}{})",
+        format_revision(own),
+        behind.unwrap_or_default()
+    )
 }
 
 /// A command on this host works only if it reaches the members with the quorum.
@@ -179,11 +199,14 @@ pub(super) fn advise_new_cluster(
     };
     let data_dir =
         own.setup.data_dir.as_deref().map_or_else(String::new, |d| format!(" --data-dir={}", quoted(d)));
+    let wal =
+        own.setup.missing_wal.as_deref().filter(|_| !own.setup.is_static_pod && own.data != OwnData::Missing);
+    let wal = wal.map_or_else(String::new, |wal| format!(" --wal-dir={}", quoted(wal)));
     let step = match &new.source {
         RepairSource::OwnDb(_) => {
             let flag = if own.setup.is_default || own.setup.is_static_pod { "" } else { &data_dir };
             let text = format!("make a new cluster from the db of this host ({loss})");
-            NextStep::new(text, Means::Etcdtop(format!("recover quorum{flag}")))
+            NextStep::new(text, Means::Etcdtop(format!("recover quorum{flag}{wal}")))
         }
         RepairSource::Member(name, _) => NextStep::new(
             format!("on the host of {name}, make a new cluster from its db ({loss})"),
@@ -191,9 +214,9 @@ pub(super) fn advise_new_cluster(
         ),
         RepairSource::File(copy) => {
             let target = if own.setup.is_static_pod { " --static-pods" } else { &data_dir };
-            let what = if copy.kind == CopyKind::OldData { "old data" } else { "last good snapshot" };
+            let what = if copy.kind == CopyKind::OldData { "old data" } else { "snapshot" };
             let command =
-                format!("snapshot restore {}{target}{}", quoted(&copy.path), restore_flags(own, copy));
+                format!("snapshot restore {}{target}{wal}{}", quoted(&copy.path), restore_flags(own, copy));
             NextStep::new(format!("restore the {what} ({loss})"), Means::Offline(command))
         }
         RepairSource::Unknown => NextStep::new(
@@ -203,10 +226,11 @@ pub(super) fn advise_new_cluster(
     };
     let mut stops = Vec::new();
     if new.source != RepairSource::Unknown {
-        stops.extend(
-            (!new.running.is_empty()).then(|| format!("stop etcd on {}", new.running.iter().join(", "))),
-        );
-        // A restore stops the static pod of its host by itself.
+        // A restore stops the static pod of its host by itself, and needs its manifest.
+        let is_source = |name| matches!(&new.source, RepairSource::Member(source, _) if source == name);
+        let others =
+            new.running.iter().filter(|name| !own.setup.is_static_pod || !is_source(*name)).join(", ");
+        stops.extend((!others.is_empty()).then(|| format!("stop etcd on {others}")));
         if !own.setup.is_static_pod || matches!(new.source, RepairSource::Member(..)) {
             stops.push(stop_command(own.setup.is_static_pod).to_owned());
         }
@@ -232,7 +256,7 @@ fn restore_flags(own: &OwnMember, copy: &DataCopy) -> String {
 
 pub(super) fn describe_copy(copy: &DataCopy) -> String {
     let (path, revision) = (copy.path.display().to_string(), format_revision(copy.revision));
-    let origin = if copy.is_current { "" } else { " of an earlier cluster" };
+    let origin = if copy.is_current { "" } else { ", maybe of an earlier cluster" };
     format!("{} has revision {revision}{origin}", printable(&path))
 }
 

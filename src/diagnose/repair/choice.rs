@@ -2,9 +2,11 @@
 
 use std::path::PathBuf;
 
-use super::sides::{RunningPeer, Side, has_lost_data, is_alone, running_peers, started_members, voter_count};
+use super::sides::{
+    RunningPeer, Side, has_lost_data, is_alone, is_awaited, running_peers, started_members, voter_count,
+};
 use crate::model::cluster_change::is_emptied;
-use crate::model::repair::{DataCopy, OwnData, OwnRole, Peer, RepairEvidence};
+use crate::model::repair::{CopyKind, DataCopy, OwnData, OwnRole, Peer, RepairEvidence};
 use crate::model::upgrade::MemberRecord;
 use crate::model::{Revision, UntrustedText};
 
@@ -104,9 +106,10 @@ pub fn choose_repair(evidence: &RepairEvidence) -> RepairChoice {
             .unwrap_or_else(|| repair_without_quorum(evidence, &running)),
     };
     let (losses, unknown) = match &repair {
-        Repair::NewCluster(new) | Repair::StartOthers { last_resort: new, .. } => {
-            (losses(evidence, &new.source), members_with_unknown_data(evidence))
-        }
+        Repair::NewCluster(new) | Repair::StartOthers { last_resort: new, .. } => (
+            new.source.revision().map(|kept| losses(evidence, kept)).unwrap_or_default(),
+            members_with_unknown_data(evidence),
+        ),
         // The cluster of this host has all its committed writes. Another cluster may lack them.
         Repair::Replace(_) | Repair::Join(_) | Repair::RestoreHere(_)
             if has_lost_data(evidence) || !running.iter().any(|p| p.side == Side::Own && p.has_quorum) =>
@@ -158,9 +161,10 @@ fn repair_in_own_cluster(evidence: &RepairEvidence, running: &[RunningPeer<'_>])
 /// Returns `None` unless another cluster has taken the place of that of this host, or is about to.
 fn repair_in_other_cluster(evidence: &RepairEvidence, running: &[RunningPeer<'_>]) -> Option<Repair> {
     let others = || running.iter().filter(|p| p.side == Side::Other);
-    // A restore writes the names of all members. A member adds its client URLs when it joins.
-    let is_awaited = |m: &MemberRecord| !m.name.is_empty() && m.client_urls.is_empty();
-    if let Some(restored) = others().find(|p| p.entry.is_some_and(is_awaited)) {
+    // A new member that starts with `--initial-cluster-state=new` looks the same, but has never got its name in this cluster.
+    let is_restored =
+        |p: &&RunningPeer<'_>| p.entry.is_some_and(is_awaited) && !p.peer.record.name.is_empty();
+    if let Some(restored) = others().find(is_restored) {
         return Some(Repair::RestoreHere(restored.peer.label().clone()));
     }
     let has_not_joined = |p: &&RunningPeer<'_>| p.peer.is_listed && p.peer.record.client_urls.is_empty();
@@ -186,7 +190,9 @@ fn repair_without_quorum(evidence: &RepairEvidence, running: &[RunningPeer<'_>])
         return Repair::Disable;
     }
     let is_new_host = evidence.remembered_revision.is_none() && evidence.copies.is_empty();
-    if own.data == OwnData::Missing && is_new_host && running.iter().all(|p| p.etcd.revision.is_none()) {
+    let has_no_data =
+        |p: &RunningPeer<'_>| p.etcd.revision.is_none() && p.entry.is_none_or(|m| m.client_urls.is_empty());
+    if own.data == OwnData::Missing && is_new_host && running.iter().all(has_no_data) {
         return Repair::Start;
     }
     let on_own_side = || running.iter().filter(|p| p.side == Side::Own);
@@ -223,13 +229,17 @@ fn new_cluster(evidence: &RepairEvidence, running: &[RunningPeer<'_>]) -> NewClu
         on_own_side.filter_map(|p| Some(RepairSource::Member(p.peer.label().clone(), p.etcd.revision?)));
     let own = evidence.own.data.revision().filter(|_| !has_lost_data(evidence)).map(RepairSource::OwnDb);
     let newest = members.chain(files).chain(own).max_by_key(RepairSource::revision);
-    let source = newest.or_else(|| evidence.copies.first().cloned().map(RepairSource::File));
+    // The old data of a restore is often that of a member that had started empty.
+    let is_useful = |copy: &&DataCopy| {
+        copy.kind != CopyKind::OldData
+            || !evidence.copies.iter().any(|other| is_emptied(copy.revision, other.revision))
+    };
+    let source = newest.or_else(|| evidence.copies.iter().find(is_useful).cloned().map(RepairSource::File));
     NewCluster { source: source.unwrap_or(RepairSource::Unknown), running: names(running) }
 }
 
-/// Returns the writes that a new cluster from `source` lacks. Data of another history counts whatever its revision is.
-pub(super) fn losses(evidence: &RepairEvidence, source: &RepairSource) -> Vec<Loss> {
-    let Some(kept) = source.revision() else { return Vec::new() };
+/// Returns the writes that a new cluster with the revision `kept` lacks. A member of another cluster counts whatever its revision is.
+pub fn losses(evidence: &RepairEvidence, kept: Revision) -> Vec<Loss> {
     let mut losses = Vec::new();
     let own = written_revision(evidence).filter(|own| *own > kept || has_lost_data(evidence));
     losses.extend(own.map(Loss::OwnDb));
@@ -251,7 +261,7 @@ pub(super) fn losses(evidence: &RepairEvidence, source: &RepairSource) -> Vec<Lo
 }
 
 fn members_with_unknown_data(evidence: &RepairEvidence) -> Names {
-    let silent =
+    let unknown =
         started_members(evidence).filter(|peer| peer.running().is_none_or(|etcd| etcd.revision.is_none()));
-    silent.map(|peer| peer.label().clone()).collect()
+    unknown.map(|peer| peer.label().clone()).collect()
 }

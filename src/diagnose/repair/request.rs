@@ -3,10 +3,10 @@
 use itertools::Itertools;
 
 use super::advice::{advise, advise_new_cluster, describe_copy};
-use super::choice::{Loss, NewCluster, Repair, RepairSource, choose_repair, losses};
-use super::sides::{RunningPeer, Side, running_peers, started_members};
+use super::choice::{Loss, NewCluster, Repair, RepairChoice, RepairSource, choose_repair, losses};
+use super::sides::{RunningPeer, Side, has_lost_data, running_peers, started_members};
 use crate::model::next_step::NextStep;
-use crate::model::repair::{OwnRole, Peer, PeerState, RepairEvidence};
+use crate::model::repair::{OwnData, OwnRole, Peer, PeerState, RepairEvidence};
 use crate::model::revisions::format_revision;
 use crate::model::{Revision, UntrustedText};
 
@@ -35,9 +35,17 @@ pub struct Objection {
 pub enum ObjectionKind {
     /// The user must confirm it.
     Warning,
+    /// A warning that another cluster accepts writes. A run stops if it appears after the confirmation.
+    QuorumWarning,
     Block,
-    /// It blocks because the old cluster works, or can work. A run that has stopped anything must start it again.
+    /// It blocks because this member can return to its cluster with its data. A run that has stopped anything must start it again.
     ClusterIsBack,
+}
+
+impl ObjectionKind {
+    pub const fn is_blocking(self) -> bool {
+        matches!(self, Self::Block | Self::ClusterIsBack)
+    }
 }
 
 impl Objection {
@@ -47,6 +55,10 @@ impl Objection {
 
     fn warn(reason: impl Into<String>, next: impl Into<NextStep>) -> Self {
         Self { kind: ObjectionKind::Warning, ..Self::block(reason, next) }
+    }
+
+    fn warn_of_quorum(reason: String, next: &str) -> Self {
+        Self { kind: ObjectionKind::QuorumWarning, ..Self::block(reason, next) }
     }
 }
 
@@ -73,15 +85,11 @@ pub fn check_new_cluster(evidence: &RepairEvidence, request: &ClusterRequest<'_>
     if let Some(objection) = find_better_repair(evidence, request).or_else(|| check_host(evidence, request)) {
         return vec![objection];
     }
-    let mut objections = Vec::from_iter(check_source(evidence, request));
+    let mut objections = Vec::from_iter(check_wal(evidence, request));
+    objections.extend(check_source(evidence, request));
     objections.extend(check_running(evidence, request));
-    objections.extend(check_silent(evidence, request));
+    objections.extend(check_left_out(evidence, request));
     objections
-}
-
-/// Returns the writes that the new cluster lacks.
-pub fn losses_of(evidence: &RepairEvidence, request: &ClusterRequest<'_>) -> Vec<Loss> {
-    losses(evidence, &RepairSource::OwnDb(request.revision))
 }
 
 fn join<'a>(peers: impl IntoIterator<Item = &'a RunningPeer<'a>>) -> String {
@@ -90,17 +98,28 @@ fn join<'a>(peers: impl IntoIterator<Item = &'a RunningPeer<'a>>) -> String {
 
 /// A cluster that does not list this host cannot be split by a restore of a file.
 fn is_apart(p: &RunningPeer<'_>, request: &ClusterRequest<'_>) -> bool {
-    !request.is_recovery && p.side == Side::Other && p.entry.is_none() && !p.etcd.members.is_empty()
+    !request.is_recovery && p.side != Side::Own && p.entry.is_none() && !p.etcd.members.is_empty()
 }
 
 /// Blocks a new cluster while the old one works or can work again. No objection ever says to stop a quorum.
 fn find_better_repair(evidence: &RepairEvidence, request: &ClusterRequest<'_>) -> Option<Objection> {
-    let (choice, running) = (choose_repair(evidence), running_peers(evidence));
+    let (mut choice, running) = (choose_repair(evidence), running_peers(evidence));
+    // A member with a quorum needs no repair. But the restore would find the missing disk when it has stopped etcd.
+    if let Some(path) = &evidence.missing_disk {
+        choice = RepairChoice { repair: Repair::Mount(path.clone()), ..choice };
+    }
     let left_out = || running.iter().filter(|p| !request.includes(p.peer) && !is_apart(p, request));
     let quorum = join(left_out().filter(|p| p.has_quorum && p.side != Side::Emptied));
     let of_own_side = join(left_out().filter(|p| p.side == Side::Own));
+    let is_unproven = left_out().all(|p| p.etcd.has_leader.is_none()) && choice.repair == Repair::Start;
+    let mut next = advise(evidence, &choice);
     let reason = match &choice.repair {
         Repair::Mount(path) => format!("{} is not mounted, and its disk may have the data", path.display()),
+        _ if !quorum.is_empty() && is_unproven => {
+            next = "run etcdtop diagnose there. Restart etcd if it is hung, and stop it if its data is lost"
+                .into();
+            format!("etcd runs on {quorum} and may have a quorum, but does not respond to this host")
+        }
         _ if !quorum.is_empty() && request.is_recovery => format!("the cluster has a quorum on {quorum}"),
         _ if !quorum.is_empty() => {
             format!("the cluster has a quorum on {quorum}, which --initial-cluster does not list")
@@ -115,20 +134,27 @@ fn find_better_repair(evidence: &RepairEvidence, request: &ClusterRequest<'_>) -
         }
         _ => return None,
     };
-    let must_stay_down = matches!(choice.repair, Repair::Mount(_) | Repair::Disable);
-    let kind = if must_stay_down { ObjectionKind::Block } else { ObjectionKind::ClusterIsBack };
-    Some(Objection { kind, reason, next: advise(evidence, &choice) })
+    let can_return = matches!(evidence.own.data, OwnData::Good(_) | OwnData::Unreadable)
+        && !has_lost_data(evidence)
+        && matches!(
+            choice.repair,
+            Repair::Nothing | Repair::Start | Repair::Reconnect(_) | Repair::RepairOthers(_)
+        );
+    let kind = if can_return { ObjectionKind::ClusterIsBack } else { ObjectionKind::Block };
+    Some(Objection { kind, reason, next })
 }
 
 /// Blocks the command of one member on the host of another. Two hosts would then be the same member.
 fn check_host(evidence: &RepairEvidence, request: &ClusterRequest<'_>) -> Option<Objection> {
     let (own, name) = (&evidence.own, request.name);
     let is_other = match request.member_at(&own.peer_urls) {
+        // The members may have changed their addresses.
+        _ if own.name.raw() == name => false,
         Some(member) => member != name,
         None if own.name.is_empty() || own.role == OwnRole::Removed => false,
         None => {
             evidence.peers.iter().any(|peer| request.member_at(&peer.record.peer_urls) == Some(name))
-                || own.name.raw() != name && request.has_name(&own.name)
+                || request.has_name(&own.name)
         }
     };
     is_other.then(|| {
@@ -139,9 +165,18 @@ fn check_host(evidence: &RepairEvidence, request: &ClusterRequest<'_>) -> Option
     })
 }
 
+/// A recovery reads only the db.
+fn check_wal(evidence: &RepairEvidence, request: &ClusterRequest<'_>) -> Option<Objection> {
+    let entries = evidence.own.unapplied_entries;
+    (request.is_recovery && entries > 0 && matches!(evidence.own.data, OwnData::Good(_))).then(|| {
+        let reason = format!("the WAL has {entries} committed entries that the db lacks");
+        Objection::warn(reason, "if etcd can start, let it run for a minute: it applies them")
+    })
+}
+
 /// A recovery takes the newest data. A restore can go back on purpose.
 fn check_source(evidence: &RepairEvidence, request: &ClusterRequest<'_>) -> Option<Objection> {
-    let newer = losses_of(evidence, request).into_iter().filter_map(|loss| match loss {
+    let newer = losses(evidence, request.revision).into_iter().filter_map(|loss| match loss {
         Loss::File(copy) if copy.is_current => Some(RepairSource::File(copy)),
         _ => None,
     });
@@ -157,27 +192,42 @@ fn check_source(evidence: &RepairEvidence, request: &ClusterRequest<'_>) -> Opti
         }
         _ => return None,
     };
-    let reason = format!("{place}, and this data only {}", format_revision(request.revision));
+    let reason = format!("{place}, and the chosen data has only {}", format_revision(request.revision));
     if !request.is_recovery {
         return Some(Objection::warn(reason, "use that file, unless you go back on purpose"));
     }
     let running = running.iter().map(|p| p.peer.label().clone()).collect();
-    Some(Objection::block(reason, advise_new_cluster(evidence, &NewCluster { source, running }, "", &[])))
+    let condition = match source {
+        RepairSource::File(_) => "move that file away if it is damaged or wrong. Otherwise",
+        _ => "",
+    };
+    Some(Objection::block(
+        reason,
+        advise_new_cluster(evidence, &NewCluster { source, running }, condition, &[]),
+    ))
 }
 
 fn check_running(evidence: &RepairEvidence, request: &ClusterRequest<'_>) -> Vec<Objection> {
     let running = running_peers(evidence);
     let (included, left_out): (Vec<&RunningPeer<'_>>, Vec<&RunningPeer<'_>>) =
         running.iter().partition(|p| request.includes(p.peer));
-    let (apart, in_the_way): (Vec<_>, Vec<_>) = left_out.into_iter().partition(|p| is_apart(p, request));
+    let (apart, in_the_way): (Vec<_>, Vec<&RunningPeer<'_>>) =
+        left_out.into_iter().partition(|p| is_apart(p, request));
     let mut objections = Vec::new();
     if !in_the_way.is_empty() {
+        // A member that does not report its leader can have a quorum with a host that is cut off from this one.
+        let is_known = in_the_way.iter().all(|p| p.etcd.has_leader.is_some());
+        let next = if is_known {
+            "stop it there"
+        } else {
+            "stop it there, unless etcdtop diagnose there finds a quorum"
+        };
         let reason = format!("etcd still runs on {}, outside the new cluster", join(in_the_way));
-        objections.push(Objection::block(reason, "stop it there"));
+        objections.push(Objection::block(reason, next));
     }
     if !apart.is_empty() {
         let reason = format!("another cluster runs on {}, so two clusters will accept writes", join(apart));
-        objections.push(Objection::warn(reason, "check which one the clients use"));
+        objections.push(Objection::warn_of_quorum(reason, "check which one the clients use"));
     }
     // Members that are already restored list this host without its client URLs.
     let has_joined = |p: &&RunningPeer<'_>| p.entry.is_none_or(|entry| !entry.client_urls.is_empty());
@@ -185,25 +235,31 @@ fn check_running(evidence: &RepairEvidence, request: &ClusterRequest<'_>) -> Vec
         join(included.into_iter().filter(|p| p.side == Side::Own && p.has_quorum).filter(has_joined));
     if !working.is_empty() {
         let reason = format!("the cluster has a quorum on {working}, and its later writes will be lost");
-        objections.push(Objection::warn(reason, "if only this member is broken, use etcdtop member replace"));
+        objections.push(Objection::warn_of_quorum(
+            reason,
+            "if only this member is broken, use etcdtop member replace",
+        ));
     }
     objections
 }
 
-fn check_silent(evidence: &RepairEvidence, request: &ClusterRequest<'_>) -> Vec<Objection> {
-    let left_out = || started_members(evidence).filter(|peer| !request.includes(peer));
+fn check_left_out(evidence: &RepairEvidence, request: &ClusterRequest<'_>) -> Vec<Objection> {
+    let left_out = || {
+        started_members(evidence)
+            .filter(|peer| !request.includes(peer) && !request.has_name(&peer.record.name))
+    };
     let mut objections = Vec::new();
     let unreachable =
         left_out().filter(|peer| peer.state == PeerState::Unreachable).map(Peer::label).join(", ");
     if !unreachable.is_empty() {
         let reason =
             format!("no response from the host of {unreachable}, where etcd may still accept writes");
-        objections.push(Objection::warn(reason, "make sure that it is switched off"));
+        objections.push(Objection::warn(reason, "make sure that the host is switched off"));
     }
     let is_left_out =
         |name: &&UntrustedText| !name.is_empty() && !request.has_name(name) && **name != evidence.own.name;
-    let silent = left_out().filter(|peer| peer.running().is_none()).map(Peer::label);
-    let names = silent.chain(request.former_names.iter().filter(is_left_out)).sorted().dedup().join(", ");
+    let stopped = left_out().filter(|peer| peer.running().is_none()).map(Peer::label);
+    let names = stopped.chain(request.former_names.iter().filter(is_left_out)).sorted().dedup().join(", ");
     if !names.is_empty() {
         let next = "Keep etcd stopped there, also after a reboot, or two clusters can accept writes";
         objections.push(Objection::warn(format!("not in the new cluster: {names}"), next));

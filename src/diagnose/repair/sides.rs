@@ -1,5 +1,6 @@
 //! Sorts the members that run into the cluster of this host and other clusters.
 
+use crate::model::MemberId;
 use crate::model::cluster_change::is_emptied;
 use crate::model::repair::{OwnData, OwnRole, Peer, RepairEvidence, RunningEtcd};
 use crate::model::upgrade::MemberRecord;
@@ -34,26 +35,70 @@ pub(super) fn running_peers(evidence: &RepairEvidence) -> Vec<RunningPeer<'_>> {
 fn classify<'a>(evidence: &RepairEvidence, peer: &'a Peer, etcd: &'a RunningEtcd) -> Option<RunningPeer<'a>> {
     let own = &evidence.own;
     let entry = etcd.members.iter().find(|m| m.has_peer_url(&own.peer_urls) || Some(m.id) == own.id);
-    let has_same_id = own.cluster_id.zip(etcd.cluster_id).map(|(own, theirs)| own == theirs);
-    let has_same_name = etcd.members.iter().any(|m| m.name == peer.record.name);
-    if !etcd.members.is_empty() && entry.is_none() && !has_same_name && has_same_id != Some(true) {
+    // A restore lists a member without its client URLs, as the first start of a cluster does. Only the id shows the difference.
+    let is_restored_for_own = entry.is_some_and(is_awaited) && !is_first_start(evidence, etcd);
+    let has_same_id = etcd.cluster_id.and_then(|theirs| match own.cluster_id {
+        Some(own) => Some(own == theirs),
+        None => is_restored_for_own.then_some(false),
+    });
+    if is_unrelated(peer, etcd, entry, has_same_id) {
         return None;
     }
     let lists_own = etcd.members.is_empty() || entry.is_some_and(|m| own.id.is_none_or(|id| id == m.id));
     // A member that starts alone with its old settings gets its old ids again.
-    let is_apart = !peer.is_listed && is_alone(evidence);
-    let newest = own.data.revision().max(evidence.remembered_revision);
+    let is_former_peer = !peer.is_listed && is_alone(evidence);
     // After such a start, the ids of this host say nothing about its real cluster.
     let is_real_cluster = has_lost_data(evidence) && is_member(evidence, peer) && entry.is_some();
-    let side = if is_real_cluster || has_same_id != Some(false) && lists_own && !is_apart {
+    let side = if is_real_cluster || has_same_id != Some(false) && lists_own && !is_former_peer {
         Side::Own
-    } else if etcd.members.len() == 1 && etcd.revision.zip(newest).is_some_and(|(a, b)| is_emptied(a, b)) {
+    } else if has_started_empty(evidence, etcd) {
         Side::Emptied
     } else {
         Side::Other
     };
     let has_quorum = etcd.has_leader.unwrap_or_else(|| has_enough_voters(evidence, peer, etcd));
     Some(RunningPeer { peer, etcd, side, entry, has_quorum })
+}
+
+/// A member adds its client URLs to the member list when it joins.
+pub(super) fn is_awaited(entry: &MemberRecord) -> bool {
+    !entry.name.is_empty() && entry.client_urls.is_empty()
+}
+
+fn is_first_start(evidence: &RepairEvidence, etcd: &RunningEtcd) -> bool {
+    etcd.cluster_id.is_some_and(|id| evidence.first_start_ids.contains(&id))
+}
+
+/// Returns whether the address of a member now leads to another program, to another cluster, or to the etcd of this host.
+fn is_unrelated(
+    peer: &Peer,
+    etcd: &RunningEtcd,
+    entry: Option<&MemberRecord>,
+    has_same_id: Option<bool>,
+) -> bool {
+    let record = &peer.record;
+    if etcd.members.is_empty() {
+        // Only `--initial-cluster` has members without an id, and it can be years old.
+        let may_have_data = !record.name.is_empty() && (peer.is_listed || record.id != MemberId(0));
+        return etcd.cluster_id.is_none() && !may_have_data;
+    }
+    if has_same_id == Some(true) {
+        return !peer.is_listed && !etcd.members.iter().any(|m| m.has_peer_url(&record.peer_urls));
+    }
+    entry.is_none() && !etcd.members.iter().any(|m| m.name == record.name)
+}
+
+/// The revision alone does not show it, because a user can restore an old snapshot. A restore gives the cluster another id.
+fn has_started_empty(evidence: &RepairEvidence, etcd: &RunningEtcd) -> bool {
+    let Some(revision) = etcd.revision.filter(|_| etcd.members.len() == 1) else { return false };
+    // A restore for Kubernetes raises the revision.
+    let own = evidence.own.data.revision().filter(|_| !evidence.own.is_restored);
+    let of_peers = evidence.peers.iter().filter_map(Peer::running).filter(|other| other.members.len() > 1);
+    let known =
+        evidence.copies.iter().map(|copy| copy.revision).chain(of_peers.filter_map(|other| other.revision));
+    let newest = known.chain(own).chain(evidence.remembered_revision).max();
+    newest.is_some_and(|newest| is_emptied(revision, newest))
+        && (revision.0 <= 1 || is_first_start(evidence, etcd) || etcd.cluster_id == evidence.own.cluster_id)
 }
 
 /// Returns whether the voters that run in the cluster of `etcd` can have a quorum without this host.

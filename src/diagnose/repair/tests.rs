@@ -10,16 +10,19 @@ use strum::IntoEnumIterator;
 
 use self::world::{DataState, Disk, Link, ModelHost, NEWEST, OLD_CLUSTER, World, name, peer_url};
 use super::choice::{NewCluster, RepairSource};
-use super::{ClusterRequest, Objection, ObjectionKind, Repair, advise, check_new_cluster, choose_repair};
+use super::{ClusterRequest, Objection, Repair, advise, check_new_cluster, choose_repair};
 use crate::model::next_step::{ConnectionFlags, Reader};
 use crate::model::repair::{PeerState, RepairEvidence, RunningEtcd};
-use crate::model::{Revision, UntrustedText};
+use crate::model::{ClusterId, MemberId, Revision, UntrustedText};
 
 /// The data of a host, whether its etcd runs, and its link to the first host.
 type HostState = (DataState, bool, Link);
 
 fn can_run(data: DataState) -> bool {
-    matches!(data, DataState::Good | DataState::Old | DataState::Recovered | DataState::Emptied)
+    matches!(
+        data,
+        DataState::Good | DataState::Old | DataState::Recovered | DataState::Restored | DataState::Emptied
+    )
 }
 
 fn world(states: &[HostState]) -> World {
@@ -35,7 +38,7 @@ fn world(states: &[HostState]) -> World {
 
 /// The order of the other hosts does not matter, so each combination of their states comes once.
 fn all_worlds() -> impl Iterator<Item = World> {
-    use DataState::{DamagedDb, Emptied, Good, Old, Recovered, Removed};
+    use DataState::{DamagedDb, Emptied, Good, Old, Recovered, Removed, Restored};
     let own = iproduct!(DataState::iter(), [false, true]).filter(|(data, runs)| !runs || can_run(*data));
     let others = [
         (Good, true, Link::Open),
@@ -47,9 +50,13 @@ fn all_worlds() -> impl Iterator<Item = World> {
         (Removed, false, Link::Open),
         (Recovered, true, Link::Open),
         (Emptied, true, Link::Open),
+        (Restored, true, Link::Open),
+        (Good, true, Link::NoClients),
     ];
-    let others =
-        (0..5).flat_map(|count| others.into_iter().combinations_with_replacement(count)).collect_vec();
+    // With five members, the last two states would double the time of the test.
+    let combinations =
+        |count| others.into_iter().take(if count < 4 { 11 } else { 9 }).combinations_with_replacement(count);
+    let others = (0..5).flat_map(combinations).collect_vec();
     let states = iproduct!(own, others)
         .map(|((data, runs), others)| [vec![(data, runs, Link::Open)], others].concat());
     let states = states.filter(|states| states.iter().any(|(data, ..)| *data != Removed));
@@ -84,7 +91,7 @@ fn objections(evidence: &RepairEvidence, host: usize, is_recovery: bool, revisio
 }
 
 fn is_blocked(objections: &[Objection]) -> bool {
-    objections.iter().any(|objection| objection.kind != ObjectionKind::Warning)
+    objections.iter().any(|objection| objection.kind.is_blocking())
 }
 
 /// Returns the hosts that run, and that the first host reaches.
@@ -100,7 +107,6 @@ fn follow(world: &mut World, others_return: bool) -> Result<bool, String> {
     let (choice, text, before) = (choose_repair(&evidence), print_advice(&evidence), world.clone());
     match &choice.repair {
         Repair::Nothing | Repair::Disable | Repair::RepairOthers(_) => return Ok(false),
-        Repair::Mount(_) => world.is_disk_missing = false,
         Repair::Reconnect(names) => {
             names.iter().for_each(|name| world.hosts[host_number(name)].link = Link::Open)
         }
@@ -123,16 +129,27 @@ fn follow(world: &mut World, others_return: bool) -> Result<bool, String> {
             let member = host_number(peer.label());
             let (own, theirs) = (&before.hosts[0].disk, before.hosts[member].disk.as_ref().unwrap());
             let is_lost = |own: &&Disk| own.cluster != theirs.cluster || own.is_emptied != theirs.is_emptied;
-            let lost =
-                own.as_ref().filter(is_lost).map(|own| format!("the db here has revision {}", own.revision));
+            let lost = own.as_ref().filter(is_lost).map(|own| format!("up to revision {}", own.revision));
             require(before.has_leader(member), "the other cluster has no quorum")?;
+            let real = [vec![0], visible_hosts(&before)]
+                .concat()
+                .into_iter()
+                .filter(|host| before.link(0, *host) != Link::NoClients);
+            let has_real_copy = real
+                .filter_map(|host| before.hosts[host].disk.as_ref())
+                .any(|disk| !disk.is_emptied && !disk.is_restored);
+            require(
+                !theirs.is_emptied || !has_real_copy && before.snapshot < Some(6),
+                "it joins a cluster without data",
+            )?;
             require(!before.accepts_writes(0), "it stops a quorum")?;
             require(lost.is_none_or(|lost| text.contains(&lost)), "it does not name the lost data")?;
             world.join(0, member);
         }
         Repair::KeepOneCluster { .. } => {
-            require(text.contains("snapshot of each cluster"), "it does not save both clusters")?;
-            return Ok(false);
+            let working = visible_hosts(world).into_iter().filter(|host| world.has_leader(*host));
+            return require(world.has_leader(0) && working.count() > 0, "there is only one cluster")
+                .map(|()| false);
         }
         other => return Err(format!("{other:?} cannot be followed")),
     }
@@ -150,7 +167,8 @@ fn require(condition: bool, harm: &str) -> Result<(), String> {
 fn make_cluster(world: &mut World, new: &NewCluster, text: &str) -> Result<bool, String> {
     let in_old_cluster =
         |host: &usize| world.hosts[*host].disk.as_ref().filter(|d| d.cluster == OLD_CLUSTER && !d.is_emptied);
-    let readable = [vec![0], visible_hosts(world)].concat();
+    let mut readable = [vec![0], visible_hosts(world)].concat();
+    readable.retain(|host| world.link(0, *host) != Link::NoClients);
     let newest =
         readable.iter().filter_map(in_old_cluster).map(|disk| disk.revision).chain(world.snapshot).max();
     let (host, kept) = match &new.source {
@@ -167,7 +185,10 @@ fn make_cluster(world: &mut World, new: &NewCluster, text: &str) -> Result<bool,
     let mut hidden = (1..world.hosts.len()).filter(is_hidden).filter(|other| world.learner != Some(*other));
     require(hidden.all(|other| text.contains(&name(other))), "it does not name a member with unknown data")?;
     for stopped in new.running.iter().map(host_number).chain([0]) {
-        require(!world.accepts_writes(stopped), "it stops a quorum")?;
+        if world.accepts_writes(stopped) {
+            let is_checked = world.link(0, stopped) == Link::NoClients && text.contains("finds no quorum");
+            return require(is_checked, "it stops a quorum").map(|()| false);
+        }
     }
     for stopped in new.running.iter().map(host_number).chain([0]) {
         world.hosts[stopped].is_running = false;
@@ -176,7 +197,8 @@ fn make_cluster(world: &mut World, new: &NewCluster, text: &str) -> Result<bool,
         objections(&world.observe(host), host, !matches!(new.source, RepairSource::File(_)), kept);
     // From the other host, etcdtop may see a member that is hidden from the first one.
     if is_blocked(&objections) {
-        let sees_more = host != 0 && world.hosts.iter().any(|other| other.link == Link::CutOff);
+        let sees_more =
+            host != 0 && world.hosts.iter().any(|other| matches!(other.link, Link::CutOff | Link::NoClients));
         return require(sees_more, &format!("it is refused: {objections:?}")).map(|()| false);
     }
     let is_named = |other: usize| objections.iter().any(|objection| objection.reason.contains(&name(other)));
@@ -223,7 +245,8 @@ fn advice_does_no_harm_and_can_be_followed_in_every_state() {
     }
     assert!(harms.is_empty(), "{harms:#?}");
     println!("{count} states");
-    assert!(repairs.len() >= 10, "the states lead to only {} kinds of repairs", repairs.len());
+    // The other tests of this file have `Mount`, `StartAsNew`, `RestoreHere` and `RestoreOthers`.
+    assert_eq!(repairs.len(), 10);
 }
 
 #[test]
@@ -236,7 +259,7 @@ fn new_cluster_without_advice_is_refused_beside_a_quorum_or_newer_data() {
         let must_block = !visible_hosts(&world).is_empty() || is_current && world.snapshot > Some(revision);
         assert!(is_blocked(&objections) || !must_block, "{world:?}");
         let says_stop =
-            objections.iter().any(|objection| objection.next.to_string().contains("stop it there"));
+            objections.iter().any(|objection| objection.next.to_string().ends_with("stop it there"));
         let has_quorum = visible_hosts(&world).into_iter().any(|host| world.accepts_writes(host));
         assert!(!(says_stop && has_quorum), "{objections:?}: {world:?}");
     }
@@ -263,13 +286,13 @@ fn advice_has_the_command_and_the_loss() {
         (world(&[damaged]), "(loses writes after revision 20): etcdtop recover quorum"),
         (
             World { snapshot: Some(18), remembered: Some(19), ..world(&[old, STOPPED, STOPPED]) },
-            "start etcd on m2, m3, which loses nothing. If they are gone for good: systemctl stop etcd; then restore the last good \
+            "start etcd on m2, m3, which loses nothing. If they are gone for good: systemctl stop etcd; then restore the \
              snapshot (loses writes after revision 18: the cluster had revision 19): etcdtop snapshot restore /backup/last.db \
              --initial-cluster=m1=https://m1:2380",
         ),
         (
             world(&[STOPPED, (DataState::Recovered, true, Link::Open), STOPPED]),
-            "the db here has revision 20): etcdtop member add m1 --peer-urls=https://m1:2380",
+            "up to revision 20): etcdtop member add m1 --peer-urls=https://m1:2380",
         ),
     ] {
         let text = print_advice(&world.observe(0));
@@ -300,4 +323,68 @@ fn command_of_one_member_is_refused_on_the_host_of_another() {
         assert!(check("m1", members), "{members:?}");
     }
     assert!(!check("m2", &all) && !check("m2", &new_addresses));
+}
+
+fn running_etcd(evidence: &mut RepairEvidence, peer: usize) -> &mut RunningEtcd {
+    let PeerState::Running(etcd) = &mut evidence.peers[peer].state else { panic!("it does not run") };
+    etcd
+}
+
+#[test]
+fn member_that_the_others_wait_for_is_started_or_restored() {
+    let missing = (DataState::Missing, false, Link::Open);
+    let awaited = |states: &[HostState], cluster| {
+        let mut evidence = world(states).observe(0);
+        let etcd = running_etcd(&mut evidence, 0);
+        etcd.members[0].client_urls.clear();
+        (etcd.cluster_id, etcd.has_leader, etcd.revision) = (Some(ClusterId(cluster)), None, None);
+        evidence
+    };
+    let repair = |evidence: &RepairEvidence| choose_repair(evidence).repair;
+    assert_eq!(repair(&awaited(&[missing, RUNNING, missing], OLD_CLUSTER)), Repair::Start);
+    for own in [missing, STOPPED] {
+        assert_eq!(repair(&awaited(&[own, RUNNING, own], 7)), Repair::RestoreHere("m2".into()));
+    }
+    // m2 was added, and has started with --initial-cluster-state=new.
+    let mut evidence = awaited(&[RUNNING, RUNNING], 7);
+    (evidence.peers[0].record.name, evidence.own.has_quorum) = (UntrustedText::default(), false);
+    assert!(matches!(repair(&evidence), Repair::NewCluster(_)));
+
+    let mut evidence = world(&[STOPPED, RUNNING, STOPPED]).observe(0);
+    (evidence.own.is_restored, evidence.own.cluster_id) = (true, Some(ClusterId(7)));
+    evidence.peers[0].record.client_urls.clear();
+    assert_eq!(repair(&evidence), Repair::RestoreOthers(vec!["m2".into()]));
+
+    let mut evidence = world(&[missing, RUNNING, RUNNING]).observe(0);
+    (0..2).for_each(|peer| running_etcd(&mut evidence, peer).members[0].name = UntrustedText::default());
+    assert!(matches!(repair(&evidence), Repair::StartAsNew(_)));
+}
+
+#[test]
+fn entries_that_only_the_wal_has_are_named() {
+    let mut evidence = World { snapshot: Some(31), ..world(&[STOPPED]) }.observe(0);
+    evidence.own.unapplied_entries = 20;
+    assert!(objections(&evidence, 0, true, NEWEST)[0].next.to_string().contains("let it run for a minute"));
+    evidence.own.data = evidence.own.data.rejected();
+    assert!(print_advice(&evidence).contains("snapshot (loses writes after revision 31: the WAL has 20"));
+}
+
+#[test]
+fn promoted_member_that_the_db_lists_as_a_learner_counts_as_a_voter() {
+    let mut evidence = world(&[RUNNING, STOPPED]).observe(0);
+    let promoted = evidence.peers[0].record.clone();
+    evidence.peers[0].record.is_learner = true;
+    evidence.add_peer(promoted, true);
+    assert!(matches!(choose_repair(&evidence).repair, Repair::StartOthers { .. }));
+}
+
+#[test]
+fn old_address_that_leads_to_this_host_or_to_another_program_is_no_member() {
+    let restored = world(&[(DataState::Recovered, true, Link::Open), STOPPED]);
+    let mut evidence = restored.observe(0);
+    let own_reply = restored.observe(1).peers.remove(0).state;
+    for (id, state) in [(5, own_reply), (0, PeerState::Running(RunningEtcd::default()))] {
+        (evidence.peers[0].record.id, evidence.peers[0].state) = (MemberId(id), state);
+        assert_eq!(objections(&evidence, 0, false, NEWEST), []);
+    }
 }

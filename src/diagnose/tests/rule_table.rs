@@ -33,6 +33,8 @@ fn each_rule_is_triggered_by_a_test() {
             "ui::tests::keys::",
             "--skip",
             "each_rule_is_triggered_by_a_test",
+            "--skip",
+            "diagnose::repair::",
             "--show-output",
         ])
         .output()

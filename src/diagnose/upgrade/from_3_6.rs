@@ -7,7 +7,6 @@ use itertools::Itertools;
 
 use super::UpgradeEvidence;
 use crate::model::member::join_labels;
-use crate::model::text::shell_quoted;
 use crate::model::upgrade::{UpgradeCheck, V3_6, minor_of};
 use crate::model::{ClusterView, MemberView, Severity};
 
@@ -49,7 +48,7 @@ pub(super) fn check_wal(view: &ClusterView, evidence: &UpgradeEvidence) -> Optio
     };
     // All members get the same entries, so the cure is also for those whose WAL was not read.
     let suspects = having(&[OldEntries::Found, OldEntries::Likely, OldEntries::Unknown]);
-    let names = suspects.iter().map(|m| shell_quoted(&m.label())).join(" ");
+    let names = suspects.iter().map(|m| m.argument()).join(" ");
     let command = view.connection.etcdtop(&format!("member restart {names}"));
     let cure =
         format!("start 3.6 once with --snapshot-count=1, and remove that flag at the next start: {command}");

@@ -4,6 +4,9 @@ use memchr::memmem;
 
 use super::group::root_of;
 
+/// The start of a stored namespace, in protobuf and in JSON.
+const NAMESPACE_TYPES: [&[u8]; 2] = [b"k8s\0\n\x0f\n\x02v1\x12\tNamespace", br#"{"kind":"Namespace","#];
+
 /// Returns whether the value is in a format that only the API server writes: its protobuf, or an encrypted object.
 pub fn has_api_server_format(value: &[u8]) -> bool {
     value.starts_with(b"k8s\0") || value.starts_with(b"k8s:enc:")
@@ -25,7 +28,8 @@ pub fn namespace_root<'a>(key: &'a [u8], value: &[u8]) -> Option<&'a [u8]> {
     let root = path.strip_suffix(b"/namespaces")?;
     match root_of(key) {
         Some(known) if known.len() == root.len() + 1 => Some(root),
-        // A namespace can have the name `namespaces`. Each cluster has these two, so they are enough.
+        _ if NAMESPACE_TYPES.iter().any(|start| value.starts_with(start)) => Some(root),
+        // The type of an encrypted object is unknown, and a namespace can have the name `namespaces`. Each cluster has these two.
         _ => (name == b"/kube-system" || name == b"/default" && is_kubernetes_object(value)).then_some(root),
     }
 }

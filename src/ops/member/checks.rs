@@ -10,7 +10,7 @@ use crate::model::units::thousands;
 use crate::model::{ClusterId, ClusterView, MemberId, MemberState, MemberView, Outage, UntrustedText};
 use crate::ops::conditions::Condition::{self, Failed, Met, NotYet};
 use crate::ops::conditions::{
-    MAX_LAG, all, check_member, diagnose, failed, has_leader, lag, not_yet, removed,
+    MAX_LAG, Refusal, all, check_member, diagnose, failed, has_leader, lag, not_yet, removed,
 };
 use crate::ops::outcome::StepOutcome;
 use crate::ops::pending_call::LostCall;
@@ -147,9 +147,22 @@ fn keeps_quorum(change: &MemberChange, view: &ClusterView) -> Condition {
     ])
 }
 
+/// Refuses a new member at the peer URL of `owner`. If that member is down, the user probably wants to give it new data.
+pub(super) fn url_is_taken(view: &ClusterView, owner: &MemberView) -> Refusal {
+    let command = |verb: &str| view.connection.etcdtop(&format!("member {verb} {}", owner.argument()));
+    let next = match owner {
+        _ if owner.state.is_healthy() => "choose another".into(),
+        _ if owner.learner || !has_started(owner) => {
+            format!("start it, or first remove it: {}", command("remove"))
+        }
+        _ => format!("if it has lost its data, replace it: {}", command("replace")),
+    };
+    Refusal::new(format!("{} has this peer URL", owner.label()), next)
+}
+
 fn can_add(view: &ClusterView, peer_urls: &[String]) -> Condition {
     if let Some(m) = member_at(view, peer_urls) {
-        return failed(format!("{} has this peer URL", m.label()), "choose another");
+        return Failed(url_is_taken(view, m));
     }
     if let Some(m) = view.members.iter().find(|m| m.listed && m.learner) {
         return failed(

@@ -5,6 +5,7 @@ use itertools::Itertools;
 
 use super::checks::{
     LearnerState, check_before, finished_reason, has_started, listed, may_be_healthy_voter, member_at,
+    url_is_taken,
 };
 use super::{MemberChange, MemberRequest, NewMember};
 use crate::diagnose::repair::{
@@ -82,7 +83,7 @@ impl PlanBuilder<'_> {
         match (&choice.repair, describe_losses(&choice.losses)) {
             (Repair::Mount(_), _) => self.block(format!("the disk of {name} is not mounted"), next),
             (Repair::Start | Repair::Reconnect(_), _) => {
-                self.warn(format!("the files of {name} are valid. Unless its data is wrong, first {next}"));
+                self.warn(format!("{name} has valid files, and may need no new data. First {next}"));
             }
             (_, Some(losses)) => self.warn(format!("writes that only {name} has are lost: {losses}")),
             _ => {}
@@ -278,7 +279,8 @@ impl MemberPlanner<'_, '_> {
             self.builder.plan.skipped.push(format!("{} was already added", added.label()));
         } else {
             if let Some(other) = existing.filter(|m| !is_meant(m)) {
-                self.builder.block(format!("{} has this peer URL", other.label()), "choose another");
+                let refusal = url_is_taken(&self.expected, other);
+                self.builder.block(refusal.reason, refusal.next);
             }
             self.add_step(new, is_learner);
         }
@@ -304,8 +306,21 @@ impl MemberPlanner<'_, '_> {
     }
 
     fn add_step(&mut self, NewMember { name, peer_urls }: &NewMember, is_learner: bool) {
-        if is_plain_name(name) && self.expected.members.iter().any(|m| m.listed && m.name.raw() == name) {
-            self.builder.block(format!("another member has the name {name}"), "choose another");
+        let namesake = self.expected.members.iter().find(|m| m.listed && m.name.raw() == name);
+        if let Some(other) =
+            namesake.filter(|m| is_plain_name(name) && Some(*m) != member_at(&self.expected, peer_urls))
+        {
+            let urls = shell_quoted(&peer_urls.join(","));
+            let replace = self
+                .expected
+                .connection
+                .etcdtop(&format!("member replace {} --peer-urls={urls}", other.argument()));
+            let next = if other.state.is_healthy() || other.learner {
+                "choose another".into()
+            } else {
+                format!("if the new member takes its place, run {replace}")
+            };
+            self.builder.block(format!("another member has the name {name}"), next);
         }
         let added = member_at(&self.expected, peer_urls).is_none().then(|| MemberView {
             peer_urls: peer_urls.iter().map(|url| url.as_str().into()).collect(),

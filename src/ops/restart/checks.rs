@@ -5,6 +5,7 @@ use crate::model::upgrade::{MinorVersion, V3_5, V3_6, cluster_version, downgrade
 use crate::model::{ClusterId, ClusterView, MemberId, MemberState, MemberView};
 use crate::ops::conditions::Condition::{self, Failed, Met, NotYet};
 use crate::ops::conditions::{WAIT, all, check_member, diagnose, failed, has_leader, not_yet};
+use crate::ops::hazards::has_wrong_data;
 use crate::ops::member::checks::listed;
 use crate::ops::move_leader::plan::is_far;
 use crate::ops::plan::{Step, StepAction};
@@ -119,6 +120,7 @@ pub(super) fn skip_reason(
 pub(super) fn order(
     view: &ClusterView,
     steps: &[Step],
+    different_data: &[MemberId],
     announced: Option<MemberId>,
     has_restarted: impl Fn(&MemberView) -> bool,
 ) -> Vec<Step> {
@@ -131,11 +133,13 @@ pub(super) fn order(
     let of_leader = StepAction::Restart { member: from, has_downtime: false };
     let Some(at) = order.iter().position(|s| s.action == of_leader) else { return order };
     let planned = steps.iter().find(|s| member(s).is_none()).and_then(|s| s.action.member());
-    let best = view.members.iter().filter(|m| m.is_voter() && m.id != leader).min_by_key(|m| {
+    let can_lead =
+        |m: &&MemberView| m.is_voter() && m.id != leader && !has_wrong_data(view, different_data, m);
+    let best = view.members.iter().filter(can_lead).min_by_key(|m| {
         // Until the move is the next step, members are down for their own restarts.
         let is_unfit = at == 0 && check_member(view, m) != Met;
         let is_pending = order[at..].iter().any(|s| member(s) == m.id);
-        (is_unfit, is_pending, view.has_different_data(m), is_far(view, m, from), m.id != planned)
+        (is_unfit, is_pending, is_far(view, m, from), m.id != planned)
     });
     if let Some(to) = best.and_then(|m| m.id) {
         order.insert(at, Step::move_leader(view, from, to));

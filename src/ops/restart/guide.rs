@@ -117,8 +117,9 @@ impl<C: ClusterApi, J: JournalWriter, F: FnMut(OperationEvent) + Send> Engine<C,
         }
         let turn = &self.restart_turn;
         let has_restarted = |m: &MemberView| turn.sign_of_restart(request, m).is_some();
+        let announced = turn.announced.or(request.announced);
         let steps =
-            order(view, &self.steps[self.current..], turn.announced.or(request.announced), has_restarted);
+            order(view, &self.steps[self.current..], &self.plan.different_data, announced, has_restarted);
         if self.current + steps.len() > self.plan.steps.len() + MAX_REORDERS {
             return Err(WaitError::NotMet(format!(
                 "the leader changes too often: run {}",

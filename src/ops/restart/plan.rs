@@ -55,7 +55,9 @@ impl PlanBuilder<'_> {
                 step.note = proof(request, m).map(|_| "has restarted: only a check is left".into());
             }
         }
-        self.plan.steps = order(view, &self.plan.steps, request.announced, |m| proof(request, m).is_some());
+        let has_restarted = |m: &MemberView| proof(request, m).is_some();
+        self.plan.steps =
+            order(view, &self.plan.steps, self.input.different_data, request.announced, has_restarted);
         self.plan.instructions = instructions(self.input.view, goal);
         self.restart_checks(request, &members);
         Ok(())

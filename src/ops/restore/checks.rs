@@ -30,6 +30,7 @@ pub struct RestoreChecks {
     pub(super) losses: Option<String>,
     /// The kind of the objection that blocks the restore.
     pub(super) objection: Option<ObjectionKind>,
+    pub(super) has_quorum_warning: bool,
 }
 
 impl RestoreChecks {
@@ -37,7 +38,8 @@ impl RestoreChecks {
 
     /// Changes nothing, except that it may mount the image of etcd for a moment. `warn` reports an image that stays mounted.
     pub async fn new(restore: &MemberRestore, warn: impl Fn(&str)) -> Self {
-        let mut checks = Self { all: Vec::new(), etcdutl: None, losses: None, objection: None };
+        let mut checks =
+            Self { all: Vec::new(), etcdutl: None, losses: None, objection: None, has_quorum_warning: false };
         if restore.request.survivor.is_none() {
             checks.check_snapshot(restore);
         }

@@ -65,9 +65,9 @@ impl RestoreAction {
 pub enum RestoreRunError {
     #[error("{}: {WAIT}", RestoreChecks::LOCKED)]
     Locked,
-    /// A check has failed since the plan was made. `undo` says what has become of the stopped pods, or is empty.
+    /// A check has failed since the plan was made. `undo` says what has become of the stopped pods.
     #[error("{reason}")]
-    Refused { reason: String, undo: String },
+    Refused { reason: String, undo: Option<String> },
     #[error("{}: {reason}", path.display())]
     DataDirectory { path: PathBuf, reason: io::Error },
     #[error("etcdutl: {0}")]
@@ -93,6 +93,8 @@ pub struct RestoreRun<'a> {
     restore: &'a MemberRestore,
     directory: RestoreDirectory<'a>,
     etcdutl: Option<Etcdutl>,
+    /// Whether the confirmed plan has said that another cluster accepts writes.
+    has_quorum_warning: bool,
 }
 
 impl<'a> RestoreRun<'a> {
@@ -101,7 +103,12 @@ impl<'a> RestoreRun<'a> {
         let started = restore.data.start_restore(&restore.id.to_string());
         match started.and_then(|directory| directory.write_journal(&start_entry(restore)).map(|()| directory))
         {
-            Ok(directory) => Ok(Self { restore, directory, etcdutl: checks.etcdutl }),
+            Ok(directory) => Ok(Self {
+                restore,
+                directory,
+                etcdutl: checks.etcdutl,
+                has_quorum_warning: checks.has_quorum_warning,
+            }),
             Err(e) if e.kind() == ErrorKind::WouldBlock => Err(RestoreRunError::Locked),
             Err(reason) => Err(RestoreRunError::DataDirectory { path: restore.data.path.clone(), reason }),
         }
@@ -110,11 +117,18 @@ impl<'a> RestoreRun<'a> {
     /// Asks the other members again first: they may have returned since the last step.
     pub async fn run_step(&self, step: RestoreAction) -> Result<(), RestoreRunError> {
         let MemberRestore { request, data, id, .. } = self.restore;
-        let objections = self.restore.survey().await.objections;
-        if let Some(objection) = objections.iter().find(|objection| objection.kind != ObjectionKind::Warning)
-        {
-            let undo = self.restore.undo_and_describe(objection.kind);
-            return Err(RestoreRunError::Refused { reason: self.restore.describe(objection), undo });
+        let has_old_data = data.stage(&id.to_string()) < RestoreStage::Replaced;
+        for objection in self.restore.check_repair().await.objections {
+            let mut reason = self.restore.describe(&objection);
+            if objection.kind == ObjectionKind::QuorumWarning && !self.has_quorum_warning && has_old_data {
+                reason += ". This is new since the plan: to restore anyway, run the command again";
+            } else if !objection.kind.is_blocking() {
+                continue;
+            }
+            return Err(RestoreRunError::Refused {
+                reason,
+                undo: self.restore.undo_and_describe(objection.kind),
+            });
         }
         self.directory
             .write_journal(&RestoreEntry::Step { at: Timestamp::now(), title: step.title().into() })?;
@@ -156,7 +170,7 @@ impl<'a> RestoreRun<'a> {
     }
 
     async fn prepare(&self) -> Result<(), RestoreRunError> {
-        let Self { restore, directory, etcdutl } = self;
+        let Self { restore, directory, etcdutl, .. } = self;
         let etcdutl = etcdutl.as_ref().ok_or_else(|| RestoreRunError::Etcdutl("it was not found".into()))?;
         let partial = directory.unused_name("partial");
         let mut command = child::child_command(std::env::current_exe().ok().as_deref(), &etcdutl.path);

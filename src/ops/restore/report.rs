@@ -12,7 +12,6 @@ use crate::model::revisions::format_revision;
 use crate::model::text::{printable, shell_quoted};
 use crate::model::units::thousands;
 use crate::model::{ClusterId, Revision};
-use crate::ops::lock;
 use crate::ops::plan::PreflightCheck;
 use crate::snapshot::{Platform, RestoreCommand};
 
@@ -108,12 +107,11 @@ impl RestoreReport {
         } else {
             "Start etcd with its old settings. When all members run"
         };
-        self.next.push(format!("{start}, this must say that {} runs with the restored data:", restore.name));
+        self.next.push(format!("{start}, this must say \"{} runs with the restored data\":", restore.name));
         self.next.push(format!("  {}", flags.etcdtop("diagnose")));
-        for (text, command) in restore.state.steps(flags, Some(flags.etcdctl(&format!("del {}", lock::KEY))))
-        {
+        for (text, command) in restore.state.steps(flags) {
             self.next.push(text.into());
-            self.next.extend(command.map(|command| format!("  {command}")));
+            self.next.push(format!("  {command}"));
         }
         self.next.extend(match restore.platform {
             _ if moves_pods => Some("Then restart every kubelet.".into()),

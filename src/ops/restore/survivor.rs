@@ -96,7 +96,7 @@ impl Survivor {
         };
         let names = self.others.iter().map(|m| &m.name).join(", ");
         let first = format!(
-            "Keep etcd stopped on {names}: with its old data it can start a second cluster. Add each as a new member:"
+            "Keep etcd stopped on {names}: with its old data it can start a second cluster. Add them as new members, one at a time:"
         );
         [first].into_iter().chain(self.others.iter().map(add)).collect()
     }

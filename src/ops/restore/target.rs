@@ -15,7 +15,6 @@ use crate::host::{EtcdSettings, HostFiles, PodManifest, SettingsError};
 use crate::model::text::shell_quoted;
 use crate::model::upgrade::MemberRecord;
 use crate::model::{ClusterId, MemberId, Revision};
-use crate::ops::lock;
 use crate::snapshot::{
     Damage, IntegrityCheck, Platform, RestoredState, Snapshot, SnapshotError, SnapshotMetadata,
     SnapshotStatus, UnknownMembersError, VerifyDepth, check_trailer_and_metadata, compact_revision, inspect,
@@ -160,9 +159,9 @@ impl MemberRestore {
             release: needed_release(&snapshot),
             status: report.status,
             metadata,
-            platform: Platform::from_contents(&inspected),
+            platform: Platform::from_contents(&inspected).for_data_dir(&data.path),
             kubernetes_roots: inspected.kubernetes_roots,
-            state: RestoredState::read(&snapshot, lock::KEY),
+            state: RestoredState::read(&snapshot),
             damage,
             compact_revision: compact_revision(&snapshot),
             former_members: stored_members(&snapshot).unwrap_or_default(),

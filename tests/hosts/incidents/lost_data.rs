@@ -28,7 +28,7 @@ fn only_member_without_its_data_is_restored_from_the_last_good_snapshot() {
     let cluster = EtcdHosts::start_members(1);
     let (hosts, m1) = (&cluster.hosts[..1], &cluster.hosts[0]);
     let restore = |line: &str, file: &str| {
-        let found = diagnose(m1).expect(line, "restore the last good snapshot");
+        let found = diagnose(m1).expect(line, "restore the snapshot");
         assert!(found.command.contains(file), "{}", found.command);
         m1.run(&format!("systemctl stop etcd; {} --confirm m1; systemctl start etcd", found.command));
         expect_keys(hosts, 10);

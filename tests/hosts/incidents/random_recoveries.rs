@@ -2,9 +2,9 @@
 //!
 //! - A recovery or restore that runs must have named each other member, and no host that it reaches may have a quorum.
 //! - A host that can see two clusters must say so.
-//! - The advice must lead to one cluster of three members, and must name a loss if it has one.
+//! - The advice must lead to one cluster of three members, and may lose only writes after the revision that a plan has kept.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use fastrand::Rng;
 use itertools::Itertools;
@@ -34,10 +34,10 @@ enum Step {
 
 struct RecoverySite {
     cluster: EtcdHosts,
-    /// The keys that a cluster has acknowledged.
-    keys: BTreeSet<String>,
-    /// Whether a plan that ran, or advice that was followed, has announced a loss.
-    has_announced_loss: bool,
+    /// The keys that a cluster has acknowledged, with their revisions.
+    keys: BTreeMap<String, i64>,
+    /// The lowest revision that the plan of a recovery or of a restore has announced to keep.
+    kept_revision: i64,
     is_cut_off: [bool; 3],
 }
 
@@ -48,11 +48,16 @@ fn working_cluster(host: &Host) -> Option<String> {
     output.lines().find(|line| line.contains("ClusterID")).map(str::to_owned)
 }
 
+fn number_after(label: &str, text: &str) -> i64 {
+    let (_, rest) = text.split_once(label).unwrap_or_else(|| panic!("no {label:?} in {text}"));
+    rest.chars().take_while(char::is_ascii_digit).collect::<String>().parse().unwrap()
+}
+
 impl RecoverySite {
     fn start() -> Self {
         let cluster = EtcdHosts::start_with("ETCD_HEARTBEAT_INTERVAL=100\nETCD_ELECTION_TIMEOUT=1000", 3);
         let mut site =
-            Self { cluster, keys: BTreeSet::new(), has_announced_loss: false, is_cut_off: [false; 3] };
+            Self { cluster, keys: BTreeMap::new(), kept_revision: i64::MAX, is_cut_off: [false; 3] };
         site.write();
         site
     }
@@ -60,9 +65,10 @@ impl RecoverySite {
     fn write(&mut self) {
         for host in &self.cluster.hosts {
             let key = format!("key{}-{}", self.keys.len(), host.name);
-            let put = etcdctl(host, &format!("put {key} value --dial-timeout 1s --command-timeout 1s"));
-            if host.try_run(&format!("systemctl is-active etcd && {put}")).code == Some(0) {
-                self.keys.insert(key);
+            let put =
+                etcdctl(host, &format!("put {key} value -w json --dial-timeout 1s --command-timeout 1s"));
+            if let Ok(reply) = host.try_run(&format!("systemctl is-active etcd && {put}")).into_result() {
+                self.keys.insert(key, number_after("\"revision\":", &reply));
             }
         }
     }
@@ -111,7 +117,7 @@ impl RecoverySite {
                 output.err.lines().find(|line| line.contains("not in the new cluster")).unwrap_or_default();
             let is_named = |j: usize| j == i || warning.contains(&hosts[j].name);
             assert!(!is_first || (0..3).all(is_named), "a member that may return is not named: {output}");
-            self.has_announced_loss = true;
+            self.kept_revision = self.kept_revision.min(number_after("Kept: revision ", &output.err));
         }
         hosts[i].run("systemctl start etcd");
     }
@@ -182,13 +188,14 @@ impl RecoverySite {
                     .iter()
                     .filter(|h| stopped.contains(&h.name) || h.name == host.name)
                     .for_each(|h| _ = h.run("systemctl stop etcd"));
-                runner.run(&format!("{command} --confirm {}; systemctl start etcd", runner.name));
+                let plan =
+                    runner.run(&format!("{command} --confirm {} 2>&1; systemctl start etcd", runner.name));
+                self.kept_revision = self.kept_revision.min(number_after("Kept: revision ", &plan));
             } else {
                 ignored.push(format!("{}: {line}: {next}", host.name));
                 continue;
             }
             println!("  {}: {line}: {next}: {command}", host.name);
-            self.has_announced_loss |= next.contains("loses");
             return Ok(());
         }
         if self.is_repaired() { Ok(()) } else { Err(format!("no advice can be followed: {ignored:#?}")) }
@@ -235,8 +242,10 @@ fn run_sequence(seed: u64) {
     }
     let host = &site.cluster.hosts[0];
     let keys = host.run(&etcdctl(host, "get key --prefix --keys-only"));
-    let lost = site.keys.iter().filter(|key| !keys.lines().contains(&key.as_str())).collect_vec();
-    assert!(lost.is_empty() || site.has_announced_loss, "seed {seed}: {lost:?} are lost without a word");
+    let promised = site.keys.iter().filter(|(_, revision)| **revision <= site.kept_revision);
+    let lost = promised.filter(|(key, _)| !keys.lines().contains(&key.as_str())).collect_vec();
+    assert!(lost.is_empty(), "seed {seed}: {lost:?} are lost without a word");
+    println!("seed {seed}: passed");
 }
 
 /// `RECOVERY_SEEDS` is one seed, or a range such as `1-200`.

@@ -39,7 +39,7 @@ fn expect_refusal(host: &Host, command: &str, text: &str) -> String {
 fn start_with_prompt(host: &Host, line: &str) {
     host.run(&format!(
         "rm -f keys done; mkfifo keys
-         (script -qefc '{line}' screen <>keys; echo $? >done) >/dev/null 2>&1 &"
+         (set +e; script -qefc '{line}' screen <>keys; echo $? >done) >/dev/null 2>&1 &"
     ));
     wait_for("the prompt", || host.try_run("grep 'press Enter' screen").into_result());
 }
@@ -113,6 +113,77 @@ spec:
     m1.run("systemctl start etcd");
     expect_keys(&cluster.hosts, 5);
     expect_no_problem(m1);
+
+    // Pods stay stopped if the member cannot return with its data.
+    let file = save_snapshot(m1);
+    m1.run("systemctl stop etcd");
+    interrupt();
+    m1.run(&damage_wal("key3"));
+    let restore =
+        format!("etcdtop snapshot restore {file} --static-pods --initial-cluster m1=https://10.77.0.1:2380");
+    for command in [RECOVER_M1, &format!("{restore} --confirm m1")] {
+        assert!(
+            expect_refusal(m1, command, "member replace m1")
+                .contains("control plane of this host is stopped")
+        );
+        assert_eq!(manifests(), "0");
+    }
+}
+
+#[test]
+fn restore_stops_for_a_quorum_that_its_plan_has_not_named() {
+    let cluster = EtcdHosts::start();
+    let [m1, m2, m3] = &cluster.hosts;
+    put_keys(m1, "key", 5);
+    let file = save_snapshot(m1);
+    put_keys(m1, "key", 6);
+    run_on(&cluster.hosts, "systemctl stop etcd");
+    let restore = format!("etcdtop snapshot restore {file} --data-dir /var/lib/etcd --name m1");
+    start_with_prompt(m1, &restore);
+    start_others(&cluster);
+    let (code, screen) = answer(m1);
+    assert!(code == "3" && screen.contains("new since the plan"), "{screen}");
+
+    // The other hosts have lost their disks, and must not start empty.
+    run_on(&cluster.hosts[1..], "systemctl stop etcd; rm -r /var/lib/etcd/member");
+    let printed = m1.run(&format!("{restore} --confirm m1; systemctl start etcd"));
+    wait_for_log(m1, "starting a new election");
+    diagnose(m2).expect("m2 is not restored yet", "run etcdtop diagnose on the host of m1");
+    for host in [m2, m3] {
+        for path in [file.clone(), format!("{file}.json")] {
+            m1.copy_to(host, &path);
+        }
+        let line = printed.lines().find(|line| line.contains(&format!("--name={}", host.name))).unwrap();
+        let command = &line[line.find("etcdtop ").unwrap()..];
+        host.run(&format!("{command} --confirm {}; systemctl start etcd", host.name));
+    }
+    expect_keys(&cluster.hosts, 5);
+}
+
+/// Both have one member and a low revision, but only the restored one has the right data.
+#[test]
+fn restore_of_an_old_snapshot_is_not_taken_for_a_start_without_data() {
+    let cluster = EtcdHosts::start();
+    let [m1, m2, m3] = &cluster.hosts;
+    put_keys(m1, "key", 2);
+    let file = save_snapshot(m1);
+    put_keys(m1, "key", 30);
+    expect_keys(&cluster.hosts, 30);
+    run_on(&cluster.hosts, "systemctl stop etcd");
+    restart_after(
+        m1,
+        "rm -r /var/lib/etcd/member; echo ETCD_INITIAL_CLUSTER=m1=https://10.77.0.1:2380 >>/etc/default/etcd",
+    );
+    wait_until_healthy(&cluster.hosts[..1]);
+    put_keys(m1, "other", 2);
+    expect_refusal(m2, "etcdtop recover quorum --confirm m2", "etcd still runs on m1");
+
+    let flags = "--data-dir /var/lib/etcd --initial-cluster m1=https://10.77.0.1:2380 --confirm m1";
+    restart_after(m1, &format!("etcdtop snapshot restore {file} {flags}"));
+    wait_until_healthy(&cluster.hosts[..1]);
+    expect_refusal(m2, "etcdtop recover quorum --confirm m2", "has a quorum on m1");
+    let found = diagnose(m3).expect("is not a member of the cluster", "m1 has only");
+    join_with(m1, m3, &found.command);
 }
 
 /// The settings of kubeadm's first node name no other member, and etcdtop has never run there.
@@ -172,7 +243,7 @@ fn old_members_that_return_are_named_on_both_sides() {
     let result = m1.run(&format!("{RECOVER_M1} 2>&1; systemctl start etcd"));
     assert!(result.contains("Keep etcd stopped on m2, m3") && result.lines().count() <= 20, "{result}");
     wait_until_healthy(&cluster.hosts[..1]);
-    assert!(m1.run("etcdtop diagnose --for 0s").contains("m1 runs with the data that was restored"));
+    assert!(m1.run("etcdtop diagnose --for 0s").contains("m1 runs with the restored data"));
     put_keys(m1, "key", 8);
 
     restart_after(m2, "");
@@ -199,7 +270,7 @@ fn old_members_that_return_are_named_on_both_sides() {
             &format!("etcdtop recover quorum --confirm {}", old.name),
             "has a quorum on m1",
         );
-        let found = diagnose(old).expect("is not a member of the cluster", "the db here has revision 9");
+        let found = diagnose(old).expect("is not a member of the cluster", "up to revision 9");
         assert!(refusal.ends_with(&found.command), "{refusal}");
         join_with(m1, old, &found.command);
     }

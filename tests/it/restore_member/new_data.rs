@@ -5,7 +5,7 @@ use std::fs;
 use etcd_client::{AlarmAction, AlarmType, Client};
 
 use super::single_member::SingleMember;
-use super::{ALONE, POD, RestoreHost, etcdutl, retry};
+use super::{ALONE, POD, RestoreHost, etcdutl};
 use crate::restore::NAMESPACE;
 use crate::support::cluster::NEWEST;
 use crate::support::operate::fill;
@@ -15,36 +15,37 @@ async fn connect(member: &SingleMember) -> Client {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nospace_and_the_lock_are_announced_and_the_printed_commands_remove_them() {
+async fn nospace_is_announced_and_the_restored_lock_does_not_block_its_recovery() {
     let mut member = SingleMember::start(NEWEST, &["--quota-backend-bytes=4194304"]).await;
     member.put(NAMESPACE, "a");
-    member.put("etcdtop/lock", "root on m1, process 1, Deletion since 2026-01-01T00:00:00Z, plan p1");
+    let status: serde_json::Value =
+        serde_json::from_slice(&member.shell("etcdtop status -o json").stdout).unwrap();
+    let cluster = status["cluster_id"].as_str().unwrap();
+    let holder = "root on m1, process 1, Deletion since 2026-01-01T00:00:00Z";
+    member.put("etcdtop/lock", &format!("{holder}, cluster {cluster}, plan p1"));
+    assert_eq!(member.shell("etcdtop compact --keep 1 --dry-run").status.code(), Some(3));
     fill(&member.cluster, 1, 1_000, 128);
     member.save("prod.db");
     member.stop();
-    let refusal = member.host.expect(&format!("{} --yes", member.flags), 3, "has a NOSPACE alarm");
-    assert!(refusal.err.contains("has the cluster lock"), "{}", refusal.all());
+    member.host.expect(&format!("{} --yes", member.flags), 3, "has a NOSPACE alarm");
     assert!(member.plan("").contains(&"etcdtop recover nospace".to_owned()));
-    let (_, commands) = member.restore("--confirm=m1");
+    let (report, commands) = member.restore("--confirm=m1");
     member.restart().await;
     assert!(member.cluster.try_etcdctl(&["put", "key", "refused"]).is_err());
-    let [proof, unlock, recover] = &commands[..] else { panic!("{commands:?}") };
-    assert!(member.prints_restored(proof));
-    member.follow(unlock);
+    let [_, recover] = &commands[..] else { panic!("{commands:?}") };
+    assert!(member.has_restored_data(&report));
     member.follow(&format!("{recover} --confirm {}", member.cluster.short_name()));
-    member.cluster.etcdctl(&["put", "key", "accepted"]);
+    member.follow("etcdtop compact --keep 1 --yes");
+    assert_eq!(member.get("etcdtop/lock"), "");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn corrupt_is_announced_and_the_printed_command_disarms_it() {
     let mut member = SingleMember::newest().await;
-    member.put("etcdtop/lock", "released");
-    retry(&member.cluster, &["del", "etcdtop/lock"]);
     connect(&member).await.alarm(AlarmAction::Activate, AlarmType::Corrupt, None).await.unwrap();
     member.save("prod.db");
     member.stop();
-    let refusal = member.host.expect(&format!("{} --yes", member.flags), 3, "has a CORRUPT alarm");
-    assert!(!refusal.err.contains("cluster lock"), "{}", refusal.all());
+    member.host.expect(&format!("{} --yes", member.flags), 3, "has a CORRUPT alarm");
     let (_, commands) = member.restore("--confirm=m1");
     member.restart().await;
     assert!(member.cluster.try_etcdctl(&["put", "key", "refused"]).is_err());
@@ -90,7 +91,7 @@ async fn kubernetes_with_another_prefix_is_recognised_by_its_content() {
     let service = r#"{"kind":"APIService","apiVersion":"apiregistration.k8s.io/v1","metadata":{}}"#;
     for (key, value) in [
         ("/prod/apiregistration.k8s.io/apiservices/v1.", service),
-        ("/prod/namespaces/default", "k8s\0\n\x0f\n\x02v1\x12\tNamespace"),
+        ("/prod/namespaces/shop", "k8s\0\n\x0f\n\x02v1\x12\tNamespace"),
         ("/other/namespaces/default", "on"),
     ] {
         client.put(key, value, None).await.unwrap();
@@ -114,14 +115,31 @@ async fn kubernetes_with_another_prefix_is_recognised_by_its_content() {
         POD.replace("HOST_PATH", member.cluster.directory().join("m1").to_str().unwrap()),
     )
     .unwrap();
-    for (args, code, text) in
-        [("", 3, "give the API server --etcd-prefix=/prod"), ("--etcd-prefix=/prod", 0, "")]
-    {
+    for (args, code, text) in [
+        ("", 3, "give the API server --etcd-prefix=/prod"),
+        ("--etcd-prefix=/prod", 0, ""),
+        ("sh, -c, exec kube-apiserver --etcd-prefix /prod/", 0, ""),
+    ] {
         fs::write(&manifests[1], format!("spec: {{containers: [args: [{args}]]}}")).unwrap();
         member.host.expect(&format!("{} --static-pods --dry-run", member.flags), code, text);
     }
     fs::remove_file(&manifests[0]).unwrap();
-    let (report, commands) = member.restore("--yes");
+    let (report, _) = member.restore("--yes");
     member.restart().await;
-    assert!(report["revision"].as_i64().unwrap() > 1_000_000_000 && member.prints_restored(&commands[0]));
+    assert!(report["revision"].as_i64().unwrap() > 1_000_000_000 && member.has_restored_data(&report));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn k3s_is_restored_only_if_its_etcd_is_external() {
+    let mut member = SingleMember::newest().await;
+    member.put(NAMESPACE, "a");
+    member.put("/registry/k3s.cattle.io/addons/kube-system/coredns", "{}");
+    member.save("prod.db");
+    member.stop();
+    fs::create_dir_all(member.host.path("server/db/etcd")).unwrap();
+    let embedded = "--data-dir=@/server/db/etcd --initial-cluster=m1=http://127.0.0.1:2380 --dry-run";
+    member.host.expect(embedded, 3, "have their own restore");
+    let (report, _) = member.restore("--yes");
+    member.restart().await;
+    assert!(report["revision"].as_i64().unwrap() > 1_000_000_000 && member.has_restored_data(&report));
 }

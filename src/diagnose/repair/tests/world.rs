@@ -19,6 +19,8 @@ pub enum DataState {
     Removed,
     /// `recover quorum` has made it a cluster of its own, which has accepted writes since.
     Recovered,
+    /// An old snapshot has made it a cluster of its own.
+    Restored,
     /// It has lost its data, and has started alone with its old ids.
     Emptied,
 }
@@ -28,6 +30,8 @@ pub enum DataState {
 pub enum Link {
     Open,
     PeerPortClosed,
+    /// The member responds only at its peer URL.
+    NoClients,
     CutOff,
 }
 
@@ -87,6 +91,7 @@ impl ModelHost {
             DataState::DamagedDb | DataState::Missing => None,
             DataState::Removed => Some(Disk { revision: 15, can_start: false, ..good }),
             DataState::Recovered => Some(Disk::restored(host, 25)),
+            DataState::Restored => Some(Disk::restored(host, 6)),
             DataState::Emptied => Some(Disk { members: vec![host], revision: 2, is_emptied: true, ..good }),
         };
         Self { disk, is_damaged: data == DataState::DamagedDb, is_running: false, link: Link::Open }
@@ -130,7 +135,7 @@ impl World {
         let Some(disk) = self.running_disk(host) else { return false };
         let voters = || disk.members.iter().filter(|other| self.is_voter(disk, **other));
         let votes = voters().filter(|other| {
-            self.link(host, **other) == Link::Open
+            matches!(self.link(host, **other), Link::Open | Link::NoClients)
                 && self.running_disk(**other).is_some_and(|theirs| theirs.is_of_same_cluster(disk))
         });
         votes.count() > voters().count() / 2
@@ -164,8 +169,9 @@ impl World {
             (_, None) => PeerState::Stopped,
             (link, Some(disk)) => PeerState::Running(RunningEtcd {
                 cluster_id: Some(ClusterId(disk.cluster)),
-                has_leader: self.is_voter(disk, host).then(|| self.has_leader(host)),
-                revision: Some(Revision(disk.revision)),
+                has_leader: (self.is_voter(disk, host) && link != Link::NoClients)
+                    .then(|| self.has_leader(host)),
+                revision: (link != Link::NoClients).then_some(Revision(disk.revision)),
                 members: disk.members.iter().map(|member| self.record(disk, *member)).collect(),
                 is_peer_port_closed: link == Link::PeerPortClosed,
                 is_polled: false,
@@ -211,6 +217,7 @@ impl World {
                 .filter(|_| self.remembered.is_some())
                 .map(|host| name(*host).into())
                 .collect(),
+            first_start_ids: vec![ClusterId(OLD_CLUSTER)],
             missing_disk: (self.is_disk_missing && host == 0).then(|| "/var/lib/etcd".into()),
             own: OwnMember {
                 name: record.name,

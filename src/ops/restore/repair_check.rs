@@ -5,11 +5,11 @@ use std::io;
 use super::checks::RestoreChecks;
 use super::target::MemberRestore;
 use crate::diagnose::repair::{
-    ClusterRequest, Objection, ObjectionKind, check_new_cluster, describe_losses, losses_of,
+    ClusterRequest, Objection, ObjectionKind, check_new_cluster, describe_losses, losses,
 };
 use crate::host::data_dir::{RestoreStage, resolve};
 use crate::host::static_pods::{ETCD, MANIFESTS};
-use crate::host::{EtcdSetup, HostFiles, MemberFiles};
+use crate::host::{DataReader, EtcdSetup, HostFiles, MemberFiles};
 use crate::model::next_step::Reader;
 use crate::model::repair::RepairEvidence;
 use crate::model::{Revision, UntrustedText};
@@ -18,7 +18,7 @@ use crate::ops::plan::CheckResult::{Block, Warn};
 use crate::ops::plan::PreflightCheck;
 
 /// The result of the comparison at one time.
-pub(super) struct Survey {
+pub(super) struct RepairCheck {
     pub(super) objections: Vec<Objection>,
     /// The places of writes that the new cluster lacks.
     pub(super) losses: Option<String>,
@@ -26,10 +26,11 @@ pub(super) struct Survey {
 
 impl RestoreChecks {
     pub(super) async fn check_cluster(&mut self, restore: &MemberRestore) {
-        let Survey { objections, losses } = restore.survey().await;
+        let RepairCheck { objections, losses } = restore.check_repair().await;
         self.losses = losses;
         for objection in objections {
-            let blocks = objection.kind != ObjectionKind::Warning;
+            let blocks = objection.kind.is_blocking();
+            self.has_quorum_warning |= objection.kind == ObjectionKind::QuorumWarning;
             self.objection = self.objection.or(blocks.then_some(objection.kind));
             self.all
                 .push(PreflightCheck::new(if blocks { Block } else { Warn }, restore.describe(&objection)));
@@ -46,16 +47,16 @@ impl RestoreChecks {
     }
 
     /// Undoes what an earlier run has stopped, if the checks have found that the old cluster is back. Returns a sentence about the
-    /// stopped pods, or an empty text.
-    pub fn undo_earlier_run(&self, restore: &MemberRestore) -> String {
+    /// stopped pods, if there are any.
+    pub fn undo_earlier_run(&self, restore: &MemberRestore) -> Option<String> {
         let is_free = restore.data.check_start(&restore.id.to_string()).is_ok();
-        self.objection.filter(|_| is_free).map(|kind| restore.undo_and_describe(kind)).unwrap_or_default()
+        restore.undo_and_describe(self.objection.filter(|_| is_free)?)
     }
 }
 
 impl MemberRestore {
-    pub(super) async fn survey(&self) -> Survey {
-        let evidence = self.collect_evidence().await;
+    pub(super) async fn check_repair(&self) -> RepairCheck {
+        let mut evidence = self.collect_evidence().await;
         let saved_names =
             self.former_members.iter().filter(|m| !m.is_learner && self.former_members.len() > 1);
         let is_new = |urls: &[UntrustedText]| {
@@ -69,10 +70,19 @@ impl MemberRestore {
             members: &self.members,
             former_names: &saved_names.collect::<Vec<_>>(),
         };
-        Survey {
-            objections: check_new_cluster(&evidence, &request),
-            losses: describe_losses(&losses_of(&evidence, &request)),
+        let mut objections = check_new_cluster(&evidence, &request);
+        // Only the advice to start etcd needs the full check of the old files, which can take minutes.
+        if objections.iter().any(|o| o.kind == ObjectionKind::ClusterIsBack) && self.has_damaged_data() {
+            evidence.own.data = evidence.own.data.rejected();
+            objections = check_new_cluster(&evidence, &request);
         }
+        RepairCheck { objections, losses: describe_losses(&losses(&evidence, request.revision)) }
+    }
+
+    fn has_damaged_data(&self) -> bool {
+        let wal = self.wal_dir.clone().unwrap_or_else(|| self.data.wal());
+        !self.data.is_database_open().unwrap_or(true)
+            && DataReader::default().read(&self.data.database(), &wal).damage().is_some()
     }
 
     async fn collect_evidence(&self) -> RepairEvidence {
@@ -118,16 +128,16 @@ impl MemberRestore {
     }
 
     /// Returns the end of a refusal: what has become of the stopped pods.
-    pub(super) fn undo_and_describe(&self, objection: ObjectionKind) -> String {
+    pub(super) fn undo_and_describe(&self, objection: ObjectionKind) -> Option<String> {
         let pods = &self.request.pods;
-        match self.undo_stop(objection) {
+        Some(match self.undo_stop(objection) {
             Ok(true) => "The manifests of the stopped pods are back in place".into(),
             Ok(false) if pods.has_stopped_pods() => format!(
                 "The control plane of this host is stopped. When this member is repaired, start it with: {}",
                 pods.start_command()
             ),
-            Ok(false) => String::new(),
+            Ok(false) => return None,
             Err(e) => format!("The stopped pods cannot be started ({e}). Run: {}", pods.start_command()),
-        }
+        })
     }
 }
