@@ -44,6 +44,14 @@ pub struct OwnMember {
     pub setup: OwnSetup,
 }
 
+impl OwnMember {
+    /// Returns the entry of this host in a member list. The peer URL comes first: a disk that is a copy has the id of another member.
+    pub fn entry_in<'a>(&self, members: &'a [MemberRecord]) -> Option<&'a MemberRecord> {
+        let by_url = members.iter().find(|m| m.has_peer_url(&self.peer_urls));
+        by_url.or_else(|| members.iter().find(|m| Some(m.id) == self.id))
+    }
+}
+
 /// How commands find and stop the etcd of this host.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct OwnSetup {
@@ -215,7 +223,8 @@ impl RepairEvidence {
     }
 }
 
-fn record_of(m: &MemberView) -> Option<MemberRecord> {
+/// Returns `None` for a row that is not in the member list.
+pub fn record_of(m: &MemberView) -> Option<MemberRecord> {
     Some(MemberRecord {
         id: m.id.filter(|_| m.listed)?,
         name: m.name.clone(),

@@ -198,7 +198,7 @@ async fn static_pods_are_restored_despite_kills() {
     host.expect(&flags, 3, "the kubelet also reads");
     fs::rename(host.path("manifests/backup"), host.path("manifests/.backup")).unwrap();
     // etcdutl is only next to the running etcd.
-    let plan = host.expect(&format!("{flags} --dry-run"), 0, "/etc/keys.yaml");
+    let plan = host.expect(&format!("{flags} --dry-run --explain"), 0, "/etc/keys.yaml");
     assert!(
         plan.out.contains(&format!("/proc/{}/root", cluster.members()[0].pid().unwrap())),
         "{}",
@@ -366,7 +366,7 @@ fn check_needed_release(entry: &[u8]) {
     }
     bytes.extend(ring::digest::digest(&ring::digest::SHA256, &bytes).as_ref());
     fs::write(host.path("prod.db"), bytes).unwrap();
-    host.expect(&format!("{ALONE} --dry-run"), 0, &format!("({NEWEST}."));
+    host.expect(&format!("{ALONE} --dry-run --explain"), 0, &format!("({NEWEST}."));
     let file = host.path("prod.db").display().to_string();
     let plan = run_with(&["snapshot", "restore-plan", &file, "--initial-cluster=m1=http://127.0.0.1:1"], &[]);
     assert!(plan.out.contains(&format!("Use etcdutl {NEWEST} ")), "{}", plan.all());
@@ -409,7 +409,7 @@ fn etcdutl_that_another_user_can_choose_is_not_run() {
         let script = format!("exec 3{redirection}{}; echo open; read line", database.display());
         let pod = Pty::program(80, 24, host.path("pod/etcd").to_str().unwrap(), &["-c", &script], &[]);
         pod.wait("open");
-        host.expect(&flags, code, "etcdutl");
+        host.expect(&format!("{flags} --explain"), code, "etcdutl");
         assert_eq!(host.path("has-run").exists(), code == 0);
     }
 }
@@ -443,7 +443,7 @@ fn etcdutl_is_taken_from_the_image_that_the_manifest_names() {
     host.expect(&flags, 3, "has no /usr/local/bin/etcdutl");
     assert!(!host.path("has-run").exists());
     fs::rename(host.path("on-host"), host.path("in-image")).unwrap();
-    host.expect(&flags, 0, "etcdutl of example.org/etcd@sha256:ab");
+    host.expect(&format!("{flags} --explain"), 0, "etcdutl of example.org/etcd@sha256:ab");
     assert!(!Path::new(&fs::read_to_string(host.path("mounted")).unwrap()).exists());
 }
 

@@ -14,7 +14,8 @@ use crate::model::upgrade::MemberRecord;
 
 /// The step is the same on both sides.
 pub const TWO_CLUSTERS: &str = "stop the clients, and save a snapshot of each cluster: etcdtop snapshot diff shows their writes. \
-    Then stop etcd on all members of the cluster that you give up, and add them to the other one with etcdtop member add";
+    Then stop etcd on all members of the cluster that you give up, and add them to the other one with etcdtop member add, \
+    or with member replace if it still lists them";
 
 pub const fn stop_command(is_static_pod: bool) -> &'static str {
     if is_static_pod {
@@ -164,7 +165,7 @@ fn on_host_of(peer: &Peer, text: &str, arguments: String) -> NextStep {
 /// Returns the name of the member of this host in the cluster of `peer`, or its id if the name is not unique.
 fn argument(own: &OwnMember, peer: &Peer) -> String {
     let members = peer.running().map_or(&[][..], |etcd| &etcd.members);
-    match members.iter().find(|m| m.has_peer_url(&own.peer_urls) || Some(m.id) == own.id) {
+    match own.entry_in(members) {
         Some(entry) if members.iter().filter(|m| m.name == entry.name).count() > 1 => entry.id.to_string(),
         entry => shell_quoted(entry.map_or(&own.name, |entry| &entry.name).raw()),
     }

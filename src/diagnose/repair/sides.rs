@@ -34,7 +34,7 @@ pub(super) fn running_peers(evidence: &RepairEvidence) -> Vec<RunningPeer<'_>> {
 
 fn classify<'a>(evidence: &RepairEvidence, peer: &'a Peer, etcd: &'a RunningEtcd) -> Option<RunningPeer<'a>> {
     let own = &evidence.own;
-    let entry = etcd.members.iter().find(|m| m.has_peer_url(&own.peer_urls) || Some(m.id) == own.id);
+    let entry = own.entry_in(&etcd.members);
     // A restore lists a member without its client URLs, as the first start of a cluster does. Only the id shows the difference.
     let is_restored_for_own = entry.is_some_and(is_awaited) && !is_first_start(evidence, etcd);
     let has_same_id = etcd.cluster_id.and_then(|theirs| match own.cluster_id {

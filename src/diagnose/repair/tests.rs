@@ -388,3 +388,11 @@ fn old_address_that_leads_to_this_host_or_to_another_program_is_no_member() {
         assert_eq!(objections(&evidence, 0, false, NEWEST), []);
     }
 }
+
+#[test]
+fn host_with_a_copy_of_another_disk_is_replaced_under_its_own_name() {
+    let cluster = world(&[RUNNING, RUNNING, STOPPED]);
+    let mut evidence = cluster.observe(2);
+    evidence.own.id = cluster.observe(1).own.id;
+    assert!(print_advice(&evidence).ends_with("member replace m3"), "{}", print_advice(&evidence));
+}

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use super::{changed, clean, diagnosed, leaderless};
 use crate::diagnose::{Finding, RuleId, verdict};
-use crate::etcd::ListedMember;
 use crate::model::cluster_change::{ClusterChange, ClusterRecord};
 use crate::model::known_errors::EXIT_ERRORS;
 use crate::model::local_etcd::{
@@ -14,7 +13,6 @@ use crate::model::local_etcd::{
 use crate::model::member::SeparateCluster;
 use crate::model::next_step::Reader;
 use crate::model::repair::{OwnData, OwnMember, RepairEvidence};
-use crate::model::upgrade::MemberRecord;
 use crate::model::{Bytes, ClusterId, ClusterView, Conflict, MemberState, Revision, Severity, VerdictKind};
 use crate::testing::{test_time, with_state};
 
@@ -40,12 +38,7 @@ fn damaged_wal(member_count: usize) -> LocalEtcd {
 }
 
 fn evidence(data: OwnData, member_count: usize) -> RepairEvidence {
-    let mut records = clean()
-        .members
-        .iter()
-        .filter_map(ListedMember::from_view)
-        .map(MemberRecord::from)
-        .collect::<Vec<_>>();
+    let mut records = clean().members.iter().filter_map(crate::model::repair::record_of).collect::<Vec<_>>();
     let own = records.pop().unwrap();
     let own = OwnMember {
         name: own.name,

@@ -55,7 +55,7 @@ impl RestoreReport {
             format!("New cluster: {names}. The old data stays on this host."),
         ];
         if restore.members.len() > 1 {
-            notes.push("Restore each member. One with its old data stays in the old cluster.".into());
+            notes.push("Restore each member. A member that is not restored cannot join.".into());
         }
         let survivor = restore.request.survivor.as_ref();
         if survivor.is_some_and(|survivor| !survivor.others.is_empty()) {
@@ -102,12 +102,10 @@ impl RestoreReport {
         if restore.wal_setting == WalSetting::Unknown && restore.request.wal_dir.is_none() {
             self.next.push("If etcd runs with --wal-dir, move the old *.wal files out of that directory, and those of member/wal into it.".into());
         }
-        let start = if moves_pods {
-            "When all members run"
-        } else {
-            "Start etcd with its old settings. When all members run"
-        };
-        self.next.push(format!("{start}, this must say \"{} runs with the restored data\":", restore.name));
+        let start = if moves_pods { "" } else { "Start etcd with its old settings. " };
+        let when = if restore.members.len() > 1 { "When all members run," } else { "Then" };
+        self.next
+            .push(format!("{start}{when} this must say \"{} runs with the restored data\":", restore.name));
         self.next.push(format!("  {}", flags.etcdtop("diagnose")));
         for (text, command) in restore.state.steps(flags) {
             self.next.push(text.into());

@@ -98,7 +98,9 @@ impl Survivor {
         let first = format!(
             "Keep etcd stopped on {names}: with its old data it can start a second cluster. Add them as new members, one at a time:"
         );
-        [first].into_iter().chain(self.others.iter().map(add)).collect()
+        let last =
+            "Afterwards, run etcdtop diagnose --accept-change on their hosts: the cluster has a new id.";
+        [first].into_iter().chain(self.others.iter().map(add)).chain([last.into()]).collect()
     }
 
     pub(super) fn create_link(&self) -> io::Result<()> {
