@@ -38,7 +38,7 @@ pub struct LocalOptions {
     /// The member at that endpoint has these peer URLs.
     pub(super) peer_urls: Vec<UntrustedText>,
     memory: Option<MemoryFile>,
-    survey: SurveyOptions,
+    survey: Box<SurveyOptions>,
 }
 
 impl LocalOptions {
@@ -55,7 +55,7 @@ impl LocalOptions {
             is_found_here,
             peer_urls,
             memory: MemoryFile::new(settings),
-            survey: SurveyOptions::new(settings),
+            survey: Box::new(SurveyOptions::new(settings)),
         }
     }
 }

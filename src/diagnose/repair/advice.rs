@@ -86,7 +86,7 @@ pub fn advise(evidence: &RepairEvidence, choice: &RepairChoice) -> NextStep {
             }
             advise_new_cluster(evidence, last_resort, &first, &choice.losses)
         }
-        Repair::RepairOthers(names) => format!(
+        Repair::DiagnoseOthers(names) => format!(
             "{first_stop}keep its data, and run etcdtop diagnose on {}: they have no leader",
             list(names)
         )

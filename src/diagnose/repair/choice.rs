@@ -36,7 +36,7 @@ pub enum Repair {
         last_resort: NewCluster,
     },
     /// These members run and are enough for a quorum, but have no leader.
-    RepairOthers(Names),
+    DiagnoseOthers(Names),
     /// This member has a quorum, and its cluster gives the member of this host new data.
     Replace(Box<Peer>),
     /// The cluster of this member has a quorum, and does not list the member of this host.
@@ -202,19 +202,19 @@ fn repair_without_quorum(evidence: &RepairEvidence, running: &[RunningPeer<'_>])
     }
     let voters = names(on_own_side().filter(|p| !p.peer.record.is_learner));
     let can_start = matches!(own.data, OwnData::Good(_) | OwnData::Unreadable) && !has_lost_data(evidence);
-    let votes = voters.len() + usize::from(can_start && own.role == OwnRole::Voter);
+    let with_own_vote = voters.len() + usize::from(can_start && own.role == OwnRole::Voter);
     let quorum = voter_count(evidence) / 2 + 1;
     if voters.len() >= quorum {
-        return Repair::RepairOthers(voters);
+        return Repair::DiagnoseOthers(voters);
     }
-    if votes >= quorum {
+    if with_own_vote >= quorum {
         return Repair::Start;
     }
     let can_return =
         started_members(evidence).filter(|peer| !peer.record.is_learner && peer.running().is_none());
     let members: Names = can_return.map(|peer| peer.label().clone()).collect();
     let last_resort = new_cluster(evidence, running);
-    if votes + members.len() >= quorum {
+    if with_own_vote + members.len() >= quorum {
         Repair::StartOthers { members, last_resort }
     } else {
         Repair::NewCluster(last_resort)

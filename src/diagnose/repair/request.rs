@@ -129,7 +129,7 @@ fn find_better_repair(evidence: &RepairEvidence, request: &ClusterRequest<'_>) -
         }
         Repair::Disable if request.is_recovery => "this member was removed from its cluster".into(),
         Repair::Reconnect(_) if !of_own_side.is_empty() => format!("etcd runs on {of_own_side}"),
-        Repair::Start | Repair::RepairOthers(_) if !of_own_side.is_empty() => {
+        Repair::Start | Repair::DiagnoseOthers(_) if !of_own_side.is_empty() => {
             format!("etcd runs on {of_own_side}, so the quorum can return without a loss")
         }
         _ => return None,
@@ -138,7 +138,7 @@ fn find_better_repair(evidence: &RepairEvidence, request: &ClusterRequest<'_>) -
         && !has_lost_data(evidence)
         && matches!(
             choice.repair,
-            Repair::Nothing | Repair::Start | Repair::Reconnect(_) | Repair::RepairOthers(_)
+            Repair::Nothing | Repair::Start | Repair::Reconnect(_) | Repair::DiagnoseOthers(_)
         );
     let kind = if can_return { ObjectionKind::ClusterIsBack } else { ObjectionKind::Block };
     Some(Objection { kind, reason, next })

@@ -106,9 +106,11 @@ fn follow(world: &mut World, others_return: bool) -> Result<bool, String> {
     let evidence = world.observe(0);
     let (choice, text, before) = (choose_repair(&evidence), print_advice(&evidence), world.clone());
     match &choice.repair {
-        Repair::Nothing | Repair::Disable | Repair::RepairOthers(_) => return Ok(false),
+        Repair::Nothing | Repair::Disable | Repair::DiagnoseOthers(_) => return Ok(false),
         Repair::Reconnect(names) => {
-            names.iter().for_each(|name| world.hosts[host_number(name)].link = Link::Open)
+            for name in names {
+                world.hosts[host_number(name)].link = Link::Open;
+            }
         }
         // Only a start shows whether a host without any trace of data has ever been a member.
         Repair::Start if evidence.own.data.revision().is_none() || world.hosts[0].is_running => {

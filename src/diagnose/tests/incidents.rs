@@ -109,7 +109,7 @@ fn full_disk_names_the_directory_of_a_restore() {
     let log =
         Some(LogReport { exit_error: Some(LogError { known, quote: "".into() }), ..LogReport::default() });
     let restore_directories = vec![("/data/restore-1".into(), Bytes(1 << 30))];
-    let etcd = LocalEtcd { log, restore_directories, ..LocalEtcd::default() };
+    let etcd = LocalEtcd { restore_directories, log, ..LocalEtcd::default() };
     let view = with_local(with_state(clean(), 2, MemberState::Refused, "why"), etcd);
     assert!(first(&view, RuleId::LocalMemberDown).next.to_string().starts_with("move /data/restore-1 (1"));
 }
@@ -208,7 +208,7 @@ fn side_without_a_quorum_is_the_one_to_restore() {
 
     let mut two = leaderless(1);
     two.members[1..].iter_mut().for_each(|m| {
-        m.separate = Some(SeparateCluster { has_our_members: true, ..SeparateCluster::default() })
+        m.separate = Some(SeparateCluster { has_our_members: true, ..SeparateCluster::default() });
     });
     let lines: Vec<_> = diagnosed(&two).into_iter().map(|f| f.line).collect();
     assert_eq!(lines, ["m1 is not restored yet"]);

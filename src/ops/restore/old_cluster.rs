@@ -45,12 +45,11 @@ impl OldCluster {
     /// Returns the id of the old cluster if the snapshot has another one. The memory comes first: the data directory can hold an empty
     /// cluster that etcd has started after a loss.
     fn other_id(&self, restore: &MemberRestore) -> Option<ClusterId> {
-        let (id, members) = match &self.remembered {
-            Some(record) => (record.cluster_id, record.members.iter().map(|(id, _)| *id).collect_vec()),
-            None => {
-                let (cluster, member) = self.wal_ids?;
-                (cluster, self.members.iter().map(|m| m.id).chain([member]).collect())
-            }
+        let (id, members) = if let Some(record) = &self.remembered {
+            (record.cluster_id, record.members.iter().map(|(id, _)| *id).collect_vec())
+        } else {
+            let (cluster, member) = self.wal_ids?;
+            (cluster, self.members.iter().map(|m| m.id).chain([member]).collect())
         };
         let saved = restore.metadata.as_ref().and_then(|metadata| metadata.cluster_id);
         let has_member = || restore.former_members.iter().any(|m| members.contains(&m.id));

@@ -73,7 +73,7 @@ impl RestoreReport {
             ));
         }
         let mut details =
-            Vec::from_iter(survivor.filter(|s| !s.is_resumed).into_iter().flat_map(|s| s.data.describe()));
+            survivor.filter(|s| !s.is_resumed).into_iter().flat_map(|s| s.data.describe()).collect_vec();
         let flags = restore.etcdutl_flags().iter().map(|flag| shell_quoted(flag)).join(" ");
         details.push(format!("etcdutl snapshot restore gets these flags: {flags}"));
         Self {

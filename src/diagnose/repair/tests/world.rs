@@ -134,11 +134,11 @@ impl World {
     pub fn has_leader(&self, host: usize) -> bool {
         let Some(disk) = self.running_disk(host) else { return false };
         let voters = || disk.members.iter().filter(|other| self.is_voter(disk, **other));
-        let votes = voters().filter(|other| {
+        let reached = voters().filter(|other| {
             matches!(self.link(host, **other), Link::Open | Link::NoClients)
                 && self.running_disk(**other).is_some_and(|theirs| theirs.is_of_same_cluster(disk))
         });
-        votes.count() > voters().count() / 2
+        reached.count() > voters().count() / 2
     }
 
     /// Returns whether the member is a voter with a leader, in a cluster that has the real data.
