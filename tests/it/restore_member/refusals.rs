@@ -115,7 +115,7 @@ fn only_a_real_lack_of_space_refuses_a_restore() {
         let output = run_after_mount(
             &host,
             &format!(r#"mount -t tmpfs -o size={size} disk "$0/data""#),
-            "--confirm=m1",
+            "--confirm=m1 --explain",
         );
         let text = output.1.split_whitespace().collect::<Vec<_>>().join(" ");
         assert!(output.0 == Some(code) && text.contains(says), "{output:?}");
