@@ -96,11 +96,9 @@ impl Survivor {
         };
         let names = self.others.iter().map(|m| &m.name).join(", ");
         let first = format!(
-            "Keep etcd stopped on {names}: with its old data it can start a second cluster. Add them as new members, one at a time:"
+            "Keep etcd stopped on {names}: the old data can start a second cluster. Add them one at a time, and then run etcdtop diagnose --accept-change there:"
         );
-        let last =
-            "Afterwards, run etcdtop diagnose --accept-change on their hosts: the cluster has a new id.";
-        [first].into_iter().chain(self.others.iter().map(add)).chain([last.into()]).collect()
+        [first].into_iter().chain(self.others.iter().map(add)).collect()
     }
 
     pub(super) fn create_link(&self) -> io::Result<()> {
