@@ -26,7 +26,7 @@ const NO_VOTERS: &str = "the quorum is lost: too few voters respond to the host 
 fn quorum_recovery(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     let view = input.view;
     // A learner returns no member list and may report a dead leader, so only the evidence of its host shows the outage.
-    let is_hidden = view.outage().is_none() && view.responding().all(|m| m.learner);
+    let is_hidden = view.outage().is_none() && has_only_learners(view);
     if view.outage().is_none() && !is_hidden
         || lost_data::is_left_behind(view)
         || lost_data::has_second_cluster(view)
@@ -50,6 +50,10 @@ fn quorum_recovery(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     }
 }
 
+fn has_only_learners(view: &ClusterView) -> bool {
+    view.responding().next().is_some() && view.responding().all(|m| m.learner)
+}
+
 /// Returns `None` if the voters that were started are enough for a quorum.
 fn describe_unstarted_voters(view: &ClusterView) -> Option<String> {
     let Some(Outage::QuorumLost { quorum, voters, .. }) = view.outage() else { return None };
@@ -62,10 +66,9 @@ fn describe_unstarted_voters(view: &ClusterView) -> Option<String> {
 
 /// Only the host of a member can compare the copies of the data. `recover quorum` does that too.
 fn advise_from_afar(view: &ClusterView, has_wrong_url: bool) -> Option<NextStep> {
-    let has_only_learners = view.responding().next().is_some() && view.responding().all(|m| m.learner);
     let text = match view.outage()? {
         _ if has_wrong_url => "if the URL is wrong, make a new cluster on the host of a member that has data",
-        _ if has_only_learners => "if so, make a new cluster on the host of the learner",
+        _ if has_only_learners(view) => "if so, make a new cluster on the host of the learner",
         Outage::QuorumLost { responding: 1.., .. } => {
             "if so, make a new cluster on the host of a member that is left"
         }

@@ -88,7 +88,7 @@ fn is_unrelated(
     entry.is_none() && !etcd.members.iter().any(|m| m.name == record.name)
 }
 
-/// The revision alone does not show it, because a user can restore an old snapshot. A restore gives the cluster another id.
+/// Returns whether this etcd has started alone without its data. A restore of an old snapshot has a low revision too, but another id.
 fn has_started_empty(evidence: &RepairEvidence, etcd: &RunningEtcd) -> bool {
     let Some(revision) = etcd.revision.filter(|_| etcd.members.len() == 1) else { return false };
     // A restore for Kubernetes raises the revision.
