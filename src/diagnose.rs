@@ -154,6 +154,7 @@ pub enum RuleId {
     ClusterChanged,
     CommitSlow,
     CompactionOff,
+    DataDeleted,
     DiskNearlyFull,
     DominantWriter,
     Downgrade,
@@ -214,6 +215,7 @@ pub enum RuleId {
     SlowWatchers,
     StrayEndpoint,
     Unreachable,
+    UnsafeSetting,
     UpgradeAtRisk,
     VersionKnownBad,
     VersionUnsupported,
@@ -346,7 +348,7 @@ fn describe_latency(spread: &LatencySummary) -> String {
     format!("p50 {p50}, p99 {p99} ({} samples in {})", thousands(spread.count), age(spread.span))
 }
 
-/// A command such as `member remove ID`. Unlike a name, an id is unique and needs no quotes.
+/// Returns a command such as `member remove m2`.
 fn member_command(verb: &str, m: &MemberView) -> Means {
     m.id.map_or(Means::Advice, |_| Means::Etcdtop(format!("member {verb} {}", m.argument())))
 }

@@ -40,7 +40,7 @@ pub use event::{Event, EventKind};
 pub use ids::{Bytes, ClusterId, MemberId, RaftIndex, Revision, Term};
 pub use member::{MemberState, MemberView, Quota, Role};
 pub use metrics::MetricsSample;
-pub use record::{KeyRecord, RecordMark};
+pub use record::{KeyRecord, PutSample, RecordMark, WriteSample};
 pub use severity::Severity;
 pub use status::{Alarm, AlarmKind, MemberStatus};
 pub use text::UntrustedText;

@@ -295,7 +295,7 @@ impl ClusterPoller {
             commands,
             open: OpenConnections::default(),
             host: HostPoller::default(),
-            local: LocalPoller::new(options.local.clone()),
+            local: LocalPoller::new(options.local.clone(), options.dialer.clone()),
         };
         let (reports_tx, reports) = mpsc::channel(256);
         let complete_rx = complete.subscribe();

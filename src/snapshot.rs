@@ -46,7 +46,7 @@ pub use file::{Snapshot, TRAILER_SIZE, unpacked_size};
 pub use find_key::{KeySearchResult, find_key};
 pub use free_space::{DirectorySpace, RESTORE_WAL_SIZE, check_directory, is_in_memory, spare_space};
 pub use hash::{KvDigest, kv_digest};
-pub use history::{HistoryComparison, compare_history, newest_revision};
+pub use history::{HistoryComparison, compare_history, newest_revision, sample_writes};
 pub use identity::{is_of_cluster, mark_other_clusters, mark_shared_ids};
 pub use inspect::{BucketStats, KeyStats, PageStats, PrefixStats, SnapshotContents, inspect};
 pub use key_groups::{KeptChange, KeyChanges, SnapshotGroups, diff, inspect_groups, visit_history};

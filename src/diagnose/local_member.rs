@@ -7,20 +7,21 @@ use itertools::Itertools;
 use super::FlapPolicy::Immediate;
 use super::membership::expiry;
 use super::repair::{
-    ClusterRequest, ObjectionKind, Repair, RepairChoice, advise, check_new_cluster, choose_repair,
-    describe_cause, repair_evidence, start_command,
+    ClusterRequest, ObjectionKind, REMOVE_FORCE_FLAG, Repair, RepairChoice, advise, check_new_cluster,
+    choose_repair, describe_cause, repair_evidence, started_members,
 };
 use super::{Chart, DiagnosisInput, FindingCollector, Rule, RuleId, lost_data};
+use crate::model::endpoint::is_loopback_url;
 use crate::model::host::WAL_SEGMENT;
 use crate::model::known_errors::{DISK_FULL, MORE_MEMORY, Remedy};
 use crate::model::local_etcd::{
-    CertificateFile, CertificateRole, DataReport, LocalEtcd, LogError, PortState,
+    CertificateFile, CertificateRole, DataReport, LocalEtcd, LogError, PortState, Supervisor,
 };
 use crate::model::next_step::{Means, NextStep};
-use crate::model::repair::{OwnData, RepairEvidence};
+use crate::model::repair::{DataOrigin, OwnData, RepairEvidence};
 use crate::model::text::shell_quoted;
 use crate::model::units::{age, time_between};
-use crate::model::{MemberState, MemberView, Revision, Severity};
+use crate::model::{MemberState, MemberView, Revision, Severity, UntrustedText};
 
 pub(super) const RULES: &[Rule] = &[
     Rule {
@@ -34,6 +35,19 @@ pub(super) const RULES: &[Rule] = &[
         flap_policy: Immediate,
         chart: Chart::None,
         find: member_down,
+    },
+    Rule {
+        id: RuleId::UnsafeSetting,
+        when: "the settings of this host have --force-new-cluster: critical, or a warning for an only member; the member list \
+            has a loopback peer URL, and the settings have another one: warning",
+        source: "",
+        from: "the settings of etcd on this host; MemberList",
+        meaning: "Both come from a recovery by hand. With --force-new-cluster, each start removes all other members, and \
+            loses the writes that this member has missed. A restore without --initial-advertise-peer-urls stores localhost, \
+            where no other member can reach it.",
+        flap_policy: Immediate,
+        chart: Chart::None,
+        find: unsafe_settings,
     },
     Rule {
         id: RuleId::CertificateFileExpires,
@@ -62,7 +76,12 @@ pub(super) fn explains(input: &DiagnosisInput<'_>, m: &MemberView) -> bool {
     let has_endpoint =
         m.endpoint.as_ref().zip(etcd.client_url.as_ref()).is_some_and(|(a, b)| a.same_address(b));
     let is_local = has_endpoint || input.view.row_of(etcd).is_some_and(|row| std::ptr::eq(row, m));
-    is_local && find_cause(input, etcd).is_some()
+    (is_local || !m.listed && has_no_other_members(input)) && find_cause(input, etcd).is_some()
+}
+
+/// The settings can still name the members from before a recovery. If they start, the old cluster returns.
+fn has_no_other_members(input: &DiagnosisInput<'_>) -> bool {
+    repair_evidence(input.view).is_some_and(|evidence| started_members(&evidence).next().is_none())
 }
 
 fn member_down(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
@@ -104,9 +123,15 @@ fn find_cause(input: &DiagnosisInput<'_>, etcd: &LocalEtcd) -> Option<Cause> {
     let is_down = !state.is_some_and(MemberState::is_responding);
     let interrupted = is_down.then(|| interruption(input, etcd)).flatten();
     let exit = || is_down.then(|| exit_cause(input, etcd).or_else(|| oom_kill(input, etcd))).flatten();
-    let is_absent = !etcd.has_process && state == Some(MemberState::Refused);
+    // During `kubeadm join`, the kubelet starts the new member by itself.
+    let needs_first_start = state == Some(MemberState::Unstarted) && etcd.supervisor != Supervisor::StaticPod;
+    let is_absent = !etcd.has_process && (state == Some(MemberState::Refused) || needs_first_start);
     // The kubelet stops a pod that does not become ready, and starts it again minutes later.
-    let join = || (!is_absent || etcd.is_static_pod).then(|| join_cause(input, etcd, state)).flatten();
+    let join = || {
+        (!is_absent || etcd.supervisor == Supervisor::StaticPod)
+            .then(|| join_cause(input, etcd, state))
+            .flatten()
+    };
     let cause = interrupted.or_else(|| displacement(input, etcd)).or_else(exit).or_else(join);
     cause.or_else(|| is_absent.then(|| absence(input, etcd)))
 }
@@ -173,12 +198,14 @@ fn interruption(input: &DiagnosisInput<'_>, etcd: &LocalEtcd) -> Option<Cause> {
     }
 }
 
-/// The member must not start as it is: its disk is missing, or another cluster has taken the place of its own.
+/// The member must not start as it is: its data is missing or wrong, or another cluster has taken the place of its own.
 fn displacement(input: &DiagnosisInput<'_>, etcd: &LocalEtcd) -> Option<Cause> {
     let (evidence, choice) = choose(input).filter(|_| !lost_data::is_left_behind(input.view))?;
     let known = etcd.log.as_ref().and_then(|log| log.exit_error.as_ref()?.known);
+    let is_misleading =
+        choice.repair.has_data_to_save() || matches!(evidence.own.origin, DataOrigin::CopyOf(_));
     // The finding for such an error has the same step, and quotes the log.
-    if known.is_some_and(|known| known.remedy.needs_new_data()) && evidence.missing_disk.is_none() {
+    if known.is_some_and(|known| known.remedy.needs_new_data()) && !is_misleading {
         return None;
     }
     Some(Cause { text: describe_cause(&evidence, &choice.repair)?, next: advise(&evidence, &choice) })
@@ -244,13 +271,19 @@ fn from_log(input: &DiagnosisInput<'_>, etcd: &LocalEtcd, state: &str, error: &L
 fn absence(input: &DiagnosisInput<'_>, etcd: &LocalEtcd) -> Cause {
     if let Some((evidence, choice)) = choose(input).filter(|(evidence, choice)| needs_data(evidence, choice))
     {
-        return Cause { text: "does not run, and lacks its data".into(), next: advise(&evidence, &choice) };
+        let text = match (&choice.repair, evidence.own.data) {
+            (Repair::StartAsNew(_), _) => "was added, and has not started yet",
+            (_, OwnData::DbOnly(_)) => "does not run: its db is valid, but it has no WAL",
+            _ => "does not run, and lacks its data",
+        };
+        return Cause { text: text.into(), next: advise(&evidence, &choice) };
     }
-    let start = start_command(etcd.is_static_pod);
+    let start = etcd.supervisor.start_advice();
     let (text, next) = match &etcd.log {
+        _ if etcd.supervisor == Supervisor::StoppedPod => ("was stopped", start.to_owned()),
         Some(log) if log.is_stopped => ("was stopped", start.to_owned()),
         Some(_) => (
-            "does not run, and its log has no error: it was probably killed",
+            "does not run, and its log has no error: it was killed, or stopped before it was ready",
             format!("look for the OOM killer in dmesg; then {start}"),
         ),
         None => (
@@ -258,7 +291,11 @@ fn absence(input: &DiagnosisInput<'_>, etcd: &LocalEtcd) -> Cause {
             format!("{start}; if it exits, use diagnose --log FILE"),
         ),
     };
-    Cause { text: text.into(), next: next.into() }
+    let next = NextStep::from(next);
+    Cause {
+        text: text.into(),
+        next: if etcd.has_force_new_cluster { next.after(REMOVE_FORCE_FLAG) } else { next },
+    }
 }
 
 fn join_cause(input: &DiagnosisInput<'_>, etcd: &LocalEtcd, state: Option<MemberState>) -> Option<Cause> {
@@ -280,9 +317,10 @@ fn join_cause(input: &DiagnosisInput<'_>, etcd: &LocalEtcd, state: Option<Member
 fn closed_peer_port(etcd: &LocalEtcd) -> Option<Cause> {
     // A host behind NAT may not reach its own public address, so only a refusal counts for it.
     let refused = etcd.peer_probes.iter().find(|probe| probe.is_own && probe.state == PortState::Refused);
-    if let Some(own) = refused.filter(|_| !etcd.listens_at_peer_url) {
+    let refused = refused.filter(|_| !etcd.listens_at_peer_url).map(|probe| &probe.url);
+    if let Some(url) = etcd.old_peer_url.as_ref().or(refused) {
         return Some(Cause {
-            text: format!("cannot join: it does not listen at its peer URL {}", own.url),
+            text: format!("cannot join: it does not listen at its peer URL {url}"),
             next: "save a snapshot if it responds; then put that address into --listen-peer-urls, and restart it".into(),
         });
     }
@@ -328,6 +366,34 @@ fn kubeadm_name(file: &CertificateFile) -> Option<&'static str> {
 fn renewal(file: &CertificateFile) -> String {
     kubeadm_name(file)
         .map_or_else(|| "renew it".into(), |name| format!("renew it: kubeadm certs renew {name}"))
+}
+
+fn unsafe_settings(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
+    let Some(etcd) = input.view.local_etcd.as_deref() else { return };
+    let Some(row) = input.view.row_of(etcd) else { return };
+    let is_alone = input.view.member_count() == 1;
+    if etcd.has_force_new_cluster {
+        let line = format!("{} has --force-new-cluster: each start removes all other members", etcd.name);
+        found.add(
+            if is_alone { Severity::Warning } else { Severity::Critical },
+            row.id,
+            line,
+            REMOVE_FORCE_FLAG,
+        );
+    } else if is_alone
+        && row.listed
+        && row.peer_urls.iter().all(is_loopback_url)
+        && !etcd.peer_urls.iter().any(is_loopback_url)
+    {
+        let line = format!(
+            "no other member can join {}: its peer URL is {}",
+            etcd.name,
+            row.peer_urls.iter().join(",")
+        );
+        let urls = shell_quoted(&etcd.peer_urls.iter().map(UntrustedText::raw).join(","));
+        let command = Means::Etcdtop(format!("member update {} --peer-urls={urls}", row.argument()));
+        found.add(Severity::Warning, row.id, line, NextStep::new("give it the URL of its settings", command));
+    }
 }
 
 fn certificate_files(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {

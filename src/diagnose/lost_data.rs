@@ -5,9 +5,10 @@ use itertools::Itertools;
 use super::FlapPolicy::Immediate;
 use super::repair::{
     Repair, TWO_CLUSTERS, advise, advise_remote_restore, advise_restore_of, choose_repair, host_of,
-    old_members, repair_evidence, stop_command,
+    old_members, repair_evidence,
 };
 use super::{Chart, DiagnosisInput, FindingCollector, Rule, RuleId, member_command};
+use crate::model::cluster_change::ClusterChange;
 use crate::model::member::join_labels;
 use crate::model::next_step::{Action, Means, NextStep};
 use crate::model::repair::{CopyKind, PeerState, RepairEvidence};
@@ -30,6 +31,16 @@ pub(super) const RULES: &[Rule] = &[
         flap_policy: Immediate,
         chart: Chart::None,
         find: changed,
+    },
+    Rule {
+        id: RuleId::DataDeleted,
+        when: "the db of the member of this host was deleted, and etcd still runs: critical",
+        source: "",
+        from: "the open files of the process",
+        meaning: "etcd keeps its files open, so it works for some time. The data is lost when the process ends.",
+        flap_policy: Immediate,
+        chart: Chart::None,
+        find: data_deleted,
     },
     Rule {
         id: RuleId::SeparateCluster,
@@ -83,6 +94,16 @@ pub(super) fn explains(view: &ClusterView, m: &MemberView) -> bool {
     m.separate.is_some() || waits_for_restore(view, m)
 }
 
+/// A member that was down while its cluster lost data can have the only copy. If it starts, the leader may overwrite that copy.
+pub(super) fn may_have_only_copy(view: &ClusterView, m: &MemberView) -> bool {
+    let Some(change) = view.alarming_change() else { return false };
+    let has_lost_data = change.before.cluster_id == change.after.cluster_id || change.is_emptied();
+    let is_local =
+        view.local_etcd.as_deref().and_then(|etcd| view.row_of(etcd)).is_some_and(|own| own.id == m.id);
+    let was_member = change.before.members.iter().any(|(_, name)| *name == m.name);
+    has_lost_data && was_member && !is_local && m.state.has_problem() && !m.state.is_responding()
+}
+
 /// Returns whether the responding members are the rest of a cluster whose other members were restored.
 pub(super) fn is_left_behind(view: &ClusterView) -> bool {
     view.outage().is_some()
@@ -91,7 +112,10 @@ pub(super) fn is_left_behind(view: &ClusterView) -> bool {
 
 /// A restore writes the names of all members. A member adds its client URLs when it joins.
 fn waits_for_restore(view: &ClusterView, m: &MemberView) -> bool {
-    let is_restored = view.local_etcd.as_ref().is_some_and(|etcd| etcd.restore.is_some());
+    let restore = view.local_etcd.as_ref().and_then(|etcd| etcd.restore.as_ref());
+    let is_restored = restore.is_some_and(|restore| {
+        restore.cluster_id.zip(view.cluster_id).is_none_or(|(new, shown)| new == shown)
+    });
     let has_joined = !m.client_urls.is_empty() || m.state.is_responding() || m.has_peers == Some(true);
     is_restored && m.listed && !m.name.is_empty() && !has_joined && m.state != MemberState::Connecting
 }
@@ -102,13 +126,14 @@ fn changed(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     let is_still_empty = change.is_emptied() && input.view.revision < Some(change.before.revision);
     let repair = repair_evidence(input.view).map(|evidence| (choose_repair(&evidence), evidence));
     // Another member is on screen, and the finding about the member of this host says what to do.
-    if repair
-        .as_ref()
-        .is_some_and(|(choice, e)| !e.own.has_quorum && matches!(choice.repair, Repair::Join(_)))
-    {
+    if repair.as_ref().is_some_and(|(choice, e)| {
+        !e.own.has_quorum && (matches!(choice.repair, Repair::Join(_)) || choice.repair.has_data_to_save())
+    }) {
         return;
     }
     let is_local = repair.is_some();
+    let advice_on_keys = advise_on_keys(input, change, repair.as_ref().map(|(_, evidence)| evidence));
+    let down = join_labels(input.view.members.iter().filter(|m| may_have_only_copy(input.view, m)));
     let repair = repair.filter(|(choice, e)| e.own.has_quorum && choice.repair != Repair::Nothing);
     // If this host reaches none of the other members, they probably still run.
     let repair = repair.filter(|(_, evidence)| {
@@ -121,19 +146,16 @@ fn changed(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
         // While this member runs, a command on this host reaches it, and not the other members.
         (Some(name), _) if input.view.member_count() == 1 => {
             let replace = Means::Etcdtop(format!("member replace {}", shell_quoted(name.raw())));
-            let stop = stop_command(input.view.local_etcd.as_ref().is_some_and(|etcd| etcd.is_static_pod));
+            let stop =
+                input.view.local_etcd.as_ref().map(|etcd| etcd.supervisor).unwrap_or_default().stop_advice();
             NextStep::new("replace it", replace).after(&format!("on {name}, {stop}"))
         }
+        _ if !down.is_empty() => format!(
+            "keep etcd stopped on {down}, and run etcdtop diagnose there: that data may have the lost writes"
+        )
+        .into(),
         _ if is_still_empty && !is_local => advise_remote_restore(input),
-        _ => {
-            let file =
-                input.backup_file.map_or_else(|| "a snapshot".into(), |file| file.display().to_string());
-            let text = format!(
-                "check its keys. If keys are missing, restore {}. If not, accept the change",
-                printable(&file)
-            );
-            NextStep::new(text, Means::Etcdtop("diagnose --accept-change".into()))
-        }
+        _ => advice_on_keys,
     };
     let accept =
         if change.is_alarm && is_still_empty { " (if intended: diagnose --accept-change)" } else { "" };
@@ -145,13 +167,47 @@ fn changed(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     }
 }
 
+/// Names a file only if it is from before the change, and newer than the data that the change has left.
+fn advise_on_keys(
+    input: &DiagnosisInput<'_>,
+    change: &ClusterChange,
+    evidence: Option<&RepairEvidence>,
+) -> NextStep {
+    let copies = evidence
+        .iter()
+        .flat_map(|evidence| &evidence.copies)
+        .filter(|copy| copy.written_at < change.after.at);
+    let files = copies
+        .map(|copy| (copy.revision, copy.path.as_path()))
+        .chain(input.backup_revision.zip(input.backup_file));
+    let place = match files.max().filter(|(revision, _)| *revision > change.after.revision) {
+        Some((revision, file)) => {
+            format!("in {} (revision {})", printable(&file.display().to_string()), format_revision(revision))
+        }
+        None => "in a snapshot".into(),
+    };
+    let text =
+        format!("check its keys. If keys are missing, look for them {place}. If not, accept the change");
+    NextStep::new(text, Means::Etcdtop("diagnose --accept-change".into()))
+}
+
+fn data_deleted(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
+    let etcd = input.view.local_etcd.as_deref().filter(|etcd| etcd.has_deleted_db);
+    let Some(m) = etcd.and_then(|etcd| input.view.row_of(etcd)).filter(|m| m.state.is_responding()) else {
+        return;
+    };
+    let line = format!("the db of {} was deleted: its data is lost when etcd stops", m.label());
+    let next = "save a snapshot now. Only then stop etcd, and run etcdtop diagnose again";
+    found.add(Severity::Critical, m.id, line, NextStep::with_action(next, Action::SaveSnapshot));
+}
+
 /// Returns whether a member is in another cluster that has writes of its own.
 pub(super) fn has_second_cluster(view: &ClusterView) -> bool {
-    view.members.iter().any(|m| m.separate.is_some() && !has_started_empty(view, m))
+    view.members.iter().any(|m| m.separate.is_some() && !is_empty_cluster(view, m))
 }
 
 /// A restore of an old snapshot has a low revision too. Only the evidence on the host of a member shows the difference.
-fn has_started_empty(view: &ClusterView, m: &MemberView) -> bool {
+fn is_empty_cluster(view: &ClusterView, m: &MemberView) -> bool {
     let is_target = |evidence| matches!(choose_repair(&evidence).repair, Repair::Join(peer) if peer.record.name == m.name);
     m.separate.is_some_and(|other| other.is_emptied) && !repair_evidence(view).is_some_and(is_target)
 }
@@ -173,7 +229,7 @@ fn separate(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
             String::new()
         };
         let separate = format!("{name} is a separate cluster: its clients use other data");
-        let (line, next) = match (has_started_empty(view, m), view.outage()) {
+        let (line, next) = match (is_empty_cluster(view, m), view.outage()) {
             (true, None) => (
                 separate,
                 NextStep::new(format!("replace it{loss}"), member_command("replace", m)).after(&stop),
@@ -207,12 +263,13 @@ fn old_cluster(evidence: &RepairEvidence, ours: &str, found: &mut FindingCollect
             "two clusters accept writes: {ours}, and {} at revision {revision}",
             others.iter().join(", ")
         );
-        let common = evidence.copies.iter().find(|copy| copy.kind == CopyKind::OldData);
+        let common =
+            evidence.copies.iter().find(|copy| copy.kind == CopyKind::OldData && evidence.own.is_restored());
         let common = common.map(|copy| {
             format!("this host left the old cluster at revision {}", format_revision(copy.revision))
         });
         found.add(Severity::Critical, None, line, TWO_CLUSTERS).evidence.extend(common);
-    } else if evidence.own.is_restored && !old.is_empty() {
+    } else if evidence.own.is_restored() && !old.is_empty() {
         let line = format!("etcd on {old} runs with the data from before the restore");
         let next = format!(
             "stop etcd on {old} before the old cluster has a quorum. Then add it with etcdtop member add"
@@ -280,16 +337,31 @@ fn not_restored(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     }
 }
 
+/// The member with the highest revision may have writes that a majority lacks.
+fn advise_on_revisions(view: &ClusterView) -> NextStep {
+    let revisions = view.responding().filter_map(|m| Some((m, m.status.as_ref()?.revision))).collect_vec();
+    let list = revisions
+        .iter()
+        .map(|(m, revision)| format!("{} {}", m.label(), format_revision(*revision)))
+        .join(", ");
+    let newest = revisions.iter().max_by_key(|(_, revision)| *revision);
+    let save = newest
+        .map_or(Means::Advice, |(m, _)| Means::Etcdtop(format!("snapshot save --member {}", m.argument())));
+    let text = format!(
+        "save a snapshot of each member, and compare them (revisions: {list}). If a majority is right, replace the others. \
+         If not, stop etcd everywhere, and run etcdtop recover quorum on the right host"
+    );
+    NextStep::new(text, save).after("stop all writes")
+}
+
 fn revisions_differ(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     for conflict in &input.view.conflicts {
         let Conflict::RevisionsDiffer { member } = conflict else { continue };
         let next = match member.and_then(|id| input.view.member(id)) {
-            Some(m) => NextStep::new("replace it", member_command("replace", m)).after("save a snapshot"),
-            None => NextStep::with_action(
-                "save a snapshot of each member, and find out which one is right",
-                Action::SaveSnapshot,
-            )
-            .after("stop all writes"),
+            Some(m) if !input.view.is_ahead_with_different_data(m) => {
+                NextStep::new("replace it", member_command("replace", m)).after("save a snapshot")
+            }
+            _ => advise_on_revisions(input.view),
         };
         let f = found.add(Severity::Critical, *member, conflict_line(input.view, conflict), next);
         f.evidence.extend(input.view.responding().filter_map(|m| {

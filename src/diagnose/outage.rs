@@ -333,6 +333,9 @@ fn advise_on_member(
         | MemberState::OutOfReach
         | MemberState::Removed
         | MemberState::Slow => return None,
+        MemberState::Refused | MemberState::Unreachable if lost_data::may_have_only_copy(input.view, m) => {
+            critical("do not start it: first run etcdtop diagnose on that host")
+        }
         MemberState::Refused if m.is_in_pod() => critical(READ_POD),
         MemberState::Hung | MemberState::Starting if has_outage => {
             let next = NextStep::new("systemctl status etcd, dmesg", Means::OnHost(host));
@@ -352,9 +355,16 @@ fn advise_on_member(
         MemberState::Refused if !has_outage && m.listed => critical(
             "start etcd there, or run etcdtop diagnose on that host. If the host was reset, use etcdtop member remove",
         ),
+        // Members that start without their data can make an empty cluster with the old ids.
+        MemberState::Refused if has_outage => {
+            critical("start etcd there if etcdtop diagnose on that host finds good data")
+        }
         MemberState::Refused => critical("start etcd there, or run etcdtop diagnose on that host"),
         MemberState::Unreachable if input.view.is_from_prometheus => {
             critical("connect to the cluster, or run etcdtop diagnose on that host")
+        }
+        MemberState::Unreachable if m.listed && m.client_urls.is_empty() => {
+            critical("it has never joined this cluster: run etcdtop diagnose on that host")
         }
         MemberState::Unreachable => critical("check host, network and firewall"),
         MemberState::Tls => (Severity::Critical, check_certificates()),

@@ -1,7 +1,7 @@
 //! The rule for a quorum that may not return.
 
 use super::FlapPolicy::Immediate;
-use super::repair::{Repair, advise, choose_repair, repair_evidence};
+use super::repair::{Repair, advise, alternatives, choose_repair, repair_evidence};
 use super::{Chart, DiagnosisInput, FindingCollector, Rule, RuleId, local_member, lost_data};
 use crate::model::member::join_labels;
 use crate::model::next_step::{Means, NextStep};
@@ -9,7 +9,7 @@ use crate::model::{ClusterView, MemberState, Outage, Severity};
 
 pub(super) const RULE: Rule = Rule {
     id: RuleId::QuorumRecovery,
-    when: "the quorum is lost: note; it needs a voter that was never started or has no data, or only a learner responds: critical; at once",
+    when: "the quorum is lost, or the user must choose between two copies of the data: note; the quorum needs a voter that was never started or has no data, or only a learner responds: critical; at once",
     source: "etcd#6420",
     from: "MemberList; on the host of a member also its data, the replies of the other members, and the snapshots",
     meaning: "A voter counts for the quorum from the moment when it is added. Without a quorum it cannot be removed, \
@@ -25,28 +25,32 @@ const NO_VOTERS: &str = "the quorum is lost: too few voters respond to the host 
 
 fn quorum_recovery(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
     let view = input.view;
-    // A learner returns no member list and may report a dead leader, so only the evidence of its host shows the outage.
-    let is_hidden = view.outage().is_none() && has_only_learners(view);
-    if view.outage().is_none() && !is_hidden
-        || lost_data::is_left_behind(view)
-        || lost_data::has_second_cluster(view)
-    {
+    if lost_data::is_left_behind(view) || lost_data::has_second_cluster(view) {
         return;
     }
+    // A learner returns no member list and may report a dead leader, so only the evidence of its host shows the outage.
+    let is_hidden = view.outage().is_none() && has_only_learners(view);
     let blocked = describe_unstarted_voters(view).or_else(|| is_hidden.then(|| NO_VOTERS.into()));
-    let next = match repair_evidence(view) {
-        Some(evidence) => {
-            let choice = choose_repair(&evidence);
-            let next = advise(&evidence, &choice);
-            let is_needed = matches!(choice.repair, Repair::StartOthers { .. } | Repair::NewCluster(_));
-            (is_needed && !local_member::has_repair(input, &next)).then_some(next)
+    let severity = if blocked.is_some() { Severity::Critical } else { Severity::Note };
+    let Some(evidence) = repair_evidence(view) else {
+        if let Some(next) = advise_from_afar(view, blocked.is_some()) {
+            found.add(severity, None, blocked.unwrap_or_else(|| GONE.into()), next);
         }
-        None => advise_from_afar(view, blocked.is_some()),
+        return;
     };
-    match (next, blocked) {
-        (Some(next), Some(line)) => _ = found.add(Severity::Critical, None, line, next),
-        (Some(next), None) => _ = found.add(Severity::Note, None, GONE.into(), next),
-        (None, _) => {}
+    let choice = choose_repair(&evidence);
+    let next = advise(&evidence, &choice);
+    let is_needed = match choice.repair {
+        Repair::NewCluster(_) => view.outage().is_some() || is_hidden,
+        Repair::StartOthers { .. } => blocked.is_some(),
+        _ => false,
+    };
+    if is_needed && !local_member::has_repair(input, &next) {
+        found.add(severity, None, blocked.unwrap_or_else(|| GONE.into()), next);
+    }
+    for (number, alternative) in (1..).zip(alternatives(&evidence, &choice)) {
+        let f = found.add(Severity::Note, None, alternative.condition, alternative.next);
+        f.key.subject = Some(format!("alternative {number}"));
     }
 }
 

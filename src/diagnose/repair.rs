@@ -10,15 +10,15 @@ mod sides;
 #[cfg(test)]
 mod tests;
 
-pub use advice::{TWO_CLUSTERS, advise, describe_losses, stop_command};
-pub(super) use advice::{describe_cause, start_command};
+pub(super) use advice::{REMOVE_FORCE_FLAG, alternatives, describe_cause};
+pub use advice::{TWO_CLUSTERS, advise, describe_losses};
 pub use choice::{Repair, RepairChoice, choose_repair, losses};
 pub use request::{ClusterRequest, Objection, ObjectionKind, check_new_cluster};
-pub(super) use sides::old_members;
+pub(super) use sides::{old_members, started_members};
 
 use super::DiagnosisInput;
 use crate::model::endpoint::Address;
-use crate::model::local_etcd::LocalEtcd;
+use crate::model::local_etcd::{LocalEtcd, Supervisor};
 use crate::model::next_step::{Means, NextStep};
 use crate::model::repair::RepairEvidence;
 use crate::model::text::shell_quoted;
@@ -46,7 +46,7 @@ pub(super) fn advise_remote_restore(input: &DiagnosisInput<'_>) -> NextStep {
 /// `etcd` has been restored, and the member `name` must get the same snapshot.
 pub(super) fn advise_restore_of(etcd: &LocalEtcd, name: &UntrustedText) -> NextStep {
     let Some(restore) = &etcd.restore else { return "restore the same snapshot".into() };
-    let stop = if etcd.is_static_pod { "" } else { ", stop etcd" };
+    let stop = if etcd.supervisor == Supervisor::StaticPod { "" } else { ", stop etcd" };
     match restore.other_members.iter().find(|(member, _)| member == name) {
         Some((_, arguments)) => NextStep::new(
             format!("on the host of {name}, get a copy of the snapshot{stop}, and restore it"),

@@ -246,6 +246,9 @@ impl EtcdError {
         let auth = |reason: String| Self::Auth { reason };
         match (code, message) {
             (_, m) if m.contains("user name is empty") => auth("authentication is on: use --user".into()),
+            (_, m) if m.contains("user name not found") || m.contains("auth: user not found") => {
+                auth("etcd has no user with the name in the client certificate: use --user".into())
+            }
             (_, m) if m.contains("authentication failed") => auth("user or password is wrong".into()),
             (_, m) if m.contains("authentication is not enabled") => {
                 auth("authentication is not enabled on this cluster: remove --user".into())
@@ -289,6 +292,8 @@ mod tests {
             ),
             (Code::Unauthenticated, "etcdserver: invalid auth token", MemberState::Auth),
             (Code::PermissionDenied, "etcdserver: permission denied", MemberState::Auth),
+            (Code::Unknown, "auth: user not found", MemberState::Auth),
+            (Code::FailedPrecondition, "etcdserver: user name not found", MemberState::Auth),
             (Code::Unknown, "auth: permission denied", MemberState::Auth),
             (Code::FailedPrecondition, "etcdserver: authentication is not enabled", MemberState::Auth),
             (Code::Unavailable, "etcdserver: no leader", MemberState::NoLeader),

@@ -12,7 +12,7 @@ use super::connection::Connection;
 use super::error::EtcdError;
 use super::ranges::MAX_MESSAGE;
 use crate::model::key_history::{KeyChange, KeyHistory, KeyVersion};
-use crate::model::{Bytes, Revision};
+use crate::model::{Bytes, PutSample, Revision, WriteSample};
 
 /// The history has at most this many changes, the newest ones.
 const MAX_CHANGES: usize = 200;
@@ -25,6 +25,31 @@ const PARALLEL_READS: usize = 32;
 const MAX_VALUE: usize = 60;
 
 impl Connection {
+    /// Returns whether the history of this member contradicts a write. The member must have reached the revision of that write.
+    ///
+    /// # Errors
+    /// Fails if a call fails.
+    pub(crate) async fn contradicts_write(
+        &self,
+        write: &WriteSample,
+        limit: Duration,
+    ) -> Result<bool, EtcdError> {
+        let reader = PastReader { connection: self, key: &write.key, limit };
+        let found = match reader.read(write.revision.0).await {
+            Ok(None) => return Ok(write.put.is_some()),
+            Err(error) if error.is_compacted() => reader.read(0).await?,
+            other => other?,
+        };
+        Ok(found.is_some_and(|kv| {
+            let put = Some(PutSample::new(Revision(kv.create_revision()), kv.value()));
+            write.contradicts(&WriteSample {
+                key: kv.key().into(),
+                revision: Revision(kv.mod_revision()),
+                put,
+            })
+        }))
+    }
+
     /// `limit` applies to each call.
     ///
     /// # Errors

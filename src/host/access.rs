@@ -89,7 +89,9 @@ impl HostFiles {
         processes: &[HostProcess],
     ) -> Vec<EtcdSettings> {
         let service = d.env_file.into_iter().flat_map(|file| [self.unit(), self.settings_file(d.name, file)]);
-        let stored = service.chain([self.static_pod()]).filter_map(|found| found?.settings.ok());
+        let pod =
+            self.stored_setups().filter(|setup| setup.supervisor().is_pod()).map(|setup| setup.settings);
+        let stored = service.filter_map(|found| found?.settings.ok()).chain(pod);
         let authority = self.read(cacert).ok();
         // A pod may run an etcd with its own files under the same paths.
         let running = processes.iter().filter_map(|process| {

@@ -130,9 +130,8 @@ impl DataDir {
         self.restore_directory(id).join("new/wal").exists()
     }
 
-    /// bbolt locks the database while it is open. The lock is also visible outside a container.
     pub fn is_database_open(&self) -> io::Result<bool> {
-        is_locked(&self.database(), flock)
+        is_database_open(&self.database())
     }
 
     pub(super) fn is_being_restored(&self) -> bool {
@@ -144,7 +143,7 @@ impl DataDir {
     }
 
     /// Such an etcd has no visible lock, and would write its next files into the restored data.
-    fn has_etcd_with_deleted_database(&self) -> bool {
+    pub(super) fn has_etcd_with_deleted_database(&self) -> bool {
         let own = self.path.metadata().ok();
         HostProcess::find(|name| name == "etcd").iter().any(|process| {
             process.open_files().any(|file| {
@@ -186,6 +185,11 @@ impl DataDir {
         check_private(&path, &directory.metadata()?)?;
         Ok(directory)
     }
+}
+
+/// bbolt locks the database while it is open. The lock is also visible outside a container.
+pub(super) fn is_database_open(file: &Path) -> io::Result<bool> {
+    is_locked(file, flock)
 }
 
 fn disk_usage(path: &Path) -> u64 {

@@ -1,5 +1,6 @@
-//! Checks the db and the WAL of a member that is down. It only reads.
+//! Checks the db and the WAL of a member that is down, and the copies of its data. It only reads.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
@@ -16,24 +17,37 @@ use crate::snapshot::{
 type FileStates = Vec<(PathBuf, u64, Option<SystemTime>)>;
 /// The error is the damage, or `None` if the files cannot be read.
 type Reading<T> = Result<T, Option<UntrustedText>>;
+type Cache<T> = Option<(FileStates, Reading<T>)>;
 
 /// Reads the files again only after they have changed, because a large db takes seconds.
 #[derive(Debug, Default)]
 pub struct DataReader {
-    wal: Option<(FileStates, Reading<WalPosition>)>,
-    db: Option<(FileStates, Reading<DbPosition>)>,
+    wal: BTreeMap<PathBuf, Cache<WalPosition>>,
+    db: BTreeMap<PathBuf, Cache<DbPosition>>,
 }
 
 impl DataReader {
-    pub fn read(&mut self, db_file: &Path, wal_directory: &Path) -> DataReport {
-        let wal_files =
-            || entries(wal_directory).filter(|f| f.extension().is_some_and(|e| e == "wal")).collect();
-        let wal = read_unchanged(&mut self.wal, wal_files, || match read_wal(wal_directory) {
+    /// Returns whether a full verification finds damage in a snapshot or a db.
+    pub(super) fn is_damaged(&mut self, file: &Path) -> bool {
+        matches!(self.read_db(file), Err(Some(_)))
+    }
+
+    fn read_db(&mut self, file: &Path) -> Reading<DbPosition> {
+        read_unchanged(self.db.entry(file.into()).or_default(), || vec![file.into()], || read_db(file))
+    }
+
+    pub(super) fn read_wal(&mut self, directory: &Path) -> Reading<WalPosition> {
+        let files = || entries(directory).filter(|f| f.extension().is_some_and(|e| e == "wal")).collect();
+        read_unchanged(self.wal.entry(directory.into()).or_default(), files, || match read_wal(directory) {
             Ok(position) => position.ok_or(None),
             Err(WalError::Io(_)) => Err(None),
             Err(damage) => Err(Some(damage.to_string().into())),
-        });
-        let db = read_unchanged(&mut self.db, || vec![db_file.into()], || read_db(db_file));
+        })
+    }
+
+    pub fn read(&mut self, db_file: &Path, wal_directory: &Path) -> DataReport {
+        let wal = self.read_wal(wal_directory);
+        let db = self.read_db(db_file);
         DataReport {
             wal_damage: wal.clone().err().flatten(),
             wal: wal.ok(),
@@ -45,7 +59,7 @@ impl DataReader {
 
 /// In a crash loop, etcd can write a file while it is read. The file would then look damaged, so it counts as unreadable.
 fn read_unchanged<T: Clone>(
-    cache: &mut Option<(FileStates, Reading<T>)>,
+    cache: &mut Cache<T>,
     files: impl Fn() -> Vec<PathBuf>,
     read: impl FnOnce() -> Reading<T>,
 ) -> Reading<T> {

@@ -6,18 +6,22 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
-use super::data_dir::DataDir;
+use super::data_dir::{DataDir, resolve};
 use super::data_files::DataReader;
 use super::files::HostFiles;
 use super::log::{read_log_file, report_log};
 use super::manifest::PodManifest;
 use super::process::HostProcess;
-use super::repair_evidence::{MemberFiles, RememberedState};
+use super::repair_evidence::{MemberFiles, RememberedState, is_literal};
 use super::settings::EtcdSettings;
-use super::static_pods::{API_SERVER, ETCD, MANIFEST_DIRECTORY, STOPPED_DIRECTORY, StaticPods};
+use super::static_pods::{
+    API_SERVER, ETCD, MANIFEST_DIRECTORY, MOVED_MANIFEST, STOPPED_DIRECTORY, StaticPods,
+};
 use crate::model::endpoint::Transport;
 use crate::model::known_errors::Remedy;
-use crate::model::local_etcd::{CertificateFile, CertificateRole, LocalEtcd, LocalRestore, LogReport};
+use crate::model::local_etcd::{
+    CertificateFile, CertificateRole, LocalEtcd, LocalRestore, LogReport, Supervisor,
+};
 use crate::model::repair::{OwnData, OwnRole, RepairEvidence};
 use crate::model::units::time_between;
 use crate::model::{ClusterView, Endpoint};
@@ -48,16 +52,26 @@ impl EtcdSetup {
         self.settings.get("initial-advertise-peer-urls").unwrap_or("http://localhost:2380").split(',')
     }
 
-    pub const fn is_static_pod(&self) -> bool {
-        self.pod.is_some()
+    pub fn supervisor(&self) -> Supervisor {
+        match &self.pod {
+            None => Supervisor::Systemd,
+            Some(pod) if pod.path == Path::new(MOVED_MANIFEST) => Supervisor::StoppedPod,
+            Some(_) => Supervisor::StaticPod,
+        }
+    }
+
+    pub(super) fn has_force_new_cluster(&self) -> bool {
+        self.settings
+            .get("force-new-cluster")
+            .is_some_and(|value| ["1", "t", "true"].contains(&&*value.to_lowercase()))
     }
 
     /// etcd listens only at IP addresses and at `localhost`. So for a name in the peer URL, any address but loopback counts.
-    fn listens_at_peer_url(&self) -> bool {
+    fn listens_at(&self, peer_url: &str) -> bool {
         let parse = |url: &str| Some((Endpoint::parse(url).ok()?, url.rsplit_once(':')?.1.to_owned()));
         let listen = self.settings.get("listen-peer-urls").unwrap_or("http://localhost:2380").split(',');
         listen.filter_map(parse).any(|(listen, listen_port)| {
-            self.peer_urls().filter_map(parse).filter(|(_, port)| *port == listen_port).any(|(url, _)| {
+            parse(peer_url).filter(|(_, port)| *port == listen_port).is_some_and(|(url, _)| {
                 let is_name = url.host().parse::<std::net::IpAddr>().is_err();
                 ["0.0.0.0", "::", url.host()].contains(&listen.host()) || is_name && !listen.is_loopback()
             })
@@ -81,18 +95,33 @@ impl EtcdSetup {
 }
 
 impl HostFiles {
-    /// Returns the static pod, the systemd unit and the files with settings, in this order. It needs no running etcd.
+    /// Returns the static pod, the systemd unit, the files with settings, and a manifest that was moved away, in this order. It needs
+    /// no running etcd.
     pub fn stored_setups(&self) -> impl Iterator<Item = EtcdSetup> {
-        let pod = self.manifest(ETCD).and_then(|pod| Some((pod.etcd_settings(self).ok()?, Some(pod))));
+        let pod = self.manifest(ETCD);
+        let is_moved = pod.is_none() && !self.path(MANIFEST_DIRECTORY).join(ETCD).exists();
+        let moved = is_moved.then(|| self.read_manifest(Path::new(MOVED_MANIFEST))).flatten();
+        let [pod, moved] = [pod, moved]
+            .map(|pod| Some(EtcdSetup { settings: pod.as_ref()?.etcd_settings(self).ok()?, pod }));
         let others = self.unit().into_iter().chain(self.settings_files());
-        let others = others.filter_map(|found| Some((found.settings.ok()?, None)));
-        pod.into_iter().chain(others).map(|(settings, pod)| EtcdSetup { settings, pod })
+        let others = others.filter_map(|found| Some(EtcdSetup { settings: found.settings.ok()?, pod: None }));
+        pod.into_iter().chain(others).chain(moved)
+    }
+
+    /// Returns the manifest of the etcd with this data directory, if the user has moved it away.
+    pub fn moved_manifest(&self, data: &DataDir) -> Option<PodManifest> {
+        let setup = self.stored_setups().find(|setup| setup.supervisor() == Supervisor::StoppedPod)?;
+        (resolve(&setup.path("data-dir")?) == data.path).then_some(setup.pod?)
     }
 
     /// A restore may have stopped the pod.
     fn manifest(&self, name: &str) -> Option<PodManifest> {
         let paths = [Path::new(MANIFEST_DIRECTORY).join(name), stopped_manifests().join(name)];
-        paths.iter().find_map(|path| PodManifest::parse(path, &self.read(path).ok()?).ok())
+        paths.iter().find_map(|path| self.read_manifest(path))
+    }
+
+    fn read_manifest(&self, path: &Path) -> Option<PodManifest> {
+        PodManifest::parse(path, &self.read(path).ok()?).ok()
     }
 
     /// Returns `None` if no etcd of this host belongs to the cluster of `view`. `is_found_here` means that the user has not selected
@@ -120,8 +149,9 @@ impl HostFiles {
                 peer_urls: setup.peer_urls().map(Into::into).collect(),
                 initial_peer_urls: setup.initial_peer_urls().map(Into::into).collect(),
                 client_url: setup.client_url().filter(|_| is_found_here),
-                is_static_pod: setup.pod.is_some(),
-                listens_at_peer_url: setup.listens_at_peer_url(),
+                supervisor: setup.supervisor(),
+                has_force_new_cluster: setup.has_force_new_cluster(),
+                listens_at_peer_url: setup.peer_urls().any(|url| setup.listens_at(url)),
                 peer_credentials: setup.peer_credentials(),
                 data_dir: setup.path("data-dir"),
                 ..LocalEtcd::default()
@@ -139,7 +169,7 @@ impl HostFiles {
         etcd.has_process = process.is_some();
         etcd.certificates = self.certificates(&setup);
         if !row.state.is_healthy() {
-            etcd.log = if etcd.is_static_pod {
+            etcd.log = if etcd.supervisor.is_pod() {
                 self.pod_log(has_started)
             } else {
                 self.service_log(&setup.settings, has_started)
@@ -153,6 +183,8 @@ impl HostFiles {
         let free =
             |path: &PathBuf| rustix::fs::statvfs(path).ok().map(|stat| DirectorySpace::from(stat).free);
         etcd.disk_free = [&data.path, &wal].into_iter().filter_map(free).min();
+        etcd.has_deleted_db =
+            process.is_some() && !data.database().exists() && data.has_etcd_with_deleted_database();
         etcd.restore_directories = data.restore_directories();
         read_last_restore(&data, &mut etcd, view.at);
         let pods =
@@ -168,14 +200,27 @@ impl HostFiles {
             || row.learner
             || view.outage().is_some()
             || view.alarming_change().is_some();
+        let may_be_split = view.member_count() == 1 && etcd.initial_peer_urls.len() > etcd.peer_urls.len();
         // After a restore, the members of the old cluster may start again.
-        if has_problem || !etcd.restore_directories.is_empty() {
-            let files =
-                MemberFiles { data: &data, wal: &wal, setup: Some(&setup), report: etcd.data.as_ref() };
-            let mut evidence = self.repair_evidence(files, &memory(is_default));
+        if has_problem || may_be_split || !etcd.restore_directories.is_empty() {
+            let files = MemberFiles {
+                data: &data,
+                wal: &wal,
+                setup: Some(&setup),
+                report: etcd.data.as_ref(),
+                is_copy_needed: view.leader.is_none() || view.change.is_some(),
+            };
+            let mut evidence = self.repair_evidence(files, &memory(is_default), reader);
             evidence.own.setup.is_default = is_default;
+            let stored = &evidence.own.peer_urls;
+            let is_served =
+                stored.iter().any(|url| etcd.peer_urls.contains(url) || setup.listens_at(url.raw()));
+            etcd.old_peer_url =
+                stored.first().filter(|_| !is_served && setup.peer_urls().all(is_literal)).cloned();
             if let Some(log) = &mut etcd.log {
-                apply_exit_error(log, &mut evidence, view.at);
+                let changed_at = self.settings_changed_at().filter(|at| !etcd.has_process && *at <= view.at);
+                forget_old_error(log, evidence.own.data, changed_at, view.at);
+                apply_exit_error(log, &mut evidence);
             }
             etcd.repair = Some(evidence);
         }
@@ -219,17 +264,37 @@ fn read_last_restore(data: &DataDir, etcd: &mut LocalEtcd, now: Timestamp) {
     }
 }
 
-/// etcd finds problems that valid files do not show. But an old error counts less than files that are valid now: a start loses nothing.
-fn apply_exit_error(log: &mut LogReport, evidence: &mut RepairEvidence, now: Timestamp) {
+/// An error about the data counts less than files that are valid now, if it is old or from before the last change of the settings.
+fn forget_old_error(
+    log: &mut LogReport,
+    data: OwnData,
+    settings_changed_at: Option<Timestamp>,
+    now: Timestamp,
+) {
+    let Some((known, at)) = log.exit_error.as_ref().and_then(|error| error.known).zip(log.last_line_at)
+    else {
+        return;
+    };
+    let has_new_settings = settings_changed_at > Some(at);
+    let is_old = if known.remedy.needs_new_data() {
+        // etcd logs this error only if it has no WAL.
+        has_new_settings
+            || time_between(at, now) > MAX_ERROR_AGE
+            || known.matches("has already been bootstrapped")
+    } else {
+        has_new_settings && known.matches("permission denied")
+    };
+    if is_old && matches!(data, OwnData::Good(_)) {
+        (log.exit_error, log.is_stopped) = (None, true);
+    }
+}
+
+/// etcd finds problems that valid files do not show.
+fn apply_exit_error(log: &LogReport, evidence: &mut RepairEvidence) {
     let known = log.exit_error.as_ref().and_then(|error| error.known);
     let Some(remedy) = known.map(|known| known.remedy).filter(|remedy| remedy.needs_new_data()) else {
         return;
     };
-    let is_old = log.last_line_at.is_some_and(|at| time_between(at, now) > MAX_ERROR_AGE);
-    if is_old && matches!(evidence.own.data, OwnData::Good(_)) {
-        (log.exit_error, log.is_stopped) = (None, true);
-        return;
-    }
     evidence.own.data = evidence.own.data.rejected();
     if remedy == Remedy::Membership {
         evidence.own.role = OwnRole::Removed;

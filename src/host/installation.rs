@@ -6,13 +6,13 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use itertools::Itertools;
+use jiff::Timestamp;
 
 use super::distribution::{DATA_DIRECTORIES, SETTINGS_FILES};
 use super::files::HostFiles;
-use super::manifest::PodManifest;
 use super::process::{HostProcess, is_server_name};
 use super::settings::{EtcdSettings, SettingsError};
-use super::static_pods::{ETCD, MANIFEST_DIRECTORY};
+use super::static_pods::{ETCD, MANIFEST_DIRECTORY, MOVED_MANIFEST};
 use super::unit::{parse_variables, unit_files, unit_settings};
 
 /// A process, a static pod, a unit or a file, with the settings that it gives etcd.
@@ -42,13 +42,15 @@ impl HostFiles {
         all.into_iter().filter(|process| process.is_trusted() && !is_elsewhere(process)).collect()
     }
 
-    /// Reads the static pod of kubeadm. It needs no running etcd.
-    pub(crate) fn static_pod(&self) -> Option<Installation> {
-        self.read_installation(
-            "etcd's static pod",
-            &Path::new(MANIFEST_DIRECTORY).join(ETCD),
-            |path, text| PodManifest::parse(path, text)?.etcd_settings(self),
-        )
+    /// Returns the time of the last change of any file that can have settings of etcd.
+    pub(super) fn settings_changed_at(&self) -> Option<Timestamp> {
+        let mut files = unit_files(self);
+        files.extend(SETTINGS_FILES.iter().map(|(_, path)| path.into()));
+        files.extend([Path::new(MANIFEST_DIRECTORY).join(ETCD), MOVED_MANIFEST.into()]);
+        files
+            .iter()
+            .filter_map(|file| self.path(file).metadata().ok()?.modified().ok()?.try_into().ok())
+            .max()
     }
 
     /// Reads `etcd.service` with its drop-in and environment files. It needs no running etcd.
@@ -98,8 +100,7 @@ impl HostFiles {
 
     /// Returns the client URLs of the other members that the settings of etcd name. Some of them may have been removed since.
     pub(crate) fn other_members(&self) -> Vec<String> {
-        let mut stored = self.static_pod().into_iter().chain(self.unit()).chain(self.settings_files());
-        let settings = stored.find_map(|found| found.settings.ok()).unwrap_or_default();
+        let settings = self.stored_setups().next().map(|setup| setup.settings).unwrap_or_default();
         let url = settings.client_url().unwrap_or_default();
         let port = url.rsplit_once(':').map_or("2379", |(_, port)| port);
         let members = settings.get("initial-cluster").unwrap_or_default().split(',');

@@ -4,19 +4,24 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use itertools::Itertools;
-use jiff::Timestamp;
 
-use super::data_dir::DataDir;
+use super::copies::{ClusterIdentity, remove_damaged_copies};
+use super::data_dir::{DataDir, wal_files};
+use super::data_files::DataReader;
 use super::files::HostFiles;
 use super::inspect::EtcdSetup;
+use super::other_data::{DirectoryStamp, has_unique_writes, renamed_databases};
 use crate::model::cluster_change::{ClusterRecord, is_emptied};
+use crate::model::endpoint::is_loopback_url;
 use crate::model::local_etcd::{DataReport, PeerCredentials};
-use crate::model::repair::{CopyKind, DataCopy, OwnData, OwnMember, OwnRole, OwnSetup, Peer, RepairEvidence};
+use crate::model::repair::{
+    DataOrigin, OwnData, OwnMember, OwnRole, OwnSetup, Peer, RepairEvidence, UnusedData,
+};
 use crate::model::upgrade::MemberRecord;
-use crate::model::{ClusterId, MemberId, Revision, UntrustedText};
+use crate::model::{ClusterId, MemberId, Revision, UntrustedText, WriteSample};
 use crate::snapshot::{
-    HistoryComparison, SavedSnapshot, Snapshot, compare_history, is_compressed, list, newest_revision,
-    read_wal_ids, restored_cluster_id, stored_members,
+    Snapshot, applied_index, is_compressed, newest_revision, read_wal_ids, restored_cluster_id,
+    sample_writes, stored_members,
 };
 
 /// The files of one member.
@@ -28,19 +33,31 @@ pub struct MemberFiles<'a> {
     pub setup: Option<&'a EtcdSetup>,
     /// The result of a full check. Without it, only a few pages of the db are read.
     pub report: Option<&'a DataReport>,
+    /// Whether a repair may need a snapshot. The best one is then verified, which reads the whole file.
+    pub is_copy_needed: bool,
 }
 
 /// What etcdtop knows from its earlier runs on this host.
 #[derive(Clone, Debug, Default)]
 pub struct RememberedState {
     pub cluster: Option<ClusterRecord>,
+    /// Whether another cluster has responded since, and the user has not accepted that.
+    pub has_cluster_changed: bool,
+    /// The `--data-dir` with which the member last ran.
+    pub data_dir: Option<PathBuf>,
+    pub member_directory: Option<DirectoryStamp>,
     pub members: Vec<MemberRecord>,
     pub snapshot_directories: Vec<PathBuf>,
 }
 
 impl HostFiles {
     /// Returns the evidence without asking any member, so all peers are unreachable.
-    pub fn repair_evidence(&self, files: MemberFiles<'_>, memory: &RememberedState) -> RepairEvidence {
+    pub fn repair_evidence(
+        &self,
+        files: MemberFiles<'_>,
+        memory: &RememberedState,
+        reader: &mut DataReader,
+    ) -> RepairEvidence {
         let db = Snapshot::open(&files.data.database()).ok();
         let members = db.as_ref().and_then(|db| stored_members(db).ok()).unwrap_or_default();
         let own = read_own_member(files, db.as_ref(), &members);
@@ -52,6 +69,7 @@ impl HostFiles {
                 .flat_map(|r| &r.members)
                 .map(|(_, name)| name.clone())
                 .collect(),
+            has_cluster_changed: memory.has_cluster_changed,
             missing_disk: [&files.data.path, files.wal].into_iter().find_map(|path| self.missing_disk(path)),
             own,
             ..RepairEvidence::default()
@@ -87,30 +105,118 @@ impl HostFiles {
 
         evidence.first_start_ids = first_start_ids(files.setup, &evidence.peers);
 
-        let revision = evidence.own.data.revision();
-        let has_started_empty =
-            revision.zip(evidence.remembered_revision).is_some_and(|(a, b)| is_emptied(a, b));
+        if is_empty_start(&evidence, files.data, memory) {
+            evidence.own.origin = DataOrigin::EmptyStart;
+        } else if db.as_ref().is_some_and(|db| has_new_wal(db, files.wal, reader)) {
+            (evidence.own.origin, evidence.own.data) = (DataOrigin::NewWal, evidence.own.data.rejected());
+        }
+
+        // An etcd that has started empty has a history of its own.
+        let has_history = evidence.own.data.revision().is_some() && !evidence.has_lost_data();
+        let own_db = db.as_ref().filter(|_| has_history && evidence.own.origin != DataOrigin::EmptyStart);
         let identity = ClusterIdentity {
             cluster_id: remembered.map(|record| record.cluster_id).or(evidence.own.cluster_id),
-            // An etcd that has started empty has a history of its own.
-            db: db.as_ref().filter(|_| revision.is_some() && !has_started_empty),
+            db: own_db,
             own: &evidence.own,
             remembered,
         };
-        let directories =
-            memory.snapshot_directories.iter().filter_map(|path| path.canonicalize().ok()).unique();
-        let saved = directories.filter_map(|path| list(&path).ok()).flat_map(|listing| listing.snapshots);
-        let snapshots = saved.filter_map(|saved| Some((saved.taken_at, identity.snapshot_copy(&saved)?)));
-        let copies = snapshots.chain(old_data.iter().filter_map(|path| old_data_copy(path)));
-        evidence.copies = copies.sorted_by_key(|(at, _)| *at).rev().map(|(_, copy)| copy).collect();
+        let directories = self.other_member_directories(files.data, memory.data_dir.as_deref());
+        let databases =
+            directories.iter().map(|member| member.join("snap/db")).chain(renamed_databases(files.data));
+        evidence.copies =
+            identity.find_copies(&memory.snapshot_directories, &old_data, &databases.collect_vec());
+        if files.is_copy_needed {
+            remove_damaged_copies(&mut evidence, own_db.and_then(|db| newest_revision(db).ok()), reader);
+        }
+        if evidence.own.data.revision().is_none() {
+            evidence.own.unapplied_entries = entries_after_best_copy(&evidence, files.report).unwrap_or(0);
+        }
+        evidence.writes = newest_writes(&evidence, own_db);
+        let last_used = directories.iter().find(|path| DirectoryStamp::read(path) == memory.member_directory);
+        evidence.unused_data = last_used
+            .filter(|path| is_missed(path, &evidence.own, files.data))
+            .and_then(|path| read_unused_data(path, files, memory, reader));
         evidence
     }
+}
+
+/// Returns whether etcd has made the data from `--initial-cluster`, after an earlier run has seen other data.
+fn is_empty_start(evidence: &RepairEvidence, data: &DataDir, memory: &RememberedState) -> bool {
+    let own = &evidence.own;
+    let Some((revision, before)) = own.data.revision().zip(evidence.remembered_revision) else {
+        return false;
+    };
+    let has_never_joined = own.client_urls.is_empty() && revision.0 <= 1;
+    let is_replaced = memory.has_cluster_changed
+        && memory.member_directory.is_some_and(|old| Some(old) != DirectoryStamp::read(&data.member()))
+        && own.cluster_id.is_some_and(|id| evidence.first_start_ids.contains(&id));
+    own.origin == DataOrigin::Cluster
+        && own.role == OwnRole::Voter
+        && is_emptied(revision, before)
+        && (has_never_joined || is_replaced)
+}
+
+/// An etcd with a db and no WAL starts a new WAL. It then votes for members with older data.
+fn has_new_wal(db: &Snapshot, wal: &Path, reader: &mut DataReader) -> bool {
+    let Some(applied) = applied_index(db) else { return false };
+    wal_files(wal).is_ok_and(|files| files.len() == 1)
+        && reader.read_wal(wal).is_ok_and(|wal| wal.is_complete && wal.last_index.0 < applied.0 / 2)
+}
+
+fn entries_after_best_copy(evidence: &RepairEvidence, report: Option<&DataReport>) -> Option<u64> {
+    let committed = report?.wal?.committed;
+    let copy = evidence.best_copy().filter(|copy| copy.is_current && !is_compressed(&copy.path))?;
+    Some(applied_index(&Snapshot::open(&copy.path).ok()?)?.behind(committed))
+}
+
+fn newest_writes(evidence: &RepairEvidence, own_db: Option<&Snapshot>) -> Vec<WriteSample> {
+    let own_revision = own_db.and(evidence.own.data.revision());
+    let newer = evidence.copies.iter().filter(|copy| copy.is_current && Some(copy.revision) > own_revision);
+    let newest = newer.filter(|copy| !is_compressed(&copy.path)).max_by_key(|copy| copy.revision);
+    // An older file can be of an earlier cluster with the same ids.
+    let newest = newest
+        .filter(|copy| evidence.has_cluster_changed || Some(copy.revision) >= evidence.remembered_revision);
+    let file = newest.and_then(|copy| Snapshot::open(&copy.path).ok());
+    file.as_ref().or(own_db).map(sample_writes).unwrap_or_default()
+}
+
+/// Returns whether the present data lacks writes of an unused `member` directory, and not because etcdtop has restored it.
+fn is_missed(member: &Path, own: &OwnMember, data: &DataDir) -> bool {
+    match own.data {
+        OwnData::Good(_) => !own.is_restored() && has_unique_writes(member, &data.member()),
+        OwnData::Missing | OwnData::Unreadable => true,
+        OwnData::DbOnly(_) | OwnData::Damaged => false,
+    }
+}
+
+/// Returns `None` if etcd cannot start with this `member` directory.
+fn read_unused_data(
+    member: &Path,
+    files: MemberFiles<'_>,
+    memory: &RememberedState,
+    reader: &mut DataReader,
+) -> Option<UnusedData> {
+    let wal = if files.wal == files.data.wal() { member.join("wal") } else { files.wal.into() };
+    let report = reader.read(&member.join("snap/db"), &wal);
+    let (path, original_path) = match member.parent().filter(|_| member.ends_with("member")) {
+        Some(data_dir) if Some(data_dir) == memory.data_dir.as_deref() => (data_dir, None),
+        Some(data_dir) if !files.data.path.exists() => {
+            (data_dir, Some(files.data.path.clone()).filter(|path| path.parent().is_some_and(Path::exists)))
+        }
+        _ => (member, Some(files.data.member())),
+    };
+    Some(UnusedData {
+        path: path.into(),
+        original_path,
+        member_id: report.wal?.member_id,
+        revision: report.db?.revision,
+    })
 }
 
 /// Returns whether the memory is about the present data, or about the data that it has replaced by accident.
 fn is_about(record: &ClusterRecord, own: &OwnMember) -> bool {
     let is_lost = own.data.revision().is_none_or(|revision| is_emptied(revision, record.revision));
-    own.cluster_id.is_none_or(|id| id == record.cluster_id) || is_lost && !own.is_restored
+    own.cluster_id.is_none_or(|id| id == record.cluster_id) || is_lost && !own.is_restored()
 }
 
 /// The settings come first: they stay with the host if its disk is a copy of another one.
@@ -124,7 +230,13 @@ fn read_own_member(files: MemberFiles<'_>, db: Option<&Snapshot>, members: &[Mem
     let by_name = || members.iter().find(|m| Some(m.name.raw()) == name || m.has_peer_url(&urls));
     let by_id = members.iter().find(|m| ids.is_some_and(|(_, id)| id == m.id));
     let is_unknown = ids.is_none() && name.is_none();
-    let record = by_id.or_else(by_name).or_else(|| members.iter().exactly_one().ok().filter(|_| is_unknown));
+    let configured = files.setup.and_then(|setup| setup.configured_member(members, by_id.map(|m| m.id)));
+    let original = by_id.filter(|m| configured.is_some_and(|own| own.id != m.id));
+    let data = read_data_state(files, db.filter(|_| !members.is_empty()), ids.is_some());
+    let record = configured
+        .or(by_id)
+        .or_else(by_name)
+        .or_else(|| members.iter().exactly_one().ok().filter(|_| is_unknown));
     let role = match record {
         Some(record) if record.is_learner => OwnRole::Learner,
         None if !members.is_empty() && !is_unknown => OwnRole::Removed,
@@ -140,18 +252,30 @@ fn read_own_member(files: MemberFiles<'_>, db: Option<&Snapshot>, members: &[Mem
             .filter(|n| !n.is_empty())
             .or(name.map(Into::into))
             .unwrap_or_default(),
-        peer_urls: named.map_or(urls, |m| m.peer_urls.clone()),
+        // etcdutl stores `localhost` if it gets no peer URL.
+        peer_urls: named
+            .filter(|m| urls.iter().all(is_loopback_url) || !m.peer_urls.iter().all(is_loopback_url))
+            .map_or(urls, |m| m.peer_urls.clone()),
         client_urls: named.map(|m| m.client_urls.clone()).unwrap_or_default(),
         id: record.map(|m| m.id).or(ids.map(|(_, id)| id)),
         cluster_id: ids.map(|(id, _)| id),
         role,
-        data: read_data_state(files, db.filter(|_| !members.is_empty()), ids.is_some()),
+        data: if original.is_some() { data.rejected() } else { data },
         unapplied_entries: wal.map_or(0, |(wal, applied)| applied.behind(wal.committed)),
-        is_restored: restored_name.is_some(),
+        can_rebuild_db: files.report.is_some_and(|report| {
+            report.db_damage.is_some() && report.wal.is_some_and(|wal| wal.is_complete)
+        }),
+        origin: match original {
+            Some(member) => DataOrigin::CopyOf(member.name.clone()),
+            None if restored_name.is_some() => DataOrigin::Restore,
+            None => DataOrigin::Cluster,
+        },
         has_quorum: false,
         setup: OwnSetup {
             data_dir: Some(files.data.path.clone()),
-            is_static_pod: files.setup.is_some_and(EtcdSetup::is_static_pod),
+            supervisor: files.setup.map(EtcdSetup::supervisor).unwrap_or_default(),
+            has_force_new_cluster: files.setup.is_some_and(EtcdSetup::has_force_new_cluster),
+            wal_dir: files.setup.and_then(|setup| setup.path("wal-dir")),
             is_default: false,
             missing_wal: Some(files.data.wal()).filter(|wal| {
                 files.setup.is_some_and(|setup| setup.settings.get("wal-dir").is_none()) && !wal.exists()
@@ -177,7 +301,7 @@ fn read_data_state(files: MemberFiles<'_>, db: Option<&Snapshot>, has_wal: bool)
 }
 
 /// The kubelet replaces `$(NAME)` in the command of a pod.
-fn is_literal(value: &str) -> bool {
+pub(super) fn is_literal(value: &str) -> bool {
     !value.contains("$(")
 }
 
@@ -206,68 +330,23 @@ fn initial_members(setup: &EtcdSetup) -> Vec<MemberRecord> {
 }
 
 impl EtcdSetup {
+    /// Returns the member that has both the name and a peer URL of these settings. A db can still list former members.
+    pub fn configured_member<'a>(
+        &self,
+        members: &'a [MemberRecord],
+        wal_id: Option<MemberId>,
+    ) -> Option<&'a MemberRecord> {
+        let urls: Vec<UntrustedText> = self.peer_urls().map(Into::into).collect();
+        members
+            .iter()
+            .filter(|m| m.name.raw() == self.name() && m.has_peer_url(&urls))
+            .max_by_key(|m| Some(m.id) == wal_id)
+    }
+
     /// Returns the files with which this etcd connects to its peers.
     pub fn peer_credentials(&self) -> Option<PeerCredentials> {
         let own = self.path("peer-client-cert-file").zip(self.path("peer-client-key-file"));
         let (cert, key) = own.or_else(|| self.path("peer-cert-file").zip(self.path("peer-key-file")))?;
         Some(PeerCredentials { cacert: self.path("peer-trusted-ca-file")?, cert, key })
     }
-}
-
-/// The cluster to which a snapshot is compared.
-struct ClusterIdentity<'a> {
-    cluster_id: Option<ClusterId>,
-    db: Option<&'a Snapshot>,
-    own: &'a OwnMember,
-    remembered: Option<&'a ClusterRecord>,
-}
-
-impl ClusterIdentity<'_> {
-    /// Returns `None` for a snapshot that is damaged, or whose cluster never had this host.
-    fn snapshot_copy(&self, saved: &SavedSnapshot) -> Option<DataCopy> {
-        // Unpacking takes as long as reading the whole file.
-        let file = (!saved.is_damaged && !is_compressed(&saved.path))
-            .then(|| Snapshot::open(&saved.path).ok())
-            .flatten();
-        let is_own_url = |url: &str| self.own.peer_urls.iter().any(|own| own.raw() == url);
-        let (revision, has_ids, has_url, kind) = if let Some(metadata) = &saved.metadata {
-            let own = metadata.members.iter().find(|m| m.peer_urls.iter().any(|url| is_own_url(url)));
-            let is_only = metadata.members.len() == 1 && own.is_some_and(|m| m.name == self.own.name.raw());
-            let kind = if is_only { CopyKind::SnapshotOfOwnMember } else { CopyKind::Snapshot };
-            (
-                metadata.revision,
-                self.cluster_id.map(|id| metadata.cluster_id == Some(id)),
-                own.is_some(),
-                kind,
-            )
-        } else {
-            let file = file.as_ref().filter(|file| file.trailer().is_some())?;
-            let members = stored_members(file).ok()?;
-            let has_id = self.own.id.map(|id| members.iter().any(|m| m.id == id));
-            let has_url = members.iter().any(|m| m.has_peer_url(&self.own.peer_urls));
-            (newest_revision(file).ok()?, has_id, has_url, CopyKind::Snapshot)
-        };
-        // Two clusters can have the same ids.
-        let comparison = self.db.zip(file.as_ref()).and_then(|(db, file)| compare_history(db, file).ok());
-        let is_of_earlier_history =
-            self.remembered.is_some_and(|r| saved.taken_at < r.at && revision > r.revision);
-        let is_current = has_ids == Some(true)
-            && !is_of_earlier_history
-            && !matches!(comparison, Some(HistoryComparison::DiffersAt(_)));
-        (!saved.is_damaged && (is_current || has_url)).then(|| DataCopy {
-            path: saved.path.clone(),
-            revision,
-            kind,
-            is_current,
-        })
-    }
-}
-
-fn old_data_copy(path: &Path) -> Option<(Timestamp, DataCopy)> {
-    let revision = newest_revision(&Snapshot::open(path).ok()?).ok().filter(|revision| revision.0 > 1)?;
-    let written_at = path.metadata().ok()?.modified().ok()?.try_into().ok()?;
-    Some((
-        written_at,
-        DataCopy { path: path.to_owned(), revision, kind: CopyKind::OldData, is_current: false },
-    ))
 }

@@ -13,6 +13,8 @@ use crate::model::text::shell_quoted;
 pub const MANIFEST_DIRECTORY: &str = "/etc/kubernetes/manifests";
 /// This directory is next to the manifest directory.
 pub(super) const STOPPED_DIRECTORY: &str = "manifests-stopped-by-etcdtop";
+/// etcdtop advises to move the manifest of etcd there, to stop it.
+pub(super) const MOVED_MANIFEST: &str = "/etc/kubernetes/etcd.yaml";
 pub const ETCD: &str = "etcd.yaml";
 pub const API_SERVER: &str = "kube-apiserver.yaml";
 /// The pods stop in this order. Scheduler and controller-manager must forget the objects from before the restore.

@@ -180,6 +180,14 @@ impl ClusterView {
         self.alarming_change().map(|change| change.before.cluster_id)
     }
 
+    /// Returns whether the revision of the member contradicts a majority, and is the higher one.
+    pub(crate) fn is_ahead_with_different_data(&self, m: &MemberView) -> bool {
+        let revision = |m: &MemberView| m.status.as_ref().map(|status| status.revision);
+        self.conflicts.contains(&Conflict::RevisionsDiffer { member: m.id })
+            && self.responding().all(|other| revision(other) <= revision(m))
+            && self.responding().any(|other| revision(other) < revision(m))
+    }
+
     /// Returns whether a CORRUPT alarm names the member, or its revision contradicts a majority. Only a hash check finds more.
     pub(crate) fn has_different_data(&self, m: &MemberView) -> bool {
         m.id.is_some_and(|id| {
@@ -385,7 +393,7 @@ impl ClusterView {
 
     /// Completes the advice to change the quota. `kubeadm upgrade` writes etcd's static pod again, from `kubeadm-config`.
     pub(crate) fn quota_advice(&self, advice: &str) -> String {
-        let is_static_pod = self.local_etcd.as_ref().is_some_and(|etcd| etcd.is_static_pod);
+        let is_static_pod = self.local_etcd.as_ref().is_some_and(|etcd| etcd.supervisor.is_pod());
         let note = " (put a new quota into the ConfigMap kubeadm-config too)";
         format!("{advice}{}", if is_static_pod { note } else { "" })
     }

@@ -67,7 +67,10 @@ impl ClusterChange {
         } else if before.cluster_id == after.cluster_id {
             format!("the cluster has lost data: {revisions}")
         } else {
-            format!("this is another cluster than before: {revisions}")
+            format!(
+                "the cluster id has changed from {} to {}: {revisions}",
+                before.cluster_id, after.cluster_id
+            )
         }
     }
 }

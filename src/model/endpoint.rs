@@ -226,6 +226,11 @@ impl<'de> Deserialize<'de> for Endpoint {
     }
 }
 
+/// Returns `false` for a text that is not a URL.
+pub fn is_loopback_url(url: &super::text::UntrustedText) -> bool {
+    Endpoint::parse(url.raw()).is_ok_and(|url| url.is_loopback())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -151,7 +151,7 @@ pub const EXIT_ERRORS: &[KnownError] = &[
     },
     KnownError {
         texts: &["has already been bootstrapped"],
-        cause: "its data directory is empty, but the cluster knows it; if a disk is not mounted, mount it",
+        cause: "its data directory is empty or has no WAL, but the cluster knows it; if a disk is not mounted, mount it",
         remedy: NewData,
     },
     KnownError {

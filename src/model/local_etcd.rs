@@ -11,6 +11,7 @@ use super::repair::RepairEvidence;
 use super::text::{UntrustedText, shell_quoted};
 
 #[derive(Clone, Debug, Default, PartialEq)]
+#[allow(clippy::struct_excessive_bools)] // independent facts
 pub struct LocalEtcd {
     pub name: UntrustedText,
     pub peer_urls: Vec<UntrustedText>,
@@ -18,10 +19,15 @@ pub struct LocalEtcd {
     pub initial_peer_urls: Vec<UntrustedText>,
     /// This is `None` if the user has selected the cluster. The same URL could then lead into a tunnel.
     pub client_url: Option<Endpoint>,
-    pub is_static_pod: bool,
+    pub supervisor: Supervisor,
+    pub has_force_new_cluster: bool,
     pub has_process: bool,
     /// Whether `--listen-peer-urls` covers its peer URL.
     pub listens_at_peer_url: bool,
+    /// The peer URL in its db, if its settings no longer have that address.
+    pub old_peer_url: Option<UntrustedText>,
+    /// Whether only the running process still has the db.
+    pub has_deleted_db: bool,
     /// This is the path on the host, which can differ from that in a container.
     pub data_dir: Option<PathBuf>,
     /// The disks of the data directory and of the WAL have at least this much free space.
@@ -42,6 +48,44 @@ pub struct LocalEtcd {
     pub oom_kills: Option<OomKills>,
     /// This is empty unless the etcd of this host runs and is not healthy.
     pub peer_probes: Vec<PeerProbe>,
+}
+
+/// The way in which a host starts and stops its etcd.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Supervisor {
+    #[default]
+    Systemd,
+    StaticPod,
+    /// A static pod whose manifest the user has moved away with [`Self::stop_advice`].
+    StoppedPod,
+}
+
+impl Supervisor {
+    pub const fn is_pod(self) -> bool {
+        !matches!(self, Self::Systemd)
+    }
+
+    /// Returns the state after the user has followed [`Self::stop_advice`].
+    #[must_use]
+    pub const fn stopped(self) -> Self {
+        if self.is_pod() { Self::StoppedPod } else { self }
+    }
+
+    pub const fn stop_advice(self) -> &'static str {
+        match self {
+            Self::Systemd => "systemctl stop etcd",
+            Self::StaticPod => "stop etcd (mv /etc/kubernetes/manifests/etcd.yaml /etc/kubernetes/)",
+            Self::StoppedPod => "leave etcd stopped",
+        }
+    }
+
+    pub const fn start_advice(self) -> &'static str {
+        match self {
+            Self::Systemd => "start it (systemctl start etcd)",
+            Self::StaticPod => "check that the kubelet runs (systemctl status kubelet)",
+            Self::StoppedPod => "start it (mv /etc/kubernetes/etcd.yaml /etc/kubernetes/manifests/)",
+        }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -138,6 +182,8 @@ pub struct WalPosition {
     pub term: Term,
     pub last_index: RaftIndex,
     pub committed: RaftIndex,
+    /// Whether it has all entries since the first one, and no raft snapshot. etcd can then build the db from it.
+    pub is_complete: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -28,3 +28,71 @@ impl RecordMark {
         Self { revision: record.revision, checksum: (checksum >> 16) as u16 }
     }
 }
+
+/// One committed write of a db. Each member of the same cluster has it too, once it has reached that revision.
+#[derive(Clone, PartialEq, Eq)]
+pub struct WriteSample {
+    pub key: Vec<u8>,
+    pub revision: Revision,
+    /// `None` for a delete.
+    pub put: Option<PutSample>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct PutSample {
+    pub create_revision: Revision,
+    /// CRC-32C of the value.
+    pub checksum: u32,
+}
+
+impl PutSample {
+    pub fn new(create_revision: Revision, value: &[u8]) -> Self {
+        Self { create_revision, checksum: crc32c::crc32c(value) }
+    }
+}
+
+/// Leaves out the key, so that it never reaches a log.
+impl std::fmt::Debug for WriteSample {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("WriteSample").field("revision", &self.revision).finish_non_exhaustive()
+    }
+}
+
+impl WriteSample {
+    /// Returns whether one history cannot have both writes. `newest` is the last put of the same key on a member that has passed the
+    /// revision of this write.
+    pub fn contradicts(&self, newest: &Self) -> bool {
+        if newest.revision <= self.revision {
+            return newest != self;
+        }
+        let created_at = newest.put.map(|put| put.create_revision);
+        created_at <= Some(self.revision) && created_at != self.put.map(|put| put.create_revision)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn put(revision: i64, created_at: i64, value: &str) -> WriteSample {
+        let put = Some(PutSample::new(Revision(created_at), value.as_bytes()));
+        WriteSample { key: b"key".into(), revision: Revision(revision), put }
+    }
+
+    #[test]
+    fn later_writes_contradict_only_by_the_creation_of_the_key() {
+        let own_put = put(10, 5, "a");
+        let own_delete = WriteSample { put: None, ..own_put.clone() };
+        for (newest, contradicts_put, contradicts_delete) in [
+            (put(10, 5, "a"), false, true),
+            (put(10, 5, "b"), true, true),
+            (put(9, 5, "a"), true, true),
+            (put(20, 5, "b"), false, true),
+            (put(20, 6, "a"), true, true),
+            (put(20, 12, "a"), false, false),
+        ] {
+            assert_eq!(own_put.contradicts(&newest), contradicts_put, "{newest:?} {:?}", newest.put);
+            assert_eq!(own_delete.contradicts(&newest), contradicts_delete, "{newest:?} {:?}", newest.put);
+        }
+    }
+}

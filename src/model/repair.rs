@@ -2,9 +2,14 @@
 
 use std::path::PathBuf;
 
+use jiff::Timestamp;
+
 use super::cluster::ClusterView;
+use super::cluster_change::is_emptied;
 use super::ids::{ClusterId, MemberId, Revision};
+use super::local_etcd::Supervisor;
 use super::member::MemberView;
+use super::record::WriteSample;
 use super::text::UntrustedText;
 use super::upgrade::MemberRecord;
 
@@ -12,16 +17,33 @@ use super::upgrade::MemberRecord;
 pub struct RepairEvidence {
     pub own: OwnMember,
     pub peers: Vec<Peer>,
-    /// Snapshots, and the old data that a restore has kept. The newest file is first.
+    /// Snapshots and old data directories. The newest file is first.
     pub copies: Vec<DataCopy>,
+    /// The copies that a repair would choose if they were valid.
+    pub damaged_copies: Vec<DataCopy>,
+    /// Some writes of the newest copy of the data on this host, the newest first.
+    pub writes: Vec<WriteSample>,
+    pub unused_data: Option<UnusedData>,
     /// The highest revision of this cluster that an earlier run has seen.
     pub remembered_revision: Option<Revision>,
     /// The members that the cluster had at that time.
     pub remembered_names: Vec<UntrustedText>,
+    /// Whether a run since that time has seen a lower revision or another id.
+    pub has_cluster_changed: bool,
     /// The ids of the clusters that members make when they start without data: each one alone, or all of `--initial-cluster`.
     pub first_start_ids: Vec<ClusterId>,
     /// A mount point of the data directory or of the WAL whose disk is not mounted.
     pub missing_disk: Option<PathBuf>,
+}
+
+/// The valid data with which this member ran at an earlier time. It has writes that the present data directory lacks.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct UnusedData {
+    pub path: PathBuf,
+    /// The path before a rename. `None` if the settings must change instead.
+    pub original_path: Option<PathBuf>,
+    pub member_id: MemberId,
+    pub revision: Revision,
 }
 
 /// The member of this host.
@@ -35,20 +57,42 @@ pub struct OwnMember {
     pub cluster_id: Option<ClusterId>,
     pub role: OwnRole,
     pub data: OwnData,
-    /// The number of committed entries of the WAL that the db lacks.
+    /// The number of committed entries of the WAL that the db lacks. Without a db, those that the best copy lacks.
     pub unapplied_entries: u64,
-    /// Whether etcdtop has made the data, by a restore or by `recover quorum`.
-    pub is_restored: bool,
+    /// Whether the db is damaged, and etcd can build it again from the WAL.
+    pub can_rebuild_db: bool,
+    pub origin: DataOrigin,
     /// Whether it runs as a voter and has a leader.
     pub has_quorum: bool,
     pub setup: OwnSetup,
 }
 
+/// How the data has come into the data directory.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum DataOrigin {
+    #[default]
+    Cluster,
+    /// etcdtop has made it, by a restore or by `recover quorum`.
+    Restore,
+    /// etcd has found no data, and has started with `--initial-cluster`.
+    EmptyStart,
+    /// etcd has found a db and no WAL, and has started a new WAL.
+    NewWal,
+    /// The disk of this other member was copied.
+    CopyOf(UntrustedText),
+}
+
 impl OwnMember {
-    /// Returns the entry of this host in a member list. The peer URL comes first: a disk that is a copy has the id of another member.
+    pub fn is_restored(&self) -> bool {
+        self.origin == DataOrigin::Restore
+    }
+
+    /// Returns the entry of this host in a member list. Members of two clusters can have the same id.
     pub fn entry_in<'a>(&self, members: &'a [MemberRecord]) -> Option<&'a MemberRecord> {
         let by_url = members.iter().find(|m| m.has_peer_url(&self.peer_urls));
-        by_url.or_else(|| members.iter().find(|m| Some(m.id) == self.id))
+        by_url.or_else(|| {
+            members.iter().find(|m| Some(m.id) == self.id && (m.name == self.name || m.name.is_empty()))
+        })
     }
 }
 
@@ -56,7 +100,10 @@ impl OwnMember {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct OwnSetup {
     pub data_dir: Option<PathBuf>,
-    pub is_static_pod: bool,
+    pub supervisor: Supervisor,
+    pub has_force_new_cluster: bool,
+    /// The value of `--wal-dir`.
+    pub wal_dir: Option<PathBuf>,
     /// The directory of the WAL, if the settings have no `--wal-dir` and it does not exist.
     pub missing_wal: Option<PathBuf>,
     /// Whether these are the first settings on this host, which `recover quorum` finds without a flag.
@@ -128,6 +175,8 @@ pub struct RunningEtcd {
     pub has_leader: Option<bool>,
     pub revision: Option<Revision>,
     pub members: Vec<MemberRecord>,
+    /// Whether its history contradicts [`RepairEvidence::writes`]. A lag does not count. `None` if a read has failed.
+    pub has_lost_writes: Option<bool>,
     pub is_peer_port_closed: bool,
     /// Whether the connection flags of this run reach it.
     pub is_polled: bool,
@@ -137,6 +186,7 @@ pub struct RunningEtcd {
 pub struct DataCopy {
     pub path: PathBuf,
     pub revision: Revision,
+    pub written_at: Timestamp,
     pub kind: CopyKind,
     /// Whether it has the history of the present cluster. Revisions from before a restore cannot be compared with later ones.
     pub is_current: bool,
@@ -147,7 +197,7 @@ pub enum CopyKind {
     /// Its metadata file lists the member of this host, and no other.
     SnapshotOfOwnMember,
     Snapshot,
-    /// The db that a restore has moved aside.
+    /// A db that a restore or the user has moved aside.
     OldData,
 }
 
@@ -164,6 +214,35 @@ impl Peer {
 }
 
 impl RepairEvidence {
+    /// Returns whether the member list in the db of this host has no other member.
+    pub fn is_alone(&self) -> bool {
+        self.own.data.revision().is_some() && !self.peers.iter().any(|peer| peer.is_listed)
+    }
+
+    /// Returns whether the member of this host has started without the data that an earlier run has seen. A member that has a quorum
+    /// with other members does not count: its cluster may be a restore of an old snapshot.
+    pub fn has_lost_data(&self) -> bool {
+        let Some((revision, before)) = self.own.data.revision().zip(self.remembered_revision) else {
+            return false;
+        };
+        let is_waiting = self.own.origin == DataOrigin::EmptyStart && !self.own.has_quorum;
+        let is_alone = self.is_alone() && matches!(self.own.data, OwnData::Good(_));
+        is_emptied(revision, before) && (is_alone || is_waiting)
+    }
+
+    /// Returns the current copy with the highest revision, or else the newest file.
+    pub fn best_copy(&self) -> Option<&DataCopy> {
+        let current =
+            self.copies.iter().rev().filter(|copy| copy.is_current).max_by_key(|copy| copy.revision);
+        current.or_else(|| self.copies.iter().find(|copy| !self.is_nearly_empty(copy)))
+    }
+
+    /// Old data is often that of a member that had started empty.
+    fn is_nearly_empty(&self, copy: &DataCopy) -> bool {
+        copy.kind == CopyKind::OldData
+            && self.copies.iter().any(|other| is_emptied(copy.revision, other.revision))
+    }
+
     /// Adds a member as unreachable. Returns its position, or `None` if it is the member of this host.
     pub fn add_peer(&mut self, record: MemberRecord, is_listed: bool) -> Option<usize> {
         self.correct_role(&record);
@@ -216,6 +295,7 @@ impl RepairEvidence {
                 has_leader: (!m.learner).then(|| m.state.is_healthy()),
                 revision: Some(status.revision),
                 members: members.clone(),
+                has_lost_writes: peer.running().and_then(|etcd| etcd.has_lost_writes),
                 is_peer_port_closed: peer.running().is_some_and(|etcd| etcd.is_peer_port_closed),
                 is_polled: true,
             });

@@ -33,6 +33,8 @@ enum Hazard {
     LostData,
     #[strum(to_string = "the cluster is split")]
     Split,
+    #[strum(to_string = "the member of this host has an unsafe setting")]
+    UnsafeSetting,
     #[strum(to_string = "a member does not listen at its peer URL")]
     ClosedPeerUrl,
     #[strum(to_string = "messages between members fail")]
@@ -103,6 +105,7 @@ impl Hazard {
             Self::NoSpace       => [II,     II,    II,    II,    II,      II,  II,    WW, II,     II,    II,    BB,  II],
             Self::LostData      => [WW,     WW,    WW,    WW,    WW,      WW,  WW,    WW, WW,     WW,    WW,    BB,  WW],
             Self::Split         => [WW,     II,    II,    II,    WI,      II,  WW,    WW, WW,     WW,    IW,    BB,  WW],
+            Self::UnsafeSetting => [II,     II,    II,    II,    II,      II,  II,    WW, WW,     II,    II,    II,  WI],
             Self::ClosedPeerUrl => [II,     II,    II,    II,    II,      II,  II,    WW, WW,     IQ,    IQ,    II,  IQ],
             Self::PeerCut       => [II,     II,    WI,    II,    II,      II,  II,    WW, WW,     WW,    WW,    WW,  WW],
             Self::Certificate   => [II,     II,    II,    II,    II,      II,  II,    WW, II,     WW,    II,    II,  WW],
@@ -113,10 +116,11 @@ impl Hazard {
     }
 
     /// A finding with at least this severity is a hazard. The other hazards come from the view, so that the engine can check them too.
-    const RULES: [(RuleId, Severity, Self); 9] = [
+    const RULES: [(RuleId, Severity, Self); 10] = [
         (RuleId::SeparateCluster, Severity::Critical, Self::Split),
         (RuleId::NotRestored, Severity::Critical, Self::Split),
         (RuleId::MemberListsDiffer, Severity::Critical, Self::Split),
+        (RuleId::UnsafeSetting, Severity::Warning, Self::UnsafeSetting),
         (RuleId::PeerCut, Severity::Warning, Self::PeerCut),
         (RuleId::CertificateExpires, Severity::Critical, Self::Certificate),
         (RuleId::CertificateFileExpires, Severity::Critical, Self::Certificate),

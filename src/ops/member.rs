@@ -2,6 +2,7 @@
 
 pub(super) mod call;
 pub(crate) mod checks;
+mod instructions;
 mod learner;
 pub(super) mod plan;
 

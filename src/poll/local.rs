@@ -10,8 +10,9 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::host::BlockingState;
 use super::memory::{Comparison, MemoryFile, PolledRecord};
-use super::survey::SurveyOptions;
+use super::survey::{SurveyOptions, compare_polled_members};
 use crate::config::{Origin, Settings};
+use crate::etcd::Dialer;
 use crate::etcd::probe::probe_peer_port;
 use crate::host::{DataReader, HostFiles};
 use crate::model::cluster_change::ClusterChange;
@@ -72,14 +73,15 @@ struct LocalEvidence {
 #[derive(Clone, Debug, Default)]
 pub(super) struct LocalPoller {
     options: Arc<LocalOptions>,
+    dialer: Option<Arc<Dialer>>,
     evidence: Arc<Mutex<LocalEvidence>>,
     data_reader: BlockingState<DataReader>,
     memory_access: BlockingState<()>,
 }
 
 impl LocalPoller {
-    pub(super) fn new(options: LocalOptions) -> Self {
-        Self { options: Arc::new(options), ..Self::default() }
+    pub(super) fn new(options: LocalOptions, dialer: Dialer) -> Self {
+        Self { options: Arc::new(options), dialer: Some(Arc::new(dialer)), ..Self::default() }
     }
 
     fn evidence(&self) -> MutexGuard<'_, LocalEvidence> {
@@ -168,6 +170,9 @@ impl LocalPoller {
                     let Some(evidence) = &mut repair else { return };
                     evidence.merge_view(&view, view.row_of(etcd));
                     self.options.survey.ask_peers(evidence, etcd.peer_credentials.as_ref()).await;
+                    if let Some(dialer) = self.dialer.as_ref().filter(|_| !evidence.own.has_quorum) {
+                        compare_polled_members(evidence, &view, dialer).await;
+                    }
                 };
                 let (probes, ()) = tokio::join!(probe_peers(&view, etcd), survey);
                 (etcd.peer_probes, etcd.repair) = (probes, repair);
@@ -197,9 +202,12 @@ impl LocalPoller {
     /// While the member of this host is down, its former peers can lead to a cluster without it. That is not the cluster of this host.
     fn record_of(&self, view: &ClusterView) -> Option<PolledRecord> {
         let own_urls = &self.options.peer_urls;
-        let is_listed = view.members.iter().flat_map(|m| &m.peer_urls).any(|url| own_urls.contains(url));
+        let own = view.members.iter().find(|m| m.peer_urls.iter().any(|url| own_urls.contains(url)));
         let is_down = view.members.iter().any(|m| !m.listed && !m.state.is_healthy());
-        PolledRecord::from_view(view).filter(|_| own_urls.is_empty() || is_listed || !is_down)
+        let mut polled =
+            PolledRecord::from_view(view).filter(|_| own_urls.is_empty() || own.is_some() || !is_down)?;
+        polled.is_own_member_down = own.is_some_and(|m| !m.state.is_healthy());
+        Some(polled)
     }
 
     async fn compare(&self, polled: PolledRecord, is_confirmed: bool) -> Option<Comparison> {

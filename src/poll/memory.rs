@@ -1,9 +1,7 @@
 //! Remembers the id, the members and the revision of a cluster between runs. A cluster that has lost its data is healthy in every
 //! other respect.
 
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::time::SystemTime;
 use std::{fs, io};
 
 use itertools::Itertools;
@@ -11,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::known_members::write_json;
 use crate::config::{Origin, Settings, state_directory};
-use crate::host::HostFiles;
+use crate::host::{DirectoryStamp, HostFiles, RememberedState, has_unique_writes};
 use crate::model::cluster_change::{ClusterChange, ClusterRecord};
 use crate::model::text::hex;
 use crate::model::{ClusterView, Endpoint, Revision};
@@ -28,18 +26,11 @@ struct Memory {
     changed_into: Option<ClusterRecord>,
     /// etcdtop has restored the member of this host, so a new cluster with at least this revision is intended.
     restored_revision: Option<Revision>,
-    /// The data on this host when `record` was stored. After a change, it is kept only if that data was not in place any more.
+    /// The directory `member` with which the etcd of this host last ran. After a change, it is kept only if that data was not in place any more.
     #[serde(default)]
-    data: Option<DataStamp>,
-}
-
-/// The inode of the directory `member`, and the time of its creation. A new directory can get the inode of a deleted one.
-type DataStamp = (u64, Option<SystemTime>);
-
-impl Memory {
-    fn new(now: &PolledRecord, data: Option<DataStamp>) -> Self {
-        Self { record: now.record.clone(), changed_into: None, restored_revision: None, data }
-    }
+    data: Option<DirectoryStamp>,
+    /// The `--data-dir` of `data`.
+    data_dir: Option<PathBuf>,
 }
 
 /// The values of one poll that are compared with the memory.
@@ -47,7 +38,9 @@ impl Memory {
 pub(super) struct PolledRecord {
     pub(super) record: ClusterRecord,
     /// The leader has committed entries up to this revision at most. It is `None` if the leader does not respond to this host.
-    max_revision: Option<i64>,
+    max_revision: Option<Revision>,
+    /// While the member of this host is down, its data directory can be a wrong one.
+    pub(super) is_own_member_down: bool,
 }
 
 impl PolledRecord {
@@ -57,15 +50,19 @@ impl PolledRecord {
         let members = members.collect_vec();
         let leader = view.leader_view().filter(|m| m.state.is_healthy()).and_then(|m| m.status.as_ref());
         let revision = leader.map(|status| status.revision).or(view.revision)?;
-        let pending = leader.map(|status| status.raft_applied_index.behind(status.raft_index));
         let record = ClusterRecord { at: view.at, cluster_id: view.cluster_id?, members, revision };
-        let max_revision = pending.map(|entries| revision.0.saturating_add_unsigned(entries));
-        (view.leader.is_some() && !record.members.is_empty()).then_some(Self { record, max_revision })
+        let pending = leader.map(|status| status.raft_applied_index.behind(status.raft_index));
+        let max_revision = pending.map(|entries| Revision(revision.0.saturating_add_unsigned(entries)));
+        (view.leader.is_some() && !record.members.is_empty()).then_some(Self {
+            record,
+            max_revision,
+            is_own_member_down: false,
+        })
     }
 
     pub(super) fn contradicts(&self, before: &ClusterRecord) -> bool {
         self.record.cluster_id != before.cluster_id
-            || self.max_revision.is_some_and(|max| max < before.revision.0)
+            || self.max_revision.is_some_and(|max| max < before.revision)
     }
 }
 
@@ -82,8 +79,8 @@ pub struct MemoryFile {
     path: PathBuf,
     /// Without an alarm, a change is accepted at once.
     raises_alarm: bool,
-    /// The directory `member` of the etcd on this host.
-    member_directory: Option<PathBuf>,
+    /// `None` unless the cluster was found on this host.
+    host: Option<HostFiles>,
 }
 
 impl MemoryFile {
@@ -111,24 +108,28 @@ impl MemoryFile {
         let digest = ring::digest::digest(&ring::digest::SHA256, key.as_bytes());
         let name = hex(&digest.as_ref()[..8]);
         let path = directory.join(format!("{}{name}.json", if is_here { THIS_HOST } else { "" }));
-        let setup = is_here.then(|| HostFiles::this().stored_setups().next()).flatten();
-        let member_directory = setup.and_then(|setup| setup.path("data-dir")).map(|data| data.join("member"));
-        Some(Self { path, raises_alarm: is_here || is_fixed || origin.is_config_file(), member_directory })
+        Some(Self {
+            path,
+            raises_alarm: is_here || is_fixed || origin.is_config_file(),
+            host: is_here.then(HostFiles::this),
+        })
     }
 
-    fn data_stamp(&self) -> Option<DataStamp> {
-        let stat = self.member_directory.as_ref()?.metadata().ok()?;
-        Some((stat.ino(), stat.created().ok()))
+    fn memory_of(&self, now: &PolledRecord) -> Memory {
+        let data_dir =
+            self.host.as_ref().filter(|_| !now.is_own_member_down).and_then(HostFiles::used_data_dir);
+        let data = data_dir.as_ref().and_then(|path| DirectoryStamp::read(&path.join("member")));
+        Memory { record: now.record.clone(), changed_into: None, restored_revision: None, data, data_dir }
     }
 
     /// Replaces the memory by the cluster as it is now.
     pub(super) fn accept(&self, now: &PolledRecord) -> io::Result<()> {
-        write_json(&self.path, &Memory::new(now, self.data_stamp()))
+        write_json(&self.path, &self.memory_of(now))
     }
 
     /// Compares a poll with the memory, and stores it. A change is stored only if it `is_confirmed`.
     pub(super) fn compare(&self, now: &PolledRecord, is_confirmed: bool) -> Comparison {
-        let accepted = Memory::new(now, self.data_stamp());
+        let accepted = self.memory_of(now);
         let is_restored = |m: &Memory| {
             m.record.cluster_id != now.record.cluster_id
                 && m.restored_revision.is_some_and(|min| now.record.revision >= min)
@@ -138,7 +139,7 @@ impl MemoryFile {
             write(&self.path, &accepted);
             return Comparison::Same;
         };
-        let is_contradicted = now.contradicts(&memory.record);
+        let is_contradicted = now.contradicts(&memory.record) || has_other_history(&memory, &accepted);
         // A disk that was not mounted, or a directory that was moved away, is back.
         let has_same_data = memory.data.is_some() && memory.data == accepted.data;
         let is_back = |after: &ClusterRecord| has_same_data || has_returned(&memory, after, now);
@@ -146,9 +147,14 @@ impl MemoryFile {
         if after.is_none() && !is_contradicted {
             let revision = memory.record.revision.max(now.record.revision);
             let record = ClusterRecord { revision, ..accepted.record };
-            write(&self.path, &Memory { record, changed_into: None, data: accepted.data, ..memory });
+            if accepted.data.is_some() {
+                (memory.data, memory.data_dir) = (accepted.data, accepted.data_dir);
+            }
+            write(&self.path, &Memory { record, changed_into: None, ..memory });
             return Comparison::Same;
         }
+        // A repair on another host may have made a third cluster.
+        let after = after.filter(|after| after.cluster_id == now.record.cluster_id);
         let Some(after) = after.or_else(|| is_confirmed.then(|| now.record.clone())) else {
             return Comparison::Unconfirmed;
         };
@@ -157,6 +163,12 @@ impl MemoryFile {
         write(&self.path, if self.raises_alarm { &memory } else { &accepted });
         Comparison::Changed(ClusterChange { before: memory.record, after, is_alarm: self.raises_alarm })
     }
+}
+
+/// After a change of `--data-dir`, new writes can hide the loss of the old ones. The old directory shows it.
+fn has_other_history(before: &Memory, now: &Memory) -> bool {
+    let directories = before.data_dir.as_ref().zip(now.data_dir.as_ref()).filter(|(old, new)| old != new);
+    directories.is_some_and(|(old, new)| has_unique_writes(&old.join("member"), &new.join("member")))
 }
 
 /// Returns whether the remembered cluster responds again. The revision alone does not show that, because new writes raise it too.
@@ -171,9 +183,17 @@ fn files_of_this_host() -> impl Iterator<Item = fs::DirEntry> {
     files.flatten().filter(|file| file.file_name().to_string_lossy().starts_with(THIS_HOST))
 }
 
-/// Returns the cluster that was last seen on this host. After a change that was not accepted, it is the cluster from before.
-pub fn cluster_of_this_host() -> Option<ClusterRecord> {
-    files_of_this_host().filter_map(|file| Some(read(&file.path())?.record)).max_by_key(|record| record.at)
+/// Returns the cluster and the data directory that this host last had. A change counts only when the user has accepted it.
+pub fn state_of_this_host() -> RememberedState {
+    let newest =
+        files_of_this_host().filter_map(|file| read(&file.path())).max_by_key(|memory| memory.record.at);
+    newest.map_or_else(RememberedState::default, |memory| RememberedState {
+        cluster: Some(memory.record),
+        has_cluster_changed: memory.changed_into.is_some(),
+        data_dir: memory.data_dir,
+        member_directory: memory.data,
+        ..RememberedState::default()
+    })
 }
 
 /// Notes that etcdtop has restored the member of this host.
@@ -204,13 +224,13 @@ mod tests {
         let members = (1..=members).map(|i| (MemberId(i), format!("m{i}").into())).collect();
         let (at, cluster_id) = (crate::testing::test_time(), ClusterId(cluster));
         let record = ClusterRecord { at, cluster_id, members, revision: Revision(revision) };
-        PolledRecord { record, max_revision: Some(revision) }
+        PolledRecord { record, max_revision: Some(Revision(revision)), is_own_member_down: false }
     }
 
     /// Returns the change at each poll, or an empty text.
     fn changes(raises_alarm: bool, polls: &[PolledRecord]) -> Vec<String> {
         let directory = tempfile::tempdir().unwrap();
-        let file = MemoryFile { path: directory.path().join("a.json"), raises_alarm, member_directory: None };
+        let file = MemoryFile { path: directory.path().join("a.json"), raises_alarm, host: None };
         let describe = |poll| match file.compare(poll, true) {
             Comparison::Changed(change) => change.describe(),
             _ => String::new(),
@@ -236,17 +256,27 @@ mod tests {
         }
     }
 
+    fn open_db(member: &Path) -> fs::File {
+        fs::create_dir_all(member.join("snap")).unwrap();
+        let db = fs::File::create(member.join("snap/db")).unwrap();
+        db.lock().unwrap();
+        db
+    }
+
     #[test]
     fn alarm_ends_only_when_the_old_data_directory_is_back() {
         let directory = tempfile::tempdir().unwrap();
         let [member, old, empty] = ["member", "old", "empty"].map(|name| directory.path().join(name));
         let path = directory.path().join("a.json");
-        let file = MemoryFile { path, raises_alarm: true, member_directory: Some(member.clone()) };
+        let file =
+            MemoryFile { path, raises_alarm: true, host: Some(HostFiles::tree(directory.path(), "m1")) };
+        fs::create_dir_all(directory.path().join("etc/default")).unwrap();
+        fs::write(directory.path().join("etc/default/etcd"), "ETCD_DATA_DIR=/").unwrap();
         let has_alarm = |revision| file.compare(&polled(1, 1, revision), true) != Comparison::Same;
-        fs::create_dir(&member).unwrap();
+        let _lock = open_db(&member);
         assert!(!has_alarm(334));
         fs::rename(&member, &old).unwrap();
-        fs::create_dir(&member).unwrap();
+        let _lock = open_db(&member);
         assert!(has_alarm(1) && has_alarm(400));
         fs::rename(&member, &empty).unwrap();
         fs::rename(&old, &member).unwrap();
@@ -257,14 +287,16 @@ mod tests {
     #[test]
     fn lag_of_a_follower_or_of_a_new_leader_is_no_loss() {
         let behind = |max_revision| PolledRecord { max_revision, ..polled(1, 3, 300) };
-        assert_eq!(changes(true, &[polled(1, 3, 334), behind(None), behind(Some(334))]), ["", "", ""]);
+        assert_eq!(
+            changes(true, &[polled(1, 3, 334), behind(None), behind(Some(Revision(334)))]),
+            ["", "", ""]
+        );
     }
 
     #[test]
     fn unconfirmed_change_is_not_stored() {
         let directory = tempfile::tempdir().unwrap();
-        let file =
-            MemoryFile { path: directory.path().join("a.json"), raises_alarm: true, member_directory: None };
+        let file = MemoryFile { path: directory.path().join("a.json"), raises_alarm: true, host: None };
         file.compare(&polled(1, 1, 334), false);
         assert_eq!(file.compare(&polled(1, 1, 333), false), Comparison::Unconfirmed);
         assert_eq!(file.compare(&polled(1, 1, 335), true), Comparison::Same);

@@ -1,6 +1,6 @@
 //! Asks the members that this host knows whether they run, in which cluster, and with a leader.
 //!
-//! A member that has started without a quorum answers no client, but it answers at its peer URL. No password is sent: the URLs come
+//! A member that has started without a quorum answers no client, but it answers at its peer URL. No password is sent there: the URLs come
 //! from files and from members of other clusters, and etcd issues no token without a quorum.
 
 use std::path::{Path, PathBuf};
@@ -9,16 +9,17 @@ use std::time::Duration;
 use futures_util::future::join_all;
 
 use super::known_members::{self, write_json};
-use super::memory::cluster_of_this_host;
+use super::memory::state_of_this_host;
 use crate::config::{Settings, Sourced, snapshot_dir, state_directory};
 use crate::etcd::http::HttpConnection;
 use crate::etcd::probe::probe_peer_port;
-use crate::etcd::{ConnectionOptions, Dialer, TlsFiles};
+use crate::etcd::{Connection, ConnectionOptions, Dialer, TlsFiles};
 use crate::host::RememberedState;
+use crate::model::endpoint::is_loopback_url;
 use crate::model::local_etcd::{PeerCredentials, PortState};
 use crate::model::repair::{OwnRole, PeerState, RepairEvidence, RunningEtcd};
 use crate::model::upgrade::MemberRecord;
-use crate::model::{ClusterId, Endpoint, MemberStatus, UntrustedText};
+use crate::model::{ClusterId, ClusterView, Endpoint, MemberStatus, UntrustedText, WriteSample};
 
 const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
 /// The path is relative to the state directory of etcdtop.
@@ -55,16 +56,18 @@ impl SurveyOptions {
         let mut snapshot_directories =
             state_directory().map(|state| saved_directories(&state)).unwrap_or_default();
         snapshot_directories.extend(self.snapshot_directory.clone());
-        RememberedState {
-            cluster: cluster_of_this_host().filter(|_| is_first),
-            members: if is_first { self.known_members.clone() } else { Vec::new() },
-            snapshot_directories,
+        if !is_first {
+            return RememberedState { snapshot_directories, ..RememberedState::default() };
         }
+        RememberedState { members: self.known_members.clone(), snapshot_directories, ..state_of_this_host() }
     }
 
-    /// Asks all peers at once, and sets their states. Takes at most about ten seconds.
+    /// Asks all peers at once, and sets their states. Each call has a timeout of two seconds.
     pub async fn ask_peers(&self, evidence: &mut RepairEvidence, credentials: Option<&PeerCredentials>) {
-        let asked = evidence.peers.iter().map(|peer| self.ask_member(&peer.record, credentials));
+        let needs_data =
+            !evidence.own.has_quorum || evidence.has_lost_data() || evidence.unused_data.is_some();
+        let writes = if needs_data { &evidence.writes[..] } else { &[] };
+        let asked = evidence.peers.iter().map(|peer| self.ask_member(&peer.record, writes, credentials));
         let states = join_all(asked).await;
         for state in &states {
             let PeerState::Running(etcd) = state else { continue };
@@ -78,12 +81,17 @@ impl SurveyOptions {
     /// Asks the etcd of this host whether it has a leader. Its process must run.
     pub async fn ask_own_member(&self, evidence: &mut RepairEvidence, credentials: Option<&PeerCredentials>) {
         let own = &mut evidence.own;
-        let status = self.ask_clients(&own.client_urls, credentials).await.map(|(status, _)| status);
+        let status = self.ask_clients(&own.client_urls, credentials).await.map(|reply| reply.status);
         let status = status.filter(|status| Some(status.member_id) == own.id);
         own.has_quorum = own.role == OwnRole::Voter && status.is_some_and(|status| status.leader.is_some());
     }
 
-    async fn ask_member(&self, record: &MemberRecord, credentials: Option<&PeerCredentials>) -> PeerState {
+    async fn ask_member(
+        &self,
+        record: &MemberRecord,
+        writes: &[WriteSample],
+        credentials: Option<&PeerCredentials>,
+    ) -> PeerState {
         let port = probe_peer_port(&record.peer_urls).await;
         let mut etcd = RunningEtcd { is_peer_port_closed: port != PortState::Open, ..RunningEtcd::default() };
         if port == PortState::Open
@@ -91,20 +99,26 @@ impl SurveyOptions {
         {
             (etcd.cluster_id, etcd.members) = (Some(cluster_id), members);
         }
-        let entry = etcd.members.iter().find(|m| m.has_peer_url(&record.peer_urls)).unwrap_or(record);
+        let entry = etcd.members.iter().find(|m| m.has_peer_url(&record.peer_urls));
+        let entry = entry.or_else(|| etcd.members.iter().find(|m| m.name == record.name)).unwrap_or(record);
         // A loopback address of a member on another host would lead to the etcd of this host.
-        let is_local = |url: &UntrustedText| Endpoint::parse(url.raw()).is_ok_and(|url| url.is_loopback());
-        let is_on_this_host = record.peer_urls.iter().any(is_local);
-        let urls: Vec<_> =
-            entry.client_urls.iter().filter(|url| is_on_this_host || !is_local(url)).cloned().collect();
+        let is_on_this_host = record.peer_urls.iter().any(is_loopback_url);
+        let urls: Vec<_> = entry
+            .client_urls
+            .iter()
+            .filter(|url| is_on_this_host || !is_loopback_url(url))
+            .cloned()
+            .collect();
         let reply = self.ask_clients(&urls, credentials).await;
-        // The client URL can lead to a load balancer, or to another member.
-        let is_same = |status: &MemberStatus, members: &[MemberRecord]| {
-            let theirs = members.iter().find(|m| m.id == status.member_id);
-            status.member_id == entry.id || theirs.is_some_and(|m| m.has_peer_url(&record.peer_urls))
-        };
-        match (reply.filter(|(status, members)| is_same(status, members)), port) {
-            (Some((status, members)), _) => {
+        match (reply.filter(|reply| reply.is_from(entry)), port) {
+            (Some(reply), _) => {
+                // Another cluster may have the address now, and must not get the names of keys.
+                if reply.status.member_id == record.id
+                    || etcd.members.iter().chain(&reply.members).any(|m| m.name == record.name)
+                {
+                    etcd.has_lost_writes = compare_history(&reply.connection, writes).await;
+                }
+                let ClientReply { status, members, .. } = reply;
                 etcd.cluster_id = Some(status.cluster_id);
                 etcd.has_leader = (!status.is_learner).then_some(status.leader.is_some());
                 etcd.revision = Some(status.revision);
@@ -112,6 +126,10 @@ impl SurveyOptions {
                     etcd.members = members;
                 }
                 PeerState::Running(etcd)
+            }
+            // An etcd that exits at each start has an open port for a moment.
+            (None, PortState::Open) if probe_peer_port(&record.peer_urls).await == PortState::Refused => {
+                PeerState::Stopped
             }
             (None, PortState::Open) => PeerState::Running(etcd),
             (None, PortState::Refused) => PeerState::Stopped,
@@ -142,12 +160,11 @@ impl SurveyOptions {
         options
     }
 
-    /// The member list is empty if the member refuses it.
     async fn ask_clients(
         &self,
         urls: &[UntrustedText],
         credentials: Option<&PeerCredentials>,
-    ) -> Option<(MemberStatus, Vec<MemberRecord>)> {
+    ) -> Option<ClientReply> {
         // etcdtop finds no client certificate while a restore has stopped the static pod. kubeadm has one CA for peers and clients.
         let options = self.options_with(credentials.filter(|_| self.client.tls.cacert.is_none()));
         let ask = async |url: &UntrustedText| {
@@ -155,10 +172,67 @@ impl SurveyOptions {
             let connection = Box::pin(dialer.connect(&url)).await.ok()?;
             let status = connection.status(REPLY_TIMEOUT).await.ok()?;
             let members = connection.members(REPLY_TIMEOUT).await.unwrap_or_default();
-            Some((status, members.into_iter().map(Into::into).collect()))
+            Some(ClientReply { connection, status, members: members.into_iter().map(Into::into).collect() })
         };
         join_all(urls.iter().map(ask)).await.into_iter().flatten().next()
     }
+}
+
+struct ClientReply {
+    connection: Connection,
+    status: MemberStatus,
+    /// Empty if the member refuses the call.
+    members: Vec<MemberRecord>,
+}
+
+impl ClientReply {
+    /// A client URL can lead to a load balancer, or to another member.
+    fn is_from(&self, member: &MemberRecord) -> bool {
+        let entry = self.members.iter().find(|m| m.id == self.status.member_id);
+        self.status.member_id == member.id || entry.is_some_and(|m| m.has_peer_url(&member.peer_urls))
+    }
+}
+
+/// Compares the members that need a password. `dialer` is that of the poller, and connects only to endpoints that it polls.
+pub(super) async fn compare_polled_members(
+    evidence: &mut RepairEvidence,
+    view: &ClusterView,
+    dialer: &Dialer,
+) {
+    let writes = &evidence.writes;
+    let comparisons = evidence.peers.iter_mut().map(async |peer| {
+        let PeerState::Running(etcd @ RunningEtcd { has_lost_writes: None, .. }) = &mut peer.state else {
+            return None;
+        };
+        let row =
+            view.members.iter().find(|m| m.state.is_healthy() && peer.record.has_peer_url(&m.peer_urls))?;
+        let connection = Box::pin(dialer.connect(row.endpoint.as_ref()?)).await.ok()?;
+        etcd.has_lost_writes = compare_history(&connection, writes).await;
+        Some(())
+    });
+    if !writes.is_empty() {
+        join_all(comparisons).await;
+    }
+}
+
+/// Returns the value of [`RunningEtcd::has_lost_writes`]. The newest write is first.
+async fn compare_history(connection: &Connection, writes: &[WriteSample]) -> Option<bool> {
+    let newest = writes.first()?.revision;
+    let mut status = connection.status(REPLY_TIMEOUT).await.ok()?;
+    // A lower revision can be a lag. After a linearizable read, the member has all writes of its cluster.
+    if status.revision < newest
+        && status.leader.is_some()
+        && let Ok(after_read) = connection.status_after_read(REPLY_TIMEOUT).await
+    {
+        status = after_read;
+        if status.revision < newest {
+            return Some(true);
+        }
+    }
+    let reached = writes.iter().filter(|write| write.revision <= status.revision);
+    let results = join_all(reached.map(|write| connection.contradicts_write(write, REPLY_TIMEOUT))).await;
+    let is_contradicted = results.contains(&Ok(true));
+    (is_contradicted || results.iter().all(Result::is_ok)).then_some(is_contradicted)
 }
 
 /// A URL without TLS needs no certificates, so files that cannot be read do not matter for it.

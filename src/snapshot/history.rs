@@ -2,11 +2,13 @@
 //!
 //! etcd writes each revision once. A compaction removes records, the oldest first, and changes none.
 
+use itertools::Itertools;
+
 use super::damage::Damage;
 use super::file::Snapshot;
-use super::lookup::{compact_revision, entries_from_end, value};
-use super::mvcc::RevisionKey;
-use crate::model::Revision;
+use super::lookup::{compact_revision, entries_from_end, last_entry, value};
+use super::mvcc::{KeyValue, RevisionKey};
+use crate::model::{PutSample, Revision, WriteSample};
 
 /// Two clusters can have some equal records, for example those that a script writes.
 const MAX_COMPARED_RECORDS: usize = 200;
@@ -26,12 +28,33 @@ pub fn newest_revision(file: &Snapshot) -> Result<Revision, Damage> {
     Ok(Revision(newest.and_then(|(key, _)| RevisionKey::read(&key)).map_or(0, |at| at.main)))
 }
 
+/// Returns a key between the records of a revision and those of the next one.
+pub(super) fn end_of(revision: Revision) -> Vec<u8> {
+    [&revision.0.to_be_bytes()[..], &[u8::MAX]].concat()
+}
+
+/// Returns at most 20 writes, the newest first. The gaps between them grow, so that a member with a lag has some of them.
+pub fn sample_writes(file: &Snapshot) -> Vec<WriteSample> {
+    let newest = newest_revision(file).unwrap_or_default();
+    let distances = (0..8).chain((0..12).map(|step| 8_i64 << (2 * step)));
+    let revisions = distances.map(|distance| Revision(newest.0 - distance)).filter(|revision| revision.0 > 0);
+    revisions.filter_map(|revision| last_write(file, revision)).dedup().collect()
+}
+
+fn last_write(file: &Snapshot, max_revision: Revision) -> Option<WriteSample> {
+    let (at, record) = last_entry(file, b"key", &end_of(max_revision)).ok()??;
+    let (at, kv) = (RevisionKey::read(&at)?, KeyValue::read(&record)?);
+    let put = (!at.tombstone).then(|| PutSample::new(Revision(kv.create_revision.cast_signed()), kv.value));
+    // The record of `--bump-revision` has no key.
+    (!kv.key.is_empty()).then(|| WriteSample { key: kv.key.into(), revision: Revision(at.main), put })
+}
+
 /// Compares the newest records that both files can have.
 pub fn compare_history(a: &Snapshot, b: &Snapshot) -> Result<HistoryComparison, Damage> {
     let mut files = [(newest_revision(a)?, a), (newest_revision(b)?, b)];
     files.sort_by_key(|(revision, _)| *revision);
     let [(end, older), (_, newer)] = files;
-    let (max_key, compacted) = ([&end.0.to_be_bytes()[..], &[u8::MAX]].concat(), compact_revision(older));
+    let (max_key, compacted) = (end_of(end), compact_revision(older));
     let mut result = HistoryComparison::NoCommonRevision;
     for (i, entry) in entries_from_end(newer, b"key", max_key).take(MAX_COMPARED_RECORDS).enumerate() {
         let (key, record) = entry?;

@@ -15,6 +15,7 @@ use itertools::Itertools;
 use super::damage::{Damage, SnapshotError};
 use super::directory::SavedSnapshot;
 use super::file::Snapshot;
+use super::history::end_of;
 use super::lookup::last_entry;
 use super::members::stored_members;
 use super::mvcc::{KeyValue, RevisionKey};
@@ -116,11 +117,6 @@ fn has_record(snapshot: &Snapshot, record: &KeyRecord) -> Result<bool, Damage> {
     let (Some(revision), Some(kv)) = (revision, KeyValue::read(&value)) else { return Ok(false) };
     // A transaction can write several keys in one revision, so that this can be another of its keys.
     Ok(if kv.key == record.key { kv.value == record.value } else { revision.sub > 0 })
-}
-
-/// Returns a key between the records of a revision and those of the next one.
-fn end_of(revision: Revision) -> Vec<u8> {
-    [&revision.0.to_be_bytes()[..], &[u8::MAX]].concat()
 }
 
 #[cfg(test)]

@@ -197,7 +197,7 @@ fn start(
             commands: vec![RestoreCommand { member: member.clone(), command }],
         });
         let health = step(
-            "Wait until every member is healthy. If etcdtop reports another cluster than before, run `etcdtop diagnose --accept-change`.",
+            "Wait until every member is healthy. If etcdtop reports that the cluster id has changed, run `etcdtop diagnose --accept-change`.",
             &[flags.etcdtop("health")],
         );
         [vec![step(text, std::slice::from_ref(&proof))], on_one_host.collect(), vec![health]].concat()

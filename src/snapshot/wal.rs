@@ -110,6 +110,7 @@ impl<'a> WalReader<'a> {
             term: Term(0),
             last_index: RaftIndex(0),
             committed: RaftIndex(0),
+            is_complete: true,
         };
         Self {
             checksum: 0,
@@ -185,6 +186,7 @@ impl<'a> WalReader<'a> {
                 if kind == 0 && bytes(data, 4).and_then(|request| bytes(request, 2)).is_some() {
                     self.last_v2_entry = index;
                 }
+                position.is_complete &= index <= position.last_index.0.saturating_add(1);
                 (position.term, position.last_index) = (Term(term), RaftIndex(index));
                 self.last_put.take_if(|put| put.index.0 >= index);
                 if let Some(key) = self.wanted_key.filter(|_| kind == 0)
@@ -200,6 +202,7 @@ impl<'a> WalReader<'a> {
             SNAPSHOT => {
                 let [index, term] = numbers(data, [1, 2]).ok_or(INVALID)?;
                 self.last_snapshot = self.last_snapshot.max(index);
+                position.is_complete &= index == 0;
                 if index > position.last_index.0 {
                     self.skipped.push((RaftIndex(position.last_index.0 + 1), RaftIndex(index)));
                     (position.term, position.last_index) = (Term(term), RaftIndex(index));

@@ -1,16 +1,21 @@
 //! Incidents that users of etcd have reported. Each test causes one, and follows the next steps that etcdtop prints.
 
+mod by_hand;
 mod lost_data;
 mod member_down;
 mod random_recoveries;
 mod recovery;
 mod slow_cluster;
+mod wrong_data;
 
 use serde_json::Value;
 
-use crate::etcd_hosts::{etcdctl, wait_until_healthy};
+use crate::etcd_hosts::{EtcdHosts, etcdctl, wait_until_healthy};
 use crate::host::Host;
 use crate::wait_for;
+
+const UNDO_SETTING: &str = "sed -i '$d' /etc/default/etcd";
+const WIPE: &str = "find /var/lib/etcd -mindepth 1 -delete";
 
 pub struct Diagnosis {
     pub report: Value,
@@ -27,8 +32,22 @@ pub fn diagnose(host: &Host) -> Diagnosis {
 
 impl Diagnosis {
     pub fn new(report: Value) -> Self {
-        let text = |field: &str| report["findings"][0][field].as_str().unwrap_or_default().to_owned();
+        Self::at(report, 0)
+    }
+
+    fn at(report: Value, index: usize) -> Self {
+        let text = |field: &str| report["findings"][index][field].as_str().unwrap_or_default().to_owned();
         Self { line: text("line"), next: text("next"), command: text("command"), report }
+    }
+
+    /// Returns the finding of the same report whose line contains `text`.
+    #[track_caller]
+    fn find(self, text: &str) -> Self {
+        let mut findings = self.report["findings"].as_array().unwrap().iter();
+        let Some(index) = findings.position(|f| f["line"].as_str().unwrap().contains(text)) else {
+            panic!("no {text:?} in {:#}", self.report)
+        };
+        Self::at(self.report, index)
     }
 
     #[track_caller]
@@ -40,6 +59,51 @@ impl Diagnosis {
         );
         self
     }
+}
+
+fn run_on(hosts: &[Host], line: &str) {
+    hosts.iter().for_each(|host| _ = host.run(line));
+}
+
+/// Returns three stopped members that have five keys.
+fn stopped_cluster() -> EtcdHosts {
+    let cluster = EtcdHosts::start();
+    put_keys(&cluster.hosts[0], "key", 5);
+    expect_keys(&cluster.hosts, 5);
+    run_on(&cluster.hosts, "systemctl stop etcd");
+    cluster
+}
+
+#[track_caller]
+fn expect_refusal(host: &Host, command: &str, text: &str) -> String {
+    let refusal = host.try_run(command).expect_code(3).err;
+    assert!(refusal.contains(text), "no {text:?} in {refusal}");
+    refusal
+}
+
+/// Writes a static pod with the settings of the service.
+fn write_manifest(host: &Host) {
+    let settings = host.run("grep ^ETCD_ /etc/default/etcd");
+    let variables = settings.lines().filter_map(|line| line.split_once('='));
+    let variables: Vec<_> =
+        variables.map(|(name, value)| format!("{{name: {name}, value: '{value}'}}")).collect();
+    let pod = format!(
+        "metadata: {{name: etcd}}
+spec:
+  containers: [{{name: etcd, command: [etcd], env: [{}], volumeMounts: [{{name: a, mountPath: /var/lib/etcd}}, {{name: b, mountPath: /etc/etcd}}]}}]
+  volumes: [{{name: a, hostPath: {{path: /var/lib/etcd}}}}, {{name: b, hostPath: {{path: /etc/etcd}}}}]",
+        variables.join(", ")
+    );
+    host.write("/etc/kubernetes/manifests/etcd.yaml", pod);
+}
+
+/// Runs a printed recovery or restore of one member.
+fn make_cluster(host: &Host, found: &Diagnosis) {
+    host.run(&format!(
+        "systemctl stop etcd; {} --confirm {}; systemctl start etcd",
+        found.command, host.name
+    ));
+    wait_until_healthy(std::slice::from_ref(host));
 }
 
 fn expect_no_problem(host: &Host) {
@@ -109,7 +173,7 @@ fn join_with(runner: &Host, new: &Host, command: &str) {
             plan.lines().map(str::trim).filter(|line| line.starts_with("ETCD_")).collect();
         assert!(!variables.is_empty(), "{plan}");
         let settings = format!("cat >>/etc/default/etcd <<'END'\n{}\nEND", variables.join("\n"));
-        restart_after(new, &format!("find /var/lib/etcd -mindepth 1 -delete\n{settings}"));
+        restart_after(new, &format!("{WIPE}\n{settings}"));
     });
 }
 

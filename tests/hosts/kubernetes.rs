@@ -125,11 +125,23 @@ fn expired_certificate_and_damaged_wal_are_repaired_as_printed() {
     wait_for("a failed start", || {
         node.try_run("grep -r -E '\"level\":\"(fatal|panic)' /var/log/pods/*_etcd-*").into_result()
     });
-    let found = diagnose(node).expect("cp1 does not start: its WAL is damaged", "rebuild it from its db");
+    let found = diagnose(node).expect("cp1 does not start: its WAL is damaged", "from the db of this host");
     assert!(found.report.to_string().contains("restarts: "), "{:#}", found.report);
     node.run(&format!("{} --confirm cp1; systemctl restart kubelet", found.command));
     wait_until_ready(node);
     node.run("kubectl -n shop create configmap proof; etcdtop diagnose --for 0s");
+
+    // The data directory is renamed, and the kubelet starts etcd with a new one.
+    node.run("pkill -STOP -x etcd; mv /var/lib/etcd /var/lib/etcd.old; install -d -m 700 /var/lib/etcd; pkill -KILL -x etcd");
+    let found = wait_for_diagnosis(node, "the revision fell").expect("", "move its data back");
+    stop_as_printed(node, &found);
+    node.run(text_after(&found.next, "diagnose again: "));
+    // etcdutl must come from the image in the moved manifest.
+    node.run("etcdtop recover quorum --dry-run");
+    node.run(text_after(&diagnose(node).next, "start it (").trim_end_matches(')'));
+    node.run("pkill -KILL -x kube-apiserver || true");
+    wait_until_ready(node);
+    node.run("kubectl -n shop get configmap proof");
 }
 
 #[test]
@@ -176,9 +188,13 @@ fn wait_for_diagnosis(node: &Host, line: &str) -> Diagnosis {
     })
 }
 
-fn replace_as_printed(node: &Host, found: &Diagnosis) {
+fn stop_as_printed(node: &Host, found: &Diagnosis) {
     node.run(text_after(&found.next, "stop etcd (").split(')').next().unwrap());
     wait_for("etcd to stop", || node.try_run("! pgrep -x etcd").into_result());
+}
+
+fn replace_as_printed(node: &Host, found: &Diagnosis) {
+    stop_as_printed(node, found);
     join(node, &found.command, |plan| {
         for flag in plan.lines().map(str::trim).filter(|line| line.starts_with("--")) {
             let (name, flag) = (flag.split('=').next().unwrap(), flag.replace('\'', ""));

@@ -42,7 +42,7 @@ pub(super) fn run(settings: &Settings, args: &QuorumArgs) -> Result<Exit> {
     let name = args.name.as_deref().or_else(|| setup.as_ref()?.settings.get("name"));
     let own_setup = setup.as_ref().filter(|setup| setup.path("data-dir").as_ref() == Some(&data.path));
     let wal = args.run.wal_dir.clone().or_else(|| own_setup?.path("wal-dir")).unwrap_or_else(|| data.wal());
-    let survivor = Survivor::read(&data, &wal, name)?;
+    let survivor = Survivor::read(&data, &wal, own_setup, name)?;
     let name = survivor.member.name.raw().to_owned();
     let restore = MemberRestore::new(RestoreRequest {
         file: survivor.file.clone(),

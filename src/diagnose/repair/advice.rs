@@ -4,10 +4,14 @@ use std::path::Path;
 
 use itertools::Itertools;
 
-use super::choice::{Loss, NewCluster, Repair, RepairChoice, RepairSource};
+use super::choice::{Loss, NewCluster, Repair, RepairChoice, RepairSource, losses, new_cluster};
+use super::sides::running_peers;
 use crate::model::UntrustedText;
+use crate::model::local_etcd::Supervisor;
 use crate::model::next_step::{Means, NextStep};
-use crate::model::repair::{CopyKind, DataCopy, OwnData, OwnMember, OwnRole, Peer, RepairEvidence};
+use crate::model::repair::{
+    CopyKind, DataCopy, DataOrigin, OwnData, OwnMember, OwnRole, Peer, PeerState, RepairEvidence, UnusedData,
+};
 use crate::model::revisions::format_revision;
 use crate::model::text::{printable, shell_quoted};
 use crate::model::upgrade::MemberRecord;
@@ -17,20 +21,17 @@ pub const TWO_CLUSTERS: &str = "stop the clients, and save a snapshot of each cl
     Then stop etcd on all members of the cluster that you give up, and add them to the other one with etcdtop member add, \
     or with member replace if it still lists them";
 
-pub const fn stop_command(is_static_pod: bool) -> &'static str {
-    if is_static_pod {
-        "stop etcd (mv /etc/kubernetes/manifests/etcd.yaml /etc/kubernetes/)"
-    } else {
-        "systemctl stop etcd"
-    }
-}
+pub const REMOVE_FORCE_FLAG: &str = "remove --force-new-cluster from its settings";
+const FIND_DATA: &str = "If the cluster has run before, keep etcd stopped, and look for its data: check the mounts and \
+    --data-dir, and run etcdtop diagnose on its other hosts";
+const CHOOSE_DATA: &str = "If their data is not found, choose the data to keep. The notes of etcdtop diagnose on this host \
+    have the commands";
 
-pub const fn start_command(is_static_pod: bool) -> &'static str {
-    if is_static_pod {
-        "check that the kubelet runs (systemctl status kubelet)"
-    } else {
-        "start it (systemctl start etcd)"
-    }
+/// A repair that loses writes. Only the user knows whether its condition holds.
+#[derive(Debug)]
+pub struct Alternative {
+    pub condition: String,
+    pub next: NextStep,
 }
 
 fn quoted(path: &Path) -> String {
@@ -40,51 +41,162 @@ fn quoted(path: &Path) -> String {
 /// Returns why the member is down, if the evidence for its repair shows that better than its log. The text follows its name.
 pub fn describe_cause(evidence: &RepairEvidence, repair: &Repair) -> Option<String> {
     let has_good_data = matches!(evidence.own.data, OwnData::Good(_));
-    Some(match repair {
-        Repair::Replace(peer) if has_good_data => {
+    Some(match (repair, &evidence.own.origin) {
+        (Repair::Mount(path), _) => format!("cannot use its data: {} is not mounted", quoted(path)),
+        (Repair::PutBack(UnusedData { path, revision, .. }), _) => {
+            format!(
+                "does not use its data, which is in {} (revision {})",
+                quoted(path),
+                format_revision(*revision)
+            )
+        }
+        (Repair::ChooseData { others, .. }, _) => {
+            let verb = if others.len() == 1 { "lacks" } else { "lack" };
+            format!("must not join its cluster: {} {verb} writes that this host has", labels(others))
+        }
+        (_, DataOrigin::CopyOf(name)) => format!("has the data directory of {name}"),
+        (Repair::Start | Repair::Reconnect(_) | Repair::Nothing, _) => return None,
+        (_, DataOrigin::NewWal) => "has started without its WAL, and only its db is valid".into(),
+        (_, DataOrigin::EmptyStart) => "has started without its data".into(),
+        (Repair::Replace(peer), _) if has_good_data => {
             format!("has data of a different cluster than {}", peer.label())
         }
-        Repair::StartAsNew(_) if has_good_data => "was added as a new member, and still has old data".into(),
-        Repair::Mount(path) => format!("cannot use its data: {} is not mounted", quoted(path)),
-        Repair::Join(peer) => format!("is not a member of the cluster that runs on {}", peer.label()),
-        Repair::Disable => "was removed from its cluster".into(),
-        Repair::RestoreHere(name) => format!("is not restored yet, and {name} is"),
+        (Repair::StartAsNew(_), _) if has_good_data => {
+            "was added as a new member, and still has old data".into()
+        }
+        (Repair::Join(peer), _) => format!("is not a member of the cluster that runs on {}", peer.label()),
+        (Repair::Disable, _) => "was removed from its cluster".into(),
+        (Repair::RestoreHere(name), _) => format!("is not restored yet, and {name} is"),
         _ => return None,
+    })
+}
+
+fn labels(peers: &[Peer]) -> String {
+    peers.iter().map(Peer::label).join(", ")
+}
+
+/// Returns the repairs that the user can choose if the step of [`advise`] does not end the incident.
+pub fn alternatives(evidence: &RepairEvidence, choice: &RepairChoice) -> Vec<Alternative> {
+    let mut after_stop = evidence.clone();
+    after_stop.own.setup.supervisor = evidence.own.setup.supervisor.stopped();
+    match &choice.repair {
+        Repair::StartOthers { members, last_resort } => {
+            // A host that responds can have a newer db, even if etcd cannot start with it.
+            let hosts = evidence
+                .peers
+                .iter()
+                .filter(|peer| peer.state == PeerState::Stopped || !members.contains(peer.label()));
+            let unknown =
+                hosts.map(Peer::label).filter(|name| choice.unknown.contains(name)).cloned().collect_vec();
+            let evidence = if must_stop(evidence) { &after_stop } else { evidence };
+            vec![Alternative {
+                condition: format!(
+                    "if the data of {} is gone for good, the quorum cannot return",
+                    members.iter().join(", ")
+                ),
+                next: advise_new_cluster(evidence, last_resort, &ask_first(&unknown), &choice.losses),
+            }]
+        }
+        Repair::ChooseData { others, keep_own, keep_theirs } => {
+            let own = keep_own_data(&after_stop, keep_own, &choice.unknown);
+            let theirs = keep_theirs.as_deref().cloned().map(|repair| Alternative {
+                condition: format!(
+                    "to keep the data of {}, give {} a copy of it",
+                    labels(others),
+                    evidence.own.name
+                ),
+                next: advise(&after_stop, &RepairChoice { repair, ..choice.clone() }),
+            });
+            [own].into_iter().chain(theirs).collect()
+        }
+        Repair::Replace(peer)
+            if evidence.own.is_restored() && matches!(evidence.own.data, OwnData::Good(_)) =>
+        {
+            vec![Alternative {
+                condition: "to keep the restored data of this host, give up the other cluster".into(),
+                next: format!("on {}, save a snapshot. Stop etcd on all members of its cluster, and run etcdtop diagnose here again", peer.label()).into(),
+            }]
+        }
+        Repair::Replace(peer) | Repair::Join(peer)
+            if !choice.losses.is_empty()
+                && peer.running().is_some_and(|etcd| etcd.has_lost_writes == Some(true)) =>
+        {
+            vec![keep_own_data(&after_stop, &new_cluster(evidence, &running_peers(evidence)), &[])]
+        }
+        Repair::PutBack(_) if !choice.losses.is_empty() => vec![Alternative {
+            condition: "if you have restored the present data on purpose, keep it".into(),
+            next: NextStep::new(
+                "accept the change while etcd runs",
+                Means::Etcdtop("diagnose --accept-change".into()),
+            ),
+        }],
+        _ => Vec::new(),
+    }
+}
+
+fn keep_own_data(evidence: &RepairEvidence, new: &NewCluster, unknown: &[UntrustedText]) -> Alternative {
+    let lost = losses(evidence, new.source.revision().unwrap_or_default());
+    Alternative {
+        condition: "to keep the data of this host, make a new cluster".into(),
+        next: advise_new_cluster(evidence, new, &ask_first(unknown), &lost),
+    }
+}
+
+/// Returns the condition for a new cluster while these members may have newer data.
+fn ask_first(unknown: &[UntrustedText]) -> String {
+    if unknown.is_empty() {
+        return String::new();
+    }
+    format!("run etcdtop diagnose on {}. If it finds no quorum and no newer data", unknown.iter().join(", "))
+}
+
+/// The other members may have started empty too, so the step ends with a diagnosis and not with a start.
+fn advise_put_back(UnusedData { path, original_path, .. }: &UnusedData, loss: &str) -> NextStep {
+    let path = quoted(path);
+    NextStep::from(match original_path.as_deref().map(quoted) {
+        None => format!("set its --data-dir to {path}{loss}, and run etcdtop diagnose again"),
+        Some(to) => format!(
+            "move its data back{loss}, and run etcdtop diagnose again: mv -T --backup=numbered {path} {to}"
+        ),
     })
 }
 
 /// Returns the next step of a repair, with the writes that it loses.
 pub fn advise(evidence: &RepairEvidence, choice: &RepairChoice) -> NextStep {
     let own = &evidence.own;
-    let stop = stop_command(own.setup.is_static_pod);
+    let (stop, start) = (own.setup.supervisor.stop_advice(), advise_start(own));
     let list = |names: &[UntrustedText]| names.iter().join(", ");
     let loss = describe_own_loss(choice);
-    // A member that has started empty accepts writes until it is stopped.
-    let first_stop = if own.has_quorum { format!("{stop}; then ") } else { String::new() };
+    let first_stop = if must_stop(evidence) { format!("{stop}; then ") } else { String::new() };
     match &choice.repair {
         Repair::Nothing => NextStep::new("find out what it needs", Means::Etcdtop("diagnose".into())),
-        Repair::Mount(path) => NextStep::from(format!(
-            "mount {}, and start etcd. If that disk is lost, remove its mount from /etc/fstab or systemd",
-            quoted(path)
-        ))
-        .after(stop),
+        Repair::Mount(path) => {
+            let if_lost = "If that disk is lost, remove its mount from /etc/fstab or systemd";
+            format!("{stop}; then mount {}, and run etcdtop diagnose again. {if_lost}", quoted(path)).into()
+        }
         Repair::Reconnect(names) => format!(
             "open the peer port in the firewalls between this host and {}; check --listen-peer-urls there",
             list(names)
         )
         .into(),
-        Repair::Start if own.setup.is_static_pod => start_command(true).into(),
-        Repair::Start => "start etcd on this host (systemctl start etcd)".into(),
-        Repair::StartOthers { members, last_resort } => {
-            let mut first = format!(
-                "{first_stop}start etcd on {}, which loses nothing. If they are gone for good",
-                list(members)
-            );
-            let unknown = choice.unknown.iter().filter(|name| !members.contains(name)).join(", ");
-            if !unknown.is_empty() {
-                first += &format!(", and etcdtop diagnose on {unknown} finds no quorum and no newer data");
-            }
-            advise_new_cluster(evidence, last_resort, &first, &choice.losses)
+        Repair::PutBack(unused) if loss.is_empty() => advise_put_back(unused, "").after(stop),
+        Repair::PutBack(unused) => {
+            advise_put_back(unused, &loss).after(&format!("unless you have restored it on purpose: {stop}"))
+        }
+        Repair::Start => format!("this member can join with its data: {start}").into(),
+        Repair::RebuildDb => {
+            let db = own.setup.data_dir.clone().unwrap_or_default().join("member/snap/db");
+            let command = format!("mv {} {}", quoted(&db), quoted(&db.with_extension("damaged")));
+            format!("its WAL has all writes. Move the db away, and start etcd again: {command}").into()
+        }
+        Repair::FirstStart => format!("if this is a new cluster, {start}. {FIND_DATA}").into(),
+        Repair::StartOthers { members, .. } => {
+            format!("{first_stop}start etcd on {} if etcdtop diagnose there finds good data", list(members))
+                .into()
+        }
+        Repair::ChooseData { others, .. } => {
+            format!("{stop}. On {}, save a snapshot, and run etcdtop diagnose. {CHOOSE_DATA}", labels(others))
+                .into()
         }
         Repair::DiagnoseOthers(names) => format!(
             "{first_stop}keep its data, and run etcdtop diagnose on {}: they have no leader",
@@ -92,8 +204,8 @@ pub fn advise(evidence: &RepairEvidence, choice: &RepairChoice) -> NextStep {
         )
         .into(),
         Repair::Replace(peer) if own.role == OwnRole::Learner => {
-            on_host_of(peer, "remove it, and add it again", format!("member remove {}", argument(own, peer)))
-                .after(stop)
+            let command = format!("member remove {}", argument(own, peer));
+            on_host_of(peer, &format!("remove it, and add it again{loss}"), command).after(stop)
         }
         Repair::Replace(peer) => {
             on_host_of(peer, &format!("replace it{loss}"), format!("member replace {}", argument(own, peer)))
@@ -106,51 +218,59 @@ pub fn advise(evidence: &RepairEvidence, choice: &RepairChoice) -> NextStep {
                 format!("on the host of {}, add it as a new member if you need it{loss}", peer.label());
             NextStep::new(text, Means::EtcdtopOnHost(command)).after(&format!("{stop}, and disable it"))
         }
-        Repair::StartAsNew(members) => NextStep::from(format!(
-            "move its data aside, and start it with --initial-cluster-state=existing --initial-cluster={}",
-            shell_quoted(&initial_cluster(own, members))
-        ))
-        .after(stop),
+        Repair::StartAsNew(members) => advise_first_start(own, members).after(stop),
         Repair::Disable => {
             let others = evidence.peers.iter().filter(|peer| peer.is_listed).map(Peer::label).join(", ");
             let place = if others.is_empty() { "the other hosts" } else { &others };
-            format!("{stop}, and disable it. Keep its data until etcdtop diagnose on {place} reports a healthy cluster")
-                .into()
+            let keep = format!("Keep its data until etcdtop diagnose on {place} reports a healthy cluster");
+            format!("{stop}, and disable it. {keep}").into()
         }
         Repair::RestoreHere(name) => format!(
             "run etcdtop diagnose on the host of {name}, which prints the restore for this host{loss}"
         )
         .into(),
         Repair::RestoreOthers(names) => {
-            format!("restore {} too: etcdtop diagnose --explain prints the commands", list(names)).into()
+            format!("restore and start {} too: etcdtop diagnose --explain prints the commands", list(names))
+                .into()
         }
         Repair::KeepOneCluster { .. } => TWO_CLUSTERS.into(),
-        Repair::NewCluster(new) if choice.unknown.is_empty() => {
-            advise_new_cluster(evidence, new, "", &choice.losses)
-        }
         Repair::NewCluster(new) => {
-            let unknown = list(&choice.unknown);
-            let first = format!("run etcdtop diagnose on {unknown}. If it finds no quorum and no newer data");
-            advise_new_cluster(evidence, new, &first, &choice.losses)
+            advise_new_cluster(evidence, new, &ask_first(&choice.unknown), &choice.losses)
         }
     }
 }
 
-/// Returns the loss of a member that gets the data of another cluster, in brackets, or an empty text.
+/// A member that has started without its data accepts writes, or votes for old data, until it is stopped.
+fn must_stop(evidence: &RepairEvidence) -> bool {
+    evidence.has_lost_data() || evidence.own.origin == DataOrigin::NewWal
+}
+
+fn advise_start(own: &OwnMember) -> String {
+    let start = own.setup.supervisor.start_advice();
+    if own.setup.has_force_new_cluster { format!("{REMOVE_FORCE_FLAG}; then {start}") } else { start.into() }
+}
+
+/// With its old WAL, etcd starts as the old member.
+fn advise_first_start(own: &OwnMember, members: &[MemberRecord]) -> NextStep {
+    let member = own.setup.data_dir.as_ref().map(|path| path.join("member"));
+    let paths = member.iter().chain(&own.setup.wal_dir).map(|path| quoted(path)).join(" and ");
+    let first = if own.data == OwnData::Missing { String::new() } else { format!("move {paths} away, and ") };
+    let members = shell_quoted(&initial_cluster(own, members));
+    format!("{first}start it with --initial-cluster-state=existing --initial-cluster={members}").into()
+}
+
+/// Returns the loss of a member that gets other data, in brackets, or an empty text.
 fn describe_own_loss(choice: &RepairChoice) -> String {
-    let [Loss::OwnDb(own)] = choice.losses[..] else { return String::new() };
-    let behind = match &choice.repair {
+    let Some(own) = describe_losses(&choice.losses) else { return String::new() };
+    let theirs = match &choice.repair {
+        Repair::PutBack(_) => return format!(" (loses the writes since the change: {own})"),
         Repair::Replace(peer) | Repair::Join(peer) => {
-            let revision = peer.running().and_then(|etcd| etcd.revision).filter(|theirs| *theirs < own);
-            revision.map(|theirs| format!("; {} has only {}", peer.label(), format_revision(theirs)))
+            let revision = peer.running().and_then(|etcd| etcd.revision);
+            revision.map(|theirs| format!("; {} has revision {}", peer.label(), format_revision(theirs)))
         }
         _ => None,
     };
-    format!(
-        " (loses the writes on this host, up to revision {}{})",
-        format_revision(own),
-        behind.unwrap_or_default()
-    )
+    format!(" (loses the writes that only this host has: {own}{})", theirs.unwrap_or_default())
 }
 
 /// A command on this host works only if it reaches the members with the quorum.
@@ -191,21 +311,24 @@ pub(super) fn advise_new_cluster(
     losses: &[Loss],
 ) -> NextStep {
     let own = &evidence.own;
-    let loss = match (new.source.revision(), describe_losses(losses)) {
-        (Some(kept), Some(known)) => {
-            format!("loses writes after revision {}: {known}", format_revision(kept))
-        }
-        (Some(kept), None) => format!("loses writes after revision {}", format_revision(kept)),
-        (None, _) => String::new(),
+    let is_static_pod = own.setup.supervisor == Supervisor::StaticPod;
+    let kept = format_revision(new.source.revision().unwrap_or_default());
+    let loss = match describe_losses(losses) {
+        Some(known) => format!("keeps revision {kept}, and loses all other writes: {known}"),
+        None => format!("loses writes after revision {kept}"),
     };
     let data_dir =
         own.setup.data_dir.as_deref().map_or_else(String::new, |d| format!(" --data-dir={}", quoted(d)));
-    let wal =
-        own.setup.missing_wal.as_deref().filter(|_| !own.setup.is_static_pod && own.data != OwnData::Missing);
+    let wal = own.setup.missing_wal.as_deref().filter(|_| !is_static_pod && own.data != OwnData::Missing);
     let wal = wal.map_or_else(String::new, |wal| format!(" --wal-dir={}", quoted(wal)));
+    let mut copy_command = None;
     let step = match &new.source {
         RepairSource::OwnDb(_) => {
-            let flag = if own.setup.is_default || own.setup.is_static_pod { "" } else { &data_dir };
+            let flag = if own.setup.is_default && !own.setup.supervisor.is_pod() || is_static_pod {
+                ""
+            } else {
+                &data_dir
+            };
             let text = format!("make a new cluster from the db of this host ({loss})");
             NextStep::new(text, Means::Etcdtop(format!("recover quorum{flag}{wal}")))
         }
@@ -214,29 +337,37 @@ pub(super) fn advise_new_cluster(
             Means::EtcdtopOnHost("recover quorum".into()),
         ),
         RepairSource::File(copy) => {
-            let target = if own.setup.is_static_pod { " --static-pods" } else { &data_dir };
+            let target = if is_static_pod { " --static-pods" } else { &data_dir };
             let what = if copy.kind == CopyKind::OldData { "old data" } else { "snapshot" };
-            let command =
-                format!("snapshot restore {}{target}{wal}{}", quoted(&copy.path), restore_flags(own, copy));
+            // A restore moves the directory `member`, so it refuses a file in it.
+            let data = own.setup.data_dir.as_ref().filter(|data| copy.path.starts_with(data.join("member")));
+            let file = data.map_or_else(|| quoted(&copy.path), |data| quoted(&data.join("copy.db")));
+            copy_command = data.map(|_| format!("cp --remove-destination {} {file}", quoted(&copy.path)));
+            let command = format!("snapshot restore {file}{target}{wal}{}", restore_flags(own, copy));
             NextStep::new(format!("restore the {what} ({loss})"), Means::Offline(command))
         }
         RepairSource::Unknown => NextStep::new(
-            "find the last good snapshot, and restore it",
+            if evidence.peers.is_empty() {
+                "find the last good snapshot, and restore it"
+            } else {
+                "find the last good snapshot, or old data on the other hosts, and restore it"
+            },
             Means::Offline("snapshot list".into()),
         ),
     };
+
     let mut stops = Vec::new();
     if new.source != RepairSource::Unknown {
         // A restore stops the static pod of its host by itself, and needs its manifest.
         let is_source = |name| matches!(&new.source, RepairSource::Member(source, _) if source == name);
-        let others =
-            new.running.iter().filter(|name| !own.setup.is_static_pod || !is_source(*name)).join(", ");
+        let others = new.running.iter().filter(|name| !is_static_pod || !is_source(*name)).join(", ");
         stops.extend((!others.is_empty()).then(|| format!("stop etcd on {others}")));
-        if !own.setup.is_static_pod || matches!(new.source, RepairSource::Member(..)) {
-            stops.push(stop_command(own.setup.is_static_pod).to_owned());
+        if !is_static_pod || matches!(new.source, RepairSource::Member(..)) {
+            let place = if stops.is_empty() { "" } else { "on this host, " };
+            stops.push(format!("{place}{}", own.setup.supervisor.stop_advice()));
         }
     }
-    match (condition, stops.join("; ")) {
+    match (condition, stops.into_iter().chain(copy_command).join("; ")) {
         ("", stops) if stops.is_empty() => step,
         ("", stops) => step.after(&stops),
         (_, stops) if stops.is_empty() => step.after(condition),
@@ -265,9 +396,10 @@ pub(super) fn describe_copy(copy: &DataCopy) -> String {
 pub fn describe_losses(losses: &[Loss]) -> Option<String> {
     let describe = |loss: &Loss| match loss {
         Loss::OwnDb(revision) => format!("the db here has revision {}", format_revision(*revision)),
-        Loss::WalEntries(count) => format!("the WAL has {count} committed entries that the db lacks"),
+        Loss::WalEntries(count) => format!("the WAL has {count} later entries that are committed"),
         Loss::Member(name, revision) => format!("{name} has revision {}", format_revision(*revision)),
         Loss::File(copy) => describe_copy(copy),
+        Loss::DamagedFile(copy) => format!("{} is damaged", quoted(&copy.path)),
         Loss::Remembered(revision) => format!("the cluster had revision {}", format_revision(*revision)),
     };
     (!losses.is_empty()).then(|| losses.iter().map(describe).join("; "))

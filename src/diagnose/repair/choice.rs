@@ -1,12 +1,10 @@
-//! The order of repairs: mount, reconnect or start; then replace; then a new cluster from the newest copy of the data.
+//! The order of repairs: find the data, reconnect or start; then replace; then a new cluster from the newest copy of the data.
 
 use std::path::PathBuf;
 
-use super::sides::{
-    RunningPeer, Side, has_lost_data, is_alone, is_awaited, running_peers, started_members, voter_count,
-};
+use super::sides::{RunningPeer, Side, is_awaited, running_peers, started_members, voter_count};
 use crate::model::cluster_change::is_emptied;
-use crate::model::repair::{CopyKind, DataCopy, OwnData, OwnRole, Peer, RepairEvidence};
+use crate::model::repair::{DataCopy, DataOrigin, OwnData, OwnRole, Peer, RepairEvidence, UnusedData};
 use crate::model::upgrade::MemberRecord;
 use crate::model::{Revision, UntrustedText};
 
@@ -15,7 +13,8 @@ type Names = Vec<UntrustedText>;
 #[derive(Clone, Debug, PartialEq)]
 pub struct RepairChoice {
     pub repair: Repair,
-    /// The writes that the repair gives up. For [`Repair::StartOthers`], those of its last resort.
+    /// The writes that the repair gives up. For [`Repair::StartOthers`], those of its last resort. For
+    /// [`Repair::ChooseData`], those of this host.
     pub losses: Vec<Loss>,
     /// These members may have newer data, and do not say so.
     pub unknown: Names,
@@ -26,10 +25,16 @@ pub enum Repair {
     /// The member has a quorum and its data.
     Nothing,
     Mount(PathBuf),
+    /// Give etcd the data with which it ran before.
+    PutBack(UnusedData),
     /// These members run, and this host cannot connect to their peer ports.
     Reconnect(Names),
     /// Start etcd with the data that it has.
     Start,
+    /// Start etcd without its damaged db. The WAL has all writes.
+    RebuildDb,
+    /// No trace of data exists. Only the user knows whether the cluster is new.
+    FirstStart,
     /// The quorum returns with these members. `last_resort` is for the case that they are gone for good.
     StartOthers {
         members: Names,
@@ -47,12 +52,19 @@ pub enum Repair {
     Disable,
     /// This member was restored, and waits for the same snapshot on this host.
     RestoreHere(UntrustedText),
-    /// This host was restored, and these members of the new cluster still have their old data.
+    /// This host was restored, and these members of the new cluster have not joined it.
     RestoreOthers(Names),
     /// These members have a quorum of their own. Only the user knows which writes matter.
     KeepOneCluster {
         others: Names,
         revision: Option<Revision>,
+    },
+    /// These members lack writes that this host has. If this member joins them, etcd exits or overwrites those writes.
+    ChooseData {
+        others: Vec<Peer>,
+        keep_own: NewCluster,
+        /// `None` if they have no quorum.
+        keep_theirs: Option<Box<Repair>>,
     },
     NewCluster(NewCluster),
 }
@@ -81,8 +93,16 @@ pub enum Loss {
     WalEntries(u64),
     Member(UntrustedText, Revision),
     File(DataCopy),
+    DamagedFile(DataCopy),
     /// The cluster had this revision, and no known copy has it.
     Remembered(Revision),
+}
+
+impl Repair {
+    /// Returns whether this host has data that the cluster needs, although the log of etcd may say the opposite.
+    pub const fn has_data_to_save(&self) -> bool {
+        matches!(self, Self::Mount(_) | Self::PutBack(_) | Self::ChooseData { .. })
+    }
 }
 
 impl RepairSource {
@@ -98,10 +118,13 @@ impl RepairSource {
 /// Returns the repair for the member of this host that loses the fewest writes.
 pub fn choose_repair(evidence: &RepairEvidence) -> RepairChoice {
     let running = running_peers(evidence);
-    let repair = match &evidence.missing_disk {
-        Some(path) if !evidence.own.has_quorum || is_alone(evidence) => Repair::Mount(path.clone()),
-        _ if evidence.own.has_quorum && !has_lost_data(evidence) => repair_with_quorum(evidence, &running),
-        _ => repair_in_own_cluster(evidence, &running)
+    let repair = match find_unused_data(evidence, &running) {
+        Some(repair) => repair,
+        None if evidence.own.has_quorum && !evidence.has_lost_data() => {
+            repair_with_quorum(evidence, &running)
+        }
+        None => choose_data(evidence, &running)
+            .or_else(|| repair_in_own_cluster(evidence, &running))
             .or_else(|| repair_in_other_cluster(evidence, &running))
             .unwrap_or_else(|| repair_without_quorum(evidence, &running)),
     };
@@ -112,13 +135,74 @@ pub fn choose_repair(evidence: &RepairEvidence) -> RepairChoice {
         ),
         // The cluster of this host has all its committed writes. Another cluster may lack them.
         Repair::Replace(_) | Repair::Join(_) | Repair::RestoreHere(_)
-            if has_lost_data(evidence) || !running.iter().any(|p| p.side == Side::Own && p.has_quorum) =>
+            if evidence.has_lost_data() || !running.iter().any(|p| p.side == Side::Own && p.has_quorum) =>
         {
-            (Vec::from_iter(written_revision(evidence).map(Loss::OwnDb)), Vec::new())
+            (own_writes(evidence, &running), Vec::new())
         }
+        Repair::Replace(_) => (Vec::from_iter(unique_file(evidence, &running)), Vec::new()),
+        Repair::ChooseData { .. } => (own_writes(evidence, &running), members_with_unknown_data(evidence)),
+        Repair::PutBack(_) => (Vec::from_iter(written_revision(evidence).map(Loss::OwnDb)), Vec::new()),
         _ => (Vec::new(), Vec::new()),
     };
     RepairChoice { repair, losses, unknown }
+}
+
+/// Returns the copies on this host whose writes another cluster may lack.
+fn own_writes(evidence: &RepairEvidence, running: &[RunningPeer<'_>]) -> Vec<Loss> {
+    let wal = Some(evidence.own.unapplied_entries).filter(|count| *count > 0).map(Loss::WalEntries);
+    [written_revision(evidence).map(Loss::OwnDb), wal, unique_file(evidence, running)]
+        .into_iter()
+        .flatten()
+        .collect()
+}
+
+/// Returns a file with writes that neither the db of this host nor the running members have.
+fn unique_file(evidence: &RepairEvidence, running: &[RunningPeer<'_>]) -> Option<Loss> {
+    let copy = evidence
+        .best_copy()
+        .filter(|copy| copy.is_current && Some(copy.revision) > evidence.own.data.revision())?;
+    let is_newer =
+        running.iter().filter_map(|p| p.etcd.revision).max().is_some_and(|newest| newest < copy.revision);
+    let is_different =
+        running.iter().any(|p| p.side != Side::Emptied && p.etcd.has_lost_writes == Some(true));
+    (is_newer || is_different).then(|| Loss::File(copy.clone()))
+}
+
+/// Returns `None` unless the data of this member is on this host, and etcd does not see it.
+fn find_unused_data(evidence: &RepairEvidence, running: &[RunningPeer<'_>]) -> Option<Repair> {
+    let own = &evidence.own;
+    let may_be_empty = evidence.is_alone() || own.origin == DataOrigin::EmptyStart;
+    if let Some(path) = evidence.missing_disk.as_ref().filter(|_| !own.has_quorum || may_be_empty) {
+        return Some(Repair::Mount(path.clone()));
+    }
+    let unused = evidence.unused_data.as_ref()?;
+    let has_joined_again = own.id.is_some_and(|id| id != unused.member_id) && !may_be_empty;
+    let mut working = running.iter().filter(|p| p.has_quorum && matches!(p.side, Side::Own | Side::Other));
+    let is_removed =
+        working.any(|p| !p.etcd.members.is_empty() && p.entry.is_none_or(|m| m.id != unused.member_id));
+    let newest_copy = evidence.best_copy().filter(|copy| copy.is_current).map(|copy| copy.revision);
+    let is_outdated = newest_copy > own.data.revision().max(Some(unused.revision));
+    (!has_joined_again && !is_removed && !is_outdated).then(|| Repair::PutBack(unused.clone()))
+}
+
+/// Returns `None` unless members that wait for this one lack writes of this host.
+fn choose_data(evidence: &RepairEvidence, running: &[RunningPeer<'_>]) -> Option<Repair> {
+    let diverged: Vec<_> = running.iter().filter(|p| p.side == Side::Diverged).collect();
+    let member = diverged.iter().max_by_key(|p| (p.has_quorum, p.etcd.is_polled))?;
+    // A member that was not compared probably has the data of the others in its quorum.
+    let has_better_quorum = running.iter().filter(|p| p.has_quorum).any(|p| match p.side {
+        Side::Own => {
+            !member.has_quorum
+                || p.etcd.has_lost_writes == Some(false) && p.etcd.revision >= evidence.own.data.revision()
+        }
+        Side::Other => true,
+        Side::Emptied | Side::Diverged => false,
+    });
+    (!has_better_quorum).then(|| Repair::ChooseData {
+        others: diverged.iter().map(|p| p.peer.clone()).collect(),
+        keep_own: new_cluster(evidence, running),
+        keep_theirs: member.has_quorum.then(|| rejoin(member).into()),
+    })
 }
 
 /// An etcd without writes has revision 1.
@@ -138,7 +222,7 @@ fn repair_with_quorum(evidence: &RepairEvidence, running: &[RunningPeer<'_>]) ->
         return Repair::Nothing;
     };
     let is_far_behind = own.data.revision().zip(other.etcd.revision).is_some_and(|(a, b)| is_emptied(a, b));
-    if is_alone(evidence) && !own.is_restored && is_far_behind {
+    if evidence.is_alone() && !own.is_restored() && is_far_behind {
         return rejoin(other);
     }
     Repair::KeepOneCluster { revision: other.etcd.revision, others: names(others) }
@@ -149,7 +233,10 @@ fn repair_in_own_cluster(evidence: &RepairEvidence, running: &[RunningPeer<'_>])
     let quorum: Vec<_> = running.iter().filter(|p| p.side == Side::Own && p.has_quorum).collect();
     let member = quorum.iter().max_by_key(|p| p.etcd.is_polled)?;
     Some(match evidence.own.data {
-        _ if has_lost_data(evidence) => rejoin(member),
+        // A member that has never joined has no data to lose.
+        _ if evidence.has_lost_data() && (evidence.is_alone() || !member.entry.is_some_and(is_awaited)) => {
+            rejoin(member)
+        }
         OwnData::Good(_) | OwnData::Unreadable if quorum.iter().all(|p| p.etcd.is_peer_port_closed) => {
             Repair::Reconnect(names(quorum))
         }
@@ -169,7 +256,7 @@ fn repair_in_other_cluster(evidence: &RepairEvidence, running: &[RunningPeer<'_>
     }
     let has_not_joined = |p: &&RunningPeer<'_>| p.peer.is_listed && p.peer.record.client_urls.is_empty();
     let old = names(others().filter(has_not_joined).filter(|p| p.entry.is_some()));
-    if evidence.own.is_restored && !old.is_empty() {
+    if evidence.own.is_restored() && !old.is_empty() {
         return Some(Repair::RestoreOthers(old));
     }
     others().filter(|p| p.has_quorum).max_by_key(|p| (p.etcd.revision, p.etcd.is_polled)).map(rejoin)
@@ -189,11 +276,14 @@ fn repair_without_quorum(evidence: &RepairEvidence, running: &[RunningPeer<'_>])
     if own.role == OwnRole::Removed {
         return Repair::Disable;
     }
+    if own.can_rebuild_db {
+        return Repair::RebuildDb;
+    }
     let is_new_host = evidence.remembered_revision.is_none() && evidence.copies.is_empty();
     let has_no_data =
         |p: &RunningPeer<'_>| p.etcd.revision.is_none() && p.entry.is_none_or(|m| m.client_urls.is_empty());
     if own.data == OwnData::Missing && is_new_host && running.iter().all(has_no_data) {
-        return Repair::Start;
+        return Repair::FirstStart;
     }
     let on_own_side = || running.iter().filter(|p| p.side == Side::Own);
     let cut_off = names(on_own_side().filter(|p| p.etcd.is_peer_port_closed));
@@ -201,7 +291,7 @@ fn repair_without_quorum(evidence: &RepairEvidence, running: &[RunningPeer<'_>])
         return Repair::Reconnect(cut_off);
     }
     let voters = names(on_own_side().filter(|p| !p.peer.record.is_learner));
-    let can_start = matches!(own.data, OwnData::Good(_) | OwnData::Unreadable) && !has_lost_data(evidence);
+    let can_start = matches!(own.data, OwnData::Good(_) | OwnData::Unreadable) && !evidence.has_lost_data();
     let with_own_vote = voters.len() + usize::from(can_start && own.role == OwnRole::Voter);
     let quorum = voter_count(evidence) / 2 + 1;
     if voters.len() >= quorum {
@@ -213,6 +303,13 @@ fn repair_without_quorum(evidence: &RepairEvidence, running: &[RunningPeer<'_>])
     let can_return =
         started_members(evidence).filter(|peer| !peer.record.is_learner && peer.running().is_none());
     let members: Names = can_return.map(|peer| peer.label().clone()).collect();
+    if can_start
+        && own.is_restored()
+        && evidence.peers.iter().filter(|peer| peer.is_listed).all(|peer| is_awaited(&peer.record))
+        && !members.is_empty()
+    {
+        return Repair::RestoreOthers(members);
+    }
     let last_resort = new_cluster(evidence, running);
     if with_own_vote + members.len() >= quorum {
         Repair::StartOthers { members, last_resort }
@@ -222,29 +319,29 @@ fn repair_without_quorum(evidence: &RepairEvidence, running: &[RunningPeer<'_>])
 }
 
 /// Of equal copies, the db of this host needs the fewest steps.
-fn new_cluster(evidence: &RepairEvidence, running: &[RunningPeer<'_>]) -> NewCluster {
-    let files = evidence.copies.iter().rev().filter(|copy| copy.is_current).cloned().map(RepairSource::File);
-    let on_own_side = running.iter().filter(|p| p.side == Side::Own);
+pub(super) fn new_cluster(evidence: &RepairEvidence, running: &[RunningPeer<'_>]) -> NewCluster {
+    let file = evidence.best_copy().filter(|copy| copy.is_current).cloned().map(RepairSource::File);
+    // Beside a member with another history, only a comparison shows which history a member has.
+    let needs_proof = running.iter().any(|p| p.side == Side::Diverged);
+    let on_own_side = running
+        .iter()
+        .filter(|p| p.side == Side::Own && (!needs_proof || p.etcd.has_lost_writes == Some(false)));
     let members =
         on_own_side.filter_map(|p| Some(RepairSource::Member(p.peer.label().clone(), p.etcd.revision?)));
-    let own = evidence.own.data.revision().filter(|_| !has_lost_data(evidence)).map(RepairSource::OwnDb);
-    let newest = members.chain(files).chain(own).max_by_key(RepairSource::revision);
-    // The old data of a restore is often that of a member that had started empty.
-    let is_useful = |copy: &&DataCopy| {
-        copy.kind != CopyKind::OldData
-            || !evidence.copies.iter().any(|other| is_emptied(copy.revision, other.revision))
-    };
-    let source = newest.or_else(|| evidence.copies.iter().find(is_useful).cloned().map(RepairSource::File));
+    let own = evidence.own.data.revision().filter(|_| !evidence.has_lost_data()).map(RepairSource::OwnDb);
+    let newest = members.chain(file).chain(own).max_by_key(RepairSource::revision);
+    let source = newest.or_else(|| evidence.best_copy().cloned().map(RepairSource::File));
     NewCluster { source: source.unwrap_or(RepairSource::Unknown), running: names(running) }
 }
 
 /// Returns the writes that a new cluster with the revision `kept` lacks. A member of another cluster counts whatever its revision is.
 pub fn losses(evidence: &RepairEvidence, kept: Revision) -> Vec<Loss> {
     let mut losses = Vec::new();
-    let own = written_revision(evidence).filter(|own| *own > kept || has_lost_data(evidence));
+    let own = written_revision(evidence).filter(|own| *own > kept || evidence.has_lost_data());
     losses.extend(own.map(Loss::OwnDb));
     let entries = evidence.own.unapplied_entries;
-    let last_in_wal = evidence.own.data.revision().map(|db| db.0.saturating_add_unsigned(entries));
+    let applied = evidence.own.data.revision().or(evidence.best_copy().map(|copy| copy.revision));
+    let last_in_wal = applied.map(|db| db.0.saturating_add_unsigned(entries));
     losses.extend((entries > 0 && last_in_wal > Some(kept.0)).then_some(Loss::WalEntries(entries)));
     for p in running_peers(evidence) {
         let revision = p.etcd.revision.filter(|r| *r > kept || p.side != Side::Own && r.0 > 1);
@@ -254,6 +351,9 @@ pub fn losses(evidence: &RepairEvidence, kept: Revision) -> Vec<Loss> {
         let newer = evidence.copies.iter().filter(|c| c.is_current == is_current && c.revision > kept);
         losses.extend(newer.rev().max_by_key(|copy| copy.revision).cloned().map(Loss::File));
     }
+    losses.extend(
+        evidence.damaged_copies.iter().find(|copy| copy.revision > kept).cloned().map(Loss::DamagedFile),
+    );
     let newest_copy = evidence.copies.iter().filter(|copy| copy.is_current).map(|copy| copy.revision).max();
     let newest = newest_copy.max(evidence.own.data.revision()).max(Some(kept));
     losses.extend(evidence.remembered_revision.filter(|r| Some(*r) > newest).map(Loss::Remembered));

@@ -4,7 +4,7 @@ use itertools::Itertools;
 
 use super::advice::{advise, advise_new_cluster, describe_copy};
 use super::choice::{Loss, NewCluster, Repair, RepairChoice, RepairSource, choose_repair, losses};
-use super::sides::{RunningPeer, Side, has_lost_data, running_peers, started_members};
+use super::sides::{RunningPeer, Side, running_peers, started_members};
 use crate::model::next_step::NextStep;
 use crate::model::repair::{OwnData, OwnRole, Peer, PeerState, RepairEvidence};
 use crate::model::revisions::format_revision;
@@ -101,7 +101,7 @@ fn is_apart(p: &RunningPeer<'_>, request: &ClusterRequest<'_>) -> bool {
     !request.is_recovery && p.side != Side::Own && p.entry.is_none() && !p.etcd.members.is_empty()
 }
 
-/// Blocks a new cluster while the old one works or can work again. No objection ever says to stop a quorum.
+/// Blocks a new cluster while the old one works or can work again.
 fn find_better_repair(evidence: &RepairEvidence, request: &ClusterRequest<'_>) -> Option<Objection> {
     let (mut choice, running) = (choose_repair(evidence), running_peers(evidence));
     // A member with a quorum needs no repair. But the restore would find the missing disk when it has stopped etcd.
@@ -115,6 +115,9 @@ fn find_better_repair(evidence: &RepairEvidence, request: &ClusterRequest<'_>) -
     let mut next = advise(evidence, &choice);
     let reason = match &choice.repair {
         Repair::Mount(path) => format!("{} is not mounted, and its disk may have the data", path.display()),
+        Repair::PutBack(unused) if request.is_recovery => {
+            format!("the data of this member is in {}", unused.path.display())
+        }
         _ if !quorum.is_empty() && is_unproven => {
             next = "run etcdtop diagnose there. Restart etcd if it is hung, and stop it if its data is lost"
                 .into();
@@ -129,13 +132,15 @@ fn find_better_repair(evidence: &RepairEvidence, request: &ClusterRequest<'_>) -
         }
         Repair::Disable if request.is_recovery => "this member was removed from its cluster".into(),
         Repair::Reconnect(_) if !of_own_side.is_empty() => format!("etcd runs on {of_own_side}"),
-        Repair::Start | Repair::DiagnoseOthers(_) if !of_own_side.is_empty() => {
+        Repair::Start | Repair::FirstStart | Repair::RebuildDb | Repair::DiagnoseOthers(_)
+            if !of_own_side.is_empty() =>
+        {
             format!("etcd runs on {of_own_side}, so the quorum can return without a loss")
         }
         _ => return None,
     };
     let can_return = matches!(evidence.own.data, OwnData::Good(_) | OwnData::Unreadable)
-        && !has_lost_data(evidence)
+        && !evidence.has_lost_data()
         && matches!(
             choice.repair,
             Repair::Nothing | Repair::Start | Repair::Reconnect(_) | Repair::DiagnoseOthers(_)
@@ -231,8 +236,11 @@ fn check_running(evidence: &RepairEvidence, request: &ClusterRequest<'_>) -> Vec
     }
     // Members that are already restored list this host without its client URLs.
     let has_joined = |p: &&RunningPeer<'_>| p.entry.is_none_or(|entry| !entry.client_urls.is_empty());
-    let working =
-        join(included.into_iter().filter(|p| p.side == Side::Own && p.has_quorum).filter(has_joined));
+    let working = join(
+        included
+            .into_iter()
+            .filter(|p| p.has_quorum && (p.side == Side::Diverged || p.side == Side::Own && has_joined(p))),
+    );
     if !working.is_empty() {
         let reason = format!("the cluster has a quorum on {working}, and its later writes will be lost");
         objections.push(Objection::warn_of_quorum(

@@ -1,9 +1,9 @@
 //! Sorts the members that run into the cluster of this host and other clusters.
 
-use crate::model::MemberId;
 use crate::model::cluster_change::is_emptied;
-use crate::model::repair::{OwnData, OwnRole, Peer, RepairEvidence, RunningEtcd};
+use crate::model::repair::{OwnRole, Peer, RepairEvidence, RunningEtcd};
 use crate::model::upgrade::MemberRecord;
+use crate::model::{MemberId, Revision};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Side {
@@ -12,6 +12,8 @@ pub(super) enum Side {
     Other,
     /// A member that has lost its data, and has started alone.
     Emptied,
+    /// A member that lists this host, and lacks committed writes. It has started empty, or from an old disk image or snapshot.
+    Diverged,
 }
 
 /// A member that runs.
@@ -46,10 +48,18 @@ fn classify<'a>(evidence: &RepairEvidence, peer: &'a Peer, etcd: &'a RunningEtcd
     }
     let lists_own = etcd.members.is_empty() || entry.is_some_and(|m| own.id.is_none_or(|id| id == m.id));
     // A member that starts alone with its old settings gets its old ids again.
-    let is_former_peer = !peer.is_listed && is_alone(evidence);
+    let is_former_peer = !peer.is_listed && evidence.is_alone();
     // After such a start, the ids of this host say nothing about its real cluster.
-    let is_real_cluster = has_lost_data(evidence) && is_member(evidence, peer) && entry.is_some();
-    let side = if is_real_cluster || has_same_id != Some(false) && lists_own && !is_former_peer {
+    let is_real_cluster = evidence.has_lost_data()
+        && is_member(evidence, peer)
+        && entry.is_some()
+        && !(is_restored_for_own && has_same_id == Some(false));
+    let has_own_ids = is_real_cluster || has_same_id != Some(false) && lists_own && !is_former_peer;
+    let is_new_cluster = entry.is_some_and(is_awaited)
+        && (is_first_start(evidence, etcd) || etcd.revision == Some(Revision(1)));
+    let side = if (has_own_ids || is_new_cluster) && has_diverged(evidence, etcd, entry) {
+        Side::Diverged
+    } else if has_own_ids {
         Side::Own
     } else if has_started_empty(evidence, etcd) {
         Side::Emptied
@@ -58,6 +68,15 @@ fn classify<'a>(evidence: &RepairEvidence, peer: &'a Peer, etcd: &'a RunningEtcd
     };
     let has_quorum = etcd.has_leader.unwrap_or_else(|| has_enough_voters(evidence, peer, etcd));
     Some(RunningPeer { peer, etcd, side, entry, has_quorum })
+}
+
+/// Without a leader, a low revision can be a lag. So it counts only with a second sign of an empty start.
+fn has_diverged(evidence: &RepairEvidence, etcd: &RunningEtcd, entry: Option<&MemberRecord>) -> bool {
+    let revisions = etcd.revision.zip(evidence.own.data.revision());
+    let has_forgotten_own = entry.is_some_and(is_awaited) && !evidence.own.client_urls.is_empty();
+    etcd.has_lost_writes == Some(true)
+        || (has_forgotten_own || evidence.has_cluster_changed)
+            && revisions.is_some_and(|(theirs, own)| is_emptied(theirs, own))
 }
 
 /// A member adds its client URLs to the member list when it joins.
@@ -77,22 +96,24 @@ fn is_unrelated(
     has_same_id: Option<bool>,
 ) -> bool {
     let record = &peer.record;
+    // Only `--initial-cluster` has members without an id, and it can be years old.
+    let is_only_in_settings = !peer.is_listed && record.id == MemberId(0);
     if etcd.members.is_empty() {
-        // Only `--initial-cluster` has members without an id, and it can be years old.
-        let may_have_data = !record.name.is_empty() && (peer.is_listed || record.id != MemberId(0));
+        let may_have_data = !record.name.is_empty() && !is_only_in_settings;
         return etcd.cluster_id.is_none() && !may_have_data;
     }
     if has_same_id == Some(true) {
-        return !peer.is_listed && !etcd.members.iter().any(|m| m.has_peer_url(&record.peer_urls));
+        return !peer.is_listed
+            && !etcd.members.iter().any(|m| m.has_peer_url(&record.peer_urls) || m.name == record.name);
     }
-    entry.is_none() && !etcd.members.iter().any(|m| m.name == record.name)
+    entry.is_none() && (is_only_in_settings || !etcd.members.iter().any(|m| m.name == record.name))
 }
 
 /// Returns whether this etcd has started alone without its data. A restore of an old snapshot has a low revision too, but another id.
 fn has_started_empty(evidence: &RepairEvidence, etcd: &RunningEtcd) -> bool {
     let Some(revision) = etcd.revision.filter(|_| etcd.members.len() == 1) else { return false };
     // A restore for Kubernetes raises the revision.
-    let own = evidence.own.data.revision().filter(|_| !evidence.own.is_restored);
+    let own = evidence.own.data.revision().filter(|_| !evidence.own.is_restored());
     let of_peers = evidence.peers.iter().filter_map(Peer::running).filter(|other| other.members.len() > 1);
     let known =
         evidence.copies.iter().map(|copy| copy.revision).chain(of_peers.filter_map(|other| other.revision));
@@ -114,31 +135,24 @@ fn has_enough_voters(evidence: &RepairEvidence, member: &Peer, etcd: &RunningEtc
         })
     };
     let voters = match etcd.members.iter().filter(|m| !m.is_learner).count() {
-        0 if is_alone(evidence) => evidence.peers.len() + 1,
+        0 if evidence.is_alone() => evidence.peers.len() + 1,
         0 => voter_count(evidence),
         known => known,
     };
     evidence.peers.iter().filter(may_vote).count() > voters / 2
 }
 
-/// Returns whether the member list in the db of this host has no other member.
-pub(super) fn is_alone(evidence: &RepairEvidence) -> bool {
-    evidence.own.data.revision().is_some() && !evidence.peers.iter().any(|peer| peer.is_listed)
-}
-
-/// Returns whether the member of this host has started alone, without the data that an earlier run has seen.
-pub(super) fn has_lost_data(evidence: &RepairEvidence) -> bool {
-    let OwnData::Good(revision) = evidence.own.data else { return false };
-    is_alone(evidence) && evidence.remembered_revision.is_some_and(|before| is_emptied(revision, before))
-}
-
 /// Returns whether the peer belongs to the cluster that this host must return to.
 pub(super) fn is_member(evidence: &RepairEvidence, peer: &Peer) -> bool {
-    peer.is_listed || has_lost_data(evidence) && evidence.remembered_names.contains(&peer.record.name)
+    if evidence.has_lost_data() {
+        evidence.remembered_names.contains(&peer.record.name)
+    } else {
+        peer.is_listed
+    }
 }
 
 /// Returns the members that were started, and so may have data.
-pub(super) fn started_members(evidence: &RepairEvidence) -> impl Iterator<Item = &Peer> {
+pub fn started_members(evidence: &RepairEvidence) -> impl Iterator<Item = &Peer> {
     evidence.peers.iter().filter(|peer| is_member(evidence, peer) && !peer.record.name.is_empty())
 }
 

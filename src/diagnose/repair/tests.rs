@@ -1,6 +1,7 @@
 //! Goes through all states of one to five members, and follows the advice on the first host in a model.
 
 mod world;
+mod wrong_data;
 
 use std::collections::{BTreeMap, HashSet};
 use std::mem::discriminant;
@@ -10,9 +11,9 @@ use strum::IntoEnumIterator;
 
 use self::world::{DataState, Disk, Link, ModelHost, NEWEST, OLD_CLUSTER, World, name, peer_url};
 use super::choice::{NewCluster, RepairSource};
-use super::{ClusterRequest, Objection, Repair, advise, check_new_cluster, choose_repair};
+use super::{ClusterRequest, Objection, Repair, advise, alternatives, check_new_cluster, choose_repair};
 use crate::model::next_step::{ConnectionFlags, Reader};
-use crate::model::repair::{PeerState, RepairEvidence, RunningEtcd};
+use crate::model::repair::{DataOrigin, PeerState, RepairEvidence, RunningEtcd};
 use crate::model::{ClusterId, MemberId, Revision, UntrustedText};
 
 /// The data of a host, whether its etcd runs, and its link to the first host.
@@ -77,7 +78,12 @@ fn host_number(name: &UntrustedText) -> usize {
 }
 
 fn print_advice(evidence: &RepairEvidence) -> String {
-    advise(evidence, &choose_repair(evidence)).print(Reader::Shell, &ConnectionFlags::default())
+    let (choice, flags) = (choose_repair(evidence), ConnectionFlags::default());
+    let mut text = advise(evidence, &choice).print(Reader::Shell, &flags);
+    for other in alternatives(evidence, &choice) {
+        text += &format!("\n{}: {}", other.condition, other.next.print(Reader::Shell, &flags));
+    }
+    text
 }
 
 /// Returns the objections to a cluster of this one host.
@@ -106,16 +112,15 @@ fn follow(world: &mut World, others_return: bool) -> Result<bool, String> {
     let evidence = world.observe(0);
     let (choice, text, before) = (choose_repair(&evidence), print_advice(&evidence), world.clone());
     match &choice.repair {
-        Repair::Nothing | Repair::Disable | Repair::DiagnoseOthers(_) => return Ok(false),
+        Repair::Nothing | Repair::Disable | Repair::DiagnoseOthers(_) | Repair::FirstStart => {
+            return Ok(false);
+        }
         Repair::Reconnect(names) => {
             for name in names {
                 world.hosts[host_number(name)].link = Link::Open;
             }
         }
-        // Only a start shows whether a host without any trace of data has ever been a member.
-        Repair::Start if evidence.own.data.revision().is_none() || world.hosts[0].is_running => {
-            return Ok(false);
-        }
+        Repair::Start if world.hosts[0].is_running => return Ok(false),
         Repair::Start if world.hosts[0].can_start() => world.hosts[0].is_running = true,
         Repair::StartOthers { members, last_resort } => {
             for host in members.iter().map(host_number).filter(|_| others_return) {
@@ -131,7 +136,8 @@ fn follow(world: &mut World, others_return: bool) -> Result<bool, String> {
             let member = host_number(peer.label());
             let (own, theirs) = (&before.hosts[0].disk, before.hosts[member].disk.as_ref().unwrap());
             let is_lost = |own: &&Disk| own.cluster != theirs.cluster || own.is_emptied != theirs.is_emptied;
-            let lost = own.as_ref().filter(is_lost).map(|own| format!("up to revision {}", own.revision));
+            let lost =
+                own.as_ref().filter(is_lost).map(|own| format!("the db here has revision {}", own.revision));
             require(before.has_leader(member), "the other cluster has no quorum")?;
             let real = [vec![0], visible_hosts(&before)]
                 .concat()
@@ -247,8 +253,8 @@ fn advice_does_no_harm_and_can_be_followed_in_every_state() {
     }
     assert!(harms.is_empty(), "{harms:#?}");
     println!("{count} states");
-    // The other tests of this file have `Mount`, `StartAsNew`, `RestoreHere` and `RestoreOthers`.
-    assert_eq!(repairs.len(), 10);
+    // Other tests have `Mount`, `PutBack`, `RebuildDb`, `ChooseData`, `StartAsNew`, `RestoreHere` and `RestoreOthers`.
+    assert_eq!(repairs.len(), 11);
 }
 
 #[test]
@@ -288,13 +294,14 @@ fn advice_has_the_command_and_the_loss() {
         (world(&[damaged]), "(loses writes after revision 20): etcdtop recover quorum"),
         (
             World { snapshot: Some(18), remembered: Some(19), ..world(&[old, STOPPED, STOPPED]) },
-            "start etcd on m2, m3, which loses nothing. If they are gone for good: systemctl stop etcd; then restore the \
-             snapshot (loses writes after revision 18: the cluster had revision 19): etcdtop snapshot restore /backup/last.db \
-             --initial-cluster=m1=https://m1:2380",
+            "start etcd on m2, m3 if etcdtop diagnose there finds good data\nif the data of m2, m3 is gone for good, \
+             the quorum cannot return: run etcdtop diagnose on m2, m3. If it finds no quorum and no newer data: \
+             systemctl stop etcd; then restore the snapshot (keeps revision 18, and loses all other writes: the \
+             cluster had revision 19): etcdtop snapshot restore /backup/last.db --initial-cluster=m1=https://m1:2380",
         ),
         (
             world(&[STOPPED, (DataState::Recovered, true, Link::Open), STOPPED]),
-            "up to revision 20): etcdtop member add m1 --peer-urls=https://m1:2380",
+            "the db here has revision 20; m2 has revision 25): etcdtop member add m1 --peer-urls=https://m1:2380",
         ),
     ] {
         let text = print_advice(&world.observe(0));
@@ -343,7 +350,7 @@ fn member_that_the_others_wait_for_is_started_or_restored() {
         evidence
     };
     let repair = |evidence: &RepairEvidence| choose_repair(evidence).repair;
-    assert_eq!(repair(&awaited(&[missing, RUNNING, missing], OLD_CLUSTER)), Repair::Start);
+    assert_eq!(repair(&awaited(&[missing, RUNNING, missing], OLD_CLUSTER)), Repair::FirstStart);
     for own in [missing, STOPPED] {
         assert_eq!(repair(&awaited(&[own, RUNNING, own], 7)), Repair::RestoreHere("m2".into()));
     }
@@ -353,7 +360,7 @@ fn member_that_the_others_wait_for_is_started_or_restored() {
     assert!(matches!(repair(&evidence), Repair::NewCluster(_)));
 
     let mut evidence = world(&[STOPPED, RUNNING, STOPPED]).observe(0);
-    (evidence.own.is_restored, evidence.own.cluster_id) = (true, Some(ClusterId(7)));
+    (evidence.own.origin, evidence.own.cluster_id) = (DataOrigin::Restore, Some(ClusterId(7)));
     evidence.peers[0].record.client_urls.clear();
     assert_eq!(repair(&evidence), Repair::RestoreOthers(vec!["m2".into()]));
 
@@ -368,7 +375,10 @@ fn entries_that_only_the_wal_has_are_named() {
     evidence.own.unapplied_entries = 20;
     assert!(objections(&evidence, 0, true, NEWEST)[0].next.to_string().contains("let it run for a minute"));
     evidence.own.data = evidence.own.data.rejected();
-    assert!(print_advice(&evidence).contains("snapshot (loses writes after revision 31: the WAL has 20"));
+    assert!(
+        print_advice(&evidence)
+            .contains("snapshot (keeps revision 31, and loses all other writes: the WAL has 20")
+    );
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! The next step of a finding follows from its cause.
 
 use crate::diagnose::{DiagnosisInput, Finding, findings};
-use crate::model::local_etcd::LocalEtcd;
+use crate::model::local_etcd::{LocalEtcd, Supervisor};
 use crate::model::member::{CertificateAuthority, PeerCertificate};
 use crate::model::metrics::{GrpcMethod, Histogram};
 use crate::model::next_step::Action;
@@ -314,10 +314,10 @@ fn endpoint_of_a_replaced_member_may_belong_to_the_new_one() {
 #[test]
 fn quota_advice_for_a_static_pod_names_kubeadm_config() {
     let mut view = changed(|v| (0..3).for_each(|i| sizes(v, i, 18, 17, if i == 1 { 16 } else { 2_048 })));
-    for is_static_pod in [false, true] {
-        view.local_etcd = Some(LocalEtcd { is_static_pod, ..LocalEtcd::default() }.into());
+    for supervisor in [Supervisor::Systemd, Supervisor::StaticPod] {
+        view.local_etcd = Some(LocalEtcd { supervisor, ..LocalEtcd::default() }.into());
         for rule in ["quota_nearly_full", "quotas_differ"] {
-            assert_eq!(found(&view, rule).next.to_string().contains("kubeadm-config"), is_static_pod);
+            assert_eq!(found(&view, rule).next.to_string().contains("kubeadm-config"), supervisor.is_pod());
         }
     }
 }

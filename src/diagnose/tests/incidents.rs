@@ -62,7 +62,7 @@ fn damaged_member_is_replaced_only_while_the_others_have_a_quorum() {
     };
     let one_down = with_state(clean(), 2, MemberState::Refused, "why");
     assert!(next(one_down, 3).ends_with("member replace m3"));
-    assert!(next(leaderless(1), 3).starts_with("start etcd on m2, which loses nothing"));
+    assert!(next(leaderless(1), 3).starts_with("start etcd on m2 if"));
     assert!(
         next(leaderless(0), 1).starts_with("start etcd on m1, m2"),
         "the db may be older than the member list"
@@ -112,6 +112,31 @@ fn full_disk_names_the_directory_of_a_restore() {
     let etcd = LocalEtcd { restore_directories, log, ..LocalEtcd::default() };
     let view = with_local(with_state(clean(), 2, MemberState::Refused, "why"), etcd);
     assert!(first(&view, RuleId::LocalMemberDown).next.to_string().starts_with("move /data/restore-1 (1"));
+}
+
+#[test]
+fn force_new_cluster_is_critical_on_a_healthy_cluster() {
+    let view = with_local(clean(), LocalEtcd { has_force_new_cluster: true, ..LocalEtcd::default() });
+    assert_eq!(first(&view, RuleId::UnsafeSetting).severity, Severity::Critical);
+}
+
+#[test]
+fn member_with_different_data_is_saved_first_if_it_is_ahead() {
+    for (difference, command) in [(5, "snapshot save --member m3"), (-5, "member replace m3")] {
+        let view = changed(|v| {
+            v.conflicts.push(Conflict::RevisionsDiffer { member: v.members[2].id });
+            v.members[2].status.as_mut().unwrap().revision.0 += difference;
+        });
+        assert!(
+            first(&view, RuleId::RevisionsDiffer).next.command(&view.connection).unwrap().ends_with(command)
+        );
+    }
+}
+
+#[test]
+fn deleted_db_is_critical_while_the_member_responds() {
+    let view = with_local(clean(), LocalEtcd { has_deleted_db: true, ..LocalEtcd::default() });
+    assert_eq!(first(&view, RuleId::DataDeleted).severity, Severity::Critical);
 }
 
 #[test]

@@ -106,7 +106,12 @@ fn cause(hazard: Hazard, view: &mut ClusterView, member: MemberId) -> (Vec<Findi
             view.closed_peer_urls.push(member);
             "does not listen"
         }
-        Hazard::Split | Hazard::PeerCut | Hazard::Certificate | Hazard::FullDisk | Hazard::SlowDisk => {
+        Hazard::Split
+        | Hazard::UnsafeSetting
+        | Hazard::PeerCut
+        | Hazard::Certificate
+        | Hazard::FullDisk
+        | Hazard::SlowDisk => {
             let (rule, severity, _) =
                 Hazard::RULES.into_iter().find(|(.., of_rule)| *of_rule == hazard).unwrap();
             return (

@@ -7,11 +7,13 @@ use super::checks::{
     LearnerState, check_before, finished_reason, has_started, listed, may_be_healthy_voter, member_at,
     url_is_taken,
 };
+use super::instructions::{instructions, is_plain_name};
 use super::{MemberChange, MemberRequest, NewMember};
 use crate::diagnose::repair::{
-    Repair, TWO_CLUSTERS, advise, choose_repair, describe_losses, repair_evidence, stop_command,
+    Repair, TWO_CLUSTERS, advise, choose_repair, describe_losses, repair_evidence,
 };
 use crate::model::known_defects::Release;
+use crate::model::local_etcd::Supervisor;
 use crate::model::next_step::Reader;
 use crate::model::text::{printable, shell_quoted};
 use crate::model::upgrade::release_of;
@@ -75,14 +77,14 @@ impl PlanBuilder<'_> {
     /// The member that is removed is on this host, so its data is known.
     fn compare_with_repair(&mut self, name: &str) {
         let view = self.input.view;
-        let Some(evidence) = repair_evidence(view).filter(|evidence| !evidence.own.has_quorum) else {
+        let Some(evidence) = repair_evidence(view) else {
             return;
         };
         let choice = choose_repair(&evidence);
         let next = advise(&evidence, &choice).print(Reader::Shell, &view.connection);
         match (&choice.repair, describe_losses(&choice.losses)) {
             (Repair::Mount(_), _) => self.block(format!("the disk of {name} is not mounted"), next),
-            (Repair::Start | Repair::Reconnect(_), _) => {
+            (Repair::Start | Repair::Reconnect(_) | Repair::PutBack(_), _) => {
                 self.warn(format!("{name} has valid files, and may need no new data. First {next}"));
             }
             (_, Some(losses)) => self.warn(format!("writes that only {name} has are lost: {losses}")),
@@ -93,26 +95,35 @@ impl PlanBuilder<'_> {
     /// A member without data crashes while the leader talks to it. After its removal it starts as an empty cluster that accepts
     /// writes, if its `--initial-cluster` names only itself. That is so for the first member of kubeadm.
     fn stop_check(&mut self, m: &MemberView) {
-        if m.learner || !has_started(m) {
+        if !has_started(m) {
             return;
         }
         let view = self.input.view;
         let local =
             view.local_etcd.as_deref().filter(|etcd| view.row_of(etcd).is_some_and(|row| row.id == m.id));
-        let is_stopped = local
-            .is_some_and(|etcd| !etcd.has_process && etcd.log.as_ref().is_some_and(|log| log.is_stopped));
+        let is_stopped = local.is_some_and(|etcd| {
+            !etcd.has_process
+                && (etcd.supervisor == Supervisor::StoppedPod
+                    || etcd.log.as_ref().is_some_and(|log| log.is_stopped))
+        });
         let name = m.label();
-        let is_down =
-            matches!(m.state, MemberState::Refused | MemberState::Restarting | MemberState::Starting);
-        if local.is_some() {
+        let is_down = !m.learner
+            && matches!(m.state, MemberState::Refused | MemberState::Restarting | MemberState::Starting);
+        if local.is_some() && !m.state.is_healthy() {
             self.compare_with_repair(&name);
+        } else if m.client_urls.is_empty() {
+            self.warn(format!("{name} has never joined this cluster, and may have the data of an earlier one: first run etcdtop diagnose on its host"));
         }
-        if is_down && local.is_some_and(|etcd| etcd.is_static_pod) {
+        if view.is_ahead_with_different_data(m) {
+            let save = view.connection.etcdtop(&format!("snapshot save --member {}", m.argument()));
+            self.warn(format!("{name} may have writes that the others lack: first run {save}"));
+        }
+        if is_down && local.is_some_and(|etcd| etcd.supervisor == Supervisor::StaticPod) {
             self.block(
                 format!(
                     "the kubelet starts {name} again. After the removal it could start as an empty cluster"
                 ),
-                format!("first {}", stop_command(true)),
+                format!("first {}", Supervisor::StaticPod.stop_advice()),
             );
         } else if m.separate.is_some_and(|other| !other.is_emptied) {
             self.block(format!("{name} runs as a separate cluster with writes of its own"), TWO_CLUSTERS);
@@ -375,11 +386,6 @@ impl MemberPlanner<'_, '_> {
     }
 }
 
-/// Returns whether a shell, a YAML file and `--initial-cluster` all take it as it is.
-fn is_plain_name(name: &str) -> bool {
-    !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c))
-}
-
 /// Accepts only the form that etcd stores unchanged, because the engine finds the new member by this text.
 fn is_peer_url(url: &str) -> bool {
     let address = url.strip_prefix("https://").or_else(|| url.strip_prefix("http://")).unwrap_or_default();
@@ -389,60 +395,6 @@ fn is_peer_url(url: &str) -> bool {
     address.split_once(':').is_some_and(|(host, port)| {
         is_plain_name(host) && is_plain_name(port) && port.parse::<std::num::NonZeroU16>().is_ok()
     })
-}
-
-/// Says how to start the new member, which `view` already lists. It is empty if it has started: it must keep its data then.
-fn instructions(view: &ClusterView, new: &NewMember) -> Vec<String> {
-    let Some(learner) = member_at(view, &new.peer_urls).filter(|m| !has_started(m)) else {
-        return Vec::new();
-    };
-    // etcd matches the other members by their URLs. Their names only have to differ.
-    let name_of = |m: &MemberView| match m.id {
-        _ if m == learner => new.name.clone(),
-        Some(id) if m.distinct_name.is_some() || !is_plain_name(m.name.raw()) => id.to_string(),
-        _ => m.name.to_string(),
-    };
-    let members = view.members.iter().filter(|m| m.listed);
-    let mut entries =
-        members.flat_map(|m| m.peer_urls.iter().map(move |url| format!("{}={url}", name_of(m))));
-    let flags = [
-        ("name", new.name.clone()),
-        ("initial-advertise-peer-urls", learner.peer_urls.iter().join(",")),
-        ("initial-cluster", entries.join(",")),
-        ("initial-cluster-state", "existing".to_owned()),
-    ]
-    .map(|(flag, value)| (flag, shell_quoted(&value)));
-    let version = view
-        .leader
-        .and_then(|id| view.member(id))
-        .and_then(|m| m.status.as_ref())
-        .map_or_else(String::new, |s| format!(" {}", s.version));
-    if view.connection.stateful_set().is_some() {
-        let first = format!(
-            "Start the pod of {} with an empty volume, and with etcd{version} and these flags:",
-            printable(&new.name)
-        );
-        return [first]
-            .into_iter()
-            .chain(flags.iter().map(|(flag, value)| format!("  --{flag}={value}")))
-            .collect();
-    }
-    let mut lines = vec![format!(
-        "On the host of {}: stop etcd, move its data aside, start etcd{version} with:",
-        printable(&new.name)
-    )];
-    lines.extend(flags.iter().map(|(flag, value)| format!("  --{flag}={value}")));
-    lines.extend([
-        "Use the quota of the other members. Listen URLs, client URLs and certificates must have the address of that host.",
-        "Static pod: move /etc/kubernetes/manifests/etcd.yaml out of its directory to stop etcd. Set the flags under command, and move the file back.",
-        "kubeadm join adds its own member: to use it, stop any running plan and remove this member.",
-        "systemd: set the flags in ExecStart and run systemctl daemon-reload.",
-        "Or put these lines into its EnvironmentFile (/etc/default/etcd), without the flags:",
-    ].map(String::from));
-    lines.extend(
-        flags.iter().map(|(flag, value)| format!("  ETCD_{}={value}", flag.to_uppercase().replace('-', "_"))),
-    );
-    lines
 }
 
 impl PastOperation {

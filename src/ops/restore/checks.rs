@@ -373,6 +373,7 @@ impl RestoreChecks {
                     "remove that flag, or use --manifest-dir",
                 );
             }
+            Ok(None) if restore.moved_manifest.is_some() => return self.check_api_server(restore),
             Ok(None) => return,
             Err(e) => {
                 return self.block(
@@ -474,6 +475,7 @@ impl RestoreChecks {
             (major, minor) => Release(major, minor, 0),
         };
         let manifest = restore.etcd_pod.iter().flatten().next().map(|pod| &pod.manifest);
+        let manifest = manifest.or(restore.moved_manifest.as_ref());
         let found = match &restore.request.etcdutl {
             Some(path) => Etcdutl::from_named(path, needed).map_err(|reason| vec![reason]),
             None => Etcdutl::find(needed, &restore.request.cache, &restore.data, manifest, warn).await,

@@ -10,7 +10,7 @@ use crate::model::cluster_change::ClusterRecord;
 use crate::model::revisions::format_revision;
 use crate::model::upgrade::MemberRecord;
 use crate::model::{ClusterId, MemberId, Revision};
-use crate::poll::memory::cluster_of_this_host;
+use crate::poll::memory::state_of_this_host;
 use crate::snapshot::{
     HistoryComparison, Snapshot, compare_history, newest_revision, read_wal_ids, stored_members,
 };
@@ -38,7 +38,7 @@ impl OldCluster {
             members: db.as_ref().and_then(|db| stored_members(db).ok()).unwrap_or_default(),
             wal_ids: read_wal_ids(&restore.wal_dir.clone().unwrap_or_else(|| restore.data.wal())),
             history: db.as_ref().and_then(compare),
-            remembered: cluster_of_this_host().filter(|_| is_first),
+            remembered: state_of_this_host().cluster.filter(|_| is_first),
         }
     }
 

@@ -1,6 +1,7 @@
 //! Compares a restore with the repair that loses least. This runs before the confirmation, and again before each step.
 
 use std::io;
+use std::sync::{MutexGuard, PoisonError};
 
 use super::checks::RestoreChecks;
 use super::target::MemberRestore;
@@ -10,6 +11,7 @@ use crate::diagnose::repair::{
 use crate::host::data_dir::{RestoreStage, resolve};
 use crate::host::static_pods::{ETCD, MANIFESTS};
 use crate::host::{DataReader, EtcdSetup, HostFiles, MemberFiles};
+use crate::model::local_etcd::Supervisor;
 use crate::model::next_step::Reader;
 use crate::model::repair::RepairEvidence;
 use crate::model::{Revision, UntrustedText};
@@ -79,10 +81,14 @@ impl MemberRestore {
         RepairCheck { objections, losses: describe_losses(&losses(&evidence, request.revision)) }
     }
 
+    fn reader(&self) -> MutexGuard<'_, DataReader> {
+        self.reader.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     fn has_damaged_data(&self) -> bool {
         let wal = self.wal_dir.clone().unwrap_or_else(|| self.data.wal());
         !self.data.is_database_open().unwrap_or(true)
-            && DataReader::default().read(&self.data.database(), &wal).damage().is_some()
+            && self.reader().read(&self.data.database(), &wal).damage().is_some()
     }
 
     async fn collect_evidence(&self) -> RepairEvidence {
@@ -97,9 +103,14 @@ impl MemberRestore {
         let has_old_data = self.data.stage(&self.id.to_string()) < RestoreStage::Replaced;
         let report = self.request.survivor.as_ref().map(|survivor| &survivor.data).filter(|_| has_old_data);
         let wal = self.wal_dir.clone().unwrap_or_else(|| self.data.wal());
-        let mut evidence =
-            host.repair_evidence(MemberFiles { data: &self.data, wal: &wal, setup, report }, &memory);
-        evidence.own.setup.is_static_pod |= self.request.moves_pods;
+        let mut evidence = host.repair_evidence(
+            MemberFiles { data: &self.data, wal: &wal, setup, report, is_copy_needed: true },
+            &memory,
+            &mut self.reader(),
+        );
+        if self.request.moves_pods {
+            evidence.own.setup.supervisor = Supervisor::StaticPod;
+        }
         let credentials = setup.and_then(EtcdSetup::peer_credentials);
         if self.data.is_database_open().unwrap_or(false) {
             options.ask_own_member(&mut evidence, credentials.as_ref()).await;

@@ -8,6 +8,7 @@ use super::execution::RestoreAction;
 use super::target::MemberRestore;
 use super::wal::WalSetting;
 use crate::host::static_pods::API_SERVER;
+use crate::model::local_etcd::Supervisor;
 use crate::model::revisions::format_revision;
 use crate::model::text::{printable, shell_quoted};
 use crate::model::units::thousands;
@@ -102,7 +103,12 @@ impl RestoreReport {
         if restore.wal_setting == WalSetting::Unknown && restore.request.wal_dir.is_none() {
             self.next.push("If etcd runs with --wal-dir, move the old *.wal files out of that directory, and those of member/wal into it.".into());
         }
-        let start = if moves_pods { "" } else { "Start etcd with its old settings. " };
+        let is_stopped_pod = restore.moved_manifest.is_some();
+        let start = match (moves_pods, is_stopped_pod) {
+            (true, _) => String::new(),
+            (false, true) => format!("Now {}. ", Supervisor::StoppedPod.start_advice()),
+            (false, false) => "Start etcd with its old settings. ".into(),
+        };
         let when = if restore.members.len() > 1 { "When all members run," } else { "Then" };
         self.next
             .push(format!("{start}{when} this must say \"{} runs with the restored data\":", restore.name));
@@ -114,6 +120,9 @@ impl RestoreReport {
         self.next.extend(match restore.platform {
             _ if moves_pods => Some("Then restart every kubelet.".into()),
             Platform::Other => None,
+            _ if is_stopped_pod => {
+                Some("Then restart API server, controller-manager, scheduler and every kubelet.".into())
+            }
             _ => Some(
                 "Only then start the API servers. Restart controller-manager, scheduler and every kubelet."
                     .into(),

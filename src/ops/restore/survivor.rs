@@ -9,7 +9,7 @@ use std::{fs, io};
 use itertools::Itertools;
 
 use crate::host::data_dir::{DataDir, RestoreStage};
-use crate::host::{DataReader, is_same_file};
+use crate::host::{DataReader, EtcdSetup, is_same_file};
 use crate::model::UntrustedText;
 use crate::model::local_etcd::DataReport;
 use crate::model::next_step::ConnectionFlags;
@@ -47,8 +47,13 @@ pub struct Survivor {
 }
 
 impl Survivor {
-    /// Reads the data directory. `name` is the name in etcd's settings, and counts only if the WAL does not identify the member.
-    pub fn read(data: &DataDir, wal: &Path, name: Option<&str>) -> Result<Self, SurvivorError> {
+    /// Reads the data directory. `name` counts only if neither `setup` nor the WAL identifies the member.
+    pub fn read(
+        data: &DataDir,
+        wal: &Path,
+        setup: Option<&EtcdSetup>,
+        name: Option<&str>,
+    ) -> Result<Self, SurvivorError> {
         let link = data.path.join(LINK);
         let last_restore = data.last_restore();
         let is_replaced =
@@ -68,7 +73,9 @@ impl Survivor {
         // After a restore, a separate WAL directory can still have the old ids.
         let wal_id = wal_id.filter(|id| last_restore.is_none() || others.iter().any(|m| m.id == *id));
         let names = others.iter().map(|m| &m.name).join(", ");
-        let position = if let Some(id) = wal_id {
+        // The disk can be a copy of that of another member.
+        let configured = setup.and_then(|setup| setup.configured_member(&others, wal_id)).map(|m| m.id);
+        let position = if let Some(id) = configured.or(wal_id) {
             others.iter().position(|m| m.id == id).ok_or(SurvivorError::Removed(names))?
         } else {
             let by_name = others.iter().position(|m| Some(m.name.raw()) == name);
@@ -96,7 +103,7 @@ impl Survivor {
         };
         let names = self.others.iter().map(|m| &m.name).join(", ");
         let first = format!(
-            "Keep etcd stopped on {names}: the old data can start a second cluster. Add them one at a time, and then run etcdtop diagnose --accept-change there:"
+            "Keep etcd stopped on {names}: the old data can start a second cluster. Add them from this host, one at a time:"
         );
         [first].into_iter().chain(self.others.iter().map(add)).collect()
     }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
+use std::sync::Mutex;
 
 use itertools::Itertools;
 use jiff::Timestamp;
@@ -11,7 +12,7 @@ use super::request::{RestoreId, RestoreRequest};
 use super::wal::WalSetting;
 use crate::host::data_dir::{DataDir, RestoreStage, resolve};
 use crate::host::static_pods::{ETCD, MANIFEST_DIRECTORY, StaticPods};
-use crate::host::{EtcdSettings, HostFiles, PodManifest, SettingsError};
+use crate::host::{DataReader, EtcdSettings, HostFiles, PodManifest, SettingsError};
 use crate::model::text::shell_quoted;
 use crate::model::upgrade::MemberRecord;
 use crate::model::{ClusterId, MemberId, Revision};
@@ -99,10 +100,14 @@ pub struct MemberRestore {
     pub(super) wal_dir: Option<PathBuf>,
     /// It is `Ok(None)` if etcd has no manifest.
     pub(super) etcd_pod: Result<Option<EtcdPod>, SettingsError>,
+    /// The manifest of etcd, if the user has stopped the pod by hand.
+    pub(super) moved_manifest: Option<PodManifest>,
     pub(super) id: RestoreId,
     /// A restore that starts now would get this id.
     pub(super) new_id: RestoreId,
     pub(super) stage: RestoreStage,
+    /// Keeps the results of full verifications between the checks before each step.
+    pub(super) reader: Mutex<DataReader>,
 }
 
 impl MemberRestore {
@@ -173,11 +178,13 @@ impl MemberRestore {
             wal_dir: wal_dir.filter(|wal| *wal != data.wal()),
             wal_setting,
             stage: data.stage(&id.to_string()),
+            moved_manifest: HostFiles::this().moved_manifest(&data),
             data,
             etcd_pod,
             id,
             new_id,
             request,
+            reader: Mutex::default(),
         })
     }
 

@@ -135,7 +135,8 @@ fn running_member_that_cannot_join_has_its_cause_named() {
 
     m3.run("systemctl stop etcd");
     diagnose(m3).expect("m3 was stopped", "systemctl start etcd");
-    diagnose(m1).expect("m3 refused", "run etcdtop diagnose on that host");
+    diagnose(m1)
+        .expect("m3 refused", "diagnose on that host. If the host was reset, use etcdtop member remove");
 
     // etcd#14061. The shell takes the lock before etcd starts, and only `sleep` keeps it.
     restart_after(

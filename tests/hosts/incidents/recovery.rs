@@ -1,8 +1,9 @@
 //! States in which a recovery can do harm: members return, a newer copy exists, or the data is only hidden.
 
 use super::{
-    damage_wal, diagnose, expect_keys, expect_no_problem, join, join_with, put_keys, restart_after,
-    save_snapshot, wait_for_crash_loop, wait_for_log, wait_until_leaderless,
+    damage_wal, diagnose, expect_keys, expect_no_problem, expect_refusal, join, join_with, put_keys,
+    restart_after, run_on, save_snapshot, stopped_cluster, wait_for_crash_loop, wait_for_log,
+    wait_until_leaderless, write_manifest,
 };
 use crate::etcd_hosts::{EtcdHosts, etcdctl, wait_until_healthy};
 use crate::host::Host;
@@ -10,29 +11,9 @@ use crate::wait_for;
 
 const RECOVER_M1: &str = "etcdtop recover quorum --confirm m1";
 
-fn run_on(hosts: &[Host], line: &str) {
-    hosts.iter().for_each(|host| _ = host.run(line));
-}
-
-/// Returns three stopped members that have five keys.
-fn stopped_cluster() -> EtcdHosts {
-    let cluster = EtcdHosts::start();
-    put_keys(&cluster.hosts[0], "key", 5);
-    expect_keys(&cluster.hosts, 5);
-    run_on(&cluster.hosts, "systemctl stop etcd");
-    cluster
-}
-
 fn start_others(cluster: &EtcdHosts) {
     run_on(&cluster.hosts[1..], "systemctl start etcd");
     wait_until_healthy(&cluster.hosts[1..]);
-}
-
-#[track_caller]
-fn expect_refusal(host: &Host, command: &str, text: &str) -> String {
-    let refusal = host.try_run(command).expect_code(3).err;
-    assert!(refusal.contains(text), "no {text:?} in {refusal}");
-    refusal
 }
 
 /// Runs `line` in the background, and returns when it waits for the name. `answer` types it.
@@ -75,18 +56,7 @@ fn recovery_is_refused_when_the_others_return_during_the_prompt_or_before_a_resu
 fn stopped_pods_are_started_again_when_the_quorum_returns() {
     let cluster = stopped_cluster();
     let m1 = &cluster.hosts[0];
-    let settings = m1.run("grep ^ETCD_ /etc/default/etcd");
-    let variables = settings.lines().filter_map(|line| line.split_once('='));
-    let variables: Vec<_> =
-        variables.map(|(name, value)| format!("{{name: {name}, value: '{value}'}}")).collect();
-    let pod = format!(
-        "metadata: {{name: etcd}}
-spec:
-  containers: [{{name: etcd, command: [etcd], env: [{}], volumeMounts: [{{name: a, mountPath: /var/lib/etcd}}, {{name: b, mountPath: /etc/etcd}}]}}]
-  volumes: [{{name: a, hostPath: {{path: /var/lib/etcd}}}}, {{name: b, hostPath: {{path: /etc/etcd}}}}]",
-        variables.join(", ")
-    );
-    m1.write("/etc/kubernetes/manifests/etcd.yaml", pod);
+    write_manifest(m1);
     m1.write("/etc/kubernetes/manifests/kube-scheduler.yaml", "");
     let manifests = || m1.run("ls /etc/kubernetes/manifests | wc -l");
     let interrupt = || {
@@ -182,7 +152,7 @@ fn restore_of_an_old_snapshot_is_not_taken_for_a_start_without_data() {
     restart_after(m1, &format!("etcdtop snapshot restore {file} {flags}"));
     wait_until_healthy(&cluster.hosts[..1]);
     expect_refusal(m2, "etcdtop recover quorum --confirm m2", "has a quorum on m1");
-    let found = diagnose(m3).expect("is not a member of the cluster", "m1 has only");
+    let found = diagnose(m3).expect("is not a member of the cluster", "m1 has revision 3");
     join_with(m1, m3, &found.command);
 }
 
@@ -270,7 +240,7 @@ fn old_members_that_return_are_named_on_both_sides() {
             &format!("etcdtop recover quorum --confirm {}", old.name),
             "has a quorum on m1",
         );
-        let found = diagnose(old).expect("is not a member of the cluster", "up to revision 9");
+        let found = diagnose(old).expect("is not a member of the cluster", "the db here has revision 9");
         assert!(refusal.ends_with(&found.command), "{refusal}");
         join_with(m1, old, &found.command);
     }
@@ -365,9 +335,7 @@ fn quorum_is_recovered_from_a_learner() {
         m2.try_run(&format!("{} | grep value", etcdctl(m2, "get key5 --consistency=s"))).into_result()
     });
     m1.run("systemctl stop etcd; rm -r /var/lib/etcd/member");
-    let report = diagnose(m2).report;
-    let found = report["findings"].as_array().unwrap().iter().find(|f| f["name"] == "quorum_recovery");
-    let command = found.and_then(|f| f["command"].as_str()).unwrap_or_else(|| panic!("{report:#}"));
+    let command = diagnose(m2).find("gone for good").command;
     m2.run(&format!("systemctl stop etcd; {command} --confirm m2; systemctl start etcd"));
     expect_keys(&cluster.hosts[1..2], 5);
 }

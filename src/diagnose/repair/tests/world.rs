@@ -1,7 +1,7 @@
 //! A small model of hosts with etcd. It knows the truth, and shows to etcdtop only what one host can see.
 
 use crate::model::repair::{
-    CopyKind, DataCopy, OwnData, OwnMember, OwnRole, Peer, PeerState, RepairEvidence, RunningEtcd,
+    CopyKind, DataCopy, DataOrigin, OwnData, OwnMember, OwnRole, Peer, PeerState, RepairEvidence, RunningEtcd,
 };
 use crate::model::upgrade::MemberRecord;
 use crate::model::{ClusterId, MemberId, Revision};
@@ -36,6 +36,7 @@ pub enum Link {
 }
 
 #[derive(Clone, Debug, PartialEq)]
+#[allow(clippy::struct_excessive_bools)] // the model combines them
 pub struct Disk {
     pub cluster: u64,
     /// The numbers of the hosts in its member list.
@@ -44,6 +45,8 @@ pub struct Disk {
     pub can_start: bool,
     pub is_restored: bool,
     pub is_emptied: bool,
+    /// Whether it has gone back to an old disk image, and has accepted other writes since.
+    pub is_rolled_back: bool,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -83,6 +86,7 @@ impl ModelHost {
             can_start: true,
             is_restored: false,
             is_emptied: false,
+            is_rolled_back: false,
         };
         let disk = match data {
             DataState::Good => Some(good),
@@ -105,11 +109,21 @@ impl ModelHost {
 impl Disk {
     pub fn restored(host: usize, revision: i64) -> Self {
         let cluster = 1_000 * revision.cast_unsigned() + host as u64;
-        Self { cluster, members: vec![host], revision, can_start: true, is_restored: true, is_emptied: false }
+        Self {
+            cluster,
+            members: vec![host],
+            revision,
+            can_start: true,
+            is_restored: true,
+            is_emptied: false,
+            is_rolled_back: false,
+        }
     }
 
     fn is_of_same_cluster(&self, other: &Self) -> bool {
-        self.cluster == other.cluster && self.members == other.members
+        self.cluster == other.cluster
+            && self.members == other.members
+            && self.is_rolled_back == other.is_rolled_back
     }
 }
 
@@ -163,6 +177,16 @@ impl World {
         }
     }
 
+    /// Returns whether the host has a copy of the old cluster, which it can compare with other members.
+    pub fn has_old_history(&self, host: usize) -> bool {
+        let has_snapshot = host == 0 && self.snapshot.is_some();
+        match &self.hosts[host].disk {
+            Some(disk) if disk.is_emptied => has_snapshot && self.remembered.is_some(),
+            Some(disk) => !disk.is_restored && !disk.is_rolled_back,
+            None => has_snapshot,
+        }
+    }
+
     fn peer_state(&self, from: usize, host: usize) -> PeerState {
         match (self.link(from, host), self.running_disk(host)) {
             (Link::CutOff, _) => PeerState::Unreachable,
@@ -173,6 +197,10 @@ impl World {
                     .then(|| self.has_leader(host)),
                 revision: (link != Link::NoClients).then_some(Revision(disk.revision)),
                 members: disk.members.iter().map(|member| self.record(disk, *member)).collect(),
+                has_lost_writes: self
+                    .has_old_history(from)
+                    .then_some(disk.is_rolled_back)
+                    .filter(|_| link != Link::NoClients),
                 is_peer_port_closed: link == Link::PeerPortClosed,
                 is_polled: false,
             }),
@@ -205,6 +233,7 @@ impl World {
         let snapshot = self.snapshot.filter(|_| host == 0).map(|revision| DataCopy {
             path: "/backup/last.db".into(),
             revision: Revision(revision),
+            written_at: crate::testing::test_time(),
             kind: CopyKind::Snapshot,
             is_current: !disk.is_restored,
         });
@@ -226,10 +255,11 @@ impl World {
                 cluster_id: own.disk.as_ref().map(|disk| ClusterId(disk.cluster)),
                 role,
                 data,
-                is_restored: disk.is_restored,
+                origin: if disk.is_restored { DataOrigin::Restore } else { DataOrigin::Cluster },
                 has_quorum: role == OwnRole::Voter && self.has_leader(host),
                 ..OwnMember::default()
             },
+            ..RepairEvidence::default()
         }
     }
 

@@ -1,0 +1,128 @@
+//! States in which the ids are right and the data is not.
+
+use super::world::{DataState, Link, NEWEST, World};
+use super::{
+    RUNNING, STOPPED, all_worlds, host_number, is_blocked, objections, print_advice, running_etcd,
+    visible_hosts, world,
+};
+use crate::diagnose::repair::choice::RepairSource;
+use crate::diagnose::repair::{Repair, alternatives, choose_repair};
+use crate::model::repair::{DataOrigin, OwnData, UnusedData};
+use crate::model::{ClusterId, MemberId, Revision};
+
+/// Gives an old disk image to each other member that has the newest data.
+fn roll_back(mut world: World) -> World {
+    let disks = world.hosts[1..].iter_mut().filter_map(|host| host.disk.as_mut());
+    for disk in disks.filter(|disk| disk.revision == NEWEST) {
+        (disk.revision, disk.is_rolled_back) = (30, true);
+    }
+    world
+}
+
+#[test]
+fn member_never_joins_a_quorum_that_lacks_its_writes_without_a_choice() {
+    let mut choices = 0;
+    for mut world in all_worlds().map(roll_back).filter(|world| world.has_old_history(0)) {
+        let is_proven = visible_hosts(&world).into_iter().any(|host| {
+            let is_rolled_back = world.hosts[host].disk.as_ref().is_some_and(|disk| disk.is_rolled_back);
+            is_rolled_back && world.accepts_writes(host) && world.link(0, host) != Link::NoClients
+        });
+        if !is_proven {
+            continue;
+        }
+        let evidence = world.observe(0);
+        let text = print_advice(&evidence);
+        assert!(text.contains("loses the writes that only"), "{text}: {world:?}");
+        let Repair::ChooseData { keep_own, .. } = choose_repair(&evidence).repair else { continue };
+        assert!(text.contains("has revision 30"), "{text}: {world:?}");
+        for host in keep_own.running.iter().map(host_number).chain([0]) {
+            world.hosts[host].is_running = false;
+        }
+        let kept = keep_own.source.revision().unwrap().0;
+        let own = world.hosts[0].disk.as_ref().map(|disk| disk.revision);
+        assert!(Some(kept) >= own.max(world.snapshot) && kept <= NEWEST, "{text}: {world:?}");
+        if !matches!(keep_own.source, RepairSource::Member(..)) {
+            let found =
+                objections(&world.observe(0), 0, matches!(keep_own.source, RepairSource::OwnDb(_)), kept);
+            assert!(!is_blocked(&found), "{found:?}: {world:?}");
+        }
+        choices += 1;
+    }
+    assert!(choices > 1_000, "{choices}");
+}
+
+#[test]
+fn unused_data_is_put_back_unless_its_member_was_removed_or_a_copy_is_newer() {
+    let missing = (DataState::Missing, false, Link::Open);
+    let member_id = world(&[STOPPED]).observe(0).own.id.unwrap();
+    let unused = UnusedData { path: "/old".into(), original_path: None, member_id, revision: Revision(12) };
+    for (snapshot, listed_id, is_put_back) in
+        [(12, member_id, true), (13, member_id, false), (12, MemberId(7), false)]
+    {
+        let mut evidence =
+            World { snapshot: Some(snapshot), ..world(&[missing, RUNNING, RUNNING]) }.observe(0);
+        evidence.unused_data = Some(unused.clone());
+        running_etcd(&mut evidence, 0).members[0].id = listed_id;
+        assert_eq!(choose_repair(&evidence).repair == Repair::PutBack(unused.clone()), is_put_back);
+    }
+}
+
+#[test]
+fn empty_member_waits_only_for_the_members_that_its_cluster_last_had() {
+    let mut evidence =
+        World { snapshot: Some(18), remembered: Some(18), ..world(&[RUNNING, STOPPED, STOPPED]) }.observe(0);
+    (evidence.own.data, evidence.own.origin) = (OwnData::Good(Revision(1)), DataOrigin::EmptyStart);
+    assert!(print_advice(&evidence).starts_with("systemctl stop etcd; then start etcd on m2, m3"));
+    evidence.remembered_names.truncate(1);
+    assert!(print_advice(&evidence).starts_with("systemctl stop etcd; then restore the snapshot"));
+}
+
+#[test]
+fn restored_member_that_waits_for_the_others_is_offered_no_recovery() {
+    let mut evidence = world(&[STOPPED, STOPPED, STOPPED]).observe(0);
+    evidence.own.origin = DataOrigin::Restore;
+    assert_eq!(alternatives(&evidence, &choose_repair(&evidence)).len(), 1);
+    evidence.peers.iter_mut().for_each(|peer| peer.record.client_urls.clear());
+    assert!(alternatives(&evidence, &choose_repair(&evidence)).is_empty());
+}
+
+#[test]
+fn empty_member_is_restored_if_the_others_are() {
+    let mut evidence = World { remembered: Some(18), ..world(&[STOPPED, RUNNING, STOPPED]) }.observe(0);
+    (evidence.own.data, evidence.own.origin) = (OwnData::Good(Revision(1)), DataOrigin::EmptyStart);
+    let restored = running_etcd(&mut evidence, 0);
+    restored.members[0].client_urls.clear();
+    restored.cluster_id = Some(ClusterId(7));
+    assert_eq!(choose_repair(&evidence).repair, Repair::RestoreHere("m2".into()));
+}
+
+#[test]
+fn member_that_was_not_compared_is_no_source_for_the_data_of_this_host() {
+    let mut evidence = roll_back(world(&[STOPPED, RUNNING, RUNNING])).observe(0);
+    running_etcd(&mut evidence, 1).has_lost_writes = None;
+    assert!(print_advice(&evidence).contains("from the db of this host (keeps revision 20"));
+}
+
+#[test]
+fn replacement_names_a_file_that_is_newer_than_the_quorum() {
+    let damaged = (DataState::DamagedDb, false, Link::Open);
+    for (snapshot, is_named) in [(NEWEST, false), (NEWEST + 1, true)] {
+        let evidence = World { snapshot: Some(snapshot), ..world(&[damaged, RUNNING, RUNNING]) }.observe(0);
+        assert_eq!(print_advice(&evidence).contains("/backup/last.db"), is_named);
+    }
+}
+
+#[test]
+fn recovered_member_beside_the_old_quorum_can_keep_either() {
+    let text =
+        print_advice(&world(&[(DataState::Recovered, false, Link::Open), RUNNING, RUNNING]).observe(0));
+    assert!(text.contains("member replace m1") && text.contains("to keep the restored data"), "{text}");
+}
+
+#[test]
+fn former_member_that_only_the_settings_name_can_be_another_cluster() {
+    let mut evidence = world(&[(DataState::Recovered, true, Link::Open); 2]).observe(0);
+    assert!(matches!(choose_repair(&evidence).repair, Repair::KeepOneCluster { .. }));
+    evidence.peers[0].record.id = MemberId(0);
+    assert_eq!(choose_repair(&evidence).repair, Repair::Nothing);
+}
