@@ -2,20 +2,25 @@
 //!
 //! - A recovery or restore that runs must have named each other member, and no host that it reaches may have a quorum.
 //! - A host that can see two clusters must say so.
+//! - A new cluster that etcdtop advises must have the highest revision of all hosts.
 //! - The advice must lead to one cluster of three members, and may lose only writes after the revision that a plan has kept.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
+use std::sync::Mutex;
 
 use fastrand::Rng;
 use itertools::Itertools;
 
-use super::{Diagnosis, join_with, save_snapshot};
-use crate::etcd_hosts::{EtcdHosts, etcdctl};
+use super::{Diagnosis, WIPE, join_with, save_snapshot};
+use crate::etcd_hosts::{EtcdHosts, etcdctl, wait_until_healthy};
 use crate::host::Host;
 use crate::wait_for;
 
 const STEPS: usize = 6;
 const MAX_REPAIRS: usize = 12;
+/// A sequence mostly waits for timeouts.
+const SEQUENCES_PER_CORE: usize = 4;
 
 #[derive(Clone, Copy, Debug)]
 enum Step {
@@ -33,6 +38,7 @@ enum Step {
 }
 
 struct RecoverySite {
+    seed: u64,
     cluster: EtcdHosts,
     /// The keys that a cluster has acknowledged, with their revisions.
     keys: BTreeMap<String, i64>,
@@ -48,16 +54,29 @@ fn working_cluster(host: &Host) -> Option<String> {
     output.lines().find(|line| line.contains("ClusterID")).map(str::to_owned)
 }
 
+/// Returns the revision of the db of this host, as etcdutl reads it.
+fn stored_revision(host: &Host) -> Option<i64> {
+    let status = host.try_run("cp /var/lib/etcd/member/snap/db copy; etcdutl snapshot status copy -w json");
+    Some(number_after("\"revision\":", &status.into_result().ok()?))
+}
+
 fn number_after(label: &str, text: &str) -> i64 {
     let (_, rest) = text.split_once(label).unwrap_or_else(|| panic!("no {label:?} in {text}"));
     rest.chars().take_while(char::is_ascii_digit).collect::<String>().parse().unwrap()
 }
 
+/// Returns the revision of the new cluster that a next step makes.
+fn kept_revision(next: &str) -> Option<i64> {
+    let label =
+        ["keeps revision ", "writes after revision "].into_iter().find(|label| next.contains(label))?;
+    Some(number_after(label, next))
+}
+
 impl RecoverySite {
-    fn start() -> Self {
+    fn start(seed: u64) -> Self {
         let cluster = EtcdHosts::start_with("ETCD_HEARTBEAT_INTERVAL=100\nETCD_ELECTION_TIMEOUT=1000", 3);
         let mut site =
-            Self { cluster, keys: BTreeMap::new(), kept_revision: i64::MAX, is_cut_off: [false; 3] };
+            Self { seed, cluster, keys: BTreeMap::new(), kept_revision: i64::MAX, is_cut_off: [false; 3] };
         site.write();
         site
     }
@@ -78,7 +97,7 @@ impl RecoverySite {
         match step {
             Step::Stop(i) => _ = hosts[i].run("systemctl stop etcd"),
             Step::StopOthers(i) => {
-                (0..3).filter(|j| *j != i).for_each(|j| _ = hosts[j].run("systemctl stop etcd"))
+                (0..3).filter(|j| *j != i).for_each(|j| _ = hosts[j].run("systemctl stop etcd"));
             }
             Step::StartAll => hosts.iter().for_each(|host| _ = host.run("systemctl start etcd")),
             // The WAL of a restored member has no put, but each WAL has the peer URLs.
@@ -109,7 +128,12 @@ impl RecoverySite {
             (0..3).filter(is_visible).filter(|j| working_cluster(&hosts[*j]).is_some()).collect_vec();
         let is_first = hosts[i].try_run("ls /var/lib/etcd/restore-*").code != Some(0);
         let output = hosts[i].try_run(&format!("etcdtop recover quorum --confirm {}", hosts[i].name));
-        println!("  exit {:?}: {}", output.code, output.err.lines().last().unwrap_or_default());
+        println!(
+            "seed {}: exit {:?}: {}",
+            self.seed,
+            output.code,
+            output.err.lines().last().unwrap_or_default()
+        );
         if output.code != Some(3) {
             let output = output.expect_code(0);
             assert!(working.is_empty(), "a second cluster beside {working:?}: {output}");
@@ -131,6 +155,27 @@ impl RecoverySite {
         }
     }
 
+    /// Starts the members again. Before that, one host or two hosts may lose their disks.
+    fn finish(&mut self, rng: &mut Rng) {
+        let (lost_disks, i) = (rng.choice([0, 0, 1, 2]).unwrap(), rng.usize(..3));
+        println!("seed {}: {lost_disks} lost disks, host {i}", self.seed);
+        if lost_disks == 0 {
+            return self.apply(Step::StartAll);
+        }
+        let hosts = &self.cluster.hosts;
+        let others = [&hosts[(i + 1) % 3], &hosts[(i + 2) % 3]];
+        hosts[i].run("systemctl stop etcd");
+        for host in if lost_disks == 1 { vec![&hosts[i]] } else { others.to_vec() } {
+            host.run(&format!("systemctl stop etcd; {WIPE}"));
+        }
+        for host in others {
+            host.run("systemctl start etcd");
+        }
+        if lost_disks == 2 {
+            others.map(std::slice::from_ref).into_iter().for_each(wait_until_healthy);
+        }
+    }
+
     fn is_repaired(&self) -> bool {
         self.cluster.hosts.iter().map(working_cluster).all_equal_value().is_ok_and(|id| id.is_some())
     }
@@ -138,67 +183,74 @@ impl RecoverySite {
     /// Follows the first advice that asks for a change, on any host.
     fn repair_once(&mut self) -> Result<(), String> {
         let hosts = &self.cluster.hosts;
-        let mut ignored = Vec::new();
         let mut found = Vec::new();
-        for host in hosts {
+        for (i, host) in hosts.iter().enumerate() {
             let report = host.try_run("etcdtop diagnose --for 0s -o json").json();
-            let findings = report["findings"].as_array().unwrap().iter();
             let names = ["separate_cluster", "local_member_down", "quorum_recovery"];
-            let relevant = findings.filter(|f| names.iter().any(|name| f["name"] == *name));
-            found.extend(relevant.map(|f| (host, Diagnosis::new(serde_json::json!({"findings": [f]})))));
+            let findings = report["findings"].as_array().unwrap().iter();
+            let relevant = findings.positions(|f| names.iter().any(|name| f["name"] == *name));
+            found.extend(relevant.map(|at| (i, Diagnosis::at(report.clone(), at))));
         }
+        let texts =
+            found.iter().map(|(i, f)| format!("{}: {}: {}", hosts[*i].name, f.line, f.next)).collect_vec();
         let clusters = hosts.iter().filter_map(working_cluster).unique().count();
-        let has_split = found.iter().any(|(_, f)| f.line.starts_with("two clusters"));
-        if clusters > 1 && !has_split {
-            return Err(format!(
-                "{clusters} clusters, and no host says so: {:?}",
-                found.iter().map(|(_, f)| &f.line).collect_vec()
-            ));
+        if clusters > 1 && !found.iter().any(|(_, f)| f.line.starts_with("two clusters")) {
+            return Err(format!("{clusters} clusters, and no host says so: {texts:#?}"));
         }
-        // A user starts what can be started before any step that loses writes.
-        found.sort_by_key(|(_, f)| (!f.next.starts_with("start it"), f.next.contains("gone for good")));
-        for (host, Diagnosis { line, next, command, .. }) in found {
-            let runner =
-                hosts.iter().find(|h| next.contains(&format!("on the host of {}", h.name))).unwrap_or(host);
-            let is_own = line.starts_with(&format!("{} ", host.name)) && !line.contains("separate");
-            if line.starts_with("two clusters") {
-                let own = working_cluster(host);
-                hosts
-                    .iter()
-                    .filter(|h| working_cluster(h) == own)
-                    .collect_vec()
-                    .iter()
-                    .for_each(|h| _ = h.run("systemctl stop etcd"));
-            } else if next.starts_with("start it") || next.starts_with("start etcd on this host") {
-                host.run("systemctl start etcd");
-            } else if is_own && command.contains(" member ") {
-                host.run("systemctl stop etcd");
-                if runner.try_run(&format!("{command} --dry-run")).code != Some(0) {
-                    ignored.push(runner.try_run(&format!("{command} --dry-run")).to_string());
-                    continue;
-                }
-                join_with(runner, host, &command);
-            } else if command.contains("recover quorum") || command.contains("snapshot restore") {
-                let stopped = next
-                    .split("stop etcd on ")
-                    .nth(1)
-                    .and_then(|rest| rest.split(';').next())
-                    .unwrap_or_default();
-                hosts
-                    .iter()
-                    .filter(|h| stopped.contains(&h.name) || h.name == host.name)
-                    .for_each(|h| _ = h.run("systemctl stop etcd"));
-                let plan =
-                    runner.run(&format!("{command} --confirm {} 2>&1; systemctl start etcd", runner.name));
-                self.kept_revision = self.kept_revision.min(number_after("Kept: revision ", &plan));
-            } else {
-                ignored.push(format!("{}: {line}: {next}", host.name));
-                continue;
+        // A user starts what can be started before any step that loses writes, and then keeps the newest data.
+        found.sort_by_key(|(_, f)| (!f.next.starts_with("start it"), kept_revision(&f.next).map(Reverse)));
+        for (i, finding) in found {
+            if self.follow(i, &finding)? {
+                println!(
+                    "seed {}: host {i}: {}: {}: {}",
+                    self.seed, finding.line, finding.next, finding.command
+                );
+                return Ok(());
             }
-            println!("  {}: {line}: {next}: {command}", host.name);
-            return Ok(());
         }
-        if self.is_repaired() { Ok(()) } else { Err(format!("no advice can be followed: {ignored:#?}")) }
+        if self.is_repaired() { Ok(()) } else { Err(format!("no advice can be followed: {texts:#?}")) }
+    }
+
+    /// Returns whether the finding of this host asks for a change. Fails if its command is refused.
+    fn follow(
+        &mut self,
+        i: usize,
+        Diagnosis { line, next, command, .. }: &Diagnosis,
+    ) -> Result<bool, String> {
+        let (hosts, host) = (&self.cluster.hosts, &self.cluster.hosts[i]);
+        let runner =
+            hosts.iter().find(|h| next.contains(&format!("on the host of {}", h.name))).unwrap_or(host);
+        let is_own = line.starts_with(&format!("{} ", host.name)) && !line.contains("separate");
+        if line.starts_with("two clusters") {
+            let own = working_cluster(host);
+            for member in hosts.iter().filter(|h| working_cluster(h) == own).collect_vec() {
+                member.run("systemctl stop etcd");
+            }
+        } else if next.ends_with("start it (systemctl start etcd)") {
+            host.run("systemctl start etcd");
+        } else if is_own && command.contains(" member ") {
+            host.run("systemctl stop etcd");
+            runner.try_run(&format!("{command} --dry-run")).into_result()?;
+            join_with(runner, host, command);
+        } else if command.contains("recover quorum") || command.contains("snapshot restore") {
+            let names = next
+                .split("stop etcd on ")
+                .nth(1)
+                .and_then(|rest| rest.split(';').next())
+                .unwrap_or_default();
+            for member in hosts.iter().filter(|h| names.contains(&h.name) || h.name == host.name) {
+                member.run("systemctl stop etcd");
+            }
+            let newest = hosts.iter().filter_map(stored_revision).max();
+            let plan = runner.run(&format!("{command} --confirm {} 2>&1; systemctl start etcd", runner.name));
+            let kept = number_after("Kept: revision ", &plan);
+            assert!(Some(kept) >= newest, "another host has revision {newest:?}: {plan}");
+            self.kept_revision = self.kept_revision.min(kept);
+            wait_until_healthy(std::slice::from_ref(runner));
+        } else {
+            return Ok(false);
+        }
+        Ok(true)
     }
 
     /// Waits until each running member has a leader, has exited, or cannot get one.
@@ -210,7 +262,7 @@ impl RecoverySite {
 }
 
 fn run_sequence(seed: u64) {
-    let (mut rng, mut site) = (Rng::with_seed(seed), RecoverySite::start());
+    let (mut rng, mut site) = (Rng::with_seed(seed), RecoverySite::start(seed));
     for _ in 0..STEPS {
         use Step::{ClosePeerPort, CutOff, DamageWal, Recover, Snapshot, StartAll, Stop, StopOthers};
         let i = rng.usize(..3);
@@ -230,7 +282,7 @@ fn run_sequence(seed: u64) {
         }
     }
     site.heal();
-    site.apply(Step::StartAll);
+    site.finish(&mut rng);
     for repairs in 0.. {
         site.settle();
         if site.is_repaired() {
@@ -253,5 +305,19 @@ fn run_sequence(seed: u64) {
 fn sequences_do_no_harm() {
     let seeds = std::env::var("RECOVERY_SEEDS").unwrap_or_else(|_| "1".into());
     let (first, last) = seeds.split_once('-').unwrap_or((&seeds, &seeds));
-    (first.parse().unwrap()..=last.parse().unwrap()).for_each(run_sequence);
+    let (seeds, failed) =
+        (Mutex::new(first.parse().unwrap()..=last.parse().unwrap()), Mutex::new(Vec::new()));
+    std::thread::scope(|scope| {
+        for _ in 0..SEQUENCES_PER_CORE * std::thread::available_parallelism().unwrap().get() {
+            scope.spawn(|| {
+                for seed in std::iter::from_fn(|| seeds.lock().unwrap().next()) {
+                    let thread = std::thread::Builder::new().name(format!("seed {seed}"));
+                    if thread.spawn(move || run_sequence(seed)).unwrap().join().is_err() {
+                        failed.lock().unwrap().push(seed);
+                    }
+                }
+            });
+        }
+    });
+    assert_eq!(failed.into_inner().unwrap(), [0_u64; 0], "these seeds have failed");
 }
