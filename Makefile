@@ -52,7 +52,8 @@ test: rust ## run the tests that need only the newest etcd (built if it is missi
 test-rest: rust ## run the other tests: older versions of etcd, packages, test hosts, slow tests; needs Debian and root
 	@$(call fetch-during,all,$(CARGO) test --locked --lib --test it --no-run)
 	@scripts/fetch-hosts-tools hosts
-	@$(CARGO) test --locked --test hosts
+	@$(CARGO) test --locked --test hosts -- --test-threads=4 --skip slow_cluster::
+	@$(CARGO) test --locked --test hosts -- slow_cluster::
 	@$(call run-tests,--ignored)
 
 test-faults: rust ## run 200 random sequences of operations and faults on real clusters; for others: SEEDS=17 or SEEDS=201-400

@@ -165,7 +165,11 @@ fn has_new_wal(db: &Snapshot, wal: &Path, reader: &mut DataReader) -> bool {
 
 fn entries_after_best_copy(evidence: &RepairEvidence, report: Option<&DataReport>) -> Option<u64> {
     let committed = report?.wal?.committed;
-    let copy = evidence.best_copy().filter(|copy| copy.is_current && !is_compressed(&copy.path))?;
+    let copy = evidence.best_copy().filter(|copy| !is_compressed(&copy.path))?;
+    // The raft index starts again after a restore.
+    if !copy.is_current {
+        return evidence.own.is_restored().then_some(committed.0);
+    }
     Some(applied_index(&Snapshot::open(&copy.path).ok()?)?.behind(committed))
 }
 

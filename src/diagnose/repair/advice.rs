@@ -24,8 +24,7 @@ pub const TWO_CLUSTERS: &str = "stop the clients, and save a snapshot of each cl
 pub const REMOVE_FORCE_FLAG: &str = "remove --force-new-cluster from its settings";
 const FIND_DATA: &str = "If the cluster has run before, keep etcd stopped, and look for its data: check the mounts and \
     --data-dir, and run etcdtop diagnose on its other hosts";
-const CHOOSE_DATA: &str = "If their data is not found, choose the data to keep. The notes of etcdtop diagnose on this host \
-    have the commands";
+const CHOOSE_DATA: &str = "If their data is lost, choose the data to keep";
 
 /// A repair that loses writes. Only the user knows whether its condition holds.
 #[derive(Debug)]
@@ -65,6 +64,7 @@ pub fn describe_cause(evidence: &RepairEvidence, repair: &Repair) -> Option<Stri
             "was added as a new member, and still has old data".into()
         }
         (Repair::Join(peer), _) => format!("is not a member of the cluster that runs on {}", peer.label()),
+        (Repair::KeepStopped(name), _) => format!("must not run: {name} now belongs to another cluster"),
         (Repair::Disable, _) => "was removed from its cluster".into(),
         (Repair::RestoreHere(name), _) => format!("is not restored yet, and {name} is"),
         _ => return None,
@@ -218,7 +218,10 @@ pub fn advise(evidence: &RepairEvidence, choice: &RepairChoice) -> NextStep {
                 format!("on the host of {}, add it as a new member if you need it{loss}", peer.label());
             NextStep::new(text, Means::EtcdtopOnHost(command)).after(&format!("{stop}, and disable it"))
         }
-        Repair::StartAsNew(members) => advise_first_start(own, members).after(stop),
+        Repair::StartAsNew(members) => advise_first_start(own, members, &loss).after(stop),
+        Repair::KeepStopped(name) => {
+            format!("{stop}. On {name}, run etcdtop diagnose, or stop etcd if its data is wrong").into()
+        }
         Repair::Disable => {
             let others = evidence.peers.iter().filter(|peer| peer.is_listed).map(Peer::label).join(", ");
             let place = if others.is_empty() { "the other hosts" } else { &others };
@@ -251,10 +254,11 @@ fn advise_start(own: &OwnMember) -> String {
 }
 
 /// With its old WAL, etcd starts as the old member.
-fn advise_first_start(own: &OwnMember, members: &[MemberRecord]) -> NextStep {
+fn advise_first_start(own: &OwnMember, members: &[MemberRecord], loss: &str) -> NextStep {
     let member = own.setup.data_dir.as_ref().map(|path| path.join("member"));
     let paths = member.iter().chain(&own.setup.wal_dir).map(|path| quoted(path)).join(" and ");
-    let first = if own.data == OwnData::Missing { String::new() } else { format!("move {paths} away, and ") };
+    let first =
+        if own.data == OwnData::Missing { String::new() } else { format!("move {paths} away{loss}, and ") };
     let members = shell_quoted(&initial_cluster(own, members));
     format!("{first}start it with --initial-cluster-state=existing --initial-cluster={members}").into()
 }

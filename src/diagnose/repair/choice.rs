@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use super::sides::{RunningPeer, Side, is_awaited, running_peers, started_members, voter_count};
+use super::sides::{RunningPeer, Side, is_awaited, is_member, running_peers, started_members, voter_count};
 use crate::model::cluster_change::is_emptied;
 use crate::model::repair::{DataCopy, DataOrigin, OwnData, OwnRole, Peer, RepairEvidence, UnusedData};
 use crate::model::upgrade::MemberRecord;
@@ -48,6 +48,8 @@ pub enum Repair {
     Join(Box<Peer>),
     /// The cluster waits for the first start of this member. It has these members.
     StartAsNew(Vec<MemberRecord>),
+    /// This former member runs another cluster, which has no quorum now. A start could bring the old cluster back.
+    KeepStopped(UntrustedText),
     /// The member was removed, and no member of its cluster responds.
     Disable,
     /// This member was restored, and waits for the same snapshot on this host.
@@ -134,7 +136,7 @@ pub fn choose_repair(evidence: &RepairEvidence) -> RepairChoice {
             members_with_unknown_data(evidence),
         ),
         // The cluster of this host has all its committed writes. Another cluster may lack them.
-        Repair::Replace(_) | Repair::Join(_) | Repair::RestoreHere(_)
+        Repair::Replace(_) | Repair::Join(_) | Repair::RestoreHere(_) | Repair::StartAsNew(_)
             if evidence.has_lost_data() || !running.iter().any(|p| p.side == Side::Own && p.has_quorum) =>
         {
             (own_writes(evidence, &running), Vec::new())
@@ -163,8 +165,10 @@ fn unique_file(evidence: &RepairEvidence, running: &[RunningPeer<'_>]) -> Option
         .filter(|copy| copy.is_current && Some(copy.revision) > evidence.own.data.revision())?;
     let is_newer =
         running.iter().filter_map(|p| p.etcd.revision).max().is_some_and(|newest| newest < copy.revision);
-    let is_different =
-        running.iter().any(|p| p.side != Side::Emptied && p.etcd.has_lost_writes == Some(true));
+    // Without a comparison, only a member of the same cluster can have these writes.
+    let is_different = running
+        .iter()
+        .any(|p| p.side != Side::Emptied && p.etcd.has_lost_writes.unwrap_or(!is_member(evidence, p.peer)));
     (is_newer || is_different).then(|| Loss::File(copy.clone()))
 }
 
@@ -225,7 +229,17 @@ fn repair_with_quorum(evidence: &RepairEvidence, running: &[RunningPeer<'_>]) ->
     if evidence.is_alone() && !own.is_restored() && is_far_behind {
         return rejoin(other);
     }
-    Repair::KeepOneCluster { revision: other.etcd.revision, others: names(others) }
+    // There can be a third cluster, with another revision.
+    let members = &other.etcd.members;
+    let is_with_other = |p: &&RunningPeer<'_>| {
+        p.peer == other.peer
+            || members.is_empty()
+            || members.iter().any(|m| m.has_peer_url(&p.peer.record.peer_urls))
+    };
+    Repair::KeepOneCluster {
+        revision: other.etcd.revision,
+        others: names(others.iter().copied().filter(is_with_other)),
+    }
 }
 
 /// Returns `None` unless the cluster of this host has a quorum.
@@ -259,7 +273,21 @@ fn repair_in_other_cluster(evidence: &RepairEvidence, running: &[RunningPeer<'_>
     if evidence.own.is_restored() && !old.is_empty() {
         return Some(Repair::RestoreOthers(old));
     }
-    others().filter(|p| p.has_quorum).max_by_key(|p| (p.etcd.revision, p.etcd.is_polled)).map(rejoin)
+    if let Some(member) =
+        others().filter(|p| p.has_quorum).max_by_key(|p| (p.etcd.revision, p.etcd.is_polled))
+    {
+        return Some(rejoin(member));
+    }
+    let has_other_id = |p: &&RunningPeer<'_>| {
+        p.etcd.cluster_id.zip(evidence.own.cluster_id).is_some_and(|(theirs, own)| theirs != own)
+    };
+    let former =
+        others().filter(has_other_id).find(|p| p.peer.is_listed && !p.peer.record.client_urls.is_empty())?;
+    match former.entry {
+        Some(entry) if entry.name.is_empty() => Some(rejoin(former)),
+        Some(_) => None,
+        None => Some(Repair::KeepStopped(former.peer.label().clone())),
+    }
 }
 
 /// Gives the member of this host the data of the cluster of `member`, which has a quorum.

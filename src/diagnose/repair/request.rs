@@ -5,7 +5,7 @@ use itertools::Itertools;
 use super::advice::{advise, advise_new_cluster, describe_copy};
 use super::choice::{Loss, NewCluster, Repair, RepairChoice, RepairSource, choose_repair, losses};
 use super::sides::{RunningPeer, Side, running_peers, started_members};
-use crate::model::next_step::NextStep;
+use crate::model::next_step::{Means, NextStep};
 use crate::model::repair::{OwnData, OwnRole, Peer, PeerState, RepairEvidence};
 use crate::model::revisions::format_revision;
 use crate::model::{Revision, UntrustedText};
@@ -113,6 +113,9 @@ fn find_better_repair(evidence: &RepairEvidence, request: &ClusterRequest<'_>) -
     let of_own_side = join(left_out().filter(|p| p.side == Side::Own));
     let is_unproven = left_out().all(|p| p.etcd.has_leader.is_none()) && choice.repair == Repair::Start;
     let mut next = advise(evidence, &choice);
+    if matches!(choice.repair, Repair::ChooseData { .. }) {
+        next = NextStep::new("choose the data to keep", Means::Etcdtop("diagnose".into()));
+    }
     let reason = match &choice.repair {
         Repair::Mount(path) => format!("{} is not mounted, and its disk may have the data", path.display()),
         Repair::PutBack(unused) if request.is_recovery => {

@@ -253,7 +253,7 @@ fn advice_does_no_harm_and_can_be_followed_in_every_state() {
     }
     assert!(harms.is_empty(), "{harms:#?}");
     println!("{count} states");
-    // Other tests have `Mount`, `PutBack`, `RebuildDb`, `ChooseData`, `StartAsNew`, `RestoreHere` and `RestoreOthers`.
+    // Other tests have `Mount`, `PutBack`, `RebuildDb`, `KeepStopped`, `ChooseData`, `StartAsNew`, `RestoreHere` and `RestoreOthers`.
     assert_eq!(repairs.len(), 11);
 }
 

@@ -154,6 +154,8 @@ impl MemberRestore {
         let is_undone =
             |id: &str| data.stage(id) >= RestoreStage::Replaced && data.restored_name(id).is_none();
         let last_id = last_id.filter(|id| request.survivor.is_none() || !is_undone(&id.to_string()));
+        // An only member needs no common id, so it can get the same file again after a second loss.
+        let last_id = last_id.filter(|id| members.len() > 1 || !is_lost_again(&data, &id.to_string()));
         let id = request.restore_id.clone().or(last_id.filter(|id| id.is_for(&contents)));
         let id = id.unwrap_or_else(|| new_id.clone());
         if damage.is_none() && !id.is_for(&contents) {
@@ -298,6 +300,15 @@ impl MemberRestore {
             wal.unwrap_or_default()
         )
     }
+}
+
+/// Returns whether a restore has finished, and its db is now missing or damaged.
+fn is_lost_again(data: &DataDir, id: &str) -> bool {
+    let is_damaged = || {
+        data.is_database_open().is_ok_and(|is_open| !is_open)
+            && DataReader::default().read(&data.database(), &data.wal()).db.is_none()
+    };
+    data.stage(id) == RestoreStage::Finished && (data.restored_name(id).is_none() || is_damaged())
 }
 
 /// Returns the value of `--initial-cluster`.

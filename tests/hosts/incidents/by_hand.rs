@@ -3,6 +3,7 @@
 use super::{
     Diagnosis, UNDO_SETTING, WIPE, diagnose, expect_keys, expect_no_problem, join, join_with, make_cluster,
     put_keys, restart_after, run_on, save_snapshot, stopped_cluster, wait_for_crash_loop, wait_for_log,
+    wait_until_leaderless,
 };
 use crate::etcd_hosts::{EtcdHosts, etcdctl, wait_until_healthy};
 
@@ -163,4 +164,27 @@ fn changed_peer_port_and_new_wal_are_named_without_a_quorum() {
         diagnose(m1).expect("has started without its WAL", "systemctl stop etcd; then start etcd on m2, m3");
     make_cluster(m1, &found.find("gone for good"));
     expect_keys(&cluster.hosts[..1], 5);
+}
+
+#[test]
+fn second_incident_after_a_recovery_does_not_start_the_old_cluster() {
+    let cluster = stopped_cluster();
+    let [m1, m2, m3] = &cluster.hosts;
+    make_cluster(m1, &diagnose(m1).find("gone for good"));
+    for loss in ["truncate -s 8192 /var/lib/etcd/member/snap/db", "rm /var/lib/etcd/member/snap/db"] {
+        expect_no_problem(m1);
+        restart_after(m1, loss);
+        wait_for_crash_loop(m1);
+        m1.run("systemctl stop etcd");
+        make_cluster(m1, &diagnose(m1).expect("", "the WAL has"));
+    }
+
+    m1.run(&etcdctl(m1, "member add m2 --peer-urls=https://10.77.0.2:2380"));
+    wait_until_leaderless(m1);
+    diagnose(m3).find("m3 must not run");
+    let found = diagnose(m2).find("m2 was added as a new member");
+    let members = found.next.rsplit_once("--initial-cluster=").unwrap().1;
+    let settings = format!("ETCD_INITIAL_CLUSTER={members} ETCD_INITIAL_CLUSTER_STATE=existing");
+    restart_after(m2, &format!("{WIPE}; echo {settings} >>/etc/default/etcd"));
+    expect_keys(&cluster.hosts[..2], 5);
 }

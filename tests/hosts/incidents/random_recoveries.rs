@@ -2,7 +2,7 @@
 //!
 //! - A recovery or restore that runs must have named each other member, and no host that it reaches may have a quorum.
 //! - A host that can see two clusters must say so.
-//! - A new cluster that etcdtop advises must have the highest revision of all hosts.
+//! - A new cluster that etcdtop advises must have the highest revision of all hosts. A choice between two histories must name it.
 //! - The advice must lead to one cluster of three members, and may lose only writes after the revision that a plan has kept.
 
 use std::cmp::Reverse;
@@ -244,7 +244,10 @@ impl RecoverySite {
             let newest = hosts.iter().filter_map(stored_revision).max();
             let plan = runner.run(&format!("{command} --confirm {} 2>&1; systemctl start etcd", runner.name));
             let kept = number_after("Kept: revision ", &plan);
-            assert!(Some(kept) >= newest, "another host has revision {newest:?}: {plan}");
+            // The revisions of two histories do not show which one is better, so the user chooses.
+            let is_choice = line.starts_with("to keep")
+                && newest.is_some_and(|newest| next.contains(&format!("has revision {newest}")));
+            assert!(Some(kept) >= newest || is_choice, "another host has revision {newest:?}: {next}");
             self.kept_revision = self.kept_revision.min(kept);
             wait_until_healthy(std::slice::from_ref(runner));
         } else {

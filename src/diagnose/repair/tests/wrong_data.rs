@@ -126,3 +126,21 @@ fn former_member_that_only_the_settings_name_can_be_another_cluster() {
     evidence.peers[0].record.id = MemberId(0);
     assert_eq!(choose_repair(&evidence).repair, Repair::Nothing);
 }
+
+#[test]
+fn members_of_a_third_cluster_are_not_listed_with_the_second() {
+    let evidence = world(&[(DataState::Recovered, true, Link::Open); 3]).observe(0);
+    assert!(
+        matches!(choose_repair(&evidence).repair, Repair::KeepOneCluster { others, .. } if others.len() == 1)
+    );
+}
+
+#[test]
+fn replacement_names_a_file_that_former_members_were_not_compared_with() {
+    let electing = (DataState::Good, true, Link::NoClients);
+    let hosts = world(&[(DataState::Missing, false, Link::Open), electing, electing]);
+    let mut evidence = World { snapshot: Some(5), ..hosts }.observe(0);
+    assert!(!print_advice(&evidence).contains("/backup/last.db"));
+    evidence.peers.iter_mut().for_each(|peer| peer.is_listed = false);
+    assert!(print_advice(&evidence).contains("/backup/last.db"));
+}
