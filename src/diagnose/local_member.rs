@@ -42,7 +42,7 @@ pub(super) const RULES: &[Rule] = &[
             has a loopback peer URL, and the settings have another one: warning",
         source: "",
         from: "the settings of etcd on this host; MemberList",
-        meaning: "Both come from a recovery by hand. With --force-new-cluster, each start removes all other members, and \
+        meaning: "With --force-new-cluster, each start removes all other members, and \
             loses the writes that this member has missed. A restore without --initial-advertise-peer-urls stores localhost, \
             where no other member can reach it.",
         flap_policy: Immediate,

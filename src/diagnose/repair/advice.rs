@@ -151,10 +151,16 @@ fn ask_first(unknown: &[UntrustedText]) -> String {
 }
 
 /// The other members may have started empty too, so the step ends with a diagnosis and not with a start.
-fn advise_put_back(UnusedData { path, original_path, .. }: &UnusedData, loss: &str) -> NextStep {
+fn advise_put_back(
+    own: &OwnMember,
+    UnusedData { path, original_path, .. }: &UnusedData,
+    loss: &str,
+) -> NextStep {
     let path = quoted(path);
+    let setting =
+        if own.setup.supervisor.is_pod() { "the hostPath for its --data-dir" } else { "its --data-dir" };
     NextStep::from(match original_path.as_deref().map(quoted) {
-        None => format!("set its --data-dir to {path}{loss}, and run etcdtop diagnose again"),
+        None => format!("set {setting} to {path}{loss}, and run etcdtop diagnose again"),
         Some(to) => format!(
             "move its data back{loss}, and run etcdtop diagnose again: mv -T --backup=numbered {path} {to}"
         ),
@@ -179,10 +185,9 @@ pub fn advise(evidence: &RepairEvidence, choice: &RepairChoice) -> NextStep {
             list(names)
         )
         .into(),
-        Repair::PutBack(unused) if loss.is_empty() => advise_put_back(unused, "").after(stop),
-        Repair::PutBack(unused) => {
-            advise_put_back(unused, &loss).after(&format!("unless you have restored it on purpose: {stop}"))
-        }
+        Repair::PutBack(unused) if loss.is_empty() => advise_put_back(own, unused, "").after(stop),
+        Repair::PutBack(unused) => advise_put_back(own, unused, &loss)
+            .after(&format!("unless you have restored it on purpose: {stop}")),
         Repair::Start => format!("this member can join with its data: {start}").into(),
         Repair::RebuildDb => {
             let db = own.setup.data_dir.clone().unwrap_or_default().join("member/snap/db");
