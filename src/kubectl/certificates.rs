@@ -7,9 +7,10 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use itertools::Itertools;
 use serde_json::{Value, json};
+use tokio::process::Child;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::command::{in_shell, require_right, run, run_json};
+use super::command::{in_shell, require_right, run, run_before, run_json};
 use super::error::{KubectlError, PluginError};
 use crate::model::pods::{KubeContext, PodCluster};
 use crate::model::text::shell_quoted;
@@ -67,6 +68,8 @@ const POD_LIFETIME: Duration = Duration::from_secs(120);
 /// The node may have to pull the image.
 const POD_START_TIMEOUT: Duration = Duration::from_secs(60);
 const DELETE_TIMEOUT: Duration = Duration::from_secs(10);
+/// A logout sends its signals to all processes of the user, so the shell ignores them.
+const DELETE_SCRIPT: &str = r#"trap '' HUP INT TERM; read -r line; exec "$@" >/dev/null 2>&1"#;
 /// kubeadm creates these files next to each other on each control-plane node. The pod does not see the key of the CA.
 const NODE_FILES: [&str; 3] = ["ca.crt", "healthcheck-client.crt", "healthcheck-client.key"];
 
@@ -178,10 +181,10 @@ impl DebugPod {
         // This shell starts before the pod exists, so that it also deletes the pod if etcdtop is killed.
         let delete =
             ["delete", "pod", &self.name, "--wait=false", "--ignore-not-found", "--request-timeout=10s"];
-        let mut deletion = in_shell(r#"read -r line; exec "$@" >/dev/null 2>&1"#, &self.context, &delete)
+        let mut deletion = in_shell(DELETE_SCRIPT, &self.context, &delete)
             .spawn()
             .map_err(|e| format!("/bin/sh does not start: {e}"))?;
-        let files = self.create_and_read().await;
+        let files = self.create_and_read(&deletion).await;
         // `wait` closes the standard input of the shell.
         if !matches!(timeout(DELETE_TIMEOUT, deletion.wait()).await, Ok(Ok(status)) if status.success()) {
             let command = self.context.kubectl(&format!("delete pod {} --ignore-not-found", self.name));
@@ -190,7 +193,7 @@ impl DebugPod {
         files
     }
 
-    async fn create_and_read(&self) -> Result<PemFiles, String> {
+    async fn create_and_read(&self, deletion: &Child) -> Result<PemFiles, String> {
         let (image, overrides) =
             (format!("--image={}", self.image), format!("--overrides={}", self.manifest()));
         let create = [
@@ -199,9 +202,11 @@ impl DebugPod {
             &image,
             "--restart=Never",
             "--labels=app.kubernetes.io/name=etcdtop-debug",
+            // The deletion waits for this call, also after etcdtop has ended.
+            "--request-timeout=60s",
             &overrides,
         ];
-        run(&self.context, &create).await.map_err(|error| match error {
+        run_before(deletion, &self.context, &create).await.map_err(|error| match error {
             KubectlError::Other(reason) if reason.contains("space exceeded") => {
                 "etcd has raised NOSPACE, so Kubernetes cannot create a pod".to_owned()
             }

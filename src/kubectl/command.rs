@@ -1,11 +1,12 @@
 //! Runs kubectl.
 
+use std::os::fd::AsFd;
 use std::process::{Output, Stdio};
 use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process_group};
 use serde_json::Value;
-use tokio::process::Command;
+use tokio::process::{Child, Command};
 use tokio::time::timeout;
 
 use super::error::{KubectlError, PluginError};
@@ -51,8 +52,18 @@ pub(super) async fn output(
     arguments: &[&str],
     limit: Duration,
 ) -> Result<Output, KubectlError> {
+    output_with_stdin(context, arguments, limit, Stdio::null()).await
+}
+
+async fn output_with_stdin(
+    context: &KubeContext,
+    arguments: &[&str],
+    limit: Duration,
+    stdin: Stdio,
+) -> Result<Output, KubectlError> {
     let not_started = |e: std::io::Error| KubectlError::NotStarted(e.kind().to_string());
-    let kubectl = command("kubectl").args(flags(context)).args(arguments).spawn().map_err(not_started)?;
+    let kubectl =
+        command("kubectl").args(flags(context)).args(arguments).stdin(stdin).spawn().map_err(not_started)?;
     let mut group = ProcessGroup(kubectl.id().and_then(|id| Pid::from_raw(id.cast_signed())));
     let output = timeout(limit, kubectl.wait_with_output()).await.map_err(|_| KubectlError::NoResponse)?;
     group.0 = None;
@@ -87,6 +98,21 @@ pub(super) fn parse_failure(stderr: &[u8]) -> KubectlError {
 
 pub(super) async fn run(context: &KubeContext, arguments: &[&str]) -> Result<String, KubectlError> {
     check_output(&output(context, arguments, CALL_TIMEOUT).await?)
+}
+
+/// Runs kubectl so that `read` in a shell of [`in_shell`] returns only after this call, even if etcdtop ends first.
+pub(super) async fn run_before(
+    shell: &Child,
+    context: &KubeContext,
+    arguments: &[&str],
+) -> Result<String, KubectlError> {
+    // kubectl does not use its standard input. It only keeps the pipe to the shell open.
+    let pipe = shell.stdin.as_ref().map(|pipe| pipe.as_fd().try_clone_to_owned()).transpose();
+    let pipe = pipe.map_err(|e| KubectlError::NotStarted(e.kind().to_string()))?;
+    check_output(
+        &output_with_stdin(context, arguments, CALL_TIMEOUT, pipe.map_or_else(Stdio::null, Stdio::from))
+            .await?,
+    )
 }
 
 pub(super) async fn run_json(context: &KubeContext, arguments: &[&str]) -> Result<Value, KubectlError> {

@@ -7,6 +7,7 @@ use std::process::{Command, Stdio};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use etcdtop::lab::{LabClusterOptions, LabTls};
+use rustix::process::Signal;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -206,6 +207,21 @@ fn pod_is_deleted_if_etcdtop_is_killed() {
     wait_for("its deletion", || laptop.read("calls").contains(" delete pod etcdtop-debug-").then_some(()));
 }
 
+#[test]
+fn pod_is_deleted_if_etcdtop_ends_during_its_creation() {
+    for signal in [Signal::INT, Signal::TERM, Signal::HUP, Signal::KILL] {
+        let laptop = Laptop::new();
+        laptop.write("run-hung", "");
+        let mut terminal = laptop.open(&["--debug-pod", "status"]);
+        wait_for("kubectl run", || laptop.read("calls").contains(" run etcdtop-debug-").then_some(()));
+        crate::support::process::send(terminal.pid(), signal);
+        terminal.exit();
+        std::fs::remove_file(laptop.home().join("run-hung")).unwrap();
+        wait_for("both calls", || (laptop.read("pod-events").lines().count() == 2).then_some(()));
+        assert_eq!(laptop.read("pod-events"), "created\ndeleted\n", "{signal:?}");
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn dashboard_opens_after_the_plan_is_confirmed_and_leaves_no_key_or_process() {
     let certs = TestCerts::new();
@@ -225,7 +241,7 @@ async fn dashboard_opens_after_the_plan_is_confirmed_and_leaves_no_key_or_proces
     terminal.wait_until("the cluster", |screen| {
         screen.contains(&format!("etcdtop {CONTEXT}")) && screen.contains("★ leader")
     });
-    crate::support::process::send(terminal.pid(), rustix::process::Signal::KILL);
+    crate::support::process::send(terminal.pid(), Signal::KILL);
 
     let calls = laptop.read("calls");
     let fixed = format!("--context={CONTEXT} --server=https://10.77.0.1:6443 --namespace=kube-system ");
