@@ -9,6 +9,7 @@ pub mod frame;
 mod key_names;
 mod memory;
 mod names;
+mod paths;
 pub mod playback;
 pub(crate) mod reader;
 pub(crate) mod recent;

@@ -71,10 +71,6 @@ pub fn step_line(step: &Step, end: &StepOutcome, stats: &StepStats) -> String {
     }
 }
 
-/// Stands before the checksum in the note of a snapshot. The anonymiser finds checksums by it, also in old recordings: it must not
-/// change.
-pub const CHECKSUM_PREFIX: &str = "SHA-256 ";
-
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StepStats {
     /// The db size before the step.

@@ -12,9 +12,9 @@ use super::key_names::{hide_key_path, is_public_manager};
 use super::names::{
     HIDDEN_KEY, TokenKind, hide_tokens, members_in_old_title, replace_words, without_holder, without_keys,
 };
+use super::paths::PathFinder;
 use crate::model::next_step::replace_connection_flags;
 use crate::model::{ClusterId, ClusterView, Conflict, MemberId};
-use crate::ops::outcome::CHECKSUM_PREFIX;
 use crate::ops::plan::Subject;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,6 +43,7 @@ pub struct Anonymiser {
     found: BTreeMap<String, String>,
     /// The keys of test writes, and their replacements.
     keys: Vec<(String, String)>,
+    paths: PathFinder,
 }
 
 /// Fields with a word of etcdtop or a number, which are not changed: a member can have the name `ok`.
@@ -69,12 +70,8 @@ pub(super) const WORDS: [&str; 18] = [
 /// Fields with a path or a file name.
 pub(super) const FILES: [&str; 7] =
     ["file", "last_snapshot_file", "path", "partial_files", "snapshots", "directory", "removed_parts"];
-/// Paths that are not changed in texts: those of etcd's HTTP server.
-const ETCD_PATHS: [&str; 5] = ["/metrics", "/health", "/readyz", "/livez", "/version"];
 /// Fields with a SHA-256, which would identify the snapshot file.
 pub(super) const SUMS: [&str; 2] = ["sha256", "file_sha256"];
-/// Messages only have the first digits of a SHA-256.
-const SHORT_SUM: usize = 12;
 /// The default key of test writes, which is not changed.
 const DEFAULT_KEY: &str = "etcdtop/proof";
 /// Fields with a user or a host.
@@ -94,8 +91,14 @@ impl Anonymiser {
     }
 
     fn new(style: ReplacementStyle, names: Vec<(String, String)>) -> Self {
-        let mut anonymiser =
-            Self { style, names: Vec::new(), members: Vec::new(), found: BTreeMap::new(), keys: Vec::new() };
+        let mut anonymiser = Self {
+            style,
+            names: Vec::new(),
+            members: Vec::new(),
+            found: BTreeMap::new(),
+            keys: Vec::new(),
+            paths: PathFinder::default(),
+        };
         for (name, replacement) in names {
             anonymiser.add_name(&name, &replacement, false);
         }
@@ -169,7 +172,10 @@ impl Anonymiser {
     pub(crate) fn learn_from(&mut self, entry: &RecordingEntry) {
         match entry {
             RecordingEntry::View(view) => self.learn(view),
-            RecordingEntry::Meta(meta) => self.learn_key(&meta.proof_key),
+            RecordingEntry::Meta(meta) => {
+                self.learn_key(&meta.proof_key);
+                self.paths.learn(&meta.snapshots);
+            }
             _ => {
                 // Otherwise the entry is not recorded either.
                 if let Ok((_, value)) = entry.to_json() {
@@ -179,7 +185,7 @@ impl Anonymiser {
         }
     }
 
-    /// Adds the keys of test writes, and the names of other clusters and of former members, which no view has.
+    /// Adds paths, the keys of test writes, and the names of other clusters and of former members, which no view has.
     fn learn_from_json(&mut self, value: &Value) {
         match value {
             Value::Array(list) => list.iter().for_each(|v| self.learn_from_json(v)),
@@ -190,6 +196,9 @@ impl Anonymiser {
                     self.learn_key(key);
                 }
                 let text = |field: &str| map.get(field).and_then(Value::as_str).unwrap_or_default();
+                for field in FILES {
+                    self.paths.learn(text(field));
+                }
                 self.add_name(text("cluster_name"), "cluster-name", false);
                 self.add_name(text("endpoints"), "cluster-name", false);
                 let subject = map.get("subject").and_then(|subject| Subject::deserialize(subject).ok());
@@ -265,7 +274,8 @@ impl Anonymiser {
         }
         let (kind, mut value) = entry.to_json()?;
         if kind == kind::VERIFIED {
-            // The first value is the path. As a text, it would end at the first space.
+            // The first value is the path.
+            self.paths.learn(value[0].as_str().unwrap_or_default());
             self.anonymise_entry(&mut value[0], "path");
         }
         self.anonymise_entry(&mut value, "");
@@ -332,12 +342,11 @@ impl Anonymiser {
                 out = replace_words(&out, key, replacement);
             }
         }
-        out = self.replace_paths(&out);
-        out = self.replace_sums(&out);
+        let path = self.paths.find(&out).map(|start| self.path_and_rest(&out.split_off(start)));
         for name in &self.names {
             out = replace_words(&out, &name.text, &name.replacement);
         }
-        hide_tokens(&out, |token, what| self.token(token, what))
+        hide_tokens(&out, |token, what| self.token(token, what)) + &path.unwrap_or_default()
     }
 
     /// Returns the replacement for an address or an id that no view has.
@@ -357,43 +366,21 @@ impl Anonymiser {
         self.found.entry(text).or_insert_with(|| new(n)).clone()
     }
 
-    fn replace_paths(&mut self, text: &str) -> String {
-        let is_separator =
-            |c: char| c.is_whitespace() || matches!(c, '"' | '\'' | ',' | ';' | ')' | '(' | '=');
-        let mut out = String::with_capacity(text.len());
-        for piece in text.split_inclusive(is_separator) {
-            let path = piece.trim_end_matches(is_separator).trim_end_matches([':', '.']);
-            if path.starts_with('/') && path.len() > 1 && !ETCD_PATHS.contains(&path) {
-                out.extend([&self.path(path), &piece[path.len()..]]);
-            } else {
-                out.push_str(piece);
-            }
-        }
-        out
+    /// Returns the replacement for the end of a message, from the start of a path on.
+    fn path_and_rest(&mut self, text: &str) -> String {
+        self.path(text) + if text.contains(' ') { " ..." } else { "" }
     }
 
-    /// Returns the replacement for a SHA-256, or for its first digits.
+    /// Returns the replacement for a SHA-256.
     fn sum(&mut self, digits: &str) -> String {
-        let n = self.number("sum", &Value::from(digits.get(..SHORT_SUM).unwrap_or(digits)));
-        // The first digits must also differ. Without a letter, `hide_tokens` does not take them for an id.
+        let n = self.number("sum", &Value::from(digits));
+        // Screens have only the first digits, so those must differ.
         format!("{:0<1$}", format!("9{n:05}"), digits.len())
     }
 
     /// Returns the replacement for a number that identifies a file or its contents.
     fn number(&mut self, what: &str, value: &Value) -> usize {
         self.replacement(format!("{what} {value}"), |n| n.to_string()).parse().unwrap_or_default()
-    }
-
-    fn replace_sums(&mut self, text: &str) -> String {
-        let mut pieces = text.split(CHECKSUM_PREFIX);
-        let mut out = pieces.next().unwrap_or_default().to_owned();
-        for piece in pieces {
-            let length = piece.bytes().take_while(u8::is_ascii_hexdigit).count();
-            let (digits, rest) = piece.split_at(length);
-            let digits = if length < SHORT_SUM { digits.to_owned() } else { self.sum(digits) };
-            out.extend([CHECKSUM_PREFIX, &digits, rest]);
-        }
-        out
     }
 
     /// Returns the replacement for a path. Only known extensions are kept: `etcd.acme` can be the name of a directory.

@@ -23,7 +23,6 @@ use crate::model::{Bytes, ClusterView, MemberId, MemberView, Revision, Untrusted
 use crate::ops::engine_api::CallOutput;
 use crate::ops::event::Progress;
 use crate::ops::operation_history::OperationHistory;
-use crate::ops::outcome::CHECKSUM_PREFIX;
 use crate::ops::plan::{StepAction, VerifyLevel};
 use crate::snapshot::{
     LeafScanner, LeafSummaries, MIN_PARTIAL_FILE_AGE, MetadataMember, Snapshot, SnapshotError,
@@ -337,8 +336,9 @@ fn finalize(
         synced.err().map_or_else(String::new, |e| format!(" (its directory could not be synced: {e})"));
     let keys =
         metadata.status.as_ref().map_or_else(String::new, |s| format!(", {} keys", thousands(s.total_key)));
+    // The checksum must follow the path: the anonymiser removes all from the path on.
     let note = format!(
-        "{} in {}, revision {}{keys}, {CHECKSUM_PREFIX}{}, verified {}{sync_error}",
+        "{} in {}, revision {}{keys}, SHA-256 {}, verified {}{sync_error}",
         metadata.size,
         file.display(),
         format_revision(metadata.revision),

@@ -213,7 +213,7 @@ fn anonymised_recording_has_no_keys_and_checksums() {
         panic!()
     };
     let shown = &listing.snapshots[0].metadata.as_ref().unwrap().sha256;
-    assert!(shown.len() == 64 && text.contains(&format!("SHA-256 {}, verified", &shown[..12])), "{text}");
+    assert!(shown.len() == 64 && text.contains("281 MiB in /file-"), "{text}");
     let Some(RecordingEntry::Compared(Ok(compared))) =
         copy.iter().find(|e| matches!(e, RecordingEntry::Compared(_)))
     else {
@@ -311,4 +311,53 @@ fn replacement_is_recorded_without_names_in_a_kind_that_older_readers_skip() {
     anonymiser.learn(&view);
     let text = anonymiser.entry(&entry).unwrap().unwrap().1.to_string();
     assert!(["acme", "abcdef", "10.0.0", "m2"].iter().all(|name| !text.contains(name)), "{text}");
+}
+
+#[test]
+fn no_part_of_a_path_stays_in_a_recording() {
+    for directory in [
+        "/srv/my acme",
+        "/srv/a,acme (acme)",
+        "/a's=acme\nacme",
+        "acme corp/acme",
+        "acme",
+        "../x acme",
+        "/health acme",
+    ] {
+        let request = PlanRequest::Snapshot {
+            member: None,
+            directory: directory.into(),
+            name: Some("of acme.db".into()),
+            verify: VerifyLevel::Full,
+        };
+        let plan = defrag_plan(&crate::testing::healthy(3), &request);
+        let mut anonymiser = Anonymiser::for_recording(Vec::new());
+        for entry in [
+            RecordingEntry::Started(Box::new(Operation::new(plan, test_time()))),
+            RecordingEntry::Refused(format!("cannot write {directory}/new acme.part: no space")),
+            RecordingEntry::Refused(format!("{directory} is not a directory")),
+            RecordingEntry::Refused("the journal /home/of acme/x cannot be written".into()),
+        ] {
+            let text = anonymiser.entry(&entry).unwrap().unwrap().1.to_string();
+            assert!(!text.contains("acme"), "{directory}: {text}");
+        }
+    }
+}
+
+#[test]
+fn message_in_a_bundle_ends_at_its_first_path() {
+    for (text, expected) in [
+        ("the disk of /mnt/big acme is slow", "the disk of /file-1 ..."),
+        ("data-dir:/acme", "data-dir:/file-1"),
+        ("[/acme]", "[/file-1"),
+        ("unix:///run/my acme", "unix:///file-1 ..."),
+        (
+            "2/3 at 5 MiB/s on /metrics: https://etcd.io/docs",
+            "2/3 at 5 MiB/s on /metrics: https://etcd.io/docs",
+        ),
+    ] {
+        let mut report = text.into();
+        Anonymiser::for_report(&crate::testing::healthy(1), Vec::new()).hide(&mut report);
+        assert_eq!(report, expected);
+    }
 }
