@@ -11,7 +11,9 @@ mod member_rows;
 mod past;
 mod range;
 mod response;
+mod scrape_rules;
 mod search;
+mod secret_filter;
 mod targets;
 #[cfg(test)]
 mod tests;

@@ -1,7 +1,6 @@
 //! Checks of settings that belong together: user and password, certificate and key, and files that other users can
 //! read.
 
-use std::borrow::Cow;
 use std::path::{Path, PathBuf};
 
 use super::error::ConfigError;
@@ -95,15 +94,6 @@ pub(super) fn check_tunnel(settings: &Settings) -> Result<(), ConfigError> {
         "--endpoints with --context needs the cacert of the context to verify the server before its credentials are \
             sent, but {reason}"
     )))
-}
-
-/// Removes a `user:password@` before the host. A password may contain any character, so everything before the last
-/// `@` is removed.
-pub(super) fn without_password(text: &str) -> Cow<'_, str> {
-    match text.rsplit_once('@') {
-        Some((_, host)) => Cow::Owned(format!("***@{host}")),
-        None => Cow::Borrowed(text),
-    }
 }
 
 /// Returns a warning if every user of the host can read the file.

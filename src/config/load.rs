@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use itertools::Itertools;
 
-use super::checks::{check_transport, check_tunnel, credentials, without_password, world_readable};
+use super::checks::{check_transport, check_tunnel, credentials, world_readable};
 use super::error::ConfigError;
 use super::file::{ConfigFile, default_path};
 use super::layers::{ContextMatch, Inputs, Layers};
@@ -19,6 +19,7 @@ use super::values::{
     parse_choice, parse_interval, parse_metrics_interval, parse_positive_duration, parse_switch, parse_text,
 };
 use crate::model::Endpoint;
+use crate::model::endpoint::without_secrets;
 use crate::model::text::printable;
 
 pub fn load(inputs: &Inputs<'_>) -> Result<Settings, ConfigError> {
@@ -141,7 +142,7 @@ impl SettingsReader<'_> {
         parse: impl Fn(&str) -> Result<T, String>,
     ) -> Result<Sourced<T>, ConfigError> {
         let value = parse(&text).map_err(|reason| {
-            let text = without_password(&text);
+            let text = without_secrets(&text);
             ConfigError(format!("{setting} \"{}\" ({origin}): {reason}", printable(&text)))
         })?;
         self.rows.push(SettingRow { setting, value: Some(text), origin: origin.clone() });
@@ -251,7 +252,7 @@ impl SettingsReader<'_> {
             Ok(list) if list.is_empty() => Err("no endpoint in it".into()),
             Ok(list) => Ok(list),
             // The error names the text already if there is only one endpoint.
-            Err(e) if e.text == without_password(text.trim()) => Err(e.advice()),
+            Err(e) if e.text == without_secrets(text.trim()) => Err(e.advice()),
             Err(e) => Err(e.to_string()),
         })
     }
@@ -292,7 +293,9 @@ impl SettingsReader<'_> {
                 "{origin} names another Prometheus, so the configured credentials are not sent to it"
             ));
         }
-        warnings.extend([&password_file, &key].into_iter().flatten().filter_map(|file| world_readable(file)));
+        warnings.extend(
+            [&token_file, &password_file, &key].into_iter().flatten().filter_map(|file| world_readable(file)),
+        );
         let url = Sourced { value: url, origin };
         Ok(Some(PrometheusSettings {
             url,
@@ -392,9 +395,13 @@ impl SettingsReader<'_> {
             self.set_row("password", "***", &origin);
         }
         if let Some(Sourced { value, origin }) = &settings.user {
+            self.set_row("user", value, origin);
+        }
+        for row in self.rows.iter_mut().filter(|row| matches!(row.setting, "user" | "prometheus_user")) {
             // The text after a colon is probably a password.
-            let hidden = value.split_once(':').map(|(name, _)| format!("{name}:***"));
-            self.set_row("user", hidden.as_ref().unwrap_or(value), origin);
+            if let Some((name, _)) = row.value.as_ref().and_then(|user| user.split_once(':')) {
+                row.value = Some(format!("{name}:***"));
+            }
         }
     }
 }

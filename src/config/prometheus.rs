@@ -71,7 +71,8 @@ pub(super) fn parse_url(text: &str) -> Result<Option<Url>, String> {
     }
     let url = Url::parse(text).ok().filter(|url| matches!(url.scheme(), "http" | "https"));
     let url = url.ok_or("write it as http://host:9090 or https://host/path")?;
-    if !url.username().is_empty() || url.password().is_some() {
+    // A token with a slash would be read as a host and a path.
+    if text.contains('@') {
         return Err(
             "use --prometheus-user and --prometheus-password-file instead of a user in the URL".into()
         );

@@ -49,17 +49,24 @@ pub struct EndpointError {
     pub reason: String,
 }
 
+/// Hides the parts of a URL that can have a password or a token: all before the last `@`, and all after the first `?` or `#`.
+/// The text need not be a valid URL, because a password may contain any character.
+pub(crate) fn without_secrets(url: &str) -> String {
+    let start = url.rfind('@');
+    let end = url.find(['?', '#']).map(|at| at + 1);
+    let public = url.get(start.unwrap_or(0)..end.unwrap_or(url.len())).unwrap_or_default();
+    let [before, after] = [start, end].map(|cut| cut.map_or("", |_| "***"));
+    format!("{before}{public}{after}")
+}
+
 impl EndpointError {
-    /// Text before an `@` may contain a password, so the error never repeats it.
     fn new(text: &str, reason: &str) -> Self {
-        let (text, reason) = match text.rsplit_once('@') {
-            Some((_, host)) => (
-                format!("***@{host}"),
-                "user and password are not allowed here; use --user and the prompt, or password_file",
-            ),
-            None => (text.to_owned(), reason),
+        let reason = if text.contains('@') {
+            "user and password are not allowed here; use --user and the prompt, or password_file"
+        } else {
+            reason
         };
-        Self { text, reason: reason.to_owned() }
+        Self { text: without_secrets(text), reason: reason.to_owned() }
     }
 
     pub fn advice(&self) -> String {
@@ -97,7 +104,7 @@ impl Endpoint {
         let (transport, url) = match text.split_once("://") {
             Some(("http", _)) => (Transport::Plain, Url::parse(text)),
             Some(("https", _)) => (Transport::Tls, Url::parse(text)),
-            Some((other, _)) => return Err(fail(&format!("unknown scheme {:?}", printable(other)))),
+            Some(_) => return Err(fail("unknown scheme")),
             None => (Transport::Unspecified, Url::parse(&format!("http://{text}"))),
         };
         let url = url.map_err(|e| fail(&e.to_string()))?;

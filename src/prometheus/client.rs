@@ -12,10 +12,12 @@ use reqwest::redirect::Policy;
 use reqwest::{Client, RequestBuilder, StatusCode};
 
 use super::error::PrometheusError;
-use super::response::{Series, quote, read_error, read_series};
+use super::response::{Series, read_error, read_series};
+use super::secret_filter::SecretFilter;
 use crate::config::PrometheusSettings;
 use crate::etcd::{TlsFiles, https_config};
-use crate::model::text::printable;
+use crate::model::endpoint::without_secrets;
+use crate::model::text::{printable, shortened};
 use crate::model::units::age;
 use crate::resolver::resolve;
 
@@ -136,9 +138,13 @@ impl PrometheusClient {
         each: impl FnMut(Series) -> Result<(), PrometheusError>,
     ) -> Result<(), PrometheusError> {
         if let Some(warning) = read_series(body, &self.settings.address(), each)? {
-            self.warning.get_or_init(|| warning);
+            self.warning.get_or_init(|| self.secret_filter().quote(&warning));
         }
         Ok(())
+    }
+
+    fn secret_filter(&self) -> SecretFilter {
+        SecretFilter::new(self.token.as_deref(), self.settings.user.as_deref(), self.password.as_deref())
     }
 
     fn request(&self, path: &str, query: &str, numbers: &[(&str, i64)]) -> RequestBuilder {
@@ -180,7 +186,7 @@ impl PrometheusClient {
             _ if status.is_success() => return Ok(body),
             _ if status.is_redirection() => {
                 let to = response.headers().get(LOCATION).and_then(|to| to.to_str().ok()).unwrap_or_default();
-                let to = quote(to.split('?').next().unwrap_or_default());
+                let to = self.secret_filter().quote(&without_secrets(to));
                 format!(
                     "redirects to {to}, and etcdtop follows no redirect to another server: correct --prometheus"
                 )
@@ -191,7 +197,7 @@ impl PrometheusClient {
             StatusCode::NOT_FOUND => {
                 "has no /api/v1/query: the URL must end before /api/v1, usually with the port, and for Mimir with /prometheus".into()
             }
-            _ => format!("returned {status} ({}): check its log", read_error(&body)),
+            _ => format!("returned {status} ({}): check its log", read_error(&body, &self.secret_filter())),
         }))
     }
 }
@@ -211,7 +217,8 @@ fn read_secret(name: &str, file: Option<&Path>) -> Result<Option<String>, Promet
 
 /// The outer errors only repeat the URL with the whole query.
 fn cause(error: &(dyn Error + 'static)) -> String {
-    quote(&std::iter::successors(Some(error), |&e| e.source()).last().unwrap_or(error).to_string())
+    let innermost = std::iter::successors(Some(error), |&e| e.source()).last().unwrap_or(error);
+    printable(&shortened(innermost.to_string().trim(), 160)).into_owned()
 }
 
 fn describe_failure(error: &reqwest::Error) -> String {

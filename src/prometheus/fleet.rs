@@ -127,7 +127,7 @@ impl ScrapedFleet {
                 findings.insert(findings.partition_point(|f| f.severity > Severity::Warning), finding);
             }
             let summary = ClusterSummary {
-                rate: answers.write_rate,
+                rate: answers.write_rate.filter(|_| !answers.is_stale()),
                 answered: scraped_at,
                 selector: Some(cluster.selector.clone()),
                 ..diagnose::summary(&view, &findings)

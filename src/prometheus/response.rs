@@ -9,7 +9,7 @@ use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 
 use super::error::PrometheusError;
-use crate::model::text::{printable, shortened};
+use super::secret_filter::{HIDDEN_TEXT, SecretFilter};
 
 /// The labels of one series have at most this many bytes. Those of Kubernetes have about 300.
 const MAX_LABELS: usize = 16 << 10;
@@ -60,25 +60,23 @@ struct SeriesJson<'a> {
     values: Option<&'a RawValue>,
 }
 
-/// Makes a text of the server short and safe to print.
-pub(super) fn quote(text: &str) -> String {
-    printable(&shortened(text.trim(), 160)).into_owned()
-}
-
 /// Returns the reason in the body of an error response.
-pub(super) fn read_error(body: &[u8]) -> String {
+pub(super) fn read_error(body: &[u8], filter: &SecretFilter) -> String {
     #[derive(Deserialize)]
     struct ErrorJson {
         error: String,
     }
     match serde_json::from_slice::<ErrorJson>(body) {
-        Ok(json) => quote(&json.error),
+        Ok(json) => filter.quote(&json.error),
         Err(_) if body.is_empty() || body.trim_ascii_start().starts_with(b"<") => "no reason given".into(),
-        Err(_) => quote(&String::from_utf8_lossy(&body[..body.len().min(1_000)])),
+        // The encoding of this body is unknown.
+        Err(_) if filter.has_secrets() => HIDDEN_TEXT.into(),
+        Err(_) => filter.quote(&String::from_utf8_lossy(&body[..body.len().min(1_000)])),
     }
 }
 
-/// Calls `each` for every series, and returns the warnings of the server. `address` names the server in an error.
+/// Calls `each` for every series, and returns the first warning of the server, which is not safe to print.
+/// `address` names the server in an error.
 pub(super) fn read_series(
     body: &[u8],
     address: &str,
@@ -97,8 +95,9 @@ pub(super) fn read_series(
         .then(|| serde_json::from_str::<Option<Vec<String>>>(warnings).ok())
         .flatten();
     // Remarks about the query do not mean that data is missing.
-    let mut warnings = parsed.map_or_else(|| vec![quote(warnings)], Option::unwrap_or_default).into_iter();
-    let warning = warnings.find(|text| !text.starts_with("PromQL ")).map(|text| quote(&text));
+    let mut warnings =
+        parsed.map_or_else(|| vec!["unreadable warnings".to_owned()], Option::unwrap_or_default).into_iter();
+    let warning = warnings.find(|text| !text.starts_with("PromQL "));
     Ok(warning.or_else(|| response.is_partial.then(|| "partial response".into())))
 }
 

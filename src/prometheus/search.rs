@@ -12,6 +12,7 @@ use super::error::{PrometheusError, SET_CLUSTER_LABELS};
 use super::response::Series;
 use crate::config::PrometheusSettings;
 use crate::model::endpoint::{Address, DEFAULT_CLIENT_PORT};
+use crate::model::metrics::SAME_START;
 use crate::model::text::{printable, shell_quoted, shortened};
 use crate::model::units::time_between;
 use crate::model::{ClusterView, Endpoint, MemberId, MemberView};
@@ -108,7 +109,9 @@ pub(super) fn instances_of(
 pub(super) fn is_other_process(live: &MemberView, started_at: Timestamp, scraped_at: Timestamp) -> bool {
     let live = live.metrics.as_deref().filter(|_| live.state.is_responding());
     live.and_then(|metrics| metrics.started_at).is_some_and(|own| {
-        let is_same = own.duration_since(started_at).unsigned_abs() <= crate::model::metrics::SAME_START;
+        let distance = own.duration_since(started_at).unsigned_abs();
+        // Linux has its boot time in whole seconds, so a change of the clock keeps the hundredths. A server may round the last digit.
+        let is_same = distance <= SAME_START && !(15..985).contains(&distance.subsec_millis());
         !is_same && (started_at > own || time_between(own, scraped_at) > CLOCK_TOLERANCE)
     })
 }

@@ -12,6 +12,7 @@ use super::cluster::{HAS_LEADER, MAX_MEMBERS, ScrapedCluster, is_same_host, memb
 use super::error::PrometheusError;
 use super::member_rows::TargetSample;
 use super::response::{Labels, Series};
+use super::scrape_rules::{DEFAULT_INTERVAL, has_two_processes, max_sample_age};
 use crate::etcd::metrics;
 use crate::model::text::shortened;
 use crate::model::units::time_between;
@@ -50,8 +51,6 @@ const OWN_LABELS: [&str; 13] = [
 const MAX_TARGETS: usize = 200;
 const MAX_SCRAPES: usize = 100_000;
 const MAX_SERIES_OF_TARGET: usize = 1_000;
-/// This is the default of Prometheus. It is assumed if a response has only one sample.
-const DEFAULT_INTERVAL: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Debug)]
 pub(super) struct TargetScrape {
@@ -144,8 +143,7 @@ impl Targets {
             let distances =
                 good.union(&failed).tuple_windows().map(|(a, b)| time_between(*a, *b)).sorted().collect_vec();
             let interval = step.or(distances.get(distances.len() / 2).copied()).unwrap_or(DEFAULT_INTERVAL);
-            // One missing scrape is not a gap.
-            let max_age = if step.is_some() { interval * 3 / 2 } else { interval * 5 / 2 };
+            let max_age = if step.is_some() { interval * 3 / 2 } else { max_sample_age(interval) };
             let lines = exposition_lines(&mut series);
             let scrapes = self.scrapes.entry(target).or_default();
             for &at in good.union(&failed).filter(|at| from <= **at && **at <= to) {
@@ -243,8 +241,12 @@ fn merge(targets: &[ScrapeRun<'_>]) -> (Vec<TargetScrape>, Duplicates) {
                     .map(|(_, (_, other))| scrape.sample.as_ref().zip(other.sample.as_ref()))
                 {
                     None => _ = merged.insert(scrape.at, (i, scrape)),
-                    Some(Some((own, other))) if own.metrics.same_process(&other.metrics) => same += 1,
-                    Some(Some(_)) => different += 1,
+                    Some(Some((own, other)))
+                        if has_two_processes(own.metrics.started_at, other.metrics.started_at) =>
+                    {
+                        different += 1;
+                    }
+                    Some(Some(_)) => same += 1,
                     Some(None) => {}
                 }
             }

@@ -8,9 +8,8 @@ use jiff::Timestamp;
 
 use super::queries::FleetQuery;
 use crate::config::PrometheusSettings;
-use crate::model::metrics::SAME_START;
 use crate::model::text::shortened;
-use crate::model::{Bytes, ClusterView, MemberId, MetricsSample};
+use crate::model::{Bytes, ClusterView, MemberId, MemberView, MetricsSample};
 use crate::prometheus::cluster::{
     LabelValues, MAX_MEMBERS, is_same_host, label_values, literal, member_name, parse_id,
 };
@@ -20,6 +19,7 @@ use crate::prometheus::member_rows::{
     row_without_metrics,
 };
 use crate::prometheus::response::{Series, unix_time};
+use crate::prometheus::scrape_rules::has_two_processes;
 
 /// These limits stop a hostile response. 5,000 clusters stay well below them.
 const MAX_CLUSTERS: usize = 20_000;
@@ -34,6 +34,9 @@ pub(super) struct MemberAnswers {
     is_scraped: bool,
     has_earlier_samples: bool,
     has_mixed_processes: bool,
+    is_stale: bool,
+    /// Peers that this member reports, each with the query that has returned it.
+    peers: Vec<(FleetQuery, MemberId)>,
     pub(super) failed_at: Option<Timestamp>,
     has_no_leader: bool,
     is_leader: bool,
@@ -52,9 +55,6 @@ pub(super) struct ClusterAnswers {
     pub(super) scraped_at: Option<Timestamp>,
     pub(super) write_rate: Option<f64>,
     alarm_signs: AlarmSigns,
-    connected_peers: BTreeSet<MemberId>,
-    sending_peers: BTreeSet<MemberId>,
-    lost_peers: BTreeSet<MemberId>,
     has_too_many_members: bool,
 }
 
@@ -82,10 +82,6 @@ impl FleetAnswers {
             self.label_bytes += values.iter().map(|value| literal(value).len()).sum::<usize>();
             ClusterAnswers::default()
         });
-        let mut add_peer = |peers: &mut BTreeSet<MemberId>, label| {
-            self.rows += 1;
-            peers.extend(parse_id(series.label(label)).filter(|_| peers.len() < MAX_MEMBERS));
-        };
         match kind {
             FleetQuery::ScrapeTime => cluster.scraped_at = unix_time(value),
             FleetQuery::WriteRate => cluster.write_rate = Some(value),
@@ -94,9 +90,6 @@ impl FleetAnswers {
                 cluster.alarm_signs.has_data_loss_calls = true;
             }
             FleetQuery::FailedCalls => cluster.alarm_signs.has_exhausted_calls = true,
-            FleetQuery::ConnectedPeer => add_peer(&mut cluster.connected_peers, "Remote"),
-            FleetQuery::SendingPeer => add_peer(&mut cluster.sending_peers, "From"),
-            FleetQuery::LostPeer => add_peer(&mut cluster.lost_peers, "To"),
             _ => {
                 let instance = series.label("instance");
                 if instance.is_empty() {
@@ -130,6 +123,10 @@ impl MemberAnswers {
             }
             FleetQuery::MissingMetrics => self.has_earlier_samples = true,
             FleetQuery::MixedProcesses => self.has_mixed_processes = true,
+            FleetQuery::Stale => self.is_stale = true,
+            FleetQuery::ConnectedPeer => self.add_peer(kind, series.label("Remote")),
+            FleetQuery::SendingPeer => self.add_peer(kind, series.label("From")),
+            FleetQuery::LostPeer => self.add_peer(kind, series.label("To")),
             FleetQuery::NoLeader => self.has_no_leader = true,
             FleetQuery::Leader => self.is_leader = true,
             FleetQuery::Learner => self.is_learner = true,
@@ -141,6 +138,21 @@ impl MemberAnswers {
             FleetQuery::Quota => self.sizes[2] = Some(value),
             _ => {}
         }
+    }
+
+    fn add_peer(&mut self, kind: FleetQuery, id: &str) {
+        if self.peers.len() < 3 * MAX_MEMBERS {
+            self.peers.extend(parse_id(id).map(|id| (kind, id)));
+        }
+    }
+
+    const fn is_current(&self) -> bool {
+        self.failed_at.is_none() && !self.is_stale
+    }
+
+    /// Returns whether its samples have ended without a failed scrape.
+    const fn has_disappeared(&self) -> bool {
+        self.failed_at.is_none() && self.is_stale
     }
 
     #[allow(clippy::cast_possible_truncation)] // the cast saturates
@@ -184,12 +196,46 @@ impl ClusterAnswers {
         !known.is_empty() || !self.members.is_empty()
     }
 
+    fn current_members(&self) -> impl Iterator<Item = &MemberAnswers> + Clone {
+        self.members.iter().map(|(_, member)| member).filter(|member| member.is_current())
+    }
+
+    /// Returns whether the samples of the whole cluster have ended.
+    pub(super) fn is_stale(&self) -> bool {
+        self.current_members().next().is_none() && self.members.iter().any(|(_, m)| m.has_disappeared())
+    }
+
+    /// Adds the members without a row that the members with current samples report.
+    fn add_reported_peers(&self, rows: &mut Vec<MemberView>, at: Timestamp) {
+        let reports = || self.current_members().flat_map(|member| &member.peers);
+        let peers: BTreeSet<_> =
+            reports().map(|(_, id)| *id).filter(|id| rows.iter().all(|row| row.id != Some(*id))).collect();
+        let others =
+            self.current_members().filter(|_| !peers.is_empty()).map(MemberAnswers::sample).collect_vec();
+        let runs = |id: &MemberId| {
+            let is_reported = |kind| reports().contains(&(kind, *id));
+            is_running(
+                is_reported(FleetQuery::SendingPeer),
+                is_reported(FleetQuery::ConnectedPeer),
+                others.iter(),
+            )
+        };
+        let (running, lost): (Vec<_>, Vec<_>) = peers.into_iter().take(MAX_MEMBERS).partition(runs);
+        add_peers(rows, &running, &lost, at);
+        for row in rows.iter_mut().filter(|row| row.name.is_empty()) {
+            if let Some((instance, member)) =
+                self.members.iter().find(|(_, m)| m.ids.first() == row.id.as_ref())
+            {
+                row.name = member_name(&member.pod, instance).into();
+            }
+        }
+    }
+
     /// Returns whether one id or one instance has two processes. Clusters with the same peer URLs have the same ids.
     fn has_mixed_processes(&self) -> bool {
-        let up = self.members.iter().map(|(_, member)| member).filter(|member| member.failed_at.is_none());
+        let up = self.current_members();
         let differs = |(a, b): (&MemberAnswers, &MemberAnswers)| {
-            let distance = a.started_at.zip(b.started_at).map(|(a, b)| a.duration_since(b).unsigned_abs());
-            !a.ids.is_empty() && a.ids == b.ids && distance.is_some_and(|distance| distance > SAME_START)
+            !a.ids.is_empty() && a.ids == b.ids && has_two_processes(a.started_at, b.started_at)
         };
         up.clone().any(|member| member.has_mixed_processes || member.ids.len() > 1)
             || up.tuple_combinations().any(differs)
@@ -197,6 +243,9 @@ impl ClusterAnswers {
 
     /// Also returns a line if the labels seem to mix clusters or members.
     pub(super) fn view(&self, at: Timestamp, scraped_at: Timestamp) -> (ClusterView, Option<String>) {
+        if self.is_stale() {
+            return (cluster_view(at, Vec::new(), Vec::new()), None);
+        }
         let mut signs = self.alarm_signs;
         let row = |(instance, member): &(String, MemberAnswers)| {
             let (id, name) = (member.ids.first().copied(), member_name(&member.pod, instance));
@@ -208,23 +257,11 @@ impl ClusterAnswers {
             signs.quota_share = signs.quota_share.max(sample.quota_share());
             row_from_sample(id, &name, scraped_at, &sample)
         };
+        let targets = self.members.iter().filter(|(_, member)| !member.has_disappeared());
         // Two jobs or addresses can lead to the same member.
-        let rows =
-            self.members.iter().sorted_by_key(|(_, m)| (m.failed_at.is_some(), !m.has_no_leader)).map(row);
+        let rows = targets.sorted_by_key(|(_, m)| (m.failed_at.is_some(), !m.has_no_leader)).map(row);
         let mut rows = rows.unique_by(|m| m.id.ok_or_else(|| m.name.clone())).collect_vec();
-        if !rows.is_empty() {
-            let peers: BTreeSet<_> = [&self.connected_peers, &self.sending_peers, &self.lost_peers]
-                .into_iter()
-                .flatten()
-                .collect();
-            let up = self.members.iter().filter(|(_, m)| m.failed_at.is_none() && !peers.is_empty());
-            let others = up.map(|(_, member)| member.sample()).collect_vec();
-            let runs = |id: &MemberId| {
-                is_running(self.sending_peers.contains(id), self.connected_peers.contains(id), others.iter())
-            };
-            let (running, lost): (Vec<_>, Vec<_>) = peers.into_iter().copied().partition(runs);
-            add_peers(&mut rows, &running, &lost, scraped_at);
-        }
+        self.add_reported_peers(&mut rows, scraped_at);
         for (number, row) in (1..).zip(&mut rows).filter(|(_, row)| row.state.is_responding()) {
             row.id.get_or_insert(MemberId(number));
         }

@@ -1,9 +1,14 @@
 //! The queries of the fleet. The server merges replicas and computes rates. For many queries it returns only the exceptions, such
 //! as the members without a leader.
 
+use std::time::Duration;
+
 use crate::config::PrometheusSettings;
-use crate::model::metrics::SAME_START;
 use crate::prometheus::cluster::{FAILED_WRITES, HAS_LEADER, select};
+use crate::prometheus::scrape_rules::{DEFAULT_INTERVAL, START_TOLERANCE, max_sample_age};
+
+/// Shortest scrape interval that the queries measure. A finer measurement would cost the server more.
+const MIN_INTERVAL: Duration = Duration::from_secs(15);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum FleetQuery {
@@ -22,14 +27,25 @@ pub(super) enum FleetQuery {
     MissingMetrics,
     /// The series of one member are from several processes.
     MixedProcesses,
+    /// Members whose samples are all too old. Federation has no `up` and no marks for stale series, so the server returns the last
+    /// values for 5 min.
+    Stale,
     ScrapeTime,
     WriteRate,
     NoPuts,
     FailedCalls,
-    /// The queries about peers return only those without metrics of their own.
+    /// The queries about peers return only those without recent metrics of their own.
     ConnectedPeer,
     SendingPeer,
     LostPeer,
+}
+
+/// Returns an expression for the [`max_sample_age`] of each series, in seconds.
+fn max_age_of(series: &str) -> String {
+    let (step, default) = (MIN_INTERVAL.as_secs(), DEFAULT_INTERVAL.as_secs());
+    let distance = format!("timestamp({series}) - timestamp({series} offset {step}s) > 0");
+    let interval = format!("quantile_over_time(0.5, ({distance})[5m:{step}s]) or {series} * 0 + {default}");
+    format!("clamp_min({interval}, {step}) * {}", max_sample_age(Duration::from_secs(1)).as_secs_f64())
 }
 
 pub(super) fn queries(settings: &PrometheusSettings) -> Vec<(FleetQuery, String)> {
@@ -45,7 +61,8 @@ pub(super) fn queries(settings: &PrometheusSettings) -> Vec<(FleetQuery, String)
     let is_etcd = format!(
         "({was_member} or ({named} unless on ({cluster}) ({named} == 1 unless on ({cluster}) {has_leader})))"
     );
-    let max_deviation = SAME_START.as_secs_f64() / 2.0;
+    let tolerance = START_TOLERANCE.as_secs_f64();
+    let recent_ids = format!("time() - timestamp({ids}) < {}", max_sample_age(MIN_INTERVAL).as_secs());
     let started = all("process_start_time_seconds");
     let is_down = format!("({} == 0) and on ({member}) {is_etcd}", of_member("up"));
     // Without `and`, a member that is down would keep its last rate for 5 min.
@@ -53,14 +70,28 @@ pub(super) fn queries(settings: &PrometheusSettings) -> Vec<(FleetQuery, String)
         |by: &str, series: String| format!("max by ({cluster}{by}) (irate({series}[5m]) and {series})");
     let unless_scraped = |values: String, label| {
         format!(
-            r#"{values} > 0 unless on ({cluster},{label}) label_replace({ids},"{label}","$1","server_id","(.+)")"#
+            r#"{values} > 0 unless on ({cluster},{label}) label_replace({recent_ids},"{label}","$1","server_id","(.+)")"#
         )
     };
-    let active_peers = format!("max by ({cluster},Remote) ({})", all("etcd_network_active_peers"));
+    let active_peers = format!("max by ({member},Remote) ({})", all("etcd_network_active_peers"));
+    // After a restart, a member has no series for a peer that is down. The old series must not prove that the peer runs.
+    let received = all("etcd_network_peer_received_bytes_total");
+    let scraped_at = format!("max by ({member}) (timestamp({has_leader}))");
+    let is_in_last_scrape = format!(
+        "timestamp({received}) + {} > on ({member}) group_left () {scraped_at}",
+        MIN_INTERVAL.as_secs()
+    );
+    let sending_peers = format!("max by ({member},From) (irate({received}[5m]) and {is_in_last_scrape})");
     vec![
         (
             FleetQuery::MixedProcesses,
-            format!("stddev by ({member}) ({started} and on ({member}) {has_leader}) > {max_deviation}"),
+            format!(
+                "max by ({member}) ({started}) - min by ({member}) ({started}) > {tolerance} and on ({member}) {has_leader}"
+            ),
+        ),
+        (
+            FleetQuery::Stale,
+            format!("min by ({member}) (time() - timestamp({has_leader}) - {}) > 0", max_age_of(&has_leader)),
         ),
         (FleetQuery::Replicas, format!("count by ({member},pod) ({has_leader})")),
         (FleetQuery::NoLeader, format!("{} == 0", of_member(HAS_LEADER))),
@@ -75,7 +106,7 @@ pub(super) fn queries(settings: &PrometheusSettings) -> Vec<(FleetQuery, String)
         (FleetQuery::DbSize, of_member("etcd_mvcc_db_total_size_in_bytes")),
         (FleetQuery::InUse, of_member("etcd_mvcc_db_total_size_in_use_in_bytes")),
         (FleetQuery::Quota, of_member("etcd_server_quota_backend_bytes")),
-        (FleetQuery::ScrapeTime, format!("min by ({cluster}) (max by ({member}) (timestamp({has_leader})))")),
+        (FleetQuery::ScrapeTime, format!("min by ({cluster}) ({scraped_at})")),
         (FleetQuery::WriteRate, rate("", all("etcd_debugging_mvcc_current_revision"))),
         (FleetQuery::NoPuts, format!("{} == 0", rate("", all("etcd_mvcc_put_total")))),
         (
@@ -83,13 +114,10 @@ pub(super) fn queries(settings: &PrometheusSettings) -> Vec<(FleetQuery, String)
             format!("{} > 0", rate(",grpc_code", with("grpc_server_handled_total", FAILED_WRITES))),
         ),
         (FleetQuery::ConnectedPeer, unless_scraped(active_peers, "Remote")),
-        (
-            FleetQuery::SendingPeer,
-            unless_scraped(rate(",From", all("etcd_network_peer_received_bytes_total")), "From"),
-        ),
+        (FleetQuery::SendingPeer, unless_scraped(sending_peers, "From")),
         (
             FleetQuery::LostPeer,
-            unless_scraped(rate(",To", all("etcd_network_peer_sent_failures_total")), "To"),
+            unless_scraped(rate(",instance,To", all("etcd_network_peer_sent_failures_total")), "To"),
         ),
         // These come last, so that they have a member that fails while the other queries run.
         (FleetQuery::Down, format!("max by ({member},pod) (timestamp({up})) and on ({member}) ({is_down})")),

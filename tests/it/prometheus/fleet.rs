@@ -75,6 +75,13 @@ pub fn diagnose(args: &[&str]) -> (i32, BTreeMap<String, Value>) {
     )
 }
 
+/// Returns whether a replay ends with this verdict of `diagnose`.
+fn has_last_verdict(summary: &Value, verdict: &str) -> bool {
+    let mut lines = summary["events"].as_array().unwrap().iter().filter_map(|e| e["line"].as_str());
+    let headline = verdict.replace("connecting", "no data").replace("read_", "read-").replace('_', " ");
+    lines.rfind(|line| line.starts_with(char::is_uppercase)).unwrap().starts_with(&headline.to_uppercase())
+}
+
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "make test-rest: Prometheus and VictoriaMetrics"]
 async fn fleet_and_replay_give_each_cluster_its_verdict() {
@@ -104,11 +111,7 @@ async fn fleet_and_replay_give_each_cluster_its_verdict() {
             let selector = entry["prometheus"]["selector"].as_str().unwrap();
             let summary =
                 replay_summary(server.url(), &["--from", "-1h", "--prometheus-selector", selector]).unwrap();
-            let last = summary["events"].as_array().unwrap().iter().rev().filter_map(|e| e["line"].as_str());
-            let last = last.clone().find(|line| line.starts_with(char::is_uppercase)).unwrap();
-            let headline =
-                verdict.replace("connecting", "no data").replace("read_", "read-").replace('_', " ");
-            assert!(last.starts_with(&headline.to_uppercase()), "{kind:?}: {name}: {summary:#}");
+            assert!(has_last_verdict(&summary, verdict), "{kind:?}: {name}: {summary:#}");
             assert!(
                 name != "fine" || summary["notices"].to_string().contains("duplicate series"),
                 "{summary:#}"
@@ -176,8 +179,11 @@ async fn other_targets_are_no_members_and_clusters_with_the_same_ids_are_not_hea
             series.add(at, &labels, &MemberMetrics::healthy(&[1, 2, 3], index));
             series.add_other(at, &format!("process_start_time_seconds{{{labels}}}"), started_at);
         };
-        add(format!(r#"job="etcd",instance="h{index}:2381""#), 1_000);
-        for (site, started_at) in [("a", 1_000), ("b", 2_000)] {
+        // Two replicas and a second port lead to the same process.
+        for (replica, port) in [("a", 2381), ("b", 2381), ("a", 2379)] {
+            add(format!(r#"job="etcd",replica="{replica}",instance="h{index}:{port}""#), "1700000000.25");
+        }
+        for (site, started_at) in [("a", "1700000000.25"), ("b", "1700000000.28")] {
             add(format!(r#"job="etcd-ids",site="{site}",instance="{site}{index}:2381""#), started_at);
             add(format!(r#"job="etcd-instances",site="{site}",instance="h{index}:2381""#), started_at);
         }
@@ -239,4 +245,38 @@ async fn cluster_with_a_context_has_one_row_and_enter_connects() {
     screen.wait("1 of 2");
     screen.keys("\r");
     assert!(screen.wait("of history from Prometheus (ours)").contains("c compact"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-rest: Prometheus and VictoriaMetrics"]
+async fn fleet_and_replay_ignore_old_samples_of_a_federation() {
+    // Each case has its scrape interval, and the members whose samples have ended 120 s ago.
+    let cases = [
+        ("fine", 15, &[][..], "healthy"),
+        ("rare-scrapes", 120, &[], "healthy"),
+        ("one-down", 15, &[2], "degraded"),
+        ("quorum-lost", 15, &[1, 2], "quorum_lost"),
+        ("scrape-fails", 15, &[2], "warning"),
+        ("old", 30, &[0, 1, 2], "connecting"),
+    ];
+    for kind in SERVERS {
+        let (mut series, now) = (GeneratedSeries::default(), Timestamp::now().as_second());
+        for (ago, (name, interval, ended, _), index) in itertools::iproduct!((-900..900).rev(), cases, 0..3) {
+            let is_before = ago >= 120;
+            if (ago + 30) % interval == 0 && (is_before || !ended.contains(&index)) {
+                let metrics = member(if is_before { "fine" } else { name }, index, ago).unwrap();
+                series.add(now - ago, &format!(r#"job="{name}",instance="h{index}:2381""#), &metrics);
+            }
+        }
+        series.remove_up();
+        let server = start_with(kind, &series, "").await;
+        for (name, _, _, verdict) in cases {
+            let selector = format!("--prometheus-selector=job={name}");
+            let (exit, found) = diagnose(&["--prometheus", server.url(), &selector]);
+            assert_eq!(found[name]["diagnosis"]["verdict"], verdict, "{kind:?}: {name}: {found:#?}");
+            assert_eq!(exit == 0, verdict == "healthy", "{kind:?}: {name}");
+            let summary = replay_summary(server.url(), &["--from", "-1h", &selector]).unwrap();
+            assert!(has_last_verdict(&summary, verdict), "{kind:?}: {name}: {summary:#}");
+        }
+    }
 }

@@ -2,6 +2,7 @@
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::{TcpListener, TcpStream};
+use std::os::unix::fs::PermissionsExt;
 use std::sync::{Arc, Mutex};
 
 use etcdtop::model::text::is_dangerous;
@@ -234,4 +235,89 @@ async fn dashboard_and_contexts_work_while_prometheus_hangs_or_is_down() {
     fleet.wait_until("the context", |screen| screen.contains("1/1") && screen.contains(&hung));
     fleet.keys("q");
     assert!(fleet.exit().success());
+}
+
+#[test]
+fn credentials_that_a_server_repeats_are_not_printed() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, "zq7/Kx9+wv3/jj5\n").unwrap();
+    let file = file.path().to_str().unwrap();
+    let token = ["--prometheus-token-file", file];
+    let basic = ["--prometheus-user", "me", "--prometheus-password-file", file];
+    let at_the_cut = format!("{}zq7/Kx9+wv3/jj5", "x".repeat(153));
+    for (flags, echo) in [
+        (&token[..], "Bearer zq7/Kx9+wv3/jj5"),
+        (&token, "zq7/kx9+w..."),
+        (&token, "zq7%2FKx9%2Bwv3%2Fjj5"),
+        (&token, &at_the_cut),
+        (&basic, r"me:zq7\/Kx9+wv3\/jj5"),
+        (&basic, "Basic bWU6enE3L0t4OSt3djMvamo1"),
+    ] {
+        let series = r#"{"metric":{"job":"etcd","instance":"a"},"value":[1,"1"]}"#;
+        for (status, body) in [
+            ("502 Bad".to_owned(), echo.to_owned()),
+            (format!("400 {echo}"), format!(r#"{{"error":"{echo}"}}"#)),
+            (format!("302 Found\r\nLocation: http://login.invalid/{echo}"), String::new()),
+            ("200 OK".to_owned(), format!(r#"{{"warnings":["{echo}"],"data":{{"result":[{series}]}}}}"#)),
+        ] {
+            let server = ScriptedServer::answering(&status, &body);
+            let output = etcdtop(&["diagnose", "--all-contexts", "--prometheus", &server.url])
+                .args(flags)
+                .output()
+                .unwrap();
+            let text = format!("{output:?}");
+            assert!(
+                !text.contains("zq7")
+                    && !text.contains("enE3")
+                    && text.contains("may contain the credentials"),
+                "{text}"
+            );
+        }
+    }
+    let server = ScriptedServer::answering("422 Bad", r#"{"error":"too many samples"}"#);
+    assert!(failure(&[["--prometheus", &server.url], token].concat()).contains("too many samples"));
+}
+
+#[test]
+fn secret_in_a_refused_url_is_not_printed() {
+    let urls = [
+        "https://a:1/?token=s3cret",
+        "https://a:1#s3cret",
+        "https://s3cret@a:1?s3cret",
+        "https://a:1?user=me@b&token=s3cret",
+        "https://me:s3cret?s3cret@a:1",
+        "https://s3cret/s3cret@a:1",
+        "a:1?token=s3cret,s3cret",
+        "a:1?token=s3cret&next=http://b",
+    ];
+    for (flag, url) in itertools::iproduct!(["--prometheus", "--endpoints", "--metrics-url"], urls) {
+        let output = etcdtop(&["config", "show", flag, url]).output().unwrap();
+        let text = format!("{output:?}");
+        assert!(
+            output.status.code() == Some(2) && text.contains("***") && !text.contains("s3cret"),
+            "{text}"
+        );
+    }
+}
+
+#[test]
+fn password_in_the_prometheus_user_is_not_printed() {
+    for format in ["table", "json"] {
+        let output =
+            etcdtop(&["config", "show", "--prometheus-user", "me:s3cret", "-o", format]).output().unwrap();
+        let text = format!("{output:?}");
+        assert!(text.contains("me:***") && !text.contains("s3cret"), "{text}");
+    }
+}
+
+#[test]
+fn token_file_that_all_can_read_gets_a_warning() {
+    let file = secret_file();
+    for (mode, has_warning) in [(0o600, false), (0o644, true)] {
+        std::fs::set_permissions(&file, std::fs::Permissions::from_mode(mode)).unwrap();
+        let mut command =
+            etcdtop(&["config", "show", "--prometheus", "https://a", "--prometheus-token-file"]);
+        let text = format!("{:?}", command.arg(file.path()).output().unwrap());
+        assert_eq!(text.contains("can be read by every user"), has_warning, "{text}");
+    }
 }

@@ -91,8 +91,14 @@ impl GeneratedSeries {
         }
     }
 
+    /// Removes `up`, which a federation of etcd's metrics does not have.
+    #[allow(dead_code)] // the benchmark does not use it
+    pub fn remove_up(&mut self) {
+        self.0 = self.0.split_inclusive('\n').filter(|line| !line.starts_with("up{")).collect();
+    }
+
     /// Adds a series that [`Self::add`] does not write.
-    pub fn add_other(&mut self, at: i64, series: &str, value: u64) {
+    pub fn add_other(&mut self, at: i64, series: &str, value: impl std::fmt::Display) {
         writeln!(self.0, "{series} {value} {at}").unwrap();
     }
 }
