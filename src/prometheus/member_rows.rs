@@ -150,6 +150,7 @@ pub(super) fn add_peers(
 
 /// etcd has no metric for its alarms. These signs show them, each between the last two scrapes of any member.
 #[derive(Clone, Copy, Debug, Default)]
+#[allow(clippy::struct_excessive_bools)] // independent signs
 pub(super) struct AlarmSigns {
     /// This is the highest [`TargetSample::quota_share`].
     pub(super) quota_share: f64,
@@ -157,12 +158,16 @@ pub(super) struct AlarmSigns {
     pub(super) has_data_loss_calls: bool,
     /// This is false if a put was applied, or if that is unknown.
     pub(super) has_no_puts: bool,
+    /// Like `has_no_puts`, for the member that was scraped last. The interval of another member can start before the alarm.
+    pub(super) has_no_new_puts: bool,
 }
 
 impl AlarmSigns {
     /// `before` are the alarms of the previous view. They stay while no client writes.
     pub(super) fn alarms(self, before: &[Alarm]) -> Vec<Alarm> {
-        let stays = |kind| self.has_no_puts && before.iter().any(|alarm| alarm.kind == kind);
+        let stays = |kind| {
+            (self.has_no_puts || self.has_no_new_puts) && before.iter().any(|alarm| alarm.kind == kind)
+        };
         // A large request raises the alarm below the quota.
         let is_near = self.quota_share >= 0.9;
         // A member with a long apply queue also returns `ResourceExhausted`, but it still applies other puts.

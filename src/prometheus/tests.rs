@@ -171,8 +171,9 @@ fn gap_removes_no_member_and_disarms_no_alarm() {
 #[test]
 fn corrupt_lasts_from_a_failed_write_until_a_put_succeeds() {
     let found = events(|s, second, name, id| {
-        // Writes fail only from 30 s to 40 s. The first put after that succeeds at 70 s.
-        let (failed, puts) = (u8::from(second >= 30), 1 + u8::from(second >= 70));
+        // The last put succeeds just before 30 s, and then one fails on m1. The next put succeeds at 70 s.
+        let (failed, puts) =
+            (u8::from(second >= 30 && name == "m1"), u8::from(second >= 30) + u8::from(second >= 70));
         let calls = "grpc_server_handled_total,grpc_method:Put,grpc_code:DataLoss";
         s.add_member(second, name, id, name == "m1", &format!("{calls}={failed} etcd_mvcc_put_total={puts}"));
     });
@@ -195,7 +196,7 @@ fn alarms_are_inferred_from_size_and_calls() {
         (0.95, false, false, true, false),
         (0.2, false, true, true, false),
     ] {
-        let signs = AlarmSigns { quota_share, has_exhausted_calls, has_no_puts, has_data_loss_calls: false };
+        let signs = AlarmSigns { quota_share, has_exhausted_calls, has_no_puts, ..AlarmSigns::default() };
         assert_eq!(
             signs.alarms(&no_space[..usize::from(was_raised)]) == no_space,
             is_raised,

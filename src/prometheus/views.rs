@@ -112,7 +112,9 @@ impl PeerReports<'_> {
         let has_grown = |counter: fn(&TargetSample) -> Option<u64>| {
             self.reporters.iter().filter_map(|(cursor, _)| cursor.has_grown(1, counter)).max()
         };
+        let newest = self.reporters.iter().max_by_key(|(cursor, _)| cursor.good[0].map(|(at, _)| at));
         AlarmSigns {
+            has_no_new_puts: newest.and_then(|(cursor, _)| cursor.has_grown(1, |s| s.puts)) == Some(false),
             quota_share: self.reporters.iter().map(|(_, s)| s.quota_share()).fold(0.0, f64::max),
             has_exhausted_calls: has_grown(|s| Some(s.exhausted_calls)) == Some(true),
             has_data_loss_calls: has_grown(|s| Some(s.data_loss_calls)) == Some(true),
