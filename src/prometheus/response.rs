@@ -9,7 +9,7 @@ use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 
 use super::error::PrometheusError;
-use super::secret_filter::{HIDDEN_TEXT, SecretFilter};
+use super::secret_filter::SecretFilter;
 
 /// The labels of one series have at most this many bytes. Those of Kubernetes have about 300.
 const MAX_LABELS: usize = 16 << 10;
@@ -69,8 +69,6 @@ pub(super) fn read_error(body: &[u8], filter: &SecretFilter) -> String {
     match serde_json::from_slice::<ErrorJson>(body) {
         Ok(json) => filter.quote(&json.error),
         Err(_) if body.is_empty() || body.trim_ascii_start().starts_with(b"<") => "no reason given".into(),
-        // The encoding of this body is unknown.
-        Err(_) if filter.has_secrets() => HIDDEN_TEXT.into(),
         Err(_) => filter.quote(&String::from_utf8_lossy(&body[..body.len().min(1_000)])),
     }
 }

@@ -6,7 +6,7 @@ use itertools::Itertools;
 
 use crate::model::text::{printable, shortened};
 
-pub(super) const HIDDEN_TEXT: &str = "a text that may contain the credentials";
+const HIDDEN_TEXT: &str = "a text that may contain the credentials";
 /// Shortest part of a secret that is recognised, in letters and digits. Shorter parts of a long token occur in many texts.
 const MIN_PART: usize = 6;
 
@@ -19,10 +19,6 @@ impl SecretFilter {
             user.map(|user| BASE64_STANDARD.encode(format!("{user}:{}", password.unwrap_or_default())));
         let in_user = user.and_then(|user| Some(user.split_once(':')?.1));
         Self([token, password, in_user, basic.as_deref()].into_iter().flatten().map(letters).collect())
-    }
-
-    pub(super) const fn has_secrets(&self) -> bool {
-        !self.0.is_empty()
     }
 
     /// Makes a text of the server short and safe to print. A text with a part of a secret is replaced as a whole.

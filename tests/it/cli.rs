@@ -63,7 +63,7 @@ fn wrong_usage_exits_2_and_names_the_argument() {
         (&["status", "--interval", "1"], "interval"),
         (&["status", "--config", "/no/such/file"], "/no/such/file"),
         (&["status", "--cacert", "/no/such/ca"], "/no/such/ca"),
-        (&["status", "--user", "root"], "ETCDTOP_PASSWORD"),
+        (&["status", "--user", "root", "--endpoints", "127.0.0.1:1"], "ETCDTOP_PASSWORD"),
         (&["lab", "--members", "12"], "12"),
         (&["lab", "--endpoints", "10.0.0.1:2379"], "--endpoints selects a cluster"),
         (&["nonsense"], "nonsense"),
@@ -162,7 +162,6 @@ fn password_in_endpoint_is_not_printed() {
         "http://root:s3cret@m1:2379",
         "ftp://root:s3cret@m1",
         "m2:2379,root:s3cret@m1",
-        "m2:2379,root:#s3cret@m1",
         "root:s3cret@s3cret@m1/",
     ] {
         let output = run(&["config", "show", "--endpoints", endpoint]);

@@ -9,6 +9,8 @@ use crate::prometheus::scrape_rules::{DEFAULT_INTERVAL, START_TOLERANCE, max_sam
 
 /// Shortest scrape interval that the queries measure. A finer measurement would cost the server more.
 const MIN_INTERVAL: Duration = Duration::from_secs(15);
+/// Federation and remote write deliver the newest samples up to this much later.
+const MAX_DELAY: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum FleetQuery {
@@ -91,7 +93,11 @@ pub(super) fn queries(settings: &PrometheusSettings) -> Vec<(FleetQuery, String)
         ),
         (
             FleetQuery::Stale,
-            format!("min by ({member}) (time() - timestamp({has_leader}) - {}) > 0", max_age_of(&has_leader)),
+            format!(
+                "min by ({member}) (time() - timestamp({has_leader}) - {}) > {}",
+                max_age_of(&has_leader),
+                MAX_DELAY.as_secs()
+            ),
         ),
         (FleetQuery::Replicas, format!("count by ({member},pod) ({has_leader})")),
         (FleetQuery::NoLeader, format!("{} == 0", of_member(HAS_LEADER))),

@@ -274,8 +274,10 @@ fn credentials_that_a_server_repeats_are_not_printed() {
             );
         }
     }
-    let server = ScriptedServer::answering("422 Bad", r#"{"error":"too many samples"}"#);
-    assert!(failure(&[["--prometheus", &server.url], token].concat()).contains("too many samples"));
+    for body in [r#"{"error":"too many samples"}"#, "too many samples"] {
+        let server = ScriptedServer::answering("422 Bad", body);
+        assert!(failure(&[["--prometheus", &server.url], token].concat()).contains("too many samples"));
+    }
 }
 
 #[test]
@@ -288,6 +290,7 @@ fn secret_in_a_refused_url_is_not_printed() {
         "https://me:s3cret?s3cret@a:1",
         "https://s3cret/s3cret@a:1",
         "a:1?token=s3cret,s3cret",
+        "m2:2379,root:#s3cret@m1",
         "a:1?token=s3cret&next=http://b",
     ];
     for (flag, url) in itertools::iproduct!(["--prometheus", "--endpoints", "--metrics-url"], urls) {
