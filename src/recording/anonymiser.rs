@@ -1,5 +1,7 @@
 //! Replaces names, hosts, addresses, ids, paths and checksums in recordings and reports. The same text always gets the same
 //! replacement.
+//!
+//! A message about an operation or a file can quote any path, key or user, so a recording loses it as a whole. Its typed values stay.
 
 use std::collections::BTreeMap;
 
@@ -9,10 +11,8 @@ use serde_json::Value;
 use super::entry::{RecordingEntry, RecordingMeta};
 use super::frame::kind;
 use super::key_names::{hide_key_path, is_public_manager};
-use super::names::{
-    HIDDEN_KEY, TokenKind, hide_tokens, members_in_old_title, replace_words, without_holder, without_keys,
-};
-use super::paths::PathFinder;
+use super::names::{TokenKind, hide_tokens, replace_words};
+use super::paths::find_path;
 use crate::model::next_step::replace_connection_flags;
 use crate::model::{ClusterId, ClusterView, Conflict, MemberId};
 use crate::ops::plan::Subject;
@@ -41,9 +41,6 @@ pub struct Anonymiser {
     members: Vec<MemberId>,
     /// Paths, addresses, ids and checksums that were found in texts.
     found: BTreeMap<String, String>,
-    /// The keys of test writes, and their replacements.
-    keys: Vec<(String, String)>,
-    paths: PathFinder,
 }
 
 /// Fields with a word of etcdtop or a number, which are not changed: a member can have the name `ok`.
@@ -72,8 +69,8 @@ pub(super) const FILES: [&str; 7] =
     ["file", "last_snapshot_file", "path", "partial_files", "snapshots", "directory", "removed_parts"];
 /// Fields with a SHA-256, which would identify the snapshot file.
 pub(super) const SUMS: [&str; 2] = ["sha256", "file_sha256"];
-/// The default key of test writes, which is not changed.
-const DEFAULT_KEY: &str = "etcdtop/proof";
+const HIDDEN_KEY: &str = "hidden";
+const REMOVED_MESSAGE: &str = "(text removed)";
 /// Fields with a user or a host.
 pub(super) const PEOPLE: [&str; 3] = ["by", "host", "lock_holder"];
 
@@ -91,14 +88,7 @@ impl Anonymiser {
     }
 
     fn new(style: ReplacementStyle, names: Vec<(String, String)>) -> Self {
-        let mut anonymiser = Self {
-            style,
-            names: Vec::new(),
-            members: Vec::new(),
-            found: BTreeMap::new(),
-            keys: Vec::new(),
-            paths: PathFinder::default(),
-        };
+        let mut anonymiser = Self { style, names: Vec::new(), members: Vec::new(), found: BTreeMap::new() };
         for (name, replacement) in names {
             anonymiser.add_name(&name, &replacement, false);
         }
@@ -172,10 +162,7 @@ impl Anonymiser {
     pub(crate) fn learn_from(&mut self, entry: &RecordingEntry) {
         match entry {
             RecordingEntry::View(view) => self.learn(view),
-            RecordingEntry::Meta(meta) => {
-                self.learn_key(&meta.proof_key);
-                self.paths.learn(&meta.snapshots);
-            }
+            RecordingEntry::Meta(_) => {}
             _ => {
                 // Otherwise the entry is not recorded either.
                 if let Ok((_, value)) = entry.to_json() {
@@ -185,32 +172,19 @@ impl Anonymiser {
         }
     }
 
-    /// Adds paths, the keys of test writes, and the names of other clusters and of former members, which no view has.
+    /// Adds the names of other clusters and of former members, which no view has.
     fn learn_from_json(&mut self, value: &Value) {
         match value {
             Value::Array(list) => list.iter().for_each(|v| self.learn_from_json(v)),
             Value::Object(map) => {
-                if map.get("kind").is_some_and(|kind| kind == "test_write")
-                    && let Some(Value::String(key)) = map.get("key")
-                {
-                    self.learn_key(key);
-                }
                 let text = |field: &str| map.get(field).and_then(Value::as_str).unwrap_or_default();
-                for field in FILES {
-                    self.paths.learn(text(field));
-                }
                 self.add_name(text("cluster_name"), "cluster-name", false);
                 self.add_name(text("endpoints"), "cluster-name", false);
                 let subject = map.get("subject").and_then(|subject| Subject::deserialize(subject).ok());
-                let names = match subject.unwrap_or_default() {
-                    Subject::Cluster => Vec::new(),
-                    Subject::Members { names } => names,
-                    Subject::Unknown => {
-                        members_in_old_title(text("title")).into_iter().map(str::to_owned).collect()
+                if let Some(Subject::Members { names }) = subject {
+                    for name in names {
+                        self.add_name_elsewhere(&name, "member");
                     }
-                };
-                for name in names {
-                    self.add_name_elsewhere(&name, "member");
                 }
                 // A member in the metadata of a snapshot, or in a hash check.
                 if map.contains_key("peer_urls") || map.contains_key("hash") {
@@ -224,20 +198,6 @@ impl Anonymiser {
                 map.values().for_each(|v| self.learn_from_json(v));
             }
             _ => {}
-        }
-    }
-
-    fn learn_key(&mut self, key: &str) {
-        if key.is_empty() || key == DEFAULT_KEY || self.keys.iter().any(|(known, _)| known == key) {
-            return;
-        }
-        let n = self.keys.len() + 1;
-        self.keys.push((key.to_owned(), format!("key-{n}")));
-        // The prefix alone can name a company: `acme-payments/`. One or two letters would match too many words.
-        let prefix = key.strip_suffix("proof").unwrap_or(key);
-        let prefix = prefix.trim_matches(|c: char| !c.is_alphanumeric());
-        if prefix.len() > 2 && prefix != "etcdtop" {
-            self.add_name(prefix, &format!("prefix-{n}"), false);
         }
     }
 
@@ -275,8 +235,11 @@ impl Anonymiser {
         let (kind, mut value) = entry.to_json()?;
         if kind == kind::VERIFIED {
             // The first value is the path.
-            self.paths.learn(value[0].as_str().unwrap_or_default());
             self.anonymise_entry(&mut value[0], "path");
+        }
+        // The errors of members are the evidence of a recording, and the texts of a lab are public.
+        if !matches!(entry, RecordingEntry::View(_) | RecordingEntry::Coach(_) | RecordingEntry::Keys(_)) {
+            remove_messages(&mut value, "");
         }
         self.anonymise_entry(&mut value, "");
         let is_valid = RecordingEntry::from_json(kind, value.clone()).is_ok_and(|e| e.is_some());
@@ -337,12 +300,9 @@ impl Anonymiser {
         let mut out = text.to_owned();
         if self.style == ReplacementStyle::Valid {
             // Without a flag, a command would reach the default cluster of the reader.
-            out = without_holder(&without_keys(&replace_connection_flags(&out, "--endpoints=ENDPOINTS ")));
-            for (key, replacement) in &self.keys {
-                out = replace_words(&out, key, replacement);
-            }
+            out = replace_connection_flags(&out, "--endpoints=ENDPOINTS ");
         }
-        let path = self.paths.find(&out).map(|start| self.path_and_rest(&out.split_off(start)));
+        let path = find_path(&out).map(|start| self.path_and_rest(&out.split_off(start)));
         for name in &self.names {
             out = replace_words(&out, &name.text, &name.replacement);
         }
@@ -387,6 +347,27 @@ impl Anonymiser {
     fn path(&mut self, path: &str) -> String {
         let extension = [".db", ".part", ".json", ".jsonl"].into_iter().find(|e| path.ends_with(e));
         self.replacement(path.to_owned(), |n| format!("/file-{n}{}", extension.unwrap_or_default()))
+    }
+}
+
+/// Replaces each text with more than one word, except a path, a rule, and a title whose names are in its typed `subject`.
+fn remove_messages(value: &mut Value, field: &str) {
+    match value {
+        Value::String(text) if field == "key" => HIDDEN_KEY.clone_into(text),
+        Value::String(_) if FILES.contains(&field) || matches!(field, "rule" | "verify") => {}
+        Value::String(text) if text.contains(char::is_whitespace) => REMOVED_MESSAGE.clone_into(text),
+        Value::Array(list) => list.iter_mut().for_each(|item| remove_messages(item, field)),
+        Value::Object(map) => {
+            let subject = map.get("subject").and_then(|subject| Subject::deserialize(subject).ok());
+            // The title of a deletion has its key. An action of a later version is unknown.
+            let can_have_key =
+                map.get("action").is_some_and(|action| action.is_null() || action["kind"] == "delete");
+            let is_title_safe = subject.unwrap_or_default() != Subject::Unknown && !can_have_key;
+            for (field, value) in map.iter_mut().filter(|(field, _)| !is_title_safe || *field != "title") {
+                remove_messages(value, field);
+            }
+        }
+        _ => {}
     }
 }
 

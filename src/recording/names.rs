@@ -1,75 +1,6 @@
-//! Finds names in texts: member names in the titles of plans, user and host names in messages about locks, addresses and ids.
+//! Replaces known names, addresses and ids in a text.
 
 use std::net::{IpAddr, Ipv4Addr};
-
-/// Returns the members in the title of a plan or a step from a file without subjects. These titles are history: never add one.
-pub(super) fn members_in_old_title(title: &str) -> Vec<&str> {
-    const PREFIXES: [&str; 19] = [
-        "add learner ",
-        "add voter ",
-        "restart ",
-        "promote ",
-        "update member ",
-        "remove member ",
-        "Addition of member ",
-        "Promotion of member ",
-        "Update of member ",
-        "Removal of member ",
-        "Replacement of member ",
-        "compare ",
-        "defragment ",
-        "Defragmentation of ",
-        "Leadership to ",
-        "Moving the leader to ",
-        "save a snapshot of ",
-        "disarm NOSPACE of ",
-        "disarm CORRUPT of ",
-    ];
-    if let Some(names) = PREFIXES.iter().find_map(|prefix| title.strip_prefix(prefix)) {
-        return names.split(", ").collect();
-    }
-    let moved = title.strip_prefix("move leader ").and_then(|names| names.split_once(" to "));
-    moved.map_or_else(Vec::new, |(from, to)| vec![from, to])
-}
-
-/// Removes the user, host and plan of another etcdtop that holds a lock: `...: alice from 10.0.0.1 on cp1, process 7, Compaction of prod
-/// since ...` and `process 7 on cp1`.
-pub(super) fn without_holder(text: &str) -> String {
-    const PROCESS: &str = ", process ";
-    let mut out = text.to_owned();
-    let is_holder = |at: &usize| out[at + PROCESS.len()..].starts_with(|c: char| c.is_ascii_digit());
-    if let Some(process) = out.find(PROCESS).filter(is_holder) {
-        let begin = out[..process].find(": ").map_or(0, |colon| colon + 2);
-        let end = out[process..].find(" since ").map_or(out.len(), |since| process + since);
-        out.replace_range(begin..end, "another user");
-    }
-    if let Some((before, after)) = out.split_once("process ")
-        && let Some((number, host)) = after.split_once(" on ")
-        && number.bytes().all(|b| b.is_ascii_digit())
-    {
-        let end = host.find([' ', ')', ',', ';']).unwrap_or(host.len());
-        out = format!("{before}process {number} on a host{}", &host[end..]);
-    }
-    out
-}
-
-pub(super) const HIDDEN_KEY: &str = "hidden";
-
-/// Replaces the key of a deletion: in `key "a"`, in `prefix "a/"` and in the command for etcdctl.
-pub(super) fn without_keys(text: &str) -> String {
-    if let Some((command, _)) = text.split_once(" -- ")
-        && command.replace("--endpoints=ENDPOINTS ", "").starts_with("etcdctl del ")
-    {
-        return format!("{command} -- {HIDDEN_KEY}");
-    }
-    let mut pieces: Vec<&str> = Vec::new();
-    for piece in text.split('"') {
-        let is_key =
-            pieces.last().is_some_and(|before| before.ends_with("key ") || before.ends_with("prefix "));
-        pieces.push(if is_key { HIDDEN_KEY } else { piece });
-    }
-    pieces.join("\"")
-}
 
 /// Replaces `name`, unless a letter, a digit or `_` is next to it.
 pub(super) fn replace_words(text: &str, name: &str, replacement: &str) -> String {
@@ -155,46 +86,6 @@ mod tests {
                 assert_eq!(has_member, title.contains("m2"), "{title}");
             }
         }
-    }
-
-    #[test]
-    fn members_are_found_in_old_titles() {
-        for (title, members) in [
-            ("defragment m2", &["m2"][..]),
-            ("Defragmentation of m2", &["m2"]),
-            ("move leader m1 to m2", &["m1", "m2"]),
-            ("Moving the leader to m2", &["m2"]),
-            ("compare m1, m3, m2", &["m1", "m3", "m2"]),
-            ("save a snapshot of m2", &["m2"]),
-            ("disarm NOSPACE of m2", &["m2"]),
-            ("disarm CORRUPT of m2", &["m2"]),
-            ("Hash check of prod", &[]),
-        ] {
-            assert_eq!(members_in_old_title(title), members, "{title}");
-        }
-    }
-
-    #[test]
-    fn user_and_host_of_a_lock_are_removed() {
-        for (text, expected) in [
-            (
-                "another etcdtop is changing this cluster: eve from 10.0.0.1 on cp1, process 7, Compaction of acme since 2026-12-17T02:30:00Z. Wait",
-                "another etcdtop is changing this cluster: another user since 2026-12-17T02:30:00Z. Wait",
-            ),
-            (
-                "another etcdtop on this host (process 12 on cp1.acme)",
-                "another etcdtop on this host (process 12 on a host)",
-            ),
-            ("look at the process: stopped? on disk", "look at the process: stopped? on disk"),
-        ] {
-            assert_eq!(without_holder(text), expected);
-        }
-    }
-
-    #[test]
-    fn key_is_removed_from_a_command_with_the_placeholder() {
-        let command = "etcdctl --endpoints=ENDPOINTS del --prefix --";
-        assert_eq!(without_keys(&format!("{command} acme/")), format!("{command} hidden"));
     }
 
     #[test]

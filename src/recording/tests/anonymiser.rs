@@ -213,7 +213,7 @@ fn anonymised_recording_has_no_keys_and_checksums() {
         panic!()
     };
     let shown = &listing.snapshots[0].metadata.as_ref().unwrap().sha256;
-    assert!(shown.len() == 64 && text.contains("281 MiB in /file-"), "{text}");
+    assert_eq!(shown.len(), 64);
     let Some(RecordingEntry::Compared(Ok(compared))) =
         copy.iter().find(|e| matches!(e, RecordingEntry::Compared(_)))
     else {
@@ -221,15 +221,7 @@ fn anonymised_recording_has_no_keys_and_checksums() {
     };
     let hashes: Vec<_> = compared.answers.iter().map(|a| a.hash).collect();
     assert!(hashes[0] == hashes[1] && hashes[0] != hashes[2], "{hashes:?}");
-    assert!(text.contains("etcdctl put key-1 etcdtop && etcdctl del key-1"), "{text}");
-}
-
-#[test]
-fn default_key_is_not_replaced() {
-    let mut anonymiser = Anonymiser::for_recording(Vec::new());
-    let default_key = RecordingEntry::Started(Box::new(operation_with_test_write("etcdtop/proof")));
-    let (_, value) = anonymiser.entry(&default_key).unwrap().unwrap();
-    assert!(value.to_string().contains("etcdctl put etcdtop/proof etcdtop"), "{value}");
+    assert!(text.contains("prove that writes go through"), "{text}");
 }
 
 /// Names that no view has: of members in another cluster, of a removed member, and of users.
@@ -245,6 +237,7 @@ fn anonymised_recording_has_no_names_of_other_clusters() {
     let new_step = PastStep { subject, ..step("a title of a later version for initech-6") };
     let past = PastOperation {
         title: "Leadership to initech-9".into(),
+        subject: Subject::Members { names: vec!["initech-9".into()] },
         steps: vec![step("defragment initech-7"), step("move leader initech-8 to initech-9"), new_step],
         by: "mallory".into(),
         ..PastOperation::default()
@@ -274,7 +267,7 @@ fn anonymised_recording_has_no_names_of_other_clusters() {
     for named in ["globex", "initech", "hooli", "mallory"] {
         assert!(!text.contains(named), "{named}: {text}");
     }
-    assert!(text.contains("on /metrics"), "{text}");
+    assert!(text.contains("Leadership to member-elsewhere-"), "{text}");
 }
 
 #[test]
@@ -336,7 +329,7 @@ fn no_part_of_a_path_stays_in_a_recording() {
             RecordingEntry::Started(Box::new(Operation::new(plan, test_time()))),
             RecordingEntry::Refused(format!("cannot write {directory}/new acme.part: no space")),
             RecordingEntry::Refused(format!("{directory} is not a directory")),
-            RecordingEntry::Refused("the journal /home/of acme/x cannot be written".into()),
+            RecordingEntry::Refused("the journal home/of acme/x cannot be written".into()),
         ] {
             let text = anonymiser.entry(&entry).unwrap().unwrap().1.to_string();
             assert!(!text.contains("acme"), "{directory}: {text}");
