@@ -3,7 +3,7 @@
 //! A process, a static pod, a systemd unit and the files of a package each give etcd arguments and an environment. One reader,
 //! [`EtcdSettings`], turns these into settings as etcd does. [`HostFiles`] lists what this host has, as [`Installation`]s.
 //!
-//! Any user can start a program with the name `etcd`, so a process is not trusted for its name.
+//! Any user can start a program with the name `etcd`, so `trust.rs` decides which processes count.
 
 mod access;
 mod certificates;
@@ -26,7 +26,9 @@ mod repair_evidence;
 mod restore_journal;
 mod search;
 mod settings;
+mod sockets;
 pub(crate) mod static_pods;
+mod trust;
 mod unit;
 mod upgrade;
 mod values;
@@ -40,10 +42,12 @@ pub use installation::Installation;
 pub(crate) use log::log_warnings;
 pub use manifest::PodManifest;
 pub use other_data::{DirectoryStamp, has_unique_writes};
-pub(crate) use process::HostProcess;
+pub(crate) use process::{HostProcess, LAB_DIRECTORY_PREFIX};
 pub use repair_evidence::{MemberFiles, RememberedState};
 pub(crate) use restore_journal::{RestoreEntry, RestoreStart};
 pub(crate) use search::{SoughtMember, find_processes};
 pub use settings::{EtcdSettings, SettingsError};
+pub(crate) use sockets::server_user;
+pub use trust::UntrustedServer;
 pub(crate) use upgrade::inspect_for_upgrade;
 pub(crate) use values::ValueReader;

@@ -2,6 +2,8 @@
 //!
 //! docs/ARCHITECTURE.md lists the modules and which of them may use which. `tests/it/architecture.rs` checks that.
 
+#![cfg_attr(not(test), deny(clippy::disallowed_methods))]
+
 pub mod cli;
 pub mod config;
 pub mod dashboard;

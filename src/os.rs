@@ -1,12 +1,15 @@
-//! The system calls that differ between Linux and macOS.
+//! Checked access to files and programs, and the system calls that differ between Linux and macOS.
 //!
 //! On macOS, etcdtop works with remote clusters and with files. A command that needs `/proc`, or that starts other programs, calls
 //! [`require_linux`] before it does anything.
 
+pub mod files;
 #[cfg(target_os = "linux")]
 mod linux;
 #[cfg(target_os = "macos")]
 mod macos;
+mod paths;
+pub mod programs;
 
 use std::time::Duration;
 
@@ -14,9 +17,9 @@ use std::time::Duration;
 use linux as system;
 #[cfg(target_os = "macos")]
 use macos as system;
+pub use paths::{PathRule, is_own_user, is_planted};
 pub use system::{
-    bypass_page_cache, is_mount_root, kill_with_parent, memory_file, open_pinned, pin_file, set_direct_io,
-    watch_new_files,
+    bypass_page_cache, is_mount_root, kill_with_parent, memory_file, set_direct_io, watch_new_files,
 };
 
 pub const IS_LINUX: bool = cfg!(target_os = "linux");

@@ -3,9 +3,9 @@
 //! A static program must not ask glibc. For each source in `/etc/nsswitch.conf`, glibc loads a library of the host, and a library
 //! of another glibc version can crash the program. So a static etcdtop reads `/etc/hosts` and asks DNS itself, as etcdctl does.
 
+use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, ToSocketAddrs};
 use std::time::Duration;
-use std::{fs, io};
 
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use hickory_resolver::config::{LookupIpStrategy, NameServerConfig, ResolverConfig, ResolverOpts};
@@ -16,6 +16,8 @@ use hickory_resolver::proto::rr::{Name, RecordType};
 use hickory_resolver::system_conf::read_system_conf;
 use hickory_resolver::{Hosts, TokioResolver};
 use tokio::time::{sleep, timeout};
+
+use crate::os::files;
 
 /// etcdtop waits this long before it also asks the next name server, because the first one may know internal names.
 /// The answer of the second server must still arrive within the default `--dial-timeout` of 2 s.
@@ -47,7 +49,9 @@ fn resolve_without_glibc(host: &str) -> io::Result<Vec<IpAddr>> {
     let name = Name::from_str_relaxed(host).map_err(io::Error::other)?;
     let mut hosts = Hosts::default();
     // The library rejects the whole file if a comment is not UTF-8.
-    hosts.read_hosts_conf(String::from_utf8_lossy(&fs::read("/etc/hosts").unwrap_or_default()).as_bytes())?;
+    hosts.read_hosts_conf(
+        String::from_utf8_lossy(&files::read("/etc/hosts").unwrap_or_default()).as_bytes(),
+    )?;
     // The library would try each search domain first, which takes long while DNS is down.
     let listed = listed_addresses(&hosts, &name);
     if !listed.is_empty() {

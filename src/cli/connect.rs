@@ -161,6 +161,16 @@ pub(super) fn require_one_cluster(view: &ClusterView) -> Result<()> {
     }
 }
 
+/// Returns the refusal for a job that finds another cluster than last time. On a terminal, the user reads the warning of the plan.
+pub(super) fn refusal_of_changed_cluster(view: &ClusterView) -> Option<String> {
+    let change = view.alarming_change().filter(|_| !std::io::stdin().is_terminal())?;
+    let diagnose = view.connection.etcdtop("diagnose");
+    Some(format!(
+        "since the last run, {}. To find the cause, run {diagnose}. If the change is intended, run {diagnose} --accept-change",
+        change.describe()
+    ))
+}
+
 pub(super) fn first_verdict(view: &ClusterView) -> Verdict {
     let history = ClusterHistory::default();
     final_verdict(view, &diagnose::findings(&DiagnosisInput::new(view, &history)))

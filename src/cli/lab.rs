@@ -36,6 +36,7 @@ use crate::lab::{
 };
 use crate::model::next_step::ConnectionFlags;
 use crate::model::{Bytes, Endpoint};
+use crate::os::programs;
 use crate::os::{require_linux, watch_new_files};
 use crate::poll::{HUNG_TIMEOUT, PollOptions};
 use itertools::Itertools;
@@ -110,7 +111,7 @@ pub(super) fn run(global: &GlobalArgs, args: &LabArgs) -> Result<Exit> {
     }
     prometheus::check(args)?;
     let settings = settings_without_cluster(global)?;
-    let launcher = std::env::current_exe().wrap_err("cannot find the etcdtop program itself")?;
+    let launcher = programs::etcdtop().wrap_err("cannot find the etcdtop program itself")?;
     if let Some(name) = &args.scenario {
         let runner = ScenarioRunner::new(global, settings, args, launcher);
         return run_async(async {

@@ -1,8 +1,6 @@
 //! `--log-file`: a log for bug reports. It never contains secrets.
 
-use std::fs::File;
 use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
 use std::sync::OnceLock;
 use std::time::Duration;
 
@@ -16,6 +14,7 @@ use tracing_subscriber::prelude::*;
 use super::output::OutputThread;
 use super::runtime::run_async;
 use crate::config::Settings;
+use crate::os::files;
 
 /// Maximum number of lines that wait for a hung disk. More lines are dropped.
 const MAX_WAITING: usize = 10_000;
@@ -48,7 +47,7 @@ impl Write for LogWriter {
 pub(super) fn start(settings: &Settings) -> Result<()> {
     let Some(file) = settings.log_file.as_ref().filter(|_| LOG.get().is_none()) else { return Ok(()) };
     let name = file.value.display().to_string();
-    let opened = File::options().create(true).append(true).mode(0o600).open(&file.value);
+    let opened = files::append_output(&file.value);
     let mut out =
         opened.map_err(|e| usage_error!("cannot write the log file {name} ({}): {e}", file.origin))?;
     let log = OutputThread::start(move |line| {

@@ -24,7 +24,7 @@ use crate::keys::{KeyReader, REPORT_SPAN, WriteTally, WriteWatcher};
 use crate::model::Bytes;
 use crate::model::keys::KeyReport;
 use crate::model::verdict::assess_cluster;
-use crate::ops::snapshot::save::directory_of;
+use crate::os::files::directory_of;
 use crate::poll::{ClusterPoller, PollOptions};
 use crate::recording::anonymiser::host_of;
 use crate::recording::recorder::RecorderError;

@@ -1,6 +1,5 @@
 //! Shell completions and manual pages, generated from the command line.
 
-use std::fs;
 use std::path::Path;
 
 use clap::Command;
@@ -14,6 +13,7 @@ use super::args::Cli;
 use super::exit::Exit;
 use super::output::{self, print};
 use crate::dashboard::state::keymap::ACTIONS;
+use crate::os::{PathRule, files};
 
 /// Exit codes in the manual page of every command.
 const EXIT_STATUS: &[(&str, &str)] = &[
@@ -76,10 +76,10 @@ pub(super) fn man(directory: Option<&Path>) -> Result<Exit> {
         print(&String::from_utf8_lossy(&main_page()?))?;
         return Ok(Exit::Done);
     };
-    fs::create_dir_all(directory).map_err(|e| eyre!("{}: {e}", directory.display()))?;
+    files::create_directory(directory, PathRule::Named).map_err(|e| eyre!("{}: {e}", directory.display()))?;
     for (name, page) in pages()? {
         let file = directory.join(name);
-        fs::write(&file, page).map_err(|e| eyre!("{}: {e}", file.display()))?;
+        files::write_public(&file, &page).map_err(|e| eyre!("{}: {e}", file.display()))?;
     }
     Ok(Exit::Done)
 }

@@ -7,6 +7,7 @@ use super::error::ConfigError;
 use super::origin::{Origin, Sourced};
 use super::settings::{Secret, Settings};
 use crate::model::endpoint::Transport;
+use crate::os::files;
 
 pub(super) type CredentialSettings = (Option<Sourced<String>>, Option<Sourced<Secret>>);
 
@@ -36,7 +37,7 @@ pub(super) fn credentials(
         }
     }
     let Some(file) = password_file else { return Ok((Some(user), None)) };
-    let text = std::fs::read_to_string(&file.value);
+    let text = files::read_input_to_string(&file.value);
     let text = text.map_err(|e| ConfigError::file("password_file", file, e))?;
     let password =
         Sourced { value: Secret::new(text.trim_end_matches(['\r', '\n'])), origin: file.origin.clone() };

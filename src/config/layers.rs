@@ -48,12 +48,13 @@ pub(super) struct Layers<'a> {
     pub(super) context: Option<SourcedText>,
     pub(super) target: ContextMatch,
     pub(super) host: BTreeMap<&'static str, SourcedText>,
+    pub(super) host_candidates: Vec<String>,
 }
 
 impl<'a> Layers<'a> {
     pub(super) const fn new(inputs: &'a Inputs<'a>, file: Option<&'a ConfigFile>) -> Self {
         let target = ContextMatch::Configured;
-        Self { inputs, file, context: None, target, host: BTreeMap::new() }
+        Self { inputs, file, context: None, target, host: BTreeMap::new(), host_candidates: Vec::new() }
     }
 
     /// Returns the value of the strongest layer: flag, `ETCDTOP_*`, `ETCDCTL_*`, context, file, this host. For a named

@@ -21,6 +21,7 @@ use super::values::{
 use crate::model::Endpoint;
 use crate::model::endpoint::without_secrets;
 use crate::model::text::printable;
+use crate::os::{PathRule, files};
 
 pub fn load(inputs: &Inputs<'_>) -> Result<Settings, ConfigError> {
     let file = read_file(inputs)?;
@@ -97,7 +98,8 @@ pub fn config_path(named: Option<&Path>, env: &dyn Fn(&str) -> Option<String>) -
 pub(super) fn read_file(inputs: &Inputs<'_>) -> Result<Option<ConfigFile>, ConfigError> {
     let named = inputs.config.as_deref();
     let Some(path) = config_path(named, inputs.env) else { return Ok(None) };
-    let error = match std::fs::read_to_string(&path) {
+    let error = match PathRule::Named.check_existing(&path).and_then(|()| files::read_input_to_string(&path))
+    {
         Ok(text) => return ConfigFile::parse(&path, &text).map(Some),
         Err(error) => error,
     };
@@ -118,6 +120,7 @@ pub(super) fn resolve(mut layers: Layers<'_>) -> Result<Settings, ConfigError> {
         let found = layers.inputs.host.client_access();
         let origin = Origin::Host { what: found.label, path: found.path };
         warnings.extend(found.warnings);
+        layers.host_candidates = found.candidates;
         layers.host = found.values.into_iter().map(|(name, text)| (name, (text, origin.clone()))).collect();
     }
     SettingsReader { layers, rows: Vec::new() }.read_all(warnings)
@@ -142,7 +145,8 @@ impl SettingsReader<'_> {
         parse: impl Fn(&str) -> Result<T, String>,
     ) -> Result<Sourced<T>, ConfigError> {
         let value = parse(&text).map_err(|reason| {
-            let text = without_secrets(&text);
+            // In a selector, `?` and `@` belong to a regular expression.
+            let text = if setting == "prometheus_selector" { text.clone() } else { without_secrets(&text) };
             ConfigError(format!("{setting} \"{}\" ({origin}): {reason}", printable(&text)))
         })?;
         self.rows.push(SettingRow { setting, value: Some(text), origin: origin.clone() });
@@ -194,7 +198,7 @@ impl SettingsReader<'_> {
 
     fn existing_file(&mut self, setting: &'static str) -> Result<Option<Sourced<PathBuf>>, ConfigError> {
         let Some(file) = self.path(setting)? else { return Ok(None) };
-        let Err(error) = std::fs::File::open(&file.value) else { return Ok(Some(file)) };
+        let Err(error) = files::open_input(&file.value) else { return Ok(Some(file)) };
         let reason = match error.kind() {
             ErrorKind::NotFound => "no such file".to_owned(),
             ErrorKind::PermissionDenied => {
@@ -336,6 +340,7 @@ impl SettingsReader<'_> {
             context,
             config_file: file.map(|f| f.path.clone()),
             endpoints,
+            host_candidates: self.layers.host_candidates.clone(),
             pods: None,
             plugin_flags: Vec::new(),
             memory_files: BTreeMap::new(),

@@ -87,6 +87,8 @@ pub struct Settings {
     pub config_file: Option<PathBuf>,
     /// The list is empty only if `discovery_srv` is set.
     pub endpoints: Sourced<Vec<Endpoint>>,
+    /// The etcd processes of this host, if it has several and nothing says which one is meant. etcdtop then connects to none.
+    pub host_candidates: Vec<String>,
     /// `kubectl etcdtop` has found the endpoints in these pods.
     pub pods: Option<Arc<PodCluster>>,
     /// With these flags, `kubectl etcdtop` finds the same pods and certificates again.
@@ -182,6 +184,11 @@ impl Settings {
             Some(domain) if self.endpoints.value.is_empty() => &domain.origin,
             _ => &self.endpoints.origin,
         }
+    }
+
+    /// Returns whether the user has not selected the cluster, so that the etcd of this host is meant.
+    pub(crate) fn is_for_this_host(&self) -> bool {
+        matches!(self.target_origin(), Origin::Host { .. } | Origin::Default)
     }
 
     /// Returns `None` if the context does not select the cluster.

@@ -175,8 +175,11 @@ fn unreachable(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
         found.add(Severity::Critical, None, format!("unreachable: {reason}"), next);
         return;
     }
-    if let Some(m) = failing().next().filter(|_| failing().all(|m| m.state == MemberState::Tls)) {
-        let (reason, next) = tls_reason_and_remedy(m);
+    let is_rejected = |m: &MemberView| {
+        m.state == MemberState::Tls || m.state == MemberState::Unreachable && m.remedy.is_some()
+    };
+    if let Some(m) = failing().next().filter(|_| failing().all(is_rejected)) {
+        let (reason, next) = reason_and_remedy(m);
         found.add(Severity::Critical, None, format!("unreachable: {reason}"), next).evidence =
             details(failing());
         return;
@@ -245,7 +248,7 @@ fn no_leader(input: &DiagnosisInput<'_>, found: &mut FindingCollector) {
 }
 
 /// A finding shows the remedy as its next step, so the reason does not repeat it.
-fn tls_reason_and_remedy(m: &MemberView) -> (String, NextStep) {
+fn reason_and_remedy(m: &MemberView) -> (String, NextStep) {
     let detail = m.detail.as_ref().map_or_else(|| "TLS fails".to_owned(), ToString::to_string);
     match &m.remedy {
         Some(remedy) => (detail.replace(&format!(": {remedy}"), ""), remedy.to_string().into()),
@@ -366,7 +369,9 @@ fn advise_on_member(
         MemberState::Unreachable if m.listed && m.client_urls.is_empty() => {
             critical("it has never joined this cluster: run etcdtop diagnose on that host")
         }
-        MemberState::Unreachable => critical("check host, network and firewall"),
+        MemberState::Unreachable => {
+            critical(m.remedy.as_ref().map_or("check host, network and firewall", |remedy| remedy.raw()))
+        }
         MemberState::Tls => (Severity::Critical, check_certificates()),
         MemberState::Auth => critical("check --user and its role"),
         // See `poll/former_leader.rs`.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use crate::config::{ConfigError, Secret, Settings, Sourced};
+use crate::config::{ConfigError, Origin, Secret, Settings, Sourced};
 use crate::model::Endpoint;
 use crate::model::endpoint::Transport;
 use crate::model::pods::KubeContext;
@@ -45,6 +45,8 @@ pub struct ConnectionOptions {
     pub metrics_url: Option<String>,
     /// kubectl reaches the endpoints of pods through this context.
     pub kubernetes: Option<KubeContext>,
+    /// The user has not named the endpoints. Without TLS, a server on this host must then run as root or as the user of etcd.
+    pub is_port_guessed: bool,
 }
 
 /// etcd disconnects clients that ping more often than its `--grpc-keepalive-min-time` (5 s; a test shows it for 3.4
@@ -65,6 +67,7 @@ impl Default for ConnectionOptions {
             keepalive_timeout: Duration::from_secs(6),
             metrics_url: None,
             kubernetes: None,
+            is_port_guessed: false,
         }
     }
 }
@@ -72,6 +75,9 @@ impl Default for ConnectionOptions {
 /// The user sees this reason if [`ConnectionOptions::can_send_password`] is false.
 pub const NO_PASSWORD: &str = "etcdtop does not send a password over plain http to another host: use https://, or a \
     tunnel to 127.0.0.1";
+
+const GUESSED_ENDPOINT: &str = "the password was not sent, because no endpoint was given or found, and any user can listen on \
+    the default port. If ss -ltp shows your etcd there, use --endpoints 127.0.0.1:2379";
 
 impl ConnectionOptions {
     /// Fails if the settings have only a user or only a password, or if the password would travel without protection.
@@ -91,6 +97,13 @@ impl ConnectionOptions {
         settings: &Settings,
         prompt: impl FnOnce(&Sourced<String>) -> Result<String, E>,
     ) -> Result<Self, E> {
+        if !settings.host_candidates.is_empty() {
+            let candidates = settings.host_candidates.join(", ");
+            return Err(ConfigError(format!(
+                "this host runs more than one etcd: {candidates}. Choose one with --endpoints"
+            ))
+            .into());
+        }
         let path = |p: &Option<Sourced<PathBuf>>| p.as_ref().map(|p| p.value.clone());
         let mut options = Self {
             tls: TlsFiles {
@@ -109,6 +122,7 @@ impl ConnectionOptions {
             keepalive_timeout: settings.keepalive_timeout.value,
             metrics_url: settings.metrics_url.as_ref().map(|m| m.value.clone()),
             kubernetes: settings.pods.as_ref().map(|pods| pods.context.clone()),
+            is_port_guessed: settings.is_for_this_host(),
         };
         let Some(user) = &settings.user else {
             return match &settings.password {
@@ -124,6 +138,10 @@ impl ConnectionOptions {
             let (user, origin) = (user.value.split(':').next().unwrap_or_default(), &user.origin);
             let error = format!("endpoint {endpoint}, user {user} ({origin}): {NO_PASSWORD}");
             return Err(ConfigError(error).into());
+        }
+        let is_verified = options.has_tls() && !options.insecure_skip_verify;
+        if *settings.target_origin() == Origin::Default && !is_verified {
+            return Err(ConfigError(GUESSED_ENDPOINT.into()).into());
         }
         let password = match &settings.password {
             Some(password) => password.value.clone(),

@@ -6,10 +6,13 @@ use std::time::Duration;
 use thiserror::Error;
 use tonic::Code;
 
+use crate::host::UntrustedServer;
 use crate::kubectl::KubectlError;
 use crate::model::text::printable;
 use crate::model::units;
 use crate::model::{ClusterId, MemberId, MemberState};
+
+const CHECK_SERVER: &str = "find the program with ss -ltxp; stop it, or use --endpoints if it is your etcd";
 
 /// This says why a call to a member failed. The text contains the reason and the remedy, is safe to print, and does not
 /// repeat the endpoint.
@@ -27,6 +30,8 @@ pub enum EtcdError {
     ConnectTimeout { after: Duration },
     #[error("{reason}{}", .remedy.map_or_else(String::new, |remedy| format!(": {remedy}")))]
     Tls { reason: String, remedy: Option<&'static str> },
+    #[error("{0}: {CHECK_SERVER}")]
+    UntrustedServer(#[from] UntrustedServer),
     /// kubectl cannot connect to the pod of the member.
     #[error("{0}")]
     Kubectl(#[from] KubectlError),
@@ -90,11 +95,12 @@ impl EtcdError {
         Self::Tls { reason: reason.into(), remedy }
     }
 
-    /// Returns what to do about an error of TLS or kubectl. The text of a TLS error ends with it.
+    /// Returns what to do about an error of TLS or kubectl, or about an untrusted server. Except for kubectl, the text ends with it.
     pub(crate) fn remedy(&self) -> Option<&'static str> {
         match self {
             Self::NotSent(error) => error.remedy(),
             Self::Tls { remedy, .. } => *remedy,
+            Self::UntrustedServer(_) => Some(CHECK_SERVER),
             Self::Kubectl(error) => Some(error.remedy()),
             _ => None,
         }
@@ -118,6 +124,7 @@ impl EtcdError {
             Self::Kubectl(_) => MemberState::OutOfReach,
             Self::Resolve { .. }
             | Self::Unreachable { .. }
+            | Self::UntrustedServer(_)
             | Self::ConnectTimeout { .. }
             | Self::Silent { .. }
             | Self::ConnectionLost { .. } => MemberState::Unreachable,

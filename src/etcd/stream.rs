@@ -9,6 +9,7 @@ use std::time::Duration;
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpStream, UnixStream};
+use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout, timeout_at};
 use tokio_rustls::TlsConnector;
 
@@ -16,10 +17,12 @@ use super::connection_options::ConnectionOptions;
 use super::error::EtcdError;
 use super::tls::{self, ReloadingTls};
 use crate::config::ConfigError;
+use crate::host::{HostFiles, UntrustedServer, server_user};
 use crate::kubectl::{self, KubectlError};
 use crate::model::Endpoint;
 use crate::model::endpoint::{Address, Transport};
 use crate::model::member::PeerCertificate;
+use crate::os::IS_LINUX;
 use crate::resolver::resolve;
 
 /// A dialer connects to the members of one cluster. It is cheap to clone.
@@ -60,6 +63,16 @@ impl Dialer {
         self.options.uses_tls(endpoint)
     }
 
+    fn has_verified_server(&self, endpoint: &Endpoint) -> bool {
+        self.uses_tls(endpoint) && !self.options.insecure_skip_verify
+    }
+
+    /// Returns a dialer for a port that etcdtop has guessed. See [`ConnectionOptions::is_port_guessed`].
+    pub(crate) fn for_guessed_port(&self) -> Self {
+        let options = ConnectionOptions { is_port_guessed: true, ..self.options().clone() };
+        Self { options: Arc::new(options), tls: self.tls.clone() }
+    }
+
     /// Returns how much longer a connection or [`Self::accepts`] may take, because kubectl has to start.
     pub(crate) fn start_timeout(&self, endpoint: &Endpoint) -> Duration {
         if self.options.kubernetes.is_some() && endpoint.is_pod() {
@@ -83,6 +96,9 @@ impl Dialer {
         match (endpoint.address(), &self.options.kubernetes) {
             (Address::Pod { name, port }, Some(context)) => {
                 Ok(Box::new(Box::pin(kubectl::forward(context, name, *port)).await?))
+            }
+            _ if self.options.is_port_guessed && !self.has_verified_server(endpoint) => {
+                open_socket_of(PortOwner::Etcd, endpoint, limit).await
             }
             _ => open_socket(endpoint, limit).await,
         }
@@ -142,10 +158,22 @@ impl Dialer {
 
 /// Opens a stream without TLS, directly from this host.
 pub(super) async fn open_socket(endpoint: &Endpoint, limit: Duration) -> Result<BoxedStream, EtcdError> {
+    open_socket_of(PortOwner::Any, endpoint, limit).await
+}
+
+async fn open_socket_of(
+    owner: PortOwner,
+    endpoint: &Endpoint,
+    limit: Duration,
+) -> Result<BoxedStream, EtcdError> {
     match endpoint.address() {
-        Address::Tcp { host, port } => Ok(Box::new(connect_tcp(host, *port, limit).await?)),
+        Address::Tcp { host, port } => Ok(Box::new(connect_tcp(host, *port, limit, owner).await?)),
         Address::Unix(path) => match timeout(limit, UnixStream::connect(path)).await {
-            Ok(Ok(stream)) => Ok(Box::new(stream)),
+            Ok(Ok(stream)) => {
+                let peer = stream.peer_cred();
+                owner.check(|| Ok(Some(peer?.uid()))).await?;
+                Ok(Box::new(stream))
+            }
             Ok(Err(e)) => Err(EtcdError::Unreachable { reason: describe_io_error(&e) }),
             Err(_) => Err(EtcdError::ConnectTimeout { after: limit }),
         },
@@ -155,8 +183,39 @@ pub(super) async fn open_socket(endpoint: &Endpoint, limit: Duration) -> Result<
     }
 }
 
+/// The user that may listen on a port of this host.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum PortOwner {
+    Any,
+    /// Root, this user or the user of etcd.
+    Etcd,
+}
+
+impl PortOwner {
+    /// `find_user` returns the user of the server, or `None` if it is not on this host.
+    async fn check(
+        self,
+        find_user: impl FnOnce() -> io::Result<Option<u32>> + Send + 'static,
+    ) -> Result<(), UntrustedServer> {
+        if self == Self::Any || !IS_LINUX {
+            return Ok(());
+        }
+        let checked = spawn_blocking(|| match find_user() {
+            Ok(Some(uid)) => HostFiles::this().check_server(uid),
+            Ok(None) => Ok(()),
+            Err(_) => Err(UntrustedServer::Unknown),
+        });
+        checked.await.unwrap_or(Err(UntrustedServer::Unknown))
+    }
+}
+
 /// Tries the addresses of a host one at a time. Each gets its share of the remaining time.
-async fn connect_tcp(host: &str, port: u16, limit: Duration) -> Result<TcpStream, EtcdError> {
+async fn connect_tcp(
+    host: &str,
+    port: u16,
+    limit: Duration,
+    owner: PortOwner,
+) -> Result<TcpStream, EtcdError> {
     let deadline = Instant::now() + limit;
     let unresolved = |reason: &str| EtcdError::Resolve { host: host.into(), reason: reason.into() };
     let addresses = match timeout(limit, resolve(host, port)).await {
@@ -172,7 +231,11 @@ async fn connect_tcp(host: &str, port: u16, limit: Duration) -> Result<TcpStream
             Ok(Ok(stream)) => {
                 // With Nagle's algorithm, small requests would take up to 40 ms longer.
                 let _ = stream.set_nodelay(true);
-                return Ok(stream);
+                let (client, server) = (stream.local_addr(), stream.peer_addr().unwrap_or(address));
+                match owner.check(move || server_user(client?, server)).await {
+                    Ok(()) => return Ok(stream),
+                    Err(refusal) => refusal.into(),
+                }
             }
             Ok(Err(e)) if e.kind() == io::ErrorKind::ConnectionRefused => EtcdError::Refused { address },
             Ok(Err(e)) => EtcdError::Unreachable { reason: describe_io_error(&e) },

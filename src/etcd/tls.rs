@@ -24,6 +24,7 @@ use super::error::EtcdError;
 use crate::config::ConfigError;
 use crate::model::UntrustedText;
 use crate::model::member::{CertificateAuthority, PeerCertificate};
+use crate::os::files;
 
 fn not_pem(flag: &str, path: &Path, expected: &str, reason: impl Display) -> ConfigError {
     ConfigError(format!("{flag} {} has no {expected} in PEM format: {reason}", path.display()))
@@ -144,7 +145,7 @@ fn read(files: &TlsFiles, flag: &str, path: &Path) -> Result<Vec<u8>, ConfigErro
     if let Some(text) = files.in_memory.get(path) {
         return Ok(text.expose().into());
     }
-    std::fs::read(path).map_err(|e| ConfigError(format!("cannot read {flag} {}: {e}", path.display())))
+    files::read_input(path).map_err(|e| ConfigError(format!("cannot read {flag} {}: {e}", path.display())))
 }
 
 fn certificates(

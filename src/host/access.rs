@@ -1,62 +1,163 @@
 //! Finds the endpoint and the client certificate for the etcd of this host.
 //!
-//! A distribution with a CA file wins, because a host belongs to one distribution. A process comes later, because its flags name
-//! server certificates, which may not work for clients, and because it may belong to another cluster. Then come the systemd unit
-//! and the files of packages.
+//! Settings that root has stored come first: a distribution, then the systemd unit and the files of packages. A process counts only
+//! if these name no URL, and if `trust.rs` confirms it.
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
+
+use itertools::Itertools;
 
 use super::distribution::{DISTRIBUTIONS, Distribution};
 use super::files::HostFiles;
 use super::installation::Installation;
 use super::process::HostProcess;
 use super::settings::EtcdSettings;
+use super::trust::HostTrust;
 use super::unit::parse_variables;
+use crate::model::Endpoint;
+use crate::model::text::printable;
+use crate::os::files;
+
+/// Without a scheme, `--cacert` can turn TLS on.
+const DEFAULT_ENDPOINT: &str = "127.0.0.1:2379";
 
 #[derive(Debug, Default)]
 pub struct ClientAccess {
     /// Messages name the distribution or the installation by this label and path.
     pub label: String,
     pub path: PathBuf,
-    /// The keys are `endpoints`, `cacert`, `cert` and `key`. The map is empty if this host has no etcd, or one with default URLs.
+    /// The keys are `endpoints`, `cacert`, `cert` and `key`. The map is empty if no etcd was found.
     pub values: BTreeMap<&'static str, String>,
-    /// Each line names a file that exists but cannot be used, and the reason.
+    /// Each line names a file or a process that is not used, and the reason.
     pub warnings: Vec<String>,
+    /// The processes with their endpoints, if there are several and no settings choose one. `values` is then empty.
+    pub candidates: Vec<String>,
+}
+
+/// An etcd that can be that of this host.
+struct Candidate {
+    label: String,
+    path: PathBuf,
+    settings: EtcdSettings,
+    /// `None` if the settings that can be read name none.
+    url: Option<String>,
+}
+
+impl Candidate {
+    /// Settings that cannot be read add a warning, and count as empty.
+    fn new(Installation { label, path, settings }: Installation, warnings: &mut Vec<String>) -> Self {
+        let settings =
+            settings.map_err(|e| warnings.push(format!("found {label}, but {e}"))).unwrap_or_default();
+        // A script or systemd replaces such variables only when etcd starts.
+        let url = settings.client_url().filter(|url| !url.contains(['$', '%', '`']));
+        Self { label, path, settings, url }
+    }
+
+    fn from_process(process: &HostProcess, warnings: &mut Vec<String>) -> Self {
+        let installation = Installation::from_process(process);
+        let has_all_settings = installation.settings.is_ok() && process.has_readable_environment();
+        let candidate = Self::new(installation, warnings);
+        Self { url: candidate.url.or_else(|| has_all_settings.then(|| DEFAULT_ENDPOINT.into())), ..candidate }
+    }
+
+    fn data_dir(&self) -> Option<&str> {
+        self.settings.get("data-dir").filter(|path| !path.contains(['$', '%', '`']))
+    }
+
+    fn has_other_address(&self, endpoint: &str) -> bool {
+        let [own, other] = [self.url.as_deref(), Some(endpoint)]
+            .map(|url| Endpoint::parse(&url?.replace("//localhost:", "//127.0.0.1:")).ok());
+        own.zip(other).is_some_and(|(own, other)| !own.same_address(&other))
+    }
+
+    fn endpoint(&self) -> &str {
+        self.url.as_deref().unwrap_or(DEFAULT_ENDPOINT)
+    }
+
+    fn has_tls(&self) -> bool {
+        self.endpoint().starts_with("https://")
+    }
+
+    /// Returns whether this process is the etcd of the stored settings, and adds the URL or TLS. A script can set these.
+    fn can_complete(&self, stored: &Self) -> bool {
+        let adds_url = stored.url.is_none() && self.data_dir() == stored.data_dir();
+        let adds_tls = self.has_tls() && !stored.has_tls() && !self.has_other_address(stored.endpoint());
+        adds_url || adds_tls
+    }
+
+    fn describe(&self) -> String {
+        format!("{} at {}", self.label, printable(self.url.as_deref().unwrap_or("an unknown endpoint")))
+    }
+}
+
+/// Returns the best candidates. With more than one, nothing says which is meant.
+fn choose<'a>(stored: &'a [Candidate], running: &'a [Candidate]) -> Vec<&'a Candidate> {
+    // The unit of Debian names only the data directory.
+    let with_url = stored.iter().find(|stored| stored.url.is_some());
+    let Some(stored) = with_url.or_else(|| stored.iter().find(|stored| stored.data_dir().is_some())) else {
+        return running.iter().collect();
+    };
+    vec![running.iter().find(|process| process.can_complete(stored)).unwrap_or(stored)]
 }
 
 impl HostFiles {
     pub fn client_access(&self) -> ClientAccess {
-        let processes = self.etcd_processes();
-        if let Some(access) = DISTRIBUTIONS.iter().find_map(|d| self.distribution_access(d, &processes)) {
-            return access;
-        }
-        if processes.first().is_some_and(HostProcess::has_default_urls) {
-            return ClientAccess::default();
-        }
-        let running = processes.first().map(Installation::from_process);
         let mut warnings = Vec::new();
-        for Installation { label, path, settings } in
-            running.into_iter().chain(self.unit()).chain(self.settings_files())
-        {
-            let settings = settings.map_err(|e| warnings.push(format!("found {label}, but {e}")));
-            let Ok(settings) = settings else { continue };
-            let Some(url) = settings.client_url() else { continue };
-            let mut access = ClientAccess { label, path, warnings, ..ClientAccess::default() };
-            if url.starts_with("https://") {
-                if let Some(cacert) = settings.get("trusted-ca-file") {
-                    self.add_files(&mut access, &[("cacert", cacert.into())]);
-                }
-                if let Some(files) = key_pair(settings.get("cert-file"), settings.get("key-file")) {
-                    self.add_files(&mut access, &files);
-                }
-            }
-            access.values.insert("endpoints", url);
-            return access;
+        let processes =
+            self.etcd_processes().into_iter().filter(HostProcess::is_lasting_server).collect_vec();
+        let running = processes.iter().map(|p| Candidate::from_process(p, &mut warnings)).collect_vec();
+        let of_distribution = DISTRIBUTIONS.iter().find_map(|d| self.distribution_access(d, &processes));
+        let mut access = of_distribution.unwrap_or_else(|| self.installed_access(&running, warnings));
+        if let Some(endpoint) = access.values.get("endpoints") {
+            let others = running.iter().filter(|process| process.has_other_address(endpoint));
+            access.warnings.extend(others.map(|other| {
+                format!("this host also runs {}; to use that one, name it with --endpoints", other.describe())
+            }));
+        } else if running.is_empty() {
+            access.warnings.extend(self.untrusted_process_warning());
         }
-        ClientAccess { warnings, ..ClientAccess::default() }
+        access
+    }
+
+    fn installed_access(&self, running: &[Candidate], mut warnings: Vec<String>) -> ClientAccess {
+        let stored = self.unit().into_iter().chain(self.settings_files());
+        let stored = stored
+            .map(|found| Candidate::new(found, &mut warnings))
+            .take_while_inclusive(|found| found.url.is_none())
+            .collect_vec();
+        let mut access = ClientAccess { warnings, ..ClientAccess::default() };
+        match choose(&stored, running)[..] {
+            [only] if only.url.is_none() && only.data_dir().is_none() => {}
+            [only] => self.add_candidate(&mut access, only),
+            ref several => access.candidates = several.iter().map(|candidate| candidate.describe()).collect(),
+        }
+        access
+    }
+
+    fn add_candidate(&self, access: &mut ClientAccess, candidate: &Candidate) {
+        let Candidate { label, path, settings, .. } = candidate;
+        (access.label, access.path) = (label.clone(), path.clone());
+        if candidate.has_tls() {
+            if let Some(cacert) = settings.get("trusted-ca-file") {
+                self.add_files(access, &[("cacert", cacert.into())]);
+            }
+            if let Some(files) = key_pair(settings.get("cert-file"), settings.get("key-file")) {
+                self.add_files(access, &files);
+            }
+        }
+        access.values.insert("endpoints", candidate.endpoint().into());
+    }
+
+    /// The warning has no text that the process can choose.
+    fn untrusted_process_warning(&self) -> Option<String> {
+        let trust = HostTrust::new(self);
+        let mut servers = trust.servers().into_iter().filter(HostProcess::is_lasting_server);
+        let HostProcess { pid, uid, .. } = servers.find(|p| !p.is_trusted && trust.has_host_network(p))?;
+        Some(format!(
+            "the etcd process {pid} (uid {uid}) is ignored, because it belongs to another user or to a pod; if it is yours, give its address with --endpoints"
+        ))
     }
 
     /// Returns `None` if this host does not belong to the distribution.
@@ -122,7 +223,7 @@ impl HostFiles {
 
     /// Adds all files or none, and returns whether it has added them. A file that exists but cannot be read adds a warning.
     fn add_files(&self, access: &mut ClientAccess, files: &[(&'static str, PathBuf)]) -> bool {
-        let failure = files.iter().find_map(|(_, file)| Some((file, fs::File::open(self.path(file)).err()?)));
+        let failure = files.iter().find_map(|(_, file)| Some((file, files::open(self.path(file)).err()?)));
         let Some((file, error)) = failure else {
             access
                 .values

@@ -20,8 +20,7 @@ impl HostFiles {
         path: &Path,
         hosts: &[String],
     ) -> Option<CertificateFile> {
-        let file = Some(self.path(path)).filter(|file| file.is_file())?;
-        let der = CertificateDer::from_pem_file(file).ok()?;
+        let der = CertificateDer::from_pem_slice(self.read(path).ok()?.as_bytes()).ok()?;
         let (_, certificate) = X509Certificate::from_der(&der).ok()?;
         let is_valid_for = |host: &str| {
             let parsed = ParsedCertificate::try_from(&der).ok().zip(ServerName::try_from(host).ok());

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use rustix::process::{Pid, WaitId, WaitIdOptions, getppid, waitid};
 
-use crate::os::{kill_with_parent, memory_file};
+use crate::os::{kill_with_parent, memory_file, programs};
 
 /// With this hidden first argument, etcdtop is the launcher.
 pub const MEMBER_ARGUMENT: &str = "__lab-member";
@@ -31,7 +31,7 @@ pub fn member_main(mut args: impl Iterator<Item = OsString>) -> io::Error {
     if getppid().map(Pid::as_raw_nonzero).map(std::num::NonZero::get) != parent {
         return io::Error::other("the parent process has ended");
     }
-    Command::new(program).args(args).exec()
+    programs::exec_unchecked(program.as_ref(), args)
 }
 
 type SpawnRequest = (Command, mpsc::Sender<io::Result<Child>>);
@@ -55,8 +55,7 @@ pub(crate) fn spawn(command: Command) -> io::Result<Child> {
 
 /// The process inherits no variable of etcd, etcdctl and etcdtop. These belong to the user's clusters, and some are
 /// passwords.
-pub(crate) fn clean_command(program: &Path) -> Command {
-    let mut command = Command::new(program);
+pub(crate) fn without_settings(mut command: Command) -> Command {
     let is_setting = |name: &OsString| {
         let name = name.as_encoded_bytes();
         ["ETCD_", "ETCDCTL_", "ETCDTOP_"].iter().any(|prefix| name.starts_with(prefix.as_bytes()))
@@ -68,11 +67,17 @@ pub(crate) fn clean_command(program: &Path) -> Command {
 }
 
 /// Returns a command for a program that stops with etcdtop, started by `launcher`.
-pub fn child_command(launcher: Option<&Path>, program: &Path) -> Command {
-    let Some(launcher) = launcher else { return clean_command(program) };
-    let mut command = clean_command(launcher);
-    command.arg(MEMBER_ARGUMENT).arg(std::process::id().to_string()).arg(program);
-    command
+///
+/// # Errors
+/// Fails if the program is missing, or if another user can change it.
+pub fn child_command(launcher: Option<&Path>, program: &Path) -> io::Result<Command> {
+    let Some(launcher) = launcher else { return programs::command(program).map(without_settings) };
+    if program != launcher {
+        programs::check(program)?;
+    }
+    let mut command = without_settings(programs::etcdtop_command(launcher));
+    command.arg(MEMBER_ARGUMENT).arg(std::process::id().to_string()).arg(std::path::absolute(program)?);
+    Ok(command)
 }
 
 struct KillOnDrop(Child);

@@ -31,8 +31,8 @@ impl ClusterIdentity<'_> {
         replaced: &[PathBuf],
         unused: &[PathBuf],
     ) -> Vec<DataCopy> {
-        let directories = snapshot_directories.iter().filter_map(|path| path.canonicalize().ok()).unique();
-        let saved = directories.filter_map(|path| list(&path).ok()).flat_map(|listing| listing.snapshots);
+        let directories = snapshot_directories.iter().unique_by(|path| path.canonicalize().ok());
+        let saved = directories.filter_map(|path| list(path).ok()).flat_map(|listing| listing.snapshots);
         let mut copies = saved.filter_map(|saved| self.snapshot_copy(&saved)).collect_vec();
         copies.extend(replaced.iter().filter_map(|db| read_old_data(db)));
         copies.extend(unused.iter().filter_map(|db| self.database_copy(db)));

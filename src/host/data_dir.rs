@@ -16,19 +16,22 @@
 //! restore-ID/old-1/     the former `*.wal` files
 //! ```
 
-use std::fs::{self, DirBuilder, File, Permissions};
+use std::fs::{self, File, Permissions};
 use std::io::{self, ErrorKind};
 use std::os::fd::AsRawFd;
-use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt, lchown};
+use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown, lchown};
 use std::path::{Path, PathBuf};
 
 use itertools::Itertools;
-use rustix::fs::{FlockOperation, Mode, OFlags, XattrFlags, fcntl_lock, flock, getxattr, lsetxattr};
-use rustix::io::Errno;
+use rustix::fs::{FlockOperation, XattrFlags, fcntl_lock, flock, getxattr, lsetxattr};
 
-use super::files::{entries, is_same_file, read_end};
-use super::process::HostProcess;
+pub use super::files::resolve;
+use super::files::{HostFiles, entries, is_same_file, read_end};
+use super::process::{HostProcess, OpenFile};
+use super::trust::HostTrust;
 use crate::model::Bytes;
+use crate::os::PathRule;
+use crate::os::files::{self, open_directory};
 
 const MARKER: &str = "member/etcdtop-restore";
 const SELINUX_LABEL: &str = "security.selinux";
@@ -125,6 +128,12 @@ impl DataDir {
             .ok_or(ErrorKind::NotFound.into())
     }
 
+    /// Returns the rule for this path and for `--wal-dir`. The owner of a directory that any user could have made proves nothing.
+    pub(crate) fn path_rule(&self) -> PathRule {
+        let owner = self.owner().ok().filter(|owner| HostTrust::new(&HostFiles::this()).has_user(owner.uid));
+        owner.map_or(PathRule::Named, |owner| PathRule::Data { etcd_user: owner.uid })
+    }
+
     /// Returns whether an earlier run of this restore has started to replace a separate WAL directory.
     pub fn has_separate_wal(&self, id: &str) -> bool {
         self.restore_directory(id).join("new/wal").exists()
@@ -135,7 +144,13 @@ impl DataDir {
     }
 
     pub(super) fn is_being_restored(&self) -> bool {
-        is_locked(&self.path, flock).unwrap_or(false)
+        self.running_restores().next().is_some()
+    }
+
+    /// Returns their ids. Each restore locks its own directory, because any user may be able to lock the data directory.
+    fn running_restores(&self) -> impl Iterator<Item = String> {
+        self.restore_ids()
+            .filter(|id| is_locked(open_directory(&self.restore_directory(id)), flock).unwrap_or(false))
     }
 
     pub fn is_in_use(&self) -> io::Result<bool> {
@@ -144,25 +159,40 @@ impl DataDir {
 
     /// Such an etcd has no visible lock, and would write its next files into the restored data.
     pub(super) fn has_etcd_with_deleted_database(&self) -> bool {
-        let own = self.path.metadata().ok();
-        HostProcess::find(|name| name == "etcd").iter().any(|process| {
-            process.open_files().any(|file| {
-                let directory = file.target.strip_suffix("/member/snap/db (deleted)");
-                directory.is_some_and(|directory| {
-                    match process.path(&format!("root{directory}")).metadata() {
-                        Ok(theirs) if theirs.nlink() > 0 => {
-                            own.as_ref().is_some_and(|o| is_same_file(o, &theirs))
-                        }
-                        _ => Path::new(directory) == self.path,
-                    }
-                })
-            })
+        self.find_process(|process, file| self.is_deleted_database(process, file)).is_some()
+    }
+
+    /// Returns the id of the etcd that has the database open. `None` if this user may not see its files.
+    pub fn process_id(&self) -> Option<u32> {
+        let database = self.database().metadata().ok();
+        self.find_process(|process, file| match (&database, file.link.metadata()) {
+            (Some(database), Ok(open)) if is_same_file(database, &open) => true,
+            _ => self.is_deleted_database(process, file),
         })
+    }
+
+    fn find_process(&self, has_file: impl Fn(&HostProcess, &OpenFile) -> bool) -> Option<u32> {
+        let mut trust = HostTrust::new(&HostFiles::this());
+        trust.add_data_directory(&self.path);
+        let process = trust
+            .trusted_servers()
+            .find(|process| process.open_files().any(|file| has_file(process, &file)))?;
+        Some(process.pid)
+    }
+
+    fn is_deleted_database(&self, process: &HostProcess, file: &OpenFile) -> bool {
+        let Some(directory) = file.target.strip_suffix("/member/snap/db (deleted)") else { return false };
+        match process.path(&format!("root{directory}")).metadata() {
+            Ok(theirs) if theirs.nlink() > 0 => {
+                self.path.metadata().is_ok_and(|own| is_same_file(&own, &theirs))
+            }
+            _ => Path::new(directory) == self.path,
+        }
     }
 
     /// Changes nothing, and fails where [`Self::start_restore`] would refuse. The error of a second restore is `WouldBlock`.
     pub fn check_start(&self, id: &str) -> io::Result<()> {
-        if is_locked(&self.path, flock)? {
+        if self.is_being_restored() {
             return Err(ErrorKind::WouldBlock.into());
         }
         let path = self.restore_directory(id);
@@ -171,11 +201,14 @@ impl DataDir {
 
     /// Creates the directories, and locks them against a second restore.
     pub fn start_restore(&self, id: &str) -> io::Result<RestoreDirectory<'_>> {
-        let lock = open_or_create(&self.path, &self.owner()?)?;
-        flock(&lock, FlockOperation::NonBlockingLockExclusive)?;
-        let directory = open_private(&self.restore_directory(id))?;
-        lock.sync_all()?;
-        Ok(RestoreDirectory { data: self, id: id.into(), directory, _lock: lock })
+        let data_directory = open_or_create(&self.path, &self.owner()?, self.path_rule())?;
+        let directory = open_private(&path_of(&data_directory).join(format!("restore-{id}")))?;
+        flock(&directory, FlockOperation::NonBlockingLockExclusive)?;
+        if self.running_restores().any(|running| running != id) {
+            return Err(ErrorKind::WouldBlock.into());
+        }
+        data_directory.sync_all()?;
+        Ok(RestoreDirectory { data: self, id: id.into(), directory })
     }
 
     /// Fails if another user could have written its files.
@@ -189,7 +222,7 @@ impl DataDir {
 
 /// bbolt locks the database while it is open. The lock is also visible outside a container.
 pub(super) fn is_database_open(file: &Path) -> io::Result<bool> {
-    is_locked(file, flock)
+    is_locked(files::open(file), flock)
 }
 
 fn disk_usage(path: &Path) -> u64 {
@@ -200,10 +233,6 @@ fn disk_usage(path: &Path) -> u64 {
     }
 }
 
-fn open_directory(path: &Path) -> io::Result<File> {
-    Ok(rustix::fs::open(path, OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::empty())?.into())
-}
-
 pub(super) fn path_of(directory: &File) -> PathBuf {
     format!("/proc/self/fd/{}", directory.as_raw_fd()).into()
 }
@@ -212,8 +241,8 @@ pub(super) fn path_of(directory: &File) -> PathBuf {
 pub struct RestoreDirectory<'a> {
     data: &'a DataDir,
     id: String,
+    /// Locked against a second restore.
     directory: File,
-    _lock: File,
 }
 
 impl RestoreDirectory<'_> {
@@ -229,9 +258,9 @@ impl RestoreDirectory<'_> {
     /// Gives the output of etcdutl the owner and mode of the old data, and marks it as complete.
     pub fn mark_prepared(&self, partial: &str, id: &str, name: &str) -> io::Result<()> {
         let partial = self.path().join(partial);
-        fs::write(partial.join(MARKER), format!("{id} {name}"))?;
+        files::write(partial.join(MARKER), format!("{id} {name}"))?;
         if let Ok(old) = self.data.member().metadata() {
-            fs::set_permissions(partial.join("member"), Permissions::from_mode(old.mode()))?;
+            open_directory(&partial.join("member"))?.set_permissions(Permissions::from_mode(old.mode()))?;
         }
         self.data.owner()?.apply_and_sync(&partial)?;
         move_durably(&partial, &self.path().join("new"))
@@ -259,7 +288,7 @@ impl RestoreDirectory<'_> {
         if let Some(wal) = wal {
             // With a file in the place of `member`, an etcd that starts after a reboot exits, and does not create an empty database.
             if !member.is_file() {
-                File::create_new(&member)?;
+                files::create_new(&path_of(&open_directory(&self.data.path)?).join("member"))?;
             }
             sync_parent(&member)?;
             wal.replace()?;
@@ -276,21 +305,21 @@ impl RestoreDirectory<'_> {
             move_durably(&member.join("wal"), &source)?;
         }
         let owner = FileOwner::read(&member)?;
-        let directory = open_or_create(wal_dir, &owner)?;
+        let directory = open_or_create(wal_dir, &owner, self.data.path_rule())?;
         let restore = open_private(&path_of(&directory).join(format!("restore-{}", self.id)))?;
         let copy = path_of(&restore).join("new");
-        fs::create_dir_all(&copy)?;
+        create_directory(&copy)?;
         let owner = FileOwner { label: read_label(&path_of(&directory)), ..owner };
         for file in wal_files(&source)? {
             let to = copy.join(file.file_name());
-            fs::copy(file.path(), &to)?;
+            files::write_with(&to, |new| io::copy(&mut files::open(file.path())?, new).map(drop))?;
             owner.apply_and_sync(&to)?;
         }
         Ok(WalDirectory { directory, restore })
     }
 
     pub fn finish(&self) -> io::Result<()> {
-        fs::write(self.path().join("finished"), "")?;
+        files::write(self.path().join("finished"), "")?;
         self.directory.sync_all()
     }
 }
@@ -309,13 +338,13 @@ impl WalDirectory {
     fn replace(&self) -> io::Result<()> {
         let (directory, restore) = (path_of(&self.directory), path_of(&self.restore));
         let old = restore.join(unused_name(&restore, "old"));
-        fs::create_dir(&old)?;
+        let old_directory = create_directory(&old)?;
         for (from, to) in [(&directory, &old), (&restore.join("new"), &directory)] {
             for file in wal_files(from)? {
                 fs::rename(file.path(), to.join(file.file_name()))?;
             }
         }
-        [&File::open(&old)?, &self.restore, &self.directory].into_iter().try_for_each(File::sync_all)
+        [&old_directory, &self.restore, &self.directory].into_iter().try_for_each(File::sync_all)
     }
 }
 
@@ -334,7 +363,8 @@ impl FileOwner {
 
     /// Changes a file, or a directory with all that it contains.
     fn apply_and_sync(&self, path: &Path) -> io::Result<()> {
-        if path.symlink_metadata()?.is_dir() {
+        let is_directory = path.symlink_metadata()?.is_dir();
+        if is_directory {
             fs::read_dir(path)?.try_for_each(|entry| self.apply_and_sync(&entry?.path()))?;
         }
         lchown(path, Some(self.uid), Some(self.gid))?;
@@ -346,7 +376,7 @@ impl FileOwner {
                 ))
             })?;
         }
-        File::open(path)?.sync_all()
+        if is_directory { files::sync_directory(path) } else { files::open(path)?.sync_all() }
     }
 }
 
@@ -356,37 +386,20 @@ fn read_label(path: &Path) -> Option<Vec<u8>> {
     Some(label[..length].to_vec())
 }
 
-/// Returns the absolute path, without links, of a directory that may not exist.
-pub fn resolve(path: &Path) -> PathBuf {
-    let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
-    let resolved = path.ancestors().find_map(|start| {
-        Some(
-            start
-                .canonicalize()
-                .ok()?
-                .components()
-                .chain(path.strip_prefix(start).ok()?.components())
-                .collect(),
-        )
-    });
-    resolved.unwrap_or(path)
-}
-
 fn unused_name(directory: &Path, prefix: &str) -> String {
     let mut names = (1..u32::MAX).map(|number| format!("{prefix}-{number}"));
     names.find(|name| !directory.join(name).exists()).unwrap_or_default()
 }
 
 fn create_directory(path: &Path) -> io::Result<File> {
-    DirBuilder::new().recursive(true).mode(0o700).create(path)?;
-    open_directory(path)
+    files::create_private_directory(path, PathRule::Named)
 }
 
-fn open_or_create(path: &Path, owner: &FileOwner) -> io::Result<File> {
+fn open_or_create(path: &Path, owner: &FileOwner, rule: PathRule) -> io::Result<File> {
     let is_new = !path.exists();
-    let directory = create_directory(path)?;
+    let directory = files::create_private_directory(path, rule)?;
     if is_new {
-        lchown(path, Some(owner.uid), Some(owner.gid))?;
+        fchown(&directory, Some(owner.uid), Some(owner.gid))?;
         sync_parent(path)?;
     }
     Ok(directory)
@@ -431,24 +444,33 @@ pub(super) fn move_durably(from: &Path, to: &Path) -> io::Result<()> {
 }
 
 fn sync_parent(path: &Path) -> io::Result<()> {
-    File::open(path.parent().unwrap_or(path))?.sync_all()
+    files::sync_directory(files::directory_of(path))
 }
 
 /// A defragmentation closes the database for a moment. The WAL stays locked.
 fn has_locks(member: &Path) -> io::Result<bool> {
-    Ok(is_locked(&member.join("snap/db"), flock)? || is_wal_in_use(&member.join("wal"))?)
+    Ok(is_database_open(&member.join("snap/db"))? || is_wal_in_use(&member.join("wal"))?)
 }
 
 pub fn is_wal_in_use(directory: &Path) -> io::Result<bool> {
     let mut files = entries(directory).filter(|path| !path.is_dir());
-    files.try_fold(false, |found, file| Ok(found || is_locked(&file, fcntl_lock)?))
+    files.try_fold(false, |found, file| Ok(found || is_locked(files::open(file), fcntl_lock)?))
 }
 
-fn is_locked(path: &Path, lock: fn(File, FlockOperation) -> rustix::io::Result<()>) -> io::Result<bool> {
-    let file = rustix::fs::open(path, OFlags::NONBLOCK | OFlags::CLOEXEC, Mode::empty());
-    match file.and_then(|file| lock(file.into(), FlockOperation::NonBlockingLockShared)) {
-        Ok(()) | Err(Errno::NOENT | Errno::NOTDIR) => Ok(false),
-        Err(Errno::WOULDBLOCK) => Ok(true),
-        Err(e) => Err(e.into()),
+/// A file that is missing, or of the wrong kind, has no lock.
+fn is_locked(
+    file: io::Result<File>,
+    lock: fn(File, FlockOperation) -> rustix::io::Result<()>,
+) -> io::Result<bool> {
+    let Err(error) = file.and_then(|file| Ok(lock(file, FlockOperation::NonBlockingLockShared)?)) else {
+        return Ok(false);
+    };
+    match error.kind() {
+        ErrorKind::WouldBlock => Ok(true),
+        ErrorKind::NotFound
+        | ErrorKind::NotADirectory
+        | ErrorKind::IsADirectory
+        | ErrorKind::InvalidInput => Ok(false),
+        _ => Err(error),
     }
 }

@@ -20,7 +20,7 @@ use super::manifest::PodManifest;
 use super::process::HostProcess;
 use super::static_pods::{ETCD, MANIFEST_DIRECTORY, StaticPods};
 use crate::model::known_defects::Release;
-use crate::os::memory_file;
+use crate::os::{PathRule, files, memory_file, programs};
 
 const CONTAINERD_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -41,12 +41,14 @@ impl ProgramCopy {
     /// Copies the file `inside` of the file system at `root`, if no other user can change it.
     fn new(root: &Path, inside: &Path, source: &str) -> Result<Self, String> {
         let path = root.join(inside.strip_prefix("/").unwrap_or(inside));
-        if !is_protected(root, &path) {
+        // A link would lead to a file of the host.
+        let has_link = path.ancestors().take_while(|part| *part != root).any(Path::is_symlink);
+        if has_link || programs::check(&path).is_err() {
             return Err(format!("{source} has no {} that belongs to root", inside.display()));
         }
         let copy = || -> std::io::Result<File> {
             let mut file = memory_file("etcdtop-copy")?;
-            std::io::copy(&mut File::open(&path)?, &mut file)?;
+            std::io::copy(&mut files::open(&path)?, &mut file)?;
             Ok(file)
         };
         Ok(Self {
@@ -82,7 +84,7 @@ pub async fn static_pod_programs(warn: impl Fn(&str)) -> Option<Result<Vec<Progr
 impl Etcdutl {
     /// Uses the program that the user has named. It must have the release `needed` or a later patch release.
     pub fn from_named(path: &Path, needed: Release) -> Result<Self, String> {
-        let path = path.canonicalize().map_err(|e| format!("{}: {e}", path.display()))?;
+        let path = std::path::absolute(path).map_err(|e| format!("{}: {e}", path.display()))?;
         Self::from_path(path).check_release(needed)
     }
 
@@ -95,8 +97,9 @@ impl Etcdutl {
         manifest: Option<&PodManifest>,
         warn: impl Fn(&str),
     ) -> Result<Self, Vec<String>> {
-        let cache = cache.join(format!("etcd/{}.{}", needed.0, needed.1));
-        let installed = find_installed("etcdutl", Some(cache)).map(|path| path.map(Self::from_path));
+        let cached = cache.join(format!("etcd/{}.{}/etcdutl", needed.0, needed.1));
+        let cached = Some(cached).filter(|file| file.is_absolute() && file.exists());
+        let installed = programs::in_path("etcdutl").into_iter().chain(cached).map(Self::from_path);
         let processes = HostProcess::find(|name| name == "etcd");
         let running = processes
             .iter()
@@ -104,8 +107,8 @@ impl Etcdutl {
             .flatten()
             .map(Self::from_copy);
         let mut reasons = Vec::new();
-        for candidate in installed.chain(running.map(Ok)) {
-            match candidate.and_then(|found| found.check_release(needed)) {
+        for candidate in installed.chain(running) {
+            match candidate.check_release(needed) {
                 Ok(found) => return Ok(found),
                 Err(reason) => reasons.push(reason),
             }
@@ -130,7 +133,7 @@ impl Etcdutl {
 
     fn check_release(mut self, needed: Release) -> Result<Self, String> {
         let label = &self.label;
-        let output = child_command(None, &self.path).arg("version").output();
+        let output = child_command(None, &self.path).map_err(|e| e.to_string())?.arg("version").output();
         let output = output.map_err(|e| format!("{label} does not run: {e}"))?;
         let text = String::from_utf8_lossy(&output.stdout);
         let release = text.lines().find_map(|line| Release::parse(line.strip_prefix("etcdutl version: ")?));
@@ -146,14 +149,14 @@ impl Etcdutl {
 /// Copies programs next to the etcd of this member, also in a container. Any process can have the name etcd. So the process must run
 /// as this user, and have the database of this member open for writing.
 fn copy_from_process(directory: &Path, data: &DataDir, names: &[&str]) -> Option<Vec<ProgramCopy>> {
-    let handle = File::open(directory).ok()?;
+    let handle = files::open_directory(directory).ok()?;
     let process = path_of(&handle);
     let user = geteuid().as_raw();
-    let status = fs::read_to_string(process.join("status")).ok()?;
+    let status = files::read_to_string(process.join("status")).ok()?;
     status.lines().find(|line| *line == format!("Uid:\t{user}\t{user}\t{user}\t{user}"))?;
     // Another owner could replace the database by a link to a file of a pod.
     let database =
-        data.database().metadata().ok().filter(|_| is_protected(Path::new("/"), &data.database()))?;
+        data.database().metadata().ok().filter(|_| PathRule::Program.check(&data.database()).is_ok())?;
     entries(&process.join("fd")).find(|link| {
         link.metadata().is_ok_and(|file| is_same_file(&file, &database))
             && link.symlink_metadata().is_ok_and(|link| link.mode() & 0o200 != 0)
@@ -169,14 +172,14 @@ async fn copy_from_image(
     names: &[&str],
     warn: impl Fn(&str),
 ) -> Result<Vec<ProgramCopy>, Box<dyn Error>> {
-    if !is_protected(Path::new("/"), &manifest.path.canonicalize()?) {
+    if PathRule::Program.check(&manifest.path).is_err() {
         return Err(format!("another user can change {}", manifest.path.display()).into());
     }
     let image = stored_name(manifest.image().ok_or("the manifest names none")?);
-    let ctr = find_installed("ctr", None).next().ok_or("containerd's ctr is not in PATH")??;
-    let root = tempfile::Builder::new().prefix("etcdtop-image-").tempdir()?.keep();
+    let ctr = programs::find("ctr")?;
+    let root = files::create_temporary_directory(&std::env::temp_dir(), "etcdtop-image-")?.keep();
     let run_ctr = async |args: [&str; 2]| {
-        let mut command = child_command(None, &ctr);
+        let mut command = child_command(None, &ctr).map_err(|e| e.to_string())?;
         command.args(["--namespace=k8s.io", "images"]).args(args).arg(&root);
         timeout(CONTAINERD_TIMEOUT, child::run(command)).await.map_err(|_| "containerd does not respond")?
     };
@@ -203,30 +206,4 @@ fn stored_name(image: &str) -> String {
     let Some((name, digest)) = image.split_once('@') else { return image.to_owned() };
     let name = name.rsplit_once(':').filter(|(_, tag)| !tag.contains('/')).map_or(name, |(name, _)| name);
     format!("{name}@{digest}")
-}
-
-/// Returns the programs with this name in `PATH`, then in `cache`.
-fn find_installed(name: &str, cache: Option<PathBuf>) -> impl Iterator<Item = Result<PathBuf, String>> {
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    let directories: Vec<_> = std::env::split_paths(&path).chain(cache).filter(|f| f.is_absolute()).collect();
-    directories.into_iter().filter_map(move |directory| directory.join(name).canonicalize().ok()).map(
-        |path| {
-            if is_protected(Path::new("/"), &path) {
-                Ok(path)
-            } else {
-                Err(format!("{} was not run, because another user can change it", path.display()))
-            }
-        },
-    )
-}
-
-/// Returns whether only root and this user can change the file and its directories below `root`. A symbolic link is not accepted.
-fn is_protected(root: &Path, file: &Path) -> bool {
-    file.ancestors().take_while(|path| *path != root).enumerate().all(|(depth, path)| {
-        path.symlink_metadata().is_ok_and(|stat| {
-            // In a directory such as /tmp, another user can add a hard link, but cannot replace a directory.
-            let is_sticky = depth > 1 && stat.mode() & 0o1000 != 0;
-            [0, geteuid().as_raw()].contains(&stat.uid()) && (stat.mode() & 0o022 == 0 || is_sticky)
-        })
-    })
 }

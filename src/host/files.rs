@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use super::distribution::SNAPSHOT_DIRECTORIES;
 use crate::model::ClusterView;
-use crate::os::{open_pinned, pin_file};
+use crate::os::files;
 
 /// The root of the file system, or a directory that a test has filled.
 #[derive(Clone, Debug)]
@@ -47,7 +47,7 @@ impl HostFiles {
     }
 
     pub(super) fn read(&self, file: impl AsRef<Path>) -> io::Result<String> {
-        Ok(String::from_utf8_lossy(&fs::read(self.path(file))?).into_owned())
+        Ok(String::from_utf8_lossy(&files::read(self.path(file))?).into_owned())
     }
 }
 
@@ -57,7 +57,7 @@ pub(crate) fn host_name() -> String {
 
 /// Returns an empty text if the file cannot be read.
 pub(super) fn read_text(path: impl AsRef<Path>) -> String {
-    String::from_utf8_lossy(&fs::read(path).unwrap_or_default()).into_owned()
+    String::from_utf8_lossy(&files::read(path).unwrap_or_default()).into_owned()
 }
 
 /// Reads the last `max_size` bytes of a file that another user can choose or replace.
@@ -65,16 +65,11 @@ pub(super) fn read_text(path: impl AsRef<Path>) -> String {
 /// # Errors
 /// Fails if it is not a regular file, or if `owner` is set and the file belongs to another user.
 pub(super) fn read_end(path: &Path, max_size: u64, owner: Option<u32>) -> io::Result<String> {
-    // A FIFO does not block, and the file cannot be replaced after the check.
-    let pinned = pin_file(path)?;
-    let stat = pinned.metadata()?;
-    if !stat.is_file() {
-        return Err(io::Error::other("it is not a regular file"));
-    }
+    let mut file = files::open(path)?;
+    let stat = file.metadata()?;
     if owner.is_some_and(|owner| owner != stat.uid()) {
         return Err(io::Error::other("it belongs to another user"));
     }
-    let mut file = open_pinned(&pinned)?;
     file.seek(SeekFrom::Start(stat.len().saturating_sub(max_size)))?;
     let mut bytes = Vec::new();
     file.take(stat.len().min(max_size)).read_to_end(&mut bytes)?;
@@ -88,4 +83,20 @@ pub(super) fn entries(directory: &Path) -> impl Iterator<Item = PathBuf> + use<>
 
 pub fn is_same_file(a: &Metadata, b: &Metadata) -> bool {
     (a.dev(), a.ino()) == (b.dev(), b.ino())
+}
+
+/// Returns the absolute path, without links, of a directory that may not exist.
+pub fn resolve(path: &Path) -> PathBuf {
+    let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
+    let resolved = path.ancestors().find_map(|start| {
+        Some(
+            start
+                .canonicalize()
+                .ok()?
+                .components()
+                .chain(path.strip_prefix(start).ok()?.components())
+                .collect(),
+        )
+    });
+    resolved.unwrap_or(path)
 }

@@ -1,16 +1,13 @@
 //! Finds the places on this host that have settings of etcd.
 
-use std::fs;
 use std::io::ErrorKind;
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use itertools::Itertools;
 use jiff::Timestamp;
 
-use super::distribution::{DATA_DIRECTORIES, SETTINGS_FILES};
+use super::distribution::SETTINGS_FILES;
 use super::files::HostFiles;
-use super::process::{HostProcess, is_server_name};
+use super::process::HostProcess;
 use super::settings::{EtcdSettings, SettingsError};
 use super::static_pods::{ETCD, MANIFEST_DIRECTORY, MOVED_MANIFEST};
 use super::unit::{parse_variables, unit_files, unit_settings};
@@ -33,15 +30,6 @@ impl Installation {
 }
 
 impl HostFiles {
-    /// Returns the etcd processes of trusted users in the network namespace of etcdtop, by process id.
-    pub(super) fn etcd_processes(&self) -> Vec<HostProcess> {
-        let own = fs::read_link(self.path("/proc/self/ns/net")).ok();
-        // Only root can read the network namespace of another user's process.
-        let is_elsewhere = |p: &HostProcess| fs::read_link(p.path("ns/net")).is_ok_and(|n| Some(n) != own);
-        let all = HostProcess::find_in(&self.path("/proc"), |name| name == "etcd");
-        all.into_iter().filter(|process| process.is_trusted() && !is_elsewhere(process)).collect()
-    }
-
     /// Returns the time of the last change of any file that can have settings of etcd.
     pub(super) fn settings_changed_at(&self) -> Option<Timestamp> {
         let mut files = unit_files(self);
@@ -109,15 +97,5 @@ impl HostFiles {
             .filter(|(name, url)| Some(*name) != settings.get("name") && url.starts_with("https://"))
             .filter_map(|(_, peer_url)| Some(format!("{}:{port}", peer_url.rsplit_once(':')?.0)))
             .collect()
-    }
-
-    /// Returns the devices with data of an etcd. Only root can see the files of another user's process, so the usual directories
-    /// count too.
-    pub(crate) fn etcd_devices(&self) -> Vec<u64> {
-        let processes = HostProcess::find_in(&self.path("/proc"), is_server_name);
-        let open = processes.iter().flat_map(HostProcess::open_files);
-        let data = open.filter(|file| file.is_database() || file.is_wal()).map(|file| file.link);
-        let paths = DATA_DIRECTORIES.iter().map(|directory| self.path(directory)).chain(data);
-        paths.filter_map(|path| Some(fs::metadata(path).ok()?.dev())).unique().collect()
     }
 }

@@ -9,16 +9,22 @@ use rustix::fs::{Mode, OFlags};
 use rustix::time::{ClockId, clock_gettime};
 
 use super::files::HostFiles;
+use super::trust::HostTrust;
 use crate::model::local_etcd::OomKills;
 
 impl HostFiles {
     /// Returns `None` if there was no kill since the boot, or if this user may not read the log.
     pub(super) fn oom_kills(&self) -> Option<OomKills> {
         let flags = OFlags::NONBLOCK | OFlags::CLOEXEC;
+        #[allow(clippy::disallowed_methods)] // a device at a fixed path
         let log = File::from(rustix::fs::open(self.path("/dev/kmsg"), flags, Mode::empty()).ok()?);
+        let trust = HostTrust::new(self);
         // The kernel escapes bytes outside ASCII. After the last record, a read fails.
-        let kills: Vec<_> =
-            BufReader::new(log).lines().map_while(Result::ok).filter_map(|l| kill_time(&l)).collect();
+        let kills: Vec<_> = BufReader::new(log)
+            .lines()
+            .map_while(Result::ok)
+            .filter_map(|l| kill_time(&l, |uid| trust.has_user(uid)))
+            .collect();
         let uptime = Duration::try_from(clock_gettime(ClockId::Monotonic)).ok()?;
         let last_at = Timestamp::now().checked_sub(uptime.saturating_sub(*kills.last()?)).ok()?;
         Some(OomKills { count: kills.len(), last_at })
@@ -26,10 +32,14 @@ impl HostFiles {
 }
 
 /// Returns the time after the boot. A record is `PRIORITY,NUMBER,MICROSECONDS,FLAGS;TEXT` (`Documentation/ABI/testing/dev-kmsg`).
-fn kill_time(record: &str) -> Option<Duration> {
+fn kill_time(record: &str, is_trusted: impl Fn(u32) -> bool) -> Option<Duration> {
     let (head, text) = record.split_once(';')?;
     let (_, process) = text.split_once("ut of memory: Killed process ")?;
-    let is_etcd = process.split(' ').nth(1) == Some("(etcd)");
+    // Linux logs these fields since 5.4. The kubelet gives most pods a positive score, but not the static pod of etcd.
+    let field = |name| process.split(' ').find_map(|word| word.strip_prefix(name)?.parse::<u32>().ok());
+    let is_etcd = process.split(' ').nth(1) == Some("(etcd)")
+        && field("UID:").is_none_or(is_trusted)
+        && field("oom_score_adj:").is_none_or(|score| score == 0);
     is_etcd.then(|| head.split(',').nth(2)?.parse().ok().map(Duration::from_micros))?
 }
 
@@ -39,11 +49,15 @@ mod tests {
 
     #[test]
     fn only_kills_of_etcd_count() {
-        let record = |scope: &str, name: &str| {
-            kill_time(&format!("3,812,5000000,-;{scope} of memory: Killed process 77 ({name}) total-vm:1kB"))
-        };
-        assert_eq!(record("Out", "etcd"), Some(Duration::from_secs(5)));
-        assert_eq!(record("Memory cgroup out", "etcd"), Some(Duration::from_secs(5)));
-        assert_eq!(record("Out", "etcdctl"), None);
+        for (text, is_of_etcd) in [
+            ("Out of memory: Killed process 77 (etcd) total-vm:1kB", true),
+            ("Memory cgroup out of memory: Killed process 77 (etcd) UID:0 oom_score_adj:-997", true),
+            ("Memory cgroup out of memory: Killed process 77 (etcd) UID:0 oom_score_adj:999", false),
+            ("Out of memory: Killed process 77 (etcd) UID:33 oom_score_adj:0", false),
+            ("Out of memory: Killed process 77 (etcdctl) total-vm:1kB", false),
+        ] {
+            let time = kill_time(&format!("3,812,5000000,-;{text}"), |uid| uid == 0);
+            assert_eq!(time, is_of_etcd.then_some(Duration::from_secs(5)), "{text}");
+        }
     }
 }

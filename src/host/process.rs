@@ -1,6 +1,7 @@
 //! A process of this host, as `/proc` shows it. Any user can start a program with the name `etcd`.
 
 use std::collections::HashSet;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use std::{fs, io};
@@ -11,12 +12,12 @@ use procfs_core::process::Stat;
 
 use super::files::{entries, read_end, read_text};
 use super::settings::{EtcdSettings, SettingsError};
-use crate::os::time_since_boot;
+use crate::os::{files, time_since_boot};
 
 /// etcdtop reads at most this many bytes of a log or a config file.
 const MAX_READ: u64 = 256 << 10;
-/// Lower user ids belong to system accounts (`UID_MIN` in `login.defs`).
-const FIRST_USER: u32 = 1_000;
+/// The directory of a lab or of a restore drill has a name that starts with this.
+pub const LAB_DIRECTORY_PREFIX: &str = "etcdtop-lab-";
 pub(super) const DB_FILE: &str = "/member/snap/db";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,8 +27,10 @@ pub struct HostProcess {
     pub(super) name: String,
     /// The start time is in hundredths of a second after the boot. A later process with the same id has another one.
     pub(super) start_ticks: u64,
-    /// This is the real user, which a setuid program does not change.
+    /// The real user. A setuid program can change it: see [`Self::can_be_setuid`].
     pub(super) uid: u32,
+    /// Only `HostTrust::servers` sets this.
+    pub(super) is_trusted: bool,
 }
 
 pub(super) struct OpenFile {
@@ -66,6 +69,7 @@ impl HostProcess {
             name: stat.comm,
             start_ticks: stat.starttime,
             uid,
+            is_trusted: false,
         })
     }
 
@@ -82,18 +86,12 @@ impl HostProcess {
     }
 
     pub fn is_running(&self) -> bool {
-        Self::from_directory(self.directory.clone()).as_ref() == Some(self)
+        Self::from_directory(self.directory.clone()).is_some_and(|now| now.start_ticks == self.start_ticks)
     }
 
     pub(super) fn age(&self) -> Duration {
         let uptime = time_since_boot().as_secs();
         Duration::from_secs(uptime.saturating_sub(self.start_ticks / 100))
-    }
-
-    /// Returns whether root, this user or a system account owns the process. etcdtop sends its certificates to the URL of such a
-    /// process.
-    pub(super) fn is_trusted(&self) -> bool {
-        self.uid < FIRST_USER || self.uid == rustix::process::geteuid().as_raw()
     }
 
     pub(super) fn path(&self, below: &str) -> PathBuf {
@@ -121,18 +119,29 @@ impl HostProcess {
         })
     }
 
-    /// Returns whether this is a server that names no client URL. It is false if a part of its settings cannot be read.
-    pub(super) fn has_default_urls(&self) -> bool {
-        let is_server = || match self.command_line().as_slice() {
-            [_, command, ..] if command == "grpc-proxy" || command == "gateway" => false,
-            [program, ..] => program.ends_with("etcd"),
-            [] => false,
-        };
-        // A script with the name `etcd` runs as a shell. A process that starts or exits has no command line and no environment.
-        is_server()
-            && fs::read(self.path("environ")).is_ok()
-            && self.etcd_settings().is_ok_and(|settings| settings.client_url().is_none())
-            && is_server()
+    /// Returns false for a proxy, and for the members of a lab or of a restore drill.
+    pub(super) fn is_lasting_server(&self) -> bool {
+        let arguments = self.command_line();
+        let is_other =
+            |argument: &String| ["grpc-proxy", "gateway", "--version"].contains(&argument.as_str());
+        // A script with the name `etcd` runs as a shell. A process that starts or exits has no command line.
+        arguments.first().is_some_and(|program| program.ends_with("etcd"))
+            && !arguments.get(1).is_some_and(is_other)
+            && !arguments.iter().any(|argument| argument.contains(LAB_DIRECTORY_PREFIX))
+    }
+
+    /// A user can start sudo under the name `etcd`, with any flags, and stop it while its real user is root. Where the program is
+    /// hidden, the threads show this: etcd always has several, and such programs have one.
+    pub(super) fn can_be_setuid(&self) -> bool {
+        const SETUID: u32 = 0o4000;
+        match self.path("exe").metadata() {
+            Ok(program) => program.mode() & SETUID != 0,
+            Err(_) => number_after(&self.read("status"), "Threads:").is_none_or(|threads: u32| threads < 2),
+        }
+    }
+
+    pub(super) fn has_readable_environment(&self) -> bool {
+        files::read(self.path("environ")).is_ok()
     }
 
     /// For a process of another user, or one with more capabilities, the kernel demands `CAP_SYS_PTRACE`.
@@ -154,7 +163,7 @@ impl HostProcess {
 
     /// Reads the end of a file that this process has chosen. It must be a regular file, and an untrusted process must own it.
     pub(super) fn read_chosen_file(&self, path: &Path) -> io::Result<String> {
-        read_end(path, MAX_READ, (!self.is_trusted()).then_some(self.uid))
+        read_end(path, MAX_READ, (!self.is_trusted).then_some(self.uid))
     }
 }
 
@@ -163,16 +172,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn script_and_exiting_process_do_not_hide_the_settings_of_the_host() {
+    fn script_proxy_drill_and_exiting_process_are_not_the_etcd_of_the_host() {
         let directory = tempfile::tempdir().unwrap();
         let own = HostProcess::from_directory("/proc/self".into()).unwrap();
         let process = HostProcess { directory: directory.path().into(), ..own };
-        fs::write(process.path("environ"), "").unwrap();
-        for (command_line, expected) in
-            [("/usr/bin/etcd\0", true), ("/bin/sh\0/usr/bin/etcd\0", false), ("", false)]
-        {
+
+        for (command_line, expected) in [
+            ("/usr/bin/etcd\0", true),
+            ("/bin/sh\0/usr/bin/etcd\0", false),
+            ("", false),
+            ("etcd\0gateway\0", false),
+            ("etcd\0--data-dir=/tmp/etcdtop-lab-x/m1\0", false),
+        ] {
             fs::write(process.path("cmdline"), command_line).unwrap();
-            assert_eq!(process.has_default_urls(), expected, "{command_line:?}");
+            assert_eq!(process.is_lasting_server(), expected, "{command_line:?}");
         }
     }
 

@@ -19,6 +19,7 @@ use crate::model::repair::{
 };
 use crate::model::upgrade::MemberRecord;
 use crate::model::{ClusterId, MemberId, Revision, UntrustedText, WriteSample};
+use crate::os::files;
 use crate::snapshot::{
     Snapshot, applied_index, is_compressed, newest_revision, read_wal_ids, restored_cluster_id,
     sample_writes, stored_members,
@@ -296,7 +297,7 @@ fn read_data_state(files: MemberFiles<'_>, db: Option<&Snapshot>, has_wal: bool)
         _ if files.report.is_some_and(|report| report.db_damage.is_some()) => OwnData::Damaged,
         Some(revision) if has_wal && !has_wal_damage => OwnData::Good(revision),
         Some(revision) => OwnData::DbOnly(revision),
-        None if std::fs::File::open(files.data.database()).is_err_and(is_denied) => OwnData::Unreadable,
+        None if files::open(files.data.database()).is_err_and(is_denied) => OwnData::Unreadable,
         None if has_wal_damage => OwnData::Damaged,
         // etcd builds a missing db again from a WAL that is still complete, and a running etcd may just write its db.
         None if has_wal => OwnData::Unreadable,

@@ -2,7 +2,6 @@
 //! each run and each step. It is not in the journal of a cluster, because the restore replaces that cluster by one with a new id.
 
 use std::collections::BTreeMap;
-use std::fs::File;
 use std::io::{self, Write};
 use std::path::Path;
 
@@ -14,6 +13,7 @@ use super::files::read_end;
 use super::static_pods::StaticPods;
 use crate::model::ClusterId;
 use crate::model::local_etcd::InterruptedRestore;
+use crate::os::files;
 
 const FILE: &str = "journal";
 const MAX_READ: u64 = 1 << 20;
@@ -42,7 +42,7 @@ pub struct RestoreStart {
 impl RestoreDirectory<'_> {
     /// Returns when the entry is on the disk.
     pub fn write_journal(&self, entry: &RestoreEntry) -> io::Result<()> {
-        let mut file = File::options().create(true).append(true).open(self.path().join(FILE))?;
+        let mut file = files::append_own(&self.path().join(FILE))?;
         // A crash may have cut the last line.
         let separator = if file.metadata()?.len() > 0 { "\n" } else { "" };
         file.write_all(format!("{separator}{}", serde_json::to_string(entry)?).as_bytes())?;

@@ -1,17 +1,16 @@
 //! Finds the process of a member. URLs in flags prove nothing: a tunnel can have the port, and a process can claim any URL.
 
 use std::collections::HashSet;
-use std::net::SocketAddr;
 use std::path::Path;
 
 use itertools::Itertools;
 use jiff::Timestamp;
-use procfs_core::net::{TcpNetEntries, TcpState};
-use procfs_core::{ExplicitSystemInfo, FromReadSI};
 
 use super::files::{HostFiles, read_text};
 use super::inspect::EtcdSetup;
-use super::process::{HostProcess, is_server_name, number_after};
+use super::process::{HostProcess, number_after};
+use super::sockets::{TcpSocket, tcp_sockets};
+use super::trust::HostTrust;
 use crate::model::endpoint::Address;
 use crate::model::host::HostValue;
 use crate::model::{Endpoint, MemberId, MemberView, UntrustedText};
@@ -62,8 +61,13 @@ impl SoughtMember {
     }
 
     /// The endpoint is served by this host. No tunnel can have its port if the settings of the only etcd name that port.
-    fn find_protected(&self, processes: &[HostProcess]) -> Option<MemberProcess> {
-        let process = processes.iter().filter(|p| p.is_trusted()).exactly_one().ok()?.clone();
+    fn find_protected(&self, trust: &HostTrust, processes: &[HostProcess]) -> Option<MemberProcess> {
+        let process = processes
+            .iter()
+            .filter(|p| p.is_trusted && trust.has_host_network(p))
+            .exactly_one()
+            .ok()?
+            .clone();
         let port = |endpoint: &Endpoint| {
             if let Address::Tcp { port, .. } = endpoint.address() { Some(*port) } else { None }
         };
@@ -79,7 +83,7 @@ impl SoughtMember {
     fn has_started_as(&self, process: &HostProcess, boot_time: i64) -> bool {
         let started_ms = boot_time * 1_000 + process.start_ticks.cast_signed() * 10;
         self.started_at.is_some_and(|at| at.as_millisecond().abs_diff(started_ms) < 5)
-            && process.is_trusted()
+            && process.is_trusted
             && process.name == "etcd"
             && process.etcd_settings().is_ok_and(|s| s.get("name").unwrap_or("default") == self.name.raw())
     }
@@ -92,7 +96,8 @@ pub fn find_processes(members: &[SoughtMember]) -> Vec<Option<HostValue<MemberPr
         // A plan must say that the disk of a member that may run here is not checked.
         return members.iter().map(|m| m.endpoint.is_loopback().then_some(Err(NEEDS_LINUX))).collect();
     }
-    let processes = HostProcess::find(is_server_name);
+    let trust = HostTrust::new(&HostFiles::this());
+    let processes = trust.servers();
     if processes.is_empty() {
         return members.iter().map(|_| None).collect();
     }
@@ -115,7 +120,7 @@ pub fn find_processes(members: &[SoughtMember]) -> Vec<Option<HostValue<MemberPr
             None => processes
                 .iter()
                 .any(HostProcess::is_protected)
-                .then(|| member.find_protected(&processes).ok_or(PROTECTED)),
+                .then(|| member.find_protected(&trust, &processes).ok_or(PROTECTED)),
         }
     };
     members.iter().map(find).collect()
@@ -124,7 +129,8 @@ pub fn find_processes(members: &[SoughtMember]) -> Vec<Option<HostValue<MemberPr
 /// Finds an API server that has the other end of one of etcd's connections.
 pub(super) fn find_api_server(etcd: &HostProcess) -> Option<HostProcess> {
     let candidates = HostProcess::find(|name| name == "kube-apiserver");
-    candidates.into_iter().filter(HostProcess::is_trusted).find(|candidate| {
+    let trust = HostTrust::new(&HostFiles::this());
+    candidates.into_iter().filter(|candidate| trust.has_user(candidate.uid)).find(|candidate| {
         let (sockets, of_etcd, own) = (tcp_sockets(&etcd.directory), etcd.sockets(), candidate.sockets());
         let accepted: HashSet<_> =
             sockets.iter().filter(|s| of_etcd.contains(&s.inode)).map(|s| (s.local, s.remote)).collect();
@@ -132,41 +138,10 @@ pub(super) fn find_api_server(etcd: &HostProcess) -> Option<HostProcess> {
     })
 }
 
-struct TcpSocket {
-    local: SocketAddr,
-    remote: SocketAddr,
-    /// A socket that does not listen is connected.
-    is_listening: bool,
-    inode: u64,
-}
-
-/// Returns the sockets in the network namespace of the process with this directory in `/proc`.
-fn tcp_sockets(process: &Path) -> Vec<TcpSocket> {
-    ["net/tcp", "net/tcp6"].iter().flat_map(|table| parse_sockets(&read_text(process.join(table)))).collect()
-}
-
-fn parse_sockets(table: &str) -> Vec<TcpSocket> {
-    // The parser of this table uses only the byte order.
-    let is_little_endian = cfg!(target_endian = "little");
-    let system =
-        ExplicitSystemInfo { boot_time_secs: 0, ticks_per_second: 0, page_size: 0, is_little_endian };
-    let entries = TcpNetEntries::from_read(table.as_bytes(), &system);
-    let canonical = |address: SocketAddr| SocketAddr::new(address.ip().to_canonical(), address.port());
-    let entries = entries.into_iter().flat_map(|entries| entries.0);
-    entries
-        .filter(|entry| matches!(entry.state, TcpState::Listen | TcpState::Established))
-        .map(|entry| TcpSocket {
-            local: canonical(entry.local_address),
-            remote: canonical(entry.remote_address),
-            is_listening: entry.state == TcpState::Listen,
-            inode: entry.inode,
-        })
-        .collect()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::host::sockets::parse_sockets;
 
     #[test]
     fn only_a_connection_proves_an_address_outside_loopback() {

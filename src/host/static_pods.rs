@@ -1,6 +1,5 @@
 //! The control plane of a kubeadm host. The kubelet runs a static pod while its manifest is in the manifest directory.
 
-use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
@@ -9,6 +8,7 @@ use super::files::{HostFiles, entries};
 use super::manifest::PodManifest;
 use super::settings::SettingsError;
 use crate::model::text::shell_quoted;
+use crate::os::{PathRule, files};
 
 pub const MANIFEST_DIRECTORY: &str = "/etc/kubernetes/manifests";
 /// This directory is next to the manifest directory.
@@ -35,7 +35,7 @@ impl StaticPods {
     /// Reads the manifest of a pod that runs or that etcdtop has stopped. Returns `None` if neither directory has the file.
     pub fn read(&self, name: &str) -> Result<Option<PodManifest>, SettingsError> {
         for path in [self.running.join(name), self.stopped.join(name)] {
-            match fs::read_to_string(&path) {
+            match files::read_to_string(&path) {
                 Ok(text) => return PodManifest::parse(&path, &text).map(Some),
                 Err(e) if e.kind() == ErrorKind::NotFound => {}
                 Err(reason) => return Err(SettingsError::Unreadable { path, reason }),
@@ -63,13 +63,12 @@ impl StaticPods {
             let name = path.file_name().unwrap_or_default().to_string_lossy();
             !name.starts_with('.')
                 && !MANIFESTS.contains(&&*name)
-                && path.is_file()
-                && fs::read_to_string(path).is_ok_and(|text| is_copy(path, &text))
+                && files::read_to_string(path).is_ok_and(|text| is_copy(path, &text))
         })
     }
 
     pub fn stop(&self) -> io::Result<()> {
-        fs::create_dir_all(&self.stopped)?;
+        files::create_directory(&self.stopped, PathRule::Named)?;
         move_existing(&MANIFESTS, &self.running, &self.stopped)
     }
 

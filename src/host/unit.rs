@@ -33,6 +33,12 @@ pub(super) fn unit_files(host: &HostFiles) -> Vec<PathBuf> {
     [unit].into_iter().chain(drop_ins.into_values()).collect()
 }
 
+/// Returns the `User=` of `etcd.service`: a name or an id.
+pub(super) fn unit_user(host: &HostFiles) -> Option<String> {
+    let text = unit_files(host).iter().filter_map(|file| host.read(file).ok()).join("\n");
+    text.lines().rev().find_map(|line| Some(line.trim().strip_prefix("User=")?.to_owned()))
+}
+
 pub(super) fn unit_settings(host: &HostFiles, files: &[PathBuf]) -> Result<EtcdSettings, SettingsError> {
     let mut text = String::new();
     for file in files {

@@ -2,8 +2,10 @@
 
 use std::path::Path;
 
-use super::process::{HostProcess, OpenFile, is_server_name};
+use super::files::HostFiles;
+use super::process::{HostProcess, OpenFile};
 use super::settings::parse_flags;
+use super::trust::HostTrust;
 use crate::model::host::HostValue;
 use crate::model::upgrade::flags::unsupported_flags;
 use crate::model::upgrade::{FlagInUse, LocalMember, MinorVersion, V3_6, V3_7};
@@ -11,7 +13,7 @@ use crate::snapshot::has_v2_entries_to_replay;
 
 /// The member runs `from`, and is to run `to`. This can take as long as reading its WAL.
 pub fn inspect_for_upgrade(pid: u32, from: MinorVersion, to: MinorVersion) -> HostValue<LocalMember> {
-    let process = HostProcess::find(is_server_name).into_iter().find(|process| process.pid == pid);
+    let process = HostTrust::new(&HostFiles::this()).servers().into_iter().find(|process| process.pid == pid);
     let process = process.ok_or("its process has ended")?;
     let has_v2_entries = if (from, to) == (V3_6, V3_7) { has_v2_entries(&process) } else { None };
     Ok(LocalMember { flags: flags_in_use(&process, from, to)?, has_v2_entries })
@@ -35,7 +37,7 @@ fn flags_in_use(process: &HostProcess, from: MinorVersion, to: MinorVersion) -> 
         flag.refuses(value).then_some(FlagInUse { flag, prevents_start })
     });
     let in_use: Vec<_> = in_use.collect();
-    let has_settings = settings.has_config_file() || std::fs::read(process.path("environ")).is_ok();
+    let has_settings = settings.has_config_file() || process.has_readable_environment();
     if in_use.is_empty() && !has_settings {
         return Err("etcdtop cannot read its environment: run as root");
     }

@@ -68,6 +68,8 @@ const POD_LIFETIME: Duration = Duration::from_secs(120);
 /// The node may have to pull the image.
 const POD_START_TIMEOUT: Duration = Duration::from_secs(60);
 const DELETE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The API server gives up after this time. etcdtop waits longer, so that no pod is created after the deletion.
+const CREATE_TIMEOUT: Duration = Duration::from_secs(20);
 /// A logout sends its signals to all processes of the user, so the shell ignores them.
 const DELETE_SCRIPT: &str = r#"trap '' HUP INT TERM; read -r line; exec "$@" >/dev/null 2>&1"#;
 /// kubeadm creates these files next to each other on each control-plane node. The pod does not see the key of the CA.
@@ -182,7 +184,7 @@ impl DebugPod {
         let delete =
             ["delete", "pod", &self.name, "--wait=false", "--ignore-not-found", "--request-timeout=10s"];
         let mut deletion = in_shell(DELETE_SCRIPT, &self.context, &delete)
-            .spawn()
+            .and_then(|mut shell| shell.spawn())
             .map_err(|e| format!("/bin/sh does not start: {e}"))?;
         let files = self.create_and_read(&deletion).await;
         // `wait` closes the standard input of the shell.
@@ -203,15 +205,17 @@ impl DebugPod {
             "--restart=Never",
             "--labels=app.kubernetes.io/name=etcdtop-debug",
             // The deletion waits for this call, also after etcdtop has ended.
-            "--request-timeout=60s",
+            &format!("--request-timeout={}s", CREATE_TIMEOUT.as_secs()),
             &overrides,
         ];
-        run_before(deletion, &self.context, &create).await.map_err(|error| match error {
-            KubectlError::Other(reason) if reason.contains("space exceeded") => {
-                "etcd has raised NOSPACE, so Kubernetes cannot create a pod".to_owned()
-            }
-            other => format!("the pod was not created: {other}"),
-        })?;
+        run_before(deletion, &self.context, &create, CREATE_TIMEOUT * 2).await.map_err(
+            |error| match error {
+                KubectlError::Other(reason) if reason.contains("space exceeded") => {
+                    "etcd has raised NOSPACE, so Kubernetes cannot create a pod".to_owned()
+                }
+                other => format!("the pod was not created: {other}"),
+            },
+        )?;
         self.wait_until_running().await?;
         // The output of `exec` goes only to this process. The output of the container would go to its log on the node.
         let read = async |file: &str| {

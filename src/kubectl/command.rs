@@ -1,6 +1,8 @@
 //! Runs kubectl.
 
+use std::io;
 use std::os::fd::AsFd;
+use std::path::Path;
 use std::process::{Output, Stdio};
 use std::time::Duration;
 
@@ -11,6 +13,7 @@ use tokio::time::timeout;
 
 use super::error::{KubectlError, PluginError};
 use crate::model::pods::KubeContext;
+use crate::os::programs;
 
 /// A call includes the login, which may run another program.
 const CALL_TIMEOUT: Duration = Duration::from_secs(20);
@@ -31,20 +34,25 @@ fn flags(context: &KubeContext) -> Vec<String> {
     given.map(|(name, value)| format!("--{name}={value}")).collect()
 }
 
-fn command(program: &str) -> Command {
-    let mut command = Command::new(program);
+fn command(program: &Path) -> io::Result<Command> {
+    let mut command = Command::from(programs::command(program)?);
     // Ctrl-C and a closed terminal must not end the connection of a running step.
     command.process_group(0).env_remove("ETCDTOP_PASSWORD").env_remove("ETCDCTL_PASSWORD");
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
-    command
+    Ok(command)
 }
 
 /// Returns a shell that runs `script`, in which `"$@"` is the call of kubectl. In the script, `read` returns when the caller drops the
 /// standard input of the shell, or when etcdtop ends for any reason. That also works on macOS, which has no `PR_SET_PDEATHSIG`.
-pub(super) fn in_shell(script: &str, context: &KubeContext, arguments: &[&str]) -> Command {
-    let mut shell = command("/bin/sh");
-    shell.args(["-c", script, "sh", "kubectl"]).args(flags(context)).args(arguments).stdin(Stdio::piped());
+pub(super) fn in_shell(script: &str, context: &KubeContext, arguments: &[&str]) -> io::Result<Command> {
+    let mut shell = command("/bin/sh".as_ref())?;
     shell
+        .args(["-c", script, "sh"])
+        .arg(programs::find("kubectl")?)
+        .args(flags(context))
+        .args(arguments)
+        .stdin(Stdio::piped());
+    Ok(shell)
 }
 
 pub(super) async fn output(
@@ -61,13 +69,12 @@ async fn output_with_stdin(
     limit: Duration,
     stdin: Stdio,
 ) -> Result<Output, KubectlError> {
-    let not_started = |e: std::io::Error| KubectlError::NotStarted(e.kind().to_string());
     let kubectl =
-        command("kubectl").args(flags(context)).args(arguments).stdin(stdin).spawn().map_err(not_started)?;
+        command(&programs::find("kubectl")?)?.args(flags(context)).args(arguments).stdin(stdin).spawn()?;
     let mut group = ProcessGroup(kubectl.id().and_then(|id| Pid::from_raw(id.cast_signed())));
     let output = timeout(limit, kubectl.wait_with_output()).await.map_err(|_| KubectlError::NoResponse)?;
     group.0 = None;
-    output.map_err(not_started)
+    Ok(output?)
 }
 
 /// Kills a kubectl that has not ended, together with the program of its login.
@@ -105,13 +112,12 @@ pub(super) async fn run_before(
     shell: &Child,
     context: &KubeContext,
     arguments: &[&str],
+    limit: Duration,
 ) -> Result<String, KubectlError> {
     // kubectl does not use its standard input. It only keeps the pipe to the shell open.
-    let pipe = shell.stdin.as_ref().map(|pipe| pipe.as_fd().try_clone_to_owned()).transpose();
-    let pipe = pipe.map_err(|e| KubectlError::NotStarted(e.kind().to_string()))?;
+    let pipe = shell.stdin.as_ref().map(|pipe| pipe.as_fd().try_clone_to_owned()).transpose()?;
     check_output(
-        &output_with_stdin(context, arguments, CALL_TIMEOUT, pipe.map_or_else(Stdio::null, Stdio::from))
-            .await?,
+        &output_with_stdin(context, arguments, limit, pipe.map_or_else(Stdio::null, Stdio::from)).await?,
     )
 }
 

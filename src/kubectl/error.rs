@@ -34,6 +34,12 @@ pub enum KubectlError {
     Other(String),
 }
 
+impl From<std::io::Error> for KubectlError {
+    fn from(error: std::io::Error) -> Self {
+        Self::NotStarted(printable(&error.to_string()).into_owned())
+    }
+}
+
 impl KubectlError {
     /// Reads the standard error of kubectl, which has no other way to report a reason. The texts are those of kubectl 1.34.
     pub(super) fn from_stderr(stderr: &str) -> Self {
@@ -91,7 +97,7 @@ impl KubectlError {
 
     pub const fn remedy(&self) -> &'static str {
         match self {
-            Self::NotStarted(_) => "install kubectl, or use --endpoints",
+            Self::NotStarted(_) => "install kubectl where no other user can change it, or use --endpoints",
             Self::Forbidden(_) => {
                 "ask for this right; for the control plane, you can also run etcdtop as root on its host"
             }

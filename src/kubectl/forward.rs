@@ -58,12 +58,11 @@ pub(crate) async fn check_api_server(context: &KubeContext) -> Result<(), Kubect
 }
 
 async fn start(context: &KubeContext, pod: &str, port: u16) -> Result<ForwardedStream, KubectlError> {
-    let not_started = |e: io::Error| KubectlError::NotStarted(e.kind().to_string());
     let arguments = ["port-forward", "--address=127.0.0.1", &format!("pod/{pod}"), &format!(":{port}")];
-    let mut shell = in_shell(SCRIPT, context, &arguments).spawn().map_err(not_started)?;
+    let mut shell = in_shell(SCRIPT, context, &arguments)?.spawn()?;
     let (stdout, stderr) = (shell.stdout.take())
         .zip(shell.stderr.take())
-        .ok_or_else(|| not_started(io::ErrorKind::BrokenPipe.into()))?;
+        .ok_or_else(|| io::Error::from(io::ErrorKind::BrokenPipe))?;
     let stderr = tokio::spawn(read_to_end(stderr));
     let exit_reason = async { parse_failure(&stderr.await.unwrap_or_default()) };
 

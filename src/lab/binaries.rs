@@ -3,8 +3,9 @@
 use std::path::{Path, PathBuf};
 
 use super::error::LabError;
-use crate::host::child::clean_command;
+use crate::host::child::child_command;
 use crate::model::text::shell_quoted;
+use crate::os::{files, programs};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Binaries {
@@ -62,9 +63,10 @@ impl Binaries {
                 return Self::in_directory(&directory).map(Some);
             }
         }
-        let in_path = std::env::var_os("PATH")
-            .and_then(|path| std::env::split_paths(&path).find(|directory| directory.join("etcd").is_file()));
-        let found = in_path.map(|directory| Self::in_directory(&directory)).transpose()?;
+        let found = match programs::find("etcd") {
+            Err(e) if e.kind() == std::io::ErrorKind::NotFound => None,
+            etcd => Some(Self::in_directory(files::directory_of(&etcd.map_err(LabError::Program)?))?),
+        };
         Ok(found.filter(|found| wanted.is_none_or(|wanted| found.is(wanted))))
     }
 
@@ -90,7 +92,8 @@ impl Binaries {
 
     pub(super) fn new(etcd: PathBuf, etcdutl: Option<PathBuf>) -> Result<Self, LabError> {
         let broken = |reason: String| LabError::Host(format!("{} does not run: {reason}", etcd.display()));
-        let output = clean_command(&etcd).arg("--version").output().map_err(|e| broken(e.to_string()))?;
+        let mut command = child_command(None, &etcd).map_err(LabError::Program)?;
+        let output = command.arg("--version").output().map_err(|e| broken(e.to_string()))?;
         let text = String::from_utf8_lossy(&output.stdout);
         let version = text.lines().find_map(|line| line.strip_prefix("etcd Version: "));
         let version =

@@ -1,11 +1,11 @@
 //! Certificates for a lab with TLS: its own CA, and one certificate for each member, valid or expired.
 
-use std::fs::OpenOptions;
-use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
-use std::path::{Path, PathBuf};
+use std::io::{self};
+use std::path::PathBuf;
 
 use rcgen::{BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair};
+
+use crate::os::{PathRule, files};
 
 #[derive(Clone, Debug)]
 pub struct LabTls {
@@ -51,13 +51,13 @@ impl std::fmt::Debug for CertAuthority {
 
 impl CertAuthority {
     pub(super) fn new(directory: PathBuf) -> io::Result<Self> {
-        std::fs::create_dir_all(&directory)?;
+        files::create_directory(&directory, PathRule::Own)?;
         let key = KeyPair::generate().map_err(io::Error::other)?;
         let mut params = CertificateParams::default();
         params.distinguished_name.push(DnType::CommonName, "etcdtop lab");
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         let cert = params.self_signed(&key).map_err(io::Error::other)?;
-        write(&directory.join("ca.pem"), &cert.pem())?;
+        files::write(directory.join("ca.pem"), cert.pem())?;
         Ok(Self { directory, issuer: Issuer::new(params, key) })
     }
 
@@ -87,12 +87,7 @@ impl CertAuthority {
         let key = KeyPair::generate().map_err(io::Error::other)?;
         let cert = params.signed_by(&key, &self.issuer).map_err(io::Error::other)?;
         let (cert_file, key_file) = self.files(name);
-        write(&key_file, &key.serialize_pem())?;
-        write(&cert_file, &cert.pem())
+        files::write(&key_file, key.serialize_pem())?;
+        files::write(&cert_file, cert.pem())
     }
-}
-
-fn write(path: &Path, text: &str) -> io::Result<()> {
-    let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(path)?;
-    file.write_all(text.as_bytes())
 }

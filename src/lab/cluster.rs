@@ -2,7 +2,6 @@
 
 mod changes;
 
-use std::fs::{self, File};
 use std::io;
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
@@ -20,6 +19,7 @@ use super::scratch::ScratchDirectory;
 use crate::etcd::{ConnectionOptions, Dialer, EtcdError, TlsFiles};
 use crate::host::child;
 use crate::model::{Bytes, Endpoint};
+use crate::os::files;
 
 #[derive(Clone, Debug, Default)]
 pub struct LabClusterOptions {
@@ -165,10 +165,11 @@ impl LabCluster {
     }
 
     /// Returns a command for etcdctl or etcdutl. The process stops with etcdtop.
-    pub(super) fn command(&self, program: &Path) -> Command {
-        let mut command = child::child_command(self.launcher.as_deref(), program);
+    pub(super) fn command(&self, program: &Path) -> Result<Command, LabError> {
+        let mut command =
+            child::child_command(self.launcher.as_deref(), program).map_err(LabError::Program)?;
         command.env("ETCDCTL_API", "3");
-        command
+        Ok(command)
     }
 
     pub(super) fn launcher(&self) -> Option<&Path> {
@@ -230,12 +231,13 @@ impl LabCluster {
 
     fn spawn(&mut self, index: usize) -> Result<(), LabError> {
         let Some(member) = self.members.get_mut(index) else { return Ok(()) };
-        let log = File::options().create(true).append(true).open(member.log_path());
+        let log = files::append_output(&member.log_path());
         let log = log.map_err(LabError::host("cannot open a member's log"))?;
         let mut command = child::child_command(
             self.launcher.as_deref(),
             member.etcd.as_ref().unwrap_or(&self.binaries.etcd),
-        );
+        )
+        .map_err(LabError::Program)?;
         // In its own process group, so that Ctrl-C in the terminal does not reach the members.
         std::os::unix::process::CommandExt::process_group(&mut command, 0);
         let errors = log.try_clone().map_err(LabError::host("cannot open a member's log"))?;
@@ -344,7 +346,7 @@ impl LabMember {
     }
 
     fn log_end(&self) -> String {
-        let text = fs::read_to_string(self.log_path()).unwrap_or_default();
+        let text = files::read_to_string(self.log_path()).unwrap_or_default();
         let lines: Vec<_> = text.lines().collect();
         // etcd logs the reason, and may then log the stack of every goroutine.
         let is_reason = |l: &&str| l.contains(r#""level":"fatal""#) || l.contains(r#""level":"panic""#);
@@ -382,7 +384,7 @@ static NEXT_PORT: std::sync::atomic::AtomicU32 = std::sync::atomic::AtomicU32::n
 /// Finds free loopback ports and holds all of them at the same time, so that none is returned twice. They are below
 /// the range that the kernel uses for outgoing connections.
 pub fn free_ports(count: usize) -> io::Result<Vec<u16>> {
-    let lowest_ephemeral = fs::read_to_string("/proc/sys/net/ipv4/ip_local_port_range")
+    let lowest_ephemeral = files::read_to_string("/proc/sys/net/ipv4/ip_local_port_range")
         .ok()
         .and_then(|t| t.split_whitespace().next()?.parse::<u16>().ok())
         .unwrap_or(32_768)

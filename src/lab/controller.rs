@@ -4,7 +4,6 @@ mod own_commands;
 mod run_action;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::File;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -27,6 +26,7 @@ use crate::etcd::Connection;
 use crate::host::child;
 use crate::host::data_dir::DataDir;
 use crate::model::{AlarmKind, Endpoint, MemberId, MemberStatus};
+use crate::os::files;
 
 const FIRST_WAL_FILE: &str = "0000000000000000-0000000000000000.wal";
 
@@ -158,7 +158,7 @@ impl LabController {
     }
 
     async fn run_etcdctl_at(&self, endpoints: &str, args: &[&str]) -> ActionResult<String> {
-        let mut command = self.cluster.command(&self.cluster.binaries().etcdctl);
+        let mut command = self.cluster.command(&self.cluster.binaries().etcdctl)?;
         command.arg(format!("--endpoints={endpoints}"));
         command.args(["--dial-timeout=2s", "--command-timeout=5s"]);
         if let Some(ca) = &self.cluster.access().tls.cacert {
@@ -292,7 +292,7 @@ impl LabController {
 
 /// Changes one byte of the first value that [`InjectedFault::Seed`] wrote. Returns `None` if the WAL does not have it yet.
 fn damage_value(wal: &Path) -> Option<()> {
-    let file = File::options().read(true).write(true).open(wal.join(FIRST_WAL_FILE)).ok()?;
+    let file = files::open_writable(&wal.join(FIRST_WAL_FILE)).ok()?;
     let mut start = vec![0; 64 << 10];
     file.read_exact_at(&mut start, 0).ok()?;
     let offset = start.windows(100).position(|bytes| bytes.iter().all(|byte| *byte == b'x'))?;

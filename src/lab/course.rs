@@ -3,14 +3,13 @@
 mod lessons;
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::io::{self, Write};
-use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
 
 use itertools::Itertools;
 
 use crate::model::text::wrap;
+use crate::os::{PathRule, files};
 
 pub use lessons::PARTS;
 
@@ -59,7 +58,7 @@ impl CourseProgress {
     /// # Errors
     /// Fails if the file cannot be read or is damaged.
     pub fn read(file: &Path) -> io::Result<Self> {
-        match fs::read(file) {
+        match files::read_own(file) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Self::default()),
             bytes => Ok(Self(serde_json::from_slice(&bytes?)?)),
         }
@@ -70,13 +69,11 @@ impl CourseProgress {
         let mut scores = Self::read(file)?.0;
         let best = scores.entry(scenario.to_owned()).or_default();
         *best = score.max(*best);
-        let directory = file.parent().ok_or(io::ErrorKind::InvalidInput)?;
-        fs::DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
-        let mut new = tempfile::NamedTempFile::new_in(directory)?;
-        new.write_all(&serde_json::to_vec(&scores)?)?;
-        new.as_file().sync_all()?;
-        new.persist(file)?;
-        Ok(())
+        files::create_private_directory(files::directory_of(file), PathRule::Own)?;
+        files::write_with(file, |new| {
+            new.write_all(&serde_json::to_vec(&scores)?)?;
+            new.sync_all()
+        })
     }
 
     pub fn score(&self, lesson: &Lesson) -> Option<u32> {
@@ -92,6 +89,8 @@ impl CourseProgress {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
     use crate::lab::scenarios::TABLE;
 

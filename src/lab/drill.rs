@@ -17,6 +17,7 @@ use crate::host::{ProgramCopy, child, static_pod_programs};
 use crate::model::known_defects::minor_release;
 use crate::model::text::printable;
 use crate::model::{Bytes, Revision};
+use crate::os::programs;
 use crate::snapshot::{
     KvDigest, RESTORE_WAL_SIZE, Snapshot, SnapshotStatus, check_directory, compact_revision, is_in_memory,
     kv_digest, needed_release,
@@ -53,7 +54,7 @@ pub async fn drill(
     let read = spawn_blocking(move || ExpectedContents::from_snapshot(&read, newest)).await;
     let expected = read.map_err(|e| LabError::Host(format!("internal error: {e}")))??;
     let restore = async |member: &LabMember| {
-        let mut command = child::child_command(launcher.as_deref(), &etcdutl);
+        let mut command = child::child_command(launcher.as_deref(), &etcdutl).map_err(|e| e.to_string())?;
         command.args(["snapshot", "restore"]).arg(snapshot.database_path());
         command.args(member.restore_flags());
         if snapshot.trailer().is_none() {
@@ -160,7 +161,7 @@ impl DrillPrograms {
             }
         }
         Err(LabError::Host(format!(
-            "{reasons}: install etcd {}.{} or newer for the drill. Copy etcd and etcdutl from a release archive of etcd to /usr/local/bin",
+            "{reasons}\nFor the drill, install etcd {}.{} or newer: copy etcd and etcdutl from a release archive of etcd to /usr/local/bin",
             needed.0, needed.1
         )))
     }
@@ -190,6 +191,7 @@ impl DrillPrograms {
         }
         let etcdutl =
             binaries.etcdutl.clone().ok_or_else(|| format!("there is no etcdutl next to {label}"))?;
+        programs::check(&etcdutl).map_err(|e| e.to_string())?;
         Ok(Self { binaries, etcdutl, copies })
     }
 }

@@ -6,6 +6,9 @@ use thiserror::Error;
 
 #[derive(Debug, Error)]
 pub enum LabError {
+    /// A program is missing, or another user can change it.
+    #[error("{0}")]
+    Program(std::io::Error),
     /// etcd is missing, or there is a problem with a directory, a port or a process.
     #[error("{0}")]
     Host(String),

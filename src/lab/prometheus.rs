@@ -1,6 +1,5 @@
 //! A real Prometheus that scrapes the members of a lab.
 
-use std::fs::{self, File};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Stdio};
@@ -17,6 +16,7 @@ use crate::etcd::{ConnectionOptions, Dialer};
 use crate::host::child;
 use crate::model::Endpoint;
 use crate::model::endpoint::Transport;
+use crate::os::{files, programs};
 
 const START_TIMEOUT: Duration = Duration::from_secs(120);
 
@@ -29,9 +29,9 @@ pub struct LabPrometheus {
 
 /// Finds a program in the cache of `scripts/fetch-tools`, or in `PATH`. The error says how to get it.
 pub fn find_tool(name: &str) -> Result<PathBuf, LabError> {
-    let (cache, path) = (cache_directory(), std::env::var_os("PATH").unwrap_or_default());
-    let directories = [cache.join(name).join("bin")].into_iter().chain(std::env::split_paths(&path));
-    directories.map(|directory| directory.join(name)).find(|program| program.is_file()).ok_or_else(|| {
+    let cache = cache_directory();
+    let mut candidates = [cache.join(name).join("bin").join(name)].into_iter().chain(programs::in_path(name));
+    candidates.find(|program| program.is_file()).ok_or_else(|| {
         LabError::Host(format!(
             "no {name} on this machine (looked in {} and in PATH): install it, or run scripts/fetch-tools {name} in the \
              source directory of etcdtop",
@@ -65,7 +65,7 @@ impl LabPrometheus {
             }],
         });
         let file = directory.join("prometheus.yml");
-        fs::write(&file, config.to_string()).map_err(LabError::host("cannot configure Prometheus"))?;
+        files::write(&file, config.to_string()).map_err(LabError::host("cannot configure Prometheus"))?;
         let port = free_ports(1).map_err(LabError::host("cannot find a free port"))?[0];
         let args = [
             format!("--config.file={}", file.display()),
@@ -84,8 +84,9 @@ impl LabPrometheus {
         launcher: Option<&Path>,
     ) -> Result<Self, LabError> {
         let log_path = directory.join(format!("prometheus-{port}.log"));
-        let log = File::create(&log_path).map_err(LabError::host("cannot open the log of Prometheus"))?;
-        let mut command = child::child_command(launcher, program);
+        let log =
+            files::append_output(&log_path).map_err(LabError::host("cannot open the log of Prometheus"))?;
+        let mut command = child::child_command(launcher, program).map_err(LabError::Program)?;
         // In its own process group, so that Ctrl-C in the terminal does not reach it.
         command.process_group(0).args(args).stdin(Stdio::null()).stdout(Stdio::null()).stderr(log);
         let child = child::spawn(command).map_err(LabError::host("cannot start Prometheus"))?;
@@ -101,7 +102,7 @@ impl LabPrometheus {
                 return Ok(server);
             }
             if child::has_exited(&server.child) || Instant::now() > deadline {
-                let log = fs::read_to_string(&log_path).unwrap_or_default();
+                let log = files::read_to_string(&log_path).unwrap_or_default();
                 let log = log.lines().last().unwrap_or_default().to_owned();
                 return Err(LabError::NotReady {
                     member: "Prometheus".into(),

@@ -3,7 +3,7 @@
 use std::ffi::OsString;
 use std::fs;
 use std::io::{self, Read};
-use std::os::unix::fs::{MetadataExt, PermissionsExt};
+use std::os::unix::fs::MetadataExt;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Stdio};
@@ -12,14 +12,14 @@ use std::time::Duration;
 use itertools::Itertools;
 use procfs_core::FromRead;
 use procfs_core::process::Stat;
-use rustix::fs::{Mode, OFlags};
 use tempfile::TempDir;
 
 use super::CLEANUP_ARGUMENT;
-use crate::host::child::clean_command;
+use crate::host::LAB_DIRECTORY_PREFIX as PREFIX;
+use crate::host::child::without_settings;
+use crate::os::{files, programs};
 use crate::snapshot::is_in_memory;
 
-const PREFIX: &str = "etcdtop-lab-";
 const OWNER: &str = "owner";
 const MAX_MARK_SIZE: u64 = 64;
 
@@ -45,11 +45,9 @@ impl ScratchDirectory {
     pub(super) fn create(launcher: Option<&Path>) -> io::Result<Self> {
         let below = temp_dir();
         remove_stale(&below);
-        // It may contain private keys and snapshots.
-        let private = fs::Permissions::from_mode(0o700);
-        let dir = tempfile::Builder::new().prefix(PREFIX).permissions(private).tempdir_in(below)?;
+        let dir = files::create_temporary_directory(&below, PREFIX)?;
         let pid = std::process::id();
-        fs::write(dir.path().join(OWNER), format!("{pid} {}", start_time(pid).unwrap_or_default()))?;
+        files::write(dir.path().join(OWNER), format!("{pid} {}", start_time(pid).unwrap_or_default()))?;
         let cleanup = launcher.map(|launcher| CleanupProcess::spawn(dir.path(), launcher)).transpose()?;
         Ok(Self { dir, _cleanup: cleanup })
     }
@@ -153,11 +151,8 @@ impl LabProcess {
     /// The mark contains a process id and its start time. Links, pipes, long files and files of other users are
     /// ignored, because any user can write to the temporary directory.
     fn read_mark(directory: &Path) -> Option<Self> {
-        let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
-        let file = fs::File::from(rustix::fs::open(directory.join(OWNER), flags, Mode::empty()).ok()?);
-        let metadata = file.metadata().ok()?;
-        let is_own = metadata.is_file() && metadata.uid() == rustix::process::getuid().as_raw();
-        if !is_own || metadata.len() > MAX_MARK_SIZE {
+        let file = files::open_own(&directory.join(OWNER)).ok()?;
+        if file.metadata().ok()?.len() > MAX_MARK_SIZE {
             return None;
         }
         let mut mark = String::new();
@@ -210,7 +205,7 @@ struct CleanupProcess(Child);
 
 impl CleanupProcess {
     fn spawn(directory: &Path, launcher: &Path) -> io::Result<Self> {
-        let mut command = clean_command(launcher);
+        let mut command = without_settings(programs::etcdtop_command(launcher));
         command.arg(CLEANUP_ARGUMENT).arg(directory);
         // Ctrl-C and SIGHUP from the terminal must not reach it.
         command.process_group(0).stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());

@@ -3,13 +3,13 @@
 //! etcd copies its db into a temporary file, and then opens that file as its new db. Each time, bbolt waits for the lock of
 //! the file. So while the lab holds that lock, the member answers no call and Raft goes on, as during a long copy.
 
-use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::Duration;
 
 use super::cluster::LabCluster;
+use crate::os::files;
 
 /// `defrag` in etcd's `server/storage/backend/backend.go` creates this file.
 const TEMPORARY_DB: &str = "db.tmp";
@@ -28,7 +28,7 @@ pub fn slow_down_defrag(file: PathBuf, delay: Duration) {
 }
 
 fn hold_lock(path: &Path, delay: Duration) -> io::Result<()> {
-    let file = File::open(path)?;
+    let file = files::open(path)?;
     file.lock()?;
     thread::sleep(delay);
     Ok(())

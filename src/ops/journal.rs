@@ -1,9 +1,9 @@
 //! The journal of a cluster: a file with a JSON line for each confirmed plan, each step and each outcome. A step is on the disk
 //! before it starts, so that the next start knows what was interrupted.
 
-use std::fs::{self, File, OpenOptions};
+use std::fs::File;
 use std::io::{self, Write};
-use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,13 +19,14 @@ use super::plan::{Plan, PlanId, Step, StepAction};
 use crate::host::host_name;
 use crate::model::text::{printable, printable_json};
 use crate::model::{ClusterId, RecordMark};
+use crate::os::{PathRule, files};
 use crate::poll::survey::remember_snapshot_directory;
 
 pub use super::outcome::{OperationOutcome, StepOutcome, StepStats, step_line};
 
 #[derive(Debug, Error)]
 pub enum JournalError {
-    #[error("the journal {} cannot be written: {reason}; no step starts without it. To use another directory, set XDG_STATE_HOME, for example to /run or /tmp", path.display())]
+    #[error("the journal {} cannot be written: {reason}; no step starts without it. To use another directory, set XDG_STATE_HOME, for example to /run", path.display())]
     Io { path: PathBuf, reason: io::Error },
     #[error("another etcdtop on this host is changing this cluster ({holder}); wait until it has finished")]
     Locked {
@@ -75,27 +76,25 @@ impl Journal {
         } else {
             accessat(CWD, existing, Access::WRITE_OK, AtFlags::EACCESS)
         };
-        allowed.map_err(|reason| JournalError::Io { path: path.clone(), reason: reason.into() })
+        let allowed = PathRule::Own.check(&path).and(allowed.map_err(Into::into));
+        allowed.map_err(|reason| JournalError::Io { path, reason })
     }
 
     fn open_with(directory: &Path, cluster: ClusterId, lock_path: &Path) -> Result<Self, JournalError> {
         let path = path_of(directory, cluster);
         let failed = |reason| JournalError::Io { path: path.clone(), reason };
-        fs::create_dir_all(directory).map_err(failed)?;
-        let mut private = OpenOptions::new();
-        private.create(true).mode(0o600);
-        let mut lock =
-            private.clone().read(true).write(true).truncate(false).open(lock_path).map_err(failed)?;
+        files::create_directory(directory, PathRule::Own).map_err(failed)?;
+        let mut lock = files::append_own(lock_path).map_err(failed)?;
         if !try_lock(&lock).map_err(failed)? {
-            let holder = fs::read_to_string(lock_path).unwrap_or_default();
+            let holder = files::read_to_string(lock_path).unwrap_or_default();
             let holder = printable(holder.trim()).into_owned();
             return Err(JournalError::Locked { holder });
         }
         // The text only tells other processes who holds the lock: on a full disk it may be missing.
         let host = host_name();
         let _ = lock.set_len(0).and_then(|()| writeln!(lock, "process {} on {host}", std::process::id()));
-        let file = private.read(true).append(true).open(&path).map_err(failed)?;
-        File::open(directory).and_then(|directory| directory.sync_all()).map_err(failed)?;
+        let file = files::append_own(&path).map_err(failed)?;
+        files::sync_directory(directory).map_err(failed)?;
         Ok(Self { path, file: Some(Arc::new(file)), _lock: Some(lock) })
     }
 
@@ -191,7 +190,7 @@ fn try_lock(lock: &File) -> io::Result<bool> {
 /// Returns the name of this host and the id of its current boot: no process outlives a reboot. On macOS it is only the name.
 pub(crate) fn host_id() -> String {
     let name = host_name();
-    let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
+    let boot = files::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
     format!("{name} {}", boot.trim()).trim().to_owned()
 }
 

@@ -1,7 +1,7 @@
 //! The operations in the journal of a cluster, and what later plans learn from them.
 
 use std::collections::BTreeMap;
-use std::fs::{self, File};
+use std::fs::{self};
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::sync::mpsc;
@@ -21,6 +21,7 @@ use super::run_options::RunOptions;
 use super::table::StepKind;
 use crate::model::text::printable;
 use crate::model::{Bytes, ClusterId, MemberId, RecordMark};
+use crate::os::files;
 
 /// It limits the wait for the disk of the last snapshot, which can be on a server that does not respond.
 pub(super) const FILE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -304,7 +305,7 @@ pub fn read_all(directory: &Path) -> Vec<(ClusterId, OperationHistory)> {
 /// Reads a cluster's journal. Lines that cannot be read are ignored: they are incomplete, or of a later version.
 pub fn read(directory: &Path, cluster: ClusterId) -> OperationHistory {
     let mut history = OperationHistory { this_host: host_id(), ..OperationHistory::default() };
-    let Ok(file) = File::open(path_of(directory, cluster)) else { return history };
+    let Ok(file) = files::open_own(&path_of(directory, cluster)) else { return history };
     history.lock_holder = lock_holder(&lock_of(directory, cluster));
     let is_saving = lock_holder(&snapshot_lock_of(directory, cluster)).is_some();
     for line in BufReader::new(file).split(b'\n').map_while(Result::ok) {
@@ -334,10 +335,10 @@ pub(crate) fn journal_version(directory: &Path, cluster: ClusterId) -> JournalVe
 
 /// Returns the process that holds a lock.
 fn lock_holder(path: &Path) -> Option<String> {
-    let lock = File::open(path).ok()?;
+    let lock = files::open_own(path).ok()?;
     // A shared lock, so that two processes that only check do not see each other. It is released at once.
     let is_free = rustix::fs::flock(&lock, rustix::fs::FlockOperation::NonBlockingLockShared).is_ok();
-    (!is_free).then(|| printable(fs::read_to_string(path).unwrap_or_default().trim()).into_owned())
+    (!is_free).then(|| printable(files::read_to_string(path).unwrap_or_default().trim()).into_owned())
 }
 
 #[cfg(test)]

@@ -8,11 +8,14 @@ use std::os::fd::{AsFd, AsRawFd};
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{Advice, AtFlags, CWD, MemfdFlags, Mode, OFlags, StatxAttributes, StatxFlags, inotify};
-use rustix::process::{Signal, set_parent_process_death_signal};
+use itertools::Itertools;
+use rustix::fs::{Advice, AtFlags, CWD, MemfdFlags, OFlags, StatxAttributes, StatxFlags, inotify};
+use rustix::process::{Signal, geteuid, set_parent_process_death_signal};
 use rustix::time::ClockId;
 
 pub const BOOT_CLOCK: ClockId = ClockId::Boottime;
+/// The flags of a handle for the metadata. `O_PATH` does not open a pipe or a device.
+pub const PIN_FLAGS: OFlags = OFlags::PATH.union(OFlags::CLOEXEC);
 
 /// Switches direct I/O on or off. Returns false if the file system does not support it.
 pub fn set_direct_io(file: &File, is_direct: bool) -> bool {
@@ -26,12 +29,21 @@ pub fn bypass_page_cache(file: impl AsFd) {
     let _ = rustix::fs::fadvise(file, 0, None, Advice::DontNeed);
 }
 
-/// Returns a handle for the metadata. `O_PATH` does not open a FIFO or a device.
-pub fn pin_file(path: &Path) -> io::Result<File> {
-    Ok(rustix::fs::open(path, OFlags::PATH | OFlags::CLOEXEC, Mode::empty())?.into())
+/// Returns whether a local group has no other member than root and this user, like the group that `useradd` makes for each user.
+#[allow(clippy::disallowed_methods)] // files of root at fixed paths
+pub fn is_private_group(gid: u32) -> bool {
+    let gid = gid.to_string();
+    let [groups, users] =
+        ["/etc/group", "/etc/passwd"].map(|file| std::fs::read_to_string(file).unwrap_or_default());
+    let own_ids = ["0".to_owned(), geteuid().as_raw().to_string()];
+    let mut groups = groups.lines().filter_map(|line| line.split(':').next_tuple());
+    let mut users = users.lines().filter_map(|line| line.split(':').next_tuple());
+    groups.any(|(_, _, id, members)| id == gid && members.is_empty())
+        && users.all(|(_, _, uid, group)| group != gid || own_ids.iter().any(|own| own == uid))
 }
 
-/// Opens the result of [`pin_file`] for reading, even if another file has taken its name.
+/// Opens a handle with [`PIN_FLAGS`] for reading, even if another file has taken its name.
+#[allow(clippy::disallowed_methods)] // the caller has checked the handle
 pub fn open_pinned(pinned: &File) -> io::Result<File> {
     File::open(format!("/proc/self/fd/{}", pinned.as_raw_fd()))
 }

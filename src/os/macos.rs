@@ -5,11 +5,13 @@ use std::io::{self, ErrorKind};
 use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{Mode, OFlags, fcntl_nocache};
+use rustix::fs::{OFlags, fcntl_nocache};
 use rustix::time::ClockId;
 
 /// Unlike that of Linux, this clock goes on while the host sleeps (`man 3 clock_gettime`).
 pub const BOOT_CLOCK: ClockId = ClockId::Monotonic;
+/// macOS has no `O_PATH`. With these flags, a pipe does not block, and a terminal does not become that of the process.
+pub const PIN_FLAGS: OFlags = OFlags::NONBLOCK.union(OFlags::NOCTTY).union(OFlags::CLOEXEC);
 
 pub fn set_direct_io(file: &File, is_direct: bool) -> bool {
     fcntl_nocache(file, is_direct).is_ok()
@@ -20,9 +22,10 @@ pub fn bypass_page_cache(file: impl AsFd) {
     let _ = fcntl_nocache(file, true);
 }
 
-/// macOS has no `O_PATH`. With these flags, a FIFO does not block, and a terminal does not become that of the process.
-pub fn pin_file(path: &Path) -> io::Result<File> {
-    Ok(rustix::fs::open(path, OFlags::NONBLOCK | OFlags::NOCTTY | OFlags::CLOEXEC, Mode::empty())?.into())
+/// The directories of Homebrew belong to the group `admin`, whose members can use sudo.
+pub fn is_private_group(gid: u32) -> bool {
+    const ADMIN: u32 = 80;
+    gid == ADMIN
 }
 
 pub fn open_pinned(pinned: &File) -> io::Result<File> {

@@ -1,8 +1,6 @@
 //! Stores the member list of this host's cluster for the next run. A control-plane host only knows its own member. If
 //! that is down, etcdtop can still reach the others.
 
-use std::fs;
-use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
@@ -11,6 +9,7 @@ use crate::config::{Origin, Settings, state_directory};
 use crate::etcd::ListedMember;
 use crate::host::HostFiles;
 use crate::model::{ClusterView, Endpoint};
+use crate::os::{PathRule, files};
 
 /// The path is relative to the state directory of etcdtop.
 const FILE: &str = "members.json";
@@ -58,7 +57,7 @@ pub fn remember(settings: &Settings, view: &ClusterView) {
 fn authority(settings: &Settings) -> Option<String> {
     let is_found = matches!(settings.endpoints.origin, Origin::Host { .. });
     let cacert = settings.cacert.as_ref().filter(|_| is_found && !settings.insecure_skip_tls_verify.value)?;
-    fs::read_to_string(&cacert.value).ok()
+    files::read_to_string(&cacert.value).ok()
 }
 
 fn file() -> Option<PathBuf> {
@@ -66,15 +65,11 @@ fn file() -> Option<PathBuf> {
 }
 
 fn read(file: &Path) -> Option<KnownMembers> {
-    serde_json::from_slice(&fs::read(file).ok()?).ok()
+    serde_json::from_slice(&files::read_own(file).ok()?).ok()
 }
 
 /// Replaces the file in one step, so that another process never reads a part of it.
 pub(super) fn write_json(file: &Path, value: &impl Serialize) -> std::io::Result<()> {
-    let directory = file.parent().unwrap_or(Path::new("/"));
-    fs::create_dir_all(directory)?;
-    let mut new = tempfile::NamedTempFile::new_in(directory)?;
-    new.write_all(&serde_json::to_vec(value)?)?;
-    new.persist(file)?;
-    Ok(())
+    files::create_directory(files::directory_of(file), PathRule::Own)?;
+    files::write(file, serde_json::to_vec(value)?)
 }

@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::host::BlockingState;
 use super::memory::{Comparison, MemoryFile, PolledRecord};
 use super::survey::{SurveyOptions, compare_polled_members};
-use crate::config::{Origin, Settings};
+use crate::config::Settings;
 use crate::etcd::Dialer;
 use crate::etcd::probe::probe_peer_port;
 use crate::host::{DataReader, HostFiles};
@@ -44,7 +44,7 @@ pub struct LocalOptions {
 
 impl LocalOptions {
     pub(super) fn new(settings: &Settings) -> Self {
-        let is_found_here = matches!(settings.target_origin(), Origin::Host { .. } | Origin::Default);
+        let is_found_here = settings.is_for_this_host();
         let mut peer_urls = Vec::new();
         if let (true, [endpoint]) = (is_found_here, settings.endpoints.value.as_slice()) {
             let host = HostFiles::this();

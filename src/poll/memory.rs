@@ -1,8 +1,8 @@
 //! Remembers the id, the members and the revision of a cluster between runs. A cluster that has lost its data is healthy in every
 //! other respect.
 
+use std::io;
 use std::path::{Path, PathBuf};
-use std::{fs, io};
 
 use itertools::Itertools;
 use serde::{Deserialize, Serialize};
@@ -13,11 +13,12 @@ use crate::host::{DirectoryStamp, HostFiles, RememberedState, has_unique_writes}
 use crate::model::cluster_change::{ClusterChange, ClusterRecord};
 use crate::model::text::hex;
 use crate::model::{ClusterView, Endpoint, Revision};
+use crate::os::files;
 
 /// The path is relative to the state directory of etcdtop.
 const DIRECTORY: &str = "clusters";
-/// The name of a file starts with this if its cluster was found on this host.
-const THIS_HOST: &str = "this-host-";
+/// The file for the cluster of this host. Its name has no endpoint, so that another etcd at another endpoint counts as a change.
+const THIS_HOST: &str = "this-host.json";
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 struct Memory {
@@ -88,8 +89,12 @@ impl MemoryFile {
     pub fn new(settings: &Settings) -> Option<Self> {
         let directory = state_directory()?.join(DIRECTORY);
         let origin = settings.target_origin();
-        let has_etcd = || HostFiles::this().stored_setups().next().is_some();
-        let is_here = matches!(origin, Origin::Host { .. }) || *origin == Origin::Default && has_etcd();
+        let (host, path) = (HostFiles::this(), directory.join(THIS_HOST));
+        if settings.is_for_this_host() && (*origin != Origin::Default || path.exists() || host.has_etcd()) {
+            // An ordinary user without stored settings runs test clusters.
+            let raises_alarm = rustix::process::geteuid().is_root() || host.stored_setups().next().is_some();
+            return Some(Self { path, raises_alarm, host: Some(host) });
+        }
         let context = settings.pods.as_ref().map(|pods| &pods.context);
         let key = match context {
             // The pods of a cluster come and go, and a proxy such as Teleport has one URL for many clusters.
@@ -106,13 +111,8 @@ impl MemoryFile {
             !Endpoint::parse(&context.server).is_ok_and(|server| server.is_loopback())
         });
         let digest = ring::digest::digest(&ring::digest::SHA256, key.as_bytes());
-        let name = hex(&digest.as_ref()[..8]);
-        let path = directory.join(format!("{}{name}.json", if is_here { THIS_HOST } else { "" }));
-        Some(Self {
-            path,
-            raises_alarm: is_here || is_fixed || origin.is_config_file(),
-            host: is_here.then(HostFiles::this),
-        })
+        let path = directory.join(format!("{}.json", hex(&digest.as_ref()[..8])));
+        Some(Self { path, raises_alarm: is_fixed || origin.is_config_file(), host: None })
     }
 
     fn memory_of(&self, now: &PolledRecord) -> Memory {
@@ -177,17 +177,14 @@ fn has_returned(memory: &Memory, changed_into: &ClusterRecord, now: &PolledRecor
     changed_into.cluster_id != memory.record.cluster_id || memory.record.members.iter().any(is_back)
 }
 
-fn files_of_this_host() -> impl Iterator<Item = fs::DirEntry> {
-    let files =
-        state_directory().and_then(|state| fs::read_dir(state.join(DIRECTORY)).ok()).into_iter().flatten();
-    files.flatten().filter(|file| file.file_name().to_string_lossy().starts_with(THIS_HOST))
+fn file_of_this_host() -> Option<PathBuf> {
+    Some(state_directory()?.join(DIRECTORY).join(THIS_HOST))
 }
 
 /// Returns the cluster and the data directory that this host last had. A change counts only when the user has accepted it.
 pub fn state_of_this_host() -> RememberedState {
-    let newest =
-        files_of_this_host().filter_map(|file| read(&file.path())).max_by_key(|memory| memory.record.at);
-    newest.map_or_else(RememberedState::default, |memory| RememberedState {
+    let memory = file_of_this_host().and_then(|file| read(&file));
+    memory.map_or_else(RememberedState::default, |memory| RememberedState {
         cluster: Some(memory.record),
         has_cluster_changed: memory.changed_into.is_some(),
         data_dir: memory.data_dir,
@@ -198,15 +195,15 @@ pub fn state_of_this_host() -> RememberedState {
 
 /// Notes that etcdtop has restored the member of this host.
 pub fn expect_restored_cluster(revision: Revision) {
-    for file in files_of_this_host() {
-        if let Some(memory) = read(&file.path()) {
-            write(&file.path(), &Memory { restored_revision: Some(revision), ..memory });
-        }
+    if let Some(file) = file_of_this_host()
+        && let Some(memory) = read(&file)
+    {
+        write(&file, &Memory { restored_revision: Some(revision), ..memory });
     }
 }
 
 fn read(path: &Path) -> Option<Memory> {
-    serde_json::from_slice(&fs::read(path).ok()?).ok()
+    serde_json::from_slice(&files::read_own(path).ok()?).ok()
 }
 
 fn write(path: &Path, memory: &Memory) {
@@ -217,6 +214,8 @@ fn write(path: &Path, memory: &Memory) {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
     use crate::model::{ClusterId, MemberId};
 

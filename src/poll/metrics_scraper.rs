@@ -18,8 +18,8 @@ const HUNG_INTERVAL: Duration = Duration::from_secs(1);
 /// clock is known only in whole seconds (see `ClockOffset`).
 const PHASE: Duration = Duration::from_millis(61);
 
-/// kubeadm also serves `/metrics` without TLS on a port of its own.
-const KUBEADM_URL: &str = "http://*:2381";
+/// kubeadm, k3s and RKE2 also serve `/metrics` without TLS on this port.
+const USUAL_METRICS_URL: &str = "http://*:2381";
 
 /// Scrapes `/metrics` at its own interval while the member responds, and faster while it does not.
 pub(super) struct MetricsScraper {
@@ -42,7 +42,9 @@ impl MetricsScraper {
             // A task that ends counts as failed.
             return std::future::pending().await;
         };
-        let mut fallback = on_host_of(&client_url, KUBEADM_URL).filter(|_| metrics_url.is_none());
+        // Any user can listen on that port, and etcdtop can check its owner only on this host.
+        let mut fallback = on_host_of(&client_url, USUAL_METRICS_URL)
+            .filter(|url| metrics_url.is_none() && url.is_loopback());
         let mut http = HttpConnection::default();
         let mut last: Option<Instant> = None;
         loop {
@@ -75,11 +77,11 @@ impl MetricsScraper {
                 && let Some(elsewhere) = fallback.take()
             {
                 // Tried once only. Otherwise a closed port would get a connection every five seconds.
-                let mut other = HttpConnection::default();
-                if let (Ok(sample), other_date) = scrape(&mut other, &self.dialer, &elsewhere, limit).await {
+                let (mut other, dialer) = (HttpConnection::default(), self.dialer.for_guessed_port());
+                if let (Ok(sample), other_date) = scrape(&mut other, &dialer, &elsewhere, limit).await {
                     tracing::info!(endpoint = %endpoint, at = %elsewhere, "found /metrics at another URL");
                     (result, date) = (Ok(sample), other_date);
-                    (endpoint, http) = (elsewhere, other);
+                    (endpoint, http, self.dialer) = (elsewhere, other, dialer);
                 }
             }
             if let Some(date) = date {

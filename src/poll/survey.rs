@@ -20,6 +20,7 @@ use crate::model::local_etcd::{PeerCredentials, PortState};
 use crate::model::repair::{OwnRole, PeerState, RepairEvidence, RunningEtcd};
 use crate::model::upgrade::MemberRecord;
 use crate::model::{ClusterId, ClusterView, Endpoint, MemberStatus, UntrustedText, WriteSample};
+use crate::os::files;
 
 const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
 /// The path is relative to the state directory of etcdtop.
@@ -242,7 +243,7 @@ fn dialer_for(options: &ConnectionOptions, url: &UntrustedText) -> Option<Dialer
 }
 
 fn saved_directories(state: &Path) -> Vec<PathBuf> {
-    let text = std::fs::read(state.join(DIRECTORIES_FILE)).unwrap_or_default();
+    let text = files::read_own(&state.join(DIRECTORIES_FILE)).unwrap_or_default();
     serde_json::from_slice(&text).unwrap_or_default()
 }
 

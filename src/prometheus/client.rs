@@ -19,6 +19,7 @@ use crate::etcd::{TlsFiles, https_config};
 use crate::model::endpoint::without_secrets;
 use crate::model::text::{printable, shortened};
 use crate::model::units::age;
+use crate::os::files;
 use crate::resolver::resolve;
 
 /// Each query must be answered within this time.
@@ -203,7 +204,7 @@ impl PrometheusClient {
 }
 
 fn read_secret(name: &str, file: Option<&Path>) -> Result<Option<String>, PrometheusError> {
-    let read = |file: &Path| match std::fs::read_to_string(file) {
+    let read = |file: &Path| match files::read_input_to_string(file) {
         Ok(text) => Ok(text.trim_end_matches(['\r', '\n']).to_owned()),
         Err(error) => {
             let file = printable(&file.display().to_string()).into_owned();

@@ -22,6 +22,7 @@ use super::frame::{
 use super::memory::{EntryMemory, MAX_MEMBERS, member_count};
 use crate::model::text::{is_dangerous, printable};
 use crate::model::units::time_between;
+use crate::os::files;
 
 /// Two views that are further apart than this, and than five times the usual interval, have a gap between them: etcdtop or the host was
 /// stopped.
@@ -105,7 +106,8 @@ pub struct Recording {
 
 impl Recording {
     pub fn open(path: &Path) -> Result<Self, RecordingError> {
-        let file = File::open(path).map_err(|reason| RecordingError::Io { path: path.to_owned(), reason })?;
+        let file =
+            files::open(path).map_err(|reason| RecordingError::Io { path: path.to_owned(), reason })?;
         Self::read(path.to_owned(), RecordingBytes::File(file))
     }
 

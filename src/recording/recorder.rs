@@ -1,8 +1,8 @@
 //! Writes a recording with a thread of its own, so that the dashboard never waits for the disk.
 
-use std::fs::{File, OpenOptions};
+use std::fs::File;
 use std::io::{self, ErrorKind, Write};
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -19,6 +19,7 @@ use super::entry::RecordingEntry;
 use super::frame;
 use crate::model::Bytes;
 use crate::model::text::shell_quoted;
+use crate::os::files;
 
 /// This many entries can wait for the disk: the views of about a quarter of an hour.
 const MAX_WAITING: usize = 1_024;
@@ -80,8 +81,7 @@ impl Recorder {
             ErrorKind::AlreadyExists => RecorderError::Exists(path.to_owned()),
             _ => RecorderError::Io { path: path.to_owned(), reason },
         };
-        let mut file =
-            OpenOptions::new().write(true).create_new(true).mode(0o600).open(path).map_err(recorder_error)?;
+        let mut file = files::create_new(path).map_err(recorder_error)?;
         let line = frame::first_line();
         let started = file.write_all(&line).and_then(|()| {
             let (queue, entries) = sync_channel(MAX_WAITING);

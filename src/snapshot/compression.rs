@@ -19,6 +19,7 @@ use super::damage::{Damage, IntegrityCheck};
 use super::free_space::{DirectorySpace, check_directory, is_in_memory};
 use crate::model::Bytes;
 use crate::model::text::shell_quoted;
+use crate::os::files;
 
 const META_END: usize = HEADER_SIZE + MetaPage::SIZE;
 /// The second meta page ends within so many bytes, also with the largest page size.
@@ -230,7 +231,7 @@ fn has_bbolt_magic(start: &[u8]) -> bool {
 /// Returns whether a regular file starts like a snapshot, after unpacking if it is compressed.
 pub(super) fn has_snapshot_header(path: &Path) -> bool {
     let read_start = || {
-        let (file, mut start) = (File::open(path)?, vec![0; META_END]);
+        let (file, mut start) = (files::open(path)?, vec![0; META_END]);
         match Compression::detect(&file)? {
             Some(compression) => Ok(compression.read_start(&file, META_END)),
             None => file.read_exact_at(&mut start, 0).map(|()| start),
@@ -241,8 +242,7 @@ pub(super) fn has_snapshot_header(path: &Path) -> bool {
 
 /// Returns false if the file cannot be read.
 pub fn is_compressed(path: &Path) -> bool {
-    // Opening a named pipe could block for ever.
-    path.is_file() && File::open(path).is_ok_and(|file| matches!(Compression::detect(&file), Ok(Some(_))))
+    files::open(path).is_ok_and(|file| matches!(Compression::detect(&file), Ok(Some(_))))
 }
 
 #[cfg(test)]

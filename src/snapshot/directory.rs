@@ -12,6 +12,7 @@ use super::file::TRAILER_SIZE;
 use super::metadata::{SnapshotMetadata, Verification, is_in_future};
 use crate::model::revisions::format_revision;
 use crate::model::{Bytes, ClusterId};
+use crate::os::{PathRule, is_planted};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SavedSnapshot {
@@ -74,9 +75,17 @@ fn has_extension(path: &Path, extension: &str) -> bool {
 /// size and the checksum have not changed, the metadata file is trusted.
 pub fn list(directory: &Path) -> io::Result<DirectoryListing> {
     let mut listing = DirectoryListing::default();
-    let real_directory = directory.canonicalize()?;
+    PathRule::Named.check_existing(directory)?;
+    let (real_directory, directory_stat) = (directory.canonicalize()?, directory.metadata()?);
     for entry in fs::read_dir(directory)? {
         let path = entry?.path();
+        // Such a file could push real snapshots out of the retention, or be advised for a restore.
+        if path
+            .symlink_metadata()
+            .is_ok_and(|stat| is_planted(&stat, &directory_stat) && !is_squashed(&stat, directory))
+        {
+            continue;
+        }
         // Retention would count a link such as `latest.db` as a second snapshot, and could remove its target.
         if path.is_symlink() && path.canonicalize().is_ok_and(|to| to.parent() == Some(&real_directory)) {
             continue;
@@ -95,6 +104,14 @@ pub fn list(directory: &Path) -> io::Result<DirectoryListing> {
     listing.snapshots.sort_by(|a, b| (b.taken_at, &b.path).cmp(&(a.taken_at, &a.path)));
     listing.partial_files.sort();
     Ok(listing)
+}
+
+/// Returns whether NFS may have given a file of root to the user `nobody` (`root_squash` in `exports(5)`).
+fn is_squashed(file: &fs::Metadata, directory: &Path) -> bool {
+    const NOBODY: u32 = 65_534;
+    const NFS_MAGIC: u64 = 0x6969;
+    file.uid() == NOBODY
+        && rustix::fs::statfs(directory).is_ok_and(|stat| u64::try_from(stat.f_type) == Ok(NFS_MAGIC))
 }
 
 /// Reads the state of a single snapshot, as [`list`] does for all of a directory.

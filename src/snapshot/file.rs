@@ -15,6 +15,7 @@ use super::bbolt::{HEADER_SIZE, MetaPage, MetaPageError, PageId};
 use super::compression::{Compression, START_SIZE, UnpackedFile, unpacked_name};
 use super::damage::{Damage, IntegrityCheck, SnapshotError};
 use crate::model::Bytes;
+use crate::os::files;
 
 /// The trailer is the SHA-256 that etcd appends to each snapshot. Its size is in bytes.
 pub const TRAILER_SIZE: usize = 32;
@@ -109,11 +110,9 @@ impl Snapshot {
         self.compression.is_some()
     }
 
-    /// Returns the path for a child process such as etcdutl, which reads no compressed file. It is valid while `self` exists.
+    /// Returns the path for a child process such as etcdutl, to the unpacked and verified file, even if another one
+    /// has taken its name. It is valid while `self` exists.
     pub fn database_path(&self) -> PathBuf {
-        if !self.is_compressed() {
-            return self.path.clone();
-        }
         // In a new PID namespace, /proc can know this process by another number than its own.
         let process = std::fs::canonicalize("/proc/self").unwrap_or_default();
         process.join(format!("fd/{}", self.file.as_raw_fd()))
@@ -200,15 +199,14 @@ impl Snapshot {
 }
 
 fn open_file(path: &Path) -> Result<File, SnapshotError> {
-    let io = |reason| SnapshotError::Io { path: path.to_owned(), reason };
-    // Opening a named pipe could block for ever.
-    if !std::fs::metadata(path).map_err(io)?.is_file() {
-        return Err(SnapshotError::NotAFile { path: path.to_owned() });
-    }
-    File::open(path).map_err(io)
+    files::open(path).map_err(|reason| match reason.kind() {
+        io::ErrorKind::InvalidInput | io::ErrorKind::IsADirectory => {
+            SnapshotError::NotAFile { path: path.to_owned() }
+        }
+        _ => SnapshotError::Io { path: path.to_owned(), reason },
+    })
 }
 
-/// Returns `None` if the file is not compressed.
 fn unpack(file: &File, path: &Path) -> Result<Option<(Compression, UnpackedFile)>, SnapshotError> {
     let io = |reason| SnapshotError::Io { path: path.to_owned(), reason };
     let Some(compression) = Compression::detect(file).map_err(io)? else { return Ok(None) };

@@ -7,6 +7,7 @@ use std::path::Path;
 use serde::{Deserialize, Serialize};
 
 use crate::model::Bytes;
+use crate::os::PathRule;
 
 /// The spare space is between these two sizes, in bytes.
 const SPARE_SPACE: (u64, u64) = (128 << 20, 256 << 20);
@@ -58,6 +59,7 @@ pub fn check_directory(directory: &Path) -> Result<DirectorySpace, String> {
     }
     rustix::fs::access(existing, rustix::fs::Access::WRITE_OK | rustix::fs::Access::EXEC_OK)
         .map_err(|e| format!("{} is not writable: {e}", existing.display()))?;
+    PathRule::Named.check(directory).map_err(|e| e.to_string())?;
     rustix::fs::statvfs(existing)
         .map(DirectorySpace::from)
         .map_err(|e| format!("{}: {e}", existing.display()))

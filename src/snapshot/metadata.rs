@@ -16,6 +16,7 @@ use super::hex;
 use super::verify::SnapshotStatus;
 use crate::model::text::{printable, printable_json};
 use crate::model::{Bytes, ClusterId, MemberId, Revision};
+use crate::os::files;
 
 const MAX_FILE_SIZE: u64 = 1 << 20;
 
@@ -122,7 +123,7 @@ impl SnapshotMetadata {
     /// Returns whether a file has the checksum of the snapshot at the right position.
     pub(crate) fn matches_trailer(&self, snapshot: &Path) -> std::io::Result<bool> {
         let mut trailer = [0; TRAILER_SIZE];
-        std::fs::File::open(snapshot)?.read_exact_at(&mut trailer, self.size.0)?;
+        files::open(snapshot)?.read_exact_at(&mut trailer, self.size.0)?;
         Ok(hex(&trailer) == self.sha256)
     }
 
@@ -148,16 +149,14 @@ impl SnapshotMetadata {
     /// Creates or replaces the metadata file in one step.
     pub fn store(&self, snapshot: &Path) -> std::io::Result<()> {
         let path = Self::path_of(snapshot);
-        let directory = path.parent().filter(|p| !p.as_os_str().is_empty()).unwrap_or(Path::new("."));
-        let mut new = tempfile::NamedTempFile::new_in(directory)?;
-        new.write_all(printable_json(&serde_json::to_string_pretty(self)?).as_bytes())?;
-        if let Some(old) = path.symlink_metadata().ok().filter(|old| old.uid() != geteuid().as_raw()) {
-            // After a run of root, the user of the backup job must still be able to read the file.
-            let _ = fchown(&new, Some(old.uid()), Some(old.gid()));
-        }
-        new.as_file().sync_all()?;
-        new.persist(path)?;
-        Ok(())
+        files::write_with(&path, |new| {
+            new.write_all(printable_json(&serde_json::to_string_pretty(self)?).as_bytes())?;
+            if let Some(old) = path.symlink_metadata().ok().filter(|old| old.uid() != geteuid().as_raw()) {
+                // After a run of root, the user of the backup job must still be able to read the file.
+                let _ = fchown(&new, Some(old.uid()), Some(old.gid()));
+            }
+            new.sync_all()
+        })
     }
 
     /// Stores the result of a full verification, so that lists and retention use it.
@@ -193,11 +192,10 @@ impl SnapshotMetadata {
             Err(e) if e.kind() == std::io::ErrorKind::NotFound => return Ok(None),
             other => other.map_err(|e| e.to_string())?,
         };
-        // Reading a named pipe could block for ever.
         if !stat.is_file() || stat.len() > MAX_FILE_SIZE {
             return Err("it is not a metadata file of etcdtop".into());
         }
-        let text = std::fs::read(&path).map_err(|e| e.to_string())?;
+        let text = files::read(&path).map_err(|e| e.to_string())?;
         let metadata: Self = serde_json::from_slice(&text).map_err(|e| e.to_string())?;
         let name = snapshot.file_name().unwrap_or_default().to_string_lossy();
         // The checksum of a compressed snapshot is compared when it is unpacked.

@@ -8,6 +8,7 @@ use std::time::Duration;
 use rustix::io::Errno;
 
 use super::metadata::SnapshotMetadata;
+use crate::os::files;
 
 /// A partial file that was modified later may still be written by a process that does not lock it.
 pub const MIN_PARTIAL_FILE_AGE: Duration = Duration::from_secs(60);
@@ -16,12 +17,11 @@ const AGE_FACTOR_WITHOUT_LOCKS: u32 = 60;
 
 /// Removes a partial file if no process has locked it and it is at least `min_age` old. Returns whether it was removed.
 pub fn remove_partial_file(path: &Path, min_age: Duration) -> io::Result<bool> {
-    // Opening a named pipe could block for ever.
     if !fs::symlink_metadata(path)?.is_file() {
         return Ok(false);
     }
     // NFS gives an exclusive lock only on a file that is open for writing.
-    let file = fs::File::options().read(true).write(true).open(path)?;
+    let file = files::open_writable(path)?;
     let age = file.metadata()?.modified()?.elapsed().unwrap_or_default();
     let lock = rustix::fs::flock(&file, rustix::fs::FlockOperation::NonBlockingLockExclusive);
     if !is_abandoned(age, min_age, lock) {

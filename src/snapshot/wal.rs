@@ -3,7 +3,7 @@
 //! A file is a sequence of frames: 8 bytes with the length, a `walpb.Record`, and padding up to a multiple of 8 bytes. The checksum of
 //! a record is the CRC-32C of the data of all records so far, also of those in earlier files.
 
-use std::fs::{self, File};
+use std::fs::{self};
 use std::io::{self, BufReader, Read};
 use std::path::{Path, PathBuf};
 
@@ -13,6 +13,7 @@ use crate::model::diagram::WalPut;
 use crate::model::local_etcd::WalPosition;
 use crate::model::protobuf::{WireValue, fields};
 use crate::model::{ClusterId, MemberId, RaftIndex, Term};
+use crate::os::files;
 
 const METADATA: u64 = 1;
 const ENTRY: u64 = 2;
@@ -125,7 +126,7 @@ impl<'a> WalReader<'a> {
     }
 
     fn read_file(&mut self, path: &Path, is_last: bool) -> Result<(), WalError> {
-        let file = File::open(path)?;
+        let file = files::open(path)?;
         let size = file.metadata()?.len();
         let (mut file, mut frame, mut offset) = (BufReader::with_capacity(256 << 10, file), Vec::new(), 0);
         let damaged = |offset, problem| {

@@ -80,6 +80,7 @@ impl HostBuilder {
         Self { name, address, mounts: Vec::new(), wrapper: None }
             .program(env!("CARGO_BIN_EXE_etcdtop"))
             .program(repository_file("tests/hosts/host/systemctl"))
+            .program(repository_file("tests/hosts/host/container"))
     }
 
     /// Shows a file or directory of the machine on the host, read-only.
@@ -188,6 +189,12 @@ impl CommandOutput {
     #[track_caller]
     pub fn expect_code(self, code: i32) -> Self {
         assert_eq!(self.code, Some(code), "{self}");
+        self
+    }
+
+    #[track_caller]
+    pub fn expect_text(self, text: &str) -> Self {
+        assert!(self.out.contains(text) || self.err.contains(text), "no {text:?} in {self}");
         self
     }
 

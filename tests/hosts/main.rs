@@ -12,6 +12,7 @@ mod plain;
 mod restore;
 mod terminal;
 mod tls;
+mod trust;
 
 use std::time::{Duration, Instant};
 

@@ -387,13 +387,13 @@ fn etcdutl_that_another_user_can_choose_is_not_run() {
     let flags = format!("{ALONE} --dry-run");
     for path in ["bin/etcdutl", "bin", ""] {
         set_mode(host.path(path), 0o777);
-        host.expect(&flags, 3, "another user can change it");
+        host.expect(&flags, 3, "was not run: other users can write to");
         set_mode(host.path(path), 0o755);
     }
     // Only root can give a file to another user.
     if geteuid().is_root() {
         chown(host.path("bin/etcdutl"), Some(4_321), None).unwrap();
-        host.expect(&flags, 3, "another user can change it");
+        host.expect(&flags, 3, "belongs to another user (uid 4321)");
         chown(host.path("bin/etcdutl"), Some(0), None).unwrap();
     }
     assert!(!host.path("has-run").exists());
@@ -431,9 +431,10 @@ fn etcdutl_is_taken_from_the_image_that_the_manifest_names() {
     install(&host.path("script"), &host.path("bin/ctr"));
     fs::write(host.path("manifests/etcd.yaml"), POD.replace("3.7.3-0", "3.7.3-0@sha256:ab")).unwrap();
     let flags = format!("{ALONE} --confirm=m1");
-    for path in ["manifests/etcd.yaml", "bin/ctr"] {
+    for (path, reason) in [("manifests/etcd.yaml", "another user can change"), ("bin/ctr", "ctr was not run")]
+    {
         set_mode(host.path(path), 0o777);
-        host.expect(&flags, 3, "another user can change");
+        host.expect(&flags, 3, reason);
         set_mode(host.path(path), 0o755);
     }
     assert!(!host.path("mounted").exists());

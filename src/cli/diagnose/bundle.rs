@@ -3,7 +3,6 @@
 
 use std::fs::File;
 use std::io::{ErrorKind, Write};
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
 use color_eyre::Result;
@@ -16,7 +15,7 @@ use crate::config::Settings;
 use crate::model::metrics::LatencySummary;
 use crate::model::text::printable_json;
 use crate::model::{ClusterView, MemberView};
-use crate::ops::snapshot::save::directory_of;
+use crate::os::files::{self, directory_of};
 use crate::poll::history::ClusterHistory;
 use crate::poll::scrapes::MIXIN_WINDOW;
 use crate::recording::Anonymiser;
@@ -32,8 +31,7 @@ pub(super) fn check(file: &Path) -> Result<()> {
 
 /// Creates the file. Only this user can read it.
 fn create(file: &Path) -> Result<File> {
-    let created = File::options().write(true).create_new(true).mode(0o600).open(file);
-    created.map_err(|e| match e.kind() {
+    files::create_new(file).map_err(|e| match e.kind() {
         ErrorKind::AlreadyExists => eyre!("{} exists already: use another file", file.display()),
         _ if !directory_of(file).is_dir() => {
             eyre!("{}: {} is not a directory", file.display(), directory_of(file).display())

@@ -25,6 +25,7 @@ use crate::cli::snapshot::{SaveArgs, is_directory};
 use crate::config::OutputFormat;
 use crate::dashboard::terminal::Signals;
 use crate::etcd::ConnectionOptions;
+use crate::os::programs;
 use crate::snapshot::SnapshotMetadata;
 
 /// Snapshots that are saved at the same time. More would compete for the same disk and network.
@@ -165,7 +166,7 @@ async fn save_all(
     arguments: &[OsString],
     format: OutputFormat,
 ) -> Result<Vec<SaveResult>> {
-    let program = std::env::current_exe()?;
+    let program = programs::etcdtop()?;
     let mut signals = Signals::listen()?;
     let running = SaveProcesses::default();
     let saving = contexts.each.into_iter().map(|context| save(&program, context, arguments, &running));
@@ -203,7 +204,7 @@ async fn save(
     }
     // The process reads its credentials from the context. Its environment has none, because `--all-contexts` refuses
     // them.
-    let child = Command::new(program)
+    let child = Command::from(programs::etcdtop_command(program))
         .arg(format!("--context={name}"))
         .args(arguments)
         // The child has its own process group, so that a signal from the terminal arrives only here. It is forwarded.

@@ -4,8 +4,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::fs;
-use std::io::{self, Read, Write};
-use std::os::unix::fs::PermissionsExt;
+use std::io::{self, Read};
 use std::path::Path;
 
 use color_eyre::Result;
@@ -13,7 +12,8 @@ use color_eyre::Result;
 use super::report::{RunReport, RunResult, StepJson};
 use crate::cli::exit::Exit;
 use crate::model::text::printable;
-use crate::ops::snapshot::save::directory_of;
+use crate::os::PathRule;
+use crate::os::files::{self, directory_of};
 use crate::snapshot::SavedSnapshot;
 
 /// etcdtop reads at most this many bytes of an existing file.
@@ -34,6 +34,8 @@ pub(in crate::cli) fn check(file: &Path) -> Result<()> {
         format!("there is no directory {}", directory.display())
     } else if rustix::fs::access(directory, rustix::fs::Access::WRITE_OK).is_err() {
         format!("{} is not writable", directory.display())
+    } else if let Err(e) = PathRule::Named.check(file) {
+        format!("{e}; use another path")
     } else {
         return Ok(());
     };
@@ -90,14 +92,7 @@ fn update(file: &Path, text: impl FnOnce(&str) -> String) {
     let replace = || -> Result<()> {
         check(file)?;
         let text = text(&read(file).unwrap_or_default());
-        // The name is random, so that another user cannot create a link with this name first. The collector ignores this
-        // file, because it only reads names that end in `.prom`.
-        let mut part = tempfile::Builder::new().prefix(".etcdtop").tempfile_in(directory_of(file))?;
-        part.write_all(text.as_bytes())?;
-        part.as_file().set_permissions(fs::Permissions::from_mode(0o644))?;
-        part.as_file().sync_all()?;
-        part.persist(file)?;
-        Ok(())
+        Ok(files::write_public(file, text.as_bytes())?)
     };
     if let Err(e) = replace() {
         stderr_line!("etcdtop: warning: {} cannot be written: {e}", file.display());
@@ -106,7 +101,7 @@ fn update(file: &Path, text: impl FnOnce(&str) -> String) {
 
 fn read(file: &Path) -> io::Result<String> {
     let mut text = String::new();
-    fs::File::open(file)?.take(MAX_FILE_SIZE).read_to_string(&mut text)?;
+    files::open(file)?.take(MAX_FILE_SIZE).read_to_string(&mut text)?;
     Ok(text)
 }
 

@@ -14,7 +14,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 use super::old_snapshots::OldSnapshots;
 use super::report::{self, EventJson, RunEvent};
 use super::{CommandRun, NotStarted, PlanCommand, confirmation, print_note};
-use crate::cli::connect::{access, output_format, poll_cluster};
+use crate::cli::connect::{access, output_format, poll_cluster, refusal_of_changed_cluster};
 use crate::cli::output::{print_json, warn_if_unwritten};
 use crate::cli::runtime::DIRECTORY_TIMEOUT;
 use crate::cli::upgrade_check;
@@ -73,6 +73,10 @@ pub(super) async fn confirm_plan(
         return Err(NotStarted::Unreachable(format!("no member responds: {}", reasons.join("; "))));
     }
     let mut request = request(&view)?;
+    // The repair of a changed cluster needs the member operations.
+    if let Some(reason) = refusal_of_changed_cluster(&view).filter(|_| !request.is_member_operation()) {
+        return Err(NotStarted::Refused(reason));
+    }
     dispatch::observe(&mut request, &dialer, &poll.handle()).await?;
     let directory = journal_directory();
     let (mut plan, history, old_snapshots) =

@@ -104,7 +104,7 @@ impl CopyTarget {
                 call_with_timeout(DIRECTORY_TIMEOUT, probe).ok_or_eyre("its disk does not respond")?
             }
             Self::Rclone(remote) => run_async(async {
-                let listed = timeout(RCLONE_PROBE_TIMEOUT, Box::pin(rclone::check(&remote))).await;
+                let listed = timeout(RCLONE_PROBE_TIMEOUT, Box::pin(rclone::list(&remote))).await;
                 let listed = listed.map_err(|_| eyre!("rclone does not respond"))?;
                 listed.map(drop).map_err(|e| eyre!(hide_secrets(&format!("{e:#}"), &remote)))
             }),

@@ -22,6 +22,7 @@ use crate::dashboard::terminal::Signals;
 use crate::lab::LabError;
 use crate::lab::drill::{DrillReport, drill};
 use crate::model::units::thousands;
+use crate::os::programs;
 use crate::snapshot::{SnapshotMetadata, Verification, list};
 
 #[derive(Args, Debug)]
@@ -45,7 +46,11 @@ impl DrillArgs {
             directory => directory.clone().unwrap_or_else(|| snapshot_dir(settings)),
         };
         let missing = format!("no snapshot in {}", directory.display());
-        let newest = list(&directory).map_err(|e| eyre!("{missing}: {e}"))?.snapshots.into_iter().next();
+        let newest = list(&directory)
+            .map_err(|e| eyre!("no snapshot in {} can be used: {e}", directory.display()))?
+            .snapshots
+            .into_iter()
+            .next();
         Ok(newest.ok_or_else(|| eyre!("{missing}: save one, or name another directory"))?.path)
     }
 }
@@ -116,7 +121,7 @@ async fn verify_and_drill(file: &Path) -> Result<Option<Result<DrillReport, LabE
         return Ok(None);
     }
     let warn = |line: &str| stderr_line!("etcdtop: warning: {line}");
-    Ok(Some(Box::pin(drill(Arc::new(snapshot), &report.status, std::env::current_exe().ok(), warn)).await))
+    Ok(Some(Box::pin(drill(Arc::new(snapshot), &report.status, programs::etcdtop().ok(), warn)).await))
 }
 
 fn store_result(file: &Path, result: Verification) {

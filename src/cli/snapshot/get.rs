@@ -14,6 +14,7 @@ use crate::cli::output::format_revision;
 use crate::config::OutputFormat;
 use crate::kubernetes::{EncryptionConfig, decrypt};
 use crate::model::Revision;
+use crate::os::files;
 use crate::snapshot::{compact_revision, find_key, rescue_key};
 
 #[derive(Args, Debug)]
@@ -48,7 +49,7 @@ impl SnapshotGetArgs {
 
     pub(super) fn read_encryption_config(&self) -> Result<Option<EncryptionConfig>> {
         let Some(path) = &self.encryption_config else { return Ok(None) };
-        let text = std::fs::read_to_string(path).map_err(|e| e.to_string());
+        let text = files::read_input_to_string(path).map_err(|e| e.to_string());
         let config = text.and_then(|text| EncryptionConfig::parse(&text).map_err(|e| e.to_string()));
         config.map(Some).map_err(|reason| {
             usage_error!(

@@ -13,7 +13,7 @@ use tokio::process::{Child, ChildStdout, Command};
 
 use crate::host::child::child_command;
 use crate::ops::snapshot::copy::{COPY_DIFFERS, NAME_IS_TAKEN, checksum, file_checksum};
-use crate::os::memory_file;
+use crate::os::{memory_file, programs};
 use crate::snapshot::SnapshotMetadata;
 
 const EXIT_DIRECTORY_NOT_FOUND: i32 = 3;
@@ -21,18 +21,17 @@ const EXIT_DIRECTORY_NOT_FOUND: i32 = 3;
 const MAX_TEXT_SIZE: u64 = 64 << 20;
 
 /// Returns the names in the directory. Fails if rclone is missing, or cannot list the directory.
-pub(super) async fn check(directory: &str) -> Result<Vec<String>> {
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    ensure!(
-        std::env::split_paths(&path).any(|p| p.join("rclone").is_file()),
-        "rclone is not in PATH: install it"
-    );
-    list(directory).await
+pub(super) async fn list(directory: &str) -> Result<Vec<String>> {
+    Ok(run(&["lsf", "--dir-slash=false", "--", directory], read_text)
+        .await?
+        .lines()
+        .map(Into::into)
+        .collect())
 }
 
 /// An existing copy is only compared, and gets its metadata file if that is missing.
 pub(super) async fn copy(file: &Path, directory: &str, name: &str) -> Result<()> {
-    let (names, metadata_name) = (check(directory).await?, format!("{name}.json"));
+    let (names, metadata_name) = (list(directory).await?, format!("{name}.json"));
     let (metadata, has_metadata) = (SnapshotMetadata::read_valid(file), names.contains(&metadata_name));
     if has_metadata {
         let text = run(&["cat", "--", &format!("{directory}{metadata_name}")], read_text).await?;
@@ -77,14 +76,6 @@ async fn is_equal(file: &Path, copy: &str) -> Result<bool> {
     Ok(run(&["cat", "--", copy], checksum).await? == file_checksum(file).await?)
 }
 
-async fn list(directory: &str) -> Result<Vec<String>> {
-    Ok(run(&["lsf", "--dir-slash=false", "--", directory], read_text)
-        .await?
-        .lines()
-        .map(Into::into)
-        .collect())
-}
-
 async fn read_text(output: ChildStdout) -> io::Result<String> {
     let mut bytes = Vec::new();
     output.take(MAX_TEXT_SIZE).read_to_end(&mut bytes).await?;
@@ -106,7 +97,9 @@ impl Drop for RcloneProcess {
 async fn run(args: &[&str], read: impl AsyncFnOnce(ChildStdout) -> io::Result<String>) -> Result<String> {
     // The file is in memory, because a container may have no writable /tmp.
     let mut errors = memory_file("rclone")?;
-    let mut command = Command::from(child_command(Some(Path::new("/proc/self/exe")), Path::new("rclone")));
+    ensure!(!programs::in_path("rclone").is_empty(), "rclone is not in PATH: install it");
+    let rclone = programs::find("rclone")?;
+    let mut command = Command::from(child_command(Some(&programs::etcdtop()?), &rclone)?);
     command.args(args).env("RCLONE_ASK_PASSWORD", "false").env_remove("RCLONE_PROGRESS").process_group(0);
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(errors.try_clone()?);
     let mut process = RcloneProcess(command.spawn()?);

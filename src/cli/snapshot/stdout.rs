@@ -10,7 +10,7 @@ use color_eyre::eyre::{OptionExt, eyre};
 use itertools::Itertools;
 
 use super::save::{SaveArgs, VerifyChoice};
-use crate::cli::connect::{access, poll_cluster, warn};
+use crate::cli::connect::{access, poll_cluster, refusal_of_changed_cluster, warn};
 use crate::cli::exit::Exit;
 use crate::cli::members::find_member;
 use crate::cli::runtime::{
@@ -81,7 +81,7 @@ async fn save(settings: &Settings, args: &SaveArgs) -> Result<Exit> {
     let input = PlanInput { different_data: &history.different_data, ..PlanInput::new(&view, &name, "") };
     let planned = plan(&request, input).map_err(|e| e.to_string()).and_then(|plan| {
         let blocked = plan.blocking_checks().next().map(str::to_owned);
-        blocked.map_or(Ok(plan), Err)
+        refusal_of_changed_cluster(&view).or(blocked).map_or(Ok(plan), Err)
     });
     let plan = match planned {
         Ok(plan) => plan,

@@ -38,10 +38,17 @@ impl ConfigCase {
     }
 
     fn process(self, pid: u32, name: &str, cmdline: &str) -> Self {
-        self.host_file(&format!("proc/{pid}/comm"), name)
+        let mounts = "1 0 8:1 / / rw - ext4 /dev/sda1 rw";
+        let case = self
+            .host_file("proc/self/net/dev", "")
+            .host_file("proc/self/mountinfo", mounts)
+            .host_file(&format!("proc/{pid}/mountinfo"), mounts)
+            .host_file(&format!("proc/{pid}/comm"), name)
             .host_file(&format!("proc/{pid}/stat"), &format!("{pid} ({name}) S{}", " 0".repeat(49)))
-            .host_file(&format!("proc/{pid}/status"), "Uid: 0")
-            .host_file(&format!("proc/{pid}/cmdline"), cmdline)
+            .host_file(&format!("proc/{pid}/status"), "Uid: 0\nThreads: 8")
+            .host_file(&format!("proc/{pid}/cmdline"), cmdline);
+        std::os::unix::fs::symlink("../self/net", case.dir.path().join(format!("proc/{pid}/net"))).unwrap();
+        case
     }
 
     fn env(mut self, name: &str, value: &str) -> Self {
@@ -261,16 +268,47 @@ fn flags_are_read_from_a_running_etcd() {
 }
 
 #[test]
-fn running_etcd_with_default_urls_beats_a_file_that_it_does_not_read() {
-    let endpoint = |case: ConfigCase| {
-        let case = case.host_file("etc/etcd/etcd.conf.yml", "listen-client-urls: http://127.0.0.1:4001");
-        case.load().unwrap().endpoints.value[0].raw().to_owned()
-    };
-    let running = |cmdline| ConfigCase::new().process(77, "etcd", cmdline);
-    assert_eq!(endpoint(running("etcd").host_file("proc/77/environ", "")), "127.0.0.1:2379");
-    // The file counts if the process is a proxy, or if its environment cannot be read.
-    assert_eq!(endpoint(running("etcd\0gateway").host_file("proc/77/environ", "")), "http://127.0.0.1:4001");
-    assert_eq!(endpoint(running("etcd")), "http://127.0.0.1:4001");
+fn unused_package_does_not_hide_the_tls_of_the_etcd_at_its_address() {
+    let case = ConfigCase::new()
+        .process(77, "etcd", "etcd\0--listen-client-urls=https://0.0.0.0:2379")
+        .host_file("etc/etcd/etcd.conf", "ETCD_LISTEN_CLIENT_URLS=http://localhost:2379");
+    assert_eq!(case.load().unwrap().endpoints.value[0].raw(), "https://127.0.0.1:2379");
+}
+
+#[test]
+fn stored_settings_come_before_a_process_and_both_are_named() {
+    let unit = "lib/systemd/system/etcd.service";
+    for (path, text, endpoint, has_warning) in [
+        (
+            "etc/etcd/etcd.conf.yml",
+            "listen-client-urls: http://127.0.0.1:4001",
+            "http://127.0.0.1:4001",
+            true,
+        ),
+        (
+            "etc/etcd/etcd.conf.yml",
+            "listen-client-urls: http://localhost:4002",
+            "http://localhost:4002",
+            false,
+        ),
+        (unit, "Environment=ETCD_DATA_DIR=/other", "127.0.0.1:2379", true),
+        // A script or a variable hides the URL of the same etcd.
+        (unit, "Environment=ETCD_DATA_DIR=/data", "http://127.0.0.1:4002", false),
+        (unit, "ExecStart=etcd --listen-client-urls=http://${IP}:4002", "http://127.0.0.1:4002", false),
+    ] {
+        let case = ConfigCase::new().process(
+            77,
+            "etcd",
+            "etcd\0--data-dir=/data\0--listen-client-urls=http://0.0.0.0:4002",
+        );
+        let settings = case.host_file(path, text).load().unwrap();
+        assert_eq!(settings.endpoints.value[0].raw(), endpoint, "{text}");
+        assert_eq!(
+            settings.warnings.concat().contains("also runs the etcd process 77"),
+            has_warning,
+            "{text}"
+        );
+    }
 }
 
 #[test]

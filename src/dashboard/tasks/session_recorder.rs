@@ -1,7 +1,5 @@
 //! Writes what the dashboard shows into a recording. Nothing here waits for a disk.
 
-use std::fs;
-use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 use jiff::{SignedDuration, Timestamp};
@@ -18,6 +16,7 @@ use crate::diagnose::RuleId;
 use crate::keys::REPORT_SPAN;
 use crate::model::Bytes;
 use crate::model::keys::KeyReport;
+use crate::os::{PathRule, files};
 use crate::recording::recorder::RecordedSize;
 use crate::recording::{RecentRecording, Recorder, RecordingEntry, RecordingMeta, file_name};
 use crate::snapshot::DirectorySpace;
@@ -47,11 +46,7 @@ fn directory() -> Result<PathBuf, String> {
     let state = state_directory()
         .ok_or("no directory for recordings: set XDG_STATE_HOME or HOME, or use --record FILE")?;
     let directory = state.join("recordings");
-    let mut private = fs::DirBuilder::new();
-    private
-        .recursive(true)
-        .mode(0o700)
-        .create(&directory)
+    files::create_private_directory(&directory, PathRule::Own)
         .map_err(|e| format!("{}: {e}", directory.display()))?;
     Ok(directory)
 }

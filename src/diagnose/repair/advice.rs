@@ -348,10 +348,10 @@ pub(super) fn advise_new_cluster(
         RepairSource::File(copy) => {
             let target = if is_static_pod { " --static-pods" } else { &data_dir };
             let what = if copy.kind == CopyKind::OldData { "old data" } else { "snapshot" };
-            // A restore moves the directory `member`, so it refuses a file in it.
+            // A restore moves the directory `member`, so it refuses a file in it. With -PT, cp follows no link of etcd's user.
             let data = own.setup.data_dir.as_ref().filter(|data| copy.path.starts_with(data.join("member")));
             let file = data.map_or_else(|| quoted(&copy.path), |data| quoted(&data.join("copy.db")));
-            copy_command = data.map(|_| format!("cp --remove-destination {} {file}", quoted(&copy.path)));
+            copy_command = data.map(|_| format!("cp -PT --remove-destination {} {file}", quoted(&copy.path)));
             let command = format!("snapshot restore {file}{target}{wal}{}", restore_flags(own, copy));
             NextStep::new(format!("restore the {what} ({loss})"), Means::Offline(command))
         }

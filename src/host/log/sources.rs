@@ -1,8 +1,7 @@
 //! Finds the log of an etcd that may not be running.
 
+use std::io;
 use std::path::{Path, PathBuf};
-use std::process::Command;
-use std::{fs, io};
 
 use itertools::Itertools;
 use serde_json::Value;
@@ -11,9 +10,11 @@ use super::report::report_log;
 use crate::host::files::{HostFiles, entries, read_end};
 use crate::host::settings::EtcdSettings;
 use crate::model::local_etcd::LogReport;
+use crate::os::{files, programs};
 
 /// A crash of Go can print the stacks of all goroutines after its cause.
 const MAX_READ: u64 = 1 << 20;
+const JOURNALCTL: [&str; 2] = ["/usr/bin/journalctl", "/bin/journalctl"];
 const USUAL_FILES: [&str; 2] = ["/var/log/etcd.log", "/var/log/etcd/etcd.log"];
 
 /// Reads the end of a regular file.
@@ -23,9 +24,9 @@ pub fn read_log_file(path: &Path) -> io::Result<String> {
 
 /// `filter` selects the lines, for example `_PID=7`.
 pub(super) fn journal(filter: &[&str]) -> Option<String> {
-    let mut command = Command::new("journalctl");
+    let mut command = JOURNALCTL.iter().find_map(|path| programs::command(path.as_ref()).ok())?;
     // The environment of etcdtop can contain passwords.
-    command.env_clear().env("PATH", "/usr/bin:/bin");
+    command.env_clear();
     command.args(["--quiet", "--all", "--output=cat", "--lines=1000"]).args(filter);
     Some(String::from_utf8_lossy(&command.output().ok()?.stdout).into_owned())
 }
@@ -73,7 +74,7 @@ impl HostFiles {
     fn docker_log(&self) -> Option<PathBuf> {
         let log = |container: PathBuf| {
             let config: Value =
-                serde_json::from_slice(&fs::read(container.join("config.v2.json")).ok()?).ok()?;
+                serde_json::from_slice(&files::read(container.join("config.v2.json")).ok()?).ok()?;
             let is_etcd = config["Name"].as_str()?.trim_end_matches(|c: char| c.is_ascii_digit()) == "/etcd";
             is_etcd.then_some(self.path(config["LogPath"].as_str()?))
         };
@@ -83,6 +84,8 @@ impl HostFiles {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
 
     fn host(files: &[(&str, &str)]) -> (tempfile::TempDir, HostFiles) {

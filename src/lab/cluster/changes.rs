@@ -90,7 +90,7 @@ impl LabCluster {
     pub async fn restore(&self, index: usize, snapshot: &Path) -> Result<(), LabError> {
         let Some(member) = self.members.get(index) else { return Ok(()) };
         let tool = self.binaries.etcdutl.as_ref().unwrap_or(&self.binaries.etcdctl);
-        let mut command = self.command(tool);
+        let mut command = self.command(tool)?;
         command.args(["snapshot", "restore"]).arg(snapshot).args(member.restore_flags());
         child::run(command).await.map(drop).map_err(LabError::Restore)
     }

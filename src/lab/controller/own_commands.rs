@@ -15,7 +15,7 @@ impl LabController {
     /// The command reads neither the configuration nor the journal of the user, which belong to real clusters.
     fn etcdtop(&self) -> ActionResult<Command> {
         let mut command =
-            self.cluster.command(self.cluster.launcher().ok_or("the path of etcdtop is unknown")?);
+            self.cluster.command(self.cluster.launcher().ok_or("the path of etcdtop is unknown")?)?;
         let directory = self.cluster.directory();
         command.arg("--config=/dev/null").env("XDG_STATE_HOME", state_directory(directory));
         command.env("ETCDTOP_SNAPSHOT_DIR", snapshot_directory(directory));

@@ -93,6 +93,9 @@ impl RestoreChecks {
 
     fn check_snapshot(&mut self, restore: &MemberRestore) {
         let (file, is_db) = (&restore.file, restore.request.survivor.is_some());
+        if let Err(reason) = restore.data.path_rule().check(&restore.request.file) {
+            self.warn(format!("{reason}: that user can choose the data that you restore"));
+        }
         let source = if is_db { "db" } else { "snapshot" };
         if let Some(damage) = &restore.damage {
             let remedy = match damage.check {
@@ -290,16 +293,18 @@ impl RestoreChecks {
     }
 
     fn check_etcd_is_stopped(&mut self, restore: &MemberRestore) {
+        let process = restore.data.process_id().map(|pid| format!(" (process {pid})")).unwrap_or_default();
+        let problem = format!("etcd runs on this data directory{process}");
         match restore.data.is_in_use() {
             Ok(false) => self.pass("no etcd uses the data directory"),
             Ok(true) if restore.request.survivor.is_some() && !restore.request.moves_pods => {
-                self.block("etcd runs on this data directory", "stop it (systemctl stop etcd)");
+                self.block(problem, "stop it (systemctl stop etcd)");
             }
             Ok(true) if restore.request.moves_pods => {
                 self.warn("etcd runs on this data directory, and will be stopped. If only this member is broken, run etcdtop member replace on the host of a healthy member instead");
             }
             Ok(true) => self.block(
-                "etcd runs on this data directory",
+                problem,
                 "stop it on every host (systemctl stop etcd), or use --static-pods on a kubeadm host",
             ),
             Err(e) => self.block(

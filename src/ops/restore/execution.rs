@@ -18,6 +18,7 @@ use crate::host::static_pods::{ETCD, MANIFESTS};
 use crate::host::{Etcdutl, RestoreEntry, RestoreStart, child};
 use crate::ops::conditions::WAIT;
 use crate::ops::journal::current_user;
+use crate::os::programs;
 use crate::poll::memory::expect_restored_cluster;
 use crate::snapshot::{Damage, Snapshot, SnapshotError, VerifyDepth, verify_fast, verify_file};
 
@@ -173,13 +174,11 @@ impl<'a> RestoreRun<'a> {
         let Self { restore, directory, etcdutl, .. } = self;
         let etcdutl = etcdutl.as_ref().ok_or_else(|| RestoreRunError::Etcdutl("it was not found".into()))?;
         let partial = directory.unused_name("partial");
-        let mut command = child::child_command(std::env::current_exe().ok().as_deref(), &etcdutl.path);
-        let file = if restore.snapshot.is_compressed() {
-            restore.snapshot.database_path()
-        } else {
-            restore.file.clone()
-        };
-        command.current_dir(directory.path()).args(["snapshot", "restore"]).arg(file);
+        let mut command = child::child_command(Some(&programs::etcdtop()?), &etcdutl.path)?;
+        command
+            .current_dir(directory.path())
+            .args(["snapshot", "restore"])
+            .arg(restore.snapshot.database_path());
         command.args(restore.etcdutl_flags()).arg(format!("--data-dir={partial}"));
         child::run(command).await.map_err(RestoreRunError::Etcdutl)?;
         let database = Snapshot::open(&directory.path().join(&partial).join("member/snap/db"))?;

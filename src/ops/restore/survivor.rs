@@ -15,6 +15,7 @@ use crate::model::local_etcd::DataReport;
 use crate::model::next_step::ConnectionFlags;
 use crate::model::text::shell_quoted;
 use crate::model::upgrade::MemberRecord;
+use crate::os::files;
 use crate::snapshot::{Snapshot, SnapshotError, read_wal_ids, stored_members};
 
 /// This is a hard link in the data directory. A resumed run finds the old db by it, after the data was replaced.
@@ -114,7 +115,7 @@ impl Survivor {
         }
         self.remove_link()?;
         fs::hard_link(&self.file, &self.link)?;
-        fs::File::open(self.link.parent().unwrap_or(Path::new("/")))?.sync_all()
+        files::sync_directory(files::directory_of(&self.link))
     }
 
     pub(super) fn remove_link(&self) -> io::Result<()> {

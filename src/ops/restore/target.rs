@@ -16,6 +16,7 @@ use crate::host::{DataReader, EtcdSettings, HostFiles, PodManifest, SettingsErro
 use crate::model::text::shell_quoted;
 use crate::model::upgrade::MemberRecord;
 use crate::model::{ClusterId, MemberId, Revision};
+use crate::os::{PathRule, is_own_user};
 use crate::snapshot::{
     Damage, IntegrityCheck, Platform, RestoredState, Snapshot, SnapshotError, SnapshotMetadata,
     SnapshotStatus, UnknownMembersError, VerifyDepth, check_trailer_and_metadata, compact_revision, inspect,
@@ -39,6 +40,10 @@ pub enum RestoreError {
     WrongId(RestoreId),
     #[error("{0}. Use another file: etcdtop snapshot list shows the saved snapshots")]
     Snapshot(SnapshotError),
+    #[error(
+        "{0}, and that user could choose or read the restored data. Use a path that only root and the user of etcd control"
+    )]
+    UntrustedPath(std::io::Error),
     #[error(transparent)]
     Io(#[from] std::io::Error),
 }
@@ -48,6 +53,7 @@ impl RestoreError {
     pub const fn is_usage(&self) -> bool {
         match self {
             Self::UnknownDataDirectory
+            | Self::UntrustedPath(_)
             | Self::UnknownMembers(_)
             | Self::UnknownName(_)
             | Self::WrongId(_) => true,
@@ -124,6 +130,18 @@ impl MemberRestore {
             None => WalSetting::find(&data.path),
         };
         let wal_dir = request.wal_dir.as_deref().or(wal_setting.directory()).map(resolve);
+
+        // The user of etcd may have a link to its own data.
+        let is_of_etcd = matches!(data.path_rule(), PathRule::Data { etcd_user } if !is_own_user(etcd_user));
+        let as_named = request.data_dir.as_ref().filter(|_| !is_of_etcd);
+        for directory in [as_named, Some(&data.path), wal_dir.as_ref()].into_iter().flatten() {
+            // The checks explain the errors of the system.
+            if let Some(reason) =
+                data.path_rule().check(directory).err().filter(|e| e.raw_os_error().is_none())
+            {
+                return Err(RestoreError::UntrustedPath(reason));
+            }
+        }
 
         let snapshot = Snapshot::open(&request.file).map_err(RestoreError::Snapshot)?;
         let report = verify_file(&snapshot, VerifyDepth::Full).map_err(RestoreError::Snapshot)?;

@@ -7,10 +7,11 @@ use ring::digest::{Context, SHA256};
 use tokio::fs::File;
 use tokio::io::{AsyncRead, AsyncReadExt};
 
-use super::save::{SAFE_RENAMES, directory_of, open, rename_part};
+use super::save::{SAFE_RENAMES, open, rename_part};
 use super::writer::{DiskLimits, SnapshotWriter};
 use crate::model::Bytes;
 use crate::os::bypass_page_cache;
+use crate::os::files;
 use crate::snapshot::{SnapshotMetadata, hex, is_compressed};
 
 const CHUNK_SIZE: usize = 1 << 20;
@@ -28,7 +29,7 @@ pub async fn checksum(mut reader: impl AsyncRead + Unpin) -> io::Result<String> 
 
 /// Reads from the disk, not from the page cache, where the file system allows that.
 pub async fn file_checksum(path: &Path) -> io::Result<String> {
-    let file = File::open(path).await?;
+    let file = File::from(files::open(path)?);
     bypass_page_cache(&file);
     checksum(file).await
 }
@@ -50,12 +51,12 @@ pub async fn copy_snapshot(original: &Path, copy: &Path) -> io::Result<()> {
         }
     }
     // Some file systems cannot sync a directory.
-    let _ = std::fs::File::open(directory_of(copy)).and_then(|directory| directory.sync_all());
+    let _ = files::sync_directory(files::directory_of(copy));
     Ok(())
 }
 
 async fn write_copy(original: &Path, copy: &Path) -> io::Result<()> {
-    let mut source = File::open(original).await?;
+    let mut source = File::from(files::open(original)?);
     let size = Some(Bytes(source.metadata().await?.len()));
     let (part, file) = open(copy, size).map_err(io::Error::other)?;
     let mut writer = SnapshotWriter::start(file, part.path.clone(), DiskLimits::for_size(size), None);

@@ -1,6 +1,6 @@
 //! Saves a snapshot of a member into a file, which gets its final name only when it is complete and verified.
 
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -24,6 +24,8 @@ use crate::ops::engine_api::CallOutput;
 use crate::ops::event::Progress;
 use crate::ops::operation_history::OperationHistory;
 use crate::ops::plan::{StepAction, VerifyLevel};
+use crate::os::PathRule;
+use crate::os::files::{self, directory_of};
 use crate::snapshot::{
     LeafScanner, LeafSummaries, MIN_PARTIAL_FILE_AGE, MetadataMember, Snapshot, SnapshotError,
     SnapshotMetadata, Verification, check_directory, cluster_in_name, remove_partial_file, verify_fast,
@@ -183,11 +185,6 @@ async fn run_blocking<T: Send + 'static>(
     tokio::task::spawn_blocking(work).await.map_err(internal_error)?
 }
 
-/// Returns the directory of a file. A name without a directory is in the current one.
-pub fn directory_of(file: &Path) -> &Path {
-    file.parent().filter(|p| !p.as_os_str().is_empty()).unwrap_or(Path::new("."))
-}
-
 fn part_of(file: &Path) -> PathBuf {
     let mut name = file.as_os_str().to_owned();
     name.push(".part");
@@ -205,7 +202,8 @@ fn check_absent(file: &Path) -> Result<(), EtcdError> {
 /// Checks the directory and creates the partial file.
 pub(super) fn open(file: &Path, size: Option<Bytes>) -> Result<(PartFile, fs::File), EtcdError> {
     let directory = directory_of(file);
-    fs::create_dir_all(directory).map_err(|e| disk_error("cannot create", directory, &e))?;
+    files::create_directory(directory, PathRule::Named)
+        .map_err(|e| disk_error("cannot create", directory, &e))?;
     check_absent(file)?;
     let space = check_directory(directory).map_err(|reason| EtcdError::LocalFile { reason })?;
     if let Some(size) = size {
@@ -214,8 +212,7 @@ pub(super) fn open(file: &Path, size: Option<Bytes>) -> Result<(PartFile, fs::Fi
     let path = part_of(file);
     // A killed process may have left it.
     let _ = remove_partial_file(&path, MIN_PARTIAL_FILE_AGE);
-    let opened = fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path);
-    let opened = opened.map_err(|e| match e.kind() {
+    let opened = files::create_new(&path).map_err(|e| match e.kind() {
         io::ErrorKind::AlreadyExists => EtcdError::LocalFile {
             reason: format!(
                 "{} exists: another process is writing it, or was killed recently; if none is writing it, remove it",
@@ -331,12 +328,11 @@ fn finalize(
     metadata_path.disable_cleanup(true);
     drop(part);
     // Some file systems cannot sync a directory. The snapshot is complete anyway.
-    let synced = fs::File::open(directory_of(file)).and_then(|f| f.sync_all());
+    let synced = files::sync_directory(directory_of(file));
     let sync_error =
         synced.err().map_or_else(String::new, |e| format!(" (its directory could not be synced: {e})"));
     let keys =
         metadata.status.as_ref().map_or_else(String::new, |s| format!(", {} keys", thousands(s.total_key)));
-    // The checksum must follow the path: the anonymiser removes all from the path on.
     let note = format!(
         "{} in {}, revision {}{keys}, SHA-256 {}, verified {}{sync_error}",
         metadata.size,
@@ -398,8 +394,6 @@ pub fn remove_stale_parts(history: &OperationHistory) -> Vec<String> {
 
 /// Returns the metadata file of a complete partial file. The names differ, so the checksum identifies it.
 fn find_metadata_file(part: &Path) -> Option<PathBuf> {
-    // Opening a named pipe could block for ever.
-    fs::symlink_metadata(part).ok().filter(fs::Metadata::is_file)?;
     let is_of_part = |path: &PathBuf| {
         let snapshot = path.with_extension("");
         path.extension().is_some_and(|extension| extension == "json")
@@ -411,8 +405,7 @@ fn find_metadata_file(part: &Path) -> Option<PathBuf> {
 }
 
 fn create_file(path: &Path, text: &[u8]) -> io::Result<()> {
-    let mut options = fs::OpenOptions::new();
-    let mut file = options.write(true).create_new(true).mode(0o600).open(path)?;
+    let mut file = files::create_new(path)?;
     let written = io::Write::write_all(&mut file, text).and_then(|()| file.sync_all());
     // A full disk leaves an incomplete file.
     written.inspect_err(|_| drop(fs::remove_file(path)))

@@ -38,8 +38,10 @@ fn only_member_without_its_data_is_restored_from_the_last_good_snapshot() {
     let good = save_snapshot(m1);
     restart_after(m1, "rm -r /var/lib/etcd/member");
     wait_until_healthy(hosts);
-    let empty = m1.try_run("etcdtop snapshot save /var/backups/").expect_code(0);
-    assert!(empty.err.contains("the revision fell from 11 to 1"), "{empty}");
+    let save = "etcdtop snapshot save /var/backups/";
+    m1.try_run(save).expect_code(3).expect_text("the revision fell from 11 to 1");
+    // On a terminal, the user can save the empty cluster. That snapshot must not be advised.
+    m1.run(&format!("script -qec '{save}' /dev/null"));
     put_keys(m1, "later", 3);
     wait_for_dashboard(m1, "--snapshot-dir /var/backups", good.rsplit('-').next().unwrap());
     restore("the revision fell from 11 to 1", &good);

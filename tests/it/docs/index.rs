@@ -21,9 +21,9 @@ fn security_claims_name_tests_that_exist() {
         let files = crate::architecture::sources(&directory().join("..").join(below)).into_iter();
         files.map(|f| std::fs::read_to_string(f).unwrap()).collect::<String>()
     };
-    let code = source("src") + &source("tests/it");
+    let code = source("src") + &source("tests");
     let page = page("guides/security.md");
-    let claims = page.lines().filter(|l| l.starts_with("| ") && !l.starts_with("| protected "));
+    let claims = page.lines().filter(|l| l.starts_with("| ") && !l.ends_with("| tests |"));
     let mut checked = 0;
     for claim in claims {
         let tests: Vec<_> = claim.rsplit('|').nth(1).unwrap().split('`').skip(1).step_by(2).collect();

@@ -215,6 +215,19 @@ fn each_variable_of_the_template_is_used() {
 }
 
 #[test]
+fn each_service_has_a_time_limit_and_a_memory_limit() {
+    for unit in units("service") {
+        for limit in ["TimeoutStartSec", "MemoryMax"] {
+            assert!(
+                unit.value("Service", limit).starts_with(|c| matches!(c, '1'..='9')),
+                "{} {limit}",
+                unit.name
+            );
+        }
+    }
+}
+
+#[test]
 fn stop_timeout_is_longer_than_a_step() {
     for unit in units("service") {
         let commands = unit.commands(&BTreeMap::new());
@@ -224,7 +237,7 @@ fn stop_timeout_is_longer_than_a_step() {
             continue;
         };
         assert!(seconds(unit.value("Service", "TimeoutStopSec")) > timeout, "{}", unit.name);
-        assert_eq!(unit.value("Service", "TimeoutStartSec"), "infinity", "{}", unit.name);
+        assert!(seconds(unit.value("Service", "TimeoutStartSec")) > timeout, "{}", unit.name);
         assert_eq!(unit.value("Service", "KillSignal"), "SIGTERM", "{}", unit.name);
         // SIGTERM only goes to etcdtop, not to its child processes.
         assert_eq!(unit.value("Service", "KillMode"), "mixed", "{}", unit.name);

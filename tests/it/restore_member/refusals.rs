@@ -75,7 +75,7 @@ fn dry_run_refuses_what_the_real_run_refuses() {
     set_mode(restore_directories(&host.path("data")).remove(0), 0o755);
     expect_both(&flags, "have the mode 700");
     set_mode(restore_directories(&host.path("data")).remove(0), 0o700);
-    let lock = fs::File::open(host.path("data")).unwrap();
+    let lock = fs::File::open(restore_directories(&host.path("data")).remove(0)).unwrap();
     flock(&lock, FlockOperation::LockExclusive).unwrap();
     expect_both(&flags, "another restore uses this data directory");
 }

@@ -1,5 +1,7 @@
 use jiff::Timestamp;
 
+use std::os::unix::fs::PermissionsExt;
+
 use super::*;
 use crate::model::ClusterId;
 use crate::testing::test_time;

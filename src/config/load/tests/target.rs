@@ -187,17 +187,11 @@ fn manifest_of_kubeadm_beats_a_running_etcd() {
 
 #[test]
 fn etcd_of_another_network_namespace_is_not_this_host() {
-    let case = |namespace: &str| {
-        let case = ConfigCase::new()
-            .process(77, "etcd", "etcd\0--listen-client-urls=http://0.0.0.0:4001")
-            .host_file("proc/77/ns/pid", "")
-            .host_file("proc/self/ns/pid", "");
-        std::os::unix::fs::symlink(namespace, case.dir.path().join("proc/77/ns/net")).unwrap();
-        std::os::unix::fs::symlink("net:[1]", case.dir.path().join("proc/self/ns/net")).unwrap();
-        case.load().unwrap().endpoints.value[0].raw().to_owned()
-    };
-    assert_eq!(case("net:[1]"), "http://127.0.0.1:4001");
-    assert_eq!(case("net:[2]"), "127.0.0.1:2379");
+    let case = ConfigCase::new().process(77, "etcd", "etcd\0--listen-client-urls=http://0.0.0.0:4001");
+    assert_eq!(case.load().unwrap().endpoints.value[0].raw(), "http://127.0.0.1:4001");
+    fs::remove_file(case.dir.path().join("proc/77/net")).unwrap();
+    assert_eq!(case.load().unwrap().endpoints.origin, Origin::Default, "the namespace cannot be read");
+    assert_eq!(case.host_file("proc/77/net/dev", "").load().unwrap().endpoints.origin, Origin::Default);
 }
 
 #[test]

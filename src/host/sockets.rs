@@ -1,0 +1,96 @@
+//! The TCP sockets of this host, from `/proc/net`.
+
+use std::io;
+use std::net::{SocketAddr, UdpSocket};
+use std::path::Path;
+
+use procfs_core::net::{TcpNetEntries, TcpState};
+use procfs_core::{ExplicitSystemInfo, FromReadSI};
+
+use crate::os::files;
+
+pub(super) struct TcpSocket {
+    pub(super) local: SocketAddr,
+    pub(super) remote: SocketAddr,
+    /// A socket that does not listen is connected.
+    pub(super) is_listening: bool,
+    pub(super) inode: u64,
+    uid: u32,
+}
+
+/// Returns the sockets in the network namespace of the process with this directory in `/proc`.
+pub(super) fn tcp_sockets(process: &Path) -> Vec<TcpSocket> {
+    // A user with many sockets must not hide them behind a size limit.
+    let read = |table| io::read_to_string(files::open(process.join(table)).ok()?).ok();
+    ["net/tcp", "net/tcp6"].into_iter().filter_map(read).flat_map(|table| parse_sockets(&table)).collect()
+}
+
+pub(super) fn parse_sockets(table: &str) -> Vec<TcpSocket> {
+    // The parser of this table uses only the byte order.
+    let is_little_endian = cfg!(target_endian = "little");
+    let system =
+        ExplicitSystemInfo { boot_time_secs: 0, ticks_per_second: 0, page_size: 0, is_little_endian };
+    let entries = TcpNetEntries::from_read(table.as_bytes(), &system);
+    let entries = entries.into_iter().flat_map(|entries| entries.0);
+    entries
+        // A socket that is half closed still has an inode, and still receives.
+        .filter(|entry| entry.inode != 0 || matches!(entry.state, TcpState::Listen | TcpState::Established))
+        .map(|entry| TcpSocket {
+            local: canonical(entry.local_address),
+            remote: canonical(entry.remote_address),
+            is_listening: entry.state == TcpState::Listen,
+            inode: entry.inode,
+            uid: entry.uid,
+        })
+        .collect()
+}
+
+fn canonical(address: SocketAddr) -> SocketAddr {
+    SocketAddr::new(address.ip().to_canonical(), address.port())
+}
+
+/// Returns the user at the other end of an open connection. `None` if that end is on another host, or behind a rule of NAT.
+///
+/// # Errors
+/// Fails if `/proc` shows no sockets.
+pub fn server_user(client: SocketAddr, server: SocketAddr) -> io::Result<Option<u32>> {
+    let (client, server) = (canonical(client), canonical(server));
+    // Only an address of this host can be bound.
+    if UdpSocket::bind((server.ip(), 0)).is_err_and(|e| e.kind() == io::ErrorKind::AddrNotAvailable) {
+        return Ok(None);
+    }
+    let mut sockets = tcp_sockets(Path::new("/proc/self"));
+    if sockets.is_empty() {
+        return Err(io::Error::other("/proc/net/tcp cannot be read"));
+    }
+    sockets.retain(|socket| socket.local.port() == server.port());
+    // A connection has no inode and no user until the server accepts it. The kernel prefers the listener with the exact address.
+    let accepted = sockets.iter().filter(|s| s.local == server && s.remote == client && s.inode != 0);
+    let listeners = sockets.iter().filter(|s| s.is_listening);
+    let exact = listeners.clone().filter(|s| s.local == server);
+    let wildcard =
+        listeners.filter(|s| s.local.ip().is_unspecified() && (s.local.is_ipv6() || server.is_ipv4()));
+    Ok(accepted.chain(exact).chain(wildcard).next().map(|socket| socket.uid))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::{Shutdown, TcpListener, TcpStream};
+
+    use super::*;
+
+    #[test]
+    fn server_cannot_hide_its_user() {
+        for address in ["127.0.0.1:0", "127.0.0.9:0"] {
+            let listener = TcpListener::bind(address).unwrap();
+            let client = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+            let user = || server_user(client.local_addr().unwrap(), client.peer_addr().unwrap()).unwrap();
+            let own = Some(rustix::process::geteuid().as_raw());
+            assert_eq!(user(), own, "before it accepts");
+            let (server, _) = listener.accept().unwrap();
+            drop(listener);
+            server.shutdown(Shutdown::Write).unwrap();
+            assert_eq!(user(), own, "without a listener, and half closed");
+        }
+    }
+}

@@ -1,0 +1,276 @@
+//! The only way to open a file. `clippy.toml` forbids the others.
+//!
+//! A read checks the kind and the size of the file, because a named pipe blocks for ever and `/dev/zero` has no end. A write checks
+//! the directories with a [`PathRule`], and does not follow a link in the place of the file.
+
+#![allow(clippy::disallowed_methods)] // the checked replacements are built here
+
+use std::ffi::OsStr;
+use std::fs::{File, Permissions};
+use std::hash::{BuildHasher, RandomState};
+use std::io::{self, ErrorKind, Read, Write};
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
+use std::path::Path;
+
+use rustix::fs::{AtFlags, Mode, OFlags, openat, renameat, unlinkat};
+use rustix::io::Errno;
+use tempfile::TempDir;
+
+use super::paths::PathRule;
+use super::system::{PIN_FLAGS, open_pinned};
+
+/// The limit for settings, certificates and other small files, in bytes.
+const MAX_SIZE: u64 = 16 << 20;
+/// With these flags, a named pipe does not block, and a terminal does not become that of the process.
+const OPEN_FLAGS: OFlags = OFlags::NONBLOCK.union(OFlags::NOCTTY).union(OFlags::CLOEXEC);
+const PRIVATE_FILE: Mode = Mode::RUSR.union(Mode::WUSR);
+
+/// Returns the directory of a file. A name without a directory is in the current one.
+pub fn directory_of(file: &Path) -> &Path {
+    file.parent().filter(|p| !p.as_os_str().is_empty()).unwrap_or(Path::new("."))
+}
+
+/// Opens a regular file for reading.
+///
+/// # Errors
+/// The error for a pipe or a device is `InvalidInput`, and for a directory `IsADirectory`.
+pub fn open(path: impl AsRef<Path>) -> io::Result<File> {
+    let path = path.as_ref();
+    let pinned = require_regular(rustix::fs::open(path, PIN_FLAGS, Mode::empty())?.into())?;
+    match open_pinned(&pinned) {
+        // A rescue system may have no `/proc`.
+        Err(e) if e.kind() == ErrorKind::NotFound => {
+            require_regular(rustix::fs::open(path, OPEN_FLAGS, Mode::empty())?.into())
+        }
+        file => file,
+    }
+}
+
+fn require_regular(file: File) -> io::Result<File> {
+    match file.metadata()?.file_type() {
+        kind if kind.is_file() => Ok(file),
+        kind if kind.is_dir() => Err(Errno::ISDIR.into()),
+        _ => Err(io::Error::new(ErrorKind::InvalidInput, "it is not a regular file")),
+    }
+}
+
+/// Reads a regular file of at most 16 MiB.
+pub fn read(path: impl AsRef<Path>) -> io::Result<Vec<u8>> {
+    read_limited(open(path)?)
+}
+
+/// Like [`read`], but fails with `InvalidData` unless the file is UTF-8.
+pub fn read_to_string(path: impl AsRef<Path>) -> io::Result<String> {
+    io::read_to_string(read(path)?.as_slice())
+}
+
+fn read_limited(file: File) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    if file.take(MAX_SIZE + 1).read_to_end(&mut bytes)? as u64 > MAX_SIZE {
+        return Err(io::Error::new(
+            ErrorKind::FileTooLarge,
+            format!("it is larger than {} MiB", MAX_SIZE >> 20),
+        ));
+    }
+    Ok(bytes)
+}
+
+/// Returns whether the path is a device or an inherited file, such as `/dev/stderr`. Other users cannot create names there.
+fn is_stream(path: &Path) -> bool {
+    ["/dev", "/dev/pts", "/dev/fd", "/proc/self/fd", "/proc/1/fd"]
+        .map(Path::new)
+        .contains(&directory_of(path))
+}
+
+/// Like [`open`], for the file of a flag. It also accepts `/dev/stdin`, `/dev/null` and the `<(command)` of a shell.
+pub fn open_input(path: &Path) -> io::Result<File> {
+    if is_stream(path) { File::open(path) } else { open(path) }
+}
+
+/// Like [`read`], with the files that [`open_input`] accepts.
+pub fn read_input(path: &Path) -> io::Result<Vec<u8>> {
+    read_limited(open_input(path)?)
+}
+
+/// Like [`read_to_string`], with the files that [`open_input`] accepts.
+pub fn read_input_to_string(path: &Path) -> io::Result<String> {
+    io::read_to_string(read_input(path)?.as_slice())
+}
+
+/// Opens a file that etcdtop has written for itself. The file and its directories must belong to root or to this user.
+pub fn open_own(path: &Path) -> io::Result<File> {
+    open_in_directory(path, PathRule::Own, OFlags::RDONLY)
+}
+
+/// Like [`read`], with the checks of [`open_own`].
+pub fn read_own(path: &Path) -> io::Result<Vec<u8>> {
+    read_limited(open_own(path)?)
+}
+
+/// Like [`open_own`], for reading and appending. A missing file is created with the mode 600.
+pub fn append_own(path: &Path) -> io::Result<File> {
+    append(path, PathRule::Own, OFlags::RDWR)
+}
+
+/// Opens or creates a log, only for appending. It also accepts `/dev/stderr` and terminals.
+pub fn append_output(path: &Path) -> io::Result<File> {
+    if is_stream(path) {
+        File::options().append(true).open(path)
+    } else {
+        append(path, PathRule::Named, OFlags::WRONLY)
+    }
+}
+
+fn append(path: &Path, rule: PathRule, access: OFlags) -> io::Result<File> {
+    let file = open_in_directory(path, rule, access | OFlags::APPEND | OFlags::CREATE)?;
+    // Without `fs.protected_hardlinks`, another user can give a file of root this name.
+    if file.metadata()?.nlink() > 1 && PathRule::Program.check(path).is_err() {
+        return Err(io::Error::other(format!("{} is a hard link", path.display())));
+    }
+    Ok(file)
+}
+
+/// Opens an existing regular file for reading and writing.
+pub fn open_writable(path: &Path) -> io::Result<File> {
+    open_in_directory(path, PathRule::Named, OFlags::RDWR)
+}
+
+/// Creates a file with the mode 600. The error is `AlreadyExists` if the name is taken, also by a link.
+pub fn create_new(path: &Path) -> io::Result<File> {
+    open_in_directory(path, PathRule::Named, OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL)
+}
+
+fn open_in_directory(path: &Path, rule: PathRule, flags: OFlags) -> io::Result<File> {
+    let directory = rule.resolve(directory_of(path), None)?;
+    let file = match openat(&directory, file_name(path)?, flags | OPEN_FLAGS | OFlags::NOFOLLOW, PRIVATE_FILE)
+    {
+        Err(Errno::LOOP) => return Err(io::Error::other(format!("{} is a link", path.display()))),
+        file => require_regular(file?.into())?,
+    };
+    // NFS can give a new file another owner.
+    if !flags.contains(OFlags::EXCL) {
+        rule.check_entry(path, &file.metadata()?, &directory.metadata()?)?;
+    }
+    Ok(file)
+}
+
+fn file_name(path: &Path) -> io::Result<&OsStr> {
+    let is_directory = path.as_os_str().as_encoded_bytes().ends_with(b"/");
+    path.file_name().filter(|_| !is_directory).ok_or_else(|| Errno::ISDIR.into())
+}
+
+/// Creates or replaces a file in one step, with the mode 600. It does not wait for the disk.
+pub fn write(path: impl AsRef<Path>, contents: impl AsRef<[u8]>) -> io::Result<()> {
+    write_with(path.as_ref(), |file| file.write_all(contents.as_ref()))
+}
+
+/// Like [`write`], for a file that all users may read. It waits for the disk.
+pub fn write_public(path: &Path, contents: &[u8]) -> io::Result<()> {
+    write_with(path, |file| {
+        file.write_all(contents)?;
+        file.set_permissions(Permissions::from_mode(0o644))?;
+        file.sync_all()
+    })
+}
+
+/// Like [`write`], but `write_new` writes the new file. After an error, the old file is unchanged.
+pub fn write_with(path: &Path, write_new: impl FnOnce(&mut File) -> io::Result<()>) -> io::Result<()> {
+    let (directory, name) = (PathRule::Named.resolve(directory_of(path), None)?, file_name(path)?);
+    let partial = format!(".etcdtop-{:x}", RandomState::new().hash_one(name));
+    let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
+    let mut file = File::from(openat(&directory, &partial, flags, PRIVATE_FILE)?);
+    let result = write_new(&mut file).and_then(|()| Ok(renameat(&directory, &partial, &directory, name)?));
+    if result.is_err() {
+        let _ = unlinkat(&directory, &partial, AtFlags::empty());
+    }
+    result
+}
+
+/// Creates a directory and its parents with the mode 755, unless they exist.
+pub fn create_directory(path: &Path, rule: PathRule) -> io::Result<()> {
+    let directory = rule.resolve(path, Some(Mode::from_raw_mode(0o755)))?;
+    if directory.metadata()?.is_dir() { Ok(()) } else { Err(Errno::NOTDIR.into()) }
+}
+
+/// Creates a directory and its parents with the mode 700, unless they exist, and opens it.
+pub fn create_private_directory(path: &Path, rule: PathRule) -> io::Result<File> {
+    let pinned = rule.resolve(path, Some(Mode::RWXU))?;
+    Ok(openat(pinned, ".", OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?.into())
+}
+
+/// Creates a directory with a random name and the mode 700. No other user may own `parent`, because that user could replace it.
+pub fn create_temporary_directory(parent: &Path, prefix: &str) -> io::Result<TempDir> {
+    PathRule::Own.check_existing(parent)?;
+    tempfile::Builder::new().prefix(prefix).permissions(Permissions::from_mode(0o700)).tempdir_in(parent)
+}
+
+/// Opens a directory. Fails if its last name is a link.
+pub fn open_directory(path: &Path) -> io::Result<File> {
+    Ok(rustix::fs::open(path, OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::empty())?.into())
+}
+
+/// Waits until the names in a directory are on the disk.
+pub fn sync_directory(path: &Path) -> io::Result<()> {
+    open_directory(&path.join("."))?.sync_all()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+    use std::os::fd::AsRawFd;
+    use std::os::unix::fs::symlink;
+
+    use super::*;
+
+    #[test]
+    fn no_read_waits_for_a_pipe_or_takes_an_endless_file() {
+        let directory = tempfile::tempdir().unwrap();
+        let [pipe, device, large] = ["pipe", "device", "large"].map(|name| directory.path().join(name));
+        rustix::fs::mkfifoat(rustix::fs::CWD, &pipe, Mode::RWXU).unwrap();
+        symlink("/dev/zero", &device).unwrap();
+        File::create(&large).unwrap().set_len(MAX_SIZE + 1).unwrap();
+        for path in [&pipe, &device, &large, Path::new("/dev/zero")] {
+            assert!(read(path).is_err() && read_input(path).is_err() && read_own(path).is_err(), "{path:?}");
+        }
+        assert!(append_output(&pipe).is_err() && sync_directory(&pipe).is_err());
+    }
+
+    #[test]
+    fn password_can_come_from_a_pipe_of_the_shell() {
+        let (reader, mut writer) = io::pipe().unwrap();
+        writer.write_all(b"secret").unwrap();
+        drop(writer);
+        assert_eq!(read_input(format!("/dev/fd/{}", reader.as_raw_fd()).as_ref()).unwrap(), b"secret");
+    }
+
+    #[test]
+    fn no_write_follows_a_link_in_the_place_of_the_file() {
+        let directory = tempfile::tempdir().unwrap();
+        let [victim, link, hard_link] = ["victim", "link", "hard"].map(|name| directory.path().join(name));
+        fs::write(&victim, "old").unwrap();
+        symlink(&victim, &link).unwrap();
+        for open in [append_own, append_output, open_writable, create_new] {
+            assert!(open(&link).is_err());
+        }
+        write(&link, "new").unwrap();
+        assert_eq!(fs::read(&victim).unwrap(), b"old");
+
+        fs::hard_link(&victim, &hard_link).unwrap();
+        assert!(append_output(&hard_link).is_ok(), "a backup with cp -al makes such links");
+        fs::set_permissions(directory.path(), Permissions::from_mode(0o1777)).unwrap();
+        assert!(append_output(&hard_link).is_err());
+    }
+
+    #[test]
+    fn own_link_to_a_directory_is_followed_but_its_target_is_not_created() {
+        let directory = tempfile::tempdir().unwrap();
+        let [disk, link, circle] = ["disk", "link", "circle"].map(|name| directory.path().join(name));
+        symlink("disk", &link).unwrap();
+        symlink("circle", &circle).unwrap();
+        assert!(create_directory(&circle, PathRule::Own).is_err());
+        assert!(create_directory(&link.join("a/b"), PathRule::Own).is_err());
+        fs::create_dir(&disk).unwrap();
+        create_directory(&link.join("a/b"), PathRule::Own).unwrap();
+        assert!(disk.join("a/b").is_dir());
+    }
+}

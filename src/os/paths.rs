@@ -1,0 +1,202 @@
+//! Resolves a path one name at a time, and refuses the names that another user controls.
+//!
+//! The result is an open directory. So another user cannot replace a part of the path between the check and its use.
+
+#![allow(clippy::disallowed_methods)] // the checked replacements are built here
+
+use std::ffi::OsStr;
+use std::fs::{File, Metadata};
+use std::io::{self, ErrorKind};
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+use rustix::fs::{AtFlags, FileType, Mode, OFlags, mkdirat, openat, readlinkat, statat};
+use rustix::io::Errno;
+use rustix::process::geteuid;
+
+use super::system::{PIN_FLAGS, is_private_group};
+
+/// Only root can give this directory away: to the user of the image, or by a volume that changes owners.
+const STATE_DIRECTORY: &str = "/var/lib/etcdtop";
+/// The limit of Linux for one path.
+const MAX_LINKS: u32 = 40;
+const GROUP_WRITE: u32 = 0o020;
+const OTHERS_WRITE: u32 = 0o002;
+const STICKY: u32 = 0o1000;
+
+/// The owners that the parts of a path may have. No rule accepts a link of another user.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PathRule {
+    /// Any owner, except in a shared directory such as `/tmp`, where another user can take the name first. For paths that the user
+    /// names: a snapshot directory can belong to a backup user.
+    Named,
+    /// Like `Named`, but the user of etcd can also own a name in a shared directory.
+    Data { etcd_user: u32 },
+    /// Only root and this user. For files that etcdtop reads back and believes.
+    Own,
+    /// Only root and this user, and no other user may have the right to write. For programs.
+    Program,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum UntrustedPath {
+    #[error("{0} is a link of another user (uid {1})")]
+    Link(PathBuf, u32),
+    #[error("{0} belongs to another user (uid {1})")]
+    Owner(PathBuf, u32),
+    #[error("other users can write to {0}")]
+    Writable(PathBuf),
+}
+
+impl From<UntrustedPath> for io::Error {
+    fn from(error: UntrustedPath) -> Self {
+        Self::other(error)
+    }
+}
+
+/// Returns whether `uid` is root or this user. In a user namespace root has another id, which the owner of `/` shows.
+pub fn is_own_user(uid: u32) -> bool {
+    uid == 0 || uid == geteuid().as_raw() || Path::new("/").metadata().is_ok_and(|root| root.uid() == uid)
+}
+
+/// Like [`is_own_user`], but also accepts the user that has run sudo.
+fn is_caller(uid: u32) -> bool {
+    is_own_user(uid) || std::env::var("SUDO_UID").is_ok_and(|caller| caller == uid.to_string())
+}
+
+fn is_owner_of_state(uid: u32) -> bool {
+    Path::new(STATE_DIRECTORY).metadata().is_ok_and(|state| state.uid() == uid)
+}
+
+fn is_shared(directory: &Metadata) -> bool {
+    directory.mode() & STICKY != 0 && directory.mode() & OTHERS_WRITE != 0
+}
+
+/// Returns whether another user has put `entry` into a shared directory such as `/tmp`.
+pub fn is_planted(entry: &Metadata, directory: &Metadata) -> bool {
+    is_shared(directory) && entry.uid() != directory.uid() && !is_caller(entry.uid())
+}
+
+impl PathRule {
+    /// Checks the parts of `path` that exist, and creates nothing.
+    pub fn check(self, path: &Path) -> io::Result<()> {
+        match self.resolve(path, None) {
+            Err(e) if e.kind() != ErrorKind::NotFound => Err(e),
+            _ => Ok(()),
+        }
+    }
+
+    /// Like [`Self::check`], but fails with `NotFound` for a missing path, which another user could create a moment later.
+    pub fn check_existing(self, path: &Path) -> io::Result<()> {
+        self.resolve(path, None).map(drop)
+    }
+
+    /// Returns a handle for `openat` and for the metadata. With `new_mode`, missing directories are created with that mode.
+    pub(super) fn resolve(self, path: &Path, new_mode: Option<Mode>) -> io::Result<File> {
+        // The user has chosen the current directory, and may have no access to its parents.
+        let path = if self == Self::Named { path.to_owned() } else { std::path::absolute(path)? };
+        let start = rustix::fs::open(if path.is_absolute() { "/" } else { "." }, PIN_FLAGS, Mode::empty())?;
+        let mut walk = PathWalk { rule: self, current: start.into(), path: PathBuf::new(), link_count: 0 };
+        for name in &path {
+            if let Some(mode) = new_mode {
+                walk.create_directory(name, mode)?;
+            }
+            walk.enter(name)?;
+        }
+        Ok(walk.current)
+    }
+
+    fn is_trusted_user(self, uid: u32) -> bool {
+        if self == Self::Program { is_own_user(uid) } else { is_caller(uid) }
+    }
+
+    pub(super) fn check_entry(
+        self,
+        path: &Path,
+        entry: &Metadata,
+        directory: &Metadata,
+    ) -> Result<(), UntrustedPath> {
+        let has_wrong_owner = match self {
+            Self::Named => is_planted(entry, directory),
+            Self::Data { etcd_user } => is_planted(entry, directory) && entry.uid() != etcd_user,
+            Self::Own if path.starts_with(STATE_DIRECTORY) && is_owner_of_state(entry.uid()) => false,
+            Self::Own | Self::Program => !self.is_trusted_user(entry.uid()),
+        };
+        if has_wrong_owner {
+            return Err(UntrustedPath::Owner(path.into(), entry.uid()));
+        }
+        if self != Self::Program {
+            return Ok(());
+        }
+        // In a shared directory, another user can add a hard link to a program, but cannot replace a directory.
+        if !entry.is_dir() && can_others_write(directory) {
+            return Err(UntrustedPath::Writable(path.parent().unwrap_or(path).into()));
+        }
+        if can_others_write(entry) && !(entry.is_dir() && entry.mode() & STICKY != 0) {
+            return Err(UntrustedPath::Writable(path.into()));
+        }
+        Ok(())
+    }
+}
+
+fn can_others_write(stat: &Metadata) -> bool {
+    stat.mode() & OTHERS_WRITE != 0 || stat.mode() & GROUP_WRITE != 0 && !is_private_group(stat.gid())
+}
+
+struct PathWalk {
+    rule: PathRule,
+    current: File,
+    /// The path of `current`, for messages.
+    path: PathBuf,
+    link_count: u32,
+}
+
+impl PathWalk {
+    fn create_directory(&self, name: &OsStr, mode: Mode) -> io::Result<()> {
+        // For a directory that exists, a read-only disk can return another error than `EEXIST`.
+        if statat(&self.current, name, AtFlags::SYMLINK_NOFOLLOW).is_ok() {
+            return Ok(());
+        }
+        match mkdirat(&self.current, name, mode) {
+            Ok(()) | Err(Errno::EXIST) => Ok(()),
+            Err(e) => Err(e.into()),
+        }
+    }
+
+    fn enter(&mut self, name: &OsStr) -> io::Result<()> {
+        let stat = statat(&self.current, name, AtFlags::SYMLINK_NOFOLLOW)?;
+        let flags = match FileType::from_raw_mode(stat.st_mode) {
+            // Only the kernel can follow a link such as `/proc/self/fd/3`.
+            FileType::Symlink
+                if rustix::fs::stat("/proc/self").is_ok_and(|proc| proc.st_dev == stat.st_dev) =>
+            {
+                OFlags::empty()
+            }
+            FileType::Symlink => return self.follow_link(name, stat.st_uid),
+            // `DIRECTORY` makes the automounter mount it.
+            FileType::Directory => OFlags::NOFOLLOW | OFlags::DIRECTORY,
+            _ => OFlags::NOFOLLOW,
+        };
+        let next = File::from(openat(&self.current, name, PIN_FLAGS | flags, Mode::empty())?);
+        self.path.push(name);
+        self.rule.check_entry(&self.path, &next.metadata()?, &self.current.metadata()?)?;
+        self.current = next;
+        Ok(())
+    }
+
+    fn follow_link(&mut self, name: &OsStr, owner: u32) -> io::Result<()> {
+        // `chown -R` gives a link away, but only a user that can write to its directory can change it.
+        let directory = self.current.metadata()?;
+        let is_fixed = is_own_user(directory.uid()) && !can_others_write(&directory);
+        if !is_fixed && !self.rule.is_trusted_user(owner) {
+            return Err(UntrustedPath::Link(self.path.join(name), owner).into());
+        }
+        self.link_count += 1;
+        if self.link_count > MAX_LINKS {
+            return Err(Errno::LOOP.into());
+        }
+        let target = readlinkat(&self.current, name, Vec::new())?;
+        Path::new(OsStr::from_bytes(target.as_bytes())).iter().try_for_each(|name| self.enter(name))
+    }
+}

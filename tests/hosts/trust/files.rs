@@ -1,0 +1,111 @@
+//! Files and programs: no other user chooses what etcdtop writes, believes or runs.
+
+use super::{AS_USER, SAVE};
+use crate::etcd_hosts::{EtcdHosts, etcdctl};
+
+#[test]
+fn no_command_writes_through_a_link_or_into_a_directory_that_a_user_has_planted() {
+    let cluster = EtcdHosts::start_members(1);
+    let m1 = &cluster.hosts[0];
+    m1.run(&etcdctl(m1, "put key value"));
+    let id = m1.try_run("etcdtop status -o json").json()["cluster_id"].as_str().unwrap().to_owned();
+    m1.run(&format!(
+        "etcdtop snapshot save /root/a.db; mkdir /victim; echo old >/victim/file
+         install -d -o 33 /theirs; mkdir -p /open/etcdtop; chmod 777 /open/etcdtop
+         {AS_USER} bash -ec 'mkdir /tmp/etcdtop; ln -s /victim /theirs/link
+           for link in /{{tmp,open}}/etcdtop/{id}.lock /theirs/log; do ln -s /victim/file $link; done'"
+    ));
+    for state in ["/tmp", "/open", "/theirs", "/theirs/link"] {
+        let compact = format!("XDG_STATE_HOME={state} etcdtop compact --keep 0 --yes");
+        m1.try_run(&compact).expect_code(1).expect_text("set XDG_STATE_HOME");
+    }
+    m1.try_run("etcdtop status --log-file /theirs/log").expect_code(2).expect_text("is a link");
+    for command in [
+        "etcdtop snapshot save $D/new/",
+        "etcdtop snapshot copy /root/a.db $D/",
+        "etcdtop snapshot save /root/ --metrics-file $D/file",
+        "etcdtop status --log-file $D/file",
+        "etcdtop diagnose --for 0s --bundle $D/bundle.json",
+        "etcdtop record $D/a.etcdtop --for 1s",
+        "etcdtop snapshot restore /root/a.db --data-dir $D --confirm m1",
+        "TMPDIR=$D etcdtop snapshot drill /root/a.db",
+    ] {
+        for directory in ["/theirs/link", "/tmp/etcdtop"] {
+            let refused =
+                m1.try_run(&format!("D={directory}; {command}")).expect_text("another user (uid 33)");
+            assert_ne!(refused.code, Some(0), "{refused}");
+        }
+    }
+    assert_eq!(m1.run("ls -A /victim; cat /victim/file; find /tmp/etcdtop /theirs -user root"), "file\nold");
+
+    // Root has given this directory away, as for a backup user or for node_exporter.
+    m1.run("etcdtop snapshot save /theirs/ --metrics-file /theirs/a.prom; test -s /theirs/a.prom");
+    m1.run("SUDO_UID=33 etcdtop snapshot save /tmp/etcdtop/");
+    m1.run("ln -s /theirs /fixed; chown -Rh 33 /fixed /theirs; etcdtop status --log-file /fixed/a.prom");
+    // As in the image, when it runs as root.
+    m1.run("chown -R 65532 /var/lib/etcdtop; etcdtop compact --keep 0 --yes");
+}
+
+#[test]
+fn snapshot_and_config_file_that_a_user_has_planted_are_not_used() {
+    let cluster = EtcdHosts::start_members(1);
+    let m1 = &cluster.hosts[0];
+    m1.run(&etcdctl(m1, "put key value"));
+    m1.run("etcdtop snapshot save /tmp/real.db");
+    m1.run(&etcdctl(m1, "put key forged"));
+    m1.run("etcdtop snapshot save /tmp/forged.db; chown 33 /tmp/forged.db*; systemctl stop etcd; rm -r /var/lib/etcd/member");
+    for command in ["etcdtop snapshot list /tmp", "etcdtop diagnose --for 0s"] {
+        let output = m1.try_run(command).expect_text("real.db");
+        assert!(!output.out.contains("forged.db"), "{output}");
+    }
+    m1.try_run("etcdtop snapshot restore /tmp/forged.db --data-dir /var/lib/etcd --dry-run")
+        .expect_text("that user can choose the data");
+
+    m1.run(&format!(r#"{AS_USER} bash -ec 'mkdir /tmp/etcdtop; echo "endpoints = [\"evil:2379\"]" >/tmp/etcdtop/config.toml'"#));
+    m1.try_run(&format!("XDG_CONFIG_HOME=/tmp {SAVE}")).expect_code(2).expect_text("another user (uid 33)");
+}
+
+#[test]
+fn no_command_runs_a_program_that_a_user_can_change() {
+    let cluster = EtcdHosts::start_members(1);
+    let m1 = &cluster.hosts[0];
+    m1.run(
+        "etcdtop snapshot save /root/a.db; systemctl stop etcd; ln -s etcdtop /usr/local/bin/kubectl-etcdtop",
+    );
+    m1.run(r"printf '#!/bin/sh\ntouch /has-run\n' >/script; chmod 755 /script");
+    for (program, command) in [
+        ("etcd", "etcdtop snapshot drill /root/a.db"),
+        ("etcdutl", "etcdtop snapshot drill /root/a.db"),
+        ("etcd", "etcdtop lab --no-dashboard"),
+        ("etcdutl", "etcdtop snapshot restore /root/a.db --data-dir /var/lib/etcd --confirm m1 --etcdutl $P"),
+        ("rclone", "etcdtop snapshot copy /root/a.db rclone:remote:bucket"),
+        ("kubectl", "kubectl-etcdtop status"),
+    ] {
+        for attack in [
+            "chown 33 $P",
+            "chmod o+w $P",
+            "chgrp etcd $P; chmod g+w $P",
+            "chown 33 /opt",
+            "ln -sf /script $P; chown 33 /opt/bin",
+        ] {
+            let line = format!(
+                "P=/opt/bin/{program}; rm -rf /opt; mkdir -p /opt/bin; ln -s /usr/local/bin/etcd /opt/bin/
+                 cp --remove-destination /script $P; {attack}; PATH=/opt/bin /usr/local/bin/{command}"
+            );
+            m1.try_run(&line).expect_text("was not run");
+            m1.run("test ! -e /has-run");
+        }
+    }
+    // A program of root that comes later in `PATH` is used.
+    m1.run("cp --remove-destination /script /opt/bin/etcd; PATH=/opt/bin:$PATH etcdtop snapshot drill /root/a.db; test ! -e /has-run");
+}
+
+#[test]
+fn user_of_etcd_can_have_a_link_to_its_data_but_not_to_a_directory_of_root() {
+    let cluster = EtcdHosts::start_members(1);
+    let m1 = &cluster.hosts[0];
+    m1.run("etcdtop snapshot save /root/a.db; systemctl stop etcd; mkdir /victim /srv; ln -s /victim /var/lib/etcd /srv/; chown -R etcd /srv");
+    let restore = "etcdtop snapshot restore /root/a.db --confirm m1 --data-dir";
+    m1.try_run(&format!("{restore} /srv/victim")).expect_code(2).expect_text("is a link of another user");
+    m1.run(&format!("{restore} /srv/etcd"));
+}
